@@ -10,20 +10,20 @@ import (
 	"strings"
 )
 
-// Finding is something that does not hold.
+// Finding is a violation that the checker has found.
 type Finding struct {
-	ID   string // of the invariant, or "vacuity"
+	ID   string // the violated invariant, or "vacuity" or "model"
 	Text string
 }
 
-// Report is what a check found, and what it had to look at.
+// Report holds the findings of a check, and counts of the operations and events that it examined.
 type Report struct {
 	Findings []Finding
 	Counts   map[string]int
 	Gaps     Gaps
 }
 
-// maxFindings limits the findings kept for one invariant.
+// maxFindings limits the number of findings that are reported for one invariant.
 const maxFindings = 10
 
 func (r *Report) add(id, format string, args ...any) {
@@ -38,11 +38,12 @@ func (r *Report) add(id, format string, args ...any) {
 	}
 }
 
-// Floor has the least counts for a run to prove anything; see Report.Counts.
+// Floor holds the minimum values of Report.Counts. A run with lower counts proves nothing.
 type Floor map[string]int
 
-// Check checks a history. Counts below floor are findings. A history without applied entries is
-// checked by the answers that clients and workers got; a floor of "entry" requires them.
+// Check checks a history. A count below floor is a finding. If the history has no applied entries,
+// only the responses that clients and workers received are checked. To require entries, set a floor
+// for "entry".
 func Check(h *History, floor Floor) *Report {
 	r := &Report{Counts: make(map[string]int)}
 	r.checkSubmits(h)
@@ -64,7 +65,7 @@ func Check(h *History, floor Floor) *Report {
 	return r
 }
 
-// checkCoverage asks whether there was anything to look at.
+// checkCoverage reports a vacuous run, in which a fault had no effect or a count is below floor.
 func (r *Report) checkCoverage(h *History, floor Floor) {
 	for _, op := range h.Ops {
 		r.Counts[op.Kind+" "+op.Outcome]++
@@ -88,7 +89,7 @@ func (r *Report) checkCoverage(h *History, floor Floor) {
 	}
 }
 
-// Print writes what was looked at and what does not hold.
+// Print writes the counts, the gaps and the findings.
 func (r *Report) Print(w io.Writer) {
 	parts := make([]string, 0, len(r.Counts))
 	for _, name := range slices.Sorted(maps.Keys(r.Counts)) {

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// validHistory makes a small history in which everything holds: two masters, three
-// tasks of which one is cancelled and one runs twice.
+// validHistory returns a small history without violations. It has two masters and three tasks, of
+// which one is cancelled and one runs twice.
 func validHistory(t *testing.T) *History {
 	t.Helper()
 	m := model.New()
@@ -69,7 +69,7 @@ func validHistory(t *testing.T) *History {
 	}
 }
 
-// encodeEntry is an entry of a leader of term 1 at a time.
+// encodeEntry encodes a log entry of term 1 whose time is given in seconds.
 func encodeEntry(seconds int, commands ...*fsmpb.Command) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{1, 0, 1}, 1)
 	b = binary.BigEndian.AppendUint64(b, uint64(1_000_000_000*seconds))
@@ -80,7 +80,8 @@ func encodeEntry(seconds int, commands ...*fsmpb.Command) []byte {
 	return append(b, body...)
 }
 
-// planFirstFire sets the schedule's first fire time; by its rule it is 7 s.
+// planFirstFire returns a command that sets the schedule's first fire time. By the schedule's rule,
+// the correct time is 7 s.
 func planFirstFire(seconds int64) *fsmpb.Command {
 	item := &fsmpb.FireItem{Schedule: "s", SpecVersion: 1, NextFire: seconds * int64(time.Second)}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: []*fsmpb.FireItem{item}}}}
@@ -139,8 +140,8 @@ func TestResumedWorkerMayStartLostAttempt(t *testing.T) {
 	}
 }
 
-// TestCorruptedHistories breaks each invariant that the checker checks, one after the other: the
-// finding must name it.
+// TestCorruptedHistories violates each checked invariant in turn, and expects a finding that names
+// it.
 func TestCorruptedHistories(t *testing.T) {
 	for name, c := range map[string]struct {
 		id      string
@@ -224,8 +225,7 @@ func TestCorruptedHistories(t *testing.T) {
 	}
 }
 
-// TestHistoryWithoutAppliedEntries: without what the masters applied, a history is checked by the answers that
-// clients and workers got.
+// A history without applied entries is checked by the responses that clients and workers received.
 func TestHistoryWithoutAppliedEntries(t *testing.T) {
 	floor := Floor{"acknowledged": 2, "confirmed": 1}
 	for name, c := range map[string]struct {
@@ -251,8 +251,8 @@ func TestHistoryWithoutAppliedEntries(t *testing.T) {
 	}
 }
 
-// expireSession has the session of task 2's first attempt expire: seconds at which its
-// worker was frozen, at which the term began, and at which it expired.
+// expireSession makes the session of task 2's first attempt expire. The arguments are the times, in
+// seconds, at which the worker was frozen, the term began and the session expired.
 func expireSession(h *History, frozen, began, expired int64) {
 	second := int64(time.Second)
 	changeEntry(h, 1, func(e *Entry) { e.At = began * second })
@@ -260,8 +260,8 @@ func expireSession(h *History, frozen, began, expired int64) {
 	h.Faults = append(h.Faults, Fault{Kind: "freeze worker", Target: "w1", Start: frozen * second, End: 200 * second, Effect: "silent"})
 }
 
-// TestExpiryAfterTTLIsValid: a frozen worker's session expires when its TTL is over, and
-// a killed one's whatever its next process suffers before it has a session of its own.
+// A frozen worker's session may expire after its TTL. So may a killed worker's session, even if a
+// fault hits the next process before that has opened its own session.
 func TestExpiryAfterTTLIsValid(t *testing.T) {
 	second := int64(time.Second)
 	for name, frozen := range map[string]int64{"frozen": 108, "killed, then frozen": 119} {
@@ -279,7 +279,7 @@ func TestExpiryAfterTTLIsValid(t *testing.T) {
 	}
 }
 
-// TestExpiryAfterAPartition: the TTL of a worker that is frozen while it is cut off counts from the partition.
+// If a worker is frozen while it is partitioned, its TTL counts from the start of the partition.
 func TestExpiryAfterAPartition(t *testing.T) {
 	second := int64(time.Second)
 	for name, c := range map[string]struct {
@@ -306,7 +306,7 @@ func TestExpiryAfterAPartition(t *testing.T) {
 	}
 }
 
-// TestReassignmentAfterElectionIsNoExpiry: a worker whose session has expired may get its tasks back from a new leader at once.
+// A new leader may immediately return tasks to a worker whose session has expired.
 func TestReassignmentAfterElectionIsNoExpiry(t *testing.T) {
 	second := int64(time.Second)
 	log := []Entry{
@@ -321,8 +321,8 @@ func TestReassignmentAfterElectionIsNoExpiry(t *testing.T) {
 	}
 }
 
-// TestGaps: around a fault the longest time without an acknowledged change counts,
-// also when it began before or ended after the fault.
+// The gap of a fault is the longest time without an acknowledged change, even if that time starts
+// before the fault or ends after it.
 func TestGaps(t *testing.T) {
 	h := &History{Faults: []Fault{{Kind: "a", Start: 2e9, End: 3e9}, {Kind: "a", Start: 12e9, End: 13e9}, {Kind: "b", Skipped: "not here"}}}
 	for _, at := range []int64{1e9, 11e9, 12.5e9, 12.75e9, 13.5e9, 40e9} {
@@ -336,8 +336,7 @@ func TestGaps(t *testing.T) {
 	}
 }
 
-// TestFrozenWorkerMayOverlap: a worker that was hit by a fault may still be at work
-// when its task is given to another.
+// A worker that a fault has hit may still be running a task that is assigned to another worker.
 func TestFrozenWorkerMayOverlap(t *testing.T) {
 	h := validHistory(t)
 	h.Runs[1].End = 9
@@ -347,7 +346,7 @@ func TestFrozenWorkerMayOverlap(t *testing.T) {
 	}
 }
 
-// TestLoad: what was written is what is read; a line without its end is none.
+// Load reads back the written records, and ignores an incomplete last line.
 func TestLoad(t *testing.T) {
 	dir, h := t.TempDir(), validHistory(t)
 	write := func(name string, tail string, lines ...any) {

@@ -8,8 +8,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// checkSubmits checks that each submit was answered with one task, and no two submits with the
-// same (S3).
+// checkSubmits checks that all acknowledgements of a submit name the same task, and that different
+// submits get different tasks (S3).
 func (r *Report) checkSubmits(h *History) {
 	tasks, submits := make(map[string]uint64), make(map[uint64]string)
 	for _, op := range h.Ops {
@@ -28,10 +28,10 @@ func (r *Report) checkSubmits(h *History) {
 	}
 }
 
-// intentKey identifies what a submit was for.
+// intentKey identifies a submit across its retries.
 func (op *Op) intentKey() string { return cmp.Or(op.Intent, op.Request) }
 
-// checkAcknowledged compares the answers that clients got with the log.
+// checkAcknowledged compares the responses that clients received with the log.
 func (r *Report) checkAcknowledged(h *History, log []Entry) {
 	submitted := make(map[uint64]Event)
 	submitIndex := make(map[uint64]uint64)
@@ -42,7 +42,7 @@ func (r *Report) checkAcknowledged(h *History, log []Entry) {
 			}
 		}
 	}
-	outcomes := make(map[string]string) // how it ended, by what was asked
+	outcomes := make(map[string]string) // the outcome of each submit, by intent key
 	for _, op := range h.Ops {
 		if op.Kind != "submit" {
 			continue
@@ -74,8 +74,8 @@ func (r *Report) checkAcknowledged(h *History, log []Entry) {
 	}
 }
 
-// checkFreshness checks that no call was answered by an older table than one that had answered
-// before the call began (S12): most stale reads show without a search for an order.
+// checkFreshness checks that no response has a lower log index than a response that arrived before
+// the call started (S12). This finds most stale reads without searching for a linearization.
 func (r *Report) checkFreshness(h *History) {
 	var byCall []Op
 	for _, op := range h.Ops {
@@ -101,8 +101,8 @@ func (r *Report) checkFreshness(h *History) {
 	}
 }
 
-// checkStableResults checks that the result of an ended task never changes (S5), up to the end of
-// the run.
+// checkStableResults checks that the state and result of a finished task do not change during the
+// rest of the run (S5).
 func (r *Report) checkStableResults(h *History) {
 	type end struct{ state, result string }
 	ends := make(map[uint64]end)
@@ -131,15 +131,15 @@ func isTerminal(state string) bool {
 	return state == "SUCCEEDED" || state == "DEAD" || state == "CANCELLED"
 }
 
-// taskView is a task as one operation can see it. Attempts come and go unseen, so all
-// that is not an end is one state.
+// taskView is the state of a task in the linearizability model. Attempts start and end without a
+// client's call, so all unfinished states count as one.
 type taskView struct {
 	exists  bool
-	outcome string // state and result, once it has ended
+	outcome string // the state and result, or "" until the task has finished
 }
 
-// checkLinearizable searches for an order of all calls about one task in which each answer agrees
-// with the calls before it (S12).
+// checkLinearizable searches, for each task, for an order of all its calls in which each response
+// is consistent with the earlier calls (S12).
 func (r *Report) checkLinearizable(h *History) {
 	byTask := make(map[uint64][]porcupine.Operation)
 	lastReturn := int64(0)
@@ -197,15 +197,16 @@ func taskModel() porcupine.NondeterministicModel {
 			if !s.exists && op.Outcome == OK {
 				return nil
 			}
-			return []any{s} // cancel: what it did, reads show
+			return []any{s} // a cancel, whose effect only later reads reveal
 		},
 		Equal: func(a, b any) bool { return a == b },
 	}
 }
 
-// checkExclusive checks that the executions of a task start in the order of their fences (S6), and
-// do not overlap (S7). A worker that was killed, frozen or cut off is excused: it may still have
-// been at work, or seem so, and when it thaws it may start an attempt that it has lost meanwhile.
+// checkExclusive checks that the executions of a task start in the order of their fencing tokens
+// (S6), and do not overlap (S7). A worker that was killed, frozen or partitioned is exempt. It may
+// still have been running, or appear so, and when it resumes it may start an attempt that it has
+// already lost.
 func (r *Report) checkExclusive(h *History) {
 	byTask := make(map[uint64][]Run)
 	for _, run := range h.Runs {
@@ -230,7 +231,8 @@ func (r *Report) checkExclusive(h *History) {
 	}
 }
 
-// checkOneCompletion checks that one execution of a task counts (S4).
+// checkOneCompletion checks that the masters accepted the completion of at most one execution of a
+// task (S4).
 func (r *Report) checkOneCompletion(task uint64, runs []Run) {
 	confirmedFence := uint64(0)
 	for _, run := range runs {
@@ -251,7 +253,8 @@ func wasHitByFault(faults []Fault, worker string, from, to int64) bool {
 	})
 }
 
-// checkFinals checks that what was acknowledged has come to its end (L1, S1).
+// checkFinals checks that every acknowledged task has finished by the end of the run, and still
+// exists unless it was deleted (L1, S1).
 func (r *Report) checkFinals(h *History) {
 	finals := make(map[uint64]Final)
 	for _, f := range h.Finals {

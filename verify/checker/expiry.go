@@ -6,32 +6,34 @@ import (
 )
 
 const (
-	// sessionTTL is how long a silent worker keeps its tasks in these runs.
+	// sessionTTL is how long a worker that sends no heartbeats keeps its tasks in these runs.
 	sessionTTL = 10 * time.Second
-	// maxHeartbeatAge is how long before a fault the last heartbeat may have come at most.
+	// maxHeartbeatAge is the longest time between a worker's last heartbeat and a fault.
 	maxHeartbeatAge = sessionTTL / 4
-	// measurementSlack is what measuring costs: masters apply an entry one after the other.
+	// measurementSlack allows for imprecise times, because masters apply an entry at different
+	// moments.
 	measurementSlack = 200 * time.Millisecond
-	// maxReconnectDelay is how long a worker may take to find the leader after a partition has healed.
+	// maxReconnectDelay is how long a worker may take to find the leader after a partition has
+	// healed.
 	maxReconnectDelay = sessionTTL / 2
 )
 
-// checkExpiries looks at when, by the clock on the wall, sessions expired (S7): never
-// within a TTL of the first entry of a leader's term, and only those of workers that
-// a fault had silenced, a TTL after their last heartbeat.
+// checkExpiries checks the wall-clock times at which sessions expired (S7). No session may expire
+// within a TTL of the first entry of a leader's term. A session may expire only if a fault hit its
+// worker, and no sooner than a TTL after the last heartbeat.
 func (r *Report) checkExpiries(h *History, log []Entry) {
 	appliedAt := firstApplyTimes(h)
-	termStarts := make(map[uint64]int64) // by term: when its first entry was applied
+	termStarts := make(map[uint64]int64) // when each term's first entry was applied
 	workers := make(map[uint64]string)
 	for _, run := range h.Runs {
 		workers[run.Fence] = run.Worker
 	}
-	opened := make(map[uint64]int64)    // by session
+	opened := make(map[uint64]int64)    // when each session was opened
 	sessions := make(map[uint64]uint64) // session by fence
 	for _, e := range log {
 		when := appliedAt[e.Index]
 		if when == 0 {
-			continue // written before entries had a time
+			continue // the record has no timestamp
 		}
 		if termStarts[e.Term] == 0 {
 			termStarts[e.Term] = when
@@ -43,7 +45,8 @@ func (r *Report) checkExpiries(h *History, log []Entry) {
 			case "assigned":
 				sessions[v.Fence] = v.Session
 			}
-			// An assignment with this cause gives a task back to the worker that had lost it, which may be at any time.
+			// An "assigned" event with this cause returns a task to the worker that had lost it.
+			// That may happen at any time.
 			if v.Cause != "expired" || v.Fence == 0 || v.Kind != "ready" {
 				continue
 			}
@@ -53,7 +56,7 @@ func (r *Report) checkExpiries(h *History, log []Entry) {
 			}
 			worker, ran := workers[v.Fence]
 			if !ran {
-				continue // never begun
+				continue // the attempt never started
 			}
 			if silent, hit := silenceDuration(h.Faults, worker, opened[sessions[v.Fence]], when); !hit {
 				r.add("S7", "entry %d: task %d is taken from %s, whom no fault had hit", e.Index, v.Task, worker)
@@ -64,7 +67,7 @@ func (r *Report) checkExpiries(h *History, log []Entry) {
 	}
 }
 
-// firstApplyTimes returns when each entry was applied by the first master to do so.
+// firstApplyTimes returns, by log index, the earliest time at which any master applied the entry.
 func firstApplyTimes(h *History) map[uint64]int64 {
 	at := make(map[uint64]int64)
 	for _, log := range h.Applied {
@@ -77,13 +80,12 @@ func firstApplyTimes(h *History) map[uint64]int64 {
 	return at
 }
 
-// processEndingFaults are the faults after which a worker's process is another, with another session.
+// processEndingFaults lists the faults after which a worker has a new process and a new session.
 var processEndingFaults = []string{"kill worker", "lose worker"}
 
-// silenceDuration returns for how long a worker had been silent in a session that was opened at
-// one time and expired at another, and whether a fault had hit it at all. A killed
-// process never speaks again in its session; one that was frozen may have, until the
-// newest fault.
+// silenceDuration returns how long a worker had been silent when its session expired, and whether
+// any fault had hit the worker. A killed process sends no further heartbeat in its session. A
+// frozen process may have sent heartbeats until the latest fault.
 func silenceDuration(faults []Fault, worker string, opened, expired int64) (silent time.Duration, hit bool) {
 	for _, f := range faults {
 		if f.Target != worker || f.Start > expired {
@@ -100,8 +102,9 @@ func silenceDuration(faults []Fault, worker string, opened, expired int64) (sile
 	return silent, hit
 }
 
-// silentFrom returns when a worker that a fault hit at start was last able to send a heartbeat:
-// at start, or at the beginning of a partition from which it had not yet returned.
+// silentFrom returns the last time at which a worker could send a heartbeat before a fault hit it
+// at start. That is start, or the start of a partition after which the worker may not have
+// reconnected yet.
 func silentFrom(faults []Fault, worker string, start int64) int64 {
 	for _, f := range faults {
 		if slices.Contains(f.CutOff, worker) && f.Start < start && start <= f.End+int64(maxReconnectDelay) {

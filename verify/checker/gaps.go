@@ -8,11 +8,12 @@ import (
 	"time"
 )
 
-// Gaps are the longest times without an acknowledged change while clients were
-// trying, each around one fault of a kind, in milliseconds and sorted (L3).
+// Gaps holds, for each kind of fault, the longest time without an acknowledged change around each
+// such fault (L3). The times are in milliseconds, and sorted.
 type Gaps map[string][]int64
 
-// findGaps finds them. Clients always try: each makes one call after the other.
+// findGaps computes r.Gaps. It assumes that clients make calls continuously, so a gap means that
+// the cluster was unavailable.
 func (r *Report) findGaps(h *History) {
 	r.Gaps = make(Gaps)
 	var acks []int64
@@ -41,7 +42,7 @@ func (r *Report) findGaps(h *History) {
 	}
 }
 
-// Print writes a line for each kind.
+// Print writes one line of percentiles for each kind of fault.
 func (g Gaps) Print(w io.Writer) {
 	for _, kind := range slices.Sorted(maps.Keys(g)) {
 		all := g[kind]

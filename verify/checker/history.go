@@ -13,18 +13,18 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// Entry is one line of what a master recorded as applied.
+// Entry is a master's record of one applied log entry.
 type Entry struct {
 	Index     uint64         `json:"index"`
 	Term      uint64         `json:"term"`
-	At        int64          `json:"at,omitempty"` // when it was applied, nanoseconds of the machine's clock
+	At        int64          `json:"at,omitempty"` // when the entry was applied, in nanoseconds of the machine's clock
 	Entry     []byte         `json:"entry,omitempty"`
 	NotLeader bool           `json:"not_leader,omitempty"`
 	Results   []model.Result `json:"results,omitempty"`
 	Events    []Event        `json:"events,omitempty"`
 }
 
-// Event is a change of a task by an entry, with the names of the API.
+// Event is a change that an entry made to a task. It uses the names of the API.
 type Event struct {
 	Kind       string `json:"kind"`
 	Cause      string `json:"cause,omitempty"`
@@ -36,36 +36,36 @@ type Event struct {
 	Failures   uint32 `json:"failures,omitempty"`
 	Crashes    uint32 `json:"crashes,omitempty"`
 	RequestID  string `json:"request_id,omitempty"`
-	Intent     string `json:"intent,omitempty"`   // identifies the submit: each intent is for one task
-	Schedule   string `json:"schedule,omitempty"` // that submitted it
-	Child      bool   `json:"child,omitempty"`    // a workflow started it
+	Intent     string `json:"intent,omitempty"`   // identifies the submit, which must create only one task
+	Schedule   string `json:"schedule,omitempty"` // the schedule that submitted the task
+	Child      bool   `json:"child,omitempty"`    // whether a workflow started the task
 }
 
-// The outcome of an operation for its client.
+// The outcomes of an operation, as its client sees them.
 const (
-	OK    = "ok"    // the answer is in Seen
-	Fail  = "fail"  // it certainly did not happen
-	Maybe = "maybe" // it may have happened, then or later
+	OK    = "ok"    // the call succeeded, and the Op has its response
+	Fail  = "fail"  // the call certainly had no effect
+	Maybe = "maybe" // the call may have taken effect, or may do so later
 )
 
-// Op is one call of a client. Times are nanoseconds of one clock of the machine.
+// Op is one call of a client. Times are in nanoseconds of the machine's clock.
 type Op struct {
 	Client  string `json:"client"`
 	Kind    string `json:"kind"` // submit, get, cancel
 	Task    uint64 `json:"task,omitempty"`
-	Request string `json:"request,omitempty"` // submit: its idempotency key
-	Intent  string `json:"intent,omitempty"`  // submit: identifies it, even without a key
+	Request string `json:"request,omitempty"` // submit: the idempotency key
+	Intent  string `json:"intent,omitempty"`  // submit: an identifier, even if there is no key
 	Call    int64  `json:"call"`
 	Return  int64  `json:"return"`
 	Outcome string `json:"outcome"`
 	State   string `json:"state,omitempty"`  // get, cancel: the task's state
-	Result  string `json:"result,omitempty"` // get: the result, if it has succeeded
-	Fence   uint64 `json:"fence,omitempty"`  // get: the attempt that ended it
-	Index   uint64 `json:"index,omitempty"`  // log index in the answer
+	Result  string `json:"result,omitempty"` // get: the result of a succeeded task
+	Fence   uint64 `json:"fence,omitempty"`  // get: the attempt that finished the task
+	Index   uint64 `json:"index,omitempty"`  // the log index in the response
 }
 
-// Run is one execution of a task, from the machine's clock. End is 0 when the
-// execution was cut off.
+// Run is one execution of a task. Its times come from the machine's clock. End is 0 if the
+// execution was interrupted.
 type Run struct {
 	Worker    string `json:"worker"`
 	Task      uint64 `json:"task"`
@@ -75,31 +75,31 @@ type Run struct {
 	Confirmed bool   `json:"confirmed,omitempty"` // a master accepted its completion
 }
 
-// Fault is one thing that the nemesis did.
+// Fault is one fault that the nemesis injected.
 type Fault struct {
 	Kind    string `json:"kind"`
 	Target  string `json:"target"`
 	Start   int64  `json:"start"`
 	End     int64  `json:"end"`
-	Effect  string `json:"effect,omitempty"` // how it was seen to work; "": it was not
+	Effect  string `json:"effect,omitempty"` // the observed effect, or "" if there was none
 	Skipped string `json:"skipped,omitempty"`
-	// CutOff lists the workers that could not reach a majority of the masters meanwhile.
+	// CutOff lists the workers that could not reach a quorum of the masters during the fault.
 	CutOff []string `json:"cut_off,omitempty"`
-	// Unwritable says that a disk was full or failing, so that masters may have dropped output.
+	// Unwritable is set if a disk was full or failing, so that masters may have dropped output.
 	Unwritable bool `json:"unwritable,omitempty"`
 }
 
-// Final is a task as the leader showed it at the end.
+// Final is a task as the leader returned it at the end of the run.
 type Final struct {
 	Task   uint64 `json:"task"`
 	State  string `json:"state"`
 	Result string `json:"result,omitempty"`
-	Gone   bool   `json:"gone,omitempty"` // the leader does not know it
+	Gone   bool   `json:"gone,omitempty"` // the leader did not find the task
 }
 
-// History is all that was recorded of a run.
+// History holds everything that a run has recorded.
 type History struct {
-	Applied map[string][]Entry // by file
+	Applied map[string][]Entry // by file name, without the extension
 	Ops     []Op
 	Runs    []Run
 	Faults  []Fault
@@ -137,8 +137,8 @@ func Load(dir string) (*History, error) {
 		readJSONLines(filepath.Join(dir, "archived.jsonl"), &h.Archived), readJSONLines(filepath.Join(dir, "kept.jsonl"), &h.Kept))
 }
 
-// readJSONLines appends the lines of a file. One that a killed process left without its
-// end is not a line; a file that is not there has none.
+// readJSONLines decodes each line of a file and appends it to into. It ignores an incomplete last
+// line, which a killed process can leave. A missing file counts as empty.
 func readJSONLines[T any](path string, into *[]T) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -152,7 +152,7 @@ func readJSONLines[T any](path string, into *[]T) error {
 	for {
 		text, err := lines.ReadBytes('\n')
 		if err != nil {
-			return nil // the end, perhaps in the middle of a line
+			return nil // end of file, possibly in the middle of a line
 		}
 		var v T
 		if err := json.Unmarshal(text, &v); err != nil {

@@ -5,22 +5,24 @@ import (
 	"slices"
 )
 
-// ArchivedTask is a task that a client saw finish, in a queue that archives it immediately.
+// ArchivedTask is a task that a client saw finish, in a queue that archives finished tasks
+// immediately.
 type ArchivedTask struct {
 	Task     uint64 `json:"task"`
-	Fence    uint64 `json:"fence"`  // of its last attempt
-	Record   string `json:"record"` // a digest of its state, payload, result and error
-	Output   string `json:"output"` // a digest of what its command writes
+	Fence    uint64 `json:"fence"`  // the fencing token of the last attempt
+	Record   string `json:"record"` // a digest of the state, payload, result and error
+	Output   string `json:"output"` // a digest of the output that the task's command writes
 	Start    int64  `json:"start"`
 	End      int64  `json:"end"`
-	Deletion string `json:"deletion,omitempty"` // the outcome of the call that deleted it, if there was one
-	Returned bool   `json:"returned,omitempty"` // a read returned it after that call
+	Deletion string `json:"deletion,omitempty"` // the outcome of the call to delete the task, if any
+	Returned bool   `json:"returned,omitempty"` // a read returned the task after that call
 }
 
-// StoredHistory is the archive, stored output and event log of one master, read while it could not reach the others.
+// StoredHistory is the archive, stored output and event log of one master, read while it could not
+// reach the other masters.
 type StoredHistory struct {
 	Master  string              `json:"master"`
-	Records map[uint64][]string `json:"records"` // by task, once for each time that the archive lists it
+	Records map[uint64][]string `json:"records"` // by task, one digest for each time that the archive lists the task
 	Outputs map[uint64]Output   `json:"outputs"` // by task
 	Events  []LoggedEvent       `json:"events"`
 }
@@ -36,10 +38,10 @@ type LoggedEvent struct {
 	Index uint64 `json:"index"`
 	Task  uint64 `json:"task"`
 	Type  string `json:"type"`
-	Text  string `json:"text,omitempty"` // its error, reason and detail
+	Text  string `json:"text,omitempty"` // the event's error, reason and detail
 }
 
-// CheckStoredHistory is the part of Check that looks at History.Kept.
+// CheckStoredHistory runs only the part of Check that examines History.Kept.
 func CheckStoredHistory(h *History) []Finding {
 	r := &Report{Counts: make(map[string]int)}
 	r.checkStoredHistory(h, r.mergeApplied(h))
@@ -83,13 +85,15 @@ func (r *Report) checkArchived(k StoredHistory, t ArchivedTask, faults []Fault) 
 	}
 }
 
-// eventTypes are the names in the event log of the applied events that are compared, by kind and state.
+// eventTypes maps the kind and state of an applied event to its type in the event log. Only these
+// events are compared.
 var eventTypes = map[string]string{
 	"submitted READY": "created", "assigned RUNNING": "assigned",
 	"finished SUCCEEDED": "completed", "finished DEAD": "dead", "finished CANCELLED": "cancelled",
 }
 
-// checkEventLog checks that a master has those events of the log, in order, and no others of their types (S40).
+// checkEventLog checks that a master's events of the types in eventTypes are exactly those of the
+// Raft log, in the same order (S40). It also checks that the events of deleted tasks have no text.
 func (r *Report) checkEventLog(k StoredHistory, log []Entry, deleted map[uint64]bool) {
 	var want, got []LoggedEvent
 	for _, e := range log {
@@ -102,7 +106,7 @@ func (r *Report) checkEventLog(k StoredHistory, log []Entry, deleted map[uint64]
 	}
 	compared := slices.Collect(maps.Values(eventTypes))
 	for _, v := range k.Events {
-		if deleted[v.Task] && v.Text != "" && v.Type != "trimmed" { // whose reason only names a retention limit
+		if deleted[v.Task] && v.Text != "" && v.Type != "trimmed" { // the reason of a "trimmed" event only names a retention limit
 			r.add("S41", "%s has the text %q in the event %s of the deleted task %d", k.Master, v.Text, v.Type, v.Task)
 		}
 		if v.Text = ""; slices.Contains(compared, v.Type) {

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// mergeApplied makes one log of what all masters applied. At one index all masters must have applied the
-// same bytes in the same term (C2) with the same answers and effects (C1), also
-// when a master applies an entry again after a restart.
+// mergeApplied merges the entries that all masters applied into one log. At each index, all masters
+// must have applied the same bytes in the same term (C2), with the same results and events (C1).
+// That includes entries that a master applies again after a restart.
 func (r *Report) mergeApplied(h *History) []Entry {
 	merged := make(map[uint64]Entry)
 	for _, name := range slices.Sorted(maps.Keys(h.Applied)) {
@@ -46,8 +46,8 @@ func (r *Report) mergeApplied(h *History) []Entry {
 	return log
 }
 
-// canFollow reports whether b can be the next entry that the table sees after a. The
-// first entry of each term is Raft's own, which it does not see.
+// canFollow reports whether b can be the next entry that the state machine sees after a. The first
+// entry of each term is internal to Raft, so the state machine skips its index.
 func canFollow(a, b Entry) bool {
 	return b.Term >= a.Term && b.Index-a.Index-1 <= b.Term-a.Term
 }
@@ -63,7 +63,7 @@ type taskGeneration struct {
 	n    uint32
 }
 
-// scanLog reads the log once, without any model: what must never be seen in it.
+// scanLog checks the invariants that the log's events reveal without a model.
 func (r *Report) scanLog(log []Entry) {
 	finalStates := make(map[taskGeneration]string)
 	cancelled := make(map[taskGeneration]bool)
@@ -111,8 +111,8 @@ func (r *Report) scanLog(log []Entry) {
 	}
 }
 
-// replay carries the log out with the model and compares every answer and the
-// state of every task that an entry touched.
+// replay applies the log to the model. It compares every result, and the state of every task that
+// an entry changed.
 func (r *Report) replay(log []Entry) {
 	if len(log) > 0 && log[0].Index != 1 {
 		r.add("vacuity", "the log begins with entry %d: nobody recorded the ones before", log[0].Index)
@@ -143,7 +143,7 @@ func (r *Report) replay(log []Entry) {
 			return
 		}
 		if !r.agreesWithModel(e, want, m) {
-			return // what follows from a difference is no second one
+			return // later differences would only be consequences of this one
 		}
 	}
 }

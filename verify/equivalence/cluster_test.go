@@ -12,21 +12,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// conditions are what must make no difference.
+// conditions are the circumstances of a run, none of which may change its outcome.
 type conditions struct {
-	large     bool // values are blobs
-	finalized bool // the cluster begins at feature level 5
-	restored  bool // the table is often read from a snapshot, and at times restored from a backup
-	scarce    bool // there is room for few blobs, and at times the disk is low or nearly full
+	large     bool // values are stored as blobs
+	finalized bool // the cluster starts at feature level 5, and is finalized during the run
+	restored  bool // the state is often reloaded from a snapshot, and sometimes restored from a backup
+	scarce    bool // few blobs fit, and the disk is sometimes low or nearly full
 }
 
 const (
 	largeValueBytes = 20_000
-	scarceBlobLimit = 20 // how many fit if room is scarce
+	scarceBlobLimit = 20 // the number of blobs that fit if conditions.scarce is set
 	maxSlots        = 6
 )
 
-// cluster is a state machine with its leader's part of admission.
+// cluster is a single state machine, together with the admission checks of its leader.
 type cluster struct {
 	*testing.T
 	conditions
@@ -35,7 +35,7 @@ type cluster struct {
 	now     int64
 	session uint64
 
-	onEntry func(data []byte, done *fsm.Applied) // nil: nobody watches
+	onEntry func(data []byte, done *fsm.Applied) // if set, called after each entry
 }
 
 const startTime = 1_800_000_000 * fsm.Second
@@ -96,13 +96,15 @@ func (c *cluster) openSession() {
 	c.session = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: open}}).Session.ID
 }
 
-// diskState returns the state of the leader's disk. In each minute with scarce room it is low for 30 s, and nearly full for 15 of them.
+// diskState returns the state of the leader's disk. If conditions.scarce is set, the disk is low
+// for 30 s of each minute, and nearly full for 15 of those seconds.
 func (c *cluster) diskState() (low, exhausted bool) {
 	second := c.now / fsm.Second % 60
 	return c.scarce && second >= 5 && second < 35, c.scarce && second >= 10 && second < 25
 }
 
-// tick lets time pass. Like the leader, it proposes a Tick only if the table asks for one, or the disk has changed.
+// tick advances the time by d. Like the leader, it proposes a Tick only if one is due or the state
+// of the disk has changed.
 func (c *cluster) tick(d int64) {
 	c.now += d
 	low, exhausted := c.diskState()
@@ -117,7 +119,8 @@ func (c *cluster) tick(d int64) {
 	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}})
 }
 
-// restart replaces the table with one that is read from its snapshot, and that keeps its tasks on disk.
+// restart reloads the state machine from its snapshot. The new state machine spills its tasks
+// eagerly.
 func (c *cluster) restart() {
 	var snapshot bytes.Buffer
 	if _, err := c.machine.Snapshot().WriteTo(&snapshot); err != nil {
@@ -131,7 +134,7 @@ func (c *cluster) restart() {
 	c.machine = table
 }
 
-// restoreBackup continues in another cluster.
+// restoreBackup simulates restoring a backup into another cluster, and opens a new session there.
 func (c *cluster) restoreBackup() {
 	c.restart()
 	point := c.machine.RebasePoint()
@@ -141,13 +144,14 @@ func (c *cluster) restoreBackup() {
 	c.openSession()
 }
 
-// wireValue is a payload or a result as a message carries it.
+// wireValue is a payload or result as a message carries it: either inline or as a blob reference.
 type wireValue struct {
 	inline []byte
 	blob   string
 }
 
-// storeValue returns a text as a value, after an upload if values are large. It reports false if there is no room.
+// storeValue converts text to a value. If conditions.large is set, it pads the text and uploads it
+// as a blob. It reports false if there is no capacity for the blob.
 func (c *cluster) storeValue(text string, owner *fsmpb.OpenBlob) (wireValue, bool) {
 	if !c.large {
 		return wireValue{inline: []byte(text)}, true
@@ -160,7 +164,7 @@ func (c *cluster) storeValue(text string, owner *fsmpb.OpenBlob) (wireValue, boo
 	return wireValue{blob: ref}, outcome == fsm.Accepted || outcome == fsm.Existing
 }
 
-// loadValue is the inverse of store. It returns "" for a blob that is gone.
+// loadValue is the inverse of storeValue. It returns "" if the blob has been deleted.
 func (c *cluster) loadValue(v wireValue) string {
 	if v.blob != "" {
 		v.inline = c.machine.ReadBlob(v.blob, 0)
@@ -168,7 +172,7 @@ func (c *cluster) loadValue(v wireValue) string {
 	return string(bytes.TrimSpace(v.inline))
 }
 
-// loadResult returns the result of a task, or "" if its record is gone.
+// loadResult returns the result of a task, or "" if its record has been deleted.
 func (c *cluster) loadResult(id uint64) string {
 	t, _ := c.machine.Task(id)
 	if t == nil {

@@ -11,7 +11,8 @@ import (
 
 var seeds = flag.Uint64("seeds", 6, "how many scenarios each comparison plays")
 
-// compareConditions plays each scenario under two conditions. Answers that begin with ignored, if that is set, may differ.
+// compareConditions runs each scenario under the conditions a and b, and compares the observations.
+// If ignoredPrefix is set, observations that start with it may differ.
 func compareConditions(t *testing.T, a, b conditions, ignoredPrefix string) {
 	isIgnored := func(observation string) bool {
 		return ignoredPrefix != "" && strings.HasPrefix(observation, ignoredPrefix)
@@ -26,7 +27,8 @@ func compareConditions(t *testing.T, a, b conditions, ignoredPrefix string) {
 	}
 }
 
-// The comparisons would also hold if everything went wrong in the same way.
+// The comparisons would also pass if both runs failed in the same way, so this test checks that the
+// scenarios succeed.
 func TestScenariosSucceed(t *testing.T) {
 	for seed := uint64(1); seed <= *seeds; seed++ {
 		s := randomScenario(seed)
@@ -49,7 +51,8 @@ func TestSmallAndLargeValues(t *testing.T) {
 	compareConditions(t, conditions{}, conditions{large: true}, "")
 }
 
-// A child from before the upgrade cannot be deleted while its caller reads its large result.
+// Deletions may differ, because a child task from before the upgrade cannot be deleted while its
+// parent reads its large result.
 func TestNewAndFinalizedCluster(t *testing.T) {
 	compareConditions(t, conditions{large: true}, conditions{large: true, finalized: true}, deletionPrefix)
 }

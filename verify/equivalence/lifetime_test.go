@@ -13,28 +13,30 @@ import (
 
 const (
 	day int64 = 24 * fsm.Hour
-	// A lifetime scenario advances in steps. Tasks are submitted and finish in the first steps.
+	// A lifetime scenario advances in steps. Tasks are submitted and finish during the first
+	// busySteps.
 	stepDuration = 12 * fsm.Hour
 	busySteps    = 8
 	totalSteps   = 250
-	// trialsPerSeed is how many changes of settings a seed stands for.
+	// trialsPerSeed is the number of settings changes that are tested for each seed.
 	trialsPerSeed = 25
 
 	reportTasks  = 8
 	largeReports = 2
-	// With these limits over all queues, the reports are within their queue's share of both.
+	// With these cluster-wide limits, the reports stay within their queue's share of records and
+	// blobs.
 	clusterRecordLimit = 5 * reportTasks
 	clusterBlobLimit   = 10 * largeReports
 )
 
-// reportTask is a task of the queue whose lifetimes are compared.
+// reportTask is a task of the "reports" queue, whose lifetimes the tests compare.
 type reportTask struct {
 	submitStep, finishStep int
 	large                  bool
 	finalState             fsm.State
 }
 
-// lifetimeScenario is what happens to the queue of reports.
+// lifetimeScenario describes the settings and tasks of the "reports" queue.
 type lifetimeScenario struct {
 	settings   *fsmpb.QueueSettings
 	archiveFor int64
@@ -42,17 +44,17 @@ type lifetimeScenario struct {
 	changeStep int
 }
 
-// lifetimeConditions may not shorten any lifetime.
+// lifetimeConditions are circumstances that must not shorten any lifetime.
 type lifetimeConditions struct {
-	change      *fsmpb.Command // of the settings, at changeStep; nil: none
-	neighbours  bool           // other queues use up all room for records and blobs
-	fullArchive bool           // it keeps no large values
+	change      *fsmpb.Command // a settings change to apply at changeStep, or nil
+	neighbours  bool           // other queues use up all capacity for records and blobs
+	fullArchive bool           // the archive drops large values
 }
 
-// lifetimes has the number of steps for which each report was readable, and its payload.
+// lifetimes holds the number of steps for which each report's record and payload were readable.
 type lifetimes struct {
 	records, payloads [reportTasks]int
-	warned            bool // the change was predicted to shorten something
+	warned            bool // the state machine predicted that the change would shorten a lifetime
 }
 
 // More generous settings keep every finished task readable at least as long, and so does any other change that gives no
@@ -88,7 +90,7 @@ func TestLifetimesWithOtherSettings(t *testing.T) {
 	}
 }
 
-// A queue within its share loses nothing to its neighbours (S56).
+// Other queues do not shorten the lifetimes in a queue that stays within its share (S56).
 func TestLifetimesWithGreedyNeighbours(t *testing.T) {
 	for seed := uint64(1); seed <= *seeds*2; seed++ {
 		s := randomLifetimeScenario(rand.New(rand.NewPCG(seed, 56)))
@@ -99,7 +101,8 @@ func TestLifetimesWithGreedyNeighbours(t *testing.T) {
 	}
 }
 
-// The comparisons would also hold if nothing were ever readable.
+// The comparisons would also pass if no task were ever readable, so this test checks known
+// lifetimes.
 func TestLifetimesOfKnownSettings(t *testing.T) {
 	const steps = int(day / stepDuration)
 	for _, tt := range []struct {
@@ -125,6 +128,7 @@ func TestLifetimesOfKnownSettings(t *testing.T) {
 	}
 }
 
+// isAtLeast reports whether no lifetime in l is shorter than its counterpart in other.
 func (l lifetimes) isAtLeast(other lifetimes) bool {
 	for i := range reportTasks {
 		if l.records[i] < other.records[i] || l.payloads[i] < other.payloads[i] {
@@ -136,7 +140,7 @@ func (l lifetimes) isAtLeast(other lifetimes) bool {
 
 func oneOf[T any](rng *rand.Rand, values ...T) T { return values[rng.IntN(len(values))] }
 
-// maybeOneOf returns nil in two of three cases, and otherwise one of the values.
+// maybeOneOf returns nil with a probability of 2/3, and otherwise a random one of the values.
 func maybeOneOf[T any](rng *rand.Rand, values ...T) *T {
 	if rng.IntN(3) > 0 {
 		return nil
@@ -160,7 +164,8 @@ func randomSettings(rng *rand.Rand) *fsmpb.QueueSettings {
 	}
 }
 
-// moreGenerous returns a change that asks for more than the settings give. Its periods exceed all that are drawn.
+// moreGenerous returns a change that only raises the limits in s. Its retention periods exceed all
+// those of randomSettings.
 func moreGenerous(rng *rand.Rand, s *fsmpb.QueueSettings) *fsmpb.QueueSettings {
 	change := &fsmpb.QueueSettings{
 		Retain:          maybeOneOf(rng, 100*day),
@@ -186,14 +191,14 @@ func randomLifetimeScenario(rng *rand.Rand) lifetimeScenario {
 	return s
 }
 
-// archivedRecord is what an archive has of a task.
+// archivedRecord is the simulated archive's record of a task.
 type archivedRecord struct {
 	finishedAt int64
 	limit      int64
 	hasPayload bool
 }
 
-// simulate runs the scenario until every report has expired.
+// simulate runs the scenario until every report has expired, and returns the lifetimes.
 func (s *lifetimeScenario) simulate(t *testing.T, conds lifetimeConditions) (got lifetimes) {
 	c := emptyCluster(t, conditions{large: true})
 	archive := make(map[uint64]archivedRecord)
@@ -246,13 +251,14 @@ func (s *lifetimeScenario) simulate(t *testing.T, conds lifetimeConditions) (got
 	return got
 }
 
-// wouldWarn reports whether a change of settings is predicted to shorten something.
+// wouldWarn reports whether the state machine predicts that a settings change shortens a lifetime.
 func (c *cluster) wouldWarn(change *fsmpb.Command) bool {
 	set := change.GetSetQueue()
 	return set != nil && len(c.machine.ShorteningsOfQueue(set)) > 0
 }
 
-// submitDelayed returns the ID of a new task that no worker gets, or 0 if there is no room for its payload.
+// submitDelayed submits a task with such a long delay that no worker receives it. It returns the
+// task's ID, or 0 if there is no capacity for the payload.
 func (c *cluster) submitDelayed(queue, payload string, large bool) uint64 {
 	spec := &fsmpb.TaskSpec{Queue: queue, Delay: 1000 * day, Payload: []byte(payload)}
 	if large {
@@ -266,7 +272,7 @@ func (c *cluster) submitDelayed(queue, payload string, large bool) uint64 {
 	return c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}}).IDs[0]
 }
 
-// finish brings a delayed task into a final state.
+// finish moves a delayed task to a final state.
 func (c *cluster) finish(id uint64, finalState fsm.State) {
 	var last fsm.Result
 	switch ids := []uint64{id}; finalState {
@@ -288,8 +294,9 @@ func (c *cluster) finish(id uint64, finalState fsm.State) {
 	}
 }
 
-// crowdOut has one neighbour finish more tasks than all queues may keep, and another fill the room for blobs with a backlog.
-// The backlog is cancelled afterwards, so that the reports of the next step find room.
+// crowdOut simulates two greedy queues. One finishes enough tasks to reach the cluster's record
+// limit, and the other fills the blob capacity with a backlog. The backlog is then cancelled, so
+// that the reports of the next step fit.
 func (c *cluster) crowdOut(step int) {
 	c.setQueue("clicks", &fsmpb.QueueSettings{Retain: new(200 * day)})
 	for range clusterRecordLimit {

@@ -20,7 +20,8 @@ const (
 	tickLimitLevel     = 4
 )
 
-// A restart at any entry, with or without the index cache, decides as no restart does (C3).
+// A state machine that restarts at any entry, with or without the index cache, makes the same
+// decisions as one that does not restart (C3).
 func TestUninterruptedAndRestarted(t *testing.T) {
 	for seed := uint64(1); seed <= max(*seeds/6, 1); seed++ {
 		for level := uint32(1); level <= fsm.Level; level++ {
@@ -37,9 +38,9 @@ func TestUninterruptedAndRestarted(t *testing.T) {
 	}
 }
 
-// compareRestarts applies a log to a table that never restarts, and to two that do: one with the index cache, and one
-// without. They restart after one entry in so many, and after every entry that leaves work for a tick. It returns how
-// many restarts have used the cache.
+// compareRestarts applies a log to one state machine that never restarts and to two that do, one
+// with the index cache and one without. They restart every restartInterval entries, and after every
+// entry that leaves work for a tick. It returns the number of restarts that used the cache.
 func compareRestarts(t *testing.T, name string, log []sim.LogEntry, restartInterval int) (cached int) {
 	uninterrupted := fsm.New()
 	masters := []*restartingMaster{newRestartingMaster(true), newRestartingMaster(false)}
@@ -65,7 +66,8 @@ func compareRestarts(t *testing.T, name string, log []sim.LogEntry, restartInter
 	return masters[0].cachedRestarts
 }
 
-// applyAndDescribe applies an entry, and describes its results, its events and the state after it.
+// applyAndDescribe applies an entry, and returns a text that describes its results, its events and
+// the resulting state.
 func applyAndDescribe(t *testing.T, m *fsm.Machine, index uint64, e sim.LogEntry) string {
 	entry, err := fsm.DecodeEntry(e.Data)
 	if err != nil {
@@ -91,7 +93,7 @@ func fullSnapshot(t *testing.T, m *fsm.Machine) []byte {
 	return b.Bytes()
 }
 
-// restartingMaster is a table with the files of its packed tasks.
+// restartingMaster is a state machine together with the files that hold its packed tasks.
 type restartingMaster struct {
 	machine        *fsm.Machine
 	useCache       bool
@@ -99,7 +101,7 @@ type restartingMaster struct {
 	files          []*spoolFile
 }
 
-// spoolFile is a block of packed tasks on disk.
+// spoolFile simulates a file that holds one block of packed tasks.
 type spoolFile struct {
 	*bytes.Reader
 	number uint32
@@ -126,7 +128,7 @@ func (m *restartingMaster) newSpill() *fsm.Spill {
 	return &fsm.Spill{Eager: true, Keep: m.storeBlock, Open: open, Beside: beside}
 }
 
-// restart replaces the table with one that is read from the snapshot that a master writes for itself.
+// restart reloads the state machine from the kind of snapshot that a master writes for itself.
 func (m *restartingMaster) restart(t *testing.T) {
 	state := m.machine.SnapshotWithIndexes()
 	spill := m.newSpill()
@@ -154,15 +156,16 @@ func (m *restartingMaster) restart(t *testing.T) {
 	}
 }
 
-// bulkLog returns a log whose work takes several entries each time: delayed tasks become due, a queue is
-// purged, its retention changes, records and idempotency keys expire, and the cluster is finalized meanwhile.
+// bulkLog returns a log with operations that each take several entries: delayed tasks become due, a
+// queue is purged, its retention changes, and records and idempotency keys expire. With an even
+// seed, the cluster is finalized during the expiry.
 func bulkLog(t *testing.T, level uint32, seed uint64) (log []sim.LogEntry) {
 	rng := rand.New(rand.NewPCG(seed, uint64(level)))
 	c := emptyCluster(t, conditions{})
 	c.onEntry = func(data []byte, _ *fsm.Applied) { log = append(log, sim.LogEntry{Term: 1, Data: data}) }
 	c.finalize(level)
 	perSubmit, tick := 450, new(fsmpb.Tick)
-	if level >= tickLimitLevel { // a limit on ticks lets fewer tasks take as many entries
+	if level >= tickLimitLevel { // with a limit on each tick, fewer tasks need the same number of entries
 		perSubmit = 60
 		tick.Most = 100 + rng.Uint32N(100)
 	}

@@ -14,25 +14,25 @@ const (
 	roundDuration = 500 * fsm.Millisecond
 	maxRounds     = 5000
 	finalizeRound = 15
-	junkRound     = 4 // when the report has its result
+	junkRound     = 4 // by this round the report has its result
 )
 
-// scenarioRun plays a scenario: it is the producers, the worker and the operator.
+// scenarioRun runs a scenario. It acts as the producers, the worker and the operator.
 type scenarioRun struct {
 	*cluster
 	scenario *scenario
 
 	unsubmitted   []submission
-	ids           map[*program]uint64 // of the submitted tasks
+	ids           map[*program]uint64 // the IDs of the submitted tasks
 	attempts      []*attempt
-	notifications []*program // to whom a signal is on its way
-	deadLetters   []uint64   // of the queue junk
+	notifications []*program // the recipients of signals that are not delivered yet
+	deadLetters   []uint64   // the dead tasks of the queue "junk"
 
-	effects      map[string]int  // how often each has happened
-	observations map[string]bool // what handlers and clients have seen
+	effects      map[string]int  // how often each side effect has happened
+	observations map[string]bool // the values and outcomes that handlers and clients have seen
 }
 
-// runScenario returns the effects and answers of a scenario, sorted.
+// runScenario runs a scenario, and returns its effects and observations as sorted lines.
 func runScenario(t *testing.T, s *scenario, c conditions) []string {
 	r := &scenarioRun{
 		cluster: newCluster(t, c), scenario: s, unsubmitted: slices.Clone(s.submissions),
@@ -94,7 +94,8 @@ func (r *scenarioRun) runRound(round int) {
 	}
 }
 
-// fillWithDeadLetters takes all the room that one queue can get.
+// fillWithDeadLetters creates dead tasks until they use all the blob capacity that one queue can
+// get.
 func (r *scenarioRun) fillWithDeadLetters() {
 	for i := range 2 * scarceBlobLimit {
 		id, accepted := r.submit(submission{tasks: []*program{{name: fmt.Sprint("junk", i), queue: junk, hasPayload: true}}})
@@ -105,7 +106,8 @@ func (r *scenarioRun) fillWithDeadLetters() {
 	}
 }
 
-// submitNext submits the first submission that is accepted. The others are tried again later.
+// submitNext tries the remaining submissions until one is accepted. The others are tried again in
+// later rounds.
 func (r *scenarioRun) submitNext() {
 	if low, _ := r.diskState(); low {
 		return
@@ -119,7 +121,7 @@ func (r *scenarioRun) submitNext() {
 	}
 }
 
-// submit returns the ID of the first task.
+// submit sends a submission, and returns the ID of its first task.
 func (r *scenarioRun) submit(s submission) (id uint64, accepted bool) {
 	cmd := new(fsmpb.Submit)
 	for _, p := range s.tasks {
@@ -138,7 +140,8 @@ func (r *scenarioRun) submit(s submission) (id uint64, accepted bool) {
 	return res.IDs[0], res.Outcome == fsm.Accepted
 }
 
-// repeatSubmits sends the idempotency keys again.
+// repeatSubmits submits each task outside a batch again with the same idempotency key, and records
+// the outcome.
 func (r *scenarioRun) repeatSubmits() {
 	for _, s := range r.scenario.submissions {
 		if p := s.tasks[0]; s.callback == nil {
@@ -148,7 +151,8 @@ func (r *scenarioRun) repeatSubmits() {
 	}
 }
 
-// signal reports false if the task of a program is not submitted yet, or waits for its retry.
+// signal sends a signal to the task of a program. It reports false if that task is not submitted
+// yet, or is dead and waits for the operator's retry.
 func (r *scenarioRun) signal(p *program, name string) bool {
 	if t, _ := r.machine.Task(r.ids[p]); t == nil || t.State == fsm.Dead {
 		return false
@@ -158,7 +162,7 @@ func (r *scenarioRun) signal(p *program, name string) bool {
 	return true
 }
 
-// runOperator retries the workflows that are dead, and approves those that wait for it.
+// runOperator retries dead workflows, and approves those that wait for approval.
 func (r *scenarioRun) runOperator() {
 	for _, s := range r.scenario.submissions {
 		p := s.tasks[0]
@@ -177,7 +181,7 @@ func (r *scenarioRun) runOperator() {
 	}
 }
 
-// deletionPrefix marks the answers to deletions.
+// deletionPrefix starts the observations about deletions.
 const deletionPrefix = "deletion of "
 
 func (r *scenarioRun) deleteChildren(p *program, t *fsm.Task) {

@@ -9,27 +9,27 @@ import (
 type action struct {
 	kind      actionKind
 	name      string
-	children  []*program // of a call
-	recipient *program   // whom a notify signals
+	children  []*program // the child tasks of a callAction
+	recipient *program   // the task that a notifyAction signals
 }
 
 type actionKind int
 
 const (
-	stepAction    actionKind = iota // has an effect, and records its result
+	stepAction    actionKind = iota // has a side effect, and records its result
 	callAction                      // runs child tasks, and reads their results
-	sleepAction                     // for a few seconds
-	approveAction                   // waits for the operator, who first deletes the finished children
-	listenAction                    // waits for the notify of another task
-	notifyAction                    // is a step that signals another task
-	failAction                      // ends the attempt, once
+	sleepAction                     // sleeps for a few seconds
+	approveAction                   // waits for a signal from the operator, who first deletes the finished children
+	listenAction                    // waits for another task's notifyAction
+	notifyAction                    // a step that signals another task
+	failAction                      // fails the attempt, once
 	dieAction                       // makes the task DEAD until the operator retries it, once
-	collectAction                   // reads the results of the batch whose callback this is
+	collectAction                   // reads the results of a batch, as its callback
 	publishAction                   // publishes a value
-	answerAction                    // is an approve whose signal the handler answers
+	answerAction                    // like approveAction, but the handler answers the signal
 )
 
-// program is a task with its handler. Its name is its kind.
+// program is a task together with its handler. The program's name is the task's kind.
 type program struct {
 	name, queue string
 	hasPayload  bool
@@ -39,10 +39,10 @@ type program struct {
 // submission is one call of a producer.
 type submission struct {
 	tasks    []*program
-	callback *program // if set, the tasks are a batch
+	callback *program // if set, the tasks form a batch
 }
 
-// scenario is what a seed draws.
+// scenario is the workload that a seed generates.
 type scenario struct {
 	submissions []submission
 	programs    map[string]*program
@@ -67,7 +67,7 @@ func randomScenario(seed uint64) *scenario {
 		}
 		p := s.randomWorkflow(rng, queue, 0)
 		submit(p)
-		if rng.IntN(3) == 0 { // it holds its room until a task runs that was submitted later
+		if rng.IntN(3) == 0 { // the task occupies its capacity until a later task runs
 			p.actions = append(p.actions, action{kind: listenAction, name: "notified"})
 			sender := s.addProgram(queue)
 			sender.actions = []action{{kind: notifyAction, name: "notify", recipient: p}}

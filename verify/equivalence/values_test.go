@@ -6,10 +6,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// requestID is that of every request of the operator.
+// requestID is the request id of all the operator's signals.
 const requestID = "r"
 
-// valueQuery returns the query for what a publish or an answer leaves.
+// valueQuery returns the query that finds the value of a publishAction or answerAction.
 func valueQuery(act action) fsm.ValueQuery {
 	if act.kind == answerAction {
 		return fsm.ValueQuery{Name: act.name, RequestID: requestID}
@@ -17,7 +17,7 @@ func valueQuery(act action) fsm.ValueQuery {
 	return fsm.ValueQuery{Name: act.name}
 }
 
-// publish publishes a value or answers a request. It reports whether the attempt has ended.
+// publish publishes a value or answers a request. It reports whether the attempt is over.
 func (a *attempt) publish(act action, label string) bool {
 	done := &fsmpb.StepDone{Task: a.task.ID, Fence: a.task.Fence, Name: act.name, Publish: 1}
 	switch {
@@ -41,7 +41,7 @@ func (a *attempt) publish(act action, label string) bool {
 	return false
 }
 
-// readValues notes the values and answers of a task that has just succeeded.
+// readValues records the values and answers of a task that has just succeeded.
 func (a *attempt) readValues() {
 	t, _ := a.machine.Task(a.task.ID)
 	for _, act := range a.program.actions {

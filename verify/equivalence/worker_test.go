@@ -10,13 +10,14 @@ import (
 // attempt is a running handler.
 type attempt struct {
 	*scenarioRun
-	task       *fsm.Task // as it was assigned
+	task       *fsm.Task // the task at the time of its assignment
 	program    *program
-	next       int  // the action that it is at
-	effectDone bool // that action has had its effect, and its result waits for room
+	next       int  // the index of the current action
+	effectDone bool // the current action has had its effect, but there was no capacity for its result
 }
 
-// advance replays what is recorded, and does one thing more. It reports whether the attempt has ended.
+// advance replays the recorded actions, and then performs one more. It reports whether the attempt
+// is over.
 func (a *attempt) advance() bool {
 	if t, _ := a.machine.Task(a.task.ID); t.State != fsm.Running {
 		a.sendFailure(&fsmpb.Failure{Error: "stopped"})
@@ -38,7 +39,7 @@ func (a *attempt) findStep(kind fsm.StepKind, name string) *fsm.Step {
 	return a.task.Steps().Find(fsm.StepKey{Kind: kind, Name: name})
 }
 
-// replay reports whether an action is done, and notes the values that it yields.
+// replay reports whether an action is already done, and records the values that it yields.
 func (a *attempt) replay(act action) bool {
 	label := a.program.name + "/" + act.name
 	switch act.kind {
@@ -81,7 +82,7 @@ func (a *attempt) childResult(done *fsm.Step) string {
 	return a.loadValue(wireValue{done.Result, done.Blob}) + done.Error
 }
 
-// perform begins or continues an action, and reports whether the attempt has ended.
+// perform starts or continues an action, and reports whether the attempt is over.
 func (a *attempt) perform(act action) bool {
 	label := a.program.name + "/" + act.name
 	switch act.kind {
@@ -103,7 +104,8 @@ func (a *attempt) perform(act action) bool {
 	return true
 }
 
-// performEffect has an effect, once, and stores its result. Like an SDK, it tries again while there is no room.
+// performEffect counts a side effect and stores its result. It reports false if there is no
+// capacity. Like an SDK, the caller then tries again, which does not repeat the effect.
 func (a *attempt) performEffect(label string) (wireValue, bool) {
 	if !a.effectDone {
 		a.effects[label]++
@@ -166,7 +168,8 @@ func (a *attempt) sendFailure(f *fsmpb.Failure) {
 	a.apply(&fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w", Boot: "b", Items: []*fsmpb.Failure{f}}}})
 }
 
-// toTaskSpec returns the task of a program. It reports false if its payload has no room.
+// toTaskSpec returns the task of a program. It reports false if there is no capacity for the
+// payload.
 func toTaskSpec(p *program, store func(text string) (wireValue, bool)) (*fsmpb.TaskSpec, bool) {
 	spec := &fsmpb.TaskSpec{Queue: p.queue, Kind: p.name, Timeout: new(int64(10 * fsm.Second)), MaxAttempts: new(uint32(10))}
 	if !p.hasPayload {

@@ -12,30 +12,30 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Faults are what is wrong with a disk now. The zero value is a sound one.
+// Faults describes the current faults of a disk. The zero value is a healthy disk.
 type Faults struct {
-	Hang      bool          // no change returns
-	Full      bool          // nothing new finds room; what is written in place does
-	WriteErr  syscall.Errno // what every change fails with; 0: it does not
-	SyncErr   syscall.Errno // what every sync fails with
-	SyncDelay time.Duration // how long every sync takes
+	Hang      bool          // every change and sync blocks
+	Full      bool          // operations that need space fail, but overwriting succeeds
+	WriteErr  syscall.Errno // if not 0, the error of every change
+	SyncErr   syscall.Errno // if not 0, the error of every sync
+	SyncDelay time.Duration // the duration of every sync
 }
 
 // Disk is one mounted directory. Its methods are safe for concurrent use.
 type Disk struct {
 	server *fuse.Server
-	trash  string // holds what was removed and may have to come back
+	trash  string // the directory for removed files that a power cut may restore
 
 	mu            sync.Mutex
 	faultsChanged *sync.Cond
 	faults        Faults
-	hits          int                         // operations that a fault met since it was set
-	seq           int                         // of changes
-	pending       map[uint64]*unsyncedChanges // changes that no sync has made durable, by inode
+	hits          int                         // operations that the faults have affected since the last Set
+	seq           int                         // the sequence number of the latest change
+	pending       map[uint64]*unsyncedChanges // unsynced changes, by inode
 }
 
-// Mount shows backing, a directory that exists, at point, which it creates. The
-// process that mounts must not use files under point itself.
+// Mount mounts the existing directory backing at mountPoint, which it creates. The calling process
+// must not itself use files under mountPoint.
 func Mount(backing, mountPoint string) (*Disk, error) {
 	d := &Disk{trash: backing + ".trash", pending: make(map[uint64]*unsyncedChanges)}
 	d.faultsChanged = sync.NewCond(&d.mu)
@@ -51,12 +51,12 @@ func Mount(backing, mountPoint string) (*Disk, error) {
 	root := &fs.LoopbackRoot{Path: backing, Dev: uint64(st.Dev)}
 	top := &node{LoopbackNode: &fs.LoopbackNode{RootData: root}, disk: d}
 	root.RootNode = top
-	noCache := time.Duration(0) // the kernel asks each time: a power cut changes files behind its back
+	noCache := time.Duration(0) // disables the kernel's caches, because a power cut changes the backing files directly
 	server, err := fs.Mount(mountPoint, top, &fs.Options{
 		MountOptions: fuse.MountOptions{
 			DirectMountStrict: true, FsName: filepath.Base(backing), Name: "faultdisk", DisableXAttrs: true, MaxWrite: 1 << 20,
 			DisabledCapabilities: fuse.CAP_PASSTHROUGH,
-		}, // or the kernel would write to the backing file by itself
+		}, // passthrough would let the kernel write to the backing file directly
 		EntryTimeout: &noCache, AttrTimeout: &noCache, NegativeTimeout: &noCache,
 	})
 	if err != nil {
@@ -76,7 +76,7 @@ func (d *Disk) Close() error {
 	return os.RemoveAll(d.trash)
 }
 
-// Set changes what is wrong with the disk.
+// Set replaces the disk's faults, and resets the count of Hits.
 func (d *Disk) Set(f Faults) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,14 +84,15 @@ func (d *Disk) Set(f Faults) {
 	d.faultsChanged.Broadcast()
 }
 
-// Hits returns how many operations met the faults that were set last.
+// Hits returns the number of operations that the faults have affected since the last call of Set.
 func (d *Disk) Hits() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.hits
 }
 
-// injectFault lets an operation of that sort meet what is wrong with the disk.
+// injectFault applies the current faults to an operation. It may block, and returns the error with
+// which the operation must fail, or 0.
 func (d *Disk) injectFault(o operationKind) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -123,11 +124,11 @@ func (d *Disk) injectFault(o operationKind) syscall.Errno {
 	return errno
 }
 
-// operationKind is a sort of change.
+// operationKind classifies an operation by the faults that can affect it.
 type operationKind int
 
 const (
-	opModify operationKind = iota // in place
-	opGrow                        // it needs room
+	opModify operationKind = iota // changes data in place
+	opGrow                        // needs free space
 	opSync
 )

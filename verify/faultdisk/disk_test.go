@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// mount returns a disk and the directory that it is seen at.
+// mount returns a new disk and its mount point. It skips the test if mounting is not possible.
 func mount(t *testing.T) (*Disk, string) {
 	t.Helper()
 	backing, point := filepath.Join(t.TempDir(), "disk"), t.TempDir()
@@ -45,7 +45,8 @@ func cutPower(t *testing.T, d *Disk) int {
 	return lost
 }
 
-// dirContents reads all files of a directory: name=content, in order.
+// dirContents lists a directory in order, with "name=content" for a file and "name/" for a
+// subdirectory.
 func dirContents(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)

@@ -1,13 +1,13 @@
-// Package faultdisk is a directory on a disk that goes wrong when told to: it loses
-// at a power cut what was written and not synced, it fails, hangs, fills up or
-// becomes slow, under real processes that do not know.
+// Package faultdisk provides a directory on a simulated faulty disk, for use by real, unmodified
+// processes. On request, the disk loses unsynced writes in a power cut, fails, hangs, fills up or
+// becomes slow.
 //
-// It is a FUSE file system that passes everything on to another directory. What it
-// changes there it can take back: for each change it remembers what was before until
-// the file, or the directory of a name, is synced. A power cut takes back, newest
-// first, what is still remembered. So it loses more than most disks would: a name
-// without a sync of its directory is gone, also when the file was synced.
+// It is a FUSE file system that forwards all operations to a backing directory. It keeps an undo
+// record of each change until the file is synced or, for a change of a directory entry, until the
+// directory is synced. A power cut applies the remaining undo records, newest first. It therefore
+// loses more than most real disks would: a new file disappears unless its directory was synced,
+// even if the file itself was.
 //
-// It needs /dev/fuse and the right to mount, which a process in a mount namespace of
-// its own has.
+// The package needs /dev/fuse and permission to mount, which a process has in its own mount
+// namespace.
 package faultdisk

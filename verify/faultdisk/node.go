@@ -11,18 +11,18 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node is a file or a directory. What only reads is the loopback's.
+// node is a file or directory. The embedded LoopbackNode handles the read-only operations.
 type node struct {
 	*fs.LoopbackNode
 	disk *Disk
 }
 
-// WrapChild makes nodes of what the loopback finds and makes.
+// WrapChild wraps each node that the loopback file system looks up or creates.
 func (n *node) WrapChild(_ context.Context, child fs.InodeEmbedder) fs.InodeEmbedder {
 	return &node{LoopbackNode: child.(*fs.LoopbackNode), disk: n.disk}
 }
 
-// path is where the node lies in the backing directory.
+// path returns the node's path in the backing directory.
 func (n *node) path() string { return filepath.Join(n.RootData.Path, n.Path(n.Root())) }
 
 func (n *node) inode() uint64 { return n.StableAttr().Ino }
@@ -44,14 +44,14 @@ func (n *node) Write(ctx context.Context, f fs.FileHandle, data []byte, off int6
 	return wrote, errno
 }
 
-// Writev is Write of a request that came in pieces.
+// Writev is Write for data that is split into several buffers.
 func (n *node) Writev(ctx context.Context, f fs.FileHandle, pieces [][]byte, off int64) (uint32, syscall.Errno) {
 	return n.Write(ctx, f, slices.Concat(pieces...), off)
 }
 
-// Fsync makes a file's content, or a directory's names, durable.
+// Fsync makes a file's content, or a directory's entries, durable.
 func (n *node) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
-	lastSeq, size := n.disk.beginSync(n) // what changes while the sync is under way is not in it
+	lastSeq, size := n.disk.beginSync(n) // the sync does not cover changes made while it runs
 	if errno := n.disk.injectFault(opSync); errno != 0 {
 		return errno
 	}
@@ -59,7 +59,7 @@ func (n *node) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	return 0
 }
 
-// Allocate gives a file blocks.
+// Allocate allocates blocks for a file.
 func (n *node) Allocate(ctx context.Context, f fs.FileHandle, off, length uint64, mode uint32) syscall.Errno {
 	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return errno
@@ -69,7 +69,8 @@ func (n *node) Allocate(ctx context.Context, f fs.FileHandle, off, length uint64
 	})
 }
 
-// Setattr changes a file's size, mode or times; of these only the size counts.
+// Setattr changes a file's size, mode or times. Only changes of the size are subject to faults and
+// power cuts.
 func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
 	set := func() syscall.Errno { return n.LoopbackNode.Setattr(ctx, f, in, out) }
 	to, resizes := in.GetSize()
@@ -90,7 +91,8 @@ func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn,
 	return n.disk.changeFile(n, min(int64(to), old), max(int64(to), old)-min(int64(to), old), set)
 }
 
-// OpendirHandle opens a directory whose sync is the node's, not the backing one's.
+// OpendirHandle opens a directory. The handle has no sync method, so a sync reaches node.Fsync
+// instead of the backing directory.
 func (n *node) OpendirHandle(ctx context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	h, mode, errno := n.LoopbackNode.OpendirHandle(ctx, flags)
 	if errno != 0 {
@@ -107,12 +109,12 @@ type dirReader interface {
 
 type dirHandle struct{ dirReader }
 
-// CopyFileRange is not offered: programs then read and write.
+// CopyFileRange is not supported, so programs fall back to reading and writing.
 func (n *node) CopyFileRange(context.Context, fs.FileHandle, uint64, *fs.Inode, fs.FileHandle, uint64, uint64, uint64) (uint32, syscall.Errno) {
 	return 0, syscall.ENOSYS
 }
 
-// Open opens a file, and cuts it off first if told to.
+// Open opens a file, and truncates it if flags has O_TRUNC.
 func (n *node) Open(ctx context.Context, flags uint32) (f fs.FileHandle, mode uint32, errno syscall.Errno) {
 	if flags&syscall.O_TRUNC == 0 {
 		return n.LoopbackNode.Open(ctx, flags)
@@ -131,7 +133,7 @@ func (n *node) Open(ctx context.Context, flags uint32) (f fs.FileHandle, mode ui
 	return f, mode, errno
 }
 
-// Create makes a file.
+// Create creates a file.
 func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (in *fs.Inode, f fs.FileHandle, fuseFlags uint32, errno syscall.Errno) {
 	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return nil, nil, 0, errno
@@ -143,7 +145,7 @@ func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out 
 	return in, f, fuseFlags, errno
 }
 
-// Mkdir makes a directory.
+// Mkdir creates a directory.
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (in *fs.Inode, errno syscall.Errno) {
 	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return nil, errno
@@ -155,7 +157,7 @@ func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.En
 	return in, errno
 }
 
-// Link gives a file one more name.
+// Link creates a hard link.
 func (n *node) Link(ctx context.Context, target fs.InodeEmbedder, name string, out *fuse.EntryOut) (in *fs.Inode, errno syscall.Errno) {
 	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return nil, errno
@@ -167,7 +169,7 @@ func (n *node) Link(ctx context.Context, target fs.InodeEmbedder, name string, o
 	return in, errno
 }
 
-// Unlink removes a file's name.
+// Unlink removes a file's directory entry.
 func (n *node) Unlink(ctx context.Context, name string) syscall.Errno {
 	if errno := n.disk.injectFault(opModify); errno != 0 {
 		return errno
@@ -191,8 +193,8 @@ func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno {
 	})
 }
 
-// Rename gives a file or a directory another name, which another file may have had.
-// It is durable when the directory of the new name is synced.
+// Rename renames a file or directory, and replaces any file that has the new name. The change is
+// durable once the destination directory is synced.
 func (n *node) Rename(ctx context.Context, name string, parent fs.InodeEmbedder, newName string, flags uint32) syscall.Errno {
 	to, ok := parent.(*node)
 	if !ok || flags != 0 {
@@ -220,7 +222,7 @@ func (n *node) Rename(ctx context.Context, name string, parent fs.InodeEmbedder,
 	}, trashPath)
 }
 
-// Statfs says how much room there is.
+// Statfs reports the free space, which is 0 while Faults.Full is set.
 func (n *node) Statfs(ctx context.Context, out *fuse.StatfsOut) syscall.Errno {
 	errno := n.LoopbackNode.Statfs(ctx, out)
 	n.disk.mu.Lock()

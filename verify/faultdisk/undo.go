@@ -12,24 +12,25 @@ import (
 	"syscall"
 )
 
-// unsyncedChanges are the changes of one inode that no sync has made durable yet.
+// unsyncedChanges holds the changes of one inode that are not durable yet.
 type unsyncedChanges struct {
-	file       *os.File // the inode, by whatever name it has then
+	file       *os.File // the open inode, which stays valid across renames
 	isDir      bool
-	syncedSize int64 // of a file when it was synced last: what lies behind is new
-	lastSeq    int   // number of the newest change
+	syncedSize int64 // the file's size at its last sync; later bytes are new
+	lastSeq    int   // the sequence number of the latest change
 	changes    []undoRecord
 }
 
-// undoRecord takes one change back.
+// undoRecord reverts one change.
 type undoRecord struct {
 	seq       int
 	apply     func() error
-	trashPath string // a file in the trash that the change may still need, "" for none
-	isData    bool   // of a file's content, of which a power cut may leave a part
+	trashPath string // a file in the trash that apply needs, or ""
+	isData    bool   // the change is to a file's content, so it may survive a torn power cut
 }
 
-// unsyncedLocked returns an inode's pending changes. Called with mu held.
+// unsyncedLocked returns an inode's unsynced changes, and starts to track the inode if necessary.
+// The caller must hold d.mu.
 func (d *Disk) unsyncedLocked(n *node) (*unsyncedChanges, error) {
 	if p := d.pending[n.inode()]; p != nil {
 		return p, nil
@@ -51,8 +52,7 @@ func (d *Disk) unsyncedLocked(n *node) (*unsyncedChanges, error) {
 	return p, nil
 }
 
-// changeFile does what changes length bytes of a file from off on, after having
-// remembered them.
+// changeFile saves length bytes of a file at offset off, and then calls do, which changes them.
 func (d *Disk) changeFile(n *node, off, length int64, do func() syscall.Errno) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -64,7 +64,7 @@ func (d *Disk) changeFile(n *node, off, length int64, do func() syscall.Errno) s
 	p.lastSeq = d.seq
 	if length = min(length, p.syncedSize-off); length > 0 {
 		old := make([]byte, length)
-		read, err := p.file.ReadAt(old, off) // less if it was cut off already, and remembered then
+		read, err := p.file.ReadAt(old, off) // reads less after a truncation, which has already saved the rest
 		if err != nil && err != io.EOF {
 			return toErrno(err)
 		}
@@ -77,8 +77,9 @@ func (d *Disk) changeFile(n *node, off, length int64, do func() syscall.Errno) s
 	return do()
 }
 
-// changeDir does what changes the names in a directory; take takes it back, wherever
-// the directory is then.
+// changeDir calls do, which changes the entries of a directory, and records undo as the way to
+// revert that. undo receives a path that leads to the directory even after a rename. trashPaths may
+// name one file in the trash that undo needs.
 func (d *Disk) changeDir(dir *node, undo func(dir string) error, do func() syscall.Errno, trashPaths ...string) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -101,7 +102,7 @@ func (d *Disk) changeDir(dir *node, undo func(dir string) error, do func() sysca
 	return 0
 }
 
-// linkInTrash gives a file that is about to lose its name one in the trash.
+// linkInTrash hard-links a file into the trash before it is unlinked, and returns the new path.
 func (d *Disk) linkInTrash(path string) (string, syscall.Errno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -110,16 +111,17 @@ func (d *Disk) linkInTrash(path string) (string, syscall.Errno) {
 	return trashPath, toErrno(os.Link(path, trashPath))
 }
 
-// beginSync returns what a sync of an inode that begins now makes durable: changes up to
-// a number, and a size.
+// beginSync returns the state that a sync of an inode makes durable if it starts now: the sequence
+// number of the latest change, and the file's size.
 func (d *Disk) beginSync(n *node) (lastSeq int, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	size, _ = fileSize(n.path()) // a file without a name is lost anyway
+	size, _ = fileSize(n.path()) // an unlinked file is lost anyway
 	return d.seq, size
 }
 
-// finishSync makes an inode's changes up to a mark durable.
+// finishSync discards the undo records of an inode up to lastSeq, which makes those changes
+// durable. It takes the results of beginSync.
 func (d *Disk) finishSync(inode uint64, lastSeq int, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -141,9 +143,8 @@ func (d *Disk) finishSync(inode uint64, lastSeq int, size int64) {
 	}
 }
 
-// PowerCut takes back what was not synced, all of it or, if torn, of what was
-// written to files a random part. It returns how many changes were lost. No process
-// may use the disk meanwhile.
+// PowerCut reverts all unsynced changes. If torn is set, a random part of the writes to files
+// survives. It returns the number of lost changes. No process may use the disk during the call.
 func (d *Disk) PowerCut(torn bool) (lost int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -159,7 +160,7 @@ func (d *Disk) PowerCut(torn bool) (lost int, err error) {
 			continue
 		}
 		lost++
-		if err := u.apply(); err != nil && !errors.Is(err, fs.ErrNotExist) { // its directory may be gone for good
+		if err := u.apply(); err != nil && !errors.Is(err, fs.ErrNotExist) { // the change's directory may be permanently deleted
 			errs = append(errs, fmt.Errorf("take back change %d: %w", u.seq, err))
 		}
 	}

@@ -6,20 +6,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 5 on a worker may keep the handler of a suspended task alive (S45).
+// keptHandler is a task's record of its kept handler. From feature level 5 on, a worker may keep
+// the handler of a suspended task in memory (S45).
 
 type keptHandler struct {
-	fence, session uint64 // the attempt that was suspended so
-	resumableFence uint64 // an attempt whose handler can continue
-	reserved       bool   // to that session
+	fence, session uint64 // the attempt that was suspended with its handler kept, and its session
+	resumableFence uint64 // an attempt whose handler has reported that it can continue
+	reserved       bool   // the task is reserved for that session
 
-	// From level 6 on.
-	droppedFence, settledFence uint64 // attempts whose handlers are no longer in memory, and have no work left
-	replayAt                   int64  // when the task is replayed in case that work was lost; 0: never
-	replayLimit                int64  // the time until which replayAt is put off, for as long as the session exists
+	// The remaining fields are used from level 6 on.
+	droppedFence, settledFence uint64 // an attempt whose handler is no longer in memory, and one whose handler has no work left
+	replayAt                   int64  // when the task is replayed in case the handler's unfinished work was lost; 0: never
+	replayLimit                int64  // replayAt is postponed up to this time while the session exists
 }
 
-// keptAttempt returns the attempt whose handler is alive, which can only be the last that has ended.
+// keptAttempt returns the task's last finished attempt, and reports whether its handler is still
+// kept. No earlier attempt can have a kept handler.
 func (t *Task) keptAttempt() (pastAttempt, bool) {
 	if len(t.pastAttempts) == 0 {
 		return pastAttempt{}, false
@@ -28,7 +30,8 @@ func (t *Task) keptAttempt() (pastAttempt, bool) {
 	return last, last.fence == t.handler.fence && last.fence != t.handler.droppedFence
 }
 
-// wakeOrReserve makes a suspended task ready, but first gives the worker that has its handler a while to take it.
+// wakeOrReserve makes a suspended task ready. If an available worker has kept the handler, it first
+// reserves the task for that worker for a short time.
 func (m *Machine) wakeOrReserve(t *Task) {
 	_, isKept := t.keptAttempt()
 	t.handler.replayAt = 0
@@ -46,7 +49,8 @@ func (t *Task) wake() {
 	t.handler.replayAt = 0
 }
 
-// wakeWithoutEvent is rouse when no wait has ended. A replay then queues like a new task.
+// wakeWithoutEvent is wakeOrReserve for a task of which no wait has finished. If the task needs a
+// replay, it moves to the back of its queue.
 func (m *Machine) wakeWithoutEvent(t *Task) {
 	if _, isKept := t.keptAttempt(); !isKept {
 		t.Eligible = m.now
@@ -54,7 +58,8 @@ func (m *Machine) wakeWithoutEvent(t *Task) {
 	m.wakeOrReserve(t)
 }
 
-// recordSuspendedHandler notes how a running attempt describes the handler that it suspends.
+// recordSuspendedHandler records the state in which a running attempt leaves its handler when it
+// suspends.
 func (m *Machine) recordSuspendedHandler(t *Task, h *fsmpb.SuspendedHandler) {
 	t.handler.fence, t.handler.session = t.Fence, t.Session
 	if !h.GetKept() {
@@ -66,12 +71,12 @@ func (m *Machine) recordSuspendedHandler(t *Task, h *fsmpb.SuspendedHandler) {
 	}
 }
 
-// postponeReplay sets the time of a replay, at most 75 s ahead.
+// postponeReplay sets the time of the replay to replayLimit, but at most 75 s ahead.
 func (m *Machine) postponeReplay(t *Task) {
 	t.handler.replayAt = min(t.handler.replayLimit, m.now+75e9)
 }
 
-// wakeReserved makes up to n tasks ready that wait for a session.
+// wakeReserved makes up to n of the tasks that are reserved for a session ready, oldest first.
 func (m *Machine) wakeReserved(s *session, n int) {
 	var reserved []*Task
 	for _, t := range m.live {
@@ -86,7 +91,7 @@ func (m *Machine) wakeReserved(s *session, n int) {
 	}
 }
 
-// applyHandlerReport answers a worker that reports on a suspended handler.
+// applyHandlerReport applies a worker's report about a suspended handler, and returns the outcome.
 func (m *Machine) applyHandlerReport(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
 	t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 	if t == nil || outcome == "UNKNOWN_TASK" {

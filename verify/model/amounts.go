@@ -2,10 +2,10 @@ package model
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// maxOvertakeTime is how long tasks that need less may start before one that comes first and does not fit.
+// maxOvertakeTime is how long smaller tasks may overtake an earlier task that does not fit.
 const maxOvertakeTime = minute
 
-// resources are what a task needs, or a session has, by name.
+// resources maps resource names to the amounts that a task needs or a session has.
 type resources map[string]uint64
 
 func toResources(in []*fsmpb.Amount) resources {
@@ -18,7 +18,7 @@ func toResources(in []*fsmpb.Amount) resources {
 	return out
 }
 
-// covers reports whether there is enough for a task.
+// covers reports whether a has at least the needed amount of every resource.
 func (a resources) covers(needs resources) bool {
 	for name, n := range needs {
 		if a[name] < n {
@@ -28,7 +28,7 @@ func (a resources) covers(needs resources) bool {
 	return true
 }
 
-// minus returns what is left after some is taken; there may be less than that.
+// minus subtracts taken from a. No amount falls below 0.
 func (a resources) minus(taken resources) resources {
 	left := make(resources)
 	for name, n := range a {
@@ -37,11 +37,11 @@ func (a resources) minus(taken resources) resources {
 	return left
 }
 
-// freeResources is what the session's attempts leave of what it has.
+// freeResources returns the session's resources that no attempt or stuck handler uses.
 func (m *Machine) freeResources(s *session) resources { return s.resources.minus(m.takenResources(s)) }
 
-// usableResources is what a session would have for a task if all others in it had ended: handlers that do not
-// return keep theirs.
+// usableResources returns the resources that a session would have free if all its attempts
+// finished. Stuck handlers do not release theirs.
 func (m *Machine) usableResources(s *session) resources {
 	if len(s.stuck) == 0 {
 		return s.resources
@@ -49,7 +49,7 @@ func (m *Machine) usableResources(s *session) resources {
 	return s.resources.minus(m.stuckResources(s))
 }
 
-// takenResources is what the session's attempts take, and those that it has lost but whose handlers do not return.
+// takenResources returns the resources that the session's attempts and its stuck handlers use.
 func (m *Machine) takenResources(s *session) resources {
 	taken := m.stuckResources(s)
 	for _, t := range m.heldTasks(s) {
@@ -60,6 +60,8 @@ func (m *Machine) takenResources(s *session) resources {
 	return taken
 }
 
+// stuckResources returns the resources of the stuck handlers whose attempts the session no longer
+// holds.
 func (m *Machine) stuckResources(s *session) resources {
 	stuck, held := make(resources), make(map[uint64]bool)
 	if len(s.stuck) == 0 {
@@ -78,8 +80,9 @@ func (m *Machine) stuckResources(s *session) resources {
 	return stuck
 }
 
-// setStuck notes which handlers do not return. Of those that the session still holds it is known what
-// they took.
+// setStuck records the fencing tokens of the handlers that do not return. If the session still
+// holds such an attempt, setStuck also records its resources and GPUs, which stay in use after the
+// attempt is lost.
 func (m *Machine) setStuck(s *session, fences []uint64) {
 	needs, gpus := make(map[uint64]resources), make(map[uint64][]uint32)
 	for _, fence := range fences {
@@ -93,9 +96,10 @@ func (m *Machine) setStuck(s *session, fences []uint64) {
 	s.stuck, s.stuckNeeds, s.stuckGPUs = fences, needs, gpus
 }
 
-// startFilter returns which tasks may start beside what the session runs. If the first of those that need
-// amounts does not fit, smaller ones go on for a while. Then one session of the queue makes room for
-// it, and starts only tasks that need nothing.
+// startFilter returns a predicate for the tasks that may start alongside the session's running
+// tasks. If the first task that needs resources does not fit, smaller tasks overtake it for
+// maxOvertakeTime. Then one session of the queue is reserved for it, and starts only tasks that
+// need no resources. From level 4 on, startFilterWithReservation decides instead.
 func (m *Machine) startFilter(s *session) func(*Task) bool {
 	if m.level >= 4 {
 		return m.startFilterWithReservation(s)
@@ -119,10 +123,10 @@ func (m *Machine) hasReservedSession(queue string) bool {
 	return false
 }
 
-// checkResources: no session holds more than it has (S9), unless its process has said since that it has
-// less.
+// checkResources checks that no session uses more resources than it has (S9). A session is exempt
+// while its excess is due to its worker having reported fewer resources.
 func (m *Machine) checkResources() {
-	usesResources := make(map[uint64]bool) // the sessions that hold a task which needs something
+	usesResources := make(map[uint64]bool) // the sessions that hold a task that needs resources
 	for _, t := range m.live {
 		if len(t.needs) > 0 && t.isHeld() {
 			usesResources[t.Session] = true

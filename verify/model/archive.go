@@ -9,17 +9,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 6 on, a retry can bring archived records back (ArchivedTasks in snapshot.proto). The model takes only
-// their ids and numbers from the command, and loads what it has removed itself.
+// From feature level 6 on, a retry can load archived records back into the state (ArchivedTasks in
+// snapshot.proto). The model takes only their ids and numbers from the command, and loads its own
+// copies of the removed records.
 
-// archive is what the model remembers of removed records.
+// archive holds the model's copies of removed records.
 type archive struct {
-	records map[uint64]*Task    // the latest of each task that retention has removed, unless it was deleted since
-	loaded  map[archivedID]bool // those that a retry has loaded
-	callers map[uint64]*Task    // that the command being applied has brought
+	// the latest record of each task that retention has removed, unless the task was deleted later
+	records map[uint64]*Task
+	loaded  map[archivedID]bool // the records that a retry has loaded
+	callers map[uint64]*Task    // the archived parents that the current command carries
 }
 
-// archivedID identifies a record.
+// archivedID identifies a record in the archive.
 type archivedID struct {
 	task, number uint64
 	succeeded    bool
@@ -34,7 +36,8 @@ func (a *archive) eraseQueue(name string) {
 	maps.DeleteFunc(a.records, func(_ uint64, t *Task) bool { return t.Queue == name })
 }
 
-// currentRecord returns a copy of the record that a command has brought, or nil if it is outdated.
+// currentRecord returns the model's copy of a record that a command carries, or nil if the carried
+// record is outdated.
 func (a *archive) currentRecord(carried *fsmpb.ArchivedTask) *Task {
 	if t := a.records[carried.GetTask().GetId()]; t != nil && !a.loaded[toArchivedID(carried)] {
 		return new(*t)
@@ -42,7 +45,7 @@ func (a *archive) currentRecord(carried *fsmpb.ArchivedTask) *Task {
 	return nil
 }
 
-// retryArchived is retryByID for a command that brings records.
+// retryArchived is retryByID for a command that carries archived records.
 func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
 	complete := m.claimForLeader(c.GetArchivedBlobs())
 	if !complete && m.tasks[id] == nil {
@@ -93,7 +96,8 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 	return outcome, cause
 }
 
-// claimForLeader reports whether blobs exist, whoever has uploaded them, and then ends their deadlines.
+// claimForLeader reports whether all the blobs exist, regardless of their uploader. If so, it
+// clears their deadlines.
 func (m *Machine) claimForLeader(blobs []string) bool {
 	if slices.ContainsFunc(blobs, func(ref string) bool { return m.blob(ref) == nil }) {
 		return false
@@ -102,7 +106,7 @@ func (m *Machine) claimForLeader(blobs []string) bool {
 	return true
 }
 
-// blobsAfterRetry returns those of a task's blobs that a retry keeps.
+// blobsAfterRetry returns the task's blobs that a retry keeps.
 func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
 	after := *t
 	after.ResultBlob = ""
@@ -118,7 +122,7 @@ func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
 	return after.blobs()
 }
 
-// loadArchived adds a removed record again.
+// loadArchived adds a removed record to the state again, and returns the outcome.
 func (m *Machine) loadArchived(t *Task, blobs []string) string {
 	switch {
 	case t.broadcast != nil || t.Of != 0:
@@ -139,7 +143,8 @@ func (m *Machine) loadArchived(t *Task, blobs []string) string {
 	return "ACCEPTED"
 }
 
-// assumeAbsentParentsFailed has the absent parents of a loaded task count as failed.
+// assumeAbsentParentsFailed marks the parents of a loaded task as failed if they have no record,
+// unless the task has succeeded or runs regardless of their outcome.
 func (m *Machine) assumeAbsentParentsFailed(t *Task) {
 	for _, id := range t.parents {
 		if m.tasks[id] == nil && t.State != Succeeded && !t.afterRun {
@@ -148,7 +153,8 @@ func (m *Machine) assumeAbsentParentsFailed(t *Task) {
 	}
 }
 
-// missingTask returns the first absent task that the retry of a loaded one needs, or 0.
+// missingTask returns the first task that the retry of the loaded task t needs and that has no
+// record, or 0.
 func (m *Machine) missingTask(t *Task, c *fsmpb.Retry, loaded map[uint64]archivedID) uint64 {
 	if t.State == Succeeded {
 		return 0

@@ -16,15 +16,15 @@ func (m *Machine) assign(c *fsmpb.Assign) Result {
 	return Result{Outcome: "ACCEPTED", Got: append(m.startTarget(s), m.startTasks(s, int(c.GetN()))...)}
 }
 
-// startTasks assigns up to n tasks to a session: each time the first of all that may start there
-// (S9). A task that was lost with several workers only runs alone: a session that holds nothing
-// takes it. One of the busy sessions gets nothing more until it is empty; the others continue with
-// the next tasks.
+// startTasks assigns up to n tasks to a session, each time choosing the first task that may start
+// there (S9). A task that has crashed soloAfter times must run alone, so only an empty session
+// takes it. To become empty, one busy session stops taking tasks, while the other sessions continue
+// with the next tasks.
 func (m *Machine) startTasks(s *session, n int) []Grant {
 	var grants []Grant
 	for first := true; len(grants) < n; first = false {
 		held := m.heldTasks(s)
-		busy := m.countStuckSlots(s) // a target takes no slot
+		busy := m.countStuckSlots(s) // a broadcast's target takes no slot
 		for _, t := range held {
 			if t.Of == 0 {
 				busy++
@@ -62,7 +62,7 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
 			break
 		}
-		if expiry := t.expiryTime(); expiry != 0 && expiry <= m.now { // due, only not yet ticked
+		if expiry := t.expiryTime(); expiry != 0 && expiry <= m.now { // expired, but no tick has processed it yet
 			m.expire(t)
 			continue
 		}
@@ -82,7 +82,8 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 	return grants
 }
 
-// nextSoloTask returns the first of the tasks that must run alone and that nothing in their queue precedes.
+// nextSoloTask returns the first task that must run alone and that no other startable task of its
+// queue precedes.
 func (m *Machine) nextSoloTask(s *session, mayStart func(*Task) bool) (best *Task) {
 	for _, q := range s.queues {
 		solo := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= soloAfter })
@@ -94,13 +95,13 @@ func (m *Machine) nextSoloTask(s *session, mayStart func(*Task) bool) (best *Tas
 	return best
 }
 
-// nextTask returns the next task for a session among those that match: the first of each lane, of
-// these the first of each queue, and of these the one that comes first.
+// nextTask returns the matching task that a session would start next, or nil. It picks the first
+// task of each lane, then the first of these in each queue, and then the first among the queues.
 func (m *Machine) nextTask(s *session, match func(*Task) bool) *Task {
 	return m.nextTaskWith(s, match, func(t *Task, running runningCounts) bool { return m.canStart(s, t, running) })
 }
 
-// nextTaskWith is first for other conditions than those of a start right now.
+// nextTaskWith is nextTask with a custom check in place of Machine.canStart.
 func (m *Machine) nextTaskWith(s *session, match func(*Task) bool, canStart func(*Task, runningCounts) bool) (best *Task) {
 	heads := make(map[lane]*Task)
 	running, keyHeads := m.countRunning(), m.keyHeads()
@@ -135,9 +136,10 @@ func (m *Machine) comesAfterInLane(b, a *Task) bool {
 	return m.precedesInQueue(a, b)
 }
 
-// precedesInQueue is the order of a queue: by priority, then by place, then by id. With ageing, a step of
-// priority is worth a time of waiting: a task that is older by that time, or more, comes first.
-// Where keys take turns, these come in place of the tasks' places.
+// precedesInQueue reports whether a comes before b in their queue. The order is by priority, then
+// by eligible time, then by id. With ageing, one step of priority is worth a fixed waiting time, so
+// a task that is older by at least that time comes first. In a queue with fair sharing, the next
+// turn of the task's key replaces the eligible time.
 func (m *Machine) precedesInQueue(a, b *Task) bool {
 	if m.queues[a.Queue].settings.GetShare() {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), m.keyTurn(a).compare(m.keyTurn(b)), byID(a, b)) < 0
@@ -151,8 +153,9 @@ func (m *Machine) precedesInQueue(a, b *Task) bool {
 
 func byEligibleTime(a, b *Task) int { return cmp.Or(cmp.Compare(a.Eligible, b.Eligible), byID(a, b)) }
 
-// startsBefore is the order over a session's queues: by their shares if their weights differ, else
-// by priority, raised by one for each whole step of waiting, then by place.
+// startsBefore reports whether a session starts a before b. If its queues have different weights,
+// their shares decide between queues. Otherwise the aged priority decides, and then the eligible
+// time.
 func (m *Machine) startsBefore(s *session, a, b *Task) bool {
 	switch {
 	case a.Queue == b.Queue:
@@ -163,7 +166,8 @@ func (m *Machine) startsBefore(s *session, a, b *Task) bool {
 	return cmp.Or(cmp.Compare(m.agedPriority(b), m.agedPriority(a)), byEligibleTime(a, b)) < 0
 }
 
-// agedPriority is a task's priority, raised by waiting.
+// agedPriority returns a task's priority, raised by one for each full ageing interval that it has
+// waited.
 func (m *Machine) agedPriority(t *Task) int64 {
 	if step := m.queues[t.Queue].settings.GetAgeing(); step > 0 {
 		return int64(t.Priority) + (m.now-t.Eligible)/step
@@ -171,8 +175,8 @@ func (m *Machine) agedPriority(t *Task) int64 {
 	return int64(t.Priority)
 }
 
-// hasClearingSession reports whether some session that serves the queue gets no tasks until a task
-// can run alone in it.
+// hasClearingSession reports whether a session that serves the queue has stopped taking tasks so
+// that a task can run alone in it.
 func (m *Machine) hasClearingSession(queue string) bool {
 	for _, s := range m.sessions {
 		if s.clearing && s.serves(queue) {
@@ -186,8 +190,8 @@ func (s *session) serves(queue string) bool {
 	return slices.ContainsFunc(s.queues, func(q *fsmpb.QueueWeight) bool { return q.GetQueue() == queue })
 }
 
-// canStart reports whether queue, labels and limits let a session start a ready task, as soon as there is
-// enough of what it needs.
+// canStart reports whether the queue, labels and limits allow a session to start a ready task, once
+// the resources that the task needs are free.
 func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 	q := m.queues[t.Queue]
 	if !s.serves(t.Queue) || q.paused || m.heldForGrowth[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
@@ -197,8 +201,8 @@ func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && (t.ID == s.reservedTask && t.Crashes < soloAfter || !m.isLastStartReserved(s, q, running))
 }
 
-// startAttempt begins an attempt under the next fence (S6). An older fence that could still be
-// redeemed expires.
+// startAttempt starts an attempt with the next fencing token (S6). An older token that was still
+// redeemable becomes invalid.
 func (m *Machine) startAttempt(s *session, t *Task) {
 	m.checkStart(s, t)
 	m.touch(t)
@@ -216,11 +220,11 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 		t.Deadline = min(t.Deadline, t.Until)
 	}
 	t.Deadline = earliest(t.Deadline, t.LimitAt)
-	t.Alone = t.Crashes >= soloAfter && t.Of == 0 // a target has no other worker to go to
+	t.Alone = t.Crashes >= soloAfter && t.Of == 0 // a target cannot move to another worker
 	t.SelfFence = m.queues[t.Queue].settings.GetSelfFence()
 	t.Attempts++
 	t.started = true
-	if m.level >= 5 && t.Attempts == 1 { // only a retried task has calls by now
+	if m.level >= 5 && t.Attempts == 1 { // only a retried task has child tasks at its first attempt
 		for _, w := range t.calls() {
 			m.scheduleReview(w.task, t.ID)
 		}

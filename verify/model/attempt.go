@@ -14,8 +14,9 @@ type attemptReport struct {
 	digest       uint64
 }
 
-// checkFence finds the attempt of a fence. current: it is valid, or was lost with its session and
-// can be redeemed by the caller. Otherwise outcome is the answer.
+// checkFence looks up the attempt that a report refers to. current is set if the attempt is valid,
+// or if it was lost with its session and the caller can redeem it. Otherwise outcome is the
+// response to the report.
 func (m *Machine) checkFence(r attemptReport) (t *Task, current bool, outcome string) {
 	t = m.materialize(r.task)
 	if t == nil {
@@ -40,12 +41,13 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, current bool, outcome st
 		return t, false, m.staleOutcome(t)
 	}
 	if len(t.pastAttempts) == maxPastAttempts && r.fence < t.pastAttempts[0].fence {
-		return t, false, m.staleOutcome(t) // older than what is remembered
+		return t, false, m.staleOutcome(t) // older than the recorded attempts
 	}
 	return t, false, "UNKNOWN_TASK"
 }
 
-// staleOutcome is the answer under a fence that ended without a report of its worker.
+// staleOutcome returns the outcome of a report on an attempt that ended without a report from its
+// worker.
 func (m *Machine) staleOutcome(t *Task) string {
 	switch t.State {
 	case Cancelled:
@@ -58,7 +60,8 @@ func (m *Machine) staleOutcome(t *Task) string {
 	return "STALE_TIMED_OUT"
 }
 
-// confirmStop answers a report on an attempt that is to stop: with it the worker has confirmed.
+// confirmStop handles a report on a STOPPING attempt. Any such report confirms that the handler has
+// stopped.
 func (m *Machine) confirmStop(t *Task) string {
 	cause := t.Stop
 	m.finishStopping(t)
@@ -68,7 +71,8 @@ func (m *Machine) confirmStop(t *Task) string {
 	return "STALE_TIMED_OUT"
 }
 
-// finishStopping ends STOPPING: the worker confirmed, its grace passed or it is gone.
+// finishStopping moves a task out of STOPPING, because the worker has confirmed the stop, the grace
+// period has passed or the session is gone.
 func (m *Machine) finishStopping(t *Task) {
 	t.endAttempt(m.now, t.Stop, "", 0)
 	if t.Stop == "cancelled" {
@@ -161,7 +165,8 @@ func (m *Machine) fail(c *fsmpb.Fail) Result {
 
 func (m *Machine) failAttempt(t *Task, i *fsmpb.Failure) { m.failAttemptAs(t, "fail", i) }
 
-// failAttemptAs is failed for what the worker has reported by some verb.
+// failAttemptAs is failAttempt for a failure that the worker has reported with the given verb, such
+// as "release".
 func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.avoidedSessions, t.Session) {
 		t.avoidedSessions = slices.Sorted(slices.Values(append(slices.Clip(t.avoidedSessions), t.Session)))
@@ -197,7 +202,8 @@ func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 	}
 }
 
-// release returns tasks to their places in the queue; no attempt counts as failed.
+// release returns tasks to their previous positions in the queue. Their attempts do not count as
+// failed.
 func (m *Machine) release(c *fsmpb.Release) Result {
 	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
@@ -210,7 +216,7 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 		case t.State == Stopping:
 			outcome = m.confirmStop(t)
 		case t.Redeemable:
-			outcome = "ACCEPTED" // it is back already
+			outcome = "ACCEPTED" // the task is already back in its queue
 		default:
 			outcome = "ACCEPTED"
 			m.releaseTask(t, i)

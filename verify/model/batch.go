@@ -13,35 +13,34 @@ const (
 	batchRetention   = 24 * hour
 )
 
-// Batch is a batch's record. While it is open its tasks are not visible; once committed they
-// exist.
+// Batch is a batch's record. Its tasks do not exist until the batch is committed.
 type Batch struct {
 	ID, First, Total, Maker        uint64
 	Committed, Finished, Cancelled int64
 	Reason                         string
-	Counts                         map[string]int64 // recounted, with those whose records are gone
+	Counts                         map[string]int64 // tasks by state, including removed records
 	HoldsResults                   bool             // set only in the copies that Machine.Batch returns
 
 	requestID           string
 	digest              uint64
 	lastActive          int64
 	chunks              []*fsmpb.StageBatch
-	created             uint64 // of its tasks have records, the first ones
+	created             uint64 // the number of tasks that have records, counted from the first
 	followUp, onSuccess []*fsmpb.TaskSpec
 	removedCounts       map[string]int64
 
-	// What it needs of retention, from level 4 on.
+	// From level 4 on, the next fields determine which records retention must keep.
 	retainsRecords      bool
-	hasDependencies     bool   // some of its tasks depend on others
-	initialized         uint64 // of made: those that are complete
+	hasDependencies     bool   // some of its tasks depend on others in the batch
+	initialized         uint64 // the number of created records that are fully initialized
 	submittingFollowUps bool   // its follow-ups are being submitted
 	parentRefs          []chunkParents
 
-	keepResults int64 // for how long after its end it holds the records of its tasks
-	released    bool  // it holds them no longer
+	keepResults int64 // how long after finishing the batch retains its tasks' records
+	released    bool  // the batch no longer retains those records
 }
 
-// findBatch returns the caller's batch with a request id.
+// findBatch returns the caller's batch with the given request id, or nil.
 func (m *Machine) findBatch(request string) *Batch {
 	for _, b := range m.batches {
 		if request != "" && b.requestID == request && b.Maker == m.caller.number() {
@@ -51,7 +50,7 @@ func (m *Machine) findBatch(request string) *Batch {
 	return nil
 }
 
-// countBatchTasks recounts the batch's tasks by state (S16).
+// countBatchTasks counts the batch's tasks by state, with a full scan (S16).
 func (m *Machine) countBatchTasks(b *Batch) map[string]int64 {
 	counts := make(map[string]int64)
 	for state, n := range b.removedCounts {
@@ -65,13 +64,13 @@ func (m *Machine) countBatchTasks(b *Batch) map[string]int64 {
 	return counts
 }
 
-// countUnfinished counts the batch's tasks that have not ended.
+// countUnfinished counts the batch's unfinished tasks.
 func (m *Machine) countUnfinished(b *Batch) uint64 {
 	n := m.countBatchTasks(b)
 	return b.Total - uint64(n[Succeeded]+n[Dead]+n[Cancelled])
 }
 
-// submitBatch enters all tasks as one batch, or none.
+// submitBatch adds all the tasks as one batch, or none of them.
 func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	spec, n := c.GetBatch(), uint64(len(c.GetTasks()))
 	if b := m.findBatch(spec.GetRequestId()); b != nil {
@@ -106,9 +105,9 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	return r
 }
 
-// forEachRejection names each of the tasks that cannot enter: a parent (id) is not there, if
-// that matters, or another task has its unique key, in the table (id) or before it
-// among them (0).
+// forEachRejection calls reject for each task that cannot be added. If checkParents is set and a
+// parent is missing, id is that parent. If a visible task in the state holds the unique key, id is
+// that task. Otherwise id is 0, as when an earlier spec has the key or the queue is full.
 func (m *Machine) forEachRejection(specs []*fsmpb.TaskSpec, checkParents bool, reject func(i int, outcome string, id uint64)) {
 	seen, added := make(map[string]bool), make(queueLoads)
 	for i, s := range specs {
@@ -140,8 +139,8 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *Batch {
 	return b
 }
 
-// commit makes the tasks of a batch exist, with ids that follow each other. Until its
-// record is made each is SCHEDULED.
+// commit adds the tasks of a batch, with consecutive ids. Each task is SCHEDULED until its record
+// is created.
 func (m *Machine) commit(b *Batch, digest uint64) {
 	b.digest, b.Committed, b.First = digest, m.now, m.lastTask+1
 	for _, c := range b.chunks {
@@ -161,8 +160,8 @@ func (m *Machine) commit(b *Batch, digest uint64) {
 	}
 }
 
-// createRecords makes the records of a batch's tasks in the order of their ids, as far as
-// the entry goes.
+// createRecords creates the records of a batch's tasks in the order of their ids, until the entry's
+// budget is used up.
 func (m *Machine) createRecords(b *Batch) {
 	for b.Committed != 0 && b.created < b.Total && m.mayContinue(b.First+b.created) {
 		m.createNextRecord(b)
@@ -185,8 +184,8 @@ func (m *Machine) createNextRecord(b *Batch) {
 
 func (b *Batch) taskID(item uint32) uint64 { return b.First + uint64(item) }
 
-// materialize returns a task that a command names. If it has no record yet it gets one now, and so do the
-// tasks before it in its batch.
+// materialize returns the task that a command refers to, or nil. If the task has no record yet,
+// materialize first creates the records of its batch up to and including that task.
 func (m *Machine) materialize(id uint64) *Task {
 	for t := m.tasks[id]; t != nil && t.spec != nil; t = m.tasks[id] {
 		m.createNextRecord(m.batches[t.Batch])
@@ -194,7 +193,7 @@ func (m *Machine) materialize(id uint64) *Task {
 	return m.tasks[id]
 }
 
-// preview is a task without a record, as its record will be.
+// preview returns the expected view of a batch's task that has no record yet.
 func (m *Machine) preview(t *Task) Task {
 	b := m.batches[t.Batch]
 	next := m.buildTask(t.ID, t.spec, b.Committed)
@@ -205,7 +204,7 @@ func (m *Machine) preview(t *Task) Task {
 	return *next
 }
 
-// openBatch begins a batch, or finds the one with its request id.
+// openBatch opens a batch, or returns the existing batch with the same request id.
 func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 	b := m.findBatch(c.GetBatch().GetRequestId())
 	if b == nil {
@@ -218,7 +217,8 @@ func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 	return Result{Outcome: "EXISTING", Batch: b.ID, Count: b.Total}
 }
 
-// stageBatch adds a chunk to an open batch: the next one, or one that it has.
+// stageBatch adds the next chunk to an open batch. It recognizes a chunk that the batch already has
+// as a duplicate.
 func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	b, n := m.callerBatch(c.GetBatch()), len(c.GetTasks())
 	r := Result{Outcome: "NO_BATCH", Batch: c.GetBatch(), Outcomes: slices.Repeat([]string{"NONE"}, n), IDs: make([]uint64, n)}
@@ -242,7 +242,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	return r
 }
 
-// stageChunk adds the next chunk.
+// stageChunk validates the next chunk and adds it.
 func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	r.Outcome = "ACCEPTED"
 	for i, s := range c.GetTasks() {
@@ -264,7 +264,8 @@ func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	}
 }
 
-// addChunk adds tasks to a batch. Before level 4, parents that have succeeded need not be there any more.
+// addChunk adds tasks to a batch. Before level 4 it drops dependencies on succeeded parents, whose
+// records may be removed before the commit.
 func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
 	b.chunks, b.Total, b.lastActive = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now
@@ -279,7 +280,8 @@ func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	b.parentRefs = append(b.parentRefs, parents)
 }
 
-// callerBatch returns a batch that the caller may add to: with a token only his own.
+// callerBatch returns a batch if the caller may add to it, or nil. A caller with a token may add
+// only to that token's batches.
 func (m *Machine) callerBatch(id uint64) *Batch {
 	if b := m.batches[id]; b != nil && (m.caller == nil || b.Maker == m.caller.Number) {
 		return b
@@ -313,9 +315,9 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	return r
 }
 
-// checkCommit checks the tasks of a staged batch. For a cycle, ids are the indexes in it; for a
-// unique key, the index of the first task that cannot enter and the task that holds the key.
-// Parents were checked when the tasks were staged.
+// checkCommit checks the tasks of a staged batch. For a dependency cycle, ids holds the indexes in
+// the cycle. For other rejections, it holds the index of the first rejected task and the id of the
+// task that holds its unique key, if any. Parents were already checked when the tasks were staged.
 func (m *Machine) checkCommit(specs []*fsmpb.TaskSpec) (outcome string, ids []uint64) {
 	r := Result{Outcome: "ACCEPTED", Outcomes: make([]string, len(specs))}
 	if m.checkCycles(specs, &r); r.Outcome != "ACCEPTED" {
@@ -354,8 +356,8 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 	return r
 }
 
-// finishBatchIfDone ends a batch whose last task has ended. What follows is submitted once,
-// also when the batch ends again because a task was retried.
+// finishBatchIfDone finishes a batch if all its tasks have finished. It submits the follow-ups only
+// once, even if the batch finishes again after a task was retried.
 func (m *Machine) finishBatchIfDone(b *Batch) {
 	if b == nil || b.Committed == 0 || b.Finished != 0 {
 		return
@@ -379,7 +381,8 @@ func (m *Machine) finishBatchIfDone(b *Batch) {
 
 func (b *Batch) holdsResults() bool { return b.keepResults > 0 && !b.released }
 
-// releaseResults ends the holds on results whose time has passed, and reports whether there were any.
+// releaseResults releases the results of the batches whose retention time has passed, and reports
+// whether there were any.
 func (m *Machine) releaseResults() (released bool) {
 	for _, b := range m.batches {
 		if b.holdsResults() && b.Finished != 0 && b.Finished+b.keepResults <= m.now {
@@ -389,8 +392,8 @@ func (m *Machine) releaseResults() (released bool) {
 	return released
 }
 
-// expireBatches drops open batches that have got no chunk for long, and batches that finished long
-// ago.
+// expireBatches removes open batches that have been idle for openBatchTimeout, and finished batches
+// that no longer need to be retained.
 func (m *Machine) expireBatches() {
 	for id, b := range m.batches {
 		if b.Committed == 0 && b.lastActive+openBatchTimeout <= m.now || b.Finished != 0 && b.Finished+batchRetention <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.hasRetryableTask(b) {
@@ -400,7 +403,8 @@ func (m *Machine) expireBatches() {
 	}
 }
 
-// hasRetryableTask reports whether a batch stays, from level 4 on, because one of its tasks can be retried.
+// hasRetryableTask reports whether a batch must be retained because one of its tasks can be
+// retried. That applies from level 4 on.
 func (m *Machine) hasRetryableTask(b *Batch) bool {
 	return m.level >= 4 && slices.ContainsFunc(m.all, func(t *Task) bool { return t.Batch == b.ID && t.State != Succeeded })
 }

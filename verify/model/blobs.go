@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 5 on, a large value is a blob, which tasks name by its reference (OpenBlob in log.proto).
+// From feature level 5 on, a large value is stored as a blob, and tasks hold a reference to it
+// (OpenBlob in log.proto).
 
 // Blob is a large value, or an upload in progress.
 type Blob struct {
@@ -20,9 +21,9 @@ type Blob struct {
 	Data     []byte
 	Deadline int64
 
-	queue    string   // level 6: that it was uploaded for
-	tokens   []uint64 // that have uploaded it
-	attempts []Grant  // the same
+	queue    string   // from level 6 on, the queue for which the blob was uploaded
+	tokens   []uint64 // the tokens that have uploaded the blob
+	attempts []Grant  // the attempts that have uploaded the blob
 }
 
 // Blobs returns the blobs and uploads, oldest first. The caller must not change them.
@@ -36,7 +37,7 @@ func (m *Machine) blob(ref string) *Blob {
 	return nil
 }
 
-// collectRefs returns those of its arguments that are references.
+// collectRefs returns the non-empty strings among values, followed by more.
 func collectRefs(more []string, values ...string) (all []string) {
 	for _, ref := range values {
 		if ref != "" {
@@ -53,7 +54,7 @@ func specBlobs(specs ...*fsmpb.TaskSpec) (all []string) {
 	return all
 }
 
-// newCallBlobs returns the references in those calls that a task does not have yet.
+// newCallBlobs returns the blob references of the requested child tasks that t has not started yet.
 func (t *Task) newCallBlobs(waits ...*fsmpb.Park) (all []string) {
 	var seen []stepKey
 	for _, p := range waits {
@@ -86,12 +87,12 @@ func (t *Task) awaitedBlobs() []string {
 	return all
 }
 
-// needsBlobs reports whether the worker of a task has to download something.
+// needsBlobs reports whether a worker must download a blob to run the task.
 func (t *Task) needsBlobs() bool {
 	return t.PayloadBlob != "" || len(t.Attachments) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" && !s.isPublished() })
 }
 
-// totalBlobSize adds up the sizes in references.
+// totalBlobSize sums the sizes that are encoded in blob references.
 func totalBlobSize(blobs ...string) (n int) {
 	for _, ref := range blobs {
 		if _, digits, found := strings.Cut(ref, "-"); found {
@@ -102,12 +103,13 @@ func totalBlobSize(blobs ...string) (n int) {
 	return n
 }
 
-// isCurrentAttempt reports whether the task of an attempt still has its fence.
+// isCurrentAttempt reports whether the attempt's task still has the attempt's fencing token.
 func (m *Machine) isCurrentAttempt(a Grant) bool {
 	return a.Fence != 0 && m.tasks[a.Task] != nil && m.tasks[a.Task].Fence == a.Fence
 }
 
-// collectBlobs removes what has neither an owner nor a deadline, and checks that every reference has its blob (S49).
+// collectBlobs removes the blobs that have neither an owner nor a future deadline, and checks that
+// every referenced blob exists (S49).
 func (m *Machine) collectBlobs() {
 	if len(m.blobs) == 0 {
 		return
@@ -135,7 +137,8 @@ func (m *Machine) collectBlobs() {
 	}
 }
 
-// producerUploaded reports whether the caller can name blobs as a producer.
+// producerUploaded reports whether the caller may refer to the blobs as a producer. They must
+// exist, and a caller with a token must have uploaded them.
 func (m *Machine) producerUploaded(blobs ...string) bool {
 	return !slices.ContainsFunc(blobs, func(ref string) bool {
 		b := m.blob(ref)
@@ -143,7 +146,7 @@ func (m *Machine) producerUploaded(blobs ...string) bool {
 	})
 }
 
-// attemptUploaded reports whether the present attempt of a task has uploaded blobs.
+// attemptUploaded reports whether the task's current attempt has uploaded all the blobs.
 func (m *Machine) attemptUploaded(t *Task, blobs []string) bool {
 	return !slices.ContainsFunc(blobs, func(ref string) bool {
 		b := m.blob(ref)
@@ -151,7 +154,8 @@ func (m *Machine) attemptUploaded(t *Task, blobs []string) bool {
 	})
 }
 
-// claimBlobs is the last check of a producer's command, and ends the deadlines of its blobs if it passes.
+// claimBlobs is the last check of a producer's command. It rejects the command in r if a blob is
+// unavailable, and otherwise clears the deadlines of the blobs.
 func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
 	var needed []string
 	for _, s := range specs {
@@ -178,12 +182,13 @@ func (m *Machine) clearDeadlines(blobs ...string) {
 	}
 }
 
-// failWithoutBlob ends an attempt whose report names a blob that it has not uploaded.
+// failWithoutBlob fails an attempt whose report refers to a blob that the attempt has not uploaded.
 func (m *Machine) failWithoutBlob(t *Task, digest uint64) {
 	m.failAttempt(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
 }
 
-// trimRecord is drop for retention, which leaves the producer a minute to download what it has waited for.
+// trimRecord removes a record for retention. The task's awaited blobs stay until a minute after it
+// finished, so that a waiting producer can download them.
 func (m *Machine) trimRecord(t *Task) {
 	for _, b := range t.awaitedBlobs() {
 		if kept := m.blob(b); kept != nil {
@@ -194,7 +199,8 @@ func (m *Machine) trimRecord(t *Task) {
 	m.dropRecord(t)
 }
 
-// nextBlobEviction returns the record that is removed next to make room for the blobs of some tasks, or nil.
+// nextBlobEviction returns the record to remove next in order to free the blobs of the tasks that
+// among selects, or nil.
 func (m *Machine) nextBlobEviction(among func(*Task) bool) *Task {
 	removableAt := func(t *Task) int64 {
 		if len(t.awaitedBlobs()) > 0 {

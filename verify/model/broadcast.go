@@ -8,38 +8,40 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// broadcast is the part of a task that makes it a broadcast: every matching worker carries it out.
-// It is never assigned itself. Once open, it runs until its targets, or its deadline, decide it.
+// broadcast is the additional state of a task that every matching worker runs. The task itself is
+// never assigned. Once opened, it is RUNNING until its targets or its deadline decide its outcome.
 type broadcast struct {
-	spec           *fsmpb.BroadcastSpec
-	timeout        int64    // from the opening to the deadline
-	audience       []string // pinned; they become targets at the end of entries
-	hadTargets     bool     // it has had a target, so a search for its targets can find some
-	removedTargets [2]int   // targets whose records retention has removed: acked, and not
+	spec    *fsmpb.BroadcastSpec
+	timeout int64 // the time from opening to the deadline
+	// the workers, fixed at opening, that still need a target; targets are created at the end of
+	// entries
+	audience       []string
+	hadTargets     bool   // a target was created at some time; if not, no scan for targets is needed
+	removedTargets [2]int // targets whose records were removed: acknowledged, and others
 
-	// What is being done to all targets, one after the other at the end of entries.
+	// The action in progress on all targets. It advances target by target at the end of entries.
 	cancelling, retrying bool
-	remaining            []uint64 // targets that are not done yet; nil: none is
+	remaining            []uint64 // the targets that the action has not reached yet; nil: it has not started
 }
 
 const defaultBroadcastTimeout = 10 * minute
 
-// makeReady lets a task start whose time has come and whose parents have ended. A broadcast
-// waits for no worker: it opens.
+// makeReady makes a task ready whose start time has come and whose parents have finished. A
+// broadcast does not wait for a worker, and opens immediately.
 func (m *Machine) makeReady(t *Task) {
 	m.touch(t)
 	if t.State = Ready; t.broadcast == nil {
 		return
 	}
-	if expiry := t.expiryTime(); expiry != 0 && expiry <= m.now { // it is due, and only a tick is missing
+	if expiry := t.expiryTime(); expiry != 0 && expiry <= m.now { // expired, but no tick has processed it yet
 		m.finish(t, Cancelled, "expired")
 		return
 	}
 	m.openBroadcast(t)
 }
 
-// openBroadcast fixes the audience. One that had targets in an earlier generation keeps
-// them: those that did not succeed start anew.
+// openBroadcast opens a broadcast and fixes its audience. If an earlier generation had targets, the
+// broadcast keeps them instead, and retries those that did not succeed.
 func (m *Machine) openBroadcast(t *Task) {
 	b := t.broadcast
 	if b.timeout = b.spec.GetPatience(); b.timeout <= 0 {
@@ -61,8 +63,8 @@ func (m *Machine) openBroadcast(t *Task) {
 	}
 }
 
-// matchingWorkers lists the workers of all sessions with the labels that can and may run the broadcast
-// and whose process does not end, the oldest session first.
+// matchingWorkers lists the workers that match the broadcast's selector, are able and permitted to
+// run it, and are not shutting down. The oldest session comes first.
 func (m *Machine) matchingWorkers(t *Task) (workers []string) {
 	var all []*session
 	for _, s := range m.sessions {
@@ -77,7 +79,7 @@ func (m *Machine) matchingWorkers(t *Task) (workers []string) {
 	return workers
 }
 
-// hasLabels reports whether a session has all these labels.
+// hasLabels reports whether a session has all the labels.
 func (s *session) hasLabels(labels []*fsmpb.Label) bool {
 	return !slices.ContainsFunc(labels, func(l *fsmpb.Label) bool {
 		v, ok := s.labels[l.GetKey()]
@@ -85,16 +87,16 @@ func (s *session) hasLabels(labels []*fsmpb.Label) bool {
 	})
 }
 
-// targetsTrimmed reports whether retention has begun to remove the targets. It is no longer known
-// which workers had one, so none joins and nothing is retried.
+// targetsTrimmed reports whether retention has started to remove the targets. It is then unknown
+// which workers had a target, so no worker can join and no retry is possible.
 func (b *broadcast) targetsTrimmed() bool { return b.removedTargets != [2]int{} }
 
-// listTargets returns the targets of a broadcast whose records are there, by id.
+// listTargets returns the targets of a broadcast that still have records, ordered by id.
 func (m *Machine) listTargets(id uint64) []*Task {
 	return m.all.sorted(func(t *Task) bool { return t.Of == id }, byID)
 }
 
-// countTargets recounts the targets of a broadcast, and how those ended that have.
+// countTargets counts a broadcast's targets: all of them, the acknowledged and the failed.
 func (m *Machine) countTargets(t *Task) (targets, acked, failed int) {
 	if !t.broadcast.hadTargets {
 		return 0, 0, 0
@@ -115,8 +117,8 @@ func (m *Machine) countTargets(t *Task) (targets, acked, failed int) {
 	return targets, acked, failed
 }
 
-// advanceBroadcasts creates and changes targets at the end of an entry, as far as the entry goes:
-// those of the oldest broadcast first.
+// advanceBroadcasts creates and updates targets at the end of an entry, until the entry's budget is
+// used up. It starts with the oldest broadcast.
 func (m *Machine) advanceBroadcasts() {
 	for t := m.oldestBusyBroadcast(); t != nil && !m.budgetExhausted; t = m.oldestBusyBroadcast() {
 		b := t.broadcast
@@ -136,14 +138,15 @@ func (m *Machine) advanceBroadcasts() {
 				m.advanceTarget(t, target)
 			}
 		}
-		if b.hasWork() && !m.budgetExhausted { // else its end was the end of this, too
+		if b.hasWork() && !m.budgetExhausted { // if the broadcast has finished, that has already cleared the action
 			b.setAction(false, false)
 			m.finishBroadcastIfDecided(t)
 		}
 	}
 }
 
-// mustUpdateTarget reports whether a broadcast's action on all targets has yet to change this one.
+// mustUpdateTarget reports whether the action in progress on the broadcast t still has to change
+// the target.
 func (t *Task) mustUpdateTarget(target *Task) bool {
 	if t.broadcast.cancelling {
 		return !target.Terminal() && !target.isCancelling()
@@ -151,7 +154,7 @@ func (t *Task) mustUpdateTarget(target *Task) bool {
 	return target.State != Succeeded && (target.Terminal() || target.Until != t.Until)
 }
 
-// changeMatcher returns how to recognize what the action does to a target.
+// changeMatcher returns a predicate that recognizes the change that the action makes to a target.
 func (b *broadcast) changeMatcher(target *Task) func(Change) bool {
 	switch {
 	case b.cancelling:
@@ -162,12 +165,12 @@ func (b *broadcast) changeMatcher(target *Task) func(Change) bool {
 	return anyChange
 }
 
-// setAction sets what is to be done to all targets.
+// setAction sets the action to apply to all targets.
 func (b *broadcast) setAction(cancel, retry bool) {
 	b.cancelling, b.retrying, b.remaining = cancel, retry, nil
 }
 
-// oldestBusyBroadcast returns the oldest broadcast whose targets are to be created or changed.
+// oldestBusyBroadcast returns the oldest broadcast that has targets to create or update, or nil.
 func (m *Machine) oldestBusyBroadcast() (oldest *Task) {
 	for _, t := range m.live {
 		if t.broadcast != nil && t.broadcast.hasWork() && (oldest == nil || t.ID < oldest.ID) {
@@ -200,8 +203,8 @@ func (m *Machine) hasEnoughAcks(t *Task) bool {
 	return targets > 0 && acked == targets
 }
 
-// finishBroadcastIfDecided ends a broadcast if its targets decide it: as soon as enough have acknowledged, else when
-// all have ended and none can be added.
+// finishBroadcastIfDecided finishes a broadcast as soon as the required number of targets have
+// acknowledged, or else when all targets have finished and no more can be added.
 func (m *Machine) finishBroadcastIfDecided(t *Task) {
 	b := t.broadcast
 	m.touch(t)
@@ -211,7 +214,7 @@ func (m *Machine) finishBroadcastIfDecided(t *Task) {
 	switch {
 	case t.State == Stopping && open == 0:
 		m.finishBroadcast(t, Cancelled, t.Reason)
-	case t.State != Running: // it has ended: the other targets do not matter
+	case t.State != Running: // already finished, so the other targets do not matter
 	case m.hasEnoughAcks(t) && (b.spec.GetRequire() > 0 || final):
 		m.finishBroadcast(t, Succeeded, "")
 	case final && open == 0:
@@ -219,7 +222,7 @@ func (m *Machine) finishBroadcastIfDecided(t *Task) {
 	}
 }
 
-// timeOutBroadcast ends a broadcast at its deadline.
+// timeOutBroadcast finishes a broadcast at its deadline.
 func (m *Machine) timeOutBroadcast(t *Task) {
 	switch targets, _, _ := m.countTargets(t); {
 	case m.hasEnoughAcks(t) && len(t.broadcast.audience) == 0:
@@ -231,8 +234,8 @@ func (m *Machine) timeOutBroadcast(t *Task) {
 	}
 }
 
-// finishBroadcast ends the broadcast's generation. If it has succeeded, the rest of the audience
-// still gets its targets.
+// finishBroadcast finishes the broadcast's generation. If it has succeeded, targets are still
+// created for the rest of the audience.
 func (m *Machine) finishBroadcast(t *Task, state, reason string) {
 	b := t.broadcast
 	if state == Dead {
@@ -253,7 +256,8 @@ func (m *Machine) finishBroadcast(t *Task, state, reason string) {
 	m.finish(t, state, reason)
 }
 
-// cancelBroadcast cancels an open broadcast with its targets; it ends with the last.
+// cancelBroadcast cancels an open broadcast and its targets. The broadcast finishes with its last
+// target.
 func (m *Machine) cancelBroadcast(t *Task, reason string) {
 	b := t.broadcast
 	m.touch(t)
@@ -264,7 +268,8 @@ func (m *Machine) cancelBroadcast(t *Task, reason string) {
 	m.finishBroadcastIfDecided(t)
 }
 
-// isQuiescent reports whether nothing more happens to a broadcast by itself; always for other tasks.
+// isQuiescent reports whether a broadcast has no unfinished targets and no pending work. It is true
+// for all other tasks.
 func (m *Machine) isQuiescent(t *Task) bool {
 	b := t.broadcast
 	if b == nil {

@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	maxFinishedSweeps = 64 // of those that are done
-	maxRunningSweeps  = 16 // unfinished ones
+	maxFinishedSweeps = 64
+	maxRunningSweeps  = 16
 )
 
-// Sweep is a bulk cancellation: of the tasks that matched at its index and had not
-// ended, those that it cancelled, and those that ended by themselves.
+// Sweep is the record of a bulk cancellation, update or retry. Of the tasks that matched at its log
+// index, Cancelled counts those that it changed. Ended counts those that it skipped, for example
+// because they finished first.
 type Sweep struct {
 	ID                        uint64
 	Reason                    string
 	Started, Finished         int64
 	Matched, Cancelled, Ended uint64
 
-	spansEntries bool // on by ticks
+	spansEntries bool // ticks had to continue the sweep
 }
 
-// countTask counts a task that was handled.
+// countTask counts a task that the sweep has processed.
 func (s *Sweep) countTask(cancelled bool) {
 	if cancelled {
 		s.Cancelled++
@@ -64,12 +65,13 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }
 
-// isUrgentSweep reports whether a sweep goes before the others.
+// isUrgentSweep reports whether a sweep runs ahead of the others. From level 6 on, small
+// cancellations do.
 func (m *Machine) isUrgentSweep(action uint32, matched uint64) bool {
 	return m.level >= 6 && action == sweepCancel && matched <= 1000
 }
 
-// countRunningSweeps counts the sweeps that go on.
+// countRunningSweeps counts the unfinished sweeps.
 func (m *Machine) countRunningSweeps() (n int) {
 	for _, s := range m.sweeps {
 		if s.Finished == 0 {
@@ -79,7 +81,8 @@ func (m *Machine) countRunningSweeps() (n int) {
 	return n
 }
 
-// finishSweep ends a sweep, if there is one, and forgets the oldest beyond those that are kept.
+// finishSweep finishes s unless it is nil, and removes the oldest finished sweeps beyond
+// maxFinishedSweeps.
 func (m *Machine) finishSweep(s *Sweep) {
 	if s == nil {
 		return
@@ -98,7 +101,7 @@ func idsOf(tasks []*Task) (ids []uint64) {
 	return ids
 }
 
-// stateNames are numbered in the log as the API lists them.
+// stateNames maps the state numbers in the log to names. They are in the API's order.
 var stateNames = []string{"", Scheduled, Ready, Running, Stopping, Succeeded, Dead, Cancelled}
 
 // matches reports whether a filter selects a task: all its conditions must hold.
@@ -119,7 +122,7 @@ func (m *Machine) matches(t *Task, f *fsmpb.TaskFilter) bool {
 		t.ID >= f.GetFirst() && (f.GetLast() == 0 || t.ID <= f.GetLast())
 }
 
-// lastWorker is the worker that holds the task, or held it last.
+// lastWorker returns the worker that holds the task, or held it last.
 func (t *Task) lastWorker() string {
 	if t.Fence == 0 && len(t.pastAttempts) > 0 {
 		return t.pastAttempts[len(t.pastAttempts)-1].worker
@@ -127,9 +130,9 @@ func (t *Task) lastWorker() string {
 	return t.Worker
 }
 
-// retryDead begins the next generation of the matching tasks that are dead at its log index. A
-// task whose unique key is taken stays dead. Groups are handled in the order of their ids, and the
-// tasks of a group in the order in which they died.
+// retryDead starts the next generation of the matching tasks that are dead at its log index. A task
+// whose unique key is taken stays dead. Error groups are processed in the order of their ids, and
+// the tasks of a group in the order in which they died.
 func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	matched := m.all.sorted(func(t *Task) bool {
 		return t.State == Dead && (c.GetQueue() == "" || t.Queue == c.GetQueue()) && (c.Kind == nil || t.Kind == c.GetKind()) &&
@@ -142,7 +145,7 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	return Result{Outcome: "ACCEPTED", Count: uint64(len(matched))}
 }
 
-// finishDeadRetries completes the bulk retries of dead tasks, however many tasks are left.
+// finishDeadRetries completes all bulk retries of dead tasks, ignoring the entry's budget.
 func (m *Machine) finishDeadRetries() {
 	transitions, exhausted := m.transitions, m.budgetExhausted
 	m.transitions, m.budgetExhausted = math.MinInt32, false

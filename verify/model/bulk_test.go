@@ -8,8 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestErrorGroupsAgree asks the model and the product, which share no code, in which group of
-// dead tasks an error belongs.
+// The model and the product, which share no code, put each error into the same group of dead tasks.
 func TestErrorGroupsAgree(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
@@ -42,7 +41,7 @@ func TestErrorGroupsAgree(t *testing.T) {
 	}
 }
 
-// TestPairDriftsDetectUnfairStarts: a queue may come before another by its share and not by more.
+// A queue may get ahead of another by its share, but not by more.
 func TestPairDriftsDetectUnfairStarts(t *testing.T) {
 	t.Parallel()
 	both := map[string]bool{"mail": true, "news": true}

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// Child tasks from feature level 5 on (docs/guides/workflows.md). A cascade takes one entry, unless the
-// model is told otherwise (FollowCascades).
+// This file models child tasks from feature level 5 on (docs/guides/workflows.md). A change
+// cascades to all descendants within one entry, unless FollowCascades sets a limit.
 
-// findCallWait returns the call with which an unfinished task waits for a child, or nil.
+// findCallWait returns the wait with which the unfinished task caller waits for a child, or nil.
 func (m *Machine) findCallWait(caller, child uint64) *wait {
 	if t := m.tasks[caller]; t != nil && !t.Terminal() {
 		for _, w := range t.waits {
@@ -20,7 +20,7 @@ func (m *Machine) findCallWait(caller, child uint64) *wait {
 	return nil
 }
 
-// waitingAncestors returns the tasks that wait for t, directly or through each other.
+// waitingAncestors returns the tasks that wait for t, directly or indirectly, nearest first.
 func (m *Machine) waitingAncestors(t *Task) (callers []*Task) {
 	for m.findCallWait(t.Follows, t.ID) != nil {
 		t = m.tasks[t.Follows]
@@ -29,7 +29,8 @@ func (m *Machine) waitingAncestors(t *Task) (callers []*Task) {
 	return callers
 }
 
-// updateNesting decides whether a child runs in the turn of a caller.
+// updateNesting decides whether a child is nested, which means that it runs within the turn of a
+// started ancestor with the same queue and key.
 func (m *Machine) updateNesting(t *Task) {
 	if m.level < 5 || !t.isChild {
 		return
@@ -39,7 +40,8 @@ func (m *Machine) updateNesting(t *Task) {
 	t.nested, t.nestingKnown = nested, true
 }
 
-// updateNestingRecursively is updateNesting for t now, and for the tasks below it after the command.
+// updateNestingRecursively calls updateNesting for t immediately, and for its descendants after the
+// command.
 func (m *Machine) updateNestingRecursively(t *Task) {
 	m.updateNesting(t)
 	for _, w := range t.calls() {
@@ -47,7 +49,7 @@ func (m *Machine) updateNestingRecursively(t *Task) {
 	}
 }
 
-// abandonChild has a child cancelled that its caller does not wait for any more.
+// abandonChild schedules the cancellation of a child for which its parent no longer waits.
 func (m *Machine) abandonChild(child uint64) {
 	if m.level < 5 {
 		m.pendingActions = append(m.pendingActions, pendingAction{"cancel", child})
@@ -56,12 +58,15 @@ func (m *Machine) abandonChild(child uint64) {
 	}
 }
 
+// scheduleReview schedules a call of reviewChild. resumedBy is the parent that resumes the child,
+// or 0.
 func (m *Machine) scheduleReview(child, resumedBy uint64) {
 	m.pendingReviews[child] = resumedBy
 	m.pendingActions = append(m.pendingActions, pendingAction{"review", child})
 }
 
-// reviewChild brings a child in line with its caller, if that is still to be done.
+// reviewChild compares a child with its parent, and cancels or resumes the child as needed. It does
+// nothing and returns false unless a review is pending.
 func (m *Machine) reviewChild(id uint64) bool {
 	resumedBy, due := m.pendingReviews[id]
 	if due {
@@ -94,14 +99,15 @@ func (m *Machine) reviewChild(id uint64) bool {
 	return due
 }
 
-// reviewAll is what a tick does, newest task first.
+// reviewAll runs the pending reviews during a tick, newest task first.
 func (m *Machine) reviewAll() {
 	for len(m.pendingReviews) > 0 && m.reviewsLeft > 0 {
 		m.reviewChild(slices.Max(slices.Collect(maps.Keys(m.pendingReviews))))
 	}
 }
 
-// siblings returns the other unfinished tasks of t's fan-out, by id.
+// siblings returns the other unfinished tasks of t's fan-out, ordered by id. Admitted tasks count
+// towards the fan-out's concurrency limit, and held tasks wait for admission.
 func (m *Machine) siblings(t *Task) (admitted, held []*Task) {
 	for _, o := range m.live {
 		switch {
@@ -115,7 +121,8 @@ func (m *Machine) siblings(t *Task) (admitted, held []*Task) {
 	return admitted, held
 }
 
-// mustWaitInFanOut reports whether a new or retried child has to wait for a place in its fan-out.
+// mustWaitInFanOut reports whether a new or retried child must be held back because of its
+// fan-out's concurrency limit.
 func (m *Machine) mustWaitInFanOut(t *Task) bool {
 	if t.fanOutLimit == 0 {
 		return false
@@ -124,7 +131,8 @@ func (m *Machine) mustWaitInFanOut(t *Task) bool {
 	return len(admitted) >= t.fanOutLimit || len(held) > 0
 }
 
-// nextFanOutMove returns a held child that should get a place, or a later one that has to give up its place first.
+// nextFanOutMove returns a held child that should be admitted, or a younger admitted child that
+// must first be held back in its favour. It returns nil if all fan-outs are balanced.
 func (m *Machine) nextFanOutMove() *Task {
 	for _, t := range m.live {
 		if !t.heldBack || t.fanOutLimit == 0 {
@@ -146,7 +154,7 @@ func (m *Machine) nextFanOutMove() *Task {
 	return nil
 }
 
-// rebalanceFanOuts gives the places of each fan-out to its oldest children.
+// rebalanceFanOuts admits the oldest children of each fan-out, up to its concurrency limit.
 func (m *Machine) rebalanceFanOuts() {
 	for t := m.nextFanOutMove(); t != nil && m.fanOutMovesLeft > 0; t = m.nextFanOutMove() {
 		m.fanOutMovesLeft--
@@ -160,7 +168,8 @@ func (m *Machine) rebalanceFanOuts() {
 	}
 }
 
-// copyFanOutLimits gives existing children the limits of their calls, when the table reaches level 5.
+// copyFanOutLimits copies the group and concurrency limit of each call to its child task, when the
+// cluster reaches level 5.
 func (m *Machine) copyFanOutLimits() {
 	for _, caller := range m.all {
 		calls := caller.calls()

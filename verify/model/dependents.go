@@ -6,10 +6,11 @@ import (
 	"slices"
 )
 
-// What a retry means for tasks that wait for others (docs/guides/batches.md), from feature level 2 on.
+// This file models the effect of a retry on tasks with dependencies, from feature level 2 on
+// (docs/guides/batches.md).
 
-// unsuccessfulParent returns the first parent that a task cannot go without, if it was cancelled or, from
-// level 4 on, has died before its start; 0: none.
+// unsuccessfulParent returns the first failed parent that prevents a task's retry, or 0. It applies
+// only to a cancelled task or, from level 4 on, to one that died before its first attempt.
 func (m *Machine) unsuccessfulParent(t *Task) uint64 {
 	if m.level < 2 || t.afterRun || t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0) {
 		return 0
@@ -22,7 +23,7 @@ func (m *Machine) unsuccessfulParent(t *Task) uint64 {
 	return 0
 }
 
-// waitForParentsAgain lets a retried task wait for its parents that have not ended.
+// waitForParentsAgain makes a retried task wait for its unfinished parents.
 func (m *Machine) waitForParentsAgain(t *Task) {
 	if m.level < 2 {
 		return
@@ -35,14 +36,15 @@ func (m *Machine) waitForParentsAgain(t *Task) {
 	}
 }
 
-// retryDependents notes that the dependents of a retried task are to be retried, too.
+// retryDependents schedules the retry of a retried task's dependents.
 func (m *Machine) retryDependents(id uint64) {
 	if m.nextDependent(id, 0) != nil {
 		m.retriedParents[id] = 0
 	}
 }
 
-// nextDependent returns the next task that was cancelled since one of its parents did not succeed.
+// nextDependent returns the first dependent of parent with an id above after that was cancelled
+// because a parent did not succeed, or nil.
 func (m *Machine) nextDependent(parent, after uint64) (first *Task) {
 	for _, t := range m.all {
 		dependent := t.State == Cancelled && t.Reason == "parent" && t.Error != "" && t.Attempts == 0 && slices.Contains(t.parents, parent)
@@ -53,8 +55,9 @@ func (m *Machine) nextDependent(parent, after uint64) (first *Task) {
 	return first
 }
 
-// continueDependents retries dependents as far as the entry goes: parent by parent, by id. A bulk
-// retry comes first, since it may retry their other parents.
+// continueDependents retries dependents until the entry's budget is used up, parent by parent and
+// in the order of their ids. It waits for bulk retries of dead tasks, which may retry their other
+// parents.
 func (m *Machine) continueDependents() {
 	for len(m.retriedParents) > 0 && !m.budgetExhausted && !slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.kind == bulkRetryDead }) {
 		parent := slices.MinFunc(slices.Collect(maps.Keys(m.retriedParents)), cmp.Compare[uint64])

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// DiffResult describes where two answers differ; "" if they do not.
+// DiffResult describes the differences between two results, or returns "" if they are equal.
 func DiffResult(have, want Result) string {
 	var d diff
 	diffField(&d, "outcome", have.Outcome, want.Outcome)
@@ -20,7 +20,7 @@ func DiffResult(have, want Result) string {
 	return d.String()
 }
 
-// DiffTask describes where two records differ; "" if they do not.
+// DiffTask describes the differences between two tasks, or returns "" if they are equal.
 func DiffTask(have, want Task) string {
 	var d diff
 	diffField(&d, "generation", have.Generation, want.Generation)
@@ -88,7 +88,7 @@ func DiffTask(have, want Task) string {
 	return d.String()
 }
 
-// DiffBatch describes where two records differ; "" if they do not.
+// DiffBatch describes the differences between two batches, or returns "" if they are equal.
 func DiffBatch(have, want Batch) string {
 	var d diff
 	diffField(&d, "maker", have.Maker, want.Maker)
@@ -105,7 +105,7 @@ func DiffBatch(have, want Batch) string {
 	return d.String()
 }
 
-// DiffSchedule describes where two records differ; "" if they do not.
+// DiffSchedule describes the differences between two schedules, or returns "" if they are equal.
 func DiffSchedule(have, want Schedule) string {
 	var d diff
 	diffField(&d, "version", have.Version, want.Version)
@@ -126,9 +126,9 @@ func DiffSchedule(have, want Schedule) string {
 	return d.String()
 }
 
-// DiffSweep describes where two records differ; "" if they do not. For a sweep that took several
-// entries, it does not compare in which entry it ended, nor whether a task was cancelled by it or
-// by another command at the same time.
+// DiffSweep describes the differences between two sweeps, or returns "" if they are equal. For a
+// sweep that took several entries, it ignores the finish time, and whether the sweep or a
+// concurrent command cancelled a task.
 func DiffSweep(have, want Sweep) string {
 	var d diff
 	if want.spansEntries {
@@ -139,7 +139,7 @@ func DiffSweep(have, want Sweep) string {
 	return d.String()
 }
 
-// DiffWorker describes where two records differ; "" if they do not.
+// DiffWorker describes the differences between two workers, or returns "" if they are equal.
 func DiffWorker(have, want Worker) string {
 	var d diff
 	diffField(&d, "boot", have.Boot, want.Boot)
@@ -149,7 +149,7 @@ func DiffWorker(have, want Worker) string {
 	return d.String()
 }
 
-// DiffToken describes where two tokens differ; "" if they do not.
+// DiffToken describes the differences between two tokens, or returns "" if they are equal.
 func DiffToken(have, want Token) string {
 	var d diff
 	diffField(&d, "number", have.Number, want.Number)
@@ -168,7 +168,7 @@ func DiffToken(have, want Token) string {
 	return d.String()
 }
 
-// diff gathers differences.
+// diff collects descriptions of differences.
 type diff struct{ found []string }
 
 func diffField[T comparable](d *diff, name string, have, want T) {

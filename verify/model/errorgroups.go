@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// errorGroup returns the id of a dead task's group: the hash (FNV-1a) of its queue, its kind, and the title
-// of its error or else its reason.
+// errorGroup returns the id of a dead task's error group. It is the FNV-1a hash of the queue, the
+// kind, and the title of the error or, without an error, the reason.
 func (m *Machine) errorGroup(t *Task) uint64 {
 	text := t.Reason
 	switch {
@@ -25,8 +25,8 @@ func (m *Machine) errorGroup(t *Task) uint64 {
 	return max(h.Sum64(), 1)
 }
 
-// variableParts matches what errors of one group may differ in below level 4: quoted parts,
-// hexadecimal words and numbers.
+// variableParts matches the parts in which the errors of one group may differ below level 4: quoted
+// strings, hexadecimal words and numbers.
 var variableParts = regexp.MustCompile(`"[^"]*"|'[^']*'|` + "`[^`]*`" + `|\b0x\w+|\b[0-9A-Fa-f-]{8,}\b|[0-9]+`)
 
 func fingerprint(text string) string {
@@ -39,7 +39,8 @@ func fingerprint(text string) string {
 	return strings.Join(strings.Fields(text), " ")
 }
 
-// stackFormat is how a language prints a frame, with the submatches function and file.
+// stackFormat describes the stack traces of one language. The frame pattern has the submatches
+// "function" and "file".
 type stackFormat struct {
 	frame, library *regexp.Regexp
 	innermostLast  bool
@@ -70,8 +71,8 @@ var (
 	variableWord = regexp.MustCompile(`^["'/` + "`" + `]|[0-9@\\]|\.[a-z]|/.*/`)
 )
 
-// errorTitle returns the type of an error and the innermost frame of the application. Without a stack it
-// returns a specific type, or else the constant words of the first line.
+// errorTitle returns the type of an error and the application's innermost frame. Without a stack
+// trace it returns a specific error type, or else the constant words of the first line.
 func errorTitle(text string) string {
 	if head := groupHead.FindString(text); head != "" {
 		return errorTitle(text[len(head):])
@@ -95,8 +96,9 @@ func errorTitle(text string) string {
 	return command + constantWords(line)
 }
 
-// culpritFrame names the innermost frame of the application in the first stack, or else its innermost frame
-// unless that is the SDK's.
+// culpritFrame describes the application's innermost frame in the first stack trace. If there is no
+// such frame, it uses the innermost frame. It returns "" if that frame is the SDK's, or if there is
+// no stack trace.
 func (f *stackFormat) culpritFrame(text string) string {
 	at := f.frame.FindStringIndex(text)
 	if at == nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestTitlesAgree checks the model against the errors with which the product is tested.
+// TestTitlesAgree checks the model's error titles against the product's test data.
 func TestTitlesAgree(t *testing.T) {
 	t.Parallel()
 	var titles map[string][]string

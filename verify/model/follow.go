@@ -1,46 +1,51 @@
 package model
 
-// Where an entry stops is not promised (unfinished.go), so the model is told what each command has reached.
+// The point at which an entry stops its bulk work is unspecified (see unfinished.go). The caller
+// therefore tells the model which tasks each command has changed in the real state machine.
 
-// Change is how a command has changed a task.
+// Change describes how a command has changed a task in the real state machine.
 type Change struct {
-	Order            int  // of its first change among those of the entry
-	Stopped          bool // it has finished or begun to stop, and not because a parent has failed
+	Order            int  // the position of the task's first change within the entry
+	Stopped          bool // the task finished or began to stop, for a reason other than a failed parent
 	Started, Removed bool
-	Reason           string // for which it has first finished, if it has
+	Reason           string // the reason of the task's first finish, if any
 
-	Generation uint32 // the last that it had
+	Generation uint32 // the task's last generation
 }
 
 func anyChange(Change) bool    { return true }
 func (c Change) stopped() bool { return c.Stopped }
 func (c Change) removed() bool { return c.Removed }
 
-// startedOrExpired is what a search for tasks to start does to one that it finds.
+// startedOrExpired recognizes the changes that an assignment makes to a task that it selects.
 func (c Change) startedOrExpired() bool { return c.Started || c.Stopped }
 
-// wasDue reports whether a change can be that of the task's own time. The end of an entry also cancels the targets
-// of a broadcast, after a tick that has stopped at its own limit.
+// wasDue reports whether the task's own timer may have caused the change. That is not always so,
+// because the end of an entry can cancel a broadcast's targets after a tick has stopped at its own
+// limit.
 func (t *Task) wasDue(c Change) bool {
 	return t.Of == 0 || !t.isWaiting() || t.Until != t.dueTime() || c.Reason == "" || c.Reason == "deadline" || c.Reason == "gone"
 }
 
-// wasRetried reports whether a change has begun the task's next generation.
+// wasRetried reports whether a change has started the task's next generation.
 func (t *Task) wasRetried(c Change) bool { return c.Generation > t.Generation }
 
-// Follow sets which tasks the commands of the next entry have changed. busy says that work was left before or
-// after it. The model may have none: to pass over thousands of finished tasks takes an entry, too.
+// Follow tells the model which tasks each command of the next entry has changed. busy means that
+// the real state machine had pending work before or after the entry. The model may have none in
+// that case, because merely skipping thousands of finished tasks also takes an entry.
 func (m *Machine) Follow(changes func(command int, task uint64) (Change, bool), busy bool) {
 	m.observedChanges, m.hadPendingWork = changes, m.hadPendingWork || busy
 }
 
-// FollowCascades sets how many children the next entry reviews, and how many places of fan-outs it gives or takes. The
-// model decides which they are, and what becomes of them.
+// FollowCascades limits how many children the next entry reviews, and how many it admits to or
+// holds back from fan-outs. The model itself decides which children these are, and what happens to
+// them.
 func (m *Machine) FollowCascades(reviews, moves int) {
 	m.reviewsLeft, m.fanOutMovesLeft = reviews, moves
 }
 
-// observedChange returns how the present command has changed a task, if that is known.
+// observedChange returns the change that the current command has made to a task in the real state
+// machine, if Follow has reported one.
 func (m *Machine) observedChange(id uint64) (Change, bool) {
 	if m.observedChanges == nil {
 		return Change{}, false
@@ -48,13 +53,14 @@ func (m *Machine) observedChange(id uint64) (Change, bool) {
 	return m.observedChanges(m.commandIndex, id)
 }
 
-// mayContinue reports whether the entry goes on to change a task. It may leave it to the next
-// entry if it has much to do.
+// mayContinue reports whether the entry's budget allows it to change one more task. An entry with
+// much work may leave the task to the next entry.
 func (m *Machine) mayContinue(id uint64) bool {
 	return m.mayContinueIf(id, anyChange)
 }
 
-// mayContinueIf is mayContinue for a task that something else may have changed in the same command.
+// mayContinueIf is mayContinue for a task that the same command may also have changed in another
+// way. isExpected recognizes the change that the caller is about to make.
 func (m *Machine) mayContinueIf(id uint64, isExpected func(Change) bool) bool {
 	m.transitions++
 	switch {
@@ -69,7 +75,7 @@ func (m *Machine) mayContinueIf(id uint64, isExpected func(Change) bool) bool {
 		m.budgetExhausted = true
 	}
 	if m.budgetExhausted {
-		m.transitions-- // not taken: the entry may go on after a tick that has stopped at its own limit
+		m.transitions-- // not counted, because the entry may continue after a tick that has stopped at its own limit
 	}
 	return !m.budgetExhausted
 }

@@ -2,10 +2,11 @@ package model
 
 import "slices"
 
-// maxNumberedGPUs is how many GPUs a session may have if they are to be told apart.
+// maxNumberedGPUs is the largest number of GPUs for which a session's tasks get individual GPU
+// numbers.
 const maxNumberedGPUs = 64
 
-// assignGPUs gives a task that starts the lowest numbers that no handler of the session has.
+// assignGPUs gives a starting task the lowest GPU numbers that no handler of the session uses.
 func (m *Machine) assignGPUs(s *session, t *Task) {
 	if m.level < 4 || t.needs["gpu"] == 0 {
 		return
@@ -21,8 +22,7 @@ func (m *Machine) assignGPUs(s *session, t *Task) {
 	}
 }
 
-// anyGPUInUse reports whether an attempt of the session has one of these GPUs, or a handler that does not
-// return.
+// anyGPUInUse reports whether an attempt or a stuck handler of the session uses one of the GPUs.
 func (m *Machine) anyGPUInUse(s *session, gpus []uint32) bool {
 	if len(gpus) == 0 {
 		return false

@@ -25,7 +25,8 @@ func (m *Machine) exceedsBacklogLimit(queue string) bool {
 	return m.backlogBytes(queue) > m.backlogLimits[queue]
 }
 
-// recordGrowth follows the submit of a task's follow-ups.
+// recordGrowth runs after a task's follow-ups are submitted. During a shortage, it sets a backlog
+// limit for each queue that they grow, and holds the task's queue once such a limit is exceeded.
 func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	gain := -bytesPerTask - len(t.Payload)
 	for i := 0; i < len(followUps); i++ {
@@ -45,7 +46,8 @@ func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	}
 }
 
-// releaseHeldQueues is what a tick does last.
+// releaseHeldQueues runs at the end of a tick. It releases the held queues when the shortage is
+// over, or when their destinations are within their backlog limits again.
 func (m *Machine) releaseHeldQueues() {
 	if !m.inShortage {
 		clear(m.backlogLimits)

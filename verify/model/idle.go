@@ -8,18 +8,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Queues come and go by themselves (docs/guides/rate-limits.md), from feature level 2 on.
+// From feature level 2 on, queues are created and removed automatically
+// (docs/guides/rate-limits.md).
 
 const idleQueueTimeout = 10 * minute
 
-// markQueueUsed notes that something has used a queue in this entry.
+// markQueueUsed resets a queue's idle time.
 func (m *Machine) markQueueUsed(name string) {
 	if q := m.queues[name]; q != nil {
 		q.idleSince = 0
 	}
 }
 
-// countStagedTasks counts the tasks for a queue in batches that are open.
+// countStagedTasks counts a queue's tasks in open batches.
 func (m *Machine) countStagedTasks(name string) (n uint64) {
 	for _, b := range m.batches {
 		for _, c := range b.chunks {
@@ -42,7 +43,7 @@ func (m *Machine) countSchedules(name string) (n uint64) {
 	return n
 }
 
-// updateIdleTimes looks at every queue after an entry: since when has nothing used it?
+// updateIdleTimes runs after each entry, and records since when each queue has been unused.
 func (m *Machine) updateIdleTimes() {
 	if m.level < 2 {
 		return
@@ -64,7 +65,7 @@ func (m *Machine) updateIdleTimes() {
 	}
 }
 
-// dropIdleQueues removes the queues that nothing has used for long.
+// dropIdleQueues removes the queues that have been unused for idleQueueTimeout.
 func (m *Machine) dropIdleQueues() {
 	for name, q := range m.queues {
 		if q.idleSince != 0 && q.idleSince+idleQueueTimeout <= m.now {
@@ -73,8 +74,8 @@ func (m *Machine) dropIdleQueues() {
 	}
 }
 
-// deleteQueue removes a queue that has no unfinished tasks and that no schedule submits to, with
-// its records only if they are to go.
+// deleteQueue removes a queue that has no unfinished tasks and to which no schedule submits. If the
+// queue has records of finished tasks, the command must ask to delete them too.
 func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	name := c.GetQueue()
 	erases := c.GetArchived() || (c.GetRecords() && m.level >= 5)

@@ -4,16 +4,17 @@ import "slices"
 
 // From feature level 4 on, retention keeps the records that other tasks can read or resume (S26).
 
-// recordNeed is how much a record is needed.
+// recordNeed is how strongly other tasks or batches need a record.
 type recordNeed int
 
 const (
 	unneeded       recordNeed = iota
-	neededForRetry            // by a dead or cancelled task, or by a batch that has finished without success
-	neededNow                 // by something unfinished
+	neededForRetry            // needed by a dead or cancelled task, or by a batch that has finished without success
+	neededNow                 // needed by an unfinished task or batch
 )
 
-// computeRecordNeeds works out which records are needed. Whatever removes records calls it first.
+// computeRecordNeeds recomputes m.recordNeeds and m.batchNeeds. Code that removes records must call
+// it first.
 func (m *Machine) computeRecordNeeds() {
 	clear(m.recordNeeds)
 	clear(m.batchNeeds)
@@ -66,7 +67,8 @@ func (m *Machine) computeRecordNeeds() {
 	}
 }
 
-// isNeededChild reports whether a child has succeeded, and something unfinished needs it. From level 6 on it cannot be deleted.
+// isNeededChild reports whether t is a succeeded child that unfinished work needs. From level 6 on,
+// such a child cannot be deleted.
 func (m *Machine) isNeededChild(t *Task) bool {
 	if m.level < 6 || !t.isChild || t.State != Succeeded {
 		return false
@@ -75,20 +77,22 @@ func (m *Machine) isNeededChild(t *Task) bool {
 	return m.recordNeeds[t.ID] == neededNow
 }
 
-// hasMissingResult reports whether a step's result was left with a child that is gone. From level 6 on that prevents a retry.
+// hasMissingResult reports whether a step's result is owned by a child whose record has been
+// removed. From level 6 on, that prevents a retry.
 func (m *Machine) hasMissingResult(steps []step) bool {
 	return m.level >= 6 && slices.ContainsFunc(steps, func(s step) bool { return s.childOwnsBlob && m.tasks[s.task] == nil })
 }
 
-// chunkParents are the parents that the tasks of a chunk name. They are needed until the chunk's last task
-// gets its record.
+// chunkParents lists the parents on which the tasks of one chunk depend. Their records are needed
+// until the chunk's last task has its own record.
 type chunkParents struct {
 	end     uint64
 	parents []uint64
 }
 
-// recordNeed is how much a batch needs its own tasks: for their results, for its follow-ups, and until those that
-// depend on others of it have their records.
+// recordNeed returns how strongly a batch needs the records of its own tasks. It needs them for
+// their results, for its follow-ups, and until all tasks that depend on others in the batch have
+// records.
 func (b *Batch) recordNeed() recordNeed {
 	hasFollowUps := len(b.followUp)+len(b.onSuccess) > 0
 	switch {

@@ -15,7 +15,7 @@ const maxIssuers = 8
 // Issuers returns the names of all issuers.
 func (m *Machine) Issuers() []string { return slices.Sorted(maps.Keys(m.issuers)) }
 
-// Issuer returns an issuer with its present revision, or nil. The caller must not change it.
+// Issuer returns an issuer with its current revision, or nil. The caller must not change it.
 func (m *Machine) Issuer(name string) *fsmpb.Issuer { return m.issuers[name] }
 
 func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
@@ -39,7 +39,8 @@ func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// stillValidClaims returns the claims whose rules mean in an issuer's next version what they meant in the old one.
+// stillValidClaims returns the claims whose rules have the same meaning in the issuer's next
+// version as in the old one.
 func stillValidClaims(claims []string, old, next *fsmpb.Issuer) (kept []string) {
 	if old.GetAllowUnverifiedEmail() && !next.GetAllowUnverifiedEmail() {
 		claims = withoutEmail(claims)
@@ -75,7 +76,7 @@ func (m *Machine) removeIssuer(c *fsmpb.RemoveIssuer) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// issuerTokens returns the tokens of an issuer's people and workloads, by name.
+// issuerTokens returns the tokens of an issuer's users and workloads, ordered by name.
 func (m *Machine) issuerTokens(issuer string) (all []*Token) {
 	for _, name := range m.Tokens() {
 		if t := m.tokens[name]; issuer != "" && t.Issuer == issuer {
@@ -95,7 +96,7 @@ func (m *Machine) findBoundToken(issuer, subject string, pattern bool) *Token {
 	return nil
 }
 
-// purgeToken removes a token without remembering its secrets.
+// purgeToken removes a token without recording its secrets as retired.
 func (m *Machine) purgeToken(t *Token) {
 	t.setSecrets(nil)
 	m.pauseTokenSchedules(t.Number, false)
@@ -113,7 +114,8 @@ func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, roles []string)
 	return matched, roles
 }
 
-// setClaims gives a person the claims that have a rule, with their roles, and reports whether that is a change.
+// setClaims sets a user's claims to those that have a rule, and sets the roles of these rules. It
+// reports whether the token has changed.
 func (m *Machine) setClaims(t *Token, claims []string) (changed bool) {
 	claims, roles := matchRules(m.issuers[t.Issuer], claims)
 	changed = !slices.Equal(claims, t.Claims) || !SameRoles(roles, t.May)

@@ -4,18 +4,18 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // A queue may limit the number and the size of its unfinished tasks (docs/guides/rate-limits.md).
 
-// queueLoad is what counts towards these limits.
+// queueLoad is an amount that counts towards a queue's limits.
 type queueLoad struct{ tasks, bytes int }
 
-// queueLoads is what the tasks of one call add, by queue.
+// queueLoads holds the load that the tasks of one command add, by queue.
 type queueLoads map[string]queueLoad
 
 func specLoad(s *fsmpb.TaskSpec) queueLoad {
 	return queueLoad{1, len(s.GetPayload()) + totalBlobSize(specBlobs(s)...)}
 }
 
-// weight is what a task takes of its queue's max_bytes. The result of a failed attempt counts from level 6 on, and a
-// retry drops it.
+// weight returns the bytes that a task counts towards its queue's max_bytes. From level 6 on, that
+// includes the result of a failed attempt, until a retry drops it.
 func (m *Machine) weight(t *Task) int {
 	if n := len(t.pastAttempts); !t.Terminal() && n > 0 && m.isSinceLevel6(t.pastAttempts[n-1].at) {
 		return t.size()
@@ -33,10 +33,11 @@ func (m *Machine) LiveBytes(queue string) (n int64) {
 	return n
 }
 
-// isSinceLevel6 reports whether something was stored after the upgrade to level 6.
+// isSinceLevel6 reports whether a time is after the upgrade to level 6.
 func (m *Machine) isSinceLevel6(at int64) bool { return m.level >= 6 && at > m.upgradedAt }
 
-// size is the payload and result of a task, with its blobs, steps and waits. A restart keeps 24 bytes for each request id.
+// size returns the bytes of a task's payload, result, blobs, steps and waits. It includes 24 bytes
+// for each request id that a restart has retained.
 func (t *Task) size() int {
 	n := len(t.Payload) + len(t.Result) + totalBlobSize(t.blobs()...) + 24*len(t.received)
 	for _, s := range t.steps {
@@ -54,8 +55,9 @@ func (s step) size() int {
 	return len(s.name) + len(s.result) + len(s.contentType) + len(s.blob) + len(s.error) + len(s.sender) + len(s.requestID)
 }
 
-// chargeLoad adds more to what a call adds, and returns "QUEUE_FULL" if the queue has no room for all of it.
-// A task that takes the place of another needs room only for what it is larger.
+// chargeLoad adds the load named more to added, which holds the load of the command so far. It
+// returns "QUEUE_FULL" if the total does not fit into the queue, and otherwise "". For a task that
+// replaces another, more is only the difference in size.
 func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) string {
 	q := m.queues[queue]
 	if q == nil || q.settings.MaxTasks == nil && q.settings.MaxBytes == nil {
@@ -67,7 +69,7 @@ func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) str
 		if t.Queue != queue || t.Terminal() {
 			continue
 		}
-		if total = (queueLoad{total.tasks + 1, total.bytes + m.weight(t)}); t.Of != 0 { // of a target, only the steps count
+		if total = (queueLoad{total.tasks + 1, total.bytes + m.weight(t)}); t.Of != 0 { // only the steps of a target count
 			total = queueLoad{total.tasks - 1, total.bytes - len(t.Payload)}
 		}
 	}

@@ -2,10 +2,10 @@ package model
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// member is a master as it has described itself last.
+// member is a master's latest description of itself.
 type member struct {
 	id    string
-	level uint32 // the newest feature level that it knows
+	level uint32 // the highest feature level that the master supports
 }
 
 func (m *Machine) setMember(c *fsmpb.SetMember) Result {
@@ -13,10 +13,11 @@ func (m *Machine) setMember(c *fsmpb.SetMember) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// Locked reports whether masters speak TLS only.
+// Locked reports whether the masters accept only TLS.
 func (m *Machine) Locked() bool { return m.locked }
 
-// finalize raises the feature level, once every member knows the new one. It never goes back.
+// finalize raises the feature level if every member supports the new level. The level never
+// decreases.
 func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	ok := c.GetLevel() >= m.level && len(m.members) > 0
 	for _, member := range m.members {
@@ -25,7 +26,7 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	if !ok {
 		return Result{Outcome: "LEVEL_REFUSED"}
 	}
-	if m.level < 4 && c.GetLevel() >= 4 { // groups of dead tasks get other ids
+	if m.level < 4 && c.GetLevel() >= 4 { // level 4 changes the ids of error groups
 		m.finishDeadRetries()
 	}
 	if m.level < 5 && c.GetLevel() >= 5 {

@@ -13,6 +13,7 @@ const (
 	userRetention   = 90 * 24 * hour
 )
 
+// isUser reports whether the token belongs to a user who signs in with single sign-on.
 func (t *Token) isUser() bool { return t != nil && t.LoginAt != 0 }
 
 func (t *Token) setSecrets(all []*fsmpb.TokenSecret) { t.spec.Secrets, t.Lines = all, len(all) }
@@ -84,7 +85,8 @@ func (m *Machine) logout(c *fsmpb.Logout) Result {
 	return Result{Outcome: "NO_TOKEN"}
 }
 
-// makeRoomForToken reports whether one more token fits, if necessary in place of a person who is signed out.
+// makeRoomForToken reports whether one more token fits. If necessary, it evicts the signed-out user
+// with the oldest login who owns no schedule.
 func (m *Machine) makeRoomForToken() bool {
 	if len(m.tokens) < maxTokens {
 		return true
@@ -105,7 +107,8 @@ func (m *Machine) ownsSchedule(t *Token) bool {
 	return slices.ContainsFunc(m.Schedules(), func(name string) bool { return m.schedules[name].Maker == t.Number })
 }
 
-// expireUser leaves a person the secrets that have not expired, or removes a person who is no longer kept.
+// expireUser reduces a user's secrets to the unexpired ones, or removes the user if the token or
+// its retention time has expired.
 func (m *Machine) expireUser(t *Token, unexpired []*fsmpb.TokenSecret) {
 	if t.retainUntil <= m.now && m.ownsSchedule(t) {
 		t.retainUntil = m.now + 24*hour

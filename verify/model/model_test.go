@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// encodeEntry encodes commands as a leader of a term does at a time.
+// encodeEntry encodes commands as a log entry with the given term and time.
 func encodeEntry(t *testing.T, term uint64, now int64, commands ...*fsmpb.Command) []byte {
 	t.Helper()
 	b := []byte{1, 0, 1}
@@ -27,7 +27,7 @@ func submitCommand(queue string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: queue}}}}}
 }
 
-// TestTaskLifecycle takes one task from submit to end by hand; the simulator does the rest.
+// TestTaskLifecycle takes one task from submit to completion. The simulator covers the other paths.
 func TestTaskLifecycle(t *testing.T) {
 	m := New()
 	apply := func(index uint64, commands ...*fsmpb.Command) []Result {
@@ -59,7 +59,7 @@ func TestTaskLifecycle(t *testing.T) {
 	}
 }
 
-// TestRejectsInvalidEntries: the model refuses commands that it does not model, and bytes that are no log.
+// The model rejects commands that it does not cover, and bytes that are not a log entry.
 func TestRejectsInvalidEntries(t *testing.T) {
 	m := New()
 	if done, err := m.Apply(5, 2, encodeEntry(t, 1, second, submitCommand("a"))); err != nil || !done.NotLeader || len(m.Tasks()) != 0 {
@@ -77,8 +77,8 @@ func TestRejectsInvalidEntries(t *testing.T) {
 	}
 }
 
-// TestBroadcast takes one broadcast to its end: a worker without a free slot gets its target, too,
-// and one acknowledgement is enough.
+// TestBroadcast runs one broadcast to completion. A worker without a free slot still gets its
+// target, and one acknowledgement is enough.
 func TestBroadcast(t *testing.T) {
 	m := New()
 	open := func(worker string) *fsmpb.Command {

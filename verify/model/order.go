@@ -6,32 +6,33 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Ordered queues (docs/guides/ordering.md).
+// This file models ordered queues (docs/guides/ordering.md).
 
-// The values of the setting.
+// The values of a queue's "ordered" setting.
 const (
 	unordered   = 0
 	strictOrder = 2
 )
 
-// orderKey names the tasks that run in order.
+// orderKey identifies a sequence of tasks that run in order.
 type orderKey struct{ queue, key string }
 
 func (t *Task) orderKey() orderKey { return orderKey{t.Queue, t.Key} }
 
-// isOrdered reports whether a task is subject to the order of its key. A child with the queue and key of
-// its caller runs within the caller's turn.
+// isOrdered reports whether a task is subject to the order of its key. A nested child, which has
+// its parent's queue and key, is not, because it runs within the parent's turn.
 func (m *Machine) isOrdered(t *Task) bool {
 	return t.Key != "" && !t.nested && m.queues[t.Queue].settings.GetOrdered() != unordered
 }
 
-// blocksKey reports whether a task is dead and holds its key all the same.
+// blocksKey reports whether a task is dead and still blocks its key, which happens in a strictly
+// ordered queue.
 func (m *Machine) blocksKey(t *Task) bool {
 	return t.State == Dead && t.ReplacedBy == 0 && m.isOrdered(t) && m.queues[t.Queue].settings.GetOrdered() == strictOrder
 }
 
-// keyHeads returns the task of each key whose turn it is: the oldest that has begun and not finished,
-// or else the oldest that has not finished or blocks the key.
+// keyHeads returns the head of each key, which is the task that may run. It is the oldest started
+// and unfinished task, or else the oldest task that is unfinished or blocks the key.
 func (m *Machine) keyHeads() map[orderKey]*Task {
 	inProgress := func(t *Task) bool { return t.Attempts > 0 && !t.Terminal() }
 	heads := make(map[orderKey]*Task)
@@ -50,8 +51,8 @@ func (m *Machine) waitsBehindHead(t *Task, heads map[orderKey]*Task) bool {
 	return m.isOrdered(t) && heads[t.orderKey()] != t
 }
 
-// leavesHeadBehind reports whether a bulk update moves a task although the first task of its key cannot
-// follow: its turn in the update has passed, or it does not wait.
+// leavesHeadBehind reports whether a bulk update would move a task to another queue without the
+// head of its key. The head stays if the update has already passed it, or if it is not waiting.
 func (m *Machine) leavesHeadBehind(t *Task, c *fsmpb.Change) bool {
 	if pickOption(c.Queue, nil, t.Queue) == t.Queue || !m.isOrdered(t) {
 		return false
@@ -60,7 +61,7 @@ func (m *Machine) leavesHeadBehind(t *Task, c *fsmpb.Change) bool {
 	return first.ID < t.ID || !first.isWaiting()
 }
 
-// Behind returns the waiting tasks that are not the first of their key, with the first one's id.
+// Behind maps each waiting task that is not the head of its key to the id of that head.
 func (m *Machine) Behind() map[uint64]uint64 {
 	behind, heads := make(map[uint64]uint64), m.keyHeads()
 	for _, t := range m.all {
@@ -71,7 +72,7 @@ func (m *Machine) Behind() map[uint64]uint64 {
 	return behind
 }
 
-// BlockedKeys counts a queue's keys whose first task has failed, and those of them where it is dead.
+// BlockedKeys counts a queue's keys whose head has failed, and those among them whose head is dead.
 func (m *Machine) BlockedKeys(queue string) (failed, dead int64) {
 	for _, t := range m.keyHeads() {
 		if t.Queue == queue && (t.State == Dead || t.Failures > 0) {
@@ -84,8 +85,8 @@ func (m *Machine) BlockedKeys(queue string) (failed, dead int64) {
 	return failed, dead
 }
 
-// checkCycles checks the dependencies between the tasks of a batch. They get their ids as they are
-// listed, so in an ordered queue each also waits for the one of its key before it.
+// checkCycles checks the dependencies between the tasks of a batch. Ids follow the order of the
+// list, so in an ordered queue each task also depends on the previous task with its key.
 func (m *Machine) checkCycles(specs []*fsmpb.TaskSpec, r *Result) {
 	last := make(map[orderKey]uint32)
 	var ordered []*fsmpb.TaskSpec

@@ -6,17 +6,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 6 on, a queue that lacks room starts one new task at a time (docs/guides/large-values.md).
+// From feature level 6 on, a queue that lacks capacity starts only one new task at a time
+// (docs/guides/large-values.md).
 
-// startThrottle is the state of such a queue.
+// startThrottle is the state of a queue whose starts are throttled.
 type startThrottle struct {
-	fullQueue   string // the queue that lacks room
-	grown       bool   // it has grown during a shortage of disk space
-	awaitedTask uint64 // no new task starts while this one is unfinished; 0: one may
-	until       int64  // but from then on
+	fullQueue   string // the queue that lacks capacity, which may be another queue
+	grown       bool   // fullQueue has used up its headroom during a shortage of disk space
+	awaitedTask uint64 // no new task starts while this task is unfinished; 0: one may start
+	until       int64  // when the wait for awaitedTask times out
 }
 
-// isNewWork reports whether a task does not belong to a workflow that has begun.
+// isNewWork reports whether a task is not part of a workflow that has already started.
 func (m *Machine) isNewWork(t *Task) bool {
 	for _, s := range t.steps {
 		if s.kind != stepSignal {
@@ -26,12 +27,13 @@ func (m *Machine) isNewWork(t *Task) bool {
 	return !t.isChild || !m.isSinceLevel6(t.Submitted)
 }
 
-// waitsForCapacity reports whether the pace of its queue keeps a task from starting.
+// waitsForCapacity reports whether its queue's throttle prevents a task from starting.
 func (m *Machine) waitsForCapacity(t *Task) bool {
 	return m.isThrottled(t) || m.isStoppedForDisk(t.Queue)
 }
 
-// isThrottled reports whether a task is new, and its queue waits for the new task that it has started last.
+// isThrottled reports whether a task is new work, and its queue is waiting for the last new task
+// that it started.
 func (m *Machine) isThrottled(t *Task) bool {
 	p := m.throttles[t.Queue]
 	return p != nil && p.awaitedTask != 0 && m.isNewWork(t)
@@ -42,7 +44,8 @@ func (m *Machine) isStoppedForDisk(queue string) bool {
 	return p != nil && m.diskExhausted && p.grown && p.fullQueue == queue
 }
 
-// storedBytes is the weight of a queue's unfinished tasks, and the blobs of its finished ones.
+// storedBytes returns the weight of a queue's unfinished tasks plus the size of its finished tasks'
+// blobs.
 func (m *Machine) storedBytes(queue string) (n int) {
 	for _, t := range m.all {
 		switch {
@@ -56,7 +59,7 @@ func (m *Machine) storedBytes(queue string) (n int) {
 	return n
 }
 
-// hasGrown reports whether a queue's attempts have used up the headroom of this shortage.
+// hasGrown reports whether a queue's attempts have used up the headroom of the current shortage.
 func (m *Machine) hasGrown(queue string) bool {
 	limit, known := m.storageLimits[queue]
 	return known && m.inShortage && m.storedBytes(queue) > limit
@@ -66,7 +69,7 @@ func (m *Machine) lacksCapacity(queue string) bool {
 	return m.hasGrown(queue) || !m.isWithinShare(queue, 0, m.blobCapacity()/4)
 }
 
-// throttleAfterStart follows the start of a task.
+// throttleAfterStart updates the throttle of a queue after one of its tasks has started.
 func (m *Machine) throttleAfterStart(t *Task) {
 	if m.level < 6 || (len(m.blobs) == 0 && !m.inShortage) {
 		return
@@ -84,7 +87,7 @@ func (m *Machine) throttleAfterStart(t *Task) {
 	}
 }
 
-// throttleAfterCalls follows the creation of child tasks.
+// throttleAfterCalls updates the throttles after a task has created child tasks.
 func (m *Machine) throttleAfterCalls(caller *Task, newWaits []newWait) {
 	for _, b := range newWaits {
 		if s := b.spec.GetCall(); m.level >= 6 && len(specBlobs(s)) > 0 {
@@ -97,7 +100,8 @@ func (m *Machine) throttleAfterCalls(caller *Task, newWaits []newWait) {
 	}
 }
 
-// throttleIfFull slows the queue of a task down if some queue lacks room.
+// throttleIfFull throttles the queue of t if fullQueue still lacks capacity after removable records
+// have been evicted.
 func (m *Machine) throttleIfFull(t *Task, fullQueue string) {
 	m.evictForShare(fullQueue, 0, m.blobCapacity()/4)
 	if !m.lacksCapacity(fullQueue) {
@@ -109,7 +113,8 @@ func (m *Machine) throttleIfFull(t *Task, fullQueue string) {
 	m.throttles[t.Queue].fullQueue, m.throttles[t.Queue].grown = fullQueue, m.hasGrown(fullQueue)
 }
 
-// updateThrottles is the end of a tick.
+// updateThrottles runs at the end of a tick. It removes the throttles that are no longer needed,
+// and ends waits that are over.
 func (m *Machine) updateThrottles(c *fsmpb.Tick) {
 	m.diskExhausted = c.GetExhausted()
 	if !m.inShortage {

@@ -8,10 +8,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// itemResolver gives the id of a task by its place in the same call or batch.
+// itemResolver maps a task's index in its submit or batch to its id.
 type itemResolver func(item uint32) uint64
 
-// findMissingParent returns a task to wait for that is not there.
+// findMissingParent returns the first parent of a spec that does not exist.
 func (m *Machine) findMissingParent(s *fsmpb.TaskSpec) (id uint64, missing bool) {
 	for _, id := range s.GetAfter() {
 		if m.tasks[id] == nil {
@@ -21,8 +21,9 @@ func (m *Machine) findMissingParent(s *fsmpb.TaskSpec) (id uint64, missing bool)
 	return 0, false
 }
 
-// topologicalOrder returns the order in which the tasks of one call are added: each after its parents in the
-// call, else as given. If there is a cycle, it returns that instead.
+// topologicalOrder returns the order in which the tasks of one submit are added. Each task comes
+// after its parents in the submit, and otherwise keeps its position. If there is a cycle, it
+// returns the cycle instead.
 func topologicalOrder(specs []*fsmpb.TaskSpec) (order []int, cycle []uint64) {
 	var path []int
 	var visit func(i int) bool
@@ -54,7 +55,8 @@ func topologicalOrder(specs []*fsmpb.TaskSpec) (order []int, cycle []uint64) {
 	return order, nil
 }
 
-// checkDependencies checks the dependencies between the tasks of one call.
+// checkDependencies checks the dependencies between the tasks of one submit, and returns their
+// topological order. It records a rejection in r.
 func checkDependencies(specs []*fsmpb.TaskSpec, r *Result) []int {
 	for i, s := range specs {
 		for _, p := range s.GetAfterItems() {
@@ -71,7 +73,7 @@ func checkDependencies(specs []*fsmpb.TaskSpec, r *Result) []int {
 	return found
 }
 
-// parentIDs lists the parents of a task, by id.
+// parentIDs returns the sorted ids of a task's parents.
 func parentIDs(s *fsmpb.TaskSpec, resolve itemResolver) []uint64 {
 	parents := slices.Clone(s.GetAfter())
 	for _, item := range s.GetAfterItems() {
@@ -81,8 +83,8 @@ func parentIDs(s *fsmpb.TaskSpec, resolve itemResolver) []uint64 {
 	return slices.Compact(parents)
 }
 
-// linkParents makes a new task wait for those of its parents that have not ended (S15). It is cancelled
-// at once if one has ended without success and it must not run then.
+// linkParents makes a new task wait for its unfinished parents (S15). If a parent has already
+// finished without success, it cancels the task, unless the task runs regardless of their outcome.
 func (m *Machine) linkParents(t *Task, s *fsmpb.TaskSpec, resolve itemResolver) {
 	if len(s.GetAfter())+len(s.GetAfterItems()) == 0 {
 		return
@@ -118,7 +120,7 @@ func (m *Machine) cancelWithParent(t *Task, parent uint64, parentState string) {
 	m.finish(t, Cancelled, "parent")
 }
 
-// scheduleNotification records that a task has ended and its children are to be notified.
+// scheduleNotification records that the dependents of a finished task must be notified.
 func (m *Machine) scheduleNotification(t *Task) {
 	if !t.hasDependents {
 		return
@@ -130,8 +132,8 @@ func (m *Machine) scheduleNotification(t *Task) {
 	}
 }
 
-// notifyDependents applies the ends of parents to their children, which may end them, too, as far as
-// the entry goes.
+// notifyDependents applies the outcomes of finished parents to their dependents, until the entry's
+// budget is used up. That may finish the dependents too.
 func (m *Machine) notifyDependents() {
 	for len(m.finishedParents) > 0 {
 		parent := slices.Min(slices.Collect(maps.Keys(m.finishedParents)))
@@ -157,7 +159,8 @@ func (m *Machine) notifyDependents() {
 	}
 }
 
-// hasPendingDependents reports whether a task waits for one that has ended, or will.
+// hasPendingDependents reports whether a finished task has dependents that are not notified yet, or
+// that are staged or have no record yet.
 func (m *Machine) hasPendingDependents(id uint64) bool {
 	for _, b := range m.batches {
 		for _, c := range b.chunks {

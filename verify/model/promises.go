@@ -5,27 +5,29 @@ import (
 	"slices"
 )
 
-// What each feature promises its user, in the user's terms. The rules of the model say how a table decides.
-// These checks say what must come of that, whichever features meet, and use none of the rules.
+// This file checks the guarantees of each feature, in the user's terms. The rest of the model
+// describes how the state machine decides. These checks describe what must hold as a result, for
+// any combination of features, and do not rely on those rules.
 
-// invariantHistory is what the promises need to know of earlier starts.
+// invariantHistory holds the facts about earlier starts and removals that the checks need.
 type invariantHistory struct {
 	keyStarts map[orderKey]keyStart
 	versions  map[string]int // unique key → the newest version that has started
-	submits   int            // debounced ones so far
+	submits   int            // the number of debounced submits so far
 
-	// What was removed from level 4 on. Unlike the state machine, the model never forgets it.
+	// The unsuccessful tasks and the batches that were removed from level 4 on. Unlike the state
+	// machine, the model keeps these forever.
 	failed, droppedBatches map[uint64]bool
 }
 
-// keyStart is what has started of a key since its queue became ordered.
+// keyStart records the starts of one key since its queue became ordered.
 type keyStart struct {
-	task       uint64 // the last one that had its first start,
-	generation uint32 // and in which generation
-	highest    uint64 // the greatest id that has started in its turn
+	task       uint64 // the last task that had its first attempt
+	generation uint32 // that task's generation at the time
+	highest    uint64 // the highest id that has started in order
 }
 
-// checkStart checks every promise that a start can break.
+// checkStart checks every invariant that the start of a task can violate.
 func (m *Machine) checkStart(s *session, t *Task) {
 	if t.Of != 0 {
 		return
@@ -67,8 +69,9 @@ func (m *Machine) checkStart(s *session, t *Task) {
 	m.checkVersion(t)
 }
 
-// checkChild: no more children of a fan-out run than the largest of their limits (S37). A child that has no place
-// in its key's order starts only while a caller with its queue and key has begun and not finished (S27).
+// checkChild checks that no more children of a fan-out run than the largest of their limits allows
+// (S37). It also checks that a nested child, which bypasses its key's order, starts only while an
+// ancestor with the same queue and key is started and unfinished (S27).
 func (m *Machine) checkChild(t *Task) {
 	running, limit := 0, t.fanOutLimit
 	for _, o := range m.live {
@@ -90,7 +93,8 @@ func (m *Machine) checkChild(t *Task) {
 	violatef("S27", "task %d starts outside the turns of its callers", t.ID)
 }
 
-// checkCallers: no suspended workflow waits for a child that nothing will ever resume (S35).
+// checkCallers checks that no suspended workflow waits for a child that will never be resumed
+// (S35).
 func (m *Machine) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
@@ -101,7 +105,7 @@ func (m *Machine) checkCallers() {
 	}
 }
 
-// recordRemovedState notes the state of a task that has no record any more.
+// recordRemovedState records whether a task whose record is gone has failed.
 func (m *Machine) recordRemovedState(id uint64, state string) {
 	if m.level >= 4 && state != Succeeded {
 		m.history.failed[id] = true
@@ -114,8 +118,8 @@ func (m *Machine) hasFailed(id uint64) bool {
 	return m.history.failed[id] || t != nil && t.Terminal() && t.State != Succeeded
 }
 
-// checkRetry: a late retry does what an early one does. It finds its batch, and does not give a first start to a
-// task whose parent has failed (S34).
+// checkRetry checks that a late retry behaves like an early one (S34). The task's batch must still
+// exist, and a task whose parent has failed must not get its first attempt.
 func (m *Machine) checkRetry(t *Task, immediately bool) {
 	if m.history.droppedBatches[t.Batch] {
 		violatef("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
@@ -125,8 +129,9 @@ func (m *Machine) checkRetry(t *Task, immediately bool) {
 	}
 }
 
-// checkOrder: the tasks of a key have their first starts by id, unless they were retried or moved,
-// and each has finished before the next one starts. In a strict queue none passes a dead one (S27).
+// checkOrder checks that the tasks of a key have their first attempts in the order of their ids,
+// unless they were retried or moved, and that each finishes before the next starts. In a strictly
+// ordered queue, no task may pass a dead one (S27).
 func (m *Machine) checkOrder(t *Task) {
 	ordering := m.queues[t.Queue].settings.GetOrdered()
 	if ordering == unordered || t.Key == "" || t.nested || t.Attempts > 0 {
@@ -148,20 +153,21 @@ func (m *Machine) checkOrder(t *Task) {
 	m.history.keyStarts[t.orderKey()] = keyStart{t.ID, t.Generation, max(last.highest, t.ID)}
 }
 
-// resetOrderHistory begins the promise of order again, for a queue whose setting changes.
+// resetOrderHistory discards a queue's recorded starts when its "ordered" setting changes.
 func (m *Machine) resetOrderHistory(queue string) {
 	maps.DeleteFunc(m.history.keyStarts, func(key orderKey, _ keyStart) bool { return key.queue == queue })
 }
 
-// assignVersion numbers a debounced submit. That of a token promises nothing about the tasks of others.
+// assignVersion numbers a debounced submit. A submit with a token gets no version, because it
+// guarantees nothing about other tokens' tasks.
 func (m *Machine) assignVersion(t *Task) {
 	if m.history.submits++; m.caller == nil {
 		t.version = m.history.submits
 	}
 }
 
-// checkVersion: once a debounced submit has started, no earlier one of its key starts. Nor does one still
-// run then (S28).
+// checkVersion checks that no earlier version of a unique key starts, or is still running, once a
+// debounced submit has started (S28).
 func (m *Machine) checkVersion(t *Task) {
 	if t.version == 0 {
 		return
@@ -177,7 +183,8 @@ func (m *Machine) checkVersion(t *Task) {
 	m.history.versions[t.Unique] = t.version
 }
 
-// checkUniqueKeys: of the tasks with one unique key, at most one waits for its first start (S20).
+// checkUniqueKeys checks that at most one task with a given unique key waits for its first attempt
+// (S20).
 func (m *Machine) checkUniqueKeys() {
 	waiting := make(map[string]uint64)
 	for _, t := range m.live {

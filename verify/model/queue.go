@@ -14,14 +14,14 @@ type queue struct {
 	name         string
 	paused       bool
 	settings     *fsmpb.QueueSettings
-	rateTime     int64               // when the rate limit's tokens that were taken are earned
-	keyRateTimes map[string]int64    // the same for the rate limit per concurrency key
+	rateTime     int64               // the time by which the rate limiter had earned all the tokens taken so far
+	keyRateTimes map[string]int64    // like rateTime, for the rate limit of each concurrency key
 	turns        map[int32]*keyTurns // by priority
 
-	idleSince int64 // nothing has used it since; 0: something does
+	idleSince int64 // since when the queue has been unused; 0: it is in use
 }
 
-// ensureQueue returns a queue, made on first use.
+// ensureQueue returns a queue, and creates it on first use.
 func (m *Machine) ensureQueue(name string) *queue {
 	q := m.queues[name]
 	if q == nil {
@@ -31,7 +31,8 @@ func (m *Machine) ensureQueue(name string) *queue {
 	return q
 }
 
-// setQueue changes what the command names: what it unsets first, then what it sets.
+// setQueue changes a queue's settings. It first clears the fields that the command unsets, and then
+// applies those that it sets.
 func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	requireModelledFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62)
 	settings := new(fsmpb.QueueSettings)
@@ -46,7 +47,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	}
 	if c.GetSettings() != nil {
 		c.GetSettings().ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-			if f.IsMap() { // keys that are not named keep what they have
+			if f.IsMap() { // merge, so that other keys keep their values
 				v.Map().Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
 					fields.Mutable(f).Map().Set(key, v)
 					return true
@@ -77,8 +78,8 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// runningCounts counts what runs: by queue, and by queue and concurrency key. What is
-// stopping still has its place (S9).
+// runningCounts counts the running tasks by queue, and by queue and concurrency key. A stopping
+// task still counts (S9).
 type runningCounts map[[2]string]int
 
 func (m *Machine) countRunning() runningCounts {
@@ -94,8 +95,8 @@ func (m *Machine) countRunning() runningCounts {
 	return u
 }
 
-// hasCapacity reports whether the queue's own limits let one more task of a concurrency
-// key run.
+// hasCapacity reports whether the queue's concurrency limits allow one more task with the given key
+// to run.
 func (u runningCounts) hasCapacity(m *Machine, q *queue, key string) bool {
 	if q.settings.MaxRunning != nil && u[[2]string{q.name}] >= int(q.settings.GetMaxRunning()) {
 		return false
@@ -105,8 +106,9 @@ func (u runningCounts) hasCapacity(m *Machine, q *queue, key string) bool {
 
 var keyWithLimit = regexp.MustCompile(`^limit=0*([1-9][0-9]*):`)
 
-// keyLimit is how many tasks of a concurrency key may run. From level 4 on, a key such as
-// "limit=8:name" replaces the default, but neither a limit that the queue sets nor that of an ordered queue.
+// keyLimit returns how many tasks with a concurrency key may run. From level 4 on, a key such as
+// "limit=8:name" overrides the default, but cannot exceed a limit that the queue sets, and has no
+// effect in an ordered queue.
 func (m *Machine) keyLimit(q *queue, key string) int {
 	queueLimit := int(pickOption(nil, q.settings.MaxRunningPerKey, 1))
 	if own := q.settings.GetKeyLimits()[key]; own > 0 && q.settings.GetOrdered() == unordered {
@@ -123,8 +125,8 @@ func (m *Machine) keyLimit(q *queue, key string) int {
 	return int(own)
 }
 
-// allowRate reports whether the queue's rate limit lets an attempt start now, and
-// takes what that costs if take is set.
+// allowRate reports whether the queue's rate limit allows an attempt to start now. If so, and take
+// is set, it consumes a rate token.
 func (m *Machine) allowRate(q *queue, take bool) bool {
 	next, ok := m.nextRateTime(q.settings.GetRate(), q.rateTime)
 	if ok && take {
@@ -133,7 +135,7 @@ func (m *Machine) allowRate(q *queue, take bool) bool {
 	return ok
 }
 
-// allowKeyRate is the same for the rate limit of a concurrency key.
+// allowKeyRate is allowRate for the rate limit of a concurrency key.
 func (m *Machine) allowKeyRate(q *queue, key string, take bool) bool {
 	if key == "" {
 		return true
@@ -148,8 +150,8 @@ func (m *Machine) allowKeyRate(q *queue, key string, take bool) bool {
 	return ok
 }
 
-// nextRateTime returns when one token more is earned than those that were at a time, and whether it may be
-// taken now.
+// nextRateTime returns when the next rate token is earned, given that the previous one was earned
+// at the time at. ok reports whether the token is available now.
 func (m *Machine) nextRateTime(rate *fsmpb.RateLimit, at int64) (next int64, ok bool) {
 	if rate == nil {
 		return 0, true

@@ -26,7 +26,7 @@ func (l *taskList) position(id uint64) (int, bool) {
 	return slices.BinarySearchFunc(*l, id, func(t *Task, id uint64) int { return cmp.Compare(t.ID, id) })
 }
 
-// sorted returns the tasks that match, in an order of its own.
+// sorted returns a new slice of the matching tasks, sorted by compare.
 func (l *taskList) sorted(match func(*Task) bool, compare func(a, b *Task) int) []*Task {
 	var found []*Task
 	for _, t := range *l {
@@ -52,7 +52,8 @@ func (m *Machine) remove(id uint64) {
 	m.live.remove(id)
 }
 
-// touch notes that an entry changes the task. It may be retried, so it is live again.
+// touch records that the entry changes a task. The change may be a retry, so touch also adds the
+// task to m.live again.
 func (m *Machine) touch(t *Task) {
 	m.touched[t.ID] = true
 	if m.tasks[t.ID] == t {
@@ -60,8 +61,9 @@ func (m *Machine) touch(t *Task) {
 	}
 }
 
-// pruneLive takes the tasks out of m.live that can neither run, nor block a key, nor have targets. Most records of a
-// long history are such, and to search them in every entry would take longer than the run itself.
+// pruneLive removes the tasks from m.live that cannot run, block a key or have targets. Most
+// records of a long history are of this kind, and scanning them in every entry would take longer
+// than the run itself.
 func (m *Machine) pruneLive() {
 	m.live = slices.DeleteFunc(m.live, func(t *Task) bool {
 		return (t.State == Succeeded || t.State == Cancelled) && t.broadcast == nil

@@ -7,13 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// What a retry, a retry from a step and a restart mean for a workflow (docs/guides/workflows.md).
+// This file models the effect of a retry, a retry from a step and a restart on a workflow
+// (docs/guides/workflows.md).
 
-// handlerAction is something that a handler has begun: a step, at a position, or a wait.
+// handlerAction is something that a handler has started: either a step at a position in the
+// history, or a wait.
 type handlerAction struct {
 	position int
 	fence    uint64
-	wait     *wait // nil: it is no wait, or one from before level 4 that has ended
+	wait     *wait // nil for a step, and for a finished wait from before level 4
 }
 
 func (t *Task) actionAt(i int) handlerAction {
@@ -23,7 +25,7 @@ func (t *Task) actionAt(i int) handlerAction {
 	return handlerAction{position: i, fence: t.steps[i].fence}
 }
 
-// firstTry returns the position of the first try of the step at a position.
+// firstTry returns the position of the first try of the step at position i.
 func (t *Task) firstTry(i int) int {
 	isTry := func(s step) bool { return s.kind == stepRun || s.kind == stepFailure || s.kind == stepBackoff }
 	if !isTry(t.steps[i]) {
@@ -32,7 +34,7 @@ func (t *Task) firstTry(i int) int {
 	return slices.IndexFunc(t.steps, func(s step) bool { return isTry(s) && s.name == t.steps[i].name })
 }
 
-// hadSeen reports whether the handler knew of the step at a position when it did d.
+// hadSeen reports whether the handler had seen the step at position i when it started d.
 func (t *Task) hadSeen(d handlerAction, i int) bool {
 	s := t.steps[i]
 	if s.fenceAtArrival != 0 {
@@ -44,7 +46,8 @@ func (t *Task) hadSeen(d handlerAction, i int) bool {
 	return d.position > i
 }
 
-// wasHandled reports whether the handler has begun a step or a call, or has answered, in the knowledge of a failure.
+// wasHandled reports whether the handler started a step or a child task, or answered a request,
+// after it had seen the failure at the given position.
 func (t *Task) wasHandled(failure int) bool {
 	for i, s := range t.steps {
 		first := !slices.ContainsFunc(t.steps[:i], func(o step) bool { return o.name == s.name && (o.kind == stepRun || o.kind == stepFailure) })
@@ -55,7 +58,8 @@ func (t *Task) wasHandled(failure int) bool {
 	return slices.ContainsFunc(t.calls(), func(w *wait) bool { return t.hadSeen(handlerAction{wait: w, fence: w.fence}, failure) })
 }
 
-// isWanted reports whether the workflow that has called t, if one has, waits for it or would after a retry.
+// isWanted reports whether t's parent workflow waits for t, or would after a retry. It is true for
+// a task that is not a child.
 func (m *Machine) isWanted(t *Task) bool {
 	if !t.isChild {
 		return true
@@ -89,8 +93,10 @@ func (t *Task) hasStep(name string) bool {
 		slices.ContainsFunc(t.waits, func(w *wait) bool { return w.name == name })
 }
 
-// rewindTo drops the steps of a name, and what the handler did in the knowledge of the first. What others
-// have sent stays, unless it has that name, and then its answer goes too. No retry goes back beyond a restart.
+// rewindTo drops the steps with the given name, and everything that the handler did after it had
+// seen the first of them. Published values stay. So do the signals that others have sent, unless
+// they have that name, in which case their answers are dropped too. A retry never rewinds past a
+// restart.
 func (t *Task) rewindTo(name string) {
 	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name && !s.isPublished() })
 	var kept []step
@@ -114,8 +120,9 @@ func (t *Task) rewindTo(name string) {
 	t.round++
 }
 
-// retrySteps lets a retried task try again what has failed. From level 4 on that is only what its
-// handler has not handled, and a call goes on with the same task (S25).
+// retrySteps drops failures from a retried task's history, so that those steps run again. From
+// level 4 on, it drops only unhandled failures, and a failed call resumes the same child task
+// (S25).
 func (m *Machine) retrySteps(t *Task) {
 	var kept []step
 	waits := slices.Clone(t.waits)
@@ -143,7 +150,8 @@ func (m *Machine) retrySteps(t *Task) {
 	}
 }
 
-// renumberSignals returns the steps with the signals of each name counted from 0.
+// renumberSignals numbers the signals of each name from 0. It changes steps in place, and returns
+// it.
 func renumberSignals(steps []step) []step {
 	count := make(map[string]uint32)
 	for i, s := range steps {
@@ -155,8 +163,8 @@ func renumberSignals(steps []step) []step {
 	return steps
 }
 
-// resumeChildren looks at the tasks that a retried one has called: it takes their results, or retries
-// them. For one that is still stopping, that happens when it has stopped.
+// resumeChildren collects the results of a retried task's children, or retries them. A child that
+// is still stopping is handled once it has stopped.
 func (m *Machine) resumeChildren(caller *Task) {
 	m.touch(caller)
 	before := m.fireTimersBeforeStep(caller)
@@ -186,7 +194,8 @@ func (m *Machine) resumeChildren(caller *Task) {
 	}
 }
 
-// restart lets a handler begin anew, at the end of its queue, with the signals that it has not received.
+// restart starts a workflow again from the top, at the back of its queue. It keeps the signals that
+// the handler has not received, and the published values and answers.
 func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	c := i.GetRestart()
 	steps := []step{{stepKey: stepKey{kind: stepRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}

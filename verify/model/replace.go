@@ -9,29 +9,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// isReplacing reports whether a submit is meant to change the task that has its unique key: it can
-// neither wait for others nor be a broadcast.
+// isReplacing reports whether a spec asks to replace the task that holds its unique key. A spec
+// with dependencies or a broadcast cannot replace a task.
 func isReplacing(s *fsmpb.TaskSpec) bool {
 	return s.GetReplace() && s.GetBroadcast() == nil && len(s.GetAfter()) == 0 && len(s.GetAfterItems()) == 0
 }
 
-// isUntouched reports whether a task is still only what its submit said, and alone: no worker has ever
-// had it, and no batch or broadcast counts on it.
+// isUntouched reports whether a task is unfinished, has never been assigned to a worker, and is not
+// part of a batch or broadcast.
 func (t *Task) isUntouched() bool {
 	return !t.Terminal() && !t.started && t.Attempts == 0 && len(t.pastAttempts) == 0 && t.broadcast == nil && t.Of == 0 && t.Batch == 0
 }
 
-// canBeReplaced reports whether a debounced submit takes a task's place in some way.
+// canBeReplaced reports whether a debounced submit can supersede a task, either in place or with a
+// new task.
 func (m *Machine) canBeReplaced(t *Task) bool {
 	return t.isUntouched() || m.level >= 4 && t.broadcast == nil && t.Batch == 0
 }
 
-// isInProgress reports whether an older version is left to finish: a worker has it, or it is a workflow that
-// has begun.
+// isInProgress reports whether an older version of a key is allowed to finish, because a worker
+// holds it or it is a workflow that has started.
 func (t *Task) isInProgress() bool { return t.isHeld() || !t.Terminal() && t.isWorkflow() }
 
-// checkKeyAndLimits says why a submit is refused on account of its unique key or its queue's limits; "": it is not.
-// becomes has what earlier tasks of the same call make of each key's task, and added what they add.
+// checkKeyAndLimits returns the outcome that rejects a spec because of its unique key or its
+// queue's limits, or "". For the earlier specs of the same submit, pendingSpecs holds the spec that
+// each key's task will have, and added holds the load that they add.
 func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*fsmpb.TaskSpec, added queueLoads) (outcome string, id uint64) {
 	key := s.GetUniqueKey()
 	t, earlier := m.uniqueKeyHolder(key), pendingSpecs[key]
@@ -71,9 +73,10 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 	return m.chargeLoad(added, queue, more), 0
 }
 
-// debounce makes a submit the last version of its key (S28), from level 4 on. A holder that has never
-// started becomes it, unless it could then overtake an older version. Otherwise a new task does. Older
-// versions are marked; those that go on are waited for, and the other unfinished ones are cancelled.
+// debounce makes a submit the latest version of its unique key, from level 4 on (S28). If the key's
+// holder has never started, it is replaced in place, unless it could then overtake an older
+// version. Otherwise a new task is created. Older versions are marked as replaced. The new version
+// waits for those in progress, and the other unfinished ones are cancelled.
 func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 	holder := m.uniqueKeyHolder(s.GetUniqueKey())
 	older := m.all.sorted(func(t *Task) bool {
@@ -108,10 +111,10 @@ func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 	return outcome, id
 }
 
-// replace makes the task what a submit says. Only what others have given it stays: its id, its first
-// submit, its maker, its schedule, its parents and its signals.
+// replace rebuilds a task from a new spec. The task keeps only the properties that do not come from
+// a spec, such as its id, first submit time, creator, schedule, parents and signals.
 func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
-	if s.GetQueue() != t.Queue { // of two tasks of a call with one request id only the first is checked
+	if s.GetQueue() != t.Queue { // if two specs of a submit share a request id, only the first was checked
 		s = proto.CloneOf(s)
 		s.Queue = t.Queue
 	}
@@ -119,7 +122,7 @@ func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
 	if latest := t.Submitted + s.GetAtLatest(); s.GetAtLatest() != 0 && latest < n.Eligible {
 		n.Eligible = latest
 	}
-	if n.Eligible <= m.now { // its turn may have come before
+	if n.Eligible <= m.now { // keep an earlier position in the queue
 		n.Eligible, n.State = min(t.Eligible, m.now), Ready
 	}
 	if n.heldBack = t.heldBack; len(t.pendingParents) > 0 || n.heldBack {

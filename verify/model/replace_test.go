@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestBurstOfSubmitsIsDebounced: a thousand submits of one unique key within ten seconds are one task, which becomes due
-// a second after the last of them and carries what that one said.
+// A thousand submits with one unique key within ten seconds create one task. It becomes due a
+// second after the last submit, and has that submit's payload.
 func TestBurstOfSubmitsIsDebounced(t *testing.T) {
 	const submits, every = 1000, second / 100
 	m := New()

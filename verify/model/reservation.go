@@ -7,11 +7,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 4 on a session is reserved for a large task, as docs/guides/routing.md describes it.
+// From level 4 on, a session can be reserved for a large task (docs/guides/routing.md).
 
 func (s *session) clearReservation() { s.reserved, s.reservedTask = false, 0 }
 
-// startFilterWithReservation decides which task the session is reserved for, and returns which tasks may start.
+// startFilterWithReservation updates the session's reservation, and returns a predicate for the
+// tasks that may start.
 func (m *Machine) startFilterWithReservation(s *session) func(*Task) bool {
 	free := m.freeResources(s)
 	if len(s.resources) == 0 {
@@ -36,7 +37,8 @@ func (m *Machine) startFilterWithReservation(s *session) func(*Task) bool {
 	return func(t *Task) bool { return t.Crashes < soloAfter && len(t.needs) == 0 || slices.Contains(urgent, t) }
 }
 
-// comparesByPriority reports whether priorities and ages decide between two tasks, not the weights of queues.
+// comparesByPriority reports whether priority and age decide between two tasks, rather than the
+// weights of their queues.
 func (s *session) comparesByPriority(a, b *Task) bool {
 	return a.Queue == b.Queue || s.shares.pass == nil
 }
@@ -45,8 +47,8 @@ func (m *Machine) outranks(s *session, a, b *Task) bool {
 	return s.comparesByPriority(a, b) && m.agedPriority(a) > m.agedPriority(b)
 }
 
-// nextTaskPerQueue returns the first task of each of the session's queues, among those that may run beside
-// others.
+// nextTaskPerQueue returns the first matching task of each of the session's queues. It skips tasks
+// that must run alone.
 func (m *Machine) nextTaskPerQueue(s *session, match func(*Task) bool, canStart func(*Task, runningCounts) bool) (all []*Task) {
 	for _, q := range s.queues {
 		if t := m.nextTaskWith(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes < soloAfter && match(t) }, canStart); t != nil {
@@ -56,20 +58,22 @@ func (m *Machine) nextTaskPerQueue(s *session, match func(*Task) bool, canStart 
 	return all
 }
 
-// couldRun reports whether the session could run a ready task, if no limit and no other task were in the way.
+// couldRun reports whether the session could run a ready task if no limit and no other task
+// prevented it.
 func (m *Machine) couldRun(s *session, t *Task) bool {
 	return s.serves(t.Queue) && !m.queues[t.Queue].paused && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && !m.avoidsSession(t, s)
 }
 
-// keyAllowsStart reports whether the limits of its concurrency key let a task start.
+// keyAllowsStart reports whether the limits of its concurrency key allow a task to start.
 func (m *Machine) keyAllowsStart(t *Task, running runningCounts) bool {
 	q := m.queues[t.Queue]
 	return t.Key == "" || running[[2]string{q.name, t.Key}] < m.keyLimit(q, t.Key) && m.allowKeyRate(q, t.Key, false)
 }
 
-// currentReservation returns the task that the session's reservation is for by now: the first with the same
-// labels and needs. If their keys hold them all back, it lasts only while the key lacks a token or is in
-// use in this session.
+// currentReservation returns the task to which the session's reservation applies now, or nil. That
+// is the first task with the same labels and resource needs as the reserved task. If their keys
+// block all such tasks, the reservation lasts only while the reserved task's key is rate limited or
+// in use in this session.
 func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 	t = m.tasks[s.reservedTask]
 	if t == nil || t.State != Ready || t.Crashes >= soloAfter || len(t.needs) == 0 || !m.couldRun(s, t) {
@@ -99,7 +103,8 @@ func labelSet(labels []*fsmpb.Label) map[[2]string]bool {
 	return set
 }
 
-// chooseReservation returns the task for which a reservation begins, if any. small are the first tasks that fit.
+// chooseReservation returns the task for which a new reservation should start, or nil. small holds
+// the first task of each queue that fits.
 func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	free := m.freeResources(s)
 	canStartSoon := func(t *Task, running runningCounts) bool {
@@ -114,7 +119,7 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 		settings := m.queues[t.Queue].settings
 		switch {
 		case m.now-t.Eligible < maxOvertakeTime:
-		case len(small) == 0 && t.Key == "" && settings.Rate == nil && settings.MaxRunning == nil: // nothing overtakes it
+		case len(small) == 0 && t.Key == "" && settings.Rate == nil && settings.MaxRunning == nil: // no task overtakes it
 		case slices.ContainsFunc(small, func(o *Task) bool { return s.comparesByPriority(o, t) && m.startsBefore(s, o, t) }):
 		case (best == nil || m.startsBefore(s, t, best)) && m.isWorthReserving(s, t):
 			best = t
@@ -123,8 +128,9 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	return best
 }
 
-// isWorthReserving reports whether a session is the first for a task, or expects room in less than half the
-// time of one other session, a quarter of that of two, and so on.
+// isWorthReserving reports whether a session should be reserved for a task. The first session
+// always is. A further session must expect to have capacity in less than half the shortest wait of
+// the others if there is one other, a quarter if there are two, and so on.
 func (m *Machine) isWorthReserving(s *session, t *Task) bool {
 	var others []int64
 	for _, o := range m.sessions {
@@ -138,8 +144,8 @@ func (m *Machine) isWorthReserving(s *session, t *Task) bool {
 	return len(others) == 0 || m.expectedWait(s, t) < slices.Min(others)>>len(others)
 }
 
-// expectedWait is how long a session needs until a task fits, if each attempt runs for as long again, or
-// until its timeout. It is at least half a minute.
+// expectedWait estimates how long it takes until a task fits into a session. It assumes that each
+// attempt runs for as long again, or until its timeout. The result is at least half a minute.
 func (m *Machine) expectedWait(s *session, t *Task) int64 {
 	remaining := func(o *Task) int64 { return min(m.now-o.Started, o.Deadline-m.now) }
 	waits := []int64{maxOvertakeTime / 2}
@@ -163,8 +169,8 @@ func (m *Machine) expectedWait(s *session, t *Task) int64 {
 	return slices.Max(waits)
 }
 
-// isLastStartReserved reports whether the limits of a queue allow only one more start, and another session has
-// made room for a task of that queue.
+// isLastStartReserved reports whether a queue's limits allow only one more start, and another
+// session has freed its resources for a reserved task of that queue.
 func (m *Machine) isLastStartReserved(s *session, q *queue, running runningCounts) bool {
 	afterOne, _ := m.nextRateTime(q.settings.GetRate(), q.rateTime)
 	_, secondToken := m.nextRateTime(q.settings.GetRate(), afterOne)
@@ -182,8 +188,8 @@ func (m *Machine) isLastStartReserved(s *session, q *queue, running runningCount
 	return false
 }
 
-// checkReserved checks a start against what a reservation promises (S31): no task takes resources from
-// the large one, unless it has a higher priority or must run alone.
+// checkReserved checks that a starting task takes no resources from the task for which the session
+// is reserved, unless it has a higher priority or must run alone (S31).
 func (m *Machine) checkReserved(s *session, t *Task) {
 	large := m.tasks[s.reservedTask]
 	if large != nil && t != large && len(t.needs) > 0 && t.Crashes < soloAfter && m.agedPriority(t) <= m.agedPriority(large) {
@@ -191,7 +197,7 @@ func (m *Machine) checkReserved(s *session, t *Task) {
 	}
 }
 
-// ReservedFor returns the task that a session is reserved for; 0: none.
+// ReservedFor returns the task for which a session is reserved, or 0.
 func (m *Machine) ReservedFor(session uint64) uint64 {
 	if s := m.sessions[session]; s != nil {
 		return s.reservedTask

@@ -5,23 +5,24 @@ import (
 	"slices"
 )
 
-// A queue limits the records of its finished tasks, and from feature level 2 on there is a limit
-// over all queues. From level 3 on dead letters are counted apart from the other records, for both.
+// Each queue limits the number of its finished tasks' records. From feature level 2 on, there is
+// also a cluster-wide limit. From level 3 on, both limits count dead letters separately from other
+// records.
 
-// maxTrimsPerFinish is how many records the end of one task removes at most; more is
-// left to ticks.
+// maxTrimsPerFinish limits how many records are removed for one limit when a task finishes. Ticks
+// remove the rest.
 const maxTrimsPerFinish = 4
 
-// The kinds of records, which are counted apart, in the order in which they are removed.
+// The kinds of records, in the order in which they are removed. Each kind is counted separately.
 const (
 	otherRecord = iota
 	deadRecord
-	dependentRecord // cancelled because of a parent; the settings for dead tasks hold for it
-	retryRecord     // another record that a retry would need; the same settings hold
-	usedRecord      // something unfinished needs it; nothing removes it
+	dependentRecord // cancelled because of a parent; retained like a dead task
+	retryRecord     // any other record that a retry would need; retained like a dead task
+	usedRecord      // needed by unfinished work, so retention never removes it
 )
 
-// recordKind returns the kind of a record. A target has that of its broadcast.
+// recordKind returns the kind of a record. A target has the kind of its broadcast.
 func (m *Machine) recordKind(t *Task) int {
 	if t.Of != 0 {
 		t = m.tasks[t.Of]
@@ -40,7 +41,7 @@ func (m *Machine) recordKind(t *Task) int {
 	return otherRecord
 }
 
-// retainedUntil is when a finished task's record is removed.
+// retainedUntil returns the time at which a finished task's record expires.
 func (m *Machine) retainedUntil(t *Task) int64 {
 	kind := m.recordKind(t)
 	if kind == retryRecord && t.State == Succeeded || t.isChild && m.recordNeeds[t.ID] == neededForRetry { // as long as it is needed
@@ -48,7 +49,7 @@ func (m *Machine) retainedUntil(t *Task) int64 {
 	}
 	settings := m.queues[t.Queue].settings
 	asOther := t.Retain
-	if m.level >= 7 && t.usesQueueRetention { // a queue's later period counts if it is longer
+	if m.level >= 7 && t.usesQueueRetention { // the queue's current period applies if it is longer
 		asOther = max(asOther, pickOption(nil, settings.Retain, 24*hour))
 	}
 	if kind == otherRecord || (kind != retryRecord && !t.usesQueueRetention) {
@@ -68,7 +69,7 @@ func (m *Machine) byRetention(a, b *Task) int {
 	return cmp.Or(cmp.Compare(m.retainedUntil(a), m.retainedUntil(b)), byID(a, b))
 }
 
-// maxQueueRecords is how many records of a kind a queue keeps.
+// maxQueueRecords returns how many records of a kind a queue retains.
 func (m *Machine) maxQueueRecords(q *queue, kind int) int {
 	if kind != otherRecord && m.level >= 4 {
 		return int(pickOption(nil, q.settings.RetainDeadCount, max(100_000, q.settings.GetRetainCount())))
@@ -79,15 +80,15 @@ func (m *Machine) maxQueueRecords(q *queue, kind int) int {
 	return int(pickOption(nil, q.settings.RetainCount, 100_000))
 }
 
-// trimQueue removes records above the queue's limits.
+// trimQueue removes records above the queue's limits, at most maxTrims of each kind.
 func (m *Machine) trimQueue(q *queue, maxTrims int) {
 	for kind := range usedRecord {
 		m.trimKind(q, kind, maxTrims)
 	}
 }
 
-// trimKind removes records of a kind above the queue's limit: those whose time comes
-// first before the others; of a broadcast its targets, the newest first, and then it.
+// trimKind removes records of one kind above the queue's limit, earliest expiry first. For a
+// broadcast, it removes the targets, newest first, and then the broadcast itself.
 func (m *Machine) trimKind(q *queue, kind int, maxTrims int) {
 	for ; maxTrims > 0 && len(m.tasks) > m.maxQueueRecords(q, kind); maxTrims-- {
 		next, over := m.nextRecord(q, kind)
@@ -97,8 +98,8 @@ func (m *Machine) trimKind(q *queue, kind int, maxTrims int) {
 	}
 }
 
-// nextRecord returns the record of a kind that a queue loses next, nil if it has none that can go, and
-// whether it has too many.
+// nextRecord returns the record of a kind that a queue removes next, or nil if none is removable.
+// over reports whether the queue exceeds its limit.
 func (m *Machine) nextRecord(q *queue, kind int) (next *Task, over bool) {
 	m.computeRecordNeeds()
 	kept := 0
@@ -112,8 +113,8 @@ func (m *Machine) nextRecord(q *queue, kind int) (next *Task, over bool) {
 	return next, next != nil && kept > m.maxQueueRecords(q, kind)
 }
 
-// nextQueueToTrim returns the queue whose records a tick removes first: one that has too many, else the one
-// with the record whose time has passed first; nil: none.
+// nextQueueToTrim returns the queue whose records a tick removes first, or nil. That is a queue
+// above its limit, or else the queue with the record that expired first.
 func (m *Machine) nextQueueToTrim() (first *queue) {
 	type list struct {
 		q    *queue
@@ -142,7 +143,7 @@ func (m *Machine) nextQueueToTrim() (first *queue) {
 	return first
 }
 
-// trimDue removes, queue by queue, the records that are too many or past their time.
+// trimDue removes excess and expired records, queue by queue.
 func (m *Machine) trimDue() {
 	for q := m.nextQueueToTrim(); q != nil; q = m.nextQueueToTrim() {
 		for kind := range usedRecord {
@@ -155,7 +156,8 @@ func (m *Machine) trimDue() {
 	}
 }
 
-// evict removes a record, or first a target of it, unless the entry has ended before that.
+// evict removes a record or, for a broadcast that has targets, its newest target. It reports false
+// if the entry's budget is used up. The budget applies only if maxTrims exceeds maxTrimsPerFinish.
 func (m *Machine) evict(t *Task, maxTrims int) bool {
 	if t.broadcast != nil {
 		if targets := m.listTargets(t.ID); len(targets) > 0 {
@@ -169,7 +171,8 @@ func (m *Machine) evict(t *Task, maxTrims int) bool {
 	return true
 }
 
-// maxClusterRecords returns the limit over all queues: unless it is set, what one queue may keep fits.
+// maxClusterRecords returns the cluster-wide limit on records. Its default is at least as high as
+// the limit of any queue.
 func (m *Machine) maxClusterRecords() int {
 	if m.clusterRecordLimit > 0 {
 		return m.clusterRecordLimit
@@ -181,8 +184,9 @@ func (m *Machine) maxClusterRecords() int {
 	return limit
 }
 
-// trimCluster removes records above that limit, at most so many, and dead letters last. A removal can change the
-// kind of the records that it needed. With again, those go before the next dead letter.
+// trimCluster removes up to maxTrims records above the cluster-wide limit, dead letters last.
+// Removing a record can change the kind of the records that it needed. If rescan is set, those are
+// removed before the next dead letter.
 func (m *Machine) trimCluster(maxTrims int, rescan bool) {
 	limit := m.maxClusterRecords()
 	for kind := 0; kind < usedRecord; kind++ {
@@ -208,9 +212,10 @@ func (m *Machine) trimCluster(maxTrims int, rescan bool) {
 	}
 }
 
-// nextClusterEviction returns the record that goes next, given how many each queue keeps: one of a queue that
-// keeps more than it may, else the one whose time comes first. From level 7 on, a record whose time has not
-// come yet goes only from the queue that has the most records to lose.
+// nextClusterEviction returns the record to remove next for the cluster-wide limit, given each
+// queue's count of records. It prefers a queue above its own limit, and then the earliest expiry.
+// From level 7 on, an unexpired record is taken only from the queue with the most removable
+// records.
 func (m *Machine) nextClusterEviction(kind int, kept map[string]int) (first *Task) {
 	at := func(t *Task) int64 {
 		if kept[t.Queue] > m.maxQueueRecords(m.queues[t.Queue], kind) {

@@ -9,20 +9,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 5 on, child tasks wait for room (docs/guides/rate-limits.md).
+// From feature level 5 on, child tasks are deferred until there is capacity for them
+// (docs/guides/rate-limits.md).
 
-// deferral is what a task lacks room for: its next child or, if it has finished, itself.
+// deferral describes the capacity for which a task waits. A suspended task needs it for its next
+// child, and a finished child needs it for its own retry.
 type deferral struct {
 	queue         string
 	bytes         int
 	fence         uint64
-	notBefore     int64 // it does not ask for room before; 0: it does
+	notBefore     int64 // the task does not request capacity before this time; 0: it does now
 	tries         uint32
-	callsChecksum uint64 // the checksum of the calls that were left out
-	firstRequest  wait   // the fence and the time at which they were first asked for
+	callsChecksum uint64 // the checksum of the calls that were omitted
+	firstRequest  wait   // the fencing token and time of the first request for those calls
 }
 
-// nestingDepth is how far below a submitted task t is.
+// nestingDepth returns how many levels t is below a submitted task. It is 0 unless t is a child.
 func (t *Task) nestingDepth() int {
 	if t.isChild {
 		return max(t.depth, 1)
@@ -30,11 +32,12 @@ func (t *Task) nestingDepth() int {
 	return 0
 }
 
-// hasCapacityAtDepth reports whether a queue takes more children of a level. Tasks above that level do not count.
+// hasCapacityAtDepth reports whether a queue accepts the given load of children at a nesting depth.
+// Tasks of a lower depth do not count.
 func (m *Machine) hasCapacityAtDepth(queue string, depth int, total queueLoad) bool {
 	q := m.queues[queue]
 	tooLarge := (q != nil && q.settings.MaxBytes != nil && total.bytes > int(q.settings.GetMaxBytes())) || (m.inShortage && total.bytes > 4<<20)
-	if m.level >= 6 && total.tasks == 1 && tooLarge { // it needs only a queue that is within its limits
+	if m.level >= 6 && total.tasks == 1 && tooLarge { // a single oversized child needs only a queue that is within its limits
 		total.bytes = 0
 	}
 	for _, t := range m.live {
@@ -48,7 +51,8 @@ func (m *Machine) hasCapacityAtDepth(queue string, depth int, total queueLoad) b
 	return (q == nil || within(q.settings.MaxTasks, q.settings.MaxBytes)) && (!m.inShortage || within(new(uint64(100)), new(uint64(4<<20))))
 }
 
-// capacityRequest returns the queue and the level in which a task asks for room now; level 0: it does not.
+// capacityRequest returns the queue and nesting depth for which a task currently requests capacity.
+// The depth is 0 if it requests none.
 func (t *Task) capacityRequest() (queue string, depth int) {
 	switch {
 	case t.deferral == nil || t.deferral.notBefore != 0:
@@ -62,7 +66,8 @@ func (t *Task) capacityRequest() (queue string, depth int) {
 
 func (t *Task) isDeferredBy(fence uint64) bool { return t.deferral != nil && t.deferral.fence == fence }
 
-// mayStartChild reports whether a task may start one more child, beside those that the same command adds.
+// mayStartChild reports whether a task may start one more child, in addition to the load in added,
+// which it updates.
 func (m *Machine) mayStartChild(t *Task, s *fsmpb.TaskSpec, added queueLoads) bool {
 	queue, open := s.GetQueue(), len(t.calls())
 	added[queue] = queueLoad{added[queue].tasks + 1, added[queue].bytes + specLoad(s).bytes}
@@ -76,7 +81,8 @@ func (m *Machine) mayStartChild(t *Task, s *fsmpb.TaskSpec, added queueLoads) bo
 	return m.hasCapacityAtDepth(queue, t.nestingDepth()+1, added[queue]) && !overtakes && (!m.inShortage || open < 100)
 }
 
-// involvesOrderedQueue reports whether a task calls into an ordered queue, or runs in the turn of a key.
+// involvesOrderedQueue reports whether queue is ordered, or whether t or a waiting ancestor has a
+// key in an ordered queue.
 func (m *Machine) involvesOrderedQueue(t *Task, queue string) bool {
 	ordered := func(name string) bool {
 		return m.queues[name] != nil && m.queues[name].settings.GetOrdered() != unordered
@@ -85,7 +91,7 @@ func (m *Machine) involvesOrderedQueue(t *Task, queue string) bool {
 		t.isChild && m.findCallWait(t.Follows, t.ID) != nil && m.involvesOrderedQueue(m.tasks[t.Follows], queue)
 }
 
-// deferCalls notes the first call of an attempt that was left out. why may be nil.
+// deferCalls records the first call that an attempt had to omit. It does nothing if reason is nil.
 func (m *Machine) deferCalls(t *Task, fence uint64, reason *fsmpb.Deferral) {
 	if reason == nil || t.isDeferredBy(fence) {
 		return
@@ -103,7 +109,7 @@ func (m *Machine) deferCalls(t *Task, fence uint64, reason *fsmpb.Deferral) {
 	t.deferral = d
 }
 
-// missingCallsChecksum returns the checksum of the calls that a task asks for and does not have.
+// missingCallsChecksum returns the checksum of the calls that a task has requested but not started.
 func (t *Task) missingCallsChecksum(requested []*fsmpb.Park, omitted *fsmpb.Deferral) uint64 {
 	sum, counted := omitted.GetCalls(), make(map[stepKey]bool)
 	for _, p := range requested {
@@ -115,7 +121,8 @@ func (t *Task) missingCallsChecksum(requested []*fsmpb.Park, omitted *fsmpb.Defe
 	return sum
 }
 
-// admissibleDeferred returns the tasks that a tick lets continue: in each queue and level the oldest that fit together.
+// admissibleDeferred returns the deferred tasks that a tick resumes. For each queue and depth, they
+// are the oldest tasks that fit together.
 func (m *Machine) admissibleDeferred() (admitted []*Task) {
 	if m.nextAdmission > m.now {
 		return nil
@@ -158,12 +165,13 @@ func (m *Machine) resumeDeferred(t *Task) {
 	}
 }
 
-// isExemptFromDeferral reports whether a task was deferred for a queue, and has met an order since.
+// isExemptFromDeferral reports whether a task was deferred for a queue, but no longer has to wait
+// because an ordered queue is now involved.
 func (m *Machine) isExemptFromDeferral(t *Task) bool {
 	return t.deferral != nil && t.deferral.queue != "" && (t.Terminal() || len(t.calls()) == 0) && m.involvesOrderedQueue(t, t.deferral.queue)
 }
 
-// chargeTask is takes for a new task, whose callbacks need room too.
+// chargeTask is chargeLoad for a new task, whose callbacks need capacity too.
 func (m *Machine) chargeTask(added queueLoads, s *fsmpb.TaskSpec) string {
 	return cmp.Or(m.chargeLoad(added, s.GetQueue(), specLoad(s)), m.checkCallbackCapacity(s.GetOnSuccess()))
 }

@@ -12,15 +12,15 @@ import (
 // Rule is the rule of a schedule, as docs/guides/schedules.md describes it. It is evaluated minute by
 // minute, so that it can be compared with that page.
 type Rule struct {
-	interval            int64 // of @every, ns; 0: five fields
+	interval            int64 // the interval of @every in ns; 0: the rule has five fields
 	zone                *time.Location
 	minute, hour, month map[int]bool
-	day, weekday        []func(date time.Time) bool // any of these
-	eitherDay           bool                        // one of the two days is enough
-	fixedHours          bool                        // the hour field names hours
+	day, weekday        []func(date time.Time) bool // a date matches a field if any of its functions matches
+	eitherDay           bool                        // a date needs to match only one of day and weekday
+	fixedHours          bool                        // the hour field does not include every hour
 }
 
-const searchHorizon = 10 * 366 * 24 * hour // what does not fire within it never does
+const searchHorizon = 10 * 366 * 24 * hour // a rule that does not fire within this time never fires
 
 var (
 	shorthands = map[string]string{
@@ -31,7 +31,7 @@ var (
 	weekdays = strings.Fields("SUN MON TUE WED THU FRI SAT")
 )
 
-// ParseRule reads a rule. Of what the product takes it refuses W.
+// ParseRule parses a rule. It accepts the same syntax as the product, except for W.
 func ParseRule(cron, zone string) (*Rule, error) {
 	loc, err := time.LoadLocation(zone)
 	if err != nil {
@@ -68,7 +68,7 @@ func ParseRule(cron, zone string) (*Rule, error) {
 	return r, nil
 }
 
-// parseNumbers reads a list of values, ranges and steps.
+// parseNumbers parses a list of values, ranges and steps.
 func parseNumbers(field string, low, high int, names []string) (map[int]bool, error) {
 	value := func(s string) (int, error) {
 		if i := slices.Index(names, s); i >= 0 {
@@ -107,7 +107,7 @@ func parseNumbers(field string, low, high int, names []string) (map[int]bool, er
 	return all, nil
 }
 
-// parseDays reads a field whose items each select dates.
+// parseDays parses a field in which each item selects dates.
 func parseDays(field string, parseItem func(string) (func(time.Time) bool, error)) (matchers []func(time.Time) bool, err error) {
 	for item := range strings.SplitSeq(field, ",") {
 		on, err := parseItem(item)
@@ -141,7 +141,7 @@ func parseDayOfWeek(item string) (func(time.Time) bool, error) {
 	}, err
 }
 
-// Next returns the first fire time after another; 0: never.
+// Next returns the first fire time after the given time, or 0 if there is none.
 func (r *Rule) Next(after int64) int64 {
 	if r.interval > 0 {
 		return (after/r.interval + 1) * r.interval
@@ -155,10 +155,10 @@ func (r *Rule) Next(after int64) int64 {
 	return 0
 }
 
-// firesAt reports whether the rule fires at the beginning of a minute. A rule for every
-// hour fires whenever the clock shows a time of it. Any other fires once for a time
-// that the clock shows twice, the first time, and once at the end of a gap for all
-// times that the clock has skipped.
+// firesAt reports whether the rule fires at t, which is the start of a minute. A rule that includes
+// every hour fires whenever the wall clock matches. Any other rule fires only at the first
+// occurrence of a repeated wall time, and once at the end of a gap for all the times that the clock
+// has skipped.
 func (r *Rule) firesAt(t int64) bool {
 	now := r.wallMinute(t)
 	if !r.fixedHours {
@@ -172,13 +172,13 @@ func (r *Rule) firesAt(t int64) bool {
 	return false
 }
 
-// wallMinute is what the clocks of the zone show at a time, in minutes since 1970.
+// wallMinute returns the wall-clock time of the rule's zone at t, in minutes since 1970.
 func (r *Rule) wallMinute(t int64) int64 {
 	_, offset := time.Unix(0, t).In(r.zone).Zone()
 	return (t/second + int64(offset)) / 60
 }
 
-// wasReachedBefore reports whether the clocks have shown a minute before a time.
+// wasReachedBefore reports whether the wall clock had already reached a minute before the time t.
 func (r *Rule) wasReachedBefore(wall, t int64) bool {
 	for u := t - minute; u >= t-26*hour; u -= minute {
 		if r.wallMinute(u) >= wall {
@@ -188,7 +188,7 @@ func (r *Rule) wasReachedBefore(wall, t int64) bool {
 	return false
 }
 
-// matches reports whether the rule's fields match what a clock shows.
+// matches reports whether the rule's fields match a wall-clock minute.
 func (r *Rule) matches(wall int64) bool {
 	if !r.minute[int(wall%60)] || !r.hour[int(wall/60%24)] {
 		return false

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 )
 
-// TestRulesAgree asks the model and the product, which share no code, for the next
-// times of rules around all that clocks do.
+// The model and the product, which share no code, compute the same fire times around every kind of
+// clock change.
 func TestRulesAgree(t *testing.T) {
 	t.Parallel()
 	rules := []string{
@@ -18,9 +18,9 @@ func TestRulesAgree(t *testing.T) {
 	for zone, dates := range map[string][]string{
 		"Europe/Berlin":       {"2027-03-27", "2027-10-30", "2028-02-28"},
 		"America/New_York":    {"2026-03-07", "2026-10-31"},
-		"Australia/Lord_Howe": {"2026-04-04", "2026-10-03"}, // by half an hour
-		"Pacific/Apia":        {"2011-12-28"},               // a day was left out
-		"America/Sao_Paulo":   {"2018-11-03", "2018-02-17"}, // at midnight
+		"Australia/Lord_Howe": {"2026-04-04", "2026-10-03"}, // shifts by half an hour
+		"Pacific/Apia":        {"2011-12-28"},               // skipped a day
+		"America/Sao_Paulo":   {"2018-11-03", "2018-02-17"}, // shifts at midnight
 		"":                    {"2026-12-31"},
 	} {
 		for _, date := range dates {
@@ -54,7 +54,7 @@ func TestRulesAgree(t *testing.T) {
 	}
 }
 
-// TestUnsupportedRulesAreRejected: what the model cannot read it does not guess.
+// The model rejects a rule that it cannot parse, instead of guessing.
 func TestUnsupportedRulesAreRejected(t *testing.T) {
 	for _, text := range []string{"", "* * * *", "0 0 15W * *", "@every soon", "@every 1ms", "x * * * *", "*/0 * * * *", "0 0 * * MON#x"} {
 		if r, err := ParseRule(text, ""); err == nil {

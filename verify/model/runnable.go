@@ -7,21 +7,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 2 on, a worker names the kinds that it has handlers for, and the programs that
-// it runs for tasks of the kind "command"; nothing named means all. It gets no other tasks, and
-// none like those that it has handed back as not runnable since it attached last.
+// From feature level 2 on, a worker lists the kinds for which it has handlers, and the programs
+// that it runs for tasks of the kind "command". An empty list means all. The worker receives no
+// other tasks, and none of a type that it has released as not runnable since it last attached.
 
 const commandKind = "command"
 
-// taskType is what a worker must be able to run for a task.
+// taskType is the kind and program that a worker must support to run a task.
 type taskType struct{ kind, program string }
 
-// capabilities is what a session can run.
+// capabilities describes which tasks a session can run.
 type capabilities struct {
 	kinds, programs []string
 	rejected        []taskType
 	blobs           bool
-	steps           bool // it knows them: another one would do those again that are recorded
+	steps           bool // the worker supports steps; any other worker would repeat the recorded steps
 }
 
 func (c *capabilities) canRun(t *Task) bool {
@@ -37,17 +37,17 @@ func (c *capabilities) canRun(t *Task) bool {
 	return !slices.Contains(c.rejected, taskType{t.Kind, t.Program})
 }
 
-// The reasons of a hand-back.
+// The reasons for which a worker releases a task.
 const (
 	releaseCannotRun = 1
 	releaseUnhealthy = 2
 )
 
-// maxUnhealthyReleases is how often a task may come back because its workers were unwell. Then it may be
-// the task that makes them so, and the next time it has failed.
+// maxUnhealthyReleases is how many times in a row unhealthy workers may release a task. After that,
+// the task itself may be the cause, so the next such release counts as a failure.
 const maxUnhealthyReleases = 5
 
-// releaseTask returns a running task to its place in the queue.
+// releaseTask returns a running task to its previous position in the queue.
 func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 	m.touch(t)
 	cause := "released"
@@ -55,7 +55,7 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 	case releaseCannotRun:
 		cause = "cannot_run"
 		if t.Kind == commandKind && t.Program == "" {
-			t.Program = h.GetProgram() // its submit did not say it
+			t.Program = h.GetProgram() // the submit did not specify the program
 		}
 		s := m.sessions[t.Session]
 		s.caps.rejected = append(s.caps.rejected, taskType{t.Kind, t.Program})
@@ -70,8 +70,9 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 	t.State = Ready
 }
 
-// countUnhealthyReleases counts the latest attempts that ended so. Attempts whose ends were nobody's fault do
-// not interrupt the row.
+// countUnhealthyReleases counts the task's latest consecutive attempts that an unhealthy worker
+// released. Attempts that ended through no fault of the task or worker do not interrupt the
+// sequence.
 func (m *Machine) countUnhealthyReleases(t *Task) (n int) {
 	for _, e := range slices.Backward(t.pastAttempts) {
 		switch e.cause {
@@ -85,8 +86,8 @@ func (m *Machine) countUnhealthyReleases(t *Task) (n int) {
 	return n
 }
 
-// countStuckSlots counts the slots whose handlers do not return, though the session no longer holds
-// their attempts.
+// countStuckSlots counts the slots whose handlers do not return, although the session no longer
+// holds their attempts.
 func (m *Machine) countStuckSlots(s *session) (n int) {
 	for _, fence := range s.stuck {
 		if !slices.ContainsFunc(m.heldTasks(s), func(t *Task) bool { return t.Fence == fence }) {
@@ -96,12 +97,12 @@ func (m *Machine) countStuckSlots(s *session) (n int) {
 	return n
 }
 
-// hasAlternative reports whether a session that the task does not shun could run it (S47), also after it has
-// gained steps, or blobs that the shunned one could read.
+// hasAlternative reports whether a session that the task does not avoid could run it (S47). That
+// must still hold after the task gains steps, or blobs that the avoided session could read.
 func (m *Machine) hasAlternative(t *Task, avoided *session) bool {
 	for id, s := range m.sessions {
 		caps := s.caps
-		caps.blobs = true // the sessions are compared instead
+		caps.blobs = true // blob support is compared with the avoided session below
 		if !slices.Contains(t.avoidedSessions, id) && !s.draining && !m.workers[s.worker].Drained &&
 			s.serves(t.Queue) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.steps && (s.caps.blobs || !avoided.caps.blobs) && caps.canRun(t) {
 			return true

@@ -2,22 +2,23 @@ package model
 
 import "slices"
 
-// maxHistoryRuns is the length of a schedule's history.
+// maxHistoryRuns is the maximum length of a schedule's history.
 const maxHistoryRuns = 20
 
-// Misfire is Run.Skipped for the times that a misfire policy leaves out.
+// Misfire is the value of Run.Skipped for fire times that a misfire policy skips.
 const Misfire = "MISFIRE"
 
-// Run is an entry of a schedule's history: a finished task, or times in a row that made none.
+// Run is an entry of a schedule's history. It is either a finished task, or consecutive fire times
+// that created no task.
 type Run struct {
 	FireTime, At int64
 	Task         uint64
 	State        string
-	Skipped      string // why there is no task
+	Skipped      string // why no task was created
 	Count        uint64
 }
 
-// finishedRun is a task that has finished during the present command.
+// finishedRun is a schedule's task that has finished during the current command.
 type finishedRun struct {
 	schedule string
 	run      Run
@@ -27,13 +28,14 @@ func (m *Machine) unfinishedRuns(schedule string) []*Task {
 	return m.all.sorted(func(t *Task) bool { return t.Schedule == schedule && !t.Terminal() }, byID)
 }
 
-// forbidsOverlap reports whether a schedule promises that its tasks do not overlap.
+// forbidsOverlap reports whether a schedule guarantees that its tasks do not overlap.
 func (m *Machine) forbidsOverlap(schedule string) bool {
 	s := m.schedules[schedule]
 	return m.level >= 4 && s != nil && s.spec.GetOverlap() != overlapAllow
 }
 
-// mustWaitForRuns reports whether a task that the schedule gets now, new or retried, must wait for others.
+// mustWaitForRuns reports whether a new or retried task of the schedule must wait for the
+// schedule's other tasks.
 func (m *Machine) mustWaitForRuns(schedule string) bool {
 	return m.forbidsOverlap(schedule) && len(m.unfinishedRuns(schedule)) > 0
 }
@@ -60,8 +62,9 @@ func (s *Schedule) appendHistory(run Run) {
 	s.History = append(slices.Clone(s.History[max(len(s.History)+1-maxHistoryRuns, 0):]), run)
 }
 
-// notifySchedules lets the schedules know of their finished tasks. For each, the oldest task that waits
-// for its turn gets it, if no other has it.
+// notifySchedules adds the finished tasks to their schedules' histories. For each, it releases the
+// schedule's oldest held-back task. If the schedule forbids overlap or was deleted, it does so only
+// if all the schedule's unfinished tasks are held back.
 func (m *Machine) notifySchedules() {
 	for len(m.finishedRuns) > 0 {
 		f := m.finishedRuns[0]
@@ -86,7 +89,8 @@ func (m *Machine) notifySchedules() {
 	}
 }
 
-// checkHeldRuns checks that no task waits for its turn unless another one has it (S30).
+// checkHeldRuns checks that a schedule's task is held back only while another of its tasks is
+// unfinished and not held (S30).
 func (m *Machine) checkHeldRuns() {
 	waits, hasTurn := make(map[string]uint64), make(map[string]bool)
 	for _, t := range m.live {
@@ -105,8 +109,9 @@ func (m *Machine) checkHeldRuns() {
 	}
 }
 
-// checkOverlap checks that a task which is about to start does so alone (S30). The promise covers the tasks
-// since the policy was set, but no retry by hand of a task with a key.
+// checkOverlap checks that a starting task does not overlap with another task of its schedule
+// (S30). The guarantee covers the tasks created since the policy was set, except for manual retries
+// of tasks with a key.
 func (m *Machine) checkOverlap(t *Task) {
 	covered := func(t *Task) bool {
 		return t.ID > m.schedules[t.Schedule].exclusiveAfter && (t.Generation == 1 || t.Key == "")

@@ -11,17 +11,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// misfireThreshold is how late a fire time may be that counts as on time.
+// misfireThreshold is how late a fire time may be processed before it counts as a misfire.
 const misfireThreshold = 30 * second
 
-// Schedule is a schedule's record: up to which nominal time it is decided, and what was decided
-// last.
+// Schedule is a schedule's record. It tracks up to which nominal time the fire times are decided,
+// and the latest decisions.
 type Schedule struct {
 	Version uint64
 	Paused  bool
-	Maker   uint64 // the token that has set it; 0: none
+	Maker   uint64 // the token that set the schedule; 0: none
 	Planned bool   // the leader has set the next fire time
-	Next    int64  // that time; 0: never
+	Next    int64  // the next fire time; 0: never
 	From    int64  // all fire times up to this one are decided
 	InARow  uint32
 
@@ -36,36 +36,38 @@ type Schedule struct {
 	spec *fsmpb.SetSchedule
 	rule *Rule
 
-	exclusiveAfter uint64 // the last task from before its policy kept tasks apart
-	replacedUpTo   uint64 // its unfinished tasks up to this id are yet to be cancelled; 0: none
+	exclusiveAfter uint64 // the highest task id that the overlap guarantee does not cover
+	replacedUpTo   uint64 // the schedule's unfinished tasks up to this id still have to be cancelled; 0: none
 }
 
-// Violation is a log entry that breaks an invariant, whatever the table does with it.
+// Violation is the error for a log entry that violates an invariant, regardless of how the state
+// machine applies it.
 type Violation struct{ ID, Text string }
 
 func (b *Violation) Error() string { return fmt.Sprintf("%s (%s)", b.Text, b.ID) }
 
+// violatef panics with a *Violation, which Apply returns as an error.
 func violatef(id, format string, args ...any) { panic(&Violation{id, fmt.Sprintf(format, args...)}) }
 
-// setSchedule creates or replaces a schedule. It takes effect now.
+// setSchedule creates or replaces a schedule, with immediate effect.
 func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	spec := proto.CloneOf(c)
 	spec.Replace = false
 	if spec.Task == nil {
 		spec.Task = new(fsmpb.TaskSpec)
 	}
-	template := spec.Task // what belongs to one task alone is not every task's
+	template := spec.Task // clear the fields that can apply to only one task
 	template.RequestId, template.ContentDigest, template.RunAt, template.Traceparent, template.Tracestate = "", 0, 0, nil, ""
 	template.After, template.AfterItems, template.AfterRun = nil, nil, false
 	if m.level < 4 {
 		template.OnSuccess, template.OnDead = nil, nil
 	}
 	s := m.schedules[c.GetSchedule()]
-	if s != nil && m.level >= 2 { // a definition never ends a pause
+	if s != nil && m.level >= 2 { // a new definition never resumes a paused schedule
 		spec.Paused = s.spec.GetPaused() || c.GetPaused() && c.GetReplace()
 	}
 	switch {
-	case s != nil && m.level >= 5 && c.GetReplace() && !m.isProtectedFromCaller(s) && s.Maker != 0 && m.tokenByNumber(s.Maker) == nil: // it gets an owner again
+	case s != nil && m.level >= 5 && c.GetReplace() && !m.isProtectedFromCaller(s) && s.Maker != 0 && m.tokenByNumber(s.Maker) == nil: // its token was removed, so it gets a new owner
 	case s != nil && proto.Equal(s.spec, spec):
 		return Result{Outcome: "EXISTING"}
 	case s != nil && (!c.GetReplace() || m.isProtectedFromCaller(s)):
@@ -81,7 +83,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	if s.spec.GetOverlap() == overlapAllow {
 		s.exclusiveAfter = m.lastTask
 	}
-	// From level 7 on, only other times drop a run that is due.
+	// From level 7 on, a run that is due is dropped only if the fire times change.
 	continues := m.level >= 7 && s.spec != nil &&
 		s.spec.GetCron() == spec.GetCron() && s.spec.GetTimeZone() == spec.GetTimeZone() && s.Paused == spec.GetPaused()
 	s.spec, s.rule, s.Maker = spec, rule, m.caller.number()
@@ -95,14 +97,15 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// restartSchedule makes a schedule start again from now on.
+// restartSchedule gives a schedule a new version, whose fire times start at the current time.
 func (m *Machine) restartSchedule(s *Schedule) {
 	m.lastVersion++
 	s.Version, s.Paused = m.lastVersion, s.spec.GetPaused()
 	s.Planned, s.Next, s.From, s.InARow = false, 0, m.now, 0
 }
 
-// pauseSchedule pauses a schedule, or resumes it from now: no fire time is missed during a pause.
+// pauseSchedule pauses a schedule, or resumes it from the current time. Fire times during a pause
+// do not count as missed.
 func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	s := m.schedules[c.GetSchedule()]
 	switch {
@@ -124,7 +127,8 @@ func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// triggerSchedule submits the task now, or one for each of some times; no nominal time is touched.
+// triggerSchedule submits the schedule's task immediately, or one task for each given fire time. It
+// does not affect the planned fire times.
 func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 	s := m.schedules[c.GetSchedule()]
 	if s == nil {
@@ -138,8 +142,8 @@ func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 	return Result{Outcome: outcome, IDs: ids}
 }
 
-// fire decides nominal times: each at most once (S11), since it must be the one
-// that the table waits for.
+// fire applies the leader's decisions about fire times. Each time is decided at most once (S11),
+// because it must be the schedule's planned next time.
 func (m *Machine) fire(c *fsmpb.Fire) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
@@ -173,7 +177,8 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		if at <= s.LastFire {
 			violatef("S11", "schedule %s fires for %v after %v", s.spec.GetSchedule(), at, s.LastFire)
 		}
-		// A schedule that makes up for all its times loses none to a run that it has just made up for.
+		// A schedule that catches up on all misfires does not skip a fire time because a catch-up
+		// run is still unfinished.
 		alone := !late && s.InARow == 0 && (next == 0 || next > m.now)
 		enqueue := m.level >= 4 && !alone && s.spec.GetMisfire() == misfireAll && s.spec.GetOverlap() == overlapSkip
 		s.From = at
@@ -190,14 +195,14 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 	return outcome, id
 }
 
-// catchesUp reports whether the policy lets a misfire make a task.
+// catchesUp reports whether the misfire policy allows a missed fire time to create a task.
 func (s *Schedule) catchesUp(next, now int64) bool {
 	switch s.spec.GetMisfire() {
 	case misfireSkip:
 		return false
 	case misfireAll:
 		return s.InARow < s.spec.GetMaxMisfires()
-	default: // the newest, unless a later time is on time
+	default: // only the newest misfire, and only if no later time is due
 		return next == 0 || next > now
 	}
 }
@@ -207,15 +212,15 @@ const (
 	overlapAllow, overlapSkip, overlapCancelOld = 0, 1, 2
 )
 
-// checkFireDecision compares the leader's decision with the rule: no time is skipped that should have made a
-// task, and none makes one that is not in the rule (S11).
+// checkFireDecision compares the leader's decision with the rule. The leader must not skip a time
+// that should create a task, or fire at a time that the rule does not have (S11).
 func (m *Machine) checkFireDecision(s *Schedule, i *fsmpb.FireItem) {
 	at, next := i.GetFireTime(), i.GetNextFire()
 	violate := func(what string, t int64) {
 		violatef("S11", "schedule %s (%s in %q), after %v: %s %v", i.GetSchedule(), s.spec.GetCron(), s.spec.GetTimeZone(),
 			time.Unix(0, max(at, s.From)).UTC(), what, time.Unix(0, t).UTC())
 	}
-	allowed := 0 // how many misfires may still make a task
+	allowed := 0 // how many more misfires may create a task
 	if s.spec.GetMisfire() == misfireAll {
 		allowed = int(s.spec.GetMaxMisfires()) - int(s.InARow)
 	}
@@ -223,7 +228,8 @@ func (m *Machine) checkFireDecision(s *Schedule, i *fsmpb.FireItem) {
 		if want := s.rule.Next(max(at, s.From)); next != want {
 			violate(fmt.Sprintf("it goes on with %v, the rule says", time.Unix(0, next).UTC()), want)
 		}
-		// The leader counts before it proposes: by then others may have become misfires.
+		// The leader counts misfires before it proposes, and further times may have become misfires
+		// since then.
 		late := at != 0 && at < m.now-misfireThreshold
 		if late && s.spec.GetMisfire() == misfireAll && s.countFireTimes(at, m.now-2*misfireThreshold, allowed+1) > allowed {
 			violate("newer misfires come first than", at)
@@ -243,7 +249,7 @@ func (m *Machine) checkFireDecision(s *Schedule, i *fsmpb.FireItem) {
 	}
 }
 
-// countFireTimes counts the fire times from one on that are before another, up to most.
+// countFireTimes counts the fire times in [from, before), up to limit.
 func (s *Schedule) countFireTimes(from, before int64, limit int) (n int) {
 	for t := from; t != 0 && t < before && n < limit; t = s.rule.Next(t) {
 		n++
@@ -251,8 +257,9 @@ func (s *Schedule) countFireTimes(from, before int64, limit int) (n int) {
 	return n
 }
 
-// submitRuns submits the schedule's task for each of some times (0: none), unless an earlier one or its
-// unique key is in the way. Tasks that line up are not skipped for earlier ones, and cancel none.
+// submitRuns submits the schedule's task once for each fire time, where 0 means no nominal time. An
+// unfinished earlier task or the unique key may prevent that. If enqueue is set, the new tasks are
+// not skipped because of earlier tasks, and do not cancel them.
 func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (outcome string, ids []uint64) {
 	name := s.spec.GetSchedule()
 	open := m.unfinishedRuns(name)
@@ -299,7 +306,8 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 	return "ACCEPTED", ids
 }
 
-// cancelReplaced cancels the tasks that a newer one of the schedule replaces, as far as the entry goes.
+// cancelReplaced cancels the tasks that a newer task of the schedule replaces, until the entry's
+// budget is used up.
 func (m *Machine) cancelReplaced(s *Schedule) {
 	if s.replacedUpTo == 0 {
 		return
@@ -316,8 +324,8 @@ func (m *Machine) cancelReplaced(s *Schedule) {
 	s.replacedUpTo = 0
 }
 
-// lacksPermission reports whether a schedule's token could no longer submit its task. At level 4 a time then
-// makes none.
+// lacksPermission reports whether a schedule's token is no longer permitted to submit its task.
+// From level 4 on, a fire time then creates no task.
 func (m *Machine) lacksPermission(s *Schedule) bool {
 	task := s.spec.GetTask()
 	for _, spec := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), []*fsmpb.TaskSpec{task}) {
@@ -328,7 +336,7 @@ func (m *Machine) lacksPermission(s *Schedule) bool {
 	return false
 }
 
-// checkRuns returns why a schedule cannot submit n tasks; "" if it can.
+// checkRuns returns the outcome that prevents a schedule from submitting n tasks, or "".
 func (m *Machine) checkRuns(s *Schedule, n int, manual bool) string {
 	task := s.spec.GetTask()
 	if !manual && m.lacksPermission(s) {

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestFireTimes compares leaders' decisions with rule and policy (S11). The schedule fires every
-// second and was created at second 100.
+// TestFireTimes checks a leader's decisions against the rule and the misfire policy (S11). The
+// schedule fires every second, and was created at second 100.
 func TestFireTimes(t *testing.T) {
 	t.Parallel()
 	const last, skip, all = 0, 1, 2
@@ -19,7 +19,7 @@ func TestFireTimes(t *testing.T) {
 		misfire uint32
 		now     int64
 		items   []*fsmpb.FireItem
-		want    string // outcome of the last item, or the breach
+		want    string // the outcome of the last item, or the violated invariant
 	}{
 		"on time":                  {last, 101, []*fsmpb.FireItem{item(101, 102, false)}, "ACCEPTED"},
 		"too early":                {last, 100, []*fsmpb.FireItem{item(101, 102, false)}, "FIRE_REFUSED"},
@@ -70,7 +70,7 @@ func TestFireTimes(t *testing.T) {
 	}
 }
 
-// TestUniqueKey: while a task is unfinished, no other task gets its key (S20).
+// While a task is unfinished, no other task gets its unique key (S20).
 func TestUniqueKey(t *testing.T) {
 	t.Parallel()
 	m := New()

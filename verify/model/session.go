@@ -15,18 +15,18 @@ type session struct {
 	labels          map[string]string
 	slots           int
 	caps            capabilities
-	stuck           []uint64 // void fences whose handlers do not return
-	draining        bool     // its process ends
-	clearing        bool     // drains so that a task can run alone
+	stuck           []uint64 // the invalid fencing tokens whose handlers do not return
+	draining        bool     // the worker's process is shutting down
+	clearing        bool     // takes no tasks until it is empty, so that a task can run alone
 	resources       resources
-	reserved        bool                 // for a large task: it gets none that needs amounts
-	reservedTask    uint64               // the task that it is reserved for, from level 4 on
-	stuckGPUs       map[uint64][]uint32  // like kept
-	stuckNeeds      map[uint64]resources // what handlers keep that do not return, by their fences
-	resourcesShrank bool                 // its process has said that it has less than before
+	reserved        bool                 // reserved for a large task, so smaller tasks that need resources must wait
+	reservedTask    uint64               // from level 4 on, the task for which it is reserved
+	stuckGPUs       map[uint64][]uint32  // the GPUs of stuck handlers, by fencing token
+	stuckNeeds      map[uint64]resources // the resources of stuck handlers, by fencing token
+	resourcesShrank bool                 // the worker has reported fewer resources than before
 	shares          queueShares
 	pollSeq         uint64
-	polled          []uint64 // what the poll of that number got
+	polled          []uint64 // the tasks that the poll with the number pollSeq received
 }
 
 func (m *Machine) workerSession(name string) *session {
@@ -38,7 +38,7 @@ func (m *Machine) workerSession(name string) *session {
 	return nil
 }
 
-// heldTasks returns the tasks that a session holds, by fence.
+// heldTasks returns the tasks that a session holds, ordered by fencing token.
 func (m *Machine) heldTasks(s *session) []*Task {
 	return m.live.sorted(func(t *Task) bool { return t.isHeld() && t.Session == s.id }, byFence)
 }
@@ -91,7 +91,7 @@ func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labe
 	oldQueues := s.queues
 	s.queues, s.labels, s.slots = nil, labels, int(slots)
 	for _, q := range queues {
-		if !s.serves(q.GetQueue()) { // the first mention counts
+		if !s.serves(q.GetQueue()) { // ignore duplicates of a queue
 			s.queues = append(s.queues, &fsmpb.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1)})
 		}
 	}
@@ -101,8 +101,8 @@ func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labe
 	}
 }
 
-// attach compares what the process has with what it holds: lost attempts are
-// taken back, unknown ones aborted, what never arrived is sent again.
+// attach reconciles the fencing tokens that the worker lists with the tasks that its session holds.
+// It reclaims lost attempts, aborts unknown ones, and sends assignments again that never arrived.
 func (m *Machine) attach(s *session, listed []uint64) Result {
 	r := Result{Outcome: "ACCEPTED", Session: s.id}
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
@@ -116,15 +116,16 @@ func (m *Machine) attach(s *session, listed []uint64) Result {
 		case slices.Contains(listed, t.Fence):
 		case t.State == Running:
 			r.Got = append(r.Got, Grant{t.ID, t.Fence})
-		default: // it is not running there: what was to stop has stopped
+		default: // the worker does not run the attempt, so it has stopped
 			m.finishStopping(t)
 		}
 	}
 	return r
 }
 
-// reclaimFence reports whether the session may keep a listed fence, and takes back one
-// that was lost with an earlier session of the same process.
+// reclaimFence reports whether the session may keep a fencing token that its worker lists. If the
+// attempt was lost with an earlier session of the same process, reclaimFence restores it where the
+// limits allow.
 func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 	for _, t := range m.all {
 		if t.Fence != fence || t.Worker != s.worker || t.Boot != s.boot {
@@ -139,7 +140,7 @@ func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 		m.touch(t)
 		last := t.pastAttempts[len(t.pastAttempts)-1]
 		t.pastAttempts = t.pastAttempts[:len(t.pastAttempts)-1]
-		if last.cause == "expired" && t.Crashes > 0 { // it was no crash then
+		if last.cause == "expired" && t.Crashes > 0 { // the expiry was not a crash after all
 			t.Crashes--
 			if t.Alone {
 				t.Solo--
@@ -151,7 +152,7 @@ func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 	return false
 }
 
-// updateSession changes what is set.
+// updateSession applies the fields that the command sets, and serves its poll.
 func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	s := m.sessions[c.GetSession()]
 	if s == nil {
@@ -177,7 +178,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	}
 	if c.GetDraining() {
 		s.clearReservation()
-		s.draining, s.clearing = true, false // it will never be the one that runs a task alone
+		s.draining, s.clearing = true, false // a session that is shutting down will never run a task alone
 	}
 	if relabelled {
 		m.joinBroadcasts(s)
@@ -190,8 +191,9 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	return r
 }
 
-// poll gives the same number the same tasks, as far as the session still has them,
-// and a new one first those that the process should know of and does not.
+// poll returns tasks for a polling worker. A repeated poll number gets the same tasks, if the
+// session still holds them. A new number first gets the held tasks that the worker does not know
+// of, and then new tasks.
 func (m *Machine) poll(s *session, c *fsmpb.UpdateSession) []Grant {
 	seq, maxTasks := c.GetPollSeq(), int(c.GetPollMax())
 	if seq < s.pollSeq {
@@ -225,9 +227,10 @@ func (m *Machine) poll(s *session, c *fsmpb.UpdateSession) []Grant {
 	return grants
 }
 
-// closeSession ends a session: what it held returns to its old place. Only the loss of the
-// process is a crash, and from feature level 2 on only if the process had not said that
-// it goes; unless another process has replaced it, it may still redeem its fences.
+// closeSession removes a session, and returns its tasks to their previous positions in the queue.
+// Only the loss of the process counts as a crash, and from feature level 2 on only if the process
+// had not announced its shutdown. The process may still redeem its fencing tokens, unless it was
+// replaced, removed or revoked.
 func (m *Machine) closeSession(id uint64, cause string) Result {
 	s := m.sessions[id]
 	if s == nil {

@@ -8,28 +8,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// baseStride is how far the turn of a queue of weight 1 advances with each start. With a greater weight
-// it advances proportionally less, in whole numbers, so that all masters round alike.
+// baseStride is how far each start advances the pass of a queue with weight 1. The stride is
+// divided by the weight with integer arithmetic, so that all masters round alike.
 const baseStride = 1 << 20
 
-// queueShares records how far a session has served its queues if their weights differ (nil: they
-// are equal). The queue with the earliest turn comes first. A queue that had no tasks for a while
-// does not catch up: its turn is not before that of the queue served last.
+// queueShares implements stride scheduling among a session's queues. pass is nil if their weights
+// are equal. The queue with the lowest pass comes first. A queue that had no tasks for a while does
+// not catch up, because its pass is raised to lastPass, the pass of the queue that was served last.
 type queueShares struct {
 	pass     map[string]uint64
 	lastPass uint64
 	drifts   pairDrifts
 }
 
-// pairDrifts says for pairs of queues, or of concurrency keys, how far the first is ahead of the second
-// since both have had tasks at each start: in starts, each multiplied by the other one's weight. This
-// is what the promise is about, whatever the turns are.
+// pairDrifts tracks, for pairs of queues or of concurrency keys, how far the first is ahead of the
+// second. It covers the starts since both have had tasks continuously, and multiplies each start by
+// the other member's weight. The fairness guarantee is defined in these terms, independently of the
+// scheduling algorithm.
 type pairDrifts map[[2]string]*drift
 
 type drift struct{ current, low, high int64 }
 
-// recordStart notes a start while both of a pair, with the weights x and y, could start something, or not
-// both. It reports whether neither has got ahead of its share by more than one start of each.
+// recordStart records a start for a pair with the weights x and y. bothReady tells whether both
+// members could have started a task. If not, the pair's drift is reset. It reports whether neither
+// member is ahead of its share by more than one start of each.
 func (d pairDrifts) recordStart(pair [2]string, x, y int64, started string, bothReady bool) bool {
 	if pair[0] >= pair[1] {
 		return true
@@ -51,8 +53,8 @@ func (d pairDrifts) recordStart(pair [2]string, x, y int64, started string, both
 	return l.high-l.low <= x+y
 }
 
-// setQueues starts again when the queues have changed, but keeps how far each remaining queue was
-// served.
+// setQueues resets the drifts if the session's queues have changed. Each remaining queue keeps its
+// pass.
 func (qs *queueShares) setQueues(oldQueues, queues []*fsmpb.QueueWeight) {
 	if slices.EqualFunc(oldQueues, queues, func(a, b *fsmpb.QueueWeight) bool { return proto.Equal(a, b) }) {
 		return
@@ -69,8 +71,8 @@ func (qs *queueShares) setQueues(oldQueues, queues []*fsmpb.QueueWeight) {
 	}
 }
 
-// comesFirst reports whether it is the turn of queue a before that of b. If both are due, the first in
-// the session's list is.
+// comesFirst reports whether queue a is served before queue b. In a tie, the earlier queue in the
+// session's list wins.
 func (qs *queueShares) comesFirst(queues []*fsmpb.QueueWeight, a, b string) bool {
 	x, y := max(qs.pass[a], qs.lastPass), max(qs.pass[b], qs.lastPass)
 	if x != y {
@@ -80,8 +82,8 @@ func (qs *queueShares) comesFirst(queues []*fsmpb.QueueWeight, a, b string) bool
 		slices.IndexFunc(queues, func(q *fsmpb.QueueWeight) bool { return q.GetQueue() == a })
 }
 
-// chargeStart records that a task is about to start, and checks the weights: while two queues both
-// have tasks, neither gets ahead of its share by more than one start of each (S9).
+// chargeStart records that a task is about to start, and checks the weights. While two queues both
+// have tasks, neither may get ahead of its share by more than one start of each (S9).
 func (m *Machine) chargeStart(s *session, t *Task, mayStart func(*Task) bool) {
 	qs := &s.shares
 	if qs.pass == nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 6 on, each queue has a share of the room for blobs (OpenBlob in log.proto).
+// From feature level 6 on, each queue has a share of the capacity for blobs (OpenBlob in
+// log.proto).
 
 // BlobCharges returns how many bytes of blobs each queue is charged.
 func (m *Machine) BlobCharges() map[string]int64 {
@@ -45,7 +46,8 @@ func (m *Machine) BlobCharges() map[string]int64 {
 
 func (m *Machine) blobCapacity() int64 { return cmp.Or(m.blobLimit, 2<<30) }
 
-// isWithinShare reports whether a queue can hold more bytes, if it may exceed its share by some.
+// isWithinShare reports whether a queue would exceed its share by at most excess bytes after
+// storing the number of bytes in more.
 func (m *Machine) isWithinShare(queue string, more, excess int64) bool {
 	if len(m.blobs) == 0 {
 		return more <= m.blobCapacity()+excess
@@ -61,7 +63,7 @@ func (m *Machine) isWithinShare(queue string, more, excess int64) bool {
 	return own == 0 || own+max(others, 0)*4/5 <= m.blobCapacity()+excess
 }
 
-// evictForShare removes records until isWithinShare holds, and reports whether it does.
+// evictForShare removes records until isWithinShare holds, and reports whether it succeeded.
 func (m *Machine) evictForShare(queue string, more, excess int64) bool {
 	for !m.isWithinShare(queue, more, excess) {
 		t := m.nextShareEviction(queue, more)
@@ -74,7 +76,7 @@ func (m *Machine) evictForShare(queue string, more, excess int64) bool {
 	return true
 }
 
-// nextShareEviction returns the record that is removed next so that a queue can hold more bytes, or nil.
+// nextShareEviction returns the record to remove next so that a queue can store more bytes, or nil.
 func (m *Machine) nextShareEviction(queue string, more int64) *Task {
 	charges := m.BlobCharges()
 	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(charges[b], charges[a]), cmp.Compare(a, b)) }
@@ -87,7 +89,8 @@ func (m *Machine) nextShareEviction(queue string, more int64) *Task {
 	return nil
 }
 
-// isOnlyNeededByCancelledBatch reports whether nothing but the callback of a cancelled batch without dead tasks needs a record.
+// isOnlyNeededByCancelledBatch reports whether a record is needed only by the callback of a
+// cancelled batch that has no dead tasks.
 func (m *Machine) isOnlyNeededByCancelledBatch(t *Task) bool {
 	b := m.batches[t.Batch]
 	if m.level < 6 || b == nil || b.Cancelled == 0 || m.recordKind(t) != retryRecord || m.recordNeeds[t.ID] != unneeded {
@@ -96,7 +99,8 @@ func (m *Machine) isOnlyNeededByCancelledBatch(t *Task) bool {
 	return !slices.ContainsFunc(m.all, func(o *Task) bool { return o.Batch == t.Batch && o.State == Dead })
 }
 
-// wouldArchiveValues reports whether the archive of a table at level 6 would take a record with its values.
+// wouldArchiveValues reports whether the archive would store a record together with its values, by
+// the rules of level 6.
 func (m *Machine) wouldArchiveValues(t *Task) bool {
 	const all, failed = 0, 1
 	settings := m.queues[t.Queue].settings
@@ -111,7 +115,7 @@ func (m *Machine) wouldArchiveValues(t *Task) bool {
 	return t.usesQueueRetention && settings.Retain == nil && (settings.RetainCount == nil || settings.GetRetainCount() > 0)
 }
 
-// exceedsBlobCapacity reports whether the blobs of some tasks could never be stored together.
+// exceedsBlobCapacity reports whether the blobs of the specs could never be stored together.
 func (m *Machine) exceedsBlobCapacity(specs []*fsmpb.TaskSpec) bool {
 	var total int64
 	for _, ref := range slices.Compact(slices.Sorted(slices.Values(specBlobs(specs...)))) {

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// signal gives a task what it waits for, or will wait for. From level 4 on the signals of a name are
-// numbered, and the table decides who may send one.
+// signal delivers a signal to a task that waits for it, or may do so later. From level 4 on, the
+// signals of each name are numbered, and the state machine checks the sender's permission.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
 	if t := m.signalRecipient(c); t != nil {
@@ -63,7 +63,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	return r
 }
 
-// maySend reports whether the caller may signal a task, and read it if it asks.
+// maySend reports whether the caller may signal a task. An ask also needs permission to read the
+// task.
 func (m *Machine) maySend(t *Task, c *fsmpb.Signal) bool {
 	if c.GetAsk() && m.caller.number() != t.Maker && !m.caller.hasRole("read", t.Queue) {
 		return false
@@ -79,7 +80,7 @@ func (t *Task) hasReceived(c *fsmpb.Signal) bool {
 
 func (w *wait) hasTimedOut(now int64) bool { return w.until != 0 && w.until <= now }
 
-// awaitsSignal reports whether a task waits for the next signal of a name.
+// awaitsSignal reports whether a task is waiting for the next signal with the given name.
 func (m *Machine) awaitsSignal(t *Task, name string) bool {
 	for l := (stepKey{kind: stepSignal, name: name}); ; l.index++ {
 		if w := t.findWait(l); t.findStep(l) == nil && (w == nil || !w.hasTimedOut(m.now)) {
@@ -88,8 +89,9 @@ func (m *Machine) awaitsSignal(t *Task, name string) bool {
 	}
 }
 
-// signalRecipient returns a task of a signal's unique key. From level 5 on that is the version that has it already,
-// else the oldest one that waits for it, else the newest.
+// signalRecipient returns the task that receives a signal sent by unique key. From level 5 on, that
+// is the version that has already received this signal, or else the oldest version that waits for
+// it, or else the newest.
 func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
 	holder := m.uniqueKeyHolder(c.GetUniqueKey())
 	if m.level < 5 || c.GetUniqueKey() == "" {
@@ -117,7 +119,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
 	return holder
 }
 
-// signalOrStart sends a signal by unique key, to a new task if no other has the key.
+// signalOrStart sends a signal by unique key. If no task has the key, it first submits one.
 func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	if m.signalRecipient(c) != nil || m.requests[askKey(c)] != nil {
 		return m.signal(c)
@@ -139,7 +141,8 @@ func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	return r
 }
 
-// markUnreadSignals marks the signals that a handler has not read, unless it has asked not to succeed with one of them (S46).
+// markUnreadSignals marks the signals that a completing handler has not read. If the handler has
+// asked not to succeed while such a signal is pending, it changes nothing and returns false (S46).
 func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) {
 	steps := slices.Clone(t.steps)
 	for i, s := range steps {
@@ -160,7 +163,8 @@ func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) 
 	return true
 }
 
-// sendCancelSignal signals a child that has begun, once in each generation, if its caller has asked for that and may.
+// sendCancelSignal sends a started child its cancel signal, once per generation, if its parent has
+// requested that and is permitted to. It reports false if the child must be cancelled instead.
 func (m *Machine) sendCancelSignal(t *Task) bool {
 	started := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepSignal })
 	s, from := step{stepKey: stepKey{kind: stepSignal, name: t.cancelSignal}, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)

@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From feature level 2 on, a handler records steps that no later attempt does again. It may also wait
-// for a time, a signal or another task without a slot (waits.go); what ended a wait is a step as well.
+// From feature level 2 on, a handler records steps, which later attempts do not repeat. It may also
+// wait for a time, a signal or another task without occupying a slot (waits.go). The event that
+// ends a wait is recorded as a step too.
 
 // The kinds of steps, as the log numbers them.
 const (
@@ -23,34 +24,34 @@ const (
 	stepAnswer  = 10
 )
 
-// stepKey tells a step from the others of its task.
+// stepKey identifies a step within its task.
 type stepKey struct {
 	kind, index uint32
 	name        string
 }
 
-// step is something that is done for good.
+// step is a permanent entry in a task's history.
 type step struct {
 	stepKey
 	result, error string
 	fence, task   uint64
 	at            int64
 
-	// From level 4 on.
-	fenceAtArrival    uint64 // the newest fence when it came from outside
-	wait              *wait  // that it has ended
+	// The next fields are used from level 4 on.
+	fenceAtArrival    uint64 // for a step from outside, the cluster's latest fencing token when it arrived
+	wait              *wait  // the wait that the step ended
 	sender, requestID string
 
-	contentType string // only a restart has one here, from a change of its payload
+	contentType string // set only for a restart whose payload was changed
 
-	blob          string // level 5: instead of the result
-	childOwnsBlob bool   // the blob belongs to the child task, as below level 6
-	unread        bool   // level 5: a signal that was left when its task succeeded
-	skips         uint32 // level 6: the calls that publish a value, and that a replay skips
+	blob          string // from level 5 on, a reference that replaces result
+	childOwnsBlob bool   // the child task owns the blob, as is the case below level 6
+	unread        bool   // from level 5 on, a signal that was unread when its task succeeded
+	skips         uint32 // from level 6 on, how many calls that publish this value a replay skips
 }
 
-// describeSteps describes what a task has recorded, in the order in which its handler saw it, and what it
-// waits for.
+// describeSteps describes a task's steps, in the order in which its handler saw them, and its open
+// waits.
 func (t *Task) describeSteps() (text string) {
 	var seen []step
 	for _, s := range t.steps {
@@ -72,20 +73,20 @@ func (t *Task) describeSteps() (text string) {
 	return text + DescribeRound(t.round, t.suspended)
 }
 
-// DescribeStep is a step's part of Task.Steps.
+// DescribeStep formats a step for Task.Steps.
 func DescribeStep(kind, index uint32, name, result, err, sender string, fence, task uint64) string {
 	return fmt.Sprintf("%d/%s/%d=%q %q from %q by #%d of %d; ", kind, name, index, result, err, sender, fence, task)
 }
 
-// Unreceived follows such a signal in Task.Steps.
+// Unreceived follows an unread signal in Task.Steps.
 const Unreceived = "unreceived; "
 
-// DescribeWait is an open wait's part of Task.Steps.
+// DescribeWait formats an open wait for Task.Steps.
 func DescribeWait(kind, index uint32, name string, until int64, task uint64) string {
 	return fmt.Sprintf("waits for %d/%s/%d of %d until %d; ", kind, name, index, task, until)
 }
 
-// DescribeRound is the end of Task.Steps.
+// DescribeRound formats the last part of Task.Steps.
 func DescribeRound(round uint32, parked bool) string {
 	if round == 0 && !parked {
 		return ""
@@ -93,7 +94,7 @@ func DescribeRound(round uint32, parked bool) string {
 	return fmt.Sprintf("round %d, parked: %t", round, parked)
 }
 
-// findStep returns a recorded step, nil if there is none.
+// findStep returns a recorded step, or nil.
 func (t *Task) findStep(l stepKey) *step {
 	if i := slices.IndexFunc(t.steps, func(s step) bool { return s.stepKey == l }); i >= 0 {
 		return &t.steps[i]
@@ -108,7 +109,8 @@ func (t *Task) stepBytes() (n int) {
 	return n
 }
 
-// hasStepCapacity reports whether a task has room for a step of so many bytes.
+// hasStepCapacity reports whether a task has capacity for a step of the given size. From level 4 on
+// the limits are not modelled, so it panics with unmodelled near them.
 func (m *Machine) hasStepCapacity(t *Task, size int) bool {
 	if m.level < 4 {
 		return len(t.steps) < 1000 && t.stepBytes()+size <= 1<<20
@@ -119,9 +121,9 @@ func (m *Machine) hasStepCapacity(t *Task, size int) bool {
 	return true
 }
 
-// checkpoint records what attempts have done. The fence decides, as it does for completions; but a
-// refused step is no sign that an attempt has stopped. From level 4 on, what an attempt has done while
-// it should stop is recorded all the same.
+// checkpoint records the steps of attempts. The fencing token is checked as for a completion, but a
+// rejected step does not confirm that an attempt has stopped. From level 4 on, the steps of a
+// STOPPING attempt are still recorded.
 func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
@@ -155,7 +157,7 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			if outcome == "ACCEPTED" && i.GetPublish() == 0 && i.GetAnswers() == "" {
 				m.recordProgress(t)
 			}
-		case outcome == "CONFLICT": // it has reported its end
+		case outcome == "CONFLICT": // the attempt has already reported its outcome
 			outcome = m.staleOutcome(t)
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
@@ -163,7 +165,8 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	return r
 }
 
-// recordProgress forgives a task that gets on its crashes, and from level 4 on its failures.
+// recordProgress resets the crash count of a task that has made progress, and from level 4 on also
+// its failure count.
 func (m *Machine) recordProgress(t *Task) {
 	t.Crashes, t.Solo = 0, 0
 	if m.level >= 4 {
@@ -171,7 +174,7 @@ func (m *Machine) recordProgress(t *Task) {
 	}
 }
 
-// recordStep adds a step of an attempt, once.
+// recordStep adds an attempt's step, unless it is already recorded, and returns the outcome.
 func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	if i.GetAnswers() != "" {
 		return m.answerRequest(t, i)
@@ -186,7 +189,7 @@ func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	outcome := m.admitStep(t, s)
 	if outcome == "ACCEPTED" {
 		failures := slices.DeleteFunc(slices.Clone(t.steps), func(o step) bool { return o.kind != stepFailure || o.fence != s.fence })
-		if n := min(int(i.GetConcurrentFailures()), len(failures)); n > 0 { // it began without knowing of them
+		if n := min(int(i.GetConcurrentFailures()), len(failures)); n > 0 { // the step started before the handler saw these failures
 			s.wait = &wait{stepKey: s.stepKey, fence: s.fence, since: failures[len(failures)-n].at - 1}
 		}
 		m.touch(t)
@@ -195,7 +198,7 @@ func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	return outcome
 }
 
-// admitStep says whether a step is new, and fits.
+// admitStep checks that a step is new and fits, and returns the outcome.
 func (m *Machine) admitStep(t *Task, s step) string {
 	switch old := t.findStep(s.stepKey); {
 	case old != nil && old.result == s.result && old.blob == s.blob && old.error == s.error:
@@ -210,17 +213,17 @@ func (m *Machine) admitStep(t *Task, s step) string {
 	return "ACCEPTED"
 }
 
-// finishSteps is what the end of a task means for its steps, for the tasks that it has called, and for
-// the one that has called it.
+// finishSteps updates the steps of a task that has finished. It also abandons the task's children,
+// and notifies its parent.
 func (m *Machine) finishSteps(t *Task) {
 	for _, w := range t.calls() {
 		m.abandonChild(w.task)
 	}
 	t.waits, t.suspended, t.wakeAt, t.heldBack, t.handler = t.calls(), false, 0, false, keptHandler{}
-	if t.State == Succeeded || m.level < 4 { // no retry resumes them
+	if t.State == Succeeded || m.level < 4 { // no retry will resume the calls
 		t.waits = nil
 	}
-	if t.State == Succeeded && !m.queues[t.Queue].settings.GetKeepSteps() { // nobody needs the results
+	if t.State == Succeeded && !m.queues[t.Queue].settings.GetKeepSteps() { // the results are no longer needed
 		t.steps = withoutSupersededValues(t.steps)
 		for i := range t.steps {
 			if !t.steps[i].unread && !t.steps[i].isPublished() {

@@ -11,18 +11,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// requestRecord is the task that an idempotency key stands for.
+// requestRecord maps an idempotency key to its task.
 type requestRecord struct {
-	task     uint64
-	digest   uint64
-	created  int64
-	creator  uint64 // who submitted that
-	detached bool   // its task does not hold it: another submit has replaced what this one said, or it is a request's
-	queue    string // whose window it has; "": 24 hours
+	task    uint64
+	digest  uint64
+	created int64
+	creator uint64 // the token that submitted the task
+	// the key may expire before the task finishes, because a later submit replaced the task or the
+	// key belongs to an ask
+	detached bool
+	queue    string // the queue whose idempotency window applies; "": 24 hours
 }
 
-// newRequestRecord returns the key of a task that is submitted now. From level 6 on it follows the window of the task's queue,
-// unless the submit has an until and that window is at most 24 hours.
+// newRequestRecord returns the record for the idempotency key of a new task. From level 6 on, the
+// key follows the window of the task's queue, unless the submit has an until time and that window
+// is at most 24 hours.
 func (m *Machine) newRequestRecord(t *Task, s *fsmpb.TaskSpec) *requestRecord {
 	r := &requestRecord{task: t.ID, digest: s.GetContentDigest(), created: m.now}
 	if m.level >= 6 && (m.submitUntil == 0 || m.idempotencyWindow(t.Queue) > defaultIdempotencyWindow) {
@@ -31,7 +34,7 @@ func (m *Machine) newRequestRecord(t *Task, s *fsmpb.TaskSpec) *requestRecord {
 	return r
 }
 
-// idempotencyWindow returns the idempotency window that a queue has now.
+// idempotencyWindow returns a queue's current idempotency window.
 func (m *Machine) idempotencyWindow(queue string) int64 {
 	if q := m.queues[queue]; q != nil && q.settings.IdempotencyWindow != nil {
 		return q.settings.GetIdempotencyWindow()
@@ -41,8 +44,9 @@ func (m *Machine) idempotencyWindow(queue string) int64 {
 
 func (m *Machine) windowEnd(r *requestRecord) int64 { return r.created + m.idempotencyWindow(r.queue) }
 
-// expireRequests drops the keys whose windows and tasks have ended: the earliest first, and those of one instant together,
-// until it has dropped a number of them.
+// expireRequests removes the idempotency keys whose windows have passed and whose tasks have
+// finished. It starts with the earliest, and removes keys with the same expiry together, until it
+// has removed at least limit keys.
 func (m *Machine) expireRequests(limit int) {
 	expired := make(map[int64][]string)
 	for id, r := range m.requests {
@@ -65,20 +69,20 @@ func (m *Machine) expireRequests(limit int) {
 // RequestIDs returns how many idempotency keys are stored.
 func (m *Machine) RequestIDs() int { return len(m.requests) }
 
-// clientCalls are the results of an SDK client's calls.
+// clientCalls caches the results of an SDK client's calls.
 type clientCalls struct {
-	ackedBelow uint64 // every seq below has been answered
+	ackedBelow uint64 // the client has received the results of all calls below this number
 	lastUsed   int64
 	calls      map[uint64]callRecord
 }
 
-// callRecord is what a call asked for, if that is known, and its result.
+// callRecord holds the digest of a call's request, or 0 if that is unknown, and the call's result.
 type callRecord struct {
 	digest uint64
 	result Result
 }
 
-// applyOnce applies a command, or repeats the first answer to the same call.
+// applyOnce applies a command. For a retry of a numbered call, it returns the first result instead.
 func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	if !m.identifyCaller(c) {
 		return Result{Outcome: "TOKEN_CHANGED"}
@@ -90,8 +94,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	key := fmt.Sprintf("%x of %d", call.GetClient(), m.caller.number())
 	client := m.clients[key]
 	if client == nil {
-		// A new client's first call may be a repeat of one that never arrived. What may
-		// have been carried out is never guessed.
+		// An unknown client's first call may be a retry of a call that never arrived. Any later
+		// retry may already have been applied, so it is rejected.
 		if call.GetRepeat() && call.GetAckedBelow() > 1 {
 			return Result{Outcome: "CALL_FORGOTTEN"}
 		}
@@ -126,7 +130,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	return r
 }
 
-// submit adds all tasks or, if one is refused, none (S3). One that comes too late does nothing.
+// submit adds all the tasks, or none if one is rejected (S3). A submit that arrives after its until
+// time has no effect.
 func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.GetUntil() != 0 && c.GetUntil() < m.now {
 		return Result{Outcome: "TOO_LATE"}
@@ -179,7 +184,8 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if m.claimBlobs(&r, c.GetTasks(), false); r.Outcome != "ACCEPTED" {
 		return r
 	}
-	firstByKey := make(map[string]uint64) // unique key → the first of this call, even if it has ended at once
+	// the first task of this submit for each unique key, even if it finished immediately
+	firstByKey := make(map[string]uint64)
 	for _, i := range submitOrder {
 		s := c.GetTasks()[i]
 		if old := m.requests[s.GetRequestId()]; old != nil {
@@ -208,10 +214,10 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 			firstByKey[s.GetUniqueKey()] = r.IDs[i]
 		}
 		m.createSubmitted(s, func(item uint32) uint64 { return r.IDs[item] })
-		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil { // the copy of an archived task
+		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil { // a copy of an archived task
 			t.Maker = c.GetMaker()
 		}
-		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // that of a child
+		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // a copy of a child task
 			t.Follows, t.isChild, t.depth, t.fanOut, t.fanOutLimit = f.GetCaller(), true, 1, f.GetGroup(), int(f.GetLimit())
 			if t.heldBack = m.mustWaitInFanOut(t); t.heldBack {
 				t.State = Scheduled
@@ -221,7 +227,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	return r
 }
 
-// createSubmitted adds a task that the caller has submitted.
+// createSubmitted adds and activates a task that the caller has submitted.
 func (m *Machine) createSubmitted(s *fsmpb.TaskSpec, resolve itemResolver) {
 	t := m.addTask(s)
 	if t.Maker = m.caller.number(); t.RequestID != "" {
@@ -231,7 +237,8 @@ func (m *Machine) createSubmitted(s *fsmpb.TaskSpec, resolve itemResolver) {
 	m.activate(t)
 }
 
-// addTask creates one task; the caller completes it and calls admit.
+// addTask adds a task with the next id. The caller must finish initializing it, and then call
+// activate.
 func (m *Machine) addTask(s *fsmpb.TaskSpec) *Task {
 	m.lastTask++
 	return m.addTaskWithID(m.lastTask, s, m.now)
@@ -251,7 +258,8 @@ func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	return t
 }
 
-// buildTask returns the record of a task that was submitted at a time.
+// buildTask returns the record of a task that was submitted at the given time. It does not add the
+// task.
 func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	requireModelledFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67)
 	q := m.ensureQueue(s.GetQueue())
@@ -287,15 +295,15 @@ func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	return t
 }
 
-// activate lets a new task go on that waits for nothing.
+// activate calls makeReady for a new task that has nothing to wait for.
 func (m *Machine) activate(t *Task) {
 	if t.State == Ready {
 		m.makeReady(t)
 	}
 }
 
-// submitFollowUps submits the follow-up tasks of a task or batch, for a maker. Nothing may refuse them, so
-// they have no request id, unique key or parents.
+// submitFollowUps submits the follow-ups of a task or batch on behalf of the token creator. They
+// must not be rejected, so they have no request id, unique key or parents.
 func (m *Machine) submitFollowUps(specs []*fsmpb.TaskSpec, task, batch, creator uint64) {
 	for _, s := range specs {
 		s = proto.CloneOf(s)
@@ -309,7 +317,7 @@ func (m *Machine) submitFollowUps(specs []*fsmpb.TaskSpec, task, batch, creator 
 	}
 }
 
-// pickOption returns the task's option, else the queue's, else the default.
+// pickOption returns the task's option if it is set, or else the queue's, or else fallback.
 func pickOption[T any](task, queue *T, fallback T) T {
 	switch {
 	case task != nil:
@@ -320,7 +328,7 @@ func pickOption[T any](task, queue *T, fallback T) T {
 	return fallback
 }
 
-// requireModelledFields panics for a message with a field that is not modelled.
+// requireModelledFields panics with unmodelled if a message has a field that is not in numbers.
 func requireModelledFields(m protoreflect.Message, numbers ...protoreflect.FieldNumber) {
 	m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 		if !slices.Contains(numbers, f.Number()) {
@@ -330,8 +338,8 @@ func requireModelledFields(m protoreflect.Message, numbers ...protoreflect.Field
 	})
 }
 
-// forgetRequests drops the idempotency keys that are the caller's, or those of queues that he may
-// submit to. Of a task that is gone, that takes the right in all queues.
+// forgetRequests removes the listed idempotency keys if the caller created them or may submit to
+// their queues. If a key's task has no record, the caller needs that permission in all queues.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	before := len(m.requests)
 	for _, id := range c.GetRequestIds() {
@@ -339,7 +347,7 @@ func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 		if old == nil {
 			continue
 		}
-		queue := "?" // no queue is called that
+		queue := "?" // not a valid queue name
 		if t := m.tasks[old.task]; t != nil {
 			queue = t.Queue
 		}
@@ -361,8 +369,8 @@ func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	return Result{Outcome: "ACCEPTED", Count: freed}
 }
 
-// expireTaskRequest drops an idempotency key that is older than it must be kept and
-// whose task has ended.
+// expireTaskRequest removes the idempotency key of a task that has finished or is being replaced,
+// if the key's window has passed.
 func (m *Machine) expireTaskRequest(t *Task) {
 	if r := m.requests[t.RequestID]; t.RequestID != "" && r != nil && r.task == t.ID && m.windowEnd(r) <= m.now {
 		delete(m.requests, t.RequestID)

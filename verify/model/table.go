@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// ErrUnmodelled is returned for an entry with something that the model does not cover.
+// ErrUnmodelled is returned for an entry that uses something the model does not cover.
 var ErrUnmodelled = errors.New("not modelled")
 
 const (
@@ -32,7 +32,7 @@ const (
 	maxClientCalls           = 1024
 )
 
-// Machine is the whole model. It is not safe for concurrent use.
+// Machine is the model of the state machine. It is not safe for concurrent use.
 type Machine struct {
 	index uint64
 	now   int64
@@ -40,8 +40,8 @@ type Machine struct {
 	lastTask, lastFence, lastSession, lastVersion, lastBatch, lastSweep, lastToken uint64
 
 	tasks    map[uint64]*Task
-	all      taskList // the same tasks: scanning a slice is much faster than scanning a map
-	live     taskList // those that are unfinished, dead or broadcasts, or that this entry has changed
+	all      taskList // the same tasks as a slice, which is much faster to scan than a map
+	live     taskList // the tasks that are unfinished, dead or broadcasts, or that this entry has changed
 	queues   map[string]*queue
 	sessions map[uint64]*session
 	workers  map[string]*Worker
@@ -50,23 +50,23 @@ type Machine struct {
 
 	schedules       map[string]*Schedule
 	tokens          map[string]*Token // by name
-	retiredSecrets  map[string]int64  // lines of tokens that are taken no more → since when
+	retiredSecrets  map[string]int64  // when each token secret was retired, by secret id
 	issuers         map[string]*fsmpb.Issuer
 	batches         map[uint64]*Batch
 	sweeps          []*Sweep          // oldest first
-	finishedParents map[uint64]string // ended tasks whose children are to be notified → how they ended
+	finishedParents map[uint64]string // the final states of tasks whose dependents still have to be notified
 	bulkOps         []*bulkOperation
-	retriedParents  map[uint64]uint64 // retried tasks → the last of their dependents that was looked at
+	retriedParents  map[uint64]uint64 // for each retried task, the last dependent that was processed
 
-	pendingReviews map[uint64]uint64 // children to review → the caller that resumes them, or 0
+	pendingReviews map[uint64]uint64 // for each child to review, the parent that resumes it, or 0
 	inShortage     bool              // the leader is low on disk or memory
-	nextAdmission  int64             // of room
+	nextAdmission  int64             // the earliest time at which more deferred tasks are admitted
 
 	headroom      int // see growth.go
 	backlogLimits map[string]int
-	heldForGrowth map[string][]string // held queue → the queues that it has fed too much
+	heldForGrowth map[string][]string // for each held queue, the queues that its follow-ups have overfilled
 
-	throttles     map[string]*startThrottle // see pace.go
+	throttles     map[string]*startThrottle // see throttle.go
 	storageLimits map[string]int
 	diskExhausted bool
 
@@ -77,31 +77,31 @@ type Machine struct {
 	blobLimit  int64 // 0: the default
 
 	archive archive
-	history invariantHistory // see promises.go
+	history invariantHistory // see invariants.go
 
-	upgradedAt int64 // when level 6 began; 0: there was no task then
+	upgradedAt int64 // when level 6 started; 0 if there were no tasks then
 
 	level              uint32
 	locked             bool
-	clusterRecordLimit int               // records over all queues; 0: the default
+	clusterRecordLimit int               // the limit on records over all queues; 0: the default
 	members            map[string]member // by name
 
-	// The entry being applied.
+	// The remaining fields describe the entry being applied.
 	touched                      map[uint64]bool
-	caller                       *Token // of the command being applied; nil: he has none
-	submitUntil                  int64  // of the latest submit
+	caller                       *Token // the token of the current command; nil: it has none
+	submitUntil                  int64  // the until time of the latest submit
 	pendingActions               []pendingAction
 	finishedRuns                 []finishedRun
 	recordNeeds, batchNeeds      map[uint64]recordNeed // see computeRecordNeeds
 	commandIndex                 int                   // index of the command being applied
-	transitions                  int                   // changes of tasks that it could have left to the next entry
-	budgetExhausted              bool                  // it has left the rest to the next entry
+	transitions                  int                   // the number of task changes that could have been left to the next entry
+	budgetExhausted              bool                  // the entry leaves its remaining work to the next entry
 	reviewsLeft, fanOutMovesLeft int                   // see FollowCascades
-	hadPendingWork               bool                  // earlier entries have left something
+	hadPendingWork               bool                  // earlier entries have left pending work
 	observedChanges              func(command int, task uint64) (Change, bool)
 }
 
-// New returns the empty table.
+// New returns an empty state machine.
 func New() *Machine {
 	return &Machine{
 		reviewsLeft: math.MaxInt, fanOutMovesLeft: math.MaxInt,
@@ -131,40 +131,40 @@ func New() *Machine {
 	}
 }
 
-// Grant is a task that a session has under a fence.
+// Grant is a task and the fencing token with which a session holds it.
 type Grant struct {
 	Task  uint64 `json:"task"`
 	Fence uint64 `json:"fence"`
 }
 
-// Result is the answer to one command, with the names of the API.
+// Result is the result of one command. It uses the names of the API.
 type Result struct {
 	Outcome  string   `json:"outcome"`
 	Outcomes []string `json:"outcomes,omitempty"` // per item
 	IDs      []uint64 `json:"ids,omitempty"`      // submit
 	Got      []Grant  `json:"got,omitempty"`      // assign, poll, attach
-	Aborts   []uint64 `json:"aborts,omitempty"`   // attach: listed fences that are void
+	Aborts   []uint64 `json:"aborts,omitempty"`   // attach: the listed fencing tokens that are invalid
 	Session  uint64   `json:"session,omitempty"`
 	Batch    uint64   `json:"batch,omitempty"`
 	Count    uint64   `json:"count,omitempty"` // tasks of a batch, sweep or bulk retry
 }
 
-// Applied is what one entry must have done.
+// Applied is the expected effect of one entry.
 type Applied struct {
 	Index     uint64
 	Now       int64
-	NotLeader bool // written by a leader of another term: nothing happened
+	NotLeader bool // a leader of another term wrote the entry, so it had no effect
 	Commands  []*fsmpb.Command
 	Results   []Result
-	Touched   []uint64 // ids of the tasks that are, or may be, different now
-	Left      []string // what it leaves to following ticks
+	Touched   []uint64 // the ids of the tasks that may have changed
+	Left      []string // descriptions of the work that remains for later ticks
 }
 
-// HeaderSize is the length of the frozen header of an entry: one byte format, two
-// of feature level, eight of term, eight of time, big-endian.
+// HeaderSize is the length of an entry's frozen header. It has one byte for the format, two for the
+// feature level, eight for the term and eight for the time, all big-endian.
 const HeaderSize = 19
 
-// Decode reads an entry.
+// Decode decodes an entry.
 func Decode(entry []byte) (term uint64, now int64, commands []*fsmpb.Command, err error) {
 	if len(entry) < HeaderSize || entry[0] != 1 {
 		return 0, 0, nil, fmt.Errorf("decode entry: no header of format 1 in %d bytes", len(entry))
@@ -176,8 +176,8 @@ func Decode(entry []byte) (term uint64, now int64, commands []*fsmpb.Command, er
 	return binary.BigEndian.Uint64(entry[3:]), int64(binary.BigEndian.Uint64(entry[11:])), body.GetCommands(), nil
 }
 
-// Apply carries out the entry at an index of the log. After an error, which may be
-// ErrUnmodelled or a *Breach, the table is of no more use.
+// Apply applies the entry at an index of the log. After an error, which may be ErrUnmodelled or a
+// *Violation, the Machine must not be used again.
 func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err error) {
 	if index <= m.index {
 		return nil, fmt.Errorf("entry %d after entry %d (C2)", index, m.index)
@@ -227,7 +227,8 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 	return done, nil
 }
 
-// propagate passes the ends of tasks on to called tasks, callers and dependents.
+// propagate applies the consequences of finished tasks to their children, parents, dependents and
+// schedules.
 func (m *Machine) propagate() {
 	for again := true; again; again = len(m.pendingActions) > 0 || m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil {
 		m.runPendingActions()
@@ -237,7 +238,8 @@ func (m *Machine) propagate() {
 	}
 }
 
-// unmodelled is panicked with for what the model does not cover.
+// unmodelled is the panic value for input that the model does not cover. Apply converts it to
+// ErrUnmodelled.
 type unmodelled string
 
 func (m *Machine) applyCommand(c *fsmpb.Command) Result {
@@ -385,20 +387,20 @@ func (m *Machine) Queues() []string { return slices.Sorted(maps.Keys(m.queues)) 
 // Schedules returns the names of all schedules.
 func (m *Machine) Schedules() []string { return slices.Sorted(maps.Keys(m.schedules)) }
 
-// Schedule returns a copy of a schedule's record, which must be there.
+// Schedule returns a copy of a schedule's record, which must exist.
 func (m *Machine) Schedule(name string) Schedule { return *m.schedules[name] }
 
 // Batches returns the ids of all batches, ascending.
 func (m *Machine) Batches() []uint64 { return slices.Sorted(maps.Keys(m.batches)) }
 
-// Batch returns a copy of a batch's record, which must be there.
+// Batch returns a copy of a batch's record, which must exist.
 func (m *Machine) Batch(id uint64) Batch {
 	b := *m.batches[id]
 	b.Counts, b.HoldsResults = m.countBatchTasks(&b), b.holdsResults()
 	return b
 }
 
-// Sweeps returns copies of all sweeps that are remembered, oldest first.
+// Sweeps returns copies of all retained sweeps, oldest first.
 func (m *Machine) Sweeps() (all []Sweep) {
 	for _, s := range m.sweeps {
 		all = append(all, *s)
@@ -409,16 +411,16 @@ func (m *Machine) Sweeps() (all []Sweep) {
 // Tokens returns the names of all tokens.
 func (m *Machine) Tokens() []string { return slices.Sorted(maps.Keys(m.tokens)) }
 
-// Token returns a copy of a token, which must be there.
+// Token returns a copy of a token, which must exist.
 func (m *Machine) Token(name string) Token { return *m.tokens[name] }
 
-// Workers returns the names of all workers that are remembered.
+// Workers returns the names of all known workers.
 func (m *Machine) Workers() []string { return slices.Sorted(maps.Keys(m.workers)) }
 
-// Worker returns a copy of a worker's record, which must be there.
+// Worker returns a copy of a worker's record, which must exist.
 func (m *Machine) Worker(name string) Worker { return *m.workers[name] }
 
-// Counts recounts a queue's tasks by state (S16).
+// Counts counts a queue's tasks by state, with a full scan (S16).
 func (m *Machine) Counts(name string) map[string]int64 {
 	counts := make(map[string]int64)
 	for _, t := range m.all {
@@ -429,5 +431,5 @@ func (m *Machine) Counts(name string) map[string]int64 {
 	return counts
 }
 
-// Now returns the table's time.
+// Now returns the state machine's time.
 func (m *Machine) Now() int64 { return m.now }

@@ -7,10 +7,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A target is a broadcast's task for one worker (Of, For). Only that worker gets it, until the
-// deadline (Until), in a slot of its own. The queue's limits do not apply.
+// A target is a broadcast's task for one worker (see Task.Of and Task.For). Only that worker
+// receives it, and only until the deadline in Task.Until. It runs in an extra slot, and the queue's
+// limits do not apply to it.
 
-// addTarget makes a worker a target, with the broadcast's options.
+// addTarget creates a broadcast's target for a worker. The target inherits the broadcast's options.
 func (m *Machine) addTarget(t *Task, worker string) {
 	m.lastTask++
 	m.touch(t)
@@ -24,8 +25,9 @@ func (m *Machine) addTarget(t *Task, worker string) {
 	m.touch(target)
 }
 
-// joinBroadcasts makes a worker that attaches, or has other labels now, a target of the broadcasts that
-// accept late joiners: even if they have succeeded, but not after the deadline.
+// joinBroadcasts creates targets for a worker that has attached or changed its labels, in the
+// broadcasts that accept late joiners. That includes broadcasts that have already succeeded, but
+// none whose deadline has passed.
 func (m *Machine) joinBroadcasts(s *session) {
 	if s.draining {
 		return
@@ -46,8 +48,8 @@ func (m *Machine) hasTarget(t *Task, worker string) bool {
 		slices.ContainsFunc(m.listTargets(t.ID), func(o *Task) bool { return o.For == worker })
 }
 
-// startTarget gives a session the next target of its worker, however many slots are in use, but
-// only one at a time and not beside a task that runs alone.
+// startTarget assigns the worker's next target to its session, regardless of how many slots are in
+// use. A session runs one target at a time, and none alongside a task that runs alone.
 func (m *Machine) startTarget(s *session) []Grant {
 	for t := m.nextTarget(s); t != nil; t = m.nextTarget(s) {
 		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
@@ -57,12 +59,13 @@ func (m *Machine) startTarget(s *session) []Grant {
 			m.startAttempt(s, t)
 			return []Grant{{t.ID, t.Fence}}
 		}
-		m.expire(t) // due, only not yet ticked
+		m.expire(t) // expired, but no tick has processed it yet
 	}
 	return nil
 }
 
-// nextTarget returns the worker's next target: by priority, without ageing, then by place.
+// nextTarget returns the worker's next target, or nil. The order is by priority, without ageing,
+// and then by eligible time.
 func (m *Machine) nextTarget(s *session) (next *Task) {
 	for _, t := range m.live {
 		if t.isHeld() && t.Session == s.id && (t.Of != 0 || t.Alone) {
@@ -79,7 +82,7 @@ func (m *Machine) nextTarget(s *session) (next *Task) {
 	return next
 }
 
-// expire cancels a task that has not started in time, or a target that is not done in time.
+// expire finishes a task that has passed its expiry or deadline while it was not running.
 func (m *Machine) expire(t *Task) {
 	switch {
 	case t.expiryTime() == t.LimitAt:
@@ -93,16 +96,18 @@ func (m *Machine) expire(t *Task) {
 	}
 }
 
-// retryOutcome returns why an ended task cannot be retried: an unfinished task holds its key, or
-// that of its broadcast, which would open again; or the broadcast is being cancelled or removed.
+// retryOutcome returns "ACCEPTED", or the reason why a task cannot be retried. For example, an
+// unfinished task may hold the task's unique key, or that of its broadcast, which the retry would
+// reopen. The broadcast may also be in the middle of its cancellation or removal.
 func (m *Machine) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil, 0) }
 
-// retryOutcomeWith is the same for a retry that changes the task, unless c is nil.
+// retryOutcomeWith is retryOutcome for a retry that applies the change c, which may be nil, on
+// behalf of a token.
 func (m *Machine) retryOutcomeWith(t *Task, c *fsmpb.Change, token uint64) string {
 	return m.retryOutcomeForSteps(t, t.steps, c, token)
 }
 
-// retryOutcomeForSteps is retryOutcomeWith for a retry that keeps these steps.
+// retryOutcomeForSteps is retryOutcomeWith for a retry that keeps only the given steps.
 func (m *Machine) retryOutcomeForSteps(t *Task, kept []step, c *fsmpb.Change, token uint64) string {
 	owner := t
 	if t.Of != 0 {
@@ -131,7 +136,8 @@ func (m *Machine) retryOutcomeForSteps(t *Task, kept []step, c *fsmpb.Change, to
 	return "ACCEPTED"
 }
 
-// retryTarget opens the broadcast of a retried target again if it had ended without success.
+// retryTarget sets the deadline of a retried target, and reopens its broadcast if that has finished
+// without success.
 func (m *Machine) retryTarget(target *Task) {
 	t := m.tasks[target.Of]
 	target.Until = m.now + t.broadcast.timeout
@@ -146,7 +152,7 @@ func (m *Machine) retryTarget(target *Task) {
 	m.touch(t)
 }
 
-// discard removes the record of an ended task; with a broadcast also those of its targets.
+// discard deletes the record of a finished task. For a broadcast, it also deletes the targets.
 func (m *Machine) discard(t *Task) {
 	for _, target := range m.listTargets(t.ID) {
 		m.clearDeadlines(target.blobs()...)
@@ -156,11 +162,13 @@ func (m *Machine) discard(t *Task) {
 	m.dropRecord(t)
 }
 
-// isTrimmable reports whether retention may remove a record: a target's goes with its
-// broadcast's, and that one's when all targets have ended.
+// isTrimmable reports whether retention may remove a record. A target is removed only together with
+// its broadcast, and a broadcast only after all its targets have finished.
 func (m *Machine) isTrimmable(t *Task) bool { return t.Terminal() && t.Of == 0 && m.isQuiescent(t) }
 
-// isDeletionBlocked reports whether an ended task cannot be deleted, alone or with its targets.
+// isDeletionBlocked reports whether a finished task cannot be deleted. That applies to a target, to
+// a broadcast that is not quiescent, and to a task that has pending dependents or whose targets
+// have some.
 func (m *Machine) isDeletionBlocked(t *Task) bool {
 	if t.Of != 0 || !m.isQuiescent(t) {
 		return true

@@ -18,7 +18,7 @@ const (
 	Cancelled = "CANCELLED"
 )
 
-// Task is one task's record. Times are Unix nanoseconds of the table's clock.
+// Task is one task's record. Times are Unix nanoseconds of the state machine's clock.
 type Task struct {
 	ID         uint64
 	Generation uint32
@@ -27,126 +27,128 @@ type Task struct {
 	Queue              string
 	Kind               string
 	Payload            string
-	Program            string // of the kind "command"; "": it is not known
+	Program            string // for the kind "command"; "": unknown
 	Priority           int32
 	Timeout            int64
 	MaxAttempts        uint32
 	BackoffBase        int64
 	BackoffMax         int64
 	Retain             int64
-	usesQueueRetention bool // as a dead letter it is kept as long as its queue says
+	usesQueueRetention bool // the task has no retention period of its own, so its queue's settings apply
 	Require            []*fsmpb.Label
 	Key                string
 	RequestID          string
 	Unique             string
-	Waiting            bool   // for parents
-	ReplacedBy         uint64 // the newer task of its unique key
+	Waiting            bool   // the task waits for its parents, or is held back
+	ReplacedBy         uint64 // the newer task with the same unique key
 	ContentType        string
-	UntilStart         bool // it is free again when the task has started
+	UntilStart         bool // the unique key is released when the task starts
 	Batch              uint64
-	Follows            uint64 // the task, or the batch, with whose end it was submitted
+	Follows            uint64 // the task or batch that this task is a follow-up or child of
 	FollowsBatch       uint64
 	Schedule           string
-	Maker              uint64 // the token with which it was submitted; 0: none
-	FireTime           int64  // its nominal time; 0: triggered
+	Maker              uint64 // the token that submitted the task; 0: none
+	FireTime           int64  // the nominal fire time; 0: triggered manually
 
-	Of                     uint64 // the broadcast that it is a target of,
-	For                    string // and the worker for which
-	Until                  int64  // the deadline of both; 0: not opened yet
-	Targets, Acked, Failed int    // of a broadcast, recounted
+	Of                     uint64 // for a target, its broadcast
+	For                    string // for a target, its worker
+	Until                  int64  // the deadline of a broadcast or target; 0: not opened yet
+	Targets, Acked, Failed int    // a broadcast's counts of targets
 
 	Submitted, Eligible, Expires, Finished int64
-	LimitAt                                int64  // when its deadline passes
-	Attempts, Failures, Crashes, Solo      uint32 // Solo: crashes while alone
+	LimitAt                                int64  // when the task's deadline passes
+	Attempts, Failures, Crashes, Solo      uint32 // Solo counts the crashes while running alone
 
-	// The attempt that holds it, or the last one while it may still be redeemed.
+	// The attempt that holds the task, or the last attempt while it is redeemable.
 	Fence        uint64
 	Session      uint64
 	Worker, Boot string
 	Started      int64
 	Deadline     int64
 	Alone        bool
-	GPUs         []uint32 // stay after the attempt
+	GPUs         []uint32 // not cleared when the attempt ends
 	Redeemable   bool
 	SelfFence    bool
-	Stop         string // why it is stopping
+	Stop         string // why the task is stopping
 
 	Result []byte
 	Error  string
 	Reason string
-	Steps  string // what it has recorded, and waits for, in words
+	Steps  string // a description of the recorded steps and open waits
 
 	onSuccess, onDead []*fsmpb.TaskSpec
 	labels            []*fsmpb.Label
 	needs             resources
-	broadcast         *broadcast      // nil: it is none
-	spec              *fsmpb.TaskSpec // of a task that has no record yet; see Machine.createRecords
+	broadcast         *broadcast      // nil unless the task is a broadcast
+	spec              *fsmpb.TaskSpec // set while a batch's task has no record yet; see Machine.createRecords
 
-	afterRun       bool // a parent that did not succeed does not cancel it
+	afterRun       bool // the task runs even if a parent does not succeed
 	parents        []uint64
-	pendingParents map[uint64]bool // parents that have not ended
-	hasDependents  bool            // some task waits for it, or did
+	pendingParents map[uint64]bool // the unfinished parents
+	hasDependents  bool            // another task depends, or depended, on this one
 
 	steps     []step
-	waits     []*wait // that are open
+	waits     []*wait // the open waits
 	suspended bool
 	wakeAt    int64
 	round     uint32
-	heldBack  bool        // it is a called task that waits for room in its group, or a schedule's that waits for its turn
-	isChild   bool        // a workflow has called it, from level 4 on
+	heldBack  bool        // the task waits because of its fan-out's limit or its schedule's overlap policy
+	isChild   bool        // from level 4 on, a workflow started the task
 	received  [][2]string // the names and request ids of the signals that earlier rounds received
 
-	readsInputs         bool  // retention keeps its parents, or what it follows
-	submittingFollowUps bool  // it has finished, and its follow-ups are about to be submitted
-	timeLimit           int64 // of the time of a generation
+	readsInputs         bool  // retention keeps the task's parents, and the task or batch that it follows
+	submittingFollowUps bool  // the task has finished, and its follow-ups are about to be submitted
+	timeLimit           int64 // the maximum duration of a generation
 
-	batchInputs [2]uint64 // the first id of the batch that it follows, and the one after its last
+	batchInputs [2]uint64 // the half-open range of ids of the batch that the task follows
 
 	pastAttempts []pastAttempt
-	started      bool // in this generation: past its expires_in
+	started      bool // the task has started in this generation, so expires_in no longer applies
 
-	nested bool // its caller has its queue and key
+	nested bool // the task runs within the turn of an ancestor with the same queue and key
 
-	// From level 5 on.
+	// The next fields are used from level 5 on.
 	Revision        uint32
-	Deferred        bool // it says that it waits for room
+	Deferred        bool // the task is shown as waiting for capacity
 	deferral        *deferral
 	depth           int
 	fanOut          string
 	handler         keptHandler
-	avoidedSessions []uint64 // sessions in which it has failed, perhaps because of them
-	cancelSignal    string   // the signal that it gets instead of a cancellation by its caller
-	fanOutLimit     int      // the limit of its fan-out
+	avoidedSessions []uint64 // sessions in which the task failed, and which may have caused that
+	cancelSignal    string   // the signal that the task gets instead of being cancelled by its parent
+	fanOutLimit     int      // the concurrency limit of the task's fan-out
 
 	PayloadBlob, ResultBlob string
 	Attachments             []string
 
-	// For the promises.
-	nestingKnown bool // it was called, retried or moved at level 5
-	version      int  // the number of the debounced submit that it stands for; 0: none
-	displaced    bool // it was retried, or moved to another queue or key, so its id does not tell its turn
+	// The remaining fields serve only the checks in invariants.go.
+	nestingKnown bool // updateNesting has set nested, after a call, retry or move from level 5 on
+	version      int  // the number of the task's debounced submit; 0: none
+	displaced    bool // the task was retried or changed its queue or key, so its id does not determine its order
 }
 
-// pastAttempt is an attempt of the past.
+// pastAttempt is an attempt that has ended.
 type pastAttempt struct {
 	fence        uint64
 	worker, boot string
 	cause        string
-	verb         string // what its worker asked for; "": it was not asked
+	verb         string // the kind of report that the worker sent; "": none
 	digest       uint64
 	at           int64
 }
 
-// Terminal reports whether the task's generation has ended.
+// Terminal reports whether the task's generation has finished.
 func (t *Task) Terminal() bool {
 	return t.State == Succeeded || t.State == Dead || t.State == Cancelled
 }
 
+// isHeld reports whether a worker holds the task.
 func (t *Task) isHeld() bool {
 	return (t.State == Running || t.State == Stopping) && t.broadcast == nil
 }
 
-// isCancelling reports whether the task was cancelled while it ran, and its worker has not stopped yet.
+// isCancelling reports whether the task was cancelled while it ran, and its worker has not stopped
+// yet.
 func (t *Task) isCancelling() bool { return t.State == Stopping && t.Stop == "cancelled" }
 
 func (t *Task) isWaiting() bool { return t.State == Scheduled || t.State == Ready }
@@ -161,8 +163,8 @@ func (t *Task) hasSteps() bool {
 func byFence(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) }
 func byID(a, b *Task) int    { return cmp.Compare(a.ID, b.ID) }
 
-// endAttempt notes how the present attempt ended. One that ended before, by the loss of
-// its session, and is now redeemed has one note.
+// endAttempt records how the current attempt ended. If the attempt was lost with its session and is
+// now redeemed, the new record replaces the earlier one.
 func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
 	if cause != "parked" && cause != "completed" {
 		t.republishOnReplay(func(s step) bool { return s.fence == t.Fence })
@@ -174,14 +176,14 @@ func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
 	}
 }
 
-// clearAttempt forgets the attempt: its fence is worth nothing any more.
+// clearAttempt clears the current attempt, which invalidates its fencing token.
 func (t *Task) clearAttempt() {
 	t.Fence, t.Session, t.Worker, t.Boot = 0, 0, "", ""
 	t.Started, t.Deadline, t.Alone, t.Redeemable, t.Stop = 0, 0, false, false, ""
 	t.SelfFence = false
 }
 
-// finish ends the task's generation.
+// finish moves the task to a terminal state, which ends its generation.
 func (m *Machine) finish(t *Task, state, reason string) {
 	m.touch(t)
 	t.clearAttempt()
@@ -194,7 +196,7 @@ func (m *Machine) finish(t *Task, state, reason string) {
 	if broadcastTask := m.tasks[t.Of]; broadcastTask != nil {
 		m.finishBroadcastIfDecided(broadcastTask)
 	}
-	var followUps []*fsmpb.TaskSpec // submitted in the same entry, once
+	var followUps []*fsmpb.TaskSpec // submitted only once, in the same entry
 	switch state {
 	case Succeeded:
 		followUps, t.onSuccess = t.onSuccess, nil
@@ -211,7 +213,8 @@ func (m *Machine) finish(t *Task, state, reason string) {
 	m.finishBatchIfDone(m.batches[t.Batch])
 }
 
-// dropRecord removes the record of a task that has ended.
+// dropRecord removes the record of a finished task, and updates the counts of its batch or
+// broadcast.
 func (m *Machine) dropRecord(t *Task) {
 	m.recordRemovedState(t.ID, t.State)
 	m.touch(t)
@@ -232,7 +235,7 @@ func (m *Machine) dropRecord(t *Task) {
 	}
 }
 
-// requeueAt sends the task back to wait until a time, with a new place in the queue.
+// requeueAt returns a task to its queue, with until as its new eligible time.
 func (m *Machine) requeueAt(t *Task, until int64) {
 	if t.ReplacedBy != 0 && !t.isWorkflow() { // the newer version runs instead
 		m.finish(t, Cancelled, "replaced")
@@ -247,8 +250,8 @@ func (m *Machine) requeueAt(t *Task, until int64) {
 	}
 }
 
-// backoff is the wait after the k-th failure: base·2^(k−1), at most limit, ±20 %
-// by a hash of task and k (S10).
+// backoff returns the delay after the k-th failure. It is base·2^(k−1), capped at limit, with ±20 %
+// of jitter from a hash of task and k (S10).
 func backoff(task uint64, k uint32, base, limit int64) int64 {
 	d := base
 	for range k - 1 {

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// cancel ends waiting tasks and makes running ones stop (S14).
+// cancel cancels waiting tasks, and tells running tasks to stop (S14).
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
@@ -16,7 +16,7 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	return r
 }
 
-// missingTaskOutcome is the answer for a task without a record.
+// missingTaskOutcome returns the outcome for a task that has no record.
 func (m *Machine) missingTaskOutcome(id uint64) string {
 	if id > 0 && id <= m.lastTask {
 		return "FORGOTTEN"
@@ -26,7 +26,7 @@ func (m *Machine) missingTaskOutcome(id uint64) string {
 
 func cancelReason(reason string) string { return cmp.Or(reason, "cancelled") }
 
-// kill makes tasks dead that no worker has.
+// kill makes waiting tasks DEAD.
 func (m *Machine) kill(c *fsmpb.Kill) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
@@ -62,7 +62,7 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 	case t.State == Running:
 		m.touch(t)
 		t.State, t.Stop, t.Reason, t.Deadline = Stopping, "cancelled", reason, m.now+stopGracePeriod
-	case t.State == Stopping: // timed out: now it stops for good
+	case t.State == Stopping: // already stopping after a timeout, and now also cancelled
 		m.touch(t)
 		t.Stop, t.Reason, t.Deadline = "cancelled", reason, m.now+stopGracePeriod
 	default:
@@ -71,7 +71,7 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 	return "ACCEPTED"
 }
 
-// retry begins the next generation of dead and cancelled tasks.
+// retry starts the next generation of dead and cancelled tasks.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for i, id := range c.GetTasks() {
@@ -127,17 +127,19 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 	return "ACCEPTED", 0
 }
 
-// retryTask begins the next generation of a task, at once or after its parents.
+// retryTask starts the next generation of a task. Unless immediately is set, the task waits for its
+// unfinished parents.
 func (m *Machine) retryTask(t *Task, immediately bool) {
 	m.checkRetry(t, immediately)
 	if t.Of != 0 {
 		m.retryTarget(t)
 	}
-	t.heldBack = t.Key == "" && m.mustWaitForRuns(t.Schedule) || m.mustWaitInFanOut(t) // a key has an order of its own
+	// a task with a key is ordered by that key instead
+	t.heldBack = t.Key == "" && m.mustWaitForRuns(t.Schedule) || m.mustWaitInFanOut(t)
 	m.startGeneration(t)
 	delete(m.pendingReviews, t.ID)
 	m.updateNesting(t)
-	if !immediately || slices.ContainsFunc(t.parents, func(id uint64) bool { // nothing overtakes an older version
+	if !immediately || slices.ContainsFunc(t.parents, func(id uint64) bool { // no task may overtake an older version
 		o := m.tasks[id]
 		return o != nil && !o.Terminal() && o.ReplacedBy != 0 && o.Unique == t.Unique
 	}) {
@@ -168,7 +170,7 @@ func (m *Machine) startGeneration(t *Task) {
 	}
 }
 
-// deleteTasks removes the records of ended tasks before their time.
+// deleteTasks removes the records of finished tasks before their retention expires.
 func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
@@ -201,8 +203,8 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	return r
 }
 
-// tick does what is due, in the order of the times. Attempts that timed out while no master led
-// are spared: their workers could not report.
+// tick processes everything that is due, in chronological order. It spares attempts that timed out
+// while there was no leader, because their workers could not report.
 func (m *Machine) tick(c *fsmpb.Tick) Result {
 	m.inShortage, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
 	m.expireTokens()
@@ -212,14 +214,15 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 	for again := true; again && !m.budgetExhausted; {
 		records := len(m.tasks) + len(m.batches)
 		m.tickOnce(c)
-		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records // what the removed ones needed may go now
+		// records that the removed ones needed may now be removable
+		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records
 		released := !m.budgetExhausted && m.releaseResults()
 		again = freed || released || len(m.finishedParents) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
 			len(m.admissibleDeferred()) > 0 || m.reviewsLeft > 0 && len(m.pendingReviews) > 0 || m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil
 	}
 	m.releaseHeldQueues()
 	m.updateThrottles(c)
-	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may go on
+	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may continue
 		m.budgetExhausted = false
 	}
 	return Result{Outcome: "ACCEPTED"}
@@ -234,7 +237,7 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 		case t.State == Running:
 			m.touch(t)
 			t.State, t.Stop, t.Reason, t.Deadline = Stopping, "timed_out", "timed_out", m.now+stopGracePeriod
-			t.Failures++ // the failure counts now (S8); the next attempt waits for the worker to stop
+			t.Failures++ // the failure counts now (S8), but the next attempt waits for the worker to stop
 			t.Error = "attempt timed out"
 		case t.State == Stopping:
 			m.finishStopping(t)
@@ -267,7 +270,7 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 	}
 }
 
-// nextDue returns the task whose time has passed first.
+// nextDue returns the due task with the earliest due time, or nil.
 func (m *Machine) nextDue(spareBefore int64) (first *Task) {
 	for _, t := range m.live {
 		at := t.dueTime()
@@ -281,7 +284,7 @@ func (m *Machine) nextDue(spareBefore int64) (first *Task) {
 	return first
 }
 
-// dueTime is when something happens to the task by itself; 0: never.
+// dueTime returns when the task's next timer fires, or 0 if it has none.
 func (t *Task) dueTime() int64 {
 	at := t.expiryTime()
 	at = earliest(at, t.handler.replayAt)
@@ -305,10 +308,10 @@ func (t *Task) dueTime() int64 {
 	return 0
 }
 
-// expiryTime is when a task that is not running then ends; 0: never.
+// expiryTime returns when the task expires if it is not running at that time, or 0 for never.
 func (t *Task) expiryTime() int64 {
 	if t.Of != 0 {
-		return t.Until // however often it has started
+		return t.Until // even if the target has started before
 	}
 	if t.started {
 		return t.LimitAt
@@ -316,7 +319,7 @@ func (t *Task) expiryTime() int64 {
 	return earliest(t.Expires, t.LimitAt)
 }
 
-// earliest returns the first of two times; 0 is never.
+// earliest returns the earlier of two times, where 0 means never.
 func earliest(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return a + b
@@ -324,7 +327,7 @@ func earliest(a, b int64) int64 {
 	return min(a, b)
 }
 
-// expireMetadata drops idempotency keys, clients and workers that are no longer needed.
+// expireMetadata removes the idempotency keys, clients and workers that are no longer needed.
 func (m *Machine) expireMetadata() {
 	if m.level < 6 {
 		m.expireRequests(len(m.requests))

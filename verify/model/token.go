@@ -16,24 +16,24 @@ const (
 	maxTokens              = 4096
 )
 
-// Token is what its holder may do; see docs/operate/security.md.
+// Token is a credential with its roles (docs/operate/security.md).
 type Token struct {
 	Number, Revision uint64
 	May              []string // ROLE or ROLE:QUEUE,…
-	Lines            int      // that are taken
-	Rate             uint32   // tasks a second that its holders may submit; 0: any number
+	Lines            int      // the number of valid secrets
+	Rate             uint32   // how many tasks its clients may submit per second; 0: unlimited
 
-	Issuer, Subject string   // that it is bound to; "": none
+	Issuer, Subject string   // the identity to which the token is bound; "": none
 	Pattern         bool     // the subject has wildcards
-	Claims          []string // of a person, sorted
-	Addresses       []string // of a person
-	LoginAt         int64    // a person's last login; 0: it is not a person's
+	Claims          []string // a user's claims, sorted
+	Addresses       []string // a user's addresses
+	LoginAt         int64    // a user's last login; 0: not a user's token
 
 	spec        *fsmpb.SetToken
 	retainUntil int64
 }
 
-// impliedBy lists what includes a role.
+// impliedBy maps each role to the roles that include it.
 var impliedBy = map[string][]string{
 	"watch": {"watch", "read", "operate", "admin"}, "operate": {"operate", "admin"}, "submit": {"submit", "command", "admin"}, "work": {"work", "admin"},
 	"read":    {"read", "operate", "admin"},
@@ -42,8 +42,8 @@ var impliedBy = map[string][]string{
 	"backup":  {"backup", "admin"},
 }
 
-// hasRole reports whether a token has a right in a queue. Who has none has the cluster key, and may do
-// everything.
+// hasRole reports whether a token has a role in a queue. A nil token stands for the cluster key,
+// which has every role.
 func (t *Token) hasRole(role, queue string) bool {
 	return t == nil || slices.ContainsFunc(t.May, func(grant string) bool {
 		name, queues, limited := strings.Cut(grant, ":")
@@ -61,7 +61,7 @@ func (t *Token) number() uint64 {
 	return t.Number
 }
 
-// tokenByNumber returns the token of a number, nil if it is gone or 0.
+// tokenByNumber returns the token with the given number, or nil if it was removed or n is 0.
 func (m *Machine) tokenByNumber(n uint64) *Token {
 	for _, t := range m.tokens {
 		if t.Number == n {
@@ -71,28 +71,29 @@ func (m *Machine) tokenByNumber(n uint64) *Token {
 	return nil
 }
 
-// identifyCaller finds the caller of a command. It returns false if the table does not have his token as
-// it was when his rights were looked up; revision 0 stands for any.
+// identifyCaller sets m.caller to the command's token. It returns false if the token has changed or
+// was removed since its permissions were checked. Revision 0 matches any revision.
 func (m *Machine) identifyCaller(c *fsmpb.Command) bool {
 	m.caller = m.tokenByNumber(c.GetToken())
 	return c.GetToken() == 0 || m.caller != nil && (c.GetTokenRevision() == 0 || c.GetTokenRevision() == m.caller.Revision)
 }
 
-// isOtherTokensWorker reports whether a worker belongs to another token than the caller's: it does while the
-// table knows both.
+// isOtherTokensWorker reports whether a worker belongs to a token other than the caller's.
+// Ownership lasts while both the worker and its token exist.
 func (m *Machine) isOtherTokensWorker(worker string) bool {
 	w := m.workers[worker]
 	return m.caller != nil && w != nil && w.Token != m.caller.Number && m.tokenByNumber(w.Token) != nil
 }
 
-// mayWork reports whether the token of a session's worker may work on a queue.
+// mayWork reports whether the token of a session's worker has the role "work" in a queue.
 func (m *Machine) mayWork(s *session, queue string) bool {
 	n := m.workers[s.worker].Token
 	return n == 0 || m.tokenByNumber(n) != nil && m.tokenByNumber(n).hasRole("work", queue)
 }
 
-// mayReceive reports whether permissions let a session run a broadcast. At level 4, one that a token
-// has submitted is only for workers of its queue, and of the queues where that token could submit the task.
+// mayReceive reports whether permissions allow a session to run a broadcast. From level 4 on, a
+// broadcast that a token has submitted reaches only the workers of its own queue, and of the queues
+// to which that token could submit the task.
 func (m *Machine) mayReceive(s *session, t *Task) bool {
 	allowed := m.level < 4 || t.Maker == 0
 	role := submitRole(t.Kind)
@@ -111,15 +112,16 @@ func submitRole(kind string) string {
 	return "submit"
 }
 
-// isProtectedFromCaller reports whether the caller cannot replace or delete a schedule: at level 4 that takes the
-// token that has set it, or the role operate in its queue.
+// isProtectedFromCaller reports whether the caller may not replace or delete a schedule. From level
+// 4 on, that requires the token that set the schedule, or the role "operate" in its queue.
 func (m *Machine) isProtectedFromCaller(s *Schedule) bool {
 	queue := cmp.Or(s.spec.GetTask().GetQueue(), "default")
 	return m.level >= 4 && m.caller != nil && m.caller.Number != s.Maker && !m.caller.hasRole("operate", queue)
 }
 
-// isHiddenFromCaller reports whether the caller may not learn of a task: he has neither made nor replaced it, and
-// may not watch its queue. The queue of one without a record is no longer known.
+// isHiddenFromCaller reports whether the caller must not learn of a task, because the caller has
+// neither created nor replaced it, and may not watch its queue. If the task has no record, its
+// queue is unknown, so the caller must be able to watch all queues.
 func (m *Machine) isHiddenFromCaller(id, creator uint64) bool {
 	switch t := m.tasks[id]; {
 	case m.caller == nil || m.caller.Number == creator || t != nil && m.caller.Number == t.Maker:
@@ -136,7 +138,8 @@ func SameRoles(a, b []string) bool {
 	return slices.Equal(a, b) || slices.Equal(expandRoles(a), expandRoles(b))
 }
 
-// expandRoles returns one role and queue each, in order. A role in all queues names no others.
+// expandRoles returns a sorted list with one ROLE:QUEUE item for each role and queue. A role that
+// applies to all queues appears only as ROLE:*.
 func expandRoles(roles []string) (all []string) {
 	for _, g := range roles {
 		name, queues, _ := strings.Cut(g, ":")
@@ -151,7 +154,7 @@ func expandRoles(roles []string) (all []string) {
 	return slices.Compact(all)
 }
 
-// describeSecrets names the lines of a token, with their ends.
+// describeSecrets returns the id and expiry of each of a token's secrets.
 func describeSecrets(c *fsmpb.SetToken) (all []string) {
 	for _, s := range c.GetSecrets() {
 		all = append(all, fmt.Sprintf("%x %d", s.GetId(), s.GetExpires()))
@@ -198,7 +201,8 @@ func hasSecret(c *fsmpb.SetToken, s *fsmpb.TokenSecret) bool {
 	return slices.ContainsFunc(c.GetSecrets(), func(o *fsmpb.TokenSecret) bool { return string(o.GetId()) == string(s.GetId()) })
 }
 
-// isSecretTaken reports whether a line of a token is another's, or has ended before.
+// isSecretTaken reports whether one of the command's secrets belongs to another token, or has been
+// retired.
 func (m *Machine) isSecretTaken(c *fsmpb.SetToken) bool {
 	for _, s := range c.GetSecrets() {
 		if _, retired := m.retiredSecrets[string(s.GetId())]; retired {
@@ -213,7 +217,7 @@ func (m *Machine) isSecretTaken(c *fsmpb.SetToken) bool {
 	return false
 }
 
-// retireSecrets remembers which lines have ended.
+// retireSecrets records the matching secrets of a token as retired.
 func (m *Machine) retireSecrets(c *fsmpb.SetToken, match func(*fsmpb.TokenSecret) bool) {
 	for _, s := range c.GetSecrets() {
 		if match(s) {
@@ -232,7 +236,9 @@ func (m *Machine) removeToken(c *fsmpb.RemoveToken) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// pauseTokenSchedules pauses schedules of a token that is about to end. Its end never lifts a prohibition.
+// pauseTokenSchedules pauses schedules of a token that is about to be removed. Unless all is set,
+// it pauses only those for which the token lacks permission, so that its removal never lifts a
+// restriction.
 func (m *Machine) pauseTokenSchedules(token uint64, all bool) {
 	for _, name := range m.Schedules() {
 		if s := m.schedules[name]; s.Maker == token && !s.Paused && (all || m.lacksPermission(s)) {
@@ -249,9 +255,9 @@ func (m *Machine) dropToken(name string) {
 	m.closeUnauthorizedSessions(t.Number)
 }
 
-// closeUnauthorizedSessions ends the sessions of a token that may no longer work on each of their queues, or
-// where they have tasks, as if an operator had closed them: no crash is counted, and no fence is
-// worth anything afterwards.
+// closeUnauthorizedSessions closes a token's sessions that serve a queue, or hold a task of a
+// queue, in which the token may no longer work. As when an operator closes them, no crash is
+// counted, and their fencing tokens become invalid.
 func (m *Machine) closeUnauthorizedSessions(token uint64) {
 	for id := range m.lastSession {
 		s := m.sessions[id+1]
@@ -265,7 +271,8 @@ func (m *Machine) closeUnauthorizedSessions(token uint64) {
 	}
 }
 
-// expireTokens ends tokens and lines whose time has passed, and forgets those that ended long ago.
+// expireTokens removes expired tokens and secrets, and discards retired secrets after
+// retiredSecretRetention.
 func (m *Machine) expireTokens() {
 	expired := func(at int64) bool { return at != 0 && at <= m.now }
 	for _, name := range m.Tokens() {

@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// In a queue that shares, concurrency keys take turns within each priority; tasks without a key
-// count as one key. Time is counted in rounds. In each round a key has as many turns as its weight
-// says, evenly spread, and the key with the earliest turn starts its first task. A key that comes
-// has its first turn after the latest one that was taken.
+// In a queue with fair sharing, concurrency keys take turns within each priority, and all tasks
+// without a key count as one key. Virtual time is counted in rounds. In each round, a key has as
+// many evenly spaced turns as its weight, and the key with the earliest turn starts its first task.
+// A new key has its first turn after the latest turn that was taken.
 
-// virtualTime is a point of a round: part/of of it are over.
+// virtualTime is a point within a round, at which the fraction part/of of the round has passed.
 type virtualTime struct{ round, part, of int64 }
 
 func (a virtualTime) compare(b virtualTime) int {
 	return cmp.Or(cmp.Compare(a.round, b.round), cmp.Compare(a.part*b.of, b.part*a.of))
 }
 
-// next is the first turn after a that a key of this weight has.
+// next returns the first turn after a for a key with the given weight.
 func (a virtualTime) next(weight int64) virtualTime {
 	for part := int64(1); part < weight; part++ {
 		if turn := (virtualTime{a.round, part, weight}); turn.compare(a) > 0 {
@@ -30,15 +30,15 @@ func (a virtualTime) next(weight int64) virtualTime {
 	return virtualTime{a.round + 1, 0, 1}
 }
 
-// keyTurns says whose turn it is among the tasks of one priority of a queue.
+// keyTurns tracks the turns of the keys within one priority of a queue.
 type keyTurns struct {
 	latest virtualTime            // the latest turn taken
-	next   map[string]virtualTime // by key
-	served map[string]bool        // keys that have started a task since when they always could
+	next   map[string]virtualTime // the next turn of each key
+	served map[string]bool        // the keys that have started a task, and have been able to start one ever since
 	drifts pairDrifts
 }
 
-// ensureTurns returns the turns of a priority, made on first use.
+// ensureTurns returns the turns of a priority, and creates them on first use.
 func (q *queue) ensureTurns(priority int32) *keyTurns {
 	if q.turns == nil {
 		q.turns = make(map[int32]*keyTurns)
@@ -63,8 +63,8 @@ func (m *Machine) keyTurn(t *Task) virtualTime {
 	return k.latest.next(q.weight(t.Key))
 }
 
-// refreshTurns gives turns to the keys that have come since the last start, and takes them from
-// those that have no more tasks waiting.
+// refreshTurns assigns turns to the keys that have appeared since the last start, and removes the
+// turns of keys that have no more waiting tasks.
 func (m *Machine) refreshTurns(q *queue) {
 	waiting := make(map[int32]map[string]bool)
 	heads := m.keyHeads()
@@ -85,7 +85,8 @@ func (m *Machine) refreshTurns(q *queue) {
 	}
 }
 
-// reconfigureTurns prepares for other settings: only turns that keys have already are by the old weights.
+// reconfigureTurns runs before a queue's settings change. Only the turns that are already assigned
+// keep following the old weights.
 func (m *Machine) reconfigureTurns(q *queue, share bool) {
 	if !share || !q.settings.GetShare() {
 		q.turns = nil
@@ -97,7 +98,8 @@ func (m *Machine) reconfigureTurns(q *queue, share bool) {
 	}
 }
 
-// takeTurn notes that a task of a queue that shares is about to start.
+// takeTurn advances the turn of a task's key just before the task starts, if its queue has fair
+// sharing.
 func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 	q := m.queues[t.Queue]
 	if !q.settings.GetShare() {
@@ -112,9 +114,9 @@ func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 	k.next[t.Key] = k.latest.next(q.weight(t.Key))
 }
 
-// checkTurns checks the weights, whatever the turns are: while two keys both have tasks that could
-// start, neither gets ahead of its share by more than one start of each (S24). A key that was held
-// back may start one task at once, from where its share counts.
+// checkTurns checks the weights independently of the turns. While two keys both have tasks that
+// could start, neither may get ahead of its share by more than one start of each (S24). A key that
+// was held back may start one task immediately, and its share counts from that start.
 func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, mayStart func(*Task) bool) {
 	q, running, heads := m.queues[t.Queue], m.countRunning(), m.keyHeads()
 	couldStart := map[string]bool{t.Key: true}
@@ -124,7 +126,7 @@ func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, mayStart func(*Ta
 		}
 	}
 	maps.DeleteFunc(k.served, func(key string, _ bool) bool { return !couldStart[key] })
-	if m.level < 4 && t.Crashes >= soloAfter { // it may be out of turn, so the shares count from here
+	if m.level < 4 && t.Crashes >= soloAfter { // the task may start out of turn, so the shares count from here
 		clear(k.served)
 	}
 	for _, a := range slices.Sorted(maps.Keys(k.next)) {
@@ -137,8 +139,8 @@ func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, mayStart func(*Ta
 	k.served[t.Key] = true
 }
 
-// lane are tasks that start one after the other: those of a queue, or where keys take turns those
-// of one key that need the same.
+// lane identifies a group of tasks that start in order. It is a whole queue or, with fair sharing,
+// the tasks of one key that have the same priority and requirements.
 type lane struct {
 	queue, key, needs string
 	priority          int32

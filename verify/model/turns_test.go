@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestTurnsPerRoundEqualWeight counts the turns of a key over some rounds: as many in each as its weight says.
+// A key has as many turns in each round as its weight.
 func TestTurnsPerRoundEqualWeight(t *testing.T) {
 	t.Parallel()
 	for _, weight := range []int64{1, 2, 3, 7, 1000} {

@@ -7,45 +7,47 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// An entry changes at most 4,096 tasks beside those that its own commands name. A command for more
-// tasks fixes the set at its log index, as a bulk operation, and following ticks do the rest.
-// Where within that bound an entry stops is not promised: the model can be told which tasks each
-// command has changed (Follow). It relies on that only where an entry may stop: when it has
-// changed many tasks, or earlier entries have left much.
+// Each entry has a budget: it changes at most 4,096 tasks in addition to those that its commands
+// name. A command that affects more tasks becomes a bulk operation, which fixes its set of tasks at
+// its log index, and which later ticks continue. The exact point at which an entry stops is
+// unspecified, so Follow can tell the model which tasks each command has changed. The model relies
+// on that only where an entry may stop, which is after it has changed many tasks, or when earlier
+// entries have left pending work.
 
 const (
 	maxTransitions       = 4096
-	minChangesBeforeStop = 500  // tasks that an entry changes before it may stop, whatever it does to each
-	maxUnobservedChanges = 2000 // the same without Follow
+	minChangesBeforeStop = 500  // an entry changes at least this many tasks before it may stop, whatever the changes are
+	maxUnobservedChanges = 2000 // without Follow, the model assumes that an entry does not stop before this many
 )
 
 // The kinds of bulk operations, in the order in which a tick continues them.
 const (
-	bulkCancelBatch = iota // cancelled; none of them starts
-	bulkRetryDead          // retried
-	bulkSweep              // cancelled; none of them starts
+	bulkCancelBatch = iota // cancels a batch's tasks, none of which may start
+	bulkRetryDead          // retries dead tasks
+	bulkSweep              // a sweep; if it cancels, none of its tasks may start
 )
 
-// bulkOperation is a command for many tasks.
+// bulkOperation is the progress of a command that affects many tasks.
 type bulkOperation struct {
 	kind      int
-	remaining []uint64 // tasks that are not handled yet; by id, except for bulkRetryDead
+	remaining []uint64 // the unprocessed tasks, ordered by id except for bulkRetryDead
 	reason    string
 	batch     *Batch
 	sweep     *Sweep
 
-	dependents bool  // of a retry: with those that were cancelled with them
-	until      int64 // bulkRetryDead: a task that dies again after this time is no part of it
+	dependents bool  // a retry includes the dependents that were cancelled with its tasks
+	until      int64 // bulkRetryDead: a task that dies again after this time is skipped
 
-	action uint32 // bulkSweep: one of cancels, updates and retries
+	action uint32 // bulkSweep: sweepCancel, sweepUpdate or sweepRetry
 	change *fsmpb.Change
-	token  uint64 // the token that has asked for it
+	token  uint64 // the token that requested the operation
 
-	initialTasks []uint64 // bulkRetryDead: the tasks that it began with
-	closedQueues []string // of a retry: ordered queues that take none of its tasks any more
+	initialTasks []uint64 // bulkRetryDead: the tasks that matched at the start
+	closedQueues []string // for a retry, the ordered queues that accept no more of its tasks
 }
 
-// addBulkOp starts a new bulk operation, after unfinished ones of its kind.
+// addBulkOp queues a new bulk operation behind the unfinished ones of its kind, and advances it if
+// possible.
 func (m *Machine) addBulkOp(op *bulkOperation) {
 	m.bulkOps = append(m.bulkOps, op)
 	slices.SortStableFunc(m.bulkOps, func(a, b *bulkOperation) int { return cmp.Compare(a.kind, b.kind) })
@@ -54,8 +56,9 @@ func (m *Machine) addBulkOp(op *bulkOperation) {
 	}
 }
 
-// continueUnfinished continues what earlier entries have left: batch by batch its records and its
-// cancellation, then children of ended tasks, bulk retries, sweeps.
+// continueUnfinished continues the work that earlier entries have left. For each batch, it creates
+// records and continues a cancellation. Then it notifies the dependents of finished tasks, and
+// continues bulk retries and sweeps.
 func (m *Machine) continueUnfinished() {
 	for _, id := range m.Batches() {
 		b := m.batches[id]
@@ -71,8 +74,8 @@ func (m *Machine) continueUnfinished() {
 	}
 }
 
-// batchesHaveWork reports whether some batch has tasks without records, or tasks to cancel: sweeps
-// wait for that.
+// batchesHaveWork reports whether any batch has records to create or tasks to cancel. Sweeps wait
+// until that work is done.
 func (m *Machine) batchesHaveWork() bool {
 	for _, b := range m.batches {
 		if m.batchHasWork(b) {
@@ -87,7 +90,7 @@ func (m *Machine) batchHasWork(b *Batch) bool {
 	return b.Committed != 0 && b.created < b.Total || slices.ContainsFunc(m.bulkOps, func(op *bulkOperation) bool { return op.batch == b })
 }
 
-// advanceBulkOps continues some of the bulk operations, as far as the entry goes.
+// advanceBulkOps continues the matching bulk operations until the entry's budget is used up.
 func (m *Machine) advanceBulkOps(match func(*bulkOperation) bool) {
 	var urgent, others []*bulkOperation
 	for _, op := range m.bulkOps {
@@ -115,8 +118,9 @@ func (m *Machine) advanceBulkOps(match func(*bulkOperation) bool) {
 	}
 }
 
-// changeMatcher returns how to recognize what a bulk operation does to a task. Dependents also change after a
-// command, when they learn of the ends of their parents.
+// changeMatcher returns a predicate that recognizes the change that a bulk operation makes to a
+// task. That is necessary because dependents also change after a command, when they are notified of
+// finished parents.
 func (op *bulkOperation) changeMatcher(t *Task) func(Change) bool {
 	switch {
 	case op.kind == bulkRetryDead, op.action == sweepRetry:
@@ -127,8 +131,8 @@ func (op *bulkOperation) changeMatcher(t *Task) func(Change) bool {
 	return Change.stopped
 }
 
-// stillApplies reports whether a bulk operation still has to change a task: not if it has ended by
-// itself, or is no longer dead.
+// stillApplies reports whether a bulk operation still has to change a task. It does not if, for
+// example, a task to cancel has finished, or a task to retry is no longer dead.
 func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 	t := m.tasks[id]
 	switch {
@@ -144,6 +148,7 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 	return !t.Terminal() && !t.isCancelling()
 }
 
+// applyBulkOp applies a bulk operation to one of its tasks.
 func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 	applies, leftToParent := m.stillApplies(op, id), m.isRetriedViaParent(op, m.tasks[id])
 	done := applies || leftToParent && (op.change == nil || m.changeChild(m.tasks[id], op))
@@ -166,7 +171,8 @@ func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 	}
 }
 
-// isRetriedViaParent reports whether a bulk retry leaves a child as it is, because a workflow above it is retried as well.
+// isRetriedViaParent reports whether a bulk retry skips a child because an ancestor workflow is
+// also retried.
 func (m *Machine) isRetriedViaParent(op *bulkOperation, t *Task) bool {
 	if m.level < 5 || op.kind != bulkRetryDead && op.action != sweepRetry || t == nil || !t.isChild || !t.Terminal() || t.State == Succeeded || !m.isWanted(t) {
 		return false
@@ -178,7 +184,8 @@ func (m *Machine) isRetriedViaParent(op *bulkOperation, t *Task) bool {
 	return caller.State == Dead && caller.Finished <= op.until && slices.Contains(op.initialTasks, caller.ID) || m.isRetriedViaParent(op, caller)
 }
 
-// closeFullOrderedQueue ends a bulk retry for an ordered queue if a task was skipped only because that queue is full.
+// closeFullOrderedQueue stops a bulk retry for an ordered queue if it has skipped a task only
+// because that queue is full. Later tasks would otherwise overtake the skipped one.
 func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
 	if t == nil || m.level < 5 || op.action != sweepRetry && (op.kind != bulkRetryDead || t.State != Dead || t.Finished > op.until) {
 		return
@@ -190,7 +197,7 @@ func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
 	}
 }
 
-// awaitsCancel reports whether a task must not start because a bulk operation is still to cancel
+// awaitsCancel reports whether a task must not start because a bulk operation still has to cancel
 // it.
 func (m *Machine) awaitsCancel(id uint64) bool {
 	return slices.ContainsFunc(m.bulkOps, func(op *bulkOperation) bool { return op.action == sweepCancel && op.has(id) })
@@ -207,9 +214,10 @@ func (op *bulkOperation) drop(id uint64) {
 	op.remaining = slices.Delete(slices.Clone(op.remaining), i, i+1)
 }
 
-// cancelEncountered cancels at once the tasks that a command found while it looked for tasks to start, or
-// to replace, and that a bulk operation is still to cancel; expired ones expire. It keeps their order,
-// which decides the ids of their follow-ups.
+// cancelEncountered immediately cancels the tasks that a bulk operation still has to cancel, and
+// that the current command encountered while it searched for tasks to start or replace. Expired
+// tasks expire instead. It follows the order of the real state machine, which determines the ids of
+// the follow-ups.
 func (m *Machine) cancelEncountered() {
 	type found struct {
 		k     *bulkOperation
@@ -231,7 +239,7 @@ func (m *Machine) cancelEncountered() {
 			continue
 		}
 		if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pendingParents[parent] && m.finishedParents[parent] != "" }) {
-			continue // it has changed because it was notified of its parent's end, after the command
+			continue // the change came after the command, when the task was notified of a finished parent
 		}
 		if at := t.expiryTime(); at != 0 && at <= m.now {
 			m.expire(t)
@@ -253,7 +261,7 @@ func (m *Machine) removeFromSweeps(id uint64) {
 	}
 }
 
-// describePendingWork lists what is left to following ticks.
+// describePendingWork lists the work that remains for later ticks.
 func (m *Machine) describePendingWork() (names []string) {
 	for _, b := range m.batches {
 		if b.Committed != 0 && b.created < b.Total {

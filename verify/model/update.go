@@ -6,9 +6,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Changes of waiting tasks, and retries with changes (docs/guides/updating.md).
+// This file models updates of waiting tasks, and retries with changes (docs/guides/updating.md).
 
-// What a sweep does.
+// The actions of a sweep.
 const (
 	sweepCancel = iota
 	sweepUpdate
@@ -30,7 +30,8 @@ func (m *Machine) updateTasks(c *fsmpb.Update) Result {
 	return r
 }
 
-// sweepWithChange updates or retries the tasks that match at its log index, by id.
+// sweepWithChange updates or retries the tasks that match at its log index, in the order of their
+// ids.
 func (m *Machine) sweepWithChange(c *fsmpb.Sweep) Result {
 	matched := m.all.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
 	m.lastSweep++
@@ -56,7 +57,8 @@ func (m *Machine) updateOutcome(t *Task, c *fsmpb.Change, token uint64) string {
 	return "ACCEPTED"
 }
 
-// checkHistoryMove says why a token may not move the history of a task (S38); "": it may.
+// checkHistoryMove returns the reason why a token may not move a task's history to another queue,
+// or "" if it may (S38).
 func (m *Machine) checkHistoryMove(t *Task, c *fsmpb.Change, moverNumber uint64) string {
 	if m.level < 5 || c == nil || pickOption(c.Queue, nil, t.Queue) == t.Queue {
 		return ""
@@ -76,14 +78,15 @@ func (m *Machine) checkHistoryMove(t *Task, c *fsmpb.Change, moverNumber uint64)
 	return "UNTRUSTED_STEPS"
 }
 
-// acceptsChange reports whether a change is possible for a task, whatever its state: broadcasts take none, and
-// an encrypted payload is bound to its queue.
+// acceptsChange reports whether a change is possible for a task, regardless of its state.
+// Broadcasts and targets accept none, and an encrypted payload is bound to its queue.
 func (t *Task) acceptsChange(c *fsmpb.Change) bool {
 	bound := t.ContentType == "application/vnd.taskraft.sealed"
 	return t.broadcast == nil && t.Of == 0 && (!bound || pickOption(c.Queue, nil, t.Queue) == t.Queue)
 }
 
-// fitsAfterChange reports whether the queue that a task is in after a change has room for it as one more.
+// fitsAfterChange reports whether the task's queue after the change has capacity for it as an
+// additional task.
 func (m *Machine) fitsAfterChange(t *Task, c *fsmpb.Change) bool {
 	queue, size := t.Queue, len(t.Payload)
 	if c != nil {
@@ -98,8 +101,8 @@ func (m *Machine) fitsAfterChange(t *Task, c *fsmpb.Change) bool {
 	return m.chargeLoad(make(queueLoads), queue, queueLoad{1, size}) == ""
 }
 
-// retryWith retries a task, and applies a change, which may be nil. With keep_start, a task that has had no attempt is due
-// when it was due before, unless that time has passed or the change names another.
+// retryWith retries a task, and applies a change, which may be nil. With keep_start, a task that
+// has had no attempt keeps its start time, unless that time has passed or the change sets another.
 func (m *Machine) retryWith(t *Task, immediately bool, c *fsmpb.Change) {
 	due := t.Eligible
 	keepStart := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
@@ -110,7 +113,7 @@ func (m *Machine) retryWith(t *Task, immediately bool, c *fsmpb.Change) {
 	}
 }
 
-// applyChange sets what c names, and nothing else (S29). c may be nil.
+// applyChange sets the fields that c specifies, and no others (S29). c may be nil.
 func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 	if c == nil {
 		return
@@ -121,7 +124,7 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 		m.ensureQueue(to)
 		m.markQueueUsed(to)
 		t.Queue, t.displaced = to, true
-		t.clearAttempt() // a lost one cannot be taken back
+		t.clearAttempt() // a lost attempt cannot be reclaimed after a move
 		if m.level >= 5 && t.Key != "" {
 			m.updateNestingRecursively(t)
 		}

@@ -13,7 +13,7 @@ const (
 	minBlobChargeBytes = 16 << 10
 )
 
-// BlobSpace returns how much of their limit the blobs and uploads take.
+// BlobSpace returns the number of bytes that the blobs and uploads count towards their limit.
 func (m *Machine) BlobSpace() (n int64) {
 	for _, b := range m.blobs {
 		n += int64(max(b.Size, minBlobChargeBytes))
@@ -57,7 +57,8 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	return r
 }
 
-// restartTimeout gives the running attempt of a task, which may be nil, its time again, and at least 30 s.
+// restartTimeout restarts the timeout of a task's running attempt, with at least 30 s. t may be
+// nil.
 func (m *Machine) restartTimeout(t *Task) {
 	if t == nil || t.State != Running {
 		return
@@ -70,7 +71,7 @@ func (m *Machine) restartTimeout(t *Task) {
 	t.Deadline = max(t.Deadline, deadline)
 }
 
-// evictForUpload removes records until an upload fits, and reports whether it does.
+// evictForUpload removes records until an upload fits, and reports whether the upload may proceed.
 func (m *Machine) evictForUpload(queue string, size int, attempt Grant) bool {
 	limit, space := m.blobCapacity(), int64(max(size, minBlobChargeBytes))
 	switch {
@@ -100,7 +101,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) 
 		return "NO_BLOB"
 	}
 	b, attempt := m.blobs[i], m.blobs[i].attempts[0]
-	b.Deadline = 0 // the upload ends, unless more chunks are due
+	b.Deadline = 0 // the upload is over, unless more chunks are expected
 	if int(c.GetOffset()) != len(b.Data) || len(c.GetData()) != min(blobChunkBytes, b.Size-len(b.Data)) {
 		return "CONFLICT"
 	}
@@ -117,7 +118,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) 
 	return "ACCEPTED"
 }
 
-// recordUpload notes that the caller has uploaded a blob, for an attempt or as a producer.
+// recordUpload records that the caller has uploaded a blob, either for an attempt or as a producer.
 func (m *Machine) recordUpload(b *Blob, attempt Grant) {
 	b.tokens, b.attempts = append(b.tokens, m.caller.number()), append(b.attempts, attempt)
 	if attempt.Task == 0 {

@@ -8,12 +8,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 6 on, a handler publishes values and answers requests (S55). The simulated histories are too short for
-// anything to be pruned before a restart or a success.
+// From level 6 on, a handler can publish values and answer requests (S55). The simulated histories
+// are so short that values are pruned only at a restart or a success.
 
 func (s step) isPublished() bool { return s.kind == stepValue || s.kind == stepAnswer }
 
-// DescribeReplay follows a value in Task.Steps, if a replay skips that many calls which publish it.
+// DescribeReplay returns the text that follows a value in Task.Steps if a replay skips the given
+// number of calls that publish it.
 func DescribeReplay(calls uint32) string {
 	if calls == 0 {
 		return ""
@@ -21,7 +22,7 @@ func DescribeReplay(calls uint32) string {
 	return fmt.Sprintf("skips %d; ", calls)
 }
 
-// publish adds a value, unless its attempt has published it before, or a later one.
+// publish adds a value, unless the same attempt has already published this value or a later one.
 func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
 	s := step{stepKey: stepKey{kind: stepValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if !i.GetNested() {
@@ -46,7 +47,8 @@ func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
 	return m.addPublished(t, s)
 }
 
-// hasSameContent reports whether a later value has the same bytes as s. A blob is named by the SHA-256 and the size of its bytes.
+// hasSameContent reports whether a later value has the same bytes as s. A blob's reference consists
+// of the SHA-256 and the size of its bytes.
 func (s step) hasSameContent(later step) bool {
 	if s.blob != "" && later.blob == "" {
 		return s.blob == fmt.Sprintf("%x-%d", sha256.Sum256([]byte(later.result)), len(later.result))
@@ -54,7 +56,7 @@ func (s step) hasSameContent(later step) bool {
 	return s.result == later.result && s.blob == later.blob
 }
 
-// answerRequest adds the first answer to a signal of the history.
+// answerRequest adds an answer to a signal in the history, unless the signal already has one.
 func (m *Machine) answerRequest(t *Task, i *fsmpb.StepDone) string {
 	has := func(kind uint32) bool {
 		return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind == kind && s.name == i.GetName() && s.requestID == i.GetAnswers() })
@@ -78,7 +80,8 @@ func (m *Machine) addPublished(t *Task, s step) string {
 	return "ACCEPTED"
 }
 
-// republishOnReplay has a replay repeat the values that come after the last other step among some.
+// republishOnReplay makes a replay publish values again. Of the steps that among selects, it
+// affects the values that follow the last step of another kind.
 func (t *Task) republishOnReplay(among func(step) bool) {
 	from := 0
 	for i, s := range t.steps {
@@ -94,7 +97,8 @@ func (t *Task) republishOnReplay(among func(step) bool) {
 	}
 }
 
-// withoutSupersededValues returns the steps with only the latest value of each name, for a history that is not replayed again.
+// withoutSupersededValues returns the steps with only the latest value of each name. It is for a
+// history that will not be replayed again.
 func withoutSupersededValues(steps []step) (kept []step) {
 	for i, s := range steps {
 		s.skips = 0
@@ -105,7 +109,7 @@ func withoutSupersededValues(steps []step) (kept []step) {
 	return kept
 }
 
-// askKey returns the idempotency key of a request by unique key, or "" for another signal.
+// askKey returns the idempotency key of an ask by unique key, or "" for any other signal.
 func askKey(c *fsmpb.Signal) string {
 	if c.GetAsk() && c.GetUniqueKey() != "" && c.GetRequestId() != "" {
 		return fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())

@@ -9,22 +9,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// wait is something that a handler has begun to wait for.
+// wait is a timer, signal or child task for which a handler waits.
 type wait struct {
 	stepKey
-	since, until int64 // until 0: no end
+	since, until int64 // until is 0 if the wait has no timeout
 	task         uint64
 
-	// From level 4 on.
-	fence  uint64 // of the attempt that began it
+	// The remaining fields are used from level 4 on.
+	fence  uint64 // the attempt that opened the wait
 	group  string
 	limit  int
-	resume bool // the called task was stopping when its caller was retried
+	resume bool // the child was stopping when its parent was retried
 }
 
-// pendingAction is something that is done to a task after the command.
+// pendingAction is an action on a task that runs after the current command.
 type pendingAction struct {
-	verb string // cancel, release or resume; from level 5 on review
+	verb string // cancel, release or resume, or from level 5 on review
 	task uint64
 }
 
@@ -49,13 +49,14 @@ func (t *Task) findWait(l stepKey) *wait {
 	return nil
 }
 
-// matchesWaitFilter reports whether a search for what tasks wait for finds t: by its first 16 calls at most.
+// matchesWaitFilter reports whether a search for tasks that wait for name finds t. The search
+// covers only the first 16 of its calls.
 func (t *Task) matchesWaitFilter(name string) bool {
 	calls := t.calls()
 	return t.suspended && slices.ContainsFunc(append(t.timersAndSignals(), calls[:min(len(calls), 16)]...), func(w *wait) bool { return w.name == name })
 }
 
-// firstTimer returns the wait that ends first by itself, nil if none does.
+// firstTimer returns the wait with the earliest timeout, or nil if no wait has one.
 func (t *Task) firstTimer() (first *wait) {
 	for _, w := range t.waits {
 		if w.until != 0 && (first == nil || w.until < first.until) {
@@ -65,7 +66,8 @@ func (t *Task) firstTimer() (first *wait) {
 	return first
 }
 
-// closeWait closes a wait, and lets the next call of its group run.
+// closeWait closes a wait. Below level 5, it also lets the next call of the wait's group run. From
+// level 5 on, rebalanceFanOuts does that.
 func (m *Machine) closeWait(t *Task, w *wait) {
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(o *wait) bool { return o == w })
 	if rest := t.groupCalls(w.group); w.limit > 0 && len(rest) >= w.limit && m.level < 5 {
@@ -73,7 +75,7 @@ func (m *Machine) closeWait(t *Task, w *wait) {
 	}
 }
 
-// deliver adds a step from outside.
+// deliver adds a step that arrives from outside the handler, and closes the wait for it.
 func (m *Machine) deliver(t *Task, s step) {
 	m.touch(t)
 	w := t.findWait(s.stepKey)
@@ -86,7 +88,7 @@ func (m *Machine) deliver(t *Task, s step) {
 	t.steps = append(slices.Clip(t.steps), s)
 }
 
-// fireTimers ends the waits whose time has passed.
+// fireTimers closes the waits whose timeout has passed.
 func (m *Machine) fireTimers(t *Task) {
 	for w := t.firstTimer(); w != nil && w.until <= m.now; w = t.firstTimer() {
 		s := step{stepKey: w.stepKey}
@@ -97,7 +99,7 @@ func (m *Machine) fireTimers(t *Task) {
 	}
 }
 
-// NextTimer returns when the first timer of a parked task ends; 0: it has none.
+// NextTimer returns when the first timer of a suspended task fires, or 0 if it has none.
 func (t *Task) NextTimer() int64 {
 	if w := t.firstTimer(); w != nil && t.suspended {
 		return w.until
@@ -105,8 +107,8 @@ func (t *Task) NextTimer() int64 {
 	return 0
 }
 
-// fireTimersBeforeStep comes before a step from outside: from level 4 on, times that have passed come first. It
-// returns how many steps there were.
+// fireTimersBeforeStep must be called before a step from outside is delivered, because from level 4
+// on, expired timers come first in the history. It returns the previous number of steps.
 func (m *Machine) fireTimersBeforeStep(t *Task) int {
 	before := len(t.steps)
 	if m.level >= 4 {
@@ -115,7 +117,8 @@ func (m *Machine) fireTimersBeforeStep(t *Task) int {
 	return before
 }
 
-// wakeIfNeeded makes a parked task ready, in its old place, if the steps from a position on matter to it.
+// wakeIfNeeded wakes a suspended task, at its previous position in the queue, if the steps at and
+// after the index from require that. It also handles the replay timer of a kept handler.
 func (m *Machine) wakeIfNeeded(t *Task, from int) {
 	if t.suspended && m.needsWakeup(t, t.steps[from:]) {
 		m.wakeOrReserve(t)
@@ -129,8 +132,9 @@ func (m *Machine) wakeIfNeeded(t *Task, from int) {
 	}
 }
 
-// needsWakeup reports whether a handler has to run for these steps. A group wakes it as a whole, and among
-// more than 64 calls a success wakes it later.
+// needsWakeup reports whether a handler must run because of new steps. A group wakes it only when
+// all the group's calls have finished. With more than 64 open calls, a successful child only
+// schedules a delayed wakeup.
 func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
 	for _, s := range newSteps {
 		switch {
@@ -149,13 +153,14 @@ func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
 	return wake || len(t.waits) == 0 && t.deferral == nil || t.wakeAt != 0 && t.wakeAt <= m.now
 }
 
-// newWait is a new wait, with what was asked for.
+// newWait is a wait that was just opened, together with its request.
 type newWait struct {
 	*wait
 	spec *fsmpb.Park
 }
 
-// openWaits opens the waits that are new. there: the step of one is recorded already.
+// openWaits opens the requested waits that are new. alreadyRecorded reports whether the history
+// already has the step of a requested wait.
 func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omitted *fsmpb.Deferral) (opened []newWait, alreadyRecorded bool) {
 	added, before, origin := make(queueLoads), t.deferral, wait{fence: fence, since: m.now}
 	if before != nil && before.callsChecksum == t.missingCallsChecksum(requested, omitted) {
@@ -201,7 +206,7 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 					first = s.wait
 				}
 			}
-			if b.limit = first.limit; t.deferral != nil { // a group begins as a whole
+			if b.limit = first.limit; t.deferral != nil { // all calls of a group count as started together
 				b.fence, b.since = first.fence, first.since
 			}
 			t.adoptGroupLimit(b.wait)
@@ -210,20 +215,20 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 	return opened, alreadyRecorded
 }
 
-// adoptGroupLimit gives an open wait the limit of the oldest open call of its group.
+// adoptGroupLimit gives an open wait the concurrency limit of the oldest open call in its group.
 func (t *Task) adoptGroupLimit(w *wait) {
 	if w.kind == stepCall && w.group != "" {
 		w.limit = t.groupCalls(w.group)[0].limit
 	}
 }
 
-// exceedsGroupLimit reports whether a call has to wait for earlier ones of its group.
+// exceedsGroupLimit reports whether a call must wait for earlier calls of its group.
 func (t *Task) exceedsGroupLimit(w *wait) bool {
 	return w.limit > 0 && slices.Index(t.groupCalls(w.group), w) >= w.limit
 }
 
-// submitChildren creates the tasks of new calls. From level 4 on they belong to the worker, and take the
-// caller's priority and labels.
+// submitChildren creates the child tasks of new calls. From level 4 on, they belong to the worker's
+// token, and inherit the parent's priority and labels.
 func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
 	held := make(map[uint64]bool)
 	for _, b := range newWaits {
@@ -263,7 +268,7 @@ func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
 	m.throttleAfterCalls(caller, newWaits)
 }
 
-// suspend ends an attempt that waits. Its task keeps its place in the queue.
+// suspend ends an attempt whose handler waits. The task keeps its position in the queue.
 func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	m.touch(t)
 	if !m.hasStepCapacity(t, 0) {
@@ -313,7 +318,8 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	m.submitChildren(t, newWaits)
 }
 
-// notifyParent passes the end of a task on to an unfinished one that waits for it.
+// notifyParent reports a finished child to its parent, if that is unfinished and waits for the
+// child.
 func (m *Machine) notifyParent(t *Task) {
 	caller := m.tasks[t.Follows]
 	if caller == nil || caller.Terminal() {
@@ -333,7 +339,7 @@ func (m *Machine) notifyParent(t *Task) {
 	}
 }
 
-// deliverChildResult ends a call by what has become of its task.
+// deliverChildResult closes a call with the outcome of its child task.
 func (m *Machine) deliverChildResult(caller *Task, w *wait) {
 	s := step{stepKey: w.stepKey, task: w.task}
 	switch t := m.tasks[w.task]; {
@@ -350,7 +356,8 @@ func (m *Machine) deliverChildResult(caller *Task, w *wait) {
 	m.deliver(caller, s)
 }
 
-// runPendingActions does what the command has left for called tasks and their callers, and so on.
+// runPendingActions runs the actions that the command has scheduled for children and their parents,
+// including those that the actions schedule in turn.
 func (m *Machine) runPendingActions() {
 	for len(m.pendingActions) > 0 {
 		c := m.pendingActions[0]

@@ -2,14 +2,14 @@ package model
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// Worker is what the table knows about a worker id beyond its session.
+// Worker is the state of a worker id that outlives its sessions.
 type Worker struct {
-	Boot    string // of its last process
-	Seen    int64  // when its last session opened or ended
-	Drained bool   // by an operator: no process of it gets ordinary tasks
-	Token   uint64 // of its last process; 0: none
+	Boot    string // the boot id of its last process
+	Seen    int64  // when its last session opened or closed
+	Drained bool   // an operator has drained it, so none of its processes gets ordinary tasks
+	Token   uint64 // the token of its last process; 0: none
 
-	retiredBoots map[string]bool // boot ids that were replaced or removed, for ever
+	retiredBoots map[string]bool // boot ids that were permanently replaced or removed
 }
 
 // drainWorker stops or resumes the assignment of tasks to a worker, for all its processes.
@@ -24,14 +24,14 @@ func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 	w.Drained = !c.GetUndo()
 	if s := m.workerSession(c.GetWorker()); s != nil && w.Drained {
 		s.clearReservation()
-		s.clearing = false // it will never be the one that runs a task alone
+		s.clearing = false // a drained worker will never run a task alone
 	}
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// removeWorker ends a worker's session and refuses its process for ever. If the worker holds
-// tasks, this needs force: they return to their places in the queue and their fences expire. A new
-// process of the worker is not drained.
+// removeWorker closes a worker's session and permanently rejects its process. If the worker holds
+// tasks, the command needs force. The tasks then return to their positions in the queue, and their
+// fencing tokens become invalid. A new process of the worker is not drained.
 func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	w, s := m.workers[c.GetWorker()], m.workerSession(c.GetWorker())
 	switch {
@@ -48,8 +48,8 @@ func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// invalidateOtherProcesses expires the redeemable fences of a worker's other processes, even if the
-// table has no record of them (S6).
+// invalidateOtherProcesses invalidates the redeemable fencing tokens of a worker's other processes,
+// even if the state has no record of those processes (S6).
 func (m *Machine) invalidateOtherProcesses(worker, boot string) {
 	for _, t := range m.all {
 		if t.Redeemable && t.Worker == worker && t.Boot != boot {

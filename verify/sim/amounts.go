@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// addResourceNeeds gives a task something that it needs of its worker's amounts, at times more than any worker has
-// until the faults end.
+// addResourceNeeds gives a task random resource requests. They sometimes exceed what any worker has
+// until the faults stop.
 func (env *simEnv) addResourceNeeds(s *fsmpb.TaskSpec) {
 	if !env.cfg.resources || !env.atLevel2() || s.Broadcast != nil || env.chance(0.4) {
 		return
@@ -19,7 +19,7 @@ func (env *simEnv) addResourceNeeds(s *fsmpb.TaskSpec) {
 	}
 }
 
-// randomResources draws what a worker has.
+// randomResources returns random resources for a worker.
 func (env *simEnv) randomResources() []*fsmpb.Amount {
 	if !env.cfg.resources || env.chance(0.2) {
 		return nil
@@ -27,12 +27,12 @@ func (env *simEnv) randomResources() []*fsmpb.Amount {
 	return []*fsmpb.Amount{{Name: "gpu", Amount: 1 + env.rng.Uint64N(4)}, {Name: "mem", Amount: uint64(4+env.rng.IntN(5)) << 30}}
 }
 
-// maxResources is enough for every task.
+// maxResources returns resources that are enough for any task.
 func maxResources() []*fsmpb.Amount {
 	return []*fsmpb.Amount{{Name: "gpu", Amount: 4}, {Name: "mem", Amount: 8 << 30}}
 }
 
-// coverResources counts a start in a session that has amounts.
+// coverResources records the coverage of a start in a session that has resources.
 func (env *simEnv) coverResources(s *fsm.Session) {
 	for i, has := range s.Has {
 		if s.Taken[i] == has.N {
@@ -44,7 +44,7 @@ func (env *simEnv) coverResources(s *fsm.Session) {
 	}
 }
 
-// compareReservations compares which task each session is reserved for.
+// compareReservations compares the task for which each session is reserved with the model.
 func (env *simEnv) compareReservations() {
 	if !env.cfg.resources {
 		return

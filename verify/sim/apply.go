@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// commit applies an entry to machine, model and follower, compares them and sends the answers.
+// commit applies an entry to the state machine and the model, compares them, and appends the entry
+// to the follower's log. If sendReplies is set, it then sends the results and events.
 func (env *simEnv) commit(h fsm.Header, batch []proposal, sendReplies bool) {
 	e := &fsm.Entry{Header: h}
 	for _, p := range batch {
@@ -60,7 +61,8 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, sendReplies bool) {
 	env.dispatchEvents(done.Events)
 }
 
-// dispatchEvents sends the workers the events that concern them.
+// dispatchEvents tells workers which of their attempts must stop. It also lets replaceAndSignal
+// react to suspended workflows.
 func (env *simEnv) dispatchEvents(events []fsm.Event) {
 	for _, e := range events {
 		if e.Kind == fsm.TaskScheduled && e.Cause == fsm.CauseParked {
@@ -78,7 +80,8 @@ func (env *simEnv) dispatchEvents(events []fsm.Event) {
 	}
 }
 
-// compareEntry compares the machine's answers and changed tasks with the model's.
+// compareEntry compares an entry's results and changed tasks with the model's, and records
+// coverage.
 func (env *simEnv) compareEntry(done *fsm.Applied, want *model.Applied) {
 	if done.NotLeader != want.NotLeader {
 		failf("entry %d: not leader: %t, the model says %t", env.index, done.NotLeader, want.NotLeader)
@@ -146,7 +149,7 @@ func (env *simEnv) compareTask(id uint64) {
 	}
 }
 
-// compareAll compares every record and recounts every queue (S16).
+// compareAll compares every record with the model, and checks the counts of every queue (S16).
 func (env *simEnv) compareAll() {
 	ids := env.model.Tasks()
 	for _, id := range ids {
@@ -179,8 +182,8 @@ func (env *simEnv) compareAll() {
 	env.compareWeights()
 }
 
-// restoreAndFollow restores the table from its own snapshot, lets the follower catch up
-// and compares both, each at times.
+// restoreAndFollow performs each of these actions with some probability: it restores the state
+// machine from its own snapshot, brings the follower up to date, and compares the two.
 func (env *simEnv) restoreAndFollow() {
 	if env.chance(env.cfg.snapshotRate) {
 		before := snapshot(env.table)
@@ -206,7 +209,8 @@ func (env *simEnv) restoreAndFollow() {
 	}
 }
 
-// compareWithFollower compares the bytes of both tables (C1).
+// compareWithFollower checks that the state machine and its follower write identical snapshots
+// (C1).
 func (env *simEnv) compareWithFollower() {
 	env.follower.catchUp()
 	if !bytes.Equal(snapshot(env.table), snapshot(env.follower.table)) {
@@ -226,7 +230,7 @@ func snapshot(m *fsm.Machine) []byte {
 	return b.Bytes()
 }
 
-// follower is a second machine, behind by some entries.
+// follower is a second state machine that lags behind by some entries.
 type follower struct {
 	table *fsm.Machine
 	log   []record
@@ -238,7 +242,7 @@ type record struct {
 }
 
 func (f *follower) catchUp() {
-	// Its tasks are packed and spilled, unlike the leader's.
+	// The follower packs and spills its tasks, unlike the leader.
 	f.table.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }})
 	for _, r := range f.log {
 		e, err := fsm.DecodeEntry(r.data)
@@ -250,7 +254,8 @@ func (f *follower) catchUp() {
 	f.log = nil
 }
 
-// install replaces the follower's table, as for one that was away too long.
+// install replaces the follower's state with a snapshot, as for a master that has fallen too far
+// behind.
 func (f *follower) install(data []byte, index uint64) {
 	m, err := fsm.Restore(bytes.NewReader(data))
 	if err != nil {
@@ -259,7 +264,7 @@ func (f *follower) install(data []byte, index uint64) {
 	f.table, f.log = m, nil
 }
 
-// coverTask counts what happened to tasks.
+// coverTask records the coverage of a task's event.
 func (env *simEnv) coverTask(e fsm.Event) {
 	t := e.Task
 	switch {
@@ -284,7 +289,7 @@ func (env *simEnv) coverTask(e fsm.Event) {
 	}
 }
 
-// coverCommand counts the outcomes of commands.
+// coverCommand records the coverage of a command's outcomes.
 func (env *simEnv) coverCommand(c *fsmpb.Command, r model.Result) {
 	verb := string(c.ProtoReflect().WhichOneof(c.ProtoReflect().Descriptor().Oneofs().Get(0)).Name())
 	if f := c.GetFire(); f != nil {
@@ -319,7 +324,7 @@ func (env *simEnv) coverCommand(c *fsmpb.Command, r model.Result) {
 	}
 }
 
-// coverUniqueKey counts what happened to tasks with a unique key.
+// coverUniqueKey records the coverage of a submit with a unique key.
 func (env *simEnv) coverUniqueKey(s *fsmpb.TaskSpec, outcome string, id uint64) {
 	switch {
 	case s.GetUniqueKey() == "":

@@ -10,10 +10,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// archive keeps what a table has archived with its payload. It erases nothing, like a master that lags far behind.
+// archive stores the tasks that a state machine has archived with their payloads. It erases
+// nothing, like a master that lags far behind.
 type archive struct {
 	reader fsm.RemovedReader
-	failed []archivedTask // all generations, oldest first
+	failed []archivedTask // the unsuccessful tasks, in all generations, oldest first
 	latest map[uint64]archivedTask
 	values map[ownedValue][]byte
 	counts [fsm.SeriesCount]uint64
@@ -33,7 +34,7 @@ func newArchive() *archive {
 	return &archive{latest: make(map[uint64]archivedTask), values: make(map[ownedValue][]byte)}
 }
 
-// record takes in what an entry has archived.
+// record stores the tasks and values that an entry has archived.
 func (a *archive) record(done *fsm.Applied) {
 	for _, e := range done.Events {
 		if !e.Archived {
@@ -65,7 +66,7 @@ func (a *archive) record(done *fsm.Applied) {
 	}
 }
 
-// readBlob returns a blob of a task from the table or the archive, or nil.
+// readBlob returns a task's blob from the state machine or the archive, or nil.
 func (a *archive) readBlob(m *fsm.Machine, task uint64, ref string) (data []byte) {
 	for chunk := m.ReadBlob(ref, 0); chunk != nil; chunk = m.ReadBlob(ref, len(data)) {
 		data = append(data, chunk...)
@@ -79,7 +80,8 @@ func (a *archive) readBlob(m *fsm.Machine, task uint64, ref string) (data []byte
 	return data
 }
 
-// attachRecords adds to the retry of t what a leader would, and has its values uploaded. own is t's record, if it is archived.
+// attachRecords adds the archived records that a leader would add to the retry of t, and calls
+// upload for their values. archived is t's own record, or nil if t is not archived.
 func (a *archive) attachRecords(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task, archived *archivedTask, upload func(queue string, data []byte)) {
 	carried := &fsmpb.ArchivedTasks{Erased: m.Archive().Erased}
 	add := func(to *[]*fsmpb.ArchivedTask, r archivedTask, refs []string) {
@@ -118,7 +120,8 @@ func (a *archive) attachRecords(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task,
 	}
 }
 
-// find returns a task of the table or the archive, or nil. r is its record in the latter case.
+// find returns a task from the state machine or the archive, or nil. r is set only if the task
+// comes from the archive.
 func (a *archive) find(m *fsm.Machine, id uint64) (t *fsm.Task, r *archivedTask) {
 	t, _ = m.Task(id)
 	if latest, ok := a.latest[id]; t == nil && ok {
@@ -131,7 +134,8 @@ func (env *simEnv) canReload() bool {
 	return env.hasFeature(feature.Reloads) && len(env.archive.failed) > 0
 }
 
-// retryArchived retries one of the latest archived records, which may be outdated or deleted by now.
+// retryArchived returns a retry of one of the latest archived records, which may already be
+// outdated or deleted.
 func (c *client) retryArchived() *fsmpb.Command {
 	env := c.env
 	failed := env.archive.failed

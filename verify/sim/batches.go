@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// batchCommand returns a command about batches: a whole batch, or any step of a staged one, at times out
-// of order.
+// batchCommand returns a random command for batches. It is a complete batch or any step of a staged
+// batch, sometimes out of order.
 func (c *client) batchCommand() *fsmpb.Command {
 	env := c.env
 	id := c.randomBatchID()
@@ -37,7 +37,7 @@ func (c *client) batchCommand() *fsmpb.Command {
 		for _, s := range stage.Tasks {
 			c.parents = append(c.parents, s.After...)
 		}
-		if len(stage.Tasks) == 0 { // nobody sends such a chunk
+		if len(stage.Tasks) == 0 { // no client sends an empty chunk
 			stage.Tasks = []*fsmpb.TaskSpec{c.followUp()}
 		}
 		stage.Digest = stage.Offset + uint64(len(stage.Tasks))
@@ -52,7 +52,7 @@ func (c *client) batchCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: id, Reason: []string{"", "enough"}[env.rng.IntN(2)]}}}
 }
 
-// batchSpec is a batch that may be one of a few that have a request id.
+// batchSpec returns a random batch. It may have one of a few request ids, so that they collide.
 func (c *client) batchSpec(kind string) *fsmpb.BatchSpec {
 	s := &fsmpb.BatchSpec{Name: kind}
 	if c.env.chance(0.5) {
@@ -70,7 +70,7 @@ func (c *client) batchSpec(kind string) *fsmpb.BatchSpec {
 	return s
 }
 
-// batchTasks are tasks for a batch: with no request ids, and few unique keys.
+// batchTasks returns random tasks for a batch. They have no request ids, and few have unique keys.
 func (c *client) batchTasks() (specs []*fsmpb.TaskSpec) {
 	for range c.env.rng.IntN(5) {
 		s := c.randomSpec()
@@ -84,13 +84,13 @@ func (c *client) batchTasks() (specs []*fsmpb.TaskSpec) {
 	return specs
 }
 
-// followUp is a task to be submitted with the end of another one.
+// followUp returns a simple task for use as a follow-up.
 func (c *client) followUp() *fsmpb.TaskSpec {
 	return &fsmpb.TaskSpec{Queue: c.randomQueue(), Kind: "k"}
 }
 
-// randomBatchID returns the newest open batch, more often than not, or one of the newest of
-// all, or one that is not there.
+// randomBatchID usually returns the newest open batch. Otherwise it returns a recent batch, or one
+// that does not exist.
 func (c *client) randomBatchID() uint64 {
 	newest, open := uint64(0), uint64(0)
 	for b := range c.env.table.BatchesBefore(0) {
@@ -109,7 +109,7 @@ func (c *client) randomBatchID() uint64 {
 	return max(1, newest-min(newest, c.env.rng.Uint64N(4)))
 }
 
-// compareBatches compares every batch, and recounts it (S16).
+// compareBatches compares every batch and its counts with the model (S16).
 func (env *simEnv) compareBatches() {
 	ids := env.model.Batches()
 	for b := range env.table.BatchesBefore(0) {
@@ -127,7 +127,7 @@ func (env *simEnv) compareBatches() {
 	}
 }
 
-// coverBatch counts what happened to batches and follow-up tasks.
+// coverBatch records the coverage of batches and follow-ups.
 func (env *simEnv) coverBatch(e fsm.Event) {
 	switch {
 	case e.Kind == fsm.BatchFinished:

@@ -12,15 +12,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Blobs replace values in the commands that clients and workers send anyway, so they meet every other feature. Most
-// have a few bytes, which the state machine allows, and which fit the queues' limits.
+// Blobs replace values in the commands that clients and workers send anyway, so they interact with
+// every other feature. Most have only a few bytes, which the state machine allows, so that they fit
+// the queues' limits.
 
-// blobSeedInterval is how often a seed has blobs. The others draw nothing for them, so pinned seeds keep their runs.
+// blobSeedInterval selects the seeds with blobs, which are one in this many. The other seeds draw
+// no random numbers for them, so pinned seeds keep their runs.
 const blobSeedInterval = 9
 
 func (env *simEnv) hasBlobs() bool { return env.cfg.blobs && env.hasFeature(feature.Blobs) }
 
-// changeBlobLimit sets the limit of blobs again and again, mostly to room for a few dozen.
+// changeBlobLimit periodically changes the limit on blobs, usually so that a few dozen fit.
 func (env *simEnv) changeBlobLimit() {
 	if !env.cfg.blobs {
 		return
@@ -33,7 +35,7 @@ func (env *simEnv) changeBlobLimit() {
 	})
 }
 
-// uploader is a producer, or an attempt if task is set.
+// uploader uploads blobs for a producer, or for an attempt if task is set.
 type uploader struct {
 	*simEnv
 	token       uint64
@@ -41,7 +43,8 @@ type uploader struct {
 	task, fence uint64
 }
 
-// withBlobs returns a copy of a command in which some values are blobs, and begins their uploads.
+// withBlobs returns a copy of a command in which some values are replaced by blobs, and starts
+// their uploads.
 func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	if !env.hasBlobs() || env.faultsOver {
 		return c
@@ -89,7 +92,8 @@ func (u uploader) convertSpec(s *fsmpb.TaskSpec) {
 	}
 }
 
-// maybeReplace may empty a value, and then returns the reference that takes its place.
+// maybeReplace may empty a value and upload a random blob instead. It returns the blob's reference,
+// or "".
 func (u uploader) maybeReplace(value *[]byte) string {
 	if u.chance(0.75) {
 		return ""
@@ -105,7 +109,8 @@ func (u uploader) randomAttachments() (refs []string) {
 	return refs
 }
 
-// uploadRandom draws a value, often one that others have too, and returns its reference. The upload may never succeed.
+// uploadRandom starts to upload a random value, which often equals that of other uploads, and
+// returns its reference. The upload may never succeed.
 func (u uploader) uploadRandom() string {
 	data := fmt.Append(nil, u.rng.Uint64N(4<<u.rng.IntN(12))*7919)
 	if u.chance(0.005) {
@@ -116,7 +121,7 @@ func (u uploader) uploadRandom() string {
 
 func blobRef(data []byte) string { return fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)) }
 
-// uploadValue is upload for a given value.
+// uploadValue starts to upload data, and returns its reference.
 func (u uploader) uploadValue(data []byte) string {
 	ref := blobRef(data)
 	open := &fsmpb.OpenBlob{Size: uint32(len(data)), Queue: u.queue, Task: u.task, Fence: u.fence, Prepare: u.chance(0.03)}
@@ -138,7 +143,7 @@ func (u uploader) uploadValue(data []byte) string {
 	return ref
 }
 
-// writeChunks sends the chunks from an offset on.
+// writeChunks sends the chunks that start at offset and later.
 func (u uploader) writeChunks(upload uint64, ref string, data []byte, offset int) {
 	if offset < len(data) {
 		w := u.chunk(ref, data, offset)
@@ -147,7 +152,7 @@ func (u uploader) writeChunks(upload uint64, ref string, data []byte, offset int
 	}
 }
 
-// chunk returns the chunk at an offset, or at times the empty one that aborts an upload.
+// chunk returns the chunk at an offset, or occasionally an empty chunk, which aborts the upload.
 func (u uploader) chunk(ref string, data []byte, offset int) *fsmpb.WriteBlob {
 	switch {
 	case u.chance(0.02):
@@ -158,7 +163,8 @@ func (u uploader) chunk(ref string, data []byte, offset int) *fsmpb.WriteBlob {
 	return &fsmpb.WriteBlob{Offset: uint32(offset), Data: data[offset:], Blob: ref}
 }
 
-// proposeStep proposes a part of an upload. Most bypass the network, to arrive before the command that names the blob.
+// proposeStep proposes one command of an upload. Most bypass the simulated network, so that they
+// arrive before the command that refers to the blob.
 func (u uploader) proposeStep(c *fsmpb.Command, accepted func(fsm.Result)) {
 	if c.Token = u.token; u.chance(0.02) {
 		stampToken(c, u.table.Tokens().Named(tokenNames[0]))

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// compareBlobs compares which blobs and uploads exist, and until when (S49).
+// compareBlobs compares the blobs and uploads, and their deadlines, with the model (S49).
 func (env *simEnv) compareBlobs() {
 	type facts struct {
 		upload   uint64
@@ -34,7 +34,7 @@ func (env *simEnv) compareBlobs() {
 	}
 }
 
-// compareWeights compares what each queue counts with the bytes that its tasks really have (S50, S52).
+// compareWeights compares each queue's byte counters with the actual size of its tasks (S50, S52).
 func (env *simEnv) compareWeights() {
 	charges := env.model.BlobCharges()
 	for _, name := range env.model.Queues() {
@@ -48,7 +48,7 @@ func (env *simEnv) compareWeights() {
 	}
 }
 
-// compareBlobBytes downloads every blob from a table (S49).
+// compareBlobBytes reads every blob from m, and compares it with the uploaded bytes (S49).
 func (env *simEnv) compareBlobBytes(m *fsm.Machine) {
 	for _, b := range env.model.Blobs() {
 		for at := 0; b.Ref != "" && at < b.Size; at += fsm.BlobChunk {
@@ -62,7 +62,7 @@ func (env *simEnv) compareBlobBytes(m *fsm.Machine) {
 	}
 }
 
-// coverBlobs counts what happens to tasks with blobs.
+// coverBlobs records the coverage of tasks with blobs.
 func (env *simEnv) coverBlobs(e fsm.Event, c *fsmpb.Command) {
 	switch t := e.Task; {
 	case e.Kind == fsm.TaskTrimmed && c.GetOpenBlob() != nil:

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// makeBroadcast makes a task one for all, for some or for none of the workers.
+// makeBroadcast turns a spec into a broadcast that selects all, some or none of the workers.
 func (c *client) makeBroadcast(s *fsmpb.TaskSpec) {
 	env := c.env
 	s.Require, s.ConcurrencyKey = nil, ""
@@ -16,7 +16,7 @@ func (c *client) makeBroadcast(s *fsmpb.TaskSpec) {
 	switch p := env.rng.Float64(); {
 	case p < 0.1:
 		s.Broadcast.Patience = minute
-	case p < 0.12 && !s.Broadcast.Late: // the default, which drain would wait for
+	case p < 0.12 && !s.Broadcast.Late: // the long default timeout, which drain would have to wait for if late joiners were accepted
 		s.Broadcast.Patience = 0
 	}
 	if env.chance(0.5) {
@@ -30,7 +30,7 @@ func (c *client) makeBroadcast(s *fsmpb.TaskSpec) {
 	}
 }
 
-// roleLabels are labels of workers; no worker has the last one at first.
+// roleLabels are the values of the workers' label "role". Initially no worker has the last one.
 var roleLabels = []string{"web", "db", "spare"}
 
 // changeBroadcasts returns a command that cancels, retries or deletes broadcasts or targets.
@@ -54,7 +54,7 @@ func (c *client) changeBroadcasts() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: ids}}}
 }
 
-// relabel gives the worker another role, and reports it if the worker has a session.
+// relabel gives the worker a random "role" label, and reports it if the worker has a session.
 func (w *worker) relabel() {
 	w.labels = maps.Clone(w.labels)
 	w.labels["role"] = roleLabels[w.env.rng.IntN(len(roleLabels))]
@@ -64,7 +64,7 @@ func (w *worker) relabel() {
 	}
 }
 
-// coverBroadcast counts what happened to broadcasts and their targets.
+// coverBroadcast records the coverage of broadcasts and their targets.
 func (env *simEnv) coverBroadcast(e fsm.Event, c *fsmpb.Command) {
 	switch x := e.Task.Extras; {
 	case x == nil:
@@ -83,7 +83,7 @@ func (env *simEnv) coverBroadcast(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// coverBroadcastOutcome counts how a broadcast ended.
+// coverBroadcastOutcome records the coverage of a finished broadcast.
 func (env *simEnv) coverBroadcastOutcome(t *fsm.Task) {
 	b := t.Extras.Broadcast
 	switch {
@@ -106,7 +106,7 @@ func (env *simEnv) coverBroadcastOutcome(t *fsm.Task) {
 	}
 }
 
-// coverTarget counts what happened to a target.
+// coverTarget records the coverage of a target's event.
 func (env *simEnv) coverTarget(e fsm.Event) {
 	t := e.Task
 	broadcast, _ := env.table.Task(t.Extras.Target.Broadcast)
@@ -137,7 +137,7 @@ func (env *simEnv) coverTarget(e fsm.Event) {
 	}
 }
 
-// coverBroadcastRetry counts the retries of broadcasts and targets.
+// coverBroadcastRetry records the coverage of retries of broadcasts and targets.
 func (env *simEnv) coverBroadcastRetry(c *fsmpb.Retry, r model.Result) {
 	if c == nil {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// bulkCommand returns a command for many tasks at once.
+// bulkCommand returns a sweep or a bulk retry of dead tasks.
 func (c *client) bulkCommand() *fsmpb.Command {
 	if c.env.chance(0.5) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: c.randomRetryDead()}}
@@ -17,7 +17,8 @@ func (c *client) bulkCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}}
 }
 
-// randomFilter selects few tasks more often than many: cancelled tasks test nothing else.
+// randomFilter returns a filter that usually selects few tasks, because cancelled tasks exercise
+// nothing else.
 func (c *client) randomFilter() *fsmpb.TaskFilter {
 	env := c.env
 	f := &fsmpb.TaskFilter{Queue: c.randomQueue()}
@@ -45,7 +46,7 @@ func (c *client) randomFilter() *fsmpb.TaskFilter {
 	return f
 }
 
-// randomRetryDead chooses dead tasks: those of a queue, of a kind, or of a group.
+// randomRetryDead returns a bulk retry of the dead tasks of a queue, a kind or an error group.
 func (c *client) randomRetryDead() *fsmpb.RetryDead {
 	retry := &fsmpb.RetryDead{Queue: c.randomQueue(), Dependents: c.env.atLevel2() && c.env.chance(0.6)}
 	if c.env.chance(0.3) {
@@ -58,7 +59,7 @@ func (c *client) randomRetryDead() *fsmpb.RetryDead {
 	return retry
 }
 
-// workerCommand returns an operator's command about workers.
+// workerCommand returns an operator's command that drains, undrains or removes a worker.
 func (c *client) workerCommand() *fsmpb.Command {
 	env := c.env
 	name := env.randomWorker().name
@@ -75,7 +76,7 @@ func drainWorker(name string, undo bool) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_DrainWorker{DrainWorker: &fsmpb.DrainWorker{Worker: name, Undo: undo}}}
 }
 
-// undrainWorkers ends the draining of every worker.
+// undrainWorkers undoes the draining of every worker.
 func (env *simEnv) undrainWorkers() {
 	for w := range env.table.WorkersAfter("") {
 		if w.Drained {
@@ -84,7 +85,7 @@ func (env *simEnv) undrainWorkers() {
 	}
 }
 
-// coverBulk counts the effects of commands for many tasks.
+// coverBulk records the coverage of sweeps and bulk retries.
 func (env *simEnv) coverBulk(c *fsmpb.Command, r model.Result) {
 	switch {
 	case r.Outcome != "ACCEPTED" || r.Count == 0:
@@ -98,7 +99,7 @@ func (env *simEnv) coverBulk(c *fsmpb.Command, r model.Result) {
 	}
 }
 
-// compareSweeps compares every sweep.
+// compareSweeps compares every sweep with the model.
 func (env *simEnv) compareSweeps() {
 	have, want := slices.Collect(env.table.Sweeps()), env.model.Sweeps()
 	if len(have) != len(want) {
@@ -111,7 +112,7 @@ func (env *simEnv) compareSweeps() {
 	}
 }
 
-// compareWorkers compares what is known of every worker.
+// compareWorkers compares every worker's record with the model.
 func (env *simEnv) compareWorkers() {
 	names := env.model.Workers()
 	n := 0

@@ -11,29 +11,32 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// maxTouched bounds the reads and writes of task records by one entry, apart from a share for each of its commands.
+// One entry may read and write at most maxTouched task records, plus touchedPerCommand for each of
+// its commands.
 const maxTouched, touchedPerCommand = 8 * fsm.MaxTransitions, 16
 
-// checkCost checks that the last entry has not taken time in proportion to the backlog (S36).
+// checkCost checks that the cost of the last entry was not proportional to the backlog (S36).
 func checkCost(m *fsm.Machine, e *fsm.Entry) {
 	if m.FeatureLevel() >= feature.Cascades && m.TaskAccesses() > maxTouched+touchedPerCommand*len(e.Commands) {
 		failf("an entry has touched %d records (S36): %.200v", m.TaskAccesses(), e.Commands)
 	}
 }
 
-// treeShape is the workflow of runCascades: the root calls parts, and each part calls leaves.
+// treeShape describes the workflow of runCascades. The root starts a number of parts, and each part
+// starts a number of leaves.
 type treeShape struct {
 	parts, leaves int
-	limit         uint32 // of each fan-out
+	limit         uint32 // the concurrency limit of each fan-out
 }
 
-// The large tree exceeds an entry by itself, and is too large for the model. The cascades of the small one span
-// entries because these are nearly full.
+// The large tree exceeds an entry's budget by itself, and is too large for the model. The cascades
+// of the small tree span entries because those entries are made nearly full.
 var largeTree, smallTree = treeShape{30, 1000, 400}, treeShape{4, 8, 3}
 
-const smallTreeSeedInterval = 50 // seeds
+const smallTreeSeedInterval = 50 // one in this many seeds runs the small tree
 
-// cascadeRun plays a workflow on two tables, of which one is restored at times.
+// cascadeRun runs a workflow on two state machines, of which the second is sometimes restored from
+// a snapshot.
 type cascadeRun struct {
 	treeShape
 	env      *simEnv
@@ -44,7 +47,8 @@ type cascadeRun struct {
 	now      int64
 }
 
-// runCascades stops, retries and moves a nested fan-out at random moments of the cascades that this causes.
+// runCascades stops, retries and moves a nested fan-out, at random points during the cascades that
+// these actions cause.
 func (env *simEnv) runCascades(shape treeShape) {
 	run := &cascadeRun{treeShape: shape, env: env, machines: [2]*fsm.Machine{fsm.New(), fsm.New()}, now: epoch}
 	if shape == smallTree {
@@ -62,7 +66,7 @@ func (env *simEnv) runCascades(shape treeShape) {
 	run.runHandlers(uint32(run.parts))
 	for round := range 5 {
 		if round > 0 && env.chance(0.4) {
-			run.now += hour // its deadline
+			run.now += hour // pass the root's deadline
 			run.applyInFullEntry(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
 		} else {
 			run.applyInFullEntry(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: root}}})
@@ -107,17 +111,20 @@ func (run *cascadeRun) apply(commands ...*fsmpb.Command) (r fsm.Result) {
 	return r
 }
 
-// applyInFullEntry is do in an entry that has little of its budget left, if the tree is small.
+// applyInFullEntry is like apply, but for the small tree it first uses up most of the entry's
+// budget.
 func (run *cascadeRun) applyInFullEntry(commands ...*fsmpb.Command) fsm.Result {
 	if run.model == nil {
 		return run.apply(commands...)
 	}
-	run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: new(fsmpb.Cancel)}}) // else places that are left could take the rest
+	// otherwise pending fan-out admissions could use the remaining budget
+	run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: new(fsmpb.Cancel)}})
 	fill := &fsmpb.Update{Tasks: slices.Repeat([]uint64{run.filler}, fsm.MaxTransitions-1-run.env.rng.IntN(8)), Change: new(fsmpb.Change)}
 	return run.apply(slices.Insert(commands, 0, &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: fill}})...)
 }
 
-// compare applies an entry to the model, which learns only how far its cascades have got.
+// compare applies an entry to the model and compares all tasks. The model learns only how far the
+// entry's cascades have progressed.
 func (run *cascadeRun) compare(e *fsm.Entry) {
 	data, err := fsm.EncodeEntry(nil, e)
 	if err != nil {
@@ -159,10 +166,10 @@ func (run *cascadeRun) tick(n int) {
 	}
 }
 
-// runHandlers runs the handlers of at most n tasks, and returns how many.
+// runHandlers runs the handlers of at most n tasks, and returns their number.
 func (run *cascadeRun) runHandlers(n uint32) int {
 	apply := run.apply
-	if n == 1 && !run.machines[0].HasPendingWork() { // the start of a retried caller begins a cascade
+	if n == 1 && !run.machines[0].HasPendingWork() { // starting a retried parent triggers a cascade
 		apply = run.applyInFullEntry
 	}
 	tasks := apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: n}}}).Tasks

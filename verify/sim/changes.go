@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// changeLookup returns a function that reports how a command has changed a task. The model asks
-// only where an entry may stop.
+// changeLookup returns a function that reports how a command has changed a task. It builds its
+// index lazily, because the model calls it only where an entry may stop.
 func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint64) (model.Change, bool) {
 	type changeKey struct {
 		command int
@@ -38,8 +38,9 @@ func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint6
 	}
 }
 
-// changedWithoutEvent reports whether a task has had a change without an event that the model does not have yet: a
-// target has a new deadline, a delayed task no longer waits for its parents, or a timer has not woken its workflow.
+// changedWithoutEvent reports whether a task has a change that caused no event and that the model
+// has not applied yet. That happens when a target gets a new deadline, a delayed task stops waiting
+// for its parents, or a timer fires without waking its workflow.
 func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	t, _ := env.table.Task(id)
 	known, _ := env.model.Task(id)

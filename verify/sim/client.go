@@ -10,22 +10,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// client submits tasks and does to them what users do. It repeats each call until it is answered.
+// client submits tasks and manages them as users do. It retries each call until it gets a response.
 type client struct {
 	env           *simEnv
 	id            []byte
-	token         string // its name; empty: it has the cluster key
-	tokenNumber   uint64 // the number of the token that it has begun with; 0: none
+	token         string // the token's name; empty: the client has the cluster key
+	tokenNumber   uint64 // the number of the token with which it has authenticated; 0: none
 	seq           uint64
-	openCalls     []*call // calls without an answer, by seq
+	openCalls     []*call // calls without a response, ordered by seq
 	answeredCalls []*call
-	acked         []uint64 // ids of submits that were acknowledged
+	acked         []uint64 // the ids of acknowledged tasks
 
-	parents []uint64 // of the tasks that it has staged last
+	parents []uint64 // the parents of the tasks that it staged last
 }
 
 type call struct {
-	hasDigest   bool // every send of it has a digest
+	hasDigest   bool // every send of the call has a digest
 	seq         uint64
 	tokenNumber uint64 // the number of the client's token
 	command     *fsmpb.Command
@@ -40,7 +40,7 @@ func newClient(env *simEnv, i int) *client {
 	return c
 }
 
-// run makes a call, and another one later.
+// run makes a random call, and schedules the next one, until the faults stop.
 func (c *client) run() {
 	if c.env.faultsOver {
 		return
@@ -109,8 +109,8 @@ func (c *client) nextCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}}
 }
 
-// debounce lets half of the tasks with a unique key replace the one that has it. It draws nothing, so
-// that seeds do elsewhere what they did.
+// debounce makes half of the specs with a unique key replace the key's holder. It draws no random
+// numbers, so that pinned seeds keep their runs.
 func (c *client) debounce(specs []*fsmpb.TaskSpec) {
 	for _, s := range specs {
 		if n := s.ContentDigest; s.UniqueKey != "" && n%2 == 0 && c.env.atLevel2() {
@@ -119,7 +119,7 @@ func (c *client) debounce(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// maxBacklog bounds what waits: a model that looks at every task is slow.
+// maxBacklog limits the number of unfinished tasks, because the model scans every task and is slow.
 const maxBacklog = 80
 
 func (env *simEnv) countUnfinished() (n int64) {
@@ -129,7 +129,8 @@ func (env *simEnv) countUnfinished() (n int64) {
 	return n
 }
 
-// randomTaskIDs returns ids of tasks that are or were there, and of one that is not.
+// randomTaskIDs returns one to three task ids. Most are recently acknowledged, but some may not
+// exist.
 func (c *client) randomTaskIDs() (ids []uint64) {
 	for range 1 + c.env.rng.IntN(3) {
 		ids = append(ids, 1+c.env.rng.Uint64N(60))
@@ -157,7 +158,7 @@ func (c *client) randomSpec() *fsmpb.TaskSpec {
 	if s.Delay == 0 && env.chance(0.05) {
 		s.RunAt = env.now + env.rng.Int64N(10*second)
 	}
-	if env.cfg.ageing && env.chance(0.2) { // at a full second, so that waiting is worth exactly a step
+	if env.cfg.ageing && env.chance(0.2) { // at a full second, so that waiting times equal whole steps of priority
 		s.Delay, s.RunAt = 0, env.now-env.now%second+env.rng.Int64N(4)*second
 	}
 	if env.cfg.bulkRate > 0 && env.chance(0.2) {
@@ -205,8 +206,8 @@ func (c *client) randomSpec() *fsmpb.TaskSpec {
 	return s
 }
 
-// addDependencies lets tasks of one call wait for others, at times in a circle or for one that
-// is not there.
+// addDependencies gives the tasks of one call random parents. Sometimes these form a cycle or do
+// not exist.
 func (c *client) addDependencies(specs []*fsmpb.TaskSpec) {
 	for _, s := range specs {
 		if !c.env.cfg.parents || c.env.chance(0.7) {
@@ -225,7 +226,7 @@ func (c *client) addDependencies(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// startCall gives a command a number, and sends it until it is answered.
+// startCall numbers a command, and sends it until it gets a response.
 func (c *client) startCall(command *fsmpb.Command) {
 	if !c.authenticate() {
 		return
@@ -248,7 +249,7 @@ func (c *client) ackedBelow() uint64 {
 func (c *client) sendCall(req *call, repeat bool) {
 	env := c.env
 	token := env.table.Tokens().Numbered(req.tokenNumber)
-	if req.tokenNumber != 0 && token == nil { // nobody lets it in any more
+	if req.tokenNumber != 0 && token == nil { // the token was removed, so the client cannot authenticate
 		c.openCalls = slices.DeleteFunc(c.openCalls, func(o *call) bool { return o == req })
 		return
 	}
@@ -267,12 +268,12 @@ func (c *client) sendCall(req *call, repeat bool) {
 	})
 }
 
-// handleResult takes the first answer, and compares later ones with it (S3).
+// handleResult records the first result of a call, and compares later results with it (S3).
 func (c *client) handleResult(req *call, r fsm.Result) {
 	if r.Outcome == fsm.TokenChanged || req.tokenNumber != c.tokenNumber {
-		return // it is said again with the present revision, or by nobody
+		return // the call is retried with the current revision, or was abandoned with its token
 	}
-	if r.Outcome == fsm.CallForgotten || r.Outcome == fsm.CallReused { // the latter for a first send that was overtaken
+	if r.Outcome == fsm.CallForgotten || r.Outcome == fsm.CallReused { // CallReused can happen to a first send that was overtaken
 		if req.result == nil && c.env.cover["clock jumped"] == 0 {
 			failf("call %d has no answer yet and is forgotten (S3)", req.seq)
 		}
@@ -291,7 +292,7 @@ func (c *client) handleResult(req *call, r fsm.Result) {
 	switch {
 	case r.Outcome != fsm.Accepted:
 	case req.command.GetSweep() != nil: // the id is the sweep's
-	case req.command.GetCommitBatch() != nil: // the id is the first of Count, which may be none
+	case req.command.GetCommitBatch() != nil: // the id is the first of Count tasks, and Count may be 0
 		for i := range r.Count {
 			c.acked = append(c.acked, r.IDs[0]+i)
 		}
@@ -300,7 +301,7 @@ func (c *client) handleResult(req *call, r fsm.Result) {
 	}
 }
 
-// repeatAnswered repeats an answered call, as if a message had been delayed for long.
+// repeatAnswered sends an answered call again, as if a message had been delayed for a long time.
 func (c *client) repeatAnswered() {
 	if len(c.answeredCalls) == 0 {
 		return
@@ -323,7 +324,7 @@ func (c *client) repeatAnswered() {
 	c.env.send(func() { c.env.propose(command, func(r fsm.Result) { c.handleResult(req, r) }) })
 }
 
-// checkAcked checks that every acknowledged task exists (S1).
+// checkAcked checks that the state machine knows every acknowledged task (S1).
 func (c *client) checkAcked() {
 	for _, id := range c.acked {
 		if _, known := c.env.table.Task(id); id != 0 && !known {

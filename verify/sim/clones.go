@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// callDigest stands for the digest of a client's request with this number.
+// callDigest simulates the digest of a client's request with the given call number.
 func (env *simEnv) callDigest(seq uint64) uint64 {
 	if !env.hasFeature(feature.CallDigests) {
 		return 0
@@ -16,11 +16,11 @@ func (env *simEnv) callDigest(seq uint64) uint64 {
 	return seq
 }
 
-// sendFromClone sends a submit of a forked process under the number of an answered call. It must not
-// get that call's tasks (S3).
+// sendFromClone sends a submit from a forked process, with the number of an answered call. It must
+// not get that call's tasks (S3).
 func (c *client) sendFromClone(req *call, command *fsmpb.Command) {
 	env := c.env
-	if !req.hasDigest || env.cover["clock jumped"] > 0 { // the table cannot know
+	if !req.hasDigest || env.cover["clock jumped"] > 0 { // the state machine could not detect the reuse
 		return
 	}
 	command.Call.Digest = ^req.seq

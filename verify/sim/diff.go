@@ -5,7 +5,7 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// ToModelResult converts the machine's answer for comparison with the model's.
+// ToModelResult converts a result of the state machine for comparison with the model's.
 func ToModelResult(r *fsm.Result) model.Result {
 	out := model.Result{Outcome: r.Outcome.String(), IDs: r.IDs, Aborts: r.Aborts, Batch: r.Batch, Count: r.Count}
 	for _, o := range r.Outcomes {
@@ -20,7 +20,7 @@ func ToModelResult(r *fsm.Result) model.Result {
 	return out
 }
 
-// toModelTask converts the machine's record for comparison with the model's.
+// toModelTask converts a task of the state machine for comparison with the model's.
 func toModelTask(t *fsm.Task) model.Task {
 	out := model.Task{
 		ID: t.ID, Generation: t.Generation, State: t.State.String(), Queue: t.Queue, Kind: t.Kind, Payload: string(t.Payload), Program: t.Program, Priority: t.Priority,
@@ -60,7 +60,7 @@ func toModelTask(t *fsm.Task) model.Task {
 	return out
 }
 
-// toModelSchedule converts the machine's record for comparison with the model's.
+// toModelSchedule converts a schedule of the state machine for comparison with the model's.
 func toModelSchedule(s *fsm.Schedule) model.Schedule {
 	var history []model.Run
 	for _, run := range s.History {
@@ -87,19 +87,19 @@ func toModelRun(r fsm.Run) model.Run {
 	return out
 }
 
-// toModelSweep converts the machine's record for comparison with the model's.
+// toModelSweep converts a sweep of the state machine for comparison with the model's.
 func toModelSweep(s *fsm.Sweep) model.Sweep {
 	return model.Sweep{
 		ID: s.ID, Reason: s.Reason, Started: s.StartedAt, Finished: s.FinishedAt, Matched: s.Matched, Cancelled: s.Cancelled, Ended: s.Ended,
 	}
 }
 
-// toModelWorker converts the machine's record for comparison with the model's.
+// toModelWorker converts a worker of the state machine for comparison with the model's.
 func toModelWorker(w *fsm.Worker) model.Worker {
 	return model.Worker{Boot: w.Boot, Seen: w.SeenAt, Drained: w.Drained, Token: w.Token}
 }
 
-// toModelBatch converts the machine's record for comparison with the model's.
+// toModelBatch converts a batch of the state machine for comparison with the model's.
 func toModelBatch(b *fsm.Batch) model.Batch {
 	out := model.Batch{
 		ID: b.ID, Maker: b.Maker, First: b.First, Total: b.Total, Committed: b.CommittedAt, Finished: b.FinishedAt, Cancelled: b.CancelledAt,

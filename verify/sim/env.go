@@ -15,56 +15,56 @@ import (
 type simEnv struct {
 	rng   *rand.Rand
 	cfg   swarm
-	trace io.Writer // nil: no trace
+	trace io.Writer // nil disables tracing
 	cover Coverage
 
-	targetLevel uint32         // the feature level to which the table is raised
-	onCommit    func(LogEntry) // nil: nobody records the log
+	targetLevel uint32         // the feature level to which the run upgrades
+	onCommit    func(LogEntry) // if set, called for each entry
 
 	now        int64
 	timers     timerHeap
 	seq        uint64
-	faultsOver bool // no more faults occur
+	faultsOver bool // the faults have stopped
 
-	ackedSteps map[uint64][]ackedStep // by task
-	effects    map[string]uint64      // recorded effects of workflows → the fence
-	answers    map[uint64][]fsm.Step  // by task
-	readers    map[uint64][]uint64    // task → those that it is an input of
-	workflows  []uint64               // tasks that were parked, the latest last
+	ackedSteps map[uint64][]ackedStep // the steps that workers know to be recorded, by task
+	effects    map[string]uint64      // the fencing token of each recorded effect of a workflow
+	answers    map[uint64][]fsm.Step  // the recorded answers, by task
+	readers    map[uint64][]uint64    // for each task, the tasks that have it as an input
+	workflows  []uint64               // the tasks that have been suspended, oldest first
 
-	options map[uint64][]string // task → the fields that its submit has set
+	options map[uint64][]string // for each task, the fields that its submit set
 
 	loginHistory loginHistory
 	archive      *archive
 
-	bulkRetried     bool // there was a bulk retry of thousands
-	deferComparison bool // the table is not compared with the model after each entry: see age
+	bulkRetried     bool // the bulk retry of a large batch has been proposed
+	deferComparison bool // skips the comparison with the model after each entry; see ageRecords
 
 	table    *fsm.Machine
 	model    *model.Machine
 	follower *follower
 	index    uint64
 	leader   leader
-	rules    map[string]*model.Rule // of schedules, by their text
+	rules    map[string]*model.Rule // parsed schedule rules, by their text
 
 	workers       []*worker
 	workersByName map[string]*worker
 	clients       []*client
 }
 
-// Coverage counts what a run has reached, by name.
+// Coverage counts how often a run has reached each named situation.
 type Coverage map[string]uint64
 
-// failure is what a simulation panics with when an invariant is broken.
+// failure is the panic value of a simulation that has found a violated invariant.
 type failure struct{ error }
 
-// failf ends the simulation because an invariant is broken.
+// failf aborts the simulation because an invariant is violated.
 func failf(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
 
-// Report is what one seed showed.
+// Report is the result of one seed.
 type Report struct {
 	Seed      uint64
-	Err       error // what did not hold
+	Err       error // the violation, or nil
 	Entries   uint64
 	Tasks     int
 	Simulated int64 // nanoseconds
@@ -74,7 +74,8 @@ type Report struct {
 // Run runs the simulation of a seed. Every entry is written to trace unless that is nil.
 func Run(seed uint64, trace io.Writer) Report { return runAtLevel(fsm.Level, seed, trace) }
 
-// runAtLevel is Run as the release of a feature level plays it. Later levels draw other random numbers.
+// runAtLevel is Run as the release with the given feature level would run it. Later levels draw
+// different random numbers.
 func runAtLevel(level uint32, seed uint64, trace io.Writer) (r Report) {
 	env := newSimEnv(seed, trace)
 	env.targetLevel = level
@@ -120,7 +121,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 		env.cfg.enableWorkflowMix(rng)
 	}
 	env.cfg.users = seed%userSeedInterval == 3
-	if seed%blobSeedInterval == 2 && env.cfg.largeVariant == 0 && seed%crowdEvery != 0 { // with those, the model would be too slow
+	if seed%blobSeedInterval == 2 && env.cfg.largeVariant == 0 && seed%crowdEvery != 0 { // with large batches or thousands of workers, the model would be too slow
 		env.cfg.blobs, env.cfg.oldLevel = true, false
 	}
 	env.tracef("%+v", env.cfg)
@@ -140,7 +141,8 @@ func (env *simEnv) tracef(format string, args ...any) {
 	}
 }
 
-// play runs the part with faults, then waits until everything has ended.
+// play runs the phase with faults, then waits until every task has finished, and finally lets
+// retention expire the records.
 func (env *simEnv) play() {
 	env.elect()
 	env.scheduleUpgrade()
@@ -169,7 +171,7 @@ func (env *simEnv) play() {
 	env.ageRecords()
 }
 
-// runUntil advances the clock to a time and does what is due by then.
+// runUntil advances the clock to the given time, and runs the timers that are due by then.
 func (env *simEnv) runUntil(until int64) {
 	for len(env.timers) > 0 && env.timers[0].at <= until {
 		t := heap.Pop(&env.timers).(timer)
@@ -185,7 +187,8 @@ func (env *simEnv) after(d int64, do func()) {
 	heap.Push(&env.timers, timer{env.now + d, env.seq, do})
 }
 
-// every calls do repeatedly, on average once in mean, while faults occur.
+// every calls do repeatedly until the faults stop, at random intervals that average mean. It does
+// nothing if mean is 0.
 func (env *simEnv) every(mean int64, do func()) {
 	if mean == 0 {
 		return
@@ -201,7 +204,7 @@ func (env *simEnv) every(mean int64, do func()) {
 
 func (env *simEnv) chance(p float64) bool { return env.rng.Float64() < p }
 
-// send delivers a message; with faults it may be lost, duplicated or late.
+// send delivers a message. Until the faults stop, the message may be lost, duplicated or late.
 func (env *simEnv) send(deliver func()) {
 	if env.faultsOver {
 		env.after(millisecond, deliver)
@@ -232,7 +235,7 @@ type timer struct {
 	do  func()
 }
 
-// timerHeap is a heap by time, then by when it was set.
+// timerHeap orders timers by time, and then by the order in which they were set.
 type timerHeap []timer
 
 func (t timerHeap) Len() int { return len(t) }

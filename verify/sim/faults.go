@@ -4,7 +4,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// configureQueues sets the queues' settings.
+// configureQueues gives the queues their initial random settings.
 func (env *simEnv) configureQueues() {
 	for _, name := range []string{"a", "b"} {
 		set := &fsmpb.QueueSettings{}
@@ -29,7 +29,7 @@ func (env *simEnv) configureQueues() {
 	}
 }
 
-// startFaults starts the faults that the seed drew.
+// startFaults starts the faults that the seed has enabled.
 func (env *simEnv) startFaults() {
 	env.every(env.cfg.leaderCrashInterval, env.crashLeader)
 	env.every(env.cfg.workerCrashInterval, func() { env.randomWorker().crash() })
@@ -49,7 +49,7 @@ func (env *simEnv) startFaults() {
 		env.every(2*second, func() { env.clients[env.rng.IntN(len(env.clients))].repeatAnswered() })
 	}
 	env.every(20*second, func() {
-		session := 1 + env.rng.Uint64N(40) // an expiry that was late, perhaps of a session that is gone
+		session := 1 + env.rng.Uint64N(40) // a late expiry, possibly of a session that no longer exists
 		if s := env.table.SessionOf(env.randomWorker().name); s != nil && env.chance(0.5) {
 			session = s.ID
 		}
@@ -59,12 +59,12 @@ func (env *simEnv) startFaults() {
 
 func (env *simEnv) randomWorker() *worker { return env.workers[env.rng.IntN(len(env.workers))] }
 
-// drainTimeout is much more than the slowest simulation needs: TTLs, back-offs, graces and rate
-// limits, one after the other.
+// drainTimeout is much longer than the slowest simulation needs for its TTLs, backoffs, grace
+// periods and rate limits in sequence.
 const drainTimeout = 30 * minute
 
-// drain ends all faults, waits until every task has ended (L1), and then checks everything once
-// more.
+// drain stops all faults, waits until every task has finished (L1), and then repeats all
+// comparisons.
 func (env *simEnv) drain() {
 	env.faultsOver = true
 	env.runUntil(env.now + second)
@@ -72,7 +72,7 @@ func (env *simEnv) drain() {
 		env.runUntil(env.now + 45*second)
 	}
 	for _, w := range env.workers {
-		w.token = "" // who has the cluster key may do all
+		w.token = "" // the cluster key has every permission
 		w.frozenUntil, w.labels["gpu"], w.queues, w.resources = 0, "a100", []string{"a", "b"}, maxResources()
 		if w.alive {
 			w.attach()
@@ -102,7 +102,8 @@ func (env *simEnv) drain() {
 	}
 }
 
-// unpauseQueues resumes every queue: a late call may have paused it again.
+// unpauseQueues resumes every queue. It runs repeatedly, because a late call may pause a queue
+// again.
 func (env *simEnv) unpauseQueues() {
 	for q := range env.table.QueuesAfter("") {
 		if q.Paused {

@@ -16,7 +16,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// scripts/sim-released.sh runs this file with the code of the last release, too. It can only use what that has.
+// scripts/sim-released.sh also compiles this file with the code of the last release. It may
+// therefore use only names that exist in that release, and those names must not change in this
+// package.
 
 var (
 	freeze      = flag.Bool("freeze", false, "record seeds for other versions to replay")
@@ -27,7 +29,7 @@ var (
 	frozenLevel = flag.Uint("level", fsm.Level, "with -freeze: the feature level that the seeds must reach, and at which they end")
 )
 
-// frozenSeed is the log of a seed, and what some version made of it.
+// frozenSeed is the log of a seed, and the states that one version derived from it.
 type frozenSeed struct {
 	Level   uint16
 	Entries []frozenEntry
@@ -39,18 +41,18 @@ type frozenEntry struct {
 	Data []byte
 }
 
-// frozenState has checksums of snapshots every frozenEvery entries, because the hash leaves out the
-// content of sessions, queues, batches and schedules.
+// frozenState describes the state after an entry. Every frozenEvery entries it includes checksums
+// of snapshots, because the hash omits the content of sessions, queues, batches and schedules.
 type frozenState struct {
 	Hash     uint64
 	Snapshot uint32
-	Restored uint32 // of the first state of a cluster that restores the snapshot as a backup
+	Restored uint32 // the checksum of the first state of a cluster that restores the snapshot as a backup
 }
 
 const frozenEvery = 64
 
-// TestFrozenSeeds applies the logs that the simulators of other versions wrote. This version must decide
-// the same, and write the same snapshots (C5).
+// TestFrozenSeeds applies the logs that the simulators of other versions wrote. This version must
+// make the same decisions, and write the same snapshots (C5).
 func TestFrozenSeeds(t *testing.T) {
 	if *freeze {
 		freezeSeeds(t)
@@ -114,13 +116,15 @@ func (f *frozenSeed) replay(t *testing.T) (states []frozenState) {
 	return states
 }
 
-// logRecorder collects a simulation's log. A line of the trace comes before each entry, and the entry is
-// then appended to the follower's log, which may be dropped before the next line.
+// logRecorder collects a simulation's log by acting as its trace writer. A trace line is written
+// before each entry, and the entry is then appended to the follower's log, which may be dropped
+// before the next line. The recorder therefore keeps a pointer to the element that the next entry
+// will fill.
 type logRecorder struct {
 	env     *simEnv
 	next    *record
 	entries []frozenEntry
-	atLevel int // how many were applied at frozenLevel
+	atLevel int // the number of entries that were applied at frozenLevel
 }
 
 func (r *logRecorder) Write(line []byte) (int, error) {
@@ -166,7 +170,7 @@ func freezeSeeds(t *testing.T) {
 	}
 }
 
-// playNamed plays a seed, and names it if it fails.
+// playNamed runs a seed, and reports its number if it fails.
 func playNamed(t *testing.T, env *simEnv, seed uint64) {
 	t.Helper()
 	defer func() {

@@ -7,11 +7,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Work that exceeds one entry is begun by it and continued by ticks. Few seeds have so much, since
-// a model that looks at every task is slow.
+// An entry starts work that exceeds its budget, and ticks continue it. Few seeds have so much work,
+// because the model scans every task and is slow.
 
 const (
-	largeSeedInterval = 100 // seeds: one has large batches, or a large broadcast
+	largeSeedInterval = 100 // one in this many seeds has a large batch or broadcast
 	largeBatchSize    = 4500
 	largeChunkSize    = 900
 	largeAudienceSize = 4300
@@ -21,11 +21,11 @@ func (s *swarm) enableLargeWork(seed uint64) {
 	s.duration, s.snapshotRate = 12*second, min(s.snapshotRate, 0.01)
 	s.bulkRate = 0 // one bulk retry at a time
 	s.tokens, s.lengthLimits = false, false
-	s.steps = false // cascades.go has the cascades that span entries
+	s.steps = false // cascades.go covers the cascades that span entries
 	s.largeVariant = 1 + int(seed/largeSeedInterval)%(2*len(largeTaskGenerators)+2)
 }
 
-// startLargeWork starts what is large in this simulation.
+// startLargeWork starts the seed's large batch or broadcast, if it has one.
 func (env *simEnv) startLargeWork() {
 	switch n := env.cfg.largeVariant - 1; {
 	case n < 0:
@@ -38,7 +38,7 @@ func (env *simEnv) startLargeWork() {
 
 // largeTaskGenerators are functions that return the i-th task of a large batch.
 var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
-	func(c *client, i int) *fsmpb.TaskSpec { // an ordinary task, without request ids and unique keys, of which there are few
+	func(c *client, i int) *fsmpb.TaskSpec { // ordinary tasks, but without request ids and unique keys, because only a few of those exist
 		s := c.randomSpec()
 		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.Broadcast = "", "", false, nil
 		if i > 0 && c.env.cfg.parents && c.env.chance(0.1) {
@@ -46,22 +46,22 @@ var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
 		}
 		return s
 	},
-	func(c *client, i int) *fsmpb.TaskSpec { // that all wait for the first
+	func(c *client, i int) *fsmpb.TaskSpec { // tasks that all wait for the first
 		s := c.followUp()
 		if i > 0 {
 			s.AfterItems, s.AfterRun = []uint32{0}, i%5 == 0
 		}
 		return s
 	},
-	func(c *client, _ int) *fsmpb.TaskSpec { // that are DEAD at once
+	func(c *client, _ int) *fsmpb.TaskSpec { // tasks that become DEAD immediately
 		s := c.followUp()
 		s.Broadcast = &fsmpb.BroadcastSpec{Selector: []*fsmpb.Label{{Key: "role", Value: "nobody"}}}
 		return s
 	},
 }
 
-// growLargeBatch stages and commits a batch step by step, and cancels it in the end, by a sweep or
-// by its id.
+// growLargeBatch stages and commits a batch step by step. It finally cancels the batch, with a
+// sweep or by its id.
 func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep bool) {
 	var b *fsm.Batch
 	for candidate := range env.table.BatchesBefore(0) {
@@ -82,7 +82,7 @@ func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: stage}}, nil)
 	case b.CommittedAt == 0:
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{Batch: b.ID, Total: b.Total}}}, nil)
-		if env.chance(0.3) { // before all have their records
+		if env.chance(0.3) { // before all tasks have their records
 			env.propose(cancelBatchCommand(b, sweep), nil)
 		}
 	case b.Counts[fsm.Dead] > largeBatchSize/2 && !env.bulkRetried && env.leader.up:
@@ -94,7 +94,8 @@ func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep
 	env.after(1+env.rng.Int64N(100*millisecond), func() { env.growLargeBatch(task, sweep) })
 }
 
-// cancelBatchCommand cancels all tasks of a batch.
+// cancelBatchCommand returns a command that cancels all tasks of a batch, either as a sweep or by
+// the batch's id.
 func cancelBatchCommand(b *fsm.Batch, sweep bool) *fsmpb.Command {
 	if sweep {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: &fsmpb.Sweep{What: &fsmpb.TaskFilter{Batch: b.ID}}}}
@@ -117,8 +118,8 @@ func (env *simEnv) openManySessions() {
 	env.after(100*millisecond, env.openManySessions)
 }
 
-// runLargeBroadcast submits the broadcast. It retries it when it is DEAD, and cancels it when it is
-// open again.
+// runLargeBroadcast submits the broadcast if id is 0. It then retries the broadcast when it is
+// DEAD, and cancels it when it is open again, for actionsLeft actions in total.
 func (env *simEnv) runLargeBroadcast(id uint64, actionsLeft int) {
 	t, _ := env.table.Task(id)
 	switch {

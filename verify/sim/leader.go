@@ -14,16 +14,16 @@ const (
 	heartbeatInterval = 2 * second
 )
 
-// leader stands for the part of package cluster that the state machine depends on, as unreliable
-// as that may be: it puts commands into entries.
+// leader simulates the part of package cluster on which the state machine depends: it puts commands
+// into entries. It is as unreliable as a real leader is allowed to be.
 type leader struct {
 	up             bool
 	term           uint64
-	termStart      int64            // when its term began
-	lastHeartbeats map[uint64]int64 // last heartbeat by session
-	baseTime       int64            // the table's time when its term began
+	termStart      int64            // the simulated time at which its term began
+	lastHeartbeats map[uint64]int64 // by session
+	baseTime       int64            // the state machine's time when its term began
 	inbox          []proposal
-	flushScheduled bool        // a flush is scheduled
+	flushScheduled bool
 	lastFire       *fsmpb.Fire // the last fire times proposed, by this leader or an earlier one
 	lastFireAt     int64
 }
@@ -33,7 +33,7 @@ type proposal struct {
 	reply   func(fsm.Result) // nil: no caller waits
 }
 
-// commandRank is a command's place within an entry.
+// commandRank determines the order of commands within an entry.
 func commandRank(c *fsmpb.Command) int {
 	switch c.GetKind().(type) {
 	case *fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession:
@@ -69,13 +69,14 @@ func (env *simEnv) elect() {
 	env.tracef("term %d at +%.3fs", l.term, seconds(env.now-epoch))
 	term := l.term
 	env.after(millisecond, func() { env.checkDeadlines(term) })
-	if l.lastFire != nil && env.stateTime()-l.lastFireAt < misfireThreshold { // older ones it would count anew
+	if l.lastFire != nil && env.stateTime()-l.lastFireAt < misfireThreshold { // a real leader would recompute older fire times
 		env.cover["fired by a new leader again"]++
 		env.proposeFire(l.lastFire)
 	}
 }
 
-// checkDeadlines checks several times a second what is due and which sessions are silent.
+// checkDeadlines runs several times a second. It expires sessions that have missed their
+// heartbeats, and proposes the work that is due.
 func (env *simEnv) checkDeadlines(term uint64) {
 	l := &env.leader
 	if !l.up || l.term != term {
@@ -97,7 +98,7 @@ func (env *simEnv) checkDeadlines(term uint64) {
 	env.after(100*millisecond+env.rng.Int64N(200*millisecond), func() { env.checkDeadlines(term) })
 }
 
-// propose sends a command to the leader. Without a leader it is lost.
+// propose sends a command to the leader. The command is lost if there is no leader.
 func (env *simEnv) propose(c *fsmpb.Command, reply func(fsm.Result)) {
 	if !env.leader.up {
 		return
@@ -120,8 +121,8 @@ func (env *simEnv) flushSoon() {
 	})
 }
 
-// flush puts proposed commands, a tick if one is due, and assignments into one entry and applies
-// it. If answered is false, no caller gets an answer.
+// flush commits one entry with the proposed commands, a tick if one is due, and assignments. If
+// sendReplies is false, no caller gets a response.
 func (env *simEnv) flush(sendReplies bool) {
 	batch := env.leader.inbox
 	if n := len(batch); n > 1 && env.chance(0.2) {
@@ -157,12 +158,12 @@ func (env *simEnv) flush(sendReplies bool) {
 	}
 }
 
-// stateTime is the leader's time for entries: the table's time when its term began, plus what has
-// passed since (never a wall clock).
+// stateTime returns the time with which the leader stamps entries. It is the state machine's time
+// at the start of the term plus the time since then, and never comes from a wall clock.
 func (env *simEnv) stateTime() int64 { return env.leader.baseTime + env.now - env.leader.termStart }
 
-// spareBefore returns the time up to which timeouts are spared because they fell due while no master
-// led.
+// spareBefore returns the time up to which a tick spares timeouts, because they fell due while
+// there was no leader.
 func (env *simEnv) spareBefore(now int64) int64 {
 	if now < env.leader.baseTime+sessionTTL && env.leader.term > 1 {
 		return env.leader.baseTime
@@ -170,7 +171,8 @@ func (env *simEnv) spareBefore(now int64) int64 {
 	return 0
 }
 
-// assignments returns what the dispatcher adds to an entry, at times the wrong number of tasks.
+// assignments returns the commands that the dispatcher adds to an entry. They sometimes ask for the
+// wrong number of tasks.
 func (env *simEnv) assignments() (add []proposal) {
 	for s := range env.table.Sessions() {
 		if s.Pull || !env.faultsOver && env.chance(env.cfg.lazyAssignRate) {
@@ -202,8 +204,8 @@ func (env *simEnv) deliver(session uint64, tasks []*fsm.Task) {
 	}
 }
 
-// crashLeader ends the leader. The entry that it was about to write is written, or lost, or written too
-// late: under its own term in the log of the next one.
+// crashLeader kills the leader. The entry that it was about to write is either committed, lost, or
+// committed too late, with the old term in the next leader's log.
 func (env *simEnv) crashLeader() {
 	l := &env.leader
 	if !l.up {
@@ -226,7 +228,7 @@ func (env *simEnv) crashLeader() {
 	if env.chance(0.1) {
 		gap = env.rng.Int64N(40 * second)
 	}
-	if env.cfg.schedules && env.chance(0.2) { // times become misfires
+	if env.cfg.schedules && env.chance(0.2) { // long enough for fire times to become misfires
 		gap = misfireThreshold + env.rng.Int64N(14*second)
 	}
 	env.after(gap, env.elect)

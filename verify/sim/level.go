@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// scheduleUpgrade brings the table to the newest feature level: at once, as in a new cluster, or while work is
-// under way, as at the end of an upgrade. Most upgrades begin at the level before it.
+// scheduleUpgrade raises the feature level to targetLevel, either immediately as in a new cluster,
+// or during the run as at the end of an upgrade. Most upgrades start from the previous level.
 func (env *simEnv) scheduleUpgrade() {
 	if env.cfg.oldLevel {
 		return
@@ -30,11 +30,11 @@ func (env *simEnv) finalize(level uint32) {
 	}
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: level}}}, nil)
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}}}, nil)
-	env.after(5*second, func() { env.finalize(level) }) // for the case that the leader dies
+	env.after(5*second, func() { env.finalize(level) }) // in case the leader crashes
 }
 
-// upgradeToLevel2 raises the table's feature level to 2: mostly at the start, as new clusters do, or later, as
-// after an upgrade.
+// upgradeToLevel2 raises the feature level to 2. It usually does so at the start, like a new
+// cluster, and otherwise later, like an upgraded one.
 func (env *simEnv) upgradeToLevel2() {
 	raise := func() {
 		if !env.atLevel2() {
@@ -48,7 +48,7 @@ func (env *simEnv) upgradeToLevel2() {
 	env.every(20*second, raise)
 }
 
-// changeLock locks the cluster and unlocks it, again and again.
+// changeLock periodically locks and unlocks the cluster.
 func (env *simEnv) changeLock() {
 	locked := false
 	env.every(25*second, func() {
@@ -59,8 +59,8 @@ func (env *simEnv) changeLock() {
 	})
 }
 
-// changeRetention limits how many records all queues keep together, and turns the archive on and off,
-// again and again.
+// changeRetention periodically changes the cluster-wide limit on records, and turns the archive on
+// and off.
 func (env *simEnv) changeRetention() {
 	env.every(15*second, func() {
 		if env.atLevel2() {
@@ -74,8 +74,9 @@ func (env *simEnv) changeRetention() {
 	})
 }
 
-// changeShares has concurrency keys take turns or not, by other weights each time. Their rates are
-// limited once: a change of that counts from an empty bucket, which the model does not.
+// changeShares periodically turns fair sharing among concurrency keys on or off, with new weights.
+// It sets the rate limit per key only once, because a change starts from an empty bucket, which the
+// model does not simulate.
 func (env *simEnv) changeShares() {
 	env.every(10*second, func() {
 		if !env.cfg.shares || !env.atLevel2() {
@@ -96,13 +97,13 @@ func (env *simEnv) changeShares() {
 	})
 }
 
-// hasFeature reports whether commands of a feature may be proposed.
+// hasFeature reports whether the feature level allows the commands of a feature.
 func (env *simEnv) hasFeature(level uint16) bool { return env.table.FeatureLevel() >= level }
 
 // atLevel2 reports whether commands of feature level 2 may be proposed.
 func (env *simEnv) atLevel2() bool { return env.table.FeatureLevel() >= 2 }
 
-// retryCommand returns a retry of some tasks.
+// retryCommand returns a retry of random tasks.
 func (c *client) retryCommand() *fsmpb.Command {
 	r := &fsmpb.Retry{Tasks: c.randomTaskIDs()}
 	if c.env.atLevel2() {
@@ -114,7 +115,7 @@ func (c *client) retryCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: r}}
 }
 
-// createOrDeleteQueue makes a queue that nobody uses, or deletes one.
+// createOrDeleteQueue returns a command that creates an unused queue, or deletes a queue.
 func (c *client) createOrDeleteQueue() *fsmpb.Command {
 	name := fmt.Sprintf("q%d", c.env.rng.IntN(4))
 	if !c.env.atLevel2() || c.env.chance(0.5) {
@@ -126,7 +127,7 @@ func (c *client) createOrDeleteQueue() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: name, Records: c.env.chance(0.7)}}}
 }
 
-// coverLevel2 counts what only happens from feature level 2 on.
+// coverLevel2 records the coverage of situations that exist from feature level 2 on.
 func (env *simEnv) coverLevel2(e fsm.Event, c *fsmpb.Command) {
 	env.coverRuns(e, c)
 	switch {

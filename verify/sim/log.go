@@ -8,8 +8,8 @@ type LogEntry struct {
 	Data []byte
 }
 
-// Log returns the entries of a seed's simulation, which raises the table to a feature level. The first entry has the
-// index 1. The log ends before the table exceeds that level.
+// Log simulates a seed with an upgrade to the given feature level, and returns the entries. The
+// first entry has index 1. The log ends before the state machine exceeds that level.
 func Log(level uint32, seed uint64) (entries []LogEntry, err error) {
 	env := newSimEnv(seed, nil)
 	env.targetLevel = level

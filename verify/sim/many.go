@@ -10,33 +10,34 @@ import (
 	"time"
 )
 
-// Plan selects the seeds to run: First and the following ones, for a time and at least so many,
-// Jobs at once, until too many Failures.
+// Plan selects the seeds to run. They start at First, and continue for the duration For and for at
+// least Least seeds. Jobs seeds run concurrently.
 type Plan struct {
 	First, Least uint64
 	For          time.Duration
 	Jobs         int
-	Failures     int // stop at so many
+	Failures     int // stop after this many failed seeds
 }
 
-// Summary is what many seeds showed.
+// Summary is the combined result of many seeds.
 type Summary struct {
 	Seeds, Entries uint64
 	Simulated      time.Duration
 	Took           time.Duration
 	Failures       []Report
 	Cover          Coverage
-	Complete       bool // enough seeds to expect that everything was reached
+	Complete       bool // enough seeds have run to expect full coverage
 }
 
-// A run of minSeedsForCoverage must reach all of mustReach. The rarest situations occur once in about a hundred seeds, so
-// a run that lacks one continues until it has that, or maxSeedsForCoverage.
+// A run of minSeedsForCoverage seeds must reach every situation in mustReach. The rarest situations
+// occur once in about a hundred seeds, so a run that has missed one continues until it reaches it,
+// for up to maxSeedsForCoverage seeds.
 const (
 	minSeedsForCoverage = 200
 	maxSeedsForCoverage = 10 * minSeedsForCoverage
 )
 
-// RunSeeds plays seeds until the plan is done or too many have failed.
+// RunSeeds runs seeds until the plan is complete or too many have failed.
 func RunSeeds(p Plan) *Summary {
 	start := time.Now()
 	sum := &Summary{Cover: make(Coverage)}
@@ -83,7 +84,8 @@ func (s *Summary) add(r Report) {
 	}
 }
 
-// Missed returns what no seed reached and some should have.
+// Missed returns the required situations that no seed has reached. It returns nil unless s.Complete
+// is set.
 func (s *Summary) Missed() (names []string) {
 	if !s.Complete {
 		return nil
@@ -100,10 +102,11 @@ func (s *Summary) Missed() (names []string) {
 	return names
 }
 
-// Failed reports whether something did not hold, or was never put to the test.
+// Failed reports whether a seed has failed, or a required situation was never reached.
 func (s *Summary) Failed() bool { return len(s.Failures)+len(s.Missed()) > 0 }
 
-// Print writes what was played, and how to play what failed again.
+// Print writes the summary, and the commands that reproduce the failed seeds. If cover is set, it
+// includes the coverage counts.
 func (s *Summary) Print(w io.Writer, cover bool) {
 	s.printPairs(w, cover)
 	if cover {
@@ -126,16 +129,17 @@ func (s *Summary) Print(w io.Writer, cover bool) {
 	}
 }
 
-// minSeedsForLargeCoverage is how many seeds have all that is large, one or the other more than once.
+// minSeedsForLargeCoverage is the number of seeds that includes every variant of large work, and
+// some more than once.
 const minSeedsForLargeCoverage = 1000
 
-// mustReachWithLargeWork is what only seeds with something large reach.
+// mustReachWithLargeWork lists the situations that only seeds with large work reach.
 var mustReachWithLargeWork = []string{
 	"left to ticks: records of a batch", "left to ticks: a cancelled batch", "left to ticks: a bulk retry", "left to ticks: a sweep",
 	"left to ticks: children", "left to ticks: an audience", "left to ticks: cancelled targets", "left to ticks: retried targets",
 }
 
-// mustReach are the situations that a run of many seeds must have been in.
+// mustReach lists the situations that a run of many seeds must reach.
 var mustReach = []string{
 	"message lost", "message doubled", "message late", "leader died", "worker died", "worker frozen", "session silent",
 	"entry of a dead leader", "table restored", "snapshot installed", "tables compared", "clock jumped", "said again", "call echoed", "call number reused",

@@ -10,7 +10,8 @@ func setQueueCommand(name string, set *fsmpb.QueueSettings, unset ...uint32) *fs
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: set, Unset: unset}}}
 }
 
-// changeOrdering orders the queues, strictly or not, and at times ends that, whatever tasks they have.
+// changeOrdering periodically makes a queue ordered, strictly ordered or unordered, regardless of
+// the tasks in it.
 func (env *simEnv) changeOrdering() {
 	if !env.cfg.ordered {
 		return
@@ -29,8 +30,9 @@ func (env *simEnv) changeOrdering() {
 	env.every(5*second, change)
 }
 
-// unblockKeys deletes the dead tasks that block keys, as an operator would. Tasks may also wait for each other
-// over several keys, or have done so before their queue became ordered: in the end the order is given up.
+// unblockKeys deletes the dead tasks that block keys, as an operator would. Tasks can also deadlock
+// across several keys, or through dependencies from before their queue became ordered. As a last
+// resort, disableOrder therefore makes the queues unordered.
 func (env *simEnv) unblockKeys(disableOrder bool) {
 	for q := range env.table.QueuesAfter("") {
 		if disableOrder && q.Settings.GetOrdered() != 0 {
@@ -45,7 +47,7 @@ func (env *simEnv) unblockKeys(disableOrder bool) {
 	}
 }
 
-// compareOrder compares what users are told about ordered queues.
+// compareOrder compares the user-visible state of ordered queues with the model.
 func (env *simEnv) compareOrder() {
 	if !env.cfg.ordered {
 		return
@@ -66,7 +68,7 @@ func (env *simEnv) compareOrder() {
 	}
 }
 
-// coverOrder counts what orders, versions and changes have done to a task.
+// coverOrder records the coverage of ordering, debounced versions and updates.
 func (env *simEnv) coverOrder(e fsm.Event) {
 	switch t := e.Task; {
 	case e.Kind == fsm.TaskAssigned && t.Extras != nil && t.Extras.Nested:

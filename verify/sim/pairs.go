@@ -13,24 +13,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Most faults lie where two features meet. A pair is a feature, which is a task option or a queue setting,
-// and an operator's action. It is covered when the action has changed a task that has the option, or whose
-// queue has the setting. The features are the fields of the log's messages, so a new one is demanded
-// without being listed here.
+// pairSeparator joins a feature and an action into the name of a pair.
+//
+// Most bugs occur where two features interact. A pair combines a feature, which is a task option or
+// a queue setting, with an operator's action. It is covered once the action has changed a task that
+// has the option, or whose queue has the setting. The features are the fields of the log's
+// messages, so a new field is included without being listed here.
 
 const pairSeparator = " × "
 
-// operatorActions are what operators do to tasks.
+// operatorActions lists the actions that operators apply to tasks.
 var operatorActions = []string{
 	"cancel", "kill", "retry", "retry with changes", "update", "move", "delete", "replace", "signal",
 	"bulk cancel", "bulk update", "bulk retry", "retry dead", "cancel batch", "remove worker", "pause", "set queue",
 }
 
-// unmodelledFeatures are the features that the model does not cover. The random tests of package fsm have them.
-// The state machine decides nothing by the options for output.
+// unmodelledFeatures lists the features that the model does not cover. The randomized tests of
+// package fsm cover them. The options for output affect no decision of the state machine.
 var unmodelledFeatures = []string{"queue.retain_bytes", "queue.retain_dead_bytes", "queue.keep_output", "task.complete_output"}
 
-// impossiblePairs are the pairs that cannot occur: feature → actions.
+// impossiblePairs maps each feature to the actions with which it cannot occur.
 var impossiblePairs = map[string][]string{
 	"task.broadcast":  {"retry with changes", "update", "move", "replace", "signal", "bulk update", "remove worker"},
 	"task.replace":    {"cancel batch"},
@@ -61,7 +63,7 @@ func featuresSetIn(prefix string, m proto.Message) (names []string) {
 	return names
 }
 
-// causingAction names the action that has caused an event of a task; "": none has.
+// causingAction returns the operator's action that caused a task's event, or "".
 func causingAction(e fsm.Event, c *fsmpb.Command) string {
 	stopped, retried := e.Kind == fsm.TaskFinished || e.Kind == fsm.TaskStopping, e.Kind == fsm.TaskReady || e.Kind == fsm.TaskScheduled
 	switch {
@@ -95,7 +97,7 @@ func causingAction(e fsm.Event, c *fsmpb.Command) string {
 	return ""
 }
 
-// coverPairs counts the pairs that an entry has covered.
+// coverPairs records the pairs that an entry has covered.
 func (env *simEnv) coverPairs(done *fsm.Applied, commands []*fsmpb.Command) {
 	for _, e := range done.Events {
 		c := commands[e.Command]
@@ -132,7 +134,7 @@ func (env *simEnv) coverPair(t *fsm.Task, action string) {
 	}
 }
 
-// MissedPairs returns the pairs that are possible and were not covered, and how many are possible.
+// MissedPairs returns the possible pairs that were not covered, and the number of possible pairs.
 func (s *Summary) MissedPairs() (missed []string, possible int) {
 	for _, name := range featureNames() {
 		for _, action := range operatorActions {
@@ -147,7 +149,8 @@ func (s *Summary) MissedPairs() (missed []string, possible int) {
 	return missed, possible
 }
 
-// printPairs writes how many pairs were covered, and with table set how often each was.
+// printPairs writes how many pairs were covered. If withTable is set, it also writes the count of
+// each pair.
 func (s *Summary) printPairs(w io.Writer, withTable bool) {
 	if withTable {
 		for i, action := range operatorActions {

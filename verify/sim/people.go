@@ -9,23 +9,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// People sign in at two issuers, and run workers and clients with their tokens, while an operator changes the rules.
+// Users sign in at two issuers, and run workers and clients with their tokens, while an operator
+// changes the rules.
 
-// userSeedInterval is how often a seed has people. They draw nothing in other seeds, or below their feature level.
+// userSeedInterval selects the seeds with users, which are one in this many. Users draw no random
+// numbers in other seeds, or below their feature level.
 const userSeedInterval = 5
 
 const emailClaim = "email=ada@example.com"
 
 var (
 	issuerNames = []string{"corp", "corp", "corp", "partner"}
-	subjects    = []string{"ada", "ada", "bob", "bob", "pod"} // also the names that their tokens ask for
+	subjects    = []string{"ada", "ada", "bob", "bob", "pod"} // also the names requested for their tokens
 	claims      = []string{"groups=ops", "groups=dev", emailClaim}
 	ruleRoles   = [][]string{{"work", "submit"}, {"work:a", "submit:a"}, {"work:b*", "submit:b", "signal:a"}, {"operate", "work:a,b"}, {"watch:a"}, {"admin"}}
 )
 
 func randomChoice[T any](env *simEnv, all []T) T { return all[env.rng.IntN(len(all))] }
 
-// startUsers waits for the feature level, and then adds people, each with a client and a worker.
+// startUsers waits for the required feature level, and then adds users, each with a client and a
+// worker.
 func (env *simEnv) startUsers() {
 	switch {
 	case !env.cfg.users || env.faultsOver:
@@ -50,10 +53,11 @@ func (env *simEnv) startUsers() {
 	}
 }
 
-// sendWithoutReply sends a command over the network, so it may arrive late, twice or never.
+// sendWithoutReply sends a command over the simulated network, so it may arrive late, twice or
+// never.
 func (env *simEnv) sendWithoutReply(c *fsmpb.Command) { env.send(func() { env.propose(c, nil) }) }
 
-// issuerURL returns the URL of an issuer, and at times another one.
+// issuerURL returns the URL of an issuer, or occasionally a different URL.
 func (env *simEnv) issuerURL(name string) string {
 	if issuer := env.table.Tokens().Issuer(name); issuer != nil && env.chance(0.95) {
 		return issuer.Url
@@ -69,7 +73,7 @@ func (env *simEnv) changeIssuer() {
 	}
 	old := env.table.Tokens().Issuer(name)
 	next := &fsmpb.Issuer{Name: name, Revision: old.GetRevision(), Url: env.issuerURL(name), LoginFor: randomChoice(env, []int64{3 * second, 12 * hour})}
-	for _, i := range env.rng.Perm(len(claims)) { // snapshots name a rule by its position
+	for _, i := range env.rng.Perm(len(claims)) { // shuffled, because snapshots refer to a rule by its position
 		switch oldIndex := slices.IndexFunc(old.GetRules(), func(r *fsmpb.IssuerRule) bool { return r.Claim == claims[i] }); {
 		case oldIndex >= 0 && env.chance(0.5):
 			next.Rules = append(next.Rules, old.Rules[oldIndex])
@@ -99,7 +103,7 @@ func (env *simEnv) signIn() {
 	env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_Login{Login: login}})
 }
 
-// signOut ends a login, or tries that with the secret of an ordinary token.
+// signOut logs a user out, or tries to do so with the secret of an ordinary token.
 func (env *simEnv) signOut() {
 	if t := env.table.Tokens().Named(randomChoice(env, slices.Concat(subjects, tokenNames))); t != nil && len(t.Secrets) > 0 {
 		id := randomChoice(env, t.Secrets).ID
@@ -107,7 +111,8 @@ func (env *simEnv) signOut() {
 	}
 }
 
-// changeBoundToken binds a token to a workload, or changes or revokes the token of a person or workload.
+// changeBoundToken binds a token to a workload, or changes or revokes the token of a user or
+// workload.
 func (env *simEnv) changeBoundToken() {
 	set := &fsmpb.SetToken{Name: randomChoice(env, subjects), Issuer: randomChoice(env, issuerNames), Subject: "pod", Rights: randomChoice(env, ruleRoles)}
 	if env.chance(0.2) {

@@ -11,10 +11,12 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// loginHistory is what the log says about rules and claims. S48 is checked against it, without the model's table.
+// loginHistory holds the rules and claims that follow from the log. S48 is checked against it,
+// independently of the model.
 type loginHistory struct {
 	issuers map[string]*fsmpb.Issuer
-	claims  map[fsm.Binding][]string // of the last login, if they have had a rule of the same meaning ever since
+	// the claims of each user's last login that have had a rule with the same meaning ever since
+	claims map[fsm.Binding][]string
 }
 
 func newLoginHistory() loginHistory {
@@ -45,7 +47,8 @@ func (s loginHistory) observe(c *fsmpb.Command, outcome fsm.Outcome) {
 	}
 }
 
-// replaceIssuer forgets the claims that an issuer's next version does not accept. next is nil after a removal.
+// replaceIssuer drops the claims that an issuer's next version does not accept. next is nil if the
+// issuer was removed.
 func (s loginHistory) replaceIssuer(name string, next *fsmpb.Issuer) {
 	before := loginHistory{issuers: maps.Clone(s.issuers)}
 	unverified := s.issuers[name].GetAllowUnverifiedEmail() && !next.GetAllowUnverifiedEmail()
@@ -61,7 +64,8 @@ func (s loginHistory) replaceIssuer(name string, next *fsmpb.Issuer) {
 	}
 }
 
-// checkRoles checks that an entry has left no role behind (S48).
+// checkRoles checks that after an entry, no token or session has a role that the rules no longer
+// grant (S48).
 func (env *simEnv) checkRoles(commands []*fsmpb.Command, done *fsm.Applied) {
 	if !env.cfg.users || done.NotLeader {
 		return
@@ -106,7 +110,7 @@ func (env *simEnv) compareIssuers() {
 	}
 }
 
-// coverUsers counts the effects of logins and of changes to issuers.
+// coverUsers records the coverage of logins and of changes to issuers.
 func (env *simEnv) coverUsers(e fsm.Event, c *fsmpb.Command) {
 	switch {
 	case e.Kind == fsm.TokenSet && c.GetSetIssuer() != nil:

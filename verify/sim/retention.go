@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// changeDeadRetention changes how long dead letters are kept, how many, what is archived, and the idempotency
-// window, again and again.
+// changeDeadRetention periodically changes a queue's retention period and count for dead letters,
+// its archive settings and its idempotency window.
 func (env *simEnv) changeDeadRetention() {
 	env.every(12*second, func() {
 		if !env.hasFeature(feature.DeadRetention) || !env.cfg.smallRetention {
@@ -26,18 +26,19 @@ func (env *simEnv) changeDeadRetention() {
 	})
 }
 
-// ageRecords lets weeks pass after the last task has finished, so that every limit on an age takes effect. Records keep
-// each other for a retry, but none forever.
+// ageRecords lets weeks pass after the last task has finished, so that every age limit takes
+// effect. Records may retain each other for a retry, but none may stay forever.
 func (env *simEnv) ageRecords() {
 	tick := &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
 	ages := []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour}
-	if len(env.model.Issuers()) > 0 { // to just before and after the 90 days for which people are kept
+	if len(env.model.Issuers()) > 0 { // to just before and just after the 90 days for which users are retained
 		ages = append(ages, 58*24*hour, 24*hour)
 	}
 	for _, d := range ages {
 		env.leader.baseTime += d
-		// Forgetting a worker takes a part of a tick, and has no event. With thousands, the model cannot tell where
-		// a tick stops, so it is compared when all are done.
+		// Removing a worker uses part of a tick's budget, but has no event. With thousands of
+		// workers the model cannot tell where a tick stops, so the comparison waits until all ticks
+		// are done.
 		env.deferComparison = len(env.model.Workers()) >= fsm.MaxTransitions/2
 		for due := env.table.NextDue(); due != 0 && due <= env.stateTime(); due = env.table.NextDue() {
 			env.commit(fsm.Header{Level: 1, Term: env.leader.term, Now: env.stateTime()}, []proposal{{tick, nil}}, false)
@@ -48,7 +49,7 @@ func (env *simEnv) ageRecords() {
 	}
 	for t := range env.table.TasksBefore(0) {
 		if q := env.table.Queue(t.Queue); fsm.Ordering(q.Settings.GetOrdered()) == fsm.OrderedStrictly && t.State == fsm.Dead {
-			return // it blocks its key until an operator acts, and keeps its inputs
+			return // the task blocks its key until an operator acts, and retains its inputs
 		}
 	}
 	for t := range env.table.TasksBefore(0) {

@@ -7,10 +7,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// What feature level 2 brings: workers that name what they can run, hand tasks back with a reason
-// and have slots that are stuck.
+// This file simulates features of level 2: workers that list what they can run, release tasks with
+// a reason, and have stuck slots.
 
-// maybeChangeKind gives a task a kind that not every worker runs.
+// maybeChangeKind may give a task a kind that not every worker runs.
 func (env *simEnv) maybeChangeKind(s *fsmpb.TaskSpec) {
 	if !env.cfg.kinds || env.chance(0.5) {
 		return
@@ -21,7 +21,7 @@ func (env *simEnv) maybeChangeKind(s *fsmpb.TaskSpec) {
 	}
 }
 
-// addCapabilities adds to an attach what the process says that it runs, and which slots are stuck.
+// addCapabilities adds random kinds, programs and stuck slots to the command that opens a session.
 func (w *worker) addCapabilities(open *fsmpb.OpenSession) {
 	if !w.env.atLevel2() || w.env.faultsOver || !w.env.cfg.kinds {
 		return
@@ -41,7 +41,8 @@ func (w *worker) addCapabilities(open *fsmpb.OpenSession) {
 	}
 }
 
-// lastReportedFence returns one of its latest attempts, which may be over.
+// lastReportedFence returns the fencing token of the worker's last reported attempt, if there is
+// one. The attempt may be over.
 func (w *worker) lastReportedFence() []uint64 {
 	if len(w.reported) == 0 {
 		return nil
@@ -49,7 +50,7 @@ func (w *worker) lastReportedFence() []uint64 {
 	return []uint64{w.reported[len(w.reported)-1].fence}
 }
 
-// sendStuck tells the masters of stuck slots, or that there are none any more.
+// sendStuck reports either stuck slots, or that there are no longer any.
 func (w *worker) sendStuck() {
 	if !w.env.atLevel2() || !w.alive || w.session == 0 {
 		return
@@ -62,8 +63,8 @@ func (w *worker) sendStuck() {
 	w.sendCommand(c, w.boot(), func(fsm.Result) {})
 }
 
-// randomReleaseVerb returns whether, and why, the process hands a task back instead of running it. Some
-// tasks make every worker unwell.
+// randomReleaseVerb returns the reason for which the process releases a task instead of running it,
+// or "". Some tasks make every worker unhealthy.
 func (w *worker) randomReleaseVerb(t *fsm.Task) (verb string) {
 	switch {
 	case !w.env.atLevel2() || w.env.faultsOver || !w.env.cfg.kinds:
@@ -76,7 +77,7 @@ func (w *worker) randomReleaseVerb(t *fsm.Task) (verb string) {
 	return ""
 }
 
-// releaseItem is an item of a release.
+// releaseItem returns a job's item for a Release command.
 func (w *worker) releaseItem(j *job) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: j.task, Fence: j.fence}
 	switch j.verb {
@@ -88,8 +89,8 @@ func (w *worker) releaseItem(j *job) *fsmpb.Handback {
 	return h
 }
 
-// coverRelease counts what became of tasks that were handed back for a reason, and of workers
-// that said that they go.
+// coverRelease records the coverage of tasks that were released for a reason, or lost with a worker
+// that had announced its shutdown.
 func (env *simEnv) coverRelease(e fsm.Event, c *fsmpb.Command) {
 	switch {
 	case e.Cause == fsm.CauseCannot, e.Cause == fsm.CauseUnwell:
@@ -101,7 +102,7 @@ func (env *simEnv) coverRelease(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// coverStart counts starts in sessions that do not run everything.
+// coverStart records the coverage of starts, mainly in sessions that cannot run every task.
 func (env *simEnv) coverStart(e fsm.Event) {
 	if e.Kind != fsm.TaskAssigned {
 		return

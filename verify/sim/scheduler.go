@@ -9,14 +9,17 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// The leader's part of schedules, as careless as it may be. It looks again before it knows the
-// result of its last proposal, a new leader repeats the last proposal of the old one, and at times
-// an item is too early, has another version or skips a time that is no misfire.
+// This file simulates the leader's scheduler, which is as careless as a real one is allowed to be.
+// It checks again before it knows the result of its last proposal, and a new leader repeats the old
+// leader's last proposal. Some items are too early, have the wrong version, or skip a time that is
+// not a misfire.
 
-// misfireThreshold is how late a fire time may be to fire whatever the policy, by docs/guides/schedules.md.
+// misfireThreshold is how late a fire time may be and still fire regardless of the misfire policy
+// (docs/guides/schedules.md).
 const misfireThreshold = 30 * second
 
-// springGap is when the clocks of Berlin skip an hour. Every simulation begins shortly before.
+// springGap is the time at which the clocks in Berlin skip an hour. Every simulation starts shortly
+// before it.
 const springGap = epoch + 20*second
 
 // fireSchedules proposes the fire times that are due.
@@ -30,7 +33,7 @@ func (env *simEnv) fireSchedules() {
 			continue
 		}
 		now := env.stateTime()
-		if now-s.NextFire < misfireThreshold/2 && env.chance(0.02) { // refused, as it is no misfire yet
+		if now-s.NextFire < misfireThreshold/2 && env.chance(0.02) { // a skip that is rejected, because the time is not a misfire yet
 			repeatable = false
 			fire.Items = append(fire.Items, &fsmpb.FireItem{
 				Schedule: s.Name, SpecVersion: s.Version, FireTime: s.NextFire, NextFire: env.parsedRule(s).Next(s.NextFire), Skip: true,
@@ -41,7 +44,7 @@ func (env *simEnv) fireSchedules() {
 	if len(fire.Items) == 0 {
 		return
 	}
-	if repeatable { // later it could be a misfire
+	if repeatable { // an invalid skip is not repeated, because it could become a misfire later
 		env.leader.lastFire, env.leader.lastFireAt = fire, env.stateTime()
 	}
 	env.proposeFire(fire)
@@ -94,23 +97,23 @@ func (env *simEnv) parsedRule(s *fsm.Schedule) *model.Rule {
 	return rule
 }
 
-// firstTimeToFire returns the first nominal time, from the schedule's next on, that still
-// makes a task by the table of policies in docs/guides/schedules.md; 0: none does. It lists every
-// time that was missed, so that the policy can be read off its end.
+// firstTimeToFire returns the first nominal time, starting at the schedule's next, that still
+// creates a task according to the table of policies in docs/guides/schedules.md. It returns 0 if
+// there is none. It lists all missed times, and applies the policy to the end of that list.
 func firstTimeToFire(s *fsm.Schedule, rule *model.Rule, now int64) int64 {
 	var missed []int64
 	at := s.NextFire
 	for ; at != 0 && now-at > misfireThreshold; at = rule.Next(at) {
 		missed = append(missed, at)
 	}
-	caughtUp := 0 // how many of the newest missed times make a task
+	caughtUp := 0 // how many of the newest missed times create a task
 	switch s.Misfire {
 	case fsm.MisfireSkip:
 	case fsm.MisfireLast:
 		if onTime := at != 0 && at <= now; !onTime {
 			caughtUp = 1
 		}
-	case fsm.MisfireAll: // those that have made one since the last time on time count, too
+	case fsm.MisfireAll: // misfires that have created a task since the last punctual run count too
 		caughtUp = max(0, int(s.MaxMisfires)-int(s.CaughtUp))
 	}
 	if caughtUp == 0 || len(missed) == 0 {
@@ -119,7 +122,7 @@ func firstTimeToFire(s *fsm.Schedule, rule *model.Rule, now int64) int64 {
 	return missed[max(0, len(missed)-caughtUp)]
 }
 
-// coverFires counts what happened to fire times.
+// coverFires records the coverage of fire times.
 func (env *simEnv) coverFires(f *fsmpb.Fire, r model.Result) {
 	for i, item := range f.GetItems() {
 		at := item.GetFireTime()
@@ -135,7 +138,7 @@ func (env *simEnv) coverFires(f *fsmpb.Fire, r model.Result) {
 	}
 }
 
-// compareSchedules compares every schedule.
+// compareSchedules compares every schedule with the model.
 func (env *simEnv) compareSchedules() {
 	n := 0
 	for s := range env.table.SchedulesAfter("") {
@@ -152,7 +155,7 @@ func (env *simEnv) compareSchedules() {
 	}
 }
 
-// scheduleCommand returns a client's command about schedules.
+// scheduleCommand returns a random command for schedules.
 func (c *client) scheduleCommand() *fsmpb.Command {
 	env := c.env
 	name := fmt.Sprintf("s%d", env.rng.IntN(3))
@@ -181,7 +184,7 @@ func deleteScheduleCommand(name string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_DeleteSchedule{DeleteSchedule: &fsmpb.DeleteSchedule{Schedule: name}}}
 }
 
-// randomSchedule returns one of few schedules, so that the same one is often set again.
+// randomSchedule returns one of only a few definitions, so that the same one is often set again.
 func (c *client) randomSchedule(name string) *fsmpb.SetSchedule {
 	env := c.env
 	s := &fsmpb.SetSchedule{
@@ -207,7 +210,7 @@ func (c *client) randomSchedule(name string) *fsmpb.SetSchedule {
 	return s
 }
 
-// addRunOptions gives a schedule the options of feature level 4, at times.
+// addRunOptions gives a schedule random options of feature level 4.
 func (env *simEnv) addRunOptions(s *fsmpb.SetSchedule) {
 	if env.chance(0.3) {
 		s.Overlap = uint32(fsm.OverlapQueue)
@@ -226,7 +229,7 @@ func (env *simEnv) addRunOptions(s *fsmpb.SetSchedule) {
 	}
 }
 
-// coverRuns counts what happens to the tasks of schedules from feature level 4 on.
+// coverRuns records the coverage of schedules' tasks from feature level 4 on.
 func (env *simEnv) coverRuns(e fsm.Event, c *fsmpb.Command) {
 	t := e.Task
 	if t == nil || t.Extras == nil || t.Extras.Schedule == "" {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestSeeds plays a few seeds, one with a large batch; make seeds plays a thousand.
+// TestSeeds runs a few seeds, one of them with a large batch. "make seeds" runs a thousand.
 func TestSeeds(t *testing.T) {
 	for _, seed := range []uint64{1, 2, 3, largeSeedInterval / 2} {
 		if r := Run(seed, nil); r.Err != nil {
@@ -15,7 +15,8 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestRegressionSeeds plays the seeds in which the model once differed from the state machine.
+// TestRegressionSeeds runs seeds that have exposed differences between the model and the state
+// machine.
 func TestRegressionSeeds(t *testing.T) {
 	const foundAtLevel = 5
 	for scenario, seed := range map[string]uint64{
@@ -63,7 +64,7 @@ func TestRegressionSeedsAtLevel6(t *testing.T) {
 	}
 }
 
-// TestSeedIsDeterministic: a seed is one run, entry by entry.
+// A seed produces the same run every time, entry by entry.
 func TestSeedIsDeterministic(t *testing.T) {
 	var first, second strings.Builder
 	Run(3, &first)

@@ -8,23 +8,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Handlers that record steps and wait without a slot, and signals for them.
+// This file simulates handlers that record steps and wait without a slot, and the signals for them.
+// A handler records at most maxSteps steps, and then only tries to finish.
 
-const maxSteps = 4 // that a simulated handler records before it only wants to end
+const maxSteps = 4
 
 func (env *simEnv) hasSteps() bool { return env.cfg.steps && env.atLevel2() }
 
-// ackedStep is a step of which a worker was told that it is recorded.
+// ackedStep is a step whose recording was acknowledged to a worker.
 type ackedStep struct {
 	name  string
 	fence uint64
 	round uint32
 }
 
-// checkSteps checks that an attempt gets all steps that earlier ones have recorded (S23).
+// checkSteps checks that an attempt receives all the steps that earlier attempts have recorded
+// (S23).
 func (env *simEnv) checkSteps(t *fsm.Task) {
 	for _, r := range env.ackedSteps[t.ID] {
-		found := r.fence >= t.Fence || r.round != t.Steps().Round // the assignment may have been under way for long
+		// the assignment may have been delayed for a long time
+		found := r.fence >= t.Fence || r.round != t.Steps().Round
 		for _, s := range t.Steps().Done {
 			found = found || s.Kind == fsm.StepRun && s.Name == r.name
 		}
@@ -34,7 +37,7 @@ func (env *simEnv) checkSteps(t *fsm.Task) {
 	}
 }
 
-// runSteps lets an attempt record steps before it ends, or wait instead.
+// runSteps may make an attempt record steps before it finishes, or suspend instead of finishing.
 func (w *worker) runSteps(j *job, t *fsm.Task) {
 	w.env.checkSteps(t)
 	if w.env.hasSteps() && w.env.hasFeature(feature.Workflows) && w.steps && !j.isRelease() && w.env.chance(0.6) {
@@ -55,7 +58,8 @@ func (w *worker) runSteps(j *job, t *fsm.Task) {
 	})
 }
 
-// checkpoint sends a step of an attempt soon, and calls acknowledged if it is recorded.
+// checkpoint sends an attempt's step after a short delay, and calls acknowledged if the step is
+// recorded.
 func (w *worker) checkpoint(j *job, step *fsmpb.StepDone, acknowledged func()) {
 	step.Task, step.Fence = j.task, j.fence
 	c := &fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: w.name, Boot: j.boot, Items: []*fsmpb.StepDone{step}}}}
@@ -68,7 +72,8 @@ func (w *worker) checkpoint(j *job, step *fsmpb.StepDone, acknowledged func()) {
 	})
 }
 
-// randomWait draws what a handler waits for. Without an end only another task is, which ends by itself.
+// randomWait returns a random wait. Only a call has no timeout, because its child task finishes by
+// itself.
 func (w *worker) randomWait(name string) *fsmpb.Park {
 	p := &fsmpb.Park{Kind: uint32(fsm.StepSleep) + w.env.rng.Uint32N(3), Name: name, Patience: w.env.rng.Int64N(4 * second)}
 	switch fsm.StepKind(p.Kind) {
@@ -80,7 +85,8 @@ func (w *worker) randomWait(name string) *fsmpb.Park {
 	return p
 }
 
-// signalCommand sends something to a task that may wait for it.
+// signalCommand returns a signal for a task that may wait for it, or another command from
+// steerWorkflow.
 func (c *client) signalCommand() *fsmpb.Command {
 	s := &fsmpb.Signal{Task: c.randomTaskIDs()[0], Name: fmt.Sprint("s", c.env.rng.IntN(maxSteps)), Payload: fmt.Append(nil, c.env.rng.IntN(2))}
 	if c.env.hasFeature(feature.Workflows) {
@@ -89,7 +95,7 @@ func (c *client) signalCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 }
 
-// coverSteps counts what became of tasks that waited.
+// coverSteps records the coverage of suspended and woken tasks.
 func (env *simEnv) coverSteps(e fsm.Event) {
 	env.observeWorkflow(e)
 	switch {

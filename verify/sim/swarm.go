@@ -11,54 +11,55 @@ const (
 	minute      = 60 * second
 	hour        = 60 * minute
 
-	// epoch is the true time at the beginning of every simulation.
+	// epoch is the simulated time at which every simulation starts.
 	epoch = int64(1_806_195_580) * second // 2027-03-28 00:59:40 UTC; see springGap
 )
 
-// swarm is what a seed draws once: which faults there are, and how often.
+// swarm is the configuration that a seed selects at its start: which faults and features occur, and
+// how often. A rate is a probability.
 type swarm struct {
 	workers, clients int
-	duration         int64 // of the faulty part
+	duration         int64 // the length of the phase with faults
 
-	lossRate, duplicateRate float64 // of messages
-	maxDelay                int64   // longest ordinary delay of a message
-	lateRate                float64 // messages that take seconds
-	leaderCrashInterval     int64   // on average after; 0: never
+	lossRate, duplicateRate float64 // for each message
+	maxDelay                int64   // the longest ordinary delay of a message
+	lateRate                float64 // for each message: it is delayed by seconds
+	leaderCrashInterval     int64   // the mean time between crashes; 0: never
 	workerCrashInterval     int64
 	workerFreezeInterval    int64
 	clockJumps              bool
-	snapshotRate            float64 // of entries: the table is written and read again
-	lazyAssignRate          float64 // of free sessions: not assigned in this entry
-	staleReportRate         float64 // of reports: repeated later, or changed
+	snapshotRate            float64 // for each entry: the state is written to a snapshot and restored
+	lazyAssignRate          float64 // for each free session: an entry assigns nothing to it
+	staleReportRate         float64 // how often old reports are repeated, possibly with changes
 	limits, labels          bool
-	pullRate                float64 // of workers
+	pullRate                float64 // for each worker: it polls for tasks
 	shortTimeouts           bool
-	cancelRate              float64 // of clients' acts
+	cancelRate              float64 // for each client call: a cancel, kill or retry
 	smallRetention          bool
 	schedules               bool
-	schedulePolicies        uint32 // the policies that most schedules of this seed have
+	schedulePolicies        uint32 // selects the misfire and overlap policies of most schedules
 	unique                  bool
 	batches                 bool
 	parents                 bool
-	bulkRate                float64 // of clients' acts: sweeps and bulk retries
-	operatorRate            float64 // the same: drains and removals of workers
-	weights                 bool    // of the queues that a session serves
+	bulkRate                float64 // for each client call: a sweep or bulk retry
+	operatorRate            float64 // for each client call: a drain or removal of a worker
+	weights                 bool    // sessions give their queues different weights
 	ageing                  bool
 	broadcasts              bool
 	kinds                   bool    // not every worker runs every task
-	tokens                  bool    // some workers and clients have one
+	tokens                  bool    // some workers and clients use tokens
 	users                   bool    // see userSeedInterval
 	blobs                   bool    // see blobSeedInterval
 	steps                   bool    // handlers record steps, and wait
 	shares                  bool    // concurrency keys take turns
-	oldLevel                bool    // the table stays at feature level 1
-	resources               bool    // tasks need some, and workers have some
-	ordered                 bool    // queues are, at times
+	oldLevel                bool    // the run does not upgrade to the newest feature level
+	resources               bool    // tasks request resources, and workers have them
+	ordered                 bool    // queues are sometimes ordered
 	lengthLimits            bool    // queues limit their unfinished tasks
-	defaults                bool    // queues have options for their tasks
-	updateRate              float64 // of clients' acts
-	workflowHeavy           bool    // see tangle
-	largeVariant            int     // which of the things that one entry cannot do; 0: none
+	defaults                bool    // queues set default options for their tasks
+	updateRate              float64 // for each client call: an update
+	workflowHeavy           bool    // see enableWorkflowMix
+	largeVariant            int     // the variant of work that exceeds one entry; 0: none
 }
 
 func randomSwarm(r *rand.Rand) swarm {
@@ -89,7 +90,9 @@ func randomSwarm(r *rand.Rand) swarm {
 	}
 }
 
-// workflowSeedInterval is how often a seed has workflows meet all that they depend on. Independent draws rarely do.
+// workflowSeedInterval selects the seeds that combine workflows with all the features that they
+// interact with, which are one in this many. Independent random choices rarely produce that
+// combination.
 const workflowSeedInterval = 5
 
 func (s *swarm) enableWorkflowMix(r *rand.Rand) {
@@ -99,10 +102,11 @@ func (s *swarm) enableWorkflowMix(r *rand.Rand) {
 	s.duration += 20 * second
 }
 
-// crowdEvery is how often a seed has thousands of workers, for a short time.
+// crowdEvery selects the seeds that run thousands of workers for a short time, which are one in
+// this many.
 const crowdEvery = 500
 
 func (s *swarm) enableCrowd(r *rand.Rand) {
 	s.workers, s.duration = 1000+r.IntN(2000), 4*second
-	s.broadcasts = false // to thousands: a model that looks at every task is slow
+	s.broadcasts = false // the model scans every task, and would be too slow with thousands of targets
 }

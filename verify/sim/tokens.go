@@ -11,13 +11,14 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// Tokens: some workers and clients have one, the others the cluster key. Operators make, change,
-// renew and remove them while their holders are at work. The part of the edge is played here: it
-// looks up the token when a message is sent, so that it may have changed when that arrives.
+// tokenNames lists the tokens that some workers and clients use instead of the cluster key.
+// Operators create, change, renew and remove the tokens while they are in use. This file simulates
+// the API edge, which looks up a token when a message is sent, so the token may have changed by the
+// time the message arrives.
 
 var tokenNames = []string{"t0", "t1", "t2"}
 
-// changeTokens makes the tokens, and changes them again and again.
+// changeTokens creates the tokens, and then changes them periodically.
 func (env *simEnv) changeTokens() {
 	if !env.cfg.tokens {
 		return
@@ -50,7 +51,7 @@ func (env *simEnv) changeToken(name string) {
 		set.Revision = old.Revision
 		kept := old.Secrets[len(old.Secrets)-1]
 		if string(kept.ID[:]) == string(set.Secrets[0].Id) {
-			return // a new secret is a new one
+			return // a new secret must differ from the old one
 		}
 		set.Secrets = slices.Insert(set.Secrets, 0, &fsmpb.TokenSecret{
 			Id: kept.ID[:], Sum: kept.Sum[:], ClusterKey: kept.ClusterKey[:], Expires: env.stateTime() + env.rng.Int64N(10*second) + 1,
@@ -59,18 +60,19 @@ func (env *simEnv) changeToken(name string) {
 	if env.chance(0.2) {
 		set.Expires = env.stateTime() + env.rng.Int64N(20*second) + 1
 	}
-	set.Rate = uint32(env.index % 3) // not drawn: it changes nothing that happens in the table
+	set.Rate = uint32(env.index % 3) // not random, because the rate does not affect the state machine's decisions
 	if env.chance(0.1) {
 		set.Revision++
 	}
 	command := &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}}
 	env.propose(command, nil)
-	if env.chance(0.2) { // the answer was lost
+	if env.chance(0.2) { // a retry after a lost response
 		env.after(second/2, func() { env.propose(command, nil) })
 	}
 }
 
-// lookUpToken returns the token of a name, nil for none. ok is false if there is none of that name.
+// lookUpToken returns the token with the given name, or nil for an empty name. ok is false if the
+// token does not exist.
 func (env *simEnv) lookUpToken(name string) (t *fsm.Token, ok bool) {
 	if name == "" {
 		return nil, true
@@ -79,7 +81,7 @@ func (env *simEnv) lookUpToken(name string) (t *fsm.Token, ok bool) {
 	return t, t != nil
 }
 
-// stampToken puts a token into a command.
+// stampToken writes a token's number and revision into a command. t is nil for the cluster key.
 func stampToken(c *fsmpb.Command, t *fsm.Token) {
 	c.Token, c.TokenRevision = 0, 0
 	if t != nil {
@@ -87,8 +89,8 @@ func stampToken(c *fsmpb.Command, t *fsm.Token) {
 	}
 }
 
-// authorize signs a worker's command, or returns false: without a token, or with queues that it may not
-// work on, nobody is let in.
+// authorize stamps a worker's command with its token. It returns false if the token does not exist,
+// or may not work in the command's queues.
 func (w *worker) authorize(c *fsmpb.Command) bool {
 	t, ok := w.env.lookUpToken(w.token)
 	if !ok {
@@ -99,13 +101,13 @@ func (w *worker) authorize(c *fsmpb.Command) bool {
 		return false
 	}
 	stampToken(c, t)
-	if w.env.chance(0.3) && c.GetOpenSession() == nil { // what a session does names no revision
+	if w.env.chance(0.3) && c.GetOpenSession() == nil { // the commands of an open session need no revision
 		c.TokenRevision = 0
 	}
 	return true
 }
 
-// impersonateWorker sends a command about a worker with another one's token.
+// impersonateWorker sends a command on behalf of a worker, but with a random token.
 func (env *simEnv) impersonateWorker() {
 	victim, t := env.randomWorker(), env.table.Tokens().Named(tokenNames[env.rng.IntN(len(tokenNames))])
 	if t == nil || !victim.alive || !t.Rights.May("work", "b") {
@@ -118,7 +120,7 @@ func (env *simEnv) impersonateWorker() {
 			Worker: victim.name, Boot: "thief", Slots: 1, Takeover: true, Held: victim.heldFences(), Queues: []*fsmpb.QueueWeight{{Queue: "b", Weight: 1}},
 		}}}
 		if w := env.table.Worker(victim.name); w == nil || w.Token == 0 || w.Token == t.Number || env.table.Tokens().Numbered(w.Token) == nil {
-			return // it would be let in
+			return // the takeover would be allowed
 		}
 	case 1:
 		c = &fsmpb.Command{Kind: &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: victim.session}}}
@@ -134,7 +136,7 @@ func (env *simEnv) impersonateWorker() {
 	env.propose(c, nil)
 }
 
-// compareTokens compares every token.
+// compareTokens compares every token with the model.
 func (env *simEnv) compareTokens() {
 	var names []string
 	for t := range env.table.Tokens().All() {
@@ -156,7 +158,7 @@ func (env *simEnv) compareTokens() {
 	}
 }
 
-// coverToken counts what tokens did.
+// coverToken records the coverage of tokens.
 func (env *simEnv) coverToken(e fsm.Event, c *fsmpb.Command) {
 	switch {
 	case e.Kind == fsm.TokenExpired:
@@ -172,8 +174,8 @@ func (env *simEnv) coverToken(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// authenticate reports whether a client is let in. With another token than before it is another client,
-// though it has the same id and counts its calls from 1 again.
+// authenticate reports whether the client's token exists. If the token has a new number, the client
+// counts as a new client: it keeps its id, but numbers its calls from 1 again.
 func (c *client) authenticate() bool {
 	t, ok := c.env.lookUpToken(c.token)
 	if !ok {

@@ -13,17 +13,18 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-const twinsSeedInterval = 4 // seeds
+const twinsSeedInterval = 4 // one in this many seeds runs the twins
 
-// twinRun play the same commands on a table that keeps all records, and on one that archives them after a minute. Every
-// retry must get the same answer from both, and have the same effects (S54).
+// twinRun applies the same commands to one state machine that keeps all records, and to one that
+// archives them after a minute. Every retry must have the same result and the same effects in both
+// (S54).
 type twinRun struct {
 	env                *simEnv
 	keeping, archiving *fsm.Machine
 	archive            *archive
 	index              uint64
 	now                int64
-	lastTask           uint64 // the newest task
+	lastTask           uint64
 }
 
 func (env *simEnv) runTwins() {
@@ -45,7 +46,7 @@ func (env *simEnv) runTwins() {
 		}
 		run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{run.randomTaskID(), run.randomTaskID(), run.randomTaskID()}}}})
 		run.now += 2 * minute
-		for range 5 { // each removal can free other records
+		for range 5 { // each removal can make other records removable
 			run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
 		}
 		for range 8 {
@@ -62,7 +63,7 @@ func (run *twinRun) setRetention(m *fsm.Machine, d int64) {
 	run.apply(m, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "a", Settings: set}}})
 }
 
-// apply applies a command to one table.
+// apply applies a command to one state machine.
 func (run *twinRun) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result {
 	run.index++
 	done := m.Apply(run.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: run.now}, Commands: []*fsmpb.Command{proto.CloneOf(c)}})
@@ -77,11 +78,11 @@ func (run *twinRun) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result {
 
 func (run *twinRun) applyBoth(c *fsmpb.Command) fsm.Result { return run.applyEach(c, c) }
 
-// applyEach applies each table's form of a command, and compares the answers.
+// applyEach applies to each state machine its own form of a command, and compares the results.
 func (run *twinRun) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
 	run.now += millisecond
 	want, got := run.apply(run.keeping, keeping), run.apply(run.archiving, archiving)
-	if keeping.GetCancel() != nil || keeping.GetOpenBlob() != nil { // only the archive knows a finished task, or has a blob
+	if keeping.GetCancel() != nil || keeping.GetOpenBlob() != nil { // these results may differ, because a finished task or a blob may exist only in the archive
 		return want
 	}
 	if diff := model.DiffResult(ToModelResult(&got), ToModelResult(&want)); diff != "" {
@@ -90,7 +91,8 @@ func (run *twinRun) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
 	return want
 }
 
-// randomValue returns a small value, or uploads one for an attempt or a producer (nil).
+// randomValue returns an inline value, or uploads a blob and returns its reference. The upload is
+// for an attempt, or for a producer if attempt is nil.
 func (run *twinRun) randomValue(attempt *fsm.Task) (inline []byte, ref string) {
 	data := strconv.AppendInt(nil, run.env.rng.Int64N(20), 10)
 	if run.env.chance(0.6) {
@@ -115,7 +117,7 @@ func (run *twinRun) randomSpec(attempt *fsm.Task) *fsmpb.TaskSpec {
 	return s
 }
 
-// submit adds tasks with dependencies and callbacks, at times as a batch.
+// submit adds a batch of tasks with random dependencies and callbacks.
 func (run *twinRun) submit() {
 	s := new(fsmpb.Submit)
 	callback := []*fsmpb.TaskSpec{{Queue: "a"}}
@@ -136,7 +138,7 @@ func (run *twinRun) submit() {
 	run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}})
 }
 
-// runHandlers runs the handlers of the ready tasks, which must be the same in both tables.
+// runHandlers runs the handlers of the ready tasks, which must be the same in both state machines.
 func (run *twinRun) runHandlers() {
 	rng := run.env.rng
 	for _, t := range run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: 100}}}).Tasks {
@@ -185,7 +187,8 @@ func (run *twinRun) retry(id uint64) {
 	}
 }
 
-// compare compares a task and the bytes of its values, wherever they are.
+// compare compares a task in both state machines, and checks the bytes of its values. The task and
+// its values may be in the archive.
 func (run *twinRun) compare(id uint64) {
 	want, _ := run.keeping.Task(id)
 	got, _ := run.archive.find(run.archiving, id)
@@ -193,7 +196,7 @@ func (run *twinRun) compare(id uint64) {
 		failf("with an archive, task %d is lost (S54)", id)
 	}
 	converted := toModelTask(got)
-	converted.Retain = want.Retain // the only setting in which the tables differ
+	converted.Retain = want.Retain // the only setting in which the state machines differ
 	if diff := model.DiffTask(converted, toModelTask(want)); diff != "" {
 		failf("with an archive, task %d differs (S54): %s", id, diff)
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// updateCommand changes some tasks or those of a filter, or retries those of a filter.
+// updateCommand returns an update of random tasks, or a sweep that updates or retries the tasks of
+// a filter.
 func (c *client) updateCommand() *fsmpb.Command {
 	env := c.env
 	if env.chance(0.7) || env.cfg.largeVariant > 0 && env.chance(0.9) {
@@ -29,7 +30,7 @@ func (c *client) updateCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}}
 }
 
-// randomChange draws new options.
+// randomChange returns a change with random options.
 func (c *client) randomChange() *fsmpb.Change {
 	env, change := c.env, new(fsmpb.Change)
 	if env.chance(0.4) {
@@ -57,7 +58,7 @@ func (c *client) randomChange() *fsmpb.Change {
 	return change
 }
 
-// randomRetryChange is change for a retry.
+// randomRetryChange is randomChange for a retry, which may also change the payload.
 func (c *client) randomRetryChange() *fsmpb.Change {
 	change := c.randomChange()
 	if c.env.chance(0.5) {
@@ -69,7 +70,8 @@ func (c *client) randomRetryChange() *fsmpb.Change {
 	return change
 }
 
-// addOpaqueContent gives a task what the table only keeps, counts or hands on.
+// addOpaqueContent gives a task a random payload and trace context, which the state machine only
+// stores, measures or passes on.
 func (env *simEnv) addOpaqueContent(s *fsmpb.TaskSpec) {
 	if env.chance(0.3) {
 		s.Payload, s.ContentType = fmt.Append(nil, env.rng.Uint32()), []string{"text/plain", fsm.SealedType}[env.rng.IntN(2)]
@@ -79,7 +81,8 @@ func (env *simEnv) addOpaqueContent(s *fsmpb.TaskSpec) {
 	}
 }
 
-// changeSettings changes the queues' limits of length and their options for tasks, again and again.
+// changeSettings periodically changes the queues' length limits and their default options for
+// tasks.
 func (env *simEnv) changeSettings() {
 	env.every(6*second, func() {
 		set := new(fsmpb.QueueSettings)
@@ -104,7 +107,8 @@ func (env *simEnv) changeSettings() {
 	})
 }
 
-// undoCancellations now and then cancels a delayed task, and retries it with its start time.
+// undoCancellations periodically cancels a delayed task, and retries it with its original start
+// time.
 func (env *simEnv) undoCancellations() {
 	if env.targetLevel < feature.KeptStarts {
 		return

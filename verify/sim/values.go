@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Handlers that publish values and answer requests, and the callers that ask them.
+// This file simulates handlers that publish values and answer requests, and checks the answers.
 
-// publish lets an attempt publish values and answer requests, in any order and also twice.
+// publish makes an attempt publish values and answer requests, in any order and possibly twice.
 func (w *worker) publish(j *job, t *fsm.Task) {
 	env := w.env
 	for range env.rng.IntN(3) {
@@ -44,7 +44,7 @@ func (env *simEnv) checkAnswers(e fsm.Event) {
 			env.cover["request answered"]++
 		}
 	}
-	if t.Generation > 1 && len(env.answers[t.ID]) > 0 { // a retry from a signal drops those of its name with their answers
+	if t.Generation > 1 && len(env.answers[t.ID]) > 0 { // a retry from a signal drops the signals with that name, and their answers
 		env.answers[t.ID] = slices.DeleteFunc(env.answers[t.ID], func(a fsm.Step) bool {
 			return !fsm.HasReceived(t, a.Name, a.RequestID)
 		})

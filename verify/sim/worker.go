@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// worker is a name under which one process after another runs.
+// worker is a worker id, under which one process after another runs.
 type worker struct {
 	env       *simEnv
 	name      string
@@ -18,31 +18,31 @@ type worker struct {
 	labels    map[string]string
 	slots     int
 	pull      bool
-	token     string // its name; empty: it has the cluster key
-	steps     bool   // its processes know steps
+	token     string // the token's name; empty: the worker has the cluster key
+	steps     bool   // its processes support steps
 	resources []*fsmpb.Amount
 
 	boots       int
 	alive       bool
-	frozenUntil int64  // until then it does nothing
-	session     uint64 // as far as it knows
+	frozenUntil int64  // the process does nothing until this time
+	session     uint64 // the session that the process believes it has
 	pollSeq     uint64
-	jobs        []*job // what it has and whose outcome it has not seen, by arrival
-	reported    []*job // attempts that it no longer has, for repeated reports
+	jobs        []*job // its attempts whose outcome is not acknowledged yet, in order of arrival
+	reported    []*job // its past attempts, whose reports it may repeat
 }
 
-// job is one attempt at its worker.
+// job is a worker's record of one attempt.
 type job struct {
 	task, fence uint64
 	boot        string
 	program     string
-	suspension  *fsmpb.Failure // of the verb "park": only Park, Suspend or Restart is set
+	suspension  *fsmpb.Failure // for the verb "park"; only Park, Suspend or Restart is set
 	verb        string
 	digest      uint64
-	done        bool // it has ended and the report is not answered yet
+	done        bool // the handler has finished, but the report is not acknowledged yet
 }
 
-// isRelease reports whether it ends by handing the task back.
+// isRelease reports whether the job ends by releasing its task.
 func (j *job) isRelease() bool {
 	return j.verb == "release" || j.verb == "unwell" || j.verb == "cannot run"
 }
@@ -73,7 +73,8 @@ func newWorker(env *simEnv, name string) *worker {
 
 func (w *worker) boot() string { return fmt.Sprintf("%s-%d", w.name, w.boots) }
 
-// runInProcess runs do in the process with this boot id: not if that has died, and later if it is frozen.
+// runInProcess runs do in the process with the given boot id. It does nothing if that process has
+// died, and waits if the process is frozen.
 func (w *worker) runInProcess(boot string, do func()) {
 	switch {
 	case !w.alive || w.boot() != boot:
@@ -84,12 +85,13 @@ func (w *worker) runInProcess(boot string, do func()) {
 	}
 }
 
+// after runs do after d nanoseconds, unless the current process has died by then.
 func (w *worker) after(d int64, do func()) {
 	boot := w.boot()
 	w.env.after(d, func() { w.runInProcess(boot, do) })
 }
 
-// start begins the next process of the worker.
+// start starts the worker's next process.
 func (w *worker) start() {
 	if w.alive {
 		return
@@ -103,7 +105,7 @@ func (w *worker) start() {
 	}
 }
 
-// crash ends the process; another one comes, sooner or later.
+// crash kills the process, and schedules the start of the next one.
 func (w *worker) crash() {
 	if !w.alive {
 		return
@@ -126,11 +128,11 @@ func (w *worker) freeze() {
 	w.frozenUntil = w.env.now + w.env.rng.Int64N(30*second)
 }
 
-// attach opens the session and lists the attempts that the process has.
+// attach opens the session, and lists the attempts that the process holds.
 func (w *worker) attach() {
 	held := w.heldFences()
 	if w.env.chance(0.05) {
-		held = append(held, w.env.rng.Uint64N(50)) // one that it does not have
+		held = append(held, w.env.rng.Uint64N(50)) // a fencing token that the process does not hold
 	}
 	open := &fsmpb.OpenSession{
 		Worker: w.name, Boot: w.boot(), Labels: w.labels, Slots: uint32(w.slots), Ttl: sessionTTL, Held: held,
@@ -154,7 +156,7 @@ func (w *worker) attach() {
 	})
 }
 
-// heldFences lists what the process has.
+// heldFences lists the fencing tokens of the process's attempts.
 func (w *worker) heldFences() (held []uint64) {
 	for _, j := range w.jobs {
 		held = append(held, j.fence)
@@ -162,8 +164,8 @@ func (w *worker) heldFences() (held []uint64) {
 	return held
 }
 
-// shouldTakeOver reports whether the leader believes that an older process of the worker
-// is gone; at times it is wrong.
+// shouldTakeOver reports whether the leader believes that an older process of the worker is dead.
+// The belief is sometimes wrong.
 func (w *worker) shouldTakeOver() bool {
 	s := w.env.table.SessionOf(w.name)
 	return s == nil || w.env.now-w.env.leader.lastHeartbeats[s.ID] > 2*heartbeatInterval || w.env.chance(0.3)
@@ -183,7 +185,7 @@ func (w *worker) handleAttachResult(r fsm.Result) {
 	}
 }
 
-// sendCommand sends a command and takes the answer, if both arrive.
+// sendCommand sends a command, and calls onResult if both the command and its response arrive.
 func (w *worker) sendCommand(c *fsmpb.Command, boot string, onResult func(fsm.Result)) {
 	if !w.authorize(c) {
 		return
@@ -197,8 +199,8 @@ func (w *worker) sendCommand(c *fsmpb.Command, boot string, onResult func(fsm.Re
 	})
 }
 
-// sendHeartbeat sends a heartbeat; without a session it attaches again, and at times for
-// no reason, as when a stream breaks.
+// sendHeartbeat sends a heartbeat, and schedules the next. The process attaches again if its
+// session is gone, and sometimes without a reason, as when a stream breaks.
 func (w *worker) sendHeartbeat() {
 	session := w.session
 	w.env.send(func() {
@@ -222,7 +224,8 @@ func (w *worker) sendHeartbeat() {
 	w.after(heartbeatInterval, w.sendHeartbeat)
 }
 
-// poll asks for tasks, again under the same number when no answer came.
+// poll requests tasks, and schedules the next poll. It sometimes reuses the poll number, as after a
+// lost response.
 func (w *worker) poll() {
 	if w.session != 0 {
 		if !w.env.chance(0.3) {
@@ -244,7 +247,7 @@ func (w *worker) poll() {
 	w.after(200*millisecond+w.env.rng.Int64N(second), w.poll)
 }
 
-// receive takes assignments of this process that it does not know yet.
+// receive starts the assignments that are meant for this process and that it does not know yet.
 func (w *worker) receive(boot string, tasks []*fsm.Task) {
 	w.runInProcess(boot, func() {
 		for _, t := range tasks {
@@ -275,7 +278,7 @@ func (w *worker) receive(boot string, tasks []*fsm.Task) {
 				continue
 			}
 			d := w.randomDuration()
-			if t.Extras != nil && t.Extras.Target != nil && w.env.chance(0.2) && !w.env.faultsOver { // long enough for the worker to be gone
+			if t.Extras != nil && t.Extras.Target != nil && w.env.chance(0.2) && !w.env.faultsOver { // long enough for the worker to disappear during the attempt
 				d += w.env.rng.Int64N(15 * second)
 			}
 			w.after(d, func() { w.finish(j) })
@@ -283,7 +286,7 @@ func (w *worker) receive(boot string, tasks []*fsm.Task) {
 	})
 }
 
-// randomDuration is how long an attempt works: mostly shorter than its timeout.
+// randomDuration returns how long an attempt runs, which is usually less than its timeout.
 func (w *worker) randomDuration() int64 {
 	if w.env.chance(0.05) && !w.env.faultsOver {
 		return w.env.rng.Int64N(15 * second)
@@ -296,7 +299,7 @@ func (w *worker) knowsFence(fence uint64) bool {
 		slices.ContainsFunc(w.reported, func(j *job) bool { return j.fence == fence && j.boot == w.boot() })
 }
 
-// stop ends an attempt that is to stop; some handlers ignore it.
+// stop asks an attempt to stop. Some handlers ignore the request.
 func (w *worker) stop(fence uint64) {
 	w.after(w.env.rng.Int64N(second), func() {
 		for _, j := range w.jobs {
@@ -309,7 +312,7 @@ func (w *worker) stop(fence uint64) {
 	})
 }
 
-// finish reports how an attempt ended, until there is an answer.
+// finish reports an attempt's outcome repeatedly until it gets a response.
 func (w *worker) finish(j *job) {
 	if !slices.Contains(w.jobs, j) {
 		return
@@ -382,8 +385,8 @@ func (w *worker) reportCommand(batch []*job, boot string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: c}}
 }
 
-// repeatOldReport repeats an old report, perhaps as another process, with another verb or another
-// digest: it must have no effect.
+// repeatOldReport repeats an old report, possibly from another process, or with another verb or
+// digest. The repeat must have no effect.
 func (w *worker) repeatOldReport() {
 	if len(w.reported) == 0 {
 		return

@@ -11,16 +11,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Workflows of feature level 4, and what operators do to them. A handler has the steps e0, e1 and so on,
-// each with an effect, and between them it waits for several things at once.
+// This file simulates the workflows of feature level 4, and operators' actions on them. A handler
+// has the steps e0, e1 and so on, each with a side effect. Between them it waits for several things
+// concurrently.
 
 const (
-	maxEffects = 3  // of one handler
-	maxHistory = 10 // steps and waits, beyond which a handler only wants to end
-	maxDepth   = 2  // of calls
+	maxEffects = 3  // the number of effects of one handler
+	maxHistory = 10 // with this many steps and waits, a handler only tries to finish
+	maxDepth   = 2  // the maximum nesting of child tasks
 )
 
-// workPath names the work of a task, whichever task does it: a called task has that in its payload.
+// workPath identifies the work that a task does, even if another task takes it over. A child task
+// has its path in its payload.
 func workPath(t *fsm.Task) string {
 	if t.Extras != nil && t.Extras.Called && len(t.Payload) > 0 {
 		return fmt.Sprintf("%s#%d", t.Payload, t.Steps().Round)
@@ -28,7 +30,7 @@ func workPath(t *fsm.Task) string {
 	return fmt.Sprintf("%d#%d", t.ID, t.Steps().Round)
 }
 
-// runWorkflow plays one attempt of a handler.
+// runWorkflow simulates one attempt of a handler.
 func (w *worker) runWorkflow(j *job, t *fsm.Task) {
 	env, s := w.env, t.Steps()
 	if s.Len() >= maxHistory {
@@ -67,7 +69,8 @@ func (w *worker) runWorkflow(j *job, t *fsm.Task) {
 	}
 }
 
-// suspendHandler draws the state of a suspended handler, and reports on it that may overtake the suspension.
+// suspendHandler returns a random state for a suspended handler. It also schedules reports about
+// the handler, which may overtake the suspension.
 func (w *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
 	env := w.env
 	h := &fsmpb.SuspendedHandler{Kept: env.chance(0.7)}
@@ -88,7 +91,8 @@ func (w *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
 	return h
 }
 
-// maybeRateLimit plays the leader, which at times leaves out child tasks because of a token's rate limit.
+// maybeRateLimit simulates the leader, which sometimes defers child tasks because of a token's rate
+// limit. It usually returns nil.
 func (env *simEnv) maybeRateLimit() *fsmpb.Deferral {
 	if !env.hasFeature(feature.Admission) || env.chance(0.95) {
 		return nil
@@ -96,8 +100,8 @@ func (env *simEnv) maybeRateLimit() *fsmpb.Deferral {
 	return &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: 1 + env.rng.Int64N(second)}
 }
 
-// runNextEffect does the first step that is not recorded. No effect that was recorded may happen again,
-// neither in this task nor in another one that does the same work (S25).
+// runNextEffect runs the first step that is not recorded. A recorded effect must not happen again,
+// either in this task or in another task that does the same work (S25).
 func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 	env := w.env
 	for n := range maxEffects {
@@ -112,7 +116,7 @@ func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 			continue
 		}
 		effect := workPath(t) + " " + name
-		if fence := env.effects[effect]; fence != 0 && fence < t.Fence { // else the assignment was under way for long
+		if fence := env.effects[effect]; fence != 0 && fence < t.Fence { // a later fencing token means that this assignment was delayed
 			failf("effect %s was recorded under fence %d, and task %d repeats it under fence %d (S25)", effect, fence, t.ID, t.Fence)
 		}
 		concurrentFailures := uint32(j.fence % 3) // failures of other branches
@@ -125,7 +129,8 @@ func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 	}
 }
 
-// randomWaits draws what a handler waits for at once. Each ends by itself.
+// randomWaits returns several waits for a handler to open together. Each of them finishes
+// eventually.
 func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
 	env, path := w.env, workPath(t)
 	grouped := env.chance(0.4)
@@ -203,7 +208,8 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 }
 
-// randomSuspendedWithKey draws a suspended workflow that has a unique key, or children and a concurrency key; 0: there is none.
+// randomSuspendedWithKey returns a random suspended workflow that has a unique key, or has children
+// and a concurrency key. It returns 0 if there is none.
 func (env *simEnv) randomSuspendedWithKey() (id uint64) {
 	n := 0
 	for t := range env.table.TasksBefore(0) {
@@ -216,8 +222,8 @@ func (env *simEnv) randomSuspendedWithKey() (id uint64) {
 	return id
 }
 
-// replaceAndSignal may debounce a workflow that has just begun to wait for a signal, and then signal its key. Such
-// waits are too short for clients to do both by chance.
+// replaceAndSignal may debounce a workflow that has just started to wait for a signal, and then
+// signal its key. Such waits are too short for clients to do both by chance.
 func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	w, key := t.Steps().BlockingWait(), t.Extras.UniqueKey
 	if w == nil || w.Kind != fsm.StepSignal || key == "" || env.faultsOver || !env.hasFeature(feature.VersionSignals) || env.chance(0.5) {
@@ -228,7 +234,8 @@ func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{UniqueKey: key, Name: w.Name}}}, nil)
 }
 
-// disturbWorkflow moves a workflow or its child, retries its children without it, or signals it by its key.
+// disturbWorkflow returns a command that retries a workflow and its children in random order,
+// replaces it, signals it by its key, or moves it or one of its children.
 func (c *client) disturbWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 	env, ids := c.env, []uint64{t.ID}
 	for _, w := range t.Steps().Calls {
@@ -262,7 +269,8 @@ func (env *simEnv) checkInputs(e fsm.Event) {
 	}
 }
 
-// observeWorkflow notes the tasks that have steps or inputs, and counts what happens to them.
+// observeWorkflow checks a task's inputs and answers, tracks the tasks that have steps or inputs,
+// and records coverage.
 func (env *simEnv) observeWorkflow(e fsm.Event) {
 	env.checkInputs(e)
 	env.checkAnswers(e)
@@ -304,7 +312,7 @@ func (env *simEnv) observeWorkflow(e fsm.Event) {
 	}
 }
 
-// submitChildCopy is what the retry of an archived child submits.
+// submitChildCopy returns the submit with which an archived child task is retried.
 func (c *client) submitChildCopy() *fsmpb.Command {
 	place := &fsmpb.FanOutPlace{Caller: c.env.workflows[0], Group: "archived", Limit: 1}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "a", Kind: "k"}}, FanOut: place}}}

@@ -1,4 +1,4 @@
-// Command check checks a recorded history again.
+// Command check runs the checker again on the recorded history of one or more runs.
 //
 //	go run ./verify/checker/check DIR...
 package main

@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/rpc"
 )
 
-// serveAPI keeps the gRPC edge of a process open, except while its node is isolated, as
-// the binary does, until the process ends.
+// serveAPI runs the gRPC server of a process until the process exits. Like the real binary, it
+// closes the server while the node is isolated.
 func (m *master) serveAPI(proc *masterProcess, n *cluster.Node) {
 	var server *rpc.Server
 	closeServer := func() {
@@ -23,12 +23,13 @@ func (m *master) serveAPI(proc *masterProcess, n *cluster.Node) {
 		} else if server == nil {
 			listener, err := m.net.listen(m.apiHost, proc.apiBoot)
 			if err != nil {
-				return // the process has ended
+				return // the process has exited
 			}
 			cfg := rpc.DefaultConfig()
 			cfg.Logger, cfg.Negotiator = m.log, proc.gate
 			newServer := rpc.NewServer(n, cfg)
-			m.wg.Go(func() { _ = newServer.Serve(listener) }) // until it is closed, or the process's end closes the listener
+			// serves until it is closed, or the process's exit closes the listener
+			m.wg.Go(func() { _ = newServer.Serve(listener) })
 			server = newServer
 		}
 		select {

@@ -20,17 +20,18 @@ import (
 const (
 	// archiveSubmitter is the number of the submitter whose tasks are archived.
 	archiveSubmitter = 40
-	// shortRetention is how long the table keeps them.
+	// shortRetention is how long the state retains those tasks.
 	shortRetention = 2 * fsm.Second
 )
 
-// archivedTask is a task as retention removed it.
+// archivedTask is a task's record at the time when retention removed it.
 type archivedTask struct {
 	*fsm.Task
-	deleted bool // under journal.mu
+	deleted bool // guarded by journal.mu
 }
 
-// recordArchived keeps the whole record of a removed task. The event itself may have only a summary.
+// recordArchived stores the complete record of a removed task. The event itself may contain only a
+// summary.
 func (j *journal) recordArchived(v *fsm.Event) {
 	var reader fsm.RemovedReader
 	task, _, err := reader.Read(v.Removed())
@@ -48,7 +49,8 @@ func (j *journal) findArchived(id uint64) *fsm.Task {
 	return nil
 }
 
-// feedArchive submits tasks that soon leave the table, and deletes some of them from the archive.
+// feedArchive submits tasks that retention soon moves to the archive, and deletes some of them
+// there.
 func (c *submitter) feedArchive(ctx context.Context) {
 	set := &fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{Archive: new(uint32(fsm.ArchiveAll))}}
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 12*time.Second)) == nil {
@@ -65,8 +67,8 @@ func (c *submitter) feedArchive(ctx context.Context) {
 	}
 }
 
-// submitShortLived submits a task that runs, and one that expires. They do not count as acknowledged, because other
-// callers expect to find acknowledged tasks in the table.
+// submitShortLived submits one task that runs, and one that expires. They are not recorded as
+// acknowledged, because other callers expect to find acknowledged tasks in the state.
 func (c *submitter) submitShortLived(ctx context.Context) {
 	specs := []*fsmpb.TaskSpec{{}, {Require: []*fsmpb.Label{{Key: "no", Value: "worker"}}, ExpiresIn: fsm.Second}}
 	for i, s := range specs {
@@ -80,7 +82,8 @@ func (c *submitter) submitShortLived(ctx context.Context) {
 	}
 }
 
-// hasArchive is false for a cluster that has formed at feature level 1, because a member was silent.
+// hasArchive reports whether there is a leader and its archive is enabled. It is not enabled in a
+// cluster that formed at feature level 1 because a member was unresponsive.
 func (env *simEnv) hasArchive() bool {
 	n := env.leaderNode()
 	return n != nil && n.ArchiveStats().Retain > 0
@@ -100,8 +103,9 @@ func (c *submitter) deleteArchived(ctx context.Context) {
 	c.reached("archived task deleted")
 }
 
-// tearArchive cuts off half of the newest file of successes. That is worse than a power cut, which spares what
-// was synced, so only one master suffers it, and never a master that is alone.
+// tearArchive truncates the newest archive file of succeeded tasks to half its size. That is worse
+// than a power cut, which preserves synced data. It therefore happens to only one master, and never
+// in a cluster of one.
 func (m *master) tearArchive(dir string) error {
 	paths, err := filepath.Glob(filepath.Join(dir, "archive", "*", "succeeded-*.tasks"))
 	if len(paths) == 0 {
@@ -116,8 +120,8 @@ func (m *master) tearArchive(dir string) error {
 	return os.Truncate(newest, info.Size()/2)
 }
 
-// checkArchives checks that all archives come to have the same tasks: every task that retention has removed and
-// nobody has deleted, once and unchanged (S33).
+// checkArchives checks that all archives converge to the same tasks. Every task that retention has
+// removed and that was not deleted must appear exactly once, unchanged (S33).
 func (env *simEnv) checkArchives() {
 	var lost bool
 	var err error
@@ -158,7 +162,8 @@ func (env *simEnv) compareArchives() (lost bool, err error) {
 	return len(first) > 0, nil
 }
 
-// countArchiveLosses counts the faults that take records from a master. Those of a minority must lose no task.
+// countArchiveLosses counts the faults that can destroy a master's archived records. While their
+// number is a minority of the masters, no task may be lost.
 func (env *simEnv) countArchiveLosses() (n uint64) {
 	env.mu.Lock()
 	defer env.mu.Unlock()
@@ -168,8 +173,9 @@ func (env *simEnv) countArchiveLosses() (n uint64) {
 	return n
 }
 
-// missingFromArchive checks the whole contents of one archive, and returns the tasks that it lacks. Each of them must be
-// older than all that it has of their series, unless it reports a hole.
+// missingFromArchive checks the complete contents of one archive, and returns the tasks that it is
+// missing. Each of them must be older than all the archive's tasks of the same series, unless the
+// archive reports a hole.
 func (j *journal) missingFromArchive(found archive.SearchResult, stats archive.Stats) (ids []uint64, err error) {
 	have := make(map[uint64]*fsm.Task)
 	for _, r := range found.Records {

@@ -18,16 +18,17 @@ import (
 const (
 	// The numbers of the submitters that produce and run tasks with blobs.
 	blobProducer, blobWorker = 44, 45
-	// blobQueue has these tasks, all of which must finish (L1).
+	// blobQueue is the queue of the tasks with blobs, all of which must finish (L1).
 	blobQueue = "blobs"
 )
 
-// feedBlobs submits tasks whose payloads are blobs, with little room for them. The model replays the log.
+// feedBlobs submits tasks whose payloads are blobs, with a low limit on blobs. The model checks the
+// outcomes when it replays the log.
 func (c *submitter) feedBlobs(ctx context.Context) {
 	limit := &fsmpb.SetRetention{BlobBytes: new(uint64(4 * fsm.BlobChunk))}
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 8*time.Second)) == nil {
 		switch {
-		case !c.hasArchive(): // and so the feature level of blobs
+		case !c.hasArchive(): // the archive implies the feature level of blobs
 		case limit != nil:
 			c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
 			limit = nil
@@ -42,7 +43,8 @@ func (c *submitter) feedBlobs(ctx context.Context) {
 	}
 }
 
-// workOnBlobs polls for those tasks, and completes them with blobs. Between two polls it checks one of the masters.
+// workOnBlobs polls for the tasks of blobQueue, and completes them with blobs as results. Between
+// polls it checks the blobs of a random master.
 func (c *submitter) workOnBlobs(ctx context.Context) {
 	hello := leader.Hello{Worker: c.name, Boot: "b", Queues: []fsm.QueueWeight{{Queue: blobQueue, Weight: 1}}, Slots: 2, TTL: sessionTTL, Blobs: true}
 	for seq := uint64(1); sleep(ctx, c.randomDuration(c.rng, 4*time.Second)) == nil; seq++ {
@@ -64,8 +66,8 @@ func (c *submitter) workOnBlobs(ctx context.Context) {
 	}
 }
 
-// uploadBlob returns the reference of a value, even if its upload has failed. It pauses between chunks, so that
-// faults and snapshots find uploads in progress.
+// uploadBlob uploads a random value, and returns its reference even if the upload fails. It pauses
+// between chunks, so that faults and snapshots happen during uploads.
 func (c *submitter) uploadBlob(ctx context.Context, task, fence uint64) string {
 	data := fmt.Appendf(nil, "%03d", c.rng.IntN(30))
 	if c.rng.IntN(6) == 0 {
@@ -87,7 +89,7 @@ func (c *submitter) uploadBlob(ctx context.Context, task, fence uint64) string {
 
 func blobRef(data []byte) string { return fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)) }
 
-// checkBlobs checks S49 in the master's own state, if it is up.
+// checkBlobs runs auditBlobs on the master's own state, if the master is running (S49).
 func (m *master) checkBlobs(ctx context.Context) {
 	n, dead := m.runningNode()
 	if n == nil {
@@ -96,7 +98,7 @@ func (m *master) checkBlobs(ctx context.Context) {
 	var problem error
 	_, err := n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(state *fsm.Machine) { problem = m.auditBlobs(state) })
 	select {
-	case <-dead: // its files are gone
+	case <-dead: // the process has exited, and its files are gone
 	default:
 		if err == nil && problem != nil {
 			m.failf("%s: %v (S49)", masterName(m.index), problem)
@@ -104,7 +106,8 @@ func (m *master) checkBlobs(ctx context.Context) {
 	}
 }
 
-// auditBlobs reads every blob, and looks for its owner. No staged task of this simulator has a blob.
+// auditBlobs checks the bytes of every blob, and that each has an owner or a deadline. It ignores
+// staged tasks, which have no blobs in this simulator.
 func (env *simEnv) auditBlobs(m *fsm.Machine) error {
 	referenced, fences := make(map[string]bool), make(map[uint64]bool)
 	for t := range m.Find(&fsmpb.TaskFilter{Queue: blobQueue}, 0) {
@@ -113,7 +116,8 @@ func (env *simEnv) auditBlobs(m *fsm.Machine) error {
 			referenced[ref] = true
 		}
 	}
-	// An entry without commands can pass a deadline. A tick must then be due immediately, and otherwise by the deadline.
+	// An entry without commands can advance the time past a blob's deadline. A tick must then be
+	// due immediately. Otherwise a tick must be due by the deadline.
 	_, _, stateTime := m.Position()
 	due := m.NextDue()
 	for b := range m.Blobs {

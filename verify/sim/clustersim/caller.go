@@ -11,17 +11,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// caller calls masters as a client of their API does: requests and answers may be lost, and
-// requests may arrive twice.
+// caller calls masters as an API client does. Requests and responses may be lost, and requests may
+// arrive twice.
 type caller struct {
 	*simEnv
 	name        string
 	rng         *rand.Rand
-	unreachable atomic.Uint64 // bit i: it does not reach master i
-	leader      int           // believed to lead
-	host        *host         // of a program, whose calls go through the network; or nil
+	unreachable atomic.Uint64 // bit i is set if the caller cannot reach master i
+	leader      int           // the master that it believes to be the leader
+	host        *host         // set for an SDK user, whose calls go through the simulated network
 
-	avoided      int // the master that it does not call until avoidedUntil
+	avoided      int // a master that it does not call until avoidedUntil
 	avoidedUntil time.Time
 }
 
@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	errDown = errors.New("connection refused") // certainly not carried out
+	errDown = errors.New("connection refused") // the call certainly had no effect
 	errLost = errors.New("no answer")
 )
 
@@ -39,13 +39,14 @@ func newCaller(env *simEnv, name string, seed uint64) *caller {
 	return &caller{simEnv: env, name: name, rng: env.newRand(seed)}
 }
 
-// faultChance is true with probability p, as long as faults occur.
+// faultChance returns true with probability p, until the faults stop.
 func (c *caller) faultChance(p float64) bool { return c.rng.Float64() < p && !c.faultsOver.Load() }
 
-// canReach reports whether there is a way to a master.
+// canReach reports whether the caller can reach master i.
 func (c *caller) canReach(i int) bool { return c.unreachable.Load()&(1<<i) == 0 }
 
-// setUnreachable leaves it with the masters whose bits are not set.
+// setUnreachable partitions the caller from the masters whose bits are set in mask, and reconnects
+// it to the others.
 func (c *caller) setUnreachable(mask uint64) {
 	c.unreachable.Store(mask)
 	if c.host == nil {
@@ -58,7 +59,8 @@ func (c *caller) setUnreachable(mask uint64) {
 	}
 }
 
-// transmit delays or loses one message.
+// transmit simulates one message to or from master i. It delays the message, or loses it and waits
+// until ctx is done.
 func (c *caller) transmit(ctx context.Context, i int) error {
 	if !c.canReach(i) || c.faultChance(c.swarm.callLossRate) {
 		c.reached("call lost")
@@ -68,7 +70,7 @@ func (c *caller) transmit(ctx context.Context, i int) error {
 	return sleep(ctx, c.swarm.latency+c.randomDuration(c.rng, c.swarm.jitter))
 }
 
-// callMaster runs f at master i, as a call over the network.
+// callMaster runs f on master i, as a call over an unreliable network.
 func callMaster[T any](ctx context.Context, c *caller, i int, f func(context.Context, *cluster.Node) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -103,7 +105,8 @@ func callMaster[T any](ctx context.Context, c *caller, i int, f func(context.Con
 	return v, err
 }
 
-// switchMaster selects another master after a failed call.
+// switchMaster selects another master after a failed call. It follows a redirect, and otherwise
+// picks one at random.
 func (c *caller) switchMaster(err error) {
 	if notLeader, ok := errors.AsType[*leader.NotLeaderError](err); ok && notLeader.Leader.Name != "" {
 		for i := range c.masters {
@@ -118,10 +121,10 @@ func (c *caller) switchMaster(err error) {
 	}
 }
 
-// avoids reports whether it does not call master i for now.
+// avoids reports whether the caller currently does not call master i.
 func (c *caller) avoids(i int) bool { return i == c.avoided && time.Now().Before(c.avoidedUntil) }
 
-// sleep waits d, or returns the context's error.
+// sleep waits for d, or returns the context's error.
 func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -17,7 +17,7 @@ type conn struct {
 
 var _ net.Conn = (*conn)(nil)
 
-// reset ends both directions at both ends; with net.mu held.
+// reset aborts both directions of the connection at both ends. The caller must hold net.mu.
 func (c *conn) reset() {
 	c.in.closeWrite(syscall.ECONNRESET)
 	c.out.closeWrite(syscall.ECONNRESET)
@@ -35,14 +35,14 @@ func (c *conn) Write(b []byte) (int, error) {
 	case c.in.readClosed:
 		return 0, net.ErrClosed
 	case c.out.writeClosed || c.out.readClosed && !c.out.link.cut && !c.remote.poweredOff:
-		c.in.reset() // readers must see it, too, or gRPC would use a dead connection for ever
+		c.in.reset() // readers must fail too, or gRPC would keep using a dead connection
 		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
 	}
 	c.out.send(chunk{data: append([]byte(nil), b...)})
 	return len(b), nil
 }
 
-// Close implements net.Conn: the other end reads what was sent, and then the end.
+// Close implements net.Conn. The other end reads the data that was sent, and then EOF.
 func (c *conn) Close() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
@@ -68,27 +68,27 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// pipe is one direction of a connection; net.mu guards it.
+// pipe is one direction of a connection. net.mu guards it.
 type pipe struct {
 	net             *network
 	link            *link
 	queue           []chunk
 	wakeup          chan struct{}
 	deadline        time.Time
-	writeClosed     bool // the last chunk is the end
-	readClosed      bool // it is no longer read
-	carriesSnapshot bool // one is sent
-	wasReset        bool // this end knows that the connection was reset
+	writeClosed     bool // the last chunk carries EOF or an error
+	readClosed      bool // the reader has closed the pipe
+	carriesSnapshot bool // a snapshot is being sent
+	wasReset        bool // the reader knows that the connection was reset
 }
 
-// chunk is what was written by one call, or the end.
+// chunk is the data of one write, or the error that ends the stream.
 type chunk struct {
 	arrival time.Time
 	data    []byte
 	err     error
 }
 
-// newPipe opens one; with net.mu held.
+// newPipe opens a pipe on a link. The caller must hold net.mu.
 func newPipe(n *network, l *link) *pipe {
 	p := &pipe{net: n, link: l, wakeup: make(chan struct{}, 1)}
 	l.pipes[p] = struct{}{}
@@ -119,7 +119,7 @@ func (p *pipe) send(c chunk) {
 	}
 }
 
-// closeWrite sends the end behind what was sent.
+// closeWrite queues err behind the data that was already sent.
 func (p *pipe) closeWrite(err error) {
 	if !p.writeClosed {
 		p.writeClosed = true
@@ -127,20 +127,20 @@ func (p *pipe) closeWrite(err error) {
 	}
 }
 
-// closeRead is the end of reading.
+// closeRead closes the reading side, and discards unread data.
 func (p *pipe) closeRead() {
 	p.readClosed, p.queue = true, nil
 	delete(p.link.pipes, p)
 	p.wake()
 }
 
-// reset makes reads fail because the connection is gone, whatever state the link is in.
+// reset makes reads fail with ECONNRESET, regardless of the state of the link.
 func (p *pipe) reset() {
 	p.wasReset = true
 	p.wake()
 }
 
-// resend moves what was held up to the time at which it is sent again.
+// resend simulates a retransmission, so that no queued chunk arrives before the given time.
 func (p *pipe) resend(at time.Time) {
 	for i := range p.queue {
 		if p.queue[i].arrival.Before(at) {
@@ -150,7 +150,8 @@ func (p *pipe) resend(at time.Time) {
 	p.wake()
 }
 
-// dropInFlight lets the end overtake what was sent.
+// dropInFlight discards all chunks but the last, which is the error, and lets that arrive
+// immediately.
 func (p *pipe) dropInFlight() {
 	if n := len(p.queue); n > 0 {
 		p.queue = p.queue[n-1:]
@@ -178,7 +179,8 @@ func (p *pipe) read(b []byte) (int, error) {
 	}
 }
 
-// tryRead reads what has arrived, or returns how long to wait; 0: until the bell rings.
+// tryRead reads the data that has arrived, or returns how long to wait. A wait of 0 means until the
+// next wakeup.
 func (p *pipe) tryRead(b []byte) (n int, wait time.Duration, err error) {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
@@ -214,6 +216,6 @@ func (p *pipe) tryRead(b []byte) (n int, wait time.Duration, err error) {
 	return n, wait, nil
 }
 
-// isBlocked reports whether the link lets nothing arrive. A reset by this host's own side
-// needs no link.
+// isBlocked reports whether the link lets nothing arrive. A reset by the reader's own host does not
+// depend on the link.
 func (p *pipe) isBlocked() bool { return p.link.cut }

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// killForDamage ends the master's process and returns its disk, and where the next process
-// will look for one; ok is false when none runs.
+// killForDamage kills the master's process. It returns the intact copy of its disk, and a new
+// directory in which the caller can prepare a damaged one. ok is false if no process is running.
 func (m *master) killForDamage() (intact diskCopy, damagedDir string, ok bool) {
 	intact, ok = m.terminate(false)
 	if !ok {
@@ -24,10 +24,11 @@ func (m *master) killForDamage() (intact diskCopy, damagedDir string, ok bool) {
 	return intact, m.nextDataDir(), true
 }
 
-// corruptLog changes a bit of the log of a master that may not rejoin by itself, so any number of masters
-// can suffer it at once. The master must refuse to start from it; then it gets its own disk back.
+// corruptLog flips a bit in the master's log, and restarts the master with automatic rejoining
+// disabled, so any number of masters can have this fault at the same time. The master must refuse
+// to start, and then gets its intact disk back.
 func (m *master) corruptLog(rng *rand.Rand) {
-	if m.hasBitRot.Load() { // the same bit could flip back
+	if m.hasBitRot.Load() { // a second flip could undo the first
 		return
 	}
 	intact, damagedDir, ok := m.killForDamage()
@@ -35,7 +36,7 @@ func (m *master) corruptLog(rng *rand.Rand) {
 		return
 	}
 	nextDisk := intact
-	if intact.intactDir == "" { // else it has damage already
+	if intact.intactDir == "" { // otherwise the disk is already damaged
 		err := os.CopyFS(damagedDir, os.DirFS(intact.dir))
 		done := false
 		if err == nil {
@@ -51,10 +52,10 @@ func (m *master) corruptLog(rng *rand.Rand) {
 	m.runLater(m.randomDuration(rng, time.Second), func() { m.start(nextDisk) })
 }
 
-// loseDisk takes the master's disk away. Only one master at a time: what two of three have lost is
-// lost for good. A process that finds an empty disk must not take part, since it would vote in the
-// place of one that knew more. It gets its own disk back when it has refused, or is told to join
-// as a new member.
+// loseDisk replaces the master's disk with an empty one. It affects one master at a time, because
+// data that two of three masters lose is lost permanently. A process with an empty disk must not
+// take part in the cluster, because it would vote in place of a member that knew more. The process
+// either refuses to start and gets its old disk back, or is told to join as a new member.
 func (m *master) loseDisk(rng *rand.Rand) {
 	leader := m.leaderNode()
 	if leader == nil || !m.diskLossVictim.CompareAndSwap(nil, m) {
@@ -81,9 +82,10 @@ func (m *master) loseDisk(rng *rand.Rand) {
 	})
 }
 
-// removeAndRejoin makes the leader remove a working member, which may be the leader itself. The member's
-// process ends for that, and its machine joins again with an empty disk, as a new member. Only one
-// at a time, and not while a disk is lost: the others must be a majority.
+// removeAndRejoin makes the leader remove a healthy member, which may be the leader itself. The
+// member's process then exits, and its machine joins again as a new member with an empty disk. It
+// affects one master at a time, and none while a disk is lost, because the others must form a
+// quorum.
 func (m *master) removeAndRejoin() {
 	leader := m.leaderNode()
 	if leader == nil || !m.diskLossVictim.CompareAndSwap(nil, m) {
@@ -115,9 +117,9 @@ func (m *master) removeAndRejoin() {
 	})
 }
 
-// removeMember asks the current leader, repeatedly, until the member with that id is removed or
-// the removal is refused. If a leader that was about to remove it is lost, its change may be lost
-// or not: a refusal after that is not final.
+// removeMember asks the current leader repeatedly to remove the member with the given id, until
+// that is done or rejected. Only a rejection of the first request is final, because a failed
+// leader's earlier change may or may not have been committed.
 func (m *master) removeMember(id string) (rejection error, ok bool) {
 	requested := false
 	ok = m.waitUntil(replaceTimeout, func() bool {
@@ -126,7 +128,7 @@ func (m *master) removeMember(id string) (rejection error, ok bool) {
 			return false
 		}
 		if current := m.serverID(n); current != id {
-			return current != "" // it is a new member already
+			return current != "" // it has already rejoined as a new member
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		defer cancel()
@@ -140,10 +142,12 @@ func (m *master) removeMember(id string) (rejection error, ok bool) {
 	return rejection, ok
 }
 
-// replaceTimeout is more than faults last: nothing else may keep a majority from it.
+// replaceTimeout is longer than the phase with faults, and only faults may prevent a quorum from
+// replacing a member.
 const replaceTimeout = 10 * time.Minute
 
-// serverID returns the master's id as another knows it, "" if it has no vote.
+// serverID returns the master's server id according to the node n, or "" if the master is not a
+// voter.
 func (m *master) serverID(n *cluster.Node) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
@@ -155,7 +159,7 @@ func (m *master) serverID(n *cluster.Node) string {
 	return ""
 }
 
-// wasReplaced reports whether the master votes under another id.
+// wasReplaced reports whether the master is a voter with an id other than old.
 func (m *master) wasReplaced(old string) bool {
 	n := m.leaderNode()
 	if n == nil {
@@ -165,7 +169,7 @@ func (m *master) wasReplaced(old string) bool {
 	return id != "" && id != old
 }
 
-// requestJoin asks every master to add a new member, until the leader answers.
+// requestJoin asks each of the other masters to add a new member, until the leader responds.
 func (m *master) requestJoin(ctx context.Context, _ []string, j cluster.Joiner) (cluster.Admission, error) {
 	for {
 		for _, o := range m.masters {

@@ -17,30 +17,31 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// disk simulates the disk of one master's process, on real files in memory: writes take virtual
-// time, it can hang, fail and be full, and it knows what a power cut would lose.
+// disk simulates the disk of one master process, on top of real files in memory. Writes take
+// virtual time. The disk can hang, fail and be full, and it tracks the data that a power cut would
+// lose.
 type disk struct {
 	dir         string
-	dead        chan struct{} // closed at the end of its process
-	rng         *rand.Rand    // under mu
-	maxSyncTime time.Duration // a sync, at most
+	dead        chan struct{} // closed when its process exits
+	rng         *rand.Rand    // guarded by mu
+	maxSyncTime time.Duration
 
-	onHangTooLong func() // its process goes on although a write has hung for maxHangTime
+	onHangTooLong func() // called if the process survives a write that has hung for more than maxHangTime
 
 	mu             sync.Mutex
-	hangUntil      time.Time     // writes that begin before wait until then
+	hangUntil      time.Time     // writes that start before this time wait until then
 	delay          time.Duration // added to every durable write
-	hasHung        bool          // it was so once
+	hasHung        bool          // the disk has hung at some time
 	broken         bool          // every write fails
 	full           bool          // every write fails, and no space is free
 	low            bool          // no space is free, but writes succeed
-	flipped        bool          // a bit of the log is wrong
+	flipped        bool          // a bit of the log is flipped
 	unsynced       []unsyncedWrite
-	hasDurableDir  bool // those that are durable are known: see durable
-	lostDirEntries bool // a power cut took names away
+	hasDurableDir  bool // durableDir is valid
+	lostDirEntries bool // a power cut has lost unsynced directory entries
 }
 
-// unsyncedWrite is a write that is not durable.
+// unsyncedWrite records a write that is not durable yet, with the bytes that it overwrote.
 type unsyncedWrite struct {
 	file   os.FileInfo
 	offset int64
@@ -51,10 +52,11 @@ func newDisk(dir string, rng *rand.Rand, maxSyncTime time.Duration) *disk {
 	return &disk{dir: dir, dead: make(chan struct{}), rng: rng, maxSyncTime: maxSyncTime}
 }
 
-// maxHangTime is for how long a process may wait for its disk: half a minute, and a look.
+// maxHangTime is how long a process may wait for a hung disk before it must exit. It is half a
+// minute, plus the time to notice.
 const maxHangTime = 33 * time.Second
 
-// beforeWrite is in front of every durable write.
+// beforeWrite runs before every durable write, and injects the disk's delays and errors.
 func (d *disk) beforeWrite() error {
 	d.mu.Lock()
 	wait := max(time.Until(d.hangUntil), 0) + d.delay
@@ -76,7 +78,7 @@ func (d *disk) beforeWrite() error {
 	return nil
 }
 
-// waitForSync takes the time of a sync.
+// waitForSync simulates the duration of a sync.
 func (d *disk) waitForSync() {
 	d.mu.Lock()
 	wait := max(time.Until(d.hangUntil), time.Duration(d.rng.Int64N(int64(d.maxSyncTime)+1)))
@@ -84,7 +86,7 @@ func (d *disk) waitForSync() {
 	d.sleep(wait)
 }
 
-// sleep waits, for as long as the process runs.
+// sleep waits for the given time, or until the process exits.
 func (d *disk) sleep(wait time.Duration) {
 	if wait <= 0 {
 		return
@@ -97,8 +99,8 @@ func (d *disk) sleep(wait time.Duration) {
 	}
 }
 
-// isDead reports whether the process has ended. Its goroutines may still run, but have no effect:
-// the disk was copied.
+// isDead reports whether the process has exited. Its goroutines may still run, but they have no
+// effect, because the disk has been copied.
 func (d *disk) isDead() bool {
 	select {
 	case <-d.dead:
@@ -108,11 +110,11 @@ func (d *disk) isDead() bool {
 	}
 }
 
-// durableDir is the directory with the names that the log's files durably have: links to
-// them, so that also what was renamed or removed since is there.
+// durableDir returns the directory that holds the durable directory entries of the log. They are
+// hard links, so they include files that were renamed or removed after the last sync.
 func (d *disk) durableDir() string { return d.dir + ".durable" }
 
-// SyncingNames implements wal.Disk: when it returns nil, the names are durable.
+// SyncingNames implements wal.Disk. When it returns nil, the directory's entries are durable.
 func (d *disk) SyncingNames(dir string) error {
 	d.waitForSync()
 	d.mu.Lock()
@@ -123,14 +125,14 @@ func (d *disk) SyncingNames(dir string) error {
 	return d.syncDirLocked(dir)
 }
 
-// syncDirLocked makes the names durable that there are now; with mu held.
+// syncDirLocked records the current entries of dir as durable. The caller must hold d.mu.
 func (d *disk) syncDirLocked(dir string) error {
 	err := errors.Join(os.RemoveAll(d.durableDir()), os.Mkdir(d.durableDir(), 0o700))
 	files, listErr := os.ReadDir(dir)
 	err = errors.Join(err, listErr)
 	for _, f := range files {
 		linkErr := os.Link(filepath.Join(dir, f.Name()), filepath.Join(d.durableDir(), f.Name()))
-		if !errors.Is(linkErr, os.ErrNotExist) { // a spare, renamed or made again just now
+		if !errors.Is(linkErr, os.ErrNotExist) { // a spare file may have just been renamed or recreated
 			err = errors.Join(err, linkErr)
 		}
 	}
@@ -154,10 +156,10 @@ func (d *disk) Writing(f *os.File, b []byte, at int64) error {
 	if d.hasDurableDir || d.isDead() {
 		return nil
 	}
-	return d.syncDirLocked(filepath.Dir(f.Name())) // those that it was opened with
+	return d.syncDirLocked(filepath.Dir(f.Name())) // the entries with which the log was opened are durable
 }
 
-// Syncing implements wal.Disk: when it returns nil, the file is durable.
+// Syncing implements wal.Disk. When it returns nil, the file is durable.
 func (d *disk) Syncing(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -193,9 +195,9 @@ func (d *disk) update(change func(d *disk)) {
 	change(d)
 }
 
-// copyTo copies the contents of the disk to another directory. After a power cut, each write that
-// was not synced is there, lost, or there in part; of the names that were not synced all are there
-// or none, as with a journal. It reports whether something was lost.
+// copyTo copies the contents of the disk to another directory. With powerCut, each unsynced write
+// is kept, lost or torn. The unsynced directory entries are either all kept or all lost, as in a
+// journaling file system. It reports whether a write was lost.
 func (d *disk) copyTo(to string, powerCut bool) (lost bool, err error) {
 	if err := errors.Join(os.CopyFS(to, persistentFiles{os.DirFS(d.dir)}), copyRaftDB(d.dir, to)); err != nil {
 		return false, fmt.Errorf("copy the disk: %w", err)
@@ -214,9 +216,9 @@ func (d *disk) copyTo(to string, powerCut bool) (lost bool, err error) {
 			return false, fmt.Errorf("go back to the durable names: %w", err)
 		}
 	}
-	for i := len(d.unsynced) - 1; i >= 0; i-- { // the newest first: older ones are under it
+	for i := len(d.unsynced) - 1; i >= 0; i-- { // newest first, because writes may overlap
 		p := d.unsynced[i]
-		from := 0 // of the write, what is lost from here on
+		from := 0 // the write is lost from this offset on
 		switch d.rng.IntN(10) {
 		case 0:
 			continue
@@ -231,10 +233,11 @@ func (d *disk) copyTo(to string, powerCut bool) (lost bool, err error) {
 	return lost, nil
 }
 
-// raftDBName is the file with the term and the vote. It has 16 MiB, of which all but the first pages are a hole.
+// raftDBName is the file that holds the term and the vote. It is a sparse file of 16 MiB, in which
+// only the first pages have data.
 const raftDBName = "raft.db"
 
-// copyRaftDB copies that file, if there is one, without filling the hole.
+// copyRaftDB copies the file raftDBName, if it exists, and keeps it sparse.
 func copyRaftDB(from, to string) error {
 	f, err := os.Open(filepath.Join(from, raftDBName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -252,14 +255,15 @@ func copyRaftDB(from, to string) error {
 	return errors.Join(err, os.WriteFile(path, pages, 0o600), os.Truncate(path, info.Size()))
 }
 
-// haveSameEntries reports whether two directories list the same.
+// haveSameEntries reports whether two directories contain the same names.
 func haveSameEntries(a, b string) bool {
 	x, err := os.ReadDir(a)
 	y, err2 := os.ReadDir(b)
 	return err == nil && err2 == nil && slices.EqualFunc(x, y, func(a, b os.DirEntry) bool { return a.Name() == b.Name() })
 }
 
-// revertWrite puts back, in the copy of a log, what was there before a write.
+// revertWrite restores the bytes that a write overwrote, starting at the offset from within the
+// write, in the copy of a log.
 func revertWrite(log, to string, p unsyncedWrite, from int) error {
 	files, err := filepath.Glob(filepath.Join(log, "*.wal"))
 	if err != nil {
@@ -280,18 +284,18 @@ func revertWrite(log, to string, p unsyncedWrite, from int) error {
 		_, err = f.WriteAt(p.old[from:], p.offset+int64(from))
 		return errors.Join(err, f.Close())
 	}
-	return nil // the file is gone, and what it held with it
+	return nil // the file no longer exists, so there is nothing to revert
 }
 
-// isFaulty reports whether this disk is a valid reason for a master to end.
+// isFaulty reports whether the disk gives its master a valid reason to exit.
 func (d *disk) isFaulty() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.broken || d.full || d.flipped || d.hasHung
 }
 
-// persistentFiles is a master's directory without the files that it removes when it ends, as it
-// may do while they are copied, and without the file of copyRaftDB.
+// persistentFiles is a view of a master's directory without its temporary files, which the master
+// may remove during a copy. It also omits raftDBName, which copyRaftDB copies.
 type persistentFiles struct{ fs.FS }
 
 // ReadDir implements fs.ReadDirFS.

@@ -32,36 +32,37 @@ type simEnv struct {
 	net               *network
 	journal           *journal
 	masters           []*master
-	newGate           func(master string) *trust.Negotiator // nil: there is no cluster key
+	newGate           func(master string) *trust.Negotiator // nil if there is no cluster key
 	workers           []*worker
 	callers           []*caller
-	faultsOver        atomic.Bool            // no more faults occur
-	redirectLoopUntil atomic.Int64           // until this time masters that do not lead name each other as the leader
-	commonClockJump   atomic.Int64           // by how much all wall clocks have jumped together
-	diskLossVictim    atomic.Pointer[master] // the master whose disk is lost, until it is back or replaced
-	wg                sync.WaitGroup
-	clients           sync.WaitGroup // submitters: their last calls get answers
+	faultsOver        atomic.Bool  // the faults have stopped
+	redirectLoopUntil atomic.Int64 // until this time, followers name each other as the leader
+	commonClockJump   atomic.Int64 // the total by which all wall clocks have jumped together
+	// the one master whose data is lost or damaged, until it has recovered or is replaced
+	diskLossVictim atomic.Pointer[master]
+	wg             sync.WaitGroup
+	clients        sync.WaitGroup // waits for the submitters and programs, until their last calls have responses
 
 	mu       sync.Mutex
 	cover    map[string]uint64
 	problems []string
 }
 
-// Report is what one seed showed.
+// Report is the result of one seed.
 type Report struct {
 	Seed      uint64
-	Problems  []string // what did not hold
+	Problems  []string // the violations
 	Entries   uint64
 	Tasks     int
 	Simulated time.Duration
 	Cover     map[string]uint64
 }
 
-// maxProblems limits the problems kept for a seed.
+// maxProblems limits the number of violations that are reported for a seed.
 const maxProblems = 5
 
-// Run runs the simulation of a seed in a directory of its own, which is best in memory. Call it in
-// a bubble of testing/synctest. The masters' logs are written to trace unless that is nil.
+// Run simulates a seed in its own subdirectory of dir, which should be in memory. It must be called
+// in a bubble of testing/synctest. The masters' logs are written to trace unless that is nil.
 func Run(seed uint64, dir string, trace io.Writer) Report {
 	env := newSimEnv(seed, dir, trace)
 	start := time.Now()
@@ -94,13 +95,13 @@ func newSimEnv(seed uint64, dir string, trace io.Writer) *simEnv {
 // newRand returns one of the seed's streams of random numbers.
 func (env *simEnv) newRand(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(env.seed, stream)) }
 
-// randomDuration draws a time below most.
+// randomDuration returns a random duration between 0 and limit, inclusive.
 func (env *simEnv) randomDuration(r *rand.Rand, limit time.Duration) time.Duration {
 	return time.Duration(r.Int64N(int64(limit) + 1))
 }
 
-// attemptDuration returns how long an attempt takes. Now and then it is long, and often if it is
-// not the first one: then a worker that was taken for lost reports while the new attempt runs.
+// attemptDuration returns how long an attempt runs. A first attempt is occasionally long, and later
+// attempts often are, so that a worker that was presumed lost reports while the new attempt runs.
 func (env *simEnv) attemptDuration(r *rand.Rand, attempt int) time.Duration {
 	if long := r.IntN(20); long == 0 || attempt > 1 && long < 10 {
 		return env.randomDuration(r, 12*time.Second)
@@ -108,7 +109,7 @@ func (env *simEnv) attemptDuration(r *rand.Rand, attempt int) time.Duration {
 	return env.randomDuration(r, 300*time.Millisecond)
 }
 
-// runLater calls do after a while, or as soon as no more faults occur.
+// runLater calls do in a new goroutine after d, or earlier if the faults stop.
 func (env *simEnv) runLater(d time.Duration, do func()) {
 	env.wg.Go(func() {
 		const pollInterval = time.Second
@@ -119,6 +120,7 @@ func (env *simEnv) runLater(d time.Duration, do func()) {
 	})
 }
 
+// reached records that the run has reached a situation, for the coverage report.
 func (env *simEnv) reached(situation string) { env.reachedTimes(situation, 1) }
 
 func (env *simEnv) reachedTimes(situation string, n uint64) {
@@ -138,8 +140,8 @@ func (env *simEnv) failf(format string, args ...any) {
 	}
 }
 
-// simulate runs the part with faults, ends them, waits until everything has ended, and checks the
-// records.
+// simulate runs the phase with faults, heals the cluster, waits until all tasks have finished, and
+// checks the records.
 func (env *simEnv) simulate() {
 	if err := os.RemoveAll(env.dir); err != nil {
 		env.failf("clear the directory: %v", err)
@@ -193,7 +195,8 @@ func (env *simEnv) simulate() {
 	timeout := env.drainTimeout()
 	drained := env.waitUntil(timeout, func() bool { return env.isDrained(answered) })
 	if drained {
-		env.waitUntil(replaceTimeout, func() bool { return env.diskLossVictim.Load() == nil }) // the goroutine that waits for it reports a failure
+		// on a timeout, the goroutine that waits for that master reports the failure
+		env.waitUntil(replaceTimeout, func() bool { return env.diskLossVictim.Load() == nil })
 	} else {
 		env.failf("not all tasks came to their end within %v: %s (L1)", timeout, env.describeUnfinished())
 	}
@@ -206,7 +209,7 @@ func (env *simEnv) simulate() {
 	if drained && env.swarm.archives {
 		env.checkArchives()
 	}
-	if drained && !env.waitUntil(catchUpTimeout, env.allCaughtUp) { // also with the closed sessions of the workers
+	if drained && !env.waitUntil(catchUpTimeout, env.allCaughtUp) { // including the entries that closed the workers' sessions
 		env.failf("not all masters caught up within %v (L4)", catchUpTimeout)
 	}
 	env.checkHistory()
@@ -215,23 +218,23 @@ func (env *simEnv) simulate() {
 
 const catchUpTimeout = 90 * time.Second
 
-// drainTimeout bounds how long all that was submitted may take once the faults are
-// over: an election, a TTL, five times a crashed worker's, back-off, and two seconds,
-// several times what an attempt takes, for each task in each of the workers' slots.
+// drainTimeout returns how long the submitted tasks may take to finish after the faults stop. It
+// allows for an election, a TTL, five more TTLs of a crashing worker, and backoff. It adds two
+// seconds per task, several times the usual length of an attempt, divided among the workers' slots.
 func (env *simEnv) drainTimeout() time.Duration {
 	slots := 0
 	for _, w := range env.workers {
 		slots += w.slots
 	}
 	if env.swarm.workflows {
-		return 30 * time.Minute // their attempts share a key, and run one at a time
+		return 30 * time.Minute // workflows share a key, so their attempts run one at a time
 	}
 	env.journal.mu.Lock()
 	defer env.journal.mu.Unlock()
 	return 3*time.Minute + time.Duration(len(env.journal.acked))*2*time.Second/time.Duration(slots)
 }
 
-// heal ends all faults: masters start, links are mended, clocks are set alike.
+// heal stops all faults. Masters restart, links are repaired, and the clocks get the same offset.
 func (env *simEnv) heal() {
 	env.faultsOver.Store(true)
 	env.net.mu.Lock()
@@ -252,7 +255,7 @@ func (env *simEnv) heal() {
 	}
 }
 
-// waitUntil waits until something holds, and reports whether it did in time.
+// waitUntil polls cond for up to d, and reports whether it became true.
 func (env *simEnv) waitUntil(d time.Duration, cond func() bool) bool {
 	for until := time.Now().Add(d); time.Now().Before(until); {
 		if cond() {
@@ -263,7 +266,7 @@ func (env *simEnv) waitUntil(d time.Duration, cond func() bool) bool {
 	return false
 }
 
-// leaderNode returns the node that leads, nil when there is none.
+// leaderNode returns a node that considers itself the leader, or nil.
 func (env *simEnv) leaderNode() *cluster.Node {
 	for _, m := range env.masters {
 		if n, _ := m.runningNode(); n != nil && m.isLeader() {
@@ -273,8 +276,7 @@ func (env *simEnv) leaderNode() *cluster.Node {
 	return nil
 }
 
-// isDrained reports whether every call was answered and every task that was
-// acknowledged has come to its end.
+// isDrained reports whether every call has a response and every acknowledged task has finished.
 func (env *simEnv) isDrained(answered <-chan struct{}) bool {
 	select {
 	case <-answered:
@@ -284,7 +286,8 @@ func (env *simEnv) isDrained(answered <-chan struct{}) bool {
 	}
 }
 
-// describeUnfinished describes a task that has not ended, also one of a schedule; "": all have.
+// describeUnfinished describes a task that has not finished, or returns "" if all have. It includes
+// tasks that are not recorded as acknowledged, such as those of schedules.
 func (env *simEnv) describeUnfinished() (text string) {
 	n := env.leaderNode()
 	if n == nil {
@@ -321,7 +324,8 @@ func (env *simEnv) describeUnfinished() (text string) {
 	return text
 }
 
-// timeCaughtUp reports whether the cluster's time has reached the masters' clocks, which are alike.
+// timeCaughtUp reports whether the cluster's time has reached the masters' clocks, which agree
+// after heal.
 func (env *simEnv) timeCaughtUp() bool {
 	n := env.leaderNode()
 	return n != nil && env.masters[0].wallClock().Sub(time.Unix(0, n.Now())) <= 2*time.Second
@@ -344,7 +348,7 @@ func (env *simEnv) allCaughtUp() bool {
 	return true
 }
 
-// checkHistory checks the tables at the end, and then all records.
+// checkHistory checks the masters' final states, and then the recorded history.
 func (env *simEnv) checkHistory() {
 	synctest.Wait()
 	env.compareStates()
@@ -366,7 +370,7 @@ func (env *simEnv) checkHistory() {
 	}
 }
 
-// compareStates compares the masters' tables byte by byte at the end (C1).
+// compareStates checks that all masters have the same index and state digest (C1).
 func (env *simEnv) compareStates() {
 	type at struct {
 		index uint64
@@ -390,7 +394,8 @@ func (env *simEnv) compareStates() {
 	}
 }
 
-// readFinals reads every acknowledged task, and compares the answers that workers got with it.
+// readFinals reads every acknowledged task from the leader. It also checks that each accepted
+// completion is the outcome of its task.
 func (env *simEnv) readFinals() (out []checker.Final) {
 	n := env.leaderNode()
 	if n == nil {
@@ -424,7 +429,8 @@ func (env *simEnv) readFinals() (out []checker.Final) {
 	return out
 }
 
-// stopMasters ends the masters. The bubble finds goroutines that they leave behind.
+// stopMasters kills the masters, and removes their files. The bubble detects any goroutines that
+// they leak.
 func (env *simEnv) stopMasters() {
 	for _, m := range env.masters {
 		m.terminate(false)

@@ -8,7 +8,8 @@ import (
 	masterfault "github.com/taskraft/taskraft/cluster/fault"
 )
 
-// handOver asks the leader to let the named master lead, or the best follower.
+// handOver asks the leader to transfer its leadership to the named master, or to the best follower
+// if to is empty.
 func (n *nemesis) handOver(to string) {
 	for _, m := range n.masters {
 		node, _ := m.runningNode()
@@ -28,9 +29,9 @@ func (n *nemesis) handOver(to string) {
 	}
 }
 
-// handOverToLaggard kills a follower, starts it again after so long that the leader only tries
-// to reach it every few seconds, and hands over to it repeatedly while it lacks entries. Then the
-// leader is deposed, so that it may lead again (hashicorp/raft#696).
+// handOverToLaggard kills a follower for so long that the leader tries to reach it only every few
+// seconds. After the follower's restart, it repeatedly requests a transfer to it while it is
+// missing entries. It then deposes the leader, which may be elected again (hashicorp/raft#696).
 func (n *nemesis) handOverToLaggard() {
 	for _, i := range n.rng.Perm(len(n.masters)) {
 		m := n.masters[i]

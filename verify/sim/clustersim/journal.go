@@ -12,33 +12,33 @@ import (
 	"github.com/taskraft/taskraft/verify/sim"
 )
 
-// journal records what all masters applied and what clients were answered.
+// journal records the entries that the masters applied, and the responses that clients received.
 type journal struct {
 	env *simEnv
 	mu  sync.Mutex
 
 	log         map[uint64]*journalEntry
-	raftOnly    map[uint64]string // entries that only Raft uses, such as the first of a term → a master that had them
+	raftOnly    map[uint64]string // for each of Raft's internal entries, such as the first of a term, a master that had it
 	lastIndex   uint64
 	terms       map[uint64]*leaderTerm // by term
 	ops         []checker.Op
 	acked       []uint64               // tasks whose submit was acknowledged
-	completions map[uint64]completion  // tasks whose completion was accepted
-	heartbeats  map[uint64][]time.Time // heartbeats of a session that were answered, by their sending
+	completions map[uint64]completion  // the accepted completions, by task
+	heartbeats  map[uint64][]time.Time // the send times of acknowledged heartbeats, by session
 	expiries    []sessionExpiry
 	archived    []*archivedTask // in the order in which retention removed them
 }
 
-// journalEntry is an entry as the first master applied it.
+// journalEntry is an entry as the first master applied it, with the hash of the resulting state.
 type journalEntry struct {
 	checker.Entry
 	hash uint64
 }
 
-// leaderTerm is a term of a leader.
+// leaderTerm describes one term.
 type leaderTerm struct {
-	leader string    // the master that acknowledged something in it
-	start  time.Time // its first entry was applied
+	leader string    // the master that has acknowledged a call in the term
+	start  time.Time // when the term's first entry was applied
 }
 
 type completion struct {
@@ -46,20 +46,21 @@ type completion struct {
 	result string
 }
 
-// sessionExpiry is the end of a session that was silent.
+// sessionExpiry records that a session expired for lack of heartbeats.
 type sessionExpiry struct {
 	session, term uint64
-	at            time.Time // the first master applied it
+	at            time.Time // when the first master applied the expiry
 }
 
 func newJournal(env *simEnv) *journal {
 	return &journal{env: env, log: map[uint64]*journalEntry{}, raftOnly: map[uint64]string{}, terms: map[uint64]*leaderTerm{}, completions: map[uint64]completion{}, heartbeats: map[uint64][]time.Time{}}
 }
 
-// recordApplied compares an entry with what other masters, or this one before, did with it.
+// recordApplied records an applied entry. If another master or an earlier process has already
+// applied that index, it compares the two.
 func (j *journal) recordApplied(m *master, proc *masterProcess, e cluster.AppliedEntry) {
 	if proc.disk.isDead() {
-		return // what a dead process does
+		return // a dead process has no effect
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -93,7 +94,8 @@ func (j *journal) recordApplied(m *master, proc *masterProcess, e cluster.Applie
 	}
 }
 
-// recordRestore records that a process goes on after a snapshot: what came before is no gap.
+// recordRestore records that a process continues from a snapshot, so the skipped entries do not
+// count as a gap.
 func (j *journal) recordRestore(proc *masterProcess, index uint64) {
 	if proc.disk.isDead() {
 		return
@@ -108,8 +110,8 @@ func (j *journal) recordRestore(proc *masterProcess, index uint64) {
 	proc.lastApplied = index
 }
 
-// recordRaftOnly records that, at one master, the entries between two others were only for Raft.
-// It must be so everywhere (C2).
+// recordRaftOnly records that, on one master, the entries between two indexes were internal to
+// Raft. The same must be true on every master (C2).
 func (j *journal) recordRaftOnly(m *master, after, before uint64) {
 	for i := after + 1; i < before; i++ {
 		j.raftOnly[i] = masterName(m.index)
@@ -119,7 +121,8 @@ func (j *journal) recordRaftOnly(m *master, after, before uint64) {
 	}
 }
 
-// compare compares two masters, or two processes of one (C1, C2).
+// compare compares an entry with an earlier application of the same index, by another master or
+// process (C1, C2).
 func (j *journal) compare(m *master, old *journalEntry, e cluster.AppliedEntry) {
 	switch {
 	case old.Term != e.Term || !bytes.Equal(old.Entry.Entry, e.Data):
@@ -152,7 +155,7 @@ func toCheckerEvent(v *fsm.Event) checker.Event {
 	out := checker.Event{Kind: v.Kind.String(), Cause: v.Cause.String(), Fence: v.Fence, Session: v.Session}
 	if t := v.Task; t != nil {
 		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
-		if v.Kind == fsm.TaskTrimmed { // it has the rest only on some masters
+		if v.Kind == fsm.TaskTrimmed { // the other fields are available only on some masters
 			return out
 		}
 		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID
@@ -166,7 +169,7 @@ func toCheckerEvent(v *fsm.Event) checker.Event {
 	return out
 }
 
-// recordAck records which master answered in a term: there may only be one.
+// recordAck records that a master has acknowledged a call. Only one master may do so in each term.
 func (j *journal) recordAck(acknowledger string, pos leader.Position) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -183,7 +186,7 @@ func (j *journal) recordAck(acknowledger string, pos leader.Position) {
 	}
 }
 
-// recordCall records a call that has ended.
+// recordCall records a call that has returned.
 func (j *journal) recordCall(op checker.Op) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -194,7 +197,8 @@ func (j *journal) recordCall(op checker.Op) {
 	j.env.reached(op.Kind + " " + op.Outcome)
 }
 
-// randomAckedTask returns a task whose submit was acknowledged, 0 when there is none yet.
+// randomAckedTask returns one of the 40 most recently acknowledged tasks, or 0 if there is none
+// yet.
 func (j *journal) randomAckedTask(pick func(n int) int) uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -204,7 +208,8 @@ func (j *journal) randomAckedTask(pick func(n int) int) uint64 {
 	return j.acked[len(j.acked)-1-pick(min(len(j.acked), 40))]
 }
 
-// recordCompletion records that a worker's completion was accepted (S4).
+// recordCompletion records that a worker's completion was accepted, and checks that the task has no
+// other (S4).
 func (j *journal) recordCompletion(task uint64, e completion) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -215,20 +220,21 @@ func (j *journal) recordCompletion(task uint64, e completion) {
 	j.env.reached("completion accepted")
 }
 
-// recordHeartbeat records that the leader has answered a heartbeat, which was sent at this time.
+// recordHeartbeat records that the leader has acknowledged a heartbeat that was sent at the given
+// time.
 func (j *journal) recordHeartbeat(session uint64, sent time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.heartbeats[session] = append(j.heartbeats[session], sent)
 }
 
-// expirySlack is how much the check of expiries allows for entries under way.
+// expirySlack is the tolerance of checkExpiries for entries in flight.
 const expirySlack = 3 * time.Second
 
-// checkExpiries checks that no session ended within a TTL of an answered heartbeat, nor within one
-// of a new leader's first entry (S7). The times of entries would show when the leader decided,
-// except when a leader loses leadership and regains it in the same term: its clock then starts
-// again from a wall clock that may have jumped.
+// checkExpiries checks that no session expired within a TTL of an acknowledged heartbeat, or of a
+// new leader's first entry (S7). It uses the times at which entries were applied. The entries' own
+// timestamps would show when the leader decided, but not if a leader loses and regains leadership
+// in the same term, because its time then restarts from a wall clock that may have jumped.
 func (j *journal) checkExpiries() {
 	for _, x := range j.expiries {
 		r := j.terms[x.term]

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// Plan selects the seeds to run: First and the following ones, for a time and at least so many,
-// Jobs at once, until too many Failures. With Again, First is run every time.
+// Plan selects the seeds to run. They start at First, and continue for the duration For and for at
+// least Least seeds. Jobs seeds run concurrently, and the run stops once Failures seeds have
+// failed. If Again is set, every run uses the seed First.
 type Plan struct {
 	First, Least uint64
 	For          time.Duration
@@ -21,7 +22,7 @@ type Plan struct {
 	Again        bool
 }
 
-// Summary is what many seeds showed.
+// Summary is the combined result of many seeds.
 type Summary struct {
 	Plan            Plan
 	Seeds, Entries  uint64
@@ -29,21 +30,22 @@ type Summary struct {
 	Simulated, Took time.Duration
 	Failures        []Report
 	Cover           map[string]uint64
-	Missed          []string // situations that no seed was in and one should have been
+	Missed          []string // the required situations that no seed has reached
 }
 
-// minSeedsForCoverage together have nearly always been in all of mustMeet, and maxSeedsForCoverage by
-// far: a run of enough goes on while it was not, and fails at plenty.
+// A run of minSeedsForCoverage seeds nearly always reaches every situation in mustReach. If it has
+// missed one, it continues, and fails only after maxSeedsForCoverage seeds, which are more than
+// enough.
 const (
 	minSeedsForCoverage = 60
 	maxSeedsForCoverage = 4 * minSeedsForCoverage
 )
 
-// hangWarningDelay is how long a seed, which takes seconds, may run before it is reported: one that hangs
-// could not report itself.
+// hangWarningDelay is how long a seed may run before a warning is printed. A seed normally takes
+// seconds, and one that hangs cannot report that itself.
 const hangWarningDelay = time.Minute
 
-// RunSeeds plays seeds by play until the plan is done or too many have failed.
+// RunSeeds calls runSeed for each seed, until the plan is complete or too many have failed.
 func RunSeeds(p Plan, runSeed func(seed uint64) Report) *Summary {
 	start := time.Now()
 	sum := &Summary{Plan: p, Cover: map[string]uint64{}}
@@ -108,10 +110,11 @@ func (s *Summary) add(r Report) {
 	}
 }
 
-// Failed reports whether something did not hold, or was never put to the test.
+// Failed reports whether a seed has failed, or a required situation was never reached.
 func (s *Summary) Failed() bool { return len(s.Failures)+len(s.Missed) > 0 }
 
-// Print writes what was played, and how to play again what failed.
+// Print writes the summary, and the commands that reproduce the failed seeds. If cover is set, it
+// includes the coverage counts.
 func (s *Summary) Print(w io.Writer, cover bool) {
 	if cover {
 		for _, name := range slices.Sorted(maps.Keys(s.Cover)) {
@@ -133,7 +136,7 @@ func (s *Summary) Print(w io.Writer, cover bool) {
 	}
 }
 
-// mustReach are the situations that a run of many seeds must have been in.
+// mustReach lists the situations that a run of many seeds must reach.
 var mustReach = []string{
 	"fault: kill", "fault: power cut", "fault: kill all", "fault: long away", "fault: stop in order", "fault: hand over", "fault: cut off",
 	"fault: one-way", "fault: no majority", "fault: one link", "fault: reject", "fault: short reject", "fault: clog", "fault: disk stalls",

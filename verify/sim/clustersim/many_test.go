@@ -2,8 +2,8 @@ package clustersim
 
 import "testing"
 
-// TestRareSituationsGetMoreSeeds: what chance has left out of enough seeds is looked for
-// in more, and what never comes fails.
+// If a run has missed a situation by chance, it continues with more seeds. It fails if the
+// situation is never reached.
 func TestRareSituationsGetMoreSeeds(t *testing.T) {
 	reachingFrom := func(from uint64) func(uint64) Report {
 		return func(seed uint64) Report {
@@ -20,7 +20,7 @@ func TestRareSituationsGetMoreSeeds(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		least  uint64
-		from   uint64 // the first seed that meets it
+		from   uint64 // the first seed that reaches the situation
 		seeds  uint64
 		failed bool
 	}{

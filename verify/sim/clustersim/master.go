@@ -19,36 +19,37 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// master is one place in the cluster: one process after another on one disk.
+// master is one member of the cluster. It runs one process after another, each on a copy of its
+// predecessor's disk.
 type master struct {
 	*simEnv
 	index       int
 	host        *host
-	apiHost     *host      // nil: no program uses it
-	rng         *rand.Rand // the nemesis's, and under mu
+	apiHost     *host      // nil if no SDK uses the API
+	rng         *rand.Rand // used by the nemesis, and otherwise under mu
 	clockOffset atomic.Int64
-	driftRate   float64   // the wall clock's, above the time's own: 0.1 gains six seconds a minute
-	driftStart  time.Time // start of the simulation; from then on the clock drifts by rate
+	driftRate   float64   // the drift of the wall clock: at 0.1 it gains six seconds a minute
+	driftStart  time.Time // the start of the simulation, from which the clock drifts
 
-	restarts  atomic.Int32 // how often it ended because its Raft needed a restart
-	hasBitRot atomic.Bool  // its data is damaged, and it has to heal by itself
-	leaving   atomic.Bool  // it is removed, and comes back as a new member
+	restarts  atomic.Int32 // how often it exited because Raft needed a restart
+	hasBitRot atomic.Bool  // its data is corrupt, and it must heal by itself
+	leaving   atomic.Bool  // it is being removed, and will rejoin as a new member
 
 	mu        sync.Mutex
-	current   *masterProcess // nil: no process runs
+	current   *masterProcess // nil if no process is running
 	processes int
 }
 
-// diskCopy is a disk that a process is started on.
+// diskCopy describes the disk on which a process starts.
 type diskCopy struct {
 	dir       string
-	intactDir string // the undamaged copy, for when it refuses dir
+	intactDir string // an undamaged copy, which is used after the process has rejected dir
 	wiped     bool   // the damage is that dir is empty
-	joins     bool   // dir was empty, and it joins again as a new member
+	joins     bool   // dir was empty, and the process joins as a new member
 }
 
-// maxRestarts is how many restarts of a master in one simulation are accepted: a snapshot over a
-// log of another term needs one, and is rare.
+// maxRestarts is how many times a master may need a restart in one simulation. Installing a
+// snapshot over a log of another term requires one, and is rare.
 const maxRestarts = 2
 
 // masterProcess is one process of a master.
@@ -58,17 +59,18 @@ type masterProcess struct {
 	gate        *trust.Negotiator
 	boot        int
 	apiBoot     int
-	lastApplied uint64 // applied last; the journal's
+	lastApplied uint64 // guarded by journal.mu
 
 	mu   sync.Mutex
-	node *cluster.Node // nil until it has started
+	node *cluster.Node // nil until the node has started
 }
 
 func newMaster(env *simEnv, i int) *master {
 	return &master{simEnv: env, index: i, host: env.net.hosts[raftAddress(i)], apiHost: env.net.hosts[apiAddress(i)], rng: env.newRand(uint64(100 + i))}
 }
 
-// runningNode returns the running node and its end, nil when there is none.
+// runningNode returns the master's node, and a channel that is closed when its process exits. The
+// node is nil while the process is starting, and both are nil if there is no process.
 func (m *master) runningNode() (*cluster.Node, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,12 +96,12 @@ func (m *master) isLeader() bool {
 	return l.Self
 }
 
-// isDualLeader reports whether the master considers itself the leader while another one does, too.
+// isDualLeader reports whether both this master and another one consider themselves the leader.
 func (m *master) isDualLeader() bool {
 	return m.isLeader() && slices.ContainsFunc(m.masters, func(o *master) bool { return o != m && o.isLeader() })
 }
 
-// nextDataDir returns the directory of the next process.
+// nextDataDir allocates the data directory of the next process.
 func (m *master) nextDataDir() string {
 	m.processes++
 	return m.dataDir()
@@ -109,7 +111,7 @@ func (m *master) dataDir() string {
 	return filepath.Join(m.dir, masterName(m.index), fmt.Sprint(m.processes))
 }
 
-// start runs a process on a disk, whose directory is there or not.
+// start starts a process on a disk, whose directory need not exist.
 func (m *master) start(p diskCopy) {
 	if err := os.MkdirAll(filepath.Dir(p.dir), 0o700); err != nil {
 		m.failf("make a disk: %v", err)
@@ -130,7 +132,7 @@ func (m *master) start(p diskCopy) {
 	m.wg.Go(func() { m.runProcess(proc) })
 }
 
-// runProcess runs a process until it ends.
+// runProcess runs a process until it exits or is killed.
 func (m *master) runProcess(proc *masterProcess) {
 	n, err := cluster.Start(context.Background(), m.config(proc))
 	if err != nil {
@@ -189,17 +191,17 @@ func (m *master) config(proc *masterProcess) cluster.Config {
 	return c
 }
 
-// wallClock is the master's wall clock.
+// wallClock returns the time of the master's wall clock.
 func (m *master) wallClock() time.Time {
 	now := time.Now()
 	return now.Add(time.Duration(m.clockOffset.Load() + m.commonClockJump.Load())).Add(time.Duration(m.driftRate * float64(now.Sub(m.driftStart))))
 }
 
-// handleExit handles a process that ended by itself: it checks the reason, and starts the next process
-// if that is what such an end requires.
+// handleExit handles a process that has exited by itself. It checks that the cause is legitimate,
+// and if so, starts the next process on the appropriate disk.
 func (m *master) handleExit(proc *masterProcess, cause error) {
 	m.mu.Lock()
-	if m.current != proc { // it was killed, and a fall is what that looks like
+	if m.current != proc { // the process was killed, and its error is only a consequence
 		m.mu.Unlock()
 		m.removeDisk(proc)
 		return
@@ -213,7 +215,7 @@ func (m *master) handleExit(proc *masterProcess, cause error) {
 	close(proc.disk.dead)
 	fatal, ok := errors.AsType[*masterfault.Error](cause)
 	switch {
-	case err != nil: // without a disk, each new start would fail in the same way
+	case err != nil: // without a disk, every restart would fail in the same way
 		m.failf("%s ended (%v): %v", masterName(m.index), cause, err)
 		m.removeDisk(proc)
 		return
@@ -241,7 +243,7 @@ func (m *master) handleExit(proc *masterProcess, cause error) {
 		m.reached("master ended by damaged data")
 	case ok && fatal.Kind == masterfault.Disk && faulty:
 		m.reached("master ended by its disk")
-	default: // starting it again could go on for ever, at one moment of virtual time
+	default: // restarting could loop forever without advancing virtual time
 		m.failf("%s ended: %v", masterName(m.index), cause)
 		m.removeDisk(proc)
 		return
@@ -250,8 +252,8 @@ func (m *master) handleExit(proc *masterProcess, cause error) {
 	m.runLater(500*time.Millisecond+m.randomDuration(m.rng, 3*time.Second), func() { m.start(nextDisk) })
 }
 
-// successorDisk returns the disk for the next process. Damage is carried over until a process has started
-// from it.
+// successorDisk returns the disk for the next process. It carries damage over until a process has
+// started successfully on the damaged disk.
 func (m *master) successorDisk(proc *masterProcess) diskCopy {
 	p := diskCopy{dir: m.nextDataDir(), joins: proc.joins}
 	if proc.wiped || proc.startedNode() == nil {
@@ -260,8 +262,8 @@ func (m *master) successorDisk(proc *masterProcess) diskCopy {
 	return p
 }
 
-// kill ends the process at once, with the power or alone, and starts the next one after
-// a while.
+// kill kills the process, optionally with a power cut, and starts the next one after down. It
+// returns false if no process is running.
 func (m *master) kill(powerCut bool, down time.Duration) bool {
 	nextDisk, ok := m.terminate(powerCut)
 	if ok {
@@ -270,8 +272,8 @@ func (m *master) kill(powerCut bool, down time.Duration) bool {
 	return ok
 }
 
-// terminate ends the process at once and returns the disk of the one that follows it; false
-// when none runs. Only the nemesis calls it, while nothing else moves.
+// terminate kills the process, and returns the disk for its successor. ok is false if no process is
+// running. During a run only the nemesis calls it, while all other goroutines are blocked.
 func (m *master) terminate(powerCut bool) (nextDisk diskCopy, ok bool) {
 	m.mu.Lock()
 	proc := m.current
@@ -300,7 +302,7 @@ func (m *master) terminate(powerCut bool) (nextDisk diskCopy, ok bool) {
 	return nextDisk, true
 }
 
-// dropConnections ends the process for the network.
+// dropConnections tells the network that the process has exited.
 func (m *master) dropConnections(powerCut bool) {
 	m.net.endProcess(m.host, powerCut)
 	if m.apiHost != nil {
@@ -308,7 +310,7 @@ func (m *master) dropConnections(powerCut bool) {
 	}
 }
 
-// stopGracefully ends the process in good order.
+// stopGracefully starts an orderly shutdown of the process.
 func (m *master) stopGracefully() {
 	n, _ := m.runningNode()
 	if n == nil {

@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// fault is a kind of thing that the nemesis does. Most end by themselves.
+// fault is a kind of fault that the nemesis injects. Most heal by themselves.
 type fault struct {
 	kind       string
-	needsPeers bool // it needs more than one master
+	needsPeers bool // the fault needs more than one master
 	inject     func(n *nemesis)
 }
 
-// nemesis causes one fault after the other. Only it kills processes, and only while nothing else
-// runs, so that the disk is as a crash would leave it.
+// nemesis injects one fault after another. Only the nemesis kills processes, and only while all
+// other goroutines are blocked, so that the disk looks as it would after a crash.
 type nemesis struct {
 	*simEnv
 	rng       *rand.Rand
 	witnesses witnesses
 }
 
-// newNemesis returns one whose witnesses go on until ctx ends.
+// newNemesis returns a nemesis whose witnesses run until ctx is done.
 func newNemesis(ctx context.Context, env *simEnv) *nemesis {
 	return &nemesis{simEnv: env, rng: env.newRand(2), witnesses: newWitnesses(ctx, env)}
 }
@@ -61,7 +61,7 @@ var faults = []fault{
 	{"all clocks jump", false, func(n *nemesis) { n.jumpAllClocks() }},
 }
 
-// run goes on until ctx ends.
+// run injects faults until ctx is done.
 func (n *nemesis) run(ctx context.Context) {
 	enabled := make([]fault, 0, len(faults))
 	for _, kind := range n.swarm.faults {
@@ -84,7 +84,7 @@ func (n *nemesis) run(ctx context.Context) {
 	}
 }
 
-// randomTarget is the leader, as often as not, or any master.
+// randomTarget returns the leader half of the time, and otherwise a random master.
 func (n *nemesis) randomTarget() *master {
 	for _, m := range n.masters {
 		if m.isLeader() && n.rng.IntN(2) == 0 {
@@ -94,7 +94,7 @@ func (n *nemesis) randomTarget() *master {
 	return n.masters[n.rng.IntN(len(n.masters))]
 }
 
-// faultDuration draws how long a fault lasts: mostly seconds.
+// faultDuration returns a random duration for a fault, usually a few seconds.
 func (n *nemesis) faultDuration() time.Duration {
 	if n.rng.IntN(5) == 0 {
 		return n.randomDuration(n.rng, 30*time.Second)
@@ -130,7 +130,7 @@ func (n *nemesis) killAll() {
 	}
 }
 
-// changeLinkFor changes the way from one master to another, and back after a while.
+// changeLinkFor turns a fault on for the link from one master to another, and turns it off after d.
 func (n *nemesis) changeLinkFor(from, to *master, d time.Duration, do func(l *link, on bool)) {
 	n.net.updateLink(from.host, to.host, func(l *link) { do(l, true) })
 	n.runLater(d, func() { n.net.updateLink(from.host, to.host, func(l *link) { do(l, false) }) })
@@ -138,7 +138,7 @@ func (n *nemesis) changeLinkFor(from, to *master, d time.Duration, do func(l *li
 
 func setCut(l *link, on bool) { l.cut = on }
 
-// partition separates a master from all others, in one direction or both.
+// partition separates a master from all the others, in one direction or both.
 func (n *nemesis) partition(m *master, out, in bool) {
 	d := n.faultDuration()
 	if m.isLeader() {
@@ -169,7 +169,7 @@ func (n *nemesis) isolateAll() {
 	}
 }
 
-// cutOneLink separates two masters that others still reach.
+// cutOneLink separates two masters, which the others can still reach.
 func (n *nemesis) cutOneLink() {
 	a, b := n.rng.IntN(len(n.masters)), n.rng.IntN(len(n.masters))
 	if a != b {
@@ -179,7 +179,7 @@ func (n *nemesis) cutOneLink() {
 	}
 }
 
-// rejectConnections puts a firewall around a master: to the others it looks dead.
+// rejectConnections puts a firewall around a master, so that it looks dead to the others.
 func (n *nemesis) rejectConnections(m *master) {
 	if m.isLeader() {
 		n.witnesses.watchLeader(m)
@@ -187,7 +187,7 @@ func (n *nemesis) rejectConnections(m *master) {
 	n.firewall(m, n.faultDuration())
 }
 
-// firewall is that firewall.
+// firewall rejects all connections between a master and the others for d.
 func (n *nemesis) firewall(m *master, d time.Duration) {
 	for _, o := range n.masters {
 		if o != m {
@@ -199,11 +199,12 @@ func (n *nemesis) firewall(m *master, d time.Duration) {
 
 func setReject(l *link, on bool) { l.reject = on }
 
-// leaderLease is how long a leader without contact still considers itself the leader.
+// leaderLease is how long a leader without contact to a quorum still considers itself the leader.
 const leaderLease = 500 * time.Millisecond
 
-// deposeThreeLeaders deposes three leaders, one after the other: the situations that this can cause are
-// rare. Where masters notice a death, they stand for election at most every five seconds.
+// deposeThreeLeaders calls deposeLeader three times, because the situations that this can cause are
+// rare. It waits in between, because masters that observe a leader's death start an election at
+// most every five seconds.
 func (n *nemesis) deposeThreeLeaders() {
 	for range 3 {
 		if i := slices.IndexFunc(n.masters, (*master).isLeader); i >= 0 {
@@ -214,9 +215,9 @@ func (n *nemesis) deposeThreeLeaders() {
 }
 
 // deposeLeader makes a leader look dead until the others have elected a new one. The new leader's
-// heartbeats then reach it while it still considers itself the leader, and clients still call it.
-// Entries of the new leader arrive later, and the old one learns nothing by itself, since no
-// master accepts its connections (hashicorp/raft#695).
+// heartbeats then reach the old leader while it still considers itself the leader, and while
+// clients still call it. The new leader's entries arrive later. The old leader learns nothing by
+// itself, because no master accepts its connections (hashicorp/raft#695).
 func (n *nemesis) deposeLeader(m *master) {
 	n.firewall(m, 2*leaderLease)
 	for until := time.Now().Add(leaderLease); time.Now().Before(until) && !m.isDualLeader(); {
@@ -228,7 +229,7 @@ func (n *nemesis) deposeLeader(m *master) {
 	n.witnesses.writeOnce(m)
 }
 
-// clogLink holds up all that goes over one link for a while.
+// clogLink delays all traffic on one link for a few seconds.
 func (n *nemesis) clogLink() {
 	a, b := n.rng.IntN(len(n.masters)), n.rng.IntN(len(n.masters))
 	if a != b {
@@ -237,8 +238,8 @@ func (n *nemesis) clogLink() {
 	}
 }
 
-// pauseMaster holds up everything that a master sends, receives and writes, as the others see a guest that
-// its hypervisor has paused. The master's own timers go on.
+// pauseMaster delays everything that a master sends, receives and writes. To the others, it looks
+// like a virtual machine that its hypervisor has paused. The master's own timers keep running.
 func (n *nemesis) pauseMaster(m *master, d time.Duration) {
 	until := time.Now().Add(d)
 	for _, o := range n.masters {
@@ -250,7 +251,7 @@ func (n *nemesis) pauseMaster(m *master, d time.Duration) {
 	m.updateDisk(func(x *disk) { x.hangUntil, x.hasHung = until, true })
 }
 
-// updateDisk changes the disk of the running process.
+// updateDisk changes the disk of the running process, if there is one.
 func (m *master) updateDisk(do func(d *disk)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -289,14 +290,14 @@ func (n *nemesis) lowDisk(m *master) {
 func (n *nemesis) jumpClock(m *master) {
 	offset := n.randomDuration(n.rng, 576*time.Second) - 288*time.Second
 	if n.rng.IntN(4) == 0 {
-		offset *= 100 // less than what tasks are kept for
+		offset *= 100 // still less than the retention period of tasks
 	}
 	m.clockOffset.Store(int64(offset))
 }
 
-// jumpAllClocks sets all clocks forward, as a host that has slept does, or back a little.
+// jumpAllClocks sets all clocks forward, as after the host was suspended, or slightly back.
 func (n *nemesis) jumpAllClocks() {
-	const maxTotalJump = 6 * time.Hour // in all, with jump's: less than what tasks are kept for
+	const maxTotalJump = 6 * time.Hour // together with jumpClock, less than the retention period of tasks
 	total := time.Duration(n.commonClockJump.Load())
 	if n.rng.IntN(3) == 0 {
 		n.commonClockJump.Store(int64(total - n.randomDuration(n.rng, time.Minute)))
@@ -316,7 +317,7 @@ func (n *nemesis) freezeWorker() {
 	w.frozenUntil.Store(time.Now().Add(n.randomDuration(n.rng, 30*time.Second)).UnixNano())
 }
 
-// partitionCaller leaves a caller with only some of the masters, for a while.
+// partitionCaller temporarily separates a random caller from some of the masters.
 func (n *nemesis) partitionCaller() {
 	c := n.callers[n.rng.IntN(len(n.callers))]
 	c.setUnreachable(n.rng.Uint64N(1 << len(n.masters)))

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// network is what lies between the masters. Connections keep the order of what is
-// written, as TCP does: a packet that is lost comes late and holds up what follows.
-// One lock guards all of it; no call but Read, Accept and Dial waits.
+// network simulates the network between the masters and their clients. Connections preserve the
+// order of writes, as TCP does, so a lost packet arrives late and delays the data behind it. One
+// lock guards everything, and only Read, Accept and dial block.
 type network struct {
 	mu    sync.Mutex
 	rng   *rand.Rand
@@ -23,34 +23,35 @@ type network struct {
 // route is one direction between two hosts.
 type route struct{ from, to *host }
 
-// host is one process at an address.
+// host is an address at which one process runs at a time.
 type host struct {
 	addr       string
 	listener   *listener // nil: dials are refused
-	poweredOff bool      // without power: nothing comes back from it
-	boot       int       // number of its current process: earlier ones can no longer connect
+	poweredOff bool      // the host has no power, and does not respond at all
+	boot       int       // the number of its current process; earlier processes can no longer connect
 }
 
-// link is how one direction is doing.
+// link is the condition of one route.
 type link struct {
 	latency, jitter time.Duration
-	lossRate        float64 // of packets
-	lateRate        float64 // of packets that take seconds
-	stallRate       float64 // of snapshots: seconds in which their connection stands still
-	cut             bool    // nothing arrives, until it is mended
-	reject          bool    // a firewall that resets connections, and refuses new ones in this direction
+	lossRate        float64 // the probability that a packet is lost
+	lateRate        float64 // the probability that a packet takes seconds
+	stallRate       float64 // the probability that a write of a snapshot stalls its connection for seconds
+	cut             bool    // nothing arrives until the link is repaired
+	reject          bool    // a firewall resets connections, and refuses new ones in this direction
 	cloggedUntil    time.Time
-	narrowUntil     time.Time          // until then only what is small arrives, as where a router drops what it would have to split
-	pipes           map[*pipe]struct{} // those that are still read; their writer may be gone
+	narrowUntil     time.Time          // until then only small writes arrive, as in a path MTU black hole
+	pipes           map[*pipe]struct{} // the pipes that are still being read; their writer may be gone
 }
 
 const (
-	// retransmitTimeout is when a lost packet is sent again, the first time.
+	// retransmitTimeout is the delay before the first retransmission of a lost packet.
 	retransmitTimeout = 200 * time.Millisecond
-	// rpcInstallSnapshot begins what asks a master to take a snapshot (rpcInstallSnapshot
-	// in the library's net_transport.go); the snapshot follows.
+	// rpcInstallSnapshot is the first byte of Raft's request to install a snapshot (see
+	// net_transport.go in hashicorp/raft). The snapshot follows the request.
 	rpcInstallSnapshot = 2
-	// narrowLinkBytes is what one of Raft's heartbeats fits into, and a request with an entry does not.
+	// narrowLinkBytes is the largest write that passes a narrow link. A Raft heartbeat fits, but a
+	// request with an entry does not.
 	narrowLinkBytes = 220
 )
 
@@ -73,8 +74,8 @@ func newNetwork(rng *rand.Rand, s swarm) *network {
 	return n
 }
 
-// addProgram adds what lies between the masters' APIs and a program that uses them.
-// The masters' own links do not concern it.
+// addProgram adds a host for a program, and its links to the masters' APIs. These are independent
+// of the links between the masters.
 func (n *network) addProgram(s swarm, addr string) {
 	program := &host{addr: addr}
 	n.hosts[addr] = program
@@ -89,7 +90,7 @@ func (n *network) addProgram(s swarm, addr string) {
 	}
 }
 
-// arrivalTime returns when what is sent now arrives.
+// arrivalTime returns when data that is sent now over a link arrives.
 func (n *network) arrivalTime(l *link) time.Time {
 	d := l.latency + time.Duration(n.rng.Int64N(int64(l.jitter)+1))
 	for timeout := retransmitTimeout; n.rng.Float64() < l.lossRate && timeout < 4*time.Second; timeout *= 2 {
@@ -105,8 +106,8 @@ func (n *network) arrivalTime(l *link) time.Time {
 	return at
 }
 
-// updateLink alters the link from one host to another. What was held up by a cut is
-// sent again.
+// updateLink changes the link from one host to another. If that ends a cut, the delayed data is
+// retransmitted.
 func (n *network) updateLink(from, to *host, do func(l *link)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -125,7 +126,7 @@ func (n *network) updateLink(from, to *host, do func(l *link)) {
 	}
 }
 
-// listen opens the port of a host, for its process boot.
+// listen opens a host's port for the process with the number boot.
 func (n *network) listen(h *host, boot int) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,7 +137,7 @@ func (n *network) listen(h *host, boot int) (net.Listener, error) {
 	return h.listener, nil
 }
 
-// dial connects two hosts; boot is the dialling process.
+// dial connects two hosts. boot is the number of the dialling process.
 func (n *network) dial(ctx context.Context, from *host, boot int, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	to := n.hosts[addr]
@@ -174,8 +175,8 @@ func (n *network) dial(ctx context.Context, from *host, boot int, addr string) (
 	return mine, nil
 }
 
-// endProcess is the end of a host's process. Its kernel resets the connections, unless it
-// is gone with it.
+// endProcess simulates the exit of a host's process. The kernel resets its connections, unless the
+// host has lost power.
 func (n *network) endProcess(h *host, powerCut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -196,8 +197,8 @@ func (n *network) endProcess(h *host, powerCut bool) {
 	}
 }
 
-// breakLater breaks a connection after a while, with probability p, and loses all that is on its
-// way.
+// breakLater resets a connection after a random time, with probability p. The data in flight is
+// lost.
 func (n *network) breakLater(c *conn, p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -211,8 +212,8 @@ func (n *network) breakLater(c *conn, p float64) {
 	})
 }
 
-// startProcess starts a host's next process. Connections to the previous one are reset now if it ended in
-// a power cut.
+// startProcess returns the number of a host's next process. If the previous process ended in a
+// power cut, the connections to it are reset now.
 func (n *network) startProcess(h *host) (boot int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -255,7 +256,8 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// closeLocked refuses new connections, and those that were not accepted yet; with net.mu held.
+// closeLocked refuses new connections, and resets those that were not accepted yet. The caller must
+// hold net.mu.
 func (l *listener) closeLocked() {
 	l.host.listener = nil
 	close(l.done)

@@ -22,8 +22,8 @@ import (
 	sdk "github.com/taskraft/taskraft/worker"
 )
 
-// TestClusterKeyRotation replaces the key of a cluster that works, in the order that the documentation
-// gives. No call fails, no worker loses its session, and nobody has to be elected.
+// TestClusterKeyRotation replaces the key of a busy cluster, in the documented order. No call may
+// fail, no worker may lose its session, and there must be no election.
 func TestClusterKeyRotation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -81,7 +81,7 @@ func TestClusterKeyRotation(t *testing.T) {
 	})
 }
 
-// faultFreeEnv is a cluster of three masters without faults.
+// faultFreeEnv returns an environment with three masters and no faults.
 func faultFreeEnv(dir string) *simEnv {
 	env := newSimEnv(1, dir, nil)
 	env.swarm = swarm{
@@ -97,13 +97,13 @@ func faultFreeEnv(dir string) *simEnv {
 	return env
 }
 
-// workload is a client and a worker that have the cluster key in a file.
+// workload is a client and a worker that read the cluster key from a file.
 type workload struct {
 	t            *testing.T
 	client       *client.Client
 	stop         context.CancelFunc
 	workerExited chan error
-	log          strings.Builder // only the worker writes it, until it has ended
+	log          strings.Builder // only the worker writes the log, until it exits
 }
 
 func startWorkload(t *testing.T, env *simEnv, file string) *workload {
@@ -133,7 +133,7 @@ func startWorkload(t *testing.T, env *simEnv, file string) *workload {
 	return l
 }
 
-// runTasks has many tasks done, some at the same time, and returns how many.
+// runTasks runs tasks from three goroutines for the duration d, and returns their number.
 func (l *workload) runTasks(d time.Duration) int {
 	var wg sync.WaitGroup
 	var n atomic.Int32
@@ -149,7 +149,7 @@ func (l *workload) runTasks(d time.Duration) int {
 	return int(n.Load())
 }
 
-// runTask has a task done.
+// runTask submits a task, and waits for it to finish.
 func (l *workload) runTask() {
 	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
 	defer cancel()
@@ -163,7 +163,7 @@ func (l *workload) runTask() {
 	_ = sleep(ctx, 300*time.Millisecond)
 }
 
-// finish returns what the worker has logged.
+// finish stops the worker and the client, and returns the worker's log.
 func (l *workload) finish() string {
 	l.stop()
 	if err := errors.Join(<-l.workerExited, l.client.Close()); err != nil {

@@ -16,12 +16,12 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// program is a user's program: it submits, reads, asks and cancels tasks with the SDK, over gRPC. The
-// SDK repeats calls and follows the leader. Answers are lost on their way to the SDK, with the
-// connection, after the masters have carried out the call.
+// program is a user's program that submits, reads, asks and cancels tasks with the SDK, over gRPC.
+// The SDK retries calls and follows the leader. Some responses are lost as if the connection had
+// broken, after the masters have applied the call.
 type program struct {
 	*caller
-	incarnation int // of calls that one after the other were answered
+	incarnation int // part of the client's name in the history; incremented after a call with an unknown outcome
 	calls       int
 
 	lastAnswer tallyAnswer
@@ -34,14 +34,14 @@ func newProgram(env *simEnv, k int) *program {
 	return p
 }
 
-// run goes on until the faults are over; its last call gets its answer.
+// run makes calls until the faults stop. It waits for the response to its last call.
 func (p *program) run(ctx context.Context) {
 	cfg := client.Config{Logger: p.log, DialOptions: []grpc.DialOption{
 		grpc.WithUnaryInterceptor(p.interceptCall),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return p.net.dial(ctx, p.host, 0, addr) }),
 	}}
 	for i := range p.masters {
-		if i == 0 || p.rng.IntN(2) == 0 { // it learns the others
+		if i == 0 || p.rng.IntN(2) == 0 { // the SDK discovers the other masters
 			cfg.Masters = append(cfg.Masters, apiAddress(i))
 		}
 	}
@@ -73,9 +73,9 @@ func (p *program) run(ctx context.Context) {
 	}
 }
 
-// interceptCall is the way of a call and its answer.
+// interceptCall is a gRPC interceptor that loses some responses, and simulates redirect loops.
 func (p *program) interceptCall(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if !strings.Contains(method, "TaskService") { // the SDK's own
+	if !strings.Contains(method, "TaskService") { // the SDK's internal calls
 		return invoke(ctx, method, req, reply, conn, opts...)
 	}
 	p.checkCallRate()
@@ -89,7 +89,8 @@ func (p *program) interceptCall(ctx context.Context, method string, req, reply a
 	return nil
 }
 
-// timeCall makes a call, mostly with more patience than any fault has.
+// timeCall runs do, and records its times and outcome in op. The timeout is usually longer than any
+// fault.
 func (p *program) timeCall(ctx context.Context, op *checker.Op, do func(context.Context) error) error {
 	timeout := 2 * time.Minute
 	if p.rng.IntN(4) == 0 {
@@ -103,13 +104,13 @@ func (p *program) timeCall(ctx context.Context, op *checker.Op, do func(context.
 	switch {
 	case errors.Is(err, client.ErrUncertain):
 		op.Outcome = checker.Maybe
-	case err != nil: // the SDK promises that nothing has happened
+	case err != nil: // the SDK guarantees that the call had no effect
 		op.Outcome = checker.Fail
 	}
 	return err
 }
 
-// intentPrefix begins the payload of a task whose submitter has one.
+// intentPrefix starts a payload that identifies its submit (see checker.Op.Intent).
 const intentPrefix = "for "
 
 func (p *program) submit(ctx context.Context, sdk *client.Client, op *checker.Op) {
@@ -119,7 +120,7 @@ func (p *program) submit(ctx context.Context, sdk *client.Client, op *checker.Op
 		Queue: []string{"a", "b"}[p.rng.IntN(2)], Kind: "k", Payload: []byte(intentPrefix + op.Intent),
 		BackoffBase: time.Second, BackoffMax: 4 * time.Second,
 	}
-	if p.rng.IntN(2) == 0 { // without one only the SDK's call number identifies a repeat
+	if p.rng.IntN(2) == 0 { // without a request id, only the SDK's call number identifies a retry
 		op.Request, t.RequestID = op.Intent, op.Intent
 	}
 	_ = p.timeCall(ctx, op, func(ctx context.Context) error {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// pullOnce asks for tasks, works, and reports, all by calls of their own; it returns
-// when one of them fails.
+// pullOnce runs one iteration of a polling worker. It polls, waits for jobs to finish, reports them
+// and sends a heartbeat, each in a separate call. It returns at the first error.
 func (p *workerProcess) pullOnce(ctx context.Context) error {
 	if len(p.jobs) < p.slots {
 		if err := p.poll(ctx); err != nil {
@@ -41,8 +41,8 @@ func (p *workerProcess) pullOnce(ctx context.Context) error {
 	return p.sendHeartbeat(ctx)
 }
 
-// poll uses the next number if the last poll was answered, and repeats the last number otherwise.
-// Now and then it does the opposite.
+// poll requests tasks. It uses the next poll number if the last poll got a response, and otherwise
+// repeats the last number. Occasionally it does the opposite.
 func (p *workerProcess) poll(ctx context.Context) error {
 	fresh := p.seq == 0 || p.pollSucceeded != p.faultChance(0.2)
 	if fresh {
@@ -70,13 +70,15 @@ func (p *workerProcess) poll(ctx context.Context) error {
 	return nil
 }
 
-// pollResult is the answer to a poll, and what the process's session ran before and then.
+// pollResult is the response to a poll, with the fencing tokens that the session was running before
+// and after the poll.
 type pollResult struct {
 	tasks         []*fsm.Task
 	before, after []uint64
 }
 
-// runningFences returns the fences that the process runs by a master's table.
+// runningFences returns the fencing tokens of the process's running attempts, according to a
+// master's state.
 func (p *workerProcess) runningFences(n *cluster.Node) (fences []uint64) {
 	_, _ = n.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		s := m.SessionOf(p.name)
@@ -92,9 +94,9 @@ func (p *workerProcess) runningFences(n *cluster.Node) (fences []uint64) {
 	return fences
 }
 
-// checkUnknownAttempts checks that no attempt stays unknown to the process: a request that arrived late
-// may have been assigned tasks that the process does not know of, but the next answer with room
-// for them must contain them.
+// checkUnknownAttempts checks that no attempt stays unknown to the process. A delayed poll may have
+// been assigned tasks that the process does not know of, but the next response with space for them
+// must contain them.
 func (p *workerProcess) checkUnknownAttempts(a pollResult) {
 	previous := p.unknownFences
 	p.unknownFences = nil
@@ -109,7 +111,8 @@ func (p *workerProcess) checkUnknownAttempts(a pollResult) {
 	}
 }
 
-// sendHeartbeat reports the fences that are held, and aborts those that have expired.
+// sendHeartbeat reports the fencing tokens that the process holds, and aborts the attempts that the
+// master rejects.
 func (p *workerProcess) sendHeartbeat(ctx context.Context) error {
 	held := p.hello().Held
 	aborts, err := callMaster(ctx, p.caller, p.leader, func(ctx context.Context, n *cluster.Node) ([]leader.Abort, error) {

@@ -15,18 +15,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// callCounter counts the calls of a program that is redirected in a loop: for a while after a
-// fault, each master that does not lead names the next one.
+// callCounter counts a program's calls per second, to detect an SDK that spins in a redirect loop.
+// The simulator creates such a loop for a while after each fault, by making each follower name the
+// next master as the leader.
 type callCounter struct {
 	since    time.Time
-	attempts int // calls since then
+	attempts int // the number of calls since that time
 }
 
-// maxCallsPerSecond is more calls than the SDK ever makes in a second: it pauses after a few
-// redirects, longer each time.
+// maxCallsPerSecond is more calls than a correct SDK makes in a second, because it backs off after
+// a few redirects.
 const maxCallsPerSecond = 100
 
-// checkCallRate counts the calls.
+// checkCallRate counts a call, and fails the run if the rate reaches maxCallsPerSecond.
 func (p *program) checkCallRate() {
 	if now := time.Now(); now.Sub(p.since) >= time.Second {
 		p.since, p.attempts = now, 0
@@ -36,8 +37,8 @@ func (p *program) checkCallRate() {
 	}
 }
 
-// redirectInLoop changes the refusal of a master that does not lead, so that it names the next
-// master.
+// redirectInLoop rewrites the rejection of a master that is not the leader, so that it names the
+// next master as the leader. It does so only until redirectLoopUntil.
 func (p *program) redirectInLoop(conn *grpc.ClientConn, err error) error {
 	code := leaderconn.Reason(err)
 	if code != reason.NoLeader && code != reason.NotLeader || time.Now().UnixNano() > p.redirectLoopUntil.Load() {

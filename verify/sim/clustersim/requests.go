@@ -11,13 +11,14 @@ import (
 	sdk "github.com/taskraft/taskraft/worker"
 )
 
-// A tally is a workflow that answers each request with the number of its requests so far. Each program asks its own, one
-// request after the other, so a request that is lost or delivered twice shows in the next answer (S55).
+// A tally is a workflow that answers each request with the number of requests that it has received.
+// Each program sends requests to its own tally, one at a time, so the next answer reveals a lost or
+// duplicated request (S55).
 const (
 	tallyQueue           = "tallies"
 	tallyKind            = "tally"
-	tallyRestartInterval = 3 // it restarts after so many requests
-	tallyMaxRequests     = 7 // and finishes after so many
+	tallyRestartInterval = 3 // a tally restarts after this many requests
+	tallyMaxRequests     = 7 // a tally finishes after this many requests
 	tallyIdleTimeout     = 20 * time.Second
 )
 
@@ -49,14 +50,15 @@ func countRequests(ctx context.Context, t *sdk.Task) error {
 	}
 }
 
-// tallyAnswer is what a request has got.
+// tallyAnswer is the answer to one request.
 type tallyAnswer struct {
 	requestID string
 	task      uint64
 	count     int
 }
 
-// ask sends a new request to the program's tally, and checks the answer, the published value and a repeat of the last request.
+// ask sends a new request to the program's tally. It checks the answer and the published value, and
+// that a repeat of the previous request gets its original answer.
 func (p *program) ask(ctx context.Context, c *client.Client) {
 	p.calls++
 	id := fmt.Sprintf("%s-%d", p.name, p.calls)
@@ -64,7 +66,7 @@ func (p *program) ask(ctx context.Context, c *client.Client) {
 	callTime := nowNanos()
 	got, err := p.askUntilKnown(ctx, c, client.Signal{UniqueKey: p.name, Name: "count", RequestID: id, Start: &start})
 	p.journal.recordCall(checker.Op{Client: "start of " + id, Kind: "submit", Request: id, Call: callTime, Return: nowNanos(), Outcome: checker.Maybe})
-	if err != nil { // such as a task that has lost too many workers
+	if err != nil { // for example, the task has lost too many workers
 		return
 	}
 	last := p.lastAnswer
@@ -87,7 +89,7 @@ func (p *program) ask(ctx context.Context, c *client.Client) {
 	}
 }
 
-// askUntilKnown repeats a request until it has an answer, or an error that says what has happened.
+// askUntilKnown retries a request until it gets an answer, or an error with a definite outcome.
 func (p *program) askUntilKnown(ctx context.Context, c *client.Client, request client.Signal) (tallyAnswer, error) {
 	for {
 		var answer client.Value
@@ -110,7 +112,7 @@ func (p *program) askUntilKnown(ctx context.Context, c *client.Client, request c
 	}
 }
 
-// checkPublished reads the value that the tally has published before an answer.
+// checkPublished checks that the tally's published value equals its latest answer.
 func (p *program) checkPublished(ctx context.Context, c *client.Client, answer tallyAnswer) {
 	count := 0
 	err := p.timeCall(ctx, new(checker.Op), func(ctx context.Context) error {

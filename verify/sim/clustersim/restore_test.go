@@ -16,12 +16,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// backupTasks is how many tasks the backup has. They take three entries of the log.
+// backupTasks is the number of tasks in the backup. They need three log entries.
 const backupTasks = 10
 
-// TestRestoreIsAtomic crashes masters at every step of a restore: each time that a master has stored or
-// applied more of it. The restore then takes effect on all masters or on none, a retry completes it, and
-// what is acknowledged afterwards survives the loss of any master (S1).
+// TestRestoreIsAtomic crashes masters at every step of a restore, where a step is any progress in
+// storing or applying it. The restore must then take effect on all masters or on none, a retry must
+// complete it, and later acknowledged tasks must survive the loss of any master (S1).
 func TestRestoreIsAtomic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -47,7 +47,7 @@ func TestRestoreIsAtomic(t *testing.T) {
 	}
 }
 
-// runInBubble runs do in a bubble, in which only the library may leave goroutines behind.
+// runInBubble runs do in a synctest bubble. Only the Raft library may leak goroutines.
 func runInBubble(t *testing.T, do func()) {
 	bubble := ""
 	defer func() {
@@ -87,9 +87,10 @@ type restoreRun struct {
 	step int
 }
 
-// crashDuringRestore reports whether the interrupted restore took effect, and whether there is a later step.
+// crashDuringRestore kills the victims at r.step. They are numbered from the leader, which is 0. It
+// reports whether the interrupted restore took effect, and whether there is a later step.
 func (r *restoreRun) crashDuringRestore(victims []int) (restored, more bool) {
-	// Whoever is down misses a snapshot, and one is due in the middle of the restore.
+	// A master that is down misses a snapshot, and a snapshot is due in the middle of the restore.
 	r.swarm.snapshotBytes, r.swarm.trailing = 1<<16, 1
 	for _, m := range r.masters {
 		m.start(diskCopy{dir: m.dataDir()})
@@ -132,7 +133,7 @@ func (r *restoreRun) restore(n *cluster.Node) error {
 	return err
 }
 
-// awaitStep lets the restore run up to the step, and reports whether it has got so far before its answer.
+// awaitStep lets the restore run up to r.step, and reports whether it got there before it returned.
 func (r *restoreRun) awaitStep(result chan error) bool {
 	var last []uint64
 	for step := 0; ; time.Sleep(50 * time.Microsecond) {
@@ -152,7 +153,7 @@ func (r *restoreRun) awaitStep(result chan error) bool {
 	}
 }
 
-// awaitConvergence waits until all masters run and have the same table.
+// awaitConvergence waits until all masters are running and have the same state.
 func (r *restoreRun) awaitConvergence() bool {
 	if !r.waitUntil(catchUpTimeout, func() bool { return r.leaderNode() != nil && r.allCaughtUp() }) {
 		r.failf("not all masters caught up within %v (L4)", catchUpTimeout)
@@ -175,7 +176,7 @@ func (r *restoreRun) countTasks() (n int) {
 	return n
 }
 
-// loseEachMaster has every pair of masters acknowledge a task while the third is down.
+// loseEachMaster makes every pair of masters acknowledge a task while the third is down.
 func (r *restoreRun) loseEachMaster() {
 	for _, m := range r.masters {
 		synctest.Wait()

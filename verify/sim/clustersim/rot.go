@@ -12,9 +12,10 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 )
 
-// injectBitRot flips a bit in the log or in a snapshot, and no operator helps: the master must repair the damage, or
-// rejoin. It happens under the running process, which the nemesis may kill before it has noticed. One master
-// at a time, because a damaged log is a lost disk.
+// injectBitRot flips a bit in the log or in the snapshots. No operator helps, so the master must
+// repair the corruption or rejoin. The bit flips while the process runs, and the process may be
+// killed before it notices. It affects one master at a time, because a corrupt log is equivalent to
+// a lost disk.
 func (m *master) injectBitRot(rng *rand.Rand) {
 	n, _ := m.runningNode()
 	if n == nil || n.ClusterID() == "" || m.leaderNode() == nil || !m.diskLossVictim.CompareAndSwap(nil, m) {
@@ -52,13 +53,14 @@ func (m *master) injectBitRot(rng *rand.Rand) {
 	})
 }
 
-// hasHealed reports whether the master votes, and has scrubbed all of its data since a process had done so many scrubs.
+// hasHealed reports whether the master is a voter without a corruption alarm, and has completed a
+// full scrub since oldNode had finished the given number of scrubs.
 func (m *master) hasHealed(oldNode *cluster.Node, scrubs uint64) bool {
 	n, _ := m.runningNode()
 	if n == nil {
 		return false
 	}
-	if scrubs++; n != oldNode { // one scrub may have been under way
+	if scrubs++; n != oldNode { // one scrub may already have been in progress
 		scrubs = 0
 	}
 	s, leader := n.Status(), m.leaderNode()
@@ -69,8 +71,8 @@ func (m *master) hasHealed(oldNode *cluster.Node, scrubs uint64) bool {
 	return id != "" && id == m.serverID(n)
 }
 
-// flipInLog changes a bit in the oldest segment, before its last two frames: damage to the very last one looks like
-// a torn write. It reports whether there was one to change.
+// flipInLog flips a bit in the oldest log segment, before its last three frames, because corruption
+// of the very last frame looks like a torn write. It reports whether the segment was long enough.
 func flipInLog(dir string, rng *rand.Rand) (bool, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
 	if err != nil || len(files) == 0 {
@@ -92,7 +94,7 @@ func flipInLog(dir string, rng *rand.Rand) (bool, error) {
 	return true, flipBefore(files[0], b, frames[len(frames)-3], rng)
 }
 
-// flipInSnapshot changes a bit of the table in every snapshot.
+// flipInSnapshot flips a bit of the state in every snapshot.
 func flipInSnapshot(dir string, rng *rand.Rand) (done bool, err error) {
 	files, err := filepath.Glob(filepath.Join(dir, "snapshots", "*[0-9]", "state.bin"))
 	for _, path := range files {
@@ -104,7 +106,7 @@ func flipInSnapshot(dir string, rng *rand.Rand) (done bool, err error) {
 	return done, err
 }
 
-// flipBefore changes a bit of a file with the content b, in place.
+// flipBefore flips a random bit before the offset end, in a file whose content is b.
 func flipBefore(path string, b []byte, end int, rng *rand.Rand) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

@@ -17,14 +17,15 @@ import (
 )
 
 // sdkRunner runs the processes of a worker with the worker SDK, over gRPC. Their executions and
-// answers are checked as with other workers.
+// outcomes are checked like those of other workers.
 type sdkRunner struct {
 	*worker
 	mu      sync.Mutex
-	results map[uint64]string // of every execution that has begun, by fence
+	results map[uint64]string // the result of every started execution, by fencing token
 }
 
-// run runs one process. When life ends the process is killed, or stopped in order.
+// run runs one process. When processCtx is done, the process is either killed or stopped
+// gracefully.
 func (r *sdkRunner) run(ctx, processCtx context.Context) {
 	cfg := sdk.Config{
 		ID: r.name, Slots: r.slots, TTL: sessionTTL, Default: r.handle, OnOutcome: r.recordOutcome, Logger: r.log,
@@ -62,8 +63,8 @@ func (r *sdkRunner) run(ctx, processCtx context.Context) {
 	<-exited
 }
 
-// dialer returns how a process connects. Some connections break after a while, with all
-// that is on its way.
+// dialer returns the dial function of a process. Some of its connections break after a while, and
+// lose the data in flight.
 func (r *sdkRunner) dialer(boot int) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		c, err := r.net.dial(ctx, r.host, boot, addr)
@@ -74,11 +75,11 @@ func (r *sdkRunner) dialer(boot int) func(context.Context, string) (net.Conn, er
 	}
 }
 
-// handle is a handler: it takes a while, and mostly succeeds.
+// handle is the task handler. It runs for a random time, and usually succeeds.
 func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
 	rng := r.newRand(1<<40 + t.Fence)
 	result := fmt.Sprint(rng.Uint64())
-	if t.Kind == tallyKind { // a kept handler finishes under a later fence, for which no result is recorded
+	if t.Kind == tallyKind { // a kept handler finishes with a later fencing token, for which no result is recorded
 		result = ""
 	}
 	r.mu.Lock()
@@ -93,7 +94,7 @@ func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error)
 	if t.Kind == "workflow" && len(t.Payload) > 0 {
 		return sdk.Result{Data: []byte(result)}, fanOut(ctx, t)
 	}
-	if err := sleep(ctx, r.attemptDuration(rng, t.Attempt)); err != nil && rng.IntN(4) > 0 { // some do not listen
+	if err := sleep(ctx, r.attemptDuration(rng, t.Attempt)); err != nil && rng.IntN(4) > 0 { // some handlers ignore cancellation
 		r.reached("SDK: execution void")
 		return sdk.Result{}, context.Cause(ctx)
 	}
@@ -106,7 +107,7 @@ func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error)
 	return sdk.Result{Data: []byte(result)}, nil
 }
 
-// recordOutcome records a master's answer to a report.
+// recordOutcome records a master's response to a report.
 func (r *sdkRunner) recordOutcome(s sdk.Settled) {
 	r.reached("SDK: " + string(s.Verb) + " answered " + s.Outcome.String())
 	if s.Verb != sdk.VerbComplete || s.Outcome != taskraftv1.Outcome_ACCEPTED {
@@ -117,7 +118,7 @@ func (r *sdkRunner) recordOutcome(s sdk.Settled) {
 	r.journal.recordCompletion(s.Task, completion{s.Fence, r.results[s.Fence]})
 }
 
-// interceptStream records the heartbeats on the SDK's streams.
+// interceptStream is a gRPC interceptor that records the heartbeats on the SDK's streams.
 func (r *sdkRunner) interceptStream(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := open(ctx, d, c, method, opts...)
 	if err != nil {
@@ -126,13 +127,13 @@ func (r *sdkRunner) interceptStream(ctx context.Context, d *grpc.StreamDesc, c *
 	return &heartbeatRecorder{ClientStream: s, journal: r.journal, sent: map[uint64]time.Time{}}, nil
 }
 
-// heartbeatRecorder records which heartbeats of a session a master has answered (S7).
+// heartbeatRecorder records which heartbeats of a session a master has acknowledged (S7).
 type heartbeatRecorder struct {
 	grpc.ClientStream
 	journal *journal
 	mu      sync.Mutex
 	session uint64
-	sent    map[uint64]time.Time // heartbeats, and the attach as 0
+	sent    map[uint64]time.Time // the send times by heartbeat number; 0 is the attach
 }
 
 // SendMsg implements grpc.ClientStream.

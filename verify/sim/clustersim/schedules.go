@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// schedules has one schedule for each policy of misfires and of overlaps. The leader evaluates
-// their rules; the checker's model, which has its own implementation of rules, checks every fire
-// time (S11).
+// schedules has one schedule for each misfire policy, with different overlap policies. The leader
+// evaluates their rules, and the checker's model checks every fire time with its own implementation
+// of rules (S11).
 var schedules = []*fsmpb.SetSchedule{
 	{Schedule: "last", Cron: "@every 2s", Misfire: uint32(fsm.MisfireLast), Overlap: uint32(fsm.OverlapSkip)},
 	{Schedule: "skip", Cron: "* * * * *", TimeZone: "Europe/Berlin", Misfire: uint32(fsm.MisfireSkip), Overlap: uint32(fsm.OverlapAllow)},
@@ -28,7 +28,7 @@ func (c *submitter) createSchedules(ctx context.Context) {
 	}
 }
 
-// changeSchedule pauses a schedule, or lets it go on, or submits its task now.
+// changeSchedule pauses, resumes or triggers a random schedule.
 func (c *submitter) changeSchedule(ctx context.Context) {
 	name := schedules[c.rng.IntN(len(schedules))].Schedule
 	if c.rng.IntN(3) == 0 {
@@ -39,14 +39,15 @@ func (c *submitter) changeSchedule(ctx context.Context) {
 	c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_PauseSchedule{PauseSchedule: pause}})
 }
 
-// deleteSchedules deletes the schedules, so that all tasks can end.
+// deleteSchedules deletes the schedules, so that all tasks can finish.
 func (c *submitter) deleteSchedules(ctx context.Context) {
 	for _, s := range schedules {
 		c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_DeleteSchedule{DeleteSchedule: &fsmpb.DeleteSchedule{Schedule: s.Schedule}}})
 	}
 }
 
-// proposeUntilApplied sends a command until it is carried out, again if the table no longer knows the call.
+// proposeUntilApplied is like propose, but sends the command again as a new call if the state
+// machine has forgotten the call.
 func (c *submitter) proposeUntilApplied(ctx context.Context, cmd *fsmpb.Command) {
 	for {
 		a, err := c.propose(ctx, cmd)
@@ -57,7 +58,7 @@ func (c *submitter) proposeUntilApplied(ctx context.Context, cmd *fsmpb.Command)
 	}
 }
 
-// coverScheduledTask counts the tasks that schedules have made.
+// coverScheduledTask records the coverage of tasks that schedules have created.
 func (j *journal) coverScheduledTask(v *fsm.Event) {
 	if x := v.Task.Extras; v.Kind == fsm.TaskSubmitted && x != nil && x.Schedule != "" {
 		j.env.reached("schedule fired")

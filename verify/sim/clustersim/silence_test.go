@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// scriptedCluster is a cluster under a steady load whose only faults are those that a test causes.
+// scriptedCluster is a cluster under a steady load, whose only faults are those that a test
+// injects.
 type scriptedCluster struct {
 	*nemesis
 	t *testing.T
@@ -89,7 +90,8 @@ func (c scriptedCluster) cutLinks(m *master, out, in bool, d time.Duration) {
 	}
 }
 
-// measureFailover causes a fault at the leader, and returns how long it took until another master served.
+// measureFailover injects a fault at the leader, and returns how long it takes until another master
+// is the leader.
 func (c scriptedCluster) measureFailover(fault func(leader *master)) time.Duration {
 	time.Sleep(c.randomDuration(c.rng, time.Second))
 	synctest.Wait()
@@ -107,12 +109,13 @@ func (c scriptedCluster) measureFailover(fault func(leader *master)) time.Durati
 }
 
 const (
-	// maxFastFailover bounds a failover after three silent heartbeats. Raft's timers need 500 ms at least.
+	// maxFastFailover bounds a failover after three missed heartbeats. Raft's own timers need at
+	// least 500 ms.
 	maxFastFailover       = 380 * time.Millisecond
 	scriptedFaultDuration = 3 * time.Second
 )
 
-// A silent leader is replaced in one election, before Raft's timers could do it.
+// An unresponsive leader is replaced in one election, before Raft's timers would detect it.
 func TestSilentLeaderIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -124,9 +127,10 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 		"power cut":   {func(_ scriptedCluster, m *master) { m.kill(true, scriptedFaultDuration) }, maxFastFailover},
 		"cable cut":   {func(c scriptedCluster, m *master) { c.cutLinks(m, true, true, scriptedFaultDuration) }, maxFastFailover},
 		"cannot send": {func(c scriptedCluster, m *master) { c.cutLinks(m, true, false, scriptedFaultDuration) }, maxFastFailover},
-		// It goes on sending until it waits for answers.
+		// The leader keeps sending until it has to wait for responses.
 		"cannot receive": {func(c scriptedCluster, m *master) { c.cutLinks(m, false, true, scriptedFaultDuration) }, time.Second},
-		// A write that the pause has caught raises the p99 of fsync, and with it that master's period.
+		// A write during the pause raises the p99 of fsync, and with it that master's silence
+		// period.
 		"guest is paused": {func(c scriptedCluster, m *master) { c.pauseMaster(m, 1500*time.Millisecond) }, maxFastFailover + 200*time.Millisecond},
 	} {
 		for _, masters := range []int{3, 5} {
@@ -147,7 +151,7 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 
 var failovers = flag.Int("failovers", 2, "rounds of TestSilentLeaderAndSilentFollower")
 
-// With five masters, three that agree are enough, and they do not wait for the fourth.
+// With five masters, the agreement of three is enough, and they do not wait for the fourth.
 func TestSilentLeaderAndSilentFollower(t *testing.T) {
 	withScriptedCluster(t, *firstSeed, 5, nil, func(c scriptedCluster) {
 		var gaps []time.Duration
@@ -175,7 +179,8 @@ func TestRaftTimersDetectSilenceWithoutFastFailover(t *testing.T) {
 	})
 }
 
-// After a leader that was only slow has been replaced, the same pause replaces no other.
+// After a leader that was only slow has been replaced, an equal pause does not replace another
+// leader.
 func TestSilencePeriodGrowsAfterFalseAlarm(t *testing.T) {
 	withScriptedCluster(t, 1, 3, func(s *swarm) { s.maxThinkTime = 5 * time.Second }, func(c scriptedCluster) {
 		const hiccup = 390 * time.Millisecond
@@ -197,8 +202,8 @@ func TestSilencePeriodGrowsAfterFalseAlarm(t *testing.T) {
 	})
 }
 
-// There is no election while a majority hears the leader, whatever happens to the others, and none
-// for a pause of less than two heartbeats.
+// There is no election while a quorum receives the leader's heartbeats, whatever happens to the
+// other masters. Nor is there one after a pause of less than two heartbeats.
 func TestNoElectionWhileMajorityHearsLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -272,8 +277,8 @@ func TestNoElectionWhileMajorityHearsLeader(t *testing.T) {
 	}
 }
 
-// A follower that was down for a minute has its entries right after it is back. Raft by itself
-// would wait up to ten seconds before it tries again.
+// A follower that was down for a long time receives its entries right after its restart. Raft by
+// itself would wait up to ten seconds before it retries.
 func TestReturningFollowerCatchesUpImmediately(t *testing.T) {
 	withScriptedCluster(t, 1, 3, nil, func(c scriptedCluster) {
 		for range 3 {

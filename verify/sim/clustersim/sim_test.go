@@ -25,8 +25,8 @@ var (
 	jobs          = flag.Int("jobs", runtime.GOMAXPROCS(0), "seeds that are played at once")
 )
 
-// TestSeeds plays seeds. It is a test because a bubble needs one; make sim-cluster
-// plays many.
+// TestSeeds runs seeds of the simulator. It is a test because a bubble needs one. "make
+// sim-cluster" runs many seeds.
 func TestSeeds(t *testing.T) {
 	dir := inMemoryDir(t)
 	plan := Plan{First: *firstSeed, Least: *minSeeds, For: *runDuration, Jobs: *jobs, Failures: *maxFailures}
@@ -51,8 +51,8 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// runSeedInBubble plays a seed in a bubble. What the bubble finds blocked at the end leaks, unless
-// the library leaves it behind.
+// runSeedInBubble runs a seed in a bubble. Goroutines that are still blocked at the end are
+// reported as leaks, except for knownLeaks.
 func runSeedInBubble(t *testing.T, seed uint64, dir string, w io.Writer) (r Report) {
 	r.Seed = seed
 	bubble := ""
@@ -70,19 +70,19 @@ func runSeedInBubble(t *testing.T, seed uint64, dir string, w io.Writer) (r Repo
 	return r
 }
 
-// knownLeaks is where the library's goroutines may wait for ever: for a future that is not
-// answered once Raft has shut down, and for answers to a replication that ended in the store of a
-// process that failed, together with the goroutine that waits for Raft's end. A real process would
-// be gone.
+// knownLeaks lists the functions in which goroutines of the Raft library may block forever. They
+// wait for a future that is never resolved after Raft has shut down, for responses to a replication
+// that ended in a failed process's store, and for Raft's shutdown. A real process would have
+// exited.
 var knownLeaks = []string{
 	"raft.(*deferError).Error", "raft.(*Raft).pipelineDecode(", "raft.(*raftState).waitShutdown(",
 }
 
-// leakedGoroutines returns the stacks of a bubble's goroutines that should not be there.
+// leakedGoroutines returns the stacks of a bubble's remaining goroutines, except for knownLeaks.
 func leakedGoroutines(bubble string) (leaked string) {
 	for _, s := range goroutineStacks(true) {
 		head, rest, _ := strings.Cut(s, "\n")
-		if strings.HasPrefix(rest, "sync.") { // where the library calls it
+		if strings.HasPrefix(rest, "sync.") { // skip to the caller of package sync
 			if i := strings.Index(rest, "github.com/"); i >= 0 {
 				rest = rest[i:]
 			}
@@ -96,7 +96,7 @@ func leakedGoroutines(bubble string) (leaked string) {
 	return leaked
 }
 
-// bubbleName returns the name of the bubble in the first line of a goroutine's stack.
+// bubbleName extracts the name of the bubble from the first line of a goroutine's stack.
 func bubbleName(stack string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, name, _ := strings.Cut(strings.TrimSuffix(head, "]:"), "synctest ")
@@ -108,7 +108,7 @@ func goroutineStacks(all bool) []string {
 	return strings.Split(string(b[:runtime.Stack(b, all)]), "\n\n")
 }
 
-// inMemoryDir returns a directory in memory, where there is one: its fsync costs nothing.
+// inMemoryDir returns a temporary directory, in memory if possible, so that fsync costs nothing.
 func inMemoryDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "clustersim-")
 	if err != nil {
@@ -122,8 +122,8 @@ func inMemoryDir(t *testing.T) string {
 	return dir
 }
 
-// TestNetwork: what is sent arrives in order, late where packets are lost, after the
-// link is mended where it was cut, and not at all after a reset.
+// Data arrives in order. It is late if packets are lost, waits for a cut link to be repaired, and
+// does not arrive after a reset.
 func TestNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork((&simEnv{seed: 1}).newRand(1), swarm{masters: 2, latency: time.Millisecond, lossRate: 0.3})

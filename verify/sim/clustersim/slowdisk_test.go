@@ -14,7 +14,7 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 	}
 	const ms, watched = time.Millisecond, 40 * time.Second
 	for name, tt := range map[string]struct {
-		delays    []time.Duration // the leader's first
+		delays    []time.Duration // the leader's delay comes first
 		lasts     time.Duration
 		elections uint64
 	}{

@@ -12,19 +12,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// streamConn is the connection between a worker's process and its stream at a master. It
-// loses what is on its way when it breaks, and the two ends learn of it at
-// different times.
+// streamConn is the connection between a worker's process and its stream on a master. When it
+// breaks, it loses the messages in flight, and its two ends notice at different times.
 type streamConn struct {
 	stream  *leader.Stream
 	master  int
 	session uint64
 	in      chan *delivery
 	broken  chan struct{}
-	err     error // why, once broken is closed
+	err     error // the cause; valid once broken is closed
 }
 
-// delivery is a batch as it arrives.
+// delivery is a batch of messages from the master, as the worker receives it.
 type delivery struct {
 	tasks        []*fsm.Task
 	outcomes     []leader.TaskOutcome
@@ -35,20 +34,20 @@ type delivery struct {
 
 var errBroken = errors.New("the connection broke")
 
-// isBootReplaced reports whether this process is refused for ever.
+// isBootReplaced reports whether an error means that this process is permanently rejected.
 func (p *workerProcess) isBootReplaced(err error) bool {
 	rejected, ok := errors.AsType[*leader.RejectedError](err)
 	return ok && rejected.Outcome == fsm.BootReplaced
 }
 
-// attach connects and serves until the connection ends.
+// attach opens a stream, and serves it until the connection closes.
 func (p *workerProcess) attach(ctx context.Context) error {
 	i, h := p.leader, p.hello()
 	sent := time.Now()
 	s, err := callMaster(ctx, p.caller, i, func(ctx context.Context, n *cluster.Node) (*leader.Stream, error) {
 		s, err := n.Attach(ctx, h)
 		if err == nil && ctx.Err() != nil {
-			s.Close() // the caller has given up
+			s.Close() // the call has timed out
 		}
 		return s, err
 	})
@@ -64,7 +63,8 @@ func (p *workerProcess) attach(ctx context.Context) error {
 	return p.serveStream(ctx, w)
 }
 
-// forwardMessages delivers the stream's messages to the worker, until one of them ends.
+// forwardMessages delivers the stream's messages to the worker, until the stream closes, the
+// connection breaks or ctx is done.
 func (p *workerProcess) forwardMessages(ctx context.Context, w *streamConn) {
 	rng := p.newRand(w.session)
 	w.err = errBroken
@@ -100,7 +100,7 @@ func (p *workerProcess) forwardMessages(ctx context.Context, w *streamConn) {
 	}
 }
 
-// hangUp has the master learn that the connection is gone, at once or some time after.
+// hangUp lets the master notice that the connection is closed, either immediately or after a delay.
 func (p *workerProcess) hangUp(w *streamConn) {
 	d := p.randomDuration(p.newRand(w.session+1), 8*time.Second)
 	if p.faultsOver.Load() || d < 2*time.Second {
@@ -110,7 +110,7 @@ func (p *workerProcess) hangUp(w *streamConn) {
 	p.runLater(d, w.stream.Close)
 }
 
-// serveStream is the process's part.
+// serveStream runs the worker's side of a stream.
 func (p *workerProcess) serveStream(ctx context.Context, w *streamConn) error {
 	interval := w.stream.Attached().HeartbeatEvery
 	ticker := time.NewTicker(interval)
@@ -153,7 +153,7 @@ func (p *workerProcess) serveStream(ctx context.Context, w *streamConn) error {
 	}
 }
 
-// resendReports reports what has not been answered for so long.
+// resendReports repeats the report of each finished job whose last report is at least minAge old.
 func (p *workerProcess) resendReports(ctx context.Context, w *streamConn, minAge time.Duration) {
 	for _, j := range slices.Clone(p.jobs) {
 		if j.done && time.Since(j.reportedAt) >= minAge {
@@ -162,7 +162,7 @@ func (p *workerProcess) resendReports(ctx context.Context, w *streamConn, minAge
 	}
 }
 
-// heldFencesHash is the hash of the held fences that a heartbeat contains.
+// heldFencesHash returns the hash of the held fencing tokens that a heartbeat carries.
 func (p *workerProcess) heldFencesHash() (sum uint64) {
 	for _, j := range p.jobs {
 		sum ^= splitmix64(j.fence)
@@ -177,7 +177,7 @@ func splitmix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// sendReport reports a job on the stream, or in a call of its own.
+// sendReport reports a job on the stream, or occasionally in a separate call.
 func (p *workerProcess) sendReport(ctx context.Context, w *streamConn, j *job) {
 	j.reportedAt = time.Now()
 	if p.rng.IntN(10) == 0 {
@@ -198,7 +198,8 @@ func (p *workerProcess) sendReport(ctx context.Context, w *streamConn, j *job) {
 	p.sendOnStream(ctx, w, func(ctx context.Context) { _ = w.stream.Report(ctx, done, failed, released) })
 }
 
-// sendOnStream does something at the stream's end of the wire, unless it does not arrive.
+// sendOnStream runs do at the master's end of the connection, unless the master is down or
+// unreachable.
 func (p *workerProcess) sendOnStream(ctx context.Context, w *streamConn, do func(context.Context)) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

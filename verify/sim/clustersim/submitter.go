@@ -16,17 +16,17 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// submitter submits tasks, one call after the other, reads what became of them, and
-// cancels some. It repeats a call until it is answered.
+// submitter submits tasks, reads them and cancels some, one call at a time. It retries each command
+// until it gets a response.
 type submitter struct {
 	*caller
 	id            []byte
-	token         leader.Token // zero: none
+	token         leader.Token // zero if it has no token
 	seq           uint64
-	lastSeenIndex uint64 // newest index that an answer showed
+	lastSeenIndex uint64 // the highest log index in any response
 
-	ownsSchedules bool          // it manages the schedules
-	maxRetryDelay time.Duration // the longest pause before a repeat
+	ownsSchedules bool
+	maxRetryDelay time.Duration
 }
 
 func newSubmitter(env *simEnv, i int) *submitter {
@@ -37,7 +37,7 @@ func newSubmitter(env *simEnv, i int) *submitter {
 	}
 }
 
-// run goes on until the faults are over; its last call gets its answer.
+// run makes calls until the faults stop. It waits for the response to its last call.
 func (c *submitter) run(ctx context.Context) {
 	if c.ownsSchedules {
 		c.createSchedules(ctx)
@@ -59,13 +59,13 @@ func (c *submitter) run(ctx context.Context) {
 	}
 }
 
-// proposalResult is the answer to a command.
+// proposalResult is the response to a command.
 type proposalResult struct {
 	res fsm.Result
 	pos leader.Position
 }
 
-// propose sends a command until it is answered.
+// propose sends a command as a numbered call, and retries until it gets a response or ctx is done.
 func (c *submitter) propose(ctx context.Context, cmd *fsmpb.Command) (proposalResult, error) {
 	c.seq++
 	for n := 0; ; n++ {
@@ -103,7 +103,7 @@ func (c *submitter) submit(ctx context.Context) {
 	switch {
 	case err != nil:
 		c.reached("submit given up")
-	case a.res.Outcome == fsm.CallForgotten: // an hour has jumped by
+	case a.res.Outcome == fsm.CallForgotten: // the time has jumped by an hour
 		c.reached("call forgotten")
 	case a.res.Outcome != fsm.Accepted || len(a.res.IDs) != 1:
 		c.failf("a submit was answered %v %v", a.res.Outcome, a.res.Outcomes)
@@ -135,7 +135,7 @@ func (c *submitter) randomSpec() *fsmpb.TaskSpec {
 	return s
 }
 
-// get reads a task whose submit was acknowledged, from the leader.
+// get reads an acknowledged task from the leader.
 func (c *submitter) get(ctx context.Context) {
 	id := c.journal.randomAckedTask(c.rng.IntN)
 	if id == 0 {
@@ -158,7 +158,8 @@ func (c *submitter) get(ctx context.Context) {
 	c.journal.recordCall(op)
 }
 
-// readStale reads from any master what is at least as new as what was seen (S13).
+// readStale makes a stale read from a random master, and checks that it is at least as new as the
+// submitter's earlier responses (S13).
 func (c *submitter) readStale(ctx context.Context) {
 	id := c.journal.randomAckedTask(c.rng.IntN)
 	if id == 0 {

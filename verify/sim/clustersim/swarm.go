@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// swarm is what a seed draws once: which families of faults there are, and how hard
-// they hit.
+// swarm is the configuration that a seed selects at its start: which kinds of faults occur, and how
+// severe they are. A rate is a probability.
 type swarm struct {
 	masters, submitters, workers int
-	duration                     time.Duration // of the faulty part
-	maxThinkTime                 time.Duration // a submitter's pause between calls, at most
+	duration                     time.Duration // the length of the phase with faults
+	maxThinkTime                 time.Duration // a submitter's longest pause between calls
 
 	latency, jitter    time.Duration
 	lossRate, lateRate float64
-	stallRate          float64 // of snapshots: their connection stands still for seconds, and no other
-	callLossRate       float64 // calls, and answers, that are lost
-	callDuplicateRate  float64 // calls that arrive twice
-	pullRate           float64 // of the workers
+	stallRate          float64 // for each write of a snapshot: only its connection stalls, for seconds
+	callLossRate       float64 // for each request and each response
+	callDuplicateRate  float64 // for each call: it arrives twice
+	pullRate           float64 // for each worker: it polls for tasks
 	maxSyncTime        time.Duration
 	snapshotBytes      int64
 	snapshotAge        time.Duration
@@ -26,19 +26,19 @@ type swarm struct {
 	tailBytes          int64
 	trailing           uint64
 	observedDeath      bool
-	maxClockOffset     time.Duration // of the masters' clocks, at most
-	clockDrift         float64       // 1: their clocks go at half to twice the rate of time
+	maxClockOffset     time.Duration
+	clockDrift         float64 // at 1, the masters' clocks run at half to twice the true rate
 
-	faults        []string      // kinds that are on
-	faultInterval time.Duration // between faults, on average
+	faults        []string      // the enabled kinds
+	faultInterval time.Duration // the mean time between faults
 
 	schedules  bool
-	archives   bool // some tasks leave the table within seconds
+	archives   bool // some tasks move to the archive within seconds
 	workflows  bool
 	tenants    bool
 	blobs      bool
-	programs   int // that use the SDK of clients
-	sdkWorkers int // of the workers, that use the SDK of workers
+	programs   int // the number of clients that use the SDK
+	sdkWorkers int // how many of the workers use the SDK
 }
 
 func randomSwarm(r *rand.Rand) swarm {

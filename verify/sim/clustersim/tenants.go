@@ -18,8 +18,9 @@ const firstTenant = 42
 // tenantKind marks the tasks of tenants, all of which must finish (L1).
 const tenantKind = "tenant"
 
-// tenant debounces tasks and uploads batches, with a token that has one queue and a rate limit. Tenants use the same
-// unique keys and request ids of batches. The model replays the log, and so checks every answer.
+// tenant debounces tasks and uploads batches, with a token that is limited to one queue and has a
+// rate limit. Different tenants use the same unique keys and batch request ids. The model checks
+// every result when it replays the log.
 type tenant struct {
 	*submitter
 	queue   string
@@ -29,10 +30,10 @@ type tenant struct {
 func (c *tenant) run(ctx context.Context) {
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 6*time.Second)) == nil {
 		switch p := c.rng.IntN(10); {
-		case !c.hasArchive(): // and so the feature level of all this
+		case !c.hasArchive(): // the archive implies the feature level of all these commands
 		case c.token.Number == 0:
 			c.getToken(ctx)
-		case p == 0: // the tenant learns of it with its next call
+		case p == 0: // the tenant notices the removal at its next call
 			c.asOperator(ctx, &fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: c.name}}})
 		case p < 3:
 			c.uploadBatch(ctx)
@@ -56,7 +57,7 @@ func (c *tenant) getToken(ctx context.Context) {
 		Secrets: []*fsmpb.TokenSecret{{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:]}},
 	}}})
 	if n := c.leaderNode(); n != nil {
-		_, _ = n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // or it tries again later
+		_, _ = n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // after a failure, the tenant tries again later
 			if t := m.Tokens().Named(c.name); t != nil {
 				c.token = leader.Token{Number: t.Number, Revision: t.Revision, Name: t.Name}
 			}

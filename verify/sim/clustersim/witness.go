@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// witnesses are two clients that call a leader which looks dead to the other masters and is not.
-// These elect a new leader at once, while the old one still relies on its lease for some hundred
-// milliseconds. One client submits to the new leader; the other one reads from the old leader,
-// which must not answer from its own table (S12).
+// witnesses are two clients that call a leader that is alive but looks dead to the other masters.
+// Those elect a new leader immediately, while the old one relies on its lease for a few hundred
+// milliseconds more. One client submits to the new leader. The other reads from the old leader,
+// which must not respond from its own state (S12).
 type witnesses struct {
 	ctx            context.Context
 	writer, reader *submitter
@@ -17,9 +17,10 @@ type witnesses struct {
 }
 
 const (
-	// firstWitness numbers them far behind other submitters.
+	// firstWitness is the number of the first witness's submitter. It is well above those of other
+	// submitters.
 	firstWitness = 50
-	// witnessDuration is for how long they look.
+	// witnessDuration is how long the witnesses call an old leader.
 	witnessDuration = 1500 * time.Millisecond
 )
 
@@ -29,7 +30,7 @@ func newWitnesses(ctx context.Context, env *simEnv) witnesses {
 	return s
 }
 
-// watchLeader makes the witnesses call a leader, unless they are busy with one.
+// watchLeader makes the witnesses call a leader, unless they are still busy with another.
 func (s witnesses) watchLeader(m *master) {
 	if !s.busy.CompareAndSwap(false, true) {
 		return
@@ -53,7 +54,8 @@ func (s witnesses) watchLeader(m *master) {
 	})
 }
 
-// readFromOldLeader reads from the old leader, and records whether that did not know that it is deposed.
+// readFromOldLeader reads from the old leader, and records coverage if that does not know yet that
+// it is deposed.
 func (s witnesses) readFromOldLeader(m *master) {
 	if m.isDualLeader() {
 		m.reached("leader asked that was deposed unawares")
@@ -62,11 +64,12 @@ func (s witnesses) readFromOldLeader(m *master) {
 	s.reader.get(s.ctx)
 }
 
-// witnessWriteWindow is for how long the successor's heartbeats alone reach an old leader.
+// witnessWriteWindow is the time during which only the new leader's heartbeats, but not its
+// entries, reach an old leader.
 const witnessWriteWindow = 300 * time.Millisecond
 
-// writeOnce submits one task to a leader that has a successor: what the old leader appends to its
-// log before it learns of the new one will be replaced.
+// writeOnce submits one task to a leader that has a successor. The entries that the old leader
+// appends before it learns of the new one will be overwritten.
 func (s witnesses) writeOnce(m *master) {
 	if !s.busy.CompareAndSwap(false, true) {
 		return

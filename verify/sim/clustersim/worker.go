@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// worker is a name under which one process after another runs.
+// worker is a worker id, under which one process after another runs.
 type worker struct {
 	*caller
 	queues []fsm.QueueWeight
@@ -21,9 +21,9 @@ type worker struct {
 	pull   bool
 	boots  int
 
-	runner      *sdkRunner // nil: the simulator plays its processes
+	runner      *sdkRunner // nil if the simulator itself implements the worker's processes
 	kill        atomic.Pointer[context.CancelFunc]
-	frozenUntil atomic.Int64 // until this time its process does nothing
+	frozenUntil atomic.Int64 // the process does nothing until this time
 }
 
 func newWorker(env *simEnv, i int) *worker {
@@ -59,22 +59,22 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// workerProcess is one process of a worker.
+// workerProcess is one simulated process of a worker.
 type workerProcess struct {
 	*worker
 	boot         string
-	jobs         []*job // whose outcome it has not seen
+	jobs         []*job // the attempts whose outcome is not acknowledged yet
 	finishedJobs chan *job
-	seq          uint64 // of heartbeats and polls
+	seq          uint64 // the number of the last heartbeat or poll
 
-	pollSucceeded bool     // the last poll was answered
-	unknownFences []uint64 // running fences of the session then that the process did not know of
+	pollSucceeded bool     // the last poll got a response
+	unknownFences []uint64 // the session's running attempts that the process did not know of after the last poll
 }
 
-// job is one attempt.
+// job is a worker's record of one attempt.
 type job struct {
 	task, fence uint64
-	verb        string // how it ends
+	verb        string // the report to send: complete, fail or release
 	digest      uint64
 	stop        context.CancelFunc
 	done        bool
@@ -98,7 +98,6 @@ func (p *workerProcess) run(ctx context.Context) {
 	}
 }
 
-// waitWhileFrozen waits while the process is frozen.
 func (p *workerProcess) waitWhileFrozen(ctx context.Context) {
 	if d := time.Until(time.Unix(0, p.frozenUntil.Load())); d > 0 && !p.faultsOver.Load() {
 		_ = sleep(ctx, d)
@@ -113,7 +112,7 @@ func (p *workerProcess) hello() leader.Hello {
 	return h
 }
 
-// receive takes assignments that it does not know, and works on them.
+// receive starts the assignments that are meant for this process and that it does not know yet.
 func (p *workerProcess) receive(ctx context.Context, tasks []*fsm.Task) {
 	for _, t := range tasks {
 		if t.Attempt == nil || t.Boot != p.boot || p.findJob(t.Fence) != nil {
@@ -148,7 +147,7 @@ func (p *workerProcess) findJob(fence uint64) *job {
 	return p.jobs[i]
 }
 
-// dropJob ends a job.
+// dropJob stops and removes a job.
 func (p *workerProcess) dropJob(fence uint64) {
 	p.jobs = slices.DeleteFunc(p.jobs, func(j *job) bool {
 		if j.fence == fence {
@@ -158,12 +157,12 @@ func (p *workerProcess) dropJob(fence uint64) {
 	})
 }
 
-// abort stops a job; some do not listen.
+// abort asks a job to stop. Some jobs ignore the request.
 func (p *workerProcess) abort(fence uint64, task uint64) {
 	j := p.findJob(fence)
 	switch {
 	case j == nil:
-	case task == 0: // no longer held at all
+	case task == 0: // the session no longer holds the attempt
 		p.dropJob(fence)
 	case p.rng.IntN(4) > 0:
 		if !j.done {
@@ -173,7 +172,7 @@ func (p *workerProcess) abort(fence uint64, task uint64) {
 	}
 }
 
-// handleOutcome takes the outcome of a job.
+// handleOutcome handles the master's response to a job's report.
 func (p *workerProcess) handleOutcome(task, fence uint64, o fsm.Outcome) {
 	j := p.findJob(fence)
 	if j == nil {
@@ -199,7 +198,7 @@ func (p *workerProcess) releaseItem(j *job) *fsmpb.Handback {
 	return &fsmpb.Handback{Task: j.task, Fence: j.fence}
 }
 
-// reportCommand reports one job in a call of its own.
+// reportCommand returns the command that reports one job.
 func (p *workerProcess) reportCommand(j *job) *fsmpb.Command {
 	c := &fsmpb.Command{Principal: "worker:" + p.name}
 	switch j.verb {
@@ -213,7 +212,7 @@ func (p *workerProcess) reportCommand(j *job) *fsmpb.Command {
 	return c
 }
 
-// report reports in a call how a job ended.
+// report reports a job's outcome in a separate call.
 func (p *workerProcess) report(ctx context.Context, j *job) error {
 	j.reportedAt = time.Now()
 	cmd, i := p.reportCommand(j), p.leader

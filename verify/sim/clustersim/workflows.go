@@ -18,15 +18,16 @@ const workflowSubmitter = 41
 // workflowQueues are served only by workers that use the SDK. The second is ordered.
 var workflowQueues = []string{"limited", "ordered"}
 
-// feedWorkflows submits nested fan-outs to queues that are too short for them, and cancels, retries and moves
-// them. The model replays the log, and all of them must finish (L1).
+// feedWorkflows submits nested fan-outs to queues whose length limits are too low for them, and
+// cancels, retries and moves them. The model replays the log, and all the workflows must finish
+// (L1).
 func (c *submitter) feedWorkflows(ctx context.Context) {
 	var ids []uint64
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 8*time.Second)) == nil {
 		switch {
 		case len(ids) > 0 && c.rng.IntN(3) > 0:
 			c.disturbWorkflow(ctx, ids[len(ids)-1-c.rng.IntN(min(len(ids), 2))])
-		case c.hasArchive(): // and so the feature level of workflows
+		case c.hasArchive(): // the archive implies the feature level of workflows
 			ids = append(ids, c.submitWorkflow(ctx)...)
 		}
 	}
@@ -47,7 +48,8 @@ func (c *submitter) submitWorkflow(ctx context.Context) []uint64 {
 	}
 	start := nowNanos()
 	a, _ := c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
-	// It does not count as acknowledged, because other callers expect a finished task to stay finished.
+	// The task is not recorded as acknowledged, because other callers expect a finished task to
+	// stay finished.
 	c.journal.recordCall(checker.Op{Client: c.name, Kind: "submit", Request: spec.RequestId, Call: start, Return: nowNanos(), Outcome: checker.Maybe})
 	if a.res.Outcome != fsm.Accepted {
 		return nil
@@ -76,7 +78,7 @@ func fanOut(ctx context.Context, t *sdk.Task) error {
 	return err
 }
 
-// coverWorkflow counts the situations of workflows.
+// coverWorkflow records the coverage of workflows.
 func (j *journal) coverWorkflow(v *fsm.Event) {
 	switch t := v.Task; {
 	case t.Kind != "workflow" || len(t.Payload) == 0:

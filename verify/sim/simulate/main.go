@@ -1,5 +1,5 @@
-// Command simulate plays seeds of the simulator for a time, or one seed with a
-// trace of what happened.
+// Command simulate runs seeds of the simulator for a given time, or runs one seed with a trace of
+// its entries.
 //
 //	go run ./verify/sim/simulate -for 1m
 //	go run ./verify/sim/simulate -seed 17 -trace
