@@ -17,23 +17,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// largest is the largest message that gRPC clients accept by default, as those of these tests do.
-const largest = 4 << 20
+// defaultClientMaxBytes is the largest message that gRPC clients accept by default, as those of these tests do.
+const defaultClientMaxBytes = 4 << 20
 
-func submitMany(t *testing.T, m *master, n int, of *spec) {
+func submitMany(t *testing.T, m *testMaster, n int, template *spec) {
 	t.Helper()
-	perCall := min(1000, 1000<<10/(proto.Size(of)+8))
+	perCall := min(1000, 1000<<10/(proto.Size(template)+8))
 	for n > 0 {
-		some := min(n, perCall)
-		if _, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: slices.Repeat([]*spec{of}, some)}); err != nil {
+		count := min(n, perCall)
+		if _, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: slices.Repeat([]*spec{template}, count)}); err != nil {
 			t.Fatal(err)
 		}
-		n -= some
+		n -= count
 	}
 }
 
 // failMany submits n tasks and has a worker fail them for good, each with another long error.
-func failMany(t *testing.T, m *master, n int) {
+func failMany(t *testing.T, m *testMaster, n int) {
 	t.Helper()
 	submitMany(t, m, n, &spec{Queue: "failing"})
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
@@ -59,8 +59,8 @@ func failMany(t *testing.T, m *master, n int) {
 	wg.Wait()
 }
 
-// TestPagesOfLargeRecords: a page ends before it is too large, and its token goes on.
-func TestPagesOfLargeRecords(t *testing.T) {
+// TestPagesOfLargeRecordsStayUnderMessageLimit: a page ends before it is too large, and its token goes on.
+func TestPagesOfLargeRecordsStayUnderMessageLimit(t *testing.T) {
 	m := startMaster(t)
 	labels := make(map[string]string)
 	for i := range 16 {
@@ -110,7 +110,7 @@ func TestPagesOfLargeRecords(t *testing.T) {
 				if err != nil {
 					t.Fatalf("page %d: %v", pages+1, err)
 				}
-				if size := proto.Size(answer); size > largest {
+				if size := proto.Size(answer); size > defaultClientMaxBytes {
 					t.Errorf("page %d has %d bytes", pages+1, size)
 				}
 				got, pages, token = got+n, pages+1, next
@@ -125,8 +125,8 @@ func TestPagesOfLargeRecords(t *testing.T) {
 	}
 }
 
-// TestPollOfLargeTasks: every answer arrives, and what it cannot carry is not lost.
-func TestPollOfLargeTasks(t *testing.T) {
+// TestPollDeliversAllLargeTasks: every answer arrives, and what it cannot carry is not lost.
+func TestPollDeliversAllLargeTasks(t *testing.T) {
 	m := startMaster(t)
 	for _, c := range []struct {
 		queue           string
@@ -181,8 +181,8 @@ func TestPollOfLargeTasks(t *testing.T) {
 	}
 }
 
-// TestStreamOfLargeTasks: many large tasks come in several messages.
-func TestStreamOfLargeTasks(t *testing.T) {
+// TestStreamSplitsLargeTasksAcrossMessages: many large tasks come in several messages.
+func TestStreamSplitsLargeTasksAcrossMessages(t *testing.T) {
 	m := startMaster(t)
 	submitMany(t, m, 80, &spec{Payload: make([]byte, 64<<10)})
 	stream, err := m.Work(t.Context())
@@ -204,11 +204,11 @@ func TestStreamOfLargeTasks(t *testing.T) {
 	}
 }
 
-// TestHeartbeatOfManyFences: the answer names no more void fences than it can carry.
-func TestHeartbeatOfManyFences(t *testing.T) {
+// TestHeartbeatLimitsAborts: the answer names no more void fences than it can carry.
+func TestHeartbeatLimitsAborts(t *testing.T) {
 	m := startMaster(t)
 	submit(t, m, &spec{})
-	a := pull(t, m, "w", 1, "default")
+	a := pullTask(t, m, "w", 1, "default")
 	held := make([]uint64, 1_000_000)
 	for i := range held {
 		held[i] = a.GetFence() + 1 + uint64(i)
@@ -219,12 +219,12 @@ func TestHeartbeatOfManyFences(t *testing.T) {
 	}
 }
 
-// TestAddressesAfterTheWorkers: a list that ends among the addresses at which no worker was
+// TestListWorkersContinuesAmongUncontactedAddresses: a list that ends among the addresses at which no worker was
 // reached goes on there.
-func TestAddressesAfterTheWorkers(t *testing.T) {
+func TestListWorkersContinuesAmongUncontactedAddresses(t *testing.T) {
 	m := startMaster(t)
 	submit(t, m, &spec{})
-	pull(t, m, "w", 1, "default")
+	pullTask(t, m, "w", 1, "default")
 	for _, addr := range []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"} {
 		if _, err := m.AddWorker(t.Context(), &taskraftv1.AddWorkerRequest{Push: addr}); err != nil {
 			t.Fatal(err)

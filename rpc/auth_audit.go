@@ -20,24 +20,24 @@ import (
 // audit logs a call that changes the cluster itself. Who was refused is logged already, and another
 // master is asked next if this one does not lead.
 func (s *Server) audit(ctx context.Context, c *auth.Caller, method string, req any, err error) {
-	if _, refused := errors.AsType[*auth.Rejection](err); refused || !needs[method].audited {
+	if _, rejected := errors.AsType[*auth.Rejection](err); rejected || !methodPolicies[method].audited {
 		return
 	}
-	if trial, ok := req.(interface{ GetValidateOnly() bool }); ok && trial.GetValidateOnly() {
+	if dryRun, ok := req.(interface{ GetValidateOnly() bool }); ok && dryRun.GetValidateOnly() {
 		return
 	}
 	switch status.Code(err) {
 	case codes.Unauthenticated, codes.PermissionDenied:
 		return
 	}
-	if why := reasonOf(err); why == reason.NotLeader || why == reason.ChangeUnderWay {
+	if errReason := errorReason(err); errReason == reason.NotLeader || errReason == reason.ChangeUnderWay {
 		return
 	}
-	s.callers.AuditChange(c, method, remote(ctx), err, about(req)...)
+	s.authenticator.AuditChange(c, method, remoteAddr(ctx), err, auditAttrs(req)...)
 }
 
-// about returns what a request changes, in pairs for the log.
-func about(req any) (out []any) {
+// auditAttrs returns what a request changes, in pairs for the log.
+func auditAttrs(req any) (out []any) {
 	if m, ok := req.(interface{ GetName() string }); ok {
 		out = append(out, "name", m.GetName())
 	}
@@ -73,37 +73,37 @@ func about(req any) (out []any) {
 	return out
 }
 
-// reads reports whether who calls a method may get payloads and results to read. Workers get them to
+// returnsContent reports whether who calls a method may get payloads and results to read. Workers get them to
 // work.
-func (n need) reads() bool {
-	return n.role == rights.Watch || n.role == rights.Read || n.role == rights.Operate
+func (p methodPolicy) returnsContent() bool {
+	return p.role == rights.Watch || p.role == rights.Read || p.role == rights.Operate
 }
 
 // auditRead logs who gets an answer with payloads or results.
-func (s *Server) auditRead(ctx context.Context, c *auth.Caller, answer any) {
+func (s *Server) auditRead(ctx context.Context, c *auth.Caller, resp any) {
 	last := ""
-	for _, queue := range contentOf(answer) {
+	for _, queue := range queuesWithContent(resp) {
 		if queue != last {
-			s.callers.AuditRead(c, remote(ctx), queue)
+			s.authenticator.AuditRead(c, remoteAddr(ctx), queue)
 		}
 		last = queue
 	}
 }
 
-// contentOf returns the queues whose payloads or results are in an answer; most have none.
-func contentOf(answer any) (queues []string) {
+// queuesWithContent returns the queues whose payloads or results are in an answer; most have none.
+func queuesWithContent(resp any) (queues []string) {
 	task := func(x *taskraftv1.Task) {
-		left := func(s *taskraftv1.Step) bool { return len(s.GetResult()) > 0 }
-		if len(x.GetSpec().GetPayload())+len(x.GetResult())+len(x.GetSpec().GetPayloadBlob())+len(x.GetResultBlob()) > 0 || slices.ContainsFunc(x.GetSteps(), left) {
+		hasResult := func(s *taskraftv1.Step) bool { return len(s.GetResult()) > 0 }
+		if len(x.GetSpec().GetPayload())+len(x.GetResult())+len(x.GetSpec().GetPayloadBlob())+len(x.GetResultBlob()) > 0 || slices.ContainsFunc(x.GetSteps(), hasResult) {
 			queues = append(queues, x.GetSpec().GetQueue())
 		}
 	}
 	schedule := func(x *taskraftv1.Schedule) {
 		if spec := x.GetSpec().GetTask(); len(spec.GetPayload()) > 0 {
-			queues = append(queues, queueOf(spec.GetQueue()))
+			queues = append(queues, queueOrDefault(spec.GetQueue()))
 		}
 	}
-	switch m := answer.(type) {
+	switch m := resp.(type) {
 	case *taskraftv1.GetBroadcastResponse:
 		task(m.GetTask())
 		if slices.ContainsFunc(m.GetTargets(), func(x *taskraftv1.Target) bool { return len(x.GetResult()) > 0 }) {
@@ -131,29 +131,29 @@ func contentOf(answer any) (queues []string) {
 	return queues
 }
 
-// readStream logs what its caller reads.
-type readStream struct {
+// readAuditStream logs what its caller reads.
+type readAuditStream struct {
 	grpc.ServerStream
 	s      *Server
 	caller *auth.Caller
 }
 
 // auditReads returns a stream that logs what its caller reads, if the method is for that.
-func (s *Server) auditReads(stream grpc.ServerStream, c *auth.Caller, n need) grpc.ServerStream {
-	if !n.reads() {
+func (s *Server) auditReads(stream grpc.ServerStream, c *auth.Caller, policy methodPolicy) grpc.ServerStream {
+	if !policy.returnsContent() {
 		return stream
 	}
-	return &readStream{stream, s, c}
+	return &readAuditStream{stream, s, c}
 }
 
 // SendMsg implements grpc.ServerStream.
-func (r *readStream) SendMsg(m any) error {
+func (r *readAuditStream) SendMsg(m any) error {
 	r.s.auditRead(r.Context(), r.caller, m)
 	return r.ServerStream.SendMsg(m)
 }
 
-// reasonOf returns the reason that a status has, "" for none.
-func reasonOf(err error) string {
+// errorReason returns the reason that a status has, "" for none.
+func errorReason(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
 			return info.GetReason()

@@ -8,13 +8,13 @@ import (
 )
 
 // What steps have left is read as results are.
-func TestStepsAreContent(t *testing.T) {
+func TestStepResultsAreAuditedAsContent(t *testing.T) {
 	for _, tt := range []struct {
 		step *taskraftv1.Step
 		want []string
 	}{{&taskraftv1.Step{Name: "pay", Result: []byte("42")}, []string{"shop"}}, {&taskraftv1.Step{Name: "nap"}, nil}} {
 		answer := &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Spec: &taskraftv1.TaskSpec{Queue: "shop"}, Steps: []*taskraftv1.Step{tt.step}}}
-		if got := contentOf(answer); !slices.Equal(got, tt.want) {
+		if got := queuesWithContent(answer); !slices.Equal(got, tt.want) {
 			t.Errorf("%v: got %v, want %v", tt.step, got, tt.want)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lines returns what the master's log has since the last call, without what may differ.
-func (k *keyed) lines() []string {
+// takeLogLines returns what the master's log has since the last call, without what may differ.
+func (k *keyedMaster) takeLogLines() []string {
 	k.log.mu.Lock()
 	text := k.log.Buffer.String()
 	k.log.Buffer.Reset()
@@ -38,16 +38,16 @@ func wantLines(t *testing.T, what string, got []string, want ...string) {
 
 // Who changes the cluster itself is in the log, once for each change.
 func TestChangesAreAudited(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	ctx := t.Context()
-	admin := k.holder(k.give("ada", "admin"))
-	wantLines(t, "a new token", k.lines(), `"call carried out" method=/taskraft.v1.TokenService/CreateToken by="cluster key" caller name=ada may=admin`)
+	admin := k.dialWithTokenCert(k.createToken("ada", "admin"))
+	wantLines(t, "a new token", k.takeLogLines(), `"call carried out" method=/taskraft.v1.TokenService/CreateToken by="cluster key" caller name=ada may=admin`)
 
 	tokens := taskraftv1.NewTokenServiceClient(admin.conn)
 	if _, err := tokens.RemoveToken(ctx, &taskraftv1.RemoveTokenRequest{Name: "none"}); err == nil {
 		t.Error("a token was removed that is not there")
 	}
-	wantLines(t, "a failure", k.lines(), `"call failed" method=/taskraft.v1.TokenService/RemoveToken by="token ada" caller name=none err="no such token"`)
+	wantLines(t, "a failure", k.takeLogLines(), `"call failed" method=/taskraft.v1.TokenService/RemoveToken by="token ada" caller name=none err="no such token"`)
 
 	backup, err := admin.SaveSnapshot(ctx, &taskraftv1.SaveSnapshotRequest{})
 	for err == nil {
@@ -65,30 +65,30 @@ func TestChangesAreAudited(t *testing.T) {
 	if _, err := k.SetLock(ctx, &taskraftv1.SetLockRequest{Locked: true}); err != nil {
 		t.Fatal(err)
 	}
-	wantLines(t, "a backup, a transfer, a trial and a lock", k.lines(),
+	wantLines(t, "a backup, a transfer, a trial and a lock", k.takeLogLines(),
 		`"call carried out" method=/taskraft.v1.ClusterService/SaveSnapshot by="token ada" caller`,
 		`"call failed" method=/taskraft.v1.ClusterService/TransferLeadership by="token ada" caller to="" err="hand leadership over: no other voter can take over"`,
 		`"call carried out" method=/taskraft.v1.ClusterService/SetLock by="cluster key" caller locked=true`)
 
-	if _, err := taskraftv1.NewTokenServiceClient(k.holder(k.give("ci", "submit")).conn).RemoveToken(ctx, &taskraftv1.RemoveTokenRequest{Name: "ada"}); err == nil {
+	if _, err := taskraftv1.NewTokenServiceClient(k.dialWithTokenCert(k.createToken("ci", "submit")).conn).RemoveToken(ctx, &taskraftv1.RemoveTokenRequest{Name: "ada"}); err == nil {
 		t.Error("ci has removed a token")
 	}
-	if got := k.lines(); len(got) != 2 || !strings.HasPrefix(got[1], `"call refused" token=ci method=/taskraft.v1.TokenService/RemoveToken caller err="ci may not do this`) {
+	if got := k.takeLogLines(); len(got) != 2 || !strings.HasPrefix(got[1], `"call refused" token=ci method=/taskraft.v1.TokenService/RemoveToken caller err="ci may not do this`) {
 		t.Errorf("a refusal is logged as %q", got)
 	}
 }
 
 // Who reads payloads or results is in the log once for each queue; who works, or sees none, is not.
 func TestReadersAreAudited(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	ctx := t.Context()
-	reader, watcher := k.holder(k.give("reader", "read")), k.holder(k.give("watcher", "watch"))
-	first := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("secret")})
-	empty := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "empty", Kind: "send"})
-	a := pull(t, k.master, "w1", 1, "mail")
-	k.lines()
+	reader, watcher := k.dialWithTokenCert(k.createToken("reader", "read")), k.dialWithTokenCert(k.createToken("watcher", "watch"))
+	first := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("secret")})
+	empty := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "empty", Kind: "send"})
+	a := pullTask(t, k.testMaster, "w1", 1, "mail")
+	k.takeLogLines()
 	for range 3 {
-		for _, m := range []*master{reader, watcher} {
+		for _, m := range []*testMaster{reader, watcher} {
 			for _, id := range []uint64{first, empty} {
 				if _, err := m.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id}); err != nil {
 					t.Fatal(err)
@@ -96,10 +96,10 @@ func TestReadersAreAudited(t *testing.T) {
 			}
 		}
 	}
-	wantLines(t, "reading a payload", k.lines(), `"payloads read" queue=mail by="token reader" caller`)
+	wantLines(t, "reading a payload", k.takeLogLines(), `"payloads read" queue=mail by="token reader" caller`)
 
-	complete(t, k.master, "w1", first, a.GetFence(), "done")
-	k.lines()
+	complete(t, k.testMaster, "w1", first, a.GetFence(), "done")
+	k.takeLogLines()
 	watch, err := k.WatchTasks(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -114,10 +114,10 @@ func TestReadersAreAudited(t *testing.T) {
 		}
 		ended = len(m.GetEnded())
 	}
-	wantLines(t, "watching for a result", k.lines(), `"payloads read" queue=mail by="cluster key" caller`)
+	wantLines(t, "watching for a result", k.takeLogLines(), `"payloads read" queue=mail by="cluster key" caller`)
 	for i := range 3 {
-		submit(t, k.master, &taskraftv1.TaskSpec{Queue: fmt.Sprint("q", i), Kind: "send", Payload: []byte("x")})
-		pull(t, k.master, "w1", uint64(i+2), fmt.Sprint("q", i))
+		submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: fmt.Sprint("q", i), Kind: "send", Payload: []byte("x")})
+		pullTask(t, k.testMaster, "w1", uint64(i+2), fmt.Sprint("q", i))
 	}
-	wantLines(t, "work", k.lines())
+	wantLines(t, "work", k.takeLogLines())
 }

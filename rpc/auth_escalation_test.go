@@ -15,11 +15,11 @@ import (
 
 // What a token may not do itself it may not have done: by what follows a task, by a schedule, a
 // batch or a worker's report.
-func TestNoWayUp(t *testing.T) {
-	k := startKeyed(t)
-	token := k.give("mail", "submit:mail", "work:mail", "operate:mail")
-	m := k.holder(token)
-	foreign := strconv.FormatUint(submit(t, k.master, &taskraftv1.TaskSpec{Queue: "pay"}), 10)
+func TestNoPrivilegeEscalation(t *testing.T) {
+	k := startKeyedMaster(t)
+	token := k.createToken("mail", "submit:mail", "work:mail", "operate:mail")
+	m := k.dialWithTokenCert(token)
+	foreign := strconv.FormatUint(submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "pay"}), 10)
 	if _, err := k.CreateSchedule(t.Context(), &taskraftv1.CreateScheduleRequest{Name: "payday", Spec: &taskraftv1.ScheduleSpec{
 		Cron: "0 3 1 * *", Task: &taskraftv1.TaskSpec{Queue: "pay"},
 	}}); err != nil {
@@ -46,20 +46,20 @@ func TestNoWayUp(t *testing.T) {
 		{"WorkerService.Work", `{"attach": {"worker_id": "w", "boot_id": "b", "slots": 1, "queues": [{"queue": "mail"}, {"queue": "pay"}]}}`},
 		{"WorkerService.CompleteTask", `{"worker_id": "w", "boot_id": "b", "completion": {"task": 1, "fence": 1, "follow_up": [{"queue": "pay"}]}}`},
 	} {
-		if err := call(t, m.conn, c[0], c[1]); status.Code(err) != codes.PermissionDenied {
+		if err := callJSON(t, m.conn, c[0], c[1]); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("%s %s: %v, want it refused", c[0], c[1], err)
 		}
 	}
-	if err := call(t, m.conn, "TaskService.SubmitTask", `{"task": {"queue": "mail", "on_success": [{"queue": "mail"}]}}`); err != nil {
+	if err := callJSON(t, m.conn, "TaskService.SubmitTask", `{"task": {"queue": "mail", "on_success": [{"queue": "mail"}]}}`); err != nil {
 		t.Errorf("its own queue alone: %v", err)
 	}
 }
 
 // A worker lists and removes its own address, and no other one.
-func TestPushWorkerListsItself(t *testing.T) {
-	k := startKeyed(t)
-	a, b := k.holder(k.give("a", "work:mail")), k.holder(k.give("b", "work:mail"))
-	port := k.fill("{closed}")
+func TestPushWorkerRegistersOnlyItself(t *testing.T) {
+	k := startKeyedMaster(t)
+	a, b := k.dialWithTokenCert(k.createToken("a", "work:mail")), k.dialWithTokenCert(k.createToken("b", "work:mail"))
+	port := k.fillPlaceholders("{closed}")
 	for _, c := range []struct {
 		host string
 		self bool
@@ -84,11 +84,11 @@ func TestPushWorkerListsItself(t *testing.T) {
 }
 
 // A follow-up that a worker may not submit ends its attempt, and not the worker.
-func TestFollowUpOfReports(t *testing.T) {
-	k := startKeyed(t)
-	m := k.holder(k.give("worker", "work:mail"))
-	id := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail"})
-	a := pull(t, m, "w1", 1, "mail")
+func TestForbiddenFollowUpFailsOnlyItsAttempt(t *testing.T) {
+	k := startKeyedMaster(t)
+	m := k.dialWithTokenCert(k.createToken("worker", "work:mail"))
+	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"})
+	a := pullTask(t, m, "w1", 1, "mail")
 	resp, err := m.ReportTasks(t.Context(), &taskraftv1.ReportTasksRequest{WorkerId: "w1", BootId: "w1-boot", Completions: []*taskraftv1.Completion{
 		{Task: id, Fence: a.GetFence(), FollowUp: []*taskraftv1.TaskSpec{{Queue: "pay"}}},
 	}})
@@ -102,18 +102,18 @@ func TestFollowUpOfReports(t *testing.T) {
 }
 
 // A worker's id, its attempts, a request id and a task belong to the token that they were made with.
-func TestOthersThings(t *testing.T) {
-	k := startKeyed(t)
-	a, b := k.holder(k.give("a", "submit:mail", "work:mail")), k.holder(k.give("b", "submit:pay", "work:mail"))
+func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
+	k := startKeyedMaster(t)
+	a, b := k.dialWithTokenCert(k.createToken("a", "submit:mail", "work:mail")), k.dialWithTokenCert(k.createToken("b", "submit:pay", "work:mail"))
 	own, err := a.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "mail", RequestId: "r", Payload: []byte("secret")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := pull(t, a, "w1", 1, "mail")
+	at := pullTask(t, a, "w1", 1, "mail")
 	_, err = b.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
 		WorkerId: "w1", BootId: "w1-boot", Queues: []*taskraftv1.QueueWeight{{Queue: "mail"}}, Max: 1, PollSeq: 1,
 	})
-	refused(t, err, codes.PermissionDenied, reason.OtherToken, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.OtherToken, "")
 	_, err = b.CompleteTask(t.Context(), &taskraftv1.CompleteTaskRequest{
 		WorkerId: "w1", BootId: "w1-boot", Completion: &taskraftv1.Completion{Task: own.GetId(), Fence: at.GetFence()},
 	})
@@ -121,9 +121,9 @@ func TestOthersThings(t *testing.T) {
 		t.Errorf("another's attempt: %v", err)
 	}
 	_, err = b.ReportTasks(t.Context(), &taskraftv1.ReportTasksRequest{WorkerId: "w1", BootId: "w1-boot", Goodbye: true})
-	refused(t, err, codes.PermissionDenied, reason.OtherToken, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.OtherToken, "")
 	_, err = b.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "pay", RequestId: "r"}})
-	refused(t, err, codes.AlreadyExists, reason.KeyTaken, "")
+	wantStatus(t, err, codes.AlreadyExists, reason.KeyTaken, "")
 
 	// Who has made a task may see, wait for and cancel it, with what is in it.
 	got, err := a.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: own.GetId()})
@@ -137,7 +137,7 @@ func TestOthersThings(t *testing.T) {
 		t.Errorf("cancel its own task: %v", err)
 	}
 	for _, method := range []string{"GetTask", "WaitTask", "CancelTask", "FollowTask", "RetryTask"} {
-		if err := call(t, b.conn, "TaskService."+method, `{"id": "`+strconv.FormatUint(own.GetId(), 10)+`"}`); status.Code(err) != codes.PermissionDenied {
+		if err := callJSON(t, b.conn, "TaskService."+method, `{"id": "`+strconv.FormatUint(own.GetId(), 10)+`"}`); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("%s of another's task: %v", method, err)
 		}
 	}
@@ -145,18 +145,18 @@ func TestOthersThings(t *testing.T) {
 
 // Lists show what a token may see; who may only watch gets nothing of what is in a task.
 func TestWatchersSeeNoContent(t *testing.T) {
-	k := startKeyed(t)
-	watch, read := k.holder(k.give("watch", "watch:mail")), k.holder(k.give("read", "read:mail"))
-	id := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail", Payload: []byte("secret"), MaxAttempts: new(int32(1))})
-	submit(t, k.master, &taskraftv1.TaskSpec{Queue: "pay"})
-	a := pull(t, k.master, "w1", 1, "mail")
+	k := startKeyedMaster(t)
+	watch, read := k.dialWithTokenCert(k.createToken("watch", "watch:mail")), k.dialWithTokenCert(k.createToken("read", "read:mail"))
+	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", Payload: []byte("secret"), MaxAttempts: new(int32(1))})
+	submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "pay"})
+	a := pullTask(t, k.testMaster, "w1", 1, "mail")
 	if _, err := k.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: "w1", BootId: "w1-boot", Failure: &taskraftv1.Failure{
 		Task: id, Fence: a.GetFence(), Error: "secret error", Result: []byte("secret result"),
 	}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		m    *master
+		m    *testMaster
 		want bool
 	}{{watch, false}, {read, true}} {
 		got, err := c.m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id})

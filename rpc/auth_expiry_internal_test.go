@@ -10,14 +10,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-func TestExpiryDuringACommitIsUncertain(t *testing.T) {
+func TestTokenExpiryDuringCommitReportsUnknownOutcome(t *testing.T) {
 	s, expired := new(Server), &auth.Rejection{Reason: reason.TokenExpired}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(expired)
-	if err := because(ctx, s.statusOf(fmt.Errorf("%w: %w", leader.ErrUncertain, expired))); reasonOf(err) != reason.OutcomeUnknown {
+	if err := preferAuthError(ctx, s.toStatus(fmt.Errorf("%w: %w", leader.ErrUncertain, expired))); errorReason(err) != reason.OutcomeUnknown {
 		t.Errorf("after the proposal: %v", err)
 	}
-	if err := because(ctx, s.statusOf(ctx.Err())); err != expired {
+	if err := preferAuthError(ctx, s.toStatus(ctx.Err())); err != expired {
 		t.Errorf("before the proposal: %v", err)
 	}
 }

@@ -13,126 +13,130 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// seen tells which rows of a list its caller gets: those of queues in which it has a role. The
+// rowFilter tells which rows of a list its caller gets: those of queues in which it has a role. The
 // zero value is for who may see all.
-type seen struct {
+type rowFilter struct {
 	caller *auth.Caller
 	role   rights.Role
 }
 
-func seenBy(ctx context.Context, role rights.Role) seen {
-	call := callOf(ctx)
+func newRowFilter(ctx context.Context, role rights.Role) rowFilter {
+	call := tokenCallFrom(ctx)
 	if call == nil || call.Caller().May(role, auth.AllQueues) {
-		return seen{}
+		return rowFilter{}
 	}
-	return seen{call.Caller(), role}
+	return rowFilter{call.Caller(), role}
 }
 
-func (v seen) scope() stateview.Scope {
-	if v.caller == nil {
+func (rf rowFilter) scope() stateview.Scope {
+	if rf.caller == nil {
 		return stateview.Everything
 	}
-	return stateview.For(v.caller, v.role)
+	return stateview.For(rf.caller, rf.role)
 }
 
-// sees reports whether the caller may know of a task.
-func sees(ctx context.Context, t *fsm.Task) bool { return seenBy(ctx, rights.Watch).scope().Task(t) }
-
-func (v seen) queue(name string) bool { return v.scope().Queue(name) }
-
-func (v seen) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
-	return v.scope().Find(m, f, before)
+// canSeeTask reports whether the caller may know of a task.
+func canSeeTask(ctx context.Context, t *fsm.Task) bool {
+	return newRowFilter(ctx, rights.Watch).scope().Task(t)
 }
 
-// trim takes out of an answer what its caller may not read: payloads, results, output and errors
+func (rf rowFilter) allowsQueue(name string) bool { return rf.scope().Queue(name) }
+
+func (rf rowFilter) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
+	return rf.scope().Find(m, f, before)
+}
+
+// redact takes out of an answer what its caller may not read: payloads, results, output and errors
 // of queues that it may only watch, and the parts of a record that belong to other queues.
-func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
+func (s *Server) redact(ctx context.Context, call *auth.Call, resp any) {
 	c := call.Caller()
 	if c.May(rights.Read, auth.AllQueues) {
 		if !c.May(rights.Operate, auth.AllQueues) {
-			trimWorkers(answer)
+			clearBootIDs(resp)
 		}
 		return
 	}
-	if m, ok := answer.(*taskraftv1.GetStatusResponse); ok && !c.May(rights.Watch, auth.AllQueues) {
+	if m, ok := resp.(*taskraftv1.GetStatusResponse); ok && !c.May(rights.Watch, auth.AllQueues) {
 		m.PlainCallers = nil // where others are
 	}
-	t := trimmer{s: s, ctx: ctx, caller: c}
-	switch m := answer.(type) {
+	r := redactor{s: s, ctx: ctx, caller: c}
+	switch m := resp.(type) {
 	case *taskraftv1.GetBroadcastResponse:
-		if t.task(m.GetTask()); !t.reads(m.GetTask()) {
+		if r.redactTask(m.GetTask()); !r.canRead(m.GetTask()) {
 			for _, x := range m.GetTargets() {
 				x.Result, x.ResultBlob, x.Error = nil, "", ""
 			}
 		}
 	case *taskraftv1.FollowTaskResponse:
-		t.task(m.GetTask())
-		if len(m.Output) > 0 && t.movedAway(m.Output[0].GetTask()) || m.Progress != nil && t.movedAway(m.Progress.GetTask()) {
+		r.redactTask(m.GetTask())
+		if len(m.Output) > 0 && r.inUnreadableQueue(m.Output[0].GetTask()) || m.Progress != nil && r.inUnreadableQueue(m.Progress.GetTask()) {
 			m.Output, m.Progress = nil, nil
 		}
 	case interface{ GetTask() *taskraftv1.Task }:
-		t.task(m.GetTask())
+		r.redactTask(m.GetTask())
 	case interface{ GetTasks() []*taskraftv1.Task }:
 		for _, x := range m.GetTasks() {
-			t.row(x)
+			r.redactListedTask(x)
 		}
 	case *taskraftv1.WatchTasksResponse:
-		t.ended(m)
+		r.redactWatchResponse(m)
 	case interface{ GetSchedule() *taskraftv1.Schedule }:
-		t.schedule(m.GetSchedule())
+		r.redactSchedule(m.GetSchedule())
 	case *taskraftv1.ListSchedulesResponse:
 		for _, x := range m.GetSchedules() {
-			t.schedule(x)
+			r.redactSchedule(x)
 		}
 	case interface{ GetEvents() []*taskraftv1.Event }:
 		for _, e := range m.GetEvents() {
 			if !c.May(rights.Read, e.GetQueue()) || e.GetQueue() == "" {
 				e.Error = ""
 			}
-			t.move(e)
+			r.redactMoveEvent(e)
 		}
 	default:
-		trimWorkers(answer)
+		clearBootIDs(resp)
 	}
 }
 
-// trimmer trims one answer.
-type trimmer struct {
+// redactor trims one answer.
+type redactor struct {
 	s      *Server
 	ctx    context.Context
 	caller *auth.Caller
 }
 
-// reads reports whether the caller may read a task: its queue, or because it has made it.
-func (t *trimmer) reads(x *taskraftv1.Task) bool {
-	return x == nil || t.caller.May(rights.Read, x.GetSpec().GetQueue()) || t.made(x.GetId())
+// canRead reports whether the caller may read a task: its queue, or because it has made it.
+func (r *redactor) canRead(x *taskraftv1.Task) bool {
+	return x == nil || r.caller.May(rights.Read, x.GetSpec().GetQueue()) || r.createdTask(x.GetId())
 }
 
-func (t *trimmer) made(id uint64) bool {
-	found, err := t.s.lookUpRecent(t.ctx, leader.ReadOptions{Level: leader.Stale}, id)
-	return err == nil && t.caller.IsCreator(found.Maker)
+func (r *redactor) createdTask(id uint64) bool {
+	found, err := r.s.findTaskOrTrimmed(r.ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	return err == nil && r.caller.IsCreator(found.Maker)
 }
 
-// row is task for a list. Looking up who made each of its archived tasks would take too long.
-func (t *trimmer) row(x *taskraftv1.Task) {
-	t.taskOf(x, func() bool { return !x.GetArchived() && t.made(x.GetId()) })
+// redactListedTask is task for a list. Looking up who made each of its archived tasks would take too long.
+func (r *redactor) redactListedTask(x *taskraftv1.Task) {
+	r.redactTaskWith(x, func() bool { return !x.GetArchived() && r.createdTask(x.GetId()) })
 }
 
-func (t *trimmer) task(x *taskraftv1.Task) { t.taskOf(x, func() bool { return t.made(x.GetId()) }) }
+func (r *redactor) redactTask(x *taskraftv1.Task) {
+	r.redactTaskWith(x, func() bool { return r.createdTask(x.GetId()) })
+}
 
-func (t *trimmer) taskOf(x *taskraftv1.Task, made func() bool) {
-	if x != nil && !t.spec(x.Spec, made) {
-		trimTask(x)
+func (r *redactor) redactTaskWith(x *taskraftv1.Task, isCreator func() bool) {
+	if x != nil && !r.redactSpec(x.Spec, isCreator) {
+		clearTaskContent(x)
 	}
-	if x.GetFullQueue() != "" && !t.caller.May(rights.Watch, x.FullQueue) {
+	if x.GetFullQueue() != "" && !r.caller.May(rights.Watch, x.FullQueue) {
 		x.FullQueue = ""
 	}
 }
 
-func trimTask(x *taskraftv1.Task) {
+func clearTaskContent(x *taskraftv1.Task) {
 	x.ResultRestricted = len(x.Result)+len(x.ResultBlob) > 0
 	x.Result, x.ResultBlob, x.Error, x.Superseded, x.Summary = nil, "", "", nil, ""
-	trimSteps(x.Steps)
+	clearStepContent(x.Steps)
 	for _, e := range x.Ended {
 		e.Error = ""
 	}
@@ -141,13 +145,13 @@ func trimTask(x *taskraftv1.Task) {
 	}
 }
 
-// ended also takes out tasks that the caller may not see at all: they were not there when it
+// redactWatchResponse also takes out tasks that the caller may not see at all: they were not there when it
 // asked for them.
-func (t *trimmer) ended(m *taskraftv1.WatchTasksResponse) {
+func (r *redactor) redactWatchResponse(m *taskraftv1.WatchTasksResponse) {
 	kept := m.Ended[:0]
 	for _, x := range m.Ended {
-		if t.caller.May(rights.Watch, x.GetSpec().GetQueue()) || t.made(x.GetId()) {
-			t.task(x)
+		if r.caller.May(rights.Watch, x.GetSpec().GetQueue()) || r.createdTask(x.GetId()) {
+			r.redactTask(x)
 			kept = append(kept, x)
 		} else {
 			m.Unknown = append(m.Unknown, x.GetId())
@@ -156,27 +160,27 @@ func (t *trimmer) ended(m *taskraftv1.WatchTasksResponse) {
 	m.Ended = kept
 }
 
-func (t *trimmer) schedule(x *taskraftv1.Schedule) {
-	reads := t.spec(x.GetSpec().GetTask(), func() bool { return t.madeSchedule(x) })
+func (r *redactor) redactSchedule(x *taskraftv1.Schedule) {
+	readable := r.redactSpec(x.GetSpec().GetTask(), func() bool { return r.createdSchedule(x) })
 	for _, run := range append([]*taskraftv1.ScheduleRun{x.GetLastRun()}, x.GetHistory()...) {
-		if run.GetError() != "" && (!reads || t.movedAway(run.GetTask())) {
+		if run.GetError() != "" && (!readable || r.inUnreadableQueue(run.GetTask())) {
 			run.Error = ""
 		}
 	}
 }
 
-// madeSchedule reports whether x is the caller's. The version tells it from a later one of its name.
-func (t *trimmer) madeSchedule(x *taskraftv1.Schedule) (own bool) {
-	_, _ = t.s.node.Read(t.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // as in made
+// createdSchedule reports whether x is the caller's. The version tells it from a later one of its name.
+func (r *redactor) createdSchedule(x *taskraftv1.Schedule) (own bool) {
+	_, _ = r.s.node.Read(r.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // as in made
 		found := m.Schedule(x.GetName())
-		own = found != nil && found.Version == x.GetVersion() && t.caller.IsCreator(found.Maker)
+		own = found != nil && found.Version == x.GetVersion() && r.caller.IsCreator(found.Maker)
 	})
 	return own
 }
 
-// trimWorkers takes out the boot ids, by which a process proves to be a worker.
-func trimWorkers(answer any) {
-	switch m := answer.(type) {
+// clearBootIDs takes out the boot ids, by which a process proves to be a worker.
+func clearBootIDs(resp any) {
+	switch m := resp.(type) {
 	case interface{ GetWorker() *taskraftv1.Worker }:
 		if m.GetWorker() != nil {
 			m.GetWorker().BootId = ""

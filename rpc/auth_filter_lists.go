@@ -5,30 +5,30 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxUnseen is how many rows of others a page leaves out before it ends early.
-const maxUnseen = 10 * maxPage
+// maxHiddenRows is how many rows of others a page leaves out before it ends early.
+const maxHiddenRows = 10 * maxPageSize
 
-// listedTasks is listed for a filter in words. To search by an error or a text is to read it.
-func listedTasks(a *asking) error {
+// authorizeListTasks is listed for a filter in words. To search by an error or a text is to read it.
+func authorizeListTasks(a *accessRequest) error {
 	var v violations
-	f := v.filter(a.message.(*taskraftv1.ListTasksRequest).GetFilter())
+	f := v.parseFilter(a.message.(*taskraftv1.ListTasksRequest).GetFilter())
 	if err := v.err(); err != nil {
 		return err
 	}
-	return a.call.Want(roleOfSearch(f), f.GetQueue()) // without one: auth.AnyQueue
+	return a.call.Want(roleForFilter(f), f.GetQueue()) // without one: auth.AnyQueue
 }
 
-// searchedOutput is listed for a search in the output of the tasks that match a filter.
-func searchedOutput(a *asking) error {
+// authorizeSearchOutput is listed for a search in the output of the tasks that match a filter.
+func authorizeSearchOutput(a *accessRequest) error {
 	var v violations
-	f := v.filter(a.message.(*taskraftv1.SearchOutputRequest).GetFilter())
+	f := v.parseFilter(a.message.(*taskraftv1.SearchOutputRequest).GetFilter())
 	if err := v.err(); err != nil {
 		return err
 	}
 	return a.call.Want(a.role, f.GetQueue())
 }
 
-func roleOfSearch(f *taskFilter) rights.Role {
+func roleForFilter(f *taskFilter) rights.Role {
 	if f.GetGroup() != 0 || f.text != nil {
 		return rights.Read
 	}

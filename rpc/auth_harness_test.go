@@ -21,39 +21,39 @@ import (
 	"github.com/taskraft/taskraft/sso"
 )
 
-// keyed is a locked master, as who has its key calls it.
-type keyed struct {
-	*master
+// keyedMaster is a locked master, as who has its key calls it.
+type keyedMaster struct {
+	*testMaster
 	taskraftv1.TokenServiceClient
 	taskraftv1.ScheduleServiceClient
 	t    *testing.T
 	addr string
 	key  *trust.Key
-	log  *textLog
+	log  *logBuffer
 
-	workers int // that tests have named
+	numWorkers int // that tests have named
 }
 
-// textLog is a master's log.
-type textLog struct {
+// logBuffer is a master's log.
+type logBuffer struct {
 	mu sync.Mutex
 	bytes.Buffer
 }
 
-func (l *textLog) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.Buffer.Write(b)
 }
 
-func (l *textLog) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.Buffer.String()
 }
 
-// startKeyed runs a master with a cluster key until the test ends.
-func startKeyed(t *testing.T, configure ...func(*cluster.Config)) *keyed {
+// startKeyedMaster runs a master with a cluster key until the test ends.
+func startKeyedMaster(t *testing.T, configure ...func(*cluster.Config)) *keyedMaster {
 	t.Helper()
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -63,12 +63,12 @@ func startKeyed(t *testing.T, configure ...func(*cluster.Config)) *keyed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := new(textLog)
+	log := new(logBuffer)
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir = "n1", t.TempDir()+"/n1"
 	cfg.Bind = raft
 	cfg.Peers = []cluster.Peer{{Name: "n1", Raft: raft}}
-	cfg.Negotiator = trust.NewNegotiator(partyOf(t, trust.Master, key), false)
+	cfg.Negotiator = trust.NewNegotiator(newTestCredentials(t, trust.Master, key), false)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	for _, change := range configure {
 		change(&cfg)
@@ -78,22 +78,22 @@ func startKeyed(t *testing.T, configure ...func(*cluster.Config)) *keyed {
 	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
 	s := servertest.Start(t, server.Config{Node: cfg, API: rc}, server.Addrs{GRPC: servertest.AnyPort})
 	s.AwaitLeadership(t)
-	k := &keyed{t: t, addr: s.Addrs.GRPC, key: key, log: log}
-	k.master = k.as(partyOf(t, trust.Root, key).Client(trust.GRPC))
+	k := &keyedMaster{t: t, addr: s.Addrs.GRPC, key: key, log: log}
+	k.testMaster = k.dialTLS(newTestCredentials(t, trust.Root, key).Client(trust.GRPC))
 	k.node = s.Node
 	k.TokenServiceClient, k.ScheduleServiceClient = taskraftv1.NewTokenServiceClient(k.conn), taskraftv1.NewScheduleServiceClient(k.conn)
 	return k
 }
 
-// as returns the master as it is called over TLS with a configuration.
-func (k *keyed) as(c *tls.Config, options ...grpc.DialOption) *master {
+// dialTLS returns the master as it is called over TLS with a configuration.
+func (k *keyedMaster) dialTLS(c *tls.Config, options ...grpc.DialOption) *testMaster {
 	k.t.Helper()
 	conn, err := grpc.NewClient(k.addr, append(options, grpc.WithTransportCredentials(credentials.NewTLS(c)))...)
 	if err != nil {
 		k.t.Fatal(err)
 	}
 	k.t.Cleanup(func() { conn.Close() })
-	return &master{
+	return &testMaster{
 		TaskServiceClient: taskraftv1.NewTaskServiceClient(conn), WorkerServiceClient: taskraftv1.NewWorkerServiceClient(conn),
 		QueueServiceClient: taskraftv1.NewQueueServiceClient(conn), ClusterServiceClient: taskraftv1.NewClusterServiceClient(conn),
 		EventServiceClient: taskraftv1.NewEventServiceClient(conn),
@@ -102,8 +102,8 @@ func (k *keyed) as(c *tls.Config, options ...grpc.DialOption) *master {
 	}
 }
 
-// give makes a token and returns its line.
-func (k *keyed) give(name string, may ...string) string {
+// createToken makes a token and returns its line.
+func (k *keyedMaster) createToken(name string, may ...string) string {
 	k.t.Helper()
 	resp, err := k.CreateToken(k.t.Context(), &taskraftv1.CreateTokenRequest{Name: name, May: may})
 	if err != nil {
@@ -112,8 +112,8 @@ func (k *keyed) give(name string, may ...string) string {
 	return resp.GetSecret()
 }
 
-// holder returns the master as the holder of a token calls it, who proves it by TLS.
-func (k *keyed) holder(line string) *master {
+// dialWithTokenCert returns the master as the holder of a token calls it, who proves it by TLS.
+func (k *keyedMaster) dialWithTokenCert(line string) *testMaster {
 	k.t.Helper()
 	token, err := trust.ParseToken(line)
 	if err != nil {
@@ -123,19 +123,19 @@ func (k *keyed) holder(line string) *master {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	return k.as(party.Client(trust.GRPC))
+	return k.dialTLS(party.Client(trust.GRPC))
 }
 
-// bearer sends lines with each call.
-type bearer []string
+// bearerCredentials sends lines with each call.
+type bearerCredentials []string
 
-func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+func (b bearerCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"authorization": "Bearer " + b[0]}, nil
 }
 
-func (bearer) RequireTransportSecurity() bool { return false }
+func (bearerCredentials) RequireTransportSecurity() bool { return false }
 
-// sender returns the master as it is called by who sends a token.
-func (k *keyed) sender(line string) *master {
-	return k.as(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}, grpc.WithPerRPCCredentials(bearer{line}))
+// dialWithBearer returns the master as it is called by who sends a token.
+func (k *keyedMaster) dialWithBearer(line string) *testMaster {
+	return k.dialTLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}, grpc.WithPerRPCCredentials(bearerCredentials{line}))
 }

@@ -18,29 +18,29 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func whoAmI(ctx context.Context, m *master) (*taskraftv1.WhoAmIResponse, error) {
+func whoAmI(ctx context.Context, m *testMaster) (*taskraftv1.WhoAmIResponse, error) {
 	return taskraftv1.NewTokenServiceClient(m.conn).WhoAmI(ctx, &taskraftv1.WhoAmIRequest{})
 }
 
 func TestWhoAmI(t *testing.T) {
-	k := startKeyed(t)
-	line := k.give("ci", "submit:build")
-	for name, m := range map[string]*master{"by TLS": k.holder(line), "as a bearer": k.sender(line)} {
+	k := startKeyedMaster(t)
+	line := k.createToken("ci", "submit:build")
+	for name, m := range map[string]*testMaster{"by TLS": k.dialWithTokenCert(line), "as a bearer": k.dialWithBearer(line)} {
 		got, err := whoAmI(t.Context(), m)
 		if err != nil || got.GetToken() != "ci" || strings.Join(got.GetMay(), " ") != "submit:build" || !strings.HasPrefix(got.GetPrincipal(), "client:ci/") {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
-	if got, err := whoAmI(t.Context(), k.master); err != nil || got.GetToken() != "" || strings.Join(got.GetMay(), " ") != "admin" {
+	if got, err := whoAmI(t.Context(), k.testMaster); err != nil || got.GetToken() != "" || strings.Join(got.GetMay(), " ") != "admin" {
 		t.Errorf("with the cluster key: %v, %v", got, err)
 	}
 }
 
 // Every way not to be let in says why, and is final.
-func TestNotLetIn(t *testing.T) {
-	k := startKeyed(t)
+func TestAuthenticationFailuresGiveReason(t *testing.T) {
+	k := startKeyedMaster(t)
 	ctx := t.Context()
-	good, removed, renewed, elsewhere := k.give("good", "watch"), k.give("removed", "watch"), k.give("renewed", "watch"), ""
+	good, removed, renewed, elsewhere := k.createToken("good", "watch"), k.createToken("removed", "watch"), k.createToken("renewed", "watch"), ""
 	if resp, err := k.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: "elsewhere", May: []string{"watch"}, From: []string{"10.0.0.0/8", "::1"}}); err != nil {
 		t.Fatal(err)
 	} else {
@@ -52,7 +52,7 @@ func TestNotLetIn(t *testing.T) {
 	if _, err := k.RenewToken(ctx, &taskraftv1.RenewTokenRequest{Name: "renewed", KeepOld: durationpb.New(0)}); err != nil {
 		t.Fatal(err)
 	}
-	plain, err := grpc.NewClient(k.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithPerRPCCredentials(bearer{good}))
+	plain, err := grpc.NewClient(k.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithPerRPCCredentials(bearerCredentials{good}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,25 +62,25 @@ func TestNotLetIn(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		ctx  context.Context
-		m    *master
+		m    *testMaster
 		why  string
 		says string
 	}{
-		{"removed, by TLS", ctx, k.holder(removed), reason.TokenRefused, "token removed was revoked by client:"},
-		{"removed", ctx, k.sender(removed), reason.TokenRefused, "token removed was revoked by client:"},
-		{"renewed", ctx, k.sender(renewed), reason.TokenRefused, "use the new secret"},
-		{"renewed, by TLS", ctx, k.holder(renewed), reason.TokenRefused, "use the new secret"},
-		{"from elsewhere", ctx, k.sender(elsewhere), reason.TokenRefused, "is not accepted from 127.0.0.1"},
-		{"of another cluster", ctx, k.sender(foreign), reason.TokenRefused, "is for cluster key"},
-		{"never made", ctx, k.sender(trust.NewToken(k.key.Pin())), reason.TokenRefused, "this cluster has no token"},
-		{"cut", ctx, k.sender(good[:len(good)-3]), reason.TokenRefused, "copy the whole line again"},
-		{"two sets of credentials", two, k.holder(good), reason.TokenRefused, "two sets of credentials"},
-		{"a token and the cluster key", two, k.master, reason.TokenRefused, "two sets of credentials"},
-		{"two bearers", two, k.sender(good), reason.TokenRefused, "two sets of credentials"},
-		{"in plain text", ctx, &master{conn: plain}, reason.TokenExposed, "the token good was sent in plaintext"},
+		{"removed, by TLS", ctx, k.dialWithTokenCert(removed), reason.TokenRefused, "token removed was revoked by client:"},
+		{"removed", ctx, k.dialWithBearer(removed), reason.TokenRefused, "token removed was revoked by client:"},
+		{"renewed", ctx, k.dialWithBearer(renewed), reason.TokenRefused, "use the new secret"},
+		{"renewed, by TLS", ctx, k.dialWithTokenCert(renewed), reason.TokenRefused, "use the new secret"},
+		{"from elsewhere", ctx, k.dialWithBearer(elsewhere), reason.TokenRefused, "is not accepted from 127.0.0.1"},
+		{"of another cluster", ctx, k.dialWithBearer(foreign), reason.TokenRefused, "is for cluster key"},
+		{"never made", ctx, k.dialWithBearer(trust.NewToken(k.key.Pin())), reason.TokenRefused, "this cluster has no token"},
+		{"cut", ctx, k.dialWithBearer(good[:len(good)-3]), reason.TokenRefused, "copy the whole line again"},
+		{"two sets of credentials", two, k.dialWithTokenCert(good), reason.TokenRefused, "two sets of credentials"},
+		{"a token and the cluster key", two, k.testMaster, reason.TokenRefused, "two sets of credentials"},
+		{"two bearers", two, k.dialWithBearer(good), reason.TokenRefused, "two sets of credentials"},
+		{"in plain text", ctx, &testMaster{conn: plain}, reason.TokenExposed, "the token good was sent in plaintext"},
 	} {
 		_, err := whoAmI(c.ctx, c.m)
-		refused(t, err, codes.Unauthenticated, c.why, "")
+		wantStatus(t, err, codes.Unauthenticated, c.why, "")
 		if !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q in it", c.name, err, c.says)
 		}
@@ -95,23 +95,23 @@ func TestNotLetIn(t *testing.T) {
 }
 
 // A refusal says what the token may do instead, and how it gets the right.
-func TestNoRightSaysWhatToDo(t *testing.T) {
-	k := startKeyed(t)
-	_, err := k.holder(k.give("ci", "submit:build")).SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "mail"}})
-	refused(t, err, codes.PermissionDenied, reason.NoRight, "")
+func TestPermissionErrorNamesRemedy(t *testing.T) {
+	k := startKeyedMaster(t)
+	_, err := k.dialWithTokenCert(k.createToken("ci", "submit:build")).SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "mail"}})
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
 	if got, want := status.Convert(err).Message(), "ci may submit to build, not to mail: taskraft token allow ci --may submit:mail"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 // Streams and waits end with the right to them, and others go on.
-func TestCallsEndWithTheirToken(t *testing.T) {
-	k := startKeyed(t)
-	id := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail"})
+func TestCallsAreCancelledWhenTokenLosesPermission(t *testing.T) {
+	k := startKeyedMaster(t)
+	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	watcher, stays := k.holder(k.give("watcher", "watch", "work")), k.holder(k.give("stays", "watch"))
-	follow := func(m *master) func() error {
+	watcher, stays := k.dialWithTokenCert(k.createToken("watcher", "watch", "work")), k.dialWithTokenCert(k.createToken("stays", "watch"))
+	follow := func(m *testMaster) func() error {
 		s, err := m.WatchEvents(ctx, &taskraftv1.WatchEventsRequest{})
 		if err != nil {
 			t.Fatal(err)
@@ -134,7 +134,7 @@ func TestCallsEndWithTheirToken(t *testing.T) {
 	if _, err := work.Recv(); err != nil {
 		t.Fatal(err)
 	}
-	batch, err := k.holder(k.give("sender", "submit")).SubmitBatch(ctx)
+	batch, err := k.dialWithTokenCert(k.createToken("sender", "submit")).SubmitBatch(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func TestCallsEndWithTheirToken(t *testing.T) {
 			}
 			c := status.Code(err)
 			if name == "a worker" && c == codes.FailedPrecondition { // its session was first to end: it attaches again
-				err = call(t, watcher.conn, "WorkerService.Heartbeat", `{"worker_id": "w", "boot_id": "b"}`)
+				err = callJSON(t, watcher.conn, "WorkerService.Heartbeat", `{"worker_id": "w", "boot_id": "b"}`)
 				c = status.Code(err)
 			}
 			if c != codes.Unauthenticated && c != codes.PermissionDenied {

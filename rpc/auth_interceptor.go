@@ -17,47 +17,47 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// authorization is the header of a bearer.
-const authorization = "authorization"
+// authorizationHeader is the header of a bearer.
+const authorizationHeader = "authorization"
 
-// lookups is how often a call is made before its caller hears that the token keeps changing.
-const lookups = 5
+// maxTokenChangeTries is how often a call is made before its caller hears that the token keeps changing.
+const maxTokenChangeTries = 5
 
 // identify returns who makes a call. HTTP has found that out for calls in this process.
 func (s *Server) identify(ctx context.Context, bearer []string) (*auth.Caller, error) {
 	if c := auth.FromContext(ctx); c != nil {
 		return c, nil
 	}
-	shown := auth.CallCredentials{Authorization: bearer}
+	creds := auth.CallCredentials{Authorization: bearer}
 	if p, ok := peer.FromContext(ctx); ok {
-		shown.Addr = p.Addr
-		if c, ok := p.AuthInfo.(limitedConn); ok {
-			shown.Secure, shown.Who = c.secure, c.who
+		creds.Addr = p.Addr
+		if c, ok := p.AuthInfo.(connInfo); ok {
+			creds.Secure, creds.Who = c.secure, c.identity
 		}
 	}
-	return s.callers.Identify(shown)
+	return s.authenticator.Identify(creds)
 }
 
-// atHeaders refuses who is not let in before anything else of a call is read. It also takes a
+// checkHeaders refuses who is not let in before anything else of a call is read. It also takes a
 // connection out of the gate's budget at its first authenticated call, and charges for anonymous calls.
-func (s *Server) atHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
-	var conn limitedConn
+func (s *Server) checkHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
+	var conn connInfo
 	if p, ok := peer.FromContext(ctx); ok {
-		conn, _ = p.AuthInfo.(limitedConn)
+		conn, _ = p.AuthInfo.(connInfo)
 	}
-	_, err := s.identify(ctx, info.Header.Get(authorization))
+	_, err := s.identify(ctx, info.Header.Get(authorizationHeader))
 	var rejection error
 	switch {
-	case conn.refused != nil && !exposed(err):
-		s.callers.AuditRejection(info.FullMethodName, remote(ctx), conn.refused)
-		rejection = conn.refused
+	case conn.rejection != nil && !isTokenExposed(err):
+		s.authenticator.AuditRejection(info.FullMethodName, remoteAddr(ctx), conn.rejection)
+		rejection = conn.rejection
 	case err == nil:
 		if conn.metered != nil {
 			conn.metered.MarkAuthenticated()
 		}
 		return ctx, nil
-	case !needs[info.FullMethodName].open:
-		rejection = s.refuse(ctx, info.FullMethodName, err)
+	case !methodPolicies[info.FullMethodName].public:
+		rejection = s.rejectCall(ctx, info.FullMethodName, err)
 	}
 	if conn.metered == nil {
 		return ctx, rejection
@@ -65,7 +65,7 @@ func (s *Server) atHeaders(ctx context.Context, info *tap.Info) (context.Context
 	if rejection == nil {
 		return conn.metered.beginAnonymousCall(ctx, info.Header, false), nil
 	}
-	if _, timed := ctx.Deadline(); !timed {
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		return ctx, rejection
 	}
 	// gRPC does not cancel the context of a call that is rejected here. The context's timer would keep
@@ -77,52 +77,52 @@ func (s *Server) atHeaders(ctx context.Context, info *tap.Info) (context.Context
 
 type rejectionKey struct{}
 
-// deferredRejection returns the error that atHeaders has left for a call's handler, or nil.
+// deferredRejection returns the error that checkHeaders has left for a call's handler, or nil.
 func deferredRejection(ctx context.Context) error {
 	err, _ := ctx.Value(rejectionKey{}).(error)
 	return err
 }
 
-func exposed(err error) bool {
+func isTokenExposed(err error) bool {
 	r, ok := errors.AsType[*auth.Rejection](err)
 	return ok && r.Reason == reason.TokenExposed
 }
 
-// refuse turns an error of a caller's identity or rights into a status, and logs it. Others it
+// rejectCall turns an error of a caller's identity or rights into a status, and logs it. Others it
 // returns as they are.
-func (s *Server) refuse(ctx context.Context, method string, err error) error {
+func (s *Server) rejectCall(ctx context.Context, method string, err error) error {
 	if _, ok := errors.AsType[*auth.Rejection](err); !ok {
 		return err
 	}
-	s.callers.AuditRejection(method, remote(ctx), err)
-	return s.statusOf(err)
+	s.authenticator.AuditRejection(method, remoteAddr(ctx), err)
+	return s.toStatus(err)
 }
 
-// admitUnary has a call carried out as far as its caller may ask for it.
-func (s *Server) admitUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	c, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorization))
-	need := needs[info.FullMethod]
+// authorizeUnary has a call carried out as far as its caller may ask for it.
+func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	c, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorizationHeader))
+	policy := methodPolicies[info.FullMethod]
 	switch {
-	case need.open:
+	case policy.public:
 		return next(ctx, req)
 	case err != nil:
-		return nil, s.refuse(ctx, info.FullMethod, err)
+		return nil, s.rejectCall(ctx, info.FullMethod, err)
 	case c.Token == nil:
 		resp, err := s.readFresh(ctx, req, func() (any, error) { return next(ctx, req) })
 		s.audit(ctx, c, info.FullMethod, req, err)
-		if need.reads() {
+		if policy.returnsContent() {
 			s.auditRead(ctx, c, resp)
 		}
 		return resp, err
 	}
-	ctx, call, err := s.begin(ctx, c)
+	ctx, call, err := s.beginTokenCall(ctx, c)
 	if err != nil {
-		return nil, s.refuse(ctx, info.FullMethod, err)
+		return nil, s.rejectCall(ctx, info.FullMethod, err)
 	}
 	defer call.End()
-	resp, err := again(ctx, func() (any, error) {
+	resp, err := retryOnTokenChange(ctx, func() (any, error) {
 		return s.readFresh(ctx, req, func() (any, error) {
-			if err := call.Authorize(func() error { return need.check(&asking{s: s, ctx: ctx, call: call, message: req}) }); err != nil {
+			if err := call.Authorize(func() error { return policy.check(&accessRequest{s: s, ctx: ctx, call: call, message: req}) }); err != nil {
 				return nil, err
 			}
 			return next(ctx, req)
@@ -130,22 +130,22 @@ func (s *Server) admitUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	})
 	s.audit(ctx, c, info.FullMethod, req, err)
 	if err != nil {
-		return nil, s.refuse(ctx, info.FullMethod, because(ctx, err))
+		return nil, s.rejectCall(ctx, info.FullMethod, preferAuthError(ctx, err))
 	}
-	s.trim(ctx, call, resp)
-	if need.reads() {
+	s.redact(ctx, call, resp)
+	if policy.returnsContent() {
 		s.auditRead(ctx, c, resp)
 	}
 	return resp, nil
 }
 
-// again tries again while the caller's token has changed under way: the table then did nothing,
+// retryOnTokenChange tries again while the caller's token has changed under way: the table then did nothing,
 // and the caller may still have the right.
-func again[T any](ctx context.Context, try func() (T, error)) (T, error) {
-	call := callOf(ctx)
+func retryOnTokenChange[T any](ctx context.Context, try func() (T, error)) (T, error) {
+	call := tokenCallFrom(ctx)
 	for n := 1; ; n++ {
 		out, err := try()
-		if call == nil || n == lookups || !tokenChanged(err) {
+		if call == nil || n == maxTokenChangeTries || !isTokenChanged(err) {
 			return out, err
 		}
 		if err := call.Revalidate(); err != nil {
@@ -154,41 +154,41 @@ func again[T any](ctx context.Context, try func() (T, error)) (T, error) {
 	}
 }
 
-// proposeAgain is again for a command of a stream.
-func proposeAgain(ctx context.Context, try func() (fsm.Result, leader.Position, error)) (fsm.Result, leader.Position, error) {
+// proposeWithTokenRetry is again for a command of a stream.
+func proposeWithTokenRetry(ctx context.Context, try func() (fsm.Result, leader.Position, error)) (fsm.Result, leader.Position, error) {
 	var pos leader.Position
-	res, err := again(ctx, func() (res fsm.Result, err error) {
+	res, err := retryOnTokenChange(ctx, func() (res fsm.Result, err error) {
 		res, pos, err = try()
 		return res, err
 	})
 	return res, pos, err
 }
 
-// because returns why a call was ended, if its token does not allow it any more. Clients retry
+// preferAuthError returns why a call was ended, if its token does not allow it any more. Clients retry
 // TOKEN_EXPIRED as a call that had no effect, so it must not hide an unknown outcome.
-func because(ctx context.Context, err error) error {
-	if r, ok := errors.AsType[*auth.Rejection](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || reasonOf(err) != reason.OutcomeUnknown) {
+func preferAuthError(ctx context.Context, err error) error {
+	if r, ok := errors.AsType[*auth.Rejection](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || errorReason(err) != reason.OutcomeUnknown) {
 		return r
 	}
 	return err
 }
 
-// tokenChanged reports whether the table has refused a command because of fsm.TokenChanged.
-func tokenChanged(err error) bool {
-	return status.Code(err) == codes.Aborted && reasonOf(err) == reason.TokenChanged
+// isTokenChanged reports whether the table has refused a command because of fsm.TokenChanged.
+func isTokenChanged(err error) bool {
+	return status.Code(err) == codes.Aborted && errorReason(err) == reason.TokenChanged
 }
 
-// begin returns the context of a call that a token's holder makes.
-func (s *Server) begin(ctx context.Context, c *auth.Caller) (context.Context, *auth.Call, error) {
-	inner, call, err := s.callers.Begin(ctx, c)
+// beginTokenCall returns the context of a call that a token's holder makes.
+func (s *Server) beginTokenCall(ctx context.Context, c *auth.Caller) (context.Context, *auth.Call, error) {
+	inner, call, err := s.authenticator.Begin(ctx, c)
 	if err != nil {
 		return ctx, nil, err
 	}
-	return holderContext{inner, call}, call, nil
+	return tokenCallContext{inner, call}, call, nil
 }
 
-// holderContext has the caller's token, as it was last looked up.
-type holderContext struct {
+// tokenCallContext has the caller's token, as it was last looked up.
+type tokenCallContext struct {
 	context.Context
 	call *auth.Call
 }
@@ -196,7 +196,7 @@ type holderContext struct {
 type callKey struct{}
 
 // Value implements context.Context.
-func (c holderContext) Value(key any) any {
+func (c tokenCallContext) Value(key any) any {
 	if key == (callKey{}) {
 		return c.call
 	}
@@ -204,8 +204,8 @@ func (c holderContext) Value(key any) any {
 	return leader.WithToken(c.Context, leader.Token{Number: t.Number, Revision: t.Revision, Name: t.Name}).Value(key)
 }
 
-// callOf returns the call of a token's holder; nil: the caller may do everything.
-func callOf(ctx context.Context) *auth.Call {
+// tokenCallFrom returns the call of a token's holder; nil: the caller may do everything.
+func tokenCallFrom(ctx context.Context) *auth.Call {
 	c, _ := ctx.Value(callKey{}).(*auth.Call)
 	return c
 }

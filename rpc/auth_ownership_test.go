@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func schedulesOf(m *master) taskraftv1.ScheduleServiceClient {
+func scheduleClient(m *testMaster) taskraftv1.ScheduleServiceClient {
 	return taskraftv1.NewScheduleServiceClient(m.conn)
 }
 
@@ -24,8 +24,8 @@ func newSchedule(name, cron, payload string) *taskraftv1.CreateScheduleRequest {
 
 // A producer sees, replaces and deletes its own schedules, and no others in the same queue.
 func TestSchedulesBelongToTheirToken(t *testing.T) {
-	k, ctx := startKeyed(t), t.Context()
-	mine, theirs := schedulesOf(k.sender(k.give("mine", "submit:mail"))), schedulesOf(k.sender(k.give("theirs", "submit:mail")))
+	k, ctx := startKeyedMaster(t), t.Context()
+	mine, theirs := scheduleClient(k.dialWithBearer(k.createToken("mine", "submit:mail"))), scheduleClient(k.dialWithBearer(k.createToken("theirs", "submit:mail")))
 	want := func(code codes.Code) func(any, error) {
 		return func(_ any, err error) {
 			t.Helper()
@@ -53,16 +53,16 @@ func TestSchedulesBelongToTheirToken(t *testing.T) {
 
 // The schedules of a token that has used up its rate wait, also when there are more of them than the
 // leader fires at a time. Other schedules do not, and they continue when the limit is raised.
-func TestSchedulesCountAgainstTheRate(t *testing.T) {
+func TestSchedulesCountAgainstTokenRate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	k, ctx := startKeyed(t), t.Context()
+	k, ctx := startKeyedMaster(t), t.Context()
 	resp, err := k.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: "slow", May: []string{"submit"}, Rate: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	slow, debt := k.sender(resp.GetSecret()), &taskraftv1.SubmitTasksRequest{}
+	slow, debt := k.dialWithBearer(resp.GetSecret()), &taskraftv1.SubmitTasksRequest{}
 	for range 1000 {
 		debt.Tasks = append(debt.Tasks, &taskraftv1.TaskSpec{Queue: "other", Kind: "k"})
 	}
@@ -70,7 +70,7 @@ func TestSchedulesCountAgainstTheRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 300 {
-		if _, err := schedulesOf(slow).CreateSchedule(ctx, newSchedule(fmt.Sprint("slow-", i), "@every 1s", "")); err != nil {
+		if _, err := scheduleClient(slow).CreateSchedule(ctx, newSchedule(fmt.Sprint("slow-", i), "@every 1s", "")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -100,8 +100,8 @@ func TestSchedulesCountAgainstTheRate(t *testing.T) {
 
 // A broadcast of a command needs the role command in a queue of the worker: submit is not enough.
 func TestBroadcastStaysInItsQueues(t *testing.T) {
-	k, ctx := startKeyed(t), t.Context()
-	prod, team := k.sender(k.give("workers", "work")), k.sender(k.give("team", "command:sandbox", "submit:prod"))
+	k, ctx := startKeyedMaster(t), t.Context()
+	prod, team := k.dialWithBearer(k.createToken("workers", "work")), k.dialWithBearer(k.createToken("team", "command:sandbox", "submit:prod"))
 	if _, err := prod.RequestTask(ctx, &taskraftv1.RequestTaskRequest{
 		WorkerId: "w1", BootId: "b", Max: 1, PollSeq: 1, Queues: []*taskraftv1.QueueWeight{{Queue: "prod"}}, Ttl: durationpb.New(10 * time.Minute), Wait: durationpb.New(0),
 	}); err != nil {
@@ -121,25 +121,25 @@ func TestBroadcastStaysInItsQueues(t *testing.T) {
 	}
 }
 
-func TestWaitForARemovedTaskWithAToken(t *testing.T) {
-	k := startKeyed(t)
+func TestWaitForRemovedTaskChecksRoles(t *testing.T) {
+	k := startKeyedMaster(t)
 	if _, err := k.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "q", Settings: &taskraftv1.QueueSettings{RetainCount: new(uint64(0))}}); err != nil {
 		t.Fatal(err)
 	}
-	submitter := k.holder(k.give("submitter", "submit:q"))
+	submitter := k.dialWithTokenCert(k.createToken("submitter", "submit:q"))
 	id := submit(t, submitter, &taskraftv1.TaskSpec{Queue: "q"})
-	complete(t, k.master, "w", id, pull(t, k.master, "w", 1, "q").GetFence(), "done")
+	complete(t, k.testMaster, "w", id, pullTask(t, k.testMaster, "w", 1, "q").GetFence(), "done")
 	if _, err := submitter.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id}); status.Code(err) != codes.NotFound {
 		t.Fatalf("retention has kept the task: %v", err)
 	}
 	for name, c := range map[string]struct {
-		caller *master
+		caller *testMaster
 		want   string
 	}{
 		"its submitter":     {submitter, "done"},
-		"a reader":          {k.holder(k.give("reader", "read:q")), "done"},
-		"a watcher":         {k.holder(k.give("watcher", "watch:q")), ""},
-		"another submitter": {k.holder(k.give("other", "submit:q")), ""},
+		"a reader":          {k.dialWithTokenCert(k.createToken("reader", "read:q")), "done"},
+		"a watcher":         {k.dialWithTokenCert(k.createToken("watcher", "watch:q")), ""},
+		"another submitter": {k.dialWithTokenCert(k.createToken("other", "submit:q")), ""},
 	} {
 		got, err := c.caller.WaitTask(t.Context(), &taskraftv1.WaitTaskRequest{Id: id})
 		if result := string(got.GetTask().GetResult()); result != c.want {

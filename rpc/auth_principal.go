@@ -11,11 +11,11 @@ import (
 // principal names who asks for a change, for the log and the events: client:ID, or client:NAME/ID
 // for the holder of a token. ID is its address unless it numbers its calls itself.
 func principal(ctx context.Context, clientID []byte) string {
-	id := remote(ctx)
+	id := remoteAddr(ctx)
 	if len(clientID) >= 4 && !callpool.IsPooled(clientID) {
 		id = hex.EncodeToString(clientID[:4])
 	}
-	if call := callOf(ctx); call != nil {
+	if call := tokenCallFrom(ctx); call != nil {
 		id = call.Caller().Token.Name + "/" + id
 	}
 	return "client:" + id

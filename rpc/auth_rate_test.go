@@ -14,35 +14,35 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// wantWait fails unless err asks for a pause of more than a time.
-func wantWait(t *testing.T, err error, least time.Duration) {
+// wantRetryDelay fails unless err asks for a pause of more than a time.
+func wantRetryDelay(t *testing.T, err error, minDelay time.Duration) {
 	t.Helper()
-	refused(t, err, codes.ResourceExhausted, reason.Overloaded, "")
+	wantStatus(t, err, codes.ResourceExhausted, reason.Overloaded, "")
 	var waits []time.Duration
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.RetryInfo); ok {
 			waits = append(waits, info.GetRetryDelay().AsDuration())
 		}
 	}
-	if len(waits) != 1 || waits[0] <= least {
-		t.Errorf("%v asks for pauses of %v, want one of more than %s", err, waits, least)
+	if len(waits) != 1 || waits[0] <= minDelay {
+		t.Errorf("%v asks for pauses of %v, want one of more than %s", err, waits, minDelay)
 	}
 }
 
 // What a token's holders submit counts together, whichever call they use. A busy machine may take its
 // time: the rates here are earned in hours.
-func TestRateOfAToken(t *testing.T) {
-	k := startKeyed(t)
+func TestTokenRateCoversAllSubmitMethods(t *testing.T) {
+	k := startKeyedMaster(t)
 	ctx := t.Context()
-	limited := func(name string) *master {
+	limited := func(name string) *testMaster {
 		resp, err := k.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: name, May: []string{"submit"}, Rate: 1})
 		if err != nil || resp.GetToken().GetRate() != 1 {
 			t.Fatal(resp, err)
 		}
-		return k.sender(resp.GetSecret())
+		return k.dialWithBearer(resp.GetSecret())
 	}
 	spec := func() *taskraftv1.TaskSpec { return &taskraftv1.TaskSpec{Queue: "q", Kind: "k"} }
-	batch := func(m *master, messages, tasks int) error {
+	batch := func(m *testMaster, messages, tasks int) error {
 		stream, err := m.SubmitBatch(ctx)
 		if err != nil {
 			return err
@@ -59,9 +59,9 @@ func TestRateOfAToken(t *testing.T) {
 		_, err = stream.CloseAndRecv()
 		return err
 	}
-	for name, submit := range map[string]func(m *master) error{
-		"a-batch": func(m *master) error { return batch(m, 10, 1000) },
-		"tasks-and-followers": func(m *master) error {
+	for name, submit := range map[string]func(m *testMaster) error{
+		"a-batch": func(m *testMaster) error { return batch(m, 10, 1000) },
+		"tasks-and-followers": func(m *testMaster) error {
 			req := &taskraftv1.SubmitTasksRequest{}
 			for range 1000 {
 				s := spec()
@@ -81,10 +81,10 @@ func TestRateOfAToken(t *testing.T) {
 			continue
 		}
 		_, err := m.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: spec()})
-		wantWait(t, err, 2*time.Hour)
+		wantRetryDelay(t, err, 2*time.Hour)
 		_, err = m.SubmitTasks(ctx, &taskraftv1.SubmitTasksRequest{Tasks: []*taskraftv1.TaskSpec{spec()}})
-		wantWait(t, err, 2*time.Hour)
-		wantWait(t, batch(m, 1, 1), 2*time.Hour)
+		wantRetryDelay(t, err, 2*time.Hour)
+		wantRetryDelay(t, batch(m, 1, 1), 2*time.Hour)
 
 		if _, err := k.UpdateToken(ctx, &taskraftv1.UpdateTokenRequest{Name: name, AnyRate: true}); err != nil {
 			t.Fatal(err)
@@ -97,15 +97,15 @@ func TestRateOfAToken(t *testing.T) {
 		t.Error("a rate of 2,000,000 was accepted")
 	}
 	_, err := k.UpdateToken(ctx, &taskraftv1.UpdateTokenRequest{Name: "a-batch", Rate: 1, AnyRate: true})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "any_rate")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "any_rate")
 }
 
 // SDKs wait by themselves, and no task is lost.
-func TestClientsKeepToTheirRate(t *testing.T) {
+func TestClientWaitsForTokenRate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	resp, err := k.CreateToken(t.Context(), &taskraftv1.CreateTokenRequest{Name: "ci", May: []string{"submit"}, Rate: 20})
 	if err != nil {
 		t.Fatal(err)

@@ -11,9 +11,9 @@ import (
 
 // A worker that may submit follow-ups no more works on: it would end for good if its stream ended
 // because of a right.
-func TestWorkerOutlivesTheRightToFollowUps(t *testing.T) {
-	k := startKeyed(t)
-	m := k.holder(k.give("worker", "work:mail", "submit:pay"))
+func TestWorkerStreamSurvivesLosingSubmitRole(t *testing.T) {
+	k := startKeyedMaster(t)
+	m := k.dialWithTokenCert(k.createToken("worker", "work:mail", "submit:pay"))
 	batch, err := m.SubmitBatch(t.Context()) // it ends with the right, and so shows when that is gone
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestWorkerOutlivesTheRightToFollowUps(t *testing.T) {
 	}
 	run := func(followUp ...*taskraftv1.TaskSpec) taskraftv1.Outcome {
 		t.Helper()
-		submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail"})
+		submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"})
 		for {
 			got, err := work.Recv()
 			if err != nil {
@@ -58,7 +58,7 @@ func TestWorkerOutlivesTheRightToFollowUps(t *testing.T) {
 	if _, err := k.UpdateToken(t.Context(), &taskraftv1.UpdateTokenRequest{Name: "worker", May: []string{"work:mail"}}); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, batch.RecvMsg(new(taskraftv1.SubmitBatchResponse)), codes.PermissionDenied, reason.NoRight, "")
+	wantStatus(t, batch.RecvMsg(new(taskraftv1.SubmitBatchResponse)), codes.PermissionDenied, reason.NoRight, "")
 	for range 3 {
 		if o := run(); o != taskraftv1.Outcome_ACCEPTED {
 			t.Errorf("without one: %v", o)

@@ -23,10 +23,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// rightsTable reads testdata/rights.tsv: what tokens of each role may do, written down apart from
+// readRightsTable reads testdata/rights.tsv: what tokens of each role may do, written down apart from
 // the code. A cell says where a token needs the role: "-" nowhere helps, "queue" in the queue
 // mail, "all" in all queues, "any" in any queue.
-func rightsTable(t *testing.T) (roles []string, rows [][]string) {
+func readRightsTable(t *testing.T) (roles []string, rows [][]string) {
 	t.Helper()
 	data, err := os.ReadFile("testdata/rights.tsv")
 	if err != nil {
@@ -38,31 +38,31 @@ func rightsTable(t *testing.T) (roles []string, rows [][]string) {
 	return rows[0][4:], rows[1:]
 }
 
-// scopes are where a test's token has its role, with the cells that allow it then.
-var scopes = []struct {
+// grantScopes are where a test's token has its role, with the cells that allow it then.
+var grantScopes = []struct {
 	queues string
 	cells  []string
 }{{":mail", []string{"queue", "any"}}, {":other", []string{"any"}}, {"", []string{"queue", "any", "all"}}}
 
-func TestRights(t *testing.T) {
+func TestRolesMatchRightsTable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	k := startKeyed(t)
-	roles, rows := rightsTable(t)
+	k := startKeyedMaster(t)
+	roles, rows := readRightsTable(t)
 	known := make(map[string]bool)
 	for i, role := range roles {
-		for n, scope := range scopes {
+		for n, scope := range grantScopes {
 			if role == "admin" && scope.queues != "" {
 				continue
 			}
-			m := k.holder(k.give(role+strconv.Itoa(n), role+scope.queues))
+			m := k.dialWithTokenCert(k.createToken(role+strconv.Itoa(n), role+scope.queues))
 			for _, row := range rows {
 				if row[0] == "" { // only over HTTP
 					continue
 				}
 				known[row[0]] = true
-				err := call(t, m.conn, row[0], k.fill(row[1]))
+				err := callJSON(t, m.conn, row[0], k.fillPlaceholders(row[1]))
 				want := slices.Contains(scope.cells, row[4+i])
 				if got := status.Code(err); (got != codes.PermissionDenied) != want || got == codes.Unauthenticated || got == codes.Unimplemented {
 					t.Errorf("%s%s, %s %s: %v, want it allowed: %v", role, scope.queues, row[0], row[1], err, want)
@@ -83,15 +83,15 @@ func TestRights(t *testing.T) {
 	})
 }
 
-// fill puts what is needed into the places of a request, made anew: earlier calls have changed it.
-func (k *keyed) fill(request string) string {
+// fillPlaceholders puts what is needed into the places of a request, made anew: earlier calls have changed it.
+func (k *keyedMaster) fillPlaceholders(request string) string {
 	k.t.Helper()
-	for place, value := range map[string]func() string{
+	for placeholder, value := range map[string]func() string{
 		"{task}": func() string {
-			return strconv.FormatUint(submit(k.t, k.master, &taskraftv1.TaskSpec{Queue: "mail"}), 10)
+			return strconv.FormatUint(submit(k.t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"}), 10)
 		},
 		"{ended}": func() string {
-			id := submit(k.t, k.master, &taskraftv1.TaskSpec{Queue: "mail"})
+			id := submit(k.t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"})
 			if _, err := k.CancelTask(k.t.Context(), &taskraftv1.CancelTaskRequest{Id: id}); err != nil {
 				k.t.Fatal(err)
 			}
@@ -120,7 +120,7 @@ func (k *keyed) fill(request string) string {
 			}
 			return "s"
 		},
-		"{worker}": func() string { k.workers++; return "w" + strconv.Itoa(k.workers) },
+		"{worker}": func() string { k.numWorkers++; return "w" + strconv.Itoa(k.numWorkers) },
 		"{closed}": func() string {
 			addr, err := localcluster.FreeAddress()
 			if err != nil {
@@ -129,16 +129,16 @@ func (k *keyed) fill(request string) string {
 			return addr[strings.LastIndexByte(addr, ':')+1:]
 		},
 	} {
-		if strings.Contains(request, place) {
-			request = strings.ReplaceAll(request, place, value())
+		if strings.Contains(request, placeholder) {
+			request = strings.ReplaceAll(request, placeholder, value())
 		}
 	}
 	return request
 }
 
-// call makes a call with a request in JSON and returns its first error. Of a stream it reads what
+// callJSON makes a call with a request in JSON and returns its first error. Of a stream it reads what
 // comes at once.
-func call(t *testing.T, conn *grpc.ClientConn, method, request string) error {
+func callJSON(t *testing.T, conn *grpc.ClientConn, method, request string) error {
 	t.Helper()
 	service, name, _ := strings.Cut(method, ".")
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("taskraft.v1." + method))
@@ -146,7 +146,7 @@ func call(t *testing.T, conn *grpc.ClientConn, method, request string) error {
 		t.Fatal(err)
 	}
 	m := d.(protoreflect.MethodDescriptor)
-	in, out := messageOf(t, m.Input()), messageOf(t, m.Output())
+	in, out := newMessage(t, m.Input()), newMessage(t, m.Output())
 	if err := protojson.Unmarshal([]byte(request), in); err != nil {
 		t.Fatalf("%s %s: %v", method, request, err)
 	}
@@ -178,7 +178,7 @@ func call(t *testing.T, conn *grpc.ClientConn, method, request string) error {
 	return nil
 }
 
-func messageOf(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
+func newMessage(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 	t.Helper()
 	m, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
 	if err != nil {

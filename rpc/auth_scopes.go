@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// asking is one message of a token's holder.
-type asking struct {
+// accessRequest is one message of a token's holder.
+type accessRequest struct {
 	s       *Server
 	ctx     context.Context
 	call    *auth.Call
@@ -23,22 +23,22 @@ type asking struct {
 	message any
 }
 
-// scope checks that a caller has a role where a message needs it. What belongs to a task or a
+// authorizer checks that a caller has a role where a message needs it. What belongs to a task or a
 // schedule is looked up. A task's maker never changes, and a call that was let in just before its task
 // moved to another queue counts as made before the move.
-type scope func(a *asking) error
+type authorizer func(a *accessRequest) error
 
-// anyToken also accepts a token that may have been revoked without this master's knowledge.
-func anyToken(*asking) error { return nil }
+// allowAnyToken also accepts a token that may have been revoked without this master's knowledge.
+func allowAnyToken(*accessRequest) error { return nil }
 
-func validToken(a *asking) error { return a.call.Caller().CheckUpToDate() }
+func requireValidToken(a *accessRequest) error { return a.call.Caller().CheckUpToDate() }
 
-func keyOnly(a *asking) error { return auth.KeyOnlyError(a.call.Caller().Token) }
+func requireClusterKey(a *accessRequest) error { return auth.KeyOnlyError(a.call.Caller().Token) }
 
-func everywhere(a *asking) error { return a.call.Want(a.role, auth.AllQueues) }
+func requireAllQueues(a *accessRequest) error { return a.call.Want(a.role, auth.AllQueues) }
 
-// listed lets a caller in that may see something; the handler leaves the rest out.
-func listed(a *asking) error {
+// authorizeList lets a caller in that may see something; the handler leaves the rest out.
+func authorizeList(a *accessRequest) error {
 	queue := auth.AnyQueue
 	switch f := a.message.(type) {
 	case interface{ GetQueue() string }:
@@ -49,24 +49,24 @@ func listed(a *asking) error {
 	return a.call.Want(a.role, queue)
 }
 
-// named is for requests that are about one queue.
-func named(a *asking) error {
+// authorizeNamedQueue is for requests that are about one queue.
+func authorizeNamedQueue(a *accessRequest) error {
 	name := a.message.(interface{ GetName() string }).GetName()
-	if !queueName.matches(name) { // the handler says so
+	if !queueNameRule.matches(name) { // the handler says so
 		return a.call.Want(a.role, auth.AnyQueue)
 	}
 	return a.call.Want(a.role, name)
 }
 
 // read reads what a message is about, as fresh as the message wants its answer.
-func (a *asking) read(f func(*fsm.Machine)) error {
+func (a *accessRequest) read(f func(*fsm.Machine)) error {
 	if _, err := a.s.node.Read(a.ctx, a.readOptions(), f); err != nil {
-		return a.s.statusOf(err)
+		return a.s.toStatus(err)
 	}
 	return nil
 }
 
-func (a *asking) readOptions() leader.ReadOptions {
+func (a *accessRequest) readOptions() leader.ReadOptions {
 	o := leader.ReadOptions{Level: leader.Linearizable}
 	if m, ok := a.message.(interface{ GetConsistency() taskraftv1.Consistency }); ok && m.GetConsistency() == taskraftv1.Consistency_STALE {
 		o.Level = leader.Stale
@@ -77,56 +77,58 @@ func (a *asking) readOptions() leader.ReadOptions {
 	return o
 }
 
-func ofTask(a *asking) error { return a.task(a.message.(interface{ GetId() uint64 }).GetId(), false) }
-
-func ofTaskOrMaker(a *asking) error {
-	return a.task(a.message.(interface{ GetId() uint64 }).GetId(), true)
+func authorizeTask(a *accessRequest) error {
+	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), false)
 }
 
-// ofTaskOrKey is ofTaskOrMaker for a request that may name its task by a unique key. The key can have
+func authorizeTaskOrCreator(a *accessRequest) error {
+	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), true)
+}
+
+// authorizeTaskOrKey is authorizeTaskOrCreator for a request that may name its task by a unique key. The key can have
 // passed on to another task when the handler looks, so that checks it.
-func ofTaskOrKey(a *asking) error {
+func authorizeTaskOrKey(a *accessRequest) error {
 	if a.message.(interface{ GetUniqueKey() string }).GetUniqueKey() != "" {
 		return nil
 	}
-	return ofTaskOrMaker(a)
+	return authorizeTaskOrCreator(a)
 }
 
-// signalled lets in who may signal a task by default. The table decides for a unique key, and for a
+// authorizeSignal lets in who may signal a task by default. The table decides for a unique key, and for a
 // queue that requires the role.
-func signalled(a *asking) error {
+func authorizeSignal(a *accessRequest) error {
 	m := a.message.(signalRequest)
 	if m.GetStart() != nil {
-		return a.maySubmit(m.GetStart())
+		return a.checkSubmit(m.GetStart())
 	}
 	if m.GetUniqueKey() != "" {
 		return nil
 	}
-	if a.s.atLevel(a.ctx, feature.Workflows) {
+	if a.s.hasFeatureLevel(a.ctx, feature.Workflows) {
 		a.role = rights.Signal // which a refusal names: it is the smaller role, and suffices in every queue
 	}
-	return a.task(m.GetId(), true, rights.Signal, rights.Operate)
+	return a.checkTask(m.GetId(), true, rights.Signal, rights.Operate)
 }
 
-// ofTaskOrWorker also lets in the workers of a task's queue.
-func ofTaskOrWorker(a *asking) error {
-	return a.task(a.message.(interface{ GetId() uint64 }).GetId(), true, rights.Work)
+// authorizeTaskOrWorker also lets in the workers of a task's queue.
+func authorizeTaskOrWorker(a *accessRequest) error {
+	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), true, rights.Work)
 }
 
-// task checks the role, or one of some others, in a task's queue. A task that is not there is refused
+// checkTask checks the role, or one of some others, in a task's queue. A task that is not there is refused
 // here and not by the handler: until then it could be there, and be somebody else's.
-func (a *asking) task(id uint64, ormaker bool, others ...rights.Role) error {
+func (a *accessRequest) checkTask(id uint64, allowCreator bool, otherRoles ...rights.Role) error {
 	if id == 0 {
-		return violated("id", "missing, want a task id of 1 or more")
+		return invalidFieldError("id", "missing, want a task id of 1 or more")
 	}
-	t, err := a.s.lookUpRecent(a.ctx, a.readOptions(), id)
+	t, err := a.s.findTaskOrTrimmed(a.ctx, a.readOptions(), id)
 	switch {
 	case err != nil:
 		return err
-	case ormaker && a.call.Caller().IsCreator(t.Maker):
+	case allowCreator && a.call.Caller().IsCreator(t.Maker):
 		return nil
 	}
-	for _, role := range others {
+	for _, role := range otherRoles {
 		if a.call.Caller().May(role, t.Queue) {
 			return a.call.Want(role, t.Queue)
 		}
@@ -134,8 +136,8 @@ func (a *asking) task(id uint64, ormaker bool, others ...rights.Role) error {
 	return a.call.WantFound(a.role, t.Queue)
 }
 
-// ofTasksOrMaker is for messages that name many tasks. Those that are not there are no secret.
-func ofTasksOrMaker(a *asking) error {
+// authorizeTasksOrCreator is for messages that name many tasks. Those that are not there are no secret.
+func authorizeTasksOrCreator(a *accessRequest) error {
 	var found []*fsm.Options // whole tasks would keep their histories in memory
 	err := a.read(func(m *fsm.Machine) {
 		for _, id := range a.message.(interface{ GetIds() []uint64 }).GetIds() {
@@ -152,10 +154,10 @@ func ofTasksOrMaker(a *asking) error {
 	return err
 }
 
-func everywhereOrMaker(a *asking) error {
+func authorizeBatch(a *accessRequest) error {
 	id := a.message.(interface{ GetId() uint64 }).GetId()
 	if a.call.Caller().May(a.role, auth.AllQueues) {
-		return everywhere(a)
+		return requireAllQueues(a)
 	}
 	var b *fsm.Batch
 	if err := a.read(func(m *fsm.Machine) { b = m.Batch(id) }); err != nil {
@@ -164,56 +166,56 @@ func everywhereOrMaker(a *asking) error {
 	if b != nil && a.call.Caller().IsCreator(b.Maker) {
 		return nil
 	}
-	return everywhere(a)
+	return requireAllQueues(a)
 }
 
-// ofSchedule is for requests that are about one schedule: the queue is its task's.
-func ofSchedule(a *asking) error { return a.schedule(false) }
+// authorizeSchedule is for requests that are about one schedule: the queue is its task's.
+func authorizeSchedule(a *accessRequest) error { return a.checkSchedule(false) }
 
-func ofScheduleOrMaker(a *asking) error { return a.schedule(true) }
+func authorizeScheduleOrCreator(a *accessRequest) error { return a.checkSchedule(true) }
 
-func (a *asking) schedule(ormaker bool) error {
+func (a *accessRequest) checkSchedule(allowCreator bool) error {
 	name := a.message.(interface{ GetName() string }).GetName()
 	var c *fsm.Schedule
 	if err := a.read(func(m *fsm.Machine) { c = m.Schedule(name) }); err != nil {
 		return err
 	}
 	switch {
-	case c != nil && ormaker && a.call.Caller().IsCreator(c.Maker):
+	case c != nil && allowCreator && a.call.Caller().IsCreator(c.Maker):
 		return nil
 	case c != nil:
-		return a.call.WantFound(a.role, scheduledQueue(c))
-	case ormaker && a.call.Caller().May(rights.Submit, auth.AnyQueue): // it may have been the caller's
+		return a.call.WantFound(a.role, scheduleQueue(c))
+	case allowCreator && a.call.Caller().May(rights.Submit, auth.AnyQueue): // it may have been the caller's
 		a.role = rights.Submit
 	}
 	if err := a.call.Want(a.role, auth.AnyQueue); err != nil {
 		return err
 	}
-	return refusal(fsm.NoSchedule, map[string]string{"schedule": name})
+	return outcomeError(fsm.NoSchedule, map[string]string{"schedule": name})
 }
 
-// listedOrMade is listed for lists that also have what the caller has submitted.
-func listedOrMade(a *asking) error {
+// authorizeListOrCreator is listed for lists that also have what the caller has submitted.
+func authorizeListOrCreator(a *accessRequest) error {
 	if a.call.Caller().May(rights.Submit, auth.AnyQueue) {
 		a.role = rights.Submit
 	}
-	return listed(a)
+	return authorizeList(a)
 }
 
-func scheduledQueue(c *fsm.Schedule) string { return queueOf(c.Task.GetQueue()) }
+func scheduleQueue(c *fsm.Schedule) string { return queueOrDefault(c.Task.GetQueue()) }
 
-// queueOf is the queue of a task that names this one.
-func queueOf(name string) string {
+// queueOrDefault is the queue of a task that names this one.
+func queueOrDefault(name string) string {
 	if name == "" {
 		return fsm.DefaultQueue
 	}
 	return name
 }
 
-// ofFilter is for changes of all tasks that match: without a queue in the filter, that may be any.
-func ofFilter(a *asking) error {
+// authorizeFilter is for changes of all tasks that match: without a queue in the filter, that may be any.
+func authorizeFilter(a *accessRequest) error {
 	var v violations
-	f := v.filter(a.message.(interface{ GetFilter() string }).GetFilter())
+	f := v.parseFilter(a.message.(interface{ GetFilter() string }).GetFilter())
 	if err := v.err(); err != nil {
 		return err
 	}
@@ -222,60 +224,60 @@ func ofFilter(a *asking) error {
 			return err
 		}
 	}
-	return a.inOneOrAll(f.GetQueue())
+	return a.checkQueueOrAll(f.GetQueue())
 }
 
-func ofDeadFilter(a *asking) error {
-	return a.inOneOrAll(a.message.(*taskraftv1.RetryDeadRequest).GetFilter().GetQueue())
+func authorizeDeadFilter(a *accessRequest) error {
+	return a.checkQueueOrAll(a.message.(*taskraftv1.RetryDeadRequest).GetFilter().GetQueue())
 }
 
-func (a *asking) inOneOrAll(queue string) error {
+func (a *accessRequest) checkQueueOrAll(queue string) error {
 	if queue == "" {
-		return auth.WithAdvice(everywhere(a), "without a queue in the filter (--queue), this applies to all queues")
+		return auth.WithAdvice(requireAllQueues(a), "without a queue in the filter (--queue), this applies to all queues")
 	}
 	return a.call.Want(a.role, queue)
 }
 
-// everywhereOrItself lets a worker list an address of the host that it calls from, and remove what
+// authorizePushWorker lets a worker list an address of the host that it calls from, and remove what
 // was listed with its token. The table notes the token with what a worker lists itself, and the
 // leader gives it tasks by that.
-func everywhereOrItself(a *asking) error {
-	itself := false
+func authorizePushWorker(a *accessRequest) error {
+	isSelf := false
 	switch m := a.message.(type) {
 	case *taskraftv1.AddWorkerRequest:
-		itself = m.GetSelf() && sameHost(a.ctx, m.GetPush())
+		isSelf = m.GetSelf() && isCallerHost(a.ctx, m.GetPush())
 	case *taskraftv1.RemoveWorkerRequest:
 		err := a.read(func(t *fsm.Machine) {
 			for p := range t.Pushes() {
-				itself = itself || (p.Worker == m.GetWorkerId() || p.Addr == m.GetWorkerId()) && a.call.Caller().IsCreator(p.Token)
+				isSelf = isSelf || (p.Worker == m.GetWorkerId() || p.Addr == m.GetWorkerId()) && a.call.Caller().IsCreator(p.Token)
 			}
 		})
 		if err != nil {
 			return err
 		}
 	}
-	if itself && a.call.Caller().May(rights.Work, auth.AnyQueue) {
+	if isSelf && a.call.Caller().May(rights.Work, auth.AnyQueue) {
 		return a.call.Want(rights.Work, auth.AnyQueue)
 	}
-	return everywhere(a)
+	return requireAllQueues(a)
 }
 
-// sameHost reports whether host:port is where a call comes from.
-func sameHost(ctx context.Context, addr string) bool {
+// isCallerHost reports whether host:port is where a call comes from.
+func isCallerHost(ctx context.Context, addr string) bool {
 	host, port, err := net.SplitHostPort(addr)
-	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 {
+	if n, portErr := strconv.ParseUint(port, 10, 16); err != nil || portErr != nil || n == 0 {
 		return false
 	}
-	from, _, err := net.SplitHostPort(remote(ctx))
+	from, _, err := net.SplitHostPort(remoteAddr(ctx))
 	if err != nil {
-		from = remote(ctx)
+		from = remoteAddr(ctx)
 	}
 	caller := net.ParseIP(from)
 	if ip := net.ParseIP(host); ip != nil || caller == nil {
 		return caller != nil && ip.Equal(caller)
 	}
-	known, err := net.DefaultResolver.LookupIPAddr(ctx, host)
-	for _, k := range known {
+	resolved, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	for _, k := range resolved {
 		if err == nil && k.IP.Equal(caller) {
 			return true
 		}

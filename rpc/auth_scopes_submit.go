@@ -11,68 +11,70 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// submitted is for messages that submit tasks, now or later.
-func submitted(a *asking) error {
+// authorizeSubmit is for messages that submit tasks, now or later.
+func authorizeSubmit(a *accessRequest) error {
 	var err error
 	switch m := a.message.(type) {
 	case *taskraftv1.SubmitTaskRequest:
-		return a.mayWait(a.maySubmit(m.GetTask()), m.GetTask())
+		return a.checkDependencies(a.checkSubmit(m.GetTask()), m.GetTask())
 	case *taskraftv1.SubmitTasksRequest:
-		return a.mayWait(a.maySubmit(m.GetTasks()...), m.GetTasks()...)
+		return a.checkDependencies(a.checkSubmit(m.GetTasks()...), m.GetTasks()...)
 	case *taskraftv1.SubmitBatchRequest:
-		err = a.maySubmit(m.GetBatch().GetFollowUp()...)
+		err = a.checkSubmit(m.GetBatch().GetFollowUp()...)
 		if err == nil {
-			err = a.maySubmit(m.GetBatch().GetOnSuccess()...)
+			err = a.checkSubmit(m.GetBatch().GetOnSuccess()...)
 		}
 		if err == nil {
-			err = a.maySubmit(m.GetTasks()...)
+			err = a.checkSubmit(m.GetTasks()...)
 		}
-		return a.mayWait(err, m.GetTasks()...)
+		return a.checkDependencies(err, m.GetTasks()...)
 	case *taskraftv1.CreateScheduleRequest:
-		if err = a.maySubmit(m.GetSpec().GetTask()); err == nil && m.GetReplace() {
-			err = a.mayReplace(m)
+		if err = a.checkSubmit(m.GetSpec().GetTask()); err == nil && m.GetReplace() {
+			err = a.checkReplaceSchedule(m)
 		}
 	}
 	return err
 }
 
-// uploaded is for blobs. The table checks that an attempt is the caller's.
-func uploaded(a *asking) error {
+// authorizeUpload is for blobs. The table checks that an attempt is the caller's.
+func authorizeUpload(a *accessRequest) error {
 	switch u := a.message.(interface{ GetUpload() *taskraftv1.Upload }).GetUpload(); {
 	case u == nil: // a later message, or the handler rejects it
 		return nil
 	case u.GetTask() != 0:
 		return a.call.Want(rights.Work, auth.AnyQueue)
 	default:
-		return a.call.Want(a.role, queueOf(u.GetQueue()))
+		return a.call.Want(a.role, queueOrDefault(u.GetQueue()))
 	}
 }
 
-// maySubmit checks the queues of tasks and of all that follows them.
-func (a *asking) maySubmit(specs ...*taskraftv1.TaskSpec) error { return maySubmit(a.call, specs) }
+// checkSubmit checks the queues of tasks and of all that follows them.
+func (a *accessRequest) checkSubmit(specs ...*taskraftv1.TaskSpec) error {
+	return checkSubmitRoles(a.call, specs)
+}
 
-// asked is an *auth.Call, which needs what it was asked for as long as it lasts, or an *auth.Caller.
-type asked interface {
+// roleChecker is an *auth.Call, which needs what it was asked for as long as it lasts, or an *auth.Caller.
+type roleChecker interface {
 	Want(role rights.Role, queue string) error
 }
 
-func maySubmit(who asked, specs []*taskraftv1.TaskSpec) error {
+func checkSubmitRoles(caller roleChecker, specs []*taskraftv1.TaskSpec) error {
 	var lastRole rights.Role
 	lastQueue := ""
 	for _, spec := range specs {
-		role, queue := rights.Submit, queueOf(spec.GetQueue())
+		role, queue := rights.Submit, queueOrDefault(spec.GetQueue())
 		if spec.GetKind() == fsm.KindCommand || spec.GetCmd() != "" {
 			role = rights.Command
 		}
 		if role != lastRole || queue != lastQueue { // most tasks are as the one before
-			if err := who.Want(role, queue); err != nil {
+			if err := caller.Want(role, queue); err != nil {
 				return err
 			}
 			lastRole, lastQueue = role, queue
 		}
-		for _, after := range [...][]*taskraftv1.TaskSpec{spec.GetOnSuccess(), spec.GetOnDead()} {
-			if len(after) > 0 {
-				if err := maySubmit(who, after); err != nil {
+		for _, callbacks := range [...][]*taskraftv1.TaskSpec{spec.GetOnSuccess(), spec.GetOnDead()} {
+			if len(callbacks) > 0 {
+				if err := checkSubmitRoles(caller, callbacks); err != nil {
 					return err
 				}
 			}
@@ -81,9 +83,9 @@ func maySubmit(who asked, specs []*taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// mayWait checks that a caller knows the tasks that its own wait for: it has a right in their
+// checkDependencies checks that a caller knows the tasks that its own wait for: it has a right in their
 // queue, or has made them.
-func (a *asking) mayWait(err error, specs ...*taskraftv1.TaskSpec) error {
+func (a *accessRequest) checkDependencies(err error, specs ...*taskraftv1.TaskSpec) error {
 	if err != nil {
 		return err
 	}
@@ -100,7 +102,7 @@ func (a *asking) mayWait(err error, specs ...*taskraftv1.TaskSpec) error {
 			}
 		})
 		if err != nil {
-			return a.s.statusOf(err)
+			return a.s.toStatus(err)
 		}
 	}
 	for _, t := range found {
@@ -114,8 +116,8 @@ func (a *asking) mayWait(err error, specs ...*taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// mayReplace checks that a caller may end what a schedule of this name does now.
-func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
+// checkReplaceSchedule checks that a caller may end what a schedule of this name does now.
+func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest) error {
 	var old *fsm.Schedule
 	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(m.GetName()) }); err != nil {
 		return err
@@ -124,9 +126,9 @@ func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
 	if own := old == nil || a.call.Caller().IsCreator(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
 		return nil
 	}
-	err := a.call.Want(rights.Operate, queueOf(m.GetSpec().GetTask().GetQueue()))
+	err := a.call.Want(rights.Operate, queueOrDefault(m.GetSpec().GetTask().GetQueue()))
 	if err == nil && old != nil {
-		err = a.call.WantFound(rights.Operate, scheduledQueue(old))
+		err = a.call.WantFound(rights.Operate, scheduleQueue(old))
 	}
 	if r, ok := errors.AsType[*auth.Rejection](err); ok && old != nil && !a.call.Caller().IsCreator(old.Maker) {
 		taken := *r
@@ -136,9 +138,9 @@ func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
 	return err
 }
 
-// worked is for what workers say. Where many reports come together their follow-ups are checked one
+// authorizeWorker is for what workers say. Where many reports come together their follow-ups are checked one
 // by one: a refusal there ends an attempt, and not the worker.
-func worked(a *asking) error {
+func authorizeWorker(a *accessRequest) error {
 	var queues []*taskraftv1.QueueWeight
 	switch m := a.message.(type) {
 	case *taskraftv1.WorkerMessage:
@@ -149,11 +151,11 @@ func worked(a *asking) error {
 	case *taskraftv1.RequestTaskRequest:
 		queues = m.GetQueues()
 	case *taskraftv1.StartWaitsRequest:
-		if err := a.maySubmit(callsOf(m.GetStart())...); err != nil {
+		if err := a.checkSubmit(childSpecs(m.GetStart())...); err != nil {
 			return err
 		}
 	case *taskraftv1.CompleteTaskRequest:
-		if err := a.maySubmit(m.GetCompletion().GetFollowUp()...); err != nil {
+		if err := a.checkSubmit(m.GetCompletion().GetFollowUp()...); err != nil {
 			return err
 		}
 	}

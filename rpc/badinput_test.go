@@ -90,7 +90,7 @@ func TestBadSpecs(t *testing.T) {
 	for _, c := range badSpecs {
 		t.Run(c.row+"/"+c.name, func(t *testing.T) {
 			_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: c.spec})
-			refused(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
+			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
 		})
 	}
 	good := make([]*spec, 20)
@@ -100,11 +100,11 @@ func TestBadSpecs(t *testing.T) {
 	good[17] = &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: &timestamppb.Timestamp{Nanos: -1}}}
 	t.Run("E07", func(t *testing.T) {
 		_, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "tasks")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks")
 		_, err = m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: make([]*spec, 10_001)})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "tasks")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks")
 		_, err = m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: good})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[17].run_at")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[17].run_at")
 	})
 	t.Run("E04/message over 4 MiB", func(t *testing.T) {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Payload: make([]byte, 4<<20+1)}})
@@ -114,7 +114,7 @@ func TestBadSpecs(t *testing.T) {
 	})
 	t.Run("E01", func(t *testing.T) {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "task")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "task")
 	})
 	list, err := m.ListTasks(t.Context(), &taskraftv1.ListTasksRequest{})
 	if err != nil || len(list.GetTasks()) != 0 {
@@ -122,13 +122,13 @@ func TestBadSpecs(t *testing.T) {
 	}
 }
 
-func TestPastMeansNow(t *testing.T) {
+func TestPastStartTimeMeansNow(t *testing.T) {
 	t.Run("E09", func(t *testing.T) {
 		m := startMaster(t)
 		var held []uint64
 		for i, year := range []int{1, 1500, 1970, 2001} { // nanoseconds cannot express the first two
 			id := submit(t, m, &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC))}})
-			a := pull(t, m, "w1", uint64(i+1), "default", held...)
+			a := pullTask(t, m, "w1", uint64(i+1), "default", held...)
 			if a.GetTask() != id {
 				t.Errorf("year %d: got task %d, want %d", year, a.GetTask(), id)
 			}
@@ -146,7 +146,7 @@ func TestRequestIDs(t *testing.T) {
 			t.Errorf("same content: %v %v, want existing task %d", same, err, first)
 		}
 		_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{RequestId: "r1", Payload: []byte("b")}})
-		refused(t, err, codes.AlreadyExists, reason.RequestIDConflict, "")
+		wantStatus(t, err, codes.AlreadyExists, reason.RequestIDConflict, "")
 	})
 	t.Run("call", func(t *testing.T) {
 		call := &taskraftv1.Call{ClientId: bytes.Repeat([]byte{7}, 16), Seq: 1, AckedBelow: 1}
@@ -173,7 +173,7 @@ func TestQueueFull(t *testing.T) {
 	}
 	submit(t, m, &spec{Queue: "q"})
 	_, err = m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: []*spec{{Queue: "q"}, {Queue: "q"}}})
-	refused(t, err, codes.ResourceExhausted, reason.QueueFull, "")
+	wantStatus(t, err, codes.ResourceExhausted, reason.QueueFull, "")
 	delay, item := false, ""
 	for _, d := range status.Convert(err).Details() {
 		switch d := d.(type) {
@@ -231,10 +231,10 @@ func TestUpdateQueue(t *testing.T) {
 		"settings.rate_per_key.tokens": {RatePerKey: &taskraftv1.RateLimit{Period: durationpb.New(time.Second)}},
 	} {
 		_, err := update(s)
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, field)
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field)
 	}
 	_, err := update(nil, "colour")
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "update_mask")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "update_mask")
 }
 
 func TestBadCalls(t *testing.T) {
@@ -337,7 +337,7 @@ func TestBadCalls(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.row+"/"+c.name, func(t *testing.T) {
-			refused(t, c.call(t.Context()), c.code, c.reason, c.field)
+			wantStatus(t, c.call(t.Context()), c.code, c.reason, c.field)
 		})
 	}
 	t.Run("E19/clamped", func(t *testing.T) {
@@ -354,12 +354,12 @@ func TestBadCalls(t *testing.T) {
 	})
 }
 
-func TestFencesOfOthers(t *testing.T) {
+func TestReportsWithWrongFences(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{})
 	other := submit(t, m, &spec{})
-	a := pull(t, m, "w1", 1, "default")
-	b := pull(t, m, "w2", 1, "default")
+	a := pullTask(t, m, "w1", 1, "default")
+	b := pullTask(t, m, "w2", 1, "default")
 	if a.GetTask() != id || b.GetTask() != other {
 		t.Fatalf("assigned %d and %d", a.GetTask(), b.GetTask())
 	}
@@ -391,7 +391,7 @@ func TestFencesOfOthers(t *testing.T) {
 	})
 }
 
-func TestTransportRefusals(t *testing.T) {
+func TestTransportRejectsMalformedCalls(t *testing.T) {
 	m := startMaster(t)
 	t.Run("E03", func(t *testing.T) {
 		err := m.conn.Invoke(t.Context(), "/taskraft.v1.QueueService/GetQueue", []byte("\x0a\x02\xff\xfe"), &taskraftv1.GetQueueResponse{}, grpc.ForceCodec(rawCodec{}))

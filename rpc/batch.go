@@ -14,8 +14,8 @@ import (
 // GetBatch returns one batch's progress.
 func (s *Server) GetBatch(ctx context.Context, req *taskraftv1.GetBatchRequest) (*taskraftv1.GetBatchResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
+	v.checkID(req.GetId())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -25,19 +25,19 @@ func (s *Server) GetBatch(ctx context.Context, req *taskraftv1.GetBatchRequest) 
 	})
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case b == nil:
-		return nil, noBatch(req.GetId())
+		return nil, batchNotFoundError(req.GetId())
 	}
-	return &taskraftv1.GetBatchResponse{Batch: batch(b), Position: s.position(pos)}, nil
+	return &taskraftv1.GetBatchResponse{Batch: toAPIBatch(b), Position: s.position(pos)}, nil
 }
 
 // ListBatches returns one page of batches, newest first.
 func (s *Server) ListBatches(ctx context.Context, req *taskraftv1.ListBatchesRequest) (*taskraftv1.ListBatchesResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Stale)
-	size := v.pageSize(req.GetPageSize())
-	before, ok := pageID(req.GetPageToken(), "batches")
+	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
+	size := v.parsePageSize(req.GetPageSize())
+	before, ok := decodePageToken(req.GetPageToken(), "batches")
 	if !ok {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
@@ -45,19 +45,19 @@ func (s *Server) ListBatches(ctx context.Context, req *taskraftv1.ListBatchesReq
 		return nil, err
 	}
 	out := &taskraftv1.ListBatchesResponse{}
-	var page pageSize
+	var page pageBudget
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for b := range m.BatchesBefore(before) {
-			row := batch(b)
+			row := toAPIBatch(b)
 			if n := len(out.Batches); n == size || !page.add(row) {
-				out.NextPageToken = pageToken(out.Batches[n-1].GetId(), "batches")
+				out.NextPageToken = encodePageToken(out.Batches[n-1].GetId(), "batches")
 				return
 			}
 			out.Batches = append(out.Batches, row)
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out.Position = s.position(pos)
 	return out, nil
@@ -66,7 +66,7 @@ func (s *Server) ListBatches(ctx context.Context, req *taskraftv1.ListBatchesReq
 // WaitBatch returns the batch when it has finished, or as it is when the time is up.
 func (s *Server) WaitBatch(ctx context.Context, req *taskraftv1.WaitBatchRequest) (*taskraftv1.WaitBatchResponse, error) {
 	var v violations
-	v.id(req.GetId())
+	v.checkID(req.GetId())
 	wait := time.Duration(v.duration("timeout", req.GetTimeout(), 0, 100*year))
 	if err := v.err(); err != nil {
 		return nil, err
@@ -77,44 +77,44 @@ func (s *Server) WaitBatch(ctx context.Context, req *taskraftv1.WaitBatchRequest
 	b, pos, err := s.node.WaitBatch(ctx, req.GetId(), min(wait, maxWait))
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case b == nil:
-		return nil, noBatch(req.GetId())
+		return nil, batchNotFoundError(req.GetId())
 	}
-	return &taskraftv1.WaitBatchResponse{Batch: batch(b), Done: b.FinishedAt != 0, Position: s.position(pos)}, nil
+	return &taskraftv1.WaitBatchResponse{Batch: toAPIBatch(b), Done: b.FinishedAt != 0, Position: s.position(pos)}, nil
 }
 
 // CancelBatch cancels what of a batch has not ended.
 func (s *Server) CancelBatch(ctx context.Context, req *taskraftv1.CancelBatchRequest) (*taskraftv1.CancelBatchResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	v.text("reason", req.GetReason(), maxReason)
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkID(req.GetId())
+	v.text("reason", req.GetReason(), maxReasonBytes)
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: req.GetId(), Reason: req.GetReason()}}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	if _, refused := refusals[res.Outcome]; refused {
-		return nil, refusal(res.Outcome, map[string]string{"id": strconv.FormatUint(req.GetId(), 10)})
+	if _, rejected := outcomeStatuses[res.Outcome]; rejected {
+		return nil, outcomeError(res.Outcome, map[string]string{"id": strconv.FormatUint(req.GetId(), 10)})
 	}
-	return &taskraftv1.CancelBatchResponse{Outcome: outcome(res.Outcome), Count: res.Count, Position: s.position(pos)}, nil
+	return &taskraftv1.CancelBatchResponse{Outcome: toAPIOutcome(res.Outcome), Count: res.Count, Position: s.position(pos)}, nil
 }
 
-func noBatch(id uint64) error {
-	return refusal(fsm.NoBatch, map[string]string{"id": strconv.FormatUint(id, 10)})
+func batchNotFoundError(id uint64) error {
+	return outcomeError(fsm.NoBatch, map[string]string{"id": strconv.FormatUint(id, 10)})
 }
 
-func batch(b *fsm.Batch) *taskraftv1.Batch {
+func toAPIBatch(b *fsm.Batch) *taskraftv1.Batch {
 	n := func(s fsm.State) uint64 { return uint64(b.Counts[s]) }
 	out := &taskraftv1.Batch{
 		Id: b.ID, Name: b.Name, RequestId: b.RequestID, State: taskraftv1.BatchState_BATCH_RUNNING, FirstTask: b.First, Total: b.Total,
 		Scheduled: n(fsm.Scheduled), Ready: n(fsm.Ready), Running: n(fsm.Running), Stopping: n(fsm.Stopping),
 		Succeeded: n(fsm.Succeeded), Dead: n(fsm.Dead), Cancelled: n(fsm.Cancelled),
-		SubmitTime: timestamp(b.CommittedAt), FinishTime: timestamp(b.FinishedAt), CancelTime: timestamp(b.CancelledAt), Reason: b.Reason,
+		SubmitTime: toTimestamp(b.CommittedAt), FinishTime: toTimestamp(b.FinishedAt), CancelTime: toTimestamp(b.CancelledAt), Reason: b.Reason,
 		HoldsResults: b.HoldsResults,
 	}
 	if b.Total == 0 {

@@ -30,11 +30,11 @@ type batchStream = grpc.ClientStreamingServer[taskraftv1.SubmitBatchRequest, tas
 // SubmitBatch stages what it receives, chunk by chunk, and commits it at the end
 // of the stream. A batch of one message needs no staging: it is one submit.
 func (s *Server) SubmitBatch(stream batchStream) error {
-	in := batchInput{s: s, stream: stream, sum: sha256.New(), traced: s.accept(stream.Context())}
+	in := batchReceiver{s: s, stream: stream, sum: sha256.New(), trace: s.startSubmitTrace(stream.Context())}
 	first, err := in.next()
 	switch {
 	case errors.Is(err, io.EOF):
-		return violated("tasks", "got none, want 1 or more")
+		return invalidFieldError("tasks", "got none, want 1 or more")
 	case err != nil:
 		return err
 	}
@@ -44,45 +44,45 @@ func (s *Server) SubmitBatch(stream batchStream) error {
 	switch {
 	case errors.Is(err, io.EOF):
 		in.spec.ContentDigest = in.digest()
-		res, pos, err = proposeAgain(stream.Context(), func() (fsm.Result, leader.Position, error) {
-			return s.submit(stream.Context(), in.command(&fsmpb.Command{Kind: &fsmpb.Command_Submit{
+		res, pos, err = proposeWithTokenRetry(stream.Context(), func() (fsm.Result, leader.Position, error) {
+			return s.submit(stream.Context(), in.withPrincipal(&fsmpb.Command{Kind: &fsmpb.Command_Submit{
 				Submit: &fsmpb.Submit{Tasks: first.tasks, Batch: in.spec},
 			}}))
 		})
 	case err == nil:
 		res, pos, err = in.stage(stream.Context(), first, second)
 	}
-	in.traced.end(res, err)
+	in.trace.end(res, err)
 	if res.Outcome == fsm.RequestIDConflict && res.Batch != 0 {
-		return refusal(res.Outcome, map[string]string{"batch": strconv.FormatUint(res.Batch, 10)})
+		return outcomeError(res.Outcome, map[string]string{"batch": strconv.FormatUint(res.Batch, 10)})
 	}
 	if err != nil {
 		return err
 	}
 	return stream.SendAndClose(&taskraftv1.SubmitBatchResponse{
-		Id: res.Batch, FirstTask: firstTask(res), Total: res.Count, Existing: res.Outcome == fsm.Existing, Position: s.position(pos),
+		Id: res.Batch, FirstTask: firstTaskID(res), Total: res.Count, Existing: res.Outcome == fsm.Existing, Position: s.position(pos),
 		Warnings: in.warnings,
 	})
 }
 
-// firstTask returns the id of a batch's first task; 0: it is empty.
-func firstTask(res fsm.Result) uint64 {
+// firstTaskID returns the id of a batch's first task; 0: it is empty.
+func firstTaskID(res fsm.Result) uint64 {
 	if res.Count == 0 {
 		return 0
 	}
 	return res.IDs[0]
 }
 
-// batchInput is a batch as it comes in.
-type batchInput struct {
-	s      *Server
-	stream batchStream
-	spec   *fsmpb.BatchSpec
-	n      int       // tasks so far
-	queues []string  // of each of them; runs of one queue share their text
-	sum    hash.Hash // of all so far
-	buffer []byte    // for encoding the next task
-	traced submitTrace
+// batchReceiver is a batch as it comes in.
+type batchReceiver struct {
+	s        *Server
+	stream   batchStream
+	spec     *fsmpb.BatchSpec
+	numTasks int       // tasks so far
+	queues   []string  // of each of them; runs of one queue share their text
+	sum      hash.Hash // of all so far
+	buffer   []byte    // for encoding the next task
+	trace    submitTrace
 
 	warnings []string // about all tasks so far
 }
@@ -95,7 +95,7 @@ type batchChunk struct {
 }
 
 // next receives and checks one message.
-func (in *batchInput) next() (*batchChunk, error) {
+func (in *batchReceiver) next() (*batchChunk, error) {
 	req, err := in.stream.Recv()
 	if err != nil {
 		return nil, err
@@ -103,60 +103,60 @@ func (in *batchInput) next() (*batchChunk, error) {
 	v := violations{warnings: in.warnings}
 	switch {
 	case in.spec == nil:
-		in.spec = in.s.batchSpec(&v, req.GetBatch())
-		in.add(proto.MarshalOptions{Deterministic: true}.Marshal(in.spec))
+		in.spec = in.s.parseBatchSpec(&v, req.GetBatch())
+		in.addToDigest(proto.MarshalOptions{Deterministic: true}.Marshal(in.spec))
 		in.spec.KeepResults = v.duration("batch.keep_results", req.GetBatch().GetKeepResults(), time.Second, maxKeepResults)
 	case req.GetBatch() != nil:
 		v.add("batch", "allowed only in the first message")
 	}
 	tasks := req.GetTasks()
-	if n := len(tasks); n == 0 && in.n > 0 || n > fsm.MaxBatch {
+	if n := len(tasks); n == 0 && in.numTasks > 0 || n > fsm.MaxBatch {
 		v.add("tasks", "got %d tasks, want 1 to %d in one message", n, fsm.MaxBatch)
 		return nil, v.err()
 	}
-	if len(tasks) == 0 && !in.s.atLevel(in.stream.Context(), feature.EmptyBatches) {
+	if len(tasks) == 0 && !in.s.hasFeatureLevel(in.stream.Context(), feature.EmptyBatches) {
 		v.add("tasks", "got none, want 1 or more until the cluster has feature level 2 (taskraft cluster finalize)")
 		return nil, v.err()
 	}
 	// The tasks take the same room in both kinds of request, and Fits needs no reflection.
-	room := maxBatchBytes - proto.Size(&taskraftv1.SubmitBatchRequest{Batch: req.GetBatch()})
-	if !grpccodec.Fits(&taskraftv1.SubmitTasksRequest{Tasks: tasks}, room) {
+	maxTaskBytes := maxBatchBytes - proto.Size(&taskraftv1.SubmitBatchRequest{Batch: req.GetBatch()})
+	if !grpccodec.Fits(&taskraftv1.SubmitTasksRequest{Tasks: tasks}, maxTaskBytes) {
 		v.add("tasks", "got %d bytes, want at most %d in one message", proto.Size(req), maxBatchBytes)
 		return nil, v.err()
 	}
-	c := &batchChunk{offset: in.n, tasks: in.s.items(&v, make([]fsmpb.TaskSpec, len(tasks)), in.n, tasks)}
+	c := &batchChunk{offset: in.numTasks, tasks: in.s.parseSpecs(&v, make([]fsmpb.TaskSpec, len(tasks)), in.numTasks, tasks)}
 	for i, spec := range tasks {
 		if spec.GetRequestId() != "" {
-			v.add(fmt.Sprintf("tasks[%d].request_id", in.n+i), "not allowed for a task in a batch: set it on the batch")
+			v.add(fmt.Sprintf("tasks[%d].request_id", in.numTasks+i), "not allowed for a task in a batch: set it on the batch")
 		}
-		v.replacesNothing(fmt.Sprintf("tasks[%d].on_existing", in.n+i), spec, "not allowed: a task in a batch cannot replace another task")
+		v.forbidReplace(fmt.Sprintf("tasks[%d].on_existing", in.numTasks+i), spec, "not allowed: a task in a batch cannot replace another task")
 	}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	in.warnings = v.warnings
 	for _, spec := range c.tasks {
-		in.add(appendContent(in.buffer[:0], spec))
+		in.addToDigest(appendContent(in.buffer[:0], spec))
 	}
 	for _, spec := range c.tasks {
 		in.queues = append(in.queues, spec.GetQueue())
 	}
-	in.n += len(tasks)
+	in.numTasks += len(tasks)
 	c.digest = in.digest()
-	in.traced.stamp(tasks, c.tasks)
-	in.s.finishSpecs(c.tasks...)
+	in.trace.setContexts(tasks, c.tasks)
+	in.s.finalizeSpecs(c.tasks...)
 	if b := req.GetBatch(); b != nil {
-		at := in.traced.common(0)
-		follow(b.GetFollowUp(), in.spec.GetFollowUp(), at)
-		follow(b.GetOnSuccess(), in.spec.GetOnSuccess(), at)
-		in.s.finishSpecs(in.spec.GetFollowUp()...)
-		in.s.finishSpecs(in.spec.GetOnSuccess()...)
+		at := in.trace.sharedContext(0)
+		setFollowUpContexts(b.GetFollowUp(), in.spec.GetFollowUp(), at)
+		setFollowUpContexts(b.GetOnSuccess(), in.spec.GetOnSuccess(), at)
+		in.s.finalizeSpecs(in.spec.GetFollowUp()...)
+		in.s.finalizeSpecs(in.spec.GetOnSuccess()...)
 	}
 	return c, nil
 }
 
 // stage opens the batch, adds what is not there yet and commits the whole.
-func (in *batchInput) stage(ctx context.Context, first, second *batchChunk) (fsm.Result, leader.Position, error) {
+func (in *batchReceiver) stage(ctx context.Context, first, second *batchChunk) (fsm.Result, leader.Position, error) {
 	open, _, err := in.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: in.spec}}}, 0)
 	if err != nil {
 		return open, leader.Position{}, err
@@ -180,41 +180,41 @@ func (in *batchInput) stage(ctx context.Context, first, second *batchChunk) (fsm
 		}
 	}
 	return in.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{
-		Batch: open.Batch, Total: uint64(in.n), ContentDigest: in.digest(),
+		Batch: open.Batch, Total: uint64(in.numTasks), ContentDigest: in.digest(),
 	}}}, 0)
 }
 
 // propose orders one step and turns a refusal into a status; first is the place of
 // the step's first task.
-func (in *batchInput) propose(ctx context.Context, cmd *fsmpb.Command, first int) (fsm.Result, leader.Position, error) {
-	return proposeAgain(ctx, func() (fsm.Result, leader.Position, error) { return in.proposeOnce(ctx, cmd, first) })
+func (in *batchReceiver) propose(ctx context.Context, cmd *fsmpb.Command, first int) (fsm.Result, leader.Position, error) {
+	return proposeWithTokenRetry(ctx, func() (fsm.Result, leader.Position, error) { return in.proposeOnce(ctx, cmd, first) })
 }
 
-func (in *batchInput) proposeOnce(ctx context.Context, cmd *fsmpb.Command, first int) (fsm.Result, leader.Position, error) {
-	res, pos, err := in.s.node.Propose(ctx, in.command(cmd))
+func (in *batchReceiver) proposeOnce(ctx context.Context, cmd *fsmpb.Command, first int) (fsm.Result, leader.Position, error) {
+	res, pos, err := in.s.node.Propose(ctx, in.withPrincipal(cmd))
 	switch {
 	case err != nil:
-		return res, pos, in.s.statusOf(err)
+		return res, pos, in.s.toStatus(err)
 	case res.Outcome == fsm.Accepted, res.Outcome == fsm.Existing, res.Outcome == fsm.Duplicate:
 		return res, pos, nil
 	case res.Outcome == fsm.NoParent:
-		return res, pos, noParent(res, first)
+		return res, pos, missingParentError(res, first)
 	case res.Outcome == fsm.DependencyCycle:
-		return res, pos, cycle(res.IDs)
+		return res, pos, cycleError(res.IDs)
 	case res.Outcome == fsm.QueueFull || res.Outcome == fsm.UniqueKeyTaken:
-		place := int(res.IDs[0])
-		return res, pos, obstructed(res.Outcome, place, res.IDs[1], in.queues[place])
+		index := int(res.IDs[0])
+		return res, pos, blockedSubmitError(res.Outcome, index, res.IDs[1], in.queues[index])
 	}
-	return res, pos, refusal(res.Outcome, nil)
+	return res, pos, outcomeError(res.Outcome, nil)
 }
 
-func (in *batchInput) command(cmd *fsmpb.Command) *fsmpb.Command {
+func (in *batchReceiver) withPrincipal(cmd *fsmpb.Command) *fsmpb.Command {
 	cmd.Principal = principal(in.stream.Context(), nil)
 	return cmd
 }
 
-// add adds an encoded part to what the batch's request id stands for.
-func (in *batchInput) add(b []byte, err error) {
+// addToDigest adds an encoded part to what the batch's request id stands for.
+func (in *batchReceiver) addToDigest(b []byte, err error) {
 	if err != nil {
 		panic(err) // all strings are checked to be UTF-8 by the decoder
 	}
@@ -223,15 +223,15 @@ func (in *batchInput) add(b []byte, err error) {
 	in.buffer = b
 }
 
-func (in *batchInput) digest() uint64 { return binary.BigEndian.Uint64(in.sum.Sum(nil)) }
+func (in *batchReceiver) digest() uint64 { return binary.BigEndian.Uint64(in.sum.Sum(nil)) }
 
-// batchSpec checks what the tasks have in common.
-func (s *Server) batchSpec(v *violations, b *taskraftv1.BatchSpec) *fsmpb.BatchSpec {
-	v.text("batch.name", b.GetName(), maxID)
+// parseBatchSpec checks what the tasks have in common.
+func (s *Server) parseBatchSpec(v *violations, b *taskraftv1.BatchSpec) *fsmpb.BatchSpec {
+	v.text("batch.name", b.GetName(), maxIDBytes)
 	v.text("batch.request_id", b.GetRequestId(), tasklimit.MaxRequestID)
 	return &fsmpb.BatchSpec{
 		Name: b.GetName(), RequestId: b.GetRequestId(),
-		FollowUp:  s.followUps(v, "batch.follow_up", b.GetFollowUp()),
-		OnSuccess: s.followUps(v, "batch.on_success", b.GetOnSuccess()),
+		FollowUp:  s.parseFollowUps(v, "batch.follow_up", b.GetFollowUp()),
+		OnSuccess: s.parseFollowUps(v, "batch.on_success", b.GetOnSuccess()),
 	}
 }

@@ -18,52 +18,52 @@ type blobReader struct {
 	task uint64
 	ref  string
 
-	part   []byte // what the archive has returned last
-	partAt int
+	part       []byte // what the archive has returned last
+	partOffset int
 }
 
-// chunk returns the chunk that begins at an offset, or a status. Offsets must ascend.
-func (r *blobReader) chunk(ctx context.Context, offset int) ([]byte, error) {
-	if offset < r.partAt+len(r.part) {
-		rest := r.part[offset-r.partAt:]
+// readChunk returns the chunk that begins at an offset, or a status. Offsets must ascend.
+func (r *blobReader) readChunk(ctx context.Context, offset int) ([]byte, error) {
+	if offset < r.partOffset+len(r.part) {
+		rest := r.part[offset-r.partOffset:]
 		return rest[:min(len(rest), fsm.BlobChunk)], nil
 	}
-	if data, err := r.fromTable(ctx, offset); data != nil || err != nil {
+	if data, err := r.readFromState(ctx, offset); data != nil || err != nil {
 		return data, err
 	}
-	r.partAt = offset - offset%fsm.ValuePartBytes
-	found, err := r.s.node.SearchArchive(ctx, archive.ValueQuery(r.task, r.ref, r.partAt))
+	r.partOffset = offset - offset%fsm.ValuePartBytes
+	found, err := r.s.node.SearchArchive(ctx, archive.ValueQuery(r.task, r.ref, r.partOffset))
 	if err != nil {
-		return nil, r.s.statusOf(err)
+		return nil, r.s.toStatus(err)
 	}
 	if len(found.Records) > 0 {
 		r.part = found.Records[0].Payload
-		return r.chunk(ctx, offset)
+		return r.readChunk(ctx, offset)
 	}
 	r.part = nil
-	if data, err := r.fromTable(ctx, offset); data != nil || err != nil { // a retry may have loaded it back
+	if data, err := r.readFromState(ctx, offset); data != nil || err != nil { // a retry may have loaded it back
 		return data, err
 	}
-	why := "has been removed by retention, and the archive does not have this large value"
+	detail := "has been removed by retention, and the archive does not have this large value"
 	if found.Incomplete {
-		why += "; " + incompleteArchive
+		detail += "; " + incompleteArchiveWarning
 	}
-	return nil, blobGone(r.task, why)
+	return nil, blobGoneError(r.task, detail)
 }
 
-func (r *blobReader) fromTable(ctx context.Context, offset int) (data []byte, _ error) {
+func (r *blobReader) readFromState(ctx context.Context, offset int) (data []byte, _ error) {
 	_, err := r.s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { data = m.ReadBlob(r.ref, offset) })
 	if err != nil {
-		return nil, r.s.statusOf(err)
+		return nil, r.s.toStatus(err)
 	}
 	return data, nil
 }
 
-// loadValues replaces the references in an archived task with their bytes, as far as an archive has them.
-func loadValues(ctx context.Context, a *archive.Archive, t *taskraftv1.Task) (failed error) {
+// inlineArchivedValues replaces the references in an archived task with their bytes, as far as an archive has them.
+func inlineArchivedValues(ctx context.Context, a *archive.Archive, t *taskraftv1.Task) (firstErr error) {
 	load := func(ref *string, data *[]byte) {
 		value, err := a.ReadValue(ctx, t.GetId(), *ref, blobref.Size(*ref))
-		failed = cmp.Or(failed, err)
+		firstErr = cmp.Or(firstErr, err)
 		if value != nil {
 			*ref, *data = "", value
 		}
@@ -73,7 +73,7 @@ func loadValues(ctx context.Context, a *archive.Archive, t *taskraftv1.Task) (fa
 	for _, step := range t.GetSteps() {
 		load(&step.ResultBlob, &step.Result)
 	}
-	return failed
+	return firstErr
 }
 
 // uploadFrom uploads a blob that this master has the chunks of, unless the table has it already.

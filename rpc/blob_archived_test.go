@@ -13,11 +13,11 @@ import (
 )
 
 func TestArchivedValuesAreDownloadedLikeLiveOnes(t *testing.T) {
-	k := startKeyed(t)
-	m, watcher, reader := k.master, k.holder(k.give("watcher", "watch:q")), k.holder(k.give("reader", "read:q"))
+	k := startKeyedMaster(t)
+	m, watcher, reader := k.testMaster, k.dialWithTokenCert(k.createToken("watcher", "watch:q")), k.dialWithTokenCert(k.createToken("reader", "read:q"))
 	archiveDead(t, m, "q", true)
 	archiveDead(t, m, "private", false)
-	large := bytes.Repeat(document, 4)
+	large := bytes.Repeat(largeDocument, 4)
 	ref := mustUpload(t, m, &v1.Upload{}, large)
 	last := submit(t, m, &v1.TaskSpec{Queue: "q", Attachments: []string{ref}})
 	first, private := submitKilled(t, m, &v1.TaskSpec{Queue: "q", PayloadBlob: ref}), submitKilled(t, m, &v1.TaskSpec{Queue: "private", PayloadBlob: ref})
@@ -26,12 +26,12 @@ func TestArchivedValuesAreDownloadedLikeLiveOnes(t *testing.T) {
 			if got, err := download(t, reader, id, 0, ref); !bytes.Equal(got, large) {
 				t.Errorf("task %d has %d bytes in the %s: %v", id, len(got), where, err)
 			}
-			if _, err := download(t, watcher, id, 0, ref); reasonOf(err) != reason.NoRight {
+			if _, err := download(t, watcher, id, 0, ref); errorReason(err) != reason.NoRight {
 				t.Errorf("a watcher of task %d in the %s: %v", id, where, err)
 			}
 		}
 		_, err := download(t, m, private, 0, ref)
-		refused(t, err, codes.NotFound, reason.BlobGone, "")
+		wantStatus(t, err, codes.NotFound, reason.BlobGone, "")
 	}
 	check("table")
 	if _, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: last}); err != nil {
@@ -46,22 +46,22 @@ func TestArchivedValuesAreDownloadedLikeLiveOnes(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := download(t, m, first, 0, ref)
-	refused(t, err, codes.NotFound, reason.Forgotten, "")
+	wantStatus(t, err, codes.NotFound, reason.Forgotten, "")
 	if got, err := download(t, m, last, 0, ref); !bytes.Equal(got, large) {
 		t.Errorf("the other task has %d bytes: %v", len(got), err)
 	}
 }
 
-func TestARetryThatCanNeverFitTakesNoRoom(t *testing.T) {
+func TestRetryOverBlobLimitIsRejectedBeforeUpload(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "q", true)
-	id := submitKilled(t, m, &v1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &v1.Upload{Queue: "q"}, document)})
-	limit := &fsmpb.SetRetention{BlobBytes: new(uint64(len(document) - 1))}
+	id := submitKilled(t, m, &v1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &v1.Upload{Queue: "q"}, largeDocument)})
+	limit := &fsmpb.SetRetention{BlobBytes: new(uint64(len(largeDocument) - 1))}
 	if _, _, err := m.node.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}}); err != nil {
 		t.Fatal(err)
 	}
 	_, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id})
-	if reasonOf(err) != reason.BlobsFull || !strings.Contains(err.Error(), "the retry needs") {
+	if errorReason(err) != reason.BlobsFull || !strings.Contains(err.Error(), "the retry needs") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -29,7 +29,7 @@ func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.S
 	end := value.offset + blobref.Size(value.ref)
 	for at := value.offset; at < end; {
 		skipped := at % fsm.BlobChunk
-		chunk, err := blob.chunk(ctx, at-skipped)
+		chunk, err := blob.readChunk(ctx, at-skipped)
 		if err != nil {
 			return err
 		}
@@ -45,17 +45,17 @@ func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.S
 	return nil
 }
 
-// storedValue is a large value and its place: a blob of its own, or a range of a bundle of step results.
-type storedValue struct {
+// valueLocation is a large value and its place: a blob of its own, or a range of a bundle of step results.
+type valueLocation struct {
 	ref, storedIn string
 	offset        int
 }
 
 // findBlob returns the value that a request names, if the caller may read that value of the task.
-func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobRequest) (value storedValue, _ error) {
+func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobRequest) (value valueLocation, _ error) {
 	var v violations
-	if v.id(req.GetId()); req.GetBlob() != "payload" && req.GetBlob() != "result" {
-		v.reference("blob", req.GetBlob())
+	if v.checkID(req.GetId()); req.GetBlob() != "payload" && req.GetBlob() != "result" {
+		v.checkBlobRef("blob", req.GetBlob())
 	}
 	if err := v.err(); err != nil {
 		return value, err
@@ -65,15 +65,15 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	var in *taskraftv1.Input
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		if t, known = m.Task(req.GetId()); t != nil && req.GetInput() != 0 {
-			in = inputOrChild(m, t, req.GetInput())
+			in = findInputOrChild(m, t, req.GetInput())
 		}
 	}); err != nil {
-		return value, s.statusOf(err)
+		return value, s.toStatus(err)
 	}
-	kept := true
+	hasValues := true
 	if t == nil {
 		var err error
-		t, kept, err = s.removedTask(ctx, req.GetId(), known)
+		t, hasValues, err = s.findRemovedTask(ctx, req.GetId(), known)
 		if err != nil {
 			return value, err
 		}
@@ -83,55 +83,55 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 		payload, result, all = in.GetPayloadBlob(), in.GetResultBlob(), []string{in.GetPayloadBlob(), in.GetResultBlob()}
 	}
 	ref := cmp.Or(map[string]string{"payload": payload, "result": result}[req.GetBlob()], req.GetBlob())
-	if err := s.mayDownload(ctx, t, in != nil || !t.State.Terminal() && req.GetBlob() != "result"); err != nil {
+	if err := s.checkDownload(ctx, t, in != nil || !t.State.Terminal() && req.GetBlob() != "result"); err != nil {
 		return value, err
 	}
-	value = storedValue{ref: ref, storedIn: ref}
+	value = valueLocation{ref: ref, storedIn: ref}
 	if step := t.Steps().FindBundled(ref); step != nil && req.GetInput() == 0 {
 		value.storedIn, value.offset = step.Bundle, int(step.BundleOffset)
 	}
 	awaited := slices.Contains(t.OutcomeBlobs(), ref) && s.node.Now() <= t.FinishedAt+fsm.KeepResultBlob
 	switch {
 	case !slices.Contains(all, value.storedIn):
-		return value, blobGone(cmp.Or(req.GetInput(), t.ID), "has no blob "+quoted(ref))
-	case !kept && !awaited: // even if another task has the same bytes
-		return value, blobGone(t.ID, "has been removed by retention, and was not archived with its large values")
+		return value, blobGoneError(cmp.Or(req.GetInput(), t.ID), "has no blob "+quoted(ref))
+	case !hasValues && !awaited: // even if another task has the same bytes
+		return value, blobGoneError(t.ID, "has been removed by retention, and was not archived with its large values")
 	}
 	return value, nil
 }
 
-// removedTask returns a task that the table does not have, and whether it was archived with its values.
-func (s *Server) removedTask(ctx context.Context, id uint64, known bool) (t *fsm.Task, kept bool, _ error) {
-	r, err := s.fromArchive(ctx, id, known)
-	kept = err == nil && !r.WithoutPayload
-	if recent := s.node.Trimmed(id); !kept && recent != nil {
+// findRemovedTask returns a task that the table does not have, and whether it was archived with its values.
+func (s *Server) findRemovedTask(ctx context.Context, id uint64, known bool) (t *fsm.Task, hasValues bool, _ error) {
+	r, err := s.readArchivedTask(ctx, id, known)
+	hasValues = err == nil && !r.WithoutPayload
+	if recent := s.node.Trimmed(id); !hasValues && recent != nil {
 		return recent, false, nil
 	}
-	return r.Task, kept, err
+	return r.Task, hasValues, err
 }
 
-// mayDownload checks the caller's role. The workers of a task's queue may read what they need to run it.
-func (s *Server) mayDownload(ctx context.Context, t *fsm.Task, neededToRun bool) error {
-	call := callOf(ctx)
+// checkDownload checks the caller's role. The workers of a task's queue may read what they need to run it.
+func (s *Server) checkDownload(ctx context.Context, t *fsm.Task, neededToRun bool) error {
+	call := tokenCallFrom(ctx)
 	if neededToRun && call != nil && call.Caller().May(rights.Work, t.Queue) {
 		return call.Want(rights.Work, t.Queue)
 	}
-	return s.mayRead(ctx, t)
+	return s.checkRead(ctx, t)
 }
 
-// mayRead checks that the caller may read a task's result, and notes the read.
-func (s *Server) mayRead(ctx context.Context, t *fsm.Task) error {
-	call := callOf(ctx)
+// checkRead checks that the caller may read a task's result, and notes the read.
+func (s *Server) checkRead(ctx context.Context, t *fsm.Task) error {
+	call := tokenCallFrom(ctx)
 	if call == nil || call.Caller().IsCreator(t.Maker) {
 		return nil
 	}
 	err := call.WantFound(rights.Read, t.Queue)
 	if err == nil {
-		s.callers.AuditRead(call.Caller(), remote(ctx), t.Queue)
+		s.authenticator.AuditRead(call.Caller(), remoteAddr(ctx), t.Queue)
 	}
 	return err
 }
 
-func blobGone(id uint64, why string) error {
-	return statusError(codes.NotFound, reason.BlobGone, fmt.Sprintf("task %d %s", id, why), map[string]string{"id": strconv.FormatUint(id, 10)})
+func blobGoneError(id uint64, detail string) error {
+	return statusError(codes.NotFound, reason.BlobGone, fmt.Sprintf("task %d %s", id, detail), map[string]string{"id": strconv.FormatUint(id, 10)})
 }

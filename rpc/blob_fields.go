@@ -8,29 +8,29 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// asBlob is the advice for a value that is too large for its message.
-const asBlob = ": upload up to 16 MiB as a blob (POST /v1/blobs), as current SDKs do automatically"
+// blobAdvice is the advice for a value that is too large for its message.
+const blobAdvice = ": upload up to 16 MiB as a blob (POST /v1/blobs), as current SDKs do automatically"
 
-func (v *violations) reference(field, ref string) {
+func (v *violations) checkBlobRef(field, ref string) {
 	if blobref.Size(ref) == 0 {
 		v.add(field, "got %s, want the reference that an upload has returned", quoted(ref))
 	}
 }
 
-// value checks a payload or a result, which is either in its message or a blob.
-func (s *Server) value(v *violations, field string, inline []byte, ref string, most int) {
+// checkValue checks a payload or a result, which is either in its message or a blob.
+func (s *Server) checkValue(v *violations, field string, inline []byte, ref string, maxBytes int) {
 	switch {
-	case len(inline) > most:
-		v.add(field, "got %d bytes, want at most %d"+asBlob, len(inline), most)
+	case len(inline) > maxBytes:
+		v.add(field, "got %d bytes, want at most %d"+blobAdvice, len(inline), maxBytes)
 	case ref == "":
 	case len(inline) > 0:
 		v.add(field+"_blob", "cannot be combined with %s", field)
 	default:
-		s.references(v, field+"_blob", ref)
+		s.checkBlobRefs(v, field+"_blob", ref)
 	}
 }
 
-func (s *Server) references(v *violations, field string, refs ...string) {
+func (s *Server) checkBlobRefs(v *violations, field string, refs ...string) {
 	switch {
 	case len(refs) > blobref.MaxAttachments:
 		v.add(field, "got %d, want at most %d", len(refs), blobref.MaxAttachments)
@@ -38,13 +38,13 @@ func (s *Server) references(v *violations, field string, refs ...string) {
 		v.add(field, "%s", earlyText(feature.Blobs, "a large value"))
 	default:
 		for _, ref := range refs {
-			v.reference(field, ref)
+			v.checkBlobRef(field, ref)
 		}
 	}
 }
 
-// withoutBlobs checks a task that is stored for later or copied, which no blob can belong to. It reports whether it has none.
-func (s *Server) withoutBlobs(v *violations, prefix, where string, in *taskraftv1.TaskSpec) bool {
+// checkNoBlobs checks a task that is stored for later or copied, which no blob can belong to. It reports whether it has none.
+func (s *Server) checkNoBlobs(v *violations, prefix, where string, in *taskraftv1.TaskSpec) bool {
 	switch {
 	case in.GetPayloadBlob() != "":
 		v.add(prefix+"payload_blob", "not allowed in %s, whose payload has at most %d bytes", where, s.cfg.MaxPayload)
@@ -65,7 +65,7 @@ func (s *Server) blobStatus(u fsm.BlobUsage) *taskraftv1.BlobStatus {
 	}
 	return &taskraftv1.BlobStatus{
 		MaxPayload: uint32(s.cfg.MaxPayload), MaxResult: uint32(s.cfg.MaxResult), Used: uint64(u.Used), Limit: uint64(u.Limit),
-		Waiting: s.heldUploads.count(reason.BlobsFull), HeldQueues: uint32(u.HeldQueues),
+		Waiting: s.blockedUploads.count(reason.BlobsFull), HeldQueues: uint32(u.HeldQueues),
 	}
 }
 

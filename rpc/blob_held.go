@@ -9,59 +9,59 @@ import (
 )
 
 const (
-	heldUploadLasts = 10 * time.Second // a worker that still waits has tried again by then
-	maxHeldUploads  = 10_000
+	blockedUploadTTL  = 10 * time.Second // a worker that still waits has tried again by then
+	maxBlockedUploads = 10_000
 )
 
-// heldUploads remembers which attempts wait for room, because they look like any other running task in the table.
-type heldUploads struct {
-	mu      sync.Mutex
-	byFence map[uint64]heldUpload
-	pruned  time.Time
+// blockedUploads remembers which attempts wait for room, because they look like any other running task in the table.
+type blockedUploads struct {
+	mu        sync.Mutex
+	byFence   map[uint64]blockedUpload
+	lastPrune time.Time
 }
 
-type heldUpload struct {
+type blockedUpload struct {
 	reason string
 	at     time.Time
 }
 
-func (u heldUpload) expired() bool { return time.Since(u.at) > heldUploadLasts }
+func (u blockedUpload) expired() bool { return time.Since(u.at) > blockedUploadTTL }
 
-// note records the answer to an attempt that has begun an upload.
-func (h *heldUploads) note(fence uint64, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if delete(h.byFence, fence); err == nil {
+// record records the answer to an attempt that has begun an upload.
+func (b *blockedUploads) record(fence uint64, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if delete(b.byFence, fence); err == nil {
 		return
 	}
-	if time.Since(h.pruned) > heldUploadLasts {
-		maps.DeleteFunc(h.byFence, func(_ uint64, u heldUpload) bool { return u.expired() })
-		h.pruned = time.Now()
+	if time.Since(b.lastPrune) > blockedUploadTTL {
+		maps.DeleteFunc(b.byFence, func(_ uint64, u blockedUpload) bool { return u.expired() })
+		b.lastPrune = time.Now()
 	}
-	if why := reasonOf(err); (why == reason.BlobsFull || why == reason.DiskLow) && len(h.byFence) < maxHeldUploads {
-		if h.byFence == nil {
-			h.byFence = make(map[uint64]heldUpload)
+	if errReason := errorReason(err); (errReason == reason.BlobsFull || errReason == reason.DiskLow) && len(b.byFence) < maxBlockedUploads {
+		if b.byFence == nil {
+			b.byFence = make(map[uint64]blockedUpload)
 		}
-		h.byFence[fence] = heldUpload{why, time.Now()}
+		b.byFence[fence] = blockedUpload{errReason, time.Now()}
 	}
 }
 
-// of returns why an attempt waits, or "".
-func (h *heldUploads) of(fence uint64) string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if u, ok := h.byFence[fence]; ok && !u.expired() {
+// reasonFor returns why an attempt waits, or "".
+func (b *blockedUploads) reasonFor(fence uint64) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if u, ok := b.byFence[fence]; ok && !u.expired() {
 		return u.reason
 	}
 	return ""
 }
 
 // count returns how many attempts wait for a reason.
-func (h *heldUploads) count(why string) (n uint32) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, u := range h.byFence {
-		if u.reason == why && !u.expired() {
+func (b *blockedUploads) count(errReason string) (n uint32) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, u := range b.byFence {
+		if u.reason == errReason && !u.expired() {
 			n++
 		}
 	}

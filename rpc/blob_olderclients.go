@@ -17,57 +17,57 @@ import (
 
 // A client that does not know blobs ignores their fields, and would take a large value for an empty one.
 
-// knowsBlobs reports whether the caller has announced that it can download blobs.
-func knowsBlobs(ctx context.Context) bool {
+// clientSupportsBlobs reports whether the caller has announced that it can download blobs.
+func clientSupportsBlobs(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, blobref.Header)) > 0
 }
 
 // withholdBlobs returns an error in place of an answer that would mislead such a client. In an answer about several
 // tasks that are awaited separately, it marks only those with a blob as unavailable.
-func withholdBlobs(ctx context.Context, answer any) (err error) {
+func withholdBlobs(ctx context.Context, resp any) (err error) {
 	check := func(id uint64, part, ref string) {
-		if ref != "" && err == nil && !knowsBlobs(ctx) {
+		if ref != "" && err == nil && !clientSupportsBlobs(ctx) {
 			err = statusError(codes.FailedPrecondition, reason.LargeValue, fmt.Sprintf(
 				"the %s of task %d has %d bytes, which this client cannot read: upgrade it, or send the header Taskraft-Blobs: 1 and GET /v1/tasks/%[2]d/blobs/%[1]s",
 				part, id, blobref.Size(ref)), map[string]string{"id": strconv.FormatUint(id, 10)})
 		}
 	}
-	outcome := func(t *taskraftv1.Task) {
+	checkResult := func(t *taskraftv1.Task) {
 		if t.GetFinishTime() != nil {
 			check(t.GetId(), "result", t.GetResultBlob())
 		}
 	}
-	record := func(t *taskraftv1.Task) {
-		outcome(t)
+	checkTask := func(t *taskraftv1.Task) {
+		checkResult(t)
 		check(t.GetId(), "payload", t.GetSpec().GetPayloadBlob())
 		for _, step := range t.GetSteps() {
-			step.Omitted = step.Omitted || step.ResultBlob != "" && !knowsBlobs(ctx)
+			step.Omitted = step.Omitted || step.ResultBlob != "" && !clientSupportsBlobs(ctx)
 		}
 	}
-	switch m := answer.(type) {
+	switch m := resp.(type) {
 	case *taskraftv1.GetTaskResponse:
-		record(m.GetTask())
+		checkTask(m.GetTask())
 	case *taskraftv1.ListTasksResponse:
 		for _, t := range m.GetTasks() {
-			record(t)
+			checkTask(t)
 		}
 	case *taskraftv1.WaitTaskResponse:
-		outcome(m.GetTask())
+		checkResult(m.GetTask())
 	case *taskraftv1.FollowTaskResponse:
-		outcome(m.GetTask())
+		checkResult(m.GetTask())
 	case *taskraftv1.GetBroadcastResponse:
 		for _, t := range m.GetTargets() {
 			check(t.GetTask(), "result", t.GetResultBlob())
 		}
 	case *taskraftv1.ListInputsResponse:
 		for i, in := range m.GetInputs() {
-			if in.PayloadBlob+in.ResultBlob != "" && !knowsBlobs(ctx) {
+			if in.PayloadBlob+in.ResultBlob != "" && !clientSupportsBlobs(ctx) {
 				m.Inputs[i] = &taskraftv1.Input{Id: in.Id, Unavailable: inputTooLarge}
 			}
 		}
 	case *taskraftv1.WatchTasksResponse:
 		m.Ended = slices.DeleteFunc(m.Ended, func(t *taskraftv1.Task) bool {
-			withheld := t.ResultBlob != "" && !knowsBlobs(ctx)
+			withheld := t.ResultBlob != "" && !clientSupportsBlobs(ctx)
 			if withheld {
 				m.Forgotten = append(m.Forgotten, t.Id)
 			}

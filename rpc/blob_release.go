@@ -13,19 +13,19 @@ import (
 // ReleaseAttachments frees the files of tasks that have succeeded.
 func (s *Server) ReleaseAttachments(ctx context.Context, req *taskraftv1.ReleaseAttachmentsRequest) (*taskraftv1.ReleaseAttachmentsResponse, error) {
 	if n := len(req.GetIds()); n > fsm.MaxBatch {
-		return nil, violated("ids", fmt.Sprintf("got %d, want at most %d", n, fsm.MaxBatch))
+		return nil, invalidFieldError("ids", fmt.Sprintf("got %d, want at most %d", n, fsm.MaxBatch))
 	}
-	if !s.atLevel(ctx, feature.Blobs) {
-		return nil, tooEarly(feature.Blobs, "an attachment")
+	if !s.hasFeatureLevel(ctx, feature.Blobs) {
+		return nil, featureLevelError(feature.Blobs, "an attachment")
 	}
-	cmd := command(ctx, nil, nil)
+	cmd := newCommand(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: req.GetIds()}}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted:
-		return nil, refusal(res.Outcome, nil)
+		return nil, outcomeError(res.Outcome, nil)
 	}
 	return &taskraftv1.ReleaseAttachmentsResponse{Position: s.position(pos)}, nil
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func knowingBlobs(t *testing.T) context.Context {
+func blobAwareContext(t *testing.T) context.Context {
 	return metadata.AppendToOutgoingContext(t.Context(), blobref.Header, "1")
 }
 
-func upload(t *testing.T, m *master, u *taskraftv1.Upload, data []byte) (string, error) {
+func upload(t *testing.T, m *testMaster, u *taskraftv1.Upload, data []byte) (string, error) {
 	s, err := taskraftv1.NewBlobServiceClient(m.conn).UploadBlob(t.Context())
 	if err != nil {
 		return "", err
@@ -38,7 +38,7 @@ func upload(t *testing.T, m *master, u *taskraftv1.Upload, data []byte) (string,
 	return resp.GetBlob(), err
 }
 
-func mustUpload(t *testing.T, m *master, u *taskraftv1.Upload, data []byte) string {
+func mustUpload(t *testing.T, m *testMaster, u *taskraftv1.Upload, data []byte) string {
 	t.Helper()
 	ref, err := upload(t, m, u, data)
 	if err != nil || ref != blobref.Of(data) {
@@ -47,7 +47,7 @@ func mustUpload(t *testing.T, m *master, u *taskraftv1.Upload, data []byte) stri
 	return ref
 }
 
-func download(t *testing.T, m *master, id, input uint64, blob string) (data []byte, err error) {
+func download(t *testing.T, m *testMaster, id, input uint64, blob string) (data []byte, err error) {
 	s, err := taskraftv1.NewBlobServiceClient(m.conn).DownloadBlob(t.Context(), &taskraftv1.DownloadBlobRequest{Id: id, Input: input, Blob: blob})
 	for err == nil {
 		var part *taskraftv1.DownloadBlobResponse
@@ -59,26 +59,26 @@ func download(t *testing.T, m *master, id, input uint64, blob string) (data []by
 	return nil, err
 }
 
-var document = bytes.Repeat([]byte("a document. "), 30_000)
+var largeDocument = bytes.Repeat([]byte("a document. "), 30_000)
 
 // finishWithDocument runs the next task of a queue, and gives it a large result.
-func finishWithDocument(t *testing.T, m *master, queue string) {
+func finishWithDocument(t *testing.T, m *testMaster, queue string) {
 	t.Helper()
-	a := pull(t, m, queue, 1, queue)
-	done := &taskraftv1.Completion{Task: a.Task, Fence: a.Fence, ResultBlob: mustUpload(t, m, &taskraftv1.Upload{Task: a.Task, Fence: a.Fence}, document)}
+	a := pullTask(t, m, queue, 1, queue)
+	done := &taskraftv1.Completion{Task: a.Task, Fence: a.Fence, ResultBlob: mustUpload(t, m, &taskraftv1.Upload{Task: a.Task, Fence: a.Fence}, largeDocument)}
 	if resp, err := m.CompleteTask(t.Context(), &taskraftv1.CompleteTaskRequest{WorkerId: queue, BootId: queue + "-boot", Completion: done}); resp.GetOutcome() != taskraftv1.Outcome_ACCEPTED {
 		t.Fatalf("complete: %v, %v", resp, err)
 	}
 }
 
-func TestABadUploadLeavesNothing(t *testing.T) {
-	m, size := startMaster(t), uint32(len(document))
+func TestInvalidUploadUsesNoSpace(t *testing.T) {
+	m, size := startMaster(t), uint32(len(largeDocument))
 	for u, field := range map[*taskraftv1.Upload]string{
 		{Size: size + 1}: "data", {Size: size - 1}: "data", {Size: blobref.MaxSize + 1}: "size", {Size: blobref.MaxSealedSize + 1, Sealed: true}: "size",
 		{Sha256: strings.Repeat("0", 64)}: "sha256", {Sha256: "0"}: "sha256", {Task: 1}: "fence", {Queue: "a b"}: "queue",
 	} {
-		_, err := upload(t, m, u, document)
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, field)
+		_, err := upload(t, m, u, largeDocument)
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field)
 	}
 	submit(t, m, &taskraftv1.TaskSpec{})
 	if used := m.node.Status().Blobs.Used; used != 0 {
@@ -86,9 +86,9 @@ func TestABadUploadLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestMisplacedReferences(t *testing.T) {
+func TestInvalidBlobReferencesAreRejected(t *testing.T) {
 	m := startMaster(t)
-	ref := mustUpload(t, m, &taskraftv1.Upload{}, document)
+	ref := mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)
 	for spec, field := range map[*taskraftv1.TaskSpec]string{
 		{PayloadBlob: strings.ToUpper(ref)}:                            "payload_blob",
 		{PayloadBlob: ref, Payload: []byte("x")}:                       "payload_blob",
@@ -97,36 +97,36 @@ func TestMisplacedReferences(t *testing.T) {
 		{Attachments: []string{""}}:                                    "attachments",
 	} {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: spec})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, field)
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field)
 	}
 	if _, err := rpc.CheckSchedule("s", &taskraftv1.ScheduleSpec{Cron: "@daily", Task: &taskraftv1.TaskSpec{PayloadBlob: ref}}); err == nil || !strings.Contains(err.Error(), "in a schedule") {
 		t.Errorf("a schedule with a blob: %v", err)
 	}
 }
 
-func TestADigestGrantsNothing(t *testing.T) {
-	k := startKeyed(t)
-	owner, other := k.holder(k.give("owner", "submit:mail")), k.holder(k.give("other", "submit:mail", "watch:mail", "work:own", "submit:own"))
+func TestBlobDigestGrantsNoAccess(t *testing.T) {
+	k := startKeyedMaster(t)
+	owner, other := k.dialWithTokenCert(k.createToken("owner", "submit:mail")), k.dialWithTokenCert(k.createToken("other", "submit:mail", "watch:mail", "work:own", "submit:own"))
 	secret := submit(t, owner, &taskraftv1.TaskSpec{Queue: "mail"})
-	finishWithDocument(t, k.master, "mail")
-	ref := blobref.Of(document)
+	finishWithDocument(t, k.testMaster, "mail")
+	ref := blobref.Of(largeDocument)
 	digest, size, _ := blobref.Parse(ref)
 
 	_, err := other.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "own", PayloadBlob: ref}})
-	refused(t, err, codes.FailedPrecondition, reason.NoBlob, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.NoBlob, "")
 	_, err = upload(t, other, &taskraftv1.Upload{Queue: "own", Sha256: digest}, make([]byte, size))
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "sha256")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "sha256")
 	dependent := submit(t, other, &taskraftv1.TaskSpec{Queue: "own", After: []uint64{secret}})
 	for _, ids := range [][2]uint64{{secret, 0}, {dependent, 0}, {dependent, secret}} {
 		if _, err := download(t, other, ids[0], ids[1], ref); err == nil {
 			t.Errorf("another token has read the result through %v", ids)
 		}
 	}
-	if resp, err := other.GetTask(knowingBlobs(t), &taskraftv1.GetTaskRequest{Id: secret}); err != nil || resp.GetTask().GetResultBlob() != "" || !resp.GetTask().GetResultRestricted() {
+	if resp, err := other.GetTask(blobAwareContext(t), &taskraftv1.GetTaskRequest{Id: secret}); err != nil || resp.GetTask().GetResultBlob() != "" || !resp.GetTask().GetResultRestricted() {
 		t.Errorf("a watcher gets %v, %v", resp, err)
 	}
 	next := submit(t, owner, &taskraftv1.TaskSpec{Queue: "mail", After: []uint64{secret}})
-	if got, err := download(t, k.holder(k.give("worker", "work:mail")), next, secret, "result"); !bytes.Equal(got, document) {
+	if got, err := download(t, k.dialWithTokenCert(k.createToken("worker", "work:mail")), next, secret, "result"); !bytes.Equal(got, largeDocument) {
 		t.Errorf("a worker gets %d bytes of its input: %v", len(got), err)
 	}
 }
@@ -137,10 +137,10 @@ func TestOlderClientsGetErrorsForBlobs(t *testing.T) {
 	next := submit(t, m, &taskraftv1.TaskSpec{After: []uint64{id}})
 	finishWithDocument(t, m, "q")
 	for _, method := range []string{"GetTask", "WaitTask", "FollowTask"} {
-		refused(t, call(t, m.conn, "TaskService."+method, `{"id": 1}`), codes.FailedPrecondition, reason.LargeValue, "")
+		wantStatus(t, callJSON(t, m.conn, "TaskService."+method, `{"id": 1}`), codes.FailedPrecondition, reason.LargeValue, "")
 	}
-	refused(t, call(t, m.conn, "TaskService.ListTasks", `{"full": true}`), codes.FailedPrecondition, reason.LargeValue, "")
-	if err := call(t, m.conn, "TaskService.ListTasks", `{}`); err != nil {
+	wantStatus(t, callJSON(t, m.conn, "TaskService.ListTasks", `{"full": true}`), codes.FailedPrecondition, reason.LargeValue, "")
+	if err := callJSON(t, m.conn, "TaskService.ListTasks", `{}`); err != nil {
 		t.Error(err)
 	}
 	if resp, err := m.ListInputs(t.Context(), &taskraftv1.ListInputsRequest{Id: next}); err != nil || resp.Inputs[0].Unavailable == "" {
@@ -157,37 +157,37 @@ func TestOlderClientsGetErrorsForBlobs(t *testing.T) {
 	}
 }
 
-func TestAResultOutlivesItsRecordButNoDeletion(t *testing.T) {
+func TestLargeResultSurvivesRetentionButNotDeletion(t *testing.T) {
 	m := startMaster(t)
-	if err := call(t, m.conn, "QueueService.UpdateQueue", `{"name": "q", "settings": {"retain_count": 0, "archive": "ARCHIVING_NONE"}}`); err != nil {
+	if err := callJSON(t, m.conn, "QueueService.UpdateQueue", `{"name": "q", "settings": {"retain_count": 0, "archive": "ARCHIVING_NONE"}}`); err != nil {
 		t.Fatal(err)
 	}
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
 	finishWithDocument(t, m, "q")
-	refused(t, call(t, m.conn, "TaskService.GetTask", `{"id": 1}`), codes.NotFound, reason.Forgotten, "")
-	if got, err := download(t, m, id, 0, "result"); !bytes.Equal(got, document) {
+	wantStatus(t, callJSON(t, m.conn, "TaskService.GetTask", `{"id": 1}`), codes.NotFound, reason.Forgotten, "")
+	if got, err := download(t, m, id, 0, "result"); !bytes.Equal(got, largeDocument) {
 		t.Errorf("got %d bytes: %v", len(got), err)
 	}
 	_, _ = m.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: id}) // FORGOTTEN, and erased
 	_, err := download(t, m, id, 0, "result")
-	refused(t, err, codes.NotFound, reason.Forgotten, "")
+	wantStatus(t, err, codes.NotFound, reason.Forgotten, "")
 }
 
-func TestWhatHasTheRoomAndWhatWaitsForItAtLevel5(t *testing.T) {
+func TestBlobUsageAndBlockedUploadsAreReportedAtLevel5(t *testing.T) {
 	m := startUpgraded(t, 5)
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
-	a := pull(t, m, "q", 1, "q")
-	submit(t, m, &taskraftv1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &taskraftv1.Upload{}, document)})
+	a := pullTask(t, m, "q", 1, "q")
+	submit(t, m, &taskraftv1.TaskSpec{Queue: "q", PayloadBlob: mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)})
 	q, err := m.GetQueue(t.Context(), &taskraftv1.GetQueueRequest{Name: "q"})
-	if b := q.GetQueue().GetBlobs(); len(b) != 1 || b[0].State != taskraftv1.TaskState_READY || b[0].Size != uint64(len(document)) {
+	if b := q.GetQueue().GetBlobs(); len(b) != 1 || b[0].State != taskraftv1.TaskState_READY || b[0].Size != uint64(len(largeDocument)) {
 		t.Errorf("the queue has %v, %v", b, err)
 	}
 	for i, want := range []string{reason.BlobsFull, ""} {
-		limit := &fsmpb.SetRetention{BlobBytes: new(uint64((i + 1) * len(document)))}
+		limit := &fsmpb.SetRetention{BlobBytes: new(uint64((i + 1) * len(largeDocument)))}
 		if _, _, err := m.node.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}}); err != nil {
 			t.Fatal(err)
 		}
-		_, uploaded := upload(t, m, &taskraftv1.Upload{Task: id, Fence: a.Fence}, document[1:])
+		_, uploaded := upload(t, m, &taskraftv1.Upload{Task: id, Fence: a.Fence}, largeDocument[1:])
 		if resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id}); err != nil || resp.GetTask().GetUploadHeldBy() != want {
 			t.Errorf("after %v the task is %v, %v; want it held by %q", uploaded, resp, err, want)
 		}

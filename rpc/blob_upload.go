@@ -23,12 +23,12 @@ import (
 
 type uploadStream = grpc.ClientStreamingServer[taskraftv1.UploadBlobRequest, taskraftv1.UploadBlobResponse]
 
-// partSize is below the 1 MiB to which nginx limits a request by default.
-const partSize = 6 * fsm.BlobChunk
+// uploadPartBytes is below the 1 MiB to which nginx limits a request by default.
+const uploadPartBytes = 6 * fsm.BlobChunk
 
 // PrepareUpload makes room for a blob, or says why there is none.
 func (s *Server) PrepareUpload(ctx context.Context, req *taskraftv1.PrepareUploadRequest) (*taskraftv1.PrepareUploadResponse, error) {
-	open, err := s.openBlob(ctx, req.GetUpload())
+	open, err := s.parseUpload(ctx, req.GetUpload())
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (s *Server) PrepareUpload(ctx context.Context, req *taskraftv1.PrepareUploa
 	if err != nil {
 		return nil, err
 	}
-	out := &taskraftv1.PrepareUploadResponse{Position: s.position(pos), PartSize: partSize}
+	out := &taskraftv1.PrepareUploadResponse{Position: s.position(pos), PartSize: uploadPartBytes}
 	if res.Outcome == fsm.Existing {
 		out.Blob = open.Blob
 	}
@@ -51,25 +51,25 @@ func (s *Server) UploadBlob(stream uploadStream) (err error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	open, err := s.openBlob(ctx, first.GetUpload())
+	open, err := s.parseUpload(ctx, first.GetUpload())
 	if err != nil {
 		return err
 	}
-	memory := &incomingCall{in: &s.uploads}
-	defer memory.end()
-	if err := memory.count(min(int(open.Size), streamWindow)); err != nil {
+	memory := &callReservation{limiter: &s.uploads}
+	defer memory.release()
+	if err := memory.reserve(min(int(open.Size), streamWindowBytes)); err != nil {
 		return err
 	}
-	chunks := &chunker{stream: stream, rest: first.GetData(), size: int(open.Size), ref: open.Blob, sum: sha256.New()}
-	chunks.parts = first.GetUpload().GetParts()
+	chunks := &chunker{stream: stream, unread: first.GetData(), size: int(open.Size), ref: open.Blob, sum: sha256.New()}
+	chunks.multipart = first.GetUpload().GetParts()
 	var pos leader.Position
 	id := first.GetUpload().GetId()
 	if id == 0 {
-		id, pos, err = s.beginUpload(ctx, open, chunks)
+		id, pos, err = s.startUpload(ctx, open, chunks)
 	} else {
 		pos, err = s.resumeUpload(ctx, first.GetUpload(), chunks)
 	}
-	for err == nil && id != 0 && chunks.read < chunks.size && !chunks.partEnds() {
+	for err == nil && id != 0 && chunks.read < chunks.size && !chunks.atPartEnd() {
 		var chunk *fsmpb.WriteBlob
 		if chunk, err = chunks.next(id); err == nil {
 			_, pos, err = s.proposeBlob(ctx, nil, chunk)
@@ -88,8 +88,8 @@ func (s *Server) UploadBlob(stream uploadStream) (err error) {
 	return stream.SendAndClose(out)
 }
 
-// beginUpload returns the id of a new upload, or 0 if the cluster has its blob.
-func (s *Server) beginUpload(ctx context.Context, open *fsmpb.OpenBlob, chunks *chunker) (id uint64, pos leader.Position, err error) {
+// startUpload returns the id of a new upload, or 0 if the cluster has its blob.
+func (s *Server) startUpload(ctx context.Context, open *fsmpb.OpenBlob, chunks *chunker) (id uint64, pos leader.Position, err error) {
 	if open.Size <= fsm.BlobChunk { // one commit is enough
 		if open.First, err = chunks.next(0); err != nil {
 			return 0, pos, err
@@ -109,10 +109,10 @@ func (s *Server) abortUpload(ctx context.Context, upload uint64) {
 	_, _, _ = s.proposeBlob(ctx, nil, &fsmpb.WriteBlob{Upload: upload})
 }
 
-// openBlob checks the description of an upload.
-func (s *Server) openBlob(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.OpenBlob, error) {
+// parseUpload checks the description of an upload.
+func (s *Server) parseUpload(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.OpenBlob, error) {
 	var v violations
-	open := &fsmpb.OpenBlob{Size: u.GetSize(), Queue: queueOf(u.GetQueue()), Task: u.GetTask(), Fence: u.GetFence()}
+	open := &fsmpb.OpenBlob{Size: u.GetSize(), Queue: queueOrDefault(u.GetQueue()), Task: u.GetTask(), Fence: u.GetFence()}
 	if err := blobref.CheckSize(int(open.Size), u.GetSealed()); err != nil {
 		v.add("size", "%v", err)
 	} else if open.Size == 0 {
@@ -123,7 +123,7 @@ func (s *Server) openBlob(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.Ope
 	} else if u.GetSha256() != "" {
 		v.add("sha256", "got %s, want 64 hexadecimal digits", quoted(u.GetSha256()))
 	}
-	if v.queue("queue", open.Queue); (open.Task == 0) != (open.Fence == 0) {
+	if v.checkQueueName("queue", open.Queue); (open.Task == 0) != (open.Fence == 0) {
 		v.add("fence", "want both task and fence, or neither")
 	}
 	if u.GetId() == 0 && u.GetOffset() != 0 {
@@ -132,33 +132,33 @@ func (s *Server) openBlob(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.Ope
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Blobs) {
-		return nil, tooEarly(feature.Blobs, "a large value")
+	if !s.hasFeatureLevel(ctx, feature.Blobs) {
+		return nil, featureLevelError(feature.Blobs, "a large value")
 	}
 	return open, nil
 }
 
 // proposeBlob proposes one of the two commands of an upload.
 func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *fsmpb.WriteBlob) (fsm.Result, leader.Position, error) {
-	res, pos, err := proposeAgain(ctx, func() (fsm.Result, leader.Position, error) {
-		cmd := command(ctx, nil, nil)
+	res, pos, err := proposeWithTokenRetry(ctx, func() (fsm.Result, leader.Position, error) {
+		cmd := newCommand(ctx, nil, nil)
 		if cmd.Kind = (&fsmpb.Command_OpenBlob{OpenBlob: open}); open == nil {
 			cmd.Kind = &fsmpb.Command_WriteBlob{WriteBlob: chunk}
 		}
 		res, pos, err := s.node.Propose(ctx, cmd)
 		if err != nil {
-			return res, pos, s.statusOf(err)
+			return res, pos, s.toStatus(err)
 		}
-		return res, pos, s.uploadRefusal(res.Outcome, open)
+		return res, pos, s.uploadError(res.Outcome, open)
 	})
 	if open.GetFence() != 0 {
-		s.heldUploads.note(open.Fence, err)
+		s.blockedUploads.record(open.Fence, err)
 	}
 	return res, pos, err
 }
 
-// uploadRefusal returns why a command of an upload was rejected, or nil.
-func (s *Server) uploadRefusal(o fsm.Outcome, open *fsmpb.OpenBlob) error {
+// uploadError returns why a command of an upload was rejected, or nil.
+func (s *Server) uploadError(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 	switch o {
 	case fsm.Accepted, fsm.Existing:
 		return nil
@@ -176,5 +176,5 @@ func (s *Server) uploadRefusal(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 			"no room for %d bytes within the share that the queue %s has of the cluster's %d MiB for large values: taskraft cluster retention shows which tasks have them; let those finish, delete them, or raise --blob-bytes",
 			open.GetSize(), open.GetQueue(), s.node.Status().Blobs.Limit>>20), nil)
 	}
-	return refusal(o, nil)
+	return outcomeError(o, nil)
 }

@@ -26,24 +26,24 @@ func (s *Server) resumeUpload(ctx context.Context, u *taskraftv1.Upload, chunks 
 	})
 	switch {
 	case err != nil:
-		return pos, s.statusOf(err)
+		return pos, s.toStatus(err)
 	case !found:
 		return pos, errUploadGone
 	case int(u.GetOffset()) > written:
-		return pos, violated("offset", fmt.Sprintf("got %d, but only %d bytes have arrived", u.GetOffset(), written))
+		return pos, invalidFieldError("offset", fmt.Sprintf("got %d, but only %d bytes have arrived", u.GetOffset(), written))
 	}
 	chunks.read = written
-	chunks.repeated = written - int(u.GetOffset())
-	chunks.sumBefore = func(end int, sum hash.Hash) error { return s.sumUpload(ctx, u.GetId(), end, sum) }
+	chunks.skipBytes = written - int(u.GetOffset())
+	chunks.hashPrefix = func(end int, sum hash.Hash) error { return s.hashUpload(ctx, u.GetId(), end, sum) }
 	return pos, nil
 }
 
-// sumUpload adds the chunks of an upload before an offset to a digest. It holds the table's lock for one at a time.
-func (s *Server) sumUpload(ctx context.Context, id uint64, end int, sum hash.Hash) error {
+// hashUpload adds the chunks of an upload before an offset to a digest. It holds the table's lock for one at a time.
+func (s *Server) hashUpload(ctx context.Context, id uint64, end int, sum hash.Hash) error {
 	for offset := 0; offset < end; offset += fsm.BlobChunk {
 		var data []byte
 		if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { data = m.ReadUpload(id, offset) }); err != nil {
-			return s.statusOf(err)
+			return s.toStatus(err)
 		}
 		if data == nil {
 			return errUploadGone

@@ -32,8 +32,8 @@ func withCallDigest(ctx context.Context, req any) context.Context {
 	return ctx
 }
 
-// callDigestOf returns the digest that withCallDigest has taken, or 0.
-func callDigestOf(ctx context.Context) uint64 {
+// callDigestFrom returns the digest that withCallDigest has taken, or 0.
+func callDigestFrom(ctx context.Context) uint64 {
 	sum, _ := ctx.Value(callDigestKey{}).(uint64)
 	return sum
 }

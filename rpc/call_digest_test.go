@@ -28,17 +28,17 @@ func TestReusedCallNumber(t *testing.T) {
 		}
 	}
 	_, err = send("b", &taskraftv1.Call{Seq: 2, AckedBelow: 1})
-	refused(t, err, codes.AlreadyExists, reason.CallIDReused, "")
+	wantStatus(t, err, codes.AlreadyExists, reason.CallIDReused, "")
 	_, err = send("a", &taskraftv1.Call{Seq: 2, AckedBelow: 1, Nonce: 7})
-	refused(t, err, codes.AlreadyExists, reason.CallIDReused, "")
+	wantStatus(t, err, codes.AlreadyExists, reason.CallIDReused, "")
 	_, err = m.CancelTask(t.Context(), &taskraftv1.CancelTaskRequest{Id: first, Call: &taskraftv1.Call{ClientId: client, Seq: 2}})
-	refused(t, err, codes.AlreadyExists, reason.CallIDReused, "")
+	wantStatus(t, err, codes.AlreadyExists, reason.CallIDReused, "")
 
 	if _, err := send("c", &taskraftv1.Call{Seq: 3, AckedBelow: 3}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = send("b", &taskraftv1.Call{Seq: 2, AckedBelow: 2})
-	refused(t, err, codes.AlreadyExists, reason.CallIDReused, "")
+	wantStatus(t, err, codes.AlreadyExists, reason.CallIDReused, "")
 	if tasks := m.node.Status().Tasks; tasks != 2 {
 		t.Errorf("%d tasks, want 2", tasks)
 	}

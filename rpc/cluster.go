@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const maxMemberName = 63
+const maxMemberNameBytes = 63
 
 // GetStatus returns this master's own view.
 func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*taskraftv1.GetStatusResponse, error) {
@@ -30,7 +30,7 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 		StartTime: timestamppb.New(st.Started), Version: st.Version, Alarms: st.Alarms, Warnings: st.Warnings, Counters: st.Counters,
 		Position: s.position(s.node.Position()), FeatureLevel: st.Level, NewestFeatureLevel: fsm.Level,
 		DiskFree: st.DiskFree, DiskTotal: st.DiskTotal, EndedTasks: uint64(st.EndedTasks), RetainCount: st.RetainCount, Blobs: s.blobStatus(st.Blobs),
-		Archive: archiveStatus(&st.Archive), HistoryCopy: historyCopy(st.HistoryCopy), DifferingSettings: st.DifferingSettings,
+		Archive: toAPIArchiveStatus(&st.Archive), HistoryCopy: toAPIHistoryCopy(st.HistoryCopy), DifferingSettings: st.DifferingSettings,
 		UnknownKeyIssuers: st.UnknownKeyIssuers,
 	}
 	if st.Serving {
@@ -56,12 +56,12 @@ func (s *Server) ListMembers(ctx context.Context, _ *taskraftv1.ListMembersReque
 // TransferLeadership moves leadership to another master.
 func (s *Server) TransferLeadership(ctx context.Context, req *taskraftv1.TransferLeadershipRequest) (*taskraftv1.TransferLeadershipResponse, error) {
 	var v violations
-	v.text("to", req.GetTo(), maxMemberName)
+	v.text("to", req.GetTo(), maxMemberNameBytes)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	if err := s.node.Transfer(ctx, req.GetTo()); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	lead, _ := s.node.Leader()
 	return &taskraftv1.TransferLeadershipResponse{Leader: s.leaderInfo(lead)}, nil
@@ -70,9 +70,9 @@ func (s *Server) TransferLeadership(ctx context.Context, req *taskraftv1.Transfe
 // AddMember takes a master in.
 func (s *Server) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest) (*taskraftv1.AddMemberResponse, error) {
 	var v violations
-	v.member("name", req.GetName())
-	v.hostPort("raft", req.GetRaft())
-	v.text("incarnation", req.GetIncarnation(), maxMemberName)
+	v.checkMemberName("name", req.GetName())
+	v.checkHostPort("raft", req.GetRaft())
+	v.text("incarnation", req.GetIncarnation(), maxMemberNameBytes)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (s *Server) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest
 		Name: req.GetName(), Raft: req.GetRaft(), Incarnation: req.GetIncarnation(), Replace: req.GetReplace(),
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.AddMemberResponse{ClusterId: a.ClusterID, ServerId: a.ServerID, Locked: a.Lock.Locked, LockChanges: a.Lock.Changes}
 	for _, m := range a.Members {
@@ -92,7 +92,7 @@ func (s *Server) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest
 // RemoveMember removes a member.
 func (s *Server) RemoveMember(ctx context.Context, req *taskraftv1.RemoveMemberRequest) (*taskraftv1.RemoveMemberResponse, error) {
 	var v violations
-	v.member("name", req.GetName())
+	v.checkMemberName("name", req.GetName())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (s *Server) RemoveMember(ctx context.Context, req *taskraftv1.RemoveMemberR
 		remove = s.node.ForceRemoveMember
 	}
 	if err := remove(ctx, req.GetName()); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	lead, _ := s.node.Leader()
 	return &taskraftv1.RemoveMemberResponse{Leader: s.leaderInfo(lead)}, nil
@@ -117,7 +117,7 @@ func (s *Server) Finalize(ctx context.Context, req *taskraftv1.FinalizeRequest) 
 		return nil, err
 	}
 	if err := s.node.Finalize(ctx, req.GetLevel(), req.GetValidateOnly()); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.FinalizeResponse{FeatureLevel: s.node.FeatureLevel()}, nil
 }
@@ -126,7 +126,7 @@ func (s *Server) Finalize(ctx context.Context, req *taskraftv1.FinalizeRequest) 
 func (s *Server) Compact(ctx context.Context, _ *taskraftv1.CompactRequest) (*taskraftv1.CompactResponse, error) {
 	before, after, err := s.node.Compact(ctx)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.CompactResponse{BytesBefore: uint64(before), BytesAfter: uint64(after)}, nil
 }
@@ -145,7 +145,7 @@ func (s *Server) WatchLeader(_ *taskraftv1.WatchLeaderRequest, stream grpc.Serve
 		case <-stream.Context().Done():
 			return nil
 		case <-s.node.Done():
-			return s.statusOf(leader.ErrStopped)
+			return s.toStatus(leader.ErrStopped)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (s *Server) WatchLeader(_ *taskraftv1.WatchLeaderRequest, stream grpc.Serve
 func (s *Server) GetStateDigest(ctx context.Context, _ *taskraftv1.GetStateDigestRequest) (*taskraftv1.GetStateDigestResponse, error) {
 	index, sum, err := s.node.Digest(ctx)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.GetStateDigestResponse{Index: index, Sha256: hex.EncodeToString(sum[:]), Position: s.position(s.node.Position())}, nil
 }
@@ -163,7 +163,7 @@ func (s *Server) GetStateDigest(ctx context.Context, _ *taskraftv1.GetStateDiges
 func (s *Server) GetStateHash(ctx context.Context, req *taskraftv1.GetStateHashRequest) (*taskraftv1.GetStateHashResponse, error) {
 	index, hash, err := s.node.StateHash(ctx, req.GetIndex())
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.GetStateHashResponse{Index: index, Hash: fmt.Sprintf("%016x", hash), Position: s.position(s.node.Position())}, nil
 }

@@ -26,25 +26,25 @@ func (s *Server) SetArchive(ctx context.Context, req *taskraftv1.SetArchiveReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Archive) {
-		return nil, tooEarly(feature.Archive, "the archive")
+	if !s.hasFeatureLevel(ctx, feature.Archive) {
+		return nil, featureLevelError(feature.Archive, "the archive")
 	}
 	out := new(taskraftv1.SetArchiveResponse)
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		out.Warnings = archiveWarnings(m, set)
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	cmd := command(ctx, nil, nil)
+	cmd := newCommand(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_SetArchive{SetArchive: set}
 	if _, _, err := s.node.Propose(ctx, cmd); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return out, nil
 }
 
-func archiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {
+func toAPIArchiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {
 	out := &taskraftv1.ArchiveStatus{
 		Succeeded: a.Tasks[fsm.SeriesSucceeded], Failed: a.Tasks[fsm.SeriesFailed], Bytes: uint64(a.Bytes), Limit: uint64(a.Limit), Missing: a.Missing,
 	}
@@ -52,16 +52,16 @@ func archiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {
 		out.Retain = duration(int64(a.Retain))
 	}
 	if out.Succeeded > 0 {
-		out.OldestSucceeded = timestamp(a.Oldest[fsm.SeriesSucceeded].UnixNano())
+		out.OldestSucceeded = toTimestamp(a.Oldest[fsm.SeriesSucceeded].UnixNano())
 	}
 	if out.Failed > 0 {
-		out.OldestFailed = timestamp(a.Oldest[fsm.SeriesFailed].UnixNano())
+		out.OldestFailed = toTimestamp(a.Oldest[fsm.SeriesFailed].UnixNano())
 	}
 	if until := slices.MaxFunc(a.ShortUntil[:fsm.SeriesValues], time.Time.Compare); !until.IsZero() {
-		out.TasksRemovedUntil = timestamp(until.UnixNano())
+		out.TasksRemovedUntil = toTimestamp(until.UnixNano())
 	}
 	if until := a.ShortUntil[fsm.SeriesValues]; !until.IsZero() {
-		out.ValuesRemovedUntil = timestamp(until.UnixNano())
+		out.ValuesRemovedUntil = toTimestamp(until.UnixNano())
 	}
 	if a.Err != nil {
 		out.Error = strings.ToValidUTF8(a.Err.Error(), "?")
@@ -69,7 +69,7 @@ func archiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {
 	return out
 }
 
-func historyCopy(c *cluster.HistoryCopy) *taskraftv1.HistoryCopy {
+func toAPIHistoryCopy(c *cluster.HistoryCopy) *taskraftv1.HistoryCopy {
 	if c == nil {
 		return nil
 	}
@@ -80,8 +80,8 @@ func historyCopy(c *cluster.HistoryCopy) *taskraftv1.HistoryCopy {
 	return out
 }
 
-// archiving checks a queue's setting archive. The API's numbers are one above the log's.
-func (v *violations) archiving(field string, a *taskraftv1.Archiving) *uint32 {
+// parseArchiving checks a queue's setting archive. The API's numbers are one above the log's.
+func (v *violations) parseArchiving(field string, a *taskraftv1.Archiving) *uint32 {
 	if a == nil {
 		return nil
 	}
@@ -92,8 +92,8 @@ func (v *violations) archiving(field string, a *taskraftv1.Archiving) *uint32 {
 	return new(uint32(*a - 1))
 }
 
-// archiving is the inverse.
-func archiving(a *uint32) *taskraftv1.Archiving {
+// toAPIArchiving is the inverse.
+func toAPIArchiving(a *uint32) *taskraftv1.Archiving {
 	if a == nil {
 		return nil
 	}

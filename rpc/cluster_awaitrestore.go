@@ -8,10 +8,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// awaitRestore rejects a call while the master waits for a restore: a change would make the cluster
+// rejectUntilRestored rejects a call while the master waits for a restore: a change would make the cluster
 // unfit for it, and "not found" would be untrue of a task in the backup. Administration and lists work.
 // The reason is one that clients of every version retry, so they continue after the restore.
-func (s *Server) awaitRestore(method string) error {
+func (s *Server) rejectUntilRestored(method string) error {
 	if !s.node.AwaitsRestore() {
 		return nil
 	}

@@ -12,13 +12,13 @@ import (
 // SetLock has all masters speak TLS only, or plain text as well.
 func (s *Server) SetLock(ctx context.Context, req *taskraftv1.SetLockRequest) (*taskraftv1.SetLockResponse, error) {
 	if err := s.node.SetLock(ctx, req.GetLocked(), req.GetValidateOnly()); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.SetLockResponse{}, nil
 }
 
-// ports are the names of the services in the API.
-var ports = map[trust.Service]string{trust.Raft: "raft", trust.GRPC: "grpc", trust.HTTP: "http"}
+// portNames are the names of the services in the API.
+var portNames = map[trust.Service]string{trust.Raft: "raft", trust.GRPC: "grpc", trust.HTTP: "http"}
 
 func describeSecurity(out *taskraftv1.GetStatusResponse, g *trust.Negotiator) {
 	if g == nil {
@@ -31,7 +31,7 @@ func describeSecurity(out *taskraftv1.GetStatusResponse, g *trust.Negotiator) {
 	}
 	for _, t := range g.PlaintextPeers() {
 		out.PlainCallers = append(out.PlainCallers, &taskraftv1.PlainCaller{
-			Host: t.Host, Port: ports[t.Service], Called: t.Called, Last: timestamppb.New(t.Last),
+			Host: t.Host, Port: portNames[t.Service], Called: t.Called, Last: timestamppb.New(t.Last),
 		})
 	}
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // Any token may ask a master how it is, but not where others call from.
-func TestStatusHidesCallers(t *testing.T) {
-	k := startKeyed(t)
+func TestStatusHidesPlaintextCallers(t *testing.T) {
+	k := startKeyedMaster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	for err := k.node.SetLock(ctx, false, false); err != nil; err = k.node.SetLock(ctx, false, false) { // it may be busy with a change of its own
@@ -38,7 +38,7 @@ func TestStatusHidesCallers(t *testing.T) {
 	}
 	status(plain)
 	for may, want := range map[string]int{"submit": 0, "watch:mail": 0, "watch": 1} {
-		got := status(k.holder(k.give("t"+may[:2]+may[len(may)-1:], may)).conn)
+		got := status(k.dialWithTokenCert(k.createToken("t"+may[:2]+may[len(may)-1:], may)).conn)
 		if len(got.GetPlainCallers()) != want || got.GetName() != "n1" {
 			t.Errorf("%s: %v, want %d callers", may, got, want)
 		}

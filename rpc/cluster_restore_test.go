@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func (m *master) submitNumbered(t *testing.T, call *taskraftv1.Call) uint64 {
+func (m *testMaster) submitNumbered(t *testing.T, call *taskraftv1.Call) uint64 {
 	t.Helper()
 	resp, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Call: call, Task: &taskraftv1.TaskSpec{Kind: "k"}})
 	if err != nil {
@@ -23,7 +23,7 @@ func (m *master) submitNumbered(t *testing.T, call *taskraftv1.Call) uint64 {
 	return resp.GetId()
 }
 
-func (m *master) backup(t *testing.T) []byte {
+func (m *testMaster) backup(t *testing.T) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	if _, err := m.node.Backup(t.Context(), 0, &file); err != nil {
@@ -32,7 +32,7 @@ func (m *master) backup(t *testing.T) []byte {
 	return file.Bytes()
 }
 
-func (m *master) restore(t *testing.T, file []byte, id cluster.RestoreID) *master {
+func (m *testMaster) restore(t *testing.T, file []byte, id cluster.RestoreID) *testMaster {
 	t.Helper()
 	if _, err := m.node.RestoreWith(t.Context(), bytes.NewReader(file), cluster.RestoreOptions{ID: id}); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func (m *master) restore(t *testing.T, file []byte, id cluster.RestoreID) *maste
 }
 
 // Whoever waits for a position of the old log gets an error, also if it began to wait before the restore.
-func TestRestoreEndsWaitsForTheOldLog(t *testing.T) {
+func TestRestoreFailsWaitsForOldLogPositions(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	m := startMaster(t)
@@ -64,20 +64,20 @@ func TestRestoreEndsWaitsForTheOldLog(t *testing.T) {
 		}
 	}
 	id := m.submitNumbered(t, nil)
-	if got, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true}); len(got) != 1 {
+	if got, _ := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true}); len(got) != 1 {
 		t.Errorf("the events of a new task: %v", got)
 	}
 }
 
 // Ids, cursors and calls of a lost cluster mean nothing in its successor, also if both come from one backup.
-func TestRestoreHasAnIdentity(t *testing.T) {
+func TestRestoredClusterDoesNotReuseIDs(t *testing.T) {
 	m := startMaster(t)
 	m.submitNumbered(t, nil)
 	file := m.backup(t)
 	for round := range uint64(2) {
 		call := &taskraftv1.Call{ClientId: make([]byte, 16), Seq: 5 + 2*round, AckedBelow: 5}
 		lost := m.submitNumbered(t, call)
-		_, cursor := readAll(t, m, &taskraftv1.WatchEventsRequest{Once: true})
+		_, cursor := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Once: true})
 
 		m = startMaster(t).restore(t, file, cluster.RestoreID{byte(1 + round)})
 		call.Seq, call.Repeat = call.Seq+1, true
@@ -94,8 +94,8 @@ func TestRestoreHasAnIdentity(t *testing.T) {
 			t.Errorf("the old cursor %s: %v", cursor, err)
 		}
 		next := m.submitNumbered(t, nil)
-		own, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true})
-		rest, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Since: own[0].GetCursor(), Types: []string{"created"}, Once: true})
+		own, _ := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true})
+		rest, _ := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Since: own[0].GetCursor(), Types: []string{"created"}, Once: true})
 		if len(rest) != 1 || rest[0].GetTask() != next {
 			t.Errorf("the events after %s: %v", own[0].GetCursor(), rest)
 		}

@@ -15,22 +15,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// leastBlobBytes has room for the largest payload and its result.
-const leastBlobBytes = 2 * blobref.MaxSize
+// minBlobBytes has room for the largest payload and its result.
+const minBlobBytes = 2 * blobref.MaxSize
 
 // SetRetention limits how many records of ended tasks are kept over all queues, or the size of all blobs.
 func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionRequest) (*taskraftv1.SetRetentionResponse, error) {
-	if !s.atLevel(ctx, feature.ClusterRetention) {
+	if !s.hasFeatureLevel(ctx, feature.ClusterRetention) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "cluster-wide retention requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	switch n := req.GetBlobBytes(); {
 	case req.BlobBytes == nil:
 	case req.GetRetainCount() != 0:
-		return nil, violated("blob_bytes", "cannot be combined with retain_count")
-	case n != 0 && n < leastBlobBytes:
-		return nil, violated("blob_bytes", fmt.Sprintf("got %d, want at least %d (32 MiB)", n, leastBlobBytes))
-	case !s.atLevel(ctx, feature.Blobs):
-		return nil, tooEarly(feature.Blobs, "a limit for large values")
+		return nil, invalidFieldError("blob_bytes", "cannot be combined with retain_count")
+	case n != 0 && n < minBlobBytes:
+		return nil, invalidFieldError("blob_bytes", fmt.Sprintf("got %d, want at least %d (32 MiB)", n, minBlobBytes))
+	case !s.hasFeatureLevel(ctx, feature.Blobs):
+		return nil, featureLevelError(feature.Blobs, "a limit for large values")
 	}
 	set, out := &fsmpb.SetRetention{Count: req.GetRetainCount(), BlobBytes: req.BlobBytes}, new(taskraftv1.SetRetentionResponse)
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
@@ -41,16 +41,16 @@ func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionR
 			out.DeadLettersDeleted = m.DeadLossOfRetention(set)
 		}
 	}); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if req.GetValidateOnly() {
 		return out, nil
 	}
-	cmd := command(ctx, nil, nil)
+	cmd := newCommand(ctx, nil, nil)
 	cmd.Kind = &fsmpb.Command_SetRetention{SetRetention: set}
 	res, _, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out.RetainCount, out.BlobBytes = res.Count, uint64(s.node.Status().Blobs.Limit)
 	return out, nil

@@ -19,7 +19,7 @@ func (s *Server) watchRoster(ctx context.Context) {
 	for tick := time.Tick(250 * time.Millisecond); ; {
 		select {
 		case <-tick:
-			roster := rosterAddresses{grpc: strings.Join(s.masters(), ",")}
+			roster := rosterAddresses{grpc: strings.Join(s.grpcAddresses(), ",")}
 			if s.node.CaughtUp() {
 				roster.http = strings.Join(s.memberAddresses((*fsmpb.SetMember).GetHttp), ",")
 			}
@@ -40,8 +40,8 @@ func (s *Server) HTTPMembers() string {
 	return roster.http
 }
 
-// masters returns every master's gRPC address.
-func (s *Server) masters() []string { return s.memberAddresses((*fsmpb.SetMember).GetGrpc) }
+// grpcAddresses returns every master's gRPC address.
+func (s *Server) grpcAddresses() []string { return s.memberAddresses((*fsmpb.SetMember).GetGrpc) }
 
 func (s *Server) memberAddresses(addressOf func(*fsmpb.SetMember) string) []string {
 	var out []string

@@ -14,31 +14,31 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// chunkSize is what one message of a backup carries.
-const chunkSize = 256 << 10
+// snapshotChunkBytes is what one message of a backup carries.
+const snapshotChunkBytes = 256 << 10
 
 // maxPausedNames bounds each list of names in the answer to a restore.
 const maxPausedNames = 1000
 
 // SaveSnapshot streams a backup of this master's table.
 func (s *Server) SaveSnapshot(req *taskraftv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[taskraftv1.SnapshotChunk]) error {
-	_, err := s.node.Backup(stream.Context(), req.GetMinIndex(), chunkWriter{stream})
+	_, err := s.node.Backup(stream.Context(), req.GetMinIndex(), snapshotWriter{stream})
 	if err != nil {
-		return s.statusOf(err)
+		return s.toStatus(err)
 	}
 	return nil
 }
 
-// chunkWriter sends what is written as messages.
-type chunkWriter struct {
+// snapshotWriter sends what is written as messages.
+type snapshotWriter struct {
 	stream grpc.ServerStreamingServer[taskraftv1.SnapshotChunk]
 }
 
-func (w chunkWriter) Write(p []byte) (int, error) {
-	callOf(w.stream.Context()).OutliveJWT()
+func (w snapshotWriter) Write(p []byte) (int, error) {
+	tokenCallFrom(w.stream.Context()).OutliveJWT()
 	n := 0
 	for len(p) > 0 {
-		part := p[:min(len(p), chunkSize)]
+		part := p[:min(len(p), snapshotChunkBytes)]
 		if err := w.stream.Send(&taskraftv1.SnapshotChunk{Data: part}); err != nil {
 			return n, err
 		}
@@ -59,7 +59,7 @@ func (s *Server) RestoreSnapshot(stream grpc.ClientStreamingServer[taskraftv1.Sn
 		v.add("restore_id", "got %d bytes, want %d", len(id), len(o.ID))
 		return v.err()
 	}
-	info, err := s.node.RestoreWith(stream.Context(), &chunkReader{stream: stream, rest: first.GetData()}, o)
+	info, err := s.node.RestoreWith(stream.Context(), &snapshotReader{stream: stream, unread: first.GetData()}, o)
 	if err != nil {
 		return s.restoreError(err)
 	}
@@ -78,26 +78,26 @@ func (s *Server) restoreError(err error) error {
 	case errors.Is(err, backup.ErrNotBackup), errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrNewer):
 		return statusError(codes.InvalidArgument, reason.BadBackup, err.Error(), nil)
 	}
-	return s.statusOf(err)
+	return s.toStatus(err)
 }
 
-// chunkReader reads the messages of a backup as one stream.
-type chunkReader struct {
+// snapshotReader reads the messages of a backup as one stream.
+type snapshotReader struct {
 	stream grpc.ClientStreamingServer[taskraftv1.SnapshotChunk, taskraftv1.RestoreSnapshotResponse]
-	rest   []byte
+	unread []byte
 }
 
-func (r *chunkReader) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
+func (r *snapshotReader) Read(p []byte) (int, error) {
+	for len(r.unread) == 0 {
 		chunk, err := r.stream.Recv()
 		if err != nil {
 			return 0, err // io.EOF at the end
 		}
-		r.rest = chunk.GetData()
+		r.unread = chunk.GetData()
 	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
 	return n, nil
 }
 
-var _ io.Reader = (*chunkReader)(nil)
+var _ io.Reader = (*snapshotReader)(nil)

@@ -13,13 +13,13 @@ import (
 )
 
 // A backup's tokens come into the new cluster only when that is asked for.
-func TestRestoreKeepsTokensIfAsked(t *testing.T) {
-	old := startKeyed(t)
+func TestRestoreKeepsTokensOnlyOnRequest(t *testing.T) {
+	old := startKeyedMaster(t)
 	if _, err := old.CreateToken(t.Context(), &taskraftv1.CreateTokenRequest{Name: "ci", May: []string{"submit"}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, keep := range []bool{false, true} {
-		next := startKeyed(t)
+		next := startKeyedMaster(t)
 		from, err := old.SaveSnapshot(t.Context(), &taskraftv1.SaveSnapshotRequest{})
 		if err != nil {
 			t.Fatal(err)
@@ -53,15 +53,15 @@ func TestRestoreKeepsTokensIfAsked(t *testing.T) {
 
 // The role backup adds SaveSnapshot to the calls that every token may make.
 func TestBackupRole(t *testing.T) {
-	k := startKeyed(t)
-	m := k.holder(k.give("nightly", "backup"))
-	_, rows := rightsTable(t)
+	k := startKeyedMaster(t)
+	m := k.dialWithTokenCert(k.createToken("nightly", "backup"))
+	_, rows := readRightsTable(t)
 	for _, row := range rows {
 		if row[0] == "" { // only over HTTP
 			continue
 		}
 		want := row[0] == "ClusterService.SaveSnapshot" || !slices.Contains(row[4:], "-")
-		if err := call(t, m.conn, row[0], k.fill(row[1])); (status.Code(err) != codes.PermissionDenied) != want {
+		if err := callJSON(t, m.conn, row[0], k.fillPlaceholders(row[1])); (status.Code(err) != codes.PermissionDenied) != want {
 			t.Errorf("%s %s: %v, want it allowed: %v", row[0], row[1], err, want)
 		}
 	}

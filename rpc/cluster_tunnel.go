@@ -33,32 +33,32 @@ const (
 	relayCopyBytes = 64 << 10 // the goroutines that copy, and their buffers
 )
 
-// tunnels is the state of Tunnel.
-type tunnels struct {
-	own        atomic.Pointer[string] // the address of the gRPC listener
-	open, http atomic.Int64
+// tunnelState is the state of Tunnel.
+type tunnelState struct {
+	listenAddr       atomic.Pointer[string] // the address of the gRPC listener
+	numOpen, numHTTP atomic.Int64
 }
 
-// checkRoom returns an error if a further tunnel would exceed a limit.
-func (t *tunnels) checkRoom(toHTTP bool) error {
-	return checkTunnelCounts(t.open.Load()+1, t.http.Load()+1, toHTTP)
+// checkCapacity returns an error if a further tunnel would exceed a limit.
+func (t *tunnelState) checkCapacity(toHTTP bool) error {
+	return checkTunnelCounts(t.numOpen.Load()+1, t.numHTTP.Load()+1, toHTTP)
 }
 
-// count adds delta tunnels to the counts, and returns an error if they exceed a limit then.
-func (t *tunnels) count(delta int64, toHTTP bool) error {
+// add adds delta tunnels to the counts, and returns an error if they exceed a limit then.
+func (t *tunnelState) add(delta int64, toHTTP bool) error {
 	var http int64
 	if toHTTP {
-		http = t.http.Add(delta)
+		http = t.numHTTP.Add(delta)
 	}
-	return checkTunnelCounts(t.open.Add(delta), http, toHTTP)
+	return checkTunnelCounts(t.numOpen.Add(delta), http, toHTTP)
 }
 
 func checkTunnelCounts(open, http int64, toHTTP bool) error {
 	switch {
 	case open > maxTunnels:
-		return tooManyTunnels(maxTunnels)
+		return tooManyTunnelsError(maxTunnels)
 	case toHTTP && http > maxHTTPTunnels:
-		return tooManyTunnels(maxHTTPTunnels)
+		return tooManyTunnelsError(maxHTTPTunnels)
 	}
 	return nil
 }
@@ -68,8 +68,8 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	ctx := stream.Context()
 	// A WebSocket needs no credential, which a proxy would see. On the gRPC port, one connection could open thousands.
 	if grpc.ServerTransportStreamFromContext(ctx) != nil {
-		if _, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorization)); err != nil {
-			return s.refuse(ctx, taskraftv1.ClusterService_Tunnel_FullMethodName, err)
+		if _, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorizationHeader)); err != nil {
+			return s.rejectCall(ctx, taskraftv1.ClusterService_Tunnel_FullMethodName, err)
 		}
 	}
 	first, err := stream.Recv()
@@ -78,16 +78,16 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	}
 	to := first.GetTo()
 	toHTTP := false
-	switch own := s.tunnels.own.Load(); {
-	case own != nil && (to == "" || to == s.node.GRPCAddress()): // a master may not reach its advertised address
-		to = *own
-	case to != "" && slices.Contains(s.masters(), to):
+	switch listenAddr := s.tunnels.listenAddr.Load(); {
+	case listenAddr != nil && (to == "" || to == s.node.GRPCAddress()): // a master may not reach its advertised address
+		to = *listenAddr
+	case to != "" && slices.Contains(s.grpcAddresses(), to):
 	case to != "" && slices.Contains(s.memberAddresses((*fsmpb.SetMember).GetHttp), to):
 		toHTTP = true
 	default:
-		return violated("to", quoted(to)+" is not the gRPC or HTTP address of a master")
+		return invalidFieldError("to", quoted(to)+" is not the gRPC or HTTP address of a master")
 	}
-	if err := s.tunnels.checkRoom(toHTTP); err != nil {
+	if err := s.tunnels.checkCapacity(toHTTP); err != nil {
 		return err
 	}
 	socket := trust.AnonymousConn(ctx)
@@ -97,7 +97,7 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	counted := false
 	defer func() {
 		if counted {
-			_ = s.tunnels.count(-1, toHTTP) // the error is about other tunnels
+			_ = s.tunnels.add(-1, toHTTP) // the error is about other tunnels
 		}
 	}()
 	conn, err := s.relayTo(ctx, to, func() error {
@@ -105,7 +105,7 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 			socket.MarkAuthenticated()
 		}
 		counted = true
-		return s.tunnels.count(1, toHTTP)
+		return s.tunnels.add(1, toHTTP)
 	})
 	if err != nil {
 		return statusError(codes.Unavailable, reason.NoLeader, fmt.Sprintf("the master that opens the tunnel cannot reach it: %v", err), nil)
@@ -127,12 +127,12 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 func (s *Server) relayTo(ctx context.Context, addr string, authenticated func() error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenTimeout/2)
 	defer cancel()
-	client, _ := netip.ParseAddrPort(remote(ctx)) // no allowlist has the zero address
+	client, _ := netip.ParseAddrPort(remoteAddr(ctx)) // no allowlist has the zero address
 	return s.cfg.Negotiator.Relay(ctx, client, func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}, authenticated)
 }
 
-func tooManyTunnels(limit int) error {
+func tooManyTunnelsError(limit int) error {
 	return statusError(codes.ResourceExhausted, reason.Overloaded, fmt.Sprintf("this master has reached its limit of %d such tunnels", limit), nil)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// causes are the words of fsm.Cause in the API.
-var causes = [...]string{
+// causeNames are the words of fsm.Cause in the API.
+var causeNames = [...]string{
 	fsm.CauseNone:      "",
 	fsm.CauseCompleted: "completed",
 	fsm.CauseFailed:    "failed",
@@ -35,7 +35,7 @@ var causes = [...]string{
 	fsm.CauseParked:    "parked",
 }
 
-func timestamp(ns int64) *timestamppb.Timestamp {
+func toTimestamp(ns int64) *timestamppb.Timestamp {
 	if ns == 0 {
 		return nil
 	}
@@ -44,9 +44,9 @@ func timestamp(ns int64) *timestamppb.Timestamp {
 
 func duration(ns int64) *durationpb.Duration { return durationpb.New(time.Duration(ns)) }
 
-// outcome converts an answer to a worker's verb or a cancel; the API's numbers
+// toAPIOutcome converts an answer to a worker's verb or a cancel; the API's numbers
 // are the table's.
-func outcome(o fsm.Outcome) taskraftv1.Outcome {
+func toAPIOutcome(o fsm.Outcome) taskraftv1.Outcome {
 	if o == fsm.SignalPending {
 		return taskraftv1.Outcome_SIGNAL_PENDING
 	}
@@ -67,26 +67,26 @@ func (s *Server) position(p leader.Position) *taskraftv1.Position {
 func (s *Server) leaderInfo(l leader.Leader) *taskraftv1.LeaderInfo {
 	return &taskraftv1.LeaderInfo{
 		Name: l.Name, Grpc: l.GRPC, Http: l.HTTP, Term: l.Term,
-		ClusterId: s.node.ClusterID(), Masters: s.masters(),
+		ClusterId: s.node.ClusterID(), Masters: s.grpcAddresses(),
 	}
 }
 
-// task converts a record; whole adds payload, result and superseded results.
-func task(t *fsm.Task, whole bool) *taskraftv1.Task {
+// toAPITask converts a record; whole adds payload, result and superseded results.
+func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	if t == nil {
 		return nil
 	}
 	out := &taskraftv1.Task{
-		Id: t.ID, Generation: t.Generation, State: taskraftv1.TaskState(t.State), Spec: taskSpec(t),
-		SubmitTime: timestamp(t.SubmittedAt), EligibleTime: timestamp(t.EligibleAt),
-		FinishTime: timestamp(t.FinishedAt), ExpireTime: timestamp(t.ExpiresAt),
+		Id: t.ID, Generation: t.Generation, State: taskraftv1.TaskState(t.State), Spec: toAPITaskSpec(t),
+		SubmitTime: toTimestamp(t.SubmittedAt), EligibleTime: toTimestamp(t.EligibleAt),
+		FinishTime: toTimestamp(t.FinishedAt), ExpireTime: toTimestamp(t.ExpiresAt),
 		Attempts: t.Attempts, Failures: t.Failures, Crashes: t.Crashes,
 		ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
 	}
 	if t.Extras != nil {
-		setExtra(out, t.Extras)
-		out.Steps, out.Waits, out.ParkedFor = steps(t, whole), openWaits(t, whole), stepWait(t.Steps().BlockingWait())
-		out.DeadlineTime, out.ReplacedBy = timestamp(t.Extras.TimeLimitAt), t.Extras.ReplacedBy
+		addTaskExtras(out, t.Extras)
+		out.Steps, out.Waits, out.ParkedFor = toAPISteps(t, withContent), toAPIOpenWaits(t, withContent), toAPIStepWait(t.Steps().BlockingWait())
+		out.DeadlineTime, out.ReplacedBy = toTimestamp(t.Extras.TimeLimitAt), t.Extras.ReplacedBy
 		if t.Extras.Called {
 			out.Caller = t.Extras.Follows
 		}
@@ -98,7 +98,7 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 	if (t.State == fsm.Running || t.State == fsm.Stopping) && t.Fence != 0 {
 		out.Attempt = &taskraftv1.Attempt{
 			Number: t.Attempts, Fence: t.Fence, WorkerId: t.Worker,
-			StartTime: timestamp(t.StartedAt), Deadline: timestamp(t.Deadline),
+			StartTime: toTimestamp(t.StartedAt), Deadline: toTimestamp(t.Deadline),
 		}
 		if t.Extras != nil {
 			out.Attempt.Gpus = t.Extras.GPUs.Numbers()
@@ -106,14 +106,14 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 	}
 	for _, e := range t.Ended {
 		out.Ended = append(out.Ended, &taskraftv1.EndedAttempt{
-			Fence: e.Fence, WorkerId: e.Worker, Cause: causes[e.Cause], StartTime: timestamp(e.StartedAt), EndTime: timestamp(e.At), Error: e.Error,
+			Fence: e.Fence, WorkerId: e.Worker, Cause: causeNames[e.Cause], StartTime: toTimestamp(e.StartedAt), EndTime: toTimestamp(e.At), Error: e.Error,
 		})
 	}
 	if x := t.Extras; x != nil {
 		out.Batch, out.Follows, out.FollowsBatch = x.Batch, x.Follows, x.FollowsBatch
-		relate(out.Spec, x, whole)
+		addRelations(out.Spec, x, withContent)
 	}
-	if !whole {
+	if !withContent {
 		return out
 	}
 	out.Spec.Payload, out.Result = t.Payload, t.Result
@@ -122,40 +122,40 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 	}
 	for _, r := range t.Superseded() {
 		out.Superseded = append(out.Superseded, &taskraftv1.Superseded{
-			Fence: r.Fence, WorkerId: r.Worker, Outcome: outcome(r.Outcome).String(),
-			Result: r.Result, Truncated: r.Truncated, Time: timestamp(r.At),
+			Fence: r.Fence, WorkerId: r.Worker, Outcome: toAPIOutcome(r.Outcome).String(),
+			Result: r.Result, Truncated: r.Truncated, Time: toTimestamp(r.At),
 		})
 	}
 	return out
 }
 
-// liveTask is task with the progress and the running steps of the present attempt, if this master has them.
-func (s *Server) liveTask(t *fsm.Task, whole bool) *taskraftv1.Task {
-	out := task(t, whole)
+// toLiveTask is task with the progress and the running steps of the present attempt, if this master has them.
+func (s *Server) toLiveTask(t *fsm.Task, withContent bool) *taskraftv1.Task {
+	out := toAPITask(t, withContent)
 	if p := s.node.Progress(t); p != nil {
-		out.Progress = progress(p)
+		out.Progress = toAPIProgress(p)
 	}
 	if out.Attempt != nil {
-		out.UploadHeldBy = s.heldUploads.of(t.Fence)
+		out.UploadHeldBy = s.blockedUploads.reasonFor(t.Fence)
 		out.RunningSteps = s.runningSteps(t)
 	}
 	return out
 }
 
-// taskSpec is the spec with the defaults filled in, without the payload.
-func taskSpec(t *fsm.Task) *taskraftv1.TaskSpec {
+// toAPITaskSpec is the spec with the defaults filled in, without the payload.
+func toAPITaskSpec(t *fsm.Task) *taskraftv1.TaskSpec {
 	resolved := fsmpb.TaskSpec{RequestId: t.RequestID}
 	t.Options.Describe(&resolved)
-	out := givenSpec(&resolved)
+	out := toAPISpec(&resolved)
 	out.Priority = new(t.Priority)
 	if t.Extras != nil {
-		fillExtra(out, t.Extras)
+		addSpecExtras(out, t.Extras)
 	}
 	return out
 }
 
-// fillExtra adds the options that most tasks do not use.
-func fillExtra(out *taskraftv1.TaskSpec, x *fsm.TaskExtras) {
+// addSpecExtras adds the options that most tasks do not use.
+func addSpecExtras(out *taskraftv1.TaskSpec, x *fsm.TaskExtras) {
 	out.ConcurrencyKey, out.UniqueKey = x.ConcurrencyKey, x.UniqueKey
 	switch {
 	case x.UniqueKey == "":
@@ -165,7 +165,7 @@ func fillExtra(out *taskraftv1.TaskSpec, x *fsm.TaskExtras) {
 		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_TERMINAL
 	}
 	out.Require, out.Labels = labelMap(x.Require), labelMap(x.Labels)
-	out.Needs = amountMap(x.Needs)
+	out.Needs = amountsToMap(x.Needs)
 	if x.TimeLimit != 0 {
 		out.Deadline = duration(x.TimeLimit)
 	}
@@ -185,9 +185,9 @@ func labelMap(labels []fsm.Label) map[string]string {
 	return out
 }
 
-// assignments converts what a worker gets, into as many empty messages. now is the
+// toAssignments converts what a worker gets, into as many empty messages. now is the
 // table's clock: an attempt that is sent again has less of its time left.
-func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now int64) []*taskraftv1.Assignment {
+func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Task, now int64) []*taskraftv1.Assignment {
 	if len(tasks) == 0 {
 		return nil
 	}
@@ -198,7 +198,7 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 	var lastLabels []fsm.Label
 	var labels map[string]string
 	for i, t := range tasks {
-		a := &all[i]
+		a := &storage[i]
 		a.Task, a.Fence, a.Queue, a.Kind = t.ID, t.Fence, t.Queue, t.Kind
 		a.Payload, a.ContentType, a.Attempt = t.Payload, t.ContentType, t.Attempts
 		if x := t.Extras; x != nil && x.Target != nil {
@@ -206,13 +206,13 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 		}
 		if left := max(min(t.Timeout, t.Deadline-now), 1); i == 0 || left != last.left || t.SubmittedAt != last.at {
 			last.left, last.at = left, t.SubmittedAt
-			timeout, submitted = duration(left), timestamp(t.SubmittedAt)
+			timeout, submitted = duration(left), toTimestamp(t.SubmittedAt)
 		}
 		a.Timeout, a.SubmitTime = timeout, submitted
 		a.SelfFence, a.CompleteOutput, a.Failures, a.MaxAttempts = t.SelfFence, t.CompleteOutput, t.Failures, t.MaxAttempts
 		if x := t.Extras; x != nil {
-			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, timestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
-			a.Traceparent, a.Tracestate = s.cfg.Tracing.attempt(t)
+			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, toTimestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
+			a.Traceparent, a.Tracestate = s.cfg.Tracing.attemptContext(t)
 			a.PayloadBlob = t.InputBlob()
 			a.TimeoutIsFinal = t.IsPastTimeLimit(t.Deadline)
 			if x.Steps != nil {
@@ -237,45 +237,45 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 	return out
 }
 
-func aborts(in []leader.Abort) []*taskraftv1.Abort {
+func toAPIAborts(in []leader.Abort) []*taskraftv1.Abort {
 	out := make([]*taskraftv1.Abort, len(in))
 	for i, a := range in {
-		out[i] = &taskraftv1.Abort{Task: a.Task, Fence: a.Fence, Reason: causes[a.Cause]}
+		out[i] = &taskraftv1.Abort{Task: a.Task, Fence: a.Fence, Reason: causeNames[a.Cause]}
 	}
 	return out
 }
 
-// queue converts a queue, with what waits for a worker. Called while it may read the table.
-func queue(q *fsm.Queue, present fsm.Presence) *taskraftv1.Queue {
+// toAPIQueue converts a queue, with what waits for a worker. Called while it may read the table.
+func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 	if q == nil {
 		return nil
 	}
 	n := func(s fsm.State) uint64 { return uint64(q.Counts[s]) }
 	return &taskraftv1.Queue{
-		Name: q.Name, Paused: q.Paused, RetentionPaused: q.RetentionPaused, Settings: settings(q.Settings),
+		Name: q.Name, Paused: q.Paused, RetentionPaused: q.RetentionPaused, Settings: toAPIQueueSettings(q.Settings),
 		Scheduled: n(fsm.Scheduled), Ready: n(fsm.Ready), Running: n(fsm.Running), Stopping: n(fsm.Stopping),
 		Succeeded: n(fsm.Succeeded), Dead: n(fsm.Dead), Cancelled: n(fsm.Cancelled),
-		SubmittedTotal: q.SubmittedTotal, TrimmedTotal: q.TrimmedTotal, OldestReadyTime: timestamp(q.OldestReadyAt),
-		HeldBy: q.HeldBy.String(), PayloadBytes: uint64(q.LiveBytes), Unserved: unserved(present.Unserved(q.Name)),
+		SubmittedTotal: q.SubmittedTotal, TrimmedTotal: q.TrimmedTotal, OldestReadyTime: toTimestamp(q.OldestReadyAt),
+		HeldBy: q.HeldBy.String(), PayloadBytes: uint64(q.LiveBytes), Unserved: toAPIUnserved(presence.Unserved(q.Name)),
 		Wanted: new(uint32(min(q.Wanted, math.MaxUint32))), TrimmedByDeletion: q.TrimmedBy[fsm.TrimDeleted],
 		TrimmedByAge: q.TrimmedBy[fsm.TrimAge], TrimmedByCount: q.TrimmedBy[fsm.TrimCount],
-		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: timestamp(q.DeadEvictedAt),
-		BlockedKeys: blockedKeys(present.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
+		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: toTimestamp(q.DeadEvictedAt),
+		BlockedKeys: toAPIBlockedKeys(presence.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
 		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs),
 	}
 }
 
-// backoff is nil when both are.
-func backoff(base, most *int64) *taskraftv1.Backoff {
-	if base == nil && most == nil {
+// toAPIBackoff is nil when both are.
+func toAPIBackoff(base, limit *int64) *taskraftv1.Backoff {
+	if base == nil && limit == nil {
 		return nil
 	}
 	out := &taskraftv1.Backoff{}
 	if base != nil {
 		out.Base = duration(*base)
 	}
-	if most != nil {
-		out.Max = duration(*most)
+	if limit != nil {
+		out.Max = duration(*limit)
 	}
 	return out
 }

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	maxEventWait  = time.Minute
-	maxEventBatch = 500             // events in one message of a stream
-	maxEventBytes = 3 << 20         // in one answer; the event with which it has more is its last
-	eventQuiet    = 2 * time.Second // a stream that sends nothing for longer is dead
-	// eventScan is how long a page may look for events that match.
-	eventScan = time.Second
+	maxEventWait           = time.Minute
+	maxEventBatch          = 500             // events in one message of a stream
+	maxEventBytes          = 3 << 20         // in one answer; the event with which it has more is its last
+	eventKeepaliveInterval = 2 * time.Second // a stream that sends nothing for longer is dead
+	// eventScanTimeout is how long a page may look for events that match.
+	eventScanTimeout = time.Second
 
 	sinceOldest, sinceNow, sinceInherited = "oldest", "now", "before-restore"
 )
@@ -39,8 +39,8 @@ type eventQuery interface {
 	GetMinIndex() uint64
 }
 
-// events checks a query.
-func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
+// parseEventQuery checks a query.
+func (v *violations) parseEventQuery(q eventQuery) (cluster.EventsFrom, events.Filter) {
 	var from cluster.EventsFrom
 	switch q.GetSince() {
 	case "", sinceOldest:
@@ -58,16 +58,16 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 	}
 	f := events.Filter{Task: q.GetTask(), Queue: q.GetQueue(), Worker: q.GetWorkerId(), Batch: q.GetBatch()}
 	if f.Queue != "" {
-		v.queue("queue", f.Queue)
+		v.checkQueueName("queue", f.Queue)
 	}
 	if f.Worker != "" {
-		v.workerID("worker_id", f.Worker)
+		v.checkWorkerID("worker_id", f.Worker)
 	}
 	for _, list := range q.GetTypes() { // in a URL, one value may have several
 		for name := range strings.SplitSeq(list, ",") {
 			t := events.ParseType(name)
 			if t == 0 {
-				v.add("types", "got %s, want some of %s%s", quoted(name), strings.Join(events.TypeNames(), ", "), meant(name, events.TypeNames()))
+				v.add("types", "got %s, want some of %s%s", quoted(name), strings.Join(events.TypeNames(), ", "), didYouMean(name, events.TypeNames()))
 				return from, f
 			}
 			f.Want(t)
@@ -76,8 +76,8 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 	return from, f
 }
 
-// feed returns this master's events once it has applied an entry.
-func (s *Server) feed(ctx context.Context, from cluster.EventsFrom, filter events.Filter, minIndex uint64) (*cluster.Feed, error) {
+// openFeed returns this master's events once it has applied an entry.
+func (s *Server) openFeed(ctx context.Context, from cluster.EventsFrom, filter events.Filter, minIndex uint64) (*cluster.Feed, error) {
 	if !s.node.CaughtUp() { // its events would end too early, and "now" would be in the past
 		if err := s.catchUp(ctx); err != nil {
 			return nil, err
@@ -94,42 +94,42 @@ func (s *Server) feed(ctx context.Context, from cluster.EventsFrom, filter event
 // ListEvents returns a page of this master's events.
 func (s *Server) ListEvents(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 	var v violations
-	from, filter := v.events(req)
-	size := v.pageSize(req.GetPageSize())
+	from, filter := v.parseEventQuery(req)
+	size := v.parsePageSize(req.GetPageSize())
 	wait := v.duration("wait", req.GetWait(), 0, maxEventWait)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	feed, err := s.feed(ctx, from, filter, req.GetMinIndex())
+	feed, err := s.openFeed(ctx, from, filter, req.GetMinIndex())
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	defer feed.Close()
-	out, page := &taskraftv1.ListEventsResponse{}, eventPage{most: size, mine: seenBy(ctx, rights.Watch)}
+	out, page := &taskraftv1.ListEventsResponse{}, eventPage{limit: size, visible: newRowFilter(ctx, rights.Watch)}
 	waiting, cancel := context.WithTimeout(ctx, time.Duration(wait))
 	defer cancel()
-	for began := time.Now(); !page.full(); {
+	for start := time.Now(); !page.isFull(); {
 		if _, last := feed.Range(); feed.Cursor().Index > last && (len(out.Events) > 0 || wait == 0) {
 			break
 		}
 		switch err := feed.More(waiting); {
 		case err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-			return s.endEvents(out, feed), nil
+			return s.finishEventPage(out, feed), nil
 		case err != nil:
-			return nil, s.statusOf(err)
+			return nil, s.toStatus(err)
 		}
 		if err := page.collect(feed); err != nil {
-			return nil, s.statusOf(err)
+			return nil, s.toStatus(err)
 		}
 		out.Events = page.events
-		if len(out.Events) == 0 && time.Since(began) > max(eventScan, time.Duration(wait)) {
+		if len(out.Events) == 0 && time.Since(start) > max(eventScanTimeout, time.Duration(wait)) {
 			break
 		}
 	}
-	return s.endEvents(out, feed), nil
+	return s.finishEventPage(out, feed), nil
 }
 
-func (s *Server) endEvents(out *taskraftv1.ListEventsResponse, feed *cluster.Feed) *taskraftv1.ListEventsResponse {
+func (s *Server) finishEventPage(out *taskraftv1.ListEventsResponse, feed *cluster.Feed) *taskraftv1.ListEventsResponse {
 	out.Next, out.Position = feed.Format(feed.Cursor()), s.position(s.node.Position())
 	out.OldestIndex, _ = feed.Range()
 	return out
@@ -137,25 +137,25 @@ func (s *Server) endEvents(out *taskraftv1.ListEventsResponse, feed *cluster.Fee
 
 // eventPage is the events of one answer.
 type eventPage struct {
-	mine        seen
-	events      []*taskraftv1.Event
-	most, bytes int
+	visible      rowFilter
+	events       []*taskraftv1.Event
+	limit, bytes int
 }
 
-// full reports whether the answer has as many events as it may, or large ones.
-func (p *eventPage) full() bool { return len(p.events) >= p.most || p.bytes > maxEventBytes }
+// isFull reports whether the answer has as many events as it may, or large ones.
+func (p *eventPage) isFull() bool { return len(p.events) >= p.limit || p.bytes > maxEventBytes }
 
 // collect adds what is at hand.
 func (p *eventPage) collect(feed *cluster.Feed) error {
-	for !p.full() {
+	for !p.isFull() {
 		e, err := feed.Event()
 		if e == nil || err != nil {
 			return err
 		}
-		if !p.mine.queue(e.Queue) {
+		if !p.visible.allowsQueue(e.Queue) {
 			continue
 		}
-		row := event(e, feed.Format(e.Cursor()))
+		row := toAPIEvent(e, feed.Format(e.Cursor()))
 		p.events, p.bytes = append(p.events, row), p.bytes+proto.Size(row)
 	}
 	return nil
@@ -164,107 +164,107 @@ func (p *eventPage) collect(feed *cluster.Feed) error {
 // WatchEvents streams this master's events until the caller's limit or the end of the call.
 func (s *Server) WatchEvents(req *taskraftv1.WatchEventsRequest, stream grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]) error {
 	var v violations
-	from, filter := v.events(req)
+	from, filter := v.parseEventQuery(req)
 	if req.GetLimit() < 0 {
 		v.add("limit", "got %d, want 0 or more", req.GetLimit())
 	}
 	if err := v.err(); err != nil {
 		return err
 	}
-	feed, err := s.feed(stream.Context(), from, filter, req.GetMinIndex())
+	feed, err := s.openFeed(stream.Context(), from, filter, req.GetMinIndex())
 	if err != nil {
-		return s.statusOf(err)
+		return s.toStatus(err)
 	}
 	defer feed.Close()
-	t := eventStream{s: s, stream: stream, feed: feed, limit: req.GetLimit()}
-	if err := t.send(nil); err != nil {
+	es := eventStream{s: s, stream: stream, feed: feed, limit: req.GetLimit()}
+	if err := es.send(nil); err != nil {
 		return err
 	}
 	if req.GetOnce() {
 		_, last := feed.Range()
-		t.until = max(feed.Cursor().Index, last+1)
+		es.endIndex = max(feed.Cursor().Index, last+1)
 		if feed.Cursor().Index > last+1 { // it is in the future: wait for it
-			t.until++
+			es.endIndex++
 		}
 	}
-	return t.run(stream.Context())
+	return es.run(stream.Context())
 }
 
 // eventStream is one WatchEvents.
 type eventStream struct {
-	s      *Server
-	stream grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]
-	feed   *cluster.Feed
-	limit  int64 // 0: none
-	until  uint64
-	count  int64 // sent
-	sent   time.Time
+	s        *Server
+	stream   grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]
+	feed     *cluster.Feed
+	limit    int64 // 0: none
+	endIndex uint64
+	numSent  int64 // sent
+	lastSend time.Time
 }
 
-func (t *eventStream) run(ctx context.Context) error {
-	for t.until == 0 || t.feed.Cursor().Index < t.until {
-		err := t.more(ctx)
+func (es *eventStream) run(ctx context.Context) error {
+	for es.endIndex == 0 || es.feed.Cursor().Index < es.endIndex {
+		err := es.waitForPage(ctx)
 		switch {
 		case err == nil:
 		case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-			if err := t.send(nil); err != nil {
+			if err := es.send(nil); err != nil {
 				return err
 			}
 			continue
 		default:
-			return t.s.statusOf(err)
+			return es.s.toStatus(err)
 		}
-		if done, err := t.page(); done || err != nil {
+		if done, err := es.sendPage(); done || err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// more waits for a page, but no longer than a stream may be silent.
-func (t *eventStream) more(ctx context.Context) error {
-	ctx, cancel := context.WithDeadline(ctx, t.sent.Add(eventQuiet))
+// waitForPage waits for a page, but no longer than a stream may be silent.
+func (es *eventStream) waitForPage(ctx context.Context) error {
+	ctx, cancel := context.WithDeadline(ctx, es.lastSend.Add(eventKeepaliveInterval))
 	defer cancel()
-	return t.feed.More(ctx)
+	return es.feed.More(ctx)
 }
 
-// page sends the events of a page of the ring.
-func (t *eventStream) page() (done bool, err error) {
+// sendPage sends the events of a page of the ring.
+func (es *eventStream) sendPage() (done bool, err error) {
 	for {
-		most := int64(maxEventBatch)
-		if t.limit > 0 {
-			most = min(most, t.limit-t.count)
+		limit := int64(maxEventBatch)
+		if es.limit > 0 {
+			limit = min(limit, es.limit-es.numSent)
 		}
-		page := eventPage{most: int(most), mine: seenBy(t.stream.Context(), rights.Watch)}
-		if err := page.collect(t.feed); err != nil {
-			return true, t.s.statusOf(err)
+		page := eventPage{limit: int(limit), visible: newRowFilter(es.stream.Context(), rights.Watch)}
+		if err := page.collect(es.feed); err != nil {
+			return true, es.s.toStatus(err)
 		}
-		t.count += int64(len(page.events))
-		if len(page.events) > 0 || time.Since(t.sent) > eventQuiet {
-			if err := t.send(page.events); err != nil {
+		es.numSent += int64(len(page.events))
+		if len(page.events) > 0 || time.Since(es.lastSend) > eventKeepaliveInterval {
+			if err := es.send(page.events); err != nil {
 				return true, err
 			}
 		}
-		if t.limit > 0 && t.count == t.limit {
+		if es.limit > 0 && es.numSent == es.limit {
 			return true, nil
 		}
-		if !page.full() {
+		if !page.isFull() {
 			return false, nil
 		}
 	}
 }
 
-func (t *eventStream) send(list []*taskraftv1.Event) error {
-	t.sent = time.Now()
-	oldest, _ := t.feed.Range()
-	return t.stream.Send(&taskraftv1.WatchEventsResponse{
-		Events: list, Cursor: t.feed.Format(t.feed.Cursor()), OldestIndex: oldest, Position: t.s.position(t.s.node.Position()),
+func (es *eventStream) send(list []*taskraftv1.Event) error {
+	es.lastSend = time.Now()
+	oldest, _ := es.feed.Range()
+	return es.stream.Send(&taskraftv1.WatchEventsResponse{
+		Events: list, Cursor: es.feed.Format(es.feed.Cursor()), OldestIndex: oldest, Position: es.s.position(es.s.node.Position()),
 	})
 }
 
-func event(e *events.Event, cursor string) *taskraftv1.Event {
+func toAPIEvent(e *events.Event, cursor string) *taskraftv1.Event {
 	out := &taskraftv1.Event{
-		Cursor: cursor, Index: e.Index, Term: e.Term, Time: timestamp(e.Now), Type: e.Type.String(), Principal: e.Principal,
+		Cursor: cursor, Index: e.Index, Term: e.Term, Time: toTimestamp(e.Now), Type: e.Type.String(), Principal: e.Principal,
 		Task: e.Task, Generation: e.Generation, State: taskraftv1.TaskState(e.State), Queue: e.Queue, Kind: e.Kind,
 		Attempt: e.Attempt, Fence: e.Fence, Session: e.Session, WorkerId: e.Worker,
 		Cause: e.Cause.String(), Error: e.Error, Reason: e.Reason,

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// readAll reads a stream of events to its end.
-func readAll(t *testing.T, m *master, req *taskraftv1.WatchEventsRequest) (all []*taskraftv1.Event, cursor string) {
+// readAllEvents reads a stream of events to its end.
+func readAllEvents(t *testing.T, m *testMaster, req *taskraftv1.WatchEventsRequest) (all []*taskraftv1.Event, cursor string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -34,7 +34,7 @@ func readAll(t *testing.T, m *master, req *taskraftv1.WatchEventsRequest) (all [
 	return all, cursor
 }
 
-func types(all []*taskraftv1.Event) (out []string) {
+func eventTypes(all []*taskraftv1.Event) (out []string) {
 	for _, e := range all {
 		out = append(out, e.GetType())
 	}
@@ -44,12 +44,12 @@ func types(all []*taskraftv1.Event) (out []string) {
 func TestEvents(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q", Kind: "k"})
-	a := pull(t, m, "w1", 1, "q")
+	a := pullTask(t, m, "w1", 1, "q")
 	complete(t, m, "w1", id, a.GetFence(), "done")
 	other := submit(t, m, &taskraftv1.TaskSpec{Queue: "other"})
 
-	all, end := readAll(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true})
-	if got := types(all); !slices.Equal(got, []string{"created", "assigned", "completed"}) {
+	all, end := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Task: id, Once: true})
+	if got := eventTypes(all); !slices.Equal(got, []string{"created", "assigned", "completed"}) {
 		t.Fatalf("of task %d is told %v", id, got)
 	}
 	last := all[2]
@@ -71,19 +71,19 @@ func TestEvents(t *testing.T) {
 		paged = append(paged, page.GetEvents()...)
 		req.Since = page.GetNext()
 	}
-	if got := types(paged); !slices.Equal(got, []string{"created", "assigned", "completed", "created"}) || paged[3].GetTask() != other {
+	if got := eventTypes(paged); !slices.Equal(got, []string{"created", "assigned", "completed", "created"}) || paged[3].GetTask() != other {
 		t.Errorf("paged through %v", got)
 	}
-	if some, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Since: paged[0].GetCursor(), Queue: "q", Limit: 1}); len(some) != 1 || some[0].GetCursor() != all[1].GetCursor() {
+	if some, _ := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Since: paged[0].GetCursor(), Queue: "q", Limit: 1}); len(some) != 1 || some[0].GetCursor() != all[1].GetCursor() {
 		t.Errorf("one event behind %s is %v", paged[0].GetCursor(), some)
 	}
-	if none, again := readAll(t, m, &taskraftv1.WatchEventsRequest{Since: end, Once: true}); len(none) != 0 || again != end {
+	if none, again := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Since: end, Once: true}); len(none) != 0 || again != end {
 		t.Errorf("behind the end: %v, %s", none, again)
 	}
 }
 
-// TestEventsOfTheFuture: a cursor that this master has not reached is waited for.
-func TestEventsOfTheFuture(t *testing.T) {
+// TestEventsWaitForFutureCursor: a cursor that this master has not reached is waited for.
+func TestEventsWaitForFutureCursor(t *testing.T) {
 	m := startMaster(t)
 	page, err := m.ListEvents(t.Context(), &taskraftv1.ListEventsRequest{Since: "now"})
 	if err != nil {
@@ -97,7 +97,7 @@ func TestEventsOfTheFuture(t *testing.T) {
 	}
 	first := make(chan []*taskraftv1.Event)
 	go func() {
-		all, _ := readAll(t, m, &taskraftv1.WatchEventsRequest{Since: future, Limit: 1})
+		all, _ := readAllEvents(t, m, &taskraftv1.WatchEventsRequest{Since: future, Limit: 1})
 		first <- all
 	}()
 	for range 4 {
@@ -119,11 +119,11 @@ func TestBadEventRequests(t *testing.T) {
 		"wait":      {Wait: durationpb.New(time.Hour)},
 	} {
 		_, err := m.ListEvents(t.Context(), req)
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, field)
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field)
 	}
 	s, err := m.WatchEvents(t.Context(), &taskraftv1.WatchEventsRequest{Limit: -1, Since: "1.2.3"})
 	if err == nil {
 		_, err = s.Recv()
 	}
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "since")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "since")
 }

@@ -36,8 +36,8 @@ func (s *Server) SetIssuer(ctx context.Context, req *taskraftv1.SetIssuerRequest
 		if err := s.applyIssuerSettings(i, req); err != nil {
 			return err
 		}
-		if i.AllowUnverifiedEmail && !s.atLevel(ctx, feature.Addresses) {
-			return tooEarly(feature.Addresses, "allowing unverified email addresses")
+		if i.AllowUnverifiedEmail && !s.hasFeatureLevel(ctx, feature.Addresses) {
+			return featureLevelError(feature.Addresses, "allowing unverified email addresses")
 		}
 		if err := s.sso.Discover(ctx, i); err != nil {
 			return statusError(codes.FailedPrecondition, reason.ProviderFailed, err.Error(), nil)
@@ -54,13 +54,13 @@ func (s *Server) SetIssuer(ctx context.Context, req *taskraftv1.SetIssuerRequest
 func (s *Server) SetIssuerRule(ctx context.Context, req *taskraftv1.SetIssuerRuleRequest) (*taskraftv1.SetIssuerRuleResponse, error) {
 	issuer, pos, err := s.changeIssuer(ctx, req.GetName(), func(i *fsmpb.Issuer) error {
 		if i.Revision == 0 {
-			return refusal(fsm.NoIssuer, nil)
+			return outcomeError(fsm.NoIssuer, nil)
 		}
 		if err := applyIssuerRule(i, req); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(i.Rules, (*fsmpb.IssuerRule).GetPattern) && !s.atLevel(ctx, feature.Wildcards) {
-			return tooEarly(feature.Wildcards, "a wildcard (*) in a rule")
+		if slices.ContainsFunc(i.Rules, (*fsmpb.IssuerRule).GetPattern) && !s.hasFeatureLevel(ctx, feature.Wildcards) {
+			return featureLevelError(feature.Wildcards, "a wildcard (*) in a rule")
 		}
 		return nil
 	})
@@ -72,21 +72,21 @@ func (s *Server) SetIssuerRule(ctx context.Context, req *taskraftv1.SetIssuerRul
 
 // RemoveIssuer removes an issuer with its tokens.
 func (s *Server) RemoveIssuer(ctx context.Context, req *taskraftv1.RemoveIssuerRequest) (*taskraftv1.RemoveIssuerResponse, error) {
-	known, err := s.leadersIssuers(ctx)
+	known, err := s.readIssuers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if known.Issuer(req.GetName()) == nil {
-		return nil, refusal(fsm.NoIssuer, nil)
+		return nil, outcomeError(fsm.NoIssuer, nil)
 	}
 	res, pos, err := s.node.Propose(ctx, &fsmpb.Command{
 		Principal: principal(ctx, nil), Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: req.GetName()}},
 	})
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted:
-		return nil, refusal(res.Outcome, nil)
+		return nil, outcomeError(res.Outcome, nil)
 	}
 	return &taskraftv1.RemoveIssuerResponse{Position: s.position(pos)}, nil
 }
@@ -96,27 +96,27 @@ func (s *Server) ListIssuers(ctx context.Context, _ *taskraftv1.ListIssuersReque
 	var issuers []*fsmpb.Issuer
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { issuers = m.Tokens().Issuers() })
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.ListIssuersResponse{Position: s.position(pos)}
 	for _, i := range issuers {
-		out.Issuers = append(out.Issuers, issuerRecord(i))
+		out.Issuers = append(out.Issuers, toAPIIssuer(i))
 	}
 	return out, nil
 }
 
-// leadersIssuers returns the leader's tokens and issuers, or an error if the cluster can have no issuers.
-func (s *Server) leadersIssuers(ctx context.Context) (known *fsm.Tokens, err error) {
-	switch err := s.takesTokens(ctx); {
+// readIssuers returns the leader's tokens and issuers, or an error if the cluster can have no issuers.
+func (s *Server) readIssuers(ctx context.Context) (known *fsm.Tokens, err error) {
+	switch err := s.checkTokensSupported(ctx); {
 	case err != nil:
 		return nil, err
 	case s.sso == nil:
 		return nil, statusError(codes.FailedPrecondition, reason.NoTokens, "this embedded master has no single sign-on", nil)
-	case !s.atLevel(ctx, feature.Issuers):
-		return nil, tooEarly(feature.Issuers, "an issuer")
+	case !s.hasFeatureLevel(ctx, feature.Issuers):
+		return nil, featureLevelError(feature.Issuers, "an issuer")
 	}
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { known = m.Tokens() }); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return known, nil
 }
@@ -124,7 +124,7 @@ func (s *Server) leadersIssuers(ctx context.Context) (known *fsm.Tokens, err err
 // changeIssuer edits a copy of an issuer, or a new one, and proposes it. It starts again after a concurrent change.
 func (s *Server) changeIssuer(ctx context.Context, name string, edit func(*fsmpb.Issuer) error) (*taskraftv1.Issuer, *taskraftv1.Position, error) {
 	for {
-		known, err := s.leadersIssuers(ctx)
+		known, err := s.readIssuers(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -138,22 +138,22 @@ func (s *Server) changeIssuer(ctx context.Context, name string, edit func(*fsmpb
 		res, pos, err := s.node.Propose(ctx, &fsmpb.Command{Principal: principal(ctx, nil), Kind: &fsmpb.Command_SetIssuer{SetIssuer: next}})
 		switch {
 		case err != nil:
-			return nil, nil, s.statusOf(err)
+			return nil, nil, s.toStatus(err)
 		case res.Outcome == fsm.Accepted:
-			return issuerRecord(next), s.position(pos), nil
+			return toAPIIssuer(next), s.position(pos), nil
 		case res.Outcome != fsm.IssuerChanged:
-			return nil, nil, refusal(res.Outcome, nil)
+			return nil, nil, outcomeError(res.Outcome, nil)
 		}
 	}
 }
 
-// bind makes a new token that of a workload.
-func (s *Server) bind(ctx context.Context, v *violations, set *fsmpb.SetToken, req *taskraftv1.CreateTokenRequest) error {
-	known, err := s.leadersIssuers(ctx)
+// bindToSubject makes a new token that of a workload.
+func (s *Server) bindToSubject(ctx context.Context, v *violations, set *fsmpb.SetToken, req *taskraftv1.CreateTokenRequest) error {
+	known, err := s.readIssuers(ctx)
 	if err != nil {
 		return err
 	}
-	set.Issuer, set.Subject = req.GetIssuer(), v.printable("subject", req.GetSubject(), maxClaim)
+	set.Issuer, set.Subject = req.GetIssuer(), v.checkPrintable("subject", req.GetSubject(), maxClaimBytes)
 	// Repeating the call that has created a token with a literal * has no effect, as for any other token.
 	literal := known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject})
 	repeated := literal != nil && literal.Name == set.Name
@@ -165,13 +165,13 @@ func (s *Server) bind(ctx context.Context, v *violations, set *fsmpb.SetToken, r
 	case req.GetNewSecret() != nil:
 		v.add("new_secret", "contradicts issuer")
 	case issuer == nil:
-		return refusal(fsm.NoIssuer, nil)
+		return outcomeError(fsm.NoIssuer, nil)
 	case issuer.Audience == "":
 		v.add("issuer", "it accepts no workloads: taskraft issuer set %s --audience AUDIENCE", issuer.Name)
 	case set.Pattern && strings.Trim(set.Subject, "*") == "":
 		v.add("subject", "got %s, which matches everybody who can get a JWT from this issuer: begin it with text of your own, as in repo:shop/*", quoted(set.Subject))
-	case set.Pattern && !s.atLevel(ctx, feature.Wildcards):
-		return tooEarly(feature.Wildcards, "a wildcard (*) in a subject")
+	case set.Pattern && !s.hasFeatureLevel(ctx, feature.Wildcards):
+		return featureLevelError(feature.Wildcards, "a wildcard (*) in a subject")
 	case other != nil && other.Name != set.Name:
 		return statusError(codes.AlreadyExists, reason.TokenExists, "the token "+other.Name+" is already bound to this subject", map[string]string{"token": other.Name})
 	}

@@ -25,11 +25,11 @@ import (
 
 // Limits of an issuer. Sizes are in bytes.
 const (
-	maxRules      = 256
-	maxRulesSize  = 128 << 10
-	maxClaim      = 512 // also a subject, an audience, a client id, a URL, and all scopes
-	maxProviderCA = 64 << 10
-	maxLoginFor   = 30 * 24 * time.Hour
+	maxIssuerRules      = 256
+	maxIssuerRulesBytes = 128 << 10
+	maxClaimBytes       = 512 // also a subject, an audience, a client id, a URL, and all scopes
+	maxProviderCABytes  = 64 << 10
+	maxLoginLifetime    = 30 * 24 * time.Hour
 )
 
 const callbackPath = "/ui/login/callback"
@@ -42,15 +42,15 @@ func newIssuer(name string) *fsmpb.Issuer {
 // applyIssuerSettings copies the fields that a request sets, and validates the result.
 func (s *Server) applyIssuerSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRequest) error {
 	var v violations
-	v.queue("name", req.GetName())
-	if i.Url = v.httpsURL("url", cmp.Or(i.Url, req.GetUrl())); req.GetUrl() != "" && req.GetUrl() != i.Url {
+	v.checkQueueName("name", req.GetName())
+	if i.Url = v.checkHTTPSURL("url", cmp.Or(i.Url, req.GetUrl())); req.GetUrl() != "" && req.GetUrl() != i.Url {
 		v.add("url", "cannot change from %s, because subjects belong to it: add another issuer, or remove this one first", i.Url)
 	}
 	if req.Audience != nil {
-		i.Audience = v.printable("audience", req.GetAudience(), maxClaim)
+		i.Audience = v.checkPrintable("audience", req.GetAudience(), maxClaimBytes)
 	}
 	if req.ClientId != nil {
-		i.ClientId = v.printable("client_id", req.GetClientId(), maxClaim)
+		i.ClientId = v.checkPrintable("client_id", req.GetClientId(), maxClaimBytes)
 	}
 	switch {
 	case i.Audience == "" && i.ClientId == "":
@@ -59,7 +59,7 @@ func (s *Server) applyIssuerSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerR
 		v.add("audience", "must differ from the client id, or a person's ID token would pass for a workload's JWT")
 	}
 	if req.ProviderCa != nil {
-		i.Ca = v.certificates("provider_ca", req.GetProviderCa())
+		i.Ca = v.parseCertificates("provider_ca", req.GetProviderCa())
 	}
 	if req.Keys != nil {
 		i.Keys, i.KeysFetched = nil, 0
@@ -70,11 +70,11 @@ func (s *Server) applyIssuerSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerR
 			v.add("keys", "%v", err)
 		}
 	}
-	v.signInSettings(i, req)
+	v.applySignInSettings(i, req)
 	return v.err()
 }
 
-func (v *violations) signInSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRequest) {
+func (v *violations) applySignInSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRequest) {
 	if i.ClientId == "" {
 		if req.GetRedirectUrl() != "" || len(req.GetScopes()) > 0 || req.GetLoginFor() != nil || req.GetAllowUnverifiedEmail() {
 			v.add("client_id", "missing: a redirect URL, scopes, a login lifetime and unverified addresses apply only to people who sign in")
@@ -87,23 +87,23 @@ func (v *violations) signInSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRe
 		i.AllowUnverifiedEmail = req.GetAllowUnverifiedEmail()
 	}
 	if i.RedirectUrl = cmp.Or(req.GetRedirectUrl(), i.RedirectUrl); strings.HasSuffix(i.RedirectUrl, callbackPath) {
-		v.httpsURL("redirect_url", i.RedirectUrl)
+		v.checkHTTPSURL("redirect_url", i.RedirectUrl)
 	} else {
 		v.add("redirect_url", "got %s, want the dashboard's address with its callback, as in https://tasks.example%s", quoted(i.RedirectUrl), callbackPath)
 	}
 	if len(req.GetScopes()) > 0 {
-		all := strings.Fields(v.printable("scopes", strings.Join(req.GetScopes(), " "), maxClaim))
+		all := strings.Fields(v.checkPrintable("scopes", strings.Join(req.GetScopes(), " "), maxClaimBytes))
 		i.Scopes = slices.DeleteFunc(all, func(s string) bool { return s == "openid" })
 	}
 	if req.GetLoginFor() != nil {
-		i.LoginFor = v.duration("login_for", req.GetLoginFor(), time.Second, maxLoginFor)
+		i.LoginFor = v.duration("login_for", req.GetLoginFor(), time.Second, maxLoginLifetime)
 	}
 }
 
 // applyIssuerRule sets or removes one rule.
 func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) error {
 	var v violations
-	claim := v.printable("claim", req.GetClaim(), maxClaim)
+	claim := v.checkPrintable("claim", req.GetClaim(), maxClaimBytes)
 	if name, value, _ := strings.Cut(claim, "="); name == "" || value == "" || strings.TrimSpace(name)+"="+strings.TrimSpace(value) != claim {
 		v.add("claim", "got %s, want NAME=VALUE without spaces around either, such as groups=oncall", quoted(claim))
 	}
@@ -122,13 +122,13 @@ func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) erro
 		i.Rules = slices.Delete(i.Rules, at, at+1)
 	}
 	if len(may) > 0 {
-		i.Rules = slices.Insert(i.Rules, at, &fsmpb.IssuerRule{Claim: claim, Rights: v.may(may), Pattern: pattern})
+		i.Rules = slices.Insert(i.Rules, at, &fsmpb.IssuerRule{Claim: claim, Rights: v.parseGrants(may), Pattern: pattern})
 	}
 	if len(may) > 0 && !found {
-		v.wildcards(claim)
+		v.checkClaimWildcards(claim)
 	}
-	if len(i.Rules) > maxRules || proto.Size(&fsmpb.Issuer{Rules: i.Rules}) > maxRulesSize {
-		v.add("claim", "an issuer has at most %d rules, of %d KiB in total", maxRules, maxRulesSize>>10)
+	if len(i.Rules) > maxIssuerRules || proto.Size(&fsmpb.Issuer{Rules: i.Rules}) > maxIssuerRulesBytes {
+		v.add("claim", "an issuer has at most %d rules, of %d KiB in total", maxIssuerRules, maxIssuerRulesBytes>>10)
 	}
 	return v.err()
 }
@@ -148,8 +148,8 @@ func hasOneOwner(pattern string) bool {
 	return subdomains == "" || suffix != domain
 }
 
-// wildcards checks where the claim of a new rule has them.
-func (v *violations) wildcards(claim string) {
+// checkClaimWildcards checks where the claim of a new rule has them.
+func (v *violations) checkClaimWildcards(claim string) {
 	name, value, _ := strings.Cut(claim, "=")
 	isAddress := name == "email" || strings.Contains(value, "@") || (slices.Contains(people.UsernameClaims, name) && strings.Contains(value, "."))
 	switch {
@@ -160,37 +160,37 @@ func (v *violations) wildcards(claim string) {
 	}
 }
 
-func (v *violations) printable(field, text string, limit int) string {
+func (v *violations) checkPrintable(field, text string, limit int) string {
 	if len(text) > limit || strings.ContainsFunc(text, unicode.IsControl) {
 		v.add(field, "got %s, want at most %d bytes without control characters", quoted(text), limit)
 	}
 	return text
 }
 
-func (v *violations) httpsURL(field, text string) string {
-	u, err := url.Parse(v.printable(field, text, maxClaim))
+func (v *violations) checkHTTPSURL(field, text string) string {
+	u, err := url.Parse(v.checkPrintable(field, text, maxClaimBytes))
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(text, "?# ") {
 		v.add(field, "got %s, want an https URL without a user, query or fragment", quoted(text))
 	}
 	return text
 }
 
-// certificates returns only the certificates of a PEM file, so that a private key beside them is not stored.
-func (v *violations) certificates(field, text string) string {
+// parseCertificates returns only the certificates of a PEM file, so that a private key beside them is not stored.
+func (v *violations) parseCertificates(field, text string) string {
 	var out bytes.Buffer
 	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
 		if _, err := x509.ParseCertificate(block.Bytes); err == nil {
 			out.Write(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: block.Bytes}))
 		}
 	}
-	if text != "" && out.Len() == 0 || out.Len() > maxProviderCA {
-		v.add(field, "want PEM certificates, of at most %d KiB", maxProviderCA>>10)
+	if text != "" && out.Len() == 0 || out.Len() > maxProviderCABytes {
+		v.add(field, "want PEM certificates, of at most %d KiB", maxProviderCABytes>>10)
 	}
 	return out.String()
 }
 
-func issuerRecord(i *fsmpb.Issuer) *taskraftv1.Issuer {
-	out := &taskraftv1.Issuer{Name: i.Name, Url: i.Url, Audience: i.Audience, KeysFetchTime: timestamp(i.KeysFetched), ProviderCa: i.Ca}
+func toAPIIssuer(i *fsmpb.Issuer) *taskraftv1.Issuer {
+	out := &taskraftv1.Issuer{Name: i.Name, Url: i.Url, Audience: i.Audience, KeysFetchTime: toTimestamp(i.KeysFetched), ProviderCa: i.Ca}
 	if i.ClientId != "" {
 		out.ClientId, out.RedirectUrl, out.Scopes, out.LoginFor = i.ClientId, i.RedirectUrl, i.Scopes, durationpb.New(time.Duration(i.LoginFor))
 		out.AllowUnverifiedEmail = i.AllowUnverifiedEmail

@@ -13,17 +13,17 @@ import (
 
 // The released data has the issuer corp, and a person whose name is ada@example.com.
 func TestIssuersAtLevel5(t *testing.T) {
-	k, idp, ctx := startKeyed(t, releasedData(t, 5)), ssotest.Start(t), t.Context()
+	k, idp, ctx := startKeyedMaster(t, withReleasedData(t, 5)), ssotest.Start(t), t.Context()
 	_, err := k.SetIssuerRule(ctx, &taskraftv1.SetIssuerRuleRequest{Name: "corp", Claim: "groups=team-*", May: []string{"watch"}})
-	refused(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
 	_, err = k.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: "jobs", May: []string{"work"}, Issuer: "corp", Subject: "job-*"})
-	refused(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
 	set := &taskraftv1.SetIssuerRequest{
 		Name: "new", Url: idp.URL, ProviderCa: &idp.CA, ClientId: new(ssotest.ClientID), RedirectUrl: "https://tasks.example/ui/login/callback",
 		AllowUnverifiedEmail: new(true),
 	}
 	_, err = k.SetIssuer(ctx, set)
-	refused(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
 
 	set.AllowUnverifiedEmail = new(false)
 	if _, err := k.SetIssuer(ctx, set); err != nil {

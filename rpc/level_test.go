@@ -23,13 +23,13 @@ import (
 )
 
 // startUpgraded starts a master from the data directory of the release with this feature level.
-func startUpgraded(t *testing.T, level int) *master {
-	return startMasterWith(t, nil, releasedData(t, level))
+func startUpgraded(t *testing.T, level int) *testMaster {
+	return startMasterWith(t, nil, withReleasedData(t, level))
 }
 
-func releasedData(t *testing.T, level int) func(*cluster.Config) {
+func withReleasedData(t *testing.T, level int) func(*cluster.Config) {
 	return func(cfg *cluster.Config) {
-		unpack(t, fmt.Sprintf("../cluster/testdata/v%d/wal.tar.zst", level), cfg.DataDir)
+		unpackDataDir(t, fmt.Sprintf("../cluster/testdata/v%d/wal.tar.zst", level), cfg.DataDir)
 		// The only member's address is part of the data. Nothing listens on it or dials it.
 		cfg.Advertise = "127.84.65.83:17401"
 		cfg.Peers[0].Raft = cfg.Advertise
@@ -54,14 +54,14 @@ func TestCallsBelowLevel4(t *testing.T) {
 	c, ctx := taskraftv1.NewScheduleServiceClient(m.conn), t.Context()
 	create := func(change func(*taskraftv1.ScheduleSpec)) func() error {
 		return func() error {
-			req := createRequest("options", "@yearly")
+			req := newScheduleRequest("options", "@yearly")
 			req.Replace = true
 			change(req.Spec)
 			_, err := c.CreateSchedule(ctx, req)
 			return err
 		}
 	}
-	if _, err := c.CreateSchedule(ctx, createRequest("plain", "@yearly")); err != nil || m.node.FeatureLevel() != 3 {
+	if _, err := c.CreateSchedule(ctx, newScheduleRequest("plain", "@yearly")); err != nil || m.node.FeatureLevel() != 3 {
 		t.Fatalf("a schedule without new options at level %d: %v", m.node.FeatureLevel(), err)
 	}
 	past := timestamppb.New(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -100,9 +100,9 @@ func TestCallsBelowLevel4(t *testing.T) {
 		t.Run(use.name, func(t *testing.T) {
 			err := use.call()
 			if use.field == "" {
-				refused(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
+				wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
 			} else {
-				refused(t, err, codes.InvalidArgument, reason.InvalidField, use.field)
+				wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, use.field)
 			}
 			if !strings.Contains(err.Error(), "needs feature level 4") {
 				t.Errorf("the error does not name the level: %v", err)
@@ -126,8 +126,8 @@ func TestCallsBelowLevel4(t *testing.T) {
 	}
 }
 
-// unpack extracts a frozen data directory.
-func unpack(t *testing.T, archive, dir string) {
+// unpackDataDir extracts a frozen data directory.
+func unpackDataDir(t *testing.T, archive, dir string) {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestFormsMatchTheirPatterns compares each form with the regular expression that
+// TestNameRulesMatchTheirPatterns compares each form with the regular expression that
 // refusals show.
-func TestFormsMatchTheirPatterns(t *testing.T) {
+func TestNameRulesMatchTheirPatterns(t *testing.T) {
 	const letters = "azAZ09_.:@-"
 	others := []string{"", "/", "`", "{", "[", ";", "^", " ", "\n", "\x00", "\xff", "é"}
 	random := rand.New(rand.NewPCG(1, 2))
-	for _, f := range []form{queueName, memberName, workerID} {
+	for _, f := range []nameRule{queueNameRule, memberNameRule, workerIDRule} {
 		pattern := regexp.MustCompile(f.pattern)
 		seen := make(map[bool]int)
 		for range 100_000 {
@@ -23,7 +23,7 @@ func TestFormsMatchTheirPatterns(t *testing.T) {
 			}
 			b.WriteString(others[random.IntN(len(others))])
 			if random.IntN(4) == 0 { // around the longest
-				b.WriteString(strings.Repeat("a", f.most-4+random.IntN(6)))
+				b.WriteString(strings.Repeat("a", f.maxLen-4+random.IntN(6)))
 			}
 			name := b.String()
 			got, want := f.matches(name), pattern.MatchString(name)
@@ -40,6 +40,6 @@ func TestFormsMatchTheirPatterns(t *testing.T) {
 
 func BenchmarkQueueName(b *testing.B) {
 	for b.Loop() {
-		queueName.matches("default")
+		queueNameRule.matches("default")
 	}
 }

@@ -20,8 +20,8 @@ type taskOutput struct {
 	attempts []*taskraftv1.AttemptOutput // by fence
 }
 
-// viewOf returns a task's stored output together with that in the leader's memory.
-func viewOf(ctx context.Context, r *output.Reader, t *fsm.Task, from output.Position, live []leader.Output) (*output.View, error) {
+// openOutputView returns a task's stored output together with that in the leader's memory.
+func openOutputView(ctx context.Context, r *output.Reader, t *fsm.Task, from output.Position, live []leader.Output) (*output.View, error) {
 	v, err := r.View(ctx, t.ID, from, live)
 	if err == nil && t.CompleteOutput && t.Fence != 0 && !t.Redeemable {
 		v.StopAtOpenGap(t.Fence, live)
@@ -29,10 +29,10 @@ func viewOf(ctx context.Context, r *output.Reader, t *fsm.Task, from output.Posi
 	return v, err
 }
 
-// look takes a view, and describes the attempts. sawAll says that the view has all acknowledged output.
-func (o *taskOutput) look(ctx context.Context, live []leader.Output, sawAll bool) (err error) {
+// refresh takes a view, and describes the attempts. sawAll says that the view has all acknowledged output.
+func (o *taskOutput) refresh(ctx context.Context, live []leader.Output, sawAll bool) (err error) {
 	t := o.task
-	if o.view, err = viewOf(ctx, o.reader, t, output.Position{}, live); err != nil {
+	if o.view, err = openOutputView(ctx, o.reader, t, output.Position{}, live); err != nil {
 		return err
 	}
 	o.attempts = nil
@@ -43,13 +43,13 @@ func (o *taskOutput) look(ctx context.Context, live []leader.Output, sawAll bool
 	}
 	number := t.Attempts
 	if t.Fence != 0 && !t.Redeemable {
-		a, _ := o.attempt(t.Fence, number)
+		a, _ := o.findOrAddAttempt(t.Fence, number)
 		a.Complete, number = false, max(number, 1)-1
 	}
 	for _, e := range slices.Backward(t.Ended) {
 		// An attempt that writes nothing leaves no trace. With complete output, its report proves that it wrote
 		// nothing. That does not hold for a command that ran, whose output may have been only in its result.
-		if a, traced := o.attempt(e.Fence, number); !traced {
+		if a, hasOutput := o.findOrAddAttempt(e.Fence, number); !hasOutput {
 			neverStarted := e.Fence == o.resultFence() && len(t.Result) == 0 && len(t.Payload) > 0 // the archive can drop both
 			ran := t.Kind == commandresult.Kind && t.ContentType != fsm.SealedType && !neverStarted
 			a.Complete = t.CompleteOutput && e.Verb != fsm.VerbNone && !ran && sawAll && o.reader.IsCompleteSince(e.StartedAt)
@@ -59,8 +59,8 @@ func (o *taskOutput) look(ctx context.Context, live []leader.Output, sawAll bool
 	return nil
 }
 
-// attempt returns the description of an attempt, and adds it if there was none.
-func (o *taskOutput) attempt(fence uint64, number uint32) (_ *taskraftv1.AttemptOutput, existed bool) {
+// findOrAddAttempt returns the description of an attempt, and adds it if there was none.
+func (o *taskOutput) findOrAddAttempt(fence uint64, number uint32) (_ *taskraftv1.AttemptOutput, existed bool) {
 	i, found := slices.BinarySearchFunc(o.attempts, fence, func(a *taskraftv1.AttemptOutput, fence uint64) int { return cmp.Compare(a.Fence, fence) })
 	if !found {
 		o.attempts = slices.Insert(o.attempts, i, &taskraftv1.AttemptOutput{Fence: fence})
@@ -69,9 +69,9 @@ func (o *taskOutput) attempt(fence uint64, number uint32) (_ *taskraftv1.Attempt
 	return o.attempts[i], found
 }
 
-// only keeps the latest attempt with a number and a fence, of which either may be 0 for any. It returns
+// selectAttempt keeps the latest attempt with a number and a fence, of which either may be 0 for any. It returns
 // its fence, or 0 if there is no such attempt.
-func (o *taskOutput) only(number uint32, fence uint64) uint64 {
+func (o *taskOutput) selectAttempt(number uint32, fence uint64) uint64 {
 	o.attempts = slices.DeleteFunc(o.attempts, func(a *taskraftv1.AttemptOutput) bool {
 		return number != 0 && a.Attempt != number || fence != 0 && a.Fence != fence
 	})
@@ -95,17 +95,17 @@ func (o *taskOutput) resultFence() uint64 {
 // useResult takes the output of a command's last attempt from its result, if only that has all of it, and then
 // returns the attempt's fence. A result does not say how the two streams were interleaved, so a reader never
 // changes between the store and the result within an attempt: before is what the previous page returned.
-func (o *taskOutput) useResult(at output.Position, before uint64) uint64 {
+func (o *taskOutput) useResult(at output.Position, prevFence uint64) uint64 {
 	n := len(o.attempts)
 	if o.task.Kind != commandresult.Kind || n == 0 {
 		return 0
 	}
 	a := o.attempts[n-1]
-	if a.Fence != o.resultFence() || a.Complete && before != a.Fence {
+	if a.Fence != o.resultFence() || a.Complete && prevFence != a.Fence {
 		return 0
 	}
 	stdout, stderr, whole := commandresult.CompleteOutput(o.task.Result)
-	if !whole || before != a.Fence && at.Fence == a.Fence && at.Offset > 0 && len(stdout) > 0 && len(stderr) > 0 {
+	if !whole || prevFence != a.Fence && at.Fence == a.Fence && at.Offset > 0 && len(stdout) > 0 && len(stderr) > 0 {
 		return 0
 	}
 	var chunks []output.Chunk

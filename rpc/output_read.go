@@ -16,54 +16,54 @@ import (
 )
 
 const (
-	defaultOutputPage = 1 << 20 // bytes
-	maxOutputPage     = 2 << 20
-	maxOutputAttempts = 1000
+	defaultOutputPageBytes = 1 << 20 // bytes
+	maxOutputPageBytes     = 2 << 20
+	maxOutputAttempts      = 1000
 )
 
 // ReadOutput returns one page of a task's output.
 func (s *Server) ReadOutput(ctx context.Context, req *taskraftv1.ReadOutputRequest) (*taskraftv1.ReadOutputResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	read := leader.ReadOptions{Level: v.consistency(req.GetConsistency(), leader.Linearizable), MinIndex: req.GetMinIndex()}
+	v.checkID(req.GetId())
+	read := leader.ReadOptions{Level: v.parseConsistency(req.GetConsistency(), leader.Linearizable), MinIndex: req.GetMinIndex()}
 	if req.GetPageSize() < 0 {
-		v.add("page_size", "got %d, want 0 to %d", req.GetPageSize(), maxOutputPage)
+		v.add("page_size", "got %d, want 0 to %d", req.GetPageSize(), maxOutputPageBytes)
 	}
-	one := req.GetAttempt() != 0 || req.GetFence() != 0
-	if req.GetOffset() != 0 && !one {
+	singleAttempt := req.GetAttempt() != 0 || req.GetFence() != 0
+	if req.GetOffset() != 0 && !singleAttempt {
 		v.add("offset", "needs attempt or fence: each attempt has its own offsets")
 	}
 	var at output.Position
 	var fromResult uint64
 	scope := fmt.Sprint(req.GetId(), req.GetAttempt(), req.GetFence())
-	v.numbersToken(req.GetPageToken(), scope, &at.Fence, &at.Offset, &fromResult)
+	v.parseNumbersToken(req.GetPageToken(), scope, &at.Fence, &at.Offset, &fromResult)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	o, pos, err := s.outputOf(ctx, read, req.GetId())
+	o, pos, err := s.loadTaskOutput(ctx, read, req.GetId())
 	if err != nil {
 		return nil, err
 	}
-	if one {
-		at.Fence = o.only(req.GetAttempt(), cmp.Or(at.Fence, req.GetFence()))
+	if singleAttempt {
+		at.Fence = o.selectAttempt(req.GetAttempt(), cmp.Or(at.Fence, req.GetFence()))
 		at.Offset = max(at.Offset, req.GetOffset())
 	}
 	fromResult = o.useResult(at, fromResult)
-	chunks, next, more, err := o.view.Read(ctx, at, int(min(cmp.Or(req.GetPageSize(), defaultOutputPage), maxOutputPage)))
+	chunks, next, more, err := o.view.Read(ctx, at, int(min(cmp.Or(req.GetPageSize(), defaultOutputPageBytes), maxOutputPageBytes)))
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.ReadOutputResponse{
-		Output: outputChunks(chunks), Attempts: o.attempts[max(len(o.attempts)-maxOutputAttempts, 0):], Position: s.position(pos),
+		Output: toAPIOutputChunks(chunks), Attempts: o.attempts[max(len(o.attempts)-maxOutputAttempts, 0):], Position: s.position(pos),
 	}
 	if more {
-		out.NextPageToken = numbersToken(scope, next.Fence, next.Offset, fromResult)
+		out.NextPageToken = encodeNumbersToken(scope, next.Fence, next.Offset, fromResult)
 	}
 	return out, nil
 }
 
-// outputOf finds a task and its output, or returns a status. It asks the other masters only if they may have more.
-func (s *Server) outputOf(ctx context.Context, read leader.ReadOptions, id uint64) (*taskOutput, leader.Position, error) {
+// loadTaskOutput finds a task and its output, or returns a status. It asks the other masters only if they may have more.
+func (s *Server) loadTaskOutput(ctx context.Context, read leader.ReadOptions, id uint64) (*taskOutput, leader.Position, error) {
 	o := new(taskOutput)
 	var known bool
 	pos, err := s.node.Read(ctx, read, func(m *fsm.Machine) { o.task, known = m.Task(id) })
@@ -71,10 +71,10 @@ func (s *Server) outputOf(ctx context.Context, read leader.ReadOptions, id uint6
 		o.reader, err = s.node.OutputReader()
 	}
 	if err != nil {
-		return nil, pos, s.statusOf(err)
+		return nil, pos, s.toStatus(err)
 	}
 	if o.task == nil {
-		r, err := s.fromArchive(ctx, id, known)
+		r, err := s.readArchivedTask(ctx, id, known)
 		if err != nil {
 			return nil, pos, err
 		}
@@ -85,18 +85,18 @@ func (s *Server) outputOf(ctx context.Context, read leader.ReadOptions, id uint6
 		live = s.node.LiveOutput(id)
 	}
 	sawAll := s.node.IsLeaderSince(o.task.SubmittedAt)
-	err = o.look(ctx, live, sawAll)
-	lacks := func(a *taskraftv1.AttemptOutput) bool { return a.Missing > 0 || !a.Complete && !sawAll }
-	if err == nil && slices.ContainsFunc(o.attempts, lacks) {
-		err = o.look(ctx, live, o.reader.QueryPeers(ctx, id) || sawAll)
+	err = o.refresh(ctx, live, sawAll)
+	isIncomplete := func(a *taskraftv1.AttemptOutput) bool { return a.Missing > 0 || !a.Complete && !sawAll }
+	if err == nil && slices.ContainsFunc(o.attempts, isIncomplete) {
+		err = o.refresh(ctx, live, o.reader.QueryPeers(ctx, id) || sawAll)
 	}
 	if err != nil {
-		return nil, pos, s.statusOf(err)
+		return nil, pos, s.toStatus(err)
 	}
 	return o, pos, nil
 }
 
-func outputChunks(chunks []output.Chunk) []*taskraftv1.OutputChunk {
+func toAPIOutputChunks(chunks []output.Chunk) []*taskraftv1.OutputChunk {
 	var out []*taskraftv1.OutputChunk
 	for _, c := range chunks {
 		out = append(out, &taskraftv1.OutputChunk{
@@ -106,8 +106,8 @@ func outputChunks(chunks []output.Chunk) []*taskraftv1.OutputChunk {
 	return out
 }
 
-// numbersToken returns a page token of some numbers, with a checksum of the request that it is for.
-func numbersToken(scope string, numbers ...uint64) string {
+// encodeNumbersToken returns a page token of some numbers, with a checksum of the request that it is for.
+func encodeNumbersToken(scope string, numbers ...uint64) string {
 	b := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE([]byte(scope)))
 	for _, n := range numbers {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -115,7 +115,7 @@ func numbersToken(scope string, numbers ...uint64) string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-func (v *violations) numbersToken(token, scope string, numbers ...*uint64) {
+func (v *violations) parseNumbersToken(token, scope string, numbers ...*uint64) {
 	if token == "" {
 		return
 	}

@@ -17,55 +17,55 @@ import (
 )
 
 const (
-	grepFor     = 500 * time.Millisecond
-	maxGrepText = 1024
+	outputSearchTimeout = 500 * time.Millisecond
+	maxGrepTextBytes    = 1024
 )
 
 const (
-	incompleteOutput = "this master has not caught up with the output of the other masters, so lines may be missing: try again later"
-	gapsInOutput     = "the stored output of some tasks has gaps, so lines may be missing: see --keep-output and --complete-output"
+	incompleteOutputWarning = "this master has not caught up with the output of the other masters, so lines may be missing: try again later"
+	outputGapsWarning       = "the stored output of some tasks has gaps, so lines may be missing: see --keep-output and --complete-output"
 )
 
 // outputSearch finds one page of lines. It continues with the tasks below tasks.before, and in the one
 // directly below at mark.
 type outputSearch struct {
-	tasks    taskSearch
-	mark     output.Mark
-	grep     output.Grep
-	searched uint64
-	warning  string
+	tasks       taskSearch
+	mark        output.Mark
+	grep        output.Grep
+	numSearched uint64
+	warning     string
 }
 
 // SearchOutput returns one page of the lines of stored output that contain a text.
 func (s *Server) SearchOutput(ctx context.Context, req *taskraftv1.SearchOutputRequest) (*taskraftv1.SearchOutputResponse, error) {
 	var v violations
-	if text := req.GetText(); text == "" || len(text) > maxGrepText || strings.ContainsAny(text, "\r\n") {
-		v.add("text", "got %d bytes, want 1 to %d without line breaks", len(text), maxGrepText)
+	if text := req.GetText(); text == "" || len(text) > maxGrepTextBytes || strings.ContainsAny(text, "\r\n") {
+		v.add("text", "got %d bytes, want 1 to %d without line breaks", len(text), maxGrepTextBytes)
 	}
 	q := &outputSearch{
 		tasks: taskSearch{
-			read:   leader.ReadOptions{Level: v.consistency(req.GetConsistency(), leader.Stale), MinIndex: req.GetMinIndex()},
-			filter: v.filter(req.GetFilter()), mine: seenBy(ctx, rights.Read), size: scanTasks,
+			read:   leader.ReadOptions{Level: v.parseConsistency(req.GetConsistency(), leader.Stale), MinIndex: req.GetMinIndex()},
+			filter: v.parseFilter(req.GetFilter()), visible: newRowFilter(ctx, rights.Read), size: scanBatchTasks,
 		},
-		grep: output.Grep{Text: req.GetText(), IgnoreCase: req.GetIgnoreCase(), Limit: v.pageSize(req.GetPageSize())},
+		grep: output.Grep{Text: req.GetText(), IgnoreCase: req.GetIgnoreCase(), Limit: v.parsePageSize(req.GetPageSize())},
 	}
 	scope := fmt.Sprintln(req.GetText(), req.GetIgnoreCase(), req.GetFilter())
-	v.numbersToken(req.GetPageToken(), scope, &q.tasks.before, &q.mark.Fence, &q.mark.Offsets[0], &q.mark.Offsets[1])
+	v.parseNumbersToken(req.GetPageToken(), scope, &q.tasks.before, &q.mark.Fence, &q.mark.Offsets[0], &q.mark.Offsets[1])
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	more, err := s.searchOutput(ctx, q)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	out := &taskraftv1.SearchOutputResponse{Searched: q.searched, Position: s.position(q.tasks.position), Warning: cmp.Or(q.warning, q.tasks.warning)}
+	out := &taskraftv1.SearchOutputResponse{Searched: q.numSearched, Position: s.position(q.tasks.position), Warning: cmp.Or(q.warning, q.tasks.warning)}
 	for _, l := range q.grep.Lines {
 		out.Lines = append(out.Lines, &taskraftv1.OutputLine{
 			Task: l.Task, Fence: l.Fence, Attempt: l.Attempt, Stream: taskraftv1.OutputStream(l.Stream), Text: l.Text,
 		})
 	}
 	if more {
-		out.NextPageToken = numbersToken(scope, q.tasks.before, q.mark.Fence, q.mark.Offsets[0], q.mark.Offsets[1])
+		out.NextPageToken = encodeNumbersToken(scope, q.tasks.before, q.mark.Fence, q.mark.Offsets[0], q.mark.Offsets[1])
 	}
 	return out, nil
 }
@@ -76,16 +76,16 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 		return false, err
 	}
 	if !reader.CatchUp(ctx) {
-		q.warning = incompleteOutput
+		q.warning = incompleteOutputWarning
 	}
-	q.grep.Until = time.Now().Add(grepFor)
+	q.grep.Until = time.Now().Add(outputSearchTimeout)
 	for {
 		q.tasks.tasks = nil
-		if err := s.search(ctx, &q.tasks); err != nil {
+		if err := s.searchTasks(ctx, &q.tasks); err != nil {
 			return false, err
 		}
 		if q.warning == "" {
-			q.warning = s.whyUnstored(ctx, q.tasks.tasks)
+			q.warning = s.unstoredOutputWarning(ctx, q.tasks.tasks)
 		}
 		for i, t := range q.tasks.tasks {
 			if q.tasks.before != t.GetId()+1 {
@@ -100,13 +100,13 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			}
 			// A view that begins at a mark lacks what is before it.
 			if q.mark == (output.Mark{}) && slices.ContainsFunc(view.Attempts(), func(a output.Attempt) bool { return a.Missing > 0 }) {
-				q.warning = cmp.Or(q.warning, gapsInOutput)
+				q.warning = cmp.Or(q.warning, outputGapsWarning)
 			}
 			var done bool
 			if q.mark, done, err = q.grep.Search(ctx, view, q.mark); !done {
 				return true, err
 			}
-			q.searched++
+			q.numSearched++
 		}
 		q.tasks.before, q.mark = reader.SkipTasksWithoutOutput(q.tasks.low), output.Mark{}
 		if more = q.tasks.before > 1; !more || time.Now().After(q.grep.Until) {
@@ -115,8 +115,8 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 	}
 }
 
-// whyUnstored names a setting that keeps the output of some of these tasks from being stored; "" if none does.
-func (s *Server) whyUnstored(ctx context.Context, tasks []*taskraftv1.Task) (why string) {
+// unstoredOutputWarning names a setting that keeps the output of some of these tasks from being stored; "" if none does.
+func (s *Server) unstoredOutputWarning(ctx context.Context, tasks []*taskraftv1.Task) (warning string) {
 	// The search has just read the table, and its result stands without an explanation.
 	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		for _, t := range tasks {
@@ -124,16 +124,16 @@ func (s *Server) whyUnstored(ctx context.Context, tasks []*taskraftv1.Task) (why
 			case t.GetSpec().GetCompleteOutput():
 				continue
 			case m.FeatureLevel() < feature.Output:
-				why = fmt.Sprintf("output is not stored below feature level %d: see taskraft cluster finalize", feature.Output)
+				warning = fmt.Sprintf("output is not stored below feature level %d: see taskraft cluster finalize", feature.Output)
 			case m.ArchiveFor() == 0:
-				why = "only complete output is stored while the archive is off: see taskraft cluster retention --archive"
+				warning = "only complete output is stored while the archive is off: see taskraft cluster retention --archive"
 			case q != nil && q.Settings.KeepOutput != nil && *q.Settings.KeepOutput == 0:
-				why = fmt.Sprintf("queue %s stores only complete output: see taskraft queue set --keep-output", t.GetSpec().GetQueue())
+				warning = fmt.Sprintf("queue %s stores only complete output: see taskraft queue set --keep-output", t.GetSpec().GetQueue())
 			default:
 				continue
 			}
 			return
 		}
 	})
-	return why
+	return warning
 }

@@ -12,12 +12,12 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// runPrinting runs a task that writes a text, if that is not empty. It returns its id and its output's limit.
-func runPrinting(t *testing.T, m *master, spec *v1.TaskSpec, text, result string) (id, limit uint64) {
+// runTaskWithOutput runs a task that writes a text, if that is not empty. It returns its id and its output's limit.
+func runTaskWithOutput(t *testing.T, m *testMaster, spec *v1.TaskSpec, text, result string) (id, limit uint64) {
 	t.Helper()
 	id = submit(t, m, spec)
 	w := fmt.Sprint("w", id)
-	fence := pull(t, m, w, 1, spec.GetQueue()).GetFence()
+	fence := pullTask(t, m, w, 1, spec.GetQueue()).GetFence()
 	write := func(worker, text string) []*v1.OutputLimit {
 		resp, err := m.WriteOutput(t.Context(), &v1.WriteOutputRequest{
 			WorkerId: worker, BootId: worker + "-boot",
@@ -39,7 +39,7 @@ func runPrinting(t *testing.T, m *master, spec *v1.TaskSpec, text, result string
 }
 
 // readOutput pages through the output of one attempt, three bytes at a time.
-func readOutput(t *testing.T, m *master, req *v1.ReadOutputRequest) (_ string, complete bool) {
+func readOutput(t *testing.T, m *testMaster, req *v1.ReadOutputRequest) (_ string, complete bool) {
 	t.Helper()
 	var text strings.Builder
 	for req.PageSize = 3; ; {
@@ -77,7 +77,7 @@ func TestReadOutput(t *testing.T) {
 		{"in the result", command, "", `{"stdout":"one ","stderr":"two"}`, "one two", 0, true},
 		{"partly in the result", command, "", `{"stdout":"ne","stderr":"","stdout_truncated":true}`, "", 0, false},
 	} {
-		id, limit := runPrinting(t, m, tt.spec, tt.text, tt.result)
+		id, limit := runTaskWithOutput(t, m, tt.spec, tt.text, tt.result)
 		got, complete := readOutput(t, m, &v1.ReadOutputRequest{Id: id, Consistency: v1.Consistency_STALE})
 		if got != tt.stored || complete != tt.complete || limit != tt.limit {
 			t.Errorf("%s: %q, complete %v, limit %d", tt.name, got, complete, limit)
@@ -98,8 +98,8 @@ func TestOutputOfArchivedTasks(t *testing.T) {
 	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: "q", Settings: &v1.QueueSettings{RetainCount: new(uint64(1))}}); err != nil {
 		t.Fatal(err)
 	}
-	id, _ := runPrinting(t, m, &v1.TaskSpec{Queue: "q"}, "old", "")
-	runPrinting(t, m, &v1.TaskSpec{Queue: "q"}, "new", "")
+	id, _ := runTaskWithOutput(t, m, &v1.TaskSpec{Queue: "q"}, "old", "")
+	runTaskWithOutput(t, m, &v1.TaskSpec{Queue: "q"}, "new", "")
 	stream, err := m.FollowTask(t.Context(), &v1.FollowTaskRequest{Id: id})
 	if err != nil {
 		t.Fatal(err)
@@ -119,11 +119,11 @@ func TestOutputOfArchivedTasks(t *testing.T) {
 }
 
 func TestSearchOutputNeedsRead(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	for _, queue := range []string{"mail", "pay", "mail"} {
-		runPrinting(t, k.master, &v1.TaskSpec{Queue: queue}, "a hit\nmiss\nb hit", "")
+		runTaskWithOutput(t, k.testMaster, &v1.TaskSpec{Queue: queue}, "a hit\nmiss\nb hit", "")
 	}
-	m := k.holder(k.give("reader", "read:mail", "watch"))
+	m := k.dialWithTokenCert(k.createToken("reader", "read:mail", "watch"))
 	var got []string
 	for req := (&v1.SearchOutputRequest{Text: "hit", PageSize: 1}); ; {
 		page, err := m.SearchOutput(t.Context(), req)
@@ -148,7 +148,7 @@ func TestSearchOutputWarnsOfGaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := submit(t, m, &v1.TaskSpec{Queue: "q"})
-	fence := pull(t, m, "w", 1, "q").GetFence()
+	fence := pullTask(t, m, "w", 1, "q").GetFence()
 	for _, offset := range []uint64{0, 5000} {
 		chunk := &v1.OutputChunk{Task: id, Fence: fence, Offset: offset, Stream: v1.OutputStream_STDOUT, Data: []byte("line\n")}
 		if _, err := m.WriteOutput(t.Context(), &v1.WriteOutputRequest{WorkerId: "w", BootId: "w-boot", Output: []*v1.OutputChunk{chunk}}); err != nil {

@@ -11,17 +11,17 @@ import (
 // WriteOutput stores output of a worker's attempts.
 func (s *Server) WriteOutput(ctx context.Context, req *taskraftv1.WriteOutputRequest) (*taskraftv1.WriteOutputResponse, error) {
 	var v violations
-	v.worker(req.GetWorkerId(), req.GetBootId())
+	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	chunks, err := liveOutput(req.GetOutput())
+	chunks, err := parseOutput(req.GetOutput())
 	if err != nil {
 		return nil, err
 	}
 	rules, err := s.node.WriteOutput(ctx, req.GetWorkerId(), chunks)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.WriteOutputResponse{Position: s.position(s.node.Position())}
 	for _, fence := range slices.Sorted(maps.Keys(rules)) {

@@ -9,12 +9,12 @@ import (
 // 4 MiB unless they are told otherwise; half a MiB is left for the rest of the answer.
 const maxPageBytes = 7 << 19
 
-// pageSize counts what the items of an answer take.
-type pageSize struct{ items, bytes int }
+// pageBudget counts what the items of an answer take.
+type pageBudget struct{ items, bytes int }
 
 // add counts one more item, of a field with a number below 16, unless the answer would grow too
 // large with it. The first item always fits, so that every page goes on.
-func (p *pageSize) add(item proto.Message) bool {
+func (p *pageBudget) add(item proto.Message) bool {
 	n := 1 + protowire.SizeBytes(proto.Size(item))
 	if p.items > 0 && p.bytes+n > maxPageBytes {
 		return false

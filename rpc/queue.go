@@ -12,20 +12,20 @@ import (
 // GetQueue returns one queue's settings and counters.
 func (s *Server) GetQueue(ctx context.Context, req *taskraftv1.GetQueueRequest) (*taskraftv1.GetQueueResponse, error) {
 	var v violations
-	v.queue("name", req.GetName())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
+	v.checkQueueName("name", req.GetName())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	var q *taskraftv1.Queue
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
-		q = queue(m.Queue(req.GetName()), m.Presence())
+		q = toAPIQueue(m.Queue(req.GetName()), m.Presence())
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if q == nil {
-		return nil, refusal(fsm.NoQueue, map[string]string{"queue": req.GetName()})
+		return nil, outcomeError(fsm.NoQueue, map[string]string{"queue": req.GetName()})
 	}
 	return &taskraftv1.GetQueueResponse{Queue: q, Position: s.position(pos)}, nil
 }
@@ -51,7 +51,7 @@ func (s *Server) ResumeQueue(ctx context.Context, req *taskraftv1.ResumeQueueReq
 // UpdateQueue changes a queue's settings.
 func (s *Server) UpdateQueue(ctx context.Context, req *taskraftv1.UpdateQueueRequest) (*taskraftv1.UpdateQueueResponse, error) {
 	var v violations
-	set, unset := v.settings(req.GetSettings(), req.GetUpdateMask())
+	set, unset := v.parseQueueSettings(req.GetSettings(), req.GetUpdateMask())
 	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Settings: set, Unset: unset}, req.GetValidateOnly(), v)
 	if err != nil {
 		return nil, err
@@ -61,8 +61,8 @@ func (s *Server) UpdateQueue(ctx context.Context, req *taskraftv1.UpdateQueueReq
 
 // setQueue checks the name, proposes the change and returns the queue after it.
 func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Call, set *fsmpb.SetQueue, validateOnly bool, v violations) (*taskraftv1.Queue, *taskraftv1.Position, error) {
-	v.queue("name", name)
-	cmd := command(ctx, &v, call)
+	v.checkQueueName("name", name)
+	cmd := newCommand(ctx, &v, call)
 	if err := v.err(); err != nil {
 		return nil, nil, err
 	}
@@ -74,14 +74,14 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 	cmd.Kind = &fsmpb.Command_SetQueue{SetQueue: set}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return nil, nil, s.statusOf(err)
+		return nil, nil, s.toStatus(err)
 	}
 	if res.Outcome != fsm.Accepted {
-		return nil, nil, refusal(res.Outcome, map[string]string{"queue": name})
+		return nil, nil, outcomeError(res.Outcome, map[string]string{"queue": name})
 	}
 	var q *taskraftv1.Queue
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { q = queue(m.Queue(name), m.Presence()) }); err != nil {
-		return nil, nil, s.statusOf(err)
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { q = toAPIQueue(m.Queue(name), m.Presence()) }); err != nil {
+		return nil, nil, s.toStatus(err)
 	}
 	if q != nil {
 		q.DeadLettersDeleted = before.GetDeadLettersDeleted()
@@ -95,14 +95,14 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 func (s *Server) previewQueue(ctx context.Context, set *fsmpb.SetQueue, dryRun bool) (*taskraftv1.Queue, *taskraftv1.Position, error) {
 	q, now := &taskraftv1.Queue{Name: set.GetQueue()}, s.node.Now()
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		if present := m.Queue(set.GetQueue()); dryRun && present != nil {
-			q = queue(present, m.Presence())
+		if current := m.Queue(set.GetQueue()); dryRun && current != nil {
+			q = toAPIQueue(current, m.Presence())
 		}
 		q.DeadLettersDeleted = m.DeadLossOfQueue(set, now)
 		q.Warnings = queueRetentionWarnings(m, set)
 	})
 	if err != nil {
-		return nil, nil, s.statusOf(err)
+		return nil, nil, s.toStatus(err)
 	}
 	return q, s.position(pos), nil
 }

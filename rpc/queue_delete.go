@@ -18,38 +18,38 @@ import (
 // DeleteQueue removes a queue that nothing uses, with its settings.
 func (s *Server) DeleteQueue(ctx context.Context, req *taskraftv1.DeleteQueueRequest) (*taskraftv1.DeleteQueueResponse, error) {
 	var v violations
-	v.queue("name", req.GetName())
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkQueueName("name", req.GetName())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.QueueRemoval) {
+	if !s.hasFeatureLevel(ctx, feature.QueueRemoval) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "deleting queues requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	deletion := &fsmpb.DeleteQueue{Queue: req.GetName(), Records: req.GetRecords()}
 	if deletion.Records {
 		var err error
-		if deletion.Archived, err = s.hasArchived(ctx, req.GetName()); err != nil {
-			return nil, s.statusOf(err)
+		if deletion.Archived, err = s.mayHaveArchived(ctx, req.GetName()); err != nil {
+			return nil, s.toStatus(err)
 		}
 	}
 	cmd.Kind = &fsmpb.Command_DeleteQueue{DeleteQueue: deletion}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case res.Outcome == fsm.QueueInUse:
-		return nil, queueInUse(req.GetName(), res.IDs)
+		return nil, queueInUseError(req.GetName(), res.IDs)
 	case res.Outcome != fsm.Accepted:
-		return nil, refusal(res.Outcome, map[string]string{"queue": req.GetName()})
+		return nil, outcomeError(res.Outcome, map[string]string{"queue": req.GetName()})
 	}
 	return &taskraftv1.DeleteQueueResponse{Records: res.Count, Position: s.position(pos)}, nil
 }
 
-// queueInUse says what a queue cannot be deleted for, and what to do about each.
-func queueInUse(name string, counts []uint64) error {
+// queueInUseError says what a queue cannot be deleted for, and what to do about each.
+func queueInUseError(name string, counts []uint64) error {
 	meta := map[string]string{"queue": name}
-	var why []string
+	var obstacles []string
 	for i, x := range [...]struct{ key, text string }{
 		{"unfinished", "unfinished tasks: %d (purge the queue, or wait)"},
 		{"schedules", "schedules that submit to it: %d (delete or change them)"},
@@ -58,8 +58,8 @@ func queueInUse(name string, counts []uint64) error {
 	} {
 		if i < len(counts) && counts[i] > 0 {
 			meta[x.key] = strconv.FormatUint(counts[i], 10)
-			why = append(why, fmt.Sprintf(x.text, counts[i]))
+			obstacles = append(obstacles, fmt.Sprintf(x.text, counts[i]))
 		}
 	}
-	return statusError(codes.FailedPrecondition, reason.QueueInUse, "queue "+name+" is in use; "+strings.Join(why, ", "), meta)
+	return statusError(codes.FailedPrecondition, reason.QueueInUse, "queue "+name+" is in use; "+strings.Join(obstacles, ", "), meta)
 }

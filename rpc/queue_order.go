@@ -8,9 +8,9 @@ import (
 // maxBlockedKeys is how many blocked keys of a queue are listed.
 const maxBlockedKeys = 20
 
-// ordering checks the setting ordered. The API's numbers are one above the log's, which has no
+// parseOrdering checks the setting ordered. The API's numbers are one above the log's, which has no
 // unspecified value.
-func (v *violations) ordering(field string, o *taskraftv1.Ordering) *uint32 {
+func (v *violations) parseOrdering(field string, o *taskraftv1.Ordering) *uint32 {
 	if o == nil {
 		return nil
 	}
@@ -20,19 +20,19 @@ func (v *violations) ordering(field string, o *taskraftv1.Ordering) *uint32 {
 	return new(uint32(max(*o-1, 0)))
 }
 
-// ordering is the inverse.
-func ordering(o *uint32) *taskraftv1.Ordering {
+// toAPIOrdering is the inverse.
+func toAPIOrdering(o *uint32) *taskraftv1.Ordering {
 	if o == nil {
 		return nil
 	}
 	return new(taskraftv1.Ordering(*o + 1))
 }
 
-func blockedKeys(in []fsm.BlockedKey) (out []*taskraftv1.BlockedKey) {
+func toAPIBlockedKeys(in []fsm.BlockedKey) (out []*taskraftv1.BlockedKey) {
 	for _, k := range in {
 		out = append(out, &taskraftv1.BlockedKey{
 			Key: k.Key, Task: k.First.ID, State: taskraftv1.TaskState(k.First.State), Failures: k.First.Failures,
-			SubmitTime: timestamp(k.First.SubmittedAt), Behind: uint64(k.Behind),
+			SubmitTime: toTimestamp(k.First.SubmittedAt), Behind: uint64(k.Behind),
 		})
 	}
 	return out

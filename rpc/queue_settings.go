@@ -17,46 +17,46 @@ import (
 )
 
 const (
-	maxRunning = 1_000_000
-	maxTokens  = 1_000_000
-	maxPeriod  = 24 * time.Hour
+	maxRunningLimit = 1_000_000
+	maxRateTokens   = 1_000_000
+	maxRatePeriod   = 24 * time.Hour
 )
 
-// settings checks a change of a queue's settings: what is to be set, and the
+// parseQueueSettings checks a change of a queue's settings: what is to be set, and the
 // log's numbers of what is to be unset first.
-func (v *violations) settings(in *taskraftv1.QueueSettings, mask *fieldmaskpb.FieldMask) (set *fsmpb.QueueSettings, unset []uint32) {
+func (v *violations) parseQueueSettings(in *taskraftv1.QueueSettings, mask *fieldmaskpb.FieldMask) (set *fsmpb.QueueSettings, unset []uint32) {
 	if in == nil {
 		in = &taskraftv1.QueueSettings{}
 	}
 	if mask != nil {
-		in, unset = v.masked(in, mask.GetPaths())
+		in, unset = v.applyMask(in, mask.GetPaths())
 	}
 	if mask == nil && proto.Size(in) == 0 {
 		v.add("settings", "nothing is set: want at least one setting, or an update_mask")
 	}
 	const prefix = "settings."
 	set = &fsmpb.QueueSettings{
-		Priority:    v.priority(prefix+"priority", in.Priority),
+		Priority:    v.checkPriority(prefix+"priority", in.Priority),
 		MaxAttempts: v.positive(prefix+"max_attempts", in.MaxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts),
 		RetainCount: in.RetainCount, RetainBytes: in.RetainBytes,
 		RetainDeadCount: in.RetainDeadCount, RetainDeadBytes: in.RetainDeadBytes,
 		MaxTasks: in.MaxTasks, MaxBytes: in.MaxBytes, SelfFence: in.SelfFence, RequireSignalRole: in.RequireSignalRole, KeepSteps: in.KeepSteps,
-		MaxRunning:       v.limit(prefix+"max_running", in.MaxRunning),
-		MaxRunningPerKey: v.limit(prefix+"max_running_per_key", in.MaxRunningPerKey),
-		Rate:             v.rate(prefix+"rate", in.GetRate()),
+		MaxRunning:       v.checkRunningLimit(prefix+"max_running", in.MaxRunning),
+		MaxRunningPerKey: v.checkRunningLimit(prefix+"max_running_per_key", in.MaxRunningPerKey),
+		Rate:             v.parseRateLimit(prefix+"rate", in.GetRate()),
 		Share:            in.Share,
-		Weights:          v.weights(prefix+"weights", in.GetWeights()),
-		KeyLimits:        v.keyLimits(prefix+"key_limits", in.GetKeyLimits()),
-		RatePerKey:       v.rate(prefix+"rate_per_key", in.GetRatePerKey()),
-		Ordered:          v.ordering(prefix+"ordered", in.Ordered),
+		Weights:          v.checkWeights(prefix+"weights", in.GetWeights()),
+		KeyLimits:        v.checkKeyLimits(prefix+"key_limits", in.GetKeyLimits()),
+		RatePerKey:       v.parseRateLimit(prefix+"rate_per_key", in.GetRatePerKey()),
+		Ordered:          v.parseOrdering(prefix+"ordered", in.Ordered),
 		KeepOutput:       in.KeepOutput,
-		Archive:          v.archiving(prefix+"archive", in.Archive),
+		Archive:          v.parseArchiving(prefix+"archive", in.Archive),
 		ArchivePayloads:  in.ArchivePayloads,
 	}
 	if n := in.GetKeepOutput(); n > leader.MaxStoredOutputBytes {
 		v.add(prefix+"keep_output", "got %d bytes, want at most %d", n, leader.MaxStoredOutputBytes)
 	}
-	set.BackoffBase, set.BackoffMax = v.backoff(prefix+"backoff", in.GetBackoff())
+	set.BackoffBase, set.BackoffMax = v.parseBackoff(prefix+"backoff", in.GetBackoff())
 	if d := in.GetTimeout(); d != nil {
 		set.Timeout = new(v.duration(prefix+"timeout", d, tasklimit.MinTimeout, tasklimit.MaxTimeout))
 	}
@@ -75,9 +75,9 @@ func (v *violations) settings(in *taskraftv1.QueueSettings, mask *fieldmaskpb.Fi
 	return set, unset
 }
 
-// masked returns the settings that the mask names and the numbers, in the log,
+// applyMask returns the settings that the mask names and the numbers, in the log,
 // of those that it names and that are not set.
-func (v *violations) masked(in *taskraftv1.QueueSettings, paths []string) (*taskraftv1.QueueSettings, []uint32) {
+func (v *violations) applyMask(in *taskraftv1.QueueSettings, paths []string) (*taskraftv1.QueueSettings, []uint32) {
 	out := &taskraftv1.QueueSettings{}
 	from, to := in.ProtoReflect(), out.ProtoReflect()
 	var unset []uint32
@@ -88,14 +88,14 @@ func (v *violations) masked(in *taskraftv1.QueueSettings, paths []string) (*task
 		case from.Has(field):
 			to.Set(field, from.Get(field))
 		default:
-			unset = append(unset, settingNumbers(path)...)
+			unset = append(unset, settingFieldNumbers(path)...)
 		}
 	}
 	return out, unset
 }
 
-// settingNumbers are the log's numbers of a setting.
-func settingNumbers(name string) []uint32 {
+// settingFieldNumbers are the log's numbers of a setting.
+func settingFieldNumbers(name string) []uint32 {
 	names := []string{name}
 	if name == "backoff" {
 		names = []string{"backoff_base", "backoff_max"}
@@ -108,15 +108,15 @@ func settingNumbers(name string) []uint32 {
 	return out
 }
 
-func (v *violations) limit(field string, n *uint32) *uint32 {
-	if n != nil && (*n < 1 || *n > maxRunning) {
-		v.add(field, "got %d, want 1 to %d; to stop the queue, pause it", *n, maxRunning)
+func (v *violations) checkRunningLimit(field string, n *uint32) *uint32 {
+	if n != nil && (*n < 1 || *n > maxRunningLimit) {
+		v.add(field, "got %d, want 1 to %d; to stop the queue, pause it", *n, maxRunningLimit)
 	}
 	return n
 }
 
-// keyLimits checks the limits of single concurrency keys.
-func (v *violations) keyLimits(field string, limits map[string]uint32) map[string]uint32 {
+// checkKeyLimits checks the limits of single concurrency keys.
+func (v *violations) checkKeyLimits(field string, limits map[string]uint32) map[string]uint32 {
 	for _, key := range slices.Sorted(maps.Keys(limits)) {
 		if v.text(field, key, tasklimit.MaxConcurrencyKey); key == "" {
 			v.add(field, "a key is empty: tasks without a concurrency key have no limit per key")
@@ -125,8 +125,8 @@ func (v *violations) keyLimits(field string, limits map[string]uint32) map[strin
 	return limits
 }
 
-// weights checks the weights of concurrency keys; the table knows how many there are in all.
-func (v *violations) weights(field string, weights map[string]uint32) map[string]uint32 {
+// checkWeights checks the weights of concurrency keys; the table knows how many there are in all.
+func (v *violations) checkWeights(field string, weights map[string]uint32) map[string]uint32 {
 	for _, key := range slices.Sorted(maps.Keys(weights)) {
 		v.text(field, key, tasklimit.MaxConcurrencyKey)
 		if n := weights[key]; n < 1 || n > fsm.MaxWeight {
@@ -136,37 +136,37 @@ func (v *violations) weights(field string, weights map[string]uint32) map[string
 	return weights
 }
 
-func (v *violations) rate(field string, r *taskraftv1.RateLimit) *fsmpb.RateLimit {
+func (v *violations) parseRateLimit(field string, r *taskraftv1.RateLimit) *fsmpb.RateLimit {
 	if r == nil {
 		return nil
 	}
 	out := &fsmpb.RateLimit{Tokens: r.GetTokens(), Burst: max(r.GetBurst(), 1)}
-	if out.Tokens < 1 || out.Tokens > maxTokens {
-		v.add(field+".tokens", "got %d, want 1 to %d", out.Tokens, maxTokens)
+	if out.Tokens < 1 || out.Tokens > maxRateTokens {
+		v.add(field+".tokens", "got %d, want 1 to %d", out.Tokens, maxRateTokens)
 	}
-	if out.Burst > maxTokens {
-		v.add(field+".burst", "got %d, want 1 to %d", out.Burst, maxTokens)
+	if out.Burst > maxRateTokens {
+		v.add(field+".burst", "got %d, want 1 to %d", out.Burst, maxRateTokens)
 	}
 	if r.GetPeriod() == nil {
-		v.add(field+".period", "missing, want %v to %v", time.Millisecond, maxPeriod)
+		v.add(field+".period", "missing, want %v to %v", time.Millisecond, maxRatePeriod)
 		return out
 	}
-	out.Period = v.duration(field+".period", r.GetPeriod(), time.Millisecond, maxPeriod)
-	if per := int64(out.Tokens) * int64(time.Microsecond); out.Period > 0 && out.Period < per {
+	out.Period = v.duration(field+".period", r.GetPeriod(), time.Millisecond, maxRatePeriod)
+	if minPeriod := int64(out.Tokens) * int64(time.Microsecond); out.Period > 0 && out.Period < minPeriod {
 		v.add(field, "got %d in %v, want at most one per microsecond", out.Tokens, time.Duration(out.Period))
 	}
 	return out
 }
 
-// settings converts a queue's settings.
-func settings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
+// toAPIQueueSettings converts a queue's settings.
+func toAPIQueueSettings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	out := &taskraftv1.QueueSettings{
 		Priority: s.Priority, RetainCount: s.RetainCount, RetainBytes: s.RetainBytes,
 		RetainDeadCount: s.RetainDeadCount, RetainDeadBytes: s.RetainDeadBytes,
 		MaxRunning: s.MaxRunning, MaxRunningPerKey: s.MaxRunningPerKey, MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, SelfFence: s.SelfFence,
-		Share: s.Share, Weights: s.Weights, Rate: rateLimit(s.Rate), RatePerKey: rateLimit(s.RatePerKey), RequireSignalRole: s.RequireSignalRole, KeepSteps: s.KeepSteps, KeyLimits: s.KeyLimits,
-		Ordered: ordering(s.Ordered), KeepOutput: s.KeepOutput,
-		Archive: archiving(s.Archive), ArchivePayloads: s.ArchivePayloads,
+		Share: s.Share, Weights: s.Weights, Rate: toAPIRateLimit(s.Rate), RatePerKey: toAPIRateLimit(s.RatePerKey), RequireSignalRole: s.RequireSignalRole, KeepSteps: s.KeepSteps, KeyLimits: s.KeyLimits,
+		Ordered: toAPIOrdering(s.Ordered), KeepOutput: s.KeepOutput,
+		Archive: toAPIArchiving(s.Archive), ArchivePayloads: s.ArchivePayloads,
 	}
 	if s.Timeout != nil {
 		out.Timeout = duration(*s.Timeout)
@@ -174,7 +174,7 @@ func settings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	if s.MaxAttempts != nil {
 		out.MaxAttempts = new(int32(*s.MaxAttempts))
 	}
-	out.Backoff = backoff(s.BackoffBase, s.BackoffMax)
+	out.Backoff = toAPIBackoff(s.BackoffBase, s.BackoffMax)
 	if s.Retain != nil {
 		out.Retain = duration(*s.Retain)
 	}
@@ -190,7 +190,7 @@ func settings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	return out
 }
 
-func rateLimit(r *fsmpb.RateLimit) *taskraftv1.RateLimit {
+func toAPIRateLimit(r *fsmpb.RateLimit) *taskraftv1.RateLimit {
 	if r == nil {
 		return nil
 	}

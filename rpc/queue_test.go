@@ -11,31 +11,31 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func deleteQueue(t *testing.T, m *master, name string, records bool) (*taskraftv1.DeleteQueueResponse, error) {
+func deleteQueue(t *testing.T, m *testMaster, name string, records bool) (*taskraftv1.DeleteQueueResponse, error) {
 	return m.DeleteQueue(t.Context(), &taskraftv1.DeleteQueueRequest{Name: name, Records: records})
 }
 
 func TestDeleteQueue(t *testing.T) {
 	m := startMaster(t)
 	_, err := deleteQueue(t, m, "q", false)
-	refused(t, err, codes.NotFound, reason.QueueNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.QueueNotFound, "")
 	_, err = deleteQueue(t, m, "../q", false)
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "name")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "name")
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
 	_, err = deleteQueue(t, m, "q", true)
-	refused(t, err, codes.FailedPrecondition, reason.QueueInUse, "")
-	complete(t, m, "w", id, pull(t, m, "w", 1, "q").GetFence(), "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.QueueInUse, "")
+	complete(t, m, "w", id, pullTask(t, m, "w", 1, "q").GetFence(), "")
 	schedules := taskraftv1.NewScheduleServiceClient(m.conn)
-	if _, err := schedules.CreateSchedule(t.Context(), createRequest("s", "@daily")); err != nil {
+	if _, err := schedules.CreateSchedule(t.Context(), newScheduleRequest("s", "@daily")); err != nil {
 		t.Fatal(err)
 	}
 	_, err = deleteQueue(t, m, "q", true)
-	refused(t, err, codes.FailedPrecondition, reason.QueueInUse, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.QueueInUse, "")
 	if _, err := schedules.DeleteSchedule(t.Context(), &taskraftv1.DeleteScheduleRequest{Name: "s"}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = deleteQueue(t, m, "q", false)
-	refused(t, err, codes.FailedPrecondition, reason.QueueInUse, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.QueueInUse, "")
 	if got, err := deleteQueue(t, m, "q", true); err != nil || got.GetRecords() != 1 {
 		t.Errorf("got %v, %v, want one record deleted", got, err)
 	}
@@ -43,14 +43,14 @@ func TestDeleteQueue(t *testing.T) {
 
 // A queue says which of its limits removed records, and whoever waits for a task still learns its
 // end.
-func TestTrimmedRecord(t *testing.T) {
+func TestTrimmedTaskIsCountedAndCanBeAwaited(t *testing.T) {
 	m := startMaster(t)
 	none := uint64(0)
 	if _, err := m.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "q", Settings: &taskraftv1.QueueSettings{RetainCount: &none}}); err != nil {
 		t.Fatal(err)
 	}
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
-	complete(t, m, "w", id, pull(t, m, "w", 1, "q").GetFence(), "done")
+	complete(t, m, "w", id, pullTask(t, m, "w", 1, "q").GetFence(), "done")
 	got, err := m.GetQueue(t.Context(), &taskraftv1.GetQueueRequest{Name: "q"})
 	if q := got.GetQueue(); err != nil || q.GetTrimmedTotal() != 1 || q.GetTrimmedByCount() != 1 {
 		t.Errorf("got %v, %v", got, err)

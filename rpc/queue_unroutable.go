@@ -11,11 +11,11 @@ import (
 // maxUnserved is how many different needs of a queue's tasks are listed.
 const maxUnserved = 20
 
-// unserved converts what waits for a worker.
-func unserved(in []fsm.Unserved) []*taskraftv1.Unserved {
+// toAPIUnserved converts what waits for a worker.
+func toAPIUnserved(in []fsm.Unserved) []*taskraftv1.Unserved {
 	var out []*taskraftv1.Unserved
 	for _, u := range in[:min(len(in), maxUnserved)] {
-		x := &taskraftv1.Unserved{Kind: u.Kind, Program: u.Program, Tasks: uint64(u.Tasks), Needs: amountMap(u.Needs)}
+		x := &taskraftv1.Unserved{Kind: u.Kind, Program: u.Program, Tasks: uint64(u.Tasks), Needs: amountsToMap(u.Needs)}
 		for _, label := range u.Require {
 			if x.Require == nil {
 				x.Require = make(map[string]string, len(u.Require))
@@ -27,8 +27,8 @@ func unserved(in []fsm.Unserved) []*taskraftv1.Unserved {
 	return out
 }
 
-// waitsForWorker says what a ready task needs that no worker at its queue has; "" if one has it.
-func waitsForWorker(m *fsm.Machine, t *fsm.Task) string {
+// describeUnmetNeeds says what a ready task needs that no worker at its queue has; "" if one has it.
+func describeUnmetNeeds(m *fsm.Machine, t *fsm.Task) string {
 	u, waits := m.WaitsForWorker(t)
 	if !waits {
 		return ""
@@ -46,26 +46,26 @@ func waitsForWorker(m *fsm.Machine, t *fsm.Task) string {
 	for _, label := range u.Require {
 		needs = append(needs, "label "+label.Key+"="+label.Value)
 	}
-	for _, amount := range quantity.FormatAmounts(amountMap(u.Needs)) {
+	for _, amount := range quantity.FormatAmounts(amountsToMap(u.Needs)) {
 		needs = append(needs, "amount "+amount)
 	}
 	return strings.Join(needs, ", ")
 }
 
-// waitReasons finds out why the tasks of one page do not start. Neighbours in a list are often alike, and
+// waitExplainer finds out why the tasks of one page do not start. Neighbours in a list are often alike, and
 // share one search among the sessions.
-type waitReasons struct {
-	m     *fsm.Machine
-	last  *fsm.Task
-	needs string // of last
+type waitExplainer struct {
+	m         *fsm.Machine
+	last      *fsm.Task
+	lastNeeds string // of last
 }
 
-func (w *waitReasons) of(t *fsm.Task) (needs, heldBy string) {
+func (w *waitExplainer) explain(t *fsm.Task) (needs, heldBy string) {
 	if t.State != fsm.Ready {
 		return "", fsm.HoldReason(t.WaitsForRoom().GetReason()).String()
 	}
 	if w.last == nil || !t.NeedsSameWorker(w.last) {
-		w.last, w.needs = t, waitsForWorker(w.m, t)
+		w.last, w.lastNeeds = t, describeUnmetNeeds(w.m, t)
 	}
-	return w.needs, w.m.HeldBy(t).String()
+	return w.lastNeeds, w.m.HeldBy(t).String()
 }

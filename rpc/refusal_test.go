@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestRefusalsFitIntoHeaders: a client that accepts 8 KiB of headers gets every refusal.
-func TestRefusalsFitIntoHeaders(t *testing.T) {
+// TestValidationErrorsFitIntoHeaders: a client that accepts 8 KiB of headers gets every refusal.
+func TestValidationErrorsFitIntoHeaders(t *testing.T) {
 	m := startMaster(t)
 	conn, err := grpc.NewClient(m.conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithMaxHeaderListSize(8<<10))
 	if err != nil {
@@ -44,7 +44,7 @@ func TestRefusalsFitIntoHeaders(t *testing.T) {
 				req.Tasks = append(req.Tasks, c.of(i))
 			}
 			_, err := taskraftv1.NewTaskServiceClient(conn).SubmitTasks(t.Context(), req)
-			refused(t, err, codes.InvalidArgument, reason.InvalidField, firstField(err))
+			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, firstField(err))
 			listed, more := 0, "0"
 			for _, d := range status.Convert(err).Details() {
 				switch d := d.(type) {

@@ -17,144 +17,144 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// maxIncoming is what the requests of all calls under way may take once they are decoded, in bytes: 256 of the
+// maxInflightBytes is what the requests of all calls under way may take once they are decoded, in bytes: 256 of the
 // largest submits.
-const maxIncoming = 256 << 20
+const maxInflightBytes = 256 << 20
 
-// maxParts is how many messages one message may have in it: more than 1,000 tasks with all the
+// maxMessageParts is how many messages one message may have in it: more than 1,000 tasks with all the
 // follow-ups that they may have.
-const maxParts = 250_000
+const maxMessageParts = 250_000
 
-// smallMessage is the size up to which a message counts only with its bytes, so that most calls are read once.
-const smallMessage = 1 << 10
+// smallMessageBytes is the size up to which a message counts only with its bytes, so that most calls are read once.
+const smallMessageBytes = 1 << 10
 
-// incoming judges requests before they are decoded.
-type incoming struct {
-	bytes    atomic.Int64
-	inflater inflater
+// requestLimiter judges requests before they are decoded.
+type requestLimiter struct {
+	usedBytes atomic.Int64
+	inflater  inflater
 }
 
-// incomingRegistrar registers services whose unary calls incoming judges. An interceptor could
+// limitedRegistrar registers services whose unary calls incoming judges. An interceptor could
 // not: it is called with the decoded request.
-type incomingRegistrar struct {
+type limitedRegistrar struct {
 	grpc.ServiceRegistrar
-	in *incoming
+	limiter *requestLimiter
 }
 
 // RegisterService implements grpc.ServiceRegistrar.
-func (r incomingRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
-	judged := *d
-	judged.Methods = slices.Clone(d.Methods)
-	for i := range judged.Methods {
-		judged.Methods[i].Handler = r.in.judge(judged.Methods[i].Handler)
+func (r limitedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
+	limited := *d
+	limited.Methods = slices.Clone(d.Methods)
+	for i := range limited.Methods {
+		limited.Methods[i].Handler = r.limiter.wrapUnary(limited.Methods[i].Handler)
 	}
-	r.ServiceRegistrar.RegisterService(&judged, impl)
+	r.ServiceRegistrar.RegisterService(&limited, impl)
 }
 
-func (in *incoming) judge(next grpc.MethodHandler) grpc.MethodHandler {
-	return func(impl any, ctx context.Context, decode func(any) error, around grpc.UnaryServerInterceptor) (any, error) {
+func (l *requestLimiter) wrapUnary(next grpc.MethodHandler) grpc.MethodHandler {
+	return func(impl any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		if err := deferredRejection(ctx); err != nil {
 			return nil, err
 		}
-		c := &incomingCall{in: in}
-		defer c.end()
-		return next(impl, ctx, func(req any) error { return c.receive(ctx, decode, req) }, around)
+		c := &callReservation{limiter: l}
+		defer c.release()
+		return next(impl, ctx, func(req any) error { return c.receive(ctx, decode, req) }, interceptor)
 	}
 }
 
-// judgeStream returns a stream whose messages are judged, and the function to call at its end.
-func (in *incoming) judgeStream(s grpc.ServerStream) (grpc.ServerStream, func()) {
+// wrapStream returns a stream whose messages are judged, and the function to call at its end.
+func (l *requestLimiter) wrapStream(s grpc.ServerStream) (grpc.ServerStream, func()) {
 	if grpc.ServerTransportStreamFromContext(s.Context()) == nil { // no message of it is encoded
 		return s, func() {}
 	}
-	c := &incomingCall{in: in, stream: true}
-	return incomingStream{s, c}, c.end
+	c := &callReservation{limiter: l, isStream: true}
+	return limitedStream{s, c}, c.release
 }
 
-type incomingStream struct {
+type limitedStream struct {
 	grpc.ServerStream
-	call *incomingCall
+	call *callReservation
 }
 
-func (s incomingStream) RecvMsg(m any) error {
+func (s limitedStream) RecvMsg(m any) error {
 	return s.call.receive(s.Context(), s.ServerStream.RecvMsg, m)
 }
 
-// incomingCall counts for maxIncoming with its latest message, until it ends.
-type incomingCall struct {
-	in *incoming
-	// stream exempts uncompressed messages, unless decoding adds more than maxMessage to them. A stream has one or two
+// callReservation counts for maxInflightBytes with its latest message, until it ends.
+type callReservation struct {
+	limiter *requestLimiter
+	// isStream exempts uncompressed messages, unless decoding adds more than maxRecvBytes to them. A stream has one or two
 	// at a time, and rejecting one would disconnect a worker.
-	stream bool
+	isStream bool
 
-	mu      sync.Mutex // a stream may still be receiving when its handler returns
-	counted int
-	ended   bool
+	mu            sync.Mutex // a stream may still be receiving when its handler returns
+	reservedBytes int
+	released      bool
 }
 
 // receive has a message decoded, unless it has too many parts or there is no room for it.
-func (c *incomingCall) receive(ctx context.Context, decode func(any) error, to any) error {
-	var refusal error
+func (c *callReservation) receive(ctx context.Context, decode func(any) error, to any) error {
+	var rejection error
 	err := decode(&grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
-		if gzipped(encoded) {
-			refusal = c.decodeCompressed(ctx, encoded, to)
+		if isGzipped(encoded) {
+			rejection = c.decodeCompressed(ctx, encoded, to)
 			return false
 		}
-		refusal = c.admit(encoded, to, c.stream)
-		return refusal == nil
+		rejection = c.admit(encoded, to, c.isStream)
+		return rejection == nil
 	}})
-	return cmp.Or(refusal, err)
+	return cmp.Or(rejection, err)
 }
 
 // decodeCompressed counts a message with its compressed size while it waits, and then with its full size.
-func (c *incomingCall) decodeCompressed(ctx context.Context, compressed []byte, to any) error {
-	refusal := c.count(len(compressed))
-	if refusal != nil {
-		return refusal
+func (c *callReservation) decodeCompressed(ctx context.Context, compressed []byte, to any) error {
+	rejection := c.reserve(len(compressed))
+	if rejection != nil {
+		return rejection
 	}
-	err := c.in.inflater.inflate(ctx, compressed, func(plain mem.BufferSlice) error {
-		return grpccodec.Proto{}.Unmarshal(plain, &grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
-			refusal = c.admit(encoded, to, false)
-			return refusal == nil
+	err := c.limiter.inflater.inflate(ctx, compressed, func(decompressed mem.BufferSlice) error {
+		return grpccodec.Proto{}.Unmarshal(decompressed, &grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
+			rejection = c.admit(encoded, to, false)
+			return rejection == nil
 		}})
 	})
-	return cmp.Or(refusal, err)
+	return cmp.Or(rejection, err)
 }
 
 // admit takes the room that a message needs when it is decoded.
-func (c *incomingCall) admit(encoded []byte, to any, exempt bool) error {
+func (c *callReservation) admit(encoded []byte, to any, exempt bool) error {
 	var f grpccodec.Footprint
-	if m, ok := to.(proto.Message); ok && len(encoded) > smallMessage {
-		f = grpccodec.EstimateFootprint(encoded, m, maxParts)
+	if m, ok := to.(proto.Message); ok && len(encoded) > smallMessageBytes {
+		f = grpccodec.EstimateFootprint(encoded, m, maxMessageParts)
 	}
 	switch {
-	case f.Parts > maxParts:
-		return violated("message", fmt.Sprintf("has more than %d parts", maxParts))
-	case exempt && f.Bytes <= maxMessage:
-		return c.count(0)
+	case f.Parts > maxMessageParts:
+		return invalidFieldError("message", fmt.Sprintf("has more than %d parts", maxMessageParts))
+	case exempt && f.Bytes <= maxRecvBytes:
+		return c.reserve(0)
 	}
-	return c.count(min(len(encoded)+f.Bytes, maxIncoming))
+	return c.reserve(min(len(encoded)+f.Bytes, maxInflightBytes))
 }
 
-// count takes room for a message of that size, or returns an error if there is none.
-func (c *incomingCall) count(size int) error {
+// reserve takes room for a message of that size, or returns an error if there is none.
+func (c *callReservation) reserve(size int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	more := int64(size - c.counted)
-	if more == 0 || c.ended {
+	delta := int64(size - c.reservedBytes)
+	if delta == 0 || c.released {
 		return nil
 	}
-	if c.in.bytes.Add(more) > maxIncoming && more > 0 {
-		c.in.bytes.Add(-more)
+	if c.limiter.usedBytes.Add(delta) > maxInflightBytes && delta > 0 {
+		c.limiter.usedBytes.Add(-delta)
 		return statusError(codes.ResourceExhausted, reason.Overloaded, "too many large calls are in progress", nil)
 	}
-	c.counted = size
+	c.reservedBytes = size
 	return nil
 }
 
-func (c *incomingCall) end() {
+func (c *callReservation) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ended = true
-	c.in.bytes.Add(int64(-c.counted))
+	c.released = true
+	c.limiter.usedBytes.Add(int64(-c.reservedBytes))
 }

@@ -13,26 +13,26 @@ import (
 )
 
 // maxDecompressing is how many messages are decompressed and decoded at a time. Each can grow from
-// a few kilobytes to maxMessage, and exists three times while it is decoded.
+// a few kilobytes to maxRecvBytes, and exists three times while it is decoded.
 const maxDecompressing = 2
 
-// keepCompressed is a grpc.Decompressor that leaves its work to the inflater. gRPC would decompress
+// deferredDecompressor is a grpc.Decompressor that leaves its work to the inflater. gRPC would decompress
 // every message as it arrives, however many arrive together.
-type keepCompressed struct{}
+type deferredDecompressor struct{}
 
-func (keepCompressed) Type() string { return "gzip" }
+func (deferredDecompressor) Type() string { return "gzip" }
 
-func (keepCompressed) Do(r io.Reader) ([]byte, error) {
+func (deferredDecompressor) Do(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(r)
-	if err == nil && !gzipped(b) {
+	if err == nil && !isGzipped(b) {
 		return nil, gzip.ErrHeader
 	}
 	return b, err
 }
 
-// gzipped reports whether a message is still compressed. No protobuf message starts with these bytes:
+// isGzipped reports whether a message is still compressed. No protobuf message starts with these bytes:
 // the first one would be a tag with the invalid wire type 7.
-func gzipped(b []byte) bool { return bytes.HasPrefix(b, []byte{0x1f, 0x8b}) }
+func isGzipped(b []byte) bool { return bytes.HasPrefix(b, []byte{0x1f, 0x8b}) }
 
 // inflater makes compressed messages wait while they are still small. They have arrived completely,
 // so a slow client delays no other. The zero value is ready for use.
@@ -57,18 +57,18 @@ func (f *inflater) inflate(ctx context.Context, compressed []byte, decode func(m
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	var plain mem.BufferSlice
+	var decompressed mem.BufferSlice
 	err := z.Reset(bytes.NewReader(compressed))
 	if err == nil {
-		plain, err = mem.ReadAll(io.LimitReader(z, maxMessage+1), mem.DefaultBufferPool())
-		defer plain.Free()
+		decompressed, err = mem.ReadAll(io.LimitReader(z, maxRecvBytes+1), mem.DefaultBufferPool())
+		defer decompressed.Free()
 	}
-	if plain.Len() > maxMessage {
+	if decompressed.Len() > maxRecvBytes {
 		// Clients such as the outbox recognize a message that is too large by gRPC's words, "larger than max".
-		return status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes after decompression)", maxMessage)
+		return status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes after decompression)", maxRecvBytes)
 	}
 	if err == nil {
-		err = decode(plain)
+		err = decode(decompressed)
 	}
 	if err != nil {
 		return status.Errorf(codes.Internal, "read compressed message: %v", err)

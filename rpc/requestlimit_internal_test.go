@@ -21,9 +21,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestIncomingIsBounded: a request counts from before it is decoded until its call ends.
-func TestIncomingIsBounded(t *testing.T) {
-	var in incoming
+// TestRequestLimiterBoundsMemory: a request counts from before it is decoded until its call ends.
+func TestRequestLimiterBoundsMemory(t *testing.T) {
+	var in requestLimiter
 	// call makes one of that size, during which then is called.
 	call := func(size int, then func()) error {
 		handler := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
@@ -33,7 +33,7 @@ func TestIncomingIsBounded(t *testing.T) {
 			then()
 			return nil, nil
 		}
-		_, err := in.judge(handler)(nil, t.Context(), func(v any) error {
+		_, err := in.wrapUnary(handler)(nil, t.Context(), func(v any) error {
 			v.(*grpccodec.Incoming).Accept(make([]byte, size))
 			return nil
 		}, nil)
@@ -43,21 +43,21 @@ func TestIncomingIsBounded(t *testing.T) {
 		first, second int
 		want          codes.Code
 	}{
-		{maxIncoming, 0, codes.OK},
-		{maxIncoming, 1, codes.ResourceExhausted},
-		{maxIncoming / 2, maxIncoming / 2, codes.OK},
+		{maxInflightBytes, 0, codes.OK},
+		{maxInflightBytes, 1, codes.ResourceExhausted},
+		{maxInflightBytes / 2, maxInflightBytes / 2, codes.OK},
 	} {
 		var second error
 		if err := call(c.first, func() { second = call(c.second, func() {}) }); err != nil || status.Code(second) != c.want {
 			t.Errorf("%d and then %d bytes: %v and %v, want %v", c.first, c.second, err, second, c.want)
 		}
 	}
-	if n := in.bytes.Load(); n != 0 {
+	if n := in.usedBytes.Load(); n != 0 {
 		t.Errorf("%d bytes are still counted", n)
 	}
 }
 
-func gzipOf(b []byte) []byte {
+func gzipBytes(b []byte) []byte {
 	var out bytes.Buffer
 	z := gzip.NewWriter(&out)
 	_, _ = z.Write(b) // a buffer does not fail
@@ -66,7 +66,7 @@ func gzipOf(b []byte) []byte {
 }
 
 // receiveEncoded passes a message to a call as gRPC does.
-func receiveEncoded(ctx context.Context, c *incomingCall, encoded []byte) error {
+func receiveEncoded(ctx context.Context, c *callReservation, encoded []byte) error {
 	decode := func(v any) error { return grpccodec.Proto{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, v) }
 	return c.receive(ctx, decode, new(taskraftv1.TaskSpec))
 }
@@ -74,22 +74,22 @@ func receiveEncoded(ctx context.Context, c *incomingCall, encoded []byte) error 
 // TestCompressedMessagesWait: however long decoding takes on a busy machine, other messages stay compressed.
 func TestCompressedMessagesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var in incoming
+		var in requestLimiter
 		counted := func(when string, want int) {
 			t.Helper()
-			if got := in.bytes.Load(); got != int64(want) {
+			if got := in.usedBytes.Load(); got != int64(want) {
 				t.Errorf("%s: %d bytes are counted, want %d", when, got, want)
 			}
 		}
 		plain, _ := proto.Marshal(&taskraftv1.TaskSpec{Payload: make([]byte, 100_000)})
-		compressed := gzipOf(plain)
-		receive := func(c *incomingCall, encoded []byte) {
+		compressed := gzipBytes(plain)
+		receive := func(c *callReservation, encoded []byte) {
 			if err := receiveEncoded(t.Context(), c, encoded); err != nil {
 				t.Error(err)
 			}
 		}
-		unary, stream := &incomingCall{in: &in}, &incomingCall{in: &in, stream: true}
-		receive(stream, gzipOf(nil))
+		unary, stream := &callReservation{limiter: &in}, &callReservation{limiter: &in, isStream: true}
+		receive(stream, gzipBytes(nil))
 
 		var calls sync.WaitGroup
 		decoded := make(chan error)
@@ -103,54 +103,54 @@ func TestCompressedMessagesWait(t *testing.T) {
 		calls.Go(func() { receive(stream, compressed) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		impatient := &incomingCall{in: &in}
+		impatient := &callReservation{limiter: &in}
 		if err := receiveEncoded(ctx, impatient, compressed); status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("a call with a deadline: %v", err)
 		}
-		impatient.end()
+		impatient.release()
 		counted("while they wait", 2*len(compressed))
 
 		close(decoded)
 		calls.Wait()
 		counted("after decoding", 2*len(plain))
-		unary.end()
-		stream.end()
-		receive(stream, gzipOf(append(plain, plain...)))
+		unary.release()
+		stream.release()
+		receive(stream, gzipBytes(append(plain, plain...)))
 		counted("after the calls", 0)
 	})
 }
 
 func TestRejectedCompressedMessages(t *testing.T) {
 	plain, _ := proto.Marshal(&taskraftv1.TaskSpec{Payload: make([]byte, 2000)})
-	var in incoming
-	in.bytes.Store(maxIncoming - 1000)
+	var in requestLimiter
+	in.usedBytes.Store(maxInflightBytes - 1000)
 	for name, tt := range map[string]struct {
 		encoded []byte
 		want    codes.Code
 	}{
-		"no room for its full size": {gzipOf(plain), codes.ResourceExhausted},
-		"incomplete header":         {gzipOf(plain)[:4], codes.Internal},
-		"incomplete body":           {gzipOf(plain)[:20], codes.Internal},
-		"compressed twice":          {gzipOf(gzipOf(nil)), codes.Internal},
+		"no room for its full size": {gzipBytes(plain), codes.ResourceExhausted},
+		"incomplete header":         {gzipBytes(plain)[:4], codes.Internal},
+		"incomplete body":           {gzipBytes(plain)[:20], codes.Internal},
+		"compressed twice":          {gzipBytes(gzipBytes(nil)), codes.Internal},
 	} {
-		c := &incomingCall{in: &in, stream: true}
+		c := &callReservation{limiter: &in, isStream: true}
 		if err := receiveEncoded(t.Context(), c, tt.encoded); status.Code(err) != tt.want {
 			t.Errorf("%s: %v, want %v", name, err, tt.want)
 		}
-		c.end()
+		c.release()
 	}
 }
 
-func TestMessagesCountWithTheirDecodedSize(t *testing.T) {
+func TestMessagesAreChargedTheirDecodedSize(t *testing.T) {
 	plain, _ := proto.Marshal(&taskraftv1.TaskSpec{OnSuccess: slices.Repeat([]*taskraftv1.TaskSpec{{}}, 20_000)})
 	decoded := 20_000 * int64(reflect.TypeFor[taskraftv1.TaskSpec]().Size())
-	for _, encoded := range [][]byte{plain, gzipOf(plain)} {
+	for _, encoded := range [][]byte{plain, gzipBytes(plain)} {
 		for _, stream := range []bool{false, true} {
-			var in incoming
-			in.bytes.Store(maxIncoming - 2*decoded)
-			first, second := &incomingCall{in: &in, stream: stream}, &incomingCall{in: &in, stream: stream}
+			var in requestLimiter
+			in.usedBytes.Store(maxInflightBytes - 2*decoded)
+			first, second := &callReservation{limiter: &in, isStream: stream}, &callReservation{limiter: &in, isStream: stream}
 			for i, step := range []struct {
-				call    *incomingCall
+				call    *callReservation
 				message []byte
 				want    codes.Code
 			}{{first, encoded, codes.OK}, {second, encoded, codes.ResourceExhausted}, {first, nil, codes.OK}, {second, encoded, codes.OK}} {

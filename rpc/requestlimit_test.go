@@ -14,21 +14,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestMessagesOfManyParts: what is small on the wire and large in memory is not decoded.
-func TestMessagesOfManyParts(t *testing.T) {
+// TestMessagesWithTooManyPartsAreRejected: what is small on the wire and large in memory is not decoded.
+func TestMessagesWithTooManyPartsAreRejected(t *testing.T) {
 	m := startMaster(t)
 	specs := slices.Repeat([]*spec{{}}, 1_000_000) // of two bytes each
 	_, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: specs})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "message")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "message")
 	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{OnSuccess: specs}}, grpc.UseCompressor(gzip.Name))
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "message")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "message")
 	s, err := m.SubmitBatch(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = s.Send(&taskraftv1.SubmitBatchRequest{Tasks: specs}) // its error is that of the end
 	_, err = s.CloseAndRecv()
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "message")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "message")
 }
 
 // TestCompressedRequests: they are answered like others, within the same limits.

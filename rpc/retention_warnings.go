@@ -25,14 +25,14 @@ func queueRetentionWarnings(m *fsm.Machine, set *fsmpb.SetQueue) (warnings []str
 }
 
 func describeShortening(s fsm.Shortening) string {
-	subject := listOfStates(s.States) + " tasks"
+	subject := joinStates(s.States) + " tasks"
 	if s.OnlyExisting {
 		subject += " that were submitted before this change"
 	}
 	if s.OnlyValues {
 		subject = "the payloads, results and steps of " + subject
 	}
-	before, after := retentionPeriod(s.Before.Longest()), retentionPeriod(s.After.Longest())
+	before, after := formatRetention(s.Before.Longest()), formatRetention(s.After.Longest())
 	switch shorter := s.After.Longest() < s.Before.Longest(); {
 	case shorter && s.LowerLimits:
 		return fmt.Sprintf("keeps %s for at most %s instead of %s, and loses those beyond its limit on their number or size at once", subject, after, before)
@@ -42,11 +42,11 @@ func describeShortening(s fsm.Shortening) string {
 		return fmt.Sprintf("can lose %s sooner, because a limit on their number or size is lower, or now counts large values", subject)
 	}
 	return fmt.Sprintf("no longer archives %s, so a limit on their number or size can remove them before %s have passed",
-		subject, retentionPeriod(s.After.Memory))
+		subject, formatRetention(s.After.Memory))
 }
 
-// listOfStates returns a list such as "SUCCEEDED, CANCELLED and DEAD".
-func listOfStates(states []fsm.State) string {
+// joinStates returns a list such as "SUCCEEDED, CANCELLED and DEAD".
+func joinStates(states []fsm.State) string {
 	var names []string
 	for _, state := range states {
 		names = append(names, state.String())
@@ -58,8 +58,8 @@ func listOfStates(states []fsm.State) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// retentionPeriod formats nanoseconds as the settings are written: 30d, 24h or 90s.
-func retentionPeriod(ns int64) string {
+// formatRetention formats nanoseconds as the settings are written: 30d, 24h or 90s.
+func formatRetention(ns int64) string {
 	const day = 24 * fsm.Hour
 	if ns > day && ns%day == 0 {
 		return fmt.Sprintf("%dd", ns/day)
@@ -74,7 +74,7 @@ func archiveWarnings(m *fsm.Machine, set *fsmpb.SetArchive) []string {
 	case after == 0 && before > 0:
 		return []string{"the archive is turned off, and all tasks in it are deleted"}
 	case after < before:
-		return []string{fmt.Sprintf("the archive keeps tasks for %s instead of %s, and older ones are deleted", retentionPeriod(after), retentionPeriod(before))}
+		return []string{fmt.Sprintf("the archive keeps tasks for %s instead of %s, and older ones are deleted", formatRetention(after), formatRetention(before))}
 	}
 	return nil
 }

@@ -15,22 +15,22 @@ import (
 )
 
 const (
-	defaultNext        = 5 // fire times shown
-	maxNext            = 100
+	defaultNextTimes   = 5 // fire times shown
+	maxNextTimes       = 100
 	defaultMaxMisfires = 10
 )
 
 // CreateSchedule makes a schedule, or replaces one when asked to.
 func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateScheduleRequest) (*taskraftv1.CreateScheduleResponse, error) {
 	var v violations
-	set := s.scheduleSpec(&v, req.GetSpec())
+	set := s.parseScheduleSpec(&v, req.GetSpec())
 	set.Schedule, set.Replace, set.Paused = req.GetName(), req.GetReplace(), req.GetPaused()
-	cmd := command(ctx, &v, req.GetCall())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
-	if name := req.GetName(); scheduleName.matches(name) && !queueName.matches(name) && s.belowLevel(&v, feature.ScheduleNames) {
+	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.belowLevel(&v, feature.ScheduleNames) {
 		v.add("name", "%s", earlyText(feature.ScheduleNames, "a name with upper case or more than 64 characters"))
 	}
-	s.finishSpecs(set.GetTask())
+	s.finalizeSpecs(set.GetTask())
 	s.warnOfTakeover(ctx, &v, set)
 	res, sched, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
@@ -49,12 +49,12 @@ func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.S
 	}
 	s.readForWarnings(ctx, func(m *fsm.Machine) {
 		old := m.Schedule(set.Schedule)
-		if old == nil || (scheduledQueue(old) == set.Task.Queue && old.Task.GetKind() == set.Task.Kind) {
+		if old == nil || (scheduleQueue(old) == set.Task.Queue && old.Task.GetKind() == set.Task.Kind) {
 			return
 		}
 		was := "another task"
-		if seenBy(ctx, rights.Watch).queue(scheduledQueue(old)) {
-			was = describeTask(old.Task.GetKind(), scheduledQueue(old))
+		if newRowFilter(ctx, rights.Watch).allowsQueue(scheduleQueue(old)) {
+			was = describeTask(old.Task.GetKind(), scheduleQueue(old))
 		}
 		v.warn(fmt.Sprintf("schedule %s has submitted %s, and now submits %s instead: if both are needed, give one schedule another name",
 			set.Schedule, was, describeTask(set.Task.Kind, set.Task.Queue)))
@@ -64,14 +64,14 @@ func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.S
 // GetSchedule returns one schedule with its next fire times.
 func (s *Server) GetSchedule(ctx context.Context, req *taskraftv1.GetScheduleRequest) (*taskraftv1.GetScheduleResponse, error) {
 	var v violations
-	v.schedule("name", req.GetName())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
+	v.checkScheduleName("name", req.GetName())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	n := int(req.GetNext())
-	if n < 0 || n > maxNext {
-		v.add("next", "got %d, want 0 to %d", n, maxNext)
+	if n < 0 || n > maxNextTimes {
+		v.add("next", "got %d, want 0 to %d", n, maxNextTimes)
 	}
 	if n == 0 {
-		n = defaultNext
+		n = defaultNextTimes
 	}
 	if err := v.err(); err != nil {
 		return nil, err
@@ -84,12 +84,12 @@ func (s *Server) GetSchedule(ctx context.Context, req *taskraftv1.GetScheduleReq
 		active, total = m.ActiveRuns(req.GetName(), fsm.KeepRuns)
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if found == nil {
-		return nil, refusal(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
+		return nil, outcomeError(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
 	}
-	out := s.ownedSchedule(found, n)
+	out := s.toAPIScheduleWithOwner(found, n)
 	addRuns(out, found.History, active, total)
 	return &taskraftv1.GetScheduleResponse{Schedule: out, Position: s.position(pos)}, nil
 }
@@ -97,17 +97,17 @@ func (s *Server) GetSchedule(ctx context.Context, req *taskraftv1.GetScheduleReq
 // ListSchedules returns one page of schedules by name.
 func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedulesRequest) (*taskraftv1.ListSchedulesResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Stale)
-	size := v.pageSize(req.GetPageSize())
-	after := v.namePage(req.GetPageToken())
+	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
+	size := v.parsePageSize(req.GetPageSize())
+	after := v.parseNamePageToken(req.GetPageToken())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	var page []*fsm.Schedule
-	out, mine := &taskraftv1.ListSchedulesResponse{}, seenBy(ctx, rights.Watch)
+	out, visible := &taskraftv1.ListSchedulesResponse{}, newRowFilter(ctx, rights.Watch)
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for c := range m.SchedulesAfter(after) {
-			if !mine.queue(scheduledQueue(c)) && !mine.caller.IsCreator(c.Maker) {
+			if !visible.allowsQueue(scheduleQueue(c)) && !visible.caller.IsCreator(c.Maker) {
 				continue
 			}
 			if len(page) == size {
@@ -118,12 +118,12 @@ func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedule
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	var bytes pageSize
+	var budget pageBudget
 	for i, c := range page {
-		row := s.ownedSchedule(c, 1)
-		if !bytes.add(row) { // their payloads are large: the rest is for the next page
+		row := s.toAPIScheduleWithOwner(c, 1)
+		if !budget.add(row) { // their payloads are large: the rest is for the next page
 			out.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(page[i-1].Name))
 			break
 		}
@@ -153,7 +153,7 @@ func (s *Server) ResumeSchedule(ctx context.Context, req *taskraftv1.ResumeSched
 
 func (s *Server) setPaused(ctx context.Context, name string, call *taskraftv1.Call, paused bool) (*taskraftv1.Schedule, *taskraftv1.Position, error) {
 	var v violations
-	cmd := command(ctx, &v, call)
+	cmd := newCommand(ctx, &v, call)
 	cmd.Kind = &fsmpb.Command_PauseSchedule{PauseSchedule: &fsmpb.PauseSchedule{Schedule: name, Paused: paused}}
 	_, c, pos, err := s.changeSchedule(ctx, v, cmd, name)
 	return c, pos, err
@@ -162,14 +162,14 @@ func (s *Server) setPaused(ctx context.Context, name string, call *taskraftv1.Ca
 // TriggerSchedule submits a schedule's task now.
 func (s *Server) TriggerSchedule(ctx context.Context, req *taskraftv1.TriggerScheduleRequest) (*taskraftv1.TriggerScheduleResponse, error) {
 	var v violations
-	cmd := command(ctx, &v, req.GetCall())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	trigger := &fsmpb.TriggerSchedule{Schedule: req.GetName()}
 	cmd.Kind = &fsmpb.Command_TriggerSchedule{TriggerSchedule: trigger}
 	if req.GetFireTime() != nil {
-		if !s.atLevel(ctx, feature.ScheduleRuns) {
-			return nil, tooEarly(feature.ScheduleRuns, "a manual run with a fire time")
+		if !s.hasFeatureLevel(ctx, feature.ScheduleRuns) {
+			return nil, featureLevelError(feature.ScheduleRuns, "a manual run with a fire time")
 		}
-		trigger.FireTimes = []int64{v.fireTime("fire_time", req.GetFireTime()).UnixNano()}
+		trigger.FireTimes = []int64{v.parseFireTime("fire_time", req.GetFireTime()).UnixNano()}
 	}
 	res, _, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
@@ -181,7 +181,7 @@ func (s *Server) TriggerSchedule(ctx context.Context, req *taskraftv1.TriggerSch
 // DeleteSchedule forgets a schedule.
 func (s *Server) DeleteSchedule(ctx context.Context, req *taskraftv1.DeleteScheduleRequest) (*taskraftv1.DeleteScheduleResponse, error) {
 	var v violations
-	cmd := command(ctx, &v, req.GetCall())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_DeleteSchedule{DeleteSchedule: &fsmpb.DeleteSchedule{Schedule: req.GetName()}}
 	_, _, pos, err := s.changeSchedule(ctx, v, cmd, req.GetName())
 	if err != nil {
@@ -193,31 +193,31 @@ func (s *Server) DeleteSchedule(ctx context.Context, req *taskraftv1.DeleteSched
 // changeSchedule checks the name, proposes the change and returns the schedule
 // after it, nil when it is gone.
 func (s *Server) changeSchedule(ctx context.Context, v violations, cmd *fsmpb.Command, name string) (res fsm.Result, c *taskraftv1.Schedule, at *taskraftv1.Position, err error) {
-	v.schedule("name", name)
+	v.checkScheduleName("name", name)
 	if err := v.err(); err != nil {
 		return res, nil, nil, err
 	}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return res, nil, nil, s.statusOf(err)
+		return res, nil, nil, s.toStatus(err)
 	}
 	if res.Outcome != fsm.Accepted && res.Outcome != fsm.Existing && res.Outcome != fsm.Duplicate {
 		meta := map[string]string{"schedule": name}
 		if len(res.IDs) == 1 && res.IDs[0] != 0 {
 			meta["id"] = strconv.FormatUint(res.IDs[0], 10)
 		}
-		return res, nil, nil, refusal(res.Outcome, meta)
+		return res, nil, nil, outcomeError(res.Outcome, meta)
 	}
 	var after *fsm.Schedule
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { after = m.Schedule(name) }); err != nil {
-		return res, nil, nil, s.statusOf(err)
+		return res, nil, nil, s.toStatus(err)
 	}
-	return res, s.ownedSchedule(after, defaultNext), s.position(pos), nil
+	return res, s.toAPIScheduleWithOwner(after, defaultNextTimes), s.position(pos), nil
 }
 
-// ownedSchedule is schedule with the name of the token that owns it.
-func (s *Server) ownedSchedule(c *fsm.Schedule, next int) *taskraftv1.Schedule {
-	out := schedule(c, next)
+// toAPIScheduleWithOwner is schedule with the name of the token that owns it.
+func (s *Server) toAPIScheduleWithOwner(c *fsm.Schedule, next int) *taskraftv1.Schedule {
+	out := toAPISchedule(c, next)
 	if c == nil || c.Maker == 0 {
 		return out
 	}

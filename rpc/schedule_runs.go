@@ -15,15 +15,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// clockSlack is how far a client's "now" may be ahead of the leader's.
-const clockSlack = time.Minute
+// maxClientClockSkew is how far a client's "now" may be ahead of the leader's.
+const maxClientClockSkew = time.Minute
 
 // BackfillSchedule submits a schedule's task for each of its fire times in a past range.
 func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillScheduleRequest) (*taskraftv1.BackfillScheduleResponse, error) {
 	var v violations
-	v.schedule("name", req.GetName())
-	cmd := command(ctx, &v, req.GetCall())
-	start, end := v.pastRange(req.GetStartTime(), req.GetEndTime())
+	v.checkScheduleName("name", req.GetName())
+	cmd := newCommand(ctx, &v, req.GetCall())
+	start, end := v.parseBackfillRange(req.GetStartTime(), req.GetEndTime())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -31,11 +31,11 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { found = m.Schedule(req.GetName()) })
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case found == nil:
-		return nil, refusal(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
-	case !s.atLevel(ctx, feature.ScheduleRuns):
-		return nil, tooEarly(feature.ScheduleRuns, "a backfill")
+		return nil, outcomeError(fsm.NoSchedule, map[string]string{"schedule": req.GetName()})
+	case !s.hasFeatureLevel(ctx, feature.ScheduleRuns):
+		return nil, featureLevelError(feature.ScheduleRuns, "a backfill")
 	}
 	times, err := backfillTimes(found, start, end)
 	if err != nil {
@@ -43,13 +43,13 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 	}
 	out := &taskraftv1.BackfillScheduleResponse{Position: s.position(pos)}
 	for _, at := range times {
-		out.FireTimes = append(out.FireTimes, timestamp(at))
+		out.FireTimes = append(out.FireTimes, toTimestamp(at))
 	}
 	if len(times) == 0 {
 		return out, nil
 	}
 	if req.GetDryRun() {
-		if err := s.checkRoomForRuns(ctx, found, len(times)); err != nil {
+		if err := s.checkCapacityForRuns(ctx, found, len(times)); err != nil {
 			return nil, err
 		}
 		return out, nil
@@ -63,20 +63,20 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 	return out, nil
 }
 
-// checkRoomForRuns gives a dry run the error that a full queue would give the backfill.
-func (s *Server) checkRoomForRuns(ctx context.Context, c *fsm.Schedule, n int) error {
+// checkCapacityForRuns gives a dry run the error that a full queue would give the backfill.
+func (s *Server) checkCapacityForRuns(ctx context.Context, c *fsm.Schedule, n int) error {
 	var fits bool
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { fits = m.HasRoomForRuns(c, n) }); err != nil {
-		return s.statusOf(err)
+		return s.toStatus(err)
 	}
 	if !fits {
-		return refusal(fsm.QueueFull, map[string]string{"schedule": c.Name})
+		return outcomeError(fsm.QueueFull, map[string]string{"schedule": c.Name})
 	}
 	return nil
 }
 
-// fireTime checks a time that a caller gives to a schedule's task.
-func (v *violations) fireTime(field string, in *timestamppb.Timestamp) time.Time {
+// parseFireTime checks a time that a caller gives to a schedule's task.
+func (v *violations) parseFireTime(field string, in *timestamppb.Timestamp) time.Time {
 	at := in.AsTime()
 	switch {
 	case in == nil:
@@ -87,14 +87,14 @@ func (v *violations) fireTime(field string, in *timestamppb.Timestamp) time.Time
 	return at
 }
 
-// pastRange checks the range of a backfill. The schedule itself fires for the times to come.
-func (v *violations) pastRange(from, to *timestamppb.Timestamp) (start, end time.Time) {
-	start, end = v.fireTime("start_time", from), v.fireTime("end_time", to)
+// parseBackfillRange checks the range of a backfill. The schedule itself fires for the times to come.
+func (v *violations) parseBackfillRange(from, to *timestamppb.Timestamp) (start, end time.Time) {
+	start, end = v.parseFireTime("start_time", from), v.parseFireTime("end_time", to)
 	switch {
 	case from == nil || to == nil:
 	case !end.After(start):
 		v.add("end_time", "got %s, want a time after start_time, %s", end.Format(time.RFC3339), start.Format(time.RFC3339))
-	case time.Until(end) > clockSlack:
+	case time.Until(end) > maxClientClockSkew:
 		v.add("end_time", "got %s, want a time that has passed", end.Format(time.RFC3339))
 	}
 	return start, end
@@ -104,17 +104,17 @@ func (v *violations) pastRange(from, to *timestamppb.Timestamp) (start, end time
 func backfillTimes(c *fsm.Schedule, start, end time.Time) ([]int64, error) {
 	rule, err := cron.Parse(c.Cron, c.TimeZone)
 	if err != nil {
-		return nil, violated("name", "its cron expression cannot be evaluated: "+err.Error())
+		return nil, invalidFieldError("name", "its cron expression cannot be evaluated: "+err.Error())
 	}
 	var times []int64
 	for at, ok := rule.Next(start.Add(-1)); ok && at.Before(end); at, ok = rule.Next(at) {
 		if len(times) == fsm.MaxBackfill {
-			return nil, violated("end_time", "the range has more than 1,000 fire times: split it at "+at.Format(time.RFC3339))
+			return nil, invalidFieldError("end_time", "the range has more than 1,000 fire times: split it at "+at.Format(time.RFC3339))
 		}
 		times = append(times, at.UnixNano())
 	}
 	if len(times) > 1 && c.Task.GetUniqueKey() != "" {
-		return nil, violated("name", "the schedule's task has a unique key, so only one run can exist at a time: use the overlap policy instead of the key")
+		return nil, invalidFieldError("name", "the schedule's task has a unique key, so only one run can exist at a time: use the overlap policy instead of the key")
 	}
 	return times, nil
 }
@@ -122,17 +122,17 @@ func backfillTimes(c *fsm.Schedule, start, end time.Time) ([]int64, error) {
 // addRuns adds the history and the unfinished tasks to a schedule.
 func addRuns(out *taskraftv1.Schedule, history []fsm.Run, active []*fsm.Task, total int) {
 	for _, run := range slices.Backward(history) {
-		out.History = append(out.History, scheduleRun(run))
+		out.History = append(out.History, toAPIScheduleRun(run))
 	}
 	for _, t := range active {
-		out.ActiveRuns = append(out.ActiveRuns, scheduleRun(fsm.Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State}))
+		out.ActiveRuns = append(out.ActiveRuns, toAPIScheduleRun(fsm.Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State}))
 	}
 	out.ActiveCount = uint64(total)
 }
 
-func scheduleRun(r fsm.Run) *taskraftv1.ScheduleRun {
+func toAPIScheduleRun(r fsm.Run) *taskraftv1.ScheduleRun {
 	out := &taskraftv1.ScheduleRun{
-		FireTime: timestamp(r.FireTime), Task: r.Task, State: taskraftv1.TaskState(r.State), FinishTime: timestamp(r.At),
+		FireTime: toTimestamp(r.FireTime), Task: r.Task, State: taskraftv1.TaskState(r.State), FinishTime: toTimestamp(r.At),
 		Error: r.Error, SkippedCount: r.Count,
 	}
 	switch r.Skipped {

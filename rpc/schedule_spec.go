@@ -17,25 +17,25 @@ import (
 
 // The policies of the API by the table's numbers, and back.
 var (
-	misfires = map[taskraftv1.MisfirePolicy]fsm.Misfire{
+	misfireFromAPI = map[taskraftv1.MisfirePolicy]fsm.Misfire{
 		taskraftv1.MisfirePolicy_MISFIRE_POLICY_UNSPECIFIED: fsm.MisfireLast,
 		taskraftv1.MisfirePolicy_MISFIRE_LAST:               fsm.MisfireLast,
 		taskraftv1.MisfirePolicy_MISFIRE_SKIP:               fsm.MisfireSkip,
 		taskraftv1.MisfirePolicy_MISFIRE_ALL:                fsm.MisfireAll,
 	}
-	overlaps = map[taskraftv1.OverlapPolicy]fsm.Overlap{
+	overlapFromAPI = map[taskraftv1.OverlapPolicy]fsm.Overlap{
 		taskraftv1.OverlapPolicy_OVERLAP_POLICY_UNSPECIFIED: fsm.OverlapAllow,
 		taskraftv1.OverlapPolicy_OVERLAP_ALLOW:              fsm.OverlapAllow,
 		taskraftv1.OverlapPolicy_OVERLAP_SKIP:               fsm.OverlapSkip,
 		taskraftv1.OverlapPolicy_OVERLAP_CANCEL_OLD:         fsm.OverlapCancelOld,
 		taskraftv1.OverlapPolicy_OVERLAP_QUEUE:              fsm.OverlapQueue,
 	}
-	misfirePolicies = [...]taskraftv1.MisfirePolicy{
+	misfireToAPI = [...]taskraftv1.MisfirePolicy{
 		fsm.MisfireLast: taskraftv1.MisfirePolicy_MISFIRE_LAST,
 		fsm.MisfireSkip: taskraftv1.MisfirePolicy_MISFIRE_SKIP,
 		fsm.MisfireAll:  taskraftv1.MisfirePolicy_MISFIRE_ALL,
 	}
-	overlapPolicies = [...]taskraftv1.OverlapPolicy{
+	overlapToAPI = [...]taskraftv1.OverlapPolicy{
 		fsm.OverlapAllow:     taskraftv1.OverlapPolicy_OVERLAP_ALLOW,
 		fsm.OverlapSkip:      taskraftv1.OverlapPolicy_OVERLAP_SKIP,
 		fsm.OverlapCancelOld: taskraftv1.OverlapPolicy_OVERLAP_CANCEL_OLD,
@@ -47,28 +47,28 @@ const (
 	maxJitter = 24 * time.Hour
 )
 
-// scheduleSpec checks a schedule and turns it into the log's command.
-func (s *Server) scheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb.SetSchedule {
+// parseScheduleSpec checks a schedule and turns it into the log's command.
+func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb.SetSchedule {
 	if in == nil {
 		v.add("spec", "missing")
 		return &fsmpb.SetSchedule{}
 	}
-	misfire, known := misfires[in.GetMisfire()]
+	misfire, known := misfireFromAPI[in.GetMisfire()]
 	if !known {
 		v.add("spec.misfire", "unknown value %d", in.GetMisfire())
 	}
-	overlap, known := overlaps[in.GetOverlap()]
+	overlap, known := overlapFromAPI[in.GetOverlap()]
 	if !known {
 		v.add("spec.overlap", "unknown value %d", in.GetOverlap())
 	}
 	out := &fsmpb.SetSchedule{
 		Cron: in.GetCron(), TimeZone: in.GetTimeZone(), Misfire: uint32(misfire), Overlap: uint32(overlap),
-		MaxMisfires: v.maxMisfires(in.GetMaxMisfires(), misfire),
+		MaxMisfires: v.parseMaxMisfires(in.GetMaxMisfires(), misfire),
 	}
 	if in.GetTask() == nil {
 		v.add("spec.task", "missing")
-	} else if s.withoutBlobs(v, "spec.task.", "a schedule", in.GetTask()) {
-		out.Task = s.spec(v, "spec.task.", in.GetTask())
+	} else if s.checkNoBlobs(v, "spec.task.", "a schedule", in.GetTask()) {
+		out.Task = s.parseSpec(v, "spec.task.", in.GetTask())
 	}
 	if _, err := cron.NormalizeZone(out.TimeZone); err != nil {
 		v.add("spec.time_zone", "%v", err)
@@ -84,11 +84,11 @@ func (s *Server) scheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb
 	if out.Task.GetRequestId() != "" {
 		v.add("spec.task.request_id", "not allowed: the schedule and fire time already identify each task")
 	}
-	v.replacesNothing("spec.task.on_existing", in.GetTask(), "not allowed: a schedule's task cannot replace another task")
+	v.forbidReplace("spec.task.on_existing", in.GetTask(), "not allowed: a schedule's task cannot replace another task")
 	if t := out.Task; len(t.GetAfter())+len(t.GetAfterItems()) > 0 {
 		v.add("spec.task.after", "a schedule's task cannot have dependencies")
 	}
-	out.Jitter = v.jitter(in.GetJitter(), out.Task)
+	out.Jitter = v.parseJitter(in.GetJitter(), out.Task)
 	for _, use := range []struct {
 		field, what string
 		used        bool
@@ -105,8 +105,8 @@ func (s *Server) scheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb
 	return out
 }
 
-// jitter checks a schedule's jitter, which must leave its task time to start.
-func (v *violations) jitter(in *durationpb.Duration, task *fsmpb.TaskSpec) int64 {
+// parseJitter checks a schedule's jitter, which must leave its task time to start.
+func (v *violations) parseJitter(in *durationpb.Duration, task *fsmpb.TaskSpec) int64 {
 	if in == nil {
 		return 0
 	}
@@ -126,7 +126,7 @@ func (v *violations) jitter(in *durationpb.Duration, task *fsmpb.TaskSpec) int64
 	return int64(d)
 }
 
-func (v *violations) maxMisfires(n int32, policy fsm.Misfire) uint32 {
+func (v *violations) parseMaxMisfires(n int32, policy fsm.Misfire) uint32 {
 	switch {
 	case policy != fsm.MisfireAll && n != 0:
 		v.add("spec.max_misfires", "got %d without MISFIRE_ALL", n)
@@ -138,10 +138,10 @@ func (v *violations) maxMisfires(n int32, policy fsm.Misfire) uint32 {
 	return uint32(max(n, 0))
 }
 
-// namePage reads a page token that is the last name seen.
-func (v *violations) namePage(token string) string {
+// parseNamePageToken reads a page token that is the last name seen.
+func (v *violations) parseNamePageToken(token string) string {
 	after, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || (len(after) > 0 && !queueName.matches(string(after))) {
+	if err != nil || (len(after) > 0 && !queueNameRule.matches(string(after))) {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
 	return string(after)
@@ -153,7 +153,7 @@ func scheduleWarning(set *fsmpb.SetSchedule) string {
 	if err != nil {
 		return ""
 	}
-	next := rule.Upcoming(time.Now(), defaultNext)
+	next := rule.Upcoming(time.Now(), defaultNextTimes)
 	if len(next) == 0 {
 		return fmt.Sprintf("%s never fires in the next %d years", rule, cron.HorizonYears)
 	}
@@ -171,27 +171,27 @@ func scheduleWarning(set *fsmpb.SetSchedule) string {
 	return ""
 }
 
-// schedule converts a record, with its next n fire times.
-func schedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
+// toAPISchedule converts a record, with its next n fire times.
+func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 	if c == nil {
 		return nil
 	}
 	out := &taskraftv1.Schedule{
-		Name: c.Name, Paused: c.Paused, Version: c.Version, NextTimes: nextTimes(c, n),
+		Name: c.Name, Paused: c.Paused, Version: c.Version, NextTimes: nextFireTimes(c, n),
 		Spec: &taskraftv1.ScheduleSpec{
-			Cron: c.Cron, TimeZone: c.TimeZone, Task: givenSpec(c.Task),
-			Misfire: misfirePolicies[c.Misfire], MaxMisfires: int32(c.MaxMisfires), Overlap: overlapPolicies[c.Overlap],
+			Cron: c.Cron, TimeZone: c.TimeZone, Task: toAPISpec(c.Task),
+			Misfire: misfireToAPI[c.Misfire], MaxMisfires: int32(c.MaxMisfires), Overlap: overlapToAPI[c.Overlap],
 		},
-		LastTime: timestamp(c.LastFire), LastTask: c.LastTask,
-		CreateTime: timestamp(c.CreatedAt), UpdateTime: timestamp(c.UpdatedAt),
+		LastTime: toTimestamp(c.LastFire), LastTask: c.LastTask,
+		CreateTime: toTimestamp(c.CreatedAt), UpdateTime: toTimestamp(c.UpdatedAt),
 		FiredTotal: c.FiredTotal, MisfiresTotal: c.MisfiresTotal, OverlapsTotal: c.OverlapsTotal, RefusedTotal: c.RefusedTotal,
 	}
-	out.Spec.Task.OnSuccess, out.Spec.Task.OnDead = followUpSpecs(c.Task.GetOnSuccess(), true), followUpSpecs(c.Task.GetOnDead(), true)
+	out.Spec.Task.OnSuccess, out.Spec.Task.OnDead = toAPIFollowUps(c.Task.GetOnSuccess(), true), toAPIFollowUps(c.Task.GetOnDead(), true)
 	if c.Jitter != 0 {
 		out.Spec.Jitter = duration(c.Jitter)
 	}
 	if c.LastRun.Task != 0 {
-		out.LastRun = scheduleRun(c.LastRun)
+		out.LastRun = toAPIScheduleRun(c.LastRun)
 	}
 	if c.LastRefusal != fsm.OutcomeNone {
 		out.LastRefusal = c.LastRefusal.String()
@@ -199,9 +199,9 @@ func schedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 	return out
 }
 
-// nextTimes are the next n nominal times: first the table's, then those that
+// nextFireTimes are the next n nominal times: first the table's, then those that
 // follow by the rule.
-func nextTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
+func nextFireTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
 	if c.Paused || c.Planned && c.NextFire == 0 {
 		return nil
 	}
@@ -212,7 +212,7 @@ func nextTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
 	var out []*timestamppb.Timestamp
 	from := c.PlanFrom
 	if c.Planned {
-		out, from = append(out, timestamp(c.NextFire)), c.NextFire
+		out, from = append(out, toTimestamp(c.NextFire)), c.NextFire
 	}
 	for _, at := range rule.Upcoming(time.Unix(0, from), n-len(out)) {
 		out = append(out, timestamppb.New(at))

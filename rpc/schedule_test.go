@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func createRequest(name, cron string) *taskraftv1.CreateScheduleRequest {
+func newScheduleRequest(name, cron string) *taskraftv1.CreateScheduleRequest {
 	return &taskraftv1.CreateScheduleRequest{Name: name, Spec: &taskraftv1.ScheduleSpec{Cron: cron, Task: &spec{Queue: "q"}}}
 }
 
@@ -20,7 +20,7 @@ func TestBadSchedules(t *testing.T) {
 	m := startMaster(t)
 	c := taskraftv1.NewScheduleServiceClient(m.conn)
 	with := func(change func(*taskraftv1.ScheduleSpec)) *taskraftv1.CreateScheduleRequest {
-		r := createRequest("s", "@daily")
+		r := newScheduleRequest("s", "@daily")
 		change(r.Spec)
 		return r
 	}
@@ -28,12 +28,12 @@ func TestBadSchedules(t *testing.T) {
 		row, name, field string
 		req              *taskraftv1.CreateScheduleRequest
 	}{
-		{"E24", "six fields", "spec.cron", createRequest("s", "* * * * * *")},
-		{"E24", "minute 61", "spec.cron", createRequest("s", "61 * * * *")},
-		{"E24", "every nanosecond", "spec.cron", createRequest("s", "@every 1ns")},
-		{"E24", "reboot", "spec.cron", createRequest("s", "@reboot")},
+		{"E24", "six fields", "spec.cron", newScheduleRequest("s", "* * * * * *")},
+		{"E24", "minute 61", "spec.cron", newScheduleRequest("s", "61 * * * *")},
+		{"E24", "every nanosecond", "spec.cron", newScheduleRequest("s", "@every 1ns")},
+		{"E24", "reboot", "spec.cron", newScheduleRequest("s", "@reboot")},
 		{"A26", "zone", "spec.time_zone", with(func(s *taskraftv1.ScheduleSpec) { s.TimeZone = "Mars/Base" })},
-		{"", "name", "name", createRequest("../x", "@daily")},
+		{"", "name", "name", newScheduleRequest("../x", "@daily")},
 		{"", "no spec", "spec", &taskraftv1.CreateScheduleRequest{Name: "s"}},
 		{"", "no task", "spec.task", with(func(s *taskraftv1.ScheduleSpec) { s.Task = nil })},
 		{"", "bad task", "spec.task.queue", with(func(s *taskraftv1.ScheduleSpec) { s.Task.Queue = "Ä" })},
@@ -55,19 +55,19 @@ func TestBadSchedules(t *testing.T) {
 	} {
 		t.Run(tt.row+" "+tt.name, func(t *testing.T) {
 			_, err := c.CreateSchedule(t.Context(), tt.req)
-			refused(t, err, codes.InvalidArgument, reason.InvalidField, tt.field)
+			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, tt.field)
 		})
 	}
 	t.Run("E24 30 February", func(t *testing.T) {
-		resp, err := c.CreateSchedule(t.Context(), createRequest("never", "0 0 30 2 *"))
+		resp, err := c.CreateSchedule(t.Context(), newScheduleRequest("never", "0 0 30 2 *"))
 		if err != nil || resp.GetWarning() != "0 0 30 2 * never fires in the next 10 years" || len(resp.GetSchedule().GetNextTimes()) != 0 {
 			t.Errorf("got %v, %v", resp, err)
 		}
 	})
 	_, err := c.GetSchedule(t.Context(), &taskraftv1.GetScheduleRequest{Name: "s", Next: 101})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "next")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "next")
 	_, err = c.ListSchedules(t.Context(), &taskraftv1.ListSchedulesRequest{PageToken: "///"})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
 	for name, call := range map[string]func() error{
 		"get": func() error {
 			_, err := c.GetSchedule(t.Context(), &taskraftv1.GetScheduleRequest{Name: "s"})
@@ -86,15 +86,15 @@ func TestBadSchedules(t *testing.T) {
 			return err
 		},
 	} {
-		t.Run(name, func(t *testing.T) { refused(t, call(), codes.NotFound, reason.ScheduleNotFound, "") })
+		t.Run(name, func(t *testing.T) { wantStatus(t, call(), codes.NotFound, reason.ScheduleNotFound, "") })
 	}
 }
 
-func TestScheduleLife(t *testing.T) {
+func TestScheduleLifecycle(t *testing.T) {
 	m := startMaster(t)
 	c := taskraftv1.NewScheduleServiceClient(m.conn)
 	ctx := t.Context()
-	req := createRequest("s", "@every 1s")
+	req := newScheduleRequest("s", "@every 1s")
 	req.Spec.Overlap = taskraftv1.OverlapPolicy_OVERLAP_SKIP
 	req.Spec.Task.Kind, req.Spec.Task.Timeout = "poll", durationpb.New(time.Minute)
 	made, err := c.CreateSchedule(ctx, req)
@@ -105,10 +105,10 @@ func TestScheduleLife(t *testing.T) {
 	if err != nil || !again.GetExisting() || again.GetSchedule().GetVersion() != made.GetSchedule().GetVersion() {
 		t.Errorf("the same again: %v, %v", again, err)
 	}
-	_, err = c.CreateSchedule(ctx, createRequest("s", "@daily"))
-	refused(t, err, codes.AlreadyExists, reason.ScheduleExists, "")
+	_, err = c.CreateSchedule(ctx, newScheduleRequest("s", "@daily"))
+	wantStatus(t, err, codes.AlreadyExists, reason.ScheduleExists, "")
 
-	a := pull(t, m, "w1", 1, "q")
+	a := pullTask(t, m, "w1", 1, "q")
 	first := made.GetSchedule().GetNextTimes()[0].AsTime()
 	if a.GetSchedule() != "s" || a.GetFireTime().AsTime() != first {
 		t.Errorf("the assignment is of %s at %s, want s at %s", a.GetSchedule(), a.GetFireTime().AsTime(), first)
@@ -118,7 +118,7 @@ func TestScheduleLife(t *testing.T) {
 		t.Errorf("the task is %v, %v", got.GetTask(), err)
 	}
 	_, err = c.TriggerSchedule(ctx, &taskraftv1.TriggerScheduleRequest{Name: "s"})
-	refused(t, err, codes.FailedPrecondition, reason.ScheduleBusy, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.ScheduleBusy, "")
 
 	paused, err := c.PauseSchedule(ctx, &taskraftv1.PauseScheduleRequest{Name: "s"})
 	if err != nil || !paused.GetSchedule().GetPaused() || len(paused.GetSchedule().GetNextTimes()) != 0 {
@@ -129,20 +129,20 @@ func TestScheduleLife(t *testing.T) {
 	if err != nil || triggered.GetTask() <= a.GetTask() {
 		t.Errorf("trigger: %v, %v", triggered, err)
 	}
-	if b := pull(t, m, "w1", 2, "q"); b.GetTask() != triggered.GetTask() || b.GetFireTime() != nil {
+	if b := pullTask(t, m, "w1", 2, "q"); b.GetTask() != triggered.GetTask() || b.GetFireTime() != nil {
 		t.Errorf("after a trigger got %v", b)
 	}
 	resumed, err := c.ResumeSchedule(ctx, &taskraftv1.ResumeScheduleRequest{Name: "s"})
 	if err != nil || resumed.GetSchedule().GetPaused() || len(resumed.GetSchedule().GetNextTimes()) != 5 {
 		t.Errorf("resume: %v, %v", resumed, err)
 	}
-	replace := createRequest("s", "0 3 * * *")
+	replace := newScheduleRequest("s", "0 3 * * *")
 	replace.Replace, replace.Spec.TimeZone = true, "Europe/Berlin"
 	if now, err := c.CreateSchedule(ctx, replace); err != nil || now.GetSchedule().GetSpec().GetTimeZone() != "Europe/Berlin" ||
 		now.GetSchedule().GetNextTimes()[0].AsTime().Minute() != 0 {
 		t.Errorf("replace: %v, %v", now, err)
 	}
-	if _, err := c.CreateSchedule(ctx, createRequest("t", "@hourly")); err != nil {
+	if _, err := c.CreateSchedule(ctx, newScheduleRequest("t", "@hourly")); err != nil {
 		t.Fatal(err)
 	}
 	page, err := c.ListSchedules(ctx, &taskraftv1.ListSchedulesRequest{PageSize: 1})
@@ -157,16 +157,16 @@ func TestScheduleLife(t *testing.T) {
 		t.Error(err)
 	}
 	_, err = c.GetSchedule(ctx, &taskraftv1.GetScheduleRequest{Name: "s"})
-	refused(t, err, codes.NotFound, reason.ScheduleNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.ScheduleNotFound, "")
 }
 
 // A definition that is applied again leaves a pause alone.
-func TestPausedScheduleAgain(t *testing.T) {
+func TestRecreatingScheduleKeepsItPaused(t *testing.T) {
 	m := startMaster(t)
 	c := taskraftv1.NewScheduleServiceClient(m.conn)
 	create := func(cron string, replace bool) *taskraftv1.CreateScheduleResponse {
 		t.Helper()
-		req := createRequest("s", cron)
+		req := newScheduleRequest("s", cron)
 		req.Replace = replace
 		resp, err := c.CreateSchedule(t.Context(), req)
 		if err != nil {

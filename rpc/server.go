@@ -33,9 +33,9 @@ const LeaderService = "taskraft.Leader"
 
 // Limits of the transport.
 const (
-	maxMessage = 4 << 20  // bytes received in one message: a worker's may carry a large result and 1 MiB of others
-	maxAnswer  = 16 << 20 // bytes sent in one, as the SDKs accept; lists and polls stay below the 4 MiB of other clients
-	maxHeaders = 16 << 10
+	maxRecvBytes   = 4 << 20  // bytes received in one message: a worker's may carry a large result and 1 MiB of others
+	maxSendBytes   = 16 << 20 // bytes sent in one, as the SDKs accept; lists and polls stay below the 4 MiB of other clients
+	maxHeaderBytes = 16 << 10
 	// maxStreams is how many calls one connection has under way; others wait at the client.
 	// Each goroutine that waits for a task may be one.
 	maxStreams = 10_000
@@ -43,12 +43,12 @@ const (
 	// Flow control windows for incoming data, of a stream and of a connection. Fixed: to
 	// measure them, gRPC would answer every message by a ping, and an idle worker's
 	// heartbeat would wake this process three times instead of once.
-	streamWindow = 1 << 20
-	connWindow   = 4 << 20
+	streamWindowBytes = 1 << 20
+	connWindowBytes   = 4 << 20
 
-	// silentFor is how long a client may be silent before the server pings it. Our SDKs
+	// keepaliveInterval is how long a client may be silent before the server pings it. Our SDKs
 	// ping every 10 s, so it is meant for other clients; workers have their TTL.
-	silentFor = time.Minute
+	keepaliveInterval = time.Minute
 )
 
 // Config is what the edge needs besides its node.
@@ -88,70 +88,70 @@ type Server struct {
 	taskraftv1.UnimplementedTokenServiceServer
 	taskraftv1.UnimplementedBlobServiceServer
 
-	node        *cluster.Node
-	cfg         Config
-	limiter     *connLimiter
-	in          incoming
-	uploads     incoming // the memory of the uploads in progress
-	heldUploads heldUploads
-	tunnels     tunnels
-	stopping    context.Context // ends when Stop or Close begins
-	beginStop   context.CancelFunc
-	callers     *auth.Authenticator
-	sso         SSO // may be nil
-	grpc        *grpc.Server
-	local       *inproc.Conn
-	health      *health.Server
-	roster      *notify.Value[rosterAddresses] // changes with the addresses of the masters
-	stop        context.CancelFunc
-	wg          sync.WaitGroup
+	node           *cluster.Node
+	cfg            Config
+	connLimiter    *connLimiter
+	requests       requestLimiter
+	uploads        requestLimiter // the memory of the uploads in progress
+	blockedUploads blockedUploads
+	tunnels        tunnelState
+	stopping       context.Context // ends when Stop or Close begins
+	beginStop      context.CancelFunc
+	authenticator  *auth.Authenticator
+	sso            SSO // may be nil
+	grpc           *grpc.Server
+	local          *inproc.Conn
+	health         *health.Server
+	roster         *notify.Value[rosterAddresses] // changes with the addresses of the masters
+	stopBackground context.CancelFunc
+	wg             sync.WaitGroup
 }
 
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
-	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Negotiator, cfg.Owner), health: health.NewServer(), roster: notify.NewValue(rosterAddresses{})}
+	s := &Server{node: node, cfg: cfg, connLimiter: newConnLimiter(cfg.Negotiator, cfg.Owner), health: health.NewServer(), roster: notify.NewValue(rosterAddresses{})}
 	s.stopping, s.beginStop = context.WithCancel(context.Background())
 	if cfg.SSO != nil && cfg.Negotiator != nil {
 		s.sso = cfg.SSO(node)
 	}
-	s.callers = auth.New(auth.Config{
+	s.authenticator = auth.New(auth.Config{
 		Negotiator: cfg.Negotiator, Tokens: node.Tokens, Age: node.StateAge, Logger: cfg.Logger, Audit: cfg.Audit,
 		IsLeader: func() bool { l, _ := node.Leader(); return l.Self }, Replica: node, JWTs: s.sso,
 	})
 
 	options := []grpc.ServerOption{
-		grpc.Creds(s.limiter),
+		grpc.Creds(s.connLimiter),
 		grpc.ForceServerCodecV2(grpccodec.Proto{}),
 		//lint:ignore SA1019 Its successor applies to the whole process, which with tasktest is a user's.
-		grpc.RPCDecompressor(keepCompressed{}),
-		grpc.MaxRecvMsgSize(maxMessage),
-		grpc.MaxSendMsgSize(maxAnswer),
-		grpc.MaxHeaderListSize(maxHeaders),
+		grpc.RPCDecompressor(deferredDecompressor{}),
+		grpc.MaxRecvMsgSize(maxRecvBytes),
+		grpc.MaxSendMsgSize(maxSendBytes),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.StaticStreamWindowSize(streamWindow),
-		grpc.StaticConnWindowSize(connWindow),
+		grpc.StaticStreamWindowSize(streamWindowBytes),
+		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: silentFor, Timeout: 10 * time.Second}),
-		grpc.UnaryInterceptor(s.recoverUnary),
-		grpc.StreamInterceptor(s.recoverStream),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveInterval, Timeout: 10 * time.Second}),
+		grpc.UnaryInterceptor(s.interceptUnary),
+		grpc.StreamInterceptor(s.interceptStream),
 	}
 	if cfg.Negotiator != nil || cfg.Owner != nil {
-		options = append(options, grpc.InTapHandle(s.atHeaders))
+		options = append(options, grpc.InTapHandle(s.checkHeaders))
 	}
 	if cfg.Negotiator != nil {
-		options = append(options, grpc.ReadBufferSize(securedBuffer))
+		options = append(options, grpc.ReadBufferSize(tlsReadBufferBytes))
 	}
 	s.grpc = grpc.NewServer(options...)
-	judged := incomingRegistrar{s.grpc, &s.in}
-	s.register(judged)
-	s.local = inproc.New(s.recoverUnary, s.recoverStream)
+	limited := limitedRegistrar{s.grpc, &s.requests}
+	s.register(limited)
+	s.local = inproc.New(s.interceptUnary, s.interceptStream)
 	s.register(s.local)
-	healthpb.RegisterHealthServer(judged, s.health)
+	healthpb.RegisterHealthServer(limited, s.health)
 	reflection.Register(s.grpc)
-	complete(s.grpc.GetServiceInfo())
+	mustHavePolicies(s.grpc.GetServiceInfo())
 
 	ctx, cancel := context.WithCancel(context.Background())
-	s.stop = cancel
+	s.stopBackground = cancel
 	s.wg.Go(func() { s.reportHealth(ctx) })
 	s.wg.Go(func() { s.watchRoster(ctx) })
 	if s.sso != nil {
@@ -175,7 +175,7 @@ func (s *Server) register(r grpc.ServiceRegistrar) {
 }
 
 // Authenticator tells who calls this master, for code that serves the same API in another form.
-func (s *Server) Authenticator() *auth.Authenticator { return s.callers }
+func (s *Server) Authenticator() *auth.Authenticator { return s.authenticator }
 
 // Local is a connection to the server without a network in between, for code that
 // serves the same API in another form. Its calls end when the server closes.
@@ -183,7 +183,7 @@ func (s *Server) Local() *inproc.Conn { return s.local }
 
 // Serve answers on l until Stop or Close.
 func (s *Server) Serve(l net.Listener) error {
-	s.tunnels.own.Store(new(l.Addr().String()))
+	s.tunnels.listenAddr.Store(new(l.Addr().String()))
 	return s.grpc.Serve(l)
 }
 
@@ -191,7 +191,7 @@ func (s *Server) Serve(l net.Listener) error {
 // Stop the node first: it hands leadership over and informs open streams.
 func (s *Server) Stop(ctx context.Context) {
 	s.beginStop()
-	s.limiter.close()
+	s.connLimiter.close()
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
@@ -208,11 +208,11 @@ func (s *Server) Stop(ctx context.Context) {
 // Close closes the listener and every connection at once.
 func (s *Server) Close() {
 	s.beginStop()
-	s.limiter.close()
-	s.stop()
+	s.connLimiter.close()
+	s.stopBackground()
 	s.grpc.Stop()
 	s.local.Close()
-	s.callers.Close()
+	s.authenticator.Close()
 	s.wg.Wait()
 }
 
@@ -234,43 +234,43 @@ func (s *Server) reportHealth(ctx context.Context) {
 	}
 }
 
-func (s *Server) recoverUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
+func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			resp, err = nil, s.panicked(info.FullMethod, p)
+			resp, err = nil, s.panicError(info.FullMethod, p)
 		}
 	}()
 	releaseConnSlot(ctx)
-	if err := s.awaitRestore(info.FullMethod); err != nil {
+	if err := s.rejectUntilRestored(info.FullMethod); err != nil {
 		return nil, err
 	}
-	if resp, err = s.admitUnary(withCallDigest(ctx, req), req, info, next); err != nil {
+	if resp, err = s.authorizeUnary(withCallDigest(ctx, req), req, info, next); err != nil {
 		return nil, err
 	}
 	return resp, withholdBlobs(ctx, resp)
 }
 
-func (s *Server) recoverStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
+func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = s.panicked(info.FullMethod, p)
+			err = s.panicError(info.FullMethod, p)
 		}
 	}()
 	if err := deferredRejection(stream.Context()); err != nil {
 		return err
 	}
 	releaseConnSlot(stream.Context())
-	if err := s.awaitRestore(info.FullMethod); err != nil {
+	if err := s.rejectUntilRestored(info.FullMethod); err != nil {
 		return err
 	}
-	stream, end := s.in.judgeStream(stream)
+	stream, end := s.requests.wrapStream(stream)
 	defer end()
-	return s.admitStream(srv, withholdingStream{stream}, info, next)
+	return s.authorizeStream(srv, withholdingStream{stream}, info, next)
 }
 
-// panicked logs a handler's panic under an id and answers with the id only: no
+// panicError logs a handler's panic under an id and answers with the id only: no
 // stack trace ever reaches a caller, and the process goes on.
-func (s *Server) panicked(method string, p any) error {
+func (s *Server) panicError(method string, p any) error {
 	var b [6]byte
 	rand.Read(b[:])
 	id := hex.EncodeToString(b[:])

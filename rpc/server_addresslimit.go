@@ -16,12 +16,12 @@ type addrLimiter struct {
 }
 
 type addrSlots struct {
-	taken chan struct{}
-	users int // that have a slot or wait for one; guarded by addrLimiter.mu
+	taken    chan struct{}
+	refCount int // that have a slot or wait for one; guarded by addrLimiter.mu
 }
 
-// enter waits for a slot of the connection's address until closed is. The caller calls leave.
-func (l *addrLimiter) enter(conn net.Conn, closed <-chan struct{}) (leave func(), ok bool) {
+// acquire waits for a slot of the connection's address until closed is. The caller calls leave.
+func (l *addrLimiter) acquire(conn net.Conn, closed <-chan struct{}) (release func(), ok bool) {
 	ip, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	l.mu.Lock()
 	if l.addrs == nil {
@@ -32,12 +32,12 @@ func (l *addrLimiter) enter(conn net.Conn, closed <-chan struct{}) (leave func()
 		s = &addrSlots{taken: make(chan struct{}, maxNewPerAddr)}
 		l.addrs[ip] = s
 	}
-	s.users++
+	s.refCount++
 	l.mu.Unlock()
-	forget := func() {
+	unref := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if s.users--; s.users == 0 {
+		if s.refCount--; s.refCount == 0 {
 			delete(l.addrs, ip)
 		}
 	}
@@ -45,10 +45,10 @@ func (l *addrLimiter) enter(conn net.Conn, closed <-chan struct{}) (leave func()
 	case s.taken <- struct{}{}:
 		return func() {
 			<-s.taken
-			forget()
+			unref()
 		}, true
 	case <-closed:
-		forget()
+		unref()
 		return nil, false
 	}
 }

@@ -19,9 +19,9 @@ const (
 	headerFieldBytes = 128
 )
 
-// maxAnonymousMessage is the largest request of a method that needs no credential. A health check has
+// maxAnonymousMessageBytes is the largest request of a method that needs no credential. A health check has
 // only the name of a service.
-const maxAnonymousMessage = 4 << 10
+const maxAnonymousMessageBytes = 4 << 10
 
 // meteredConn is a connection whose client has shown no known certificate, so each call brings its
 // own credential or none. A proxy sends both kinds of call on one connection. Every anonymous call
@@ -45,10 +45,10 @@ type meteredConn struct {
 
 // anonymousCall is a stream without a valid credential.
 type anonymousCall struct {
-	claim     *preauth.Claim
-	abort     func()
-	limited   bool // to maxAnonymousMessage
-	dataBytes int  // only gRPC's reading goroutine uses it
+	claim       *preauth.Claim
+	abort       func()
+	sizeLimited bool // to maxAnonymousMessageBytes
+	dataBytes   int  // only gRPC's reading goroutine uses it
 }
 
 func newMeteredConn(conn *trust.Conn, budget *preauth.Budget) *meteredConn {
@@ -64,7 +64,7 @@ func newMeteredConn(conn *trust.Conn, budget *preauth.Budget) *meteredConn {
 // context. A call that is being rejected has no size limit, so that its client gets the reason.
 func (c *meteredConn) beginAnonymousCall(ctx context.Context, header metadata.MD, rejected bool) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
-	call := &anonymousCall{limited: !rejected, abort: func() {
+	call := &anonymousCall{sizeLimited: !rejected, abort: func() {
 		cancel()
 		if c.IsAnonymous() { // a client that reads nothing would keep a cancelled stream
 			c.Close()
@@ -136,7 +136,7 @@ func (c *meteredConn) chargeData(h frameHeader) {
 		return
 	}
 	call.dataBytes += h.payloadBytes
-	if call.limited && call.dataBytes > maxAnonymousMessage {
+	if call.sizeLimited && call.dataBytes > maxAnonymousMessageBytes {
 		call.abort()
 	}
 	call.claim.Grow(h.payloadBytes)

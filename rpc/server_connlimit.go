@@ -19,10 +19,10 @@ import (
 )
 
 // At most maxNewConns connections are new at a time. A connection is new until its
-// first call, but no longer than newConnTime, so that idle ones do not block others.
+// first call, but no longer than newConnTimeout, so that idle ones do not block others.
 const (
-	maxNewConns = 64
-	newConnTime = 50 * time.Millisecond
+	maxNewConns    = 64
+	newConnTimeout = 50 * time.Millisecond
 )
 
 // connLimiter accepts new connections only as fast as they are served. A master that
@@ -41,7 +41,7 @@ type connLimiter struct {
 	addrs                            addrLimiter      // with a gate
 	slots                            chan struct{}
 	closed                           chan struct{}
-	once                             sync.Once
+	closeOnce                        sync.Once
 }
 
 func newConnLimiter(gate *trust.Negotiator, owner *localuser.Owner) *connLimiter {
@@ -53,62 +53,62 @@ func newConnLimiter(gate *trust.Negotiator, owner *localuser.Owner) *connLimiter
 	}
 }
 
-// limitedConn is a connection's AuthInfo: it carries the connection's slot to the first call.
-type limitedConn struct {
+// connInfo is a connection's AuthInfo: it carries the connection's slot to the first call.
+type connInfo struct {
 	credentials.AuthInfo
-	release func() // frees the slot, once
-	refused error  // what every call is told: the connection was let in for that alone; nil: nothing
-	secure  bool   // it speaks TLS
-	who     trust.Identity
-	metered *meteredConn // nil: the handshake has authenticated the client, or nobody has to authenticate
+	release   func() // frees the slot, once
+	rejection error  // what every call is told: the connection was let in for that alone; nil: nothing
+	secure    bool   // it speaks TLS
+	identity  trust.Identity
+	metered   *meteredConn // nil: the handshake has authenticated the client, or nobody has to authenticate
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if l.gate != nil {
-		return l.secure(conn)
+		return l.gateHandshake(conn)
 	}
 	release, err := l.awaitSlot(conn)
 	if err != nil {
 		return nil, nil, err
 	}
-	own, err := l.owner.Owns(conn)
+	isOwner, err := l.owner.Owns(conn)
 	if err != nil {
 		release()
 		return nil, nil, err
 	}
-	var refused error
-	if !own {
-		refused = statusError(codes.Unauthenticated, reason.OtherUser, l.owner.RejectionText(), nil)
+	var rejection error
+	if !isOwner {
+		rejection = statusError(codes.Unauthenticated, reason.OtherUser, l.owner.RejectionText(), nil)
 	}
 	conn, info, err := l.TransportCredentials.ServerHandshake(conn)
-	return conn, limitedConn{AuthInfo: info, release: release, refused: refused}, err
+	return conn, connInfo{AuthInfo: info, release: release, rejection: rejection}, err
 }
 
 // awaitSlot waits until the connection may be new, and returns the function that frees its slot.
 func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
-	leave := func() {}
+	releaseAddr := func() {}
 	if l.gate != nil {
 		var ok bool
-		if leave, ok = l.addrs.enter(conn, l.closed); !ok {
+		if releaseAddr, ok = l.addrs.acquire(conn, l.closed); !ok {
 			return nil, grpc.ErrServerStopped
 		}
 	}
 	select {
 	case l.slots <- struct{}{}:
 	case <-l.closed:
-		leave()
+		releaseAddr()
 		return nil, grpc.ErrServerStopped
 	}
 	release = sync.OnceFunc(func() {
 		<-l.slots
-		leave()
+		releaseAddr()
 	})
-	if hungUp(conn) { // the client gave up while it waited
+	if isPeerClosed(conn) { // the client gave up while it waited
 		release()
 		return nil, io.EOF
 	}
-	time.AfterFunc(newConnTime, release)
+	time.AfterFunc(newConnTimeout, release)
 	return release, nil
 }
 
@@ -116,12 +116,12 @@ func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
 func (l *connLimiter) Clone() credentials.TransportCredentials { return l }
 
 // close refuses the connections that still wait.
-func (l *connLimiter) close() { l.once.Do(func() { close(l.closed) }) }
+func (l *connLimiter) close() { l.closeOnce.Do(func() { close(l.closed) }) }
 
 // releaseConnSlot frees the slot of a call's connection: it is no longer new.
 func releaseConnSlot(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok {
-		if c, ok := p.AuthInfo.(limitedConn); ok {
+		if c, ok := p.AuthInfo.(connInfo); ok {
 			c.release()
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// connect makes n connections at once and returns those that were accepted.
-func connect(l *connLimiter, n int) <-chan context.Context {
+// connectMany makes n connections at once and returns those that were accepted.
+func connectMany(l *connLimiter, n int) <-chan context.Context {
 	in := make(chan context.Context, n)
 	for range n {
 		go func() {
@@ -31,7 +31,7 @@ func connect(l *connLimiter, n int) <-chan context.Context {
 func TestConnLimiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newConnLimiter(nil, nil)
-		in := connect(l, 3*maxNewConns)
+		in := connectMany(l, 3*maxNewConns)
 		if len(in) != maxNewConns {
 			t.Fatalf("%d were accepted, want %d", len(in), maxNewConns)
 		}
@@ -42,19 +42,19 @@ func TestConnLimiter(t *testing.T) {
 		if len(in) != maxNewConns {
 			t.Fatalf("after the first call of one, %d others are accepted, want %d", len(in), maxNewConns)
 		}
-		time.Sleep(newConnTime)
+		time.Sleep(newConnTimeout)
 		synctest.Wait()
 		if got := len(in); got != 2*maxNewConns {
 			t.Fatalf("%d silent ones later, %d others are accepted, want %d", maxNewConns, got, 2*maxNewConns)
 		}
-		time.Sleep(2 * newConnTime)
+		time.Sleep(2 * newConnTimeout)
 	})
 }
 
 func TestConnLimiterClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newConnLimiter(nil, nil)
-		connect(l, maxNewConns)
+		connectMany(l, maxNewConns)
 		failed := make(chan error)
 		go func() {
 			near, _ := net.Pipe()
@@ -67,12 +67,12 @@ func TestConnLimiterClosed(t *testing.T) {
 		if err := <-failed; !errors.Is(err, grpc.ErrServerStopped) {
 			t.Errorf("a waiting connection gets %v", err)
 		}
-		time.Sleep(newConnTime)
+		time.Sleep(newConnTimeout)
 	})
 }
 
 // A connection that is closed while it waits takes no slot.
-func TestHungUp(t *testing.T) {
+func TestConnLimiterSkipsClosedConnection(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func TestHungUp(t *testing.T) {
 		if gone {
 			far.Close()
 			want = io.EOF
-			for !hungUp(near) && t.Context().Err() == nil { // until the kernel has noticed it
+			for !isPeerClosed(near) && t.Context().Err() == nil { // until the kernel has noticed it
 				time.Sleep(time.Millisecond)
 			}
 		}

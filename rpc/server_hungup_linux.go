@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hungUp reports whether the other side has closed a connection of which nothing was
+// isPeerClosed reports whether the other side has closed a connection of which nothing was
 // read yet: a read would report that only after all data that was sent.
-func hungUp(conn net.Conn) bool {
+func isPeerClosed(conn net.Conn) bool {
 	c, ok := conn.(syscall.Conn)
 	if !ok {
 		return false
@@ -18,10 +18,10 @@ func hungUp(conn net.Conn) bool {
 	if err != nil {
 		return false
 	}
-	over := false
+	closed := false
 	err = raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		over = err == nil && info.State != unix.BPF_TCP_ESTABLISHED
+		closed = err == nil && info.State != unix.BPF_TCP_ESTABLISHED
 	})
-	return err == nil && over
+	return err == nil && closed
 }

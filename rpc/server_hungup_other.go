@@ -4,5 +4,5 @@ package rpc
 
 import "net"
 
-// hungUp is for Linux.
-func hungUp(net.Conn) bool { return false }
+// isPeerClosed is for Linux.
+func isPeerClosed(net.Conn) bool { return false }

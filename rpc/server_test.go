@@ -24,8 +24,8 @@ import (
 	"github.com/taskraft/taskraft/server/servertest"
 )
 
-// master is a real single-node master on loopback and the clients of its services.
-type master struct {
+// testMaster is a real single-node master on loopback and the clients of its services.
+type testMaster struct {
 	taskraftv1.TaskServiceClient
 	taskraftv1.WorkerServiceClient
 	taskraftv1.QueueServiceClient
@@ -38,13 +38,13 @@ type master struct {
 }
 
 // startMaster runs a master until the test ends and waits until it leads.
-func startMaster(t *testing.T) *master {
+func startMaster(t *testing.T) *testMaster {
 	t.Helper()
 	return startMasterWith(t, nil)
 }
 
 // startMasterWith runs one that makes spans, unless traces is nil.
-func startMasterWith(t *testing.T, traces *rpc.Tracing, configure ...func(*cluster.Config)) *master {
+func startMasterWith(t *testing.T, traces *rpc.Tracing, configure ...func(*cluster.Config)) *testMaster {
 	t.Helper()
 	raft, err := localcluster.FreeAddress()
 	if err != nil {
@@ -70,7 +70,7 @@ func startMasterWith(t *testing.T, traces *rpc.Tracing, configure ...func(*clust
 	}
 	t.Cleanup(func() { conn.Close() })
 	s.AwaitLeadership(t)
-	return &master{
+	return &testMaster{
 		TaskServiceClient: taskraftv1.NewTaskServiceClient(conn), WorkerServiceClient: taskraftv1.NewWorkerServiceClient(conn),
 		QueueServiceClient: taskraftv1.NewQueueServiceClient(conn), ClusterServiceClient: taskraftv1.NewClusterServiceClient(conn),
 		EventServiceClient: taskraftv1.NewEventServiceClient(conn),
@@ -88,8 +88,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// refused checks code, reason and the first violated field of an error.
-func refused(t *testing.T, err error, code codes.Code, why, field string) {
+// wantStatus checks code, reason and the first violated field of an error.
+func wantStatus(t *testing.T, err error, code codes.Code, wantReason, field string) {
 	t.Helper()
 	st := status.Convert(err)
 	if st.Code() != code {
@@ -107,12 +107,12 @@ func refused(t *testing.T, err error, code codes.Code, why, field string) {
 			gotField = d.GetFieldViolations()[0].GetField()
 		}
 	}
-	if gotReason != why || (field != "" && gotField != field) {
-		t.Errorf("got reason %q field %q (%v), want %q %q", gotReason, gotField, st.Message(), why, field)
+	if gotReason != wantReason || (field != "" && gotField != field) {
+		t.Errorf("got reason %q field %q (%v), want %q %q", gotReason, gotField, st.Message(), wantReason, field)
 	}
 }
 
-func submit(t *testing.T, m *master, spec *taskraftv1.TaskSpec) uint64 {
+func submit(t *testing.T, m *testMaster, spec *taskraftv1.TaskSpec) uint64 {
 	t.Helper()
 	resp, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: spec})
 	if err != nil {
@@ -121,8 +121,8 @@ func submit(t *testing.T, m *master, spec *taskraftv1.TaskSpec) uint64 {
 	return resp.GetId()
 }
 
-// pull requests tasks as worker w of one boot, which runs held, until it gets some.
-func pull(t *testing.T, m *master, w string, seq uint64, queue string, held ...uint64) *taskraftv1.Assignment {
+// pullTask requests tasks as worker w of one boot, which runs held, until it gets some.
+func pullTask(t *testing.T, m *testMaster, w string, seq uint64, queue string, held ...uint64) *taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
 		WorkerId: w, BootId: w + "-boot", Queues: []*taskraftv1.QueueWeight{{Queue: queue}},
@@ -137,7 +137,7 @@ func pull(t *testing.T, m *master, w string, seq uint64, queue string, held ...u
 	return resp.GetAssignments()[0]
 }
 
-func complete(t *testing.T, m *master, w string, task, fence uint64, result string) taskraftv1.Outcome {
+func complete(t *testing.T, m *testMaster, w string, task, fence uint64, result string) taskraftv1.Outcome {
 	t.Helper()
 	resp, err := m.CompleteTask(t.Context(), &taskraftv1.CompleteTaskRequest{
 		WorkerId: w, BootId: w + "-boot", Completion: &taskraftv1.Completion{Task: task, Fence: fence, Result: []byte(result)},
@@ -151,11 +151,11 @@ func complete(t *testing.T, m *master, w string, task, fence uint64, result stri
 func TestUnaryLifecycle(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "mail", Payload: []byte("hello")})
-	a := pull(t, m, "w1", 1, "mail")
+	a := pullTask(t, m, "w1", 1, "mail")
 	if a.GetTask() != id || string(a.GetPayload()) != "hello" || a.GetAttempt() != 1 {
 		t.Fatalf("assignment %v", a)
 	}
-	again := pull(t, m, "w1", 1, "mail")
+	again := pullTask(t, m, "w1", 1, "mail")
 	if again.GetFence() != a.GetFence() {
 		t.Errorf("the same poll_seq gave fence %d, then %d", a.GetFence(), again.GetFence())
 	}
@@ -302,5 +302,5 @@ func TestListPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = m.ListTasks(t.Context(), &taskraftv1.ListTasksRequest{PageToken: resp.GetNextPageToken(), Filter: "queue=odd"})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// greetWithin is how long a connection of a master with a cluster key may take from its first
+// handshakeTimeout is how long a connection of a master with a cluster key may take from its first
 // byte to its first HTTP/2 frame; gRPC would wait for two minutes.
-const greetWithin = 5 * time.Second
+const handshakeTimeout = 5 * time.Second
 
-// securedBuffer is what gRPC buffers of a connection, in bytes, also of an idle one. TLS has a buffer
+// tlsReadBufferBytes is what gRPC buffers of a connection, in bytes, also of an idle one. TLS has a buffer
 // of its own behind it.
-const securedBuffer = 4 << 10
+const tlsReadBufferBytes = 4 << 10
 
-// secure has the gate find out whether a connection speaks TLS.
-func (l *connLimiter) secure(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if err := raw.SetDeadline(time.Now().Add(greetWithin)); err != nil { // gRPC ends it after the handshake
+// gateHandshake has the gate find out whether a connection speaks TLS.
+func (l *connLimiter) gateHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil { // gRPC ends it after the handshake
 		return nil, nil, err
 	}
 	release := func() {}
@@ -31,23 +31,23 @@ func (l *connLimiter) secure(raw net.Conn) (net.Conn, credentials.AuthInfo, erro
 			return err
 		}
 		release = releaseSlot
-		return raw.SetDeadline(time.Now().Add(greetWithin)) // the wait was not the client's fault
+		return raw.SetDeadline(time.Now().Add(handshakeTimeout)) // the wait was not the client's fault
 	})
 	if err != nil {
 		release()
 		return nil, nil, err
 	}
-	var refused error
+	var rejection error
 	if conn.Refused() {
-		refused = errPlain
+		rejection = errTLSRequired
 	}
 	level := credentials.NoSecurity
 	if conn.IsTLSAuthenticated() {
 		level = credentials.PrivacyAndIntegrity
 	}
-	info := limitedConn{
-		AuthInfo: secureInfo{credentials.CommonAuthInfo{SecurityLevel: level}}, release: release, refused: refused,
-		secure: conn.TLS() != nil, who: conn.Identity(),
+	info := connInfo{
+		AuthInfo: secureInfo{credentials.CommonAuthInfo{SecurityLevel: level}}, release: release, rejection: rejection,
+		secure: conn.TLS() != nil, identity: conn.Identity(),
 	}
 	if !conn.IsAnonymous() {
 		return conn, info, nil
@@ -61,4 +61,4 @@ type secureInfo struct{ credentials.CommonAuthInfo }
 // AuthType implements credentials.AuthInfo.
 func (secureInfo) AuthType() string { return "taskraft" }
 
-var errPlain = statusError(codes.Unauthenticated, reason.TLSOnly, "this cluster requires TLS: connect with a token or the cluster key", nil)
+var errTLSRequired = statusError(codes.Unauthenticated, reason.TLSOnly, "this cluster requires TLS: connect with a token or the cluster key", nil)

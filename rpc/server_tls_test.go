@@ -20,7 +20,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func partyOf(t *testing.T, role trust.Role, keys ...*trust.Key) *trust.Credentials {
+func newTestCredentials(t *testing.T, role trust.Role, keys ...*trust.Key) *trust.Credentials {
 	t.Helper()
 	if len(keys) == 0 {
 		k, err := trust.ParseKey(trust.NewKey())
@@ -37,13 +37,13 @@ func partyOf(t *testing.T, role trust.Role, keys ...*trust.Key) *trust.Credentia
 }
 
 // The gRPC port of a locked master, against everybody who may call it, behind silent connections.
-func TestLockedPort(t *testing.T) {
+func TestLockedPortAcceptsOnlyClusterKey(t *testing.T) {
 	m := startMaster(t)
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
 		t.Fatal(err)
 	}
-	gate := trust.NewNegotiator(partyOf(t, trust.Master, key), false)
+	gate := trust.NewNegotiator(newTestCredentials(t, trust.Master, key), false)
 	cfg := rpc.DefaultConfig()
 	cfg.Logger, cfg.Negotiator = slog.New(slog.DiscardHandler), gate
 	server, edge := rpc.NewServer(m.node, cfg), listen(t)
@@ -61,7 +61,7 @@ func TestLockedPort(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	old := partyOf(t, trust.Root, key).Client(trust.GRPC)
+	old := newTestCredentials(t, trust.Root, key).Client(trust.GRPC)
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
 	for _, c := range []struct {
 		name  string
@@ -69,10 +69,10 @@ func TestLockedPort(t *testing.T) {
 		code  codes.Code
 		why   string
 	}{
-		{"root", credentials.NewTLS(partyOf(t, trust.Root, key).Client(trust.GRPC)), codes.OK, ""},
+		{"root", credentials.NewTLS(newTestCredentials(t, trust.Root, key).Client(trust.GRPC)), codes.OK, ""},
 		{"plain text", insecure.NewCredentials(), codes.Unauthenticated, reason.TLSOnly},
 		{"TLS 1.2", credentials.NewTLS(old), codes.Unavailable, ""},
-		{"another key", credentials.NewTLS(partyOf(t, trust.Root).Client(trust.GRPC)), codes.Unavailable, ""},
+		{"another key", credentials.NewTLS(newTestCredentials(t, trust.Root).Client(trust.GRPC)), codes.Unavailable, ""},
 		{"no certificate", credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}), codes.Unauthenticated, reason.NoClusterKey},
 	} {
 		conn, err := grpc.NewClient(edge.Addr().String(), grpc.WithTransportCredentials(c.creds))
@@ -85,7 +85,7 @@ func TestLockedPort(t *testing.T) {
 			t.Errorf("%s: %v, want %s", c.name, err, c.code)
 		}
 		if c.why != "" {
-			refused(t, err, c.code, c.why, "")
+			wantStatus(t, err, c.code, c.why, "")
 		}
 		cancel()
 		conn.Close()

@@ -26,20 +26,20 @@ const (
 	maxFollowUpBytes = 128 << 10
 )
 
-// spec checks one TaskSpec and turns it into the log's. prefix names the place
+// parseSpec checks one TaskSpec and turns it into the log's. prefix names the place
 // in the request ("" or "tasks[17].").
-func (s *Server) spec(v *violations, prefix string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
-	before := len(v.first)
-	out := s.fill(new(fsmpb.TaskSpec), v, in)
-	for _, f := range v.first[before:] {
+func (s *Server) parseSpec(v *violations, prefix string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
+	before := len(v.listed)
+	out := s.parseSpecInto(new(fsmpb.TaskSpec), v, in)
+	for _, f := range v.listed[before:] {
 		f.Field = prefix + f.Field
 	}
 	return out
 }
 
-// fill is spec with the place for what it returns, which is empty. Fields are named without a prefix:
+// parseSpecInto is spec with the place for what it returns, which is empty. Fields are named without a prefix:
 // putting it before each of them would cost more than their checks.
-func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
+func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	if in == nil {
 		v.add("task", "missing")
 		return nil
@@ -48,38 +48,38 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	if out.Queue == "" {
 		out.Queue = fsm.DefaultQueue
 	}
-	v.queue("queue", out.Queue)
+	v.checkQueueName("queue", out.Queue)
 	s.plainOptions(v, in, out)
 	if in.GetCmd() != "" {
-		v.commandLine("cmd", in, out)
+		v.parseCommandLine("cmd", in, out)
 	}
 	out.PayloadBlob, out.Attachments = in.GetPayloadBlob(), in.GetAttachments()
-	if in.GetBroadcast() == nil || s.withoutBlobs(v, "", "a broadcast", in) {
-		s.value(v, "payload", out.Payload, out.PayloadBlob, s.cfg.MaxPayload)
-		s.references(v, "attachments", out.Attachments...)
+	if in.GetBroadcast() == nil || s.checkNoBlobs(v, "", "a broadcast", in) {
+		s.checkValue(v, "payload", out.Payload, out.PayloadBlob, s.cfg.MaxPayload)
+		s.checkBlobRefs(v, "attachments", out.Attachments...)
 	}
-	v.unique(in, out)
-	out.Require = v.labels("require", in.GetRequire())
-	out.Labels = v.labels("labels", in.GetLabels())
-	out.Needs = s.needs(v, "needs", in.GetNeeds())
-	out.Priority = v.priority("priority", in.Priority)
+	v.parseUniqueUntil(in, out)
+	out.Require = v.parseLabels("require", in.GetRequire())
+	out.Labels = v.parseLabels("labels", in.GetLabels())
+	out.Needs = s.parseNeeds(v, "needs", in.GetNeeds())
+	out.Priority = v.checkPriority("priority", in.Priority)
 	switch start := in.GetStart().(type) {
 	case *taskraftv1.TaskSpec_Delay:
-		out.Delay = v.delay("delay", start.Delay)
+		out.Delay = v.parseDelay("delay", start.Delay)
 	case *taskraftv1.TaskSpec_RunAt:
-		out.RunAt = v.runAt("run_at", start.RunAt)
+		out.RunAt = v.parseRunAt("run_at", start.RunAt)
 	}
-	out.BackoffBase, out.BackoffMax = v.backoff("backoff", in.GetBackoff())
-	v.relations(in, out)
-	out.OnSuccess = s.followUps(v, "on_success", in.GetOnSuccess())
-	out.OnDead = s.followUps(v, "on_dead", in.GetOnDead())
-	out.Broadcast = v.broadcast("broadcast", in.GetBroadcast())
+	out.BackoffBase, out.BackoffMax = v.parseBackoff("backoff", in.GetBackoff())
+	v.parseDependencies(in, out)
+	out.OnSuccess = s.parseFollowUps(v, "on_success", in.GetOnSuccess())
+	out.OnDead = s.parseFollowUps(v, "on_dead", in.GetOnDead())
+	out.Broadcast = v.parseBroadcast("broadcast", in.GetBroadcast())
 	if out.Broadcast != nil && (len(out.Require)+len(out.Needs) > 0 || out.ConcurrencyKey != "") {
 		v.add("broadcast", "cannot be combined with require, needs or concurrency_key: its selector chooses the workers, and each runs it once")
 	}
-	v.onExisting(in, out)
+	v.parseOnExisting(in, out)
 	if in.GetDeadline() != nil {
-		v.deadline(out)
+		v.checkDeadline(out)
 	}
 	if out.ExpiresIn != 0 {
 		v.warnOfEarlyExpiry(out)
@@ -90,15 +90,15 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 	return out
 }
 
-// finishSpecs adds to specs what depends on the cluster: the programs by which workers are chosen, and start times
+// finalizeSpecs adds to specs what depends on the cluster: the programs by which workers are chosen, and start times
 // by its clock. That happens after the digests of their contents were taken, which a repeated call must reproduce.
-func (s *Server) finishSpecs(specs ...*fsmpb.TaskSpec) {
-	s.namePrograms(specs)
+func (s *Server) finalizeSpecs(specs ...*fsmpb.TaskSpec) {
+	s.setProgramsIfSupported(specs)
 	s.node.ConvertStartTimes(specs)
 }
 
-// deadline checks the time limit of the whole task against its other options.
-func (v *violations) deadline(out *fsmpb.TaskSpec) {
+// checkDeadline checks the time limit of the whole task against its other options.
+func (v *violations) checkDeadline(out *fsmpb.TaskSpec) {
 	switch {
 	case out.Broadcast != nil:
 		v.add("deadline", "cannot be combined with broadcast, which has a deadline of its own")
@@ -107,8 +107,8 @@ func (v *violations) deadline(out *fsmpb.TaskSpec) {
 	}
 }
 
-// relations checks what a task waits for.
-func (v *violations) relations(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+// parseDependencies checks what a task waits for.
+func (v *violations) parseDependencies(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	out.After, out.AfterItems = in.GetAfter(), in.GetAfterItems()
 	if n := len(out.After) + len(out.AfterItems); n > fsm.MaxParents {
 		v.add("after", "got %d parents, want at most %d", n, fsm.MaxParents)
@@ -125,19 +125,19 @@ func (v *violations) relations(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	}
 }
 
-// followUps checks tasks that are submitted with the end of something. What could
+// parseFollowUps checks tasks that are submitted with the end of something. What could
 // refuse one of them then is refused now.
-func (s *Server) followUps(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
+func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	for i, spec := range in {
-		if !s.withoutBlobs(v, field+"["+strconv.Itoa(i)+"].", "a follow-up", spec) {
+		if !s.checkNoBlobs(v, field+"["+strconv.Itoa(i)+"].", "a follow-up", spec) {
 			return nil
 		}
 	}
-	return s.spawned(v, field, in)
+	return s.parseSpawned(v, field, in)
 }
 
-// spawned checks the rules that follow-ups share with child tasks.
-func (s *Server) spawned(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
+// parseSpawned checks the rules that follow-ups share with child tasks.
+func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	if len(in) == 0 {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (s *Server) spawned(v *violations, field string, in []*taskraftv1.TaskSpec)
 			v.add(at+"on_success", "a follow-up cannot have follow-ups of its own")
 		default:
 			size += proto.Size(spec)
-			out[i] = s.spec(v, at, spec)
+			out[i] = s.parseSpec(v, at, spec)
 		}
 	}
 	if size > maxFollowUpBytes {
@@ -169,8 +169,8 @@ func (s *Server) spawned(v *violations, field string, in []*taskraftv1.TaskSpec)
 	return out
 }
 
-// specs checks a call as a whole and each of its tasks, which it turns into items of all.
-func (s *Server) specs(v *violations, all *slab.Slab[fsmpb.TaskSpec], req *taskraftv1.SubmitTasksRequest) []*fsmpb.TaskSpec {
+// parseSubmitTasks checks a call as a whole and each of its tasks, which it turns into items of all.
+func (s *Server) parseSubmitTasks(v *violations, storage *slab.Slab[fsmpb.TaskSpec], req *taskraftv1.SubmitTasksRequest) []*fsmpb.TaskSpec {
 	in := req.GetTasks()
 	if n := len(in); n == 0 || n > fsm.MaxBatch {
 		v.add("tasks", "got %d tasks, want 1 to %d in one call", n, fsm.MaxBatch)
@@ -180,7 +180,7 @@ func (s *Server) specs(v *violations, all *slab.Slab[fsmpb.TaskSpec], req *taskr
 		v.add("tasks", "got %d bytes, want at most %d in one call", proto.Size(req), maxBatchBytes)
 		return nil
 	}
-	out := s.items(v, all.Take(len(in)), 0, in)
+	out := s.parseSpecs(v, storage.Take(len(in)), 0, in)
 	for i, spec := range in {
 		for _, item := range spec.GetAfterItems() {
 			if int(item) >= len(in) {
@@ -191,34 +191,34 @@ func (s *Server) specs(v *violations, all *slab.Slab[fsmpb.TaskSpec], req *taskr
 	return out
 }
 
-// items checks the tasks of a call or batch, the first of which has this place, and turns
+// parseSpecs checks the tasks of a call or batch, the first of which has this place, and turns
 // them into those of all, which are empty.
-func (s *Server) items(v *violations, all []fsmpb.TaskSpec, first int, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
+func (s *Server) parseSpecs(v *violations, storage []fsmpb.TaskSpec, firstIndex int, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	out := make([]*fsmpb.TaskSpec, len(in))
 	for i, spec := range in {
-		before := len(v.first)
-		out[i] = s.fill(&all[i], v, spec)
-		for _, f := range v.first[before:] {
-			f.Field = fmt.Sprintf("tasks[%d].%s", first+i, f.Field)
+		before := len(v.listed)
+		out[i] = s.parseSpecInto(&storage[i], v, spec)
+		for _, f := range v.listed[before:] {
+			f.Field = fmt.Sprintf("tasks[%d].%s", firstIndex+i, f.Field)
 		}
 	}
 	return out
 }
 
-func (v *violations) text(field, s string, most int) {
-	if len(s) > most {
-		v.add(field, "got %d bytes, want at most %d", len(s), most)
+func (v *violations) text(field, s string, maxBytes int) {
+	if len(s) > maxBytes {
+		v.add(field, "got %d bytes, want at most %d", len(s), maxBytes)
 		return
 	}
-	if s != "" && strings.ContainsFunc(s, control) {
+	if s != "" && strings.ContainsFunc(s, isControl) {
 		v.add(field, "got %s, want no control characters", quoted(s))
 	}
 }
 
-func control(r rune) bool { return r < ' ' || r == 0x7f }
+func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
-// unique checks until when the unique key is kept.
-func (v *violations) unique(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+// parseUniqueUntil checks until when the unique key is kept.
+func (v *violations) parseUniqueUntil(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	switch until := in.GetUniqueUntil(); {
 	case until < 0 || until > taskraftv1.UniqueUntil_UNIQUE_UNTIL_START:
 		v.add("unique_until", "unknown value %d, want UNIQUE_UNTIL_TERMINAL or UNIQUE_UNTIL_START", until)
@@ -229,8 +229,8 @@ func (v *violations) unique(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	}
 }
 
-// labels checks labels, and returns them in the order of their keys: equal maps have equal digests.
-func (v *violations) labels(field string, labels map[string]string) []*fsmpb.Label {
+// parseLabels checks labels, and returns them in the order of their keys: equal maps have equal digests.
+func (v *violations) parseLabels(field string, labels map[string]string) []*fsmpb.Label {
 	if len(labels) == 0 {
 		return nil
 	}
@@ -240,10 +240,10 @@ func (v *violations) labels(field string, labels map[string]string) []*fsmpb.Lab
 	all, out := make([]fsmpb.Label, len(labels)), make([]*fsmpb.Label, 0, len(labels))
 	for key, value := range labels {
 		switch {
-		case key == "" || len(key) > maxLabelKey || strings.Contains(key, "\x00"):
-			v.add(field, "key %s: want 1 to %d bytes without NUL", quoted(key), maxLabelKey)
-		case len(value) > maxLabel || strings.Contains(value, "\x00"):
-			v.add(field+"["+key+"]", "want at most %d bytes without NUL", maxLabel)
+		case key == "" || len(key) > maxLabelKeyBytes || strings.Contains(key, "\x00"):
+			v.add(field, "key %s: want 1 to %d bytes without NUL", quoted(key), maxLabelKeyBytes)
+		case len(value) > maxLabelValueBytes || strings.Contains(value, "\x00"):
+			v.add(field+"["+key+"]", "want at most %d bytes without NUL", maxLabelValueBytes)
 		}
 		label := &all[len(out)]
 		label.Key, label.Value = key, value
@@ -253,7 +253,7 @@ func (v *violations) labels(field string, labels map[string]string) []*fsmpb.Lab
 	return out
 }
 
-func (v *violations) priority(field string, p *int32) *int32 {
+func (v *violations) checkPriority(field string, p *int32) *int32 {
 	if p != nil && (*p < tasklimit.MinPriority || *p > tasklimit.MaxPriority) {
 		v.add(field, "got %d, want %d to %d", *p, tasklimit.MinPriority, tasklimit.MaxPriority)
 	}
@@ -261,19 +261,19 @@ func (v *violations) priority(field string, p *int32) *int32 {
 }
 
 // positive checks an optional number whose range is above zero.
-func (v *violations) positive(field string, n *int32, least, most int32) *uint32 {
+func (v *violations) positive(field string, n *int32, lo, hi int32) *uint32 {
 	if n == nil {
 		return nil
 	}
-	if *n < least || *n > most {
-		v.add(field, "got %d, want %d to %d", *n, least, most)
+	if *n < lo || *n > hi {
+		v.add(field, "got %d, want %d to %d", *n, lo, hi)
 		return nil
 	}
 	return new(uint32(*n))
 }
 
-// runAt returns Unix nanoseconds; the past means now.
-func (v *violations) runAt(field string, at *timestamppb.Timestamp) int64 {
+// parseRunAt returns Unix nanoseconds; the past means now.
+func (v *violations) parseRunAt(field string, at *timestamppb.Timestamp) int64 {
 	if err := at.CheckValid(); err != nil {
 		v.add(field, "not a valid timestamp")
 		return 0
@@ -288,7 +288,7 @@ func (v *violations) runAt(field string, at *timestamppb.Timestamp) int64 {
 	return at.AsTime().UnixNano()
 }
 
-func (v *violations) backoff(field string, b *taskraftv1.Backoff) (base, most *int64) {
+func (v *violations) parseBackoff(field string, b *taskraftv1.Backoff) (base, limit *int64) {
 	if b == nil {
 		return nil, nil
 	}
@@ -296,12 +296,12 @@ func (v *violations) backoff(field string, b *taskraftv1.Backoff) (base, most *i
 		base = new(v.duration(field+".base", b.GetBase(), tasklimit.MinBackoff, tasklimit.MaxBackoff))
 	}
 	if b.GetMax() != nil {
-		most = new(v.duration(field+".max", b.GetMax(), tasklimit.MinBackoff, tasklimit.MaxBackoff))
+		limit = new(v.duration(field+".max", b.GetMax(), tasklimit.MinBackoff, tasklimit.MaxBackoff))
 	}
-	if base != nil && most != nil && *base > *most {
-		v.add(field+".max", "got %v, want at least the base %v", time.Duration(*most), time.Duration(*base))
+	if base != nil && limit != nil && *base > *limit {
+		v.add(field+".max", "got %v, want at least the base %v", time.Duration(*limit), time.Duration(*base))
 	}
-	return base, most
+	return base, limit
 }
 
 // specDigest is what one request id stands for: equal for equal content as sent.
@@ -313,7 +313,7 @@ func specDigest(encode func([]byte, *fsmpb.TaskSpec) ([]byte, error), spec *fsmp
 		panic(err) // all strings are checked to be UTF-8 by the decoder
 	}
 	*buffer = b
-	return digest(b)
+	return digestParts(b)
 }
 
 // appendContent encodes what an idempotency key compares. complete_output is left out, so that a client can repeat a
@@ -326,8 +326,8 @@ func appendContent(b []byte, spec *fsmpb.TaskSpec) ([]byte, error) {
 	return b, err
 }
 
-// digest is the first 8 bytes of SHA-256 over the parts, each preceded by its length.
-func digest(parts ...[]byte) uint64 {
+// digestParts is the first 8 bytes of SHA-256 over the parts, each preceded by its length.
+func digestParts(parts ...[]byte) uint64 {
 	h := sha256.New()
 	var n [8]byte
 	for _, p := range parts {

@@ -11,7 +11,7 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestStartTimesHoldAfterTheClockWasAhead(t *testing.T) {
+func TestStartTimesAreConvertedAfterClockWasAhead(t *testing.T) {
 	var ahead atomic.Int64
 	ahead.Store(int64(9 * time.Hour))
 	m := startMasterWith(t, nil, func(cfg *cluster.Config) {
@@ -21,7 +21,7 @@ func TestStartTimesHoldAfterTheClockWasAhead(t *testing.T) {
 		})
 	})
 	updated, parent := submit(t, m, &v1.TaskSpec{}), submit(t, m, &v1.TaskSpec{Queue: "flows"})
-	fence := pull(t, m, "w", 1, "flows").GetFence()
+	fence := pullTask(t, m, "w", 1, "flows").GetFence()
 	ahead.Store(0)
 
 	at := timestamppb.New(time.Now().Add(time.Hour))

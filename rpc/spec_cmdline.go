@@ -9,9 +9,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// commandLine turns a command line into what a worker runs: words split by the
+// parseCommandLine turns a command line into what a worker runs: words split by the
 // rules of a shell, of which none runs, here or at the worker.
-func (v *violations) commandLine(field string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+func (v *violations) parseCommandLine(field string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	if k := in.GetKind(); k != "" && k != fsm.KindCommand || len(in.GetPayload()) > 0 || in.GetContentType() != "" {
 		v.add(field, "it sets kind, payload and content_type, so it cannot be combined with them")
 		return

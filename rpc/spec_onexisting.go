@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// onExisting checks what a submit does to the task that has its unique key. The rest of out is filled.
-func (v *violations) onExisting(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
+// parseOnExisting checks what a submit does to the task that has its unique key. The rest of out is filled.
+func (v *violations) parseOnExisting(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	on := in.GetOnExisting()
 	out.Replace = on == taskraftv1.OnExisting_ON_EXISTING_REPLACE
 	switch {
@@ -45,26 +45,26 @@ func (v *violations) onExisting(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	}
 }
 
-// replacesNothing refuses a task that is to replace another where that cannot be.
-func (v *violations) replacesNothing(field string, spec *taskraftv1.TaskSpec, why string) {
+// forbidReplace refuses a task that is to replace another where that cannot be.
+func (v *violations) forbidReplace(field string, spec *taskraftv1.TaskSpec, message string) {
 	if spec.GetOnExisting() == taskraftv1.OnExisting_ON_EXISTING_REPLACE {
-		v.add(field, "%s", why)
+		v.add(field, "%s", message)
 	}
 }
 
-// mayReplace refuses tasks that replace others while older masters may be in the cluster.
-func (s *Server) mayReplace(ctx context.Context, specs []*fsmpb.TaskSpec) error {
-	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) || s.atLevel(ctx, feature.Debounce) {
+// checkReplaceLevel refuses tasks that replace others while older masters may be in the cluster.
+func (s *Server) checkReplaceLevel(ctx context.Context, specs []*fsmpb.TaskSpec) error {
+	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) || s.hasFeatureLevel(ctx, feature.Debounce) {
 		return nil
 	}
 	return statusError(codes.FailedPrecondition, reason.LevelRefused,
 		"on_existing REPLACE needs feature level 2: upgrade all masters, then run taskraft cluster finalize", nil)
 }
 
-// otherQueue says that a task cannot be replaced by one of another queue; id 0: by an earlier one of
+// replaceAcrossQueuesError says that a task cannot be replaced by one of another queue; id 0: by an earlier one of
 // the same call.
-func otherQueue(place int, id uint64, queue string) error {
-	item := strconv.Itoa(place)
+func replaceAcrossQueuesError(index int, id uint64, queue string) error {
+	item := strconv.Itoa(index)
 	meta, holder := map[string]string{"item": item, "queue": queue}, "an earlier task in the call"
 	if id != 0 {
 		meta["id"] = strconv.FormatUint(id, 10)
@@ -72,6 +72,6 @@ func otherQueue(place int, id uint64, queue string) error {
 	}
 	field := "tasks[" + item + "].queue"
 	msg := field + ": " + holder + " has the same unique key in a queue other than " + queue + ", and a submit cannot move a task between queues"
-	return statusError(refusals[fsm.UniqueKeyTaken].code, reason.UniqueKeyTaken, msg, meta,
+	return statusError(outcomeStatuses[fsm.UniqueKeyTaken].code, reason.UniqueKeyTaken, msg, meta,
 		&errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: field, Description: msg}}})
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// replacing is a task that replaces the one with its unique key.
-func replacing(queue, payload string) *spec {
+// replacingSpec is a task that replaces the one with its unique key.
+func replacingSpec(queue, payload string) *spec {
 	return &spec{
 		Queue: queue, UniqueKey: "reindex", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, Payload: []byte(payload),
 		Start: &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Hour)}, AtLatest: durationpb.New(time.Hour),
@@ -23,13 +23,13 @@ func replacing(queue, payload string) *spec {
 // TestReplace: submits say whether they have replaced a task, and which cannot are refused.
 func TestReplace(t *testing.T) {
 	m := startMaster(t)
-	id := submit(t, m, replacing("", "one"))
-	one, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: replacing("", "two")})
+	id := submit(t, m, replacingSpec("", "one"))
+	one, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: replacingSpec("", "two")})
 	if err != nil || one.GetId() != id || !one.GetExisting() || !one.GetReplaced() {
 		t.Errorf("got %v (%v), want task %d replaced", one, err, id)
 	}
 	kept := &spec{UniqueKey: "reindex", OnExisting: taskraftv1.OnExisting_ON_EXISTING_KEEP}
-	many, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: []*spec{{}, replacing("", "three"), kept}})
+	many, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: []*spec{{}, replacingSpec("", "three"), kept}})
 	if err != nil || !slices.Equal(many.GetExisting(), []bool{false, true, true}) || !slices.Equal(many.GetReplaced(), []bool{false, true, false}) {
 		t.Errorf("got %v (%v), want the second replaced and the third kept", many, err)
 	}
@@ -38,17 +38,17 @@ func TestReplace(t *testing.T) {
 		t.Errorf("the task is %v (%v), want the payload three", got, err)
 	}
 
-	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: replacing("other", "four")})
-	refused(t, err, codes.AlreadyExists, reason.UniqueKeyTaken, "tasks[0].queue")
+	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: replacingSpec("other", "four")})
+	wantStatus(t, err, codes.AlreadyExists, reason.UniqueKeyTaken, "tasks[0].queue")
 	stream, err := taskraftv1.NewBatchServiceClient(m.conn).SubmitBatch(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = stream.Send(&taskraftv1.SubmitBatchRequest{Tasks: []*spec{replacing("", "five")}}) // its error is that of the answer
+	_ = stream.Send(&taskraftv1.SubmitBatchRequest{Tasks: []*spec{replacingSpec("", "five")}}) // its error is that of the answer
 	_, err = stream.CloseAndRecv()
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[0].on_existing")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[0].on_existing")
 	_, err = taskraftv1.NewScheduleServiceClient(m.conn).CreateSchedule(t.Context(), &taskraftv1.CreateScheduleRequest{
-		Name: "s", Spec: &taskraftv1.ScheduleSpec{Cron: "@daily", Task: replacing("", "six")},
+		Name: "s", Spec: &taskraftv1.ScheduleSpec{Cron: "@daily", Task: replacingSpec("", "six")},
 	})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "spec.task.on_existing")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "spec.task.on_existing")
 }

@@ -17,23 +17,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// relate fills in what a task waits for and what follows it, whole or as lists show it.
-func relate(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, whole bool) {
+// addRelations fills in what a task waits for and what follows it, whole or as lists show it.
+func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool) {
 	for _, p := range x.After {
 		out.After = append(out.After, p.Task)
 	}
 	if x.AfterRun {
 		out.AfterPolicy = taskraftv1.AfterPolicy_AFTER_RUN
 	}
-	out.OnSuccess, out.OnDead = followUpSpecs(x.OnSuccess, whole), followUpSpecs(x.OnDead, whole)
+	out.OnSuccess, out.OnDead = toAPIFollowUps(x.OnSuccess, withContent), toAPIFollowUps(x.OnDead, withContent)
 }
 
-// followUpSpecs shows what will be submitted. Lists leave payloads and options out.
-func followUpSpecs(in []*fsmpb.TaskSpec, whole bool) []*taskraftv1.TaskSpec {
+// toAPIFollowUps shows what will be submitted. Lists leave payloads and options out.
+func toAPIFollowUps(in []*fsmpb.TaskSpec, withContent bool) []*taskraftv1.TaskSpec {
 	var out []*taskraftv1.TaskSpec
 	for _, s := range in {
-		if whole {
-			out = append(out, givenSpec(s))
+		if withContent {
+			out = append(out, toAPISpec(s))
 			continue
 		}
 		out = append(out, &taskraftv1.TaskSpec{Queue: s.GetQueue(), Kind: s.GetKind(), ContentType: s.GetContentType()})
@@ -47,29 +47,29 @@ type followUpError struct{ error }
 
 func (e followUpError) Unwrap() error { return e.error }
 
-// mayFollow checks that a worker may submit what follows a task that it has completed. That is needed
+// authorizeFollowUps checks that a worker may submit what follows a task that it has completed. That is needed
 // for this report alone: a worker that loses the right later goes on without it.
-func (s *Server) mayFollow(ctx context.Context, c *taskraftv1.Completion) error {
-	call := callOf(ctx)
+func (s *Server) authorizeFollowUps(ctx context.Context, c *taskraftv1.Completion) error {
+	call := tokenCallFrom(ctx)
 	if call == nil || len(c.GetFollowUp()) == 0 {
 		return nil
 	}
-	if err := maySubmit(call.Caller(), c.GetFollowUp()); err != nil {
-		return followUpError{s.statusOf(err)}
+	if err := checkSubmitRoles(call.Caller(), c.GetFollowUp()); err != nil {
+		return followUpError{s.toStatus(err)}
 	}
 	return nil
 }
 
-// withPresentToken returns a context whose commands are refused if the caller's token changes from
+// withPinnedToken returns a context whose commands are refused if the caller's token changes from
 // now on: what it may do is looked up behind this, and not again.
-func withPresentToken(ctx context.Context) context.Context {
+func withPinnedToken(ctx context.Context) context.Context {
 	return leader.WithToken(ctx, leader.TokenFromContext(ctx))
 }
 
-// failureFor turns such a completion into a failure that no other attempt mends: on
+// toPermanentFailure turns such a completion into a failure that no other attempt mends: on
 // a stream a refusal would have the worker attach and report it again, for ever.
-func (s *Server) failureFor(c *taskraftv1.Completion, e followUpError) (*fsmpb.Failure, error) {
-	return s.failure(&taskraftv1.Failure{
+func (s *Server) toPermanentFailure(c *taskraftv1.Completion, e followUpError) (*fsmpb.Failure, error) {
+	return s.parseFailure(&taskraftv1.Failure{
 		Task: c.GetTask(), Fence: c.GetFence(), Error: status.Convert(e.error).Message(), Permanent: true,
 		Result: c.GetResult(), ContentType: c.GetContentType(),
 	})
@@ -78,14 +78,14 @@ func (s *Server) failureFor(c *taskraftv1.Completion, e followUpError) (*fsmpb.F
 // followUpDigest adds follow-ups to what a completion's fence stands for.
 func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 	for _, spec := range specs {
-		sum = digest(strconv.AppendUint(nil, sum, 16), strconv.AppendUint(nil, specDigest(fsm.AppendSpec, spec), 16))
+		sum = digestParts(strconv.AppendUint(nil, sum, 16), strconv.AppendUint(nil, specDigest(fsm.AppendSpec, spec), 16))
 	}
 	return sum
 }
 
-// noParent names a task that waits for one which is not there; first is the place
+// missingParentError names a task that waits for one which is not there; first is the place
 // of the command's first task.
-func noParent(res fsm.Result, first int) error {
+func missingParentError(res fsm.Result, first int) error {
 	for i, o := range res.Outcomes {
 		if o == fsm.NoParent {
 			item, parent := strconv.Itoa(first+i), strconv.FormatUint(res.IDs[i], 10)
@@ -97,12 +97,12 @@ func noParent(res fsm.Result, first int) error {
 		map[string]string{"field": "after_items"})
 }
 
-// obstructed names the task because of which nothing of a call or batch was
+// blockedSubmitError names the task because of which nothing of a call or batch was
 // accepted: its queue is full, or the task with this id has its unique key (0: an
 // earlier one of the same batch).
-func obstructed(o fsm.Outcome, place int, id uint64, queue string) error {
-	r := refusals[o]
-	item := strconv.Itoa(place)
+func blockedSubmitError(o fsm.Outcome, index int, id uint64, queue string) error {
+	r := outcomeStatuses[o]
+	item := strconv.Itoa(index)
 	meta := map[string]string{"item": item, "queue": queue}
 	field := "tasks[" + item + "].queue"
 	msg := field + ": " + r.message
@@ -118,15 +118,15 @@ func obstructed(o fsm.Outcome, place int, id uint64, queue string) error {
 		&errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: field, Description: msg}}})
 }
 
-// cycle shows the way around from a task to itself.
-func cycle(places []uint64) error {
-	names := make([]string, 0, maxListed+2)
-	for i, p := range places {
+// cycleError shows the way around from a task to itself.
+func cycleError(indexes []uint64) error {
+	names := make([]string, 0, maxListedViolations+2)
+	for i, p := range indexes {
 		switch {
-		case i < maxListed || i == len(places)-1:
+		case i < maxListedViolations || i == len(indexes)-1:
 			names = append(names, fmt.Sprintf("tasks[%d]", p))
-		case i == maxListed:
-			names = append(names, fmt.Sprintf("%d more", len(places)-1-maxListed))
+		case i == maxListedViolations:
+			names = append(names, fmt.Sprintf("%d more", len(indexes)-1-maxListedViolations))
 		}
 	}
 	field, path := names[0]+".after_items", strings.Join(names, " → ")

@@ -10,11 +10,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-const earlyNeeds = "resource requests (needs) require feature level 2: see taskraft cluster finalize"
+const resourcesLevelMessage = "resource requests (needs) require feature level 2: see taskraft cluster finalize"
 
-// amounts checks what a task needs, or a worker has, and returns it in the order of the names: equal
+// parseResources checks what a task needs, or a worker has, and returns it in the order of the names: equal
 // maps have equal digests.
-func (v *violations) amounts(field string, in map[string]uint64) []*fsmpb.Amount {
+func (v *violations) parseResources(field string, in map[string]uint64) []*fsmpb.Amount {
 	if len(in) == 0 {
 		return nil
 	}
@@ -24,24 +24,24 @@ func (v *violations) amounts(field string, in map[string]uint64) []*fsmpb.Amount
 	}
 	out := make([]*fsmpb.Amount, 0, len(in))
 	for _, name := range slices.Sorted(maps.Keys(in)) {
-		if name == "" || len(name) > maxLabelKey || strings.ContainsFunc(name, control) {
-			v.add(field, "name %s: want 1 to %d bytes without control characters", quoted(name), maxLabelKey)
+		if name == "" || len(name) > maxLabelKeyBytes || strings.ContainsFunc(name, isControl) {
+			v.add(field, "name %s: want 1 to %d bytes without control characters", quoted(name), maxLabelKeyBytes)
 		}
 		out = append(out, &fsmpb.Amount{Name: name, Amount: in[name]})
 	}
 	return out
 }
 
-// needs checks what a task needs. Masters of an older level would start it anywhere.
-func (s *Server) needs(v *violations, field string, in map[string]uint64) []*fsmpb.Amount {
+// parseNeeds checks what a task needs. Masters of an older level would start it anywhere.
+func (s *Server) parseNeeds(v *violations, field string, in map[string]uint64) []*fsmpb.Amount {
 	if len(in) > 0 && s.belowLevel(v, feature.Resources) {
-		v.add(field, earlyNeeds)
+		v.add(field, resourcesLevelMessage)
 	}
-	return v.amounts(field, in)
+	return v.parseResources(field, in)
 }
 
-// givenAmounts converts amounts of the log; nil if there are none.
-func givenAmounts(in []*fsmpb.Amount) map[string]uint64 {
+// logAmountsToMap converts amounts of the log; nil if there are none.
+func logAmountsToMap(in []*fsmpb.Amount) map[string]uint64 {
 	if len(in) == 0 {
 		return nil
 	}
@@ -52,17 +52,17 @@ func givenAmounts(in []*fsmpb.Amount) map[string]uint64 {
 	return out
 }
 
-// taken is how much of what a worker has its tasks take; nil if it has nothing.
-func taken(r *fsm.Session) map[string]uint64 {
-	out := amountMap(r.Has)
+// usedResources is how much of what a worker has its tasks take; nil if it has nothing.
+func usedResources(r *fsm.Session) map[string]uint64 {
+	out := amountsToMap(r.Has)
 	for i, a := range r.Has {
 		out[a.Name] = r.Taken[i]
 	}
 	return out
 }
 
-// amountMap converts amounts of the table; nil if there are none.
-func amountMap(in []fsm.Amount) map[string]uint64 {
+// amountsToMap converts amounts of the table; nil if there are none.
+func amountsToMap(in []fsm.Amount) map[string]uint64 {
 	if len(in) == 0 {
 		return nil
 	}

@@ -6,16 +6,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestEarlyNeeds: the log of feature level 1 has no needs. A task that a push worker's completion submits
+// TestFollowUpResourcesAreRejectedAtLevel1: the log of feature level 1 has no needs. A task that a push worker's completion submits
 // must not lose them.
-func TestEarlyNeeds(t *testing.T) {
+func TestFollowUpResourcesAreRejectedAtLevel1(t *testing.T) {
 	needy := []*fsmpb.TaskSpec{{}, {Needs: []*fsmpb.Amount{{Name: "gpu", Amount: 1}}}}
 	for level, want := range map[uint32]bool{1: true, 2: false} {
-		if err := refuseEarlyOptions(level, needy); (err != nil) != want {
+		if err := checkFollowUpLevel(level, needy); (err != nil) != want {
 			t.Errorf("at level %d: %v", level, err)
 		}
 	}
-	if err := refuseEarlyOptions(1, needy[:1]); err != nil {
+	if err := checkFollowUpLevel(1, needy[:1]); err != nil {
 		t.Errorf("without needs: %v", err)
 	}
 }

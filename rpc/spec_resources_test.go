@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestAmounts: a worker that pulls gets what fits into what it has, as it says so with each request.
-func TestAmounts(t *testing.T) {
+// TestPollingWorkerGetsTasksThatFitItsResources: a worker that pulls gets what fits into what it has, as it says so with each request.
+func TestPollingWorkerGetsTasksThatFitItsResources(t *testing.T) {
 	m := startMaster(t)
 	for range 4 {
 		submit(t, m, &spec{Needs: map[string]uint64{"gpu": 1, "mem": 8 << 30}})

@@ -6,12 +6,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// givenSpec converts a task that is to be submitted later as it was given: what it leaves open
+// toAPISpec converts a task that is to be submitted later as it was given: what it leaves open
 // the queue decides then.
-func givenSpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
+func toAPISpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 	out := &taskraftv1.TaskSpec{
-		Queue: t.GetQueue(), Payload: t.GetPayload(), Priority: t.Priority, Backoff: backoff(t.BackoffBase, t.BackoffMax),
-		Require: labels(t.GetRequire()), Labels: labels(t.GetLabels()), Needs: givenAmounts(t.GetNeeds()),
+		Queue: t.GetQueue(), Payload: t.GetPayload(), Priority: t.Priority, Backoff: toAPIBackoff(t.BackoffBase, t.BackoffMax),
+		Require: logLabelsToMap(t.GetRequire()), Labels: logLabelsToMap(t.GetLabels()), Needs: logAmountsToMap(t.GetNeeds()),
 		PayloadBlob: t.GetPayloadBlob(), Attachments: t.GetAttachments(),
 	}
 	givenOptions(t, out)
@@ -19,13 +19,13 @@ func givenSpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 		out.Start = &taskraftv1.TaskSpec_Delay{Delay: duration(t.GetDelay())}
 	}
 	if t.GetRunAt() != 0 {
-		out.Start = &taskraftv1.TaskSpec_RunAt{RunAt: timestamp(t.GetRunAt())}
+		out.Start = &taskraftv1.TaskSpec_RunAt{RunAt: toTimestamp(t.GetRunAt())}
 	}
 	if t.GetUniqueUntilStart() {
 		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 	}
 	if b := t.GetBroadcast(); b != nil {
-		out.Broadcast = &taskraftv1.BroadcastSpec{Selector: labels(b.GetSelector()), Require: b.GetRequire(), LateJoiners: b.GetLate()}
+		out.Broadcast = &taskraftv1.BroadcastSpec{Selector: logLabelsToMap(b.GetSelector()), Require: b.GetRequire(), LateJoiners: b.GetLate()}
 		if b.GetPatience() != 0 {
 			out.Broadcast.Deadline = duration(b.GetPatience())
 		}
@@ -36,8 +36,8 @@ func givenSpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 	return out
 }
 
-// labels converts labels of the log; nil if there are none.
-func labels(in []*fsmpb.Label) map[string]string {
+// logLabelsToMap converts labels of the log; nil if there are none.
+func logLabelsToMap(in []*fsmpb.Label) map[string]string {
 	if len(in) == 0 {
 		return nil
 	}

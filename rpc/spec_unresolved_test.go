@@ -68,9 +68,9 @@ func TestGetReturnsEveryOption(t *testing.T) {
 	traced := proto.Clone(broadcast).(*taskraftv1.TaskSpec) // follow-ups are of the task's trace in any case
 	traced.Traceparent, traced.Tracestate = plain.GetTraceparent(), plain.GetTracestate()
 	task.OnSuccess, task.OnDead = []*taskraftv1.TaskSpec{plain}, []*taskraftv1.TaskSpec{plain, traced}
-	ref := mustUpload(t, m, &taskraftv1.Upload{}, document)
+	ref := mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)
 	task.Payload, task.PayloadBlob, task.Attachments = nil, ref, []string{ref}
-	got, err := taskraftv1.NewTaskServiceClient(m.conn).GetTask(knowingBlobs(t), &taskraftv1.GetTaskRequest{Id: submit(t, m, task)})
+	got, err := taskraftv1.NewTaskServiceClient(m.conn).GetTask(blobAwareContext(t), &taskraftv1.GetTaskRequest{Id: submit(t, m, task)})
 	if err != nil {
 		t.Fatal(err)
 	}

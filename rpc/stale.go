@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// catchUpWithin is how long a stale read waits for this master to catch up with the leader.
-const catchUpWithin = 300 * time.Millisecond
+// catchUpTimeout is how long a stale read waits for this master to catch up with the leader.
+const catchUpTimeout = 300 * time.Millisecond
 
 // readFresh carries out a read, and keeps a follower from misleading its caller with a stale table.
 //
@@ -22,35 +22,35 @@ const catchUpWithin = 300 * time.Millisecond
 // unless there is no leader that could know better.
 func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error)) (any, error) {
 	caughtUp := s.node.CaughtUp()
-	if _, changes := req.(numberedRequest); changes && !caughtUp { // its checks read the table, too
+	if _, isMutation := req.(numberedRequest); isMutation && !caughtUp { // its checks read the table, too
 		l, _ := s.node.Leader()
-		return nil, s.notLeader(l)
+		return nil, s.notLeaderError(l)
 	}
 	if _, ok := req.(interface{ GetConsistency() taskraftv1.Consistency }); !ok {
 		return read()
 	}
 	resp, err := read()
-	if caughtUp && !s.leaderMayHave(err) || !fromTable(err) {
+	if caughtUp && !s.leaderMayHave(err) || !dependsOnState(err) {
 		return resp, err
 	}
 	if err := s.catchUp(ctx); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return read()
 }
 
-// fromTable reports whether the outcome of a read, which may be nil, can depend on this master's table.
-func fromTable(err error) bool {
+// dependsOnState reports whether the outcome of a read, which may be nil, can depend on this master's table.
+func dependsOnState(err error) bool {
 	if err == nil {
 		return true
 	}
-	why := reasonOf(err)
-	return why != reason.NotLeader && why != reason.NoLeader && !auth.IsTemporary(err) && status.Code(err) != codes.InvalidArgument
+	errReason := errorReason(err)
+	return errReason != reason.NotLeader && errReason != reason.NoLeader && !auth.IsTemporary(err) && status.Code(err) != codes.InvalidArgument
 }
 
 // leaderMayHave reports whether err denies something that another master, as the leader, may have.
 func (s *Server) leaderMayHave(err error) bool {
-	if status.Code(err) != codes.NotFound || reasonOf(err) == reason.Forgotten {
+	if status.Code(err) != codes.NotFound || errorReason(err) == reason.Forgotten {
 		return false
 	}
 	l, _ := s.node.Leader()
@@ -59,7 +59,7 @@ func (s *Server) leaderMayHave(err error) bool {
 
 // catchUp gives this master a moment to catch up. Its error sends the caller to the leader.
 func (s *Server) catchUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return s.node.CatchUp(ctx)
 }

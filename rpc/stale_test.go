@@ -17,7 +17,7 @@ import (
 )
 
 // A master that has seen no leader since it started cannot know that a task does not exist.
-func TestMasterWithoutQuorumDeniesNothing(t *testing.T) {
+func TestMasterWithoutQuorumNeverReportsNotFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -46,7 +46,7 @@ func TestMasterWithoutQuorumDeniesNothing(t *testing.T) {
 	_, get := tasks.GetTask(t.Context(), &v1.GetTaskRequest{Id: 1, Consistency: v1.Consistency_STALE})
 	_, queue := v1.NewQueueServiceClient(conn).GetQueue(t.Context(), &v1.GetQueueRequest{Name: "q", Consistency: v1.Consistency_STALE})
 	for what, err := range map[string]error{"tasks": list, "events": events, "a task": get, "a queue": queue} {
-		if reasonOf(err) != reason.NoLeader {
+		if errorReason(err) != reason.NoLeader {
 			t.Errorf("%s: got %v, want %s", what, err, reason.NoLeader)
 		}
 	}

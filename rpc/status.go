@@ -27,15 +27,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-const retryAfter = 100 * time.Millisecond
+const defaultRetryDelay = 100 * time.Millisecond
 
 // statusError builds a status with ErrorInfo and, where the caller should wait
 // before it repeats, RetryInfo, unless details have one.
-func statusError(code codes.Code, why, msg string, meta map[string]string, details ...protoadapt.MessageV1) error {
-	all := append([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain, Metadata: meta}}, details...)
-	waits := slices.ContainsFunc(details, func(d protoadapt.MessageV1) bool { _, ok := d.(*errdetails.RetryInfo); return ok })
-	if !waits && (code == codes.ResourceExhausted || code == codes.Unavailable) {
-		all = append(all, &errdetails.RetryInfo{RetryDelay: durationpb.New(retryAfter)})
+func statusError(code codes.Code, errReason, msg string, meta map[string]string, details ...protoadapt.MessageV1) error {
+	all := append([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: errReason, Domain: reason.Domain, Metadata: meta}}, details...)
+	hasRetryInfo := slices.ContainsFunc(details, func(d protoadapt.MessageV1) bool { _, ok := d.(*errdetails.RetryInfo); return ok })
+	if !hasRetryInfo && (code == codes.ResourceExhausted || code == codes.Unavailable) {
+		all = append(all, &errdetails.RetryInfo{RetryDelay: durationpb.New(defaultRetryDelay)})
 	}
 	st, err := status.New(code, msg).WithDetails(all...)
 	if err != nil {
@@ -44,9 +44,9 @@ func statusError(code codes.Code, why, msg string, meta map[string]string, detai
 	return st.Err()
 }
 
-// headerBytes is what a status takes in the headers of an answer: its message, in which other
+// statusHeaderBytes is what a status takes in the headers of an answer: its message, in which other
 // characters than printable ASCII are escaped by three bytes for one, and all of it as base64.
-func headerBytes(err error) int {
+func statusHeaderBytes(err error) int {
 	st := status.Convert(err)
 	n := base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto())) + 256 // names, numbers and the other headers
 	for _, c := range []byte(st.Message()) {
@@ -57,35 +57,35 @@ func headerBytes(err error) int {
 	return n
 }
 
-// compacted is the status of a request for something older than what is kept.
-func compacted(err error, oldest uint64) error {
+// compactedError is the status of a request for something older than what is kept.
+func compactedError(err error, oldest uint64) error {
 	return statusError(codes.OutOfRange, reason.Compacted, err.Error(), map[string]string{reason.MetaOldest: strconv.FormatUint(oldest, 10)})
 }
 
-// statusOf turns an error of package cluster into a status.
-func (s *Server) statusOf(err error) error {
+// toStatus turns an error of package cluster into a status.
+func (s *Server) toStatus(err error) error {
 	if nl, ok := errors.AsType[*leader.NotLeaderError](err); ok {
-		return s.notLeader(nl.Leader)
+		return s.notLeaderError(nl.Leader)
 	}
-	if refused, ok := errors.AsType[*leader.RejectedError](err); ok {
-		return refusal(refused.Outcome, nil)
+	if rejected, ok := errors.AsType[*leader.RejectedError](err); ok {
+		return outcomeError(rejected.Outcome, nil)
 	}
 	if limited, ok := errors.AsType[*leader.RateLimitError](err); ok {
 		return statusError(codes.ResourceExhausted, reason.Overloaded, limited.Error(), map[string]string{"token": limited.Token.Name},
 			&errdetails.RetryInfo{RetryDelay: durationpb.New(limited.Wait)})
 	}
 	if r, ok := errors.AsType[*auth.Rejection](err); ok && (r.Reason != reason.TokenExpired || !errors.Is(err, leader.ErrUncertain)) {
-		return callerRefused(r)
+		return authError(r)
 	}
 	if gone, ok := errors.AsType[*events.CompactedError](err); ok {
 		if gone.Restored {
 			return statusError(codes.OutOfRange, reason.Compacted, gone.Error(),
 				map[string]string{reason.MetaOldest: strconv.FormatUint(gone.Oldest, 10), reason.MetaRestored: "true"})
 		}
-		return compacted(gone, gone.Oldest)
+		return compactedError(gone, gone.Oldest)
 	}
 	if gone, ok := errors.AsType[*cluster.HashExpiredError](err); ok {
-		return compacted(gone, gone.Oldest)
+		return compactedError(gone, gone.Oldest)
 	}
 	switch {
 	case errors.Is(err, leader.ErrUncertain):
@@ -109,7 +109,7 @@ func (s *Server) statusOf(err error) error {
 	case errors.Is(err, fault.ErrChangeInProgress):
 		return statusError(codes.FailedPrecondition, reason.ChangeUnderWay, err.Error(), nil)
 	case errors.Is(err, fault.ErrNotRestored):
-		return violated("since", err.Error())
+		return invalidFieldError("since", err.Error())
 	case errors.Is(err, fault.ErrWouldLoseQuorum):
 		return statusError(codes.FailedPrecondition, reason.QuorumAtRisk, err.Error(), nil)
 	case errors.Is(err, fault.ErrUnreachable):
@@ -126,14 +126,14 @@ func (s *Server) statusOf(err error) error {
 		return statusError(codes.Unavailable, reason.Stopping, err.Error(), nil)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return status.FromContextError(err).Err()
-	case reasonOf(err) != "": // it is a status already
+	case errorReason(err) != "": // it is a status already
 		return err
 	}
 	return statusError(codes.Internal, reason.Internal, err.Error(), nil)
 }
 
-// callerRefused is final, unless another master knows more: the same call would be refused again.
-func callerRefused(r *auth.Rejection) error {
+// authError is final, unless another master knows more: the same call would be refused again.
+func authError(r *auth.Rejection) error {
 	code := codes.Unauthenticated
 	switch r.Reason {
 	case reason.NoRight:
@@ -148,24 +148,24 @@ func callerRefused(r *auth.Rejection) error {
 	return statusError(code, r.Reason, r.Message, meta)
 }
 
-// notLeader redirects to the leader, or answers that there is none.
-func (s *Server) notLeader(l leader.Leader) error {
+// notLeaderError redirects to the leader, or answers that there is none.
+func (s *Server) notLeaderError(l leader.Leader) error {
 	if l.Name == "" || l.Self {
 		return statusError(codes.Unavailable, reason.NoLeader, "no leader is available at the moment: if this lasts, see taskraft cluster health", map[string]string{
-			"masters": strings.Join(s.masters(), ","),
+			"masters": strings.Join(s.grpcAddresses(), ","),
 		})
 	}
 	return statusError(codes.FailedPrecondition, reason.NotLeader, "not the leader: ask "+l.Name+" at "+l.GRPC, map[string]string{
 		"leader": l.Name, "leader_grpc": l.GRPC, "leader_http": l.HTTP, reason.MetaCluster: s.node.ClusterID(),
-		"term": strconv.FormatUint(l.Term, 10), "masters": strings.Join(s.masters(), ","),
+		"term": strconv.FormatUint(l.Term, 10), "masters": strings.Join(s.grpcAddresses(), ","),
 	})
 }
 
-// refusal turns an outcome that is not a reply field into a status.
-func refusal(o fsm.Outcome, meta map[string]string) error {
-	r, ok := refusals[o]
+// outcomeError turns an outcome that is not a reply field into a status.
+func outcomeError(o fsm.Outcome, meta map[string]string) error {
+	r, ok := outcomeStatuses[o]
 	if !ok {
-		r = refusalStatus{codes.Internal, reason.Internal, "unexpected outcome " + strconv.Itoa(int(o))}
+		r = outcomeStatus{codes.Internal, reason.Internal, "unexpected outcome " + strconv.Itoa(int(o))}
 	}
 	if name := meta["schedule"]; o == fsm.NoSchedule && name != "" {
 		r.message += ": " + name
@@ -173,13 +173,13 @@ func refusal(o fsm.Outcome, meta map[string]string) error {
 	return statusError(r.code, r.reason, r.message, meta)
 }
 
-type refusalStatus struct {
+type outcomeStatus struct {
 	code    codes.Code
 	reason  string
 	message string
 }
 
-var refusals = map[fsm.Outcome]refusalStatus{
+var outcomeStatuses = map[fsm.Outcome]outcomeStatus{
 	fsm.RequestIDConflict: {codes.AlreadyExists, reason.RequestIDConflict, "request_id was already used with different content"},
 	fsm.RequestIDsFull:    {codes.ResourceExhausted, reason.RequestIDsFull, "too many request ids are stored: submit without one, or retry later"},
 	fsm.QueuesFull:        {codes.ResourceExhausted, reason.QueuesFull, "too many queues"},

@@ -24,86 +24,86 @@ import (
 )
 
 const (
-	defaultWait = 30 * time.Second
-	maxWait     = 60 * time.Second
-	clientID    = 16 // bytes
-	maxReason   = 256
+	defaultWait    = 30 * time.Second
+	maxWait        = 60 * time.Second
+	clientIDBytes  = 16 // bytes
+	maxReasonBytes = 256
 )
 
 // SubmitTask accepts one task.
 func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskRequest) (*taskraftv1.SubmitTaskResponse, error) {
 	var v violations
-	spec := s.spec(&v, "", req.GetTask())
+	spec := s.parseSpec(&v, "", req.GetTask())
 	if len(req.GetTask().GetAfterItems()) > 0 {
 		v.add("after_items", "not allowed when submitting a single task: list its dependencies by id in after")
 	}
-	cmd := command(ctx, &v, req.GetCall())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	specs := []*fsmpb.TaskSpec{spec}
-	if err := s.mayReplace(ctx, specs); err != nil {
+	if err := s.checkReplaceLevel(ctx, specs); err != nil {
 		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
-	traced := s.accept(ctx)
-	traced.stamp([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
-	s.finishSpecs(specs...)
+	trace := s.startSubmitTrace(ctx)
+	trace.setContexts([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
+	s.finalizeSpecs(specs...)
 	s.warnOfReplacedKinds(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
-	traced.end(res, err)
+	trace.end(res, err)
 	if err != nil {
 		return nil, err
 	}
-	s.warnOfForeignKeys(ctx, &v, specs, res)
+	s.warnOfKeyCollisions(ctx, &v, specs, res)
 	return &taskraftv1.SubmitTaskResponse{
-		Id: res.IDs[0], Existing: existing(res, 0), Replaced: replaced(res, 0), Position: s.position(pos), Warnings: v.warnings,
+		Id: res.IDs[0], Existing: isExisting(res, 0), Replaced: isReplaced(res, 0), Position: s.position(pos), Warnings: v.warnings,
 	}, nil
 }
 
-// drafts holds slabs of fsmpb.TaskSpec, in which calls with many tasks are turned into
+// specSlabs holds slabs of fsmpb.TaskSpec, in which calls with many tasks are turned into
 // commands.
-var drafts = sync.Pool{New: func() any { return new(slab.Slab[fsmpb.TaskSpec]) }}
+var specSlabs = sync.Pool{New: func() any { return new(slab.Slab[fsmpb.TaskSpec]) }}
 
 // SubmitTasks accepts a batch, whole or not at all.
 func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksRequest) (*taskraftv1.SubmitTasksResponse, error) {
 	var v violations
-	draft := drafts.Get().(*slab.Slab[fsmpb.TaskSpec])
-	specs := s.specs(&v, draft, req)
-	until := v.until(req.GetUntil())
-	cmd := command(ctx, &v, req.GetCall())
+	storage := specSlabs.Get().(*slab.Slab[fsmpb.TaskSpec])
+	specs := s.parseSubmitTasks(&v, storage, req)
+	until := v.parseUntil(req.GetUntil())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if until != 0 && !s.atLevel(ctx, feature.ForgetRequests) {
+	if until != 0 && !s.hasFeatureLevel(ctx, feature.ForgetRequests) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "a submit deadline (until) requires feature level 2: see taskraft cluster finalize", nil)
 	}
-	if err := s.mayReplace(ctx, specs); err != nil {
+	if err := s.checkReplaceLevel(ctx, specs); err != nil {
 		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs, Until: until}}
-	traced := s.accept(ctx)
-	traced.stamp(req.GetTasks(), specs)
-	s.finishSpecs(specs...)
+	trace := s.startSubmitTrace(ctx)
+	trace.setContexts(req.GetTasks(), specs)
+	s.finalizeSpecs(specs...)
 	s.warnOfReplacedKinds(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
-	traced.end(res, err)
+	trace.end(res, err)
 	if err != nil {
 		return nil, err // the tasks may still be on their way into the log
 	}
-	s.warnOfForeignKeys(ctx, &v, specs, res)
-	draft.Reset()
-	drafts.Put(draft)
+	s.warnOfKeyCollisions(ctx, &v, specs, res)
+	storage.Reset()
+	specSlabs.Put(storage)
 	grpccodec.ReleaseRequest(req)
 	out := &taskraftv1.SubmitTasksResponse{Ids: res.IDs, Position: s.position(pos), Warnings: v.warnings}
 	for i := range res.Outcomes {
-		if existing(res, i) {
+		if isExisting(res, i) {
 			if out.Existing == nil {
 				out.Existing = make([]bool, len(res.IDs))
 			}
 			out.Existing[i] = true
 		}
-		if replaced(res, i) {
+		if isReplaced(res, i) {
 			if out.Replaced == nil {
 				out.Replaced = make([]bool, len(res.IDs))
 			}
@@ -117,27 +117,27 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 func (s *Server) submit(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, leader.Position, error) {
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return res, pos, s.statusOf(err)
+		return res, pos, s.toStatus(err)
 	}
-	return res, pos, submitRefusal(cmd, res)
+	return res, pos, submitError(cmd, res)
 }
 
-// submitRefusal returns why a submit was rejected, or nil.
-func submitRefusal(cmd *fsmpb.Command, res fsm.Result) error {
+// submitError returns why a submit was rejected, or nil.
+func submitError(cmd *fsmpb.Command, res fsm.Result) error {
 	switch {
 	case res.Outcome == fsm.Accepted || res.Outcome == fsm.Existing:
 		return nil
 	case res.Outcome == fsm.NoParent:
-		return noParent(res, 0)
+		return missingParentError(res, 0)
 	case res.Outcome == fsm.DependencyCycle:
-		return cycle(res.IDs)
+		return cycleError(res.IDs)
 	case res.Outcome == fsm.UniqueKeyTaken || res.Outcome == fsm.QueueFull:
 		i := slices.Index(res.Outcomes, res.Outcome)
 		spec := cmd.GetSubmit().GetTasks()[i]
 		if res.Outcome == fsm.UniqueKeyTaken && spec.GetReplace() {
-			return otherQueue(i, res.IDs[i], spec.GetQueue())
+			return replaceAcrossQueuesError(i, res.IDs[i], spec.GetQueue())
 		}
-		return obstructed(res.Outcome, i, res.IDs[i], spec.GetQueue())
+		return blockedSubmitError(res.Outcome, i, res.IDs[i], spec.GetQueue())
 	}
 	var meta map[string]string
 	for i, o := range res.Outcomes {
@@ -146,24 +146,24 @@ func submitRefusal(cmd *fsmpb.Command, res fsm.Result) error {
 			break
 		}
 	}
-	return refusal(res.Outcome, meta)
+	return outcomeError(res.Outcome, meta)
 }
 
-// existing reports whether an earlier task has the request id or unique key of an item.
-func existing(res fsm.Result, i int) bool {
+// isExisting reports whether an earlier task has the request id or unique key of an item.
+func isExisting(res fsm.Result, i int) bool {
 	return i < len(res.Outcomes) && (res.Outcomes[i] == fsm.Existing || res.Outcomes[i] == fsm.Replaced)
 }
 
-// replaced reports whether that task has become the item.
-func replaced(res fsm.Result, i int) bool {
+// isReplaced reports whether that task has become the item.
+func isReplaced(res fsm.Result, i int) bool {
 	return i < len(res.Outcomes) && res.Outcomes[i] == fsm.Replaced
 }
 
 // GetTask returns one task.
 func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*taskraftv1.GetTaskResponse, error) {
 	var v violations
-	v.idOrKey(req.GetId(), req.GetUniqueKey())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
+	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -179,27 +179,27 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 		found, known = m.Task(id)
 		waits, archiveFor = m.PendingParents(id), m.ArchiveFor()
 		if found != nil {
-			needs, heldBy = (&waitReasons{m: m}).of(found)
+			needs, heldBy = (&waitExplainer{m: m}).explain(found)
 			keptUntil, behind = m.KeptUntil(found), m.WaitsBehind(found)
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	if req.GetUniqueKey() != "" && (found == nil || !sees(ctx, found)) {
-		return nil, noSuchKey(req.GetUniqueKey())
+	if req.GetUniqueKey() != "" && (found == nil || !canSeeTask(ctx, found)) {
+		return nil, keyNotFoundError(req.GetUniqueKey())
 	}
 	if found == nil {
-		r, err := s.fromArchive(ctx, req.GetId(), known)
+		r, err := s.readArchivedTask(ctx, req.GetId(), known)
 		if err != nil {
 			return nil, err
 		}
-		out := archivedTask(r, true)
-		out.KeptUntil = timestamp(r.KeptUntil(archiveFor))
+		out := toAPIArchivedTask(r, true)
+		out.KeptUntil = toTimestamp(r.KeptUntil(archiveFor))
 		return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 	}
-	out := s.liveTask(found, true)
-	out.WaitsFor, out.WaitsForWorker, out.KeptUntil, out.WaitsBehind = uint32(waits), needs, timestamp(keptUntil), behind
+	out := s.toLiveTask(found, true)
+	out.WaitsFor, out.WaitsForWorker, out.KeptUntil, out.WaitsBehind = uint32(waits), needs, toTimestamp(keptUntil), behind
 	out.HeldBy = heldBy
 	return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 }
@@ -207,120 +207,120 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 // WaitTask returns the task when it is terminal, or as it is when the time is up.
 func (s *Server) WaitTask(ctx context.Context, req *taskraftv1.WaitTaskRequest) (*taskraftv1.WaitTaskResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	wait := v.waitTime(req.GetTimeout(), defaultWait)
+	v.checkID(req.GetId())
+	wait := v.parseWaitTimeout(req.GetTimeout(), defaultWait)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	t, known, pos, err := s.node.WaitTask(ctx, req.GetId(), wait)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if t == nil {
-		r, err := s.fromArchive(ctx, req.GetId(), known)
+		r, err := s.readArchivedTask(ctx, req.GetId(), known)
 		if err != nil {
 			return nil, err
 		}
 		if !hasOutcome(r) {
-			return nil, resultNotArchived(r.ID)
+			return nil, resultNotArchivedError(r.ID)
 		}
-		return &taskraftv1.WaitTaskResponse{Task: archivedTask(r, true), Done: true, Position: s.position(pos)}, nil
+		return &taskraftv1.WaitTaskResponse{Task: toAPIArchivedTask(r, true), Done: true, Position: s.position(pos)}, nil
 	}
-	return &taskraftv1.WaitTaskResponse{Task: s.liveTask(t, true), Done: t.State.Terminal(), Position: s.position(pos)}, nil
+	return &taskraftv1.WaitTaskResponse{Task: s.toLiveTask(t, true), Done: t.State.Terminal(), Position: s.position(pos)}, nil
 }
 
 // CancelTask cancels a waiting task at once and asks a running one to stop.
 func (s *Server) CancelTask(ctx context.Context, req *taskraftv1.CancelTaskRequest) (*taskraftv1.CancelTaskResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	v.text("reason", req.GetReason(), maxReason)
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkID(req.GetId())
+	v.text("reason", req.GetReason(), maxReasonBytes)
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{req.GetId()}, Reason: req.GetReason()}}
-	o, t, pos, err := s.decide(ctx, cmd, req.GetId())
+	o, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.CancelTaskResponse{Outcome: outcome(o), Task: t, Position: pos}, nil
+	return &taskraftv1.CancelTaskResponse{Outcome: toAPIOutcome(o), Task: t, Position: pos}, nil
 }
 
 // KillTask makes a waiting task dead.
 func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) (*taskraftv1.KillTaskResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	v.text("reason", req.GetReason(), maxReason)
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkID(req.GetId())
+	v.text("reason", req.GetReason(), maxReasonBytes)
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Kill) {
+	if !s.hasFeatureLevel(ctx, feature.Kill) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "killing tasks requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	cmd.Kind = &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{req.GetId()}, Reason: req.GetReason()}}
-	o, t, pos, err := s.decide(ctx, cmd, req.GetId())
+	o, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.KillTaskResponse{Outcome: outcome(o), Task: t, Position: pos}, nil
+	return &taskraftv1.KillTaskResponse{Outcome: toAPIOutcome(o), Task: t, Position: pos}, nil
 }
 
 // DeleteTask removes the record of a task that has ended.
 func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskRequest) (*taskraftv1.DeleteTaskResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkID(req.GetId())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	deletion, err := s.deletion(ctx, req.GetId())
+	deletion, err := s.newDeleteCommand(ctx, req.GetId())
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	cmd.Kind = &fsmpb.Command_Delete{Delete: deletion}
-	_, _, pos, err := s.decide(ctx, cmd, req.GetId())
+	_, _, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
 		return nil, err
 	}
 	return &taskraftv1.DeleteTaskResponse{Position: pos}, nil
 }
 
-// decide proposes a command about one task and returns its outcome and record.
-func (s *Server) decide(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm.Outcome, *taskraftv1.Task, *taskraftv1.Position, error) {
+// proposeForTask proposes a command about one task and returns its outcome and record.
+func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm.Outcome, *taskraftv1.Task, *taskraftv1.Position, error) {
 	if err := s.checkMove(ctx, cmd, id); err != nil {
 		return 0, nil, nil, err
 	}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return 0, nil, nil, s.statusOf(err)
+		return 0, nil, nil, s.toStatus(err)
 	}
 	o := res.Outcome
 	if len(res.Outcomes) == 1 {
 		o = res.Outcomes[0]
 	}
-	if _, refused := refusals[o]; refused {
+	if _, rejected := outcomeStatuses[o]; rejected {
 		meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 		if o == fsm.NotTerminal {
-			return 0, nil, nil, statusError(codes.FailedPrecondition, reason.NotTerminal, s.wrongState(ctx, cmd, id), meta)
+			return 0, nil, nil, statusError(codes.FailedPrecondition, reason.NotTerminal, s.wrongStateMessage(ctx, cmd, id), meta)
 		}
 		if o == fsm.NotChangeable && len(res.IDs) > 0 {
-			return 0, nil, nil, lacksRecord(id, res.IDs[0])
+			return 0, nil, nil, missingRecordError(id, res.IDs[0])
 		}
 		if o == fsm.NotChangeable {
-			return 0, nil, nil, statusError(codes.FailedPrecondition, reason.NotChangeable, s.unchangeable(ctx, cmd, id), meta)
+			return 0, nil, nil, statusError(codes.FailedPrecondition, reason.NotChangeable, s.unchangeableMessage(ctx, cmd, id), meta)
 		}
 		if o == fsm.UniqueKeyTaken {
-			return 0, nil, nil, s.keyTaken(ctx, id)
+			return 0, nil, nil, s.keyTakenError(ctx, id)
 		}
 		if o == fsm.ParentFailed {
 			meta["parent"] = strconv.FormatUint(res.IDs[0], 10)
-			if s.reported(ctx, res.IDs[0]) == nil {
+			if s.localTask(ctx, res.IDs[0]) == nil {
 				return 0, nil, nil, statusError(codes.FailedPrecondition, reason.ParentFailed,
 					"the task depends on task "+meta["parent"]+", which did not succeed and has been removed: to run it anyway, retry it with at_once", meta)
 			}
 		}
-		return 0, nil, nil, s.explainForgotten(ctx, id, refusal(o, meta))
+		return 0, nil, nil, s.explainForgotten(ctx, id, outcomeError(o, meta))
 	}
 	if cmd.GetDelete() != nil {
 		return o, nil, s.position(pos), nil
@@ -331,26 +331,26 @@ func (s *Server) decide(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm
 // changedTask returns the record of a task that a command has just changed. Retention may have removed it since.
 // The command has taken effect, so without a record the answer has only the id, and is no error.
 func (s *Server) changedTask(ctx context.Context, id uint64) *taskraftv1.Task {
-	r, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	r, archived, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	switch {
 	case archived:
-		return archivedTask(r, true)
+		return toAPIArchivedTask(r, true)
 	case err == nil:
-		return task(r.Task, true)
+		return toAPITask(r.Task, true)
 	}
 	if t := s.node.Trimmed(id); t != nil {
-		return task(t, true)
+		return toAPITask(t, true)
 	}
 	return &taskraftv1.Task{Id: id}
 }
 
-// keyTaken rejects the retry of a task whose unique key another task holds. That task is read after the
+// keyTakenError rejects the retry of a task whose unique key another task holds. That task is read after the
 // command was rejected, and is named only to a caller who may see it.
-func (s *Server) keyTaken(ctx context.Context, id uint64) error {
+func (s *Server) keyTakenError(ctx context.Context, id uint64) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 	var holder *fsm.Task
 	var blocked bool // the holder waits for this task, so waiting for the holder does not help
-	r, archived, _ := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	r, archived, _ := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		holder = m.KeyHolder(id)
 		if archived && r.Extras != nil {
@@ -358,26 +358,26 @@ func (s *Server) keyTaken(ctx context.Context, id uint64) error {
 		}
 		blocked = holder != nil && m.WaitsBehind(holder) == id
 	})
-	if err != nil || holder == nil || !sees(ctx, holder) {
-		return refusal(fsm.UniqueKeyTaken, meta)
+	if err != nil || holder == nil || !canSeeTask(ctx, holder) {
+		return outcomeError(fsm.UniqueKeyTaken, meta)
 	}
 	if blocked {
-		return keyHeldBy(holder.ID, fmt.Sprintf("it waits behind task %d, so cancel it and retry, or delete task %[1]d to let it run", id), meta)
+		return keyHeldError(holder.ID, fmt.Sprintf("it waits behind task %d, so cancel it and retry, or delete task %[1]d to let it run", id), meta)
 	}
-	return keyHeldBy(holder.ID, waitOrCancel, meta)
+	return keyHeldError(holder.ID, waitOrCancelAdvice, meta)
 }
 
-const waitOrCancel = "wait for it, or cancel it"
+const waitOrCancelAdvice = "wait for it, or cancel it"
 
-func keyHeldBy(holder uint64, advice string, meta map[string]string) error {
+func keyHeldError(holder uint64, advice string, meta map[string]string) error {
 	meta["holder"] = strconv.FormatUint(holder, 10)
 	msg := fmt.Sprintf("the unfinished task %d has the same unique key: %s", holder, advice)
-	return statusError(refusals[fsm.UniqueKeyTaken].code, reason.UniqueKeyTaken, msg, meta)
+	return statusError(outcomeStatuses[fsm.UniqueKeyTaken].code, reason.UniqueKeyTaken, msg, meta)
 }
 
-// wrongState explains why a task cannot be retried or deleted. The task is read after the command
+// wrongStateMessage explains why a task cannot be retried or deleted. The task is read after the command
 // was rejected, so its state is left out if it has become one that would have been accepted.
-func (s *Server) wrongState(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
+func (s *Server) wrongStateMessage(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
 	rule, accepted := "only finished tasks can be deleted", []fsm.State{fsm.Succeeded, fsm.Dead, fsm.Cancelled}
 	if cmd.GetRetry() != nil {
 		rule, accepted = "only DEAD or CANCELLED tasks can be retried", accepted[1:]
@@ -390,41 +390,41 @@ func (s *Server) wrongState(ctx context.Context, cmd *fsmpb.Command, id uint64) 
 	return fmt.Sprintf("task %d is %s: %s", id, strings.ToUpper(t.State.String()), rule)
 }
 
-func missing(id uint64, known bool) error {
+func taskNotFoundError(id uint64, known bool) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 	if known {
-		return refusal(fsm.Forgotten, meta)
+		return outcomeError(fsm.Forgotten, meta)
 	}
-	return refusal(fsm.UnknownTask, meta)
+	return outcomeError(fsm.UnknownTask, meta)
 }
 
-func (v *violations) id(id uint64) {
+func (v *violations) checkID(id uint64) {
 	if id == 0 {
 		v.add("id", "missing, want a task id of 1 or more")
 	}
 }
 
-func (v *violations) consistency(c taskraftv1.Consistency, unset leader.Level) leader.Level {
+func (v *violations) parseConsistency(c taskraftv1.Consistency, fallback leader.Level) leader.Level {
 	switch c {
 	case taskraftv1.Consistency_CONSISTENCY_UNSPECIFIED:
-		return unset
+		return fallback
 	case taskraftv1.Consistency_LINEARIZABLE:
 		return leader.Linearizable
 	case taskraftv1.Consistency_STALE:
 		return leader.Stale
 	}
 	v.add("consistency", "unknown value %d, want LINEARIZABLE or STALE", c)
-	return unset
+	return fallback
 }
 
-// command starts a command with the caller's name and, when given, the call's identity.
-func command(ctx context.Context, v *violations, call *taskraftv1.Call) *fsmpb.Command {
+// newCommand starts a command with the caller's name and, when given, the call's identity.
+func newCommand(ctx context.Context, v *violations, call *taskraftv1.Call) *fsmpb.Command {
 	if call == nil {
 		return &fsmpb.Command{Principal: principal(ctx, nil)}
 	}
 	switch {
-	case len(call.GetClientId()) != clientID:
-		v.add("call.client_id", "got %d bytes, want %d", len(call.GetClientId()), clientID)
+	case len(call.GetClientId()) != clientIDBytes:
+		v.add("call.client_id", "got %d bytes, want %d", len(call.GetClientId()), clientIDBytes)
 		return &fsmpb.Command{}
 	case call.GetSeq() == 0:
 		v.add("call.seq", "got 0, want 1 or more")
@@ -435,12 +435,12 @@ func command(ctx context.Context, v *violations, call *taskraftv1.Call) *fsmpb.C
 		Principal: principal(ctx, call.GetClientId()),
 		Call: &fsmpb.Call{
 			Client: call.GetClientId(), Seq: call.GetSeq(), AckedBelow: call.GetAckedBelow(), Repeat: call.GetRepeat(),
-			Digest: callDigestOf(ctx),
+			Digest: callDigestFrom(ctx),
 		},
 	}
 }
 
-func remote(ctx context.Context) string {
+func remoteAddr(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		return p.Addr.String()
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // archiveDead makes the queue archive its dead tasks at once.
-func archiveDead(t *testing.T, m *master, queue string, payloads bool) {
+func archiveDead(t *testing.T, m *testMaster, queue string, payloads bool) {
 	t.Helper()
 	settings := &v1.QueueSettings{RetainDeadCount: new(uint64(0)), ArchivePayloads: &payloads}
 	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: queue, Settings: settings}); err != nil {
@@ -25,7 +25,7 @@ func archiveDead(t *testing.T, m *master, queue string, payloads bool) {
 	}
 }
 
-func submitKilled(t *testing.T, m *master, spec *v1.TaskSpec) uint64 {
+func submitKilled(t *testing.T, m *testMaster, spec *v1.TaskSpec) uint64 {
 	t.Helper()
 	id := submit(t, m, spec)
 	if _, err := m.KillTask(t.Context(), &v1.KillTaskRequest{Id: id}); err != nil {
@@ -35,7 +35,7 @@ func submitKilled(t *testing.T, m *master, spec *v1.TaskSpec) uint64 {
 }
 
 // listIDs pages through a filter, two tasks at a time.
-func listIDs(t *testing.T, m *master, filter string) (ids []uint64) {
+func listIDs(t *testing.T, m *testMaster, filter string) (ids []uint64) {
 	t.Helper()
 	for req := (&v1.ListTasksRequest{Filter: filter, PageSize: 2}); ; {
 		page, err := m.ListTasks(t.Context(), req)
@@ -51,7 +51,7 @@ func listIDs(t *testing.T, m *master, filter string) (ids []uint64) {
 	}
 }
 
-func TestListsMergeTheTableAndTheArchive(t *testing.T) {
+func TestListsMergeStateAndArchive(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "old", true)
 	for i := 1; i <= 9; i++ {
@@ -97,7 +97,7 @@ func TestRetryOfAnArchivedTaskHappensOnce(t *testing.T) {
 	t.Run("newest", func(t *testing.T) { testArchivedRetry(t, startMaster(t), false) })
 }
 
-func testArchivedRetry(t *testing.T, m *master, copies bool) {
+func testArchivedRetry(t *testing.T, m *testMaster, copies bool) {
 	archiveDead(t, m, "letters", true)
 	archiveDead(t, m, "private", false)
 	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
@@ -116,7 +116,7 @@ func testArchivedRetry(t *testing.T, m *master, copies bool) {
 		}
 		req.Call.Repeat = true
 	}
-	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); reasonOf(err) != map[bool]string{true: reason.UniqueKeyTaken, false: reason.NotTerminal}[copies] {
+	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); errorReason(err) != map[bool]string{true: reason.UniqueKeyTaken, false: reason.NotTerminal}[copies] {
 		t.Errorf("another retry: %v", err)
 	}
 	bare := submit(t, m, &v1.TaskSpec{Queue: "private", Payload: []byte("secret")})
@@ -128,7 +128,7 @@ func testArchivedRetry(t *testing.T, m *master, copies bool) {
 		t.Errorf("%v, %v", got, err)
 	}
 	for _, id := range []uint64{child, bare} {
-		if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); reasonOf(err) != reason.NotChangeable {
+		if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); errorReason(err) != reason.NotChangeable {
 			t.Errorf("task %d: %v", id, err)
 		}
 		if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, Payload: []byte("new"), AtOnce: true}); err != nil {
@@ -159,12 +159,12 @@ func TestDeletionReachesTheArchive(t *testing.T) {
 	}
 	for _, id := range []uint64{first, promised} {
 		_, get := m.GetTask(t.Context(), &v1.GetTaskRequest{Id: id})
-		if _, again := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); reasonOf(get) != reason.Forgotten || reasonOf(again) != reason.Forgotten {
+		if _, again := m.DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id}); errorReason(get) != reason.Forgotten || errorReason(again) != reason.Forgotten {
 			t.Errorf("task %d: %v, %v", id, get, again)
 		}
 	}
 	for _, id := range []uint64{first, ofQueue, promised} {
-		if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: id}); reasonOf(err) != reason.Forgotten {
+		if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: id}); errorReason(err) != reason.Forgotten {
 			t.Errorf("a wait for a deleted task: %v, %v", got, err)
 		}
 	}
@@ -183,15 +183,15 @@ func TestDeletionReachesTheArchive(t *testing.T) {
 }
 
 func TestArchiveKeepsPermissions(t *testing.T) {
-	k := startKeyed(t)
-	archiveDead(t, k.master, "mail", true)
-	archiveDead(t, k.master, "pay", true)
-	maker, watcher := k.holder(k.give("maker", "submit:mail")), k.holder(k.give("watcher", "watch:mail"))
+	k := startKeyedMaster(t)
+	archiveDead(t, k.testMaster, "mail", true)
+	archiveDead(t, k.testMaster, "pay", true)
+	maker, watcher := k.dialWithTokenCert(k.createToken("maker", "submit:mail")), k.dialWithTokenCert(k.createToken("watcher", "watch:mail"))
 	own := submit(t, maker, &v1.TaskSpec{Queue: "mail", Payload: []byte("secret")})
 	if _, err := k.KillTask(t.Context(), &v1.KillTaskRequest{Id: own}); err != nil {
 		t.Fatal(err)
 	}
-	other := submitKilled(t, k.master, &v1.TaskSpec{Queue: "pay", Payload: []byte("secret")})
+	other := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "pay", Payload: []byte("secret")})
 	if got, err := maker.GetTask(t.Context(), &v1.GetTaskRequest{Id: own}); err != nil || !strings.Contains(got.String(), "secret") {
 		t.Errorf("its maker got %v, %v", got, err)
 	}
@@ -201,12 +201,12 @@ func TestArchiveKeepsPermissions(t *testing.T) {
 	if got, err := watcher.ListTasks(t.Context(), &v1.ListTasksRequest{Full: true}); err != nil || len(got.GetTasks()) != 1 || strings.Contains(got.String(), "secret") {
 		t.Errorf("a watcher listed %v, %v", got, err)
 	}
-	if got := listIDs(t, k.holder(k.give("reader", "read:pay")), "text=secret"); !slices.Equal(got, []uint64{other}) {
+	if got := listIDs(t, k.dialWithTokenCert(k.createToken("reader", "read:pay")), "text=secret"); !slices.Equal(got, []uint64{other}) {
 		t.Errorf("a reader of one queue found %v", got)
 	}
-	w := watch(t, maker)
-	w.ask(&v1.WatchTasksRequest{Ids: []uint64{other}})
-	if got := w.next(); len(got.GetEnded()) > 0 {
+	w := startWatch(t, maker)
+	w.mustSend(&v1.WatchTasksRequest{Ids: []uint64{other}})
+	if got := w.mustRecv(); len(got.GetEnded()) > 0 {
 		t.Errorf("a watch of another queue's task got %v", got)
 	}
 	_, get := maker.GetTask(t.Context(), &v1.GetTaskRequest{Id: other})
@@ -221,9 +221,9 @@ func TestArchiveKeepsPermissions(t *testing.T) {
 }
 
 func TestDeletingAForgottenTaskKeepsPermissions(t *testing.T) {
-	k := startKeyed(t)
-	archiveDead(t, k.master, "mail", true)
-	id := submitKilled(t, k.master, &v1.TaskSpec{Queue: "mail", Retain: durationpb.New(1e12)}) // so it is not archived
+	k := startKeyedMaster(t)
+	archiveDead(t, k.testMaster, "mail", true)
+	id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "mail", Retain: durationpb.New(1e12)}) // so it is not archived
 	for i, c := range []struct {
 		role   string
 		erases bool
@@ -234,15 +234,15 @@ func TestDeletingAForgottenTaskKeepsPermissions(t *testing.T) {
 		{"operate", true},
 	} {
 		before := k.node.Erased().Count()
-		_, err := k.holder(k.give(fmt.Sprint("operator", i), c.role)).DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id})
-		if erased := k.node.Erased().Count() > before; err == nil || erased != c.erases || erased && reasonOf(err) != reason.Forgotten {
+		_, err := k.dialWithTokenCert(k.createToken(fmt.Sprint("operator", i), c.role)).DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id})
+		if erased := k.node.Erased().Count() > before; err == nil || erased != c.erases || erased && errorReason(err) != reason.Forgotten {
 			t.Errorf("%d, %s: %v; erased: %v", i, c.role, err, erased)
 		}
 	}
 }
 
 // archiveAll makes the queue archive every task as soon as it has finished.
-func archiveAll(t *testing.T, m *master, queue string, payloads bool) {
+func archiveAll(t *testing.T, m *testMaster, queue string, payloads bool) {
 	t.Helper()
 	settings := &v1.QueueSettings{RetainCount: new(uint64(0)), Archive: new(v1.Archiving_ARCHIVING_ALL), ArchivePayloads: &payloads}
 	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: queue, Settings: settings}); err != nil {
@@ -261,14 +261,14 @@ func TestWaitersGetArchivedResults(t *testing.T) {
 	payload := make([]byte, 60<<10) // together more than the cache of removed records and one search hold
 	for i, queue := range append([]string{"bare"}, slices.Repeat([]string{"kept"}, 430)...) {
 		id, worker := submit(t, m, &v1.TaskSpec{Queue: queue, Payload: payload}), fmt.Sprint("w", i)
-		complete(t, m, worker, id, pull(t, m, worker, 1, queue).GetFence(), fmt.Sprint(id))
+		complete(t, m, worker, id, pullTask(t, m, worker, 1, queue).GetFence(), fmt.Sprint(id))
 		ids = append(ids, id)
 	}
-	w := watch(t, m)
-	w.ask(&v1.WatchTasksRequest{Ids: ids})
+	w := startWatch(t, m)
+	w.mustSend(&v1.WatchTasksRequest{Ids: ids})
 	var ended, forgotten []uint64
 	for len(ended)+len(forgotten) < len(ids) {
-		resp := w.next()
+		resp := w.mustRecv()
 		forgotten = append(forgotten, resp.GetForgotten()...)
 		for _, task := range resp.GetEnded() {
 			if ended = append(ended, task.GetId()); string(task.GetResult()) != fmt.Sprint(task.GetId()) {
@@ -279,7 +279,7 @@ func TestWaitersGetArchivedResults(t *testing.T) {
 	if slices.Sort(ended); !slices.Equal(ended, ids[1:]) || !slices.Equal(forgotten, ids[:1]) {
 		t.Errorf("ended: %v; forgotten: %v", ended, forgotten)
 	}
-	if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: ids[0]}); reasonOf(err) != reason.Forgotten {
+	if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: ids[0]}); errorReason(err) != reason.Forgotten {
 		t.Errorf("a result that was not archived: %v, %v", got, err)
 	}
 }
@@ -304,7 +304,7 @@ func TestArchivedBroadcastIsDeletedWithItsTargets(t *testing.T) {
 	}
 }
 
-func reasonOf(err error) string {
+func errorReason(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
 			return info.GetReason()
@@ -326,7 +326,7 @@ func TestTextSpansTheArgumentsOfACommand(t *testing.T) {
 	}
 }
 
-func TestAChangeReturnsItsTaskAfterRetentionHasRemovedIt(t *testing.T) {
+func TestChangeReturnsTaskRemovedByRetention(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "q", true)
 	id := submit(t, m, &v1.TaskSpec{Queue: "q"})

@@ -20,9 +20,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// archivedTask converts a record of the archive.
-func archivedTask(r archive.Record, whole bool) *taskraftv1.Task {
-	out := task(r.Task, whole)
+// toAPIArchivedTask converts a record of the archive.
+func toAPIArchivedTask(r archive.Record, withContent bool) *taskraftv1.Task {
+	out := toAPITask(r.Task, withContent)
 	out.Archived, out.PayloadRemoved = true, r.WithoutPayload
 	return out
 }
@@ -30,36 +30,36 @@ func archivedTask(r archive.Record, whole bool) *taskraftv1.Task {
 // errReloaded is the status of a read that has looked into the table before a retry, and into the archive after it.
 var errReloaded = statusError(codes.Unavailable, reason.Overloaded, "a retry has just loaded the task from the archive: try again", nil)
 
-// fromArchive returns a task that the table does not have, or the status that says why there is none.
+// readArchivedTask returns a task that the table does not have, or the status that says why there is none.
 // known is as in fsm.Machine.Task.
-func (s *Server) fromArchive(ctx context.Context, id uint64, known bool) (archive.Record, error) {
+func (s *Server) readArchivedTask(ctx context.Context, id uint64, known bool) (archive.Record, error) {
 	if !known {
-		return archive.Record{}, s.unknownTask(ctx, id)
+		return archive.Record{}, s.unknownTaskError(ctx, id)
 	}
 	found, err := s.node.SearchArchive(ctx, archive.Query{Low: id, High: id, Limit: 1})
 	switch {
 	case err != nil:
-		return archive.Record{}, s.statusOf(err)
+		return archive.Record{}, s.toStatus(err)
 	case len(found.Records) > 0:
 		return found.Records[0], nil
 	}
 	if err := s.deletedError(ctx, id); err != nil {
 		return archive.Record{}, err
 	}
-	if s.reported(ctx, id) != nil {
+	if s.localTask(ctx, id) != nil {
 		return archive.Record{}, errReloaded
 	}
 	if found.Incomplete {
-		msg := refusals[fsm.Forgotten].message + "; " + incompleteArchive
+		msg := outcomeStatuses[fsm.Forgotten].message + "; " + incompleteArchiveWarning
 		return archive.Record{}, statusError(codes.NotFound, reason.Forgotten, msg, map[string]string{"id": strconv.FormatUint(id, 10)})
 	}
-	return archive.Record{}, missing(id, true)
+	return archive.Record{}, taskNotFoundError(id, true)
 }
 
-// lookUpRecent is lookUp, but also finds a task whose record is only cached for waits.
-func (s *Server) lookUpRecent(ctx context.Context, o leader.ReadOptions, id uint64) (*fsm.Task, error) {
-	r, _, err := s.lookUp(ctx, o, id)
-	if reasonOf(err) == reason.Forgotten {
+// findTaskOrTrimmed is findTask, but also finds a task whose record is only cached for waits.
+func (s *Server) findTaskOrTrimmed(ctx context.Context, o leader.ReadOptions, id uint64) (*fsm.Task, error) {
+	r, _, err := s.findTask(ctx, o, id)
+	if errorReason(err) == reason.Forgotten {
 		if cached := s.node.Trimmed(id); cached != nil {
 			return cached, nil
 		}
@@ -67,11 +67,11 @@ func (s *Server) lookUpRecent(ctx context.Context, o leader.ReadOptions, id uint
 	return r.Task, err
 }
 
-// ofDeletedTask is ofTask for a deletion. The traces of a forgotten task can be of any queue, so erasing them takes the
+// authorizeDelete is authorizeTask for a deletion. The traces of a forgotten task can be of any queue, so erasing them takes the
 // role on all.
-func ofDeletedTask(a *asking) error {
-	err := ofTask(a)
-	if reasonOf(err) == reason.Forgotten && everywhere(a) == nil {
+func authorizeDelete(a *accessRequest) error {
+	err := authorizeTask(a)
+	if errorReason(err) == reason.Forgotten && requireAllQueues(a) == nil {
 		return nil
 	}
 	return err
@@ -81,39 +81,39 @@ func ofDeletedTask(a *asking) error {
 // success with an empty result.
 func hasOutcome(r archive.Record) bool { return !r.WithoutPayload || r.State != fsm.Succeeded }
 
-// lookUp returns a task of the table or of the archive, or the status that says why there is none.
-func (s *Server) lookUp(ctx context.Context, o leader.ReadOptions, id uint64) (r archive.Record, archived bool, err error) {
+// findTask returns a task of the table or of the archive, or the status that says why there is none.
+func (s *Server) findTask(ctx context.Context, o leader.ReadOptions, id uint64) (r archive.Record, archived bool, err error) {
 	var known bool
 	if _, err := s.node.Read(ctx, o, func(m *fsm.Machine) { r.Task, known = m.Task(id) }); err != nil {
-		return r, false, s.statusOf(err)
+		return r, false, s.toStatus(err)
 	}
 	if r.Task != nil {
 		return r, false, nil
 	}
-	r, err = s.fromArchive(ctx, id, known)
+	r, err = s.readArchivedTask(ctx, id, known)
 	if errors.Is(err, errReloaded) {
-		return s.lookUp(ctx, o, id)
+		return s.findTask(ctx, o, id)
 	}
 	return r, err == nil, err
 }
 
-// deletion returns the command that deletes a task wherever it is, or will be when the command is applied.
+// newDeleteCommand returns the command that deletes a task wherever it is, or will be when the command is applied.
 // If a part of the archive is out of reach, the task may be there.
-func (s *Server) deletion(ctx context.Context, id uint64) (*fsmpb.Delete, error) {
+func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete, error) {
 	d := &fsmpb.Delete{Tasks: []uint64{id}}
 	var t *fsm.Task
-	var on bool
-	look := func(m *fsm.Machine) {
+	var archiveOn bool
+	read := func(m *fsm.Machine) {
 		t, _ = m.Task(id)
-		on = m.ArchiveFor() > 0
+		archiveOn = m.ArchiveFor() > 0
 	}
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, look); err != nil {
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
 		return d, err
 	}
 	if level := s.node.FeatureLevel(); level >= feature.Archive && level < feature.Erasures {
 		d.Archived = s.node.Trimmed(id) != nil // nothing else would clear that cache
 	}
-	if !on {
+	if !archiveOn {
 		return d, nil
 	}
 	if t == nil {
@@ -128,24 +128,24 @@ func (s *Server) deletion(ctx context.Context, id uint64) (*fsmpb.Delete, error)
 		}
 	}
 	d.Archived, d.RequestId = true, t.RequestID
-	if s.atLevel(ctx, feature.DeletionTraces) {
+	if s.hasFeatureLevel(ctx, feature.DeletionTraces) {
 		d.KeySlot = t.KeySlot()
 	}
-	if s.atLevel(ctx, feature.Reloads) {
+	if s.hasFeatureLevel(ctx, feature.Reloads) {
 		d.Queue = t.Queue
 	}
 	return d, nil
 }
 
 // archivedTargets returns the ids of an archived broadcast's targets, and none for any other task.
-func (s *Server) archivedTargets(ctx context.Context, of *fsm.Task) (ids []uint64, err error) {
-	if of.Extras == nil || of.Extras.Broadcast == nil {
+func (s *Server) archivedTargets(ctx context.Context, broadcast *fsm.Task) (ids []uint64, err error) {
+	if broadcast.Extras == nil || broadcast.Extras.Broadcast == nil {
 		return nil, nil
 	}
 	q := archive.Query{
-		Low: of.ID + 1, High: 1<<64 - 1, Filter: &fsmpb.TaskFilter{Queue: of.Queue, Until: of.FinishedAt + 1}, For: searchFor,
+		Low: broadcast.ID + 1, High: 1<<64 - 1, Filter: &fsmpb.TaskFilter{Queue: broadcast.Queue, Until: broadcast.FinishedAt + 1}, For: searchTimeout,
 		Match: func(t *fsm.Task) bool {
-			return t.Extras != nil && t.Extras.Target != nil && t.Extras.Target.Broadcast == of.ID
+			return t.Extras != nil && t.Extras.Target != nil && t.Extras.Target.Broadcast == broadcast.ID
 		},
 	}
 	for q.High >= q.Low {
@@ -161,12 +161,12 @@ func (s *Server) archivedTargets(ctx context.Context, of *fsm.Task) (ids []uint6
 	return ids, nil
 }
 
-// hasArchived reports whether the archive may have tasks of a queue by the time a command is applied.
-func (s *Server) hasArchived(ctx context.Context, queue string) (bool, error) {
-	var on, exists bool
-	look := func(m *fsm.Machine) { on, exists = m.ArchiveFor() > 0, m.Queue(queue) != nil }
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, look); err != nil || !on || exists {
-		return on, err
+// mayHaveArchived reports whether the archive may have tasks of a queue by the time a command is applied.
+func (s *Server) mayHaveArchived(ctx context.Context, queue string) (bool, error) {
+	var archiveOn, exists bool
+	read := func(m *fsm.Machine) { archiveOn, exists = m.ArchiveFor() > 0, m.Queue(queue) != nil }
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil || !archiveOn || exists {
+		return archiveOn, err
 	}
 	found, err := s.node.SearchArchive(ctx, archive.Query{High: 1<<64 - 1, Filter: &fsmpb.TaskFilter{Queue: queue}, Limit: 1})
 	return len(found.Records) > 0 || found.Incomplete, err
@@ -177,22 +177,22 @@ func (s *Server) hasArchived(ctx context.Context, queue string) (bool, error) {
 func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		var v violations
-		f := v.filter(filter)
+		f := v.parseFilter(filter)
 		a, err := archive.OpenReadOnly(dir)
 		if v.err() != nil {
 			err = v.err()
 		}
-		q := archive.Query{High: 1<<64 - 1, Filter: f.TaskFilter, UniqueKey: f.unique, Match: f.candidates(), Limit: 10 * maxPage, For: searchFor}
-		large := &largeSearch{filter: f, read: func(ctx context.Context, task uint64, ref string) ([]byte, error) {
+		q := archive.Query{High: 1<<64 - 1, Filter: f.TaskFilter, UniqueKey: f.uniqueKey, Match: f.candidateMatcher(), Limit: 10 * maxPageSize, For: searchTimeout}
+		large := &largeValueSearch{filter: f, read: func(ctx context.Context, task uint64, ref string) ([]byte, error) {
 			return a.ReadValue(ctx, task, ref, blobref.Size(ref))
 		}}
 		for err == nil && q.High > 0 {
 			var found archive.SearchResult
 			found, err = a.Search(ctx, q)
-			err = cmp.Or(err, large.narrow(ctx, &found, time.Now().Add(searchFor)))
+			err = cmp.Or(err, large.filterCandidates(ctx, &found, time.Now().Add(searchTimeout)))
 			for _, r := range found.Records {
-				t := archivedTask(r, true)
-				err = cmp.Or(err, loadValues(ctx, a, t))
+				t := toAPIArchivedTask(r, true)
+				err = cmp.Or(err, inlineArchivedValues(ctx, a, t))
 				if !yield(t, nil) {
 					return
 				}

@@ -17,23 +17,23 @@ import (
 )
 
 const (
-	maxBroadcastTime = 30 * 24 * time.Hour
-	maxRequire       = 1_000_000
+	maxBroadcastDeadline = 30 * 24 * time.Hour
+	maxRequiredTargets   = 1_000_000
 )
 
-// broadcast checks a broadcast's options.
-func (v *violations) broadcast(field string, in *taskraftv1.BroadcastSpec) *fsmpb.BroadcastSpec {
+// parseBroadcast checks a broadcast's options.
+func (v *violations) parseBroadcast(field string, in *taskraftv1.BroadcastSpec) *fsmpb.BroadcastSpec {
 	if in == nil {
 		return nil
 	}
-	if n := in.GetRequire(); n > maxRequire {
-		v.add(field+".require", "got %d, want 0 (all) to %d", n, maxRequire)
+	if n := in.GetRequire(); n > maxRequiredTargets {
+		v.add(field+".require", "got %d, want 0 (all) to %d", n, maxRequiredTargets)
 	}
 	out := &fsmpb.BroadcastSpec{
-		Selector: v.labels(field+".selector", in.GetSelector()), Require: in.GetRequire(), Late: in.GetLateJoiners(),
+		Selector: v.parseLabels(field+".selector", in.GetSelector()), Require: in.GetRequire(), Late: in.GetLateJoiners(),
 	}
 	if d := in.GetDeadline(); d != nil {
-		out.Patience = v.duration(field+".deadline", d, time.Millisecond, maxBroadcastTime)
+		out.Patience = v.duration(field+".deadline", d, time.Millisecond, maxBroadcastDeadline)
 	}
 	return out
 }
@@ -41,27 +41,27 @@ func (v *violations) broadcast(field string, in *taskraftv1.BroadcastSpec) *fsmp
 // GetBroadcast returns a broadcast and a page of its targets.
 func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastRequest) (*taskraftv1.GetBroadcastResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
-	size := v.pageSize(req.GetPageSize())
-	after := v.targetToken(req.GetPageToken())
+	v.checkID(req.GetId())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
+	size := v.parsePageSize(req.GetPageSize())
+	after := v.parseTargetToken(req.GetPageToken())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	var whole *fsm.Task
+	var broadcast *fsm.Task
 	var known bool
 	out := &taskraftv1.GetBroadcastResponse{}
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
-		whole, known = m.Task(req.GetId())
-		if whole == nil {
+		broadcast, known = m.Task(req.GetId())
+		if broadcast == nil {
 			return
 		}
-		out.Task = task(whole, true)
-		page := pageSize{bytes: proto.Size(out.Task)}
-		for t := range m.Targets(whole.ID, after) {
-			row := target(m, t)
+		out.Task = toAPITask(broadcast, true)
+		page := pageBudget{bytes: proto.Size(out.Task)}
+		for t := range m.Targets(broadcast.ID, after) {
+			row := toAPITarget(m, t)
 			if len(out.Targets) == size || !page.add(row) {
-				out.NextPageToken = targetToken(after)
+				out.NextPageToken = encodeTargetToken(after)
 				return
 			}
 			after = t.ID
@@ -70,23 +70,23 @@ func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastR
 	})
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
-	case whole == nil:
-		return nil, s.explainForgotten(ctx, req.GetId(), missing(req.GetId(), known))
-	case whole.Extras == nil || whole.Extras.Broadcast == nil:
-		return nil, statusError(codes.FailedPrecondition, reason.NotBroadcast, "the task is not a broadcast", map[string]string{"id": strconv.FormatUint(whole.ID, 10)})
+		return nil, s.toStatus(err)
+	case broadcast == nil:
+		return nil, s.explainForgotten(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
+	case broadcast.Extras == nil || broadcast.Extras.Broadcast == nil:
+		return nil, statusError(codes.FailedPrecondition, reason.NotBroadcast, "the task is not a broadcast", map[string]string{"id": strconv.FormatUint(broadcast.ID, 10)})
 	}
 	out.Position = s.position(pos)
 	return out, nil
 }
 
-// target converts one target as it stands in m.
-func target(m *fsm.Machine, t *fsm.Task) *taskraftv1.Target {
+// toAPITarget converts one target as it stands in m.
+func toAPITarget(m *fsm.Machine, t *fsm.Task) *taskraftv1.Target {
 	x := t.Extras.Target
 	out := &taskraftv1.Target{
 		WorkerId: x.Worker, State: targetState(m, t), Task: t.ID, Attempts: t.Attempts, Failures: t.Failures, Fence: t.Fence,
 		Result: t.Result, ResultBlob: t.Blobs().GetResult(), ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
-		StartTime: timestamp(t.StartedAt), FinishTime: timestamp(t.FinishedAt),
+		StartTime: toTimestamp(t.StartedAt), FinishTime: toTimestamp(t.FinishedAt),
 	}
 	if n := len(t.Ended); out.Fence == 0 && n > 0 {
 		out.Fence = t.Ended[n-1].Fence
@@ -110,9 +110,9 @@ func targetState(m *fsm.Machine, t *fsm.Task) taskraftv1.TargetState {
 	return taskraftv1.TargetState_TARGET_PENDING
 }
 
-// setExtra adds what few tasks have.
-func setExtra(out *taskraftv1.Task, x *fsm.TaskExtras) {
-	out.Schedule, out.FireTime = x.Schedule, timestamp(x.FireTime)
+// addTaskExtras adds what few tasks have.
+func addTaskExtras(out *taskraftv1.Task, x *fsm.TaskExtras) {
+	out.Schedule, out.FireTime = x.Schedule, toTimestamp(x.FireTime)
 	if b := x.Broadcast; b != nil {
 		spec := &taskraftv1.BroadcastSpec{Require: b.Require, Deadline: duration(b.Patience), LateJoiners: b.Late}
 		for _, label := range b.Selector {
@@ -123,20 +123,20 @@ func setExtra(out *taskraftv1.Task, x *fsm.TaskExtras) {
 		}
 		out.Spec.Broadcast = spec
 		out.Broadcast = &taskraftv1.BroadcastState{
-			Targets: b.Targets, Acked: b.Acked, Failed: b.Failed, Open: b.Open(), Deadline: timestamp(b.Until),
+			Targets: b.Targets, Acked: b.Acked, Failed: b.Failed, Open: b.Open(), Deadline: toTimestamp(b.Until),
 		}
 	}
 	if t := x.Target; t != nil {
-		out.TargetOf = &taskraftv1.TargetOf{Broadcast: t.Broadcast, WorkerId: t.Worker, Deadline: timestamp(t.Until)}
+		out.TargetOf = &taskraftv1.TargetOf{Broadcast: t.Broadcast, WorkerId: t.Worker, Deadline: toTimestamp(t.Until)}
 	}
 }
 
 // A token of targets is the task id of the last one seen.
-func targetToken(after uint64) string {
+func encodeTargetToken(after uint64) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(strconv.FormatUint(after, 10)))
 }
 
-func (v *violations) targetToken(token string) uint64 {
+func (v *violations) parseTargetToken(token string) uint64 {
 	if token == "" {
 		return 0
 	}

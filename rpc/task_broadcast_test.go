@@ -14,7 +14,7 @@ import (
 
 // pullLabelled requests tasks as a worker with labels and returns what it gets
 // within a moment.
-func pullLabelled(t *testing.T, m *master, w string, seq uint64, labels map[string]string) []*taskraftv1.Assignment {
+func pullLabelled(t *testing.T, m *testMaster, w string, seq uint64, labels map[string]string) []*taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
 		WorkerId: w, BootId: w + "-boot", Queues: []*taskraftv1.QueueWeight{{Queue: "default"}}, Labels: labels,
@@ -97,16 +97,16 @@ func TestBadBroadcasts(t *testing.T) {
 	} {
 		t.Run(c.row+"/"+c.name, func(t *testing.T) {
 			_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Broadcast: c.b}})
-			refused(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
+			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
 		})
 	}
 	_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{ConcurrencyKey: "k", Broadcast: &taskraftv1.BroadcastSpec{}}})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "broadcast")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "broadcast")
 	id := submit(t, m, &spec{})
 	_, err = m.GetBroadcast(t.Context(), &taskraftv1.GetBroadcastRequest{Id: id})
-	refused(t, err, codes.FailedPrecondition, reason.NotBroadcast, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.NotBroadcast, "")
 	_, err = m.GetBroadcast(t.Context(), &taskraftv1.GetBroadcastRequest{Id: id + 1})
-	refused(t, err, codes.NotFound, reason.TaskNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.TaskNotFound, "")
 	_, err = m.GetBroadcast(t.Context(), &taskraftv1.GetBroadcastRequest{Id: id, PageToken: "((("})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
 }

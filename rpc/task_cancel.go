@@ -11,10 +11,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// waiting are the states that a purge is about; live those of a bulk cancellation.
+// waitingStates are the states that a purge is about; live those of a bulk cancellation.
 var (
-	waiting = []uint32{uint32(fsm.Scheduled), uint32(fsm.Ready)}
-	live    = append(waiting, uint32(fsm.Running), uint32(fsm.Stopping))
+	waitingStates    = []uint32{uint32(fsm.Scheduled), uint32(fsm.Ready)}
+	unfinishedStates = append(waitingStates, uint32(fsm.Running), uint32(fsm.Stopping))
 )
 
 // reasonPurged is what a purge leaves on its tasks.
@@ -23,19 +23,19 @@ const reasonPurged = "purged"
 // CancelTasks cancels all tasks that match, or counts them.
 func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksRequest) (*taskraftv1.CancelTasksResponse, error) {
 	var v violations
-	what := v.bulkFilter(req.GetFilter())
-	v.text("reason", req.GetReason(), maxReason)
-	cmd := command(ctx, &v, req.GetCall())
+	filter := v.parseCancelFilter(req.GetFilter())
+	v.text("reason", req.GetReason(), maxReasonBytes)
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if what.WaitsFor != "" && !s.atLevel(ctx, feature.Steps) { // older masters do not know the term
-		return nil, tooEarly(feature.Steps, "a filter by wait")
+	if filter.WaitsFor != "" && !s.hasFeatureLevel(ctx, feature.Steps) { // older masters do not know the term
+		return nil, featureLevelError(feature.Steps, "a filter by wait")
 	}
-	if len(what.States) == 0 {
-		what.States = live
+	if len(filter.States) == 0 {
+		filter.States = unfinishedStates
 	}
-	sweep, count, pos, err := s.sweep(ctx, &v, cmd, what, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
+	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -45,56 +45,56 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 // PurgeQueue cancels what waits in a queue, or counts it.
 func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueRequest) (*taskraftv1.PurgeQueueResponse, error) {
 	var v violations
-	v.queue("name", req.GetName())
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkQueueName("name", req.GetName())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	what := &fsmpb.TaskFilter{Queue: req.GetName(), States: waiting}
+	filter := &fsmpb.TaskFilter{Queue: req.GetName(), States: waitingStates}
 	if req.GetRunning() {
-		what.States = live
+		filter.States = unfinishedStates
 	}
 	known := false
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { known = m.Queue(req.GetName()) != nil }); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if !known {
-		return nil, refusal(fsm.NoQueue, map[string]string{"queue": req.GetName()})
+		return nil, outcomeError(fsm.NoQueue, map[string]string{"queue": req.GetName()})
 	}
-	sweep, count, pos, err := s.sweep(ctx, &v, cmd, &taskFilter{TaskFilter: what}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
+	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, &taskFilter{TaskFilter: filter}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
 	return &taskraftv1.PurgeQueueResponse{Sweep: sweep, Count: count, Position: pos}, nil
 }
 
-// sweep begins a sweep, or counts what it would be about.
-func (s *Server) sweep(ctx context.Context, v *violations, cmd *fsmpb.Command, what *taskFilter, sweep *fsmpb.Sweep, onlyCount bool) (id, count uint64, at *taskraftv1.Position, err error) {
-	if sweep.What, err = s.forSweep(ctx, what); err != nil {
+// startSweep begins a sweep, or counts what it would be about.
+func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (id, count uint64, at *taskraftv1.Position, err error) {
+	if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
 		return 0, 0, nil, err
 	}
-	if sweep.Action == uint32(fsm.SweepRetry) && !namesStart(sweep.Change) {
+	if sweep.Action == uint32(fsm.SweepRetry) && !setsStartTime(sweep.Change) {
 		s.warnOfEarlyStarts(ctx, v, sweep.What)
 	}
-	if onlyCount {
+	if countOnly {
 		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 			count = uint64(m.Count(sweep.GetWhat()))
 		})
 		if err != nil {
-			return 0, 0, nil, s.statusOf(err)
+			return 0, 0, nil, s.toStatus(err)
 		}
 		return 0, count, s.position(pos), nil
 	}
-	if err := s.checkBulkMove(ctx, what, sweep.GetChange()); err != nil {
+	if err := s.checkBulkMove(ctx, filter, sweep.GetChange()); err != nil {
 		return 0, 0, nil, err
 	}
 	cmd.Kind = &fsmpb.Command_Sweep{Sweep: sweep}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return 0, 0, nil, s.statusOf(err)
+		return 0, 0, nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted:
-		return 0, 0, nil, refusal(res.Outcome, nil)
+		return 0, 0, nil, outcomeError(res.Outcome, nil)
 	}
 	return res.IDs[0], res.Count, s.position(pos), nil
 }
@@ -102,8 +102,8 @@ func (s *Server) sweep(ctx context.Context, v *violations, cmd *fsmpb.Command, w
 // GetSweep returns how far a bulk operation is.
 func (s *Server) GetSweep(ctx context.Context, req *taskraftv1.GetSweepRequest) (*taskraftv1.GetSweepResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
+	v.checkID(req.GetId())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -111,12 +111,12 @@ func (s *Server) GetSweep(ctx context.Context, req *taskraftv1.GetSweepRequest) 
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) { sweep = m.Sweep(req.GetId()) })
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case sweep == nil:
-		return nil, refusal(fsm.NoSweep, map[string]string{"id": strconv.FormatUint(req.GetId(), 10)})
+		return nil, outcomeError(fsm.NoSweep, map[string]string{"id": strconv.FormatUint(req.GetId(), 10)})
 	}
 	out := &taskraftv1.Sweep{
-		Id: sweep.ID, Reason: sweep.Reason, StartTime: timestamp(sweep.StartedAt), FinishTime: timestamp(sweep.FinishedAt),
+		Id: sweep.ID, Reason: sweep.Reason, StartTime: toTimestamp(sweep.StartedAt), FinishTime: toTimestamp(sweep.FinishedAt),
 		Matched: sweep.Matched, Cancelled: sweep.Cancelled, Ended: sweep.Ended, Left: sweep.Left, Action: sweep.Action.String(),
 	}
 	if sweep.Action != fsm.SweepCancel {

@@ -13,19 +13,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestSearch finds tasks by all terms of a filter, and by filters as the SDK
+// TestListTasksByFilter finds tasks by all terms of a filter, and by filters as the SDK
 // writes them.
-func TestSearch(t *testing.T) {
+func TestListTasksByFilter(t *testing.T) {
 	m := startMaster(t)
 	odd := map[string]string{"tenant": `a "b" = c`, "a key": "", "ü": "AND state=DEAD"}
 	first := submit(t, m, &spec{Queue: "mail", Kind: "send it", Labels: odd})
 	second := submit(t, m, &spec{Queue: "mail", Labels: map[string]string{"tenant": "7"}})
 	third := submit(t, m, &spec{Queue: "news", Labels: map[string]string{"tenant": "7", "zone": "b"}})
-	resp, err := send(t.Context(), m, nil, many(2, nil), 2)
+	resp, err := sendBatch(t.Context(), m, nil, bulkSpecs(2, nil), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := pull(t, m, "w1", 1, "news"); a.GetTask() != third {
+	if a := pullTask(t, m, "w1", 1, "news"); a.GetTask() != third {
 		t.Fatalf("got task %d", a.GetTask())
 	}
 	if _, err := m.CancelTask(t.Context(), &taskraftv1.CancelTaskRequest{Id: second}); err != nil {
@@ -79,23 +79,23 @@ func TestSearch(t *testing.T) {
 		"time>=soon", "time<1800-01-01T00:00:00Z", "colour=red", "time>2026-01-01T00:00:00Z", strings.Repeat("label.a=b ", 17),
 	} { // E27
 		_, err := m.ListTasks(t.Context(), &taskraftv1.ListTasksRequest{Filter: bad})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "filter")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "filter")
 	}
 	for field, labels := range map[string]map[string]string{ // E26
 		"labels": {strings.Repeat("k", 65): "x"}, "labels[k]": {"k": strings.Repeat("v", 257)},
 	} {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Labels: labels}})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, field)
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field)
 	}
 	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Labels: manyLabels(17)}})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "labels")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "labels")
 }
 
 // TestCancelTasks cancels what matches and nothing else, and returns how many.
 func TestCancelTasks(t *testing.T) {
 	m := startMaster(t)
 	const n = 6000 // more than one entry may cancel
-	if _, err := send(t.Context(), m, nil, many(n, func(i int, s *spec) { s.Queue = []string{"even", "odd"}[i%2] }), 1000); err != nil {
+	if _, err := sendBatch(t.Context(), m, nil, bulkSpecs(n, func(i int, s *spec) { s.Queue = []string{"even", "odd"}[i%2] }), 1000); err != nil {
 		t.Fatal(err)
 	}
 	req := &taskraftv1.CancelTasksRequest{Filter: "queue=even", Reason: "unwanted", ValidateOnly: true}
@@ -123,7 +123,7 @@ func TestCancelTasks(t *testing.T) {
 		t.Errorf("swept %v", s)
 	}
 	purge := &taskraftv1.PurgeQueueRequest{Name: "odd", ValidateOnly: true}
-	pull(t, m, "w1", 1, "odd")
+	pullTask(t, m, "w1", 1, "odd")
 	if got, err := m.PurgeQueue(t.Context(), purge); err != nil || got.GetCount() != n/2-1 {
 		t.Errorf("a purge would cancel %v, %v", got, err)
 	}
@@ -143,12 +143,12 @@ func TestCancelTasks(t *testing.T) {
 	}
 	for _, bad := range []string{"", "  ", "state=DEAD", "error=00000000000000ff", "nonsense"} {
 		_, err := m.CancelTasks(t.Context(), &taskraftv1.CancelTasksRequest{Filter: bad})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "filter")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "filter")
 	}
 	_, err = m.GetSweep(t.Context(), &taskraftv1.GetSweepRequest{Id: 99})
-	refused(t, err, codes.NotFound, reason.SweepNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.SweepNotFound, "")
 	_, err = m.PurgeQueue(t.Context(), &taskraftv1.PurgeQueueRequest{Name: "nowhere"})
-	refused(t, err, codes.NotFound, reason.QueueNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.QueueNotFound, "")
 	_, err = m.PurgeQueue(t.Context(), &taskraftv1.PurgeQueueRequest{Name: "../x"})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "name")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "name")
 }

@@ -11,30 +11,30 @@ import (
 // limit for payloads, or no room.
 func CheckTask(t *taskraftv1.TaskSpec) error {
 	var v violations
-	anyMaster().spec(&v, "", t)
-	return v.plain()
+	mostPermissiveServer().parseSpec(&v, "", t)
+	return v.plainError()
 }
 
 // CheckSchedule returns a schedule as masters show it once they have it, or what every master refuses in it.
 func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.ScheduleSpec, error) {
 	var v violations
-	v.schedule("name", name)
-	set := anyMaster().scheduleSpec(&v, spec)
-	if err := v.plain(); err != nil {
+	v.checkScheduleName("name", name)
+	set := mostPermissiveServer().parseScheduleSpec(&v, spec)
+	if err := v.plainError(); err != nil {
 		return nil, err
 	}
-	return schedule(&fsm.Schedule{
+	return toAPISchedule(&fsm.Schedule{
 		Cron: set.GetCron(), TimeZone: set.GetTimeZone(), Task: set.GetTask(), Paused: true,
 		Misfire: fsm.Misfire(set.GetMisfire()), MaxMisfires: set.GetMaxMisfires(), Overlap: fsm.Overlap(set.GetOverlap()), Jitter: set.GetJitter(),
 	}, 0).GetSpec(), nil
 }
 
-// anyMaster has the highest limits that a master can have.
-func anyMaster() *Server { return &Server{cfg: Config{MaxPayload: fsm.MaxPayload}} }
+// mostPermissiveServer has the highest limits that a master can have.
+func mostPermissiveServer() *Server { return &Server{cfg: Config{MaxPayload: fsm.MaxPayload}} }
 
-func (v *violations) plain() error {
-	if len(v.first) == 0 {
+func (v *violations) plainError() error {
+	if len(v.listed) == 0 {
 		return nil
 	}
-	return errors.New(v.message(len(v.first)))
+	return errors.New(v.message(len(v.listed)))
 }

@@ -18,38 +18,38 @@ import (
 // its filter matched little of what was read.
 func (s *Server) ListDead(ctx context.Context, req *taskraftv1.ListDeadRequest) (*taskraftv1.ListDeadResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Stale)
-	size := v.pageSize(req.GetPageSize())
-	filter := v.deadFilter(req.GetFilter())
-	before, ok := pageID(req.GetPageToken(), filterKey(req.GetFilter()))
+	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
+	size := v.parsePageSize(req.GetPageSize())
+	filter := v.parseDeadFilter(req.GetFilter())
+	before, ok := decodePageToken(req.GetPageToken(), deadFilterScope(req.GetFilter()))
 	if !ok {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out, mine := &taskraftv1.ListDeadResponse{}, seenBy(ctx, rights.Read)
-	var page pageSize
-	unseen := 0
+	out, visible := &taskraftv1.ListDeadResponse{}, newRowFilter(ctx, rights.Read)
+	var page pageBudget
+	hidden := 0
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for t := range m.DeadBefore(filter, before) {
-			if !mine.queue(t.Queue) {
-				if unseen++; unseen == maxUnseen {
-					out.NextPageToken = pageToken(t.ID, filterKey(req.GetFilter()))
+			if !visible.allowsQueue(t.Queue) {
+				if hidden++; hidden == maxHiddenRows {
+					out.NextPageToken = encodePageToken(t.ID, deadFilterScope(req.GetFilter()))
 					return
 				}
 				continue
 			}
-			row := task(t, false)
+			row := toAPITask(t, false)
 			if len(out.Tasks) == size || !page.add(row) {
-				out.NextPageToken = pageToken(out.Tasks[len(out.Tasks)-1].GetId(), filterKey(req.GetFilter()))
+				out.NextPageToken = encodePageToken(out.Tasks[len(out.Tasks)-1].GetId(), deadFilterScope(req.GetFilter()))
 				return
 			}
 			out.Tasks = append(out.Tasks, row)
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out.Position = s.position(pos)
 	return out, nil
@@ -58,27 +58,27 @@ func (s *Server) ListDead(ctx context.Context, req *taskraftv1.ListDeadRequest) 
 // ListDeadGroups returns one page of groups by id.
 func (s *Server) ListDeadGroups(ctx context.Context, req *taskraftv1.ListDeadGroupsRequest) (*taskraftv1.ListDeadGroupsResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Stale)
-	size := v.pageSize(req.GetPageSize())
-	filter := v.deadFilter(req.GetFilter())
-	after, ok := pageID(req.GetPageToken(), "groups "+filterKey(req.GetFilter()))
+	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
+	size := v.parsePageSize(req.GetPageSize())
+	filter := v.parseDeadFilter(req.GetFilter())
+	after, ok := decodePageToken(req.GetPageToken(), "groups "+deadFilterScope(req.GetFilter()))
 	if !ok {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out, mine := &taskraftv1.ListDeadGroupsResponse{}, seenBy(ctx, rights.Read)
+	out, visible := &taskraftv1.ListDeadGroupsResponse{}, newRowFilter(ctx, rights.Read)
 	last := uint64(0)
-	var page pageSize
+	var page pageBudget
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for g := range m.DeadGroups(filter, after) {
-			if !mine.queue(g.Queue) {
+			if !visible.allowsQueue(g.Queue) {
 				continue
 			}
-			row := deadGroup(g)
+			row := toAPIDeadGroup(g)
 			if len(out.Groups) == size || !page.add(row) {
-				out.NextPageToken = pageToken(last, "groups "+filterKey(req.GetFilter()))
+				out.NextPageToken = encodePageToken(last, "groups "+deadFilterScope(req.GetFilter()))
 				return
 			}
 			last = g.ID
@@ -86,7 +86,7 @@ func (s *Server) ListDeadGroups(ctx context.Context, req *taskraftv1.ListDeadGro
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out.Position = s.position(pos)
 	return out, nil
@@ -95,39 +95,39 @@ func (s *Server) ListDeadGroups(ctx context.Context, req *taskraftv1.ListDeadGro
 // RetryDead retries all DEAD tasks that match, or counts them. The count leaves out those that stay DEAD.
 func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest) (*taskraftv1.RetryDeadResponse, error) {
 	var v violations
-	filter := v.deadFilter(req.GetFilter())
-	cmd := command(ctx, &v, req.GetCall())
+	filter := v.parseDeadFilter(req.GetFilter())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
 	forecast, at, err := s.forecastDead(ctx, filter)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if req.GetValidateOnly() {
 		return &taskraftv1.RetryDeadResponse{Count: forecast.Retried, Position: at}, nil
 	}
-	filter.Dependents = req.GetDependents() && s.atLevel(ctx, feature.RetryDependents)
+	filter.Dependents = req.GetDependents() && s.hasFeatureLevel(ctx, feature.RetryDependents)
 	cmd.Kind = &fsmpb.Command_RetryDead{RetryDead: filter}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted:
-		return nil, refusal(res.Outcome, nil)
+		return nil, outcomeError(res.Outcome, nil)
 	}
 	// The table counts matches. Subtracting is also right for a repeated call, whose tasks are retried already.
 	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count), Position: s.position(pos)}, nil
 }
 
-// forecastPage is how many tasks one read of a forecast looks at, so that it does not hold up the table.
-const forecastPage = 256
+// forecastPageSize is how many tasks one read of a forecast looks at, so that it does not hold up the table.
+const forecastPageSize = 256
 
 // forecastDead counts the matching tasks that a bulk retry would retry now, and those that it would skip.
 func (s *Server) forecastDead(ctx context.Context, filter *fsmpb.RetryDead) (*fsm.DeadForecast, *taskraftv1.Position, error) {
 	f, done := new(fsm.DeadForecast), false
 	for level := leader.Linearizable; ; level = leader.Stale {
-		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level}, func(m *fsm.Machine) { done = m.ForecastDead(filter, f, forecastPage) })
+		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level}, func(m *fsm.Machine) { done = m.ForecastDead(filter, f, forecastPageSize) })
 		if err != nil {
 			return nil, nil, err
 		}
@@ -137,14 +137,14 @@ func (s *Server) forecastDead(ctx context.Context, filter *fsmpb.RetryDead) (*fs
 	}
 }
 
-func (v *violations) deadFilter(f *taskraftv1.DeadFilter) *fsmpb.RetryDead {
+func (v *violations) parseDeadFilter(f *taskraftv1.DeadFilter) *fsmpb.RetryDead {
 	out := &fsmpb.RetryDead{Queue: f.GetQueue()}
 	if f == nil {
 		return out
 	}
 	out.Kind = f.Kind
 	if f.GetQueue() != "" {
-		v.queue("filter.queue", f.GetQueue())
+		v.checkQueueName("filter.queue", f.GetQueue())
 	}
 	v.text("filter.kind", f.GetKind(), tasklimit.MaxKind)
 	if f.GetGroup() != "" {
@@ -157,14 +157,14 @@ func (v *violations) deadFilter(f *taskraftv1.DeadFilter) *fsmpb.RetryDead {
 	return out
 }
 
-func deadGroup(g *fsm.DeadGroup) *taskraftv1.DeadGroup {
+func toAPIDeadGroup(g *fsm.DeadGroup) *taskraftv1.DeadGroup {
 	return &taskraftv1.DeadGroup{
 		Id: fmt.Sprintf("%016x", g.ID), Queue: g.Queue, Kind: g.Kind, Error: g.Error, Count: uint64(g.Count),
-		FirstTime: timestamp(g.FirstAt), LastTime: timestamp(g.LastAt), Example: g.Example, ExampleError: g.Message,
+		FirstTime: toTimestamp(g.FirstAt), LastTime: toTimestamp(g.LastAt), Example: g.Example, ExampleError: g.Message,
 	}
 }
 
-// filterKey is what a page token is for.
-func filterKey(f *taskraftv1.DeadFilter) string {
+// deadFilterScope is what a page token is for.
+func deadFilterScope(f *taskraftv1.DeadFilter) string {
 	return fmt.Sprintf("%q %t %q %q", f.GetQueue(), f != nil && f.Kind != nil, f.GetKind(), f.GetGroup())
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestDeadLetterIsKeptAsItsQueueSays(t *testing.T) {
+func TestDeadLetterRetentionFollowsQueueSetting(t *testing.T) {
 	const day = 24 * time.Hour
 	m := startMaster(t)
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "mail", Kind: "k"})

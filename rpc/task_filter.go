@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const maxFilter = 4096
+const maxFilterBytes = 4096
 
 // filterTerms are the terms but label.KEY=.
 var filterTerms = []string{
@@ -26,21 +26,21 @@ var filterTerms = []string{
 	"text=", "unique=", "archived=",
 }
 
-// otherNames are what the flags of the command line call the terms.
-var otherNames = map[string]string{"since=": "time>=", "until=": "time<"}
+// termAliases are what the flags of the command line call the terms.
+var termAliases = map[string]string{"since=": "time>=", "until=": "time<"}
 
 // taskFilter is a parsed filter: the terms that the table has indexes for, and the others.
 type taskFilter struct {
 	*fsmpb.TaskFilter
-	text     *textsearch.Needle // nil: none
-	unique   string
-	archived *bool // nil: tasks of the table and of the archive
+	text      *textsearch.Needle // nil: none
+	uniqueKey string
+	archived  *bool // nil: tasks of the table and of the archive
 }
 
-// scans reports whether the filter has a term for which tasks must be read one by one.
-func (f *taskFilter) scans() bool { return f.text != nil || f.unique != "" }
+// needsScan reports whether the filter has a term for which tasks must be read one by one.
+func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey != "" }
 
-// filter parses terms joined by blanks or AND, all of which must hold:
+// parseFilter parses terms joined by blanks or AND, all of which must hold:
 //
 //	state=READY,RUNNING queue=mail kind=send label.tenant=7 batch=3 worker=w1 waits_for=approve
 //	error=9a3f01c2d4e5b687 time>=2026-01-31T09:00:00Z time<1h id>=1000 id<=2000
@@ -49,10 +49,10 @@ func (f *taskFilter) scans() bool { return f.text != nil || f.unique != "" }
 // A value, and the key of a label, may stand in double quotes, as in Go, or in single
 // ones, between which every character stands for itself. since= and until= are other
 // names of time>= and time<; a duration means so long ago.
-func (v *violations) filter(s string) *taskFilter {
+func (v *violations) parseFilter(s string) *taskFilter {
 	out := &taskFilter{TaskFilter: new(fsmpb.TaskFilter)}
-	if len(s) > maxFilter {
-		v.add("filter", "got %d bytes, want at most %d", len(s), maxFilter)
+	if len(s) > maxFilterBytes {
+		v.add("filter", "got %d bytes, want at most %d", len(s), maxFilterBytes)
 		return out
 	}
 	if !utf8.ValidString(s) {
@@ -60,9 +60,9 @@ func (v *violations) filter(s string) *taskFilter {
 		return out
 	}
 	p := filterParser{rest: s, out: out}
-	for more, err := p.next(); more || err != nil; more, err = p.next() {
+	for more, err := p.nextTerm(); more || err != nil; more, err = p.nextTerm() {
 		if err == nil {
-			err = p.term()
+			err = p.parseTerm()
 		}
 		if err != nil {
 			v.add("filter", "%v", err)
@@ -74,29 +74,29 @@ func (v *violations) filter(s string) *taskFilter {
 
 // filterParser reads a filter from the left.
 type filterParser struct {
-	rest  string
-	out   *taskFilter
-	terms int
-	seen  []string // names of terms that may stand once
+	rest     string
+	out      *taskFilter
+	numTerms int
+	seen     []string // names of terms that may stand once
 }
 
-// next goes to the next term, if there is one. An AND without a term on both sides is
+// nextTerm goes to the next term, if there is one. An AND without a term on both sides is
 // refused: a variable that is not set may have left the place empty, and without its
 // condition more tasks would match.
-func (p *filterParser) next() (more bool, err error) {
-	p.rest = strings.TrimLeft(p.rest, filterBlanks)
+func (p *filterParser) nextTerm() (more bool, err error) {
+	p.rest = strings.TrimLeft(p.rest, filterSpaces)
 	if after, and := cutAnd(p.rest); and {
 		_, again := cutAnd(after)
-		if p.terms == 0 || after == "" || again {
+		if p.numTerms == 0 || after == "" || again {
 			return false, errors.New("AND: want a term on each side")
 		}
 		p.rest = after
 	}
-	p.terms++
+	p.numTerms++
 	return p.rest != "", nil
 }
 
-const filterBlanks = " \t\n"
+const filterSpaces = " \t\n"
 
 // cutAnd takes the word AND from the beginning of s, with the blanks behind it.
 func cutAnd(s string) (after string, ok bool) {
@@ -104,50 +104,50 @@ func cutAnd(s string) (after string, ok bool) {
 	if len(s) < len(and) || !strings.EqualFold(s[:len(and)], and) {
 		return s, false
 	}
-	after = strings.TrimLeft(s[len(and):], filterBlanks)
+	after = strings.TrimLeft(s[len(and):], filterSpaces)
 	return after, after == "" || len(after) < len(s)-len(and)
 }
 
-// term reads one term and notes its condition.
-func (p *filterParser) term() error {
-	whole, _, _ := strings.Cut(p.rest, " ")
+// parseTerm reads one term and notes its condition.
+func (p *filterParser) parseTerm() error {
+	termText, _, _ := strings.Cut(p.rest, " ")
 	if after, ok := strings.CutPrefix(p.rest, "label."); ok {
 		p.rest = after
-		key, err := p.word("=")
+		key, err := p.readWord("=")
 		if err != nil {
 			return err
 		}
-		return p.label(whole, key)
+		return p.parseLabel(termText, key)
 	}
 	i := strings.IndexAny(p.rest, "=<> ")
 	if i < 0 || p.rest[i] == ' ' {
-		return fmt.Errorf("term %s: want name=value, as in state=READY", quoted(whole))
+		return fmt.Errorf("term %s: want name=value, as in state=READY", quoted(termText))
 	}
 	name, op := p.rest[:i], p.rest[i:i+1]
 	p.rest = p.rest[i+1:]
 	if after, ok := strings.CutPrefix(p.rest, "="); ok { // == is =
 		op, p.rest = strings.TrimSuffix(op, "=")+"=", after
 	}
-	value, err := p.word(filterBlanks)
+	value, err := p.readWord(filterSpaces)
 	if err != nil {
 		return err
 	}
 	name += op
-	if other, ok := otherNames[name]; ok {
+	if other, ok := termAliases[name]; ok {
 		name = other
 	}
 	if value == "" {
-		return fmt.Errorf("term %s: want a value", quoted(whole))
+		return fmt.Errorf("term %s: want a value", quoted(termText))
 	}
 	if slices.Contains(p.seen, name) {
-		return fmt.Errorf("term %s: %s appears twice", quoted(whole), name)
+		return fmt.Errorf("term %s: %s appears twice", quoted(termText), name)
 	}
 	p.seen = append(p.seen, name)
-	return p.set(whole, name, value)
+	return p.setCondition(termText, name, value)
 }
 
-// word reads text in quotes, or up to one of these characters.
-func (p *filterParser) word(ends string) (string, error) {
+// readWord reads text in quotes, or up to one of these characters.
+func (p *filterParser) readWord(delimiters string) (string, error) {
 	switch first, _ := utf8.DecodeRuneInString(p.rest); first {
 	case '"':
 		q, err := strconv.QuotedPrefix(p.rest)
@@ -162,15 +162,15 @@ func (p *filterParser) word(ends string) (string, error) {
 		return text, err
 	case '\'':
 		// Without its end it is an apostrophe, with which a word may begin.
-		text, after, ended := strings.Cut(p.rest[1:], "'")
-		if ended && (after == "" || strings.ContainsAny(after[:1], ends)) {
+		text, after, closed := strings.Cut(p.rest[1:], "'")
+		if closed && (after == "" || strings.ContainsAny(after[:1], delimiters)) {
 			p.rest = after
 			return text, nil
 		}
 	case '“', '”', '„', '‘', '’', '«', '»':
 		return "", fmt.Errorf("%s: want plain quotes, as in kind=\"send\"", quoted(p.rest))
 	}
-	i := strings.IndexAny(p.rest, ends)
+	i := strings.IndexAny(p.rest, delimiters)
 	if i < 0 {
 		i = len(p.rest)
 	}
@@ -179,51 +179,51 @@ func (p *filterParser) word(ends string) (string, error) {
 	return word, nil
 }
 
-func (p *filterParser) label(whole, key string) error {
+func (p *filterParser) parseLabel(termText, key string) error {
 	var ok bool
-	if p.rest, ok = strings.CutPrefix(p.rest, "="); !ok || key == "" || len(key) > maxLabelKey {
-		return fmt.Errorf("term %s: want label.KEY=VALUE with a key of 1 to %d bytes", quoted(whole), maxLabelKey)
+	if p.rest, ok = strings.CutPrefix(p.rest, "="); !ok || key == "" || len(key) > maxLabelKeyBytes {
+		return fmt.Errorf("term %s: want label.KEY=VALUE with a key of 1 to %d bytes", quoted(termText), maxLabelKeyBytes)
 	}
 	p.rest = strings.TrimPrefix(p.rest, "=") // == is =
-	value, err := p.word(filterBlanks)
+	value, err := p.readWord(filterSpaces)
 	if err != nil {
 		return err
 	}
-	if len(value) > maxLabel || len(p.out.Labels) == maxLabels {
-		return fmt.Errorf("term %s: want at most %d labels with values of at most %d bytes", quoted(whole), maxLabels, maxLabel)
+	if len(value) > maxLabelValueBytes || len(p.out.Labels) == maxLabels {
+		return fmt.Errorf("term %s: want at most %d labels with values of at most %d bytes", quoted(termText), maxLabels, maxLabelValueBytes)
 	}
 	p.out.Labels = append(p.out.Labels, &fsmpb.Label{Key: key, Value: value})
 	return nil
 }
 
-// set notes the condition of a term with one value.
-func (p *filterParser) set(whole, name, value string) (err error) {
+// setCondition notes the condition of a term with one value.
+func (p *filterParser) setCondition(termText, name, value string) (err error) {
 	f := p.out
 	switch name {
 	case "state=":
-		f.States, err = states(value)
+		f.States, err = parseStates(value)
 	case "queue=":
-		if f.Queue = value; !queueName.matches(value) {
-			err = fmt.Errorf("queue %s: not a valid queue name, want %s", quoted(value), queueName.pattern)
+		if f.Queue = value; !queueNameRule.matches(value) {
+			err = fmt.Errorf("queue %s: not a valid queue name, want %s", quoted(value), queueNameRule.pattern)
 		}
 	case "kind=":
-		if f.Kind = value; len(value) > tasklimit.MaxKind || strings.ContainsFunc(value, control) {
+		if f.Kind = value; len(value) > tasklimit.MaxKind || strings.ContainsFunc(value, isControl) {
 			err = fmt.Errorf("kind %s: not a valid kind, want at most %d bytes without control characters", quoted(value), tasklimit.MaxKind)
 		}
 	case "worker=":
-		if f.Worker = value; !workerID.matches(value) {
-			err = fmt.Errorf("worker %s: not a valid worker id, want %s", quoted(value), workerID.pattern)
+		if f.Worker = value; !workerIDRule.matches(value) {
+			err = fmt.Errorf("worker %s: not a valid worker id, want %s", quoted(value), workerIDRule.pattern)
 		}
 	case "waits_for=":
-		if f.WaitsFor = value; len(value) > maxStepName || strings.ContainsFunc(value, control) {
-			err = fmt.Errorf("waits_for %s: not a valid step name, want at most %d bytes without control characters", quoted(value), maxStepName)
+		if f.WaitsFor = value; len(value) > maxStepNameBytes || strings.ContainsFunc(value, isControl) {
+			err = fmt.Errorf("waits_for %s: not a valid step name, want at most %d bytes without control characters", quoted(value), maxStepNameBytes)
 		}
 	case "batch=":
-		f.Batch, err = filterID("batch", value)
+		f.Batch, err = parseFilterID("batch", value)
 	case "id>=":
-		f.First, err = filterID("id", value)
+		f.First, err = parseFilterID("id", value)
 	case "id<=":
-		f.Last, err = filterID("id", value)
+		f.Last, err = parseFilterID("id", value)
 	case "error=":
 		if f.Group, err = strconv.ParseUint(value, 16, 64); err != nil || len(value) != 16 || f.Group == 0 {
 			err = fmt.Errorf("error %s: want the 16 hexadecimal digits of a group of dead tasks", quoted(value))
@@ -231,24 +231,24 @@ func (p *filterParser) set(whole, name, value string) (err error) {
 	case "text=":
 		f.text = textsearch.New(value)
 	case "unique=":
-		f.unique = value
+		f.uniqueKey = value
 	case "archived=":
-		is, bad := strconv.ParseBool(value)
-		if f.archived = &is; bad != nil {
+		is, parseErr := strconv.ParseBool(value)
+		if f.archived = &is; parseErr != nil {
 			err = fmt.Errorf("archived %s: want true or false", quoted(value))
 		}
 	case "time>=":
-		f.Since, err = filterTime(value)
+		f.Since, err = parseFilterTime(value)
 	case "time<":
-		f.Until, err = filterTime(value)
+		f.Until, err = parseFilterTime(value)
 	default:
-		err = fmt.Errorf("term %s: want %s or label.KEY=%s", quoted(whole), strings.Join(filterTerms, ", "), meant(name, filterTerms))
+		err = fmt.Errorf("term %s: want %s or label.KEY=%s", quoted(termText), strings.Join(filterTerms, ", "), didYouMean(name, filterTerms))
 	}
 	return err
 }
 
-// meant is a question after the known word that is most like an unknown one.
-func meant(word string, known []string) string {
+// didYouMean is a question after the known word that is most like an unknown one.
+func didYouMean(word string, known []string) string {
 	near := nearest.Closest(word, slices.Values(known))
 	if near == "" {
 		return ""
@@ -267,27 +267,27 @@ var stateNames = func() []string {
 	return names
 }()
 
-func states(value string) (out []uint32, err error) {
+func parseStates(value string) (out []uint32, err error) {
 	for name := range strings.SplitSeq(strings.TrimSuffix(value, ","), ",") {
 		upper := strings.ToUpper(name)
 		state, ok := taskraftv1.TaskState_value[upper]
 		if !ok || state == 0 {
-			return nil, fmt.Errorf("state %s: want %s%s", quoted(name), strings.Join(stateNames, ", "), meant(upper, stateNames))
+			return nil, fmt.Errorf("state %s: want %s%s", quoted(name), strings.Join(stateNames, ", "), didYouMean(upper, stateNames))
 		}
 		out = append(out, uint32(state))
 	}
 	return out, nil
 }
 
-func filterID(what, value string) (uint64, error) {
+func parseFilterID(name, value string) (uint64, error) {
 	id, err := strconv.ParseUint(value, 10, 64)
 	if err != nil || id == 0 {
-		return 0, fmt.Errorf("%s %s: want a number of 1 or more", what, quoted(value))
+		return 0, fmt.Errorf("%s %s: want a number of 1 or more", name, quoted(value))
 	}
 	return id, nil
 }
 
-func filterTime(value string) (int64, error) {
+func parseFilterTime(value string) (int64, error) {
 	t, err := quantity.ParseTimeOrAgo(value, time.Now(), time.UTC)
 	if err != nil {
 		return 0, fmt.Errorf("time %s: %w", quoted(value), err)
@@ -298,10 +298,10 @@ func filterTime(value string) (int64, error) {
 	return t.UnixNano(), nil
 }
 
-// bulkFilter parses the filter of tasks that are to be cancelled: it must have
+// parseCancelFilter parses the filter of tasks that are to be cancelled: it must have
 // a term, and none about tasks that have ended.
-func (v *violations) bulkFilter(s string) *taskFilter {
-	f := v.filter(s)
+func (v *violations) parseCancelFilter(s string) *taskFilter {
+	f := v.parseFilter(s)
 	if strings.TrimSpace(s) == "" {
 		v.add("filter", "missing: want at least one term; id>=1 means all tasks")
 	}

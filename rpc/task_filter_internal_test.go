@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func TestFilterAsTyped(t *testing.T) {
+func TestFilterSyntax(t *testing.T) {
 	label := func(key, value string) []*fsmpb.Label { return []*fsmpb.Label{{Key: key, Value: value}} }
 	for text, want := range map[string]*fsmpb.TaskFilter{
 		"":                                {},
@@ -31,7 +31,7 @@ func TestFilterAsTyped(t *testing.T) {
 		"kind=ANDROID":                    {Kind: "ANDROID"},
 	} {
 		var v violations
-		got := v.filter(text).TaskFilter
+		got := v.parseFilter(text).TaskFilter
 		if err := v.err(); err != nil {
 			t.Errorf("%s: %v", text, err)
 		} else if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
@@ -40,17 +40,17 @@ func TestFilterAsTyped(t *testing.T) {
 	}
 }
 
-func TestFilterAge(t *testing.T) {
+func TestFilterAcceptsDurationAsTime(t *testing.T) {
 	var v violations
 	before := time.Now().Add(-24 * time.Hour).UnixNano()
-	got := v.filter("since=1d").GetSince()
+	got := v.parseFilter("since=1d").GetSince()
 	if err := v.err(); err != nil || got < before || got > time.Now().Add(-24*time.Hour).UnixNano() {
 		t.Errorf("since=1d is %d, %v", got, err)
 	}
 }
 
-// TestFilterRefuses: what could match nothing, or everything, by mistake.
-func TestFilterRefuses(t *testing.T) {
+// TestFilterRejectsLikelyMistakes: what could match nothing, or everything, by mistake.
+func TestFilterRejectsLikelyMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"queue=":                     "want a value",
 		"queue=''":                   "want a value",
@@ -75,7 +75,7 @@ func TestFilterRefuses(t *testing.T) {
 		`kind="\xf6"`:                "want UTF-8",
 	} {
 		var v violations
-		v.filter(text)
+		v.parseFilter(text)
 		if err := v.err(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}

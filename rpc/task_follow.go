@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	maxOffset  = 1 << 62
-	followPage = 512 << 10 // bytes of output in one response
+	maxOutputOffset = 1 << 62
+	followPageBytes = 512 << 10 // bytes of output in one response
 
 )
 
 // FollowTask streams the changes of one task until it has ended.
 func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.ServerStreamingServer[taskraftv1.FollowTaskResponse]) error {
 	var v violations
-	v.id(req.GetId())
+	v.checkID(req.GetId())
 	if err := v.err(); err != nil {
 		return err
 	}
@@ -28,32 +28,32 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 		Fence: req.GetFence(), Offset: req.GetOffset(), Resumed: req.GetResumed(), NoOutput: req.GetNoOutput(), Once: req.GetOnce(),
 	})
 	if err != nil {
-		return s.statusOf(err)
+		return s.toStatus(err)
 	}
 	defer f.Close()
-	to := follower{s: s, stream: stream, at: output.Position{Fence: req.GetFence(), Offset: req.GetOffset()}}
+	sender := followSender{s: s, stream: stream, next: output.Position{Fence: req.GetFence(), Offset: req.GetOffset()}}
 	for {
 		u, known, pos, err := f.Next(ctx)
 		if err != nil {
-			return s.statusOf(err)
+			return s.toStatus(err)
 		}
 		m := &taskraftv1.FollowTaskResponse{Position: s.position(pos)}
 		if u == nil {
-			r, err := s.fromArchive(ctx, req.GetId(), known)
+			r, err := s.readArchivedTask(ctx, req.GetId(), known)
 			if err != nil {
 				return err
 			}
-			u, m.Task = &leader.FollowUpdate{Current: r.Task, Done: true}, archivedTask(r, true)
+			u, m.Task = &leader.FollowUpdate{Current: r.Task, Done: true}, toAPIArchivedTask(r, true)
 		} else if u.Task != nil {
-			m.Task = s.liveTask(u.Task, true)
+			m.Task = s.toLiveTask(u.Task, true)
 		}
-		if m.Progress, m.Done = progress(u.Progress), u.Done; m.Task != nil {
+		if m.Progress, m.Done = toAPIProgress(u.Progress), u.Done; m.Task != nil {
 			m.Task.Spec.Payload, m.Task.Spec.PayloadBlob = nil, ""
 		}
 		if req.GetNoOutput() {
 			err = stream.Send(m)
 		} else {
-			err = to.send(ctx, u, m)
+			err = sender.send(ctx, u, m)
 		}
 		if err != nil || u.Done {
 			return err
@@ -61,32 +61,32 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 	}
 }
 
-// follower sends the output of a followed task. The leader's memory has only the newest, so it reads the rest
+// followSender sends the output of a followed task. The leader's memory has only the newest, so it reads the rest
 // from the store, at the caller's pace.
-type follower struct {
+type followSender struct {
 	s      *Server
 	stream grpc.ServerStreamingServer[taskraftv1.FollowTaskResponse]
 	reader *output.Reader
-	at     output.Position
+	next   output.Position
 }
 
 // send sends the response for an update, with all new output. If that takes several responses, the final
 // record goes with the last of them, and any other with the first.
-func (f *follower) send(ctx context.Context, u *leader.FollowUpdate, m *taskraftv1.FollowTaskResponse) error {
-	view, err := f.view(ctx, u)
+func (f *followSender) send(ctx context.Context, u *leader.FollowUpdate, m *taskraftv1.FollowTaskResponse) error {
+	view, err := f.openView(ctx, u)
 	if err != nil {
-		return f.s.statusOf(err)
+		return f.s.toStatus(err)
 	}
 	for first, more := true, true; more; first = false {
 		var chunks []output.Chunk
-		if chunks, f.at, more, err = view.Read(ctx, f.at, followPage); err != nil {
-			return f.s.statusOf(err)
+		if chunks, f.next, more, err = view.Read(ctx, f.next, followPageBytes); err != nil {
+			return f.s.toStatus(err)
 		}
 		part := m
 		if u.Done && more || !u.Done && !first {
 			part = &taskraftv1.FollowTaskResponse{Position: m.Position}
 		}
-		if part.Output = outputChunks(chunks); len(chunks) == 0 && part.Task == nil && part.Progress == nil {
+		if part.Output = toAPIOutputChunks(chunks); len(chunks) == 0 && part.Task == nil && part.Progress == nil {
 			continue
 		}
 		if err := f.stream.Send(part); err != nil {
@@ -96,7 +96,7 @@ func (f *follower) send(ctx context.Context, u *leader.FollowUpdate, m *taskraft
 	return nil
 }
 
-func (f *follower) view(ctx context.Context, u *leader.FollowUpdate) (_ *output.View, err error) {
+func (f *followSender) openView(ctx context.Context, u *leader.FollowUpdate) (_ *output.View, err error) {
 	if f.reader == nil {
 		if f.reader, err = f.s.node.OutputReader(); err != nil {
 			return nil, err
@@ -105,14 +105,14 @@ func (f *follower) view(ctx context.Context, u *leader.FollowUpdate) (_ *output.
 			f.reader.QueryPeers(ctx, u.Current.ID)
 		}
 	}
-	return viewOf(ctx, f.reader, u.Current, f.at, append(u.Output, f.s.node.LiveOutput(u.Current.ID)...))
+	return openOutputView(ctx, f.reader, u.Current, f.next, append(u.Output, f.s.node.LiveOutput(u.Current.ID)...))
 }
 
-func progress(p *leader.Progress) *taskraftv1.Progress {
+func toAPIProgress(p *leader.Progress) *taskraftv1.Progress {
 	if p == nil {
 		return nil
 	}
 	return &taskraftv1.Progress{
-		Task: p.Task, Fence: p.Fence, Fraction: p.Fraction, Done: p.Done, Total: p.Total, Message: p.Message, Time: timestamp(p.At),
+		Task: p.Task, Fence: p.Fence, Fraction: p.Fraction, Done: p.Done, Total: p.Total, Message: p.Message, Time: toTimestamp(p.At),
 	}
 }

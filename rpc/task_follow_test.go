@@ -29,7 +29,7 @@ func TestFollowTask(t *testing.T) {
 	if u := next(); u.GetTask().GetState() != taskraftv1.TaskState_READY || len(u.GetTask().GetSpec().GetPayload()) != 0 || u.GetPosition().GetIndex() == 0 {
 		t.Fatalf("first %v", u)
 	}
-	a := pull(t, m, "w1", 1, "q")
+	a := pullTask(t, m, "w1", 1, "q")
 	if u := next(); u.GetTask().GetState() != taskraftv1.TaskState_RUNNING || u.GetTask().GetAttempt().GetFence() != a.GetFence() {
 		t.Fatalf("then %v", u)
 	}
@@ -51,7 +51,7 @@ func TestFollowTask(t *testing.T) {
 	}
 	// Another worker cannot speak for the attempt.
 	other := submit(t, m, &taskraftv1.TaskSpec{Queue: "other"})
-	pull(t, m, "w2", 1, "other")
+	pullTask(t, m, "w2", 1, "other")
 	say("w2", a.GetFence(), "lies", 4, 4)
 	say("w1", a.GetFence(), "two", 4, 2)
 	if u := next(); len(u.GetOutput()) != 1 || string(u.GetOutput()[0].GetData()) != "two" || u.GetProgress().GetDone() != 2 {

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// forgotten is the status FORGOTTEN for a task of which more is known. record is a value of reason.MetaRecord.
-func forgotten(id uint64, record, format string, args ...any) error {
+// forgottenError is the status FORGOTTEN for a task of which more is known. record is a value of reason.MetaRecord.
+func forgottenError(id uint64, record, format string, args ...any) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10), reason.MetaRecord: record}
 	return statusError(codes.NotFound, reason.Forgotten, fmt.Sprintf(format, args...), meta)
 }
@@ -29,41 +29,41 @@ func (s *Server) deletedError(ctx context.Context, id uint64) error {
 	if err != nil || !slices.ContainsFunc(state.Erasures, func(e *fsmpb.Erasure) bool { return e.GetTask() == id && !fsm.IsReload(e) }) {
 		return nil
 	}
-	return forgotten(id, reason.RecordDeleted, "task %d was deleted", id)
+	return forgottenError(id, reason.RecordDeleted, "task %d was deleted", id)
 }
 
 // explainForgotten replaces the message of a FORGOTTEN status if the task is archived or was deleted. It
 // returns any other status unchanged.
-func (s *Server) explainForgotten(ctx context.Context, id uint64, refused error) error {
-	if reasonOf(refused) != reason.Forgotten {
-		return refused
+func (s *Server) explainForgotten(ctx context.Context, id uint64, rejection error) error {
+	if errorReason(rejection) != reason.Forgotten {
+		return rejection
 	}
 	if err := s.deletedError(ctx, id); err != nil {
 		return err
 	}
-	r, err := s.fromArchive(ctx, id, true)
-	if err != nil || !sees(ctx, r.Task) {
-		return refused
+	r, err := s.readArchivedTask(ctx, id, true)
+	if err != nil || !canSeeTask(ctx, r.Task) {
+		return rejection
 	}
-	return forgotten(id, reason.RecordArchived, "task %d has already finished: it is %s, and archived", id, strings.ToUpper(r.State.String()))
+	return forgottenError(id, reason.RecordArchived, "task %d has already finished: it is %s, and archived", id, strings.ToUpper(r.State.String()))
 }
 
-// isAbsent reports whether a status says that there is no record of a task.
-func isAbsent(err error) bool {
-	return reasonOf(err) == reason.Forgotten || reasonOf(err) == reason.TaskNotFound
+// isTaskMissing reports whether a status says that there is no record of a task.
+func isTaskMissing(err error) bool {
+	return errorReason(err) == reason.Forgotten || errorReason(err) == reason.TaskNotFound
 }
 
-// resultNotArchived is the status of a wait for a task that was archived without its result.
-func resultNotArchived(id uint64) error {
-	return forgotten(id, reason.RecordArchived, "task %d succeeded, but its queue archives no results", id)
+// resultNotArchivedError is the status of a wait for a task that was archived without its result.
+func resultNotArchivedError(id uint64) error {
+	return forgottenError(id, reason.RecordArchived, "task %d succeeded, but its queue archives no results", id)
 }
 
-// unknownTask is the status TASK_NOT_FOUND. It mentions a restore if that can be the cause.
-func (s *Server) unknownTask(ctx context.Context, id uint64) error {
+// unknownTaskError is the status TASK_NOT_FOUND. It mentions a restore if that can be the cause.
+func (s *Server) unknownTaskError(ctx context.Context, id uint64) error {
 	var skipped bool
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { skipped = m.SkippedByRestore(id) })
 	if err != nil || !skipped {
-		return missing(id, false)
+		return taskNotFoundError(id, false)
 	}
 	return statusError(codes.NotFound, reason.TaskNotFound, "no such task: the cluster was restored from a backup that does not have it",
 		map[string]string{"id": strconv.FormatUint(id, 10)})

@@ -19,31 +19,31 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// sdkAnswers accepts what the SDKs accept.
-var sdkAnswers = grpc.MaxCallRecvMsgSize(16 << 20)
+// sdkRecvLimit accepts what the SDKs accept.
+var sdkRecvLimit = grpc.MaxCallRecvMsgSize(16 << 20)
 
 // pullWorkflow gets the next task of the queue q, for a worker that knows steps and blobs.
-func pullWorkflow(t *testing.T, m *master, seq uint64) *v1.Assignment {
+func pullWorkflow(t *testing.T, m *testMaster, seq uint64) *v1.Assignment {
 	t.Helper()
-	resp, err := m.RequestTask(knowingBlobs(t), &v1.RequestTaskRequest{
+	resp, err := m.RequestTask(blobAwareContext(t), &v1.RequestTaskRequest{
 		WorkerId: "w", BootId: "b", Queues: []*v1.QueueWeight{{Queue: "q"}}, Steps: true, Max: 1, PollSeq: seq,
 		Wait: durationpb.New(10 * time.Second), Ttl: durationpb.New(10 * time.Minute),
-	}, sdkAnswers)
+	}, sdkRecvLimit)
 	if err != nil || len(resp.GetAssignments()) != 1 {
 		t.Fatalf("poll %d: got %d tasks, %v", seq, len(resp.GetAssignments()), err)
 	}
 	return resp.GetAssignments()[0]
 }
 
-func numbered(i, size int) string { return fmt.Sprintf("%0*d", size, i) }
+func paddedNumber(i, size int) string { return fmt.Sprintf("%0*d", size, i) }
 
 // recordMany records the steps with the numbers from first to end. Their names and results are these numbers.
-func recordMany(t *testing.T, m *master, a *v1.Assignment, first, end, nameSize, resultSize int) {
+func recordMany(t *testing.T, m *testMaster, a *v1.Assignment, first, end, nameSize, resultSize int) {
 	t.Helper()
 	for first < end {
 		req := &v1.RecordStepsRequest{WorkerId: "w", BootId: "b"}
 		for ; first < end && len(req.Steps) < 200; first++ {
-			req.Steps = append(req.Steps, &v1.StepDone{Task: a.Task, Fence: a.Fence, Name: numbered(first, nameSize), Result: []byte(numbered(first, resultSize))})
+			req.Steps = append(req.Steps, &v1.StepDone{Task: a.Task, Fence: a.Fence, Name: paddedNumber(first, nameSize), Result: []byte(paddedNumber(first, resultSize))})
 		}
 		resp, err := m.RecordSteps(t.Context(), req)
 		if err != nil || resp.GetOutcomes()[len(req.Steps)-1] != v1.StepOutcome_STEP_RECORDED {
@@ -53,7 +53,7 @@ func recordMany(t *testing.T, m *master, a *v1.Assignment, first, end, nameSize,
 }
 
 // A client that knows no bundles downloads each result by its own reference.
-func TestBundledResultsAreDownloadedOneByOne(t *testing.T) {
+func TestBundledResultsCanBeDownloadedIndividually(t *testing.T) {
 	const steps, size = 1100, 3000
 	m := startMaster(t)
 	archiveDead(t, m, "q", true)
@@ -61,26 +61,26 @@ func TestBundledResultsAreDownloadedOneByOne(t *testing.T) {
 	recordMany(t, m, pullWorkflow(t, m, 1), 0, steps, 4, size)
 	check := func(where string) {
 		for _, i := range []int{0, fsm.BlobChunk / size, fsm.ValuePartBytes / size, 1000} { // also across chunks and parts
-			want := []byte(numbered(i, size))
+			want := []byte(paddedNumber(i, size))
 			if got, err := download(t, m, id, 0, blobref.Of(want)); !bytes.Equal(got, want) {
 				t.Errorf("step %d has %d bytes in the %s: %v", i, len(got), where, err)
 			}
 		}
 	}
 	check("table")
-	_, err := download(t, m, submit(t, m, &v1.TaskSpec{}), 0, blobref.Of([]byte(numbered(0, size))))
-	refused(t, err, codes.NotFound, reason.BlobGone, "")
+	_, err := download(t, m, submit(t, m, &v1.TaskSpec{}), 0, blobref.Of([]byte(paddedNumber(0, size))))
+	wantStatus(t, err, codes.NotFound, reason.BlobGone, "")
 	killWorkflow(t, m, id, 1)
 	check("archive")
 }
 
 // killWorkflow ends a running attempt of the queue q permanently, and waits until its task is archived.
-func killWorkflow(t *testing.T, m *master, id, fence uint64) {
+func killWorkflow(t *testing.T, m *testMaster, id, fence uint64) {
 	t.Helper()
 	if _, err := m.FailTask(t.Context(), &v1.FailTaskRequest{WorkerId: "w", BootId: "b", Failure: &v1.Failure{Task: id, Fence: fence, Error: "no", Permanent: true}}); err != nil {
 		t.Fatal(err)
 	}
-	resp, err := m.GetTask(knowingBlobs(t), &v1.GetTaskRequest{Id: id}, sdkAnswers)
+	resp, err := m.GetTask(blobAwareContext(t), &v1.GetTaskRequest{Id: id}, sdkRecvLimit)
 	if err != nil || !resp.GetTask().GetArchived() {
 		t.Fatalf("task %d is not archived: %v", id, err)
 	}
@@ -113,7 +113,7 @@ func TestLargestHistoryFitsIntoAMessage(t *testing.T) {
 	}
 	senders.Wait()
 	_, err := m.SignalTask(t.Context(), signal)
-	refused(t, err, codes.ResourceExhausted, reason.StepsFull, "")
+	wantStatus(t, err, codes.ResourceExhausted, reason.StepsFull, "")
 	if !strings.Contains(err.Error(), "no room for this signal") {
 		t.Errorf("the sender gets %v", err)
 	}

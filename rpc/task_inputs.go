@@ -13,15 +13,15 @@ import (
 // ListInputs returns one page of the tasks that came before a task, or of those that it has called.
 func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsRequest) (*taskraftv1.ListInputsResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	size, list := v.pageSize(req.GetPageSize()), "inputs of "+strconv.FormatUint(req.GetId(), 10)
-	after, ok := pageID(req.GetPageToken(), list) // an id, or a number of children
+	v.checkID(req.GetId())
+	size, scope := v.parsePageSize(req.GetPageSize()), "inputs of "+strconv.FormatUint(req.GetId(), 10)
+	after, ok := decodePageToken(req.GetPageToken(), scope) // an id, or a number of children
 	children := req.GetChildren()
 	if !ok || len(children) > 0 && after > uint64(len(children)) {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
-	if len(children) > maxPage {
-		v.add("children", "got %d, want at most %d", len(children), maxPage)
+	if len(children) > maxPageSize {
+		v.add("children", "got %d, want at most %d", len(children), maxPageSize)
 	}
 	if err := v.err(); err != nil {
 		return nil, err
@@ -33,15 +33,15 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 		if t, known = m.Task(req.GetId()); t == nil {
 			return
 		}
-		ids, convert := t.Inputs(after), input
+		ids, convert := t.Inputs(after), toAPIInput
 		if len(children) > 0 {
-			ids, convert = slices.Values(children[after:]), childInput
+			ids, convert = slices.Values(children[after:]), toAPIChildInput
 		}
-		var page pageSize
+		var page pageBudget
 		for id := range ids {
 			row := convert(m, t, id)
 			if len(out.Inputs) == size || !page.add(row) {
-				out.NextPageToken = pageToken(after, list)
+				out.NextPageToken = encodePageToken(after, scope)
 				return
 			}
 			out.Inputs = append(out.Inputs, row)
@@ -52,9 +52,9 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 	})
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case t == nil:
-		return nil, s.explainForgotten(ctx, req.GetId(), missing(req.GetId(), known))
+		return nil, s.explainForgotten(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
 	}
 	out.Position = s.position(pos)
 	return out, nil
@@ -67,8 +67,8 @@ const (
 	inputTooLarge  = "too large"
 )
 
-// input converts an input of t.
-func input(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
+// toAPIInput converts an input of t.
+func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	in, _ := m.Task(id)
 	switch {
 	case in == nil:
@@ -76,14 +76,14 @@ func input(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	case !m.MayRead(t, in):
 		return &taskraftv1.Input{Id: id, Unavailable: inputForbidden}
 	}
-	out := outcomeOf(in)
+	out := toAPIInputOutcome(in)
 	out.Payload, out.PayloadBlob, out.ContentType = in.Payload, in.Blobs().GetPayload(), in.ContentType
 	return out
 }
 
-// childInput converts a task that t has called. Its payload is the worker's, and not for whoever may
+// toAPIChildInput converts a task that t has called. Its payload is the worker's, and not for whoever may
 // read t. If t owns the result, it does not matter whether the child's record still exists.
-func childInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
+func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	done := t.Steps().Done
 	i := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Task == id })
 	child, _ := m.Task(id)
@@ -95,23 +95,23 @@ func childInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	case child.Extras == nil || child.Extras.Follows != t.ID || i < 0:
 		return &taskraftv1.Input{Id: id, Unavailable: inputForbidden}
 	}
-	return outcomeOf(child)
+	return toAPIInputOutcome(child)
 }
 
-// inputOrChild converts a task as ListInputs shows it to t.
-func inputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
+// findInputOrChild converts a task as ListInputs shows it to t.
+func findInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	for next := range t.Inputs(id - 1) {
 		if next == id {
-			return input(m, t, id)
+			return toAPIInput(m, t, id)
 		} else if next > id {
 			break
 		}
 	}
-	return childInput(m, t, id)
+	return toAPIChildInput(m, t, id)
 }
 
-// outcomeOf converts how a task has finished. One that has been retried since shows its last error.
-func outcomeOf(t *fsm.Task) *taskraftv1.Input {
+// toAPIInputOutcome converts how a task has finished. One that has been retried since shows its last error.
+func toAPIInputOutcome(t *fsm.Task) *taskraftv1.Input {
 	out := &taskraftv1.Input{
 		Id: t.ID, State: taskraftv1.TaskState(t.State), Queue: t.Queue, Kind: t.Kind,
 		Result: t.Result, ResultBlob: t.Blobs().GetResult(), ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,

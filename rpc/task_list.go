@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	defaultPage = 100
-	maxPage     = 1000 // records read under one read lock
+	defaultPageSize = 100
+	maxPageSize     = 1000 // records read under one read lock
 )
 
 // ListTasks returns one page of tasks, newest first. A page ends early when its
 // tasks are large, or its search takes long; its token goes on from there.
 func (s *Server) ListTasks(ctx context.Context, req *taskraftv1.ListTasksRequest) (*taskraftv1.ListTasksResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Stale)
-	size := v.pageSize(req.GetPageSize())
-	filter := v.filter(req.GetFilter())
-	before, ok := pageID(req.GetPageToken(), req.GetFilter())
+	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
+	size := v.parsePageSize(req.GetPageSize())
+	filter := v.parseFilter(req.GetFilter())
+	before, ok := decodePageToken(req.GetPageToken(), req.GetFilter())
 	if !ok {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
@@ -32,15 +32,15 @@ func (s *Server) ListTasks(ctx context.Context, req *taskraftv1.ListTasksRequest
 		return nil, err
 	}
 	q := &taskSearch{
-		read: leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, filter: filter, mine: seenBy(ctx, roleOfSearch(filter)),
-		before: before, size: size, full: req.GetFull(),
+		read: leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, filter: filter, visible: newRowFilter(ctx, roleForFilter(filter)),
+		before: before, size: size, withContent: req.GetFull(),
 	}
-	if err := s.search(ctx, q); err != nil {
-		return nil, s.statusOf(err)
+	if err := s.searchTasks(ctx, q); err != nil {
+		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.ListTasksResponse{Tasks: q.tasks, Position: s.position(q.position), Warning: q.warning}
 	if q.low > 1 {
-		out.NextPageToken = pageToken(q.low, req.GetFilter())
+		out.NextPageToken = encodePageToken(q.low, req.GetFilter())
 	}
 	if q.timedOut {
 		out.SearchedTo = q.low
@@ -51,21 +51,21 @@ func (s *Server) ListTasks(ctx context.Context, req *taskraftv1.ListTasksRequest
 // ListQueues returns one page of queues by name.
 func (s *Server) ListQueues(ctx context.Context, req *taskraftv1.ListQueuesRequest) (*taskraftv1.ListQueuesResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Stale)
-	size := v.pageSize(req.GetPageSize())
-	after := v.namePage(req.GetPageToken())
+	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
+	size := v.parsePageSize(req.GetPageSize())
+	after := v.parseNamePageToken(req.GetPageToken())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out, mine := &taskraftv1.ListQueuesResponse{}, seenBy(ctx, rights.Watch)
-	var page pageSize
+	out, visible := &taskraftv1.ListQueuesResponse{}, newRowFilter(ctx, rights.Watch)
+	var page pageBudget
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
-		present := m.Presence()
+		presence := m.Presence()
 		for q := range m.QueuesAfter(after) {
-			if !mine.queue(q.Name) {
+			if !visible.allowsQueue(q.Name) {
 				continue
 			}
-			row := queue(q, present)
+			row := toAPIQueue(q, presence)
 			if n := len(out.Queues); n == size || !page.add(row) {
 				out.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(out.Queues[n-1].Name))
 				return
@@ -74,33 +74,33 @@ func (s *Server) ListQueues(ctx context.Context, req *taskraftv1.ListQueuesReque
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out.Position = s.position(pos)
 	return out, nil
 }
 
-// pageSize clamps to 1…maxPage; 0 means the default.
-func (v *violations) pageSize(n int32) int {
+// parsePageSize clamps to 1…maxPageSize; 0 means the default.
+func (v *violations) parsePageSize(n int32) int {
 	switch {
 	case n < 0:
-		v.add("page_size", "got %d, want 0 to %d", n, maxPage)
+		v.add("page_size", "got %d, want 0 to %d", n, maxPageSize)
 		return 1
 	case n == 0:
-		return defaultPage
+		return defaultPageSize
 	}
-	return min(int(n), maxPage)
+	return min(int(n), maxPageSize)
 }
 
 // A page token is the last id seen and a checksum of the filter, so that a token
 // of another list is refused.
-func pageToken(before uint64, filter string) string {
+func encodePageToken(before uint64, filter string) string {
 	b := binary.BigEndian.AppendUint64(nil, before)
 	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE([]byte(filter)))
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-func pageID(token, filter string) (before uint64, ok bool) {
+func decodePageToken(token, filter string) (before uint64, ok bool) {
 	if token == "" {
 		return 0, true
 	}

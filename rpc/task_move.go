@@ -22,19 +22,19 @@ func (s *Server) checkMove(ctx context.Context, cmd *fsmpb.Command, id uint64) e
 
 // checkBulkMove is checkMove for all tasks that match.
 func (s *Server) checkBulkMove(ctx context.Context, f *taskFilter, c *fsmpb.Change) error {
-	if c.GetQueue() == "" || s.atLevel(ctx, feature.TrustedMoves) {
+	if c.GetQueue() == "" || s.hasFeatureLevel(ctx, feature.TrustedMoves) {
 		return nil
 	}
 	var untrusted error
 	mover := leader.TokenFromContext(ctx).Number
-	_, _, _, err := s.scanTable(ctx, &taskSearch{filter: f, long: true}, math.MaxInt64, func(w *waitReasons, t *fsm.Task) bool {
+	_, _, _, err := s.scanState(ctx, &taskSearch{filter: f, alwaysYield: true}, math.MaxInt64, func(w *waitExplainer, t *fsm.Task) bool {
 		if o := w.m.TrustOutcome(t, c.GetQueue(), mover); o != fsm.Accepted {
-			untrusted = refusal(o, map[string]string{"id": strconv.FormatUint(t.ID, 10)})
+			untrusted = outcomeError(o, map[string]string{"id": strconv.FormatUint(t.ID, 10)})
 		}
 		return untrusted == nil && !w.m.TrustsEveryMove(c.GetQueue(), mover)
 	})
 	if err != nil {
-		return s.statusOf(err)
+		return s.toStatus(err)
 	}
 	return untrusted
 }

@@ -10,13 +10,13 @@ import (
 )
 
 // beforeAndAfterLevel5 runs a test where the edge has to apply a rule, and where the state machine does.
-func beforeAndAfterLevel5(t *testing.T, test func(*testing.T, *keyed)) {
-	t.Run("level 4", func(t *testing.T) { test(t, startKeyed(t, releasedData(t, 4))) })
-	t.Run("newest", func(t *testing.T) { test(t, startKeyed(t)) })
+func beforeAndAfterLevel5(t *testing.T, test func(*testing.T, *keyedMaster)) {
+	t.Run("level 4", func(t *testing.T) { test(t, startKeyedMaster(t, withReleasedData(t, 4))) })
+	t.Run("newest", func(t *testing.T) { test(t, startKeyedMaster(t)) })
 }
 
 func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
-	beforeAndAfterLevel5(t, func(t *testing.T, k *keyed) {
+	beforeAndAfterLevel5(t, func(t *testing.T, k *keyedMaster) {
 		ctx := t.Context()
 		ok := func(_ any, err error) {
 			t.Helper()
@@ -24,11 +24,11 @@ func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		team := k.holder(k.give("team", "submit:orders,drafts", "operate:drafts", "work:drafts"))
+		team := k.dialWithTokenCert(k.createToken("team", "submit:orders,drafts", "operate:drafts", "work:drafts"))
 		ok(k.UpdateQueue(ctx, &v1.UpdateQueueRequest{Name: "orders", Settings: &v1.QueueSettings{RequireSignalRole: new(true)}}))
 		draft, move := &v1.TaskSpec{Queue: "drafts", Kind: "order"}, &v1.TaskChanges{Queue: new("orders")}
 		forged := submit(t, team, draft)
-		a := pull(t, team, "forger", 1, "drafts")
+		a := pullTask(t, team, "forger", 1, "drafts")
 		ok(team.RecordSteps(ctx, &v1.RecordStepsRequest{WorkerId: "forger", BootId: "forger-boot", Steps: []*v1.StepDone{{Task: forged, Fence: a.GetFence(), Name: "paid"}}}))
 		ok(team.ReportTasks(ctx, &v1.ReportTasksRequest{WorkerId: "forger", BootId: "forger-boot", Goodbye: true}))
 		approved := submit(t, team, draft)
@@ -41,12 +41,12 @@ func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
 			_, retried := team.RetryTask(ctx, &v1.RetryTaskRequest{Id: id, Changes: move})
 			_, allRetried := team.RetryTasks(ctx, &v1.RetryTasksRequest{Filter: filter, Changes: move})
 			for i, err := range []error{updated, retried, allUpdated, allRetried} {
-				if skips := i >= 2 && k.node.FeatureLevel() > 4; skips && err != nil || !skips && reasonOf(err) != want {
+				if skips := i >= 2 && k.node.FeatureLevel() > 4; skips && err != nil || !skips && errorReason(err) != want {
 					t.Errorf("move %d of task %d: got %v, want %s", i, id, err, want)
 				}
 			}
 		}
-		if moved := listIDs(t, k.master, "queue=orders"); moved != nil {
+		if moved := listIDs(t, k.testMaster, "queue=orders"); moved != nil {
 			t.Error(invariant.Violation("S38", "tasks %v were moved", moved))
 		}
 		ok(team.UpdateTask(ctx, &v1.UpdateTaskRequest{Id: submit(t, team, draft), Changes: move}))
@@ -54,24 +54,24 @@ func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
 	})
 }
 
-func TestTheCopyOfAnArchivedTaskKeepsItsOwner(t *testing.T) {
-	beforeAndAfterLevel5(t, func(t *testing.T, k *keyed) {
-		archiveDead(t, k.master, "imports", true)
-		operator := k.holder(k.give("operator", "operate:imports"))
-		id := submitKilled(t, k.master, &v1.TaskSpec{Queue: "imports", OnSuccess: []*v1.TaskSpec{{Queue: "payroll"}}})
+func TestCopyOfArchivedTaskKeepsItsOwner(t *testing.T) {
+	beforeAndAfterLevel5(t, func(t *testing.T, k *keyedMaster) {
+		archiveDead(t, k.testMaster, "imports", true)
+		operator := k.dialWithTokenCert(k.createToken("operator", "operate:imports"))
+		id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "imports", OnSuccess: []*v1.TaskSpec{{Queue: "payroll"}}})
 		_, err := operator.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id})
 		if k.node.FeatureLevel() > 4 {
-			a := pull(t, k.master, "importer", 1, "imports")
-			complete(t, k.master, "importer", a.GetTask(), a.GetFence(), "")
-			_, err = operator.GetTask(t.Context(), &v1.GetTaskRequest{Id: listIDs(t, k.master, "queue=payroll")[0]})
+			a := pullTask(t, k.testMaster, "importer", 1, "imports")
+			complete(t, k.testMaster, "importer", a.GetTask(), a.GetFence(), "")
+			_, err = operator.GetTask(t.Context(), &v1.GetTaskRequest{Id: listIDs(t, k.testMaster, "queue=payroll")[0]})
 		}
-		if reasonOf(err) != reason.NoRight {
+		if errorReason(err) != reason.NoRight {
 			t.Error(invariant.Violation("S38", "got %v, want the callback closed to the operator", err))
 		}
 	})
 }
 
-func TestAnArchivedVersionDoesNotFollowANewerOne(t *testing.T) {
+func TestRetryOfOutdatedArchivedVersionIsRejected(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "shop", true)
 	version := &v1.TaskSpec{Queue: "shop", UniqueKey: "prices"}
@@ -85,7 +85,7 @@ func TestAnArchivedVersionDoesNotFollowANewerOne(t *testing.T) {
 		if err == nil {
 			_, err = m.CancelTask(t.Context(), &v1.CancelTaskRequest{Id: got.GetTask().GetId()})
 		}
-		if reasonOf(err) != c.want {
+		if errorReason(err) != c.want {
 			t.Error(invariant.Violation("S28", "%+v: %v", c, err))
 		}
 	}

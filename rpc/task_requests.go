@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// until returns Unix nanoseconds; 0: the submit always counts.
-func (v *violations) until(at *timestamppb.Timestamp) int64 {
+// parseUntil returns Unix nanoseconds; 0: the submit always counts.
+func (v *violations) parseUntil(at *timestamppb.Timestamp) int64 {
 	if at == nil {
 		return 0
 	}
@@ -26,7 +26,7 @@ func (v *violations) until(at *timestamppb.Timestamp) int64 {
 		v.add("until", "got %s, want at most one year ahead", at.AsTime().Format(time.RFC3339))
 		return 0
 	}
-	return v.runAt("until", at)
+	return v.parseRunAt("until", at)
 }
 
 // ForgetRequests frees request ids with which no submit will count again.
@@ -48,14 +48,14 @@ func (s *Server) ForgetRequests(ctx context.Context, req *taskraftv1.ForgetReque
 	if n := len(req.GetBatchResults()); n > fsm.MaxBatch {
 		v.add("batch_results", "got %d, want at most %d", n, fsm.MaxBatch)
 	}
-	cmd := command(ctx, &v, req.GetCall())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if len(req.GetBatchRequests())+len(req.GetBatchResults()) > 0 && !s.atLevel(ctx, feature.Output) {
-		return nil, tooEarly(feature.Output, "releasing batches")
+	if len(req.GetBatchRequests())+len(req.GetBatchResults()) > 0 && !s.hasFeatureLevel(ctx, feature.Output) {
+		return nil, featureLevelError(feature.Output, "releasing batches")
 	}
-	if !s.atLevel(ctx, feature.ForgetRequests) {
+	if !s.hasFeatureLevel(ctx, feature.ForgetRequests) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "releasing request ids requires feature level 2: see taskraft cluster finalize", nil)
 	}
 	cmd.Kind = &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{
@@ -64,13 +64,13 @@ func (s *Server) ForgetRequests(ctx context.Context, req *taskraftv1.ForgetReque
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted:
-		return nil, refusal(res.Outcome, nil)
+		return nil, outcomeError(res.Outcome, nil)
 	}
 	var now int64
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { _, _, now = m.Position() }); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	return &taskraftv1.ForgetRequestsResponse{Forgotten: res.Count, Position: s.position(pos), Time: timestamp(now)}, nil
+	return &taskraftv1.ForgetRequestsResponse{Forgotten: res.Count, Position: s.position(pos), Time: toTimestamp(now)}, nil
 }

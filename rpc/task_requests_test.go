@@ -52,11 +52,11 @@ func TestFreedRequestID(t *testing.T) {
 		t.Error(invariant.Violation("S3", "got tasks %v, want two, each twice", ids))
 	}
 	_, err := submit(now.Add(-time.Second))
-	refused(t, err, codes.FailedPrecondition, reason.TooLate, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.TooLate, "")
 	_, err = submit(now.Add(1e4 * time.Hour))
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "until")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "until")
 	_, err = m.ForgetRequests(t.Context(), &taskraftv1.ForgetRequestsRequest{RequestIds: slices.Repeat([]string{"r"}, 1001)})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "request_ids")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "request_ids")
 	_, err = m.ForgetRequests(t.Context(), &taskraftv1.ForgetRequestsRequest{RequestIds: []string{"r", ""}})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "request_ids[1]")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "request_ids[1]")
 }

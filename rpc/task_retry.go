@@ -21,57 +21,57 @@ import (
 // no dependents, and no task waits again.
 func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	v.text("from_step", req.GetFromStep(), maxStepName)
-	change := s.retryChanges(&v, req)
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkID(req.GetId())
+	v.text("from_step", req.GetFromStep(), maxStepNameBytes)
+	change := s.parseRetryChanges(&v, req)
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if req.GetFromStep() != "" && !s.atLevel(ctx, feature.Workflows) {
-		return nil, tooEarly(feature.Workflows, "a retry from a step")
+	if req.GetFromStep() != "" && !s.hasFeatureLevel(ctx, feature.Workflows) {
+		return nil, featureLevelError(feature.Workflows, "a retry from a step")
 	}
-	if change != nil && !s.atLevel(ctx, feature.Updates) {
-		return nil, tooEarly(feature.Updates, "a retry with changes")
+	if change != nil && !s.hasFeatureLevel(ctx, feature.Updates) {
+		return nil, featureLevelError(feature.Updates, "a retry with changes")
 	}
 	erased := s.node.Erased().Count()
-	r, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId())
+	r, archived, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, req.GetId())
 	if archived {
 		if err := s.checkArchivedRetry(ctx, req, r); err != nil {
 			return nil, err
 		}
 	}
 	switch {
-	case archived && !s.atLevel(ctx, feature.Reloads):
+	case archived && !s.hasFeatureLevel(ctx, feature.Reloads):
 		return s.retryAsCopy(ctx, cmd, req, r)
-	case err != nil && !isAbsent(err): // else the command finds out
+	case err != nil && !isTaskMissing(err): // else the command finds out
 		return nil, err
-	case err == nil && req.Payload != nil && r.HasRestarted() && !s.atLevel(ctx, feature.RestartPayloads):
-		return nil, tooEarly(feature.RestartPayloads, "a new payload for a workflow that has restarted")
+	case err == nil && req.Payload != nil && r.HasRestarted() && !s.hasFeatureLevel(ctx, feature.RestartPayloads):
+		return nil, featureLevelError(feature.RestartPayloads, "a new payload for a workflow that has restarted")
 	case err == nil && req.GetFromStep() != "" && !req.GetAtOnce():
-		if err := keepsUndoneSteps(r.Task, req.GetFromStep()); err != nil {
+		if err := checkCompensatedSteps(r.Task, req.GetFromStep()); err != nil {
 			return nil, err
 		}
 	}
 	if req.Payload != nil {
-		if err := s.checkPayload(ctx, req.GetId(), change); err != nil {
+		if err := s.checkNewPayload(ctx, req.GetId(), change); err != nil {
 			return nil, err
 		}
 	}
-	if err == nil && !namesStart(change) && fsm.StartsEarlyOnRetry(r.Task, s.node.Now()) {
+	if err == nil && !setsStartTime(change) && fsm.StartsEarlyOnRetry(r.Task, s.node.Now()) {
 		v.warn("the task was due later, and starts now: " + keepStartRemedy)
 	}
 	retry := &fsmpb.Retry{Tasks: []uint64{req.GetId()}, FromStep: req.GetFromStep(), Change: change}
-	if s.atLevel(ctx, feature.RetryDependents) {
+	if s.hasFeatureLevel(ctx, feature.RetryDependents) {
 		retry.Dependents, retry.AtOnce = req.GetDependents(), req.GetAtOnce()
 	}
-	if (archived || (err == nil && r.IsChild())) && s.atLevel(ctx, feature.Reloads) {
-		if err := s.bringArchived(ctx, retry, r, archived, erased); err != nil {
+	if (archived || (err == nil && r.IsChild())) && s.hasFeatureLevel(ctx, feature.Reloads) {
+		if err := s.attachArchived(ctx, retry, r, archived, erased); err != nil {
 			return nil, err
 		}
 	}
 	cmd.Kind = &fsmpb.Command_Retry{Retry: retry}
-	_, t, pos, err := s.decide(ctx, cmd, req.GetId())
+	_, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
 		return nil, err
 	}
@@ -79,11 +79,11 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
-// keepsUndoneSteps rejects a retry that forgets a saga's compensations, but keeps steps that they may have
+// checkCompensatedSteps rejects a retry that forgets a saga's compensations, but keeps steps that they may have
 // undone: the order would be shipped although it was refunded.
-func keepsUndoneSteps(t *fsm.Task, from string) error {
+func checkCompensatedSteps(t *fsm.Task, from string) error {
 	kept, _ := t.Steps().Before(from)
-	if !t.State.Terminal() || failedSagas(kept) == failedSagas(t.Steps().Done) {
+	if !t.State.Terminal() || countFailedSagas(kept) == countFailedSagas(t.Steps().Done) {
 		return nil
 	}
 	for _, step := range slices.Backward(kept) {
@@ -97,8 +97,8 @@ func keepsUndoneSteps(t *fsm.Task, from string) error {
 	return nil
 }
 
-// failedSagas counts the steps that the SDKs record before a saga's first compensation.
-func failedSagas(steps []fsm.Step) (n int) {
+// countFailedSagas counts the steps that the SDKs record before a saga's first compensation.
+func countFailedSagas(steps []fsm.Step) (n int) {
 	for i := range steps {
 		if steps[i].Kind == fsm.StepRun && strings.Contains(steps[i].Name, " (compensating") {
 			n++

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const payloadNotKept = "its payload was not kept: give one with the retry"
+const payloadNotKeptMessage = "its payload was not kept: give one with the retry"
 
 // checkArchivedRetry rejects the retries of an archived task that need no command to decide, or that only the archive can.
 func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTaskRequest, r archive.Record) error {
@@ -25,36 +25,36 @@ func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTa
 		return statusError(codes.FailedPrecondition, reason.NotTerminal,
 			fmt.Sprintf("task %d is SUCCEEDED: only DEAD or CANCELLED tasks can be retried", r.ID), map[string]string{"id": strconv.FormatUint(r.ID, 10)})
 	case r.Broadcast() != nil || r.Target() != nil:
-		return notRetried(r.ID, "is a broadcast or one of its targets: submit it again")
+		return cannotRetryError(r.ID, "is a broadcast or one of its targets: submit it again")
 	case r.IsReplaced():
-		return notRetried(r.ID, fmt.Sprintf("was replaced by task %d, whose newer payload must be the last to run", r.Extras.ReplacedBy))
+		return cannotRetryError(r.ID, fmt.Sprintf("was replaced by task %d, whose newer payload must be the last to run", r.Extras.ReplacedBy))
 	case r.WithoutPayload && req.Payload == nil:
-		return notRetried(r.ID, payloadNotKept)
+		return cannotRetryError(r.ID, payloadNotKeptMessage)
 	case r.ContentType == fsm.SealedType && req.Payload == nil && to != "" && to != r.Queue:
-		return notRetried(r.ID, "has an encrypted payload, which cannot be decrypted in another queue: submit it again there")
+		return cannotRetryError(r.ID, "has an encrypted payload, which cannot be decrypted in another queue: submit it again there")
 	case r.ContentType == fsm.SealedType && req.Payload != nil && req.ContentType == nil:
-		return violated("content_type", "missing: the task's payload is encrypted, so encrypt the new one too, and give its content type")
+		return invalidFieldError("content_type", "missing: the task's payload is encrypted, so encrypt the new one too, and give its content type")
 	case r.WithoutPayload && r.HasSteps && req.GetFromStep() == "":
-		return notRetried(r.ID, "its workflow steps were not kept, so a retry repeats them all: to accept that, retry it from its first step")
+		return cannotRetryError(r.ID, "its workflow steps were not kept, so a retry repeats them all: to accept that, retry it from its first step")
 	case req.GetAtOnce():
 		return nil
 	}
 	return s.checkNewestVersion(ctx, r.Task)
 }
 
-// notRetried rejects the retry of an archived task for what it lacks.
-func notRetried(id uint64, why string) error {
+// cannotRetryError rejects the retry of an archived task for what it lacks.
+func cannotRetryError(id uint64, detail string) error {
 	return statusError(codes.FailedPrecondition, reason.NotChangeable,
-		fmt.Sprintf("task %d is archived, and %s", id, why), map[string]string{"id": strconv.FormatUint(id, 10)})
+		fmt.Sprintf("task %d is archived, and %s", id, detail), map[string]string{"id": strconv.FormatUint(id, 10)})
 }
 
-// lacksRecord rejects the retry of an archived task that needs another task's record. Inputs are older than their
+// missingRecordError rejects the retry of an archived task that needs another task's record. Inputs are older than their
 // task, and children newer.
-func lacksRecord(id, other uint64) error {
+func missingRecordError(id, other uint64) error {
 	if other < id {
-		return notRetried(id, fmt.Sprintf("its input, task %d, cannot be loaded with it: to run it without that, retry it with at_once (--at-once)", other))
+		return cannotRetryError(id, fmt.Sprintf("its input, task %d, cannot be loaded with it: to run it without that, retry it with at_once (--at-once)", other))
 	}
-	return notRetried(id, fmt.Sprintf(
+	return cannotRetryError(id, fmt.Sprintf(
 		"its child task %d cannot be loaded with it, because that is gone or beyond the %d tasks of one retry: to call it again, retry from its step (--from), which task get shows",
 		other, fsm.MaxReloaded))
 }
@@ -70,27 +70,27 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 		held, complete = m.TaskOfUniqueKey(t.Extras.UniqueKey) != 0, m.ArchivesSuccessOf(t)
 		deleted = m.MayHaveDeletedSuccessor(t)
 	})
-	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, unique: t.Extras.UniqueKey}
+	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, uniqueKey: t.Extras.UniqueKey}
 	q := &taskSearch{low: math.MaxUint64}
 	for err == nil && !held && len(q.tasks) == 0 && q.low > later.First {
 		q = &taskSearch{filter: later, before: q.low, size: 1}
-		err = s.search(ctx, q)
+		err = s.searchTasks(ctx, q)
 		complete = complete && q.warning == ""
 	}
-	why := "a later task has had its unique key"
+	detail := "a later task has had its unique key"
 	switch {
 	case err != nil:
-		return s.statusOf(err)
+		return s.toStatus(err)
 	case deleted && !held:
-		why = "a later task that was deleted may have had its unique key"
+		detail = "a later task that was deleted may have had its unique key"
 	case held, len(q.tasks) == 0 && complete: // the submit finds the holder
 		return nil
 	case len(q.tasks) == 0:
-		why = "the archive cannot tell whether " + why
+		detail = "the archive cannot tell whether " + detail
 	case q.tasks[0].GetSpec().GetLabels()[retryOfLabel] == strconv.FormatUint(t.ID, 10): // the same version
 		return nil
 	}
 	return statusError(codes.FailedPrecondition, reason.Outdated,
-		fmt.Sprintf("task %d is archived, and %s, so a retry may run an outdated payload: to accept that, retry it with at_once (--at-once)", t.ID, why),
+		fmt.Sprintf("task %d is archived, and %s, so a retry may run an outdated payload: to accept that, retry it with at_once (--at-once)", t.ID, detail),
 		map[string]string{"id": strconv.FormatUint(t.ID, 10)})
 }

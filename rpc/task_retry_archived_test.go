@@ -11,7 +11,7 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestAnArchivedVersionIsOutdatedWhereverItsSuccessorIs(t *testing.T) {
+func TestArchivedVersionIsOutdatedByLiveArchivedOrDeletedSuccessor(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "shop", true)
 	archiveDead(t, m, "archived", true)
@@ -29,18 +29,18 @@ func TestAnArchivedVersionIsOutdatedWhereverItsSuccessorIs(t *testing.T) {
 			}
 		}
 		for id, want := range map[uint64]string{older: reason.Outdated, other: ""} {
-			if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); reasonOf(err) != want {
+			if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); errorReason(err) != want {
 				t.Error(invariant.Violation("S28", "%+v: task %d: %v, want %q", c, id, err, want))
 			}
 		}
 	}
 }
 
-func TestArchivedChildrenKeepTheirLimit(t *testing.T) {
+func TestRetriedArchivedChildrenKeepGroupLimit(t *testing.T) {
 	m := startMaster(t)
 	archiveDead(t, m, "parts", true)
 	caller := submit(t, m, &v1.TaskSpec{Queue: "flows"})
-	a := pull(t, m, "w", 1, "flows")
+	a := pullTask(t, m, "w", 1, "flows")
 	req := &v1.StartWaitsRequest{WorkerId: "w", BootId: "w-boot", Task: caller, Fence: a.GetFence()}
 	for i := range 3 {
 		req.Start = append(req.Start, &v1.Park{Name: fmt.Sprint(i), Group: "g", Limit: 2, Kind: v1.StepKind_STEP_CALL, Call: &v1.TaskSpec{Queue: "parts"}})

@@ -20,77 +20,77 @@ const retryOfLabel = "retry_of"
 
 // retryAsCopy retries an archived task below feature.Reloads, by submitting a copy of it.
 func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskraftv1.RetryTaskRequest, r archive.Record) (*taskraftv1.RetryTaskResponse, error) {
-	if err := copyable(req, r); err != nil {
+	if err := checkCopyable(req, r); err != nil {
 		return nil, err
 	}
 	var v violations
-	spec := copyOf(req, r)
-	specs := []*fsmpb.TaskSpec{s.spec(&v, "", spec)}
+	spec := copySpec(req, r)
+	specs := []*fsmpb.TaskSpec{s.parseSpec(&v, "", spec)}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	s.finishSpecs(specs...)
+	s.finalizeSpecs(specs...)
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
-	if x := r.Extras; x != nil && x.FanOut != nil && s.atLevel(ctx, feature.Cascades) { // S37
+	if x := r.Extras; x != nil && x.FanOut != nil && s.hasFeatureLevel(ctx, feature.Cascades) { // S37
 		cmd.GetSubmit().FanOut = &fsmpb.FanOutPlace{Caller: x.Follows, Group: x.FanOut.Group, Limit: x.FanOut.Limit}
 	}
-	if s.atLevel(ctx, feature.CopyOwners) {
+	if s.hasFeatureLevel(ctx, feature.CopyOwners) {
 		cmd.GetSubmit().Maker = new(r.Maker)
-	} else if call := callOf(ctx); call != nil { // the caller will own the callbacks, and so can read them
+	} else if call := tokenCallFrom(ctx); call != nil { // the caller will own the callbacks, and so can read them
 		callbacks := slices.DeleteFunc(slices.Concat(spec.GetOnSuccess(), spec.GetOnDead()), func(c *taskraftv1.TaskSpec) bool {
-			return call.Caller().May(rights.Operate, queueOf(c.GetQueue()))
+			return call.Caller().May(rights.Operate, queueOrDefault(c.GetQueue()))
 		})
-		if err := maySubmit(call, callbacks); err != nil {
+		if err := checkSubmitRoles(call, callbacks); err != nil {
 			return nil, err
 		}
 	}
-	traced := s.accept(ctx)
-	traced.stamp([]*taskraftv1.TaskSpec{spec}, specs)
+	trace := s.startSubmitTrace(ctx)
+	trace.setContexts([]*taskraftv1.TaskSpec{spec}, specs)
 	res, pos, err := s.submit(ctx, cmd)
-	traced.end(res, err)
+	trace.end(res, err)
 	if err != nil {
 		return nil, err
 	}
-	if existing(res, 0) {
+	if isExisting(res, 0) {
 		meta := map[string]string{"id": strconv.FormatUint(r.ID, 10)}
-		return nil, keyHeldBy(res.IDs[0], waitOrCancel, meta)
+		return nil, keyHeldError(res.IDs[0], waitOrCancelAdvice, meta)
 	}
 	id := r.ID // without ids this repeats a call that retried the task while it was in the table
 	if len(res.IDs) > 0 {
 		id = res.IDs[0]
 	}
-	now, archived, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	current, archived, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	out := &taskraftv1.RetryTaskResponse{Task: &taskraftv1.Task{Id: id}, Position: s.position(pos)}
 	if archived {
-		out.Task = archivedTask(now, true)
+		out.Task = toAPIArchivedTask(current, true)
 	} else if err == nil {
-		out.Task = task(now.Task, true)
+		out.Task = toAPITask(current.Task, true)
 	}
 	return out, nil
 }
 
-// copyable rejects the retries that a copy cannot stand in for.
-func copyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
+// checkCopyable rejects the retries that a copy cannot stand in for.
+func checkCopyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	x, done := r.Extras, r.Steps().Done
 	first := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Kind != fsm.StepSignal })
 	switch {
 	case len(r.Blobs().GetAttachments()) > 0:
-		return notRetried(r.ID, "its files were not kept: submit it again")
+		return cannotRetryError(r.ID, "its files were not kept: submit it again")
 	case r.Blobs().GetPayload() != "" && req.Payload == nil:
-		return notRetried(r.ID, payloadNotKept)
+		return cannotRetryError(r.ID, payloadNotKeptMessage)
 	case r.HasRestarted() && req.Payload == nil && !req.GetAtOnce():
-		return notRetried(r.ID, "a copy would repeat all of its rounds since the first payload: give the retry the payload to continue with")
+		return cannotRetryError(r.ID, "a copy would repeat all of its rounds since the first payload: give the retry the payload to continue with")
 	case first >= 0 && req.GetFromStep() != done[first].Name:
-		return notRetried(r.ID, "a copy would repeat all of its workflow steps: to accept that, retry it from its first step "+quoted(done[first].Name))
+		return cannotRetryError(r.ID, "a copy would repeat all of its workflow steps: to accept that, retry it from its first step "+quoted(done[first].Name))
 	case x != nil && (len(x.After) > 0 || x.Follows != 0 || x.FollowsBatch != 0) && !req.GetAtOnce():
-		return notRetried(r.ID, "a copy would have no link to the tasks that came before it, nor their results: to accept that, retry it with at_once (--at-once)")
+		return cannotRetryError(r.ID, "a copy would have no link to the tasks that came before it, nor their results: to accept that, retry it with at_once (--at-once)")
 	}
 	return nil
 }
 
-// copyOf returns the options of an archived task, with the changes of its retry.
-func copyOf(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
-	spec, c := task(r.Task, true).GetSpec(), req.GetChanges()
+// copySpec returns the options of an archived task, with the changes of its retry.
+func copySpec(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
+	spec, c := toAPITask(r.Task, true).GetSpec(), req.GetChanges()
 	spec.RequestId, spec.After, spec.AfterPolicy = "", nil, 0
 	if r.QueueRetain {
 		spec.Retain = nil

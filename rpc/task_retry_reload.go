@@ -17,66 +17,66 @@ import (
 )
 
 const (
-	// inlineRecords is the size up to which a retry's records travel in its command, and not as blobs.
-	inlineRecords = fsm.BlobChunk
+	// maxInlineRecordBytes is the size up to which a retry's records travel in its command, and not as blobs.
+	maxInlineRecordBytes = fsm.BlobChunk
 	// maxReloadedBytes is the size of a retry's records from which it takes no more of them.
 	maxReloadedBytes = 64 << 20
-	// maxAbsent is how many absent records a retry looks for, before it gives up on the rest.
-	maxAbsent = 1000
+	// maxMissingRecords is how many absent records a retry looks for, before it gives up on the rest.
+	maxMissingRecords = 1000
 	// roundsPerGeneration exceeds the rounds that a task's step keys have had in one generation.
 	roundsPerGeneration = 1 << 20
 )
 
-// reload collects what a retry needs from the archive.
-type reload struct {
-	s       *Server
-	brought *fsmpb.ArchivedTasks
-	bytes   int
+// reloader collects what a retry needs from the archive.
+type reloader struct {
+	s           *Server
+	records     *fsmpb.ArchivedTasks
+	recordBytes int
 
 	values     map[string]bool // the blobs of the records
 	valueBytes int64
 	blobLimit  int64 // 0: not looked up yet
 }
 
-// bringArchived adds to a retry the archived records that it needs, and uploads their large values. r is the task to
+// attachArchived adds to a retry the archived records that it needs, and uploads their large values. r is the task to
 // retry, and erased the number of erasures before it was looked up.
-func (s *Server) bringArchived(ctx context.Context, retry *fsmpb.Retry, r archive.Record, archived bool, erased uint64) error {
+func (s *Server) attachArchived(ctx context.Context, retry *fsmpb.Retry, r archive.Record, archived bool, erased uint64) error {
 	ctx = leader.WithToken(ctx, leader.Token{}) // the caller may have no permission to read the values, and must not gain it
-	x := &reload{s: s, brought: &fsmpb.ArchivedTasks{Erased: erased}, values: map[string]bool{}}
+	rl := &reloader{s: s, records: &fsmpb.ArchivedTasks{Erased: erased}, values: map[string]bool{}}
 	if archived {
-		if err := x.addTask(ctx, retry, r); err != nil {
+		if err := rl.addTask(ctx, retry, r); err != nil {
 			return err
 		}
 	}
 	if !retry.AtOnce {
-		if err := x.addCallers(ctx, r.Task); err != nil {
+		if err := rl.addCallers(ctx, r.Task); err != nil {
 			return err
 		}
 	}
 	if archived {
-		if err := x.addRelated(ctx, retry, r.Task); err != nil {
+		if err := rl.addRelated(ctx, retry, r.Task); err != nil {
 			return err
 		}
 	}
-	return x.attach(ctx, retry, r.Queue)
+	return rl.attach(ctx, retry, r.Queue)
 }
 
-func (x *reload) add(to *[]*fsmpb.ArchivedTask, r archive.Record) error {
+func (rl *reloader) add(to *[]*fsmpb.ArchivedTask, r archive.Record) error {
 	a, err := fsm.ArchivedTaskToProto(r.Task, r.Number)
 	if err != nil {
-		return x.s.statusOf(err)
+		return rl.s.toStatus(err)
 	}
 	*to = append(*to, a)
-	x.bytes += proto.Size(a)
+	rl.recordBytes += proto.Size(a)
 	return nil
 }
 
-func (x *reload) full() bool {
-	return len(x.brought.Tasks)+len(x.brought.Callers) >= fsm.MaxReloaded || x.bytes >= maxReloadedBytes
+func (rl *reloader) isFull() bool {
+	return len(rl.records.Tasks)+len(rl.records.Callers) >= fsm.MaxReloaded || rl.recordBytes >= maxReloadedBytes
 }
 
 // addTask adds the task to retry.
-func (x *reload) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.Record) error {
+func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.Record) error {
 	if r.WithoutPayload { // it has no step to go back to, and its steps get keys that they have not had
 		retry.FromStep = ""
 		if r.HasSteps {
@@ -84,30 +84,30 @@ func (x *reload) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.Reco
 		}
 	}
 	kept := fsm.WithoutDiscarded(r.Task, retry.FromStep, retry.Change)
-	switch gone, err := x.uploadValues(ctx, kept); {
+	switch missingRef, err := rl.uploadValues(ctx, kept); {
 	case err != nil:
 		return err
-	case gone == "":
-		return x.add(&x.brought.Tasks, r)
-	case slices.Contains(kept.Blobs().GetAttachments(), gone):
-		return notRetried(r.ID, "its files were not kept: submit it again")
-	case gone == kept.Blobs().GetPayload() || gone == kept.InputBlob():
-		return notRetried(r.ID, payloadNotKept)
+	case missingRef == "":
+		return rl.add(&rl.records.Tasks, r)
+	case slices.Contains(kept.Blobs().GetAttachments(), missingRef):
+		return cannotRetryError(r.ID, "its files were not kept: submit it again")
+	case missingRef == kept.Blobs().GetPayload() || missingRef == kept.InputBlob():
+		return cannotRetryError(r.ID, payloadNotKeptMessage)
 	default:
-		step := kept.Steps().Done[slices.IndexFunc(kept.Steps().Done, func(d fsm.Step) bool { return d.Blob == gone })]
-		return notRetried(r.ID, "a step's large result was not kept: to do that step again, retry it from "+quoted(step.Name)+" (--from)")
+		step := kept.Steps().Done[slices.IndexFunc(kept.Steps().Done, func(d fsm.Step) bool { return d.Blob == missingRef })]
+		return cannotRetryError(r.ID, "a step's large result was not kept: to do that step again, retry it from "+quoted(step.Name)+" (--from)")
 	}
 }
 
 // addCallers adds the archived workflows above a task.
-func (x *reload) addCallers(ctx context.Context, t *fsm.Task) error {
-	for t.IsChild() && !x.full() {
-		r, archived, err := x.lookUp(ctx, t.Extras.Follows)
+func (rl *reloader) addCallers(ctx context.Context, t *fsm.Task) error {
+	for t.IsChild() && !rl.isFull() {
+		r, archived, err := rl.findTask(ctx, t.Extras.Follows)
 		if r.Task == nil || !r.State.Terminal() || r.State == fsm.Succeeded {
 			return err
 		}
 		if archived {
-			if err := x.add(&x.brought.Callers, r); err != nil {
+			if err := rl.add(&rl.records.Callers, r); err != nil {
 				return err
 			}
 		}
@@ -118,23 +118,23 @@ func (x *reload) addCallers(ctx context.Context, t *fsm.Task) error {
 
 // addRelated adds the children and inputs of a task that can be loaded. The state machine rejects the retry if it
 // cannot do without one of the others.
-func (x *reload) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task) error {
+func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task) error {
 	added, absent := make(map[uint64]*fsm.Task), 0
 	for id, needed := range fsm.RecordsForRetry(t, retry.FromStep, retry.AtOnce, added) {
-		if x.full() || absent == maxAbsent {
+		if rl.isFull() || absent == maxMissingRecords {
 			break
 		}
 		if added[id] != nil {
 			continue
 		}
-		r, archived, err := x.lookUp(ctx, id)
+		r, archived, err := rl.findTask(ctx, id)
 		if err != nil {
 			return err
 		}
 		if r.Task != nil && !archived {
 			continue
 		}
-		switch ok, err := x.prepare(ctx, r); {
+		switch ok, err := rl.prepare(ctx, r); {
 		case err != nil:
 			return err
 		case !ok && needed:
@@ -144,49 +144,49 @@ func (x *reload) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task
 			continue
 		}
 		added[id] = r.Task
-		if err := x.add(&x.brought.Tasks, r); err != nil {
+		if err := rl.add(&rl.records.Tasks, r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// lookUp is Server.lookUp with an empty record for a task that is gone.
-func (x *reload) lookUp(ctx context.Context, id uint64) (r archive.Record, archived bool, err error) {
-	r, archived, err = x.s.lookUp(ctx, leader.ReadOptions{Level: leader.Stale}, id)
-	if isAbsent(err) {
+// findTask is Server.findTask with an empty record for a task that is gone.
+func (rl *reloader) findTask(ctx context.Context, id uint64) (r archive.Record, archived bool, err error) {
+	r, archived, err = rl.s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
+	if isTaskMissing(err) {
 		return archive.Record{}, false, nil
 	}
 	return r, archived, err
 }
 
 // prepare reports whether a record, which may be empty, can be loaded beside the task to retry, and uploads its values.
-func (x *reload) prepare(ctx context.Context, r archive.Record) (ok bool, err error) {
+func (rl *reloader) prepare(ctx context.Context, r archive.Record) (ok bool, err error) {
 	if r.Task == nil || r.WithoutPayload || r.Broadcast() != nil {
 		return false, nil
 	}
 	if r.State != fsm.Succeeded && !r.IsReplaced() { // in the table, anybody could retry it (S28)
-		err = x.s.checkNewestVersion(ctx, r.Task)
+		err = rl.s.checkNewestVersion(ctx, r.Task)
 	}
-	if reasonOf(err) == reason.Outdated {
+	if errorReason(err) == reason.Outdated {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	gone, err := x.uploadValues(ctx, r.Task)
-	return gone == "", err
+	missingRef, err := rl.uploadValues(ctx, r.Task)
+	return missingRef == "", err
 }
 
 // uploadValues puts the blobs of an archived task into the table, and returns the first one that is gone, or "".
-func (x *reload) uploadValues(ctx context.Context, t *fsm.Task) (gone string, _ error) {
-	if err := x.checkFit(t); err != nil {
+func (rl *reloader) uploadValues(ctx context.Context, t *fsm.Task) (missingRef string, _ error) {
+	if err := rl.checkBlobLimit(t); err != nil {
 		return "", err
 	}
 	for _, ref := range t.OwnedBlobs() {
-		blob := &blobReader{s: x.s, task: t.ID, ref: ref}
-		err := x.s.uploadFrom(ctx, t.Queue, ref, func(offset int) ([]byte, error) { return blob.chunk(ctx, offset) })
-		if reasonOf(err) == reason.BlobGone {
+		blob := &blobReader{s: rl.s, task: t.ID, ref: ref}
+		err := rl.s.uploadFrom(ctx, t.Queue, ref, func(offset int) ([]byte, error) { return blob.readChunk(ctx, offset) })
+		if errorReason(err) == reason.BlobGone {
 			return ref, nil
 		}
 		if err != nil {
@@ -196,44 +196,44 @@ func (x *reload) uploadValues(ctx context.Context, t *fsm.Task) (gone string, _ 
 	return "", nil
 }
 
-// checkFit rejects a retry whose blobs, with those of a task, exceed the whole limit, before they take room in vain.
-func (x *reload) checkFit(t *fsm.Task) error {
+// checkBlobLimit rejects a retry whose blobs, with those of a task, exceed the whole limit, before they take room in vain.
+func (rl *reloader) checkBlobLimit(t *fsm.Task) error {
 	for _, ref := range t.OwnedBlobs() {
-		if !x.values[ref] {
-			x.values[ref] = true
-			x.valueBytes += int64(blobref.Size(ref))
+		if !rl.values[ref] {
+			rl.values[ref] = true
+			rl.valueBytes += int64(blobref.Size(ref))
 		}
 	}
-	if x.valueBytes == 0 {
+	if rl.valueBytes == 0 {
 		return nil
 	}
-	if x.blobLimit == 0 {
-		x.blobLimit = int64(x.s.node.Status().Blobs.Limit)
+	if rl.blobLimit == 0 {
+		rl.blobLimit = int64(rl.s.node.Status().Blobs.Limit)
 	}
-	if x.valueBytes > x.blobLimit {
+	if rl.valueBytes > rl.blobLimit {
 		return statusError(codes.ResourceExhausted, reason.BlobsFull, fmt.Sprintf(
 			"the retry needs at least %d MiB of large values from the archive, and the cluster has room for %d MiB: raise --blob-bytes",
-			x.valueBytes>>20, x.blobLimit>>20), nil)
+			rl.valueBytes>>20, rl.blobLimit>>20), nil)
 	}
 	return nil
 }
 
 // attach puts the records into the retry.
-func (x *reload) attach(ctx context.Context, retry *fsmpb.Retry, queue string) error {
-	if x.bytes == 0 {
+func (rl *reloader) attach(ctx context.Context, retry *fsmpb.Retry, queue string) error {
+	if rl.recordBytes == 0 {
 		return nil
 	}
-	encoded, err := proto.Marshal(x.brought)
+	encoded, err := proto.Marshal(rl.records)
 	if err != nil {
-		return x.s.statusOf(err)
+		return rl.s.toStatus(err)
 	}
-	if len(encoded) <= inlineRecords {
+	if len(encoded) <= maxInlineRecordBytes {
 		retry.Archived = encoded
 		return nil
 	}
 	for part := range slices.Chunk(encoded, blobref.MaxSize) {
 		ref := blobref.Of(part)
-		err := x.s.uploadFrom(ctx, queue, ref, func(offset int) ([]byte, error) { return part[offset:min(offset+fsm.BlobChunk, len(part))], nil })
+		err := rl.s.uploadFrom(ctx, queue, ref, func(offset int) ([]byte, error) { return part[offset:min(offset+fsm.BlobChunk, len(part))], nil })
 		if err != nil {
 			return err
 		}

@@ -15,19 +15,19 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func mustGet(t *testing.T, m *master, id uint64) *v1.Task {
+func mustGetTask(t *testing.T, m *testMaster, id uint64) *v1.Task {
 	t.Helper()
-	resp, err := m.GetTask(knowingBlobs(t), &v1.GetTaskRequest{Id: id})
+	resp, err := m.GetTask(blobAwareContext(t), &v1.GetTaskRequest{Id: id})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return resp.GetTask()
 }
 
-// attempt starts the next task of a queue on a worker of that name.
-func attempt(t *testing.T, m *master, queue string, seq uint64) *v1.Assignment {
+// startAttempt starts the next task of a queue on a worker of that name.
+func startAttempt(t *testing.T, m *testMaster, queue string, seq uint64) *v1.Assignment {
 	t.Helper()
-	resp, err := m.RequestTask(knowingBlobs(t), &v1.RequestTaskRequest{
+	resp, err := m.RequestTask(blobAwareContext(t), &v1.RequestTaskRequest{
 		WorkerId: queue, BootId: queue + "-boot", Queues: []*v1.QueueWeight{{Queue: queue}}, Slots: 4, Max: 1, PollSeq: seq, Steps: true,
 	})
 	if err != nil || len(resp.GetAssignments()) != 1 {
@@ -36,7 +36,7 @@ func attempt(t *testing.T, m *master, queue string, seq uint64) *v1.Assignment {
 	return resp.GetAssignments()[0]
 }
 
-func failAttempt(t *testing.T, m *master, queue string, a *v1.Assignment, f *v1.Failure) {
+func failAttempt(t *testing.T, m *testMaster, queue string, a *v1.Assignment, f *v1.Failure) {
 	t.Helper()
 	f.Task, f.Fence = a.GetTask(), a.GetFence()
 	if resp, err := m.FailTask(t.Context(), &v1.FailTaskRequest{WorkerId: queue, BootId: queue + "-boot", Failure: f}); resp.GetOutcome() != v1.Outcome_ACCEPTED {
@@ -44,17 +44,17 @@ func failAttempt(t *testing.T, m *master, queue string, a *v1.Assignment, f *v1.
 	}
 }
 
-func TestAnArchivedWorkflowResumesWithAllItHad(t *testing.T) {
-	k := startKeyed(t)
-	m, operator := k.master, k.holder(k.give("operator", "operate:flows", "submit:own"))
+func TestArchivedWorkflowResumesWithStepsAndBlobs(t *testing.T) {
+	k := startKeyedMaster(t)
+	m, operator := k.testMaster, k.dialWithTokenCert(k.createToken("operator", "operate:flows", "submit:own"))
 	archiveDead(t, m, "flows", true)
-	large := bytes.Repeat(document, 2)
+	large := bytes.Repeat(largeDocument, 2)
 	payload := mustUpload(t, m, &v1.Upload{}, large)
 	id := submit(t, m, &v1.TaskSpec{Queue: "flows", PayloadBlob: payload})
-	a := attempt(t, m, "flows", 1)
-	steps := []*v1.StepDone{{Name: "large", ResultBlob: mustUpload(t, m, &v1.Upload{Task: id, Fence: a.Fence}, document)}}
+	a := startAttempt(t, m, "flows", 1)
+	steps := []*v1.StepDone{{Name: "large", ResultBlob: mustUpload(t, m, &v1.Upload{Task: id, Fence: a.Fence}, largeDocument)}}
 	for i := range 12 { // more than fits into the command
-		steps = append(steps, &v1.StepDone{Name: fmt.Sprint(i), Result: document[:50_000]})
+		steps = append(steps, &v1.StepDone{Name: fmt.Sprint(i), Result: largeDocument[:50_000]})
 	}
 	for _, step := range steps {
 		step.Task, step.Fence = id, a.Fence
@@ -64,7 +64,7 @@ func TestAnArchivedWorkflowResumesWithAllItHad(t *testing.T) {
 	}
 	failAttempt(t, m, "flows", a, &v1.Failure{Error: "first", Permanent: true})
 
-	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, FromStep: "unknown"}); reasonOf(err) != reason.StepNotFound || !mustGet(t, m, id).GetArchived() {
+	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, FromStep: "unknown"}); errorReason(err) != reason.StepNotFound || !mustGetTask(t, m, id).GetArchived() {
 		t.Errorf("a rejected retry has loaded the task: %v", err)
 	}
 	var accepted atomic.Int32
@@ -73,55 +73,55 @@ func TestAnArchivedWorkflowResumesWithAllItHad(t *testing.T) {
 		wg.Go(func() {
 			if _, err := operator.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); err == nil {
 				accepted.Add(1)
-			} else if reasonOf(err) != reason.NotTerminal {
+			} else if errorReason(err) != reason.NotTerminal {
 				t.Errorf("a concurrent retry: %v", err)
 			}
 		})
 	}
 	wg.Wait()
-	if got := mustGet(t, m, id); accepted.Load() != 1 || got.GetGeneration() != 2 || got.GetArchived() || len(got.GetSteps()) != len(steps) {
+	if got := mustGetTask(t, m, id); accepted.Load() != 1 || got.GetGeneration() != 2 || got.GetArchived() || len(got.GetSteps()) != len(steps) {
 		t.Fatal(invariant.Violation("S54", "%d retries were accepted: generation %d has %d steps", accepted.Load(), got.GetGeneration(), len(got.GetSteps())))
 	}
-	if _, err := operator.SubmitTask(t.Context(), &v1.SubmitTaskRequest{Task: &v1.TaskSpec{Queue: "own", PayloadBlob: payload}}); reasonOf(err) != reason.NoBlob {
+	if _, err := operator.SubmitTask(t.Context(), &v1.SubmitTaskRequest{Task: &v1.TaskSpec{Queue: "own", PayloadBlob: payload}}); errorReason(err) != reason.NoBlob {
 		t.Errorf("the retry has given its caller the payload: %v", err)
 	}
 	if ids := listIDs(t, m, "state=DEAD"); len(ids) > 0 {
 		t.Errorf("the earlier generation is still listed: %v", ids)
 	}
 
-	failAttempt(t, m, "flows", attempt(t, m, "flows", 2), &v1.Failure{Error: "second", Permanent: true})
-	if got := mustGet(t, m, id); !got.GetArchived() || got.GetError() != "second" || len(listIDs(t, m, "")) != 1 {
+	failAttempt(t, m, "flows", startAttempt(t, m, "flows", 2), &v1.Failure{Error: "second", Permanent: true})
+	if got := mustGetTask(t, m, id); !got.GetArchived() || got.GetError() != "second" || len(listIDs(t, m, "")) != 1 {
 		t.Errorf("archived again: generation %d, %q", got.GetGeneration(), got.GetError())
 	}
-	for ref, want := range map[string][]byte{payload: large, steps[0].ResultBlob: document} {
+	for ref, want := range map[string][]byte{payload: large, steps[0].ResultBlob: largeDocument} {
 		if got, err := download(t, m, id, 0, ref); !bytes.Equal(got, want) {
 			t.Errorf("got %d bytes, want %d: %v", len(got), len(want), err)
 		}
 	}
 }
 
-func TestAnArchivedWorkflowNeedsItsFailedChild(t *testing.T) {
+func TestRetryOfArchivedWorkflowNeedsFailedChild(t *testing.T) {
 	for _, payloads := range []bool{true, false} {
 		m := startMaster(t)
 		archiveDead(t, m, "flows", true)
 		archiveDead(t, m, "parts", payloads)
 		id := submit(t, m, &v1.TaskSpec{Queue: "flows"})
 		call := &v1.Park{Name: "part", Kind: v1.StepKind_STEP_CALL, Call: &v1.TaskSpec{Queue: "parts"}}
-		failAttempt(t, m, "flows", attempt(t, m, "flows", 1), &v1.Failure{Suspend: &v1.Suspend{Start: []*v1.Park{call}}})
-		failAttempt(t, m, "parts", attempt(t, m, "parts", 1), &v1.Failure{Error: "broken", Permanent: true})
-		failAttempt(t, m, "flows", attempt(t, m, "flows", 2), &v1.Failure{Error: "broken", Permanent: true})
+		failAttempt(t, m, "flows", startAttempt(t, m, "flows", 1), &v1.Failure{Suspend: &v1.Suspend{Start: []*v1.Park{call}}})
+		failAttempt(t, m, "parts", startAttempt(t, m, "parts", 1), &v1.Failure{Error: "broken", Permanent: true})
+		failAttempt(t, m, "flows", startAttempt(t, m, "flows", 2), &v1.Failure{Error: "broken", Permanent: true})
 		for len(listIDs(t, m, "archived=false")) > 0 {
 			runtime.Gosched() // until a tick has archived the child
 		}
 		_, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id})
 		if payloads {
-			attempt(t, m, "flows", 3)
-			if child := attempt(t, m, "parts", 2); err != nil || child.GetTask() != id+1 {
+			startAttempt(t, m, "flows", 3)
+			if child := startAttempt(t, m, "parts", 2); err != nil || child.GetTask() != id+1 {
 				t.Errorf("task %d has started, want the child: %v", child.GetTask(), err)
 			}
 			continue
 		}
-		if reasonOf(err) != reason.NotChangeable || !strings.Contains(err.Error(), fmt.Sprint("child task ", id+1)) {
+		if errorReason(err) != reason.NotChangeable || !strings.Contains(err.Error(), fmt.Sprint("child task ", id+1)) {
 			t.Errorf("without the child: %v", err)
 		}
 		if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, FromStep: "part"}); err != nil || !slices.Equal(listIDs(t, m, "state=READY"), []uint64{id}) {
@@ -130,23 +130,23 @@ func TestAnArchivedWorkflowNeedsItsFailedChild(t *testing.T) {
 	}
 }
 
-func TestAnArchivedLoopDoesNotBeginAgain(t *testing.T) {
+func TestArchivedLoopResumesFromLatestRestart(t *testing.T) {
 	for _, c := range []struct {
-		m    *master
+		m    *testMaster
 		want string
 	}{{startUpgraded(t, 5), reason.NotChangeable}, {startMaster(t), ""}} {
 		archiveDead(t, c.m, "loops", true)
 		id := submit(t, c.m, &v1.TaskSpec{Queue: "loops", Payload: []byte("1")})
-		failAttempt(t, c.m, "loops", attempt(t, c.m, "loops", 1), &v1.Failure{Restart: &v1.Restart{Payload: []byte("2")}})
-		failAttempt(t, c.m, "loops", attempt(t, c.m, "loops", 2), &v1.Failure{Error: "broken", Permanent: true})
+		failAttempt(t, c.m, "loops", startAttempt(t, c.m, "loops", 1), &v1.Failure{Restart: &v1.Restart{Payload: []byte("2")}})
+		failAttempt(t, c.m, "loops", startAttempt(t, c.m, "loops", 2), &v1.Failure{Error: "broken", Permanent: true})
 		_, err := c.m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id})
-		if reasonOf(err) != c.want {
+		if errorReason(err) != c.want {
 			t.Fatalf("got %v, want %q", err, c.want)
 		}
 		if err != nil {
 			_, err = c.m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, Payload: []byte("2")})
 		}
-		if a := attempt(t, c.m, "loops", 3); err != nil || string(a.GetPayload()) != "2" {
+		if a := startAttempt(t, c.m, "loops", 3); err != nil || string(a.GetPayload()) != "2" {
 			t.Error(invariant.Violation("S25", "it continues with %q: %v", a.GetPayload(), err))
 		}
 	}

@@ -20,14 +20,14 @@ func TestRetryWithDependents(t *testing.T) {
 		t.Fatal(err)
 	}
 	first, last := resp.GetIds()[0], resp.GetIds()[2]
-	a := pull(t, m, "w", 1, "q")
+	a := pullTask(t, m, "w", 1, "q")
 	if _, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{
 		WorkerId: "w", BootId: "w-boot", Failure: &taskraftv1.Failure{Task: a.GetTask(), Fence: a.GetFence(), Error: "no"},
 	}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: last})
-	refused(t, err, codes.FailedPrecondition, reason.ParentFailed, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.ParentFailed, "")
 	if _, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: first, Dependents: true}); err != nil {
 		t.Fatal(err)
 	}

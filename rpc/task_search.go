@@ -19,24 +19,24 @@ import (
 )
 
 const (
-	// searchFor is how long a page looks through the table, and then again through the archive.
-	searchFor = time.Second
+	// searchTimeout is how long a page looks through the table, and then again through the archive.
+	searchTimeout = time.Second
 	// A scan releases the table's lock after so many tasks or bytes.
-	scanTasks = 256
-	scanBytes = 512 << 10
-	// maxScanned is how many tasks a bulk operation can select with terms that need a scan.
-	maxScanned = 100_000
+	scanBatchTasks = 256
+	scanBatchBytes = 512 << 10
+	// maxScanMatches is how many tasks a bulk operation can select with terms that need a scan.
+	maxScanMatches = 100_000
 )
 
-const incompleteArchive = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing, or still on their way from a backup: see taskraft archive status"
+const incompleteArchiveWarning = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing, or still on their way from a backup: see taskraft archive status"
 
 // matchesKey reports whether t has the filter's unique key, if that has one.
 func (f *taskFilter) matchesKey(t *fsm.Task) bool {
-	return f.unique == "" || (t.Extras != nil && t.Extras.UniqueKey == f.unique)
+	return f.uniqueKey == "" || (t.Extras != nil && t.Extras.UniqueKey == f.uniqueKey)
 }
 
 // matcher returns the test for the terms that need a scan. Encrypted data is never searched, and large values are left to a
-// largeSearch.
+// largeValueSearch.
 func (f *taskFilter) matcher() func(*fsm.Task) bool {
 	needle := f.text
 	if needle != nil {
@@ -47,7 +47,7 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 			return false
 		}
 		return needle == nil ||
-			t.ContentType != fsm.SealedType && inValue(needle, t.Kind, t.Payload) ||
+			t.ContentType != fsm.SealedType && valueContains(needle, t.Kind, t.Payload) ||
 			t.ResultContentType != fsm.SealedType && needle.In(t.Result) ||
 			needle.InString(t.Error) || needle.InString(t.RequestID) ||
 			t.Extras != nil && needle.InString(t.Extras.UniqueKey) ||
@@ -57,13 +57,13 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 
 // taskSearch finds one page of tasks, in the table and in the archive, greatest id first.
 type taskSearch struct {
-	read   leader.ReadOptions
-	filter *taskFilter
-	mine   seen
-	before uint64 // 0: from the newest
-	size   int
-	full   bool // with payloads and results
-	long   bool // the scan releases the table's lock at intervals, whatever the filter is
+	read        leader.ReadOptions
+	filter      *taskFilter
+	visible     rowFilter
+	before      uint64 // 0: from the newest
+	size        int
+	withContent bool // with payloads and results
+	alwaysYield bool // the scan releases the table's lock at intervals, whatever the filter is
 
 	tasks    []*taskraftv1.Task
 	low      uint64 // all matches from this id up are in tasks; above 1, more may follow
@@ -72,16 +72,16 @@ type taskSearch struct {
 	position leader.Position
 }
 
-// search reads the table first: a task that moves meanwhile is then found twice, and never missed.
-func (s *Server) search(ctx context.Context, q *taskSearch) (err error) {
-	var page pageSize
-	q.position, q.low, q.timedOut, err = s.scanTable(ctx, q, searchFor, func(waiting *waitReasons, t *fsm.Task) bool {
+// searchTasks reads the table first: a task that moves meanwhile is then found twice, and never missed.
+func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
+	var page pageBudget
+	q.position, q.low, q.timedOut, err = s.scanState(ctx, q, searchTimeout, func(explainer *waitExplainer, t *fsm.Task) bool {
 		if len(q.tasks) == q.size {
 			return false
 		}
-		row := s.liveTask(t, q.full)
-		row.Summary, row.WaitsBehind = cmdline.Summary(t.Kind, t.Payload), waiting.m.WaitsBehind(t)
-		row.WaitsForWorker, row.HeldBy = waiting.of(t)
+		row := s.toLiveTask(t, q.withContent)
+		row.Summary, row.WaitsBehind = cmdline.Summary(t.Kind, t.Payload), explainer.m.WaitsBehind(t)
+		row.WaitsForWorker, row.HeldBy = explainer.explain(t)
 		if !page.add(row) {
 			return false
 		}
@@ -91,20 +91,20 @@ func (s *Server) search(ctx context.Context, q *taskSearch) (err error) {
 	if err != nil || q.filter.archived != nil && !*q.filter.archived {
 		return err
 	}
-	match, began := q.filter.candidates(), time.Now()
+	match, start := q.filter.candidateMatcher(), time.Now()
 	found, err := s.node.SearchArchive(ctx, archive.Query{
-		Low: q.low, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.unique, Limit: q.size + 1, For: searchFor,
-		Match: func(t *fsm.Task) bool { return q.mine.queue(t.Queue) && match(t) },
+		Low: q.low, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey, Limit: q.size + 1, For: searchTimeout,
+		Match: func(t *fsm.Task) bool { return q.visible.allowsQueue(t.Queue) && match(t) },
 	})
 	if err != nil {
 		return err
 	}
-	large := &largeSearch{filter: q.filter, read: s.readValue}
-	if err := large.narrow(ctx, &found, began.Add(searchFor)); err != nil {
+	large := &largeValueSearch{filter: q.filter, read: s.readValue}
+	if err := large.filterCandidates(ctx, &found, start.Add(searchTimeout)); err != nil {
 		return err
 	}
 	if large.skipped {
-		q.warning = valuesNotSearched
+		q.warning = valuesNotSearchedWarning
 	}
 	q.merge(&found)
 	return nil
@@ -113,19 +113,19 @@ func (s *Server) search(ctx context.Context, q *taskSearch) (err error) {
 // merge adds the archive's tasks, and cuts the page to its size.
 func (q *taskSearch) merge(found *archive.SearchResult) {
 	if found.Incomplete {
-		q.warning = incompleteArchive
+		q.warning = incompleteArchiveWarning
 	}
 	if found.Low > q.low {
 		q.low, q.timedOut = found.Low, found.TimedOut
 	}
 	for _, r := range found.Records {
-		row := archivedTask(r, q.full)
+		row := toAPIArchivedTask(r, q.withContent)
 		row.Summary = cmdline.Summary(r.Kind, r.Payload)
 		q.tasks = append(q.tasks, row)
 	}
 	slices.SortStableFunc(q.tasks, func(a, b *taskraftv1.Task) int { return cmp.Compare(b.GetId(), a.GetId()) })
 	q.tasks = slices.CompactFunc(q.tasks, func(a, b *taskraftv1.Task) bool { return a.GetId() == b.GetId() })
-	var page pageSize
+	var page pageBudget
 	for i, t := range q.tasks {
 		if t.GetId() < q.low {
 			q.tasks = q.tasks[:i]
@@ -138,11 +138,11 @@ func (q *taskSearch) merge(found *archive.SearchResult) {
 	}
 }
 
-// scanTable gives the table's matches to take, under the table's lock, until it declines one or the time is
+// scanState gives the table's matches to take, under the table's lock, until it declines one or the time is
 // up. It returns the id from which up it has taken all.
-func (s *Server) scanTable(ctx context.Context, q *taskSearch, limit time.Duration, take func(*waitReasons, *fsm.Task) bool) (pos leader.Position, low uint64, timedOut bool, err error) {
-	f, match, began := q.filter, q.filter.matcher(), time.Now()
-	large := &largeSearch{filter: f, read: s.readValue}
+func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Duration, take func(*waitExplainer, *fsm.Task) bool) (pos leader.Position, low uint64, timedOut bool, err error) {
+	f, match, start := q.filter, q.filter.matcher(), time.Now()
+	large := &largeValueSearch{filter: f, read: s.readValue}
 	for read, before := q.read, q.before; ; read = (leader.ReadOptions{Level: leader.Stale}) {
 		paused := false
 		var unread []largeValue // of the task at which the scan has paused
@@ -151,23 +151,23 @@ func (s *Server) scanTable(ctx context.Context, q *taskSearch, limit time.Durati
 			if f.archived != nil && *f.archived {
 				return
 			}
-			tasks, bytes, waiting := 0, 0, waitReasons{m: m}
+			tasks, bytes, explainer := 0, 0, waitExplainer{m: m}
 			histories := 0
-			for t := range q.mine.find(m, f.TaskFilter, before) {
-				enough := (q.long || f.scans()) && (tasks >= scanTasks || bytes >= scanBytes)
-				paused = enough || histories >= stateview.HistoryBytes
+			for t := range q.visible.find(m, f.TaskFilter, before) {
+				batchFull := (q.alwaysYield || f.needsScan()) && (tasks >= scanBatchTasks || bytes >= scanBatchBytes)
+				paused = batchFull || histories >= stateview.HistoryBytes
 				if paused {
 					return
 				}
 				matches, known := match(t), true
 				if !matches {
-					matches, known = large.known(f.valuesOf(t))
+					matches, known = large.cachedMatch(f.largeValues(t))
 				}
 				if !known {
-					paused, owner, unread = true, t.ID, f.valuesOf(t)
+					paused, owner, unread = true, t.ID, f.largeValues(t)
 					return
 				}
-				if matches && !take(&waiting, t) {
+				if matches && !take(&explainer, t) {
 					low = t.ID + 1
 					return
 				}
@@ -180,7 +180,7 @@ func (s *Server) scanTable(ctx context.Context, q *taskSearch, limit time.Durati
 			return pos, low, false, err
 		case ctx.Err() != nil:
 			return pos, 0, false, ctx.Err()
-		case time.Since(began) >= limit && before != q.before:
+		case time.Since(start) >= limit && before != q.before:
 			return pos, before, true, nil
 		}
 		if _, err := large.matches(ctx, owner, unread); err != nil {
@@ -189,27 +189,27 @@ func (s *Server) scanTable(ctx context.Context, q *taskSearch, limit time.Durati
 	}
 }
 
-// forSweep returns the filter as the state machine can apply it. Terms that need a scan become the ids of
+// resolveSweepFilter returns the filter as the state machine can apply it. Terms that need a scan become the ids of
 // the tasks that match now.
-func (s *Server) forSweep(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter, error) {
+func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter, error) {
 	switch {
 	case f.archived != nil && *f.archived:
-		return nil, violated("filter", "archived=true: bulk operations do not apply to archived tasks, but a retry by id does")
-	case !f.scans():
+		return nil, invalidFieldError("filter", "archived=true: bulk operations do not apply to archived tasks, but a retry by id does")
+	case !f.needsScan():
 		return f.TaskFilter, nil
-	case !s.atLevel(ctx, feature.Archive):
-		return nil, tooEarly(feature.Archive, "a bulk operation with text= or unique=")
+	case !s.hasFeatureLevel(ctx, feature.Archive):
+		return nil, featureLevelError(feature.Archive, "a bulk operation with text= or unique=")
 	}
 	var ids []uint64
-	_, low, _, err := s.scanTable(ctx, &taskSearch{filter: f}, math.MaxInt64, func(_ *waitReasons, t *fsm.Task) bool {
+	_, low, _, err := s.scanState(ctx, &taskSearch{filter: f}, math.MaxInt64, func(_ *waitExplainer, t *fsm.Task) bool {
 		ids = append(ids, t.ID)
-		return len(ids) <= maxScanned
+		return len(ids) <= maxScanMatches
 	})
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case low != 0:
-		return nil, violated("filter", fmt.Sprintf("text= or unique= match more than %d tasks: add a term such as id>=%d, and repeat the call for the rest", maxScanned, low))
+		return nil, invalidFieldError("filter", fmt.Sprintf("text= or unique= match more than %d tasks: add a term such as id>=%d, and repeat the call for the rest", maxScanMatches, low))
 	case len(ids) == 0:
 		f.First = math.MaxUint64
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-const valuesNotSearched = "some large payloads or results were not searched, because the archive no longer has them"
+const valuesNotSearchedWarning = "some large payloads or results were not searched, because the archive no longer has them"
 
 // largeValue is a payload or a result that is a blob.
 type largeValue struct {
@@ -21,18 +21,18 @@ type largeValue struct {
 	kind string // of the task whose payload it is
 }
 
-// largeSearch applies a filter's text to large values. Reading one takes too long for the table's lock or the archive's
+// largeValueSearch applies a filter's text to large values. Reading one takes too long for the table's lock or the archive's
 // scan, so those only ask which values are left to read. Each value is read once.
-type largeSearch struct {
+type largeValueSearch struct {
 	filter *taskFilter
 	read   func(ctx context.Context, task uint64, ref string) ([]byte, error) // nil bytes: the value is gone
 
-	found   map[largeValue]bool
+	results map[largeValue]bool
 	skipped bool // a value was gone
 }
 
-// valuesOf returns the large values that could make t match the filter.
-func (f *taskFilter) valuesOf(t *fsm.Task) (values []largeValue) {
+// largeValues returns the large values that could make t match the filter.
+func (f *taskFilter) largeValues(t *fsm.Task) (values []largeValue) {
 	if f.text == nil || t.Blobs() == nil || !f.matchesKey(t) {
 		return nil
 	}
@@ -45,53 +45,53 @@ func (f *taskFilter) valuesOf(t *fsm.Task) (values []largeValue) {
 	return values
 }
 
-// candidates is matcher for a scan whose records largeSearch.narrow checks afterwards.
-func (f *taskFilter) candidates() func(*fsm.Task) bool {
+// candidateMatcher is matcher for a scan whose records largeValueSearch.filterCandidates checks afterwards.
+func (f *taskFilter) candidateMatcher() func(*fsm.Task) bool {
 	match := f.matcher()
-	return func(t *fsm.Task) bool { return match(t) || f.valuesOf(t) != nil }
+	return func(t *fsm.Task) bool { return match(t) || f.largeValues(t) != nil }
 }
 
-// inValue reports whether a payload of a kind, or a result, has the text. A text with a space can span the arguments of a
+// valueContains reports whether a payload of a kind, or a result, has the text. A text with a space can span the arguments of a
 // command, so it is also looked for in the command line that lists show.
-func inValue(needle *textsearch.Needle, kind string, data []byte) bool {
+func valueContains(needle *textsearch.Needle, kind string, data []byte) bool {
 	return needle.In(data) || (kind != "" && needle.HasSpace() && needle.InString(cmdline.FromPayload(kind, data)))
 }
 
-// known reports whether one of some values has the text, and whether that is known without reading.
-func (l *largeSearch) known(values []largeValue) (matches, known bool) {
-	if slices.ContainsFunc(values, func(v largeValue) bool { return l.found[v] }) {
+// cachedMatch reports whether one of some values has the text, and whether that is known without reading.
+func (l *largeValueSearch) cachedMatch(values []largeValue) (matches, known bool) {
+	if slices.ContainsFunc(values, func(v largeValue) bool { return l.results[v] }) {
 		return true, true
 	}
 	return false, !slices.ContainsFunc(values, func(v largeValue) bool {
-		_, searched := l.found[v]
+		_, searched := l.results[v]
 		return !searched
 	})
 }
 
 // matches reports whether one of a task's values has the text, and reads those that it has to.
-func (l *largeSearch) matches(ctx context.Context, task uint64, values []largeValue) (bool, error) {
-	if l.found == nil {
-		l.found = make(map[largeValue]bool)
+func (l *largeValueSearch) matches(ctx context.Context, task uint64, values []largeValue) (bool, error) {
+	if l.results == nil {
+		l.results = make(map[largeValue]bool)
 	}
 	for _, v := range values {
-		if _, searched := l.found[v]; !searched {
+		if _, searched := l.results[v]; !searched {
 			data, err := l.read(ctx, task, v.ref)
 			if err != nil {
 				return false, err
 			}
 			l.skipped = l.skipped || data == nil
-			l.found[v] = inValue(l.filter.text.Clone(), v.kind, data)
+			l.results[v] = valueContains(l.filter.text.Clone(), v.kind, data)
 		}
-		if l.found[v] {
+		if l.results[v] {
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// narrow removes the records that were found only for their large values, unless one of those has the text. At the deadline
+// filterCandidates removes the records that were found only for their large values, unless one of those has the text. At the deadline
 // it leaves the remaining records to the next page.
-func (l *largeSearch) narrow(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
+func (l *largeValueSearch) filterCandidates(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
 	match, candidates := l.filter.matcher(), found.Records
 	found.Records = nil
 	for i, r := range candidates {
@@ -102,7 +102,7 @@ func (l *largeSearch) narrow(ctx context.Context, found *archive.SearchResult, d
 		}
 		if !matches {
 			var err error
-			matches, err = l.matches(ctx, r.ID, l.filter.valuesOf(r.Task))
+			matches, err = l.matches(ctx, r.ID, l.filter.largeValues(r.Task))
 			if err != nil {
 				return err
 			}
@@ -119,8 +119,8 @@ func (s *Server) readValue(ctx context.Context, task uint64, ref string) ([]byte
 	blob, size := &blobReader{s: s, task: task, ref: ref}, blobref.Size(ref)
 	data := make([]byte, 0, size)
 	for len(data) < size {
-		chunk, err := blob.chunk(ctx, len(data))
-		if reasonOf(err) == reason.BlobGone {
+		chunk, err := blob.readChunk(ctx, len(data))
+		if errorReason(err) == reason.BlobGone {
 			return nil, nil
 		}
 		if err != nil {

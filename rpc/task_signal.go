@@ -39,26 +39,26 @@ func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskReque
 // sendSignal proposes a signal. ask says that its sender waits for an answer.
 func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_ *taskraftv1.SignalTaskResponse, err error) {
 	var v violations
-	v.idOrKey(req.GetId(), req.GetUniqueKey())
-	v.stepName("name", req.GetName())
+	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
+	v.checkStepName("name", req.GetName())
 	if n := len(req.GetPayload()); n > s.cfg.MaxPayload {
 		v.add("payload", "got %d bytes, want at most %d", n, s.cfg.MaxPayload)
 	}
 	v.text("content_type", req.GetContentType(), tasklimit.MaxContentType)
 	v.text("request_id", req.GetRequestId(), tasklimit.MaxRequestID)
-	start := s.startSpec(&v, req)
-	cmd := command(ctx, &v, req.GetCall())
+	start := s.parseStartSpec(&v, req)
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Steps) {
-		return nil, tooEarly(feature.Steps, "a signal")
+	if !s.hasFeatureLevel(ctx, feature.Steps) {
+		return nil, featureLevelError(feature.Steps, "a signal")
 	}
-	if req.GetUniqueKey()+req.GetRequestId() != "" && !s.atLevel(ctx, feature.Workflows) {
-		return nil, tooEarly(feature.Workflows, "a signal's unique_key or request_id")
+	if req.GetUniqueKey()+req.GetRequestId() != "" && !s.hasFeatureLevel(ctx, feature.Workflows) {
+		return nil, featureLevelError(feature.Workflows, "a signal's unique_key or request_id")
 	}
-	if start != nil && !s.atLevel(ctx, feature.PendingSignals) {
-		return nil, tooEarly(feature.PendingSignals, "signal-with-start")
+	if start != nil && !s.hasFeatureLevel(ctx, feature.PendingSignals) {
+		return nil, featureLevelError(feature.PendingSignals, "signal-with-start")
 	}
 	signal := &fsmpb.Signal{
 		Task: req.GetId(), Name: req.GetName(), Payload: req.GetPayload(), ContentType: req.GetContentType(),
@@ -69,31 +69,31 @@ func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_
 	if start != nil {
 		specs := []*fsmpb.TaskSpec{start}
 		cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs, Signal: signal}}
-		traced := s.accept(ctx)
-		traced.stamp([]*taskraftv1.TaskSpec{req.GetStart()}, specs)
-		s.finishSpecs(start)
-		defer func() { traced.end(res, err) }()
+		trace := s.startSubmitTrace(ctx)
+		trace.setContexts([]*taskraftv1.TaskSpec{req.GetStart()}, specs)
+		s.finalizeSpecs(start)
+		defer func() { trace.end(res, err) }()
 	}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
-	submits := len(res.Outcomes) > 0
-	if submits && res.Outcome != fsm.Accepted {
-		return nil, submitRefusal(cmd, res)
+	submitted := len(res.Outcomes) > 0
+	if submitted && res.Outcome != fsm.Accepted {
+		return nil, submitError(cmd, res)
 	}
 	id := req.GetId()
 	if len(res.IDs) == 1 {
 		id = res.IDs[0]
 	}
 	if res.Outcome != fsm.Accepted && res.Outcome != fsm.Duplicate {
-		return nil, s.explainForgotten(ctx, id, signalRefusal(res.Outcome, id, req))
+		return nil, s.explainForgotten(ctx, id, signalError(res.Outcome, id, req))
 	}
-	return &taskraftv1.SignalTaskResponse{Outcome: outcome(res.Outcome), Position: s.position(pos), Id: id, Started: submits}, nil
+	return &taskraftv1.SignalTaskResponse{Outcome: toAPIOutcome(res.Outcome), Position: s.position(pos), Id: id, Started: submitted}, nil
 }
 
-// startSpec checks the task of a signal-with-start; nil: there is none.
-func (s *Server) startSpec(v *violations, req signalRequest) *fsmpb.TaskSpec {
+// parseStartSpec checks the task of a signal-with-start; nil: there is none.
+func (s *Server) parseStartSpec(v *violations, req signalRequest) *fsmpb.TaskSpec {
 	if req.GetStart() == nil {
 		return nil
 	}
@@ -102,33 +102,33 @@ func (s *Server) startSpec(v *violations, req signalRequest) *fsmpb.TaskSpec {
 		v.add("unique_key", "want the unique key of the task to start")
 	}
 	in.UniqueKey = req.GetUniqueKey()
-	spec := s.spec(v, "start.", in)
+	spec := s.parseSpec(v, "start.", in)
 	if spec.GetBroadcast() != nil || spec.GetReplace() || spec.GetUniqueUntilStart() || len(in.After)+len(in.AfterItems) > 0 {
 		v.add("start", "must hold its unique key until it has finished, and cannot be a broadcast, be debounced or have dependencies")
 	}
 	return spec
 }
 
-// receivedSignals checks what a completion says about its task's signals.
-func (v *violations) receivedSignals(in []*taskraftv1.ReceivedSignals) (out []*fsmpb.ReceivedSignals) {
+// parseReceivedSignals checks what a completion says about its task's signals.
+func (v *violations) parseReceivedSignals(in []*taskraftv1.ReceivedSignals) (out []*fsmpb.ReceivedSignals) {
 	if len(in) > maxSignalNames {
 		v.add("completion.signals", "got %d names, want at most %d", len(in), maxSignalNames)
 		return nil
 	}
 	for _, r := range in {
-		v.stepName("completion.signals", r.GetName())
+		v.checkStepName("completion.signals", r.GetName())
 		out = append(out, &fsmpb.ReceivedSignals{Name: r.GetName(), Count: r.GetCount(), NonePending: r.GetNonePending()})
 	}
 	return out
 }
 
-// signalRefusal says why a task does not take a signal.
-func signalRefusal(o fsm.Outcome, task uint64, req signalRequest) error {
+// signalError says why a task does not take a signal.
+func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 	id := strconv.FormatUint(task, 10)
 	meta := map[string]string{"id": id, "signal": req.GetName()}
 	switch {
 	case o == fsm.UnknownTask && task == 0:
-		return noSuchKey(req.GetUniqueKey())
+		return keyNotFoundError(req.GetUniqueKey())
 	case o == fsm.AlreadyTerminal:
 		return statusError(codes.FailedPrecondition, reason.TaskEnded, "task "+id+" has already finished", meta)
 	case o == fsm.Conflict:
@@ -141,20 +141,20 @@ func signalRefusal(o fsm.Outcome, task uint64, req signalRequest) error {
 	case task == 0:
 		delete(meta, "id")
 	}
-	return refusal(o, meta)
+	return outcomeError(o, meta)
 }
 
-// idOrKey checks that a request names one task.
-func (v *violations) idOrKey(id uint64, uniqueKey string) {
+// checkIDOrKey checks that a request names one task.
+func (v *violations) checkIDOrKey(id uint64, uniqueKey string) {
 	switch {
 	case uniqueKey == "":
-		v.id(id)
+		v.checkID(id)
 	case id != 0:
 		v.add("unique_key", "cannot be combined with id")
 	}
 	v.text("unique_key", uniqueKey, tasklimit.MaxUniqueKey)
 }
 
-func noSuchKey(key string) error {
-	return statusError(codes.NotFound, reason.TaskNotFound, "no unfinished task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxID)})
+func keyNotFoundError(key string) error {
+	return statusError(codes.NotFound, reason.TaskNotFound, "no unfinished task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxIDBytes)})
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // pullSteps is a poll of a worker that knows steps.
-func pullSteps(t *testing.T, m *master, seq uint64, held ...uint64) *taskraftv1.Assignment {
+func pullSteps(t *testing.T, m *testMaster, seq uint64, held ...uint64) *taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
 		WorkerId: "w1", BootId: "b", Queues: []*taskraftv1.QueueWeight{{Queue: "default"}}, Slots: 4, Max: 1, PollSeq: seq,
@@ -27,7 +27,7 @@ func pullSteps(t *testing.T, m *master, seq uint64, held ...uint64) *taskraftv1.
 
 // A worker over HTTP or gRPC records a step, waits for a signal and calls another task; each attempt
 // gets what those before have left.
-func TestStepsOfAPullingWorker(t *testing.T) {
+func TestPollingWorkerRunsWorkflow(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{Kind: "order"})
 	a := pullSteps(t, m, 1)
@@ -83,21 +83,21 @@ func TestStepsOfAPullingWorker(t *testing.T) {
 	if c.GetKind() != "pdf" {
 		t.Fatalf("got %v, want the task that was called", c)
 	}
-	if o := finish(t, m, c, "a page"); o != taskraftv1.Outcome_ACCEPTED {
+	if o := completeAssignment(t, m, c, "a page"); o != taskraftv1.Outcome_ACCEPTED {
 		t.Errorf("complete what was called: %v", o)
 	}
 	d := pullSteps(t, m, 4)
 	if s := d.GetSteps(); d.GetTask() != id || len(s) != 3 || string(s[2].GetResult()) != "a page" || s[2].GetTask() != c.GetTask() {
 		t.Errorf("after the call: %v", d)
 	}
-	if o := finish(t, m, d, ""); o != taskraftv1.Outcome_ACCEPTED {
+	if o := completeAssignment(t, m, d, ""); o != taskraftv1.Outcome_ACCEPTED {
 		t.Errorf("complete: %v", o)
 	}
 	_, err = m.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: id, Name: "more"})
-	refused(t, err, codes.FailedPrecondition, reason.TaskEnded, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.TaskEnded, "")
 }
 
-func finish(t *testing.T, m *master, a *taskraftv1.Assignment, result string) taskraftv1.Outcome {
+func completeAssignment(t *testing.T, m *testMaster, a *taskraftv1.Assignment, result string) taskraftv1.Outcome {
 	t.Helper()
 	resp, err := m.CompleteTask(t.Context(), &taskraftv1.CompleteTaskRequest{
 		WorkerId: "w1", BootId: "b", Completion: &taskraftv1.Completion{Task: a.GetTask(), Fence: a.GetFence(), Result: []byte(result)},
@@ -127,22 +127,22 @@ func TestBadSteps(t *testing.T) {
 		_, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{
 			WorkerId: "w1", BootId: "b", Failure: &taskraftv1.Failure{Task: id, Fence: a.GetFence(), Park: c.park},
 		})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
 	}
 	for _, s := range []*taskraftv1.StepDone{{}, {Name: strings.Repeat("x", 129)}, {Name: "x", Result: make([]byte, 64<<10+1)}} {
 		_, err := m.RecordSteps(t.Context(), &taskraftv1.RecordStepsRequest{WorkerId: "w1", BootId: "b", Steps: []*taskraftv1.StepDone{s}})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "")
 	}
 	_, err := m.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: id})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "name")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "name")
 	_, err = m.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: 99, Name: "x"})
-	refused(t, err, codes.NotFound, reason.TaskNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.TaskNotFound, "")
 	resp, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{
 		WorkerId: "w1", BootId: "b", Failure: &taskraftv1.Failure{Task: id, Fence: a.GetFence(), Park: &taskraftv1.Park{
 			Kind: taskraftv1.StepKind_STEP_CALL, Name: "x", Call: &taskraftv1.TaskSpec{Queue: "NO QUEUE"},
 		}},
 	})
-	if err != nil || resp.GetOutcome() != taskraftv1.Outcome_ACCEPTED || state(t, m, id) != taskraftv1.TaskState_DEAD {
-		t.Errorf("a call that is no task: %v, %v, the task is %v", resp, err, state(t, m, id))
+	if err != nil || resp.GetOutcome() != taskraftv1.Outcome_ACCEPTED || taskState(t, m, id) != taskraftv1.TaskState_DEAD {
+		t.Errorf("a call that is no task: %v, %v, the task is %v", resp, err, taskState(t, m, id))
 	}
 }

@@ -21,17 +21,17 @@ import (
 // UpdateTask changes a waiting task.
 func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskRequest) (*taskraftv1.UpdateTaskResponse, error) {
 	var v violations
-	v.id(req.GetId())
-	change := s.someChanges(&v, req.GetChanges())
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkID(req.GetId())
+	change := s.parseUpdateChanges(&v, req.GetChanges())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Updates) {
-		return nil, tooEarly(feature.Updates, "updating a task")
+	if !s.hasFeatureLevel(ctx, feature.Updates) {
+		return nil, featureLevelError(feature.Updates, "updating a task")
 	}
 	cmd.Kind = &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: []uint64{req.GetId()}, Change: change}}
-	_, t, pos, err := s.decide(ctx, cmd, req.GetId())
+	_, t, pos, err := s.proposeForTask(ctx, cmd, req.GetId())
 	if err != nil {
 		return nil, err
 	}
@@ -42,19 +42,19 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 // UpdateTasks changes all waiting tasks that match, or counts them.
 func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksRequest) (*taskraftv1.UpdateTasksResponse, error) {
 	var v violations
-	what := v.filterWithin(req.GetFilter(), waiting, waiting, "want SCHEDULED or READY: only waiting tasks can be updated")
-	if what.Group != 0 {
+	filter := v.parseFilterForStates(req.GetFilter(), waitingStates, waitingStates, "want SCHEDULED or READY: only waiting tasks can be updated")
+	if filter.Group != 0 {
 		v.add("filter", "error= selects DEAD tasks, which cannot be updated: retry them with changes instead")
 	}
-	change := s.someChanges(&v, req.GetChanges())
-	cmd := command(ctx, &v, req.GetCall())
+	change := s.parseUpdateChanges(&v, req.GetChanges())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Updates) {
-		return nil, tooEarly(feature.Updates, "updating tasks")
+	if !s.hasFeatureLevel(ctx, feature.Updates) {
+		return nil, featureLevelError(feature.Updates, "updating tasks")
 	}
-	sweep, count, pos, err := s.sweep(ctx, &v, cmd, what, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
+	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
@@ -65,26 +65,26 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksRequest) (*taskraftv1.RetryTasksResponse, error) {
 	var v violations
 	failed := []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}
-	what := v.filterWithin(req.GetFilter(), failed, failed[:1], "want DEAD or CANCELLED: no other task can be retried")
-	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: s.changes(&v, req.GetChanges()), Dependents: req.GetDependents()}
-	cmd := command(ctx, &v, req.GetCall())
+	filter := v.parseFilterForStates(req.GetFilter(), failed, failed[:1], "want DEAD or CANCELLED: no other task can be retried")
+	retry := &fsmpb.Sweep{Action: uint32(fsm.SweepRetry), Change: s.parseChanges(&v, req.GetChanges()), Dependents: req.GetDependents()}
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Updates) {
-		return nil, tooEarly(feature.Updates, "a retry by filter")
+	if !s.hasFeatureLevel(ctx, feature.Updates) {
+		return nil, featureLevelError(feature.Updates, "a retry by filter")
 	}
-	sweep, count, pos, err := s.sweep(ctx, &v, cmd, what, retry, req.GetValidateOnly())
+	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, filter, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
 	return &taskraftv1.RetryTasksResponse{Sweep: sweep, Count: count, Position: pos, Warnings: v.warnings}, nil
 }
 
-// filterWithin parses the filter of a bulk operation that applies to some states only. A filter without
+// parseFilterForStates parses the filter of a bulk operation that applies to some states only. A filter without
 // a state gets the usual ones.
-func (v *violations) filterWithin(s string, allowed, usual []uint32, rule string) *taskFilter {
-	f := v.filter(s)
+func (v *violations) parseFilterForStates(s string, allowed, defaults []uint32, rule string) *taskFilter {
+	f := v.parseFilter(s)
 	if strings.TrimSpace(s) == "" {
 		v.add("filter", "missing: want at least one term; id>=1 means all tasks")
 	}
@@ -94,32 +94,32 @@ func (v *violations) filterWithin(s string, allowed, usual []uint32, rule string
 		}
 	}
 	if len(f.States) == 0 {
-		f.States = usual
+		f.States = defaults
 	}
 	return f
 }
 
-// changes checks new options of a task; nil: there are none.
-func (s *Server) changes(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
+// parseChanges checks new options of a task; nil: there are none.
+func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
 	if proto.Size(in) == 0 {
 		return nil
 	}
 	out := &fsmpb.Change{
 		Queue:       in.Queue,
-		Priority:    v.priority("changes.priority", in.Priority),
+		Priority:    v.checkPriority("changes.priority", in.Priority),
 		MaxAttempts: v.positive("changes.max_attempts", in.MaxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts),
 	}
 	if in.Queue != nil {
-		v.queue("changes.queue", in.GetQueue())
+		v.checkQueueName("changes.queue", in.GetQueue())
 	}
 	if d := in.GetTimeout(); d != nil {
 		out.Timeout = new(v.duration("changes.timeout", d, tasklimit.MinTimeout, tasklimit.MaxTimeout))
 	}
 	switch start := in.GetStart().(type) {
 	case *taskraftv1.TaskChanges_Delay:
-		out.Delay = new(v.delay("changes.delay", start.Delay))
+		out.Delay = new(v.parseDelay("changes.delay", start.Delay))
 	case *taskraftv1.TaskChanges_RunAt:
-		out.RunAt = s.node.ToStateTime(v.runAt("changes.run_at", start.RunAt))
+		out.RunAt = s.node.ToStateTime(v.parseRunAt("changes.run_at", start.RunAt))
 	case *taskraftv1.TaskChanges_KeepStart:
 		out.KeepStart = start.KeepStart
 		if out.KeepStart && s.belowLevel(v, feature.KeptStarts) {
@@ -129,9 +129,9 @@ func (s *Server) changes(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Chang
 	return out
 }
 
-// someChanges is changes where there must be at least one.
-func (s *Server) someChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
-	out := s.changes(v, in)
+// parseUpdateChanges is changes where there must be at least one.
+func (s *Server) parseUpdateChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
+	out := s.parseChanges(v, in)
 	if out == nil {
 		v.add("changes", "nothing is set: want queue, priority, delay, run_at, timeout or max_attempts")
 	}
@@ -141,9 +141,9 @@ func (s *Server) someChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.C
 	return out
 }
 
-// retryChanges is changes with the new payload of a retry.
-func (s *Server) retryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *fsmpb.Change {
-	out := s.changes(v, req.GetChanges())
+// parseRetryChanges is changes with the new payload of a retry.
+func (s *Server) parseRetryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *fsmpb.Change {
+	out := s.parseChanges(v, req.GetChanges())
 	if req.Payload == nil && req.PayloadBlob != "" {
 		req.Payload = []byte{} // from here on, its presence stands for both
 	}
@@ -153,7 +153,7 @@ func (s *Server) retryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *
 		}
 		return out
 	}
-	s.value(v, "payload", req.Payload, req.PayloadBlob, s.cfg.MaxPayload)
+	s.checkValue(v, "payload", req.Payload, req.PayloadBlob, s.cfg.MaxPayload)
 	v.text("content_type", req.GetContentType(), tasklimit.MaxContentType)
 	if out == nil {
 		out = new(fsmpb.Change)
@@ -162,16 +162,16 @@ func (s *Server) retryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *
 	return out
 }
 
-// checkPayload compares a new payload with its task, and notes which program it runs if that is a command.
+// checkNewPayload compares a new payload with its task, and notes which program it runs if that is a command.
 // A task's kind can only change before its first start, so the read need not be in the same entry.
-func (s *Server) checkPayload(ctx context.Context, id uint64, c *fsmpb.Change) error {
-	r, _, err := s.lookUp(ctx, leader.ReadOptions{Level: leader.Linearizable}, id)
-	if err != nil && !isAbsent(err) {
+func (s *Server) checkNewPayload(ctx context.Context, id uint64, c *fsmpb.Change) error {
+	r, _, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Linearizable}, id)
+	if err != nil && !isTaskMissing(err) {
 		return err
 	}
 	t := r.Task
 	if t != nil && t.ContentType == fsm.SealedType && c.ContentType == nil {
-		return violated("content_type", "missing: the task's payload is encrypted, so encrypt the new one too, and give its content type")
+		return invalidFieldError("content_type", "missing: the task's payload is encrypted, so encrypt the new one too, and give its content type")
 	}
 	if t != nil {
 		spec := &fsmpb.TaskSpec{Kind: t.Kind, Payload: c.Payload, ContentType: t.ContentType}
@@ -180,17 +180,17 @@ func (s *Server) checkPayload(ctx context.Context, id uint64, c *fsmpb.Change) e
 		}
 		if t.Kind == fsm.KindCommand && spec.ContentType != fsm.SealedType && c.PayloadBlob == "" {
 			if _, err := cmdpayload.Parse(c.Payload); err != nil {
-				return violated("payload", fmt.Sprintf(`task %d runs a command, so want JSON such as {"argv": ["echo", "hi"]}, or the command after -- on the command line (%v)`, id, err))
+				return invalidFieldError("payload", fmt.Sprintf(`task %d runs a command, so want JSON such as {"argv": ["echo", "hi"]}, or the command after -- on the command line (%v)`, id, err))
 			}
 		}
-		s.finishSpecs(spec)
+		s.finalizeSpecs(spec)
 		c.Program = spec.Program
 	}
 	return nil
 }
 
-// unchangeable explains why a task cannot be changed. It is read after the command was rejected.
-func (s *Server) unchangeable(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
+// unchangeableMessage explains why a task cannot be changed. It is read after the command was rejected.
+func (s *Server) unchangeableMessage(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
 	var t *fsm.Task
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { t, _ = m.Task(id) })
 	switch change := cmp.Or(cmd.GetUpdate().GetChange(), cmd.GetRetry().GetChange()); {
@@ -206,5 +206,5 @@ func (s *Server) unchangeable(ctx context.Context, cmd *fsmpb.Command, id uint64
 	case t.State != fsm.Scheduled && t.State != fsm.Ready:
 		return fmt.Sprintf("task %d is %s: only SCHEDULED or READY tasks can be updated", id, t.State)
 	}
-	return refusals[fsm.NotChangeable].message
+	return outcomeStatuses[fsm.NotChangeable].message
 }

@@ -16,15 +16,15 @@ import (
 	"github.com/taskraft/taskraft/sealed"
 )
 
-func TestSealedTypeIsTheSDKs(t *testing.T) {
+func TestSealedContentTypeMatchesSDK(t *testing.T) {
 	if fsm.SealedType != sealed.ContentType {
 		t.Errorf("the state machine knows %q, package sealed writes %q", fsm.SealedType, sealed.ContentType)
 	}
 }
 
 func TestBadChanges(t *testing.T) {
-	k := startKeyed(t)
-	id := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "q", ContentType: fsm.SealedType, Start: &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Hour)}})
+	k := startKeyedMaster(t)
+	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "q", ContentType: fsm.SealedType, Start: &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Hour)}})
 	for _, c := range [][3]string{
 		{"UpdateTask", `{"id": %d}`, "changes"},
 		{"UpdateTask", `{"id": %d, "changes": {"queue": ""}}`, "changes.queue"},
@@ -37,18 +37,18 @@ func TestBadChanges(t *testing.T) {
 		{"RetryTask", `{"id": %d, "content_type": "text/plain"}`, "content_type"},
 		{"RetryTask", `{"id": %d, "payload": "e30="}`, "content_type"},
 	} {
-		refused(t, call(t, k.conn, "TaskService."+c[0], fmt.Sprintf(c[1], id)), codes.InvalidArgument, reason.InvalidField, c[2])
+		wantStatus(t, callJSON(t, k.conn, "TaskService."+c[0], fmt.Sprintf(c[1], id)), codes.InvalidArgument, reason.InvalidField, c[2])
 	}
 	_, err := k.UpdateTask(t.Context(), &taskraftv1.UpdateTaskRequest{Id: id, Changes: &taskraftv1.TaskChanges{Queue: new("other")}})
-	refused(t, err, codes.FailedPrecondition, reason.NotChangeable, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.NotChangeable, "")
 }
 
 // A move or a new payload takes the role with which such a task could be submitted.
 func TestChangesNeedTheRoleToSubmit(t *testing.T) {
-	k := startKeyed(t)
-	m := k.holder(k.give("ops", "operate:mail", "submit:fast"))
-	plain := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail", Kind: "send"})
-	command := submit(t, k.master, &taskraftv1.TaskSpec{Queue: "mail", Cmd: "true"})
+	k := startKeyedMaster(t)
+	m := k.dialWithTokenCert(k.createToken("ops", "operate:mail", "submit:fast"))
+	plain := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", Kind: "send"})
+	command := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", Cmd: "true"})
 	for _, c := range [][2]string{
 		{"UpdateTask", fmt.Sprintf(`{"id": %d, "changes": {"queue": "pay"}}`, plain)},
 		{"UpdateTask", fmt.Sprintf(`{"id": %d, "changes": {"queue": "fast"}}`, command)},
@@ -57,7 +57,7 @@ func TestChangesNeedTheRoleToSubmit(t *testing.T) {
 		{"UpdateTasks", `{"filter": "queue=mail", "changes": {"queue": "fast"}}`},
 		{"RetryTasks", `{"filter": "queue=mail kind=send", "changes": {"queue": "pay"}}`},
 	} {
-		if err := call(t, m.conn, "TaskService."+c[0], c[1]); status.Code(err) != codes.PermissionDenied {
+		if err := callJSON(t, m.conn, "TaskService."+c[0], c[1]); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("%s %s: %v, want it refused", c[0], c[1], err)
 		}
 	}
@@ -72,11 +72,11 @@ func TestChangesNeedTheRoleToSubmit(t *testing.T) {
 }
 
 func TestRetryChecksTheCommand(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	id := submitDead(t, k, &taskraftv1.TaskSpec{Queue: "q", Cmd: "true"})
 	for _, bad := range []string{"echo hi", "", `{"argv": []}`, `{"argv": ["env"], "cwd": "/"}`, `{"argv": ["env"], "env": {"A=B": "/"}}`} {
 		_, err := k.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id, Payload: append([]byte{}, bad...)})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "payload")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "payload")
 	}
 	if _, err := k.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id, Payload: []byte(`{"argv": ["env"], "dir": "/on/the/worker"}`)}); err != nil {
 		t.Error(err)
@@ -84,12 +84,12 @@ func TestRetryChecksTheCommand(t *testing.T) {
 }
 
 func TestRetryNamesTheHolderOfItsKey(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	id := submitDead(t, k, &taskraftv1.TaskSpec{Queue: "mail", UniqueKey: "k"})
-	holder := fmt.Sprintf("task %d has", submit(t, k.master, &taskraftv1.TaskSpec{Queue: "pay", UniqueKey: "k"}))
+	holder := fmt.Sprintf("task %d has", submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "pay", UniqueKey: "k"}))
 	for queue, named := range map[string]bool{"pay": true, "other": false} {
-		_, err := k.holder(k.give(queue, "operate:mail", "watch:"+queue)).RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id})
-		refused(t, err, codes.AlreadyExists, reason.UniqueKeyTaken, "")
+		_, err := k.dialWithTokenCert(k.createToken(queue, "operate:mail", "watch:"+queue)).RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id})
+		wantStatus(t, err, codes.AlreadyExists, reason.UniqueKeyTaken, "")
 		if all := status.Convert(err).Proto().String(); strings.Contains(all, holder) != named || strings.Contains(all, "holder") != named {
 			t.Errorf("a token that watches %s: %s", queue, all)
 		}
@@ -97,10 +97,10 @@ func TestRetryNamesTheHolderOfItsKey(t *testing.T) {
 }
 
 func TestRetryDeadCountsOnlyRetries(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	version := &taskraftv1.TaskSpec{Queue: "replaced", UniqueKey: "v", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE}
 	submitDead(t, k, version)
-	submit(t, k.master, version)
+	submit(t, k.testMaster, version)
 	for range 3 {
 		submitDead(t, k, &taskraftv1.TaskSpec{Queue: "keyed", UniqueKey: "k"})
 	}
@@ -117,9 +117,9 @@ func TestRetryDeadCountsOnlyRetries(t *testing.T) {
 	}
 }
 
-func submitDead(t *testing.T, k *keyed, spec *taskraftv1.TaskSpec) uint64 {
+func submitDead(t *testing.T, k *keyedMaster, spec *taskraftv1.TaskSpec) uint64 {
 	t.Helper()
-	id := submit(t, k.master, spec)
+	id := submit(t, k.testMaster, spec)
 	if _, err := k.KillTask(t.Context(), &taskraftv1.KillTaskRequest{Id: id}); err != nil {
 		t.Fatal(err)
 	}

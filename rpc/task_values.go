@@ -26,23 +26,23 @@ import (
 // GetValue returns a published value or an answer, and may wait for it.
 func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) (*taskraftv1.GetValueResponse, error) {
 	var v violations
-	v.idOrKey(req.GetId(), req.GetUniqueKey())
-	v.stepName("name", req.GetName())
+	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
+	v.checkStepName("name", req.GetName())
 	v.text("request_id", req.GetRequestId(), tasklimit.MaxRequestID)
 	if req.GetRequestId() != "" && req.GetAfter() != 0 {
 		v.add("after", "cannot be combined with request_id")
 	}
-	wait := v.waitTime(req.GetTimeout(), 0)
+	wait := v.parseWaitTimeout(req.GetTimeout(), 0)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Values) {
-		return nil, tooEarly(feature.Values, "a published value")
+	if !s.hasFeatureLevel(ctx, feature.Values) {
+		return nil, featureLevelError(feature.Values, "a published value")
 	}
 	id := req.GetId()
 	if id == 0 {
 		var err error
-		if id, err = s.latestOfKey(ctx, req.GetUniqueKey()); err != nil {
+		if id, err = s.latestTaskWithKey(ctx, req.GetUniqueKey()); err != nil {
 			return nil, err
 		}
 	}
@@ -52,26 +52,26 @@ func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) 
 // AskTask sends a signal and waits for its answer.
 func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*taskraftv1.AskTaskResponse, error) {
 	var v violations
-	wait := v.waitTime(req.GetTimeout(), defaultWait)
+	wait := v.parseWaitTimeout(req.GetTimeout(), defaultWait)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Values) {
-		return nil, tooEarly(feature.Values, "asking a task")
+	if !s.hasFeatureLevel(ctx, feature.Values) {
+		return nil, featureLevelError(feature.Values, "asking a task")
 	}
 	req.RequestId = cmp.Or(req.GetRequestId(), newRequestID(req.GetCall()))
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
 	sent, err := s.sendSignal(ctx, req, true)
 	id := sent.GetId()
-	if isAbsent(err) || status.Code(err) == codes.ResourceExhausted { // a repeat needs neither the record nor room
-		id = s.askedBefore(ctx, req)
+	if isTaskMissing(err) || status.Code(err) == codes.ResourceExhausted { // a repeat needs neither the record nor room
+		id = s.findAskRecipient(ctx, req)
 	}
 	if err != nil && id == 0 {
-		return nil, askRefusal(err)
+		return nil, askError(err)
 	}
 	got, err := s.awaitValue(ctx, id, query, wait)
 	if err != nil {
-		return nil, afterAsking(err)
+		return nil, errorAfterDelivery(err)
 	}
 	return &taskraftv1.AskTaskResponse{
 		Id: id, Answer: got.GetValue(), RequestId: query.RequestID, Started: sent.GetStarted(),
@@ -87,9 +87,9 @@ func newRequestID(call *taskraftv1.Call) string {
 	return fmt.Sprintf("%x-%d-%x", call.GetClientId(), call.GetSeq(), call.GetNonce())
 }
 
-// askRefusal says why a request was not delivered.
-func askRefusal(err error) error {
-	if reasonOf(err) == reason.SignalDenied {
+// askError says why a request was not delivered.
+func askError(err error) error {
+	if errorReason(err) == reason.SignalDenied {
 		const text = "the token may not ask this task: it needs the roles signal and read in the task's queue. " +
 			"The task's submitter needs neither, unless the queue has require_signal_role"
 		return statusError(codes.PermissionDenied, reason.SignalDenied, text, nil)
@@ -97,26 +97,26 @@ func askRefusal(err error) error {
 	return err
 }
 
-// afterAsking returns the error of a wait that follows a delivered request. NOT_LEADER would promise that the call had
+// errorAfterDelivery returns the error of a wait that follows a delivered request. NOT_LEADER would promise that the call had
 // no effect.
-func afterAsking(err error) error {
-	if r := reasonOf(err); r == reason.NotLeader || r == reason.NoLeader {
+func errorAfterDelivery(err error) error {
+	if r := errorReason(err); r == reason.NotLeader || r == reason.NoLeader {
 		return statusError(codes.Unavailable, reason.OutcomeUnknown, "leadership was lost before the task answered: repeat the request", nil)
 	}
 	return err
 }
 
-// askedBefore returns the task that has already received a request, wherever its record is, or 0.
-func (s *Server) askedBefore(ctx context.Context, req *taskraftv1.AskTaskRequest) (id uint64) {
+// findAskRecipient returns the task that has already received a request, wherever its record is, or 0.
+func (s *Server) findAskRecipient(ctx context.Context, req *taskraftv1.AskTaskRequest) (id uint64) {
 	stale := leader.ReadOptions{Level: leader.Stale} // the leader has just rejected the request
 	if req.GetId() == 0 {
-		look := func(m *fsm.Machine) { id = m.TaskOfAsk(req.GetUniqueKey(), req.GetName(), req.GetRequestId()) }
-		_, _ = s.node.Read(ctx, stale, look) // otherwise the rejection stands
+		read := func(m *fsm.Machine) { id = m.TaskOfAsk(req.GetUniqueKey(), req.GetName(), req.GetRequestId()) }
+		_, _ = s.node.Read(ctx, stale, read) // otherwise the rejection stands
 		return id
 	}
 	t := s.node.Trimmed(req.GetId()) // the archive may have it without its steps
 	if t == nil {
-		r, _, err := s.lookUp(ctx, stale, req.GetId())
+		r, _, err := s.findTask(ctx, stale, req.GetId())
 		if err != nil {
 			return 0
 		}
@@ -128,28 +128,28 @@ func (s *Server) askedBefore(ctx context.Context, req *taskraftv1.AskTaskRequest
 	return t.ID
 }
 
-// latestOfKey returns the task that holds a unique key, or else the newest one that had it, wherever its record is.
-func (s *Server) latestOfKey(ctx context.Context, key string) (uint64, error) {
+// latestTaskWithKey returns the task that holds a unique key, or else the newest one that had it, wherever its record is.
+func (s *Server) latestTaskWithKey(ctx context.Context, key string) (uint64, error) {
 	var latest *fsm.Task
-	look := func(m *fsm.Machine) { latest, _ = m.Task(m.LatestOfUniqueKey(key)) }
-	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, look); err != nil {
-		return 0, s.statusOf(err)
+	read := func(m *fsm.Machine) { latest, _ = m.Task(m.LatestOfUniqueKey(key)) }
+	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
+		return 0, s.toStatus(err)
 	}
 	if latest == nil || latest.State.Terminal() { // retention may have removed a newer one, such as a success after a dead letter
 		var err error
-		if latest, err = s.newestRemoved(ctx, key, latest); err != nil {
+		if latest, err = s.newestRemovedWithKey(ctx, key, latest); err != nil {
 			return 0, err
 		}
 	}
-	if latest == nil || !sees(ctx, latest) {
-		return 0, statusError(codes.NotFound, reason.TaskNotFound, "no task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxID)})
+	if latest == nil || !canSeeTask(ctx, latest) {
+		return 0, statusError(codes.NotFound, reason.TaskNotFound, "no task has the unique key "+quoted(key), map[string]string{"unique_key": fsm.Clip(key, maxIDBytes)})
 	}
 	return latest.ID, nil
 }
 
-// newestRemoved returns the newest task with a unique key that retention has removed, if that is newer than known, which
+// newestRemovedWithKey returns the newest task with a unique key that retention has removed, if that is newer than known, which
 // may be nil. Otherwise it returns known.
-func (s *Server) newestRemoved(ctx context.Context, key string, known *fsm.Task) (*fsm.Task, error) {
+func (s *Server) newestRemovedWithKey(ctx context.Context, key string, known *fsm.Task) (*fsm.Task, error) {
 	q := archive.Query{High: math.MaxUint64, UniqueKey: key, Limit: 1}
 	if t := s.node.TrimmedWithKey(key); t != nil && (known == nil || t.ID > known.ID) {
 		known = t
@@ -159,7 +159,7 @@ func (s *Server) newestRemoved(ctx context.Context, key string, known *fsm.Task)
 	}
 	found, err := s.node.SearchArchive(ctx, q)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if len(found.Records) > 0 {
 		return found.Records[0].Task, nil
@@ -171,19 +171,19 @@ func (s *Server) newestRemoved(ctx context.Context, key string, known *fsm.Task)
 func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (*taskraftv1.GetValueResponse, error) {
 	t, known, pos, err := s.node.WaitValue(ctx, id, q, wait)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	r := archive.Record{Task: t}
 	if t == nil {
-		if r, err = s.fromArchive(ctx, id, known); err != nil {
+		if r, err = s.readArchivedTask(ctx, id, known); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.mayRead(ctx, r.Task); err != nil { // the task may have moved meanwhile
+	if err := s.checkRead(ctx, r.Task); err != nil { // the task may have moved meanwhile
 		return nil, err
 	}
 	if r.WithoutPayload {
-		return nil, forgotten(id, reason.RecordArchived, "task %d has finished, and its queue archives no values", id)
+		return nil, forgottenError(id, reason.RecordArchived, "task %d has finished, and its queue archives no values", id)
 	}
 	found, final := q.Find(r.Task)
 	switch {
@@ -191,38 +191,38 @@ func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wa
 		meta := map[string]string{"id": strconv.FormatUint(id, 10), "error": found.Error}
 		return nil, statusError(codes.FailedPrecondition, reason.RequestRejected, fmt.Sprintf("task %d rejected the request: %s", id, found.Error), meta)
 	case found == nil && final && q.RequestID != "":
-		return nil, noAnswer(r.Task, q)
+		return nil, noAnswerError(r.Task, q)
 	}
 	out := &taskraftv1.GetValueResponse{Id: id, State: taskraftv1.TaskState(r.State), Queue: r.Queue, Kind: r.Kind, Position: s.position(pos)}
 	if found != nil {
-		out.Value = step(found, true)
+		out.Value = toAPIStep(found, true)
 	}
 	return out, nil
 }
 
-// noAnswer says why a request will get no answer.
-func noAnswer(t *fsm.Task, q fsm.ValueQuery) error {
+// noAnswerError says why a request will get no answer.
+func noAnswerError(t *fsm.Task, q fsm.ValueQuery) error {
 	state := strings.ToUpper(t.State.String())
 	request := t.Steps().FindRequest(q.Name, q.RequestID)
-	var why string
+	var detail string
 	switch {
 	case request != nil && request.Answered:
-		why = fmt.Sprintf("no longer has its answer to the request: it keeps the newest %d, up to %d MiB", fsm.KeptAnswers, fsm.KeptAnswerBytes>>20)
+		detail = fmt.Sprintf("no longer has its answer to the request: it keeps the newest %d, up to %d MiB", fsm.KeptAnswers, fsm.KeptAnswerBytes>>20)
 	case request != nil && request.Unreceived:
-		why = "has succeeded without receiving the request, so it is safe to ask again with a new request id"
+		detail = "has succeeded without receiving the request, so it is safe to ask again with a new request id"
 	case request == nil && fsm.HasReceived(t, q.Name, q.RequestID):
-		why = "has restarted without answering the request, or no longer has the answer"
+		detail = "has restarted without answering the request, or no longer has the answer"
 	default:
-		why = "is " + state + ", and has not answered the request"
+		detail = "is " + state + ", and has not answered the request"
 	}
 	meta := map[string]string{"id": strconv.FormatUint(t.ID, 10), "state": state}
-	return statusError(codes.FailedPrecondition, reason.NoAnswer, fmt.Sprintf("task %d %s", t.ID, why), meta)
+	return statusError(codes.FailedPrecondition, reason.NoAnswer, fmt.Sprintf("task %d %s", t.ID, detail), meta)
 }
 
-// waitTime checks the timeout of a long poll, and limits it.
-func (v *violations) waitTime(timeout *durationpb.Duration, unset time.Duration) time.Duration {
+// parseWaitTimeout checks the timeout of a long poll, and limits it.
+func (v *violations) parseWaitTimeout(timeout *durationpb.Duration, fallback time.Duration) time.Duration {
 	if timeout == nil {
-		return unset
+		return fallback
 	}
 	return min(time.Duration(v.duration("timeout", timeout, 0, 100*year)), maxWait)
 }

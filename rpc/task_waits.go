@@ -18,96 +18,96 @@ import (
 )
 
 const (
-	maxStarts   = 1000 // waits in one message
-	longestWait = 100 * year
+	maxWaitsPerMessage = 1000 // waits in one message
+	maxWaitDuration    = 100 * year
 )
 
 // StartWaits starts waits of an attempt that goes on running.
 func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsRequest) (*taskraftv1.StartWaitsResponse, error) {
 	var v violations
-	v.worker(req.GetWorkerId(), req.GetBootId())
+	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
 	switch starts := len(req.GetStart()) > 0; {
 	case starts && req.GetResume():
 		v.add("start", "cannot be combined with resume")
 	case !starts && !req.GetResume():
 		v.add("start", "missing")
 	}
-	start := s.waits(&v, "start", req.GetStart())
+	start := s.parseWaits(&v, "start", req.GetStart())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.Workflows) {
-		return nil, tooEarly(feature.Workflows, "starting waits")
+	if !s.hasFeatureLevel(ctx, feature.Workflows) {
+		return nil, featureLevelError(feature.Workflows, "starting waits")
 	}
-	if slices.ContainsFunc(req.GetStart(), hasInputDigest) && !s.atLevel(ctx, feature.InputDigests) {
+	if slices.ContainsFunc(req.GetStart(), hasInputDigest) && !s.hasFeatureLevel(ctx, feature.InputDigests) {
 		dropInputDigests(start)
 	}
-	s.finishSpecs(fsmpb.ChildSpecs(start)...)
-	outcomes, pos, err := s.checkpoint(ctx, &fsmpb.Checkpoint{
+	s.finalizeSpecs(fsmpb.ChildSpecs(start)...)
+	outcomes, pos, err := s.proposeCheckpoint(ctx, &fsmpb.Checkpoint{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(),
 		Items: []*fsmpb.StepDone{{Task: req.GetTask(), Fence: req.GetFence(), Start: start, Resume: req.GetResume()}},
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.StartWaitsResponse{Outcome: stepOutcome(outcomes[0]), Deferred: outcomes[0] == fsm.Deferred, Position: pos}, nil
+	return &taskraftv1.StartWaitsResponse{Outcome: toAPIStepOutcome(outcomes[0]), Deferred: outcomes[0] == fsm.Deferred, Position: pos}, nil
 }
 
-// suspends reports whether a failure is none: its attempt waits, or starts anew.
-func suspends(f *taskraftv1.Failure) bool {
+// isSuspension reports whether a failure is none: its attempt waits, or starts anew.
+func isSuspension(f *taskraftv1.Failure) bool {
 	return f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
 }
 
-// suspended converts such a report of a worker that has called.
-func (s *Server) suspended(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
+// parseSuspensionForCaller converts such a report of a worker that has called.
+func (s *Server) parseSuspensionForCaller(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	level := uint32(feature.Workflows)
-	if needsLevel5(f) {
+	if needsKeptHandlers(f) {
 		level = feature.KeptHandlers
 	}
 	if f.GetSuspend().GetHandler() != nil || hasInputDigest(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), hasInputDigest) {
 		level = max(feature.HandlerReports, feature.InputDigests)
 	}
-	for level > 1 && !s.atLevel(ctx, uint16(level)) {
+	for level > 1 && !s.hasFeatureLevel(ctx, uint16(level)) {
 		level--
 	}
-	item, err := s.suspension(level, f)
-	if call := callOf(ctx); call != nil && err == nil {
-		if err := maySubmit(call.Caller(), callsOf(append(slices.Clip(f.GetSuspend().GetStart()), f.GetPark()))); err != nil {
-			return s.failedForGood(f, s.statusOf(err))
+	item, err := s.parseSuspension(level, f)
+	if call := tokenCallFrom(ctx); call != nil && err == nil {
+		if err := checkSubmitRoles(call.Caller(), childSpecs(append(slices.Clip(f.GetSuspend().GetStart()), f.GetPark()))); err != nil {
+			return s.permanentFailure(f, s.toStatus(err))
 		}
 	}
 	return item, err
 }
 
-// suspension converts a report that suspends. What cannot be done fails the attempt instead: on a
+// parseSuspension converts a report that suspends. What cannot be done fails the attempt instead: on a
 // stream, a refusal would have the worker attach and report it again, for ever.
-func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
+func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	var v violations
 	item, p := new(fsmpb.Failure), f.GetPark()
 	switch {
 	case level < feature.Steps:
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Steps, "a wait")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Steps, "a wait")})
 	case level < feature.Workflows && (f.GetSuspend() != nil || f.GetRestart() != nil || needsWorkflows(p)):
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
-	case level < feature.KeptHandlers && needsLevel5(f):
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.KeptHandlers, "a kept handler, or a child task with a cancel signal,")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
+	case level < feature.KeptHandlers && needsKeptHandlers(f):
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.KeptHandlers, "a kept handler, or a child task with a cancel signal,")})
 	case level < feature.HandlerReports && f.GetSuspend().GetHandler() != nil:
-		return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.HandlerReports, "suspend.handler")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.HandlerReports, "suspend.handler")})
 	case f.GetRestart() != nil:
-		item.Restart = s.restart(&v, f.GetRestart())
+		item.Restart = s.parseRestart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:
-		item.Suspend = &fsmpb.Suspend{Start: s.waits(&v, "suspend.start", f.GetSuspend().GetStart()), Cancel: v.givenUp(f.GetSuspend().GetCancel())}
+		item.Suspend = &fsmpb.Suspend{Start: s.parseWaits(&v, "suspend.start", f.GetSuspend().GetStart()), Cancel: v.parseCancelledWaits(f.GetSuspend().GetCancel())}
 		item.Suspend.Keep = v.duration("suspend.keep", f.GetSuspend().GetKeep(), 0, time.Duration(fsm.MaxKeep))
-		item.Suspend.Handler = v.suspendedHandler(f.GetSuspend())
+		item.Suspend.Handler = v.parseSuspendedHandler(f.GetSuspend())
 	default:
-		item.Park = v.wait("failure.park.", p)
+		item.Park = v.parseWait("failure.park.", p)
 		if err := v.err(); err != nil {
 			return nil, err
 		}
-		item.Park.Call = s.called(&v, "failure.park.call", p.GetCall())
+		item.Park.Call = s.parseChildSpec(&v, "failure.park.call", p.GetCall())
 	}
 	if err := v.err(); err != nil {
-		return s.failedForGood(f, err)
+		return s.permanentFailure(f, err)
 	}
 	if level < feature.InputDigests {
 		dropInputDigests(append(slices.Clip(item.GetSuspend().GetStart()), item.Park))
@@ -126,8 +126,8 @@ func needsWorkflows(p *taskraftv1.Park) bool {
 		p.GetCall().GetDeadline() != nil || p.GetCall().GetCompleteOutput()
 }
 
-// needsLevel5 reports whether a suspension keeps its handler, or calls a task with a cancel signal.
-func needsLevel5(f *taskraftv1.Failure) bool {
+// needsKeptHandlers reports whether a suspension keeps its handler, or calls a task with a cancel signal.
+func needsKeptHandlers(f *taskraftv1.Failure) bool {
 	signals := func(p *taskraftv1.Park) bool { return p.GetCancelSignal() != "" }
 	return f.GetSuspend().GetKeep() != nil || signals(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), signals)
 }
@@ -146,76 +146,76 @@ func dropInputDigests(waits []*fsmpb.Park) {
 // below feature.Workflows compute it, since a worker may repeat its report to one of them.
 func suspensionDigest(item *fsmpb.Failure, p *taskraftv1.Park) uint64 {
 	if out := item.Park; out != nil {
-		sum := digest([]byte("park"), []byte{byte(out.Kind)}, []byte(out.Name), strconv.AppendInt(nil, out.Patience, 10))
+		sum := digestParts([]byte("park"), []byte{byte(out.Kind)}, []byte(out.Name), strconv.AppendInt(nil, out.Patience, 10))
 		if p.GetCall() == nil {
 			return sum
 		}
 		untraced := proto.CloneOf(out.Call)
 		untraced.Traceparent, untraced.Tracestate = nil, ""
-		return sum ^ followUpDigest(noResult, []*fsmpb.TaskSpec{untraced})
+		return sum ^ followUpDigest(emptyResultDigest, []*fsmpb.TaskSpec{untraced})
 	}
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(item)
 	if err != nil {
 		panic(err) // all strings are checked to be UTF-8 by the decoder
 	}
-	return digest(b)
+	return digestParts(b)
 }
 
-func (s *Server) failedForGood(f *taskraftv1.Failure, why error) (*fsmpb.Failure, error) {
-	return s.failure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: status.Convert(why).Message(), Permanent: true})
+func (s *Server) permanentFailure(f *taskraftv1.Failure, cause error) (*fsmpb.Failure, error) {
+	return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: status.Convert(cause).Message(), Permanent: true})
 }
 
-// waits checks waits that are to start.
-func (s *Server) waits(v *violations, field string, in []*taskraftv1.Park) []*fsmpb.Park {
+// parseWaits checks waits that are to start.
+func (s *Server) parseWaits(v *violations, field string, in []*taskraftv1.Park) []*fsmpb.Park {
 	size := 0
 	for _, p := range in {
 		size += proto.Size(p)
 	}
-	if len(in) > maxStarts || size > maxBatchBytes {
-		v.add(field, "got %d waits of %d bytes, want at most %d of %d bytes in one message", len(in), size, maxStarts, maxBatchBytes)
+	if len(in) > maxWaitsPerMessage || size > maxBatchBytes {
+		v.add(field, "got %d waits of %d bytes, want at most %d of %d bytes in one message", len(in), size, maxWaitsPerMessage, maxBatchBytes)
 		return nil
 	}
 	out := make([]*fsmpb.Park, len(in))
 	for i, p := range in {
-		at := field + "[" + strconv.Itoa(i) + "]."
-		out[i] = v.wait(at, p)
-		out[i].Call = s.called(v, at+"call", p.GetCall())
+		prefix := field + "[" + strconv.Itoa(i) + "]."
+		out[i] = v.parseWait(prefix, p)
+		out[i].Call = s.parseChildSpec(v, prefix+"call", p.GetCall())
 	}
 	return out
 }
 
-// wait checks a wait, apart from the task that it calls.
-func (v *violations) wait(at string, p *taskraftv1.Park) *fsmpb.Park {
+// parseWait checks a wait, apart from the task that it calls.
+func (v *violations) parseWait(prefix string, p *taskraftv1.Park) *fsmpb.Park {
 	out := &fsmpb.Park{
-		Kind: waitKind(p), Name: p.GetName(), Index: p.GetIndex(), Patience: v.duration(at+"patience", p.GetPatience(), 0, longestWait),
+		Kind: toLogWaitKind(p), Name: p.GetName(), Index: p.GetIndex(), Patience: v.duration(prefix+"patience", p.GetPatience(), 0, maxWaitDuration),
 		Group: p.GetGroup(), Limit: p.GetLimit(), NoInherit: p.GetNoInherit(), CancelSignal: p.GetCancelSignal(), InputDigest: p.GetInputDigest(),
 	}
-	v.stepName(at+"name", p.GetName())
-	v.text(at+"group", p.GetGroup(), maxStepName)
-	v.text(at+"cancel_signal", p.GetCancelSignal(), maxStepName)
+	v.checkStepName(prefix+"name", p.GetName())
+	v.text(prefix+"group", p.GetGroup(), maxStepNameBytes)
+	v.text(prefix+"cancel_signal", p.GetCancelSignal(), maxStepNameBytes)
 	if p.GetLimit() > 0 && p.GetGroup() == "" {
-		v.add(at+"limit", "given without a group")
+		v.add(prefix+"limit", "given without a group")
 	}
 	switch fsm.StepKind(out.Kind) {
 	case fsm.StepSleep, fsm.StepSignal, fsm.StepBackoff:
 		if p.GetCall() != nil || p.GetGroup()+p.GetCancelSignal() != "" {
-			v.add(at+"call", "not allowed for this kind of step")
+			v.add(prefix+"call", "not allowed for this kind of step")
 		}
 	case fsm.StepCall:
 		if p.GetCall() == nil {
-			v.add(at+"call", "missing")
+			v.add(prefix+"call", "missing")
 		}
 		if out.Patience != 0 {
-			v.add(at+"patience", "not allowed for a call: give its task a deadline, or wait for a sleep beside it")
+			v.add(prefix+"patience", "not allowed for a call: give its task a deadline, or wait for a sleep beside it")
 		}
 	default:
-		v.add(at+"kind", "got %s, want STEP_SLEEP, STEP_SIGNAL, STEP_CALL or STEP_BACKOFF", p.GetKind())
+		v.add(prefix+"kind", "got %s, want STEP_SLEEP, STEP_SIGNAL, STEP_CALL or STEP_BACKOFF", p.GetKind())
 	}
 	return out
 }
 
-// waitKind is a wait's kind in the log, which has one for all signals; 0: there is no such kind.
-func waitKind(p *taskraftv1.Park) uint32 {
+// toLogWaitKind is a wait's kind in the log, which has one for all signals; 0: there is no such kind.
+func toLogWaitKind(p *taskraftv1.Park) uint32 {
 	switch kind := p.GetKind(); {
 	case kind == taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
 		return uint32(fsm.StepSignal)
@@ -226,8 +226,8 @@ func waitKind(p *taskraftv1.Park) uint32 {
 	}
 }
 
-// called checks the task that a wait calls, as a follow-up is checked; nil: there is none.
-func (s *Server) called(v *violations, field string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
+// parseChildSpec checks the task that a wait calls, as a follow-up is checked; nil: there is none.
+func (s *Server) parseChildSpec(v *violations, field string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	if in == nil {
 		return nil
 	}
@@ -235,18 +235,18 @@ func (s *Server) called(v *violations, field string, in *taskraftv1.TaskSpec) *f
 		v.add(field, "a child task cannot have a unique_key or a request_id: its name in the workflow already ensures that it is submitted once")
 		return nil
 	}
-	out := s.spawned(v, field, []*taskraftv1.TaskSpec{in})
+	out := s.parseSpawned(v, field, []*taskraftv1.TaskSpec{in})
 	if out[0] != nil {
-		follow([]*taskraftv1.TaskSpec{in}, out, traceContext{})
+		setFollowUpContexts([]*taskraftv1.TaskSpec{in}, out, traceContext{})
 	}
 	return out[0]
 }
 
-// givenUp checks the waits that a handler cancels.
-func (v *violations) givenUp(in []*taskraftv1.Park) []*fsmpb.Park {
+// parseCancelledWaits checks the waits that a handler cancels.
+func (v *violations) parseCancelledWaits(in []*taskraftv1.Park) []*fsmpb.Park {
 	out, size := make([]*fsmpb.Park, len(in)), 0
 	for i, p := range in {
-		out[i] = &fsmpb.Park{Kind: waitKind(p), Name: p.GetName(), Index: p.GetIndex()}
+		out[i] = &fsmpb.Park{Kind: toLogWaitKind(p), Name: p.GetName(), Index: p.GetIndex()}
 		size += len(p.GetName())
 	}
 	if len(in) > fsm.MaxSteps || size > fsm.MaxStepBytes {
@@ -255,9 +255,9 @@ func (v *violations) givenUp(in []*taskraftv1.Park) []*fsmpb.Park {
 	return out
 }
 
-// restart checks the new input of a handler.
-func (s *Server) restart(v *violations, in *taskraftv1.Restart) *fsmpb.Restart {
-	s.value(v, "restart.payload", in.GetPayload(), in.GetPayloadBlob(), s.cfg.MaxPayload)
+// parseRestart checks the new input of a handler.
+func (s *Server) parseRestart(v *violations, in *taskraftv1.Restart) *fsmpb.Restart {
+	s.checkValue(v, "restart.payload", in.GetPayload(), in.GetPayloadBlob(), s.cfg.MaxPayload)
 	v.text("restart.content_type", in.GetContentType(), tasklimit.MaxContentType)
 	if n := len(in.GetReceived()); n > maxSignalNames {
 		v.add("restart.received", "got %d names, want at most %d", n, maxSignalNames)
@@ -265,14 +265,14 @@ func (s *Server) restart(v *violations, in *taskraftv1.Restart) *fsmpb.Restart {
 	}
 	out := &fsmpb.Restart{Payload: in.GetPayload(), PayloadBlob: in.GetPayloadBlob(), ContentType: in.GetContentType()}
 	for _, name := range slices.Sorted(maps.Keys(in.GetReceived())) {
-		v.stepName("restart.received", name)
+		v.checkStepName("restart.received", name)
 		out.Received = append(out.Received, &fsmpb.Amount{Name: name, Amount: uint64(in.GetReceived()[name])})
 	}
 	return out
 }
 
-// callsOf returns the tasks that waits call.
-func callsOf(waits []*taskraftv1.Park) (specs []*taskraftv1.TaskSpec) {
+// childSpecs returns the tasks that waits call.
+func childSpecs(waits []*taskraftv1.Park) (specs []*taskraftv1.TaskSpec) {
 	for _, p := range waits {
 		if p.GetCall() != nil {
 			specs = append(specs, p.GetCall())

@@ -20,8 +20,8 @@ const (
 	keepStartRemedy  = "to keep the original start time, retry with keep_start (--keep-start)"
 	// maxCheckedRetries is how many tasks of a bulk retry are read to warn of early starts.
 	maxCheckedRetries = 2000
-	// longestUsualDelay is a leap year, and a day to spare for daylight saving time. A longer delay is often in the wrong unit.
-	longestUsualDelay = 367 * 24 * time.Hour
+	// maxUsualDelay is a leap year, and a day to spare for daylight saving time. A longer delay is often in the wrong unit.
+	maxUsualDelay = 367 * 24 * time.Hour
 )
 
 // warnOfEarlyExpiry warns of a task whose expires_in passes before its start time.
@@ -57,7 +57,7 @@ func describeTask(kind, queue string) string {
 
 // describeHolder is describeTask for the holder of a unique key, as far as the caller may see it.
 func describeHolder(ctx context.Context, holder *fsm.Task) string {
-	if !sees(ctx, holder) {
+	if !canSeeTask(ctx, holder) {
 		return "a task of another kind or queue"
 	}
 	return describeTask(holder.Kind, holder.Queue)
@@ -68,9 +68,9 @@ func (s *Server) readForWarnings(ctx context.Context, read func(*fsm.Machine)) {
 	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, read)
 }
 
-// warnOfForeignKeys follows a submit. It warns of tasks that were dropped because a task of another kind or queue has
+// warnOfKeyCollisions follows a submit. It warns of tasks that were dropped because a task of another kind or queue has
 // their unique key.
-func (s *Server) warnOfForeignKeys(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec, res fsm.Result) {
+func (s *Server) warnOfKeyCollisions(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec, res fsm.Result) {
 	var dropped []int
 	for i, outcome := range res.Outcomes {
 		if outcome == fsm.Existing && specs[i].UniqueKey != "" {
@@ -113,8 +113,8 @@ func (s *Server) warnOfReplacedKinds(ctx context.Context, v *violations, specs [
 	})
 }
 
-// namesStart reports whether the change of a retry, which may be nil, says when the task starts.
-func namesStart(c *fsmpb.Change) bool {
+// setsStartTime reports whether the change of a retry, which may be nil, says when the task starts.
+func setsStartTime(c *fsmpb.Change) bool {
 	return c != nil && (c.Delay != nil || c.RunAt != 0 || c.KeepStart)
 }
 

@@ -25,7 +25,7 @@ func wantWarning(t *testing.T, what string, got []string, err error, text string
 	}
 }
 
-func delayOf(d time.Duration) *taskraftv1.TaskSpec_Delay {
+func startAfter(d time.Duration) *taskraftv1.TaskSpec_Delay {
 	return &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(d)}
 }
 
@@ -44,10 +44,10 @@ func TestSubmitsThatDropATaskWarn(t *testing.T) {
 		{"another queue", &taskraftv1.TaskSpec{Queue: "crm", Kind: "remind", UniqueKey: "17"}, `in queue crm was not submitted`},
 		{"a debounce", &taskraftv1.TaskSpec{Queue: "mail", Kind: "remind", UniqueKey: "17", OnExisting: replace}, ""},
 		{"a debounce of another kind", &taskraftv1.TaskSpec{Queue: "mail", Kind: "sync", UniqueKey: "17", OnExisting: replace}, `has replaced a task of kind "remind"`},
-		{"a delay of a leap year", &taskraftv1.TaskSpec{Start: delayOf(366 * 24 * time.Hour)}, ""},
-		{"a day in milliseconds", &taskraftv1.TaskSpec{Start: delayOf(86_400_000 * time.Second)}, "delay of more than a year"},
-		{"expiry after the delay", &taskraftv1.TaskSpec{Start: delayOf(time.Hour), ExpiresIn: days(1)}, ""},
-		{"expiry within the delay", &taskraftv1.TaskSpec{Start: delayOf(48 * time.Hour), ExpiresIn: days(1)}, "expires before it is due"},
+		{"a delay of a leap year", &taskraftv1.TaskSpec{Start: startAfter(366 * 24 * time.Hour)}, ""},
+		{"a day in milliseconds", &taskraftv1.TaskSpec{Start: startAfter(86_400_000 * time.Second)}, "delay of more than a year"},
+		{"expiry after the delay", &taskraftv1.TaskSpec{Start: startAfter(time.Hour), ExpiresIn: days(1)}, ""},
+		{"expiry within the delay", &taskraftv1.TaskSpec{Start: startAfter(48 * time.Hour), ExpiresIn: days(1)}, "expires before it is due"},
 		{"expiry before the start time", &taskraftv1.TaskSpec{Start: tomorrow, ExpiresIn: durationpb.New(time.Hour)}, "expires before it is due"},
 	} {
 		resp, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: tt.spec})
@@ -66,14 +66,14 @@ func TestDelayBeyondTheRangeOfADurationIsShownAsSent(t *testing.T) {
 	}
 }
 
-func TestStartTimesOfOrdinaryPrograms(t *testing.T) {
+func TestPastAndDistantStartTimesAreAccepted(t *testing.T) {
 	m := startMaster(t)
 	for name, tt := range map[string]struct {
 		spec *taskraftv1.TaskSpec
 		want taskraftv1.TaskState
 	}{
-		"overdue":           {&taskraftv1.TaskSpec{Start: delayOf(-18 * time.Hour)}, taskraftv1.TaskState_READY},
-		"across a leap day": {&taskraftv1.TaskSpec{Start: delayOf(366 * 24 * time.Hour), ExpiresIn: days(367)}, taskraftv1.TaskState_SCHEDULED},
+		"overdue":           {&taskraftv1.TaskSpec{Start: startAfter(-18 * time.Hour)}, taskraftv1.TaskState_READY},
+		"across a leap day": {&taskraftv1.TaskSpec{Start: startAfter(366 * 24 * time.Hour), ExpiresIn: days(367)}, taskraftv1.TaskState_SCHEDULED},
 		"in thirty years":   {&taskraftv1.TaskSpec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Now().AddDate(30, 0, 0))}}, taskraftv1.TaskState_SCHEDULED},
 	} {
 		resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: submit(t, m, tt.spec)})
@@ -103,7 +103,7 @@ func TestRetryOfTasksThatAreDueLater(t *testing.T) {
 		}
 		return resp.GetTask()
 	}
-	reminder := &taskraftv1.TaskSpec{Start: delayOf(7 * 24 * time.Hour)}
+	reminder := &taskraftv1.TaskSpec{Start: startAfter(7 * 24 * time.Hour)}
 	one, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: cancelled(reminder).GetId()})
 	wantWarning(t, "one task", one.GetWarnings(), err, "--keep-start")
 	one, err = m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: cancelled(&taskraftv1.TaskSpec{}).GetId()})

@@ -17,8 +17,8 @@ import (
 type watchStream = grpc.BidiStreamingServer[taskraftv1.WatchTasksRequest, taskraftv1.WatchTasksResponse]
 
 const (
-	maxWatchIDs  = 10_000 // in one message
-	maxWatchEnds = 1000   // in one message
+	maxWatchIDs     = 10_000 // in one message
+	maxWatchResults = 1000   // in one message
 )
 
 // WatchTasks sends tasks as they end: this goroutine sends, a second one reads.
@@ -27,16 +27,16 @@ func (s *Server) WatchTasks(stream watchStream) error {
 	defer cancel()
 	w, err := s.node.WatchTasks(ctx)
 	if err != nil {
-		return s.statusOf(err)
+		return s.toStatus(err)
 	}
 	defer w.Close()
 	if err := stream.Send(&taskraftv1.WatchTasksResponse{Position: s.position(s.node.Position())}); err != nil {
 		return err
 	}
 	sent := make(chan error, 1)
-	go func() { sent <- s.sendEnds(ctx, stream, w) }()
+	go func() { sent <- s.sendFinished(ctx, stream, w) }()
 	received := make(chan error, 1)
-	go func() { received <- s.takeWatches(ctx, stream, w) }()
+	go func() { received <- s.receiveWatches(ctx, stream, w) }()
 	select {
 	case err = <-sent: // returning ends the receiver
 		return err
@@ -47,8 +47,8 @@ func (s *Server) WatchTasks(stream watchStream) error {
 	}
 }
 
-// takeWatches passes on which tasks to watch until the caller sends no more.
-func (s *Server) takeWatches(ctx context.Context, stream watchStream, w *leader.Watch) error {
+// receiveWatches passes on which tasks to watch until the caller sends no more.
+func (s *Server) receiveWatches(ctx context.Context, stream watchStream, w *leader.Watch) error {
 	for {
 		req, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -73,17 +73,17 @@ func (s *Server) takeWatches(ctx context.Context, stream watchStream, w *leader.
 			v.add("ids", "%v: want at most %d unfinished tasks", err, leader.MaxWatched)
 			return v.err()
 		case err != nil:
-			return s.statusOf(err)
+			return s.toStatus(err)
 		}
 	}
 }
 
-// sendEnds sends the ends, in messages of bounded size, until the stream ends.
-func (s *Server) sendEnds(ctx context.Context, stream watchStream, w *leader.Watch) error {
+// sendFinished sends the ends, in messages of bounded size, until the stream ends.
+func (s *Server) sendFinished(ctx context.Context, stream watchStream, w *leader.Watch) error {
 	for {
 		ended, pos, err := w.Next(ctx)
 		if err != nil {
-			return s.statusOf(err)
+			return s.toStatus(err)
 		}
 		var removed []uint64
 		ended = slices.DeleteFunc(ended, func(e leader.Ended) bool {
@@ -93,23 +93,23 @@ func (s *Server) sendEnds(ctx context.Context, stream watchStream, w *leader.Wat
 			}
 			return gone
 		})
-		if err := s.sendAll(stream, ended, pos, false); err != nil {
+		if err := s.sendWatchResults(stream, ended, pos, false); err != nil {
 			return err
 		}
 		for slices.Sort(removed); len(removed) > 0; removed = removed[:len(removed)-len(ended)] {
-			if ended, err = s.archivedEnds(ctx, removed); err != nil {
-				return s.statusOf(err)
+			if ended, err = s.readArchivedResults(ctx, removed); err != nil {
+				return s.toStatus(err)
 			}
-			if err := s.sendAll(stream, ended, pos, true); err != nil {
+			if err := s.sendWatchResults(stream, ended, pos, true); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-func (s *Server) sendAll(stream watchStream, ended []leader.Ended, pos leader.Position, archived bool) error {
+func (s *Server) sendWatchResults(stream watchStream, ended []leader.Ended, pos leader.Position, archived bool) error {
 	for len(ended) > 0 {
-		m, n := s.ends(ended, pos)
+		m, n := s.nextWatchResponse(ended, pos)
 		for _, t := range m.Ended {
 			t.Archived = archived
 		}
@@ -121,11 +121,11 @@ func (s *Server) sendAll(stream watchStream, ended []leader.Ended, pos leader.Po
 	return nil
 }
 
-// archivedEnds looks up the last of some ascending ids in the archive: at least one, and as many as one
+// readArchivedResults looks up the last of some ascending ids in the archive: at least one, and as many as one
 // short search covers.
-func (s *Server) archivedEnds(ctx context.Context, ids []uint64) (ended []leader.Ended, err error) {
+func (s *Server) readArchivedResults(ctx context.Context, ids []uint64) (ended []leader.Ended, err error) {
 	high := ids[len(ids)-1]
-	first, _ := slices.BinarySearch(ids, high-min(high, maxWatchEnds))
+	first, _ := slices.BinarySearch(ids, high-min(high, maxWatchResults))
 	near := ids[first:]
 	found, err := s.node.SearchArchive(ctx, archive.Query{Low: near[0], High: high, Match: func(t *fsm.Task) bool {
 		_, wanted := slices.BinarySearch(near, t.ID)
@@ -148,14 +148,14 @@ func (s *Server) archivedEnds(ctx context.Context, ids []uint64) (ended []leader
 	return ended, nil
 }
 
-// ends returns the next message and how many ends are in it, at least one.
-func (s *Server) ends(ended []leader.Ended, pos leader.Position) (m *taskraftv1.WatchTasksResponse, n int) {
+// nextWatchResponse returns the next message and how many ends are in it, at least one.
+func (s *Server) nextWatchResponse(ended []leader.Ended, pos leader.Position) (m *taskraftv1.WatchTasksResponse, n int) {
 	m = &taskraftv1.WatchTasksResponse{Position: s.position(pos)}
-	var page pageSize
-	for i, e := range ended[:min(len(ended), maxWatchEnds)] {
+	var page pageBudget
+	for i, e := range ended[:min(len(ended), maxWatchResults)] {
 		switch {
 		case e.Task != nil:
-			t := task(e.Task, true)
+			t := toAPITask(e.Task, true)
 			t.Spec.Payload, t.Spec.PayloadBlob = nil, ""
 			if !page.add(t) {
 				return m, i
@@ -167,5 +167,5 @@ func (s *Server) ends(ended []leader.Ended, pos leader.Position) (m *taskraftv1.
 			m.Unknown = append(m.Unknown, e.ID)
 		}
 	}
-	return m, min(len(ended), maxWatchEnds)
+	return m, min(len(ended), maxWatchResults)
 }

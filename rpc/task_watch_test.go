@@ -11,33 +11,33 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// watching is a stream of WatchTasks and what it received.
-type watching struct {
+// taskWatch is a stream of WatchTasks and what it received.
+type taskWatch struct {
 	t *testing.T
 	taskraftv1.TaskService_WatchTasksClient
 }
 
-func watch(t *testing.T, m *master) *watching {
+func startWatch(t *testing.T, m *testMaster) *taskWatch {
 	t.Helper()
 	stream, err := m.WatchTasks(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &watching{t, stream}
-	if first := w.next(); len(first.GetEnded()) != 0 || first.GetPosition().GetIndex() == 0 {
+	w := &taskWatch{t, stream}
+	if first := w.mustRecv(); len(first.GetEnded()) != 0 || first.GetPosition().GetIndex() == 0 {
 		t.Fatalf("the first response is %v", first)
 	}
 	return w
 }
 
-func (w *watching) ask(req *taskraftv1.WatchTasksRequest) {
+func (w *taskWatch) mustSend(req *taskraftv1.WatchTasksRequest) {
 	w.t.Helper()
 	if err := w.Send(req); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *watching) next() *taskraftv1.WatchTasksResponse {
+func (w *taskWatch) mustRecv() *taskraftv1.WatchTasksResponse {
 	w.t.Helper()
 	resp, err := w.Recv()
 	if err != nil {
@@ -49,10 +49,10 @@ func (w *watching) next() *taskraftv1.WatchTasksResponse {
 func TestWatchTasks(t *testing.T) {
 	m := startMaster(t)
 	ended := submit(t, m, &taskraftv1.TaskSpec{Queue: "q", Payload: []byte("hello")})
-	a := pull(t, m, "w1", 1, "q")
+	a := pullTask(t, m, "w1", 1, "q")
 	complete(t, m, "w1", ended, a.GetFence(), "HELLO")
 	deleted := submit(t, m, &taskraftv1.TaskSpec{Queue: "deleted"})
-	b := pull(t, m, "w2", 1, "deleted")
+	b := pullTask(t, m, "w2", 1, "deleted")
 	complete(t, m, "w2", deleted, b.GetFence(), "")
 	if _, err := m.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: deleted}); err != nil {
 		t.Fatal(err)
@@ -61,11 +61,11 @@ func TestWatchTasks(t *testing.T) {
 	left := submit(t, m, &taskraftv1.TaskSpec{Queue: "left"})
 
 	// A task that has ended already is sent at once, also when it is asked for twice.
-	w := watch(t, m)
-	w.ask(&taskraftv1.WatchTasksRequest{Ids: []uint64{ended, ended, deleted, 1 << 60, waiting, left}})
+	w := startWatch(t, m)
+	w.mustSend(&taskraftv1.WatchTasksRequest{Ids: []uint64{ended, ended, deleted, 1 << 60, waiting, left}})
 	var got taskraftv1.WatchTasksResponse
 	for len(got.GetEnded())+len(got.GetForgotten())+len(got.GetUnknown()) < 3 {
-		resp := w.next()
+		resp := w.mustRecv()
 		got.Ended, got.Forgotten, got.Unknown = append(got.GetEnded(), resp.GetEnded()...), append(got.GetForgotten(), resp.GetForgotten()...), append(got.GetUnknown(), resp.GetUnknown()...)
 	}
 	if len(got.GetEnded()) != 1 || got.GetEnded()[0].GetId() != ended || string(got.GetEnded()[0].GetResult()) != "HELLO" || len(got.GetEnded()[0].GetSpec().GetPayload()) != 0 {
@@ -76,16 +76,16 @@ func TestWatchTasks(t *testing.T) {
 	}
 
 	// A task that the caller no longer watches is not sent.
-	w.ask(&taskraftv1.WatchTasksRequest{Forget: []uint64{left}})
-	w.ask(&taskraftv1.WatchTasksRequest{Ids: []uint64{1 << 61}})
-	if resp := w.next(); !slices.Equal(resp.GetUnknown(), []uint64{1 << 61}) {
+	w.mustSend(&taskraftv1.WatchTasksRequest{Forget: []uint64{left}})
+	w.mustSend(&taskraftv1.WatchTasksRequest{Ids: []uint64{1 << 61}})
+	if resp := w.mustRecv(); !slices.Equal(resp.GetUnknown(), []uint64{1 << 61}) {
 		t.Fatalf("got %v", resp)
 	}
-	c := pull(t, m, "w3", 1, "left")
+	c := pullTask(t, m, "w3", 1, "left")
 	complete(t, m, "w3", left, c.GetFence(), "")
-	d := pull(t, m, "w1", 2, "q")
+	d := pullTask(t, m, "w1", 2, "q")
 	complete(t, m, "w1", waiting, d.GetFence(), "later")
-	if resp := w.next(); len(resp.GetEnded()) != 1 || resp.GetEnded()[0].GetId() != waiting || string(resp.GetEnded()[0].GetResult()) != "later" || resp.GetPosition().GetIndex() == 0 {
+	if resp := w.mustRecv(); len(resp.GetEnded()) != 1 || resp.GetEnded()[0].GetId() != waiting || string(resp.GetEnded()[0].GetResult()) != "later" || resp.GetPosition().GetIndex() == 0 {
 		t.Errorf("got %v, want task %d", resp, waiting)
 	}
 	if err := w.CloseSend(); err != nil {
@@ -98,34 +98,34 @@ func TestWatchTasks(t *testing.T) {
 
 func TestWatchTasksLimits(t *testing.T) {
 	m := startMaster(t)
-	w := watch(t, m)
-	w.ask(&taskraftv1.WatchTasksRequest{Ids: []uint64{0}})
+	w := startWatch(t, m)
+	w.mustSend(&taskraftv1.WatchTasksRequest{Ids: []uint64{0}})
 	_, err := w.Recv()
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "ids")
-	w = watch(t, m)
-	w.ask(&taskraftv1.WatchTasksRequest{Ids: make([]uint64, 10_001)})
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "ids")
+	w = startWatch(t, m)
+	w.mustSend(&taskraftv1.WatchTasksRequest{Ids: make([]uint64, 10_001)})
 	_, err = w.Recv()
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "ids")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "ids")
 
 	var ids []uint64
 	for len(ids) <= leader.MaxWatched {
-		resp, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: make1000()})
+		resp, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: thousandSpecs()})
 		if err != nil {
 			t.Fatal(err)
 		}
 		ids = append(ids, resp.GetIds()...)
 	}
-	w = watch(t, m)
+	w = startWatch(t, m)
 	for chunk := range slices.Chunk(ids, 10_000) {
 		if w.Send(&taskraftv1.WatchTasksRequest{Ids: chunk}) != nil {
 			break // refused already
 		}
 	}
 	_, err = w.Recv()
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "ids")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "ids")
 }
 
-func make1000() []*taskraftv1.TaskSpec {
+func thousandSpecs() []*taskraftv1.TaskSpec {
 	specs := make([]*taskraftv1.TaskSpec, 1000)
 	for i := range specs {
 		specs[i] = &taskraftv1.TaskSpec{}

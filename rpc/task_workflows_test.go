@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func suspend(t *testing.T, m *master, a *taskraftv1.Assignment, start ...*taskraftv1.Park) {
+func suspend(t *testing.T, m *testMaster, a *taskraftv1.Assignment, start ...*taskraftv1.Park) {
 	t.Helper()
 	resp, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{
 		WorkerId: "w1", BootId: "b", Failure: &taskraftv1.Failure{Task: a.GetTask(), Fence: a.GetFence(), Suspend: &taskraftv1.Suspend{Start: start}},
@@ -24,22 +24,22 @@ func suspend(t *testing.T, m *master, a *taskraftv1.Assignment, start ...*taskra
 }
 
 // A shop may submit an order, and has no say in the task that the order calls in another queue.
-func TestCalledTaskBelongsToTheWorker(t *testing.T) {
-	k := startKeyed(t)
-	shop, worker := k.holder(k.give("shop", "submit:default")), k.holder(k.give("worker", "work:default", "submit:payments"))
+func TestChildTaskBelongsToWorkerToken(t *testing.T) {
+	k := startKeyedMaster(t)
+	shop, worker := k.dialWithTokenCert(k.createToken("shop", "submit:default")), k.dialWithTokenCert(k.createToken("worker", "work:default", "submit:payments"))
 	order := submit(t, shop, &spec{})
 	a := pullSteps(t, worker, 1)
 	call := func(queue string) []*taskraftv1.Park {
 		return []*taskraftv1.Park{{Kind: taskraftv1.StepKind_STEP_CALL, Name: queue, Call: &spec{Queue: queue, Payload: []byte("risk 97")}}}
 	}
 	_, err := worker.StartWaits(t.Context(), &taskraftv1.StartWaitsRequest{WorkerId: "w1", BootId: "b", Task: order, Fence: a.GetFence(), Start: call("other")})
-	refused(t, err, codes.PermissionDenied, reason.NoRight, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
 	suspend(t, worker, a, call("payments")...)
 
 	_, err = shop.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: order + 1})
-	refused(t, err, codes.PermissionDenied, reason.NoRight, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
 	_, err = shop.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: order + 1, Name: "approve"})
-	refused(t, err, codes.PermissionDenied, reason.NoRight, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
 	if _, err := k.KillTask(t.Context(), &taskraftv1.KillTaskRequest{Id: order + 1}); err != nil {
 		t.Fatal(err)
 	}
@@ -49,42 +49,42 @@ func TestCalledTaskBelongsToTheWorker(t *testing.T) {
 	}
 
 	suspend(t, worker, pullSteps(t, worker, 2), call("other")...)
-	if got := state(t, k.master, order); got != taskraftv1.TaskState_DEAD {
+	if got := taskState(t, k.testMaster, order); got != taskraftv1.TaskState_DEAD {
 		t.Errorf("after a call into a forbidden queue the task is %v", got)
 	}
 }
 
-func TestWhoMaySignal(t *testing.T) {
-	k := startKeyed(t)
-	shop, operator := k.holder(k.give("shop", "submit:default")), k.holder(k.give("operator", "operate"))
-	approver, other := k.holder(k.give("approver", "signal:default")), k.holder(k.give("other", "signal:mail"))
+func TestSignalPermissions(t *testing.T) {
+	k := startKeyedMaster(t)
+	shop, operator := k.dialWithTokenCert(k.createToken("shop", "submit:default")), k.dialWithTokenCert(k.createToken("operator", "operate"))
+	approver, other := k.dialWithTokenCert(k.createToken("approver", "signal:default")), k.dialWithTokenCert(k.createToken("other", "signal:mail"))
 	id := submit(t, shop, &spec{UniqueKey: "order-17"})
-	signal := func(who *master) error {
+	signal := func(who *testMaster) error {
 		resp, err := who.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{UniqueKey: "order-17", Name: "approve"})
 		if err == nil && resp.GetId() != id {
 			t.Errorf("task %d got the signal, want %d", resp.GetId(), id)
 		}
 		return err
 	}
-	for _, who := range []*master{shop, operator, approver} {
+	for _, who := range []*testMaster{shop, operator, approver} {
 		if err := signal(who); err != nil {
 			t.Error(err)
 		}
 	}
-	refused(t, signal(other), codes.PermissionDenied, reason.SignalDenied, "")
+	wantStatus(t, signal(other), codes.PermissionDenied, reason.SignalDenied, "")
 	if _, err := k.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "default", Settings: &taskraftv1.QueueSettings{RequireSignalRole: new(true)}}); err != nil {
 		t.Fatal(err)
 	}
-	for _, who := range []*master{shop, operator} {
-		refused(t, signal(who), codes.PermissionDenied, reason.SignalDenied, "")
+	for _, who := range []*testMaster{shop, operator} {
+		wantStatus(t, signal(who), codes.PermissionDenied, reason.SignalDenied, "")
 		_, err := who.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: id, Name: "approve"})
-		refused(t, err, codes.PermissionDenied, reason.SignalDenied, "")
+		wantStatus(t, err, codes.PermissionDenied, reason.SignalDenied, "")
 	}
 	if err := signal(approver); err != nil {
 		t.Error(err)
 	}
 	_, err := approver.GetTask(t.Context(), &taskraftv1.GetTaskRequest{UniqueKey: "order-17"})
-	refused(t, err, codes.NotFound, reason.TaskNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.TaskNotFound, "")
 
 	got, err := shop.GetTask(t.Context(), &taskraftv1.GetTaskRequest{UniqueKey: "order-17"})
 	var senders []string
@@ -98,10 +98,10 @@ func TestWhoMaySignal(t *testing.T) {
 	}
 }
 
-func TestSignalWithStartTakesBothPermissions(t *testing.T) {
-	k := startKeyed(t)
-	shop, other := k.holder(k.give("shop", "submit")), k.holder(k.give("other", "submit"))
-	send := func(who *master, key string, start *spec) (*taskraftv1.SignalTaskResponse, error) {
+func TestSignalWithStartRequiresSubmitAndSignal(t *testing.T) {
+	k := startKeyedMaster(t)
+	shop, other := k.dialWithTokenCert(k.createToken("shop", "submit")), k.dialWithTokenCert(k.createToken("other", "submit"))
+	send := func(who *testMaster, key string, start *spec) (*taskraftv1.SignalTaskResponse, error) {
 		return who.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{UniqueKey: key, Name: "go", Start: start})
 	}
 	for _, started := range []bool{true, false} {
@@ -110,11 +110,11 @@ func TestSignalWithStartTakesBothPermissions(t *testing.T) {
 		}
 	}
 	_, err := send(other, "a", &spec{})
-	refused(t, err, codes.PermissionDenied, reason.SignalDenied, "")
-	_, err = send(k.holder(k.give("approver", "signal")), "b", &spec{})
-	refused(t, err, codes.PermissionDenied, reason.NoRight, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.SignalDenied, "")
+	_, err = send(k.dialWithTokenCert(k.createToken("approver", "signal")), "b", &spec{})
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
 	_, err = send(shop, "b", &spec{After: []uint64{1}})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "start")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "start")
 
 	for queue, settings := range map[string]*taskraftv1.QueueSettings{"guarded": {RequireSignalRole: new(true)}, "full": {MaxBytes: new(uint64(1))}} {
 		if _, err := k.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: queue, Settings: settings}); err != nil {
@@ -122,34 +122,34 @@ func TestSignalWithStartTakesBothPermissions(t *testing.T) {
 		}
 	}
 	_, err = send(shop, "b", &spec{Queue: "guarded"})
-	refused(t, err, codes.PermissionDenied, reason.SignalDenied, "")
+	wantStatus(t, err, codes.PermissionDenied, reason.SignalDenied, "")
 	_, err = send(shop, "b", &spec{Queue: "full"})
-	refused(t, err, codes.ResourceExhausted, reason.QueueFull, "")
+	wantStatus(t, err, codes.ResourceExhausted, reason.QueueFull, "")
 	_, err = k.GetTask(t.Context(), &taskraftv1.GetTaskRequest{UniqueKey: "b"})
-	refused(t, err, codes.NotFound, reason.TaskNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.TaskNotFound, "")
 }
 
 func TestSignalsCountTowardsTheRate(t *testing.T) {
-	k := startKeyed(t)
+	k := startKeyedMaster(t)
 	token, err := k.CreateToken(t.Context(), &taskraftv1.CreateTokenRequest{Name: "slow", May: []string{"signal"}, Rate: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	slow, id := k.holder(token.GetSecret()), submit(t, k.master, &spec{})
+	slow, id := k.dialWithTokenCert(token.GetSecret()), submit(t, k.testMaster, &spec{})
 	for n := 0; n < 1000 && err == nil; n++ {
 		_, err = slow.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: id, Name: "tick"})
 	}
-	refused(t, err, codes.ResourceExhausted, reason.Overloaded, "")
+	wantStatus(t, err, codes.ResourceExhausted, reason.Overloaded, "")
 }
 
 // Naming a task as a dependency gives no right to its result.
-func TestInputs(t *testing.T) {
-	k := startKeyed(t)
-	shop, worker := k.holder(k.give("shop", "submit")), k.holder(k.give("worker", "work"))
-	parents := []uint64{submit(t, k.master, &spec{}), submit(t, shop, &spec{Payload: []byte("in")}), submit(t, shop, &spec{})}
+func TestListInputsChecksPermissions(t *testing.T) {
+	k := startKeyedMaster(t)
+	shop, worker := k.dialWithTokenCert(k.createToken("shop", "submit")), k.dialWithTokenCert(k.createToken("worker", "work"))
+	parents := []uint64{submit(t, k.testMaster, &spec{}), submit(t, shop, &spec{Payload: []byte("in")}), submit(t, shop, &spec{})}
 	child := submit(t, shop, &spec{Queue: "later", After: parents})
 	for i := range parents {
-		finish(t, worker, pullSteps(t, worker, uint64(i+1)), "out")
+		completeAssignment(t, worker, pullSteps(t, worker, uint64(i+1)), "out")
 	}
 	if _, err := k.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: parents[2]}); err != nil {
 		t.Fatal(err)
@@ -219,7 +219,7 @@ func TestRetryFromAStepAfterCompensation(t *testing.T) {
 		}
 		_, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id, FromStep: c.from, AtOnce: c.atOnce})
 		if c.refused {
-			refused(t, err, codes.FailedPrecondition, reason.Compensated, "")
+			wantStatus(t, err, codes.FailedPrecondition, reason.Compensated, "")
 		} else if err != nil {
 			t.Errorf("%+v: %v", c, err)
 		}
@@ -228,12 +228,12 @@ func TestRetryFromAStepAfterCompensation(t *testing.T) {
 
 func TestCancelSignalOfARevokedToken(t *testing.T) {
 	for _, restricted := range []bool{false, true} {
-		k := startKeyed(t)
+		k := startKeyedMaster(t)
 		if _, err := k.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "default", Settings: &taskraftv1.QueueSettings{RequireSignalRole: &restricted}}); err != nil {
 			t.Fatal(err)
 		}
-		worker := k.holder(k.give("blue", "work:default", "submit:default", "signal:default"))
-		trip := submit(t, k.master, &spec{})
+		worker := k.dialWithTokenCert(k.createToken("blue", "work:default", "submit:default", "signal:default"))
+		trip := submit(t, k.testMaster, &spec{})
 		suspend(t, worker, pullSteps(t, worker, 1), &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_CALL, Name: "hotel", Call: &spec{}, CancelSignal: "undo"})
 		suspend(t, worker, pullSteps(t, worker, 2), &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: "undo"})
 		if _, err := k.RemoveToken(t.Context(), &taskraftv1.RemoveTokenRequest{Name: "blue"}); err != nil {
@@ -251,10 +251,10 @@ func TestCancelSignalOfARevokedToken(t *testing.T) {
 	}
 }
 
-func TestTasksOfOtherQueuesAreGone(t *testing.T) {
-	k := startKeyed(t)
-	worker := k.holder(k.give("worker", "work:default"))
-	own, foreign := submit(t, k.master, &spec{}), submit(t, k.master, &spec{Queue: "payments"})
+func TestReportHandlersTreatsOtherQueuesAsFinished(t *testing.T) {
+	k := startKeyedMaster(t)
+	worker := k.dialWithTokenCert(k.createToken("worker", "work:default"))
+	own, foreign := submit(t, k.testMaster, &spec{}), submit(t, k.testMaster, &spec{Queue: "payments"})
 	got, err := worker.ReportHandlers(t.Context(), &taskraftv1.ReportHandlersRequest{WorkerId: "w1", BootId: "b", Kept: []uint64{own, foreign}})
 	if err != nil || len(got.GetGone()) != 1 || got.GetGone()[0] != foreign {
 		t.Errorf("got %v, %v, want only task %d", got, err, foreign)

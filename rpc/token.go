@@ -16,25 +16,25 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// keepOld is how long a token's former secret is taken unless the caller says so.
-const keepOld = 7 * 24 * time.Hour
+// defaultKeepOld is how long a token's former secret is taken unless the caller says so.
+const defaultKeepOld = 7 * 24 * time.Hour
 
 // CreateToken makes a token.
 func (s *Server) CreateToken(ctx context.Context, req *taskraftv1.CreateTokenRequest) (*taskraftv1.CreateTokenResponse, error) {
-	if err := s.takesTokens(ctx); err != nil {
+	if err := s.checkTokensSupported(ctx); err != nil {
 		return nil, err
 	}
 	var v violations
-	v.queue("name", req.GetName())
+	v.checkQueueName("name", req.GetName())
 	set := &fsmpb.SetToken{
-		Name: req.GetName(), Rights: v.may(req.GetMay()), Expires: v.end(req.GetExpireTime()), From: v.from(req.GetFrom()),
-		Rate: v.perSecond(req.GetRate()),
+		Name: req.GetName(), Rights: v.parseGrants(req.GetMay()), Expires: v.parseExpireTime(req.GetExpireTime()), From: v.parseAllowlist(req.GetFrom()),
+		Rate: v.checkTokenRate(req.GetRate()),
 	}
 	var line string
 	if req.GetIssuer() == "" && req.GetSubject() == "" {
 		set.Secrets = make([]*fsmpb.TokenSecret, 1)
-		line, set.Secrets[0] = s.secret(&v, req.GetNewSecret())
-	} else if err := s.bind(ctx, &v, set, req); err != nil {
+		line, set.Secrets[0] = s.parseOrCreateSecret(&v, req.GetNewSecret())
+	} else if err := s.bindToSubject(ctx, &v, set, req); err != nil {
 		return nil, err
 	}
 	if err := v.err(); err != nil {
@@ -49,7 +49,7 @@ func (s *Server) CreateToken(ctx context.Context, req *taskraftv1.CreateTokenReq
 
 // UpdateToken replaces what a token allows.
 func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenRequest) (*taskraftv1.UpdateTokenResponse, error) {
-	old, err := s.token(ctx, req.GetName())
+	old, err := s.readToken(ctx, req.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 		v.add("name", "the roles and the expiry of a person come from the issuer: see taskraft issuer get %s", old.Issuer)
 	}
 	if len(req.GetMay()) > 0 {
-		set.Rights = v.may(req.GetMay())
+		set.Rights = v.parseGrants(req.GetMay())
 	}
 	switch {
 	case req.GetNeverExpires() && req.GetExpireTime() != nil:
@@ -67,7 +67,7 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 	case req.GetNeverExpires():
 		set.Expires = 0
 	case req.GetExpireTime() != nil:
-		set.Expires = v.end(req.GetExpireTime())
+		set.Expires = v.parseExpireTime(req.GetExpireTime())
 	}
 	switch {
 	case req.GetFromAnywhere() && len(req.GetFrom()) > 0:
@@ -75,7 +75,7 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 	case req.GetFromAnywhere():
 		set.From = nil
 	case len(req.GetFrom()) > 0:
-		set.From = v.from(req.GetFrom())
+		set.From = v.parseAllowlist(req.GetFrom())
 	}
 	switch {
 	case req.GetAnyRate() && req.GetRate() != 0:
@@ -83,7 +83,7 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 	case req.GetAnyRate():
 		set.Rate = 0
 	case req.GetRate() != 0:
-		set.Rate = v.perSecond(req.GetRate())
+		set.Rate = v.checkTokenRate(req.GetRate())
 	}
 	if err := v.err(); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 // RenewToken gives a token a new secret. The one before the present one ends at once: a token has
 // at most two.
 func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenRequest) (*taskraftv1.RenewTokenResponse, error) {
-	old, err := s.token(ctx, req.GetName())
+	old, err := s.readToken(ctx, req.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -106,11 +106,11 @@ func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenReque
 	if old.Issuer != "" {
 		v.add("name", "the token has no secret to rotate, because it authenticates through the issuer %s", old.Issuer)
 	}
-	keep := int64(keepOld)
+	keep := int64(defaultKeepOld)
 	if req.GetKeepOld() != nil {
 		keep = v.duration("keep_old", req.GetKeepOld(), 0, year)
 	}
-	line, secret := s.secret(&v, req.GetNewSecret())
+	line, secret := s.parseOrCreateSecret(&v, req.GetNewSecret())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenReque
 	last := set.Secrets[len(set.Secrets)-1]
 	if string(last.GetId()) == string(secret.GetId()) { // the same call again
 		pos := s.node.Position()
-		return &taskraftv1.RenewTokenResponse{Token: tokenRecord(old), Position: s.position(pos)}, nil
+		return &taskraftv1.RenewTokenResponse{Token: toAPIToken(old), Position: s.position(pos)}, nil
 	}
 	set.Secrets = []*fsmpb.TokenSecret{secret}
 	if keep > 0 {
@@ -137,11 +137,11 @@ func (s *Server) ListTokens(ctx context.Context, _ *taskraftv1.ListTokensRequest
 	out := &taskraftv1.ListTokensResponse{}
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		for t := range m.Tokens().All() {
-			out.Tokens = append(out.Tokens, tokenRecord(t))
+			out.Tokens = append(out.Tokens, toAPIToken(t))
 		}
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out.Position = s.position(pos)
 	return out, nil
@@ -150,38 +150,38 @@ func (s *Server) ListTokens(ctx context.Context, _ *taskraftv1.ListTokensRequest
 // WhoAmI says as whom the caller was let in.
 func (s *Server) WhoAmI(ctx context.Context, _ *taskraftv1.WhoAmIRequest) (*taskraftv1.WhoAmIResponse, error) {
 	out := &taskraftv1.WhoAmIResponse{Principal: principal(ctx, nil), May: []string{string(rights.Admin)}}
-	if call := callOf(ctx); call != nil {
+	if call := tokenCallFrom(ctx); call != nil {
 		t := call.Caller().Token
-		out.Token, out.May, out.ExpireTime = t.Name, t.Rights.Strings(), timestamp(t.Expires)
+		out.Token, out.May, out.ExpireTime = t.Name, t.Rights.Strings(), toTimestamp(t.Expires)
 		if login, ok := call.Caller().Login(); ok {
-			out.ExpireTime = timestamp(login.Expires)
+			out.ExpireTime = toTimestamp(login.Expires)
 		}
 	}
 	return out, nil
 }
 
-// takesTokens returns an error where a token could prove nothing, or the table has none yet.
-func (s *Server) takesTokens(ctx context.Context) error {
+// checkTokensSupported returns an error where a token could prove nothing, or the table has none yet.
+func (s *Server) checkTokensSupported(ctx context.Context) error {
 	if s.cfg.Negotiator == nil {
 		return statusError(codes.FailedPrecondition, reason.NoTokens,
 			"tokens require a cluster key, and the masters have none: create one with taskraft key new, and set --cluster-key-file", nil)
 	}
-	if !s.atLevel(ctx, feature.Tokens) {
+	if !s.hasFeatureLevel(ctx, feature.Tokens) {
 		return statusError(codes.FailedPrecondition, reason.LevelRefused, "tokens require feature level 2: see taskraft cluster finalize", nil)
 	}
 	return nil
 }
 
-// token returns a token as the leader has it.
-func (s *Server) token(ctx context.Context, name string) (t *fsm.Token, err error) {
-	if err := s.takesTokens(ctx); err != nil {
+// readToken returns a token as the leader has it.
+func (s *Server) readToken(ctx context.Context, name string) (t *fsm.Token, err error) {
+	if err := s.checkTokensSupported(ctx); err != nil {
 		return nil, err
 	}
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { t = m.Tokens().Named(name) }); err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if t == nil {
-		return nil, refusal(fsm.NoToken, map[string]string{"token": fsm.Clip(name, maxID)})
+		return nil, outcomeError(fsm.NoToken, map[string]string{"token": fsm.Clip(name, maxIDBytes)})
 	}
 	return t, nil
 }
@@ -190,8 +190,8 @@ func (s *Server) token(ctx context.Context, name string) (t *fsm.Token, err erro
 func (s *Server) setToken(ctx context.Context, set *fsmpb.SetToken) (*taskraftv1.Token, *taskraftv1.Position, error) {
 	may, _ := rights.Parse(set.GetRights())
 	newer := slices.IndexFunc(may, func(g rights.Grant) bool { return g.Role == rights.Signal || g.Role == rights.Backup })
-	if newer >= 0 && !s.atLevel(ctx, feature.NarrowRoles) {
-		return nil, nil, tooEarly(feature.NarrowRoles, "the role "+string(may[newer].Role))
+	if newer >= 0 && !s.hasFeatureLevel(ctx, feature.NarrowRoles) {
+		return nil, nil, featureLevelError(feature.NarrowRoles, "the role "+string(may[newer].Role))
 	}
 	return s.changeToken(ctx, set.GetName(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
 }
@@ -201,10 +201,10 @@ func (s *Server) changeToken(ctx context.Context, name string, cmd *fsmpb.Comman
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return nil, nil, s.statusOf(err)
+		return nil, nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted && res.Outcome != fsm.Existing && res.Outcome != fsm.Duplicate:
-		return nil, nil, refusal(res.Outcome, map[string]string{"token": name})
+		return nil, nil, outcomeError(res.Outcome, map[string]string{"token": name})
 	}
 	known, _ := s.node.Tokens()
-	return tokenRecord(known.Named(name)), s.position(pos), nil
+	return toAPIToken(known.Named(name)), s.position(pos), nil
 }

@@ -21,7 +21,7 @@ func (s *Server) RemoveToken(ctx context.Context, req *taskraftv1.RemoveTokenReq
 	if err != nil {
 		return nil, err
 	}
-	if call := callOf(ctx); call != nil {
+	if call := tokenCallFrom(ctx); call != nil {
 		found.MoveLast(call.Caller().Token.Name)
 	}
 	out := &taskraftv1.RemoveTokenResponse{WithoutAddress: found.WithoutAddress}
@@ -32,32 +32,32 @@ func (s *Server) RemoveToken(ctx context.Context, req *taskraftv1.RemoveTokenReq
 		case err == nil:
 			out.Position = pos
 			out.Removed = append(out.Removed, t.GetName())
-		case reasonOf(err) != reason.TokenNotFound: // a concurrent removal must not spare the other tokens
+		case errorReason(err) != reason.TokenNotFound: // a concurrent removal must not spare the other tokens
 			return nil, err
 		}
 	}
 	if len(out.Removed) == 0 {
-		return nil, nobodyFound(req.GetName(), found.WithoutAddress)
+		return nil, tokenNotFoundError(req.GetName(), found.WithoutAddress)
 	}
 	return out, nil
 }
 
 func (s *Server) tokensToRemove(ctx context.Context, req *taskraftv1.RemoveTokenRequest) (people.Found, error) {
 	if req.GetExact() || !strings.Contains(req.GetName(), "@") {
-		t, err := s.token(ctx, req.GetName())
-		return people.Found{Tokens: []*taskraftv1.Token{tokenRecord(t)}}, err
+		t, err := s.readToken(ctx, req.GetName())
+		return people.Found{Tokens: []*taskraftv1.Token{toAPIToken(t)}}, err
 	}
-	if err := s.takesTokens(ctx); err != nil {
+	if err := s.checkTokensSupported(ctx); err != nil {
 		return people.Found{}, err
 	}
 	all, err := s.ListTokens(ctx, &taskraftv1.ListTokensRequest{})
 	return people.Find(all.GetTokens(), req.GetName()), err
 }
 
-func nobodyFound(name string, withoutAddress []string) error {
-	meta := map[string]string{"token": fsm.Clip(name, maxID)}
+func tokenNotFoundError(name string, withoutAddress []string) error {
+	meta := map[string]string{"token": fsm.Clip(name, maxIDBytes)}
 	if len(withoutAddress) == 0 {
-		return refusal(fsm.NoToken, meta)
+		return outcomeError(fsm.NoToken, meta)
 	}
 	message := fmt.Sprintf("no such token, and nobody is known by this address; %s", people.DescribeUnchecked(withoutAddress))
 	return statusError(codes.NotFound, reason.TokenNotFound, message, meta)

@@ -13,14 +13,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxRate is the highest rate limit of a token, in tasks per second.
-const maxRate = 1_000_000
+// maxTokenRate is the highest rate limit of a token, in tasks per second.
+const maxTokenRate = 1_000_000
 
-// maxFrom is how many addresses or prefixes a token may be taken from.
-const maxFrom = 64
+// maxAllowedPrefixes is how many addresses or prefixes a token may be taken from.
+const maxAllowedPrefixes = 64
 
-// may checks grants and returns them in their one form.
-func (v *violations) may(grants []string) []string {
+// parseGrants checks grants and returns them in their one form.
+func (v *violations) parseGrants(grants []string) []string {
 	r, err := rights.Parse(grants)
 	if err != nil {
 		v.add("may", "%v", err)
@@ -29,29 +29,29 @@ func (v *violations) may(grants []string) []string {
 	return r.Strings()
 }
 
-// end returns when a token expires in Unix nanoseconds, 0 for never.
-func (v *violations) end(at *timestamppb.Timestamp) int64 {
+// parseExpireTime returns when a token expires in Unix nanoseconds, 0 for never.
+func (v *violations) parseExpireTime(at *timestamppb.Timestamp) int64 {
 	if at == nil {
 		return 0
 	}
 	t := at.AsTime()
-	if left := time.Until(t); at.CheckValid() != nil || left <= 0 || left > 100*year {
+	if remaining := time.Until(t); at.CheckValid() != nil || remaining <= 0 || remaining > 100*year {
 		v.add("expire_time", "want a future time, within 100 years")
 		return 0
 	}
 	return t.UnixNano()
 }
 
-// from checks IP addresses and prefixes, and returns them as prefixes.
-func (v *violations) from(in []string) []string {
-	if len(in) > maxFrom {
-		v.add("from", "got %d, want at most %d", len(in), maxFrom)
+// parseAllowlist checks IP addresses and prefixes, and returns them as prefixes.
+func (v *violations) parseAllowlist(in []string) []string {
+	if len(in) > maxAllowedPrefixes {
+		v.add("from", "got %d, want at most %d", len(in), maxAllowedPrefixes)
 		return nil
 	}
 	out := make([]string, 0, len(in))
 	for _, text := range in {
 		p, err := netip.ParsePrefix(text)
-		if ip, bad := netip.ParseAddr(text); bad == nil {
+		if ip, addrErr := netip.ParseAddr(text); addrErr == nil {
 			p, err = ip.Unmap().WithZone("").Prefix(ip.Unmap().BitLen())
 		}
 		if err != nil {
@@ -63,17 +63,17 @@ func (v *violations) from(in []string) []string {
 	return out
 }
 
-// perSecond checks how many tasks a token may submit in a second; 0: any number.
-func (v *violations) perSecond(rate uint32) uint32 {
-	if rate > maxRate {
-		v.add("rate", "got %d, want at most %d tasks per second", rate, maxRate)
+// checkTokenRate checks how many tasks a token may submit in a second; 0: any number.
+func (v *violations) checkTokenRate(rate uint32) uint32 {
+	if rate > maxTokenRate {
+		v.add("rate", "got %d, want at most %d tasks per second", rate, maxTokenRate)
 	}
 	return rate
 }
 
-// secret returns how a caller's new secret is recognized. Without one it draws a secret, and
+// parseOrCreateSecret returns how a caller's new secret is recognized. Without one it draws a secret, and
 // returns its line, too.
-func (s *Server) secret(v *violations, in *taskraftv1.NewSecret) (line string, out *fsmpb.TokenSecret) {
+func (s *Server) parseOrCreateSecret(v *violations, in *taskraftv1.NewSecret) (line string, out *fsmpb.TokenSecret) {
 	if in != nil {
 		if len(in.GetId()) != len(trust.Pin{}) || len(in.GetClusterKey()) != len(trust.Pin{}) || len(in.GetSum()) != len(fsm.TokenSecret{}.Sum) {
 			v.add("new_secret", "want 16 bytes of id and cluster_key, and 32 of sum")
@@ -89,14 +89,14 @@ func (s *Server) secret(v *violations, in *taskraftv1.NewSecret) (line string, o
 	return line, &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]}
 }
 
-// tokenRecord converts a token, without how it is recognized.
-func tokenRecord(t *fsm.Token) *taskraftv1.Token {
+// toAPIToken converts a token, without how it is recognized.
+func toAPIToken(t *fsm.Token) *taskraftv1.Token {
 	if t == nil {
 		return nil
 	}
 	out := &taskraftv1.Token{
-		Name: t.Name, May: t.Rights.Strings(), ExpireTime: timestamp(t.Expires), From: t.From,
-		CreateTime: timestamp(t.MadeAt), CreatedBy: t.MadeBy, Rate: t.Rate, Issuer: t.Issuer, Subject: t.Subject,
+		Name: t.Name, May: t.Rights.Strings(), ExpireTime: toTimestamp(t.Expires), From: t.From,
+		CreateTime: toTimestamp(t.MadeAt), CreatedBy: t.MadeBy, Rate: t.Rate, Issuer: t.Issuer, Subject: t.Subject,
 		SubjectIsPattern: t.Pattern,
 	}
 	if p := t.Person; p != nil {
@@ -104,7 +104,7 @@ func tokenRecord(t *fsm.Token) *taskraftv1.Token {
 		for _, x := range t.Secrets {
 			end = max(end, x.Expires)
 		}
-		out.LoginTime, out.Claims, out.LoginExpireTime = timestamp(p.LoginAt), p.Claims, timestamp(end)
+		out.LoginTime, out.Claims, out.LoginExpireTime = toTimestamp(p.LoginAt), p.Claims, toTimestamp(end)
 		out.Addresses = p.Addresses
 		return out
 	}
@@ -112,7 +112,7 @@ func tokenRecord(t *fsm.Token) *taskraftv1.Token {
 		out.Id = trust.Pin(x.ID).String()
 		out.ClusterKeys = append(out.ClusterKeys, trust.Pin(x.ClusterKey).Short())
 		if x.Expires != 0 {
-			out.RenewedUntil = timestamp(x.Expires)
+			out.RenewedUntil = toTimestamp(x.Expires)
 		}
 	}
 	return out

@@ -37,11 +37,11 @@ func packContext(sc trace.SpanContext) traceContext {
 
 // submitTrace is the spans and trace contexts of one submit.
 type submitTrace struct {
-	tracer trace.Tracer      // nil: no spans of our own
-	from   trace.SpanContext // the call's
-	asked  bool
-	shared traceContext // once asked: of tasks without a context of their own
-	spans  []acceptSpan
+	tracer      trace.Tracer      // nil: no spans of our own
+	callContext trace.SpanContext // the call's
+	hasShared   bool
+	shared      traceContext // once asked: of tasks without a context of their own
+	spans       []acceptSpan
 }
 
 // acceptSpan is the span of the item'th task, of all of them if that is negative.
@@ -50,20 +50,20 @@ type acceptSpan struct {
 	item int
 }
 
-// accept begins the trace of a submit. Only the leader makes spans: another master
+// startSubmitTrace begins the trace of a submit. Only the leader makes spans: another master
 // sends the caller away.
-func (s *Server) accept(ctx context.Context) submitTrace {
-	a := submitTrace{from: remoteTrace(ctx)}
+func (s *Server) startSubmitTrace(ctx context.Context) submitTrace {
+	st := submitTrace{callContext: incomingSpanContext(ctx)}
 	if t := s.cfg.Tracing; t != nil {
 		if l, _ := s.node.Leader(); l.Self {
-			a.tracer = t.tracer
+			st.tracer = t.tracer
 		}
 	}
-	return a
+	return st
 }
 
-// remoteTrace is the trace context of the call's metadata.
-func remoteTrace(ctx context.Context) trace.SpanContext {
+// incomingSpanContext is the trace context of the call's metadata.
+func incomingSpanContext(ctx context.Context) trace.SpanContext {
 	parent := metadata.ValueFromIncomingContext(ctx, tracing.ParentHeader)
 	if len(parent) != 1 { // several count as none, by the standard
 		return trace.SpanContext{}
@@ -71,51 +71,51 @@ func remoteTrace(ctx context.Context) trace.SpanContext {
 	return tracing.Parse(parent[0], strings.Join(metadata.ValueFromIncomingContext(ctx, tracing.StateHeader), ","))
 }
 
-// stamp sets the trace contexts of a call's tasks, after the digests of their contents
+// setContexts sets the trace contexts of a call's tasks, after the digests of their contents
 // were taken: trace context is not part of a task's identity.
-func (a *submitTrace) stamp(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
+func (st *submitTrace) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
 	for i, spec := range out {
 		var at traceContext
-		if own := ownTrace(in[i]); own.IsValid() {
-			at = a.begin(own, i)
+		if own := specSpanContext(in[i]); own.IsValid() {
+			at = st.startSpan(own, i)
 		} else {
-			at = a.common(len(out))
+			at = st.sharedContext(len(out))
 		}
 		spec.Traceparent, spec.Tracestate = at.parent, at.state
-		follow(in[i].GetOnSuccess(), spec.GetOnSuccess(), at)
-		follow(in[i].GetOnDead(), spec.GetOnDead(), at)
+		setFollowUpContexts(in[i].GetOnSuccess(), spec.GetOnSuccess(), at)
+		setFollowUpContexts(in[i].GetOnDead(), spec.GetOnDead(), at)
 	}
 }
 
-// common is the trace context of tasks without one of their own.
-func (a *submitTrace) common(tasks int) traceContext {
-	if !a.asked {
+// sharedContext is the trace context of tasks without one of their own.
+func (st *submitTrace) sharedContext(tasks int) traceContext {
+	if !st.hasShared {
 		item := -1
 		if tasks == 1 {
 			item = 0
 		}
-		a.asked, a.shared = true, a.begin(a.from, item)
+		st.hasShared, st.shared = true, st.startSpan(st.callContext, item)
 	}
-	return a.shared
+	return st.shared
 }
 
-// begin begins our span below a context, or a trace if that is not valid.
-func (a *submitTrace) begin(below trace.SpanContext, item int) traceContext {
-	if a.tracer == nil {
-		return packContext(below)
+// startSpan begins our span below a context, or a trace if that is not valid.
+func (st *submitTrace) startSpan(parent trace.SpanContext, item int) traceContext {
+	if st.tracer == nil {
+		return packContext(parent)
 	}
-	_, span := a.tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), below), tracing.AcceptSpan,
+	_, span := st.tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), parent), tracing.AcceptSpan,
 		trace.WithSpanKind(trace.SpanKindServer))
 	if !span.SpanContext().IsSampled() {
-		return packContext(below)
+		return packContext(parent)
 	}
-	a.spans = append(a.spans, acceptSpan{span, item})
+	st.spans = append(st.spans, acceptSpan{span, item})
 	return packContext(span.SpanContext())
 }
 
 // end ends the spans with the submit's result.
-func (a *submitTrace) end(res fsm.Result, err error) {
-	for _, s := range a.spans {
+func (st *submitTrace) end(res fsm.Result, err error) {
+	for _, s := range st.spans {
 		switch {
 		case err != nil:
 			s.SetStatus(codes.Error, err.Error())
@@ -131,48 +131,48 @@ func (a *submitTrace) end(res fsm.Result, err error) {
 	}
 }
 
-// ownTrace is the trace context that a task itself has.
-func ownTrace(in *taskraftv1.TaskSpec) trace.SpanContext {
+// specSpanContext is the trace context that a task itself has.
+func specSpanContext(in *taskraftv1.TaskSpec) trace.SpanContext {
 	return tracing.Parse(in.GetTraceparent(), in.GetTracestate())
 }
 
-// follow sets the trace contexts of follow-ups: their own, or else that of the task
+// setFollowUpContexts sets the trace contexts of follow-ups: their own, or else that of the task
 // that they follow.
-func follow(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec, after traceContext) {
+func setFollowUpContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec, inherited traceContext) {
 	for i, spec := range out {
-		at := after
-		if own := ownTrace(in[i]); own.IsValid() {
+		at := inherited
+		if own := specSpanContext(in[i]); own.IsValid() {
 			at = packContext(own)
 		}
 		spec.Traceparent, spec.Tracestate = at.parent, at.state
 	}
 }
 
-// origin is the context that a task's spans are children of. What a schedule
+// parentContext is the context that a task's spans are children of. What a schedule
 // submitted begins a trace of its own, if this master makes spans.
-func (t *Tracing) origin(task *fsm.Task) trace.SpanContext {
+func (t *Tracing) parentContext(task *fsm.Task) trace.SpanContext {
 	switch x := task.Extras; {
 	case x == nil:
 	case x.Trace != nil:
 		return tracing.Unpack(x.Trace.Parent, x.Trace.State)
 	case x.Schedule != "" && t != nil:
-		return t.fire(task).SpanContext()
+		return t.startFireSpan(task).SpanContext()
 	}
 	return trace.SpanContext{}
 }
 
-// fire begins the first span of a task of a schedule, always with the same ids. One
+// startFireSpan begins the first span of a task of a schedule, always with the same ids. One
 // that is not ended is never exported.
-func (t *Tracing) fire(task *fsm.Task) trace.Span {
+func (t *Tracing) startFireSpan(task *fsm.Task) trace.Span {
 	id, span := tracing.ScheduledTaskIDs(task.ID, task.Extras.Schedule, task.SubmittedAt)
 	_, s := t.tracer.Start(tracing.WithIDs(context.Background(), id, span), tracing.FireSpan,
 		trace.WithTimestamp(time.Unix(0, task.SubmittedAt)), trace.WithAttributes(taskAttributes(task)...))
 	return s
 }
 
-// attempt is the context of a running task's attempt, for its worker.
-func (t *Tracing) attempt(task *fsm.Task) (parent, state string) {
-	at := t.origin(task)
+// attemptContext is the context of a running task's attempt, for its worker.
+func (t *Tracing) attemptContext(task *fsm.Task) (parent, state string) {
+	at := t.parentContext(task)
 	if t != nil && at.IsSampled() {
 		at = at.WithSpanID(tracing.AttemptSpanID(at.TraceID(), task.Fence))
 	}

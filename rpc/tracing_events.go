@@ -16,33 +16,33 @@ import (
 // cluster.Config.TraceEvents. The change has everything, so a leader can report the end of
 // a span that began under another leader.
 func (t *Tracing) TraceEvent(s leader.TraceEvent) {
-	from := t.origin(s.Task)
+	from := t.parentContext(s.Task)
 	if !from.IsSampled() {
 		return
 	}
 	switch s.Kind {
 	case fsm.TaskSubmitted:
 		if s.Task.Extras.Trace == nil {
-			t.fire(s.Task).End(at(s.Task.SubmittedAt))
+			t.startFireSpan(s.Task).End(withUnixNano(s.Task.SubmittedAt))
 		}
 	case fsm.TaskAssigned:
 		if s.Cause == fsm.CauseNone { // else a lost attempt was taken back
-			t.waitSpan(from, s.Task)
+			t.emitWaitSpan(from, s.Task)
 		}
 	case fsm.StepRecorded:
-		t.stepSpan(from, s.Task)
+		t.emitStepSpan(from, s.Task)
 	default:
-		if e := endedBy(s); e != nil {
-			t.attemptSpan(from, s, e)
+		if e := finishedAttempt(s); e != nil {
+			t.emitAttemptSpan(from, s, e)
 		}
 	}
 }
 
-func at(ns int64) trace.SpanEventOption { return trace.WithTimestamp(time.Unix(0, ns)) }
+func withUnixNano(ns int64) trace.SpanEventOption { return trace.WithTimestamp(time.Unix(0, ns)) }
 
-// waitSpan reports the time from the submit, or the end of the attempt before, to the
+// emitWaitSpan reports the time from the submit, or the end of the attempt before, to the
 // assignment.
-func (t *Tracing) waitSpan(from trace.SpanContext, task *fsm.Task) {
+func (t *Tracing) emitWaitSpan(from trace.SpanContext, task *fsm.Task) {
 	since := task.SubmittedAt
 	if n := len(task.Ended); n > 0 && task.Attempts > 1 {
 		since = task.Ended[n-1].At
@@ -50,16 +50,16 @@ func (t *Tracing) waitSpan(from trace.SpanContext, task *fsm.Task) {
 		since = task.EligibleAt
 	}
 	attrs := append(taskAttributes(task), tracing.AttemptKey.Int(int(task.Attempts)))
-	_, span := t.tracer.Start(childOf(from), tracing.WaitSpan, at(since), trace.WithAttributes(attrs...))
+	_, span := t.tracer.Start(contextWithParent(from), tracing.WaitSpan, withUnixNano(since), trace.WithAttributes(attrs...))
 	if task.EligibleAt > since {
-		span.AddEvent("eligible", at(task.EligibleAt))
+		span.AddEvent("eligible", withUnixNano(task.EligibleAt))
 	}
-	span.End(at(task.StartedAt))
+	span.End(withUnixNano(task.StartedAt))
 }
 
-// stepSpan marks when the newest step of a task was recorded. It belongs to the attempt that
+// emitStepSpan marks when the newest step of a task was recorded. It belongs to the attempt that
 // did it; what a task has waited for belongs to none.
-func (t *Tracing) stepSpan(from trace.SpanContext, task *fsm.Task) {
+func (t *Tracing) emitStepSpan(from trace.SpanContext, task *fsm.Task) {
 	done := task.Steps().Done
 	step := &done[len(done)-1]
 	parent := from
@@ -67,18 +67,18 @@ func (t *Tracing) stepSpan(from trace.SpanContext, task *fsm.Task) {
 		parent = from.WithSpanID(tracing.AttemptSpanID(from.TraceID(), step.Fence))
 	}
 	attrs := append(taskAttributes(task), tracing.StepKey.String(step.Name))
-	_, span := t.tracer.Start(childOf(parent), tracing.StepSpan, at(step.At), trace.WithAttributes(attrs...))
-	span.End(at(step.At))
+	_, span := t.tracer.Start(contextWithParent(parent), tracing.StepSpan, withUnixNano(step.At), trace.WithAttributes(attrs...))
+	span.End(withUnixNano(step.At))
 }
 
-func childOf(sc trace.SpanContext) context.Context {
+func contextWithParent(sc trace.SpanContext) context.Context {
 	return trace.ContextWithRemoteSpanContext(context.Background(), sc)
 }
 
-// endedBy returns the attempt whose fence became void by a change, nil if none did. A
+// finishedAttempt returns the attempt whose fence became void by a change, nil if none did. A
 // lost attempt that may still be redeemed has not ended: its end is reported with the
 // change that redeems or voids it.
-func endedBy(s leader.TraceEvent) *fsm.EndedAttempt {
+func finishedAttempt(s leader.TraceEvent) *fsm.EndedAttempt {
 	n := len(s.Task.Ended)
 	if s.Fence == 0 || n == 0 || s.Task.Ended[n-1].Fence != s.Fence {
 		return nil
@@ -98,28 +98,28 @@ func endedBy(s leader.TraceEvent) *fsm.EndedAttempt {
 	return nil
 }
 
-// attemptSpan reports an attempt, from its assignment to its end.
-func (t *Tracing) attemptSpan(from trace.SpanContext, s leader.TraceEvent, e *fsm.EndedAttempt) {
+// emitAttemptSpan reports an attempt, from its assignment to its end.
+func (t *Tracing) emitAttemptSpan(from trace.SpanContext, s leader.TraceEvent, e *fsm.EndedAttempt) {
 	attrs := append(taskAttributes(s.Task),
 		tracing.AttemptKey.Int(int(s.Task.Attempts)), tracing.Uint64Attribute(tracing.FenceKey, e.Fence), tracing.WorkerKey.String(e.Worker),
-		tracing.CauseKey.String(causes[e.Cause]))
+		tracing.CauseKey.String(causeNames[e.Cause]))
 	if s.Kind != fsm.AttemptVoid {
 		attrs = append(attrs, tracing.StateKey.String(s.Task.State.String()))
 	}
-	ctx := tracing.WithIDs(childOf(from), from.TraceID(), tracing.AttemptSpanID(from.TraceID(), e.Fence))
-	_, span := t.tracer.Start(ctx, tracing.AttemptSpanName, at(e.StartedAt), trace.WithAttributes(attrs...))
+	ctx := tracing.WithIDs(contextWithParent(from), from.TraceID(), tracing.AttemptSpanID(from.TraceID(), e.Fence))
+	_, span := t.tracer.Start(ctx, tracing.AttemptSpanName, withUnixNano(e.StartedAt), trace.WithAttributes(attrs...))
 	switch e.Cause {
 	case fsm.CauseCompleted, fsm.CauseSnoozed, fsm.CauseParked, fsm.CauseReleased, fsm.CauseCancelled:
 	default:
-		span.SetStatus(codes.Error, description(e))
+		span.SetStatus(codes.Error, failureDescription(e))
 	}
-	span.End(at(e.At))
+	span.End(withUnixNano(e.At))
 }
 
-// description is the error or cause of an attempt without success.
-func description(e *fsm.EndedAttempt) string {
+// failureDescription is the error or cause of an attempt without success.
+func failureDescription(e *fsm.EndedAttempt) string {
 	if e.Error != "" {
 		return e.Error
 	}
-	return causes[e.Cause]
+	return causeNames[e.Cause]
 }

@@ -70,8 +70,8 @@ func TestEachAttemptEndsOnce(t *testing.T) {
 					if ev.Task == nil {
 						continue
 					}
-					if e := endedBy(leader.TraceEvent{Kind: ev.Kind, Cause: ev.Cause, Fence: ev.Fence, Task: ev.Task}); e != nil {
-						ended = append(ended, fmt.Sprintf("%d %s", e.Fence, causes[e.Cause]))
+					if e := finishedAttempt(leader.TraceEvent{Kind: ev.Kind, Cause: ev.Cause, Fence: ev.Fence, Task: ev.Task}); e != nil {
+						ended = append(ended, fmt.Sprintf("%d %s", e.Fence, causeNames[e.Cause]))
 					}
 				}
 			}

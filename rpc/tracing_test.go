@@ -21,43 +21,43 @@ import (
 )
 
 const (
-	callers    = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
-	others     = "00-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa-bbbbbbbbbbbbbbbb-01"
-	notSampled = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00"
+	callerTraceparent    = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	otherTraceparent     = "00-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa-bbbbbbbbbbbbbbbb-01"
+	unsampledTraceparent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00"
 )
 
-// observed is a master with tracing, and the spans that it exports.
-type observed struct {
-	*master
+// tracedMaster is a master with tracing, and the spans that it exports.
+type tracedMaster struct {
+	*testMaster
 	t        *testing.T
-	exported *exporter
+	exported *notifyingExporter
 }
 
-// exporter keeps spans and signals new ones.
-type exporter struct {
+// notifyingExporter keeps spans and signals new ones.
+type notifyingExporter struct {
 	*tracetest.InMemoryExporter
-	news chan struct{}
+	wakeup chan struct{}
 }
 
-func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+func (e *notifyingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
 	err := e.InMemoryExporter.ExportSpans(ctx, spans)
 	select {
-	case e.news <- struct{}{}:
+	case e.wakeup <- struct{}{}:
 	default:
 	}
 	return err
 }
 
-func startObserved(t *testing.T) *observed {
+func startTracedMaster(t *testing.T) *tracedMaster {
 	t.Helper()
-	e := &exporter{tracetest.NewInMemoryExporter(), make(chan struct{}, 1)}
+	e := &notifyingExporter{tracetest.NewInMemoryExporter(), make(chan struct{}, 1)}
 	p := sdktrace.NewTracerProvider(sdktrace.WithSyncer(e), sdktrace.WithIDGenerator(tracing.IDGenerator{}))
-	return &observed{startMasterWith(t, rpc.NewTracing(p)), t, e}
+	return &tracedMaster{startMasterWith(t, rpc.NewTracing(p)), t, e}
 }
 
-// trace waits until a trace has so many spans, and returns each as
+// awaitTrace waits until a trace has so many spans, and returns each as
 // "span(task): parent", in order, with the ends of attempts.
-func (o *observed) trace(id string, n int) []string {
+func (o *tracedMaster) awaitTrace(id string, n int) []string {
 	o.t.Helper()
 	var spans []tracetest.SpanStub
 	over := time.After(10 * time.Second)
@@ -67,7 +67,7 @@ func (o *observed) trace(id string, n int) []string {
 			break
 		}
 		select {
-		case <-o.exported.news:
+		case <-o.exported.wakeup:
 		case <-over:
 			o.t.Fatalf("%d spans of trace %s after 10 s, want %d: %v", len(spans), id, n, spans)
 		}
@@ -104,9 +104,9 @@ func (o *observed) trace(id string, n int) []string {
 	return out
 }
 
-func (o *observed) done(as *taskraftv1.Assignment) {
+func (o *tracedMaster) mustComplete(as *taskraftv1.Assignment) {
 	o.t.Helper()
-	if out := complete(o.t, o.master, "w", as.GetTask(), as.GetFence(), ""); out != taskraftv1.Outcome_ACCEPTED {
+	if out := complete(o.t, o.testMaster, "w", as.GetTask(), as.GetFence(), ""); out != taskraftv1.Outcome_ACCEPTED {
 		o.t.Fatalf("task %d: %v", as.GetTask(), out)
 	}
 }
@@ -114,17 +114,17 @@ func (o *observed) done(as *taskraftv1.Assignment) {
 // The whole life of tasks that a caller traces: one trace, an attempt's span for
 // every attempt, the worker's context below it.
 func TestSpansOfATask(t *testing.T) {
-	o := startObserved(t)
-	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callers, "tracestate", "a=1", "tracestate", "b=2")
+	o := startTracedMaster(t)
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent, "tracestate", "a=1", "tracestate", "b=2")
 	resp, err := o.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{
 		Queue: "q", Backoff: &taskraftv1.Backoff{Base: durationpb.New(time.Millisecond)},
-		OnSuccess: []*spec{{Queue: "after"}, {Queue: "after", Traceparent: others}},
+		OnSuccess: []*spec{{Queue: "after"}, {Queue: "after", Traceparent: otherTraceparent}},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := pull(t, o.master, "w", 1, "q")
-	if got, want := tracing.Parse(first.GetTraceparent(), first.GetTracestate()), tracing.Parse(callers, "a=1,b=2"); got.TraceID() != want.TraceID() || !got.IsSampled() || first.GetTracestate() != "a=1,b=2" {
+	first := pullTask(t, o.testMaster, "w", 1, "q")
+	if got, want := tracing.Parse(first.GetTraceparent(), first.GetTracestate()), tracing.Parse(callerTraceparent, "a=1,b=2"); got.TraceID() != want.TraceID() || !got.IsSampled() || first.GetTracestate() != "a=1,b=2" {
 		t.Errorf("the worker is told %q %q", first.GetTraceparent(), first.GetTracestate())
 	}
 	if _, err := o.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: "w", BootId: "w-boot", Failure: &taskraftv1.Failure{
@@ -132,8 +132,8 @@ func TestSpansOfATask(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	second := pull(t, o.master, "w", 2, "q")
-	o.done(second)
+	second := pullTask(t, o.testMaster, "w", 2, "q")
+	o.mustComplete(second)
 
 	want := []string{
 		"accept: 00f067aa0ba902b7",
@@ -142,7 +142,7 @@ func TestSpansOfATask(t *testing.T) {
 		"wait: accept 1",
 		"wait: accept 2",
 	}
-	if diff := cmp.Diff(want, o.trace("4bf92f3577b34da6a3ce929d0e0e4736", len(want))); diff != "" {
+	if diff := cmp.Diff(want, o.awaitTrace("4bf92f3577b34da6a3ce929d0e0e4736", len(want))); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}
 	for _, as := range []*taskraftv1.Assignment{first, second} {
@@ -157,21 +157,21 @@ func TestSpansOfATask(t *testing.T) {
 	if err != nil || tracing.Parse(got.GetTask().GetSpec().GetTraceparent(), "").TraceID().String() != "4bf92f3577b34da6a3ce929d0e0e4736" {
 		t.Errorf("the task says %q, %v", got.GetTask().GetSpec().GetTraceparent(), err)
 	}
-	a := pull(t, o.master, "v", 1, "after")
-	if b := pull(t, o.master, "v", 2, "after", a.GetFence()); !strings.Contains(a.GetTraceparent(), "4bf92f") || !strings.Contains(b.GetTraceparent(), "aaaaaa") {
+	a := pullTask(t, o.testMaster, "v", 1, "after")
+	if b := pullTask(t, o.testMaster, "v", 2, "after", a.GetFence()); !strings.Contains(a.GetTraceparent(), "4bf92f") || !strings.Contains(b.GetTraceparent(), "aaaaaa") {
 		t.Errorf("follow-ups go on with %q and %q", a.GetTraceparent(), b.GetTraceparent())
 	}
 }
 
 // What a handler records belongs to its attempt, and a task that waits has not failed.
 func TestSpansOfSteps(t *testing.T) {
-	o := startObserved(t)
-	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callers)
+	o := startTracedMaster(t)
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent)
 	task, err := o.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	as := pull(t, o.master, "w", 1, "q")
+	as := pullTask(t, o.testMaster, "w", 1, "q")
 	if _, err := o.RecordSteps(t.Context(), &taskraftv1.RecordStepsRequest{WorkerId: "w", BootId: "w-boot", Steps: []*taskraftv1.StepDone{
 		{Task: as.GetTask(), Fence: as.GetFence(), Name: "pay"},
 	}}); err != nil {
@@ -192,15 +192,15 @@ func TestSpansOfSteps(t *testing.T) {
 		"step: attempt pay",
 		"wait: accept 1",
 	}
-	if diff := cmp.Diff(want, o.trace("4bf92f3577b34da6a3ce929d0e0e4736", len(want))); diff != "" {
+	if diff := cmp.Diff(want, o.awaitTrace("4bf92f3577b34da6a3ce929d0e0e4736", len(want))); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}
 }
 
 // A context that cannot be read is none; a caller that does not sample has its
 // context passed on and no spans made.
-func TestOtherCallers(t *testing.T) {
-	o := startObserved(t)
+func TestInvalidAndUnsampledTraceContexts(t *testing.T) {
+	o := startTracedMaster(t)
 	send := func(parent ...string) *taskraftv1.Assignment {
 		t.Helper()
 		ctx := t.Context()
@@ -210,24 +210,24 @@ func TestOtherCallers(t *testing.T) {
 		if _, err := o.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q"}}); err != nil {
 			t.Fatal(err)
 		}
-		as := pull(t, o.master, "w", uint64(time.Now().UnixNano()), "q")
-		o.done(as)
+		as := pullTask(t, o.testMaster, "w", uint64(time.Now().UnixNano()), "q")
+		o.mustComplete(as)
 		return as
 	}
-	for _, bad := range [][]string{nil, {"nonsense"}, {callers, others}} {
+	for _, bad := range [][]string{nil, {"nonsense"}, {callerTraceparent, otherTraceparent}} {
 		as := send(bad...)
 		id := tracing.Parse(as.GetTraceparent(), "").TraceID().String()
 		want := []string{"accept: root", "attempt: accept 1 completed SUCCEEDED", "wait: accept 1"}
-		if diff := cmp.Diff(want, o.trace(id, len(want))); diff != "" {
+		if diff := cmp.Diff(want, o.awaitTrace(id, len(want))); diff != "" {
 			t.Errorf("traceparent %q (-want +got):\n%s", bad, diff)
 		}
 	}
 	before := len(o.exported.GetSpans())
-	if as := send(notSampled); as.GetTraceparent() != notSampled {
-		t.Errorf("the worker is told %q, want %q", as.GetTraceparent(), notSampled)
+	if as := send(unsampledTraceparent); as.GetTraceparent() != unsampledTraceparent {
+		t.Errorf("the worker is told %q, want %q", as.GetTraceparent(), unsampledTraceparent)
 	}
 	send() // a later submit is exported later
-	if n := len(o.trace(tracing.Parse(notSampled, "").TraceID().String(), 0)); n != 0 {
+	if n := len(o.awaitTrace(tracing.Parse(unsampledTraceparent, "").TraceID().String(), 0)); n != 0 {
 		t.Errorf("%d spans of a trace that is not sampled", n)
 	}
 	if len(o.exported.GetSpans()) == before {
@@ -237,15 +237,15 @@ func TestOtherCallers(t *testing.T) {
 
 // Many tasks of one call: those with a context of their own have a span each, the
 // others share one. What request ids stand for does not depend on any of it.
-func TestSpansOfACall(t *testing.T) {
-	o := startObserved(t)
-	req := &taskraftv1.SubmitTasksRequest{Tasks: []*spec{{Queue: "q"}, {Queue: "q", Traceparent: others, RequestId: "r"}, {Queue: "q"}}}
-	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callers)
+func TestSpansOfMultiTaskSubmit(t *testing.T) {
+	o := startTracedMaster(t)
+	req := &taskraftv1.SubmitTasksRequest{Tasks: []*spec{{Queue: "q"}, {Queue: "q", Traceparent: otherTraceparent, RequestId: "r"}, {Queue: "q"}}}
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent)
 	if _, err := o.SubmitTasks(ctx, req); err != nil {
 		t.Fatal(err)
 	}
-	o.trace("4bf92f3577b34da6a3ce929d0e0e4736", 1)
-	o.trace("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", 1)
+	o.awaitTrace("4bf92f3577b34da6a3ce929d0e0e4736", 1)
+	o.awaitTrace("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", 1)
 	again, err := o.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q", RequestId: "r"}})
 	if err != nil || !again.GetExisting() {
 		t.Errorf("the same request id from another trace: %v, %v", again, err)
@@ -271,22 +271,22 @@ func TestSpansOfACall(t *testing.T) {
 		}
 		return resp
 	}
-	if batch(callers); !batch(others).GetExisting() {
+	if batch(callerTraceparent); !batch(otherTraceparent).GetExisting() {
 		t.Error("the same batch from another trace is another one")
 	}
 	for i := range 2 {
-		o.done(pull(t, o.master, "w", uint64(i+1), "b"))
+		o.mustComplete(pullTask(t, o.testMaster, "w", uint64(i+1), "b"))
 	}
-	if as := pull(t, o.master, "f", 1, "f"); !strings.Contains(as.GetTraceparent(), "4bf92f") {
+	if as := pullTask(t, o.testMaster, "f", 1, "f"); !strings.Contains(as.GetTraceparent(), "4bf92f") {
 		t.Errorf("the batch's follow-up goes on with %q", as.GetTraceparent())
 	}
 }
 
 // A task of a schedule begins a trace of its own.
 func TestSpansOfASchedule(t *testing.T) {
-	o := startObserved(t)
+	o := startTracedMaster(t)
 	c := taskraftv1.NewScheduleServiceClient(o.conn)
-	if _, err := c.CreateSchedule(t.Context(), createRequest("s", "@yearly")); err != nil {
+	if _, err := c.CreateSchedule(t.Context(), newScheduleRequest("s", "@yearly")); err != nil {
 		t.Fatal(err)
 	}
 	seen := map[string]bool{}
@@ -294,11 +294,11 @@ func TestSpansOfASchedule(t *testing.T) {
 		if _, err := c.TriggerSchedule(t.Context(), &taskraftv1.TriggerScheduleRequest{Name: "s"}); err != nil {
 			t.Fatal(err)
 		}
-		as := pull(t, o.master, "w", uint64(i+1), "q")
-		o.done(as)
+		as := pullTask(t, o.testMaster, "w", uint64(i+1), "q")
+		o.mustComplete(as)
 		id := tracing.Parse(as.GetTraceparent(), "").TraceID().String()
 		want := []string{"attempt: fire 1 completed SUCCEEDED", "fire: root", "wait: fire 1"}
-		if diff := cmp.Diff(want, o.trace(id, len(want))); diff != "" || seen[id] {
+		if diff := cmp.Diff(want, o.awaitTrace(id, len(want))); diff != "" || seen[id] {
 			t.Errorf("trace %s (-want +got):\n%s", id, diff)
 		}
 		seen[id] = true
@@ -306,18 +306,18 @@ func TestSpansOfASchedule(t *testing.T) {
 }
 
 // Without tracing a master passes on the trace context of callers.
-func TestTracesWithoutTracing(t *testing.T) {
+func TestTraceContextIsForwardedWithoutTracing(t *testing.T) {
 	m := startMaster(t)
-	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callers)
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent)
 	if _, err := m.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: &spec{Queue: "q"}}); err != nil {
 		t.Fatal(err)
 	}
-	first := pull(t, m, "w", 1, "q")
-	if first.GetTraceparent() != callers {
-		t.Errorf("the worker is told %q, want %q", first.GetTraceparent(), callers)
+	first := pullTask(t, m, "w", 1, "q")
+	if first.GetTraceparent() != callerTraceparent {
+		t.Errorf("the worker is told %q, want %q", first.GetTraceparent(), callerTraceparent)
 	}
 	submit(t, m, &spec{Queue: "q"})
-	if as := pull(t, m, "w", 2, "q", first.GetFence()); as.GetTraceparent() != "" {
+	if as := pullTask(t, m, "w", 2, "q", first.GetFence()); as.GetTraceparent() != "" {
 		t.Errorf("the worker of an untraced task is told %q", as.GetTraceparent())
 	}
 }

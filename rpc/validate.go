@@ -20,43 +20,43 @@ import (
 )
 
 const (
-	year        = 365 * 24 * time.Hour
-	maxID       = 128 // bytes of a worker or boot id, or of a name
-	maxLabels   = 16
-	maxLabelKey = 64
-	maxLabel    = 256
-	maxAddress  = 255
+	year               = 365 * 24 * time.Hour
+	maxIDBytes         = 128 // bytes of a worker or boot id, or of a name
+	maxLabels          = 16
+	maxLabelKeyBytes   = 64
+	maxLabelValueBytes = 256
+	maxAddressBytes    = 255
 )
 
 const (
-	maxListed     = 10  // violations that a refusal lists; of the others it has the number
-	maxViolation  = 768 // bytes of a description
-	maxErrorBytes = 8 << 10
+	maxListedViolations = 10  // violations that a refusal lists; of the others it has the number
+	maxViolationBytes   = 768 // bytes of a description
+	maxErrorBytes       = 8 << 10
 )
 
 // violations collects what is wrong with one request.
 type violations struct {
-	first []*errdetails.BadRequest_FieldViolation // at most maxListed
-	more  int
+	listed     []*errdetails.BadRequest_FieldViolation // at most maxListedViolations
+	numOmitted int
 
-	warnings []string // about what is valid, and probably not meant; at most maxListed, all different
+	warnings []string // about what is valid, and probably not meant; at most maxListedViolations, all different
 
-	atLevel [feature.Newest + 1]*bool // whether the cluster has reached a feature level; nil: not asked yet
+	levelCache [feature.Newest + 1]*bool // whether the cluster has reached a feature level; nil: not asked yet
 }
 
 func (v *violations) add(field, format string, args ...any) {
-	if len(v.first) == maxListed {
-		v.more++
+	if len(v.listed) == maxListedViolations {
+		v.numOmitted++
 		return
 	}
-	v.first = append(v.first, &errdetails.BadRequest_FieldViolation{
-		Field: field, Description: fsm.Clip(fmt.Sprintf(format, args...), maxViolation),
+	v.listed = append(v.listed, &errdetails.BadRequest_FieldViolation{
+		Field: field, Description: fsm.Clip(fmt.Sprintf(format, args...), maxViolationBytes),
 	})
 }
 
 // warn adds a warning for the response of a request that succeeds.
 func (v *violations) warn(text string) {
-	if len(v.warnings) < maxListed && !slices.Contains(v.warnings, text) {
+	if len(v.warnings) < maxListedViolations && !slices.Contains(v.warnings, text) {
 		v.warnings = append(v.warnings, text)
 	}
 }
@@ -64,13 +64,13 @@ func (v *violations) warn(text string) {
 // err returns nil or one INVALID_ARGUMENT. It lists as many violations as fit into the
 // headers that clients and proxies accept.
 func (v *violations) err() error {
-	for n := len(v.first); n > 0; n-- {
-		meta := map[string]string{"field": v.first[0].GetField()}
-		if rest := len(v.first) - n + v.more; rest > 0 {
+	for n := len(v.listed); n > 0; n-- {
+		meta := map[string]string{"field": v.listed[0].GetField()}
+		if rest := len(v.listed) - n + v.numOmitted; rest > 0 {
 			meta["more"] = strconv.Itoa(rest)
 		}
-		err := statusError(codes.InvalidArgument, reason.InvalidField, v.message(n), meta, &errdetails.BadRequest{FieldViolations: v.first[:n]})
-		if n == 1 || headerBytes(err) <= maxErrorBytes {
+		err := statusError(codes.InvalidArgument, reason.InvalidField, v.message(n), meta, &errdetails.BadRequest{FieldViolations: v.listed[:n]})
+		if n == 1 || statusHeaderBytes(err) <= maxErrorBytes {
 			return err
 		}
 	}
@@ -80,80 +80,80 @@ func (v *violations) err() error {
 // message names the first n violations and the number of the rest.
 func (v *violations) message(n int) string {
 	msgs := make([]string, n, n+1)
-	for i, f := range v.first[:n] {
+	for i, f := range v.listed[:n] {
 		msgs[i] = f.GetField() + ": " + f.GetDescription()
 	}
-	if rest := len(v.first) - n + v.more; rest > 0 {
+	if rest := len(v.listed) - n + v.numOmitted; rest > 0 {
 		msgs = append(msgs, fmt.Sprintf("and %d more", rest))
 	}
 	return strings.Join(msgs, "; ")
 }
 
-func (v *violations) queue(field, name string) {
-	if !queueName.matches(name) {
-		v.add(field, "got %s, want %s", quoted(name), queueName.pattern)
+func (v *violations) checkQueueName(field, name string) {
+	if !queueNameRule.matches(name) {
+		v.add(field, "got %s, want %s", quoted(name), queueNameRule.pattern)
 	}
 }
 
-func (v *violations) schedule(field, name string) {
-	if !scheduleName.matches(name) {
-		v.add(field, "got %s, want %s", quoted(name), scheduleName.pattern)
+func (v *violations) checkScheduleName(field, name string) {
+	if !scheduleNameRule.matches(name) {
+		v.add(field, "got %s, want %s", quoted(name), scheduleNameRule.pattern)
 	}
 }
 
-func (v *violations) member(field, name string) {
-	if !memberName.matches(name) {
-		v.add(field, "got %s, want %s", quoted(name), memberName.pattern)
+func (v *violations) checkMemberName(field, name string) {
+	if !memberNameRule.matches(name) {
+		v.add(field, "got %s, want %s", quoted(name), memberNameRule.pattern)
 	}
 }
 
-func (v *violations) hostPort(field, addr string) {
+func (v *violations) checkHostPort(field, addr string) {
 	host, port, err := net.SplitHostPort(addr)
-	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || host == "" || len(addr) > maxAddress {
+	if n, portErr := strconv.ParseUint(port, 10, 16); err != nil || portErr != nil || n == 0 || host == "" || len(addr) > maxAddressBytes {
 		v.add(field, "got %s, want host:port", quoted(addr))
 	}
 }
 
-func (v *violations) worker(id, boot string) {
-	v.workerID("worker_id", id)
-	v.workerID("boot_id", boot)
+func (v *violations) checkWorkerAndBoot(id, boot string) {
+	v.checkWorkerID("worker_id", id)
+	v.checkWorkerID("boot_id", boot)
 }
 
-func (v *violations) workerID(field, id string) {
-	if !workerID.matches(id) {
-		v.add(field, "got %s, want %s", quoted(id), workerID.pattern)
+func (v *violations) checkWorkerID(field, id string) {
+	if !workerIDRule.matches(id) {
+		v.add(field, "got %s, want %s", quoted(id), workerIDRule.pattern)
 	}
 }
 
-// delay checks the time until a start, and returns it in nanoseconds. A negative delay means now, as a start time in the
+// parseDelay checks the time until a start, and returns it in nanoseconds. A negative delay means now, as a start time in the
 // past does.
-func (v *violations) delay(field string, d *durationpb.Duration) int64 {
+func (v *violations) parseDelay(field string, d *durationpb.Duration) int64 {
 	if d.IsValid() && d.AsDuration() < 0 {
 		return 0
 	}
 	delay := v.duration(field, d, tasklimit.MinDelay, tasklimit.MaxDelay)
-	if delay > int64(longestUsualDelay) {
+	if delay > int64(maxUsualDelay) {
 		v.warn("a task has a delay of more than a year: check that it is not in milliseconds or a Unix time, or use run_at")
 	}
 	return delay
 }
 
 // duration checks an optional duration and returns it in nanoseconds, 0 when unset.
-func (v *violations) duration(field string, d *durationpb.Duration, least, most time.Duration) int64 {
+func (v *violations) duration(field string, d *durationpb.Duration, lo, hi time.Duration) int64 {
 	if d == nil {
 		return 0
 	}
 	if err := d.CheckValid(); err != nil {
-		v.add(field, "not a valid duration: want %v to %v", least, most)
+		v.add(field, "not a valid duration: want %v to %v", lo, hi)
 		return 0
 	}
 	got := d.AsDuration()
 	switch {
 	case got == math.MaxInt64: // AsDuration saturates
-		v.add(field, "got %ds, want %v to %v", d.GetSeconds(), least, most)
+		v.add(field, "got %ds, want %v to %v", d.GetSeconds(), lo, hi)
 		return 0
-	case got < least || got > most:
-		v.add(field, "got %v, want %v to %v", got, least, most)
+	case got < lo || got > hi:
+		v.add(field, "got %v, want %v to %v", got, lo, hi)
 		return 0
 	}
 	return int64(got)
@@ -161,9 +161,9 @@ func (v *violations) duration(field string, d *durationpb.Duration, least, most 
 
 // quoted shows a caller's string safely and shortly.
 func quoted(s string) string {
-	const most = 80
-	if len(s) > most {
-		s = fsm.Clip(s, most) + "…"
+	const maxBytes = 80
+	if len(s) > maxBytes {
+		s = fsm.Clip(s, maxBytes) + "…"
 	}
 	return fmt.Sprintf("%+q", s)
 }

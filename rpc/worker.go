@@ -18,36 +18,36 @@ import (
 )
 
 const (
-	minTTL    = time.Second
-	maxTTL    = 10 * time.Minute
-	maxQueues = 64     // per session
-	maxAborts = 50_000 // in one answer; a worker that lists more void fences is told of the rest later
+	minSessionTTL    = time.Second
+	maxSessionTTL    = 10 * time.Minute
+	maxSessionQueues = 64     // per session
+	maxAborts        = 50_000 // in one answer; a worker that lists more void fences is told of the rest later
 )
 
 // RequestTask is the unary pull.
 func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskRequest) (*taskraftv1.RequestTaskResponse, error) {
 	var v violations
-	v.worker(req.GetWorkerId(), req.GetBootId())
-	v.labels("labels", req.GetLabels())
+	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
+	v.parseLabels("labels", req.GetLabels())
 	if req.GetMax() == 0 {
 		v.add("max", "got 0, want 1 or more")
 	}
 	if req.GetPollSeq() == 0 {
 		v.add("poll_seq", "got 0, want 1 or more: the same number returns the same tasks")
 	}
-	most := req.GetMax()
+	limit := req.GetMax()
 	if slots := req.GetSlots(); slots != 0 {
-		most = min(most, slots)
+		limit = min(limit, slots)
 	}
 	poll := leader.Poll{
 		Hello: leader.Hello{
-			Kinds: v.names("kinds", req.GetKinds(), tasklimit.MaxKind), Programs: v.names("programs", req.GetPrograms(), maxProgram), Steps: req.GetSteps(), Blobs: knowsBlobs(ctx),
-			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.queueWeights(req.GetQueues()),
-			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remote(ctx),
-			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minTTL, maxTTL)), Has: v.amounts("has", req.GetHas()),
+			Kinds: v.checkNames("kinds", req.GetKinds(), tasklimit.MaxKind), Programs: v.checkNames("programs", req.GetPrograms(), maxProgramBytes), Steps: req.GetSteps(), Blobs: clientSupportsBlobs(ctx),
+			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.parseQueueWeights(req.GetQueues()),
+			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
+			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
 		},
 		Seq:  req.GetPollSeq(),
-		Max:  int(min(most, fsm.MaxSlots)),
+		Max:  int(min(limit, fsm.MaxSlots)),
 		Wait: min(time.Duration(v.duration("wait", req.GetWait(), 0, 100*year)), maxWait), Batch: req.GetBatch(),
 		MaxBytes: maxPageBytes, MaxPayload: s.cfg.MaxPayload,
 	}
@@ -56,20 +56,20 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 	}
 	res, pos, err := s.node.Poll(ctx, poll)
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.RequestTaskResponse{
-		Assignments: fitting(s.assignments(make([]taskraftv1.Assignment, len(res.Tasks)), res.Tasks, s.node.Now())), NoMoreTasks: res.NoMoreTasks,
+		Assignments: truncateToPage(s.toAssignments(make([]taskraftv1.Assignment, len(res.Tasks)), res.Tasks, s.node.Now())), NoMoreTasks: res.NoMoreTasks,
 		Ttl: durationpb.New(res.TTL), Position: s.position(pos),
 	}, nil
 }
 
-// fitting returns those of the assignments that one answer can carry. Mostly that is all:
+// truncateToPage returns those of the assignments that one answer can carry. Mostly that is all:
 // the poll asked for no more. But tasks may be larger than this master accepts, if another
 // one did, and large ones may have come at the last moment. The worker does not list the
 // rest with its next request, and so is given it then.
-func fitting(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
-	var page pageSize
+func truncateToPage(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
+	var page pageBudget
 	for i, a := range all {
 		if !page.add(a) {
 			return all[:i]
@@ -81,11 +81,11 @@ func fitting(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
 // CompleteTask ends an attempt with success.
 func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskRequest) (*taskraftv1.CompleteTaskResponse, error) {
 	item := new(fsmpb.Completion)
-	if err := s.completion(s.node.FeatureLevel, item, req.GetCompletion()); err != nil {
+	if err := s.parseCompletion(s.node.FeatureLevel, item, req.GetCompletion()); err != nil {
 		return nil, err
 	}
-	s.finishSpecs(item.FollowUp...)
-	o, pos, err := s.settle(ctx, req.GetWorkerId(), req.GetBootId(), &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
+	s.finalizeSpecs(item.FollowUp...)
+	o, pos, err := s.proposeReport(ctx, req.GetWorkerId(), req.GetBootId(), &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Completion{item},
 	}}})
 	if err != nil {
@@ -96,132 +96,132 @@ func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskR
 
 // FailTask ends an attempt without success.
 func (s *Server) FailTask(ctx context.Context, req *taskraftv1.FailTaskRequest) (*taskraftv1.FailTaskResponse, error) {
-	end, err := s.failedAttempt(ctx, req.GetFailure())
+	end, err := s.parseFailureReport(ctx, req.GetFailure())
 	if err != nil {
 		return nil, err
 	}
 	cmd := &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{
-		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Failure{end.failed},
+		Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Failure{end.failure},
 	}}}
-	if end.back != nil {
+	if end.release != nil {
 		cmd.Kind = &fsmpb.Command_Release{Release: &fsmpb.Release{
-			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Handback{end.back},
+			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Items: []*fsmpb.Handback{end.release},
 		}}
 	}
-	o, pos, err := s.settle(ctx, req.GetWorkerId(), req.GetBootId(), cmd)
+	o, pos, err := s.proposeReport(ctx, req.GetWorkerId(), req.GetBootId(), cmd)
 	if err != nil {
 		return nil, err
 	}
 	return &taskraftv1.FailTaskResponse{Outcome: o, Position: pos}, nil
 }
 
-// settle proposes a worker's unary verb and returns its outcome.
-func (s *Server) settle(ctx context.Context, worker, boot string, cmd *fsmpb.Command) (taskraftv1.Outcome, *taskraftv1.Position, error) {
+// proposeReport proposes a worker's unary verb and returns its outcome.
+func (s *Server) proposeReport(ctx context.Context, worker, boot string, cmd *fsmpb.Command) (taskraftv1.Outcome, *taskraftv1.Position, error) {
 	var v violations
-	v.worker(worker, boot)
+	v.checkWorkerAndBoot(worker, boot)
 	if err := v.err(); err != nil {
 		return 0, nil, err
 	}
 	cmd.Principal = workerPrincipal(ctx, worker)
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
-		return 0, nil, s.statusOf(err)
+		return 0, nil, s.toStatus(err)
 	}
 	if len(res.Outcomes) != 1 {
-		return 0, nil, refusal(res.Outcome, nil)
+		return 0, nil, outcomeError(res.Outcome, nil)
 	}
-	return outcome(res.Outcomes[0]), s.position(pos), nil
+	return toAPIOutcome(res.Outcomes[0]), s.position(pos), nil
 }
 
 // Heartbeat keeps a pulling worker's session.
 func (s *Server) Heartbeat(ctx context.Context, req *taskraftv1.HeartbeatRequest) (*taskraftv1.HeartbeatResponse, error) {
 	var v violations
-	v.worker(req.GetWorkerId(), req.GetBootId())
+	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	progress := liveProgress(req.GetProgress())
-	output, _ := liveOutput(req.GetOutput()) // readers see a gap where a chunk was invalid
-	void, ttl, err := s.node.Heartbeat(ctx, req.GetWorkerId(), req.GetBootId(), req.GetHeld())
+	progress := parseProgress(req.GetProgress())
+	output, _ := parseOutput(req.GetOutput()) // readers see a gap where a chunk was invalid
+	aborted, ttl, err := s.node.Heartbeat(ctx, req.GetWorkerId(), req.GetBootId(), req.GetHeld())
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	if len(progress)+len(output) > 0 {
 		if err := s.node.AddLive(ctx, req.GetWorkerId(), progress, output); err != nil {
-			return nil, s.statusOf(err)
+			return nil, s.toStatus(err)
 		}
 	}
 	if running := req.GetRunning(); running != nil {
-		if err := s.node.SetRunningSteps(ctx, req.GetWorkerId(), stepReports(running)); err != nil {
-			return nil, s.statusOf(err)
+		if err := s.node.SetRunningSteps(ctx, req.GetWorkerId(), parseRunningSteps(running)); err != nil {
+			return nil, s.toStatus(err)
 		}
 	}
-	return &taskraftv1.HeartbeatResponse{Aborts: aborts(void[:min(len(void), maxAborts)]), Ttl: durationpb.New(ttl), Position: s.position(s.node.Position())}, nil
+	return &taskraftv1.HeartbeatResponse{Aborts: toAPIAborts(aborted[:min(len(aborted), maxAborts)]), Ttl: durationpb.New(ttl), Position: s.position(s.node.Position())}, nil
 }
 
-func (v *violations) queueWeights(in []*taskraftv1.QueueWeight) []fsm.QueueWeight {
-	if n := len(in); n == 0 || n > maxQueues {
-		v.add("queues", "got %d, want 1 to %d", n, maxQueues)
+func (v *violations) parseQueueWeights(in []*taskraftv1.QueueWeight) []fsm.QueueWeight {
+	if n := len(in); n == 0 || n > maxSessionQueues {
+		v.add("queues", "got %d, want 1 to %d", n, maxSessionQueues)
 		return nil
 	}
 	out := make([]fsm.QueueWeight, len(in))
 	for i, q := range in {
-		v.queue("queues", q.GetQueue())
+		v.checkQueueName("queues", q.GetQueue())
 		out[i] = fsm.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1)}
 	}
 	return out
 }
 
-// noResult is the digest of most completions.
-var noResult = digest(nil, nil)
+// emptyResultDigest is the digest of most completions.
+var emptyResultDigest = digestParts(nil, nil)
 
-// completion checks a completion and turns it into the log's, which is empty, with its
+// parseCompletion checks a completion and turns it into the log's, which is empty, with its
 // digest.
-func (s *Server) completion(level func() uint32, out *fsmpb.Completion, c *taskraftv1.Completion) error {
+func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *taskraftv1.Completion) error {
 	if c == nil {
-		return violated("completion", "missing")
+		return invalidFieldError("completion", "missing")
 	}
-	if err := s.resultSize(c.GetTask(), c.GetResult()); err != nil {
+	if err := s.checkResultSize(c.GetTask(), c.GetResult()); err != nil {
 		return err
 	}
 	if len(c.GetContentType()) > tasklimit.MaxContentType {
-		return violated("completion.content_type", "too long")
+		return invalidFieldError("completion.content_type", "too long")
 	}
 	out.Task, out.Fence, out.Result, out.ContentType = c.GetTask(), c.GetFence(), c.GetResult(), c.GetContentType()
-	out.Digest = noResult
+	out.Digest = emptyResultDigest
 	if len(c.GetResult())+len(c.GetContentType()) > 0 {
-		out.Digest = digest(c.GetResult(), []byte(c.GetContentType()))
+		out.Digest = digestParts(c.GetResult(), []byte(c.GetContentType()))
 	}
 	if len(c.GetResultBlob())+len(c.GetAttachments()) > 0 {
 		var v violations
-		s.value(&v, "completion.result", c.GetResult(), c.GetResultBlob(), s.cfg.MaxResult)
-		if s.references(&v, "completion.attachments", c.GetAttachments()...); v.err() != nil {
+		s.checkValue(&v, "completion.result", c.GetResult(), c.GetResultBlob(), s.cfg.MaxResult)
+		if s.checkBlobRefs(&v, "completion.attachments", c.GetAttachments()...); v.err() != nil {
 			return followUpError{v.err()}
 		}
 		out.ResultBlob, out.Attachments = c.GetResultBlob(), c.GetAttachments()
-		out.Digest ^= digest([]byte(out.ResultBlob), []byte(strings.Join(out.Attachments, " ")))
+		out.Digest ^= digestParts([]byte(out.ResultBlob), []byte(strings.Join(out.Attachments, " ")))
 	}
 	if len(c.GetSignals()) > 0 && level() >= feature.PendingSignals {
 		var v violations
-		if out.Signals = v.receivedSignals(c.GetSignals()); v.err() != nil {
+		if out.Signals = v.parseReceivedSignals(c.GetSignals()); v.err() != nil {
 			return followUpError{v.err()}
 		}
 	}
 	if len(c.GetFollowUp()) > 0 {
 		var v violations
-		out.FollowUp = s.followUps(&v, "completion.follow_up", c.GetFollowUp())
+		out.FollowUp = s.parseFollowUps(&v, "completion.follow_up", c.GetFollowUp())
 		if err := v.err(); err != nil {
 			return followUpError{err}
 		}
 		out.Digest = followUpDigest(out.Digest, out.FollowUp)
-		follow(c.GetFollowUp(), out.FollowUp, traceContext{})
+		setFollowUpContexts(c.GetFollowUp(), out.FollowUp, traceContext{})
 	}
 	return nil
 }
 
-// retryDelayOf returns the delay of a failure's next attempt in nanoseconds, or 0 for the task's backoff. Handlers often take
+// retryDelay returns the delay of a failure's next attempt in nanoseconds, or 0 for the task's backoff. Handlers often take
 // the delay from another server's response, so a time in the past or beyond the limit is brought into range.
-func retryDelayOf(f *taskraftv1.Failure) int64 {
+func retryDelay(f *taskraftv1.Failure) int64 {
 	delay := f.GetRetryAfter().AsDuration()
 	if delay < 0 || (delay == 0 && f.GetSnooze() && f.RetryAfter != nil) {
 		return int64(time.Millisecond)
@@ -229,17 +229,17 @@ func retryDelayOf(f *taskraftv1.Failure) int64 {
 	return int64(min(delay, tasklimit.MaxDelay))
 }
 
-// failure checks a failure and stamps its digest.
-func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
+// parseFailure checks a failure and stamps its digest.
+func (s *Server) parseFailure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	if f == nil {
-		return nil, violated("failure", "missing")
+		return nil, invalidFieldError("failure", "missing")
 	}
-	if err := s.resultSize(f.GetTask(), f.GetResult()); err != nil {
+	if err := s.checkResultSize(f.GetTask(), f.GetResult()); err != nil {
 		return nil, err
 	}
 	var v violations
-	s.value(&v, "failure.result", f.GetResult(), f.GetResultBlob(), s.cfg.MaxResult)
-	after := retryDelayOf(f)
+	s.checkValue(&v, "failure.result", f.GetResult(), f.GetResultBlob(), s.cfg.MaxResult)
+	after := retryDelay(f)
 	if f.GetSnooze() && after == 0 {
 		v.add("failure.retry_after", "missing: a snooze needs a duration")
 	}
@@ -263,14 +263,14 @@ func (s *Server) failure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	item := &fsmpb.Failure{
 		Task: f.GetTask(), Fence: f.GetFence(), Error: text, Permanent: f.GetPermanent(), RetryAfter: after,
 		Snooze: f.GetSnooze(), Result: f.GetResult(), ResultBlob: f.GetResultBlob(), ContentType: f.GetContentType(),
-		Digest: digest([]byte(text), append(flags, f.GetResultBlob()...), f.GetResult(), []byte(f.GetContentType())),
+		Digest: digestParts([]byte(text), append(flags, f.GetResultBlob()...), f.GetResult(), []byte(f.GetContentType())),
 	}
 	s.addFailedStep(item, f)
 	return item, nil
 }
 
-// resultSize refuses a result that is too large; the task keeps its attempt.
-func (s *Server) resultSize(task uint64, result []byte) error {
+// checkResultSize refuses a result that is too large; the task keeps its attempt.
+func (s *Server) checkResultSize(task uint64, result []byte) error {
 	if len(result) <= s.cfg.MaxResult {
 		return nil
 	}
@@ -279,8 +279,8 @@ func (s *Server) resultSize(task uint64, result []byte) error {
 	return statusError(codes.ResourceExhausted, reason.InvalidField, v.message(1), map[string]string{"field": "result"})
 }
 
-func violated(field, what string) error {
+func invalidFieldError(field, description string) error {
 	var v violations
-	v.add(field, "%s", what)
+	v.add(field, "%s", description)
 	return v.err()
 }

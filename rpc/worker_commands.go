@@ -9,12 +9,12 @@ import (
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
-// maxProgram is the longest name of a program that tasks and workers are matched by, in bytes.
-const maxProgram = 4096
+// maxProgramBytes is the longest name of a program that tasks and workers are matched by, in bytes.
+const maxProgramBytes = 4096
 
-// namePrograms writes into specs which programs they run, so that only workers that run them get
+// setProgramsIfSupported writes into specs which programs they run, so that only workers that run them get
 // the tasks.
-func (s *Server) namePrograms(specs []*fsmpb.TaskSpec) {
+func (s *Server) setProgramsIfSupported(specs []*fsmpb.TaskSpec) {
 	for i, spec := range specs {
 		if spec.GetKind() != fsm.KindCommand && len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 {
 			continue
@@ -26,36 +26,36 @@ func (s *Server) namePrograms(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// names checks kinds or programs that a worker lists.
-func (v *violations) names(field string, names []string, longest int) []string {
+// checkNames checks kinds or programs that a worker lists.
+func (v *violations) checkNames(field string, names []string, maxBytes int) []string {
 	if len(names) > fsm.MaxKinds {
 		v.add(field, "got %d, want at most %d", len(names), fsm.MaxKinds)
 		return nil
 	}
 	for _, name := range names {
-		v.text(field, name, longest)
+		v.text(field, name, maxBytes)
 	}
 	return names
 }
 
 func setPrograms(specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
-		spec.Program = programOf(spec.GetKind(), spec.GetContentType(), spec.GetPayload())
+		spec.Program = commandProgram(spec.GetKind(), spec.GetContentType(), spec.GetPayload())
 		setPrograms(spec.GetOnSuccess())
 		setPrograms(spec.GetOnDead())
 	}
 }
 
-// programOf returns the program that a task of the kind "command" runs, or "" if its payload does
+// commandProgram returns the program that a task of the kind "command" runs, or "" if its payload does
 // not say that.
-func programOf(kind, contentType string, payload []byte) string {
+func commandProgram(kind, contentType string, payload []byte) string {
 	if kind != fsm.KindCommand || contentType != "" && contentType != "application/json" && contentType != cmdpayload.RunContentType {
 		return ""
 	}
 	var p struct {
 		Argv []string `json:"argv"`
 	}
-	if err := json.Unmarshal(payload, &p); err != nil || len(p.Argv) == 0 || len(p.Argv[0]) > maxProgram {
+	if err := json.Unmarshal(payload, &p); err != nil || len(p.Argv) == 0 || len(p.Argv[0]) > maxProgramBytes {
 		return ""
 	}
 	return p.Argv[0]

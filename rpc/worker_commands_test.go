@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// request polls as a worker that names what it runs.
-func request(t *testing.T, m *master, w string, seq uint64, kinds, programs []string, held ...uint64) []*taskraftv1.Assignment {
+// pollWithKinds polls as a worker that names what it runs.
+func pollWithKinds(t *testing.T, m *testMaster, w string, seq uint64, kinds, programs []string, held ...uint64) []*taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
 		WorkerId: w, BootId: w + "-boot", Queues: []*taskraftv1.QueueWeight{{Queue: "default"}}, Slots: 50, Max: 50, PollSeq: seq,
@@ -19,9 +19,9 @@ func request(t *testing.T, m *master, w string, seq uint64, kinds, programs []st
 	return resp.GetAssignments()
 }
 
-// TestPrograms: however a task of the kind "command" is submitted, only a worker that runs its
+// TestCommandsGoOnlyToWorkersWithTheirProgram: however a task of the kind "command" is submitted, only a worker that runs its
 // program gets it.
-func TestPrograms(t *testing.T) {
+func TestCommandsGoOnlyToWorkersWithTheirProgram(t *testing.T) {
 	m := startMaster(t)
 	run := func(program string) *spec { return &spec{Cmd: program + " -x"} }
 	submit(t, m, run("ls"))
@@ -47,7 +47,7 @@ func TestPrograms(t *testing.T) {
 	if _, err := schedules.TriggerSchedule(t.Context(), &taskraftv1.TriggerScheduleRequest{Name: "s"}); err != nil {
 		t.Fatal(err)
 	}
-	got := request(t, m, "w1", 1, []string{"command"}, []string{"ls"})
+	got := pollWithKinds(t, m, "w1", 1, []string{"command"}, []string{"ls"})
 	if len(got) != 3 {
 		t.Errorf("a worker that runs ls got %v", got)
 	}
@@ -56,7 +56,7 @@ func TestPrograms(t *testing.T) {
 	if _, err := m.CompleteTask(t.Context(), &taskraftv1.CompleteTaskRequest{WorkerId: "w1", BootId: "w1-boot", Completion: done}); err != nil {
 		t.Fatal(err)
 	}
-	if got := request(t, m, "w1", 2, []string{"command"}, []string{"ls"}, got[1].GetFence(), got[2].GetFence()); len(got) != 1 {
+	if got := pollWithKinds(t, m, "w1", 2, []string{"command"}, []string{"ls"}, got[1].GetFence(), got[2].GetFence()); len(got) != 1 {
 		t.Errorf("then it got %v", got)
 	}
 	q, err := m.GetQueue(t.Context(), &taskraftv1.GetQueueRequest{Name: "default"})
@@ -66,17 +66,17 @@ func TestPrograms(t *testing.T) {
 	if u := q.GetQueue().GetUnserved(); len(u) != 2 || u[0].GetProgram() != "rm" || u[0].GetTasks() != 5 || u[1].GetKind() != "mail" {
 		t.Errorf("waiting for a worker: %v", u)
 	}
-	if got := request(t, m, "w2", 1, nil, nil); len(got) != 6 {
+	if got := pollWithKinds(t, m, "w2", 1, nil, nil); len(got) != 6 {
 		t.Errorf("a worker that runs everything got %v", got)
 	}
 }
 
-// TestReleasedWorkersRefuse: a worker of an older version fails what it cannot run. That counts nothing,
+// TestOldWorkerCannotRunFailureReleasesTask: a worker of an older version fails what it cannot run. That counts nothing,
 // and the task goes to another worker.
-func TestReleasedWorkersRefuse(t *testing.T) {
+func TestOldWorkerCannotRunFailureReleasesTask(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{Cmd: "ls", MaxAttempts: new(int32(1))})
-	a := request(t, m, "w1", 1, nil, nil)[0]
+	a := pollWithKinds(t, m, "w1", 1, nil, nil)[0]
 	refuse := func() taskraftv1.Outcome {
 		t.Helper()
 		resp, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: "w1", BootId: "w1-boot", Failure: &taskraftv1.Failure{
@@ -102,16 +102,16 @@ func TestReleasedWorkersRefuse(t *testing.T) {
 	if err != nil || len(w.GetWorker().GetRefused()) != 1 || w.GetWorker().GetRefused()[0] != "command ls" {
 		t.Errorf("the worker is %v, %v", w, err)
 	}
-	if got := request(t, m, "w1", 2, nil, nil); len(got) != 0 {
+	if got := pollWithKinds(t, m, "w1", 2, nil, nil); len(got) != 0 {
 		t.Errorf("the same worker got it again: %v", got)
 	}
-	if got := request(t, m, "w2", 1, nil, nil); len(got) != 1 {
+	if got := pollWithKinds(t, m, "w2", 1, nil, nil); len(got) != 1 {
 		t.Errorf("another worker got %v", got)
 	}
 }
 
-// TestUnwellAndStuck hands a task back over a stream, and reports a stuck slot.
-func TestUnwellAndStuck(t *testing.T) {
+// TestUnwellReleaseAndStuckSlotsAreRecorded hands a task back over a stream, and reports a stuck slot.
+func TestUnwellReleaseAndStuckSlotsAreRecorded(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{})
 	work, err := m.Work(t.Context())

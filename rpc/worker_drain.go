@@ -11,7 +11,7 @@ import (
 
 // DrainWorker keeps ordinary tasks from a worker, or ends that.
 func (s *Server) DrainWorker(ctx context.Context, req *taskraftv1.DrainWorkerRequest) (*taskraftv1.DrainWorkerResponse, error) {
-	o, pos, err := s.operate(ctx, req.GetWorkerId(), req.GetCall(), &fsmpb.Command{Kind: &fsmpb.Command_DrainWorker{
+	o, pos, err := s.proposeForWorker(ctx, req.GetWorkerId(), req.GetCall(), &fsmpb.Command{Kind: &fsmpb.Command_DrainWorker{
 		DrainWorker: &fsmpb.DrainWorker{Worker: req.GetWorkerId(), Undo: req.GetUndo()},
 	}})
 	if err != nil {
@@ -21,12 +21,12 @@ func (s *Server) DrainWorker(ctx context.Context, req *taskraftv1.DrainWorkerReq
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.DrainWorkerResponse{Outcome: outcome(o), Worker: w, Position: s.position(pos)}, nil
+	return &taskraftv1.DrainWorkerResponse{Outcome: toAPIOutcome(o), Worker: w, Position: s.position(pos)}, nil
 }
 
 // RemoveWorker ends a worker's session and refuses its process for ever.
 func (s *Server) RemoveWorker(ctx context.Context, req *taskraftv1.RemoveWorkerRequest) (*taskraftv1.RemoveWorkerResponse, error) {
-	_, pos, err := s.operate(ctx, req.GetWorkerId(), req.GetCall(), &fsmpb.Command{Kind: &fsmpb.Command_RemoveWorker{
+	_, pos, err := s.proposeForWorker(ctx, req.GetWorkerId(), req.GetCall(), &fsmpb.Command{Kind: &fsmpb.Command_RemoveWorker{
 		RemoveWorker: &fsmpb.RemoveWorker{Worker: req.GetWorkerId(), Force: req.GetForce()},
 	}})
 	if err != nil {
@@ -35,21 +35,21 @@ func (s *Server) RemoveWorker(ctx context.Context, req *taskraftv1.RemoveWorkerR
 	return &taskraftv1.RemoveWorkerResponse{Position: s.position(pos)}, nil
 }
 
-// operate proposes an operator's command about a worker.
-func (s *Server) operate(ctx context.Context, worker string, call *taskraftv1.Call, cmd *fsmpb.Command) (fsm.Outcome, leader.Position, error) {
+// proposeForWorker proposes an operator's command about a worker.
+func (s *Server) proposeForWorker(ctx context.Context, worker string, call *taskraftv1.Call, cmd *fsmpb.Command) (fsm.Outcome, leader.Position, error) {
 	var v violations
-	v.listedWorker("worker_id", worker)
-	who := command(ctx, &v, call)
+	v.checkWorkerListName("worker_id", worker)
+	base := newCommand(ctx, &v, call)
 	if err := v.err(); err != nil {
 		return 0, leader.Position{}, err
 	}
-	cmd.Principal, cmd.Call = who.Principal, who.Call
+	cmd.Principal, cmd.Call = base.Principal, base.Call
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return 0, pos, s.statusOf(err)
+		return 0, pos, s.toStatus(err)
 	case res.Outcome != fsm.Accepted && res.Outcome != fsm.Duplicate:
-		return 0, pos, refusal(res.Outcome, map[string]string{"worker": worker})
+		return 0, pos, outcomeError(res.Outcome, map[string]string{"worker": worker})
 	}
 	return res.Outcome, pos, nil
 }

@@ -11,7 +11,7 @@ import (
 
 // The stream of a worker that sends a goodbye ends with OK, though the end of its
 // session also ends the sending side.
-func TestGoodbyeEndsWell(t *testing.T) {
+func TestGoodbyeClosesStreamWithoutError(t *testing.T) {
 	m := startMaster(t)
 	bad := 0
 	for i := range 100 {

@@ -12,24 +12,24 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxHandlers limits both lists of a ReportHandlersRequest.
-const maxHandlers = 1000
+// maxHandlersPerReport limits both lists of a ReportHandlersRequest.
+const maxHandlersPerReport = 1000
 
 // ReportHandlers records news about the handlers of suspended tasks, and returns the kept ones that are no longer needed.
 func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (*taskraftv1.ReportHandlersResponse, error) {
 	var v violations
-	v.worker(req.GetWorkerId(), req.GetBootId())
-	if n := len(req.GetReports()); n > maxHandlers {
-		v.add("reports", "got %d, want at most %d", n, maxHandlers)
+	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
+	if n := len(req.GetReports()); n > maxHandlersPerReport {
+		v.add("reports", "got %d, want at most %d", n, maxHandlersPerReport)
 	}
-	if n := len(req.GetKept()); n > maxHandlers {
-		v.add("kept", "got %d, want at most %d", n, maxHandlers)
+	if n := len(req.GetKept()); n > maxHandlersPerReport {
+		v.add("kept", "got %d, want at most %d", n, maxHandlersPerReport)
 	}
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if !s.atLevel(ctx, feature.HandlerReports) {
-		return nil, tooEarly(feature.HandlerReports, "reporting handlers")
+	if !s.hasFeatureLevel(ctx, feature.HandlerReports) {
+		return nil, featureLevelError(feature.HandlerReports, "reporting handlers")
 	}
 	c := &fsmpb.Checkpoint{Worker: req.GetWorkerId(), Boot: req.GetBootId()}
 	for _, r := range req.GetReports() {
@@ -39,13 +39,13 @@ func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandl
 		})
 	}
 	if len(c.Items) > 0 {
-		if _, _, err := s.checkpoint(ctx, c); err != nil {
+		if _, _, err := s.proposeCheckpoint(ctx, c); err != nil {
 			return nil, err
 		}
 	}
 	gone, err := s.goneTasks(ctx, req.GetKept())
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.ReportHandlersResponse{Gone: gone, Position: s.position(s.node.Position())}, nil
 }
@@ -55,7 +55,7 @@ func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, er
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	call := callOf(ctx)
+	call := tokenCallFrom(ctx)
 	_, err = s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		for _, id := range ids {
 			queue := m.QueueOfUnfinishedTask(id)
@@ -67,8 +67,8 @@ func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, er
 	return gone, err
 }
 
-// suspendedHandler checks the handler of a suspension; nil: it has none.
-func (v *violations) suspendedHandler(in *taskraftv1.Suspend) *fsmpb.SuspendedHandler {
+// parseSuspendedHandler checks the handler of a suspension; nil: it has none.
+func (v *violations) parseSuspendedHandler(in *taskraftv1.Suspend) *fsmpb.SuspendedHandler {
 	h := in.GetHandler()
 	if h == nil {
 		return nil

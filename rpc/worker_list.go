@@ -13,20 +13,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// uncontactedToken begins the tokens of pages that go on behind an address at which no
+// uncontactedTokenPrefix begins the tokens of pages that go on behind an address at which no
 // worker was reached yet. No worker's id has it.
-const uncontactedToken = "+"
+const uncontactedTokenPrefix = "+"
 
 // ListWorkers returns one page of workers by id, and after the last one the addresses at
 // which none was reached yet. A page ends early when few of many workers that were read
 // have a session, or when it is large; its token goes on from there.
 func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersRequest) (*taskraftv1.ListWorkersResponse, error) {
 	var v violations
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
-	size := v.pageSize(req.GetPageSize())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
+	size := v.parsePageSize(req.GetPageSize())
 	token, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
-	after, uncontactedOnly := strings.CutPrefix(string(token), uncontactedToken)
-	if err != nil || (after != "" && !listable(after)) {
+	after, uncontactedOnly := strings.CutPrefix(string(token), uncontactedTokenPrefix)
+	if err != nil || (after != "" && !isWorkerListName(after)) {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
 	if err := v.err(); err != nil {
@@ -37,12 +37,12 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 	next := "" // where the next page begins, "" for none
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		if uncontactedOnly {
-			addresses = uncontacted(m, after)
+			addresses = uncontactedWorkers(m, after)
 			return
 		}
 		read, last := 0, ""
 		for w := range m.WorkersAfter(after) {
-			if len(found) == size || read == 10*maxPage {
+			if len(found) == size || read == 10*maxPageSize {
 				next = last
 				return
 			}
@@ -51,15 +51,15 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 				found = append(found, w)
 			}
 		}
-		addresses = uncontacted(m, "")
+		addresses = uncontactedWorkers(m, "")
 	})
 	if err != nil {
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.ListWorkersResponse{Position: s.position(pos)}
-	var page pageSize
+	var page pageBudget
 	for i, w := range found {
-		row := s.worker(w, nil)
+		row := s.toAPIWorker(w, nil)
 		if !page.add(row) {
 			next, addresses = found[i-1].Name, nil
 			break
@@ -71,7 +71,7 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 	}
 	for _, row := range addresses {
 		if !page.add(row) {
-			next = uncontactedToken + after
+			next = uncontactedTokenPrefix + after
 			break
 		}
 		out.Workers, after = append(out.Workers, row), row.GetWorkerId()
@@ -83,8 +83,8 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 // GetWorker returns one worker with the tasks it holds.
 func (s *Server) GetWorker(ctx context.Context, req *taskraftv1.GetWorkerRequest) (*taskraftv1.GetWorkerResponse, error) {
 	var v violations
-	v.listedWorker("worker_id", req.GetWorkerId())
-	level := v.consistency(req.GetConsistency(), leader.Linearizable)
+	v.checkWorkerListName("worker_id", req.GetWorkerId())
+	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -109,25 +109,25 @@ func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions
 	})
 	switch {
 	case err != nil:
-		return nil, pos, s.statusOf(err)
+		return nil, pos, s.toStatus(err)
 	case w == nil:
-		return nil, pos, refusal(fsm.NoWorker, map[string]string{"worker": id})
+		return nil, pos, outcomeError(fsm.NoWorker, map[string]string{"worker": id})
 	}
-	return s.worker(w, held), pos, nil
+	return s.toAPIWorker(w, held), pos, nil
 }
 
-// worker converts a record, with its present state if this master leads.
-func (s *Server) worker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker {
+// toAPIWorker converts a record, with its present state if this master leads.
+func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker {
 	out := &taskraftv1.Worker{
-		WorkerId: w.Name, BootId: w.Boot, SeenTime: timestamp(w.SeenAt), Drained: w.Drained,
+		WorkerId: w.Name, BootId: w.Boot, SeenTime: toTimestamp(w.SeenAt), Drained: w.Drained,
 		State: taskraftv1.WorkerState_WORKER_GONE,
 	}
 	r := w.Session
 	if r == nil {
 		return out
 	}
-	out.Session, out.Mode, out.Labels, out.Slots, out.Held = r.ID, mode(r), r.Labels, uint32(r.Slots), uint32(r.Held)
-	out.Ttl, out.Host, out.Pid, out.Version, out.OpenTime = duration(r.TTL), r.Host, r.PID, r.Version, timestamp(r.OpenedAt)
+	out.Session, out.Mode, out.Labels, out.Slots, out.Held = r.ID, sessionMode(r), r.Labels, uint32(r.Slots), uint32(r.Held)
+	out.Ttl, out.Host, out.Pid, out.Version, out.OpenTime = duration(r.TTL), r.Host, r.PID, r.Version, toTimestamp(r.OpenedAt)
 	out.Push = r.Push
 	out.AssignedTotal, out.CompletedTotal, out.FailedTotal = r.AssignedTotal, r.CompletedTotal, r.FailedTotal
 	for _, q := range r.Queues {
@@ -135,22 +135,22 @@ func (s *Server) worker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker {
 	}
 	out.Kinds, out.Programs, out.Stuck = r.Kinds, r.Programs, uint32(r.StuckSlots)
 	out.Steps = r.Steps
-	out.Has, out.Taken = amountMap(r.Has), taken(r)
+	out.Has, out.Taken = amountsToMap(r.Has), usedResources(r)
 	for _, class := range r.Refused {
 		out.Refused = append(out.Refused, class.String())
 	}
 	for _, t := range held {
 		out.Tasks = append(out.Tasks, &taskraftv1.HeldTask{
 			Task: t.ID, Fence: t.Fence, Queue: t.Queue, Kind: t.Kind, State: taskraftv1.TaskState(t.State),
-			StartTime: timestamp(t.StartedAt), Deadline: timestamp(t.Deadline),
+			StartTime: toTimestamp(t.StartedAt), Deadline: toTimestamp(t.Deadline),
 		})
 	}
-	contact, leads := s.node.Contact(r.ID)
-	if leads {
+	contact, isLeader := s.node.Contact(r.ID)
+	if isLeader {
 		out.Silent = durationpb.New(contact.Silent.Round(time.Millisecond))
 	}
 	switch {
-	case leads && !contact.Attached:
+	case isLeader && !contact.Attached:
 		out.State = taskraftv1.WorkerState_WORKER_AWAY
 	case !r.Drained && !r.Draining:
 		out.State = taskraftv1.WorkerState_WORKER_ONLINE
@@ -162,8 +162,8 @@ func (s *Server) worker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker {
 	return out
 }
 
-// mode is how the session takes tasks.
-func mode(r *fsm.Session) string {
+// sessionMode is how the session takes tasks.
+func sessionMode(r *fsm.Session) string {
 	switch {
 	case r.Push != "":
 		return "push"

@@ -12,10 +12,10 @@ import (
 // Progress and live output travel with a worker's heartbeats. A heartbeat that was rejected for them would cost the worker
 // its session, and every task on it a second start. So invalid progress is corrected, and invalid output is dropped.
 
-const maxProgressText = 256
+const maxProgressTextBytes = 256
 
-// liveProgress converts the progress of running attempts, and brings each value into its range.
-func liveProgress(in []*taskraftv1.Progress) []*leader.Progress {
+// parseProgress converts the progress of running attempts, and brings each value into its range.
+func parseProgress(in []*taskraftv1.Progress) []*leader.Progress {
 	out := make([]*leader.Progress, len(in))
 	for i, p := range in {
 		total := max(p.GetTotal(), p.GetDone()) // an import may find more rows than it has counted
@@ -28,28 +28,28 @@ func liveProgress(in []*taskraftv1.Progress) []*leader.Progress {
 		}
 		out[i] = &leader.Progress{
 			Task: p.GetTask(), Fence: p.GetFence(), Fraction: min(max(fraction, 0), 1), Done: p.GetDone(), Total: total,
-			Message: fsm.Clip(strings.Map(controlToSpace, p.GetMessage()), maxProgressText),
+			Message: fsm.Clip(strings.Map(controlToSpace, p.GetMessage()), maxProgressTextBytes),
 		}
 	}
 	return out
 }
 
 func controlToSpace(r rune) rune {
-	if control(r) {
+	if isControl(r) {
 		return ' '
 	}
 	return r
 }
 
-// liveOutput converts the valid chunks of output. The error describes the others.
-func liveOutput(chunks []*taskraftv1.OutputChunk) (valid []leader.Output, _ error) {
+// parseOutput converts the valid chunks of output. The error describes the others.
+func parseOutput(chunks []*taskraftv1.OutputChunk) (valid []leader.Output, _ error) {
 	var v violations
 	for _, o := range chunks {
 		switch stream := o.GetStream(); {
 		case len(o.GetData()) > leader.MaxLiveOutputBytes:
 			v.add("output.data", "task %d: got %d bytes, want at most %d", o.GetTask(), len(o.GetData()), leader.MaxLiveOutputBytes)
-		case o.GetOffset() > maxOffset:
-			v.add("output.offset", "task %d: got %d, want at most %d", o.GetTask(), o.GetOffset(), uint64(maxOffset))
+		case o.GetOffset() > maxOutputOffset:
+			v.add("output.offset", "task %d: got %d, want at most %d", o.GetTask(), o.GetOffset(), uint64(maxOutputOffset))
 		case len(o.GetData()) > 0 && stream != taskraftv1.OutputStream_STDOUT && stream != taskraftv1.OutputStream_STDERR:
 			v.add("output.stream", "task %d: got %d, want STDOUT or STDERR", o.GetTask(), stream)
 		default:

@@ -21,7 +21,7 @@ func TestHeartbeatWithInvalidReportsIsAccepted(t *testing.T) {
 	type progress = taskraftv1.Progress
 	m := startMaster(t)
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
-	fence := pull(t, m, "w", 1, "q").GetFence()
+	fence := pullTask(t, m, "w", 1, "q").GetFence()
 	for _, tt := range []struct{ sent, want *progress }{
 		{&progress{Fraction: 1.01}, &progress{Fraction: 1}},
 		{&progress{Fraction: -1, Message: "a\nb"}, &progress{Message: "a b"}},
@@ -51,7 +51,7 @@ func TestHeartbeatWithInvalidReportsIsAccepted(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 		_, err := m.WriteOutput(t.Context(), &taskraftv1.WriteOutputRequest{WorkerId: "w", BootId: "w-boot", Output: output})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, field) // that call promises to store it
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field) // that call promises to store it
 	}
 }
 
@@ -59,7 +59,7 @@ func TestRetryDelayOutOfRangeKeepsTheTask(t *testing.T) {
 	m := startMaster(t)
 	for queue, delay := range map[string]time.Duration{"past": -time.Minute, "zero": 0, "far": 200 * 365 * 24 * time.Hour} {
 		id := submit(t, m, &taskraftv1.TaskSpec{Queue: queue})
-		failure := &taskraftv1.Failure{Task: id, Fence: pull(t, m, queue, 1, queue).GetFence(), Snooze: true, RetryAfter: durationpb.New(delay)}
+		failure := &taskraftv1.Failure{Task: id, Fence: pullTask(t, m, queue, 1, queue).GetFence(), Snooze: true, RetryAfter: durationpb.New(delay)}
 		if _, err := m.FailTask(t.Context(), &taskraftv1.FailTaskRequest{WorkerId: queue, BootId: queue + "-boot", Failure: failure}); err != nil {
 			t.Errorf("%v: %v", delay, err)
 		}

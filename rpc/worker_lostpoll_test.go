@@ -2,19 +2,19 @@ package rpc_test
 
 import "testing"
 
-// TestPollRepeatsWhatTheWorkerDoesNotList: an assignment whose answer was lost, or went to
+// TestPollRepeatsUnlistedAssignments: an assignment whose answer was lost, or went to
 // a late request, is repeated by the next poll; one that the worker lists is not.
-func TestPollRepeatsWhatTheWorkerDoesNotList(t *testing.T) {
+func TestPollRepeatsUnlistedAssignments(t *testing.T) {
 	m := startMaster(t)
 	for range 2 {
 		submit(t, m, &spec{})
 	}
-	lost := pull(t, m, "w1", 1, "default")
-	again := pull(t, m, "w1", 2, "default")
+	lost := pullTask(t, m, "w1", 1, "default")
+	again := pullTask(t, m, "w1", 2, "default")
 	if again.GetTask() != lost.GetTask() || again.GetFence() != lost.GetFence() || again.GetAttempt() != 1 {
 		t.Fatalf("the next poll got %v, want %v", again, lost)
 	}
-	if other := pull(t, m, "w1", 3, "default", lost.GetFence()); other.GetTask() == lost.GetTask() {
+	if other := pullTask(t, m, "w1", 3, "default", lost.GetFence()); other.GetTask() == lost.GetTask() {
 		t.Errorf("what the worker lists was given again: %v", other)
 	}
 }

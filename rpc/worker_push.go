@@ -14,8 +14,8 @@ import (
 // AddWorker puts an address on the list that the leader dials.
 func (s *Server) AddWorker(ctx context.Context, req *taskraftv1.AddWorkerRequest) (*taskraftv1.AddWorkerResponse, error) {
 	var v violations
-	v.address("push", req.GetPush())
-	cmd := command(ctx, &v, req.GetCall())
+	v.checkPushAddress("push", req.GetPush())
+	cmd := newCommand(ctx, &v, req.GetCall())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -23,20 +23,20 @@ func (s *Server) AddWorker(ctx context.Context, req *taskraftv1.AddWorkerRequest
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return nil, s.statusOf(err)
+		return nil, s.toStatus(err)
 	case res.Outcome != fsm.Accepted && res.Outcome != fsm.Duplicate:
-		return nil, refusal(res.Outcome, nil)
+		return nil, outcomeError(res.Outcome, nil)
 	}
-	return &taskraftv1.AddWorkerResponse{Outcome: outcome(res.Outcome), Position: s.position(pos)}, nil
+	return &taskraftv1.AddWorkerResponse{Outcome: toAPIOutcome(res.Outcome), Position: s.position(pos)}, nil
 }
 
-// address checks that host:port can be dialled. It must be listable, too:
+// checkPushAddress checks that host:port can be dialled. It must be listable, too:
 // the list shows a worker under its address until a leader has reached it.
-func (v *violations) address(field, addr string) {
+func (v *violations) checkPushAddress(field, addr string) {
 	host, port, err := net.SplitHostPort(addr)
-	n, bad := strconv.ParseUint(port, 10, 16)
-	if err != nil || bad != nil || n == 0 || host == "" || len(addr) > maxID || !listable(addr) {
-		v.add(field, "got %s, want host:port of at most %d bytes", quoted(addr), maxID)
+	n, portErr := strconv.ParseUint(port, 10, 16)
+	if err != nil || portErr != nil || n == 0 || host == "" || len(addr) > maxIDBytes || !isWorkerListName(addr) {
+		v.add(field, "got %s, want host:port of at most %d bytes", quoted(addr), maxIDBytes)
 		return
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
@@ -44,27 +44,27 @@ func (v *violations) address(field, addr string) {
 	}
 }
 
-// listable reports whether the list of workers can have an entry of this name: a worker's id, or an
+// isWorkerListName reports whether the list of workers can have an entry of this name: a worker's id, or an
 // address, which passes for one unless it is IPv6.
-func listable(name string) bool {
+func isWorkerListName(name string) bool {
 	addr, err := netip.ParseAddrPort(name)
-	return workerID.matches(name) || err == nil && addr.Addr().Zone() == ""
+	return workerIDRule.matches(name) || err == nil && addr.Addr().Zone() == ""
 }
 
-// listedWorker checks a field that names an entry of that list.
-func (v *violations) listedWorker(field, name string) {
-	if !listable(name) {
-		v.workerID(field, name)
+// checkWorkerListName checks a field that names an entry of that list.
+func (v *violations) checkWorkerListName(field, name string) {
+	if !isWorkerListName(name) {
+		v.checkWorkerID(field, name)
 	}
 }
 
-// uncontacted are the addresses on the list at which no worker was reached yet, those
+// uncontactedWorkers are the addresses on the list at which no worker was reached yet, those
 // after one.
-func uncontacted(m *fsm.Machine, after string) (out []*taskraftv1.Worker) {
+func uncontactedWorkers(m *fsm.Machine, after string) (out []*taskraftv1.Worker) {
 	for p := range m.Pushes() {
 		if p.Worker == "" && p.Addr > after {
 			out = append(out, &taskraftv1.Worker{
-				WorkerId: p.Addr, Push: p.Addr, Mode: "push", State: taskraftv1.WorkerState_WORKER_AWAY, SeenTime: timestamp(p.AddedAt),
+				WorkerId: p.Addr, Push: p.Addr, Mode: "push", State: taskraftv1.WorkerState_WORKER_AWAY, SeenTime: toTimestamp(p.AddedAt),
 			})
 		}
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestPushReportThatIsRefused: a report that breaks a rule is a failure for good of the
+// TestInvalidPushReportFailsAttemptPermanently: a report that breaks a rule is a failure for good of the
 // attempt that was asked for, whatever the report names.
-func TestPushReportThatIsRefused(t *testing.T) {
-	w := &pushWorker{edge: &Server{cfg: DefaultConfig()}}
+func TestInvalidPushReportFailsAttemptPermanently(t *testing.T) {
+	w := &pushWorker{converter: &Server{cfg: DefaultConfig()}}
 	task := &fsm.Task{ID: 7, Options: new(fsm.Options), Attempt: &fsm.Attempt{Fence: 9}, ResultFields: new(fsm.ResultFields)}
 	for name, resp := range map[string]*taskraftv1.DoTaskResponse{
 		"completion": {Report: &taskraftv1.DoTaskResponse_Completion{Completion: &taskraftv1.Completion{
@@ -27,7 +27,7 @@ func TestPushReportThatIsRefused(t *testing.T) {
 			Task: 1, Fence: 1, Error: "x", ContentType: strings.Repeat("x", 1000),
 		}}},
 	} {
-		r, err := w.report(1, task, resp)
+		r, err := w.parseReport(1, task, resp)
 		if err != nil || r.Done != nil || r.Failed == nil {
 			t.Errorf("%s: reported %+v, %v", name, r, err)
 			continue
@@ -38,15 +38,15 @@ func TestPushReportThatIsRefused(t *testing.T) {
 	}
 }
 
-// smallExecutor rejects every call, as gRPC rejects a message above a server's limit.
-type smallExecutor struct{ taskraftv1.TaskExecutorClient }
+// sizeLimitedExecutor rejects every call, as gRPC rejects a message above a server's limit.
+type sizeLimitedExecutor struct{ taskraftv1.TaskExecutorClient }
 
-func (smallExecutor) DoTask(context.Context, *taskraftv1.DoTaskRequest, ...grpc.CallOption) (*taskraftv1.DoTaskResponse, error) {
+func (sizeLimitedExecutor) DoTask(context.Context, *taskraftv1.DoTaskRequest, ...grpc.CallOption) (*taskraftv1.DoTaskResponse, error) {
 	return nil, status.Error(codes.ResourceExhausted, "received message larger than max")
 }
 
-func TestPushOfATooLargeAssignmentFailsOnlyItsAttempt(t *testing.T) {
-	w := &pushWorker{edge: &Server{cfg: DefaultConfig()}, client: smallExecutor{}}
+func TestOversizedPushAssignmentFailsOnlyItsAttempt(t *testing.T) {
+	w := &pushWorker{converter: &Server{cfg: DefaultConfig()}, client: sizeLimitedExecutor{}}
 	task := &fsm.Task{ID: 7, Options: new(fsm.Options), Attempt: &fsm.Attempt{Fence: 9}, ResultFields: new(fsm.ResultFields)}
 	if _, err := w.Do(t.Context(), leader.PushCaller{}, "", task, 0, false); err == nil {
 		t.Error("the rejection of a small assignment is no error")

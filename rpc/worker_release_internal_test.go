@@ -13,9 +13,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestRefusalsOfReleasedWorkers has the texts as SDKs of feature level 1 make them, and others that
+// TestIsCannotRunMatchesOldWorkerTexts has the texts as SDKs of feature level 1 make them, and others that
 // only look like them.
-func TestRefusalsOfReleasedWorkers(t *testing.T) {
+func TestIsCannotRunMatchesOldWorkerTexts(t *testing.T) {
 	start := func(path string, err error) error {
 		return fmt.Errorf("start %s: %w", "ls", &fs.PathError{Op: "fork/exec", Path: path, Err: err})
 	}
@@ -43,46 +43,46 @@ func TestRefusalsOfReleasedWorkers(t *testing.T) {
 		{"", false, false},
 	} {
 		f := &taskraftv1.Failure{Error: c.text, Permanent: c.permanent}
-		if got := refuses(f); got != c.want {
+		if got := isCannotRun(f); got != c.want {
 			t.Errorf("%s: counts as a refusal %v, want %v", c.text, got, c.want)
 		}
 		f.Result = []byte("x")
-		if refuses(f) {
+		if isCannotRun(f) {
 			t.Errorf("%s: it ran, since it has a result", c.text)
 		}
-		if f.Result, f.RetryAfter = nil, durationpb.New(1); refuses(f) {
+		if f.Result, f.RetryAfter = nil, durationpb.New(1); isCannotRun(f) {
 			t.Errorf("%s: its handler asks for a pause", c.text)
 		}
 	}
 }
 
-// TestHandbackAtEachLevel: the log of feature level 1 has no reasons, so a hand-back with one is the
+// TestReleaseWithReasonAtEachLevel: the log of feature level 1 has no reasons, so a hand-back with one is the
 // failure that it was before.
-func TestHandbackAtEachLevel(t *testing.T) {
+func TestReleaseWithReasonAtEachLevel(t *testing.T) {
 	s := &Server{cfg: DefaultConfig()}
 	task := &fsm.Task{ID: 7, Options: &fsm.Options{Kind: fsm.KindCommand}, Payload: []byte(`{"argv":["ls","-l"]}`)}
 	cannot := &taskraftv1.Handback{Task: 7, Fence: 9, Reason: taskraftv1.HandbackReason_CANNOT_RUN, Detail: "no ls"}
-	if end, err := s.handedBack(1, task, cannot); err != nil || end.back != nil || end.failed.GetError() != "no ls" || end.failed.GetFence() != 9 {
+	if end, err := s.parseReleaseAtLevel(1, task, cannot); err != nil || end.release != nil || end.failure.GetError() != "no ls" || end.failure.GetFence() != 9 {
 		t.Errorf("at level 1: %+v, %v", end, err)
 	}
-	end, err := s.handedBack(2, task, cannot)
-	if err != nil || end.failed != nil || end.back.GetReason() != uint32(fsm.HandbackCannotRun) || end.back.GetProgram() != "ls" || end.back.GetDetail() != "no ls" {
+	end, err := s.parseReleaseAtLevel(2, task, cannot)
+	if err != nil || end.failure != nil || end.release.GetReason() != uint32(fsm.HandbackCannotRun) || end.release.GetProgram() != "ls" || end.release.GetDetail() != "no ls" {
 		t.Errorf("at level 2: %+v, %v", end, err)
 	}
 	newer := &taskraftv1.Handback{Task: 7, Fence: 9, Reason: 99}
-	if end, err := s.handedBack(2, task, newer); err != nil || end.back == nil || end.back.GetReason() != 0 {
+	if end, err := s.parseReleaseAtLevel(2, task, newer); err != nil || end.release == nil || end.release.GetReason() != 0 {
 		t.Errorf("a reason of a newer version: %+v, %v", end, err)
 	}
 	refusal := &taskraftv1.Failure{Task: 7, Fence: 9, Error: `program "ls" is not allowed at this worker`, Permanent: true}
-	if end, err := s.failed(1, task, refusal); err != nil || !end.failed.GetPermanent() {
+	if end, err := s.parseFailureAtLevel(1, task, refusal); err != nil || !end.failure.GetPermanent() {
 		t.Errorf("a released worker's refusal at level 1: %+v, %v", end, err)
 	}
-	if end, err := s.failed(2, task, refusal); err != nil || end.back.GetReason() != uint32(fsm.HandbackCannotRun) || end.back.GetFence() != 9 {
+	if end, err := s.parseFailureAtLevel(2, task, refusal); err != nil || end.release.GetReason() != uint32(fsm.HandbackCannotRun) || end.release.GetFence() != 9 {
 		t.Errorf("a released worker's refusal at level 2: %+v, %v", end, err)
 	}
 }
 
-func TestProgramOf(t *testing.T) {
+func TestCommandProgram(t *testing.T) {
 	for _, c := range []struct{ kind, contentType, payload, want string }{
 		{"command", "application/json", `{"argv":["ls","-l"],"dir":"/"}`, "ls"},
 		{"command", "", `{"argv":["/bin/ls"]}`, "/bin/ls"},
@@ -92,7 +92,7 @@ func TestProgramOf(t *testing.T) {
 		{"command", "application/json", `{"argv":7}`, ""},
 		{"command", "application/json", "ls", ""},
 	} {
-		if got := programOf(c.kind, c.contentType, []byte(c.payload)); got != c.want {
+		if got := commandProgram(c.kind, c.contentType, []byte(c.payload)); got != c.want {
 			t.Errorf("%s %s %s: got %q, want %q", c.kind, c.contentType, c.payload, got, c.want)
 		}
 	}

@@ -17,7 +17,7 @@ func TestReportTasks(t *testing.T) {
 	var held []uint64
 	for i := range 5 {
 		submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
-		got = append(got, pull(t, m, "w1", uint64(i+1), "q", held...))
+		got = append(got, pullTask(t, m, "w1", uint64(i+1), "q", held...))
 		held = append(held, got[i].GetFence())
 	}
 	report := &taskraftv1.ReportTasksRequest{
@@ -50,7 +50,7 @@ func TestReportTasks(t *testing.T) {
 	for i, want := range []taskraftv1.TaskState{
 		taskraftv1.TaskState_SUCCEEDED, taskraftv1.TaskState_DEAD, taskraftv1.TaskState_DEAD, taskraftv1.TaskState_READY, taskraftv1.TaskState_RUNNING,
 	} {
-		if s := state(t, m, got[i].GetTask()); s != want {
+		if s := taskState(t, m, got[i].GetTask()); s != want {
 			t.Errorf("task %d is %v, want %v", i, s, want)
 		}
 	}
@@ -59,7 +59,7 @@ func TestReportTasks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if s := state(t, m, got[4].GetTask()); s != taskraftv1.TaskState_READY {
+	if s := taskState(t, m, got[4].GetTask()); s != taskraftv1.TaskState_READY {
 		t.Errorf("after the goodbye the task that it held is %v", s)
 	}
 	for _, a := range got[3:] {
@@ -69,10 +69,10 @@ func TestReportTasks(t *testing.T) {
 		}
 	}
 	_, err := m.ReportTasks(t.Context(), &taskraftv1.ReportTasksRequest{WorkerId: "w1"})
-	refused(t, err, codes.InvalidArgument, reason.InvalidField, "boot_id")
+	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "boot_id")
 }
 
-func state(t *testing.T, m *master, id uint64) taskraftv1.TaskState {
+func taskState(t *testing.T, m *testMaster, id uint64) taskraftv1.TaskState {
 	t.Helper()
 	resp, err := m.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: id})
 	if err != nil {

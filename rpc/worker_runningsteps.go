@@ -11,13 +11,13 @@ import (
 // maxStepReports is how many running steps of one heartbeat are read.
 const maxStepReports = 16 << 10
 
-// stepReports converts a worker's running steps. It leaves out those that no step could be recorded for, instead of
+// parseRunningSteps converts a worker's running steps. It leaves out those that no step could be recorded for, instead of
 // rejecting the heartbeat: they are only shown, and must not cost the worker its session.
-func stepReports(in *taskraftv1.RunningSteps) (out []leader.StepReport) {
+func parseRunningSteps(in *taskraftv1.RunningSteps) (out []leader.StepReport) {
 	steps := in.GetSteps()
 	for _, step := range steps[:min(len(steps), maxStepReports)] {
 		var v violations
-		v.stepName("name", step.GetName())
+		v.checkStepName("name", step.GetName())
 		if v.err() != nil {
 			continue
 		}
@@ -31,7 +31,7 @@ func stepReports(in *taskraftv1.RunningSteps) (out []leader.StepReport) {
 // runningSteps returns the steps that a task's attempt is running, if this master has them.
 func (s *Server) runningSteps(t *fsm.Task) (out []*taskraftv1.RunningStep) {
 	for _, step := range s.node.RunningSteps(t) {
-		out = append(out, &taskraftv1.RunningStep{Name: step.Name, StartTime: timestamp(step.StartedAt)})
+		out = append(out, &taskraftv1.RunningStep{Name: step.Name, StartTime: toTimestamp(step.StartedAt)})
 	}
 	return out
 }

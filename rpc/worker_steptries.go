@@ -17,14 +17,14 @@ func (s *Server) addFailedStep(item *fsmpb.Failure, f *taskraftv1.Failure) {
 		return
 	}
 	var v violations
-	v.stepName("failure.step", f.GetStep())
+	v.checkStepName("failure.step", f.GetStep())
 	if v.err() == nil {
-		item.Step, item.StepElapsed = f.GetStep(), s.stepElapsed(f.GetStepElapsed())
+		item.Step, item.StepElapsed = f.GetStep(), s.parseStepElapsed(f.GetStepElapsed())
 	}
 }
 
-// stepElapsed converts the time that a step has run for. It returns 0, which means unknown, if the log cannot have it.
-func (s *Server) stepElapsed(d *durationpb.Duration) int64 {
+// parseStepElapsed converts the time that a step has run for. It returns 0, which means unknown, if the log cannot have it.
+func (s *Server) parseStepElapsed(d *durationpb.Duration) int64 {
 	if d == nil || d.AsDuration() < 0 || s.node.FeatureLevel() < feature.Values {
 		return 0
 	}

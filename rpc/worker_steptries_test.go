@@ -9,11 +9,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestStepOfAFailure(t *testing.T) {
+func TestFailureEventNamesItsStep(t *testing.T) {
 	current, upgraded := startMaster(t), startUpgraded(t, 5)
 	for _, tt := range []struct {
 		name       string
-		m          *master
+		m          *testMaster
 		step, want string
 	}{
 		{"valid", current, "book", "book"},
@@ -23,7 +23,7 @@ func TestStepOfAFailure(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			ctx, elapsed := t.Context(), durationpb.New(time.Second)
 			submit(t, tt.m, &taskraftv1.TaskSpec{Queue: tt.name})
-			a := pull(t, tt.m, tt.name, 1, tt.name)
+			a := pullTask(t, tt.m, tt.name, 1, tt.name)
 			done := &taskraftv1.StepDone{Task: a.GetTask(), Fence: a.GetFence(), Name: "first", Elapsed: elapsed}
 			if _, err := tt.m.RecordSteps(ctx, &taskraftv1.RecordStepsRequest{WorkerId: tt.name, BootId: tt.name + "-boot", Steps: []*taskraftv1.StepDone{done}}); err != nil {
 				t.Fatal(err)

@@ -9,12 +9,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestWorkers lists, drains and removes a worker that pulls.
-func TestWorkers(t *testing.T) {
+// TestGetDrainAndRemoveWorker lists, drains and removes a worker that pulls.
+func TestGetDrainAndRemoveWorker(t *testing.T) {
 	m := startMaster(t)
 	submit(t, m, &spec{})
 	later := submit(t, m, &spec{})
-	a := pull(t, m, "w1", 1, "default")
+	a := pullTask(t, m, "w1", 1, "default")
 	get := func() *taskraftv1.Worker {
 		t.Helper()
 		resp, err := m.GetWorker(t.Context(), &taskraftv1.GetWorkerRequest{WorkerId: "w1"})
@@ -49,11 +49,11 @@ func TestWorkers(t *testing.T) {
 		t.Errorf("a drained worker was given %v (%v)", resp.GetAssignments(), err)
 	}
 	drain(true)
-	if b := pull(t, m, "w1", 3, "default", a.GetFence()); b.GetTask() != later {
+	if b := pullTask(t, m, "w1", 3, "default", a.GetFence()); b.GetTask() != later {
 		t.Errorf("after the drain got task %d, want %d", b.GetTask(), later)
 	}
 	_, err = m.RemoveWorker(t.Context(), &taskraftv1.RemoveWorkerRequest{WorkerId: "w1"})
-	refused(t, err, codes.FailedPrecondition, reason.WorkerBusy, "")
+	wantStatus(t, err, codes.FailedPrecondition, reason.WorkerBusy, "")
 	if _, err = m.RemoveWorker(t.Context(), &taskraftv1.RemoveWorkerRequest{WorkerId: "w1", Force: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestWorkerPages(t *testing.T) {
 	m := startMaster(t)
 	for _, w := range []string{"w3", "w1", "w2"} {
 		submit(t, m, &spec{Queue: w})
-		pull(t, m, w, 1, w)
+		pullTask(t, m, w, 1, w)
 	}
 	var got []string
 	for token := ""; ; {
@@ -99,20 +99,20 @@ func TestBadWorkerCalls(t *testing.T) {
 	m := startMaster(t)
 	t.Run("E27", func(t *testing.T) {
 		_, err := m.ListWorkers(t.Context(), &taskraftv1.ListWorkersRequest{PageToken: "((("})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
 		_, err = m.ListWorkers(t.Context(), &taskraftv1.ListWorkersRequest{PageSize: -1})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "page_size")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_size")
 	})
 	for _, id := range []string{"", "../w", "a\x00b"} {
 		_, err := m.GetWorker(t.Context(), &taskraftv1.GetWorkerRequest{WorkerId: id})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "worker_id")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "worker_id")
 		_, err = m.DrainWorker(t.Context(), &taskraftv1.DrainWorkerRequest{WorkerId: id})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "worker_id")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "worker_id")
 		_, err = m.RemoveWorker(t.Context(), &taskraftv1.RemoveWorkerRequest{WorkerId: id})
-		refused(t, err, codes.InvalidArgument, reason.InvalidField, "worker_id")
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "worker_id")
 	}
 	_, err := m.GetWorker(t.Context(), &taskraftv1.GetWorkerRequest{WorkerId: "w9"})
-	refused(t, err, codes.NotFound, reason.WorkerNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.WorkerNotFound, "")
 	_, err = m.DrainWorker(t.Context(), &taskraftv1.DrainWorkerRequest{WorkerId: "w9"})
-	refused(t, err, codes.NotFound, reason.WorkerNotFound, "")
+	wantStatus(t, err, codes.NotFound, reason.WorkerNotFound, "")
 }

@@ -12,10 +12,10 @@ import (
 // What the audit log has, besides refusals: who has changed the cluster itself, and who has read
 // what tasks carry. Changes of tasks and queues are events.
 
-// by says as whom a caller was let in.
-func (c *Caller) by() string {
+// auditName says as whom a caller was let in.
+func (c *Caller) auditName() string {
 	switch {
-	case c == nil || c == stranger:
+	case c == nil || c == anonymousCaller:
 		return "plain text"
 	case c.Token != nil:
 		return "token " + c.Token.Name
@@ -23,20 +23,20 @@ func (c *Caller) by() string {
 	return "cluster key"
 }
 
-// at returns where a caller is; addr is where the call says that it comes from.
-func (c *Caller) at(addr string) string {
-	if c != nil && c.shown.Addr != nil {
-		return c.shown.Addr.String()
+// auditAddr returns where a caller is; addr is where the call says that it comes from.
+func (c *Caller) auditAddr(addr string) string {
+	if c != nil && c.creds.Addr != nil {
+		return c.creds.Addr.String()
 	}
 	return addr
 }
 
 // AuditChange logs that a caller has changed the cluster itself, or has tried to: about is what, in pairs for
 // the log.
-func (a *Authenticator) AuditChange(c *Caller, method, addr string, err error, about ...any) {
-	log := a.cfg.Audit.With("method", method, "by", c.by(), "caller", c.at(addr)).With(about...)
+func (a *Authenticator) AuditChange(c *Caller, method, addr string, err error, attrs ...any) {
+	log := a.cfg.Audit.With("method", method, "by", c.auditName(), "caller", c.auditAddr(addr)).With(attrs...)
 	if err != nil {
-		log.Warn("call failed", "err", textOf(err))
+		log.Warn("call failed", "err", errorMessage(err))
 		return
 	}
 	log.Info("call carried out")
@@ -44,12 +44,12 @@ func (a *Authenticator) AuditChange(c *Caller, method, addr string, err error, a
 
 // AuditRead logs that a caller has read payloads or results of a queue, once an hour.
 func (a *Authenticator) AuditRead(c *Caller, addr, queue string) {
-	ip := c.at(addr)
+	ip := c.auditAddr(addr)
 	if host, _, err := net.SplitHostPort(ip); err == nil {
 		ip = host
 	}
-	if a.reads.first(read{c.by(), ip, queue}, time.Now()) {
-		a.cfg.Audit.Info("payloads read", "queue", queue, "by", c.by(), "caller", ip)
+	if a.reads.shouldLog(readKey{c.auditName(), ip, queue}, time.Now()) {
+		a.cfg.Audit.Info("payloads read", "queue", queue, "by", c.auditName(), "caller", ip)
 	}
 }
 
@@ -60,19 +60,19 @@ func (a *Authenticator) AuditLogin(c *Caller, addr string) {
 	if t := c.Token; t != nil && t.Person != nil {
 		log = log.With("issuer", t.Issuer, "subject", t.Subject, "claims", t.Person.Claims)
 	}
-	log.Info("logged in", "by", c.by(), "caller", addr)
+	log.Info("logged in", "by", c.auditName(), "caller", addr)
 }
 
-// textOf returns what a caller is told.
-func textOf(err error) string {
+// errorMessage returns what a caller is told.
+func errorMessage(err error) string {
 	if s, ok := status.FromError(err); ok {
 		return s.Message()
 	}
 	return err.Error()
 }
 
-// tokenOf returns the name of the token that was refused, "" if that is not known.
-func tokenOf(err error) string {
+// rejectedTokenName returns the name of the token that was refused, "" if that is not known.
+func rejectedTokenName(err error) string {
 	if r, ok := errors.AsType[*Rejection](err); ok {
 		return r.Token
 	}
@@ -80,29 +80,29 @@ func tokenOf(err error) string {
 }
 
 const (
-	// readsEvery is how often it is logged that somebody reads.
-	readsEvery = time.Hour
-	// maxReads bounds the memory of who reads; beyond it some are logged twice.
-	maxReads = 10_000
+	// readAuditInterval is how often it is logged that somebody reads.
+	readAuditInterval = time.Hour
+	// maxTrackedReads bounds the memory of who reads; beyond it some are logged twice.
+	maxTrackedReads = 10_000
 )
 
-type read struct{ by, ip, queue string }
+type readKey struct{ by, ip, queue string }
 
-// reads remembers what was logged within the last hour.
-type reads struct {
-	mu   sync.Mutex
-	last map[read]time.Time
+// readTracker remembers what was logged within the last hour.
+type readTracker struct {
+	mu         sync.Mutex
+	lastLogged map[readKey]time.Time
 }
 
-func (r *reads) first(x read, now time.Time) bool {
+func (r *readTracker) shouldLog(key readKey, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if at, known := r.last[x]; known && now.Sub(at) < readsEvery {
+	if at, known := r.lastLogged[key]; known && now.Sub(at) < readAuditInterval {
 		return false
 	}
-	if r.last == nil || len(r.last) >= maxReads {
-		r.last = make(map[read]time.Time)
+	if r.lastLogged == nil || len(r.lastLogged) >= maxTrackedReads {
+		r.lastLogged = make(map[readKey]time.Time)
 	}
-	r.last[x] = now
+	r.lastLogged[key] = now
 	return true
 }

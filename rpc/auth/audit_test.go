@@ -12,10 +12,10 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// logging returns callers whose audit log is text, and whose other log must stay empty.
-func logging(t *testing.T) (*Authenticator, *lockedText) {
+// newAuditedAuthenticator returns callers whose audit log is text, and whose other log must stay empty.
+func newAuditedAuthenticator(t *testing.T) (*Authenticator, *logBuffer) {
 	t.Helper()
-	audit, other := new(lockedText), new(lockedText)
+	audit, other := new(logBuffer), new(logBuffer)
 	a := New(Config{
 		Logger: slog.New(slog.NewTextHandler(other, nil)), Audit: slog.New(slog.NewTextHandler(audit, nil)),
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },
@@ -30,13 +30,13 @@ func logging(t *testing.T) (*Authenticator, *lockedText) {
 }
 
 // Each caller is logged once for each queue and hour, whatever port he calls from.
-func TestReadersOfAnHour(t *testing.T) {
+func TestReadsAreAuditedOncePerHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, log := logging(t)
+		a, log := newAuditedAuthenticator(t)
 		ci := &Caller{Token: &fsm.Token{Name: "ci"}}
 		want := func(when string, n int) {
 			t.Helper()
-			for _, c := range []*Caller{ci, keyHolder, stranger} {
+			for _, c := range []*Caller{ci, clusterKeyCaller, anonymousCaller} {
 				for _, addr := range []string{"10.0.0.1:1", "10.0.0.1:2", "[fd00::1]:1"} {
 					for _, queue := range []string{"mail", "build"} {
 						a.AuditRead(c, addr, queue)
@@ -48,22 +48,22 @@ func TestReadersOfAnHour(t *testing.T) {
 			}
 		}
 		want("at first", 12)
-		time.Sleep(readsEvery - time.Second)
+		time.Sleep(readAuditInterval - time.Second)
 		want("within the hour", 12)
 		time.Sleep(time.Second)
 		want("an hour later", 24)
-		for i := range maxReads {
+		for i := range maxTrackedReads {
 			a.AuditRead(ci, "10.0.0.1:1", fmt.Sprint("q", i))
 		}
-		if n := len(a.reads.last); n > maxReads {
-			t.Errorf("%d readers are remembered, want at most %d", n, maxReads)
+		if n := len(a.reads.lastLogged); n > maxTrackedReads {
+			t.Errorf("%d readers are remembered, want at most %d", n, maxTrackedReads)
 		}
 	})
 }
 
-func TestLogins(t *testing.T) {
+func TestLoginsAndRejectionsAreAudited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, log := logging(t)
+		a, log := newAuditedAuthenticator(t)
 		a.AuditLogin(&Caller{Token: &fsm.Token{Name: "ada"}}, "10.0.0.1:1")
 		a.AuditRejection("POST /ui/login", "10.0.0.1:1", &Rejection{Token: "ci", Message: "no"})
 		a.AuditRejection("POST /ui/login", "10.0.0.1:1", errors.New("no"))

@@ -13,7 +13,7 @@ import (
 
 // While a call's token is looked up again, which may wait for the lock of the table, those who hold
 // that lock can ask who makes the call.
-func TestCallerIsKnownWhileItIsRenewed(t *testing.T) {
+func TestCallerDoesNotBlockDuringRevalidate(t *testing.T) {
 	id, m := [16]byte{1}, fsm.New()
 	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "ci", Rights: []string{"watch"}, Secrets: []*fsmpb.TokenSecret{{Id: id[:]}}}}},

@@ -11,30 +11,30 @@ import (
 // Caller is who makes a call. It is frozen.
 type Caller struct {
 	Token *fsm.Token // nil: it may do everything
-	shown CallCredentials
+	creds CallCredentials
 	// outdated means that the token may have been removed long ago: nobody has told this master.
 	outdated bool
-	// jwtUntil is when its JWT expires; zero if it has authenticated in another way.
-	jwtUntil time.Time
+	// jwtExpiry is when its JWT expires; zero if it has authenticated in another way.
+	jwtExpiry time.Time
 }
 
 var (
-	// keyHolder has the cluster key.
-	keyHolder = &Caller{}
-	// stranger has proved nothing, and calls where nobody needs to.
-	stranger = &Caller{}
+	// clusterKeyCaller has the cluster key.
+	clusterKeyCaller = &Caller{}
+	// anonymousCaller has proved nothing, and calls where nobody needs to.
+	anonymousCaller = &Caller{}
 )
 
 // IsAnonymous reports whether the caller has proved nothing. It may do everything here, and nothing at
 // a master that knows that the cluster is locked by now.
-func (c *Caller) IsAnonymous() bool { return c == stranger }
+func (c *Caller) IsAnonymous() bool { return c == anonymousCaller }
 
 // Bearer returns the token or the JWT that the caller has sent, "" if it has sent none.
 func (c *Caller) Bearer() string {
-	if !c.jwtUntil.IsZero() {
-		return c.shown.jwt()
+	if !c.jwtExpiry.IsZero() {
+		return c.creds.jwt()
 	}
-	line, _ := c.shown.bearer() // two of them would not have been let in
+	line, _ := c.creds.bearer() // two of them would not have been let in
 	return line
 }
 
@@ -42,7 +42,7 @@ func (c *Caller) Bearer() string {
 func (c *Caller) Login() (fsm.TokenSecret, bool) {
 	if c != nil && c.Token != nil && c.Token.Person != nil {
 		for _, s := range c.Token.Secrets {
-			if s.ID == c.secret() {
+			if s.ID == c.secretID() {
 				return s, true
 			}
 		}
@@ -74,7 +74,7 @@ func (c *Caller) May(role rights.Role, queue string) bool {
 // CheckUpToDate returns a temporary *Refusal if this master cannot know whether the caller's token is still valid.
 func (c *Caller) CheckUpToDate() error {
 	if c.outdated {
-		return byTable{errCatchingUp}
+		return provisionalError{errCatchingUp}
 	}
 	return nil
 }
@@ -87,12 +87,12 @@ func (c *Caller) Want(role rights.Role, queue string) error {
 	if c.May(role, queue) {
 		return nil
 	}
-	return byTable{noRight(c.Token, role, queue)}
+	return provisionalError{missingRoleError(c.Token, role, queue)}
 }
 
 // IsCreator reports whether something was made with the caller's token, by the number of its maker's.
-func (c *Caller) IsCreator(maker uint64) bool {
-	return maker != 0 && c.Token != nil && c.Token.Number == maker && !c.outdated
+func (c *Caller) IsCreator(creator uint64) bool {
+	return creator != 0 && c.Token != nil && c.Token.Number == creator && !c.outdated
 }
 
 type callerKey struct{}

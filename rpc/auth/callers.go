@@ -38,13 +38,13 @@ type Authenticator struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	// refused and exposures are apart, so that no stranger keeps the latter out of the log.
-	refused, exposures refusals
-	reads              reads
-	confirmed          atomic.Pointer[time.Time] // when a majority last confirmed that this master leads
+	// rejections and exposures are apart, so that no stranger keeps the latter out of the log.
+	rejections, exposures logLimiter
+	reads                 readTracker
+	lastConfirmed         atomic.Pointer[time.Time] // when a majority last confirmed that this master leads
 
-	mu   sync.Mutex
-	open map[*Call]struct{}
+	mu        sync.Mutex
+	openCalls map[*Call]struct{}
 }
 
 // New returns the callers of a master.
@@ -52,10 +52,10 @@ func New(cfg Config) *Authenticator {
 	if cfg.Audit == nil {
 		cfg.Audit = cfg.Logger
 	}
-	a := &Authenticator{cfg: cfg, refused: refusals{log: cfg.Audit}, exposures: refusals{log: cfg.Logger}, open: make(map[*Call]struct{})}
+	a := &Authenticator{cfg: cfg, rejections: logLimiter{log: cfg.Audit}, exposures: logLimiter{log: cfg.Logger}, openCalls: make(map[*Call]struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	a.stop = cancel
-	a.wg.Go(func() { a.follow(ctx) })
+	a.wg.Go(func() { a.watchTokens(ctx) })
 	return a
 }
 
@@ -63,25 +63,25 @@ func New(cfg Config) *Authenticator {
 func (a *Authenticator) Close() {
 	a.stop()
 	a.wg.Wait()
-	a.refused.close()
+	a.rejections.close()
 	a.exposures.close()
 }
 
-// maxAge is for how long a master that cannot catch up with a leader believes the tokens that it
+// maxTokensAge is for how long a master that cannot catch up with a leader believes the tokens that it
 // knows. Then they allow only the cluster's status, which an operator needs to find out what is wrong.
-const maxAge = 5 * time.Minute
+const maxTokensAge = 5 * time.Minute
 
 // Identify returns who makes a call, or a *Refusal. Before it rejects a token on the evidence of
 // its own table, it catches up with the leader; if it cannot within a moment, the refusal is temporary.
 // The moment is short because gRPC asks while it holds up everything else on the connection.
 func (a *Authenticator) Identify(s CallCredentials) (*Caller, error) {
-	return a.IdentifyWithin(s, catchUpWithin)
+	return a.IdentifyWithin(s, catchUpTimeout)
 }
 
 // IdentifyWithin is Identify with its own limit for catching up, which may be 0.
 func (a *Authenticator) IdentifyWithin(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.identify(s)
-	if !provisional(err) {
+	if !isProvisional(err) {
 		return c, err
 	}
 	if a.cfg.Replica != nil && a.cfg.Replica.AwaitsRestore() {
@@ -99,93 +99,93 @@ func (a *Authenticator) IdentifyWithin(s CallCredentials, limit time.Duration) (
 // identify looks a caller up in the table as it is.
 func (a *Authenticator) identify(s CallCredentials) (*Caller, error) {
 	if len(s.Authorization) == 0 && s.Who.Role != trust.Holder && s.Session == "" {
-		return a.unnamed(&s)
+		return a.identifyWithoutToken(&s)
 	}
 	line, err := s.bearer()
 	switch {
 	case line != "" && !s.Secure:
-		return nil, a.exposed(line, s.Addr)
+		return nil, a.rejectExposedToken(line, s.Addr)
 	case err != nil, line != "" && s.Who.Role != "" && !s.Forwarded:
 		return nil, errTwoIdentities
 	case line != "":
-		return a.bySum(line, s)
+		return a.identifyByBearer(line, s)
 	case s.Session != "":
-		return a.bySession(s)
+		return a.identifyBySession(s)
 	case s.Who.Role == trust.Holder:
-		return a.byID(s)
+		return a.identifyByID(s)
 	}
 	// Beside other credentials a JWT is ignored, because authenticating proxies add their own.
 	if jwt := s.jwt(); jwt != "" && (s.Who.Role == "" || s.Forwarded) {
-		return a.byJWT(jwt, s)
+		return a.identifyByJWT(jwt, s)
 	}
-	return a.unnamed(&s)
+	return a.identifyWithoutToken(&s)
 }
 
-// unnamed returns who shows no token.
-func (a *Authenticator) unnamed(s *CallCredentials) (*Caller, error) {
+// identifyWithoutToken returns who shows no token.
+func (a *Authenticator) identifyWithoutToken(s *CallCredentials) (*Caller, error) {
 	switch {
 	case s.Who.Role != "":
-		return keyHolder, nil
+		return clusterKeyCaller, nil
 	case a.cfg.Negotiator.AllowsPlaintext():
-		return stranger, nil
+		return anonymousCaller, nil
 	}
-	return nil, errNobody
+	return nil, errNoCredentials
 }
 
 // tokens returns this master's tokens, and whether they are too old to rely on. It reads the age
 // first: the master may catch up in between.
 func (a *Authenticator) tokens() (known *fsm.Tokens, outdated bool) {
-	outdated = a.cfg.Age() > maxAge
+	outdated = a.cfg.Age() > maxTokensAge
 	known, _ = a.cfg.Tokens()
 	return known, outdated
 }
 
-func (a *Authenticator) byID(s CallCredentials) (*Caller, error) {
+func (a *Authenticator) identifyByID(s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	t := known.WithID(s.Who.Token)
 	if t == nil {
-		return nil, a.missing(known.RemovedWithID(s.Who.Token), nil, s.Who.Token)
+		return nil, a.missingTokenError(known.RemovedWithID(s.Who.Token), nil, s.Who.Token)
 	}
-	return a.holder(t, s, outdated, func(x fsm.TokenSecret) bool { return x.ID == s.Who.Token })
+	return a.newTokenCaller(t, s, outdated, func(x fsm.TokenSecret) bool { return x.ID == s.Who.Token })
 }
 
-func (a *Authenticator) bySum(line string, s CallCredentials) (*Caller, error) {
+func (a *Authenticator) identifyByBearer(line string, s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	sum := trust.HashBearer(line)
 	if t := known.WithSum(sum); t != nil {
-		return a.holder(t, s, outdated, func(x fsm.TokenSecret) bool { return x.Sum == sum })
+		return a.newTokenCaller(t, s, outdated, func(x fsm.TokenSecret) bool { return x.Sum == sum })
 	}
 	token, err := trust.ParseToken(line)
 	if err != nil {
-		return nil, errDamaged
+		return nil, errCorruptToken
 	}
-	return nil, a.missing(known.RemovedWithSum(sum), token, token.ID())
+	return nil, a.missingTokenError(known.RemovedWithSum(sum), token, token.ID())
 }
 
-// missing rejects a token that is not in the table. That is certain only for one that was revoked,
+// missingTokenError rejects a token that is not in the table. That is certain only for one that was revoked,
 // or that belongs to another cluster.
-func (a *Authenticator) missing(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
-	err := a.unknown(was, t, id)
-	if g := a.cfg.Negotiator; was != nil || t != nil && g != nil && !g.Trusts(t.Cluster()) {
+func (a *Authenticator) missingTokenError(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
+	err := a.unknownTokenError(removed, t, id)
+	if g := a.cfg.Negotiator; removed != nil || t != nil && g != nil && !g.Trusts(t.Cluster()) {
 		return err
 	}
-	return byTable{err}
+	return provisionalError{err}
 }
 
-// holder returns the holder of a token, if it is taken from there. The table removes tokens and
+// newTokenCaller returns the holder of a token, if it is taken from there. The table removes tokens and
 // secrets that have expired: its clock counts, and not this master's. A secret ends with the cluster
 // key that it is for, whoever sends it.
-func (a *Authenticator) holder(t *fsm.Token, s CallCredentials, outdated bool, shown func(fsm.TokenSecret) bool) (*Caller, error) {
-	if i := slices.IndexFunc(t.Secrets, shown); a.cfg.Negotiator != nil && (i < 0 || !a.cfg.Negotiator.Trusts(t.Secrets[i].ClusterKey)) {
-		return nil, keyRemoved(t)
+func (a *Authenticator) newTokenCaller(t *fsm.Token, s CallCredentials, outdated bool, isPresented func(fsm.TokenSecret) bool) (*Caller, error) {
+	if i := slices.IndexFunc(t.Secrets, isPresented); a.cfg.Negotiator != nil && (i < 0 || !a.cfg.Negotiator.Trusts(t.Secrets[i].ClusterKey)) {
+		return nil, keyRemovedError(t)
 	}
-	return admit(&Caller{Token: t, shown: s, outdated: outdated})
+	return checkAllowlist(&Caller{Token: t, creds: s, outdated: outdated})
 }
 
-// admit returns a caller that has proved its token, if the token is accepted from its address.
-func admit(c *Caller) (*Caller, error) {
-	if t := c.Token; len(t.From) > 0 && !within(c.shown.Addr, t.From) {
-		return nil, byTable{elsewhere(t.Name, c.shown.Addr)}
+// checkAllowlist returns a caller that has proved its token, if the token is accepted from its address.
+func checkAllowlist(c *Caller) (*Caller, error) {
+	if t := c.Token; len(t.From) > 0 && !inPrefixes(c.creds.Addr, t.From) {
+		return nil, provisionalError{addressNotAllowedError(t.Name, c.creds.Addr)}
 	}
 	return c, nil
 }

@@ -21,7 +21,7 @@ func TestOutdatedTokens(t *testing.T) {
 	defer a.Close()
 	any := func(fsm.TokenSecret) bool { return true }
 	_, outdated := a.tokens()
-	c, err := a.holder(token, CallCredentials{}, outdated, any)
+	c, err := a.newTokenCaller(token, CallCredentials{}, outdated, any)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestOutdatedTokens(t *testing.T) {
 	}
 	a.cfg.Age = func() time.Duration { return 0 }
 	_, outdated = a.tokens()
-	if c, err = a.holder(token, CallCredentials{}, outdated, any); err != nil || c.Want(rights.Watch, "mail") != nil || !c.IsCreator(7) {
+	if c, err = a.newTokenCaller(token, CallCredentials{}, outdated, any); err != nil || c.Want(rights.Watch, "mail") != nil || !c.IsCreator(7) {
 		t.Errorf("with a leader: %v", err)
 	}
 }
@@ -53,7 +53,7 @@ func TestTokenOfRemovedKey(t *testing.T) {
 	defer a.Close()
 	token := &fsm.Token{Name: "ci", Secrets: []fsm.TokenSecret{{Sum: [32]byte{1}}, {Sum: [32]byte{2}, ClusterKey: key.Pin()}}}
 	for i, want := range []bool{false, true, false} {
-		_, err := a.holder(token, CallCredentials{}, false, func(s fsm.TokenSecret) bool { return s.Sum == [32]byte{byte(i + 1)} })
+		_, err := a.newTokenCaller(token, CallCredentials{}, false, func(s fsm.TokenSecret) bool { return s.Sum == [32]byte{byte(i + 1)} })
 		if (err == nil) != want {
 			t.Errorf("secret %d: %v", i, err)
 		}
@@ -61,7 +61,7 @@ func TestTokenOfRemovedKey(t *testing.T) {
 }
 
 // Who shows no token costs a master nothing: most tasks come from there.
-func TestCallersWithoutTokenCostNothing(t *testing.T) {
+func TestIdentifyWithoutTokenDoesNotAllocate(t *testing.T) {
 	a := New(Config{
 		Logger: slog.New(slog.DiscardHandler),
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },

@@ -20,12 +20,12 @@ type Replica interface {
 }
 
 const (
-	// catchUpWithin is how long a call waits for its master to catch up, unless it has more time.
-	catchUpWithin = 300 * time.Millisecond
-	// confirmedFor is how long a leader relies on a confirmation by a majority, so that a flood of
+	// catchUpTimeout is how long a call waits for its master to catch up, unless it has more time.
+	catchUpTimeout = 300 * time.Millisecond
+	// confirmationTTL is how long a leader relies on a confirmation by a majority, so that a flood of
 	// invalid tokens does not cost a round trip each. A silent leader is replaced no sooner than
 	// after three times as long.
-	confirmedFor = 100 * time.Millisecond
+	confirmationTTL = 100 * time.Millisecond
 )
 
 var errCatchingUp = &Rejection{Reason: reason.NoLeader, Message: "this master has not caught up with a leader, " +
@@ -40,14 +40,14 @@ func IsTemporary(err error) bool {
 	return ok && r.Reason == reason.NoLeader
 }
 
-// byTable is a *Refusal that a newer table might not give: the token, an address or a role may
+// provisionalError is a *Refusal that a newer table might not give: the token, an address or a role may
 // have been added since.
-type byTable struct{ error }
+type provisionalError struct{ error }
 
-func (e byTable) Unwrap() error { return e.error }
+func (e provisionalError) Unwrap() error { return e.error }
 
-func provisional(err error) bool {
-	_, ok := errors.AsType[byTable](err)
+func isProvisional(err error) bool {
+	_, ok := errors.AsType[provisionalError](err)
 	return ok
 }
 
@@ -56,8 +56,8 @@ func (a *Authenticator) catchUp(limit time.Duration) error {
 	if a.cfg.Replica == nil {
 		return nil
 	}
-	began, leads := time.Now(), a.cfg.IsLeader()
-	if at := a.confirmed.Load(); leads && at != nil && began.Sub(*at) < confirmedFor {
+	start, isLeader := time.Now(), a.cfg.IsLeader()
+	if at := a.lastConfirmed.Load(); isLeader && at != nil && start.Sub(*at) < confirmationTTL {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -65,8 +65,8 @@ func (a *Authenticator) catchUp(limit time.Duration) error {
 	if limit == 0 || a.cfg.Replica.CatchUp(ctx) != nil {
 		return errCatchingUp
 	}
-	if leads {
-		a.confirmed.Store(&began)
+	if isLeader {
+		a.lastConfirmed.Store(&start)
 	}
 	return nil
 }
@@ -88,13 +88,13 @@ func (a *Authenticator) Verify(s CallCredentials, limit time.Duration) (*Caller,
 // called while the table is locked.
 func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) error {
 	err := c.Want(role, queue)
-	if !provisional(err) {
+	if !isProvisional(err) {
 		return err
 	}
-	if err := a.catchUp(catchUpWithin); err != nil {
+	if err := a.catchUp(catchUpTimeout); err != nil {
 		return err
 	}
-	if c, err = a.identify(c.shown); err != nil {
+	if c, err = a.identify(c.creds); err != nil {
 		return err
 	}
 	return c.Want(role, queue)
@@ -104,10 +104,10 @@ func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) err
 // leader and runs it again. It must not be called while the table is locked.
 func (c *Call) Authorize(check func() error) error {
 	err := check()
-	if !provisional(err) {
+	if !isProvisional(err) {
 		return err
 	}
-	if err := c.callers.catchUp(catchUpWithin); err != nil {
+	if err := c.auth.catchUp(catchUpTimeout); err != nil {
 		return err
 	}
 	if err := c.Revalidate(); err != nil {
@@ -116,10 +116,10 @@ func (c *Call) Authorize(check func() error) error {
 	return check()
 }
 
-// whileReplaying makes a refusal temporary if the table is still replaying its log after a start:
+// temporaryIfReplaying makes a refusal temporary if the table is still replaying its log after a start:
 // it then passes through states of a token that are long over.
-func (a *Authenticator) whileReplaying(err error) error {
-	if provisional(err) && a.cfg.Replica != nil && !a.cfg.Replica.CaughtUp() {
+func (a *Authenticator) temporaryIfReplaying(err error) error {
+	if isProvisional(err) && a.cfg.Replica != nil && !a.cfg.Replica.CaughtUp() {
 		return errCatchingUp
 	}
 	return err

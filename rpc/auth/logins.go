@@ -17,15 +17,15 @@ import (
 const (
 	// CodeTTL is how long a code or a ticket waits for its use.
 	CodeTTL = 5 * time.Minute
-	// maxCodes is how many codes of one token wait at a time. A further one ends the oldest.
-	maxCodes = 8
-	// maxUsed is how many tickets are remembered as used.
-	maxUsed = 4096
+	// maxCodesPerToken is how many codes of one token wait at a time. A further one ends the oldest.
+	maxCodesPerToken = 8
+	// maxUsedTickets is how many tickets are remembered as used.
+	maxUsedTickets = 4096
 
-	codeLetters = "abcdefghijkmnpqrstuvwxyz23456789" // none looks like another
-	codeSize    = 12                                 // 60 bits
+	codeAlphabet = "abcdefghijkmnpqrstuvwxyz23456789" // none looks like another
+	codeLength   = 12                                 // 60 bits
 
-	forTicket = "ticket 1"
+	ticketPurpose = "ticket 1"
 )
 
 // Logins lets browsers in. People give them a code in place of a token, which a page that only
@@ -34,99 +34,99 @@ const (
 // A code is on one master at a time. A ticket is what an open page has for another master, should
 // its own be lost: any master can make one without asking the other.
 type Logins struct {
-	callers *Authenticator
-	master  string
-	peers   Peers
-	fetches chan struct{} // a semaphore
+	auth       *Authenticator
+	master     string
+	peers      Peers
+	fetchSlots chan struct{} // a semaphore
 
-	mu    sync.Mutex
-	codes map[[sha256.Size]byte]waiting
-	used  map[[sha256.Size]byte]time.Time // tickets, until when they would be good
+	mu          sync.Mutex
+	codes       map[[sha256.Size]byte]pendingLogin
+	usedTickets map[[sha256.Size]byte]time.Time // tickets, until when they would be good
 }
 
-// waiting is what a code stands for.
-type waiting struct {
+// pendingLogin is what a code stands for.
+type pendingLogin struct {
 	session
-	until time.Time
+	expiry time.Time
 }
 
 // NewLogins returns the logins of a master.
 func NewLogins(c *Authenticator, master string, peers Peers) *Logins {
 	l := &Logins{
-		callers: c, master: master, peers: peers, fetches: make(chan struct{}, maxFetches),
-		codes: make(map[[sha256.Size]byte]waiting), used: make(map[[sha256.Size]byte]time.Time),
+		auth: c, master: master, peers: peers, fetchSlots: make(chan struct{}, maxFetches),
+		codes: make(map[[sha256.Size]byte]pendingLogin), usedTickets: make(map[[sha256.Size]byte]time.Time),
 	}
-	peers.HandleCalls(codeService, l.handOver)
+	peers.HandleCalls(codeService, l.serveFetch)
 	return l
 }
 
 var (
-	errNoLogins      = &Rejection{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
-	errBadCode       = &Rejection{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is from a master that cannot be reached. Get a new code with taskraft ui --code"}
-	errWorkloadLogin = &Rejection{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
-	errManyLogins    = &Rejection{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
+	errLoginNotNeeded = &Rejection{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
+	errBadCode        = &Rejection{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is from a master that cannot be reached. Get a new code with taskraft ui --code"}
+	errWorkloadLogin  = &Rejection{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
+	errTooManyLogins  = &Rejection{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
 )
 
 // Code returns a code by which a browser becomes the caller, once.
 func (l *Logins) Code(c *Caller) (string, error) {
-	if l.callers.cfg.Negotiator == nil {
-		return "", errNoLogins
+	if l.auth.cfg.Negotiator == nil {
+		return "", errLoginNotNeeded
 	}
 	if c == nil || c.IsAnonymous() {
-		return "", errNobody
+		return "", errNoCredentials
 	}
-	if !c.jwtUntil.IsZero() {
+	if !c.jwtExpiry.IsZero() {
 		return "", errWorkloadLogin
 	}
 	code, now := newCode(), time.Now()
-	w := waiting{l.of(c), now.Add(CodeTTL)}
+	w := pendingLogin{l.sessionFor(c), now.Add(CodeTTL)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var oldest [sha256.Size]byte
-	same := 0
+	numForToken := 0
 	for sum, other := range l.codes {
 		switch {
-		case now.After(other.until):
+		case now.After(other.expiry):
 			delete(l.codes, sum)
 		case other.token == w.token:
-			if same++; same == 1 || other.until.Before(l.codes[oldest].until) {
+			if numForToken++; numForToken == 1 || other.expiry.Before(l.codes[oldest].expiry) {
 				oldest = sum
 			}
 		}
 	}
-	if same >= maxCodes {
+	if numForToken >= maxCodesPerToken {
 		delete(l.codes, oldest)
 	}
-	l.codes[sha256.Sum256([]byte(plainCode(code)))] = w
+	l.codes[sha256.Sum256([]byte(normalizeCode(code)))] = w
 	return code, nil
 }
 
-// of returns the session that a caller may give to a browser. Who has one gets no longer one.
-func (l *Logins) of(c *Caller) session {
+// sessionFor returns the session that a caller may give to a browser. Who has one gets no longer one.
+func (l *Logins) sessionFor(c *Caller) session {
 	if c.HasBrowserSession() {
-		if s, err := decryptSession(l.callers.cfg.Negotiator.Credentials, forBrowser, c.shown.Session); err == nil {
+		if s, err := decryptSession(l.auth.cfg.Negotiator.Credentials, sessionPurpose, c.creds.Session); err == nil {
 			return s
 		}
 	}
-	return sessionOf(c, time.Now().Add(sessionLife))
+	return newSession(c, time.Now().Add(sessionTTL))
 }
 
 // newCode draws a code, in groups that people can read out.
 func newCode() string {
-	b := make([]byte, codeSize)
+	b := make([]byte, codeLength)
 	rand.Read(b)
 	var out strings.Builder
 	for i, x := range b {
 		if i > 0 && i%4 == 0 {
 			out.WriteByte('-')
 		}
-		out.WriteByte(codeLetters[int(x)%len(codeLetters)])
+		out.WriteByte(codeAlphabet[int(x)%len(codeAlphabet)])
 	}
 	return out.String()
 }
 
-// plainCode is a code without what people add to it or leave out.
-func plainCode(s string) string {
+// normalizeCode is a code without what people add to it or leave out.
+func normalizeCode(s string) string {
 	return strings.ToLower(strings.Map(func(r rune) rune {
 		if r == '-' || r == ' ' || r == '\t' || r == '\n' {
 			return -1
@@ -141,8 +141,8 @@ func (l *Logins) Ticket(c *Caller, master string) string {
 	if c == nil || !c.HasBrowserSession() {
 		return ""
 	}
-	b := binary.BigEndian.AppendUint64(l.of(c).append(nil), uint64(time.Now().Add(CodeTTL).Unix()))
-	ticket, err := l.callers.cfg.Negotiator.Encrypt(forTicket, append(b, master...))
+	b := binary.BigEndian.AppendUint64(l.sessionFor(c).append(nil), uint64(time.Now().Add(CodeTTL).Unix()))
+	ticket, err := l.auth.cfg.Negotiator.Encrypt(ticketPurpose, append(b, master...))
 	if err != nil { // the page then asks for a code
 		return ""
 	}
@@ -152,68 +152,68 @@ func (l *Logins) Ticket(c *Caller, master string) string {
 // LogIn takes a code or a ticket from a browser at an address, and returns its session, who it is
 // now and until when. Errors are *Refusal.
 func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie string, c *Caller, end time.Time, err error) {
-	if l.callers.cfg.Negotiator == nil {
-		return "", nil, end, errNoLogins
+	if l.auth.cfg.Negotiator == nil {
+		return "", nil, end, errLoginNotNeeded
 	}
-	l.fetch(ctx, code)
-	s, putBack, err := l.take(code)
+	l.fetchCode(ctx, code)
+	s, putBack, err := l.redeem(code)
 	if err != nil {
 		return "", nil, end, err
 	}
-	cookie, c, err = l.open(s, from)
+	cookie, c, err = l.openSession(s, from)
 	if IsTemporary(err) {
 		putBack() // the same code works once this master has caught up
 	}
-	return cookie, c, s.end, err
+	return cookie, c, s.expiry, err
 }
 
 // SignIn is LogIn for the secret of a single sign-on.
 func (l *Logins) SignIn(secret trust.Pin, end time.Time, from net.Addr) (cookie string, c *Caller, err error) {
-	return l.open(session{token: secret, end: end}, from)
+	return l.openSession(session{token: secret, expiry: end}, from)
 }
 
-func (l *Logins) open(s session, from net.Addr) (cookie string, c *Caller, err error) {
-	if cookie, err = s.encrypt(l.callers.cfg.Negotiator.Credentials, forBrowser); err != nil {
+func (l *Logins) openSession(s session, from net.Addr) (cookie string, c *Caller, err error) {
+	if cookie, err = s.encrypt(l.auth.cfg.Negotiator.Credentials, sessionPurpose); err != nil {
 		return "", nil, err
 	}
-	c, err = l.callers.Verify(CallCredentials{Secure: true, Session: cookie, Addr: from}, catchUpWithin)
+	c, err = l.auth.Verify(CallCredentials{Secure: true, Session: cookie, Addr: from}, catchUpTimeout)
 	return cookie, c, err
 }
 
-// take uses up a code or a ticket.
-func (l *Logins) take(code string) (s session, putBack func(), err error) {
-	sum, now := sha256.Sum256([]byte(plainCode(code))), time.Now()
+// redeem uses up a code or a ticket.
+func (l *Logins) redeem(code string) (s session, putBack func(), err error) {
+	sum, now := sha256.Sum256([]byte(normalizeCode(code))), time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if w, known := l.codes[sum]; known {
 		delete(l.codes, sum)
-		if now.Before(w.until) {
-			return w.session, l.locked(func() { l.codes[sum] = w }), nil
+		if now.Before(w.expiry) {
+			return w.session, l.withLock(func() { l.codes[sum] = w }), nil
 		}
 	}
-	b, err := l.callers.cfg.Negotiator.Decrypt(forTicket, code)
-	if err != nil || len(b) < sessionSize+8 || string(b[sessionSize+8:]) != l.master {
+	b, err := l.auth.cfg.Negotiator.Decrypt(ticketPurpose, code)
+	if err != nil || len(b) < sessionBytes+8 || string(b[sessionBytes+8:]) != l.master {
 		return session{}, nil, errBadCode
 	}
-	until := time.Unix(int64(binary.BigEndian.Uint64(b[sessionSize:])), 0)
-	for old, end := range l.used {
+	until := time.Unix(int64(binary.BigEndian.Uint64(b[sessionBytes:])), 0)
+	for old, end := range l.usedTickets {
 		if now.After(end) {
-			delete(l.used, old)
+			delete(l.usedTickets, old)
 		}
 	}
 	sum = sha256.Sum256([]byte(code))
-	switch _, used := l.used[sum]; {
+	switch _, used := l.usedTickets[sum]; {
 	case used || now.After(until):
 		return session{}, nil, errBadCode
-	case len(l.used) >= maxUsed:
-		return session{}, nil, errManyLogins
+	case len(l.usedTickets) >= maxUsedTickets:
+		return session{}, nil, errTooManyLogins
 	}
-	l.used[sum] = until
-	return parseSession(b[:sessionSize]), l.locked(func() { delete(l.used, sum) }), nil
+	l.usedTickets[sum] = until
+	return parseSession(b[:sessionBytes]), l.withLock(func() { delete(l.usedTickets, sum) }), nil
 }
 
-// locked returns a function that calls f with mu held.
-func (l *Logins) locked(f func()) func() {
+// withLock returns a function that calls f with mu held.
+func (l *Logins) withLock(f func()) func() {
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	codeService = "login-code"
-	fetchWithin = 2 * time.Second
+	codeService  = "login-code"
+	fetchTimeout = 2 * time.Second
 	// maxFetches bounds the concurrent calls between masters that wrong codes can cause.
 	maxFetches = 4
 )
@@ -20,35 +20,35 @@ type Peers interface {
 	CallOthers(ctx context.Context, service string, request []byte) []byte
 }
 
-// fetch moves a code here from the master that has made it, because a load balancer may send the browser to any. A
+// fetchCode moves a code here from the master that has made it, because a load balancer may send the browser to any. A
 // code is never on two masters, so it works once. This needs no leader.
-func (l *Logins) fetch(ctx context.Context, code string) {
-	code = plainCode(code)
+func (l *Logins) fetchCode(ctx context.Context, code string) {
+	code = normalizeCode(code)
 	sum := sha256.Sum256([]byte(code))
 	l.mu.Lock()
 	_, here := l.codes[sum]
 	l.mu.Unlock()
-	if here || len(code) != codeSize {
+	if here || len(code) != codeLength {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchWithin)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	select {
-	case l.fetches <- struct{}{}:
-		defer func() { <-l.fetches }()
+	case l.fetchSlots <- struct{}{}:
+		defer func() { <-l.fetchSlots }()
 	case <-ctx.Done():
 		return
 	}
-	if b := l.peers.CallOthers(ctx, codeService, sum[:]); len(b) == sessionSize+8 {
-		left := time.Duration(binary.BigEndian.Uint64(b[sessionSize:]))
+	if b := l.peers.CallOthers(ctx, codeService, sum[:]); len(b) == sessionBytes+8 {
+		remaining := time.Duration(binary.BigEndian.Uint64(b[sessionBytes:]))
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.codes[sum] = waiting{parseSession(b[:sessionSize]), time.Now().Add(left)}
+		l.codes[sum] = pendingLogin{parseSession(b[:sessionBytes]), time.Now().Add(remaining)}
 	}
 }
 
-// handOver answers fetch with the session of a code and the time that it has left.
-func (l *Logins) handOver(_ context.Context, request []byte) ([]byte, error) {
+// serveFetch answers fetch with the session of a code and the time that it has left.
+func (l *Logins) serveFetch(_ context.Context, request []byte) ([]byte, error) {
 	var sum [sha256.Size]byte
 	copy(sum[:], request)
 	l.mu.Lock()
@@ -58,5 +58,5 @@ func (l *Logins) handOver(_ context.Context, request []byte) ([]byte, error) {
 		return nil, nil
 	}
 	delete(l.codes, sum)
-	return binary.BigEndian.AppendUint64(w.append(nil), uint64(time.Until(w.until))), nil
+	return binary.BigEndian.AppendUint64(w.append(nil), uint64(time.Until(w.expiry))), nil
 }

@@ -7,68 +7,68 @@ import (
 	"time"
 )
 
-// maxLines is how many refusals are logged within a second; of the others there is a count.
-const maxLines = 10
+// maxLinesPerSecond is how many refusals are logged within a second; of the others there is a count.
+const maxLinesPerSecond = 10
 
-// refusals logs who was refused, and does not let strangers fill the log.
-type refusals struct {
+// logLimiter logs who was refused, and does not let strangers fill the log.
+type logLimiter struct {
 	log *slog.Logger
 
-	mu     sync.Mutex
-	timer  *time.Timer // ends the second; nil: none has begun
-	lines  int
-	more   int
-	closed bool
+	mu         sync.Mutex
+	timer      *time.Timer // ends the second; nil: none has begun
+	lines      int
+	suppressed int
+	closed     bool
 }
 
 // AuditRejection logs that a call was refused, unless this master only could not check its token yet, or the call
 // has merely outlasted a valid JWT.
 func (a *Authenticator) AuditRejection(method, addr string, err error) {
-	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTOutlived) || !a.refused.line() {
+	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTOutlived) || !a.rejections.allow() {
 		return
 	}
 	log := a.cfg.Audit
-	if name := tokenOf(err); name != "" {
+	if name := rejectedTokenName(err); name != "" {
 		log = log.With("token", name)
 	}
-	log.Warn("call refused", "method", method, "caller", addr, "err", textOf(err))
+	log.Warn("call refused", "method", method, "caller", addr, "err", errorMessage(err))
 }
 
-// line reports whether there is a line left in this second.
-func (r *refusals) line() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
+// allow reports whether there is a line left in this second.
+func (l *logLimiter) allow() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
 		return false
 	}
-	if r.timer == nil {
-		r.lines, r.more = 0, 0
-		r.timer = time.AfterFunc(time.Second, r.over)
+	if l.timer == nil {
+		l.lines, l.suppressed = 0, 0
+		l.timer = time.AfterFunc(time.Second, l.endWindow)
 	}
-	if r.lines < maxLines {
-		r.lines++
+	if l.lines < maxLinesPerSecond {
+		l.lines++
 		return true
 	}
-	r.more++
+	l.suppressed++
 	return false
 }
 
-// over ends a second.
-func (r *refusals) over() {
-	r.mu.Lock()
-	more := r.more
-	r.timer = nil
-	r.mu.Unlock()
+// endWindow ends a second.
+func (l *logLimiter) endWindow() {
+	l.mu.Lock()
+	more := l.suppressed
+	l.timer = nil
+	l.mu.Unlock()
 	if more > 0 {
-		r.log.Warn("more calls refused", "count", more)
+		l.log.Warn("more calls refused", "count", more)
 	}
 }
 
-func (r *refusals) close() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.closed = true
-	if r.timer != nil {
-		r.timer.Stop()
+func (l *logLimiter) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closed = true
+	if l.timer != nil {
+		l.timer.Stop()
 	}
 }

@@ -13,28 +13,28 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// lockedText is a log that a timer also writes.
-type lockedText struct {
+// logBuffer is a log that a timer also writes.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *lockedText) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *lockedText) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
 // Strangers fill ten lines of the log in a second, and then a count.
-func TestRefusalsDoNotFillTheLog(t *testing.T) {
+func TestRejectionLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := new(lockedText)
+		log := new(logBuffer)
 		a := New(Config{
 			Logger: slog.New(slog.NewTextHandler(log, nil)),
 			Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },

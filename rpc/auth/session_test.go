@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// place is a master with these cluster keys, whose table has the token ada.
-type place struct {
+// testMaster is a master with these cluster keys, whose table has the token ada.
+type testMaster struct {
 	*Authenticator
 	*Logins
 	ada trust.Pin
@@ -33,17 +33,17 @@ type onePeer struct {
 }
 
 func (p onePeer) CallOthers(ctx context.Context, _ string, request []byte) []byte {
-	reply, _ := p.other.handOver(ctx, request)
+	reply, _ := p.other.serveFetch(ctx, request)
 	return reply
 }
 
-func placeOf(t testing.TB, keys ...*trust.Key) *place {
+func newTestMaster(t testing.TB, keys ...*trust.Key) *testMaster {
 	t.Helper()
 	party, err := trust.FromKeys(keys, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &place{ada: trust.Pin{1, 2, 3}}
+	p := &testMaster{ada: trust.Pin{1, 2, 3}}
 	m, pin := fsm.New(), keys[0].Pin()
 	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "ada", Rights: []string{"watch"}, Secrets: []*fsmpb.TokenSecret{{Id: p.ada[:], ClusterKey: pin[:]}}}}},
@@ -57,7 +57,7 @@ func placeOf(t testing.TB, keys ...*trust.Key) *place {
 	return p
 }
 
-func keyOf(t testing.TB) *trust.Key {
+func newClusterKey(t testing.TB) *trust.Key {
 	t.Helper()
 	k, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -67,7 +67,7 @@ func keyOf(t testing.TB) *trust.Key {
 }
 
 // adaByTLS is the holder of the token, who has proved it by TLS.
-func (p *place) adaByTLS(t testing.TB) *Caller {
+func (p *testMaster) adaByTLS(t testing.TB) *Caller {
 	t.Helper()
 	c, err := p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: p.ada}})
 	if err != nil {
@@ -76,7 +76,7 @@ func (p *place) adaByTLS(t testing.TB) *Caller {
 	return c
 }
 
-func (p *place) logIn(t testing.TB, c *Caller) string {
+func (p *testMaster) logIn(t testing.TB, c *Caller) string {
 	t.Helper()
 	code, err := p.Code(c)
 	if err != nil {
@@ -90,9 +90,9 @@ func (p *place) logIn(t testing.TB, c *Caller) string {
 }
 
 // A session lasts 12 hours, and neither a code nor a ticket makes one longer.
-func TestSessionsEnd(t *testing.T) {
+func TestSessionsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := placeOf(t, keyOf(t))
+		p := newTestMaster(t, newClusterKey(t))
 		cookie := p.logIn(t, p.adaByTLS(t))
 		shown := CallCredentials{Secure: true, Session: cookie}
 		time.Sleep(11 * time.Hour)
@@ -123,16 +123,16 @@ func TestSessionsEnd(t *testing.T) {
 		}
 		defer call.End()
 		time.Sleep(time.Hour)
-		if _, err := p.Identify(shown); !errors.Is(err, errLoggedOut) {
+		if _, err := p.Identify(shown); !errors.Is(err, errSessionExpired) {
 			t.Errorf("after 12 hours: %v", err)
 		}
-		if err := call.Revalidate(); !errors.Is(err, errLoggedOut) {
+		if err := call.Revalidate(); !errors.Is(err, errSessionExpired) {
 			t.Errorf("an open page after 12 hours: %v", err)
 		}
 	})
 }
 
-func mustCode(t *testing.T, p *place, c *Caller) string {
+func mustCode(t *testing.T, p *testMaster, c *Caller) string {
 	t.Helper()
 	code, err := p.Code(c)
 	if err != nil {
@@ -143,9 +143,9 @@ func mustCode(t *testing.T, p *place, c *Caller) string {
 
 // While a cluster key is replaced, sessions go on at every master. They end with the key under which
 // they began: a thief who has it could have made them.
-func TestSessionsWhileTheKeyIsReplaced(t *testing.T) {
-	old, next := keyOf(t), keyOf(t)
-	before, between, after := placeOf(t, old, next), placeOf(t, next, old), placeOf(t, next)
+func TestSessionsDuringKeyRotation(t *testing.T) {
+	old, next := newClusterKey(t), newClusterKey(t)
+	before, between, after := newTestMaster(t, old, next), newTestMaster(t, next, old), newTestMaster(t, next)
 	root, err := before.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)
@@ -153,7 +153,7 @@ func TestSessionsWhileTheKeyIsReplaced(t *testing.T) {
 	byOld, byNext := before.logIn(t, root), between.logIn(t, root)
 	for _, tt := range []struct {
 		name   string
-		at     *place
+		at     *testMaster
 		cookie string
 		want   bool
 	}{
@@ -171,18 +171,18 @@ func TestSessionsWhileTheKeyIsReplaced(t *testing.T) {
 }
 
 // A code of one person does not push out those of others, and few wait.
-func TestCodesOfOneTokenAreFew(t *testing.T) {
-	p := placeOf(t, keyOf(t))
+func TestCodesAreLimitedPerToken(t *testing.T) {
+	p := newTestMaster(t, newClusterKey(t))
 	root, err := p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	first := mustCode(t, p, root)
-	for range 3 * maxCodes {
+	for range 3 * maxCodesPerToken {
 		mustCode(t, p, p.adaByTLS(t))
 	}
-	if len(p.codes) != maxCodes+1 {
-		t.Errorf("%d codes wait, want %d", len(p.codes), maxCodes+1)
+	if len(p.codes) != maxCodesPerToken+1 {
+		t.Errorf("%d codes wait, want %d", len(p.codes), maxCodesPerToken+1)
 	}
 	if _, _, _, err := p.LogIn(t.Context(), first, nil); err != nil {
 		t.Error(err)
@@ -190,8 +190,8 @@ func TestCodesOfOneTokenAreFew(t *testing.T) {
 }
 
 // What one master passes on to another is no browser's session, and the other way round.
-func TestPassesAreNoSessions(t *testing.T) {
-	p := placeOf(t, keyOf(t))
+func TestPassesAndSessionsAreNotInterchangeable(t *testing.T) {
+	p := newTestMaster(t, newClusterKey(t))
 	ada := p.adaByTLS(t)
 	pass, err := ada.Pass(p.cfg.Negotiator.Credentials)
 	if err != nil {
@@ -209,7 +209,7 @@ func TestPassesAreNoSessions(t *testing.T) {
 		"a token of a stranger": {Secure: true, Session: trust.NewToken(trust.Pin{})},
 		"a longer session":      {Secure: true, Session: cookie + "x"},
 	} {
-		if c, err := p.Identify(s); !errors.Is(err, errLoggedOut) {
+		if c, err := p.Identify(s); !errors.Is(err, errSessionExpired) {
 			t.Errorf("%s: %v, %v", name, c, err)
 		}
 	}
@@ -225,7 +225,7 @@ func must(c *Caller, err error) *Caller {
 // Nobody makes a session but who has the cluster key: of all texts, only the one that a master has
 // written lets somebody in.
 func FuzzSession(f *testing.F) {
-	p := placeOf(f, keyOf(f))
+	p := newTestMaster(f, newClusterKey(f))
 	own := p.logIn(f, p.adaByTLS(f))
 	for _, s := range []string{"", "a", own, own[1:], own + "A", own + "=", own + "\n", own[:len(own)-1] + "_", "\x00", "tktok1_a", "é"} {
 		f.Add(s)
@@ -248,8 +248,8 @@ func FuzzSession(f *testing.F) {
 
 func TestCodeExpiresAtAnotherMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		key := keyOf(t)
-		maker, other := placeOf(t, key), placeOf(t, key)
+		key := newClusterKey(t)
+		maker, other := newTestMaster(t, key), newTestMaster(t, key)
 		other.peers = onePeer{other: maker.Logins}
 		for age, want := range map[time.Duration]error{CodeTTL - time.Second: nil, CodeTTL + time.Second: errBadCode} {
 			code := mustCode(t, maker, maker.adaByTLS(t))

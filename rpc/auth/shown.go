@@ -28,8 +28,8 @@ type CallCredentials struct {
 const AnonymousHeader = "Taskraft-Stranger"
 
 const (
-	scheme = "bearer"
-	prefix = "tktok1_" // of tokens; other headers are for others, such as a proxy
+	bearerScheme = "bearer"
+	tokenPrefix  = "tktok1_" // of tokens; other headers are for others, such as a proxy
 )
 
 var errTwoBearers = errors.New("two tokens")
@@ -37,8 +37,8 @@ var errTwoBearers = errors.New("two tokens")
 // bearer returns the line of the token that a call brings in its header, "" if there is none.
 func (s *CallCredentials) bearer() (line string, err error) {
 	for _, value := range s.Authorization {
-		rest := bearerIn(value)
-		if !strings.HasPrefix(rest, prefix) {
+		rest := parseBearerHeader(value)
+		if !strings.HasPrefix(rest, tokenPrefix) {
 			continue
 		}
 		if line != "" {
@@ -52,24 +52,24 @@ func (s *CallCredentials) bearer() (line string, err error) {
 // jwt returns the first bearer token that has the three parts of a signed JWT, "" if there is none.
 func (s *CallCredentials) jwt() string {
 	for _, value := range s.Authorization {
-		if rest := bearerIn(value); strings.Count(rest, ".") == 2 {
+		if rest := parseBearerHeader(value); strings.Count(rest, ".") == 2 {
 			return rest
 		}
 	}
 	return ""
 }
 
-// bearerIn returns the credential of an Authorization header, "" if it has another scheme.
-func bearerIn(header string) string {
+// parseBearerHeader returns the credential of an Authorization header, "" if it has another scheme.
+func parseBearerHeader(header string) string {
 	kind, rest, _ := strings.Cut(strings.TrimSpace(header), " ")
-	if !strings.EqualFold(kind, scheme) {
+	if !strings.EqualFold(kind, bearerScheme) {
 		return ""
 	}
 	return strings.TrimSpace(rest)
 }
 
-// ipOf returns the IP address of an address with a port or without; the zero one if there is none.
-func ipOf(addr net.Addr) netip.Addr {
+// addrIP returns the IP address of an address with a port or without; the zero one if there is none.
+func addrIP(addr net.Addr) netip.Addr {
 	if addr == nil {
 		return netip.Addr{}
 	}
@@ -84,9 +84,9 @@ func ipOf(addr net.Addr) netip.Addr {
 	return ip.Unmap().WithZone("")
 }
 
-// within reports whether an address is in one of these prefixes, which may be single addresses.
-func within(addr net.Addr, prefixes []string) bool {
-	ip := ipOf(addr)
+// inPrefixes reports whether an address is in one of these prefixes, which may be single addresses.
+func inPrefixes(addr net.Addr, prefixes []string) bool {
+	ip := addrIP(addr)
 	for _, text := range prefixes {
 		if p, err := netip.ParsePrefix(text); err == nil && p.Contains(ip) {
 			return true

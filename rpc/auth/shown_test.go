@@ -28,7 +28,7 @@ func TestBearer(t *testing.T) {
 	}
 }
 
-func TestWithin(t *testing.T) {
+func TestInPrefixes(t *testing.T) {
 	for _, c := range []struct {
 		ip, prefix string
 		want       bool
@@ -39,11 +39,11 @@ func TestWithin(t *testing.T) {
 		{"fe80::1", "fe80::/10", true},
 		{"10.1.2.3", "nonsense", false},
 	} {
-		if got := within(&net.TCPAddr{IP: net.ParseIP(c.ip), Port: 7}, []string{c.prefix}); got != c.want {
+		if got := inPrefixes(&net.TCPAddr{IP: net.ParseIP(c.ip), Port: 7}, []string{c.prefix}); got != c.want {
 			t.Errorf("%s in %s: %v", c.ip, c.prefix, got)
 		}
 	}
-	if within(nil, []string{"0.0.0.0/0", "::/0"}) {
+	if inPrefixes(nil, []string{"0.0.0.0/0", "::/0"}) {
 		t.Error("an unknown address is somewhere")
 	}
 }
@@ -56,7 +56,7 @@ func FuzzBearer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string) {
 		one, two := CallCredentials{Authorization: []string{a}}, CallCredentials{Authorization: []string{a, b}}
 		line, err := one.bearer()
-		if err != nil || line != "" && (!strings.HasPrefix(line, prefix) || !strings.Contains(a, line)) {
+		if err != nil || line != "" && (!strings.HasPrefix(line, tokenPrefix) || !strings.Contains(a, line)) {
 			t.Errorf("%q: got %q, %v", a, line, err)
 		}
 		if other, err := two.bearer(); err == nil && line != "" && other != line {

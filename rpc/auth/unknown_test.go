@@ -17,52 +17,52 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// replica is a table that gets the leader's tokens when it catches up, unless it is cut off.
-type replica struct {
-	own      atomic.Pointer[fsm.Tokens]
-	leaders  *fsm.Tokens // nil: cut off
-	asked    int
-	awaits   bool
-	age      time.Duration // until it has caught up
-	caughtUp atomic.Bool
+// fakeReplica is a table that gets the leader's tokens when it catches up, unless it is cut off.
+type fakeReplica struct {
+	local         atomic.Pointer[fsm.Tokens]
+	leaderTokens  *fsm.Tokens // nil: cut off
+	numCatchUps   int
+	awaitsRestore bool
+	age           time.Duration // until it has caught up
+	caughtUp      atomic.Bool
 }
 
-func (r *replica) CatchUp(ctx context.Context) error {
-	if r.asked++; r.leaders == nil {
+func (r *fakeReplica) CatchUp(ctx context.Context) error {
+	if r.numCatchUps++; r.leaderTokens == nil {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	r.own.Store(r.leaders)
+	r.local.Store(r.leaderTokens)
 	r.caughtUp.Store(true)
 	return nil
 }
 
-func (r *replica) CaughtUp() bool { return r.caughtUp.Load() }
+func (r *fakeReplica) CaughtUp() bool { return r.caughtUp.Load() }
 
-func (r *replica) Age() time.Duration {
+func (r *fakeReplica) Age() time.Duration {
 	if r.CaughtUp() {
 		return 0
 	}
 	return r.age
 }
 
-func (r *replica) AwaitsRestore() bool { return r.awaits }
+func (r *fakeReplica) AwaitsRestore() bool { return r.awaitsRestore }
 
-func (r *replica) callers(own *fsm.Tokens, leads bool) *Authenticator {
-	r.own.Store(own)
+func (r *fakeReplica) newAuthenticator(own *fsm.Tokens, leads bool) *Authenticator {
+	r.local.Store(own)
 	return New(Config{
 		Logger: slog.New(slog.DiscardHandler), Replica: r, IsLeader: func() bool { return leads },
-		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return r.own.Load(), nil }, Age: r.Age,
+		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return r.local.Load(), nil }, Age: r.Age,
 	})
 }
 
 var (
-	appID = trust.Pin{1}
-	app   = CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: appID}, Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
+	appID          = trust.Pin{1}
+	appCredentials = CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: appID}, Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
 )
 
-// withApp returns tokens among which is app, with a role and from some addresses.
-func withApp(role string, from ...string) *fsm.Tokens {
+// tokensWithApp returns tokens among which is app, with a role and from some addresses.
+func tokensWithApp(role string, from ...string) *fsm.Tokens {
 	m := fsm.New()
 	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{{Kind: &fsmpb.Command_SetToken{
 		SetToken: &fsmpb.SetToken{Name: "app", Rights: []string{role}, From: from, Secrets: []*fsmpb.TokenSecret{{Id: appID[:]}}},
@@ -70,7 +70,7 @@ func withApp(role string, from ...string) *fsm.Tokens {
 	return m.Tokens()
 }
 
-func reasonFor(err error) string {
+func rejectionReason(err error) string {
 	if r, ok := errors.AsType[*Rejection](err); ok {
 		return r.Reason
 	}
@@ -78,7 +78,7 @@ func reasonFor(err error) string {
 }
 
 // A refusal is final only if it comes from a table that is up to date.
-func TestStaleTableGivesNoFinalRefusal(t *testing.T) {
+func TestStaleStateGivesNoFinalRejection(t *testing.T) {
 	submit := map[string]func(a *Authenticator, c *Caller) error{
 		"once": func(a *Authenticator, c *Caller) error { return a.Authorize(c, rights.Submit, "mail") },
 		"for a call": func(a *Authenticator, c *Caller) error {
@@ -95,19 +95,19 @@ func TestStaleTableGivesNoFinalRefusal(t *testing.T) {
 		final string
 	}{
 		"a new token":   {new(fsm.Tokens), reason.TokenRefused},
-		"a new address": {withApp("submit", "127.0.0.2"), reason.TokenRefused},
-		"a new role":    {withApp("watch"), reason.NoRight},
+		"a new address": {tokensWithApp("submit", "127.0.0.2"), reason.TokenRefused},
+		"a new role":    {tokensWithApp("watch"), reason.NoRight},
 	} {
 		for how, submit := range submit {
-			for leaders, want := range map[*fsm.Tokens]string{withApp("submit"): "", nil: reason.NoLeader, tt.stale: tt.final} {
+			for leaders, want := range map[*fsm.Tokens]string{tokensWithApp("submit"): "", nil: reason.NoLeader, tt.stale: tt.final} {
 				synctest.Test(t, func(t *testing.T) {
-					a := (&replica{leaders: leaders}).callers(tt.stale, false)
+					a := (&fakeReplica{leaderTokens: leaders}).newAuthenticator(tt.stale, false)
 					defer a.Close()
-					c, err := a.Identify(app)
+					c, err := a.Identify(appCredentials)
 					if err == nil {
 						err = submit(a, c)
 					}
-					if reasonFor(err) != want || (err == nil) != (want == "") {
+					if rejectionReason(err) != want || (err == nil) != (want == "") {
 						t.Errorf("%s, %s: got %v, want reason %q", name, how, err, want)
 					}
 				})
@@ -118,27 +118,27 @@ func TestStaleTableGivesNoFinalRefusal(t *testing.T) {
 
 // A valid token costs no question to the leader. A leader asks its followers once for many invalid
 // ones: others on the same connection would wait, too.
-func TestUnknownTokenAtTheLeader(t *testing.T) {
+func TestLeaderConfirmsOnceForManyUnknownTokens(t *testing.T) {
 	for leads, want := range map[bool]int{true: 1, false: 4} {
 		synctest.Test(t, func(t *testing.T) {
-			table := &replica{leaders: withApp("submit")}
-			a := table.callers(table.leaders, leads)
+			table := &fakeReplica{leaderTokens: tokensWithApp("submit")}
+			a := table.newAuthenticator(table.leaderTokens, leads)
 			defer a.Close()
-			if _, err := a.Identify(app); err != nil || table.asked != 0 {
-				t.Errorf("a valid token: %v after %d questions", err, table.asked)
+			if _, err := a.Identify(appCredentials); err != nil || table.numCatchUps != 0 {
+				t.Errorf("a valid token: %v after %d questions", err, table.numCatchUps)
 			}
 			byTLS := CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: trust.Pin{2}}}
 			bearer := CallCredentials{Secure: true, Authorization: []string{"Bearer " + trust.NewToken(trust.Pin{1})}}
 			for _, s := range []CallCredentials{byTLS, bearer, byTLS, bearer} {
-				if _, err := a.Identify(s); reasonFor(err) != reason.TokenRefused {
+				if _, err := a.Identify(s); rejectionReason(err) != reason.TokenRefused {
 					t.Errorf("leads %v: %v", leads, err)
 				}
 			}
-			if table.asked != want {
-				t.Errorf("leads %v: %d questions, want %d", leads, table.asked, want)
+			if table.numCatchUps != want {
+				t.Errorf("leads %v: %d questions, want %d", leads, table.numCatchUps, want)
 			}
-			time.Sleep(confirmedFor)
-			table.leaders = nil // it was paused, and may have been replaced meanwhile
+			time.Sleep(confirmationTTL)
+			table.leaderTokens = nil // it was paused, and may have been replaced meanwhile
 			if _, err := a.Identify(byTLS); !IsTemporary(err) {
 				t.Errorf("leads %v, without a majority: %v", leads, err)
 			}
@@ -147,11 +147,11 @@ func TestUnknownTokenAtTheLeader(t *testing.T) {
 }
 
 // A table that replays its log passes through a state in which the token lacked the role.
-func TestReplayEndsCallsTemporarily(t *testing.T) {
-	table := new(replica)
-	a := table.callers(withApp("submit"), false)
+func TestRejectionDuringReplayIsTemporary(t *testing.T) {
+	table := new(fakeReplica)
+	a := table.newAuthenticator(tokensWithApp("submit"), false)
 	defer a.Close()
-	c, err := a.Identify(app)
+	c, err := a.Identify(appCredentials)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,45 +160,45 @@ func TestReplayEndsCallsTemporarily(t *testing.T) {
 		t.Fatal("the call is refused", err)
 	}
 	defer call.End()
-	table.own.Store(withApp("watch"))
+	table.local.Store(tokensWithApp("watch"))
 	if err := call.Revalidate(); !IsTemporary(err) {
 		t.Errorf("during the replay: %v", err)
 	}
 	table.caughtUp.Store(true)
-	if err := call.Revalidate(); reasonFor(err) != reason.NoRight {
+	if err := call.Revalidate(); rejectionReason(err) != reason.NoRight {
 		t.Errorf("after it: %v", err)
 	}
 }
 
 // The backup that a cluster waits for may have the token.
 func TestUnknownTokenBeforeRestore(t *testing.T) {
-	a := (&replica{leaders: new(fsm.Tokens), awaits: true}).callers(new(fsm.Tokens), true)
+	a := (&fakeReplica{leaderTokens: new(fsm.Tokens), awaitsRestore: true}).newAuthenticator(new(fsm.Tokens), true)
 	defer a.Close()
-	if _, err := a.Identify(app); !IsTemporary(err) {
+	if _, err := a.Identify(appCredentials); !IsTemporary(err) {
 		t.Errorf("got %v", err)
 	}
 }
 
 // An outdated table accepts a token only after it has caught up.
-func TestOutdatedTableGrantsNothing(t *testing.T) {
+func TestOutdatedStateGrantsNothing(t *testing.T) {
 	for how, use := range map[string]func(a *Authenticator) error{
 		"a login": func(a *Authenticator) error {
-			_, err := a.Verify(app, time.Second)
+			_, err := a.Verify(appCredentials, time.Second)
 			return err
 		},
 		"a call": func(a *Authenticator) error {
-			c, err := a.Identify(app)
+			c, err := a.Identify(appCredentials)
 			if err != nil || c.May(rights.Read, "mail") {
 				return errors.New("want a caller without roles")
 			}
 			return a.Authorize(c, rights.Read, "mail")
 		},
 	} {
-		for leaders, want := range map[*fsm.Tokens]string{withApp("read"): "", nil: reason.NoLeader, new(fsm.Tokens): reason.TokenRefused} {
+		for leaders, want := range map[*fsm.Tokens]string{tokensWithApp("read"): "", nil: reason.NoLeader, new(fsm.Tokens): reason.TokenRefused} {
 			synctest.Test(t, func(t *testing.T) {
-				a := (&replica{leaders: leaders, age: maxAge + 1}).callers(withApp("read"), false)
+				a := (&fakeReplica{leaderTokens: leaders, age: maxTokensAge + 1}).newAuthenticator(tokensWithApp("read"), false)
 				defer a.Close()
-				if err := use(a); reasonFor(err) != want || (err == nil) != (want == "") {
+				if err := use(a); rejectionReason(err) != want || (err == nil) != (want == "") {
 					t.Errorf("%s: got %v, want reason %q", how, err, want)
 				}
 			})

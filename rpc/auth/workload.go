@@ -44,34 +44,34 @@ var errNoIssuers = &Rejection{Reason: reason.NoClusterKey, Message: "authenticat
 
 var errJWTExposed = &Rejection{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
 
-// byJWT returns the workload that has sent a JWT.
-func (a *Authenticator) byJWT(jwt string, s CallCredentials) (*Caller, error) {
+// identifyByJWT returns the workload that has sent a JWT.
+func (a *Authenticator) identifyByJWT(jwt string, s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	switch {
 	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Negotiator.AllowsPlaintext(): // it is meant for a proxy
-		return stranger, nil
+		return anonymousCaller, nil
 	case a.cfg.JWTs == nil:
-		return nil, errNobody
+		return nil, errNoCredentials
 	case len(known.Issuers()) == 0:
-		return nil, byTable{errNoIssuers}
+		return nil, provisionalError{errNoIssuers}
 	case !s.Secure:
 		return nil, errJWTExposed
 	}
-	b, until, err := a.subject(jwt, s, known)
+	b, until, err := a.verifyJWT(jwt, s, known)
 	if err != nil {
-		return nil, byTable{err}
+		return nil, provisionalError{err}
 	}
 	t := known.BoundTo(b)
 	if t == nil || t.Person != nil { // a person's roles last only as long as a login
-		return nil, byTable{&Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
+		return nil, provisionalError{&Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}
 	}
-	return admit(&Caller{Token: t, shown: s, outdated: outdated, jwtUntil: until})
+	return checkAllowlist(&Caller{Token: t, creds: s, outdated: outdated, jwtExpiry: until})
 }
 
-func (a *Authenticator) subject(jwt string, s CallCredentials, known *fsm.Tokens) (fsm.Binding, time.Time, error) {
+func (a *Authenticator) verifyJWT(jwt string, s CallCredentials, known *fsm.Tokens) (fsm.Binding, time.Time, error) {
 	if c := s.verified; c != nil {
-		return c.Token.Binding, c.jwtUntil, nil
+		return c.Token.Binding, c.jwtExpiry, nil
 	}
 	return a.cfg.JWTs.Verify(jwt, known)
 }
@@ -85,7 +85,7 @@ func (c *Call) OutliveJWT() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next := *c.Caller()
-	next.shown.verified = c.Caller()
+	next.creds.verified = c.Caller()
 	c.caller.Store(&next)
 }
 

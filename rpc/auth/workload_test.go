@@ -16,17 +16,17 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// podUntil accepts any JWT as that of one pod, until a time.
-type podUntil time.Time
+// expiringJWTs accepts any JWT as that of one pod, until a time.
+type expiringJWTs time.Time
 
-func (p podUntil) Verify(string, *fsm.Tokens) (fsm.Binding, time.Time, error) {
+func (p expiringJWTs) Verify(string, *fsm.Tokens) (fsm.Binding, time.Time, error) {
 	if time.Now().After(time.Time(p)) {
 		return fsm.Binding{}, time.Time{}, errJWTOutlived
 	}
 	return fsm.Binding{Issuer: "corp", Subject: "pod"}, time.Time(p), nil
 }
 
-func (podUntil) FetchKeys(context.Context, string) {}
+func (expiringJWTs) FetchKeys(context.Context, string) {}
 
 func TestDownloadOutlivesItsJWTButNotItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -43,12 +43,12 @@ func TestDownloadOutlivesItsJWTButNotItsToken(t *testing.T) {
 		}
 		apply(`set_issuer { name: "corp" url: "https://corp.example" audience: "taskraft" }`)
 		apply(`set_token { name: "backup" rights: "backup" issuer: "corp" subject: "pod" }`)
-		party, err := trust.FromKeys([]*trust.Key{keyOf(t)}, trust.Master, "n1")
+		party, err := trust.FromKeys([]*trust.Key{newClusterKey(t)}, trust.Master, "n1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		callers := New(Config{
-			Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true }, JWTs: podUntil(time.Now().Add(time.Minute)),
+			Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true }, JWTs: expiringJWTs(time.Now().Add(time.Minute)),
 			Tokens: func() (*fsm.Tokens, <-chan struct{}) { return known.Load(), nil }, Age: func() time.Duration { return 0 },
 		})
 		defer callers.Close()
@@ -64,7 +64,7 @@ func TestDownloadOutlivesItsJWTButNotItsToken(t *testing.T) {
 			t.Fatalf("the stream ended with %v and the download with %v, want only the stream to end", context.Cause(stream), context.Cause(download))
 		}
 		apply(`remove_token { name: "backup" }`)
-		time.Sleep(maxAge)
+		time.Sleep(maxTokensAge)
 		if download.Err() == nil {
 			t.Error("the download continues without its token")
 		}

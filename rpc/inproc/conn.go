@@ -15,10 +15,10 @@ import (
 // Conn is client and server at once. It implements grpc.ServiceRegistrar and
 // grpc.ClientConnInterface; register everything before the first call.
 type Conn struct {
-	aroundUnary  grpc.UnaryServerInterceptor
-	aroundStream grpc.StreamServerInterceptor
-	unary        map[string]unaryMethod
-	streams      map[string]streamMethod
+	unaryInterceptor  grpc.UnaryServerInterceptor
+	streamInterceptor grpc.StreamServerInterceptor
+	unary             map[string]unaryMethod
+	streams           map[string]streamMethod
 
 	mu     sync.Mutex // orders the start of a handler and Close
 	closed context.Context
@@ -39,7 +39,7 @@ type streamMethod struct {
 // New returns a connection without services, whose handlers run inside the two
 // interceptors.
 func New(unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) *Conn {
-	c := &Conn{aroundUnary: unary, aroundStream: stream, unary: make(map[string]unaryMethod), streams: make(map[string]streamMethod)}
+	c := &Conn{unaryInterceptor: unary, streamInterceptor: stream, unary: make(map[string]unaryMethod), streams: make(map[string]streamMethod)}
 	c.closed, c.close = context.WithCancel(context.Background())
 	return c
 }
@@ -63,8 +63,8 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// begin counts a stream's handler in wg, unless the connection is closed.
-func (c *Conn) begin() bool {
+// addHandler counts a stream's handler in wg, unless the connection is closed.
+func (c *Conn) addHandler() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed.Err() != nil {
@@ -79,20 +79,20 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, _ ...
 	m, ok := c.unary[method]
 	switch {
 	case !ok:
-		return unknown(method)
+		return unknownMethodError(method)
 	case c.closed.Err() != nil:
 		return errClosed
 	}
-	decode := func(in any) error { return give(in, args) }
-	out, err := m.handle(m.impl, arrived(ctx), decode, c.aroundUnary)
+	decode := func(in any) error { return copyMessage(in, args) }
+	out, err := m.handle(m.impl, serverContext(ctx), decode, c.unaryInterceptor)
 	if err != nil {
-		return statusOf(err)
+		return toStatus(err)
 	}
-	return give(reply, out)
+	return copyMessage(reply, out)
 }
 
-// arrived is a call's context at the other side: what was to go out has come in.
-func arrived(ctx context.Context) context.Context {
+// serverContext is a call's context at the other side: what was to go out has come in.
+func serverContext(ctx context.Context) context.Context {
 	md, ok := metadata.FromOutgoingContext(ctx)
 	if !ok || len(md) == 0 {
 		return ctx
@@ -102,12 +102,12 @@ func arrived(ctx context.Context) context.Context {
 
 var errClosed = status.Error(codes.Unavailable, "the server is closed")
 
-func unknown(method string) error {
+func unknownMethodError(method string) error {
 	return status.Errorf(codes.Unimplemented, "unknown method %s", method)
 }
 
-// give makes to a copy of from.
-func give(to, from any) error {
+// copyMessage makes to a copy of from.
+func copyMessage(to, from any) error {
 	dst, ok1 := to.(proto.Message)
 	src, ok2 := from.(proto.Message)
 	if !ok1 || !ok2 {
@@ -118,8 +118,8 @@ func give(to, from any) error {
 	return nil
 }
 
-// statusOf is what a transport makes of a handler's error.
-func statusOf(err error) error {
+// toStatus is what a transport makes of a handler's error.
+func toStatus(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err
 	}

@@ -16,14 +16,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/inproc"
 )
 
-// echo answers with what it was asked, and by the service's name in other ways.
-type echo struct {
+// echoServer answers with what it was asked, and by the service's name in other ways.
+type echoServer struct {
 	healthpb.UnimplementedHealthServer
 	reflectionpb.UnimplementedServerReflectionServer
 	got chan *healthpb.HealthCheckRequest
 }
 
-func (e *echo) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (e *echoServer) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	switch req.GetService() {
 	case "plain error":
 		return nil, errors.New("plain")
@@ -35,7 +35,7 @@ func (e *echo) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*he
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
 }
 
-func (e *echo) Watch(req *healthpb.HealthCheckRequest, s grpc.ServerStreamingServer[healthpb.HealthCheckResponse]) error {
+func (e *echoServer) Watch(req *healthpb.HealthCheckRequest, s grpc.ServerStreamingServer[healthpb.HealthCheckResponse]) error {
 	m := &healthpb.HealthCheckResponse{}
 	for i := range 3 {
 		m.Status = healthpb.HealthCheckResponse_ServingStatus(i) // the same message again: it was copied
@@ -50,7 +50,7 @@ func (e *echo) Watch(req *healthpb.HealthCheckRequest, s grpc.ServerStreamingSer
 	return nil
 }
 
-func (e *echo) ServerReflectionInfo(s grpc.BidiStreamingServer[reflectionpb.ServerReflectionRequest, reflectionpb.ServerReflectionResponse]) error {
+func (e *echoServer) ServerReflectionInfo(s grpc.BidiStreamingServer[reflectionpb.ServerReflectionRequest, reflectionpb.ServerReflectionResponse]) error {
 	for {
 		req, err := s.Recv()
 		if err == io.EOF {
@@ -65,9 +65,9 @@ func (e *echo) ServerReflectionInfo(s grpc.BidiStreamingServer[reflectionpb.Serv
 	}
 }
 
-func connect(t *testing.T) (*echo, *inproc.Conn) {
+func newEchoConn(t *testing.T) (*echoServer, *inproc.Conn) {
 	t.Helper()
-	e := &echo{got: make(chan *healthpb.HealthCheckRequest, 1)}
+	e := &echoServer{got: make(chan *healthpb.HealthCheckRequest, 1)}
 	around := 0
 	conn := inproc.New(
 		func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -97,7 +97,7 @@ func wantCode(t *testing.T, err error, code codes.Code) {
 }
 
 func TestUnary(t *testing.T) {
-	e, conn := connect(t)
+	e, conn := newEchoConn(t)
 	c := healthpb.NewHealthClient(conn)
 	req := &healthpb.HealthCheckRequest{Service: "a"}
 	resp, err := c.Check(t.Context(), req)
@@ -122,7 +122,7 @@ func TestUnary(t *testing.T) {
 }
 
 func TestServerStream(t *testing.T) {
-	_, conn := connect(t)
+	_, conn := newEchoConn(t)
 	c := healthpb.NewHealthClient(conn)
 	for _, service := range []string{"", "wait"} {
 		s, err := c.Watch(t.Context(), &healthpb.HealthCheckRequest{Service: service})
@@ -145,8 +145,8 @@ func TestServerStream(t *testing.T) {
 	}
 }
 
-func TestBothWays(t *testing.T) {
-	_, conn := connect(t)
+func TestBidiStream(t *testing.T) {
+	_, conn := newEchoConn(t)
 	s, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -170,8 +170,8 @@ func TestBothWays(t *testing.T) {
 }
 
 // A client that sends after its own end gets an error, whether the handler has noticed or not.
-func TestSendAfterEnd(t *testing.T) {
-	_, conn := connect(t)
+func TestSendAfterCloseSend(t *testing.T) {
+	_, conn := newEchoConn(t)
 	for range 200 {
 		s, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(t.Context())
 		if err != nil {

@@ -26,8 +26,8 @@ func (c *Conn) Serve(ctx context.Context, method string, peer Peer) error {
 	m, ok := c.streams[method]
 	switch {
 	case !ok:
-		return unknown(method)
-	case !c.begin():
+		return unknownMethodError(method)
+	case !c.addHandler():
 		return errClosed
 	}
 	defer c.wg.Done()
@@ -38,31 +38,31 @@ func (c *Conn) Serve(ctx context.Context, method string, peer Peer) error {
 		peer.Abort()
 	})()
 	info := &grpc.StreamServerInfo{FullMethod: method, IsClientStream: m.desc.ClientStreams, IsServerStream: m.desc.ServerStreams}
-	if err := c.aroundStream(m.impl, peerEnd{ctx: arrived(ctx), peer: peer}, info, m.desc.Handler); err != nil {
-		return statusOf(err)
+	if err := c.streamInterceptor(m.impl, peerStream{ctx: serverContext(ctx), peer: peer}, info, m.desc.Handler); err != nil {
+		return toStatus(err)
 	}
 	return nil
 }
 
-// peerEnd is the server's end of a Peer's stream.
-type peerEnd struct {
+// peerStream is the server's end of a Peer's stream.
+type peerStream struct {
 	noMetadata
 	ctx  context.Context
 	peer Peer
 }
 
 // Context implements grpc.ServerStream.
-func (p peerEnd) Context() context.Context { return p.ctx }
+func (p peerStream) Context() context.Context { return p.ctx }
 
 // SendMsg implements grpc.ServerStream.
-func (p peerEnd) SendMsg(m any) error { return p.peer.Send(m.(proto.Message)) }
+func (p peerStream) SendMsg(m any) error { return p.peer.Send(m.(proto.Message)) }
 
 // RecvMsg implements grpc.ServerStream. A message that arrives after the handler has returned is dropped.
-func (p peerEnd) RecvMsg(m any) error {
+func (p peerStream) RecvMsg(m any) error {
 	if err := p.peer.Receive(m.(proto.Message)); err != nil {
 		return err
 	}
-	return statusOf(p.ctx.Err())
+	return toStatus(p.ctx.Err())
 }
 
 // noMetadata is the part of grpc.ServerStream that has no effect here.

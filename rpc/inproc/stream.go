@@ -14,12 +14,12 @@ import (
 
 // stream is both ends of one streaming call.
 type stream struct {
-	ctx      context.Context
-	up, down chan proto.Message // unbuffered: a sender waits for its receiver
-	closing  sync.Once          // closes ended
-	ended    chan struct{}      // the client sends no more
-	done     chan struct{}      // the handler has returned
-	err      error              // set before done is closed
+	ctx                context.Context
+	toServer, toClient chan proto.Message // unbuffered: a sender waits for its receiver
+	closeSendOnce      sync.Once          // closes ended
+	sendClosed         chan struct{}      // the client sends no more
+	done               chan struct{}      // the handler has returned
+	err                error              // set before done is closed
 }
 
 // NewStream implements grpc.ClientConnInterface.
@@ -27,15 +27,15 @@ func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string,
 	m, ok := c.streams[method]
 	switch {
 	case !ok:
-		return nil, unknown(method)
-	case !c.begin():
+		return nil, unknownMethodError(method)
+	case !c.addHandler():
 		return nil, errClosed
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	detach := context.AfterFunc(c.closed, cancel)
 	s := &stream{
-		ctx: arrived(ctx), up: make(chan proto.Message), down: make(chan proto.Message),
-		ended: make(chan struct{}), done: make(chan struct{}),
+		ctx: serverContext(ctx), toServer: make(chan proto.Message), toClient: make(chan proto.Message),
+		sendClosed: make(chan struct{}), done: make(chan struct{}),
 	}
 	info := &grpc.StreamServerInfo{FullMethod: method, IsClientStream: m.desc.ClientStreams, IsServerStream: m.desc.ServerStreams}
 	go func() {
@@ -43,49 +43,49 @@ func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string,
 		defer cancel()
 		defer detach()
 		defer close(s.done)
-		if err := c.aroundStream(m.impl, serverEnd{stream: s}, info, m.desc.Handler); err != nil {
-			s.err = statusOf(err)
+		if err := c.streamInterceptor(m.impl, serverStream{stream: s}, info, m.desc.Handler); err != nil {
+			s.err = toStatus(err)
 		}
 	}()
-	return clientEnd{s}, nil
+	return clientStream{s}, nil
 }
 
-// copied is a message of its receiver's own.
-func copied(m any) proto.Message { return proto.Clone(m.(proto.Message)) }
+// cloneMessage is a message of its receiver's own.
+func cloneMessage(m any) proto.Message { return proto.Clone(m.(proto.Message)) }
 
-type clientEnd struct{ *stream }
+type clientStream struct{ *stream }
 
 // Header implements grpc.ClientStream: there is none.
-func (clientEnd) Header() (metadata.MD, error) { return metadata.MD{}, nil }
+func (clientStream) Header() (metadata.MD, error) { return metadata.MD{}, nil }
 
 // Trailer implements grpc.ClientStream: there is none.
-func (clientEnd) Trailer() metadata.MD { return nil }
+func (clientStream) Trailer() metadata.MD { return nil }
 
 // Context implements grpc.ClientStream.
-func (c clientEnd) Context() context.Context { return c.ctx }
+func (c clientStream) Context() context.Context { return c.ctx }
 
 // CloseSend implements grpc.ClientStream.
-func (c clientEnd) CloseSend() error {
-	c.closing.Do(func() { close(c.ended) })
+func (c clientStream) CloseSend() error {
+	c.closeSendOnce.Do(func() { close(c.sendClosed) })
 	return nil
 }
 
-var errSentAfterEnd = status.Error(codes.Internal, "message sent after CloseSend")
+var errSendAfterClose = status.Error(codes.Internal, "message sent after CloseSend")
 
 // SendMsg implements grpc.ClientStream; io.EOF means that RecvMsg returns the reason.
-func (c clientEnd) SendMsg(m any) error {
+func (c clientStream) SendMsg(m any) error {
 	select {
 	case <-c.done: // first: the handler's end is the better answer
 		return io.EOF
 	default:
 	}
 	select {
-	case <-c.ended:
-		return errSentAfterEnd
+	case <-c.sendClosed:
+		return errSendAfterClose
 	default:
 	}
 	select {
-	case c.up <- copied(m):
+	case c.toServer <- cloneMessage(m):
 		return nil
 	case <-c.done:
 		return io.EOF
@@ -93,10 +93,10 @@ func (c clientEnd) SendMsg(m any) error {
 }
 
 // RecvMsg implements grpc.ClientStream.
-func (c clientEnd) RecvMsg(m any) error {
+func (c clientStream) RecvMsg(m any) error {
 	select {
-	case got := <-c.down:
-		return give(m, got)
+	case got := <-c.toClient:
+		return copyMessage(m, got)
 	case <-c.done:
 	}
 	if c.err != nil {
@@ -105,32 +105,32 @@ func (c clientEnd) RecvMsg(m any) error {
 	return io.EOF
 }
 
-type serverEnd struct {
+type serverStream struct {
 	noMetadata
 	*stream
 }
 
 // Context implements grpc.ServerStream.
-func (s serverEnd) Context() context.Context { return s.ctx }
+func (s serverStream) Context() context.Context { return s.ctx }
 
 // SendMsg implements grpc.ServerStream.
-func (s serverEnd) SendMsg(m any) error {
+func (s serverStream) SendMsg(m any) error {
 	select {
-	case s.down <- copied(m):
+	case s.toClient <- cloneMessage(m):
 		return nil
 	case <-s.ctx.Done():
-		return statusOf(s.ctx.Err())
+		return toStatus(s.ctx.Err())
 	}
 }
 
 // RecvMsg implements grpc.ServerStream; io.EOF means that the client is done.
-func (s serverEnd) RecvMsg(m any) error {
+func (s serverStream) RecvMsg(m any) error {
 	select {
-	case got := <-s.up:
-		return give(m, got)
-	case <-s.ended:
+	case got := <-s.toServer:
+		return copyMessage(m, got)
+	case <-s.sendClosed:
 		return io.EOF
 	case <-s.ctx.Done():
-		return statusOf(s.ctx.Err())
+		return toStatus(s.ctx.Err())
 	}
 }

@@ -27,21 +27,21 @@ func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq
 					return
 				}
 			} else if skipped++; skipped == maxSkipped {
-				s.merge(m, f, t.ID, yield)
+				s.mergeQueues(m, f, t.ID, yield)
 				return
 			}
 		}
 	}
 }
 
-// merge yields the matching tasks of the scope's queues, newest first.
-func (s Scope) merge(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, yield func(*fsm.Task) bool) {
+// mergeQueues yields the matching tasks of the scope's queues, newest first.
+func (s Scope) mergeQueues(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, yield func(*fsm.Task) bool) {
 	type head struct {
 		task *fsm.Task // the newest task of a queue that was not yielded yet
 		next func() (*fsm.Task, bool)
 	}
 	var heads []head
-	for _, one := range s.split(m, f) {
+	for _, one := range s.splitFilter(m, f) {
 		next, stop := iter.Pull(m.Find(one, before))
 		defer stop()
 		if t, ok := next(); ok {
@@ -65,8 +65,8 @@ func (s Scope) merge(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, yield f
 	}
 }
 
-// split returns filters that together match the tasks that f matches in the scope's queues.
-func (s Scope) split(m *fsm.Machine, f *fsmpb.TaskFilter) (out []*fsmpb.TaskFilter) {
+// splitFilter returns filters that together match the tasks that f matches in the scope's queues.
+func (s Scope) splitFilter(m *fsm.Machine, f *fsmpb.TaskFilter) (out []*fsmpb.TaskFilter) {
 	switch {
 	case s.Queue(f.GetQueue()):
 		out = append(out, f)

@@ -29,19 +29,19 @@ func (s Scope) All() bool { return s.may(s.role, auth.AllQueues) }
 func (s Scope) Queue(name string) bool { return s.may(s.role, cmp.Or(name, auth.AllQueues)) }
 
 // Task reports whether the scope covers a task.
-func (s Scope) Task(t *fsm.Task) bool { return s.Queue(t.Queue) || s.made(t.Maker) }
+func (s Scope) Task(t *fsm.Task) bool { return s.Queue(t.Queue) || s.isCreator(t.Maker) }
 
 // Schedule reports whether the scope covers a schedule.
 func (s Scope) Schedule(c *fsm.Schedule) bool {
-	return s.Queue(cmp.Or(c.Task.GetQueue(), fsm.DefaultQueue)) || s.made(c.Maker)
+	return s.Queue(cmp.Or(c.Task.GetQueue(), fsm.DefaultQueue)) || s.isCreator(c.Maker)
 }
 
 func (s Scope) may(role rights.Role, queue string) bool {
 	return s.caller != nil && s.caller.May(role, queue)
 }
 
-// made reports whether the caller's token has created a record. That does not let it work on a task.
-func (s Scope) made(maker uint64) bool {
+// isCreator reports whether the caller's token has created a record. That does not let it work on a task.
+func (s Scope) isCreator(maker uint64) bool {
 	return s.caller != nil && s.role != rights.Work && s.caller.IsCreator(maker)
 }
 

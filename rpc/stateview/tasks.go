@@ -13,17 +13,17 @@ func (v View) Task(id uint64) (t *fsm.Task, known bool) {
 	if t, known = v.m.Task(id); t == nil || !v.scope.Task(t) {
 		return nil, t == nil && known
 	}
-	return v.shown(t), true
+	return v.redact(t), true
 }
 
 // TaskOfRequest returns the id of the task with an idempotency key, or 0.
-func (v View) TaskOfRequest(key string) uint64 { return v.keyHolder(v.m.TaskOfRequest(key)) }
+func (v View) TaskOfRequest(key string) uint64 { return v.idIfVisible(v.m.TaskOfRequest(key)) }
 
 // TaskOfUniqueKey returns the id of the task that holds a unique key, or 0.
-func (v View) TaskOfUniqueKey(key string) uint64 { return v.keyHolder(v.m.TaskOfUniqueKey(key)) }
+func (v View) TaskOfUniqueKey(key string) uint64 { return v.idIfVisible(v.m.TaskOfUniqueKey(key)) }
 
-// keyHolder returns id, or 0 if the task may be another tenant's. A removed record has no queue to tell by.
-func (v View) keyHolder(id uint64) uint64 {
+// idIfVisible returns id, or 0 if the task may be another tenant's. A removed record has no queue to tell by.
+func (v View) idIfVisible(id uint64) uint64 {
 	if t, _ := v.Task(id); t == nil && !v.scope.All() {
 		return 0
 	}
@@ -32,20 +32,20 @@ func (v View) keyHolder(id uint64) uint64 {
 
 // Find yields the matching tasks with id < before (0: from the newest), newest first.
 func (v View) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
-	return v.tasks(v.scope.Find(v.m, f, before))
+	return v.filterTasks(v.scope.Find(v.m, f, before))
 }
 
 // TasksBefore is Find without a filter.
 func (v View) TasksBefore(before uint64) iter.Seq[*fsm.Task] {
 	if v.scope.All() {
-		return v.tasks(v.m.TasksBefore(before))
+		return v.filterTasks(v.m.TasksBefore(before))
 	}
 	return v.Find(new(fsmpb.TaskFilter), before)
 }
 
 // Count returns how many tasks Find yields.
 func (v View) Count(f *fsmpb.TaskFilter) (n int) {
-	for _, one := range v.scope.split(v.m, f) {
+	for _, one := range v.scope.splitFilter(v.m, f) {
 		n += v.m.Count(one)
 	}
 	return n
@@ -58,11 +58,11 @@ func (v View) Size() int {
 }
 
 // AwaitedBy yields the tasks that wait for a task.
-func (v View) AwaitedBy(id uint64) iter.Seq[*fsm.Task] { return v.tasks(v.m.AwaitedBy(id)) }
+func (v View) AwaitedBy(id uint64) iter.Seq[*fsm.Task] { return v.filterTasks(v.m.AwaitedBy(id)) }
 
 // Targets yields the targets of a broadcast.
 func (v View) Targets(broadcast uint64) iter.Seq[*fsm.Task] {
-	return v.tasks(v.m.Targets(broadcast, 0))
+	return v.filterTasks(v.m.Targets(broadcast, 0))
 }
 
 // HistoryBytes is how much of the workflows' histories a reader decodes before it releases the state's lock.
@@ -74,11 +74,11 @@ func (v View) Sample() View {
 	return v
 }
 
-func (v View) tasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
+func (v View) filterTasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
 	return func(yield func(*fsm.Task) bool) {
 		histories := 0
 		for t := range all {
-			if v.scope.Task(t) && !yield(v.shown(t)) {
+			if v.scope.Task(t) && !yield(v.redact(t)) {
 				return
 			}
 			histories += t.Steps().MemorySize()
@@ -89,9 +89,9 @@ func (v View) tasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
 	}
 }
 
-// shown returns a task of the scope. A caller that may only watch it gets a copy of the fields that are
+// redact returns a task of the scope. A caller that may only watch it gets a copy of the fields that are
 // listed here, so that a new field with payloads, results or errors stays hidden.
-func (v View) shown(t *fsm.Task) *fsm.Task {
+func (v View) redact(t *fsm.Task) *fsm.Task {
 	if v.scope.role != rights.Watch || For(v.scope.caller, rights.Read).Task(t) {
 		return t
 	}

@@ -71,7 +71,7 @@ func (v View) Schedules() iter.Seq[*fsm.Schedule] {
 
 // Batch returns a batch, or nil. A batch can span queues, so it requires Scope.All or its own token.
 func (v View) Batch(id uint64) *fsm.Batch {
-	if b := v.m.Batch(id); b != nil && (v.scope.All() || v.scope.made(b.Maker)) {
+	if b := v.m.Batch(id); b != nil && (v.scope.All() || v.scope.isCreator(b.Maker)) {
 		return b
 	}
 	return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// TestListsMatchTheRights compares the indexed lists with a check of every record.
-func TestListsMatchTheRights(t *testing.T) {
+// TestListsMatchPermissions compares the indexed lists with a check of every record.
+func TestListsMatchPermissions(t *testing.T) {
 	queues := []string{"a", "a-b", "a.x", "a.x.y", "a.z", "b", "c", "c.x"}
 	var specs []*fsmpb.TaskSpec
 	for _, q := range slices.Repeat(queues, 2*maxSkipped) {

@@ -5,20 +5,20 @@ import "google.golang.org/protobuf/reflect/protoreflect"
 // The descriptors of the .proto files, under the names that released versions export them by.
 // The names that are generated from the files' import paths refer to the same descriptors.
 var (
-	File_batch_proto    = built(file_taskraft_v1_batch_proto_init, &File_taskraft_v1_batch_proto)
-	File_cluster_proto  = built(file_taskraft_v1_cluster_proto_init, &File_taskraft_v1_cluster_proto)
-	File_dead_proto     = built(file_taskraft_v1_dead_proto_init, &File_taskraft_v1_dead_proto)
-	File_event_proto    = built(file_taskraft_v1_event_proto_init, &File_taskraft_v1_event_proto)
-	File_executor_proto = built(file_taskraft_v1_executor_proto_init, &File_taskraft_v1_executor_proto)
-	File_queue_proto    = built(file_taskraft_v1_queue_proto_init, &File_taskraft_v1_queue_proto)
-	File_schedule_proto = built(file_taskraft_v1_schedule_proto_init, &File_taskraft_v1_schedule_proto)
-	File_task_proto     = built(file_taskraft_v1_task_proto_init, &File_taskraft_v1_task_proto)
-	File_token_proto    = built(file_taskraft_v1_token_proto_init, &File_taskraft_v1_token_proto)
-	File_worker_proto   = built(file_taskraft_v1_worker_proto_init, &File_taskraft_v1_worker_proto)
+	File_batch_proto    = buildDescriptor(file_taskraft_v1_batch_proto_init, &File_taskraft_v1_batch_proto)
+	File_cluster_proto  = buildDescriptor(file_taskraft_v1_cluster_proto_init, &File_taskraft_v1_cluster_proto)
+	File_dead_proto     = buildDescriptor(file_taskraft_v1_dead_proto_init, &File_taskraft_v1_dead_proto)
+	File_event_proto    = buildDescriptor(file_taskraft_v1_event_proto_init, &File_taskraft_v1_event_proto)
+	File_executor_proto = buildDescriptor(file_taskraft_v1_executor_proto_init, &File_taskraft_v1_executor_proto)
+	File_queue_proto    = buildDescriptor(file_taskraft_v1_queue_proto_init, &File_taskraft_v1_queue_proto)
+	File_schedule_proto = buildDescriptor(file_taskraft_v1_schedule_proto_init, &File_taskraft_v1_schedule_proto)
+	File_task_proto     = buildDescriptor(file_taskraft_v1_task_proto_init, &File_taskraft_v1_task_proto)
+	File_token_proto    = buildDescriptor(file_taskraft_v1_token_proto_init, &File_taskraft_v1_token_proto)
+	File_worker_proto   = buildDescriptor(file_taskraft_v1_worker_proto_init, &File_taskraft_v1_worker_proto)
 )
 
-// built returns a descriptor before the init function that builds it has run. Building is idempotent.
-func built(build func(), file *protoreflect.FileDescriptor) protoreflect.FileDescriptor {
+// buildDescriptor returns a descriptor before the init function that builds it has run. Building is idempotent.
+func buildDescriptor(build func(), file *protoreflect.FileDescriptor) protoreflect.FileDescriptor {
 	build()
 	return *file
 }

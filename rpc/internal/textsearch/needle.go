@@ -12,33 +12,33 @@ import (
 // Needle is a text to search for. It is for one goroutine at a time.
 type Needle struct {
 	lower           []byte
-	ascii           bool
+	isASCII         bool
 	folded, decoded []byte
 }
 
 // New returns the needle for a text.
 func New(text string) *Needle {
 	n := &Needle{lower: []byte(strings.ToLower(text))}
-	n.ascii = !bytes.ContainsFunc(n.lower, func(r rune) bool { return r >= utf8.RuneSelf })
+	n.isASCII = !bytes.ContainsFunc(n.lower, func(r rune) bool { return r >= utf8.RuneSelf })
 	return n
 }
 
 // Clone returns a needle for another goroutine.
-func (n *Needle) Clone() *Needle { return &Needle{lower: n.lower, ascii: n.ascii} }
+func (n *Needle) Clone() *Needle { return &Needle{lower: n.lower, isASCII: n.isASCII} }
 
 // In reports whether data contains the text. The data need not be text itself.
 func (n *Needle) In(data []byte) bool {
 	if len(data) == 0 {
 		return false
 	}
-	if n.inPlain(data) {
+	if n.inLiteral(data) {
 		return true
 	}
 	if bytes.IndexByte(data, '\\') < 0 {
 		return false
 	}
 	n.decoded = unescape(n.decoded[:0], data)
-	return n.inPlain(n.decoded)
+	return n.inLiteral(n.decoded)
 }
 
 // HasSpace reports whether the text contains a space.
@@ -47,8 +47,8 @@ func (n *Needle) HasSpace() bool { return bytes.IndexByte(n.lower, ' ') >= 0 }
 // InString is In for a string.
 func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
 
-func (n *Needle) inPlain(data []byte) bool {
-	if !n.ascii {
+func (n *Needle) inLiteral(data []byte) bool {
+	if !n.isASCII {
 		return bytes.Contains(bytes.ToLower(data), n.lower)
 	}
 	n.folded = append(n.folded[:0], data...)
@@ -67,9 +67,9 @@ func unescape(out, data []byte) []byte {
 		if out = append(out, before...); !found || len(after) == 0 {
 			return out
 		}
-		r, rest := unit(after)
+		r, rest := decodeEscape(after)
 		if utf16.IsSurrogate(r) && len(rest) > 1 && rest[0] == '\\' {
-			low, further := unit(rest[1:])
+			low, further := decodeEscape(rest[1:])
 			if pair := utf16.DecodeRune(r, low); pair != unicode.ReplacementChar {
 				r, rest = pair, further
 			}
@@ -78,8 +78,8 @@ func unescape(out, data []byte) []byte {
 	}
 }
 
-// unit decodes what follows a backslash. If that is no escape sequence, it returns the backslash.
-func unit(after []byte) (r rune, rest []byte) {
+// decodeEscape decodes what follows a backslash. If that is no escape sequence, it returns the backslash.
+func decodeEscape(after []byte) (r rune, rest []byte) {
 	if i := strings.IndexByte(`"\/bfnrt`, after[0]); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), after[1:]
 	}
