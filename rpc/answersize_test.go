@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// defaultClientMaxBytes is the largest message that gRPC clients accept by default, as those of these tests do.
+// defaultClientMaxBytes is the largest message that gRPC clients accept by default, including the
+// clients of these tests.
 const defaultClientMaxBytes = 4 << 20
 
 func submitMany(t *testing.T, m *testMaster, n int, template *spec) {
@@ -32,7 +33,7 @@ func submitMany(t *testing.T, m *testMaster, n int, template *spec) {
 	}
 }
 
-// failMany submits n tasks and has a worker fail them for good, each with another long error.
+// failMany submits n tasks, and has a worker fail each permanently with a different long error.
 func failMany(t *testing.T, m *testMaster, n int) {
 	t.Helper()
 	submitMany(t, m, n, &spec{Queue: "failing"})
@@ -59,7 +60,7 @@ func failMany(t *testing.T, m *testMaster, n int) {
 	wg.Wait()
 }
 
-// TestPagesOfLargeRecordsStayUnderMessageLimit: a page ends before it is too large, and its token goes on.
+// A page ends before it exceeds the message limit, and its token continues with the next record.
 func TestPagesOfLargeRecordsStayUnderMessageLimit(t *testing.T) {
 	m := startMaster(t)
 	labels := make(map[string]string)
@@ -125,17 +126,17 @@ func TestPagesOfLargeRecordsStayUnderMessageLimit(t *testing.T) {
 	}
 }
 
-// TestPollDeliversAllLargeTasks: every answer arrives, and what it cannot carry is not lost.
+// Every poll response fits into a message, and the tasks that do not fit are delivered later.
 func TestPollDeliversAllLargeTasks(t *testing.T) {
 	m := startMaster(t)
 	for _, c := range []struct {
 		queue           string
 		tasks, payload  int
-		least, assigned int // in the first answer, and by it
+		least, assigned int // the minimum tasks in the first response, and the tasks that the first poll assigns
 	}{
 		{"small", 1000, 10, 1000, 1000},
 		{"large", 80, 64 << 10, 50, 0},
-		{"over-the-limit", 6, 1 << 20, 3, 6}, // accepted by a master with another limit
+		{"over-the-limit", 6, 1 << 20, 3, 6}, // as if accepted by a master with a higher limit
 	} {
 		t.Run(c.queue, func(t *testing.T) {
 			for range c.tasks / min(c.tasks, max(1, 900<<10/(c.payload+64))) {
@@ -181,7 +182,7 @@ func TestPollDeliversAllLargeTasks(t *testing.T) {
 	}
 }
 
-// TestStreamSplitsLargeTasksAcrossMessages: many large tasks come in several messages.
+// Many large tasks arrive in several messages.
 func TestStreamSplitsLargeTasksAcrossMessages(t *testing.T) {
 	m := startMaster(t)
 	submitMany(t, m, 80, &spec{Payload: make([]byte, 64<<10)})
@@ -204,7 +205,7 @@ func TestStreamSplitsLargeTasksAcrossMessages(t *testing.T) {
 	}
 }
 
-// TestHeartbeatLimitsAborts: the answer names no more void fences than it can carry.
+// The response lists no more invalid fencing tokens than fit into a message.
 func TestHeartbeatLimitsAborts(t *testing.T) {
 	m := startMaster(t)
 	submit(t, m, &spec{})
@@ -219,8 +220,8 @@ func TestHeartbeatLimitsAborts(t *testing.T) {
 	}
 }
 
-// TestListWorkersContinuesAmongUncontactedAddresses: a list that ends among the addresses at which no worker was
-// reached goes on there.
+// If a page ends among the push addresses at which no worker has been reached, the next page
+// continues there.
 func TestListWorkersContinuesAmongUncontactedAddresses(t *testing.T) {
 	m := startMaster(t)
 	submit(t, m, &spec{})

@@ -17,8 +17,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// audit logs a call that changes the cluster itself. Who was refused is logged already, and another
-// master is asked next if this one does not lead.
+// audit writes an audit log line for a call that changes the cluster itself. It skips dry runs,
+// calls rejected for their credentials or permissions, which are already logged, and calls that
+// fail with NOT_LEADER or CHANGE_UNDER_WAY, which the client retries.
 func (s *Server) audit(ctx context.Context, c *auth.Caller, method string, req any, err error) {
 	if _, rejected := errors.AsType[*auth.Rejection](err); rejected || !methodPolicies[method].audited {
 		return
@@ -36,7 +37,7 @@ func (s *Server) audit(ctx context.Context, c *auth.Caller, method string, req a
 	s.authenticator.AuditChange(c, method, remoteAddr(ctx), err, auditAttrs(req)...)
 }
 
-// auditAttrs returns what a request changes, in pairs for the log.
+// auditAttrs describes the change that a request makes, as key-value pairs for the audit log.
 func auditAttrs(req any) (out []any) {
 	if m, ok := req.(interface{ GetName() string }); ok {
 		out = append(out, "name", m.GetName())
@@ -73,13 +74,14 @@ func auditAttrs(req any) (out []any) {
 	return out
 }
 
-// returnsContent reports whether who calls a method may get payloads and results to read. Workers get them to
-// work.
+// returnsContent reports whether the method may return payloads and results for the caller to read.
+// It is false for the methods of workers, which receive payloads in order to run tasks.
 func (p methodPolicy) returnsContent() bool {
 	return p.role == rights.Watch || p.role == rights.Read || p.role == rights.Operate
 }
 
-// auditRead logs who gets an answer with payloads or results.
+// auditRead records in the audit log the queues whose payloads or results a response reveals to the
+// caller.
 func (s *Server) auditRead(ctx context.Context, c *auth.Caller, resp any) {
 	last := ""
 	for _, queue := range queuesWithContent(resp) {
@@ -90,7 +92,8 @@ func (s *Server) auditRead(ctx context.Context, c *auth.Caller, resp any) {
 	}
 }
 
-// queuesWithContent returns the queues whose payloads or results are in an answer; most have none.
+// queuesWithContent returns the queues whose payloads or results are in a response. For most
+// responses it returns none.
 func queuesWithContent(resp any) (queues []string) {
 	task := func(x *taskraftv1.Task) {
 		hasResult := func(s *taskraftv1.Step) bool { return len(s.GetResult()) > 0 }
@@ -131,14 +134,14 @@ func queuesWithContent(resp any) (queues []string) {
 	return queues
 }
 
-// readAuditStream logs what its caller reads.
+// readAuditStream is a server stream that calls auditRead for each message that it sends.
 type readAuditStream struct {
 	grpc.ServerStream
 	s      *Server
 	caller *auth.Caller
 }
 
-// auditReads returns a stream that logs what its caller reads, if the method is for that.
+// auditReads wraps a stream in a readAuditStream if its method may return payloads or results.
 func (s *Server) auditReads(stream grpc.ServerStream, c *auth.Caller, policy methodPolicy) grpc.ServerStream {
 	if !policy.returnsContent() {
 		return stream
@@ -152,7 +155,7 @@ func (r *readAuditStream) SendMsg(m any) error {
 	return r.ServerStream.SendMsg(m)
 }
 
-// errorReason returns the reason that a status has, "" for none.
+// errorReason returns the reason code in an error's gRPC status, or "" if it has none.
 func errorReason(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What steps have left is read as results are.
+// Reading the result of a step is audited like reading the result of a task.
 func TestStepResultsAreAuditedAsContent(t *testing.T) {
 	for _, tt := range []struct {
 		step *taskraftv1.Step

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// takeLogLines returns what the master's log has since the last call, without what may differ.
+// takeLogLines returns the master's log lines since the last call, without the parts that vary
+// between runs.
 func (k *keyedMaster) takeLogLines() []string {
 	k.log.mu.Lock()
 	text := k.log.Buffer.String()
@@ -36,7 +37,7 @@ func wantLines(t *testing.T, what string, got []string, want ...string) {
 	}
 }
 
-// Who changes the cluster itself is in the log, once for each change.
+// Each change to the cluster itself is logged once, with its caller.
 func TestChangesAreAudited(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx := t.Context()
@@ -78,7 +79,8 @@ func TestChangesAreAudited(t *testing.T) {
 	}
 }
 
-// Who reads payloads or results is in the log once for each queue; who works, or sees none, is not.
+// A caller that reads payloads or results is logged once for each queue. Workers and callers that
+// see no content are not logged.
 func TestReadersAreAudited(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx := t.Context()

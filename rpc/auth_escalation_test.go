@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What a token may not do itself it may not have done: by what follows a task, by a schedule, a
-// batch or a worker's report.
+// A token cannot exceed its roles indirectly, through a follow-up, a schedule, a batch or a
+// worker's report.
 func TestNoPrivilegeEscalation(t *testing.T) {
 	k := startKeyedMaster(t)
 	token := k.createToken("mail", "submit:mail", "work:mail", "operate:mail")
@@ -28,7 +28,7 @@ func TestNoPrivilegeEscalation(t *testing.T) {
 	for _, c := range [][2]string{
 		{"TaskService.SubmitTask", `{"task": {"queue": "mail", "cmd": "id"}}`},
 		{"TaskService.SubmitTask", `{"task": {"queue": "mail", "kind": "command", "payload": "e30="}}`},
-		{"TaskService.SubmitTask", `{"task": {}}`}, // the queue default
+		{"TaskService.SubmitTask", `{"task": {}}`}, // the default queue
 		{"TaskService.SubmitTask", `{"task": {"queue": "mail", "on_success": [{"queue": "pay"}]}}`},
 		{"TaskService.SubmitTask", `{"task": {"queue": "mail", "on_dead": [{"queue": "mail", "cmd": "id"}]}}`},
 		{"TaskService.SubmitTask", `{"task": {"queue": "mail", "after": ["` + foreign + `"]}}`},
@@ -55,7 +55,7 @@ func TestNoPrivilegeEscalation(t *testing.T) {
 	}
 }
 
-// A worker lists and removes its own address, and no other one.
+// A worker can register and remove its own address, but no other.
 func TestPushWorkerRegistersOnlyItself(t *testing.T) {
 	k := startKeyedMaster(t)
 	a, b := k.dialWithTokenCert(k.createToken("a", "work:mail")), k.dialWithTokenCert(k.createToken("b", "work:mail"))
@@ -66,7 +66,8 @@ func TestPushWorkerRegistersOnlyItself(t *testing.T) {
 		want codes.Code
 	}{
 		{"127.0.0.1", true, codes.OK},
-		{"127.0.0.1", false, codes.PermissionDenied}, // as an operator does: the table would not note the token
+		// an operator's registration, for which the state would not record the token
+		{"127.0.0.1", false, codes.PermissionDenied},
 		{"127.0.0.2", true, codes.PermissionDenied},
 	} {
 		_, err := a.AddWorker(t.Context(), &taskraftv1.AddWorkerRequest{Push: c.host + ":" + port, Self: c.self})
@@ -83,7 +84,7 @@ func TestPushWorkerRegistersOnlyItself(t *testing.T) {
 	}
 }
 
-// A follow-up that a worker may not submit ends its attempt, and not the worker.
+// A follow-up that a worker may not submit fails the attempt, but does not disconnect the worker.
 func TestForbiddenFollowUpFailsOnlyItsAttempt(t *testing.T) {
 	k := startKeyedMaster(t)
 	m := k.dialWithTokenCert(k.createToken("worker", "work:mail"))
@@ -101,7 +102,7 @@ func TestForbiddenFollowUpFailsOnlyItsAttempt(t *testing.T) {
 	}
 }
 
-// A worker's id, its attempts, a request id and a task belong to the token that they were made with.
+// A worker id, its attempts, a request id and a task belong to the token that created them.
 func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
 	k := startKeyedMaster(t)
 	a, b := k.dialWithTokenCert(k.createToken("a", "submit:mail", "work:mail")), k.dialWithTokenCert(k.createToken("b", "submit:pay", "work:mail"))
@@ -125,7 +126,7 @@ func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
 	_, err = b.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "pay", RequestId: "r"}})
 	wantStatus(t, err, codes.AlreadyExists, reason.KeyTaken, "")
 
-	// Who has made a task may see, wait for and cancel it, with what is in it.
+	// The creator of a task may read it, including its contents, and may wait for it and cancel it.
 	got, err := a.GetTask(t.Context(), &taskraftv1.GetTaskRequest{Id: own.GetId()})
 	if err != nil || string(got.GetTask().GetSpec().GetPayload()) != "secret" {
 		t.Errorf("its own task: %v, %v", got, err)
@@ -143,7 +144,8 @@ func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
 	}
 }
 
-// Lists show what a token may see; who may only watch gets nothing of what is in a task.
+// Lists show only the queues that a token may see, and a token with only the watch role gets none
+// of a task's contents.
 func TestWatchersSeeNoContent(t *testing.T) {
 	k := startKeyedMaster(t)
 	watch, read := k.dialWithTokenCert(k.createToken("watch", "watch:mail")), k.dialWithTokenCert(k.createToken("read", "read:mail"))

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// rowFilter tells which rows of a list its caller gets: those of queues in which it has a role. The
-// zero value is for who may see all.
+// rowFilter selects the rows of a list that a caller may see, which are the rows of the queues in
+// which the caller has the role. The zero value selects all rows.
 type rowFilter struct {
 	caller *auth.Caller
 	role   rights.Role
@@ -35,7 +35,7 @@ func (rf rowFilter) scope() stateview.Scope {
 	return stateview.For(rf.caller, rf.role)
 }
 
-// canSeeTask reports whether the caller may know of a task.
+// canSeeTask reports whether the caller is allowed to know that a task exists.
 func canSeeTask(ctx context.Context, t *fsm.Task) bool {
 	return newRowFilter(ctx, rights.Watch).scope().Task(t)
 }
@@ -46,8 +46,9 @@ func (rf rowFilter) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) ite
 	return rf.scope().Find(m, f, before)
 }
 
-// redact takes out of an answer what its caller may not read: payloads, results, output and errors
-// of queues that it may only watch, and the parts of a record that belong to other queues.
+// redact removes from a response the data that the caller may not read: the payloads, results,
+// output and errors of queues that it may only watch, and the parts of a record that belong to
+// other queues.
 func (s *Server) redact(ctx context.Context, call *auth.Call, resp any) {
 	c := call.Caller()
 	if c.May(rights.Read, auth.AllQueues) {
@@ -57,7 +58,7 @@ func (s *Server) redact(ctx context.Context, call *auth.Call, resp any) {
 		return
 	}
 	if m, ok := resp.(*taskraftv1.GetStatusResponse); ok && !c.May(rights.Watch, auth.AllQueues) {
-		m.PlainCallers = nil // where others are
+		m.PlainCallers = nil // these reveal the addresses of other clients
 	}
 	r := redactor{s: s, ctx: ctx, caller: c}
 	switch m := resp.(type) {
@@ -98,24 +99,28 @@ func (s *Server) redact(ctx context.Context, call *auth.Call, resp any) {
 	}
 }
 
-// redactor trims one answer.
+// redactor redacts one response for one caller.
 type redactor struct {
 	s      *Server
 	ctx    context.Context
 	caller *auth.Caller
 }
 
-// canRead reports whether the caller may read a task: its queue, or because it has made it.
+// canRead reports whether the caller may read a task, either because it has the read role in the
+// task's queue or because it created the task.
 func (r *redactor) canRead(x *taskraftv1.Task) bool {
 	return x == nil || r.caller.May(rights.Read, x.GetSpec().GetQueue()) || r.createdTask(x.GetId())
 }
 
+// createdTask reports whether the caller's token created a task. It returns false if the lookup
+// fails.
 func (r *redactor) createdTask(id uint64) bool {
 	found, err := r.s.findTaskOrTrimmed(r.ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	return err == nil && r.caller.IsCreator(found.Maker)
 }
 
-// redactListedTask is task for a list. Looking up who made each of its archived tasks would take too long.
+// redactListedTask is redactTask for a row of a list. It treats archived tasks as created by
+// another token, because looking up the creator of each would take too long.
 func (r *redactor) redactListedTask(x *taskraftv1.Task) {
 	r.redactTaskWith(x, func() bool { return !x.GetArchived() && r.createdTask(x.GetId()) })
 }
@@ -145,8 +150,9 @@ func clearTaskContent(x *taskraftv1.Task) {
 	}
 }
 
-// redactWatchResponse also takes out tasks that the caller may not see at all: they were not there when it
-// asked for them.
+// redactWatchResponse redacts the finished tasks of a response, and reports those that the caller
+// may not see at all as unknown. Such tasks passed authorization because they did not exist when
+// the caller requested them.
 func (r *redactor) redactWatchResponse(m *taskraftv1.WatchTasksResponse) {
 	kept := m.Ended[:0]
 	for _, x := range m.Ended {
@@ -169,16 +175,18 @@ func (r *redactor) redactSchedule(x *taskraftv1.Schedule) {
 	}
 }
 
-// createdSchedule reports whether x is the caller's. The version tells it from a later one of its name.
+// createdSchedule reports whether the caller's token created x. The version distinguishes x from a
+// later schedule with the same name.
 func (r *redactor) createdSchedule(x *taskraftv1.Schedule) (own bool) {
-	_, _ = r.s.node.Read(r.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // as in made
+	_, _ = r.s.node.Read(r.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // a failed read counts as "no", as in createdTask
 		found := m.Schedule(x.GetName())
 		own = found != nil && found.Version == x.GetVersion() && r.caller.IsCreator(found.Maker)
 	})
 	return own
 }
 
-// clearBootIDs takes out the boot ids, by which a process proves to be a worker.
+// clearBootIDs removes the boot ids from a response, because a process uses its boot id to prove
+// that it is a particular worker.
 func clearBootIDs(resp any) {
 	switch m := resp.(type) {
 	case interface{ GetWorker() *taskraftv1.Worker }:

@@ -5,20 +5,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxHiddenRows is how many rows of others a page leaves out before it ends early.
+// maxHiddenRows is the number of rows hidden from the caller that a page may skip before it is
+// returned early.
 const maxHiddenRows = 10 * maxPageSize
 
-// authorizeListTasks is listed for a filter in words. To search by an error or a text is to read it.
+// authorizeListTasks is authorizeList for a request with a filter expression. Filtering by error
+// group or by text reveals the contents of tasks, so it requires the read role.
 func authorizeListTasks(a *accessRequest) error {
 	var v violations
 	f := v.parseFilter(a.message.(*taskraftv1.ListTasksRequest).GetFilter())
 	if err := v.err(); err != nil {
 		return err
 	}
-	return a.call.Want(roleForFilter(f), f.GetQueue()) // without one: auth.AnyQueue
+	return a.call.Want(roleForFilter(f), f.GetQueue()) // an empty queue name means any queue
 }
 
-// authorizeSearchOutput is listed for a search in the output of the tasks that match a filter.
+// authorizeSearchOutput is authorizeList for a search in the output of the tasks that match a
+// filter.
 func authorizeSearchOutput(a *accessRequest) error {
 	var v violations
 	f := v.parseFilter(a.message.(*taskraftv1.SearchOutputRequest).GetFilter())

@@ -10,12 +10,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// restrictedQueue replaces the queue of a callback that the caller may not see. It is no valid name, so a
-// client that submits the spec again is rejected, and does not silently lose the callback.
+// restrictedQueue replaces the queue name of a callback that the caller may not see. It is not a
+// valid name, so a client that submits the spec again is rejected, and does not silently lose the
+// callback.
 const restrictedQueue = "(restricted)"
 
-// redactSpec trims the spec of a task or schedule, and reports whether the caller may read that record. A
-// callback requires the same role in its own queue. made reports whether the record is the caller's.
+// redactSpec redacts the spec of a task or schedule, and reports whether the caller may read that
+// record. A callback stays visible only if the caller has the same role in the callback's own
+// queue. isCreator reports whether the caller created the record, in which case nothing is
+// redacted.
 func (r *redactor) redactSpec(spec *taskraftv1.TaskSpec, isCreator func() bool) (readable bool) {
 	if spec == nil {
 		return true
@@ -40,13 +43,15 @@ func (r *redactor) redactSpec(spec *taskraftv1.TaskSpec, isCreator func() bool) 
 	return role == rights.Read
 }
 
-// inUnreadableQueue reports whether a task is now in a queue that the caller may not read.
+// inUnreadableQueue reports whether a task is currently in a queue that the caller may not read, as
+// it can be after a move.
 func (r *redactor) inUnreadableQueue(id uint64) bool {
 	found, _, err := r.s.findTask(r.ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	return err == nil && !stateview.For(r.caller, rights.Read).Task(found.Task)
 }
 
-// redactMoveEvent hides the previous queue in the event of a move, "queue=NEW (was OLD)", unless the caller may watch it.
+// redactMoveEvent removes the previous queue from the detail of a move event, "queue=NEW (was
+// OLD)", unless the caller may watch that queue.
 func (r *redactor) redactMoveEvent(e *taskraftv1.Event) {
 	before, rest, moved := strings.Cut(e.GetDetail(), " (was ")
 	if old, after, _ := strings.Cut(rest, ")"); moved && e.GetType() == "updated" && !r.caller.May(rights.Watch, old) {

@@ -21,7 +21,7 @@ import (
 	"github.com/taskraft/taskraft/sso"
 )
 
-// keyedMaster is a locked master, as who has its key calls it.
+// keyedMaster is a locked master. Its embedded clients authenticate with the cluster key.
 type keyedMaster struct {
 	*testMaster
 	taskraftv1.TokenServiceClient
@@ -31,10 +31,10 @@ type keyedMaster struct {
 	key  *trust.Key
 	log  *logBuffer
 
-	numWorkers int // that tests have named
+	numWorkers int // worker ids generated so far
 }
 
-// logBuffer is a master's log.
+// logBuffer captures a master's log. Its Write and String methods are safe for concurrent use.
 type logBuffer struct {
 	mu sync.Mutex
 	bytes.Buffer
@@ -52,7 +52,7 @@ func (l *logBuffer) String() string {
 	return l.Buffer.String()
 }
 
-// startKeyedMaster runs a master with a cluster key until the test ends.
+// startKeyedMaster runs a master with a cluster key until the test finishes.
 func startKeyedMaster(t *testing.T, configure ...func(*cluster.Config)) *keyedMaster {
 	t.Helper()
 	key, err := trust.ParseKey(trust.NewKey())
@@ -85,7 +85,7 @@ func startKeyedMaster(t *testing.T, configure ...func(*cluster.Config)) *keyedMa
 	return k
 }
 
-// dialTLS returns the master as it is called over TLS with a configuration.
+// dialTLS returns clients that call the master with a TLS configuration.
 func (k *keyedMaster) dialTLS(c *tls.Config, options ...grpc.DialOption) *testMaster {
 	k.t.Helper()
 	conn, err := grpc.NewClient(k.addr, append(options, grpc.WithTransportCredentials(credentials.NewTLS(c)))...)
@@ -102,7 +102,7 @@ func (k *keyedMaster) dialTLS(c *tls.Config, options ...grpc.DialOption) *testMa
 	}
 }
 
-// createToken makes a token and returns its line.
+// createToken creates a token and returns its secret.
 func (k *keyedMaster) createToken(name string, may ...string) string {
 	k.t.Helper()
 	resp, err := k.CreateToken(k.t.Context(), &taskraftv1.CreateTokenRequest{Name: name, May: may})
@@ -112,7 +112,7 @@ func (k *keyedMaster) createToken(name string, may ...string) string {
 	return resp.GetSecret()
 }
 
-// dialWithTokenCert returns the master as the holder of a token calls it, who proves it by TLS.
+// dialWithTokenCert returns clients that authenticate with a token in the TLS handshake.
 func (k *keyedMaster) dialWithTokenCert(line string) *testMaster {
 	k.t.Helper()
 	token, err := trust.ParseToken(line)
@@ -126,7 +126,7 @@ func (k *keyedMaster) dialWithTokenCert(line string) *testMaster {
 	return k.dialTLS(party.Client(trust.GRPC))
 }
 
-// bearerCredentials sends lines with each call.
+// bearerCredentials sends its first element as the bearer token of each call.
 type bearerCredentials []string
 
 func (b bearerCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
@@ -135,7 +135,7 @@ func (b bearerCredentials) GetRequestMetadata(context.Context, ...string) (map[s
 
 func (bearerCredentials) RequireTransportSecurity() bool { return false }
 
-// dialWithBearer returns the master as it is called by who sends a token.
+// dialWithBearer returns clients that send a token as a bearer header.
 func (k *keyedMaster) dialWithBearer(line string) *testMaster {
 	return k.dialTLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}, grpc.WithPerRPCCredentials(bearerCredentials{line}))
 }

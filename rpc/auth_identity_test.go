@@ -36,7 +36,7 @@ func TestWhoAmI(t *testing.T) {
 	}
 }
 
-// Every way not to be let in says why, and is final.
+// Every kind of authentication failure is final, and reports its reason.
 func TestAuthenticationFailuresGiveReason(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx := t.Context()
@@ -94,7 +94,7 @@ func TestAuthenticationFailuresGiveReason(t *testing.T) {
 	}
 }
 
-// A refusal says what the token may do instead, and how it gets the right.
+// A rejection says what the token may do instead, and how to grant the missing role.
 func TestPermissionErrorNamesRemedy(t *testing.T) {
 	k := startKeyedMaster(t)
 	_, err := k.dialWithTokenCert(k.createToken("ci", "submit:build")).SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "mail"}})
@@ -104,7 +104,8 @@ func TestPermissionErrorNamesRemedy(t *testing.T) {
 	}
 }
 
-// Streams and waits end with the right to them, and others go on.
+// Streams and waits are cancelled when their token loses the permission for them. Those of other
+// tokens continue.
 func TestCallsAreCancelledWhenTokenLosesPermission(t *testing.T) {
 	k := startKeyedMaster(t)
 	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"})
@@ -138,7 +139,7 @@ func TestCallsAreCancelledWhenTokenLosesPermission(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the handler waits for a third
+	for range 2 { // the handler then blocks on a third message
 		if err := batch.Send(&taskraftv1.SubmitBatchRequest{Tasks: []*taskraftv1.TaskSpec{{}}}); err != nil {
 			t.Fatal(err)
 		}
@@ -161,7 +162,7 @@ func TestCallsAreCancelledWhenTokenLosesPermission(t *testing.T) {
 				err = next()
 			}
 			c := status.Code(err)
-			if name == "a worker" && c == codes.FailedPrecondition { // its session was first to end: it attaches again
+			if name == "a worker" && c == codes.FailedPrecondition { // its session closed first, so a worker would call again
 				err = callJSON(t, watcher.conn, "WorkerService.Heartbeat", `{"worker_id": "w", "boot_id": "b"}`)
 				c = status.Code(err)
 			}

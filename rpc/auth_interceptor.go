@@ -17,13 +17,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// authorizationHeader is the header of a bearer.
+// authorizationHeader is the metadata key that carries a bearer token.
 const authorizationHeader = "authorization"
 
-// maxTokenChangeTries is how often a call is made before its caller hears that the token keeps changing.
+// maxTokenChangeTries is the number of times that a call is tried before TOKEN_CHANGED is returned
+// to the caller.
 const maxTokenChangeTries = 5
 
-// identify returns who makes a call. HTTP has found that out for calls in this process.
+// identify authenticates the caller. For in-process calls, the front end has already done so and
+// has stored the caller in ctx.
 func (s *Server) identify(ctx context.Context, bearer []string) (*auth.Caller, error) {
 	if c := auth.FromContext(ctx); c != nil {
 		return c, nil
@@ -38,8 +40,10 @@ func (s *Server) identify(ctx context.Context, bearer []string) (*auth.Caller, e
 	return s.authenticator.Identify(creds)
 }
 
-// checkHeaders refuses who is not let in before anything else of a call is read. It also takes a
-// connection out of the gate's budget at its first authenticated call, and charges for anonymous calls.
+// checkHeaders is the server's tap handler. It rejects an unauthenticated call on its headers
+// alone, before any message is read. It also releases a connection from the memory budget for
+// unauthenticated connections at its first authenticated call, and charges anonymous calls to that
+// budget.
 func (s *Server) checkHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
 	var conn connInfo
 	if p, ok := peer.FromContext(ctx); ok {
@@ -68,16 +72,17 @@ func (s *Server) checkHeaders(ctx context.Context, info *tap.Info) (context.Cont
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		return ctx, rejection
 	}
-	// gRPC does not cancel the context of a call that is rejected here. The context's timer would keep
-	// it and the connection in memory until the deadline, which the client chooses. So the call's
-	// handler returns the rejection, before it reads a message.
+	// gRPC does not cancel the context of a call that is rejected here. The context's timer would
+	// keep the context and the connection in memory until the deadline, which the client chooses.
+	// So the call's handler returns the rejection instead, before it reads a message.
 	ctx = context.WithValue(ctx, rejectionKey{}, rejection)
 	return conn.metered.beginAnonymousCall(ctx, info.Header, true), nil
 }
 
 type rejectionKey struct{}
 
-// deferredRejection returns the error that checkHeaders has left for a call's handler, or nil.
+// deferredRejection returns the error that checkHeaders has left for a call's handler to return, or
+// nil.
 func deferredRejection(ctx context.Context) error {
 	err, _ := ctx.Value(rejectionKey{}).(error)
 	return err
@@ -88,8 +93,8 @@ func isTokenExposed(err error) bool {
 	return ok && r.Reason == reason.TokenExposed
 }
 
-// rejectCall turns an error of a caller's identity or rights into a status, and logs it. Others it
-// returns as they are.
+// rejectCall logs an authentication or authorization error and converts it to a status. It returns
+// other errors unchanged.
 func (s *Server) rejectCall(ctx context.Context, method string, err error) error {
 	if _, ok := errors.AsType[*auth.Rejection](err); !ok {
 		return err
@@ -98,7 +103,8 @@ func (s *Server) rejectCall(ctx context.Context, method string, err error) error
 	return s.toStatus(err)
 }
 
-// authorizeUnary has a call carried out as far as its caller may ask for it.
+// authorizeUnary is the interceptor that authenticates and authorizes a unary call, runs its
+// handler, redacts the response and writes the audit log.
 func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	c, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorizationHeader))
 	policy := methodPolicies[info.FullMethod]
@@ -139,8 +145,8 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 	return resp, nil
 }
 
-// retryOnTokenChange tries again while the caller's token has changed under way: the table then did nothing,
-// and the caller may still have the right.
+// retryOnTokenChange calls try, and repeats it if the caller's token changed while the command was
+// in flight. Such a command has had no effect, and the changed token may still permit it.
 func retryOnTokenChange[T any](ctx context.Context, try func() (T, error)) (T, error) {
 	call := tokenCallFrom(ctx)
 	for n := 1; ; n++ {
@@ -154,7 +160,7 @@ func retryOnTokenChange[T any](ctx context.Context, try func() (T, error)) (T, e
 	}
 }
 
-// proposeWithTokenRetry is again for a command of a stream.
+// proposeWithTokenRetry is retryOnTokenChange for a command that a stream's handler proposes.
 func proposeWithTokenRetry(ctx context.Context, try func() (fsm.Result, leader.Position, error)) (fsm.Result, leader.Position, error) {
 	var pos leader.Position
 	res, err := retryOnTokenChange(ctx, func() (res fsm.Result, err error) {
@@ -164,8 +170,9 @@ func proposeWithTokenRetry(ctx context.Context, try func() (fsm.Result, leader.P
 	return res, pos, err
 }
 
-// preferAuthError returns why a call was ended, if its token does not allow it any more. Clients retry
-// TOKEN_EXPIRED as a call that had no effect, so it must not hide an unknown outcome.
+// preferAuthError returns the authorization error that cancelled ctx, if there is one, and
+// otherwise err. The exception is that TOKEN_EXPIRED never replaces an unknown outcome, because
+// clients retry TOKEN_EXPIRED as a call that had no effect.
 func preferAuthError(ctx context.Context, err error) error {
 	if r, ok := errors.AsType[*auth.Rejection](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || errorReason(err) != reason.OutcomeUnknown) {
 		return r
@@ -173,12 +180,13 @@ func preferAuthError(ctx context.Context, err error) error {
 	return err
 }
 
-// isTokenChanged reports whether the table has refused a command because of fsm.TokenChanged.
+// isTokenChanged reports whether the state machine rejected a command with fsm.TokenChanged.
 func isTokenChanged(err error) bool {
 	return status.Code(err) == codes.Aborted && errorReason(err) == reason.TokenChanged
 }
 
-// beginTokenCall returns the context of a call that a token's holder makes.
+// beginTokenCall registers a call that is made with a token. The returned context is cancelled when
+// the token no longer permits the call. The caller must call End on the returned call.
 func (s *Server) beginTokenCall(ctx context.Context, c *auth.Caller) (context.Context, *auth.Call, error) {
 	inner, call, err := s.authenticator.Begin(ctx, c)
 	if err != nil {
@@ -187,7 +195,8 @@ func (s *Server) beginTokenCall(ctx context.Context, c *auth.Caller) (context.Co
 	return tokenCallContext{inner, call}, call, nil
 }
 
-// tokenCallContext has the caller's token, as it was last looked up.
+// tokenCallContext is the context of a call that is made with a token. It provides the auth.Call,
+// and the revision of the token that was looked up last.
 type tokenCallContext struct {
 	context.Context
 	call *auth.Call
@@ -204,7 +213,8 @@ func (c tokenCallContext) Value(key any) any {
 	return leader.WithToken(c.Context, leader.Token{Number: t.Number, Revision: t.Revision, Name: t.Name}).Value(key)
 }
 
-// tokenCallFrom returns the call of a token's holder; nil: the caller may do everything.
+// tokenCallFrom returns the auth.Call of a call that is made with a token. It returns nil if the
+// caller has full access.
 func tokenCallFrom(ctx context.Context) *auth.Call {
 	c, _ := ctx.Value(callKey{}).(*auth.Call)
 	return c

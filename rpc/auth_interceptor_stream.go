@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// authorizeStream is authorizeUnary for a stream, of which each message is judged.
+// authorizeStream is the counterpart of authorizeUnary for streams. Each received message is
+// authorized separately.
 func (s *Server) authorizeStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	ctx := stream.Context()
 	c, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorizationHeader))
@@ -38,14 +39,17 @@ func (s *Server) authorizeStream(srv any, stream grpc.ServerStream, info *grpc.S
 	return nil
 }
 
-// tokenStream is a stream of a token's holder.
+// tokenStream wraps a stream that was opened with a token. It authorizes each received message and
+// redacts each sent message.
 type tokenStream struct {
 	grpc.ServerStream
-	s        *Server
-	ctx      context.Context
-	call     *auth.Call
-	policy   methodPolicy
-	isUpload bool // nothing but the next message ends its handler
+	s      *Server
+	ctx    context.Context
+	call   *auth.Call
+	policy methodPolicy
+	// isUpload marks a client-streaming call. Its handler blocks on the next message, so receive
+	// must return when ctx is cancelled.
+	isUpload bool
 }
 
 // Context implements grpc.ServerStream.
@@ -64,7 +68,7 @@ func (ts *tokenStream) receive(m any) error {
 		return ts.ServerStream.RecvMsg(m)
 	}
 	received := make(chan error, 1)
-	go func() { received <- ts.ServerStream.RecvMsg(m) }() // ends with the stream at the latest
+	go func() { received <- ts.ServerStream.RecvMsg(m) }() // returns when the stream closes, at the latest
 	select {
 	case err := <-received:
 		return err

@@ -46,13 +46,15 @@ func TestSchedulesBelongToTheirToken(t *testing.T) {
 	denied(mine.GetSchedule(ctx, &taskraftv1.GetScheduleRequest{Name: "b"}))
 	denied(mine.CreateSchedule(ctx, newSchedule("b", "0 3 1 1 *", "")))
 	denied(mine.DeleteSchedule(ctx, &taskraftv1.DeleteScheduleRequest{Name: "b"}))
-	denied(mine.ResumeSchedule(ctx, &taskraftv1.ResumeScheduleRequest{Name: "a"})) // an operator's pause stays
+	// so that it cannot undo an operator's pause
+	denied(mine.ResumeSchedule(ctx, &taskraftv1.ResumeScheduleRequest{Name: "a"}))
 	ok(mine.DeleteSchedule(ctx, &taskraftv1.DeleteScheduleRequest{Name: "a"}))
 	want(codes.NotFound)(mine.DeleteSchedule(ctx, &taskraftv1.DeleteScheduleRequest{Name: "a"}))
 }
 
-// The schedules of a token that has used up its rate wait, also when there are more of them than the
-// leader fires at a time. Other schedules do not, and they continue when the limit is raised.
+// The schedules of a token that has exhausted its rate limit wait, even if there are more of them
+// than the leader fires at a time. Other schedules keep firing, and the waiting ones resume when
+// the limit is raised.
 func TestSchedulesCountAgainstTokenRate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -98,7 +100,8 @@ func TestSchedulesCountAgainstTokenRate(t *testing.T) {
 	fired("slow-0", 1)
 }
 
-// A broadcast of a command needs the role command in a queue of the worker: submit is not enough.
+// Broadcasting a command to a worker requires the command role in one of that worker's queues. The
+// submit role is not enough.
 func TestBroadcastStaysInItsQueues(t *testing.T) {
 	k, ctx := startKeyedMaster(t), t.Context()
 	prod, team := k.dialWithBearer(k.createToken("workers", "work")), k.dialWithBearer(k.createToken("team", "command:sandbox", "submit:prod"))

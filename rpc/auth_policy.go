@@ -8,16 +8,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// methodPolicy is what a method needs of who calls it with a token.
+// methodPolicy is the permission that a method requires of a caller with a token.
 type methodPolicy struct {
 	role      rights.Role
-	authorize authorizer // of the queues in which the caller has the role
-	public    bool       // nothing is needed, not even a token
+	authorize authorizer // checks the role in the queues that a message concerns
+	public    bool       // requires no authentication at all
 
-	audited bool // it changes or copies the cluster itself
+	audited bool // changes or copies the cluster itself, so calls are logged
 }
 
-// methodPolicies has a row for every method of every service.
+// methodPolicies has an entry for every method of every service, keyed by full method name.
 var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.TaskService/SubmitTask":  {role: rights.Submit, authorize: authorizeSubmit},
 	"/taskraft.v1.TaskService/SubmitTasks": {role: rights.Submit, authorize: authorizeSubmit},
@@ -33,7 +33,7 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.TaskService/UpdateTask":  {role: rights.Operate, authorize: authorizeChange},
 	"/taskraft.v1.TaskService/UpdateTasks": {role: rights.Operate, authorize: authorizeChangeByFilter},
 
-	"/taskraft.v1.TaskService/ForgetRequests": {role: rights.Submit, authorize: authorizeList}, // of which tasks, the table decides
+	"/taskraft.v1.TaskService/ForgetRequests": {role: rights.Submit, authorize: authorizeList}, // the state machine selects the tasks
 
 	"/taskraft.v1.TaskService/WaitTask":     {role: rights.Watch, authorize: authorizeTaskOrCreator},
 	"/taskraft.v1.TaskService/WatchTasks":   {role: rights.Watch, authorize: authorizeTasksOrCreator},
@@ -41,15 +41,17 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.TaskService/ReadOutput":   {role: rights.Read, authorize: authorizeTaskOrCreator},
 	"/taskraft.v1.TaskService/SearchOutput": {role: rights.Read, authorize: authorizeSearchOutput},
 	"/taskraft.v1.TaskService/SignalTask":   {role: rights.Operate, authorize: authorizeSignal},
-	"/taskraft.v1.TaskService/AskTask":      {role: rights.Operate, authorize: authorizeSignal}, // the table also checks the role read
+	// the state machine also checks the read role
+	"/taskraft.v1.TaskService/AskTask":      {role: rights.Operate, authorize: authorizeSignal},
 	"/taskraft.v1.TaskService/GetValue":     {role: rights.Read, authorize: authorizeTaskOrKey},
 	"/taskraft.v1.TaskService/ListInputs":   {role: rights.Read, authorize: authorizeTaskOrWorker},
 	"/taskraft.v1.TaskService/GetBroadcast": {role: rights.Watch, authorize: authorizeTaskOrCreator},
 
-	"/taskraft.v1.BlobService/UploadBlob":         {role: rights.Submit, authorize: authorizeUpload},
-	"/taskraft.v1.BlobService/PrepareUpload":      {role: rights.Submit, authorize: authorizeUpload},
-	"/taskraft.v1.BlobService/DownloadBlob":       {role: rights.Read, authorize: requireValidToken},         // the handler checks it, by the value
-	"/taskraft.v1.BlobService/ReleaseAttachments": {role: rights.Operate, authorize: authorizeListOrCreator}, // of which tasks, the table decides
+	"/taskraft.v1.BlobService/UploadBlob":    {role: rights.Submit, authorize: authorizeUpload},
+	"/taskraft.v1.BlobService/PrepareUpload": {role: rights.Submit, authorize: authorizeUpload},
+	// the handler checks the role, which depends on the value
+	"/taskraft.v1.BlobService/DownloadBlob":       {role: rights.Read, authorize: requireValidToken},
+	"/taskraft.v1.BlobService/ReleaseAttachments": {role: rights.Operate, authorize: authorizeListOrCreator}, // the state machine selects the tasks
 
 	"/taskraft.v1.BatchService/SubmitBatch": {role: rights.Submit, authorize: authorizeSubmit},
 	"/taskraft.v1.BatchService/GetBatch":    {role: rights.Watch, authorize: authorizeBatch},
@@ -134,9 +136,9 @@ var methodPolicies = map[string]methodPolicy{
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": {authorize: allowAnyToken},
 }
 
-// check returns an error unless who asks may have a message's answer.
+// check returns an error unless the caller is permitted to send the message in a.
 func (p methodPolicy) check(a *accessRequest) error {
-	if a.role = p.role; p.role != "" { // some scopes leave the role to the handler
+	if a.role = p.role; p.role != "" { // some authorizers leave the role check to the handler
 		if err := requireValidToken(a); err != nil {
 			return err
 		}
@@ -144,7 +146,8 @@ func (p methodPolicy) check(a *accessRequest) error {
 	return p.authorize(a)
 }
 
-// mustHavePolicies panics if a method has no row: nobody would have decided who may call it.
+// mustHavePolicies panics if a registered method has no entry in methodPolicies, which means that
+// its permissions were never decided.
 func mustHavePolicies(all map[string]grpc.ServiceInfo) {
 	for service, info := range all {
 		for _, m := range info.Methods {

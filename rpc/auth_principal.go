@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/callpool"
 )
 
-// principal names who asks for a change, for the log and the events: client:ID, or client:NAME/ID
-// for the holder of a token. ID is its address unless it numbers its calls itself.
+// principal identifies the client that requests a change, for the log and for events. It returns
+// client:ID, or client:NAME/ID for a caller with a token called NAME. ID is a prefix of the client
+// id if the client numbers its own calls, and otherwise its address.
 func principal(ctx context.Context, clientID []byte) string {
 	id := remoteAddr(ctx)
 	if len(clientID) >= 4 && !callpool.IsPooled(clientID) {
@@ -21,7 +22,8 @@ func principal(ctx context.Context, clientID []byte) string {
 	return "client:" + id
 }
 
-// workerPrincipal names a worker: worker:ID, or worker:ID/NAME with a token of that name.
+// workerPrincipal is principal for a worker. It returns worker:ID, or worker:ID/NAME for a worker
+// with a token called NAME.
 func workerPrincipal(ctx context.Context, id string) string {
 	return leader.TokenFromContext(ctx).Principal("worker:" + id)
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// wantRetryDelay fails unless err asks for a pause of more than a time.
+// wantRetryDelay fails the test unless err is an OVERLOADED status with a retry delay of more than
+// minDelay.
 func wantRetryDelay(t *testing.T, err error, minDelay time.Duration) {
 	t.Helper()
 	wantStatus(t, err, codes.ResourceExhausted, reason.Overloaded, "")
@@ -29,8 +30,8 @@ func wantRetryDelay(t *testing.T, err error, minDelay time.Duration) {
 	}
 }
 
-// What a token's holders submit counts together, whichever call they use. A busy machine may take its
-// time: the rates here are earned in hours.
+// All submits with a token count against one rate limit, whichever method they use. The limits here
+// take hours to recover, so a slow machine does not affect the test.
 func TestTokenRateCoversAllSubmitMethods(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx := t.Context()
@@ -53,7 +54,7 @@ func TestTokenRateCoversAllSubmitMethods(t *testing.T) {
 				req.Tasks = append(req.Tasks, spec())
 			}
 			if stream.Send(req) != nil {
-				break // the answer says why
+				break // CloseAndRecv returns the error
 			}
 		}
 		_, err = stream.CloseAndRecv()
@@ -100,7 +101,7 @@ func TestTokenRateCoversAllSubmitMethods(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "any_rate")
 }
 
-// SDKs wait by themselves, and no task is lost.
+// The SDK waits for the rate limit automatically, and loses no task.
 func TestClientWaitsForTokenRate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

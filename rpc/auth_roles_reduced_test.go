@@ -9,12 +9,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A worker that may submit follow-ups no more works on: it would end for good if its stream ended
-// because of a right.
+// A worker that loses the role to submit follow-ups keeps working. If its stream failed with a
+// permission error, the worker would exit.
 func TestWorkerStreamSurvivesLosingSubmitRole(t *testing.T) {
 	k := startKeyedMaster(t)
 	m := k.dialWithTokenCert(k.createToken("worker", "work:mail", "submit:pay"))
-	batch, err := m.SubmitBatch(t.Context()) // it ends with the right, and so shows when that is gone
+	// this stream fails when the role is lost, which shows when the change has taken effect
+	batch, err := m.SubmitBatch(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,9 +23,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// readRightsTable reads testdata/rights.tsv: what tokens of each role may do, written down apart from
-// the code. A cell says where a token needs the role: "-" nowhere helps, "queue" in the queue
-// mail, "all" in all queues, "any" in any queue.
+// readRightsTable reads testdata/rights.tsv, which specifies independently of the code what each
+// role may do. A cell says where a token needs the role: "queue" in the queue mail, "all" in all
+// queues, and "any" in any queue. "-" means that the role never allows the call.
 func readRightsTable(t *testing.T) (roles []string, rows [][]string) {
 	t.Helper()
 	data, err := os.ReadFile("testdata/rights.tsv")
@@ -38,7 +38,8 @@ func readRightsTable(t *testing.T) (roles []string, rows [][]string) {
 	return rows[0][4:], rows[1:]
 }
 
-// grantScopes are where a test's token has its role, with the cells that allow it then.
+// grantScopes lists the queues in which a test's token is granted its role, each with the cells
+// that such a grant satisfies.
 var grantScopes = []struct {
 	queues string
 	cells  []string
@@ -83,7 +84,8 @@ func TestRolesMatchRightsTable(t *testing.T) {
 	})
 }
 
-// fillPlaceholders puts what is needed into the places of a request, made anew: earlier calls have changed it.
+// fillPlaceholders replaces the placeholders in a request with the ids of new resources, because
+// earlier calls may have changed the old ones.
 func (k *keyedMaster) fillPlaceholders(request string) string {
 	k.t.Helper()
 	for placeholder, value := range map[string]func() string{
@@ -136,8 +138,8 @@ func (k *keyedMaster) fillPlaceholders(request string) string {
 	return request
 }
 
-// callJSON makes a call with a request in JSON and returns its first error. Of a stream it reads what
-// comes at once.
+// callJSON calls a method with a request in JSON, and returns the first error. For a stream, it
+// reads only the messages that arrive immediately.
 func callJSON(t *testing.T, conn *grpc.ClientConn, method, request string) error {
 	t.Helper()
 	service, name, _ := strings.Cut(method, ".")
@@ -164,10 +166,10 @@ func callJSON(t *testing.T, conn *grpc.ClientConn, method, request string) error
 		return err
 	}
 	if !m.IsStreamingServer() || !m.IsStreamingClient() {
-		_ = s.CloseSend() // it returns nil
+		_ = s.CloseSend() // always returns nil
 	}
 	messages := 1
-	if name == "WatchTasks" { // the first one only says that it watches
+	if name == "WatchTasks" { // its first message only confirms the watch
 		messages = 2
 	}
 	for range messages {

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// accessRequest is one message of a token's holder.
+// accessRequest is one message from a caller with a token, together with the role that its method
+// requires.
 type accessRequest struct {
 	s       *Server
 	ctx     context.Context
@@ -23,21 +24,26 @@ type accessRequest struct {
 	message any
 }
 
-// authorizer checks that a caller has a role where a message needs it. What belongs to a task or a
-// schedule is looked up. A task's maker never changes, and a call that was let in just before its task
-// moved to another queue counts as made before the move.
+// authorizer checks that a caller has the required role in the queues that a message concerns. If
+// the message names a task or a schedule, the authorizer looks it up to find its queue and creator.
+// The lookup need not be atomic with the call: a task's creator never changes, and a call that was
+// authorized just before its task moved to another queue counts as made before the move.
 type authorizer func(a *accessRequest) error
 
-// allowAnyToken also accepts a token that may have been revoked without this master's knowledge.
+// allowAnyToken accepts every token, even one that may have been revoked without this master's
+// knowledge.
 func allowAnyToken(*accessRequest) error { return nil }
 
+// requireValidToken requires no role, but fails while this master is too far behind to know that
+// the token is still valid.
 func requireValidToken(a *accessRequest) error { return a.call.Caller().CheckUpToDate() }
 
 func requireClusterKey(a *accessRequest) error { return auth.KeyOnlyError(a.call.Caller().Token) }
 
 func requireAllQueues(a *accessRequest) error { return a.call.Want(a.role, auth.AllQueues) }
 
-// authorizeList lets a caller in that may see something; the handler leaves the rest out.
+// authorizeList requires the role in the queue that the request names, or in at least one queue if
+// it names none. The handler omits the rows that the caller may not see.
 func authorizeList(a *accessRequest) error {
 	queue := auth.AnyQueue
 	switch f := a.message.(type) {
@@ -49,16 +55,16 @@ func authorizeList(a *accessRequest) error {
 	return a.call.Want(a.role, queue)
 }
 
-// authorizeNamedQueue is for requests that are about one queue.
+// authorizeNamedQueue requires the role in the queue that the request's name field specifies.
 func authorizeNamedQueue(a *accessRequest) error {
 	name := a.message.(interface{ GetName() string }).GetName()
-	if !queueNameRule.matches(name) { // the handler says so
+	if !queueNameRule.matches(name) { // the handler reports the invalid name
 		return a.call.Want(a.role, auth.AnyQueue)
 	}
 	return a.call.Want(a.role, name)
 }
 
-// read reads what a message is about, as fresh as the message wants its answer.
+// read calls f on the state, at the consistency level that the message requests.
 func (a *accessRequest) read(f func(*fsm.Machine)) error {
 	if _, err := a.s.node.Read(a.ctx, a.readOptions(), f); err != nil {
 		return a.s.toStatus(err)
@@ -77,16 +83,19 @@ func (a *accessRequest) readOptions() leader.ReadOptions {
 	return o
 }
 
+// authorizeTask requires the role in the queue of the task that the message names.
 func authorizeTask(a *accessRequest) error {
 	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), false)
 }
 
+// authorizeTaskOrCreator is authorizeTask, but also accepts the token that created the task.
 func authorizeTaskOrCreator(a *accessRequest) error {
 	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), true)
 }
 
-// authorizeTaskOrKey is authorizeTaskOrCreator for a request that may name its task by a unique key. The key can have
-// passed on to another task when the handler looks, so that checks it.
+// authorizeTaskOrKey is authorizeTaskOrCreator for a request that may name its task by a unique
+// key. Such a request is left for the handler to check, because the key can pass to another task
+// before the handler looks it up.
 func authorizeTaskOrKey(a *accessRequest) error {
 	if a.message.(interface{ GetUniqueKey() string }).GetUniqueKey() != "" {
 		return nil
@@ -94,8 +103,8 @@ func authorizeTaskOrKey(a *accessRequest) error {
 	return authorizeTaskOrCreator(a)
 }
 
-// authorizeSignal lets in who may signal a task by default. The table decides for a unique key, and for a
-// queue that requires the role.
+// authorizeSignal accepts the callers that may signal a task by default. The state machine makes
+// the check for a request by unique key, and for a queue that requires the signal role.
 func authorizeSignal(a *accessRequest) error {
 	m := a.message.(signalRequest)
 	if m.GetStart() != nil {
@@ -105,18 +114,22 @@ func authorizeSignal(a *accessRequest) error {
 		return nil
 	}
 	if a.s.hasFeatureLevel(a.ctx, feature.Workflows) {
-		a.role = rights.Signal // which a refusal names: it is the smaller role, and suffices in every queue
+		// A rejection should name the signal role, because it is the smaller role and suffices in
+		// every queue.
+		a.role = rights.Signal
 	}
 	return a.checkTask(m.GetId(), true, rights.Signal, rights.Operate)
 }
 
-// authorizeTaskOrWorker also lets in the workers of a task's queue.
+// authorizeTaskOrWorker is authorizeTaskOrCreator, but also accepts the workers of the task's
+// queue.
 func authorizeTaskOrWorker(a *accessRequest) error {
 	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), true, rights.Work)
 }
 
-// checkTask checks the role, or one of some others, in a task's queue. A task that is not there is refused
-// here and not by the handler: until then it could be there, and be somebody else's.
+// checkTask requires a.role or one of otherRoles in a task's queue. If allowCreator is set, it also
+// accepts the token that created the task. A missing task is rejected here and not by the handler,
+// because by then the task could exist and belong to another caller.
 func (a *accessRequest) checkTask(id uint64, allowCreator bool, otherRoles ...rights.Role) error {
 	if id == 0 {
 		return invalidFieldError("id", "missing, want a task id of 1 or more")
@@ -136,7 +149,8 @@ func (a *accessRequest) checkTask(id uint64, allowCreator bool, otherRoles ...ri
 	return a.call.WantFound(a.role, t.Queue)
 }
 
-// authorizeTasksOrCreator is for messages that name many tasks. Those that are not there are no secret.
+// authorizeTasksOrCreator is authorizeTaskOrCreator for a message that names many tasks. It ignores
+// missing tasks, because their absence is not confidential.
 func authorizeTasksOrCreator(a *accessRequest) error {
 	var found []*fsm.Options // whole tasks would keep their histories in memory
 	err := a.read(func(m *fsm.Machine) {
@@ -154,6 +168,7 @@ func authorizeTasksOrCreator(a *accessRequest) error {
 	return err
 }
 
+// authorizeBatch requires the role in all queues, unless the caller's token created the batch.
 func authorizeBatch(a *accessRequest) error {
 	id := a.message.(interface{ GetId() uint64 }).GetId()
 	if a.call.Caller().May(a.role, auth.AllQueues) {
@@ -169,7 +184,7 @@ func authorizeBatch(a *accessRequest) error {
 	return requireAllQueues(a)
 }
 
-// authorizeSchedule is for requests that are about one schedule: the queue is its task's.
+// authorizeSchedule requires the role in the queue of the task that the named schedule submits.
 func authorizeSchedule(a *accessRequest) error { return a.checkSchedule(false) }
 
 func authorizeScheduleOrCreator(a *accessRequest) error { return a.checkSchedule(true) }
@@ -185,7 +200,7 @@ func (a *accessRequest) checkSchedule(allowCreator bool) error {
 		return nil
 	case c != nil:
 		return a.call.WantFound(a.role, scheduleQueue(c))
-	case allowCreator && a.call.Caller().May(rights.Submit, auth.AnyQueue): // it may have been the caller's
+	case allowCreator && a.call.Caller().May(rights.Submit, auth.AnyQueue): // the missing schedule may have been the caller's
 		a.role = rights.Submit
 	}
 	if err := a.call.Want(a.role, auth.AnyQueue); err != nil {
@@ -194,7 +209,8 @@ func (a *accessRequest) checkSchedule(allowCreator bool) error {
 	return outcomeError(fsm.NoSchedule, map[string]string{"schedule": name})
 }
 
-// authorizeListOrCreator is listed for lists that also have what the caller has submitted.
+// authorizeListOrCreator is authorizeList for lists that also include the caller's own submissions,
+// so the submit role is sufficient.
 func authorizeListOrCreator(a *accessRequest) error {
 	if a.call.Caller().May(rights.Submit, auth.AnyQueue) {
 		a.role = rights.Submit
@@ -204,7 +220,7 @@ func authorizeListOrCreator(a *accessRequest) error {
 
 func scheduleQueue(c *fsm.Schedule) string { return queueOrDefault(c.Task.GetQueue()) }
 
-// queueOrDefault is the queue of a task that names this one.
+// queueOrDefault returns name, or the default queue if name is empty.
 func queueOrDefault(name string) string {
 	if name == "" {
 		return fsm.DefaultQueue
@@ -212,14 +228,15 @@ func queueOrDefault(name string) string {
 	return name
 }
 
-// authorizeFilter is for changes of all tasks that match: without a queue in the filter, that may be any.
+// authorizeFilter authorizes a change to all tasks that match a filter. A filter without a queue
+// can match any queue, so it requires the role in all queues.
 func authorizeFilter(a *accessRequest) error {
 	var v violations
 	f := v.parseFilter(a.message.(interface{ GetFilter() string }).GetFilter())
 	if err := v.err(); err != nil {
 		return err
 	}
-	if f.text != nil { // the number of matches tells of the contents
+	if f.text != nil { // the number of matches reveals the tasks' contents
 		if err := a.call.Want(rights.Read, cmp.Or(f.GetQueue(), auth.AllQueues)); err != nil {
 			return err
 		}
@@ -238,9 +255,10 @@ func (a *accessRequest) checkQueueOrAll(queue string) error {
 	return a.call.Want(a.role, queue)
 }
 
-// authorizePushWorker lets a worker list an address of the host that it calls from, and remove what
-// was listed with its token. The table notes the token with what a worker lists itself, and the
-// leader gives it tasks by that.
+// authorizePushWorker authorizes adding or removing a push worker. That requires the role in all
+// queues, except that a worker may register an address on the host that it calls from, and remove a
+// registration that was made with its token. The state machine stores the token with a
+// self-registration, and the leader assigns tasks according to that token's permissions.
 func authorizePushWorker(a *accessRequest) error {
 	isSelf := false
 	switch m := a.message.(type) {
@@ -262,7 +280,7 @@ func authorizePushWorker(a *accessRequest) error {
 	return requireAllQueues(a)
 }
 
-// isCallerHost reports whether host:port is where a call comes from.
+// isCallerHost reports whether addr, a host:port, is on the host that the call comes from.
 func isCallerHost(ctx context.Context, addr string) bool {
 	host, port, err := net.SplitHostPort(addr)
 	if n, portErr := strconv.ParseUint(port, 10, 16); err != nil || portErr != nil || n == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// authorizeSubmit is for messages that submit tasks, now or later.
+// authorizeSubmit authorizes the messages that submit tasks, immediately or through a schedule.
 func authorizeSubmit(a *accessRequest) error {
 	var err error
 	switch m := a.message.(type) {
@@ -36,10 +36,11 @@ func authorizeSubmit(a *accessRequest) error {
 	return err
 }
 
-// authorizeUpload is for blobs. The table checks that an attempt is the caller's.
+// authorizeUpload authorizes a blob upload. For an upload by an attempt, the state machine checks
+// that the attempt belongs to the caller.
 func authorizeUpload(a *accessRequest) error {
 	switch u := a.message.(interface{ GetUpload() *taskraftv1.Upload }).GetUpload(); {
-	case u == nil: // a later message, or the handler rejects it
+	case u == nil: // not the first message, or an invalid one that the handler rejects
 		return nil
 	case u.GetTask() != 0:
 		return a.call.Want(rights.Work, auth.AnyQueue)
@@ -48,12 +49,13 @@ func authorizeUpload(a *accessRequest) error {
 	}
 }
 
-// checkSubmit checks the queues of tasks and of all that follows them.
+// checkSubmit checks that the caller may submit the tasks and all their callbacks.
 func (a *accessRequest) checkSubmit(specs ...*taskraftv1.TaskSpec) error {
 	return checkSubmitRoles(a.call, specs)
 }
 
-// roleChecker is an *auth.Call, which needs what it was asked for as long as it lasts, or an *auth.Caller.
+// roleChecker is an *auth.Caller, which checks a role once, or an *auth.Call, which continues to
+// require the role until the call finishes.
 type roleChecker interface {
 	Want(role rights.Role, queue string) error
 }
@@ -66,7 +68,7 @@ func checkSubmitRoles(caller roleChecker, specs []*taskraftv1.TaskSpec) error {
 		if spec.GetKind() == fsm.KindCommand || spec.GetCmd() != "" {
 			role = rights.Command
 		}
-		if role != lastRole || queue != lastQueue { // most tasks are as the one before
+		if role != lastRole || queue != lastQueue { // most tasks need the same check as the previous one
 			if err := caller.Want(role, queue); err != nil {
 				return err
 			}
@@ -83,8 +85,8 @@ func checkSubmitRoles(caller roleChecker, specs []*taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// checkDependencies checks that a caller knows the tasks that its own wait for: it has a right in their
-// queue, or has made them.
+// checkDependencies checks that the caller is allowed to know of the tasks that specs wait for: it
+// must have a role in their queue, or have created them. If err is not nil, it only returns err.
 func (a *accessRequest) checkDependencies(err error, specs ...*taskraftv1.TaskSpec) error {
 	if err != nil {
 		return err
@@ -116,13 +118,15 @@ func (a *accessRequest) checkDependencies(err error, specs ...*taskraftv1.TaskSp
 	return nil
 }
 
-// checkReplaceSchedule checks that a caller may end what a schedule of this name does now.
+// checkReplaceSchedule checks that the caller may replace the existing schedule with the request's
+// name.
 func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest) error {
 	var old *fsm.Schedule
 	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(m.GetName()) }); err != nil {
 		return err
 	}
-	// Only from level 4 on does the table notice if the name passes to another token meanwhile.
+	// Below feature level 4, the state machine does not notice if another token takes the name
+	// between this check and the command.
 	if own := old == nil || a.call.Caller().IsCreator(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
 		return nil
 	}
@@ -138,8 +142,9 @@ func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest
 	return err
 }
 
-// authorizeWorker is for what workers say. Where many reports come together their follow-ups are checked one
-// by one: a refusal there ends an attempt, and not the worker.
+// authorizeWorker authorizes the messages of workers. The follow-ups in a message with many reports
+// are not checked here but for each report, so that a rejection fails one attempt and not the whole
+// worker.
 func authorizeWorker(a *accessRequest) error {
 	var queues []*taskraftv1.QueueWeight
 	switch m := a.message.(type) {

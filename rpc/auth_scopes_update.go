@@ -14,8 +14,9 @@ type changeRequest interface {
 	GetChanges() *taskraftv1.TaskChanges
 }
 
-// authorizeChange is for an update or a retry of one task. Moving it to another queue, or giving it another
-// payload, makes workers run something new, so it also takes the role to submit that.
+// authorizeChange authorizes an update or a retry of one task. Moving the task to another queue or
+// replacing its payload makes workers run something new, so that also requires the role to submit
+// such a task.
 func authorizeChange(a *accessRequest) error {
 	if err := authorizeTask(a); err != nil {
 		return err
@@ -34,8 +35,8 @@ func authorizeChange(a *accessRequest) error {
 	return a.checkSubmit(&taskraftv1.TaskSpec{Queue: cmp.Or(to, t.Queue), Kind: t.Kind})
 }
 
-// authorizeChangeByFilter is the same for all tasks that match. Without a kind in the filter, any of them may be
-// a command.
+// authorizeChangeByFilter is authorizeChange for all tasks that match a filter. If the filter has
+// no kind, any of the tasks may be a command, so a move requires the role to submit commands.
 func authorizeChangeByFilter(a *accessRequest) error {
 	if err := authorizeFilter(a); err != nil {
 		return err
@@ -52,7 +53,7 @@ func authorizeChangeByFilter(a *accessRequest) error {
 	return err
 }
 
-// authorizeSweep lets in whoever could have started a bulk operation with its filter.
+// authorizeSweep accepts any caller that could have started a bulk operation with the same filter.
 func authorizeSweep(a *accessRequest) error {
 	if a.call.Caller().May(rights.Operate, auth.AllQueues) {
 		return requireAllQueues(a)

@@ -24,7 +24,8 @@ import (
 
 type spec = taskraftv1.TaskSpec
 
-// Rows of bad task specs: each is refused with INVALID_ARGUMENT naming the field.
+// badSpecs lists invalid task specs. Each is rejected with an INVALID_ARGUMENT status that names
+// the field.
 var badSpecs = []struct {
 	row, name, field string
 	spec             *spec
@@ -163,8 +164,7 @@ func TestRequestIDs(t *testing.T) {
 	})
 }
 
-// TestQueueFull: a batch that does not fit is refused as a whole, with the time
-// after which to try again.
+// A batch that does not fit is rejected as a whole, with a retry delay.
 func TestQueueFull(t *testing.T) {
 	m := startMaster(t)
 	_, err := m.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "q", Settings: &taskraftv1.QueueSettings{MaxTasks: proto.Uint64(2)}})
@@ -192,7 +192,7 @@ func TestQueueFull(t *testing.T) {
 	}
 }
 
-// TestUpdateQueue changes what the mask names and leaves the rest.
+// UpdateQueue changes the settings that the mask names, and leaves the others.
 func TestUpdateQueue(t *testing.T) {
 	m := startMaster(t)
 	update := func(s *taskraftv1.QueueSettings, paths ...string) (*taskraftv1.QueueSettings, error) {
@@ -415,7 +415,7 @@ func TestTransportRejectsMalformedCalls(t *testing.T) {
 	})
 }
 
-// rawCodec sends bytes as they are and decodes answers as protobuf would.
+// rawCodec sends bytes unchanged, and decodes responses as protobuf.
 type rawCodec struct{}
 
 func (rawCodec) Marshal(v any) ([]byte, error)   { return v.([]byte), nil }

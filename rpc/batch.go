@@ -63,7 +63,8 @@ func (s *Server) ListBatches(ctx context.Context, req *taskraftv1.ListBatchesReq
 	return out, nil
 }
 
-// WaitBatch returns the batch when it has finished, or as it is when the time is up.
+// WaitBatch returns the batch when it has finished, or in its current state when the timeout
+// expires.
 func (s *Server) WaitBatch(ctx context.Context, req *taskraftv1.WaitBatchRequest) (*taskraftv1.WaitBatchResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
@@ -84,7 +85,7 @@ func (s *Server) WaitBatch(ctx context.Context, req *taskraftv1.WaitBatchRequest
 	return &taskraftv1.WaitBatchResponse{Batch: toAPIBatch(b), Done: b.FinishedAt != 0, Position: s.position(pos)}, nil
 }
 
-// CancelBatch cancels what of a batch has not ended.
+// CancelBatch cancels the unfinished tasks of a batch.
 func (s *Server) CancelBatch(ctx context.Context, req *taskraftv1.CancelBatchRequest) (*taskraftv1.CancelBatchResponse, error) {
 	var v violations
 	v.checkID(req.GetId())

@@ -27,8 +27,9 @@ const maxKeepResults = 30 * 24 * time.Hour
 
 type batchStream = grpc.ClientStreamingServer[taskraftv1.SubmitBatchRequest, taskraftv1.SubmitBatchResponse]
 
-// SubmitBatch stages what it receives, chunk by chunk, and commits it at the end
-// of the stream. A batch of one message needs no staging: it is one submit.
+// SubmitBatch stages the tasks of each message as it arrives, and commits the batch at the end of
+// the stream. A batch that consists of one message needs no staging, and is submitted with a single
+// command.
 func (s *Server) SubmitBatch(stream batchStream) error {
 	in := batchReceiver{s: s, stream: stream, sum: sha256.New(), trace: s.startSubmitTrace(stream.Context())}
 	first, err := in.next()
@@ -65,7 +66,7 @@ func (s *Server) SubmitBatch(stream batchStream) error {
 	})
 }
 
-// firstTaskID returns the id of a batch's first task; 0: it is empty.
+// firstTaskID returns the id of a batch's first task, or 0 if the batch is empty.
 func firstTaskID(res fsm.Result) uint64 {
 	if res.Count == 0 {
 		return 0
@@ -73,28 +74,29 @@ func firstTaskID(res fsm.Result) uint64 {
 	return res.IDs[0]
 }
 
-// batchReceiver is a batch as it comes in.
+// batchReceiver reads a batch from a SubmitBatch stream, and holds the state that spans its
+// messages.
 type batchReceiver struct {
 	s        *Server
 	stream   batchStream
 	spec     *fsmpb.BatchSpec
-	numTasks int       // tasks so far
-	queues   []string  // of each of them; runs of one queue share their text
-	sum      hash.Hash // of all so far
+	numTasks int       // tasks received so far
+	queues   []string  // the queue of each task; consecutive equal names share one string
+	sum      hash.Hash // covers the batch spec and all tasks received so far
 	buffer   []byte    // for encoding the next task
 	trace    submitTrace
 
 	warnings []string // about all tasks so far
 }
 
-// batchChunk is the tasks of one message.
+// batchChunk holds the tasks of one message.
 type batchChunk struct {
 	offset int
-	digest uint64 // of the batch up to its last task
+	digest uint64 // covers the batch up to this chunk's last task
 	tasks  []*fsmpb.TaskSpec
 }
 
-// next receives and checks one message.
+// next receives and validates one message. It returns io.EOF at the end of the stream.
 func (in *batchReceiver) next() (*batchChunk, error) {
 	req, err := in.stream.Recv()
 	if err != nil {
@@ -118,7 +120,8 @@ func (in *batchReceiver) next() (*batchChunk, error) {
 		v.add("tasks", "got none, want 1 or more until the cluster has feature level 2 (taskraft cluster finalize)")
 		return nil, v.err()
 	}
-	// The tasks take the same room in both kinds of request, and Fits needs no reflection.
+	// The tasks have the same encoded size in both request types, and Fits needs no reflection for
+	// a SubmitTasksRequest.
 	maxTaskBytes := maxBatchBytes - proto.Size(&taskraftv1.SubmitBatchRequest{Batch: req.GetBatch()})
 	if !grpccodec.Fits(&taskraftv1.SubmitTasksRequest{Tasks: tasks}, maxTaskBytes) {
 		v.add("tasks", "got %d bytes, want at most %d in one message", proto.Size(req), maxBatchBytes)
@@ -155,7 +158,8 @@ func (in *batchReceiver) next() (*batchChunk, error) {
 	return c, nil
 }
 
-// stage opens the batch, adds what is not there yet and commits the whole.
+// stage opens the batch, stages first, second and the remaining chunks of the stream, and commits
+// the batch. The state machine skips the chunks that it has from an earlier try.
 func (in *batchReceiver) stage(ctx context.Context, first, second *batchChunk) (fsm.Result, leader.Position, error) {
 	open, _, err := in.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: in.spec}}}, 0)
 	if err != nil {
@@ -163,7 +167,7 @@ func (in *batchReceiver) stage(ctx context.Context, first, second *batchChunk) (
 	}
 	c := first
 	for c != nil {
-		if len(c.tasks) > 0 { // the table holds no chunk without tasks
+		if len(c.tasks) > 0 { // the state machine does not store empty chunks
 			staged, _, err := in.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: &fsmpb.StageBatch{
 				Batch: open.Batch, Offset: uint64(c.offset), Digest: c.digest, Tasks: c.tasks,
 			}}}, c.offset)
@@ -184,8 +188,8 @@ func (in *batchReceiver) stage(ctx context.Context, first, second *batchChunk) (
 	}}}, 0)
 }
 
-// propose orders one step and turns a refusal into a status; first is the place of
-// the step's first task.
+// propose proposes one command of the batch, and converts a rejection to a status. first is the
+// index within the batch of the command's first task.
 func (in *batchReceiver) propose(ctx context.Context, cmd *fsmpb.Command, first int) (fsm.Result, leader.Position, error) {
 	return proposeWithTokenRetry(ctx, func() (fsm.Result, leader.Position, error) { return in.proposeOnce(ctx, cmd, first) })
 }
@@ -213,10 +217,11 @@ func (in *batchReceiver) withPrincipal(cmd *fsmpb.Command) *fsmpb.Command {
 	return cmd
 }
 
-// addToDigest adds an encoded part to what the batch's request id stands for.
+// addToDigest adds an encoded spec to the content digest, which binds the batch's request id to its
+// contents. Its parameters are the results of a marshal function.
 func (in *batchReceiver) addToDigest(b []byte, err error) {
 	if err != nil {
-		panic(err) // all strings are checked to be UTF-8 by the decoder
+		panic(err) // unreachable: the decoder has checked that all strings are UTF-8
 	}
 	in.sum.Write(binary.BigEndian.AppendUint64(nil, uint64(len(b))))
 	in.sum.Write(b)
@@ -225,7 +230,8 @@ func (in *batchReceiver) addToDigest(b []byte, err error) {
 
 func (in *batchReceiver) digest() uint64 { return binary.BigEndian.Uint64(in.sum.Sum(nil)) }
 
-// parseBatchSpec checks what the tasks have in common.
+// parseBatchSpec validates the settings of the batch as a whole, and converts them to their log
+// form.
 func (s *Server) parseBatchSpec(v *violations, b *taskraftv1.BatchSpec) *fsmpb.BatchSpec {
 	v.text("batch.name", b.GetName(), maxIDBytes)
 	v.text("batch.request_id", b.GetRequestId(), tasklimit.MaxRequestID)

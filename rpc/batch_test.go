@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// bulkSpecs returns n tasks.
+// bulkSpecs returns n specs for the queue bulk. It calls change, if that is not nil, on each.
 func bulkSpecs(n int, change func(i int, s *spec)) []*spec {
 	out := make([]*spec, n)
 	for i := range out {
@@ -30,7 +30,7 @@ func bulkSpecs(n int, change func(i int, s *spec)) []*spec {
 	return out
 }
 
-// sendBatch sends a batch in messages of so many tasks.
+// sendBatch submits a batch in messages of perMessage tasks.
 func sendBatch(ctx context.Context, m *testMaster, b *taskraftv1.BatchSpec, tasks []*spec, perMessage int) (*taskraftv1.SubmitBatchResponse, error) {
 	stream, err := m.SubmitBatch(ctx)
 	if err != nil {
@@ -60,7 +60,7 @@ func TestBatchStream(t *testing.T) {
 	if err != nil || string(got.GetTask().GetSpec().GetPayload()) != "9876" || got.GetTask().GetBatch() != resp.GetId() {
 		t.Errorf("task 9876: %v, %v", got, err)
 	}
-	for _, each := range []int{1000, 500} { // the same again is the same batch, however it is cut
+	for _, each := range []int{1000, 500} { // the same tasks are the same batch, however they are split into messages
 		again, err := sendBatch(t.Context(), m, b, bulkSpecs(n, nil), each)
 		if err != nil || again.GetId() != resp.GetId() || !again.GetExisting() || again.GetFirstTask() != resp.GetFirstTask() {
 			t.Errorf("again in messages of %d: %v, %v", each, again, err)
@@ -86,7 +86,7 @@ func TestBatchStream(t *testing.T) {
 	}
 }
 
-// TestBatchStreamMayStartWithEmptyMessages: the first messages may have none of them.
+// The first messages of a batch may have no tasks.
 func TestBatchStreamMayStartWithEmptyMessages(t *testing.T) {
 	m := startMaster(t)
 	for _, existing := range []bool{false, true} {
@@ -106,8 +106,8 @@ func TestBatchStreamMayStartWithEmptyMessages(t *testing.T) {
 	}
 }
 
-// TestBrokenBatchStream: a stream that ends without its end leaves nothing, and
-// the same request id goes on with what was staged.
+// A stream that breaks before its end submits no tasks, and a retry with the same request id
+// continues with the staged ones.
 func TestBrokenBatchStream(t *testing.T) {
 	m := startMaster(t)
 	b := &taskraftv1.BatchSpec{RequestId: "b1"}
@@ -188,7 +188,7 @@ func TestBadBatches(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "id")
 }
 
-// TestBadParents: E25 for tasks without a batch.
+// Invalid dependencies are also rejected for tasks outside a batch.
 func TestBadParents(t *testing.T) {
 	m := startMaster(t)
 	_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{After: []uint64{99}}})
@@ -203,8 +203,8 @@ func TestBadParents(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[0].after_items")
 }
 
-// TestBatchIsRejectedForOneBlockedTask: a batch one task of which finds its unique key taken or its
-// queue full is refused as a whole, whether it comes in one message or is staged.
+// If one task's unique key is taken or its queue is full, the whole batch is rejected, whether it
+// arrives in one message or is staged.
 func TestBatchIsRejectedForOneBlockedTask(t *testing.T) {
 	m := startMaster(t)
 	holder := submit(t, m, &spec{Queue: "other", UniqueKey: "k"})
@@ -247,7 +247,7 @@ func TestBatchIsRejectedForOneBlockedTask(t *testing.T) {
 	}
 }
 
-// TestDeleteTaskRejections: a task that others depend on is not deleted.
+// A task cannot be deleted while it or its batch is unfinished.
 func TestDeleteTaskRejections(t *testing.T) {
 	m := startMaster(t)
 	remove := func(id uint64) error {
@@ -275,8 +275,8 @@ func TestDeleteTaskRejections(t *testing.T) {
 	wantStatus(t, remove(0), codes.InvalidArgument, reason.InvalidField, "id")
 }
 
-// TestFollowUps: what a completion asks for is submitted with it, and a completion
-// with a follow-up that could not be is refused before it does anything.
+// Follow-ups are submitted with their completion. A completion with an invalid follow-up is
+// rejected, and has no effect.
 func TestFollowUps(t *testing.T) {
 	m := startMaster(t)
 	parent := submit(t, m, &spec{Queue: "q", OnSuccess: []*spec{{Queue: "then", Kind: "mail"}}})
@@ -370,11 +370,11 @@ func TestDeadLetterGroupsAndRetry(t *testing.T) {
 		_, err = m.RetryDead(t.Context(), &taskraftv1.RetryDeadRequest{Filter: bad})
 		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "filter.group")
 	}
-	_, err = m.ListDead(t.Context(), &taskraftv1.ListDeadRequest{PageToken: list.GetNextPageToken()}) // E27: of another list
+	_, err = m.ListDead(t.Context(), &taskraftv1.ListDeadRequest{PageToken: list.GetNextPageToken()}) // a token from another list
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
 }
 
-// A batch without tasks has succeeded at once, and what follows it is submitted.
+// A batch without tasks succeeds immediately, and its callbacks are submitted.
 func TestEmptyBatch(t *testing.T) {
 	m := startMaster(t)
 	resp, err := sendBatch(t.Context(), m, &taskraftv1.BatchSpec{Name: "none", OnSuccess: []*spec{{Queue: "q", Kind: "report"}}}, nil, 1000)

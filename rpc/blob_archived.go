@@ -12,17 +12,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blobReader reads a task's blob from the table or from the archive. The blob can move between them at any time.
+// blobReader reads a task's blob from the state or from the archive. The blob can move between them
+// at any time.
 type blobReader struct {
 	s    *Server
 	task uint64
 	ref  string
 
-	part       []byte // what the archive has returned last
+	part       []byte // the part of the blob that was last read from the archive
 	partOffset int
 }
 
-// readChunk returns the chunk that begins at an offset, or a status. Offsets must ascend.
+// readChunk returns the chunk that starts at offset, or a status error. Offsets must ascend from
+// call to call.
 func (r *blobReader) readChunk(ctx context.Context, offset int) ([]byte, error) {
 	if offset < r.partOffset+len(r.part) {
 		rest := r.part[offset-r.partOffset:]
@@ -41,7 +43,7 @@ func (r *blobReader) readChunk(ctx context.Context, offset int) ([]byte, error) 
 		return r.readChunk(ctx, offset)
 	}
 	r.part = nil
-	if data, err := r.readFromState(ctx, offset); data != nil || err != nil { // a retry may have loaded it back
+	if data, err := r.readFromState(ctx, offset); data != nil || err != nil { // a retry may have loaded the blob back into the state
 		return data, err
 	}
 	detail := "has been removed by retention, and the archive does not have this large value"
@@ -59,7 +61,8 @@ func (r *blobReader) readFromState(ctx context.Context, offset int) (data []byte
 	return data, nil
 }
 
-// inlineArchivedValues replaces the references in an archived task with their bytes, as far as an archive has them.
+// inlineArchivedValues replaces the blob references in an archived task with their bytes. It leaves
+// the references that the archive cannot resolve, and returns the first read error.
 func inlineArchivedValues(ctx context.Context, a *archive.Archive, t *taskraftv1.Task) (firstErr error) {
 	load := func(ref *string, data *[]byte) {
 		value, err := a.ReadValue(ctx, t.GetId(), *ref, blobref.Size(*ref))
@@ -76,7 +79,8 @@ func inlineArchivedValues(ctx context.Context, a *archive.Archive, t *taskraftv1
 	return firstErr
 }
 
-// uploadFrom uploads a blob that this master has the chunks of, unless the table has it already.
+// uploadFrom uploads a blob whose chunks this master can get from read, unless the state already
+// has the blob.
 func (s *Server) uploadFrom(ctx context.Context, queue, ref string, read func(offset int) ([]byte, error)) error {
 	size := blobref.Size(ref)
 	chunk := func(upload uint64, offset int) (*fsmpb.WriteBlob, error) {
@@ -87,7 +91,7 @@ func (s *Server) uploadFrom(ctx context.Context, queue, ref string, read func(of
 		}
 		return w, err
 	}
-	first, err := chunk(0, 0) // so that a value which is gone takes nobody's room
+	first, err := chunk(0, 0) // read before opening the upload, so that a missing value reserves no space
 	if err != nil {
 		return err
 	}

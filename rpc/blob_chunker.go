@@ -16,29 +16,33 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// uploadIdleTimeout is how long an upload may send nothing.
+// uploadIdleTimeout is how long an upload may send no data before it fails.
 const uploadIdleTimeout = 30 * time.Second
 
 var errUploadStalled = statusError(codes.Unavailable, reason.SlowRequest, "the upload has stalled: send it again", nil)
 
-// chunker cuts the messages of an upload into chunks.
+// chunker splits the data of an upload stream into chunks of fsm.BlobChunk bytes, and computes the
+// blob's digest.
 type chunker struct {
 	stream     uploadStream
-	unread     []byte // of the last message
+	unread     []byte // the remaining bytes of the last message
 	read, size int
 	sum        hash.Hash
-	ref        string // the expected reference, if there is one, and in the end the real one
+	ref        string // the expected reference, if any; the actual one after the last chunk
 
-	multipart  bool                               // the stream may end after any chunk
-	skipBytes  int                                // bytes at the beginning of the stream that the upload has already
-	hashPrefix func(end int, sum hash.Hash) error // adds the upload's chunks up to an offset; nil: sum has them
-	recvErr    error                              // why the stream has no more messages
+	multipart bool // the stream may end after any chunk
+	skipBytes int  // leading bytes of the stream that the upload already has
+	// hashPrefix adds the upload's chunks up to an offset to sum. It is nil if sum already covers
+	// them.
+	hashPrefix func(end int, sum hash.Hash) error
+	recvErr    error // the error that ended the stream, such as io.EOF
 }
 
-// atPartEnd reports whether the stream has ended with a part.
+// atPartEnd reports whether the stream carries one part of a multipart upload, and has no more
+// data. It blocks until that is known.
 func (c *chunker) atPartEnd() bool { return c.multipart && errors.Is(c.fill(), io.EOF) }
 
-// next returns the next chunk. The last one has the reference.
+// next returns the next chunk. The last chunk carries the blob's reference.
 func (c *chunker) next(upload uint64) (*fsmpb.WriteBlob, error) {
 	chunk := &fsmpb.WriteBlob{Upload: upload, Offset: uint32(c.read), Data: make([]byte, min(c.size-c.read, fsm.BlobChunk))}
 	for free := chunk.Data; len(free) > 0; {
@@ -80,7 +84,7 @@ func (c *chunker) tooShortError() error {
 	return invalidFieldError("data", fmt.Sprintf("got %d bytes, want the size of %d", c.read, c.size))
 }
 
-// fill waits until there are unread bytes that the upload lacks.
+// fill blocks until c.unread has bytes that the upload does not have yet, or the stream ends.
 func (c *chunker) fill() error {
 	for c.recvErr == nil {
 		skipped := min(c.skipBytes, len(c.unread))
@@ -94,11 +98,11 @@ func (c *chunker) fill() error {
 	return c.recvErr
 }
 
-// receive waits for a message with bytes.
+// receive waits up to uploadIdleTimeout for a message with data.
 func (c *chunker) receive() error {
 	for idle := time.After(uploadIdleTimeout); len(c.unread) == 0; {
 		m, received := new(taskraftv1.UploadBlobRequest), make(chan error, 1)
-		go func() { received <- c.stream.RecvMsg(m) }() // ends with the stream at the latest
+		go func() { received <- c.stream.RecvMsg(m) }() // returns when the stream closes, at the latest
 		select {
 		case err := <-received:
 			if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// DownloadBlob sends a blob chunk by chunk, and holds the table's lock for one at a time.
+// DownloadBlob streams a blob. It takes the state's lock separately for each chunk.
 func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.ServerStreamingServer[taskraftv1.DownloadBlobResponse]) error {
 	ctx := stream.Context()
 	value, err := s.findBlob(ctx, req)
@@ -45,13 +45,15 @@ func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.S
 	return nil
 }
 
-// valueLocation is a large value and its place: a blob of its own, or a range of a bundle of step results.
+// valueLocation locates the large value ref. The value is either a blob of its own, or starts at
+// offset in storedIn, a blob that bundles many step results.
 type valueLocation struct {
 	ref, storedIn string
 	offset        int
 }
 
-// findBlob returns the value that a request names, if the caller may read that value of the task.
+// findBlob returns the location of the value that a request names, after checking that the caller
+// may read that value of the task.
 func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobRequest) (value valueLocation, _ error) {
 	var v violations
 	if v.checkID(req.GetId()); req.GetBlob() != "payload" && req.GetBlob() != "result" {
@@ -100,7 +102,8 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	return value, nil
 }
 
-// findRemovedTask returns a task that the table does not have, and whether it was archived with its values.
+// findRemovedTask looks up a task that is no longer in the state, and reports whether it was
+// archived with its large values.
 func (s *Server) findRemovedTask(ctx context.Context, id uint64, known bool) (t *fsm.Task, hasValues bool, _ error) {
 	r, err := s.readArchivedTask(ctx, id, known)
 	hasValues = err == nil && !r.WithoutPayload
@@ -110,7 +113,8 @@ func (s *Server) findRemovedTask(ctx context.Context, id uint64, known bool) (t 
 	return r.Task, hasValues, err
 }
 
-// checkDownload checks the caller's role. The workers of a task's queue may read what they need to run it.
+// checkDownload checks that the caller may download a value of t. The workers of the task's queue
+// may download the values that they need to run it.
 func (s *Server) checkDownload(ctx context.Context, t *fsm.Task, neededToRun bool) error {
 	call := tokenCallFrom(ctx)
 	if neededToRun && call != nil && call.Caller().May(rights.Work, t.Queue) {
@@ -119,7 +123,7 @@ func (s *Server) checkDownload(ctx context.Context, t *fsm.Task, neededToRun boo
 	return s.checkRead(ctx, t)
 }
 
-// checkRead checks that the caller may read a task's result, and notes the read.
+// checkRead checks that the caller may read a task's result, and records the read in the audit log.
 func (s *Server) checkRead(ctx context.Context, t *fsm.Task) error {
 	call := tokenCallFrom(ctx)
 	if call == nil || call.Caller().IsCreator(t.Maker) {

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blobAdvice is the advice for a value that is too large for its message.
+// blobAdvice is appended to the error for a value that is too large to be sent inline.
 const blobAdvice = ": upload up to 16 MiB as a blob (POST /v1/blobs), as current SDKs do automatically"
 
 func (v *violations) checkBlobRef(field, ref string) {
@@ -17,7 +17,7 @@ func (v *violations) checkBlobRef(field, ref string) {
 	}
 }
 
-// checkValue checks a payload or a result, which is either in its message or a blob.
+// checkValue validates a payload or a result, which is either inline or a blob reference.
 func (s *Server) checkValue(v *violations, field string, inline []byte, ref string, maxBytes int) {
 	switch {
 	case len(inline) > maxBytes:
@@ -43,7 +43,8 @@ func (s *Server) checkBlobRefs(v *violations, field string, refs ...string) {
 	}
 }
 
-// checkNoBlobs checks a task that is stored for later or copied, which no blob can belong to. It reports whether it has none.
+// checkNoBlobs validates a task spec that is stored for later or copied, and so cannot own blobs.
+// It reports whether the spec has no blobs and its payload fits inline.
 func (s *Server) checkNoBlobs(v *violations, prefix, where string, in *taskraftv1.TaskSpec) bool {
 	switch {
 	case in.GetPayloadBlob() != "":
@@ -58,7 +59,8 @@ func (s *Server) checkNoBlobs(v *violations, prefix, where string, in *taskraftv
 	return false
 }
 
-// blobStatus is nil while the cluster's feature level has no blobs.
+// blobStatus converts the cluster's blob usage to its API form. It returns nil while the cluster's
+// feature level does not support blobs.
 func (s *Server) blobStatus(u fsm.BlobUsage) *taskraftv1.BlobStatus {
 	if s.node.FeatureLevel() < feature.Blobs {
 		return nil

@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	blockedUploadTTL  = 10 * time.Second // a worker that still waits has tried again by then
+	blockedUploadTTL  = 10 * time.Second // a worker that is still waiting retries within this time
 	maxBlockedUploads = 10_000
 )
 
-// blockedUploads remembers which attempts wait for room, because they look like any other running task in the table.
+// blockedUploads tracks the attempts whose uploads are waiting for blob or disk space. The state
+// cannot provide that, because there they look like any other running task.
 type blockedUploads struct {
 	mu        sync.Mutex
 	byFence   map[uint64]blockedUpload
@@ -27,7 +28,7 @@ type blockedUpload struct {
 
 func (u blockedUpload) expired() bool { return time.Since(u.at) > blockedUploadTTL }
 
-// record records the answer to an attempt that has begun an upload.
+// record stores the outcome of an attempt's request to start an upload.
 func (b *blockedUploads) record(fence uint64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -46,7 +47,8 @@ func (b *blockedUploads) record(fence uint64, err error) {
 	}
 }
 
-// reasonFor returns why an attempt waits, or "".
+// reasonFor returns the reason code for which an attempt's upload is blocked, or "" if it is not
+// blocked.
 func (b *blockedUploads) reasonFor(fence uint64) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,7 +58,7 @@ func (b *blockedUploads) reasonFor(fence uint64) string {
 	return ""
 }
 
-// count returns how many attempts wait for a reason.
+// count returns the number of attempts that are blocked with a reason code.
 func (b *blockedUploads) count(errReason string) (n uint32) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

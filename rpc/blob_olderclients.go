@@ -15,15 +15,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A client that does not know blobs ignores their fields, and would take a large value for an empty one.
+// A client without blob support ignores the blob fields, and would mistake a large value for an
+// empty one. This file keeps responses with blobs from misleading such a client.
 
 // clientSupportsBlobs reports whether the caller has announced that it can download blobs.
 func clientSupportsBlobs(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, blobref.Header)) > 0
 }
 
-// withholdBlobs returns an error in place of an answer that would mislead such a client. In an answer about several
-// tasks that are awaited separately, it marks only those with a blob as unavailable.
+// withholdBlobs returns an error if resp has a blob and the client does not support blobs. In a
+// response about several tasks that are awaited separately, it instead marks only the tasks with a
+// blob as unavailable.
 func withholdBlobs(ctx context.Context, resp any) (err error) {
 	check := func(id uint64, part, ref string) {
 		if ref != "" && err == nil && !clientSupportsBlobs(ctx) {
@@ -77,7 +79,7 @@ func withholdBlobs(ctx context.Context, resp any) (err error) {
 	return err
 }
 
-// withholdingStream applies withholdBlobs to each answer.
+// withholdingStream applies withholdBlobs to each message that it sends.
 type withholdingStream struct{ grpc.ServerStream }
 
 // SendMsg implements grpc.ServerStream.

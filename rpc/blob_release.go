@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ReleaseAttachments frees the files of tasks that have succeeded.
+// ReleaseAttachments frees the attached files of tasks that have succeeded.
 func (s *Server) ReleaseAttachments(ctx context.Context, req *taskraftv1.ReleaseAttachmentsRequest) (*taskraftv1.ReleaseAttachmentsResponse, error) {
 	if n := len(req.GetIds()); n > fsm.MaxBatch {
 		return nil, invalidFieldError("ids", fmt.Sprintf("got %d, want at most %d", n, fsm.MaxBatch))

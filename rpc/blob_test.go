@@ -30,7 +30,7 @@ func upload(t *testing.T, m *testMaster, u *taskraftv1.Upload, data []byte) (str
 		return "", err
 	}
 	u.Size = cmp.Or(u.Size, uint32(len(data)))
-	_ = s.Send(&taskraftv1.UploadBlobRequest{Upload: u}) // CloseAndRecv has the error
+	_ = s.Send(&taskraftv1.UploadBlobRequest{Upload: u}) // CloseAndRecv returns the error
 	for part := range slices.Chunk(data, 100_000) {
 		_ = s.Send(&taskraftv1.UploadBlobRequest{Data: part})
 	}
@@ -168,7 +168,8 @@ func TestLargeResultSurvivesRetentionButNotDeletion(t *testing.T) {
 	if got, err := download(t, m, id, 0, "result"); !bytes.Equal(got, largeDocument) {
 		t.Errorf("got %d bytes: %v", len(got), err)
 	}
-	_, _ = m.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: id}) // FORGOTTEN, and erased
+	// returns FORGOTTEN, but still erases the task
+	_, _ = m.DeleteTask(t.Context(), &taskraftv1.DeleteTaskRequest{Id: id})
 	_, err := download(t, m, id, 0, "result")
 	wantStatus(t, err, codes.NotFound, reason.Forgotten, "")
 }

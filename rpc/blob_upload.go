@@ -23,10 +23,11 @@ import (
 
 type uploadStream = grpc.ClientStreamingServer[taskraftv1.UploadBlobRequest, taskraftv1.UploadBlobResponse]
 
-// uploadPartBytes is below the 1 MiB to which nginx limits a request by default.
+// uploadPartBytes is the part size that is recommended to clients. It is below nginx's default
+// request limit of 1 MiB.
 const uploadPartBytes = 6 * fsm.BlobChunk
 
-// PrepareUpload makes room for a blob, or says why there is none.
+// PrepareUpload makes space for a blob, or returns an error that explains why there is none.
 func (s *Server) PrepareUpload(ctx context.Context, req *taskraftv1.PrepareUploadRequest) (*taskraftv1.PrepareUploadResponse, error) {
 	open, err := s.parseUpload(ctx, req.GetUpload())
 	if err != nil {
@@ -44,7 +45,7 @@ func (s *Server) PrepareUpload(ctx context.Context, req *taskraftv1.PrepareUploa
 	return out, nil
 }
 
-// UploadBlob proposes a blob chunk by chunk, as it arrives.
+// UploadBlob proposes each chunk of a blob as it arrives.
 func (s *Server) UploadBlob(stream uploadStream) (err error) {
 	ctx := stream.Context()
 	first, err := stream.Recv()
@@ -88,9 +89,9 @@ func (s *Server) UploadBlob(stream uploadStream) (err error) {
 	return stream.SendAndClose(out)
 }
 
-// startUpload returns the id of a new upload, or 0 if the cluster has its blob.
+// startUpload opens an upload and returns its id, or 0 if the cluster already has the blob.
 func (s *Server) startUpload(ctx context.Context, open *fsmpb.OpenBlob, chunks *chunker) (id uint64, pos leader.Position, err error) {
-	if open.Size <= fsm.BlobChunk { // one commit is enough
+	if open.Size <= fsm.BlobChunk { // a blob of one chunk needs only one command
 		if open.First, err = chunks.next(0); err != nil {
 			return 0, pos, err
 		}
@@ -102,14 +103,15 @@ func (s *Server) startUpload(ctx context.Context, open *fsmpb.OpenBlob, chunks *
 	return res.IDs[0], pos, nil
 }
 
-// abortUpload frees the room of an upload. If that fails, its deadline does.
+// abortUpload frees the space that an upload has reserved. If that fails, the space is freed at the
+// upload's deadline.
 func (s *Server) abortUpload(ctx context.Context, upload uint64) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	_, _, _ = s.proposeBlob(ctx, nil, &fsmpb.WriteBlob{Upload: upload})
 }
 
-// parseUpload checks the description of an upload.
+// parseUpload validates the description of an upload, and converts it to an OpenBlob command.
 func (s *Server) parseUpload(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.OpenBlob, error) {
 	var v violations
 	open := &fsmpb.OpenBlob{Size: u.GetSize(), Queue: queueOrDefault(u.GetQueue()), Task: u.GetTask(), Fence: u.GetFence()}
@@ -138,7 +140,7 @@ func (s *Server) parseUpload(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.
 	return open, nil
 }
 
-// proposeBlob proposes one of the two commands of an upload.
+// proposeBlob proposes open or, if open is nil, chunk. It converts a rejection to a status.
 func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *fsmpb.WriteBlob) (fsm.Result, leader.Position, error) {
 	res, pos, err := proposeWithTokenRetry(ctx, func() (fsm.Result, leader.Position, error) {
 		cmd := newCommand(ctx, nil, nil)
@@ -157,7 +159,8 @@ func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *f
 	return res, pos, err
 }
 
-// uploadError returns why a command of an upload was rejected, or nil.
+// uploadError converts the outcome of an upload command to a status error. It returns nil for
+// success.
 func (s *Server) uploadError(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 	switch o {
 	case fsm.Accepted, fsm.Existing:
@@ -166,7 +169,7 @@ func (s *Server) uploadError(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 		return statusError(codes.FailedPrecondition, reason.AttemptEnded, "the attempt has ended, or runs on another token's worker", nil)
 	case fsm.NoBlob:
 		return errUploadStalled
-	case fsm.Conflict: // a part has arrived twice at the same time
+	case fsm.Conflict: // two copies of a part arrived concurrently
 		return errUploadGone
 	case fsm.QueueFull:
 		return statusError(codes.ResourceExhausted, reason.QueueFull,

@@ -13,11 +13,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// An upload in parts has no state but its chunks in the table, so any later leader can continue it.
+// The only state of a multipart upload is its chunks in the state machine, so any later leader can
+// continue it.
 
 var errUploadGone = statusError(codes.FailedPrecondition, reason.NoBlob, "the upload is complete, has failed or has expired: begin it again", nil)
 
-// resumeUpload continues chunks behind what the table has of an upload.
+// resumeUpload positions chunks after the bytes that the state already has of an upload.
 func (s *Server) resumeUpload(ctx context.Context, u *taskraftv1.Upload, chunks *chunker) (leader.Position, error) {
 	var written int
 	var found bool
@@ -38,7 +39,8 @@ func (s *Server) resumeUpload(ctx context.Context, u *taskraftv1.Upload, chunks 
 	return pos, nil
 }
 
-// hashUpload adds the chunks of an upload before an offset to a digest. It holds the table's lock for one at a time.
+// hashUpload adds an upload's chunks before the offset end to sum. It takes the state's lock
+// separately for each chunk.
 func (s *Server) hashUpload(ctx context.Context, id uint64, end int, sum hash.Hash) error {
 	for offset := 0; offset < end; offset += fsm.BlobChunk {
 		var data []byte

@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A call number is bound to the request that first used it (S3). The digest is taken from the request
-// as it arrived, because the command that it becomes depends on the time and on the table. A retry may
-// reach a master of another version, so the digest of a request must never change.
+// A call number is bound to a digest of the request that first used it (S3). The digest covers the
+// request as it arrived, because the resulting command depends on the time and on the state. A
+// retry may reach a master of another version, so the digest of a given request must never change.
 
 // numberedRequest is a request that can have a call number.
 type numberedRequest interface {
@@ -24,7 +24,8 @@ type numberedRequest interface {
 
 type callDigestKey struct{}
 
-// withCallDigest returns ctx with the digest of req, if that has a call number.
+// withCallDigest returns a context that carries the digest of req. It returns ctx itself if req has
+// no call number.
 func withCallDigest(ctx context.Context, req any) context.Context {
 	if r, ok := req.(numberedRequest); ok && r.GetCall() != nil {
 		return context.WithValue(ctx, callDigestKey{}, callDigest(r))
@@ -32,7 +33,7 @@ func withCallDigest(ctx context.Context, req any) context.Context {
 	return ctx
 }
 
-// callDigestFrom returns the digest that withCallDigest has taken, or 0.
+// callDigestFrom returns the digest that withCallDigest stored in ctx, or 0.
 func callDigestFrom(ctx context.Context) uint64 {
 	sum, _ := ctx.Value(callDigestKey{}).(uint64)
 	return sum
@@ -40,8 +41,8 @@ func callDigestFrom(ctx context.Context) uint64 {
 
 var digestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// callDigest covers the kind of the request, its nonce, and all its fields except the call, which
-// differs between retries. It is never 0.
+// callDigest hashes the request's message type, its nonce, and all its fields except the call
+// field, which differs between retries. It never returns 0.
 func callDigest(req numberedRequest) uint64 {
 	call, m := req.GetCall(), req.ProtoReflect()
 	field := m.Descriptor().Fields().ByName("call")
@@ -51,7 +52,7 @@ func callDigest(req numberedRequest) uint64 {
 	buffer := digestBuffers.Get().(*[]byte)
 	defer digestBuffers.Put(buffer)
 	b := binary.BigEndian.AppendUint64(append((*buffer)[:0], m.Descriptor().Name()...), call.GetNonce())
-	b, _ = grpccodec.Append(b, req) // it fails for invalid UTF-8, which is rejected anyway
+	b, _ = grpccodec.Append(b, req) // fails only for invalid UTF-8, which is rejected anyway
 	*buffer = b
 	return max(xxhash.Sum64(b), 1)
 }

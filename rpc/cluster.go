@@ -18,7 +18,7 @@ import (
 
 const maxMemberNameBytes = 63
 
-// GetStatus returns this master's own view.
+// GetStatus returns this master's local view of itself and the cluster.
 func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*taskraftv1.GetStatusResponse, error) {
 	st := s.node.Status()
 	lead, _ := s.node.Leader()
@@ -40,7 +40,7 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 	return out, nil
 }
 
-// ListMembers asks every master how it is.
+// ListMembers queries every master for its status.
 func (s *Server) ListMembers(ctx context.Context, _ *taskraftv1.ListMembersRequest) (*taskraftv1.ListMembersResponse, error) {
 	out := &taskraftv1.ListMembersResponse{Position: s.position(s.node.Position())}
 	for _, m := range s.node.Members(ctx) {
@@ -67,7 +67,7 @@ func (s *Server) TransferLeadership(ctx context.Context, req *taskraftv1.Transfe
 	return &taskraftv1.TransferLeadershipResponse{Leader: s.leaderInfo(lead)}, nil
 }
 
-// AddMember takes a master in.
+// AddMember adds a master to the cluster.
 func (s *Server) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest) (*taskraftv1.AddMemberResponse, error) {
 	var v violations
 	v.checkMemberName("name", req.GetName())
@@ -89,7 +89,7 @@ func (s *Server) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest
 	return out, nil
 }
 
-// RemoveMember removes a member.
+// RemoveMember removes a master from the cluster.
 func (s *Server) RemoveMember(ctx context.Context, req *taskraftv1.RemoveMemberRequest) (*taskraftv1.RemoveMemberResponse, error) {
 	var v violations
 	v.checkMemberName("name", req.GetName())
@@ -107,7 +107,7 @@ func (s *Server) RemoveMember(ctx context.Context, req *taskraftv1.RemoveMemberR
 	return &taskraftv1.RemoveMemberResponse{Leader: s.leaderInfo(lead)}, nil
 }
 
-// Finalize raises the table's feature level.
+// Finalize raises the cluster's feature level.
 func (s *Server) Finalize(ctx context.Context, req *taskraftv1.FinalizeRequest) (*taskraftv1.FinalizeResponse, error) {
 	var v violations
 	if l := req.GetLevel(); l == 0 || l > math.MaxUint16 {
@@ -131,7 +131,8 @@ func (s *Server) Compact(ctx context.Context, _ *taskraftv1.CompactRequest) (*ta
 	return &taskraftv1.CompactResponse{BytesBefore: uint64(before), BytesAfter: uint64(after)}, nil
 }
 
-// WatchLeader sends the leader now and at every change.
+// WatchLeader sends the current leader, and sends it again whenever the leader or the list of
+// masters changes.
 func (s *Server) WatchLeader(_ *taskraftv1.WatchLeaderRequest, stream grpc.ServerStreamingServer[taskraftv1.LeaderInfo]) error {
 	for {
 		lead, changed := s.node.Leader()
@@ -150,7 +151,7 @@ func (s *Server) WatchLeader(_ *taskraftv1.WatchLeaderRequest, stream grpc.Serve
 	}
 }
 
-// GetStateDigest returns SHA-256 of this master's canonical snapshot.
+// GetStateDigest returns the SHA-256 digest of this master's canonical snapshot.
 func (s *Server) GetStateDigest(ctx context.Context, _ *taskraftv1.GetStateDigestRequest) (*taskraftv1.GetStateDigestResponse, error) {
 	index, sum, err := s.node.Digest(ctx)
 	if err != nil {
@@ -159,7 +160,7 @@ func (s *Server) GetStateDigest(ctx context.Context, _ *taskraftv1.GetStateDiges
 	return &taskraftv1.GetStateDigestResponse{Index: index, Sha256: hex.EncodeToString(sum[:]), Position: s.position(s.node.Position())}, nil
 }
 
-// GetStateHash returns the hash of this master's table after one entry.
+// GetStateHash returns the hash of this master's state as of a given log entry.
 func (s *Server) GetStateHash(ctx context.Context, req *taskraftv1.GetStateHashRequest) (*taskraftv1.GetStateHashResponse, error) {
 	index, hash, err := s.node.StateHash(ctx, req.GetIndex())
 	if err != nil {

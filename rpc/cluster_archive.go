@@ -80,7 +80,8 @@ func toAPIHistoryCopy(c *cluster.HistoryCopy) *taskraftv1.HistoryCopy {
 	return out
 }
 
-// parseArchiving checks a queue's setting archive. The API's numbers are one above the log's.
+// parseArchiving validates a queue's archive setting and converts it to its log form. The API's
+// enum values are one higher than the log's.
 func (v *violations) parseArchiving(field string, a *taskraftv1.Archiving) *uint32 {
 	if a == nil {
 		return nil
@@ -92,7 +93,7 @@ func (v *violations) parseArchiving(field string, a *taskraftv1.Archiving) *uint
 	return new(uint32(*a - 1))
 }
 
-// toAPIArchiving is the inverse.
+// toAPIArchiving is the inverse of parseArchiving.
 func toAPIArchiving(a *uint32) *taskraftv1.Archiving {
 	if a == nil {
 		return nil

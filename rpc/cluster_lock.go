@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// SetLock has all masters speak TLS only, or plain text as well.
+// SetLock sets whether all masters require TLS, or also accept plaintext.
 func (s *Server) SetLock(ctx context.Context, req *taskraftv1.SetLockRequest) (*taskraftv1.SetLockResponse, error) {
 	if err := s.node.SetLock(ctx, req.GetLocked(), req.GetValidateOnly()); err != nil {
 		return nil, s.toStatus(err)
@@ -17,7 +17,7 @@ func (s *Server) SetLock(ctx context.Context, req *taskraftv1.SetLockRequest) (*
 	return &taskraftv1.SetLockResponse{}, nil
 }
 
-// portNames are the names of the services in the API.
+// portNames maps each service to the name of its port in the API.
 var portNames = map[trust.Service]string{trust.Raft: "raft", trust.GRPC: "grpc", trust.HTTP: "http"}
 
 func describeSecurity(out *taskraftv1.GetStatusResponse, g *trust.Negotiator) {

@@ -11,12 +11,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Any token may ask a master how it is, but not where others call from.
+// Any token may get a master's status, but seeing the addresses of plaintext callers requires the
+// watch role in all queues.
 func TestStatusHidesPlaintextCallers(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	for err := k.node.SetLock(ctx, false, false); err != nil; err = k.node.SetLock(ctx, false, false) { // it may be busy with a change of its own
+	for err := k.node.SetLock(ctx, false, false); err != nil; err = k.node.SetLock(ctx, false, false) { // the node may be busy with a change of its own
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():

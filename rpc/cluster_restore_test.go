@@ -40,7 +40,8 @@ func (m *testMaster) restore(t *testing.T, file []byte, id cluster.RestoreID) *t
 	return m
 }
 
-// Whoever waits for a position of the old log gets an error, also if it began to wait before the restore.
+// A call that waits for a position of the old log gets an error, even if it started to wait before
+// the restore.
 func TestRestoreFailsWaitsForOldLogPositions(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -69,7 +70,8 @@ func TestRestoreFailsWaitsForOldLogPositions(t *testing.T) {
 	}
 }
 
-// Ids, cursors and calls of a lost cluster mean nothing in its successor, also if both come from one backup.
+// The ids, cursors and call numbers of a lost cluster mean nothing in its successor, even if both
+// were restored from the same backup.
 func TestRestoredClusterDoesNotReuseIDs(t *testing.T) {
 	m := startMaster(t)
 	m.submitNumbered(t, nil)

@@ -15,10 +15,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// minBlobBytes has room for the largest payload and its result.
+// minBlobBytes is the lowest limit for the total size of blobs. It fits the largest payload
+// together with the largest result.
 const minBlobBytes = 2 * blobref.MaxSize
 
-// SetRetention limits how many records of ended tasks are kept over all queues, or the size of all blobs.
+// SetRetention sets a cluster-wide limit on either the number of finished tasks that are retained,
+// or the total size of blobs.
 func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionRequest) (*taskraftv1.SetRetentionResponse, error) {
 	if !s.hasFeatureLevel(ctx, feature.ClusterRetention) {
 		return nil, statusError(codes.FailedPrecondition, reason.LevelRefused, "cluster-wide retention requires feature level 2: see taskraft cluster finalize", nil)

@@ -10,11 +10,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// rosterAddresses has the addresses of all masters, separated by commas.
+// rosterAddresses holds the addresses of all masters, as comma-separated lists.
 type rosterAddresses struct{ grpc, http string }
 
-// watchRoster has WatchLeader and HTTPMembers report added, moved and removed masters. A client that knows
-// only the leader would otherwise not find them once that has failed.
+// watchRoster polls the membership until ctx is done, so that WatchLeader and HTTPMembers report
+// added, moved and removed masters. Otherwise a client that knows only the leader could not find
+// the other masters after the leader fails.
 func (s *Server) watchRoster(ctx context.Context) {
 	for tick := time.Tick(250 * time.Millisecond); ; {
 		select {
@@ -30,8 +31,9 @@ func (s *Server) watchRoster(ctx context.Context) {
 	}
 }
 
-// HTTPMembers returns the HTTP addresses of all masters, separated by commas. It returns "" while this master
-// catches up or knows no leader, because an outdated list would make clients forget the present members.
+// HTTPMembers returns the HTTP addresses of all masters, separated by commas. It returns "" while
+// this master is catching up or knows no leader, because an outdated list would make clients drop
+// the current members.
 func (s *Server) HTTPMembers() string {
 	if lead, _ := s.node.Leader(); lead.Name == "" {
 		return ""
@@ -45,8 +47,8 @@ func (s *Server) grpcAddresses() []string { return s.memberAddresses((*fsmpb.Set
 
 func (s *Server) memberAddresses(addressOf func(*fsmpb.SetMember) string) []string {
 	var out []string
-	// A stale read without a minimum index cannot fail on a running node; on a
-	// stopped one the list stays empty.
+	// A stale read without a minimum index cannot fail on a running node. On a stopped node the
+	// list stays empty.
 	_, _ = s.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		for member := range m.Members() {
 			out = append(out, addressOf(member))

@@ -14,13 +14,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// snapshotChunkBytes is what one message of a backup carries.
+// snapshotChunkBytes is the maximum data size of one message of a backup.
 const snapshotChunkBytes = 256 << 10
 
-// maxPausedNames bounds each list of names in the answer to a restore.
+// maxPausedNames limits each list of names in the response to a restore.
 const maxPausedNames = 1000
 
-// SaveSnapshot streams a backup of this master's table.
+// SaveSnapshot streams a backup of this master's state.
 func (s *Server) SaveSnapshot(req *taskraftv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[taskraftv1.SnapshotChunk]) error {
 	_, err := s.node.Backup(stream.Context(), req.GetMinIndex(), snapshotWriter{stream})
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *Server) SaveSnapshot(req *taskraftv1.SaveSnapshotRequest, stream grpc.S
 	return nil
 }
 
-// snapshotWriter sends what is written as messages.
+// snapshotWriter is an io.Writer that sends its data as SnapshotChunk messages.
 type snapshotWriter struct {
 	stream grpc.ServerStreamingServer[taskraftv1.SnapshotChunk]
 }
@@ -47,7 +47,8 @@ func (w snapshotWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// RestoreSnapshot makes a backup the table of this cluster, which must be untouched.
+// RestoreSnapshot replaces the cluster's state with a backup. The cluster must not have been used
+// yet.
 func (s *Server) RestoreSnapshot(stream grpc.ClientStreamingServer[taskraftv1.SnapshotChunk, taskraftv1.RestoreSnapshotResponse]) error {
 	first, err := stream.Recv()
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -81,7 +82,7 @@ func (s *Server) restoreError(err error) error {
 	return s.toStatus(err)
 }
 
-// snapshotReader reads the messages of a backup as one stream.
+// snapshotReader is an io.Reader over a stream of SnapshotChunk messages.
 type snapshotReader struct {
 	stream grpc.ClientStreamingServer[taskraftv1.SnapshotChunk, taskraftv1.RestoreSnapshotResponse]
 	unread []byte

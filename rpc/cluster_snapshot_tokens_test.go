@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A backup's tokens come into the new cluster only when that is asked for.
+// A backup's tokens are restored only if the request sets keep_tokens.
 func TestRestoreKeepsTokensOnlyOnRequest(t *testing.T) {
 	old := startKeyedMaster(t)
 	if _, err := old.CreateToken(t.Context(), &taskraftv1.CreateTokenRequest{Name: "ci", May: []string{"submit"}}); err != nil {

@@ -19,32 +19,35 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// How many tunnels a master relays at a time. Those to HTTP ports are for a few commands of the CLI, and must leave room
-// there for the requests that this master forwards. A tunnel counts once its client has authenticated.
+// Limits on the tunnels that a master relays concurrently. Tunnels to HTTP ports serve only a few
+// CLI commands, and must leave capacity on those ports for the requests that this master forwards.
+// A tunnel counts once its client has authenticated.
 const (
 	maxTunnels     = 10_000
 	maxHTTPTunnels = 64
 )
 
-// What a WebSocket is charged for its tunnel until the client has authenticated inside. In a burst of
-// reconnects most tunnels wait for the other master's handshake, and have no buffers yet.
+// The memory that a WebSocket is charged for its tunnel, until the client has authenticated inside
+// the tunnel. The charge has two stages because in a burst of reconnects most tunnels are waiting
+// for the other master's handshake, and have no buffers yet.
 const (
 	relayDialBytes = 16 << 10 // the connection to the other master
 	relayCopyBytes = 64 << 10 // the goroutines that copy, and their buffers
 )
 
-// tunnelState is the state of Tunnel.
+// tunnelState is the state that all Tunnel calls share.
 type tunnelState struct {
-	listenAddr       atomic.Pointer[string] // the address of the gRPC listener
+	listenAddr       atomic.Pointer[string] // the address of this master's gRPC listener
 	numOpen, numHTTP atomic.Int64
 }
 
-// checkCapacity returns an error if a further tunnel would exceed a limit.
+// checkCapacity returns an error if one more tunnel would exceed a limit.
 func (t *tunnelState) checkCapacity(toHTTP bool) error {
 	return checkTunnelCounts(t.numOpen.Load()+1, t.numHTTP.Load()+1, toHTTP)
 }
 
-// add adds delta tunnels to the counts, and returns an error if they exceed a limit then.
+// add adds delta to the tunnel counts, and returns an error if the new counts exceed a limit. The
+// counts change in either case.
 func (t *tunnelState) add(delta int64, toHTTP bool) error {
 	var http int64
 	if toHTTP {
@@ -63,10 +66,13 @@ func checkTunnelCounts(open, http int64, toHTTP bool) error {
 	return nil
 }
 
-// Tunnel connects its caller to a port of a master. It grants nothing, because that master authenticates the caller.
+// Tunnel connects the caller to a port of a master. It grants no permissions, because the
+// destination master authenticates the caller.
 func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage, taskraftv1.TunnelMessage]) error {
 	ctx := stream.Context()
-	// A WebSocket needs no credential, which a proxy would see. On the gRPC port, one connection could open thousands.
+	// A tunnel over a WebSocket needs no credential, because a proxy in between would see the
+	// credential. A tunnel on the gRPC port needs one, because a single connection there could open
+	// thousands of tunnels.
 	if grpc.ServerTransportStreamFromContext(ctx) != nil {
 		if _, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorizationHeader)); err != nil {
 			return s.rejectCall(ctx, taskraftv1.ClusterService_Tunnel_FullMethodName, err)
@@ -79,7 +85,7 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	to := first.GetTo()
 	toHTTP := false
 	switch listenAddr := s.tunnels.listenAddr.Load(); {
-	case listenAddr != nil && (to == "" || to == s.node.GRPCAddress()): // a master may not reach its advertised address
+	case listenAddr != nil && (to == "" || to == s.node.GRPCAddress()): // a master may be unable to reach its own advertised address
 		to = *listenAddr
 	case to != "" && slices.Contains(s.grpcAddresses(), to):
 	case to != "" && slices.Contains(s.memberAddresses((*fsmpb.SetMember).GetHttp), to):
@@ -97,7 +103,7 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	counted := false
 	defer func() {
 		if counted {
-			_ = s.tunnels.add(-1, toHTTP) // the error is about other tunnels
+			_ = s.tunnels.add(-1, toHTTP) // an error here would concern other tunnels
 		}
 	}()
 	conn, err := s.relayTo(ctx, to, func() error {
@@ -123,11 +129,12 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	return nil
 }
 
-// relayTo connects to an address for the caller. trust.Negotiator.Relay describes authenticated.
+// relayTo connects to addr on behalf of the caller. See trust.Negotiator.Relay for the
+// authenticated callback.
 func (s *Server) relayTo(ctx context.Context, addr string, authenticated func() error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenTimeout/2)
 	defer cancel()
-	client, _ := netip.ParseAddrPort(remoteAddr(ctx)) // no allowlist has the zero address
+	client, _ := netip.ParseAddrPort(remoteAddr(ctx)) // a parse error leaves the zero address, which is on no allowlist
 	return s.cfg.Negotiator.Relay(ctx, client, func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}, authenticated)

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// causeNames are the words of fsm.Cause in the API.
+// causeNames maps each fsm.Cause to its name in the API.
 var causeNames = [...]string{
 	fsm.CauseNone:      "",
 	fsm.CauseCompleted: "completed",
@@ -35,6 +35,7 @@ var causeNames = [...]string{
 	fsm.CauseParked:    "parked",
 }
 
+// toTimestamp converts Unix nanoseconds to a Timestamp. It returns nil for 0.
 func toTimestamp(ns int64) *timestamppb.Timestamp {
 	if ns == 0 {
 		return nil
@@ -44,8 +45,8 @@ func toTimestamp(ns int64) *timestamppb.Timestamp {
 
 func duration(ns int64) *durationpb.Duration { return durationpb.New(time.Duration(ns)) }
 
-// toAPIOutcome converts an answer to a worker's verb or a cancel; the API's numbers
-// are the table's.
+// toAPIOutcome converts the outcome of a worker's report or of a cancellation. Up to
+// fsm.UnknownTask, the API's enum has the same values as the state machine's.
 func toAPIOutcome(o fsm.Outcome) taskraftv1.Outcome {
 	if o == fsm.SignalPending {
 		return taskraftv1.Outcome_SIGNAL_PENDING
@@ -71,7 +72,8 @@ func (s *Server) leaderInfo(l leader.Leader) *taskraftv1.LeaderInfo {
 	}
 }
 
-// toAPITask converts a record; whole adds payload, result and superseded results.
+// toAPITask converts a task record. If withContent is set, it includes the payload, the result and
+// superseded results.
 func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	if t == nil {
 		return nil
@@ -129,7 +131,8 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	return out
 }
 
-// toLiveTask is task with the progress and the running steps of the present attempt, if this master has them.
+// toLiveTask is toAPITask plus the progress and the running steps of the current attempt, if this
+// master has them.
 func (s *Server) toLiveTask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	out := toAPITask(t, withContent)
 	if p := s.node.Progress(t); p != nil {
@@ -142,7 +145,7 @@ func (s *Server) toLiveTask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	return out
 }
 
-// toAPITaskSpec is the spec with the defaults filled in, without the payload.
+// toAPITaskSpec returns a task's spec with the defaults filled in, and without the payload.
 func toAPITaskSpec(t *fsm.Task) *taskraftv1.TaskSpec {
 	resolved := fsmpb.TaskSpec{RequestId: t.RequestID}
 	t.Options.Describe(&resolved)
@@ -185,14 +188,17 @@ func labelMap(labels []fsm.Label) map[string]string {
 	return out
 }
 
-// toAssignments converts what a worker gets, into as many empty messages. now is the
-// table's clock: an attempt that is sent again has less of its time left.
+// toAssignments converts assigned tasks to the messages that a worker receives. storage must hold
+// one empty message for each task. now is the state machine's time, which is needed because an
+// attempt that is sent again has less of its timeout left.
 func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Task, now int64) []*taskraftv1.Assignment {
 	if len(tasks) == 0 {
 		return nil
 	}
 	out := make([]*taskraftv1.Assignment, len(tasks))
-	var last struct{ left, at int64 } // tasks that come together have both in common
+	// tasks that are assigned together usually have the same remaining timeout and submit time, and
+	// can share those messages
+	var last struct{ left, at int64 }
 	var timeout *durationpb.Duration
 	var submitted *timestamppb.Timestamp
 	var lastLabels []fsm.Label
@@ -245,7 +251,8 @@ func toAPIAborts(in []leader.Abort) []*taskraftv1.Abort {
 	return out
 }
 
-// toAPIQueue converts a queue, with what waits for a worker. Called while it may read the table.
+// toAPIQueue converts a queue, including its tasks that no worker serves. It reads the state
+// through presence, so call it within a read.
 func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 	if q == nil {
 		return nil
@@ -265,7 +272,7 @@ func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 	}
 }
 
-// toAPIBackoff is nil when both are.
+// toAPIBackoff returns nil if both base and limit are nil.
 func toAPIBackoff(base, limit *int64) *taskraftv1.Backoff {
 	if base == nil && limit == nil {
 		return nil

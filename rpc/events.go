@@ -19,16 +19,16 @@ import (
 
 const (
 	maxEventWait           = time.Minute
-	maxEventBatch          = 500             // events in one message of a stream
-	maxEventBytes          = 3 << 20         // in one answer; the event with which it has more is its last
-	eventKeepaliveInterval = 2 * time.Second // a stream that sends nothing for longer is dead
-	// eventScanTimeout is how long a page may look for events that match.
+	maxEventBatch          = 500             // events per stream message
+	maxEventBytes          = 3 << 20         // per response; the event that exceeds the limit is the last one included
+	eventKeepaliveInterval = 2 * time.Second // a stream that is silent for longer is dead
+	// eventScanTimeout is how long ListEvents may scan for a first matching event.
 	eventScanTimeout = time.Second
 
 	sinceOldest, sinceNow, sinceInherited = "oldest", "now", "before-restore"
 )
 
-// eventQuery is what both requests have in common.
+// eventQuery has the fields that ListEventsRequest and WatchEventsRequest share.
 type eventQuery interface {
 	GetSince() string
 	GetTask() uint64
@@ -39,7 +39,7 @@ type eventQuery interface {
 	GetMinIndex() uint64
 }
 
-// parseEventQuery checks a query.
+// parseEventQuery validates a query, and returns its start position and its filter.
 func (v *violations) parseEventQuery(q eventQuery) (cluster.EventsFrom, events.Filter) {
 	var from cluster.EventsFrom
 	switch q.GetSince() {
@@ -63,7 +63,7 @@ func (v *violations) parseEventQuery(q eventQuery) (cluster.EventsFrom, events.F
 	if f.Worker != "" {
 		v.checkWorkerID("worker_id", f.Worker)
 	}
-	for _, list := range q.GetTypes() { // in a URL, one value may have several
+	for _, list := range q.GetTypes() { // in a URL, one value may list several types
 		for name := range strings.SplitSeq(list, ",") {
 			t := events.ParseType(name)
 			if t == 0 {
@@ -76,9 +76,9 @@ func (v *violations) parseEventQuery(q eventQuery) (cluster.EventsFrom, events.F
 	return from, f
 }
 
-// openFeed returns this master's events once it has applied an entry.
+// openFeed returns a feed of this master's events, once the master has applied the entry minIndex.
 func (s *Server) openFeed(ctx context.Context, from cluster.EventsFrom, filter events.Filter, minIndex uint64) (*cluster.Feed, error) {
-	if !s.node.CaughtUp() { // its events would end too early, and "now" would be in the past
+	if !s.node.CaughtUp() { // otherwise the feed would end too early, and "now" would be in the past
 		if err := s.catchUp(ctx); err != nil {
 			return nil, err
 		}
@@ -135,17 +135,17 @@ func (s *Server) finishEventPage(out *taskraftv1.ListEventsResponse, feed *clust
 	return out
 }
 
-// eventPage is the events of one answer.
+// eventPage collects the events of one response.
 type eventPage struct {
 	visible      rowFilter
 	events       []*taskraftv1.Event
 	limit, bytes int
 }
 
-// isFull reports whether the answer has as many events as it may, or large ones.
+// isFull reports whether the page has reached its limit on the number or the size of events.
 func (p *eventPage) isFull() bool { return len(p.events) >= p.limit || p.bytes > maxEventBytes }
 
-// collect adds what is at hand.
+// collect adds the visible events that the feed has ready, until the page is full.
 func (p *eventPage) collect(feed *cluster.Feed) error {
 	for !p.isFull() {
 		e, err := feed.Event()
@@ -161,7 +161,8 @@ func (p *eventPage) collect(feed *cluster.Feed) error {
 	return nil
 }
 
-// WatchEvents streams this master's events until the caller's limit or the end of the call.
+// WatchEvents streams this master's events until the caller's limit is reached or the call is
+// cancelled.
 func (s *Server) WatchEvents(req *taskraftv1.WatchEventsRequest, stream grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]) error {
 	var v violations
 	from, filter := v.parseEventQuery(req)
@@ -183,21 +184,22 @@ func (s *Server) WatchEvents(req *taskraftv1.WatchEventsRequest, stream grpc.Ser
 	if req.GetOnce() {
 		_, last := feed.Range()
 		es.endIndex = max(feed.Cursor().Index, last+1)
-		if feed.Cursor().Index > last+1 { // it is in the future: wait for it
+		if feed.Cursor().Index > last+1 { // the cursor is in the future, so wait for its entry
 			es.endIndex++
 		}
 	}
 	return es.run(stream.Context())
 }
 
-// eventStream is one WatchEvents.
+// eventStream is the state of one WatchEvents call.
 type eventStream struct {
-	s        *Server
-	stream   grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]
-	feed     *cluster.Feed
-	limit    int64 // 0: none
+	s      *Server
+	stream grpc.ServerStreamingServer[taskraftv1.WatchEventsResponse]
+	feed   *cluster.Feed
+	limit  int64 // the maximum number of events; 0 means no limit
+	// endIndex is the log index at which the stream stops, or 0 to continue indefinitely.
 	endIndex uint64
-	numSent  int64 // sent
+	numSent  int64
 	lastSend time.Time
 }
 
@@ -221,14 +223,14 @@ func (es *eventStream) run(ctx context.Context) error {
 	return nil
 }
 
-// waitForPage waits for a page, but no longer than a stream may be silent.
+// waitForPage waits for the feed's next page, but only until the next keepalive message is due.
 func (es *eventStream) waitForPage(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, es.lastSend.Add(eventKeepaliveInterval))
 	defer cancel()
 	return es.feed.More(ctx)
 }
 
-// sendPage sends the events of a page of the ring.
+// sendPage sends the events of the feed's current page, and reports whether the stream is done.
 func (es *eventStream) sendPage() (done bool, err error) {
 	for {
 		limit := int64(maxEventBatch)

@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// readAllEvents reads a stream of events to its end.
+// readAllEvents reads a stream of events until it closes, and returns the events and the last
+// cursor.
 func readAllEvents(t *testing.T, m *testMaster, req *taskraftv1.WatchEventsRequest) (all []*taskraftv1.Event, cursor string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -57,7 +58,7 @@ func TestEvents(t *testing.T) {
 		last.GetState() != taskraftv1.TaskState_SUCCEEDED || last.GetQueue() != "q" || last.GetKind() != "k" || last.GetTime() == nil {
 		t.Errorf("the completion is %v", last)
 	}
-	// A page at a time is the same, and what a stream left off is what a page begins with.
+	// Paging returns the same events, and pages and streams can continue from each other's cursors.
 	var paged []*taskraftv1.Event
 	req := &taskraftv1.ListEventsRequest{Since: "1", Types: []string{"created,assigned", "completed"}, PageSize: 1}
 	for {
@@ -82,7 +83,7 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// TestEventsWaitForFutureCursor: a cursor that this master has not reached is waited for.
+// A request with a cursor that this master has not reached waits for it.
 func TestEventsWaitForFutureCursor(t *testing.T) {
 	m := startMaster(t)
 	page, err := m.ListEvents(t.Context(), &taskraftv1.ListEventsRequest{Since: "now"})

@@ -24,7 +24,8 @@ type SSO interface {
 	auth.JWTs
 	// ParseKeys returns the public signing keys of a JSON Web Key Set, as an issuer stores them.
 	ParseKeys(set []byte) ([]string, error)
-	// Discover adds what an issuer needs from its provider: endpoints, and keys unless they are fixed.
+	// Discover fills in the settings that an issuer gets from its provider: the endpoints, and the
+	// keys unless they are fixed.
 	Discover(context.Context, *fsmpb.Issuer) error
 	// Run keeps the issuers' keys up to date until the context ends.
 	Run(context.Context)
@@ -50,7 +51,8 @@ func (s *Server) SetIssuer(ctx context.Context, req *taskraftv1.SetIssuerRequest
 	return &taskraftv1.SetIssuerResponse{Issuer: issuer, Position: pos}, nil
 }
 
-// SetIssuerRule sets or removes a rule. It does not contact the provider, so it also works while that is down.
+// SetIssuerRule sets or removes a rule. It does not contact the provider, so it works while the
+// provider is down.
 func (s *Server) SetIssuerRule(ctx context.Context, req *taskraftv1.SetIssuerRuleRequest) (*taskraftv1.SetIssuerRuleResponse, error) {
 	issuer, pos, err := s.changeIssuer(ctx, req.GetName(), func(i *fsmpb.Issuer) error {
 		if i.Revision == 0 {
@@ -70,7 +72,7 @@ func (s *Server) SetIssuerRule(ctx context.Context, req *taskraftv1.SetIssuerRul
 	return &taskraftv1.SetIssuerRuleResponse{Issuer: issuer, Position: pos}, nil
 }
 
-// RemoveIssuer removes an issuer with its tokens.
+// RemoveIssuer removes an issuer and its tokens.
 func (s *Server) RemoveIssuer(ctx context.Context, req *taskraftv1.RemoveIssuerRequest) (*taskraftv1.RemoveIssuerResponse, error) {
 	known, err := s.readIssuers(ctx)
 	if err != nil {
@@ -91,7 +93,7 @@ func (s *Server) RemoveIssuer(ctx context.Context, req *taskraftv1.RemoveIssuerR
 	return &taskraftv1.RemoveIssuerResponse{Position: s.position(pos)}, nil
 }
 
-// ListIssuers returns all issuers by name.
+// ListIssuers returns all issuers, sorted by name.
 func (s *Server) ListIssuers(ctx context.Context, _ *taskraftv1.ListIssuersRequest) (*taskraftv1.ListIssuersResponse, error) {
 	var issuers []*fsmpb.Issuer
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { issuers = m.Tokens().Issuers() })
@@ -105,7 +107,8 @@ func (s *Server) ListIssuers(ctx context.Context, _ *taskraftv1.ListIssuersReque
 	return out, nil
 }
 
-// readIssuers returns the leader's tokens and issuers, or an error if the cluster can have no issuers.
+// readIssuers returns the tokens and issuers from a linearizable read, or an error if the cluster
+// does not support issuers.
 func (s *Server) readIssuers(ctx context.Context) (known *fsm.Tokens, err error) {
 	switch err := s.checkTokensSupported(ctx); {
 	case err != nil:
@@ -121,7 +124,8 @@ func (s *Server) readIssuers(ctx context.Context) (known *fsm.Tokens, err error)
 	return known, nil
 }
 
-// changeIssuer edits a copy of an issuer, or a new one, and proposes it. It starts again after a concurrent change.
+// changeIssuer applies edit to a copy of the named issuer, or to a new issuer, and proposes the
+// result. It retries after a concurrent change.
 func (s *Server) changeIssuer(ctx context.Context, name string, edit func(*fsmpb.Issuer) error) (*taskraftv1.Issuer, *taskraftv1.Position, error) {
 	for {
 		known, err := s.readIssuers(ctx)
@@ -147,14 +151,16 @@ func (s *Server) changeIssuer(ctx context.Context, name string, edit func(*fsmpb
 	}
 }
 
-// bindToSubject makes a new token that of a workload.
+// bindToSubject binds a new token to the issuer and subject of a workload. It adds invalid fields
+// to v, and returns other errors.
 func (s *Server) bindToSubject(ctx context.Context, v *violations, set *fsmpb.SetToken, req *taskraftv1.CreateTokenRequest) error {
 	known, err := s.readIssuers(ctx)
 	if err != nil {
 		return err
 	}
 	set.Issuer, set.Subject = req.GetIssuer(), v.checkPrintable("subject", req.GetSubject(), maxClaimBytes)
-	// Repeating the call that has created a token with a literal * has no effect, as for any other token.
+	// A repeat of the call that created a token with a literal * must have no effect, as for any
+	// other token.
 	literal := known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject})
 	repeated := literal != nil && literal.Name == set.Name
 	set.Pattern = wildcard.IsPattern(set.Subject) && !repeated

@@ -23,11 +23,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Limits of an issuer. Sizes are in bytes.
+// Limits on an issuer's settings.
 const (
 	maxIssuerRules      = 256
 	maxIssuerRulesBytes = 128 << 10
-	maxClaimBytes       = 512 // also a subject, an audience, a client id, a URL, and all scopes
+	maxClaimBytes       = 512 // also limits a subject, an audience, a client id, a URL, and all scopes together
 	maxProviderCABytes  = 64 << 10
 	maxLoginLifetime    = 30 * 24 * time.Hour
 )
@@ -115,7 +115,7 @@ func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) erro
 	pattern := wildcard.IsPattern(value)
 	at, found := slices.BinarySearchFunc(i.Rules, claim, func(r *fsmpb.IssuerRule, claim string) int { return cmp.Compare(r.Claim, claim) })
 	if found {
-		pattern = i.Rules[at].Pattern // a * from below feature level 6 stays literal
+		pattern = i.Rules[at].Pattern // a * in a rule that was added below feature level 6 stays literal
 		if req.GetAdd() {
 			may = slices.Concat(i.Rules[at].Rights, may)
 		}
@@ -133,8 +133,8 @@ func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) erro
 	return v.err()
 }
 
-// addressPattern has wildcards only before the @, and for whole subdomains. One elsewhere would admit look-alike
-// domains, which anybody can register.
+// addressPattern matches the email patterns that have wildcards only before the @ or for whole
+// subdomains. A wildcard elsewhere would admit look-alike domains, which anybody can register.
 var addressPattern = regexp.MustCompile(`^[^@]+@(\*\.)?([^@*]+)$`)
 
 // hasOneOwner reports whether all addresses that match a pattern are in the domain of one owner.
@@ -148,7 +148,7 @@ func hasOneOwner(pattern string) bool {
 	return subdomains == "" || suffix != domain
 }
 
-// checkClaimWildcards checks where the claim of a new rule has them.
+// checkClaimWildcards validates the positions of the wildcards in the claim of a new rule.
 func (v *violations) checkClaimWildcards(claim string) {
 	name, value, _ := strings.Cut(claim, "=")
 	isAddress := name == "email" || strings.Contains(value, "@") || (slices.Contains(people.UsernameClaims, name) && strings.Contains(value, "."))
@@ -175,7 +175,8 @@ func (v *violations) checkHTTPSURL(field, text string) string {
 	return text
 }
 
-// parseCertificates returns only the certificates of a PEM file, so that a private key beside them is not stored.
+// parseCertificates returns only the certificates of a PEM file, so that a private key in the same
+// file is not stored.
 func (v *violations) parseCertificates(field, text string) string {
 	var out bytes.Buffer
 	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
@@ -200,7 +201,7 @@ func toAPIIssuer(i *fsmpb.Issuer) *taskraftv1.Issuer {
 	}
 	for _, text := range i.Keys {
 		var key struct{ Kid string }
-		_ = json.Unmarshal([]byte(text), &key) // ParseKeys has written it
+		_ = json.Unmarshal([]byte(text), &key) // ParseKeys produced the text, so it is valid JSON
 		out.KeyIds = append(out.KeyIds, key.Kid)
 	}
 	return out

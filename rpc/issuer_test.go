@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-// The released data has the issuer corp, and a person whose name is ada@example.com.
+// The frozen data of level 5 has the issuer corp, and a user named ada@example.com.
 func TestIssuersAtLevel5(t *testing.T) {
 	k, idp, ctx := startKeyedMaster(t, withReleasedData(t, 5)), ssotest.Start(t), t.Context()
 	_, err := k.SetIssuerRule(ctx, &taskraftv1.SetIssuerRuleRequest{Name: "corp", Claim: "groups=team-*", May: []string{"watch"}})

@@ -14,8 +14,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// hasFeatureLevel reports whether the cluster has reached a feature level. A level is never lowered, so what needs
-// it can be proposed from then on. A follower cannot know, and lets the proposal find out.
+// hasFeatureLevel reports whether the cluster has reached a feature level. The level is never
+// lowered, so a command that requires it can be proposed from then on. A follower cannot be sure of
+// a "no", so it reports true and lets the proposal fail.
 func (s *Server) hasFeatureLevel(ctx context.Context, level uint16) (reached bool) {
 	check := func(m *fsm.Machine) { reached = m.FeatureLevel() >= level }
 	for _, consistency := range []leader.Level{leader.Stale, leader.Linearizable} {
@@ -30,18 +31,19 @@ func (s *Server) hasFeatureLevel(ctx context.Context, level uint16) (reached boo
 	return reached
 }
 
-// earlyText says that something needs a higher feature level than the cluster has.
+// earlyText returns an error message which says that subject requires a higher feature level than
+// the cluster has.
 func earlyText(level uint16, subject string) string {
 	return (&cluster.LevelError{What: subject, Level: level}).Error()
 }
 
-// featureLevelError rejects a call with earlyText.
+// featureLevelError returns a LEVEL_REFUSED status with the text of earlyText.
 func featureLevelError(level uint16, subject string) error {
 	return statusError(codes.FailedPrecondition, reason.LevelRefused, earlyText(level, subject), nil)
 }
 
-// belowLevel reports whether the cluster has not reached the feature level that an option of a task
-// needs. The leader is asked once for all tasks of a call.
+// belowLevel reports whether the cluster has not yet reached the feature level that a task option
+// requires. It caches the result in v, so that all tasks of a call share one read.
 func (s *Server) belowLevel(v *violations, level uint16) bool {
 	if s.node == nil || s.node.FeatureLevel() >= uint32(level) {
 		return false
@@ -54,7 +56,8 @@ func (s *Server) belowLevel(v *violations, level uint16) bool {
 	return !*v.levelCache[level]
 }
 
-// checkFollowUpLevel is the same check for the tasks that follow one of a push worker.
+// checkFollowUpLevel rejects the follow-ups in a push worker's report if they use options above the
+// given feature level.
 func checkFollowUpLevel(level uint32, specs []*fsmpb.TaskSpec) error {
 	for _, spec := range specs {
 		if problem := earlyOption(level, spec); problem != "" {
@@ -67,7 +70,8 @@ func checkFollowUpLevel(level uint32, specs []*fsmpb.TaskSpec) error {
 	return nil
 }
 
-// checkPushReportLevel rejects any other part of a push worker's report that the log cannot have yet.
+// checkPushReportLevel rejects a push worker's report if any other part of it requires more than
+// the given feature level.
 func checkPushReportLevel(level uint32, r leader.PushReport) error {
 	cmd := &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Items: []*fsmpb.Completion{r.Done}}}}
 	if r.Failed != nil {

@@ -27,6 +27,8 @@ func startUpgraded(t *testing.T, level int) *testMaster {
 	return startMasterWith(t, nil, withReleasedData(t, level))
 }
 
+// withReleasedData returns an option that fills a master's data directory with the frozen data of a
+// feature level.
 func withReleasedData(t *testing.T, level int) func(*cluster.Config) {
 	return func(cfg *cluster.Config) {
 		unpackDataDir(t, fmt.Sprintf("../cluster/testdata/v%d/wal.tar.zst", level), cfg.DataDir)

@@ -2,14 +2,14 @@ package rpc
 
 import "strings"
 
-// nameRule is what names of one kind look like: a letter or digit, then more of them and
-// of the characters in also. Every task names a queue, for which a regular expression is
-// slow: 110 ns instead of 4.
+// nameRule is the syntax of one kind of name: a letter or digit, followed by letters, digits and
+// the characters in extraChars. It is matched by hand because every task names a queue, and a
+// regular expression takes 110 ns instead of 4 ns.
 type nameRule struct {
-	pattern    string // the same as a regular expression, for error messages
+	pattern    string // the equivalent regular expression, for error messages
 	allowUpper bool
 	extraChars string
-	maxLen     int // bytes
+	maxLen     int // in bytes
 }
 
 var (

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestNameRulesMatchTheirPatterns compares each form with the regular expression that
-// refusals show.
+// Each nameRule accepts the same names as the regular expression that its error messages show.
 func TestNameRulesMatchTheirPatterns(t *testing.T) {
 	const letters = "azAZ09_.:@-"
 	others := []string{"", "/", "`", "{", "[", ";", "^", " ", "\n", "\x00", "\xff", "é"}
@@ -22,7 +21,7 @@ func TestNameRulesMatchTheirPatterns(t *testing.T) {
 				b.WriteByte(letters[random.IntN(len(letters))])
 			}
 			b.WriteString(others[random.IntN(len(others))])
-			if random.IntN(4) == 0 { // around the longest
+			if random.IntN(4) == 0 { // near the maximum length
 				b.WriteString(strings.Repeat("a", f.maxLen-4+random.IntN(6)))
 			}
 			name := b.String()

@@ -12,15 +12,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// taskOutput joins a task's record with its output, to say what is missing.
+// taskOutput combines a task's record with its output, in order to determine which output is
+// missing.
 type taskOutput struct {
 	task     *fsm.Task
 	reader   *output.Reader
 	view     *output.View
-	attempts []*taskraftv1.AttemptOutput // by fence
+	attempts []*taskraftv1.AttemptOutput // sorted by fencing token
 }
 
-// openOutputView returns a task's stored output together with that in the leader's memory.
+// openOutputView returns a view of a task's stored output, merged with the live output from the
+// leader's memory.
 func openOutputView(ctx context.Context, r *output.Reader, t *fsm.Task, from output.Position, live []leader.Output) (*output.View, error) {
 	v, err := r.View(ctx, t.ID, from, live)
 	if err == nil && t.CompleteOutput && t.Fence != 0 && !t.Redeemable {
@@ -29,7 +31,8 @@ func openOutputView(ctx context.Context, r *output.Reader, t *fsm.Task, from out
 	return v, err
 }
 
-// refresh takes a view, and describes the attempts. sawAll says that the view has all acknowledged output.
+// refresh opens a new view of the output, and rebuilds o.attempts. sawAll means that the view
+// includes all acknowledged output.
 func (o *taskOutput) refresh(ctx context.Context, live []leader.Output, sawAll bool) (err error) {
 	t := o.task
 	if o.view, err = openOutputView(ctx, o.reader, t, output.Position{}, live); err != nil {
@@ -47,10 +50,12 @@ func (o *taskOutput) refresh(ctx context.Context, live []leader.Output, sawAll b
 		a.Complete, number = false, max(number, 1)-1
 	}
 	for _, e := range slices.Backward(t.Ended) {
-		// An attempt that writes nothing leaves no trace. With complete output, its report proves that it wrote
-		// nothing. That does not hold for a command that ran, whose output may have been only in its result.
+		// An attempt that writes nothing has no stored output. If the task requires complete
+		// output, the attempt's report proves that it wrote nothing. That does not hold for a
+		// command that ran, whose output may have been only in its result.
 		if a, hasOutput := o.findOrAddAttempt(e.Fence, number); !hasOutput {
-			neverStarted := e.Fence == o.resultFence() && len(t.Result) == 0 && len(t.Payload) > 0 // the archive can drop both
+			// the archive can drop both result and payload
+			neverStarted := e.Fence == o.resultFence() && len(t.Result) == 0 && len(t.Payload) > 0
 			ran := t.Kind == commandresult.Kind && t.ContentType != fsm.SealedType && !neverStarted
 			a.Complete = t.CompleteOutput && e.Verb != fsm.VerbNone && !ran && sawAll && o.reader.IsCompleteSince(e.StartedAt)
 		}
@@ -59,7 +64,8 @@ func (o *taskOutput) refresh(ctx context.Context, live []leader.Output, sawAll b
 	return nil
 }
 
-// findOrAddAttempt returns the description of an attempt, and adds it if there was none.
+// findOrAddAttempt returns the entry of o.attempts for a fencing token, and adds it if it is
+// missing.
 func (o *taskOutput) findOrAddAttempt(fence uint64, number uint32) (_ *taskraftv1.AttemptOutput, existed bool) {
 	i, found := slices.BinarySearchFunc(o.attempts, fence, func(a *taskraftv1.AttemptOutput, fence uint64) int { return cmp.Compare(a.Fence, fence) })
 	if !found {
@@ -69,8 +75,8 @@ func (o *taskOutput) findOrAddAttempt(fence uint64, number uint32) (_ *taskraftv
 	return o.attempts[i], found
 }
 
-// selectAttempt keeps the latest attempt with a number and a fence, of which either may be 0 for any. It returns
-// its fence, or 0 if there is no such attempt.
+// selectAttempt narrows the output to the latest attempt that matches number and fence, either of
+// which may be 0 to match any. It returns that attempt's fencing token, or 0 if none matches.
 func (o *taskOutput) selectAttempt(number uint32, fence uint64) uint64 {
 	o.attempts = slices.DeleteFunc(o.attempts, func(a *taskraftv1.AttemptOutput) bool {
 		return number != 0 && a.Attempt != number || fence != 0 && a.Fence != fence
@@ -83,7 +89,8 @@ func (o *taskOutput) selectAttempt(number uint32, fence uint64) uint64 {
 	return fence
 }
 
-// resultFence returns the attempt that the task's result is of; 0 if that is not the last one.
+// resultFence returns the fencing token of the attempt that produced the task's result, or 0 if
+// that is not the last attempt.
 func (o *taskOutput) resultFence() uint64 {
 	t := o.task
 	if n := len(t.Ended); t.Fence == 0 && t.Attempts > 0 && n > 0 && (t.Ended[n-1].Cause == fsm.CauseCompleted || t.Ended[n-1].Cause == fsm.CauseFailed) {
@@ -92,9 +99,13 @@ func (o *taskOutput) resultFence() uint64 {
 	return 0
 }
 
-// useResult takes the output of a command's last attempt from its result, if only that has all of it, and then
-// returns the attempt's fence. A result does not say how the two streams were interleaved, so a reader never
-// changes between the store and the result within an attempt: before is what the previous page returned.
+// useResult substitutes a command's result for the stored output of its last attempt, if only the
+// result has all of the output. It returns the attempt's fencing token if it did so, and otherwise
+// 0.
+//
+// A result does not record how stdout and stderr were interleaved, so a reader must not switch
+// between the store and the result within an attempt. prevFence is the value that useResult
+// returned for the previous page.
 func (o *taskOutput) useResult(at output.Position, prevFence uint64) uint64 {
 	n := len(o.attempts)
 	if o.task.Kind != commandresult.Kind || n == 0 {

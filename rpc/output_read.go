@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	defaultOutputPageBytes = 1 << 20 // bytes
+	defaultOutputPageBytes = 1 << 20
 	maxOutputPageBytes     = 2 << 20
 	maxOutputAttempts      = 1000
 )
@@ -62,7 +62,8 @@ func (s *Server) ReadOutput(ctx context.Context, req *taskraftv1.ReadOutputReque
 	return out, nil
 }
 
-// loadTaskOutput finds a task and its output, or returns a status. It asks the other masters only if they may have more.
+// loadTaskOutput looks up a task and its output, or returns a status error. It queries the other
+// masters only if they may have output that this master is missing.
 func (s *Server) loadTaskOutput(ctx context.Context, read leader.ReadOptions, id uint64) (*taskOutput, leader.Position, error) {
 	o := new(taskOutput)
 	var known bool
@@ -106,7 +107,8 @@ func toAPIOutputChunks(chunks []output.Chunk) []*taskraftv1.OutputChunk {
 	return out
 }
 
-// encodeNumbersToken returns a page token of some numbers, with a checksum of the request that it is for.
+// encodeNumbersToken encodes numbers as a page token. The token includes a checksum of scope, which
+// identifies the request that the token is valid for.
 func encodeNumbersToken(scope string, numbers ...uint64) string {
 	b := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE([]byte(scope)))
 	for _, n := range numbers {

@@ -26,8 +26,9 @@ const (
 	outputGapsWarning       = "the stored output of some tasks has gaps, so lines may be missing: see --keep-output and --complete-output"
 )
 
-// outputSearch finds one page of lines. It continues with the tasks below tasks.before, and in the one
-// directly below at mark.
+// outputSearch is the state of a search for one page of matching lines. The search continues with
+// the tasks whose ids are below tasks.before. In the task with the id tasks.before-1, it continues
+// at mark.
 type outputSearch struct {
 	tasks       taskSearch
 	mark        output.Mark
@@ -98,7 +99,8 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			if err != nil {
 				return false, err
 			}
-			// A view that begins at a mark lacks what is before it.
+			// A view that starts at a mark reports the output before the mark as missing, so check
+			// only full views.
 			if q.mark == (output.Mark{}) && slices.ContainsFunc(view.Attempts(), func(a output.Attempt) bool { return a.Missing > 0 }) {
 				q.warning = cmp.Or(q.warning, outputGapsWarning)
 			}
@@ -115,9 +117,11 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 	}
 }
 
-// unstoredOutputWarning names a setting that keeps the output of some of these tasks from being stored; "" if none does.
+// unstoredOutputWarning returns a warning about a setting that prevents the output of some of the
+// tasks from being stored, or "" if there is no such setting.
 func (s *Server) unstoredOutputWarning(ctx context.Context, tasks []*taskraftv1.Task) (warning string) {
-	// The search has just read the table, and its result stands without an explanation.
+	// The error is ignored: the search has just read the state, and its result is valid without the
+	// warning.
 	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		for _, t := range tasks {
 			switch q := m.Queue(t.GetSpec().GetQueue()); {

@@ -12,7 +12,8 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// runTaskWithOutput runs a task that writes a text, if that is not empty. It returns its id and its output's limit.
+// runTaskWithOutput runs a task that writes text, unless text is empty. It returns the task's id
+// and the limit on its output.
 func runTaskWithOutput(t *testing.T, m *testMaster, spec *v1.TaskSpec, text, result string) (id, limit uint64) {
 	t.Helper()
 	id = submit(t, m, spec)

@@ -5,15 +5,16 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// maxPageBytes is what the items of one answer take at most. gRPC clients accept messages of
-// 4 MiB unless they are told otherwise; half a MiB is left for the rest of the answer.
+// maxPageBytes limits the total size of the items in one response. By default gRPC clients accept
+// messages of 4 MiB, and this leaves half a MiB for the rest of the response.
 const maxPageBytes = 7 << 19
 
-// pageBudget counts what the items of an answer take.
+// pageBudget tracks the number and the encoded size of the items in a response.
 type pageBudget struct{ items, bytes int }
 
-// add counts one more item, of a field with a number below 16, unless the answer would grow too
-// large with it. The first item always fits, so that every page goes on.
+// add counts one more item and returns true, or returns false if the item would exceed
+// maxPageBytes. The first item always fits, so that pagination makes progress. The item's field
+// number must be below 16, so that its tag takes one byte.
 func (p *pageBudget) add(item proto.Message) bool {
 	n := 1 + protowire.SizeBytes(proto.Size(item))
 	if p.items > 0 && p.bytes+n > maxPageBytes {

@@ -30,7 +30,7 @@ func (s *Server) GetQueue(ctx context.Context, req *taskraftv1.GetQueueRequest) 
 	return &taskraftv1.GetQueueResponse{Queue: q, Position: s.position(pos)}, nil
 }
 
-// PauseQueue stops assignments from a queue; running tasks go on.
+// PauseQueue stops assignments from a queue. Running tasks continue.
 func (s *Server) PauseQueue(ctx context.Context, req *taskraftv1.PauseQueueRequest) (*taskraftv1.PauseQueueResponse, error) {
 	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(true)}, false, violations{})
 	if err != nil {
@@ -39,7 +39,7 @@ func (s *Server) PauseQueue(ctx context.Context, req *taskraftv1.PauseQueueReque
 	return &taskraftv1.PauseQueueResponse{Queue: q, Position: pos}, nil
 }
 
-// ResumeQueue lets a paused queue be assigned from again.
+// ResumeQueue resumes assignments from a paused queue.
 func (s *Server) ResumeQueue(ctx context.Context, req *taskraftv1.ResumeQueueRequest) (*taskraftv1.ResumeQueueResponse, error) {
 	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(false)}, req.GetValidateOnly(), violations{})
 	if err != nil {
@@ -59,7 +59,8 @@ func (s *Server) UpdateQueue(ctx context.Context, req *taskraftv1.UpdateQueueReq
 	return &taskraftv1.UpdateQueueResponse{Queue: q, Position: pos}, nil
 }
 
-// setQueue checks the name, proposes the change and returns the queue after it.
+// setQueue validates the name, proposes the change and returns the updated queue. v holds the
+// violations that the caller has already found. With validateOnly, it only previews the change.
 func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Call, set *fsmpb.SetQueue, validateOnly bool, v violations) (*taskraftv1.Queue, *taskraftv1.Position, error) {
 	v.checkQueueName("name", name)
 	cmd := newCommand(ctx, &v, call)
@@ -90,8 +91,9 @@ func (s *Server) setQueue(ctx context.Context, name string, call *taskraftv1.Cal
 	return q, s.position(pos), nil
 }
 
-// previewQueue counts the dead letters that a change deletes, and has its warnings. For a dry run it also returns the
-// queue as it is.
+// previewQueue returns a Queue message with the warnings for a change, and the number of dead
+// letters that the change would delete. For a dry run, the message also describes the queue's
+// current state.
 func (s *Server) previewQueue(ctx context.Context, set *fsmpb.SetQueue, dryRun bool) (*taskraftv1.Queue, *taskraftv1.Position, error) {
 	q, now := &taskraftv1.Queue{Name: set.GetQueue()}, s.node.Now()
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// DeleteQueue removes a queue that nothing uses, with its settings.
+// DeleteQueue removes an unused queue and its settings.
 func (s *Server) DeleteQueue(ctx context.Context, req *taskraftv1.DeleteQueueRequest) (*taskraftv1.DeleteQueueResponse, error) {
 	var v violations
 	v.checkQueueName("name", req.GetName())
@@ -46,7 +46,7 @@ func (s *Server) DeleteQueue(ctx context.Context, req *taskraftv1.DeleteQueueReq
 	return &taskraftv1.DeleteQueueResponse{Records: res.Count, Position: s.position(pos)}, nil
 }
 
-// queueInUseError says what a queue cannot be deleted for, and what to do about each.
+// queueInUseError returns an error that lists each obstacle to deleting a queue, with its remedy.
 func queueInUseError(name string, counts []uint64) error {
 	meta := map[string]string{"queue": name}
 	var obstacles []string

@@ -5,11 +5,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxBlockedKeys is how many blocked keys of a queue are listed.
+// maxBlockedKeys limits the blocked keys that are listed for a queue.
 const maxBlockedKeys = 20
 
-// parseOrdering checks the setting ordered. The API's numbers are one above the log's, which has no
-// unspecified value.
+// parseOrdering validates a queue's ordered setting and converts it to its log form. The API's enum
+// values are one higher than the log's, which has no unspecified value.
 func (v *violations) parseOrdering(field string, o *taskraftv1.Ordering) *uint32 {
 	if o == nil {
 		return nil
@@ -20,7 +20,7 @@ func (v *violations) parseOrdering(field string, o *taskraftv1.Ordering) *uint32
 	return new(uint32(max(*o-1, 0)))
 }
 
-// toAPIOrdering is the inverse.
+// toAPIOrdering is the inverse of parseOrdering.
 func toAPIOrdering(o *uint32) *taskraftv1.Ordering {
 	if o == nil {
 		return nil

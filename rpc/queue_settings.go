@@ -22,8 +22,8 @@ const (
 	maxRatePeriod   = 24 * time.Hour
 )
 
-// parseQueueSettings checks a change of a queue's settings: what is to be set, and the
-// log's numbers of what is to be unset first.
+// parseQueueSettings validates a change to a queue's settings. It returns the settings to set, and
+// the fsmpb field numbers of the settings to unset first.
 func (v *violations) parseQueueSettings(in *taskraftv1.QueueSettings, mask *fieldmaskpb.FieldMask) (set *fsmpb.QueueSettings, unset []uint32) {
 	if in == nil {
 		in = &taskraftv1.QueueSettings{}
@@ -75,8 +75,8 @@ func (v *violations) parseQueueSettings(in *taskraftv1.QueueSettings, mask *fiel
 	return set, unset
 }
 
-// applyMask returns the settings that the mask names and the numbers, in the log,
-// of those that it names and that are not set.
+// applyMask returns a copy of in with only the settings that paths names. It also returns the fsmpb
+// field numbers of the settings that paths names but in does not set.
 func (v *violations) applyMask(in *taskraftv1.QueueSettings, paths []string) (*taskraftv1.QueueSettings, []uint32) {
 	out := &taskraftv1.QueueSettings{}
 	from, to := in.ProtoReflect(), out.ProtoReflect()
@@ -94,7 +94,8 @@ func (v *violations) applyMask(in *taskraftv1.QueueSettings, paths []string) (*t
 	return out, unset
 }
 
-// settingFieldNumbers are the log's numbers of a setting.
+// settingFieldNumbers returns the numbers of the fsmpb.QueueSettings fields that store a setting of
+// the API.
 func settingFieldNumbers(name string) []uint32 {
 	names := []string{name}
 	if name == "backoff" {
@@ -115,7 +116,7 @@ func (v *violations) checkRunningLimit(field string, n *uint32) *uint32 {
 	return n
 }
 
-// checkKeyLimits checks the limits of single concurrency keys.
+// checkKeyLimits validates the limits of individual concurrency keys.
 func (v *violations) checkKeyLimits(field string, limits map[string]uint32) map[string]uint32 {
 	for _, key := range slices.Sorted(maps.Keys(limits)) {
 		if v.text(field, key, tasklimit.MaxConcurrencyKey); key == "" {
@@ -125,7 +126,8 @@ func (v *violations) checkKeyLimits(field string, limits map[string]uint32) map[
 	return limits
 }
 
-// checkWeights checks the weights of concurrency keys; the table knows how many there are in all.
+// checkWeights validates the weights of concurrency keys. The state machine checks their total
+// number.
 func (v *violations) checkWeights(field string, weights map[string]uint32) map[string]uint32 {
 	for _, key := range slices.Sorted(maps.Keys(weights)) {
 		v.text(field, key, tasklimit.MaxConcurrencyKey)
@@ -158,7 +160,7 @@ func (v *violations) parseRateLimit(field string, r *taskraftv1.RateLimit) *fsmp
 	return out
 }
 
-// toAPIQueueSettings converts a queue's settings.
+// toAPIQueueSettings converts a queue's settings from their log form.
 func toAPIQueueSettings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	out := &taskraftv1.QueueSettings{
 		Priority: s.Priority, RetainCount: s.RetainCount, RetainBytes: s.RetainBytes,

@@ -41,8 +41,8 @@ func TestDeleteQueue(t *testing.T) {
 	}
 }
 
-// A queue says which of its limits removed records, and whoever waits for a task still learns its
-// end.
+// A queue reports which of its limits removed records, and a wait for a removed task still returns
+// its result.
 func TestTrimmedTaskIsCountedAndCanBeAwaited(t *testing.T) {
 	m := startMaster(t)
 	none := uint64(0)

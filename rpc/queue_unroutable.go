@@ -8,10 +8,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxUnserved is how many different needs of a queue's tasks are listed.
+// maxUnserved limits the distinct unmet requirements that are listed for a queue.
 const maxUnserved = 20
 
-// toAPIUnserved converts what waits for a worker.
+// toAPIUnserved converts the groups of tasks that no current worker can run.
 func toAPIUnserved(in []fsm.Unserved) []*taskraftv1.Unserved {
 	var out []*taskraftv1.Unserved
 	for _, u := range in[:min(len(in), maxUnserved)] {
@@ -27,7 +27,8 @@ func toAPIUnserved(in []fsm.Unserved) []*taskraftv1.Unserved {
 	return out
 }
 
-// describeUnmetNeeds says what a ready task needs that no worker at its queue has; "" if one has it.
+// describeUnmetNeeds lists the requirements of a ready task if no worker of its queue meets them.
+// Otherwise it returns "".
 func describeUnmetNeeds(m *fsm.Machine, t *fsm.Task) string {
 	u, waits := m.WaitsForWorker(t)
 	if !waits {
@@ -52,14 +53,15 @@ func describeUnmetNeeds(m *fsm.Machine, t *fsm.Task) string {
 	return strings.Join(needs, ", ")
 }
 
-// waitExplainer finds out why the tasks of one page do not start. Neighbours in a list are often alike, and
-// share one search among the sessions.
+// waitExplainer determines why the tasks of one page have not started. Adjacent tasks in a list
+// often have the same requirements, and then share one search of the sessions.
 type waitExplainer struct {
 	m         *fsm.Machine
 	last      *fsm.Task
-	lastNeeds string // of last
+	lastNeeds string // the result of describeUnmetNeeds for last
 }
 
+// explain returns a task's unmet requirements and the hold that delays it. Either may be "".
 func (w *waitExplainer) explain(t *fsm.Task) (needs, heldBy string) {
 	if t.State != fsm.Ready {
 		return "", fsm.HoldReason(t.WaitsForRoom().GetReason()).String()

@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestShorterWindowFreesStoredKeys: the leader ticks for a key whose expiry a setting has brought forward.
+// If a shorter idempotency window brings a key's expiry forward, the leader proposes a tick for the
+// new expiry.
 func TestShorterWindowFreesStoredKeys(t *testing.T) {
 	m := startMaster(t)
 	setWindow := func(d time.Duration) error {

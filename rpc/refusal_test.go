@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestValidationErrorsFitIntoHeaders: a client that accepts 8 KiB of headers gets every refusal.
+// A client that accepts only 8 KiB of headers can receive every validation error.
 func TestValidationErrorsFitIntoHeaders(t *testing.T) {
 	m := startMaster(t)
 	conn, err := grpc.NewClient(m.conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithMaxHeaderListSize(8<<10))
@@ -27,8 +27,8 @@ func TestValidationErrorsFitIntoHeaders(t *testing.T) {
 		name        string
 		tasks       int
 		of          func(i int) *spec
-		least, most int // violations listed
-		violations  int // in all
+		least, most int // bounds on the violations that are listed
+		violations  int // the total
 	}{
 		{"one", 1, func(int) *spec { return &spec{Queue: "No"} }, 1, 1, 1},
 		{"ten", 10, func(int) *spec { return &spec{Queue: "No"} }, 10, 10, 10},

@@ -17,25 +17,27 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// maxInflightBytes is what the requests of all calls under way may take once they are decoded, in bytes: 256 of the
-// largest submits.
+// maxInflightBytes limits the total decoded size of the requests of all calls in progress. It fits
+// 256 of the largest submits.
 const maxInflightBytes = 256 << 20
 
-// maxMessageParts is how many messages one message may have in it: more than 1,000 tasks with all the
-// follow-ups that they may have.
+// maxMessageParts limits the nested messages in one message. A submit of 1,000 tasks, each with the
+// maximum number of follow-ups, stays below it.
 const maxMessageParts = 250_000
 
-// smallMessageBytes is the size up to which a message counts only with its bytes, so that most calls are read once.
+// smallMessageBytes is the size up to which a message is charged only its encoded size, so that
+// most requests are parsed only once.
 const smallMessageBytes = 1 << 10
 
-// requestLimiter judges requests before they are decoded.
+// requestLimiter bounds the memory of in-flight requests, by accepting or rejecting each message
+// before it is decoded.
 type requestLimiter struct {
 	usedBytes atomic.Int64
 	inflater  inflater
 }
 
-// limitedRegistrar registers services whose unary calls incoming judges. An interceptor could
-// not: it is called with the decoded request.
+// limitedRegistrar registers services so that their unary calls pass through a requestLimiter. An
+// interceptor cannot do that, because it is called after the request has been decoded.
 type limitedRegistrar struct {
 	grpc.ServiceRegistrar
 	limiter *requestLimiter
@@ -62,9 +64,10 @@ func (l *requestLimiter) wrapUnary(next grpc.MethodHandler) grpc.MethodHandler {
 	}
 }
 
-// wrapStream returns a stream whose messages are judged, and the function to call at its end.
+// wrapStream returns a stream whose received messages pass through the limiter, and a function to
+// call when the stream's handler returns.
 func (l *requestLimiter) wrapStream(s grpc.ServerStream) (grpc.ServerStream, func()) {
-	if grpc.ServerTransportStreamFromContext(s.Context()) == nil { // no message of it is encoded
+	if grpc.ServerTransportStreamFromContext(s.Context()) == nil { // an in-process stream, whose messages are never encoded
 		return s, func() {}
 	}
 	c := &callReservation{limiter: l, isStream: true}
@@ -80,11 +83,13 @@ func (s limitedStream) RecvMsg(m any) error {
 	return s.call.receive(s.Context(), s.ServerStream.RecvMsg, m)
 }
 
-// callReservation counts for maxInflightBytes with its latest message, until it ends.
+// callReservation is one call's share of maxInflightBytes. It covers the call's latest message,
+// until release is called.
 type callReservation struct {
 	limiter *requestLimiter
-	// isStream exempts uncompressed messages, unless decoding adds more than maxRecvBytes to them. A stream has one or two
-	// at a time, and rejecting one would disconnect a worker.
+	// isStream exempts uncompressed messages from the limit, unless decoding adds more than
+	// maxRecvBytes to their size. A stream holds only one or two messages at a time, and rejecting
+	// one would disconnect a worker.
 	isStream bool
 
 	mu            sync.Mutex // a stream may still be receiving when its handler returns
@@ -92,7 +97,8 @@ type callReservation struct {
 	released      bool
 }
 
-// receive has a message decoded, unless it has too many parts or there is no room for it.
+// receive decodes the next message into to, unless the message has too many parts or exceeds the
+// memory limit.
 func (c *callReservation) receive(ctx context.Context, decode func(any) error, to any) error {
 	var rejection error
 	err := decode(&grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
@@ -106,7 +112,8 @@ func (c *callReservation) receive(ctx context.Context, decode func(any) error, t
 	return cmp.Or(rejection, err)
 }
 
-// decodeCompressed counts a message with its compressed size while it waits, and then with its full size.
+// decodeCompressed decompresses and decodes a message. It reserves the compressed size while the
+// message waits for the inflater, and then the full size.
 func (c *callReservation) decodeCompressed(ctx context.Context, compressed []byte, to any) error {
 	rejection := c.reserve(len(compressed))
 	if rejection != nil {
@@ -121,7 +128,7 @@ func (c *callReservation) decodeCompressed(ctx context.Context, compressed []byt
 	return cmp.Or(rejection, err)
 }
 
-// admit takes the room that a message needs when it is decoded.
+// admit reserves the memory that a message will need once it is decoded.
 func (c *callReservation) admit(encoded []byte, to any, exempt bool) error {
 	var f grpccodec.Footprint
 	if m, ok := to.(proto.Message); ok && len(encoded) > smallMessageBytes {
@@ -136,7 +143,8 @@ func (c *callReservation) admit(encoded []byte, to any, exempt bool) error {
 	return c.reserve(min(len(encoded)+f.Bytes, maxInflightBytes))
 }
 
-// reserve takes room for a message of that size, or returns an error if there is none.
+// reserve changes the call's reservation to size bytes. It returns an error if the increase would
+// exceed maxInflightBytes.
 func (c *callReservation) reserve(size int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

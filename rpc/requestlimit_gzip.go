@@ -12,12 +12,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// maxDecompressing is how many messages are decompressed and decoded at a time. Each can grow from
-// a few kilobytes to maxRecvBytes, and exists three times while it is decoded.
+// maxDecompressing limits the messages that are decompressed and decoded concurrently. Each can
+// grow from a few kilobytes to maxRecvBytes, and has three copies in memory while it is decoded.
 const maxDecompressing = 2
 
-// deferredDecompressor is a grpc.Decompressor that leaves its work to the inflater. gRPC would decompress
-// every message as it arrives, however many arrive together.
+// deferredDecompressor is a grpc.Decompressor that returns messages still compressed, and leaves
+// the work to the inflater. gRPC would otherwise decompress every message on arrival, with no limit
+// on concurrency.
 type deferredDecompressor struct{}
 
 func (deferredDecompressor) Type() string { return "gzip" }
@@ -34,15 +35,17 @@ func (deferredDecompressor) Do(r io.Reader) ([]byte, error) {
 // the first one would be a tag with the invalid wire type 7.
 func isGzipped(b []byte) bool { return bytes.HasPrefix(b, []byte{0x1f, 0x8b}) }
 
-// inflater makes compressed messages wait while they are still small. They have arrived completely,
-// so a slow client delays no other. The zero value is ready for use.
+// inflater limits concurrent decompression, so that messages wait while they are still small. A
+// waiting message has arrived completely, so a slow client delays no other client. The zero value
+// is ready for use.
 type inflater struct {
 	init sync.Once
 	idle chan *gzip.Reader
 }
 
-// inflate waits for an idle reader, and keeps it until decode has returned. Its errors have the
-// codes that gRPC's own decompression returns.
+// inflate waits for an idle gzip reader, decompresses a message and passes it to decode. It holds
+// the reader until decode returns. Its errors have the same codes as those of gRPC's own
+// decompression.
 func (f *inflater) inflate(ctx context.Context, compressed []byte, decode func(mem.BufferSlice) error) error {
 	f.init.Do(func() {
 		f.idle = make(chan *gzip.Reader, maxDecompressing)

@@ -21,10 +21,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestRequestLimiterBoundsMemory: a request counts from before it is decoded until its call ends.
+// A request counts against the limit from before it is decoded until its call returns.
 func TestRequestLimiterBoundsMemory(t *testing.T) {
 	var in requestLimiter
-	// call makes one of that size, during which then is called.
+	// call makes a call with a request of size bytes, and runs then inside its handler.
 	call := func(size int, then func()) error {
 		handler := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			if err := decode(nil); err != nil {
@@ -60,7 +60,7 @@ func TestRequestLimiterBoundsMemory(t *testing.T) {
 func gzipBytes(b []byte) []byte {
 	var out bytes.Buffer
 	z := gzip.NewWriter(&out)
-	_, _ = z.Write(b) // a buffer does not fail
+	_, _ = z.Write(b) // writing to a buffer cannot fail
 	_ = z.Close()
 	return out.Bytes()
 }
@@ -71,7 +71,7 @@ func receiveEncoded(ctx context.Context, c *callReservation, encoded []byte) err
 	return c.receive(ctx, decode, new(taskraftv1.TaskSpec))
 }
 
-// TestCompressedMessagesWait: however long decoding takes on a busy machine, other messages stay compressed.
+// While the inflater is busy, further messages wait and are charged only their compressed size.
 func TestCompressedMessagesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var in requestLimiter

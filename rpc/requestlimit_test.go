@@ -14,10 +14,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestMessagesWithTooManyPartsAreRejected: what is small on the wire and large in memory is not decoded.
+// A message that is small on the wire but would be huge in memory is rejected without being
+// decoded.
 func TestMessagesWithTooManyPartsAreRejected(t *testing.T) {
 	m := startMaster(t)
-	specs := slices.Repeat([]*spec{{}}, 1_000_000) // of two bytes each
+	specs := slices.Repeat([]*spec{{}}, 1_000_000) // two bytes each on the wire
 	_, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: specs})
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "message")
 	_, err = m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{OnSuccess: specs}}, grpc.UseCompressor(gzip.Name))
@@ -26,12 +27,12 @@ func TestMessagesWithTooManyPartsAreRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = s.Send(&taskraftv1.SubmitBatchRequest{Tasks: specs}) // its error is that of the end
+	_ = s.Send(&taskraftv1.SubmitBatchRequest{Tasks: specs}) // CloseAndRecv returns the error
 	_, err = s.CloseAndRecv()
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "message")
 }
 
-// TestCompressedRequests: they are answered like others, within the same limits.
+// Compressed requests are served like other requests, within the same limits.
 func TestCompressedRequests(t *testing.T) {
 	m := startMaster(t)
 	zip := grpc.UseCompressor(gzip.Name)
@@ -46,7 +47,8 @@ func TestCompressedRequests(t *testing.T) {
 	if err := submit(5<<20, zip); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "larger than max (4194304 bytes after decompression)") {
 		t.Errorf("5 MiB in a few kilobytes: %v", err)
 	}
-	// Neither streams with small messages nor clients that have yet to send one keep other calls out.
+	// Neither streams with small messages nor streams that have not sent a message yet block other
+	// calls.
 	for range 100 {
 		if _, err := m.SubmitBatch(t.Context(), zip); err != nil {
 			t.Fatal(err)

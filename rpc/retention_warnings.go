@@ -10,9 +10,11 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// A setting that makes finished tasks unreadable sooner is accepted, and its response says so.
+// A setting that makes finished tasks unreadable sooner is accepted, but its response carries a
+// warning.
 
-// queueRetentionWarnings describes what a change of a queue's settings shortens.
+// queueRetentionWarnings returns a warning for each way in which a change to a queue's settings
+// shortens retention.
 func queueRetentionWarnings(m *fsm.Machine, set *fsmpb.SetQueue) (warnings []string) {
 	for _, s := range m.ShorteningsOfQueue(set) {
 		text := fmt.Sprintf("queue %s %s", set.GetQueue(), describeShortening(s))
@@ -58,7 +60,7 @@ func joinStates(states []fsm.State) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// formatRetention formats nanoseconds as the settings are written: 30d, 24h or 90s.
+// formatRetention formats nanoseconds in the notation of the settings, such as 30d, 24h or 90s.
 func formatRetention(ns int64) string {
 	const day = 24 * fsm.Hour
 	if ns > day && ns%day == 0 {
@@ -67,7 +69,8 @@ func formatRetention(ns int64) string {
 	return quantity.FormatDuration(time.Duration(ns))
 }
 
-// archiveWarnings describes what a change of the archive's period shortens.
+// archiveWarnings returns a warning if a change shortens the archive's retention period or turns
+// the archive off.
 func archiveWarnings(m *fsm.Machine, set *fsmpb.SetArchive) []string {
 	before, after := m.ArchiveFor(), set.GetRetain()
 	switch {
@@ -79,7 +82,7 @@ func archiveWarnings(m *fsm.Machine, set *fsmpb.SetArchive) []string {
 	return nil
 }
 
-// clusterRetentionWarnings describes what a change of a limit over all queues shortens.
+// clusterRetentionWarnings returns a warning if a change lowers a cluster-wide retention limit.
 func clusterRetentionWarnings(m *fsm.Machine, set *fsmpb.SetRetention) []string {
 	if !m.LowersLimit(set) {
 		return nil

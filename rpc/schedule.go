@@ -15,12 +15,13 @@ import (
 )
 
 const (
-	defaultNextTimes   = 5 // fire times shown
+	defaultNextTimes   = 5 // upcoming fire times in a response
 	maxNextTimes       = 100
 	defaultMaxMisfires = 10
 )
 
-// CreateSchedule makes a schedule, or replaces one when asked to.
+// CreateSchedule creates a schedule. It replaces an existing schedule only if the request sets
+// replace.
 func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateScheduleRequest) (*taskraftv1.CreateScheduleResponse, error) {
 	var v violations
 	set := s.parseScheduleSpec(&v, req.GetSpec())
@@ -41,8 +42,8 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	}, nil
 }
 
-// warnOfTakeover warns of a schedule that replaces one of another queue or kind. Two applications that use the same name
-// would otherwise stop each other's tasks without notice.
+// warnOfTakeover adds a warning if a schedule replaces one with a different queue or kind.
+// Otherwise two applications that use the same name would silently stop each other's tasks.
 func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.SetSchedule) {
 	if !set.Replace || set.Task == nil {
 		return
@@ -94,7 +95,7 @@ func (s *Server) GetSchedule(ctx context.Context, req *taskraftv1.GetScheduleReq
 	return &taskraftv1.GetScheduleResponse{Schedule: out, Position: s.position(pos)}, nil
 }
 
-// ListSchedules returns one page of schedules by name.
+// ListSchedules returns one page of schedules, sorted by name.
 func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedulesRequest) (*taskraftv1.ListSchedulesResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
@@ -123,7 +124,7 @@ func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedule
 	var budget pageBudget
 	for i, c := range page {
 		row := s.toAPIScheduleWithOwner(c, 1)
-		if !budget.add(row) { // their payloads are large: the rest is for the next page
+		if !budget.add(row) { // large payloads have filled the page
 			out.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(page[i-1].Name))
 			break
 		}
@@ -142,7 +143,7 @@ func (s *Server) PauseSchedule(ctx context.Context, req *taskraftv1.PauseSchedul
 	return &taskraftv1.PauseScheduleResponse{Schedule: c, Position: pos}, nil
 }
 
-// ResumeSchedule lets a paused schedule go on from now.
+// ResumeSchedule resumes a paused schedule from the current time.
 func (s *Server) ResumeSchedule(ctx context.Context, req *taskraftv1.ResumeScheduleRequest) (*taskraftv1.ResumeScheduleResponse, error) {
 	c, pos, err := s.setPaused(ctx, req.GetName(), req.GetCall(), false)
 	if err != nil {
@@ -178,7 +179,7 @@ func (s *Server) TriggerSchedule(ctx context.Context, req *taskraftv1.TriggerSch
 	return &taskraftv1.TriggerScheduleResponse{Task: res.IDs[0], Position: pos}, nil
 }
 
-// DeleteSchedule forgets a schedule.
+// DeleteSchedule deletes a schedule.
 func (s *Server) DeleteSchedule(ctx context.Context, req *taskraftv1.DeleteScheduleRequest) (*taskraftv1.DeleteScheduleResponse, error) {
 	var v violations
 	cmd := newCommand(ctx, &v, req.GetCall())
@@ -190,8 +191,8 @@ func (s *Server) DeleteSchedule(ctx context.Context, req *taskraftv1.DeleteSched
 	return &taskraftv1.DeleteScheduleResponse{Position: pos}, nil
 }
 
-// changeSchedule checks the name, proposes the change and returns the schedule
-// after it, nil when it is gone.
+// changeSchedule validates the name, proposes the change and returns the updated schedule, which is
+// nil if it was deleted.
 func (s *Server) changeSchedule(ctx context.Context, v violations, cmd *fsmpb.Command, name string) (res fsm.Result, c *taskraftv1.Schedule, at *taskraftv1.Position, err error) {
 	v.checkScheduleName("name", name)
 	if err := v.err(); err != nil {
@@ -215,7 +216,7 @@ func (s *Server) changeSchedule(ctx context.Context, v violations, cmd *fsmpb.Co
 	return res, s.toAPIScheduleWithOwner(after, defaultNextTimes), s.position(pos), nil
 }
 
-// toAPIScheduleWithOwner is schedule with the name of the token that owns it.
+// toAPIScheduleWithOwner is toAPISchedule plus the name of the token that owns the schedule.
 func (s *Server) toAPIScheduleWithOwner(c *fsm.Schedule, next int) *taskraftv1.Schedule {
 	out := toAPISchedule(c, next)
 	if c == nil || c.Maker == 0 {

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxClientClockSkew is how far a client's "now" may be ahead of the leader's.
+// maxClientClockSkew is how far a client's clock may be ahead of the leader's.
 const maxClientClockSkew = time.Minute
 
 // BackfillSchedule submits a schedule's task for each of its fire times in a past range.
@@ -63,7 +63,8 @@ func (s *Server) BackfillSchedule(ctx context.Context, req *taskraftv1.BackfillS
 	return out, nil
 }
 
-// checkCapacityForRuns gives a dry run the error that a full queue would give the backfill.
+// checkCapacityForRuns returns, for a dry run, the error that a backfill of n runs would get from a
+// full queue.
 func (s *Server) checkCapacityForRuns(ctx context.Context, c *fsm.Schedule, n int) error {
 	var fits bool
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { fits = m.HasRoomForRuns(c, n) }); err != nil {
@@ -75,7 +76,7 @@ func (s *Server) checkCapacityForRuns(ctx context.Context, c *fsm.Schedule, n in
 	return nil
 }
 
-// parseFireTime checks a time that a caller gives to a schedule's task.
+// parseFireTime validates a fire time that a caller specifies for a schedule's task.
 func (v *violations) parseFireTime(field string, in *timestamppb.Timestamp) time.Time {
 	at := in.AsTime()
 	switch {
@@ -87,7 +88,8 @@ func (v *violations) parseFireTime(field string, in *timestamppb.Timestamp) time
 	return at
 }
 
-// parseBackfillRange checks the range of a backfill. The schedule itself fires for the times to come.
+// parseBackfillRange validates the range of a backfill. The range must be in the past, because the
+// schedule itself fires for future times.
 func (v *violations) parseBackfillRange(from, to *timestamppb.Timestamp) (start, end time.Time) {
 	start, end = v.parseFireTime("start_time", from), v.parseFireTime("end_time", to)
 	switch {

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The policies of the API by the table's numbers, and back.
+// Conversions between the API's schedule policies and the state machine's.
 var (
 	misfireFromAPI = map[taskraftv1.MisfirePolicy]fsm.Misfire{
 		taskraftv1.MisfirePolicy_MISFIRE_POLICY_UNSPECIFIED: fsm.MisfireLast,
@@ -47,7 +47,7 @@ const (
 	maxJitter = 24 * time.Hour
 )
 
-// parseScheduleSpec checks a schedule and turns it into the log's command.
+// parseScheduleSpec validates a schedule and converts it to a SetSchedule command.
 func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb.SetSchedule {
 	if in == nil {
 		v.add("spec", "missing")
@@ -105,7 +105,8 @@ func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *
 	return out
 }
 
-// parseJitter checks a schedule's jitter, which must leave its task time to start.
+// parseJitter validates a schedule's jitter, which must leave the task enough time to start before
+// it expires.
 func (v *violations) parseJitter(in *durationpb.Duration, task *fsmpb.TaskSpec) int64 {
 	if in == nil {
 		return 0
@@ -138,7 +139,7 @@ func (v *violations) parseMaxMisfires(n int32, policy fsm.Misfire) uint32 {
 	return uint32(max(n, 0))
 }
 
-// parseNamePageToken reads a page token that is the last name seen.
+// parseNamePageToken decodes a page token that holds the last name of the previous page.
 func (v *violations) parseNamePageToken(token string) string {
 	after, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil || (len(after) > 0 && !queueNameRule.matches(string(after))) {
@@ -147,7 +148,8 @@ func (v *violations) parseNamePageToken(token string) string {
 	return string(after)
 }
 
-// scheduleWarning is the warning for a rule without a time to come, or with options that lose runs.
+// scheduleWarning returns a warning if a schedule will never fire, or has options that drop runs.
+// Otherwise it returns "".
 func scheduleWarning(set *fsmpb.SetSchedule) string {
 	rule, err := cron.Parse(set.GetCron(), set.GetTimeZone())
 	if err != nil {
@@ -171,7 +173,7 @@ func scheduleWarning(set *fsmpb.SetSchedule) string {
 	return ""
 }
 
-// toAPISchedule converts a record, with its next n fire times.
+// toAPISchedule converts a schedule, and includes its next n fire times.
 func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 	if c == nil {
 		return nil
@@ -199,8 +201,8 @@ func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 	return out
 }
 
-// nextFireTimes are the next n nominal times: first the table's, then those that
-// follow by the rule.
+// nextFireTimes returns a schedule's next n nominal fire times. The first is the time that the
+// state machine has planned, if any, and the rest are computed from the cron rule.
 func nextFireTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
 	if c.Paused || c.Planned && c.NextFire == 0 {
 		return nil

@@ -160,7 +160,7 @@ func TestScheduleLifecycle(t *testing.T) {
 	wantStatus(t, err, codes.NotFound, reason.ScheduleNotFound, "")
 }
 
-// A definition that is applied again leaves a pause alone.
+// Creating or replacing a paused schedule leaves it paused.
 func TestRecreatingScheduleKeepsItPaused(t *testing.T) {
 	m := startMaster(t)
 	c := taskraftv1.NewScheduleServiceClient(m.conn)

@@ -33,40 +33,49 @@ const LeaderService = "taskraft.Leader"
 
 // Limits of the transport.
 const (
-	maxRecvBytes   = 4 << 20  // bytes received in one message: a worker's may carry a large result and 1 MiB of others
-	maxSendBytes   = 16 << 20 // bytes sent in one, as the SDKs accept; lists and polls stay below the 4 MiB of other clients
+	// maxRecvBytes limits a received message. A worker's message may carry one large result and 1
+	// MiB of other results.
+	maxRecvBytes = 4 << 20
+	// maxSendBytes limits a sent message to the size that the SDKs accept. Lists and polls stay
+	// below the 4 MiB that other clients accept.
+	maxSendBytes   = 16 << 20
 	maxHeaderBytes = 16 << 10
-	// maxStreams is how many calls one connection has under way; others wait at the client.
-	// Each goroutine that waits for a task may be one.
+	// maxStreams limits the concurrent calls on one connection. Further calls wait at the client.
+	// Each client goroutine that waits for a task may use one call.
 	maxStreams = 10_000
 
-	// Flow control windows for incoming data, of a stream and of a connection. Fixed: to
-	// measure them, gRPC would answer every message by a ping, and an idle worker's
-	// heartbeat would wake this process three times instead of once.
+	// The flow control windows for incoming data, per stream and per connection. They are static
+	// because, to size them dynamically, gRPC would respond to every message with a ping. An idle
+	// worker's heartbeat would then wake this process three times instead of once.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20
 
-	// keepaliveInterval is how long a client may be silent before the server pings it. Our SDKs
-	// ping every 10 s, so it is meant for other clients; workers have their TTL.
+	// keepaliveInterval is how long a connection may be idle before the server pings the client. It
+	// matters only for other clients: the Taskraft SDKs ping every 10 s, and workers have a session
+	// TTL.
 	keepaliveInterval = time.Minute
 )
 
-// Config is what the edge needs besides its node.
+// Config configures a Server.
 type Config struct {
-	// MaxPayload and MaxResult bound a task's payload and result in bytes, unless it is a blob. They
-	// may be raised up to fsm.MaxPayload and fsm.MaxResult; every master of a
-	// cluster should have the same.
+	// MaxPayload and MaxResult limit a task's inline payload and result, in bytes. They do not
+	// apply to blobs. They may be raised up to fsm.MaxPayload and fsm.MaxResult, and should be the
+	// same on every master of a cluster.
 	MaxPayload, MaxResult int
-	// Negotiator says which connections are TLS; nil: none is.
+	// Negotiator accepts TLS connections and decides whether plaintext is allowed. If it is nil,
+	// all connections are plaintext.
 	Negotiator *trust.Negotiator
-	// Owner is the only user, besides root, whose programs are answered in plain text; nil: all are.
+	// Owner is the only user, besides root, whose processes are served in plaintext. If it is nil,
+	// all users are served.
 	Owner *localuser.Owner
-	// SSO connects a node to identity providers; nil: issuers cannot be set, and no JWT is accepted.
+	// SSO connects a node to identity providers. If it is nil, issuers cannot be set and no JWT is
+	// accepted.
 	SSO func(*cluster.Node) SSO
-	// Tracing makes spans; nil: none.
+	// Tracing creates spans. If it is nil, tracing is off.
 	Tracing *Tracing
 	Logger  *slog.Logger
-	// Audit has who was refused, who changed the cluster itself, and who read payloads; nil: Logger.
+	// Audit logs rejected callers, changes to the cluster itself, and reads of payloads. If it is
+	// nil, Logger is used.
 	Audit *slog.Logger
 }
 
@@ -92,17 +101,17 @@ type Server struct {
 	cfg            Config
 	connLimiter    *connLimiter
 	requests       requestLimiter
-	uploads        requestLimiter // the memory of the uploads in progress
+	uploads        requestLimiter // bounds the memory of the uploads in progress
 	blockedUploads blockedUploads
 	tunnels        tunnelState
-	stopping       context.Context // ends when Stop or Close begins
+	stopping       context.Context // cancelled when Stop or Close is called
 	beginStop      context.CancelFunc
 	authenticator  *auth.Authenticator
 	sso            SSO // may be nil
 	grpc           *grpc.Server
 	local          *inproc.Conn
 	health         *health.Server
-	roster         *notify.Value[rosterAddresses] // changes with the addresses of the masters
+	roster         *notify.Value[rosterAddresses] // the current addresses of the masters
 	stopBackground context.CancelFunc
 	wg             sync.WaitGroup
 }
@@ -174,21 +183,22 @@ func (s *Server) register(r grpc.ServiceRegistrar) {
 	taskraftv1.RegisterBlobServiceServer(r, s)
 }
 
-// Authenticator tells who calls this master, for code that serves the same API in another form.
+// Authenticator returns the server's authenticator, for front ends that serve the same API over
+// another protocol.
 func (s *Server) Authenticator() *auth.Authenticator { return s.authenticator }
 
-// Local is a connection to the server without a network in between, for code that
-// serves the same API in another form. Its calls end when the server closes.
+// Local returns an in-process connection to the server, for front ends that serve the same API over
+// another protocol. Its calls are cancelled when the server closes.
 func (s *Server) Local() *inproc.Conn { return s.local }
 
-// Serve answers on l until Stop or Close.
+// Serve serves gRPC on l until Stop or Close is called.
 func (s *Server) Serve(l net.Listener) error {
 	s.tunnels.listenAddr.Store(new(l.Addr().String()))
 	return s.grpc.Serve(l)
 }
 
-// Stop lets running calls end until ctx is done, then closes every connection.
-// Stop the node first: it hands leadership over and informs open streams.
+// Stop waits for running calls to finish or for ctx to be done, and then closes every connection.
+// Stop the node first, because that transfers leadership and notifies open streams.
 func (s *Server) Stop(ctx context.Context) {
 	s.beginStop()
 	s.connLimiter.close()
@@ -205,7 +215,7 @@ func (s *Server) Stop(ctx context.Context) {
 	<-done
 }
 
-// Close closes the listener and every connection at once.
+// Close immediately closes the listener and every connection.
 func (s *Server) Close() {
 	s.beginStop()
 	s.connLimiter.close()
@@ -216,7 +226,8 @@ func (s *Server) Close() {
 	s.wg.Wait()
 }
 
-// reportHealth keeps the health of LeaderService in step with leadership.
+// reportHealth updates the health status of LeaderService whenever leadership changes, until ctx is
+// done.
 func (s *Server) reportHealth(ctx context.Context) {
 	for {
 		lead, changed := s.node.Leader()
@@ -234,6 +245,8 @@ func (s *Server) reportHealth(ctx context.Context) {
 	}
 }
 
+// interceptUnary wraps every unary call. It recovers panics, and applies the checks that all
+// methods share, including authorization.
 func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -250,6 +263,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	return resp, withholdBlobs(ctx, resp)
 }
 
+// interceptStream is the counterpart of interceptUnary for streams.
 func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -268,8 +282,8 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	return s.authorizeStream(srv, withholdingStream{stream}, info, next)
 }
 
-// panicError logs a handler's panic under an id and answers with the id only: no
-// stack trace ever reaches a caller, and the process goes on.
+// panicError logs a handler's panic under a random id, and returns an error that has only the id.
+// No stack trace reaches a caller, and the process keeps running.
 func (s *Server) panicError(method string, p any) error {
 	var b [6]byte
 	rand.Read(b[:])

@@ -5,11 +5,11 @@ import (
 	"sync"
 )
 
-// maxNewPerAddr is how many of the new connections may come from one address where masters
-// have a cluster key: those of one stranger wait for each other, and not others for them.
+// maxNewPerAddr limits the new connections from one IP address, on masters that have a cluster key.
+// The connections of one unauthenticated client then delay each other, and not other clients.
 const maxNewPerAddr = maxNewConns / 4
 
-// addrLimiter bounds the new connections of each IP address.
+// addrLimiter limits the concurrent new connections of each IP address.
 type addrLimiter struct {
 	mu    sync.Mutex
 	addrs map[string]*addrSlots
@@ -17,10 +17,11 @@ type addrLimiter struct {
 
 type addrSlots struct {
 	taken    chan struct{}
-	refCount int // that have a slot or wait for one; guarded by addrLimiter.mu
+	refCount int // connections that hold or await a slot; guarded by addrLimiter.mu
 }
 
-// acquire waits for a slot of the connection's address until closed is. The caller calls leave.
+// acquire waits for a slot for the connection's address, and returns a function that the caller
+// must call to release it. It returns false if closed is closed first.
 func (l *addrLimiter) acquire(conn net.Conn, closed <-chan struct{}) (release func(), ok bool) {
 	ip, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	l.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// What a call without a valid credential is charged, besides its messages.
+// The memory that a call without a valid credential is charged, in addition to its messages.
 const (
 	// anonymousCallBytes covers the stream, its goroutine, and one partly filled frame buffer.
 	anonymousCallBytes = 32 << 10
@@ -23,13 +23,14 @@ const (
 // only the name of a service.
 const maxAnonymousMessageBytes = 4 << 10
 
-// meteredConn is a connection whose client has shown no known certificate, so each call brings its
-// own credential or none. A proxy sends both kinds of call on one connection. Every anonymous call
-// therefore has its own claim on the budget, which an eviction can end without the others.
+// meteredConn is a connection whose client has presented no known certificate, so each call carries
+// its own credential or none. A proxy sends both kinds of call on one connection. Each anonymous
+// call therefore has its own claim on the memory budget, so that it can be evicted without
+// affecting the other calls.
 //
 // gRPC has one message size limit for all methods, and keeps a finished stream, with any further
-// input, until the client's flow control lets the response out. It reports neither. meteredConn
-// therefore follows the HTTP/2 frames in both directions.
+// input, until the client's flow control lets the response out. It reports neither the input nor
+// the end of the stream. meteredConn therefore parses the HTTP/2 frames in both directions.
 type meteredConn struct {
 	*trust.Conn
 	budget  *preauth.Budget
@@ -38,7 +39,7 @@ type meteredConn struct {
 	// goroutine uses it.
 	newestStreamID uint32
 
-	hasCalls atomic.Bool // spares authenticated traffic the lock
+	hasCalls atomic.Bool // lets authenticated traffic skip the lock
 	mu       sync.Mutex
 	calls    map[uint32]*anonymousCall // by stream ID; nil after Close
 }
@@ -47,7 +48,7 @@ type meteredConn struct {
 type anonymousCall struct {
 	claim       *preauth.Claim
 	abort       func()
-	sizeLimited bool // to maxAnonymousMessageBytes
+	sizeLimited bool // whether maxAnonymousMessageBytes applies
 	dataBytes   int  // only gRPC's reading goroutine uses it
 }
 
@@ -60,13 +61,14 @@ func newMeteredConn(conn *trust.Conn, budget *preauth.Budget) *meteredConn {
 	}
 }
 
-// beginAnonymousCall charges for the call whose headers gRPC has just read, and returns the call's
-// context. A call that is being rejected has no size limit, so that its client gets the reason.
+// beginAnonymousCall charges the budget for the call whose headers gRPC has just read, and returns
+// the call's context. A call that is being rejected has no size limit, so that its client receives
+// the reason.
 func (c *meteredConn) beginAnonymousCall(ctx context.Context, header metadata.MD, rejected bool) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	call := &anonymousCall{sizeLimited: !rejected, abort: func() {
 		cancel()
-		if c.IsAnonymous() { // a client that reads nothing would keep a cancelled stream
+		if c.IsAnonymous() { // a client that never reads would keep a cancelled stream in memory
 			c.Close()
 		}
 	}}

@@ -18,27 +18,26 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// At most maxNewConns connections are new at a time. A connection is new until its
-// first call, but no longer than newConnTimeout, so that idle ones do not block others.
+// At most maxNewConns connections are new at a time. A connection counts as new until its first
+// call, but for no longer than newConnTimeout, so that idle connections do not block others.
 const (
 	maxNewConns    = 64
 	newConnTimeout = 50 * time.Millisecond
 )
 
-// connLimiter accepts new connections only as fast as they are served. A master that
-// all clients dial at the same time, because it has started or leads now, has thousands
-// of them waiting. Go runs goroutines in the order in which they became ready, those of
-// Raft's heartbeats too: behind ten thousand connections heartbeats took up to 0.8 s,
-// longer than the leader's lease. A connection that waits here
-// costs only a parked goroutine.
+// connLimiter admits new connections only as fast as they are served. When a master starts or
+// becomes the leader, all clients dial it at the same time, and thousands of connections wait. Go
+// runs goroutines in the order in which they became ready, including those of Raft's heartbeats.
+// Behind ten thousand connections, heartbeats were measured to take up to 0.8 s, which is longer
+// than the leader's lease. A connection that waits in the limiter costs only a parked goroutine.
 //
-// It is an implementation of credentials, because wrapped connections of a listener
-// would cost gRPC a read buffer for each idle one.
+// connLimiter implements transport credentials instead of wrapping the listener, because gRPC would
+// keep a read buffer for each idle wrapped connection.
 type connLimiter struct {
-	credentials.TransportCredentials // none
+	credentials.TransportCredentials // plaintext
 	gate                             *trust.Negotiator
-	owner                            *localuser.Owner // without a gate
-	addrs                            addrLimiter      // with a gate
+	owner                            *localuser.Owner // used only without a gate
+	addrs                            addrLimiter      // used only with a gate
 	slots                            chan struct{}
 	closed                           chan struct{}
 	closeOnce                        sync.Once
@@ -53,14 +52,17 @@ func newConnLimiter(gate *trust.Negotiator, owner *localuser.Owner) *connLimiter
 	}
 }
 
-// connInfo is a connection's AuthInfo: it carries the connection's slot to the first call.
+// connInfo is a connection's AuthInfo. It carries the results of the handshake and the connection's
+// connLimiter slot to the calls.
 type connInfo struct {
 	credentials.AuthInfo
-	release   func() // frees the slot, once
-	rejection error  // what every call is told: the connection was let in for that alone; nil: nothing
-	secure    bool   // it speaks TLS
+	release   func() // frees the slot; safe to call repeatedly
+	rejection error  // If rejection is not nil, the connection was accepted only to return this error to every call.
+	secure    bool   // the connection uses TLS
 	identity  trust.Identity
-	metered   *meteredConn // nil: the handshake has authenticated the client, or nobody has to authenticate
+	// metered is nil if the handshake has authenticated the client, or if the cluster requires no
+	// authentication.
+	metered *meteredConn
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
@@ -85,7 +87,7 @@ func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 	return conn, connInfo{AuthInfo: info, release: release, rejection: rejection}, err
 }
 
-// awaitSlot waits until the connection may be new, and returns the function that frees its slot.
+// awaitSlot waits for a slot for a new connection, and returns the function that frees the slot.
 func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
 	releaseAddr := func() {}
 	if l.gate != nil {
@@ -104,7 +106,7 @@ func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
 		<-l.slots
 		releaseAddr()
 	})
-	if isPeerClosed(conn) { // the client gave up while it waited
+	if isPeerClosed(conn) { // the client disconnected while it waited
 		release()
 		return nil, io.EOF
 	}
@@ -115,10 +117,10 @@ func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
 // Clone implements credentials.TransportCredentials.
 func (l *connLimiter) Clone() credentials.TransportCredentials { return l }
 
-// close refuses the connections that still wait.
+// close rejects the connections that are still waiting.
 func (l *connLimiter) close() { l.closeOnce.Do(func() { close(l.closed) }) }
 
-// releaseConnSlot frees the slot of a call's connection: it is no longer new.
+// releaseConnSlot frees the slot of a call's connection, which no longer counts as new.
 func releaseConnSlot(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if c, ok := p.AuthInfo.(connInfo); ok {

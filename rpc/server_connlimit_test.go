@@ -13,7 +13,8 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// connectMany makes n connections at once and returns those that were accepted.
+// connectMany starts n handshakes concurrently. The returned channel receives a context for each
+// connection that is accepted.
 func connectMany(l *connLimiter, n int) <-chan context.Context {
 	in := make(chan context.Context, n)
 	for range n {
@@ -37,7 +38,7 @@ func TestConnLimiter(t *testing.T) {
 		}
 		first := <-in
 		releaseConnSlot(first)
-		releaseConnSlot(first) // its second call
+		releaseConnSlot(first) // a second call on the same connection
 		synctest.Wait()
 		if len(in) != maxNewConns {
 			t.Fatalf("after the first call of one, %d others are accepted, want %d", len(in), maxNewConns)

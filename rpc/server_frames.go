@@ -23,7 +23,7 @@ type frameHeader struct {
 
 // frameScanner finds the frame headers in one direction of an HTTP/2 connection.
 type frameScanner struct {
-	skipBytes   int // left of the preface, or of the current frame's payload
+	skipBytes   int // remaining bytes of the preface, or of the current frame's payload
 	header      [frameHeaderBytes]byte
 	headerBytes int // how much of header is filled
 }

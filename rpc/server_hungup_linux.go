@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isPeerClosed reports whether the other side has closed a connection of which nothing was
-// read yet: a read would report that only after all data that was sent.
+// isPeerClosed reports whether the peer has closed a connection from which nothing has been read
+// yet. It checks the TCP state, because a read would report the close only after all the data that
+// the peer has sent.
 func isPeerClosed(conn net.Conn) bool {
 	c, ok := conn.(syscall.Conn)
 	if !ok {

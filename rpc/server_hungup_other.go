@@ -4,5 +4,5 @@ package rpc
 
 import "net"
 
-// isPeerClosed is for Linux.
+// isPeerClosed always returns false, because the check is implemented only for Linux.
 func isPeerClosed(net.Conn) bool { return false }

@@ -24,7 +24,7 @@ import (
 	"github.com/taskraft/taskraft/server/servertest"
 )
 
-// testMaster is a real single-node master on loopback and the clients of its services.
+// testMaster is a real single-node master on the loopback interface, with clients for its services.
 type testMaster struct {
 	taskraftv1.TaskServiceClient
 	taskraftv1.WorkerServiceClient
@@ -37,13 +37,14 @@ type testMaster struct {
 	node *cluster.Node
 }
 
-// startMaster runs a master until the test ends and waits until it leads.
+// startMaster runs a master until the test finishes, and waits until it is the leader.
 func startMaster(t *testing.T) *testMaster {
 	t.Helper()
 	return startMasterWith(t, nil)
 }
 
-// startMasterWith runs one that makes spans, unless traces is nil.
+// startMasterWith is startMaster with configuration options. The master creates spans unless traces
+// is nil.
 func startMasterWith(t *testing.T, traces *rpc.Tracing, configure ...func(*cluster.Config)) *testMaster {
 	t.Helper()
 	raft, err := localcluster.FreeAddress()
@@ -88,7 +89,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// wantStatus checks code, reason and the first violated field of an error.
+// wantStatus checks an error's code and reason and, unless field is empty, its first violated
+// field.
 func wantStatus(t *testing.T, err error, code codes.Code, wantReason, field string) {
 	t.Helper()
 	st := status.Convert(err)
@@ -121,7 +123,8 @@ func submit(t *testing.T, m *testMaster, spec *taskraftv1.TaskSpec) uint64 {
 	return resp.GetId()
 }
 
-// pullTask requests tasks as worker w of one boot, which runs held, until it gets some.
+// pullTask polls for one task as worker w, which is running the attempts in held. It fails the test
+// if none arrives within 10 s.
 func pullTask(t *testing.T, m *testMaster, w string, seq uint64, queue string, held ...uint64) *taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{

@@ -11,17 +11,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// handshakeTimeout is how long a connection of a master with a cluster key may take from its first
-// byte to its first HTTP/2 frame; gRPC would wait for two minutes.
+// handshakeTimeout is how long a connection to a master with a cluster key may take from its first
+// byte to its first HTTP/2 frame. By default gRPC would wait for two minutes.
 const handshakeTimeout = 5 * time.Second
 
-// tlsReadBufferBytes is what gRPC buffers of a connection, in bytes, also of an idle one. TLS has a buffer
-// of its own behind it.
+// tlsReadBufferBytes is the size of gRPC's read buffer for each connection, which even an idle
+// connection keeps. It is small because TLS has a buffer of its own.
 const tlsReadBufferBytes = 4 << 10
 
-// gateHandshake has the gate find out whether a connection speaks TLS.
+// gateHandshake is ServerHandshake for a master with a gate, which detects whether the connection
+// uses TLS.
 func (l *connLimiter) gateHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil { // gRPC ends it after the handshake
+	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil { // gRPC clears the deadline after the handshake
 		return nil, nil, err
 	}
 	release := func() {}
@@ -31,7 +32,7 @@ func (l *connLimiter) gateHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 			return err
 		}
 		release = releaseSlot
-		return raw.SetDeadline(time.Now().Add(handshakeTimeout)) // the wait was not the client's fault
+		return raw.SetDeadline(time.Now().Add(handshakeTimeout)) // the wait for a slot does not count against the client
 	})
 	if err != nil {
 		release()

@@ -36,7 +36,8 @@ func newTestCredentials(t *testing.T, role trust.Role, keys ...*trust.Key) *trus
 	return p
 }
 
-// The gRPC port of a locked master, against everybody who may call it, behind silent connections.
+// A locked master's gRPC port gives each kind of client the right response, even while hundreds of
+// silent connections are open.
 func TestLockedPortAcceptsOnlyClusterKey(t *testing.T) {
 	m := startMaster(t)
 	key, err := trust.ParseKey(trust.NewKey())

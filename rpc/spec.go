@@ -26,8 +26,8 @@ const (
 	maxFollowUpBytes = 128 << 10
 )
 
-// parseSpec checks one TaskSpec and turns it into the log's. prefix names the place
-// in the request ("" or "tasks[17].").
+// parseSpec validates one TaskSpec and converts it to its log form. prefix is the spec's path in
+// the request, such as "" or "tasks[17].", and is prepended to the field names of violations.
 func (s *Server) parseSpec(v *violations, prefix string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	before := len(v.listed)
 	out := s.parseSpecInto(new(fsmpb.TaskSpec), v, in)
@@ -37,8 +37,8 @@ func (s *Server) parseSpec(v *violations, prefix string, in *taskraftv1.TaskSpec
 	return out
 }
 
-// parseSpecInto is spec with the place for what it returns, which is empty. Fields are named without a prefix:
-// putting it before each of them would cost more than their checks.
+// parseSpecInto is parseSpec with a destination, out, which must be empty. It names fields without
+// a prefix, because building a prefixed name for every field would cost more than the checks.
 func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	if in == nil {
 		v.add("task", "missing")
@@ -90,14 +90,15 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 	return out
 }
 
-// finalizeSpecs adds to specs what depends on the cluster: the programs by which workers are chosen, and start times
-// by its clock. That happens after the digests of their contents were taken, which a repeated call must reproduce.
+// finalizeSpecs adds the parts of specs that depend on the cluster: the program names by which
+// workers are chosen, and start times in the cluster's clock. Call it after computing the content
+// digests, which a retried call must reproduce.
 func (s *Server) finalizeSpecs(specs ...*fsmpb.TaskSpec) {
 	s.setProgramsIfSupported(specs)
 	s.node.ConvertStartTimes(specs)
 }
 
-// checkDeadline checks the time limit of the whole task against its other options.
+// checkDeadline validates the task's overall time limit against its other options.
 func (v *violations) checkDeadline(out *fsmpb.TaskSpec) {
 	switch {
 	case out.Broadcast != nil:
@@ -107,7 +108,7 @@ func (v *violations) checkDeadline(out *fsmpb.TaskSpec) {
 	}
 }
 
-// parseDependencies checks what a task waits for.
+// parseDependencies validates a task's dependencies and their policy, and copies them to out.
 func (v *violations) parseDependencies(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	out.After, out.AfterItems = in.GetAfter(), in.GetAfterItems()
 	if n := len(out.After) + len(out.AfterItems); n > fsm.MaxParents {
@@ -125,8 +126,9 @@ func (v *violations) parseDependencies(in *taskraftv1.TaskSpec, out *fsmpb.TaskS
 	}
 }
 
-// parseFollowUps checks tasks that are submitted with the end of something. What could
-// refuse one of them then is refused now.
+// parseFollowUps validates and converts tasks that are submitted when another task or a batch
+// finishes. Their submit cannot be rejected at that point, so anything that could cause a rejection
+// is rejected here.
 func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	for i, spec := range in {
 		if !s.checkNoBlobs(v, field+"["+strconv.Itoa(i)+"].", "a follow-up", spec) {
@@ -136,7 +138,7 @@ func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.Ta
 	return s.parseSpawned(v, field, in)
 }
 
-// parseSpawned checks the rules that follow-ups share with child tasks.
+// parseSpawned validates and converts tasks under the rules that follow-ups share with child tasks.
 func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	if len(in) == 0 {
 		return nil
@@ -169,7 +171,8 @@ func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.Task
 	return out
 }
 
-// parseSubmitTasks checks a call as a whole and each of its tasks, which it turns into items of all.
+// parseSubmitTasks validates a SubmitTasks request as a whole, and then validates and converts each
+// task. The converted specs are allocated from storage.
 func (s *Server) parseSubmitTasks(v *violations, storage *slab.Slab[fsmpb.TaskSpec], req *taskraftv1.SubmitTasksRequest) []*fsmpb.TaskSpec {
 	in := req.GetTasks()
 	if n := len(in); n == 0 || n > fsm.MaxBatch {
@@ -191,8 +194,8 @@ func (s *Server) parseSubmitTasks(v *violations, storage *slab.Slab[fsmpb.TaskSp
 	return out
 }
 
-// parseSpecs checks the tasks of a call or batch, the first of which has this place, and turns
-// them into those of all, which are empty.
+// parseSpecs validates the tasks of a call or a batch, and converts them into the elements of
+// storage, which must be empty. firstIndex is the index of in[0] within the call or batch.
 func (s *Server) parseSpecs(v *violations, storage []fsmpb.TaskSpec, firstIndex int, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	out := make([]*fsmpb.TaskSpec, len(in))
 	for i, spec := range in {
@@ -217,7 +220,8 @@ func (v *violations) text(field, s string, maxBytes int) {
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
-// parseUniqueUntil checks until when the unique key is kept.
+// parseUniqueUntil validates and converts the option that sets how long a task holds its unique
+// key.
 func (v *violations) parseUniqueUntil(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	switch until := in.GetUniqueUntil(); {
 	case until < 0 || until > taskraftv1.UniqueUntil_UNIQUE_UNTIL_START:
@@ -229,7 +233,8 @@ func (v *violations) parseUniqueUntil(in *taskraftv1.TaskSpec, out *fsmpb.TaskSp
 	}
 }
 
-// parseLabels checks labels, and returns them in the order of their keys: equal maps have equal digests.
+// parseLabels validates labels and returns them sorted by key, so that equal maps have equal
+// digests.
 func (v *violations) parseLabels(field string, labels map[string]string) []*fsmpb.Label {
 	if len(labels) == 0 {
 		return nil
@@ -260,7 +265,7 @@ func (v *violations) checkPriority(field string, p *int32) *int32 {
 	return p
 }
 
-// positive checks an optional number whose range is above zero.
+// positive validates an optional number in the range lo to hi, where lo is above zero.
 func (v *violations) positive(field string, n *int32, lo, hi int32) *uint32 {
 	if n == nil {
 		return nil
@@ -272,7 +277,8 @@ func (v *violations) positive(field string, n *int32, lo, hi int32) *uint32 {
 	return new(uint32(*n))
 }
 
-// parseRunAt returns Unix nanoseconds; the past means now.
+// parseRunAt validates a start time and returns it in Unix nanoseconds. A time in the past means
+// now.
 func (v *violations) parseRunAt(field string, at *timestamppb.Timestamp) int64 {
 	if err := at.CheckValid(); err != nil {
 		v.add(field, "not a valid timestamp")
@@ -282,7 +288,7 @@ func (v *violations) parseRunAt(field string, at *timestamppb.Timestamp) int64 {
 		v.add(field, "got %s, want at most 100 years ahead", t.Format(time.RFC3339))
 		return 0
 	}
-	if at.GetSeconds() <= 0 { // before the years that nanoseconds can express
+	if at.GetSeconds() <= 0 { // may be too early to express in nanoseconds
 		return 1
 	}
 	return at.AsTime().UnixNano()
@@ -304,20 +310,21 @@ func (v *violations) parseBackoff(field string, b *taskraftv1.Backoff) (base, li
 	return base, limit
 }
 
-// specDigest is what one request id stands for: equal for equal content as sent.
+// specDigest hashes the encoding of a spec, for example to bind a request id to its content. Specs
+// that were sent with equal content have equal digests.
 func specDigest(encode func([]byte, *fsmpb.TaskSpec) ([]byte, error), spec *fsmpb.TaskSpec) uint64 {
 	buffer := digestBuffers.Get().(*[]byte)
 	defer digestBuffers.Put(buffer)
 	b, err := encode((*buffer)[:0], spec)
 	if err != nil {
-		panic(err) // all strings are checked to be UTF-8 by the decoder
+		panic(err) // unreachable: the decoder has checked that all strings are UTF-8
 	}
 	*buffer = b
 	return digestParts(b)
 }
 
-// appendContent encodes what an idempotency key compares. complete_output is left out, so that a client can repeat a
-// submit in order to wait for it.
+// appendContent encodes the parts of a spec that must match when a request id is reused. It omits
+// complete_output, so that a client can repeat a submit in order to wait for the task.
 func appendContent(b []byte, spec *fsmpb.TaskSpec) ([]byte, error) {
 	complete := spec.CompleteOutput
 	spec.CompleteOutput = false
@@ -326,7 +333,7 @@ func appendContent(b []byte, spec *fsmpb.TaskSpec) ([]byte, error) {
 	return b, err
 }
 
-// digestParts is the first 8 bytes of SHA-256 over the parts, each preceded by its length.
+// digestParts returns the first 8 bytes of the SHA-256 of the parts, each preceded by its length.
 func digestParts(parts ...[]byte) uint64 {
 	h := sha256.New()
 	var n [8]byte

@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// parseCommandLine turns a command line into what a worker runs: words split by the
-// rules of a shell, of which none runs, here or at the worker.
+// parseCommandLine converts a spec's command line to the kind and payload of a command task. It
+// splits the line into arguments by the rules of a shell, but no shell runs, either here or on the
+// worker.
 func (v *violations) parseCommandLine(field string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	if k := in.GetKind(); k != "" && k != fsm.KindCommand || len(in.GetPayload()) > 0 || in.GetContentType() != "" {
 		v.add(field, "it sets kind, payload and content_type, so it cannot be combined with them")
@@ -21,7 +22,7 @@ func (v *violations) parseCommandLine(field string, in *taskraftv1.TaskSpec, out
 		v.add(field, "got %s: %v", quoted(in.GetCmd()), err)
 		return
 	}
-	// Strings always encode.
+	// Marshalling strings cannot fail.
 	out.Payload, _ = json.Marshal(map[string][]string{"argv": argv})
 	out.Kind, out.ContentType = fsm.KindCommand, "application/json"
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// parseOnExisting checks what a submit does to the task that has its unique key. The rest of out is filled.
+// parseOnExisting validates and converts the options that decide what a submit does to an existing
+// task with the same unique key. The other fields of out must already be set.
 func (v *violations) parseOnExisting(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	on := in.GetOnExisting()
 	out.Replace = on == taskraftv1.OnExisting_ON_EXISTING_REPLACE
@@ -45,14 +46,15 @@ func (v *violations) parseOnExisting(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpe
 	}
 }
 
-// forbidReplace refuses a task that is to replace another where that cannot be.
+// forbidReplace adds a violation with message if spec asks to replace an existing task.
 func (v *violations) forbidReplace(field string, spec *taskraftv1.TaskSpec, message string) {
 	if spec.GetOnExisting() == taskraftv1.OnExisting_ON_EXISTING_REPLACE {
 		v.add(field, "%s", message)
 	}
 }
 
-// checkReplaceLevel refuses tasks that replace others while older masters may be in the cluster.
+// checkReplaceLevel rejects tasks that replace others while the feature level still allows masters
+// that do not support replacing.
 func (s *Server) checkReplaceLevel(ctx context.Context, specs []*fsmpb.TaskSpec) error {
 	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) || s.hasFeatureLevel(ctx, feature.Debounce) {
 		return nil
@@ -61,8 +63,9 @@ func (s *Server) checkReplaceLevel(ctx context.Context, specs []*fsmpb.TaskSpec)
 		"on_existing REPLACE needs feature level 2: upgrade all masters, then run taskraft cluster finalize", nil)
 }
 
-// replaceAcrossQueuesError says that a task cannot be replaced by one of another queue; id 0: by an earlier one of
-// the same call.
+// replaceAcrossQueuesError returns the error for a task, at index in its call, that cannot replace
+// the task id because that task is in another queue. An id of 0 stands for an earlier task of the
+// same call.
 func replaceAcrossQueuesError(index int, id uint64, queue string) error {
 	item := strconv.Itoa(index)
 	meta, holder := map[string]string{"item": item, "queue": queue}, "an earlier task in the call"

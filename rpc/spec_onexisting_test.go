@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// replacingSpec is a task that replaces the one with its unique key.
+// replacingSpec returns a task that replaces the existing task with its unique key.
 func replacingSpec(queue, payload string) *spec {
 	return &spec{
 		Queue: queue, UniqueKey: "reindex", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, Payload: []byte(payload),
@@ -20,7 +20,7 @@ func replacingSpec(queue, payload string) *spec {
 	}
 }
 
-// TestReplace: submits say whether they have replaced a task, and which cannot are refused.
+// A submit reports whether it has replaced a task, and is rejected where replacing is not allowed.
 func TestReplace(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, replacingSpec("", "one"))
@@ -44,7 +44,7 @@ func TestReplace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = stream.Send(&taskraftv1.SubmitBatchRequest{Tasks: []*spec{replacingSpec("", "five")}}) // its error is that of the answer
+	_ = stream.Send(&taskraftv1.SubmitBatchRequest{Tasks: []*spec{replacingSpec("", "five")}}) // CloseAndRecv returns the error
 	_, err = stream.CloseAndRecv()
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[0].on_existing")
 	_, err = taskraftv1.NewScheduleServiceClient(m.conn).CreateSchedule(t.Context(), &taskraftv1.CreateScheduleRequest{

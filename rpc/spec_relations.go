@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// addRelations fills in what a task waits for and what follows it, whole or as lists show it.
+// addRelations adds a task's dependencies and follow-ups to out. withContent is passed to
+// toAPIFollowUps.
 func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool) {
 	for _, p := range x.After {
 		out.After = append(out.After, p.Task)
@@ -28,7 +29,8 @@ func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool)
 	out.OnSuccess, out.OnDead = toAPIFollowUps(x.OnSuccess, withContent), toAPIFollowUps(x.OnDead, withContent)
 }
 
-// toAPIFollowUps shows what will be submitted. Lists leave payloads and options out.
+// toAPIFollowUps converts the specs of follow-ups. Without withContent, as in lists, it omits their
+// payloads and options.
 func toAPIFollowUps(in []*fsmpb.TaskSpec, withContent bool) []*taskraftv1.TaskSpec {
 	var out []*taskraftv1.TaskSpec
 	for _, s := range in {
@@ -41,14 +43,13 @@ func toAPIFollowUps(in []*fsmpb.TaskSpec, withContent bool) []*taskraftv1.TaskSp
 	return out
 }
 
-// followUpError is a completion that is refused only because of what it asks to
-// be submitted.
+// followUpError marks the error of a completion that is rejected only because of its follow-ups.
 type followUpError struct{ error }
 
 func (e followUpError) Unwrap() error { return e.error }
 
-// authorizeFollowUps checks that a worker may submit what follows a task that it has completed. That is needed
-// for this report alone: a worker that loses the right later goes on without it.
+// authorizeFollowUps checks that a worker may submit the follow-ups of a completion. The role is
+// required for this report only, so a worker that loses it later stays connected.
 func (s *Server) authorizeFollowUps(ctx context.Context, c *taskraftv1.Completion) error {
 	call := tokenCallFrom(ctx)
 	if call == nil || len(c.GetFollowUp()) == 0 {
@@ -60,14 +61,16 @@ func (s *Server) authorizeFollowUps(ctx context.Context, c *taskraftv1.Completio
 	return nil
 }
 
-// withPinnedToken returns a context whose commands are refused if the caller's token changes from
-// now on: what it may do is looked up behind this, and not again.
+// withPinnedToken returns a context that keeps the current revision of the caller's token, so its
+// commands are rejected if the token changes from now on. Check permissions after this call,
+// because they are not checked again.
 func withPinnedToken(ctx context.Context) context.Context {
 	return leader.WithToken(ctx, leader.TokenFromContext(ctx))
 }
 
-// toPermanentFailure turns such a completion into a failure that no other attempt mends: on
-// a stream a refusal would have the worker attach and report it again, for ever.
+// toPermanentFailure converts a completion with rejected follow-ups to a failure that is not
+// retried. On a stream, an error would instead make the worker reattach and send the same report
+// forever.
 func (s *Server) toPermanentFailure(c *taskraftv1.Completion, e followUpError) (*fsmpb.Failure, error) {
 	return s.parseFailure(&taskraftv1.Failure{
 		Task: c.GetTask(), Fence: c.GetFence(), Error: status.Convert(e.error).Message(), Permanent: true,
@@ -75,7 +78,8 @@ func (s *Server) toPermanentFailure(c *taskraftv1.Completion, e followUpError) (
 	})
 }
 
-// followUpDigest adds follow-ups to what a completion's fence stands for.
+// followUpDigest adds follow-ups to the digest of a completion, which is bound to its fencing
+// token.
 func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 	for _, spec := range specs {
 		sum = digestParts(strconv.AppendUint(nil, sum, 16), strconv.AppendUint(nil, specDigest(fsm.AppendSpec, spec), 16))
@@ -83,8 +87,8 @@ func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 	return sum
 }
 
-// missingParentError names a task that waits for one which is not there; first is the place
-// of the command's first task.
+// missingParentError returns an error that names the first task with a dependency that does not
+// exist. first is the index within the call or batch of the command's first task.
 func missingParentError(res fsm.Result, first int) error {
 	for i, o := range res.Outcomes {
 		if o == fsm.NoParent {
@@ -97,9 +101,9 @@ func missingParentError(res fsm.Result, first int) error {
 		map[string]string{"field": "after_items"})
 }
 
-// blockedSubmitError names the task because of which nothing of a call or batch was
-// accepted: its queue is full, or the task with this id has its unique key (0: an
-// earlier one of the same batch).
+// blockedSubmitError returns the error for a call or batch that was rejected entirely because of
+// the task at index. Either that task's queue is full, or task id holds its unique key. An id of 0
+// stands for an earlier task of the same batch.
 func blockedSubmitError(o fsm.Outcome, index int, id uint64, queue string) error {
 	r := outcomeStatuses[o]
 	item := strconv.Itoa(index)
@@ -118,7 +122,8 @@ func blockedSubmitError(o fsm.Outcome, index int, id uint64, queue string) error
 		&errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: field, Description: msg}}})
 }
 
-// cycleError shows the way around from a task to itself.
+// cycleError returns an error that shows the path of a dependency cycle, given the indexes of its
+// tasks.
 func cycleError(indexes []uint64) error {
 	names := make([]string, 0, maxListedViolations+2)
 	for i, p := range indexes {

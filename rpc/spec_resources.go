@@ -12,8 +12,8 @@ import (
 
 const resourcesLevelMessage = "resource requests (needs) require feature level 2: see taskraft cluster finalize"
 
-// parseResources checks what a task needs, or a worker has, and returns it in the order of the names: equal
-// maps have equal digests.
+// parseResources validates the resources that a task requests or a worker offers. It returns them
+// sorted by name, so that equal maps have equal digests.
 func (v *violations) parseResources(field string, in map[string]uint64) []*fsmpb.Amount {
 	if len(in) == 0 {
 		return nil
@@ -32,7 +32,8 @@ func (v *violations) parseResources(field string, in map[string]uint64) []*fsmpb
 	return out
 }
 
-// parseNeeds checks what a task needs. Masters of an older level would start it anywhere.
+// parseNeeds validates a task's resource requests. They require a feature level, because older
+// masters would ignore them and start the task on any worker.
 func (s *Server) parseNeeds(v *violations, field string, in map[string]uint64) []*fsmpb.Amount {
 	if len(in) > 0 && s.belowLevel(v, feature.Resources) {
 		v.add(field, resourcesLevelMessage)
@@ -40,7 +41,7 @@ func (s *Server) parseNeeds(v *violations, field string, in map[string]uint64) [
 	return v.parseResources(field, in)
 }
 
-// logAmountsToMap converts amounts of the log; nil if there are none.
+// logAmountsToMap converts resource amounts from their log form. It returns nil if there are none.
 func logAmountsToMap(in []*fsmpb.Amount) map[string]uint64 {
 	if len(in) == 0 {
 		return nil
@@ -52,7 +53,8 @@ func logAmountsToMap(in []*fsmpb.Amount) map[string]uint64 {
 	return out
 }
 
-// usedResources is how much of what a worker has its tasks take; nil if it has nothing.
+// usedResources returns how much of each of a worker's resources its tasks are using, or nil if the
+// worker offers none.
 func usedResources(r *fsm.Session) map[string]uint64 {
 	out := amountsToMap(r.Has)
 	for i, a := range r.Has {
@@ -61,7 +63,8 @@ func usedResources(r *fsm.Session) map[string]uint64 {
 	return out
 }
 
-// amountsToMap converts amounts of the table; nil if there are none.
+// amountsToMap converts resource amounts from the state machine's form. It returns nil if there are
+// none.
 func amountsToMap(in []fsm.Amount) map[string]uint64 {
 	if len(in) == 0 {
 		return nil

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestFollowUpResourcesAreRejectedAtLevel1: the log of feature level 1 has no needs. A task that a push worker's completion submits
-// must not lose them.
+// The log of feature level 1 cannot store resource requests. A push worker's follow-up that has
+// some must be rejected, and not silently lose them.
 func TestFollowUpResourcesAreRejectedAtLevel1(t *testing.T) {
 	needy := []*fsmpb.TaskSpec{{}, {Needs: []*fsmpb.Amount{{Name: "gpu", Amount: 1}}}}
 	for level, want := range map[uint32]bool{1: true, 2: false} {

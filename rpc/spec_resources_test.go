@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestPollingWorkerGetsTasksThatFitItsResources: a worker that pulls gets what fits into what it has, as it says so with each request.
+// A polling worker gets the tasks that fit into the resources that it declares in each request.
 func TestPollingWorkerGetsTasksThatFitItsResources(t *testing.T) {
 	m := startMaster(t)
 	for range 4 {

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// toAPISpec converts a task that is to be submitted later as it was given: what it leaves open
-// the queue decides then.
+// toAPISpec converts a spec from its log form without filling in defaults. For a task that is
+// submitted later, its queue supplies the unset options at that time.
 func toAPISpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 	out := &taskraftv1.TaskSpec{
 		Queue: t.GetQueue(), Payload: t.GetPayload(), Priority: t.Priority, Backoff: toAPIBackoff(t.BackoffBase, t.BackoffMax),
@@ -36,7 +36,7 @@ func toAPISpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 	return out
 }
 
-// logLabelsToMap converts labels of the log; nil if there are none.
+// logLabelsToMap converts labels from their log form. It returns nil if there are none.
 func logLabelsToMap(in []*fsmpb.Label) map[string]string {
 	if len(in) == 0 {
 		return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A schedule and a follow-up give back every option of their task, and a task every option of
-// its own. A new field of TaskSpec fails here until it is in one of them.
+// Reading a schedule, a follow-up or a task returns every option that was submitted. A new field of
+// TaskSpec fails this test until one of them returns it.
 func TestGetReturnsEveryOption(t *testing.T) {
 	m := startMaster(t)
 	plain := &taskraftv1.TaskSpec{
@@ -31,9 +31,9 @@ func TestGetReturnsEveryOption(t *testing.T) {
 		Selector: map[string]string{"role": "web"}, Require: 2, Deadline: durationpb.New(time.Hour), LateJoiners: true,
 	}}
 	seen := map[string]bool{
-		"run_at": true, "expires_in": true, // as times of the task
-		"after_items": true, "cmd": true, // turned into after, and into kind and payload
-		"on_existing": true, "at_latest": true, // what a submit does to another task, and its time
+		"run_at": true, "expires_in": true, // returned as times of the task
+		"after_items": true, "cmd": true, // converted to after, and to kind and payload
+		"on_existing": true, "at_latest": true, // these affect only the submit itself
 	}
 	same := func(want, got *taskraftv1.TaskSpec) {
 		t.Helper()
@@ -50,7 +50,7 @@ func TestGetReturnsEveryOption(t *testing.T) {
 	schedules := taskraftv1.NewScheduleServiceClient(m.conn)
 	for name, spec := range map[string]*taskraftv1.TaskSpec{"unique": unique, "broadcast": broadcast} {
 		want := proto.Clone(spec).(*taskraftv1.TaskSpec)
-		want.Traceparent, want.Tracestate = "", "" // each time has a trace of its own
+		want.Traceparent, want.Tracestate = "", "" // each run has its own trace
 		_, err := schedules.CreateSchedule(t.Context(), &taskraftv1.CreateScheduleRequest{Name: name, Spec: &taskraftv1.ScheduleSpec{Cron: "@yearly", Task: spec}})
 		if err != nil {
 			t.Fatal(err)
@@ -65,7 +65,7 @@ func TestGetReturnsEveryOption(t *testing.T) {
 	parent := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
 	task := proto.Clone(unique).(*taskraftv1.TaskSpec)
 	task.RequestId, task.After, task.AfterPolicy = "r", []uint64{parent}, taskraftv1.AfterPolicy_AFTER_RUN
-	traced := proto.Clone(broadcast).(*taskraftv1.TaskSpec) // follow-ups are of the task's trace in any case
+	traced := proto.Clone(broadcast).(*taskraftv1.TaskSpec) // a follow-up would otherwise inherit the task's trace
 	traced.Traceparent, traced.Tracestate = plain.GetTraceparent(), plain.GetTracestate()
 	task.OnSuccess, task.OnDead = []*taskraftv1.TaskSpec{plain}, []*taskraftv1.TaskSpec{plain, traced}
 	ref := mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)

@@ -15,14 +15,14 @@ import (
 // catchUpTimeout is how long a stale read waits for this master to catch up with the leader.
 const catchUpTimeout = 300 * time.Millisecond
 
-// readFresh carries out a read, and keeps a follower from misleading its caller with a stale table.
+// readFresh calls read, and keeps a follower from returning a misleading response from stale state.
 //
-// The table that a master starts with lacks all changes since its snapshot, so no answer comes from
-// it. Later, the master catches up and reads again before it reports that something does not exist,
-// unless there is no leader that could know better.
+// A master starts from a snapshot, which is missing all later changes, so it returns no response
+// from its state until it has caught up once. After that, it catches up and reads again before it
+// reports that something does not exist, unless there is no leader that could know better.
 func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error)) (any, error) {
 	caughtUp := s.node.CaughtUp()
-	if _, isMutation := req.(numberedRequest); isMutation && !caughtUp { // its checks read the table, too
+	if _, isMutation := req.(numberedRequest); isMutation && !caughtUp { // the checks before a mutation also read the state
 		l, _ := s.node.Leader()
 		return nil, s.notLeaderError(l)
 	}
@@ -39,7 +39,8 @@ func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error
 	return read()
 }
 
-// dependsOnState reports whether the outcome of a read, which may be nil, can depend on this master's table.
+// dependsOnState reports whether the outcome of a read can depend on this master's state. err is
+// the read's error, and may be nil.
 func dependsOnState(err error) bool {
 	if err == nil {
 		return true
@@ -48,7 +49,8 @@ func dependsOnState(err error) bool {
 	return errReason != reason.NotLeader && errReason != reason.NoLeader && !auth.IsTemporary(err) && status.Code(err) != codes.InvalidArgument
 }
 
-// leaderMayHave reports whether err denies something that another master, as the leader, may have.
+// leaderMayHave reports whether err is a "not found" that may be outdated, because another master
+// is the leader.
 func (s *Server) leaderMayHave(err error) bool {
 	if status.Code(err) != codes.NotFound || errorReason(err) == reason.Forgotten {
 		return false
@@ -57,7 +59,8 @@ func (s *Server) leaderMayHave(err error) bool {
 	return l.Name != "" && !l.Self
 }
 
-// catchUp gives this master a moment to catch up. Its error sends the caller to the leader.
+// catchUp waits up to catchUpTimeout for this master to catch up. Its error redirects the caller to
+// the leader.
 func (s *Server) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()

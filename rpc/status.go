@@ -29,8 +29,8 @@ import (
 
 const defaultRetryDelay = 100 * time.Millisecond
 
-// statusError builds a status with ErrorInfo and, where the caller should wait
-// before it repeats, RetryInfo, unless details have one.
+// statusError builds a status error with an ErrorInfo detail. For the codes that ask the caller to
+// wait and retry, it also adds a RetryInfo, unless details already has one.
 func statusError(code codes.Code, errReason, msg string, meta map[string]string, details ...protoadapt.MessageV1) error {
 	all := append([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: errReason, Domain: reason.Domain, Metadata: meta}}, details...)
 	hasRetryInfo := slices.ContainsFunc(details, func(d protoadapt.MessageV1) bool { _, ok := d.(*errdetails.RetryInfo); return ok })
@@ -44,11 +44,13 @@ func statusError(code codes.Code, errReason, msg string, meta map[string]string,
 	return st.Err()
 }
 
-// statusHeaderBytes is what a status takes in the headers of an answer: its message, in which other
-// characters than printable ASCII are escaped by three bytes for one, and all of it as base64.
+// statusHeaderBytes estimates the size of a status in the headers of a response. The headers carry
+// the message, in which each byte outside printable ASCII is escaped as three, and the whole status
+// in base64.
 func statusHeaderBytes(err error) int {
 	st := status.Convert(err)
-	n := base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto())) + 256 // names, numbers and the other headers
+	// for the header names, the code and the other headers
+	n := base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto())) + 256
 	for _, c := range []byte(st.Message()) {
 		if n++; c < ' ' || c > '~' || c == '%' {
 			n += 2
@@ -57,12 +59,13 @@ func statusHeaderBytes(err error) int {
 	return n
 }
 
-// compactedError is the status of a request for something older than what is kept.
+// compactedError returns the status for a request for data that is older than the oldest retained
+// index.
 func compactedError(err error, oldest uint64) error {
 	return statusError(codes.OutOfRange, reason.Compacted, err.Error(), map[string]string{reason.MetaOldest: strconv.FormatUint(oldest, 10)})
 }
 
-// toStatus turns an error of package cluster into a status.
+// toStatus converts an error from package cluster or package auth to a status error.
 func (s *Server) toStatus(err error) error {
 	if nl, ok := errors.AsType[*leader.NotLeaderError](err); ok {
 		return s.notLeaderError(nl.Leader)
@@ -126,13 +129,14 @@ func (s *Server) toStatus(err error) error {
 		return statusError(codes.Unavailable, reason.Stopping, err.Error(), nil)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return status.FromContextError(err).Err()
-	case errorReason(err) != "": // it is a status already
+	case errorReason(err) != "": // already a status
 		return err
 	}
 	return statusError(codes.Internal, reason.Internal, err.Error(), nil)
 }
 
-// authError is final, unless another master knows more: the same call would be refused again.
+// authError converts a rejection of the caller to a status. The error is final, because the same
+// call would be rejected again, unless the reason is that another master has newer state.
 func authError(r *auth.Rejection) error {
 	code := codes.Unauthenticated
 	switch r.Reason {
@@ -148,7 +152,7 @@ func authError(r *auth.Rejection) error {
 	return statusError(code, r.Reason, r.Message, meta)
 }
 
-// notLeaderError redirects to the leader, or answers that there is none.
+// notLeaderError returns a status that redirects to the leader, or reports that there is no leader.
 func (s *Server) notLeaderError(l leader.Leader) error {
 	if l.Name == "" || l.Self {
 		return statusError(codes.Unavailable, reason.NoLeader, "no leader is available at the moment: if this lasts, see taskraft cluster health", map[string]string{
@@ -161,7 +165,7 @@ func (s *Server) notLeaderError(l leader.Leader) error {
 	})
 }
 
-// outcomeError turns an outcome that is not a reply field into a status.
+// outcomeError converts an outcome that is not returned as a response field to a status error.
 func outcomeError(o fsm.Outcome, meta map[string]string) error {
 	r, ok := outcomeStatuses[o]
 	if !ok {
@@ -179,6 +183,7 @@ type outcomeStatus struct {
 	message string
 }
 
+// outcomeStatuses maps each outcome that rejects a command to its status.
 var outcomeStatuses = map[fsm.Outcome]outcomeStatus{
 	fsm.RequestIDConflict: {codes.AlreadyExists, reason.RequestIDConflict, "request_id was already used with different content"},
 	fsm.RequestIDsFull:    {codes.ResourceExhausted, reason.RequestIDsFull, "too many request ids are stored: submit without one, or retry later"},

@@ -26,7 +26,7 @@ import (
 const (
 	defaultWait    = 30 * time.Second
 	maxWait        = 60 * time.Second
-	clientIDBytes  = 16 // bytes
+	clientIDBytes  = 16
 	maxReasonBytes = 256
 )
 
@@ -61,11 +61,11 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 	}, nil
 }
 
-// specSlabs holds slabs of fsmpb.TaskSpec, in which calls with many tasks are turned into
-// commands.
+// specSlabs pools the slabs of fsmpb.TaskSpec from which SubmitTasks allocates the specs of its
+// command.
 var specSlabs = sync.Pool{New: func() any { return new(slab.Slab[fsmpb.TaskSpec]) }}
 
-// SubmitTasks accepts a batch, whole or not at all.
+// SubmitTasks submits several tasks atomically: either all are accepted, or none.
 func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksRequest) (*taskraftv1.SubmitTasksResponse, error) {
 	var v violations
 	storage := specSlabs.Get().(*slab.Slab[fsmpb.TaskSpec])
@@ -89,7 +89,7 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	res, pos, err := s.submit(ctx, cmd)
 	trace.end(res, err)
 	if err != nil {
-		return nil, err // the tasks may still be on their way into the log
+		return nil, err // do not reuse the slab: the tasks may still be on their way into the log
 	}
 	s.warnOfKeyCollisions(ctx, &v, specs, res)
 	storage.Reset()
@@ -113,7 +113,7 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	return out, nil
 }
 
-// submit proposes and turns a refusal of the whole into a status.
+// submit proposes a submit command, and converts a rejection of the whole command to a status.
 func (s *Server) submit(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, leader.Position, error) {
 	res, pos, err := s.node.Propose(ctx, cmd)
 	if err != nil {
@@ -122,7 +122,7 @@ func (s *Server) submit(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, le
 	return res, pos, submitError(cmd, res)
 }
 
-// submitError returns why a submit was rejected, or nil.
+// submitError returns the status error for a rejected submit, or nil if it was accepted.
 func submitError(cmd *fsmpb.Command, res fsm.Result) error {
 	switch {
 	case res.Outcome == fsm.Accepted || res.Outcome == fsm.Existing:
@@ -149,12 +149,12 @@ func submitError(cmd *fsmpb.Command, res fsm.Result) error {
 	return outcomeError(res.Outcome, meta)
 }
 
-// isExisting reports whether an earlier task has the request id or unique key of an item.
+// isExisting reports whether an earlier task already had the request id or unique key of item i.
 func isExisting(res fsm.Result, i int) bool {
 	return i < len(res.Outcomes) && (res.Outcomes[i] == fsm.Existing || res.Outcomes[i] == fsm.Replaced)
 }
 
-// isReplaced reports whether that task has become the item.
+// isReplaced reports whether item i replaced such an earlier task.
 func isReplaced(res fsm.Result, i int) bool {
 	return i < len(res.Outcomes) && res.Outcomes[i] == fsm.Replaced
 }
@@ -204,7 +204,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 }
 
-// WaitTask returns the task when it is terminal, or as it is when the time is up.
+// WaitTask returns the task when it has finished, or in its current state when the timeout expires.
 func (s *Server) WaitTask(ctx context.Context, req *taskraftv1.WaitTaskRequest) (*taskraftv1.WaitTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
@@ -229,7 +229,7 @@ func (s *Server) WaitTask(ctx context.Context, req *taskraftv1.WaitTaskRequest) 
 	return &taskraftv1.WaitTaskResponse{Task: s.toLiveTask(t, true), Done: t.State.Terminal(), Position: s.position(pos)}, nil
 }
 
-// CancelTask cancels a waiting task at once and asks a running one to stop.
+// CancelTask cancels a waiting task immediately, or asks a running task to stop.
 func (s *Server) CancelTask(ctx context.Context, req *taskraftv1.CancelTaskRequest) (*taskraftv1.CancelTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
@@ -246,7 +246,7 @@ func (s *Server) CancelTask(ctx context.Context, req *taskraftv1.CancelTaskReque
 	return &taskraftv1.CancelTaskResponse{Outcome: toAPIOutcome(o), Task: t, Position: pos}, nil
 }
 
-// KillTask makes a waiting task dead.
+// KillTask moves a waiting task to the DEAD state.
 func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) (*taskraftv1.KillTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
@@ -266,7 +266,7 @@ func (s *Server) KillTask(ctx context.Context, req *taskraftv1.KillTaskRequest) 
 	return &taskraftv1.KillTaskResponse{Outcome: toAPIOutcome(o), Task: t, Position: pos}, nil
 }
 
-// DeleteTask removes the record of a task that has ended.
+// DeleteTask removes the record of a finished task.
 func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskRequest) (*taskraftv1.DeleteTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
@@ -286,7 +286,8 @@ func (s *Server) DeleteTask(ctx context.Context, req *taskraftv1.DeleteTaskReque
 	return &taskraftv1.DeleteTaskResponse{Position: pos}, nil
 }
 
-// proposeForTask proposes a command about one task and returns its outcome and record.
+// proposeForTask proposes a command for one task, and returns the outcome and the task's updated
+// record. It converts a rejection to a status with an explanation.
 func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint64) (fsm.Outcome, *taskraftv1.Task, *taskraftv1.Position, error) {
 	if err := s.checkMove(ctx, cmd, id); err != nil {
 		return 0, nil, nil, err
@@ -328,8 +329,9 @@ func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint
 	return o, s.changedTask(ctx, id), s.position(pos), nil
 }
 
-// changedTask returns the record of a task that a command has just changed. Retention may have removed it since.
-// The command has taken effect, so without a record the answer has only the id, and is no error.
+// changedTask returns the record of a task that a command has just changed. If retention has
+// already removed the record, it returns a Task with only the id. That is not an error, because the
+// command has taken effect.
 func (s *Server) changedTask(ctx context.Context, id uint64) *taskraftv1.Task {
 	r, archived, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	switch {
@@ -344,8 +346,8 @@ func (s *Server) changedTask(ctx context.Context, id uint64) *taskraftv1.Task {
 	return &taskraftv1.Task{Id: id}
 }
 
-// keyTakenError rejects the retry of a task whose unique key another task holds. That task is read after the
-// command was rejected, and is named only to a caller who may see it.
+// keyTakenError returns the error for the retry of a task whose unique key another task holds. It
+// reads the holder after the command was rejected, and names it only to a caller that may see it.
 func (s *Server) keyTakenError(ctx context.Context, id uint64) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 	var holder *fsm.Task
@@ -375,8 +377,9 @@ func keyHeldError(holder uint64, advice string, meta map[string]string) error {
 	return statusError(outcomeStatuses[fsm.UniqueKeyTaken].code, reason.UniqueKeyTaken, msg, meta)
 }
 
-// wrongStateMessage explains why a task cannot be retried or deleted. The task is read after the command
-// was rejected, so its state is left out if it has become one that would have been accepted.
+// wrongStateMessage explains why a task cannot be retried or deleted. It reads the task after the
+// command was rejected, so it omits the task's state if that has since changed to one that would be
+// accepted.
 func (s *Server) wrongStateMessage(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
 	rule, accepted := "only finished tasks can be deleted", []fsm.State{fsm.Succeeded, fsm.Dead, fsm.Cancelled}
 	if cmd.GetRetry() != nil {
@@ -390,6 +393,8 @@ func (s *Server) wrongStateMessage(ctx context.Context, cmd *fsmpb.Command, id u
 	return fmt.Sprintf("task %d is %s: %s", id, strings.ToUpper(t.State.String()), rule)
 }
 
+// taskNotFoundError returns the error for a task that is not in the state. known means that the
+// task once existed.
 func taskNotFoundError(id uint64, known bool) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 	if known {
@@ -417,7 +422,8 @@ func (v *violations) parseConsistency(c taskraftv1.Consistency, fallback leader.
 	return fallback
 }
 
-// newCommand starts a command with the caller's name and, when given, the call's identity.
+// newCommand returns a command with the caller's principal and, if call is not nil, the call id. It
+// adds an invalid call id to v.
 func newCommand(ctx context.Context, v *violations, call *taskraftv1.Call) *fsmpb.Command {
 	if call == nil {
 		return &fsmpb.Command{Principal: principal(ctx, nil)}

@@ -16,7 +16,7 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// archiveDead makes the queue archive its dead tasks at once.
+// archiveDead makes the queue archive its dead tasks immediately.
 func archiveDead(t *testing.T, m *testMaster, queue string, payloads bool) {
 	t.Helper()
 	settings := &v1.QueueSettings{RetainDeadCount: new(uint64(0)), ArchivePayloads: &payloads}
@@ -223,13 +223,14 @@ func TestArchiveKeepsPermissions(t *testing.T) {
 func TestDeletingAForgottenTaskKeepsPermissions(t *testing.T) {
 	k := startKeyedMaster(t)
 	archiveDead(t, k.testMaster, "mail", true)
-	id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "mail", Retain: durationpb.New(1e12)}) // so it is not archived
+	// its own retention keeps it out of the archive
+	id := submitKilled(t, k.testMaster, &v1.TaskSpec{Queue: "mail", Retain: durationpb.New(1e12)})
 	for i, c := range []struct {
 		role   string
 		erases bool
 	}{
 		{"operate:pay", false},
-		{"operate:mail", true}, // the leader's cache for waits has the queue, until this deletion
+		{"operate:mail", true}, // the leader's cache of removed tasks knows the queue, until this deletion
 		{"operate:mail", false},
 		{"operate", true},
 	} {
@@ -258,7 +259,7 @@ func TestWaitersGetArchivedResults(t *testing.T) {
 	archiveAll(t, m, "kept", true)
 	archiveAll(t, m, "bare", false)
 	var ids []uint64
-	payload := make([]byte, 60<<10) // together more than the cache of removed records and one search hold
+	payload := make([]byte, 60<<10) // in total more than fits into the cache of removed records, or into one search
 	for i, queue := range append([]string{"bare"}, slices.Repeat([]string{"kept"}, 430)...) {
 		id, worker := submit(t, m, &v1.TaskSpec{Queue: queue, Payload: payload}), fmt.Sprint("w", i)
 		complete(t, m, worker, id, pullTask(t, m, worker, 1, queue).GetFence(), fmt.Sprint(id))

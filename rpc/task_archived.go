@@ -20,18 +20,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// toAPIArchivedTask converts a record of the archive.
+// toAPIArchivedTask is toAPITask for an archived record.
 func toAPIArchivedTask(r archive.Record, withContent bool) *taskraftv1.Task {
 	out := toAPITask(r.Task, withContent)
 	out.Archived, out.PayloadRemoved = true, r.WithoutPayload
 	return out
 }
 
-// errReloaded is the status of a read that has looked into the table before a retry, and into the archive after it.
+// errReloaded is returned if a retry moved a task from the archive to the state after the caller
+// had read the state, and before it read the archive.
 var errReloaded = statusError(codes.Unavailable, reason.Overloaded, "a retry has just loaded the task from the archive: try again", nil)
 
-// readArchivedTask returns a task that the table does not have, or the status that says why there is none.
-// known is as in fsm.Machine.Task.
+// readArchivedTask looks in the archive for a task that is not in the state. If the task is not
+// there either, it returns a status that explains why. known is the second result of
+// fsm.Machine.Task.
 func (s *Server) readArchivedTask(ctx context.Context, id uint64, known bool) (archive.Record, error) {
 	if !known {
 		return archive.Record{}, s.unknownTaskError(ctx, id)
@@ -56,7 +58,8 @@ func (s *Server) readArchivedTask(ctx context.Context, id uint64, known bool) (a
 	return archive.Record{}, taskNotFoundError(id, true)
 }
 
-// findTaskOrTrimmed is findTask, but also finds a task whose record is only cached for waits.
+// findTaskOrTrimmed is findTask, but also finds a recently removed task whose record is still
+// cached for waiting callers.
 func (s *Server) findTaskOrTrimmed(ctx context.Context, o leader.ReadOptions, id uint64) (*fsm.Task, error) {
 	r, _, err := s.findTask(ctx, o, id)
 	if errorReason(err) == reason.Forgotten {
@@ -67,8 +70,8 @@ func (s *Server) findTaskOrTrimmed(ctx context.Context, o leader.ReadOptions, id
 	return r.Task, err
 }
 
-// authorizeDelete is authorizeTask for a deletion. The traces of a forgotten task can be of any queue, so erasing them takes the
-// role on all.
+// authorizeDelete is authorizeTask for a deletion. The queue of a forgotten task is unknown, so
+// erasing its remaining data requires the role in all queues.
 func authorizeDelete(a *accessRequest) error {
 	err := authorizeTask(a)
 	if errorReason(err) == reason.Forgotten && requireAllQueues(a) == nil {
@@ -77,11 +80,12 @@ func authorizeDelete(a *accessRequest) error {
 	return err
 }
 
-// hasOutcome reports whether a record can answer a wait. A success whose result was removed would pass for a
-// success with an empty result.
+// hasOutcome reports whether a record can be the response to a wait. A success whose result was
+// removed cannot, because it would look like a success with an empty result.
 func hasOutcome(r archive.Record) bool { return !r.WithoutPayload || r.State != fsm.Succeeded }
 
-// findTask returns a task of the table or of the archive, or the status that says why there is none.
+// findTask returns a task from the state or from the archive, or a status that explains why there
+// is none.
 func (s *Server) findTask(ctx context.Context, o leader.ReadOptions, id uint64) (r archive.Record, archived bool, err error) {
 	var known bool
 	if _, err := s.node.Read(ctx, o, func(m *fsm.Machine) { r.Task, known = m.Task(id) }); err != nil {
@@ -97,8 +101,9 @@ func (s *Server) findTask(ctx context.Context, o leader.ReadOptions, id uint64) 
 	return r, err == nil, err
 }
 
-// newDeleteCommand returns the command that deletes a task wherever it is, or will be when the command is applied.
-// If a part of the archive is out of reach, the task may be there.
+// newDeleteCommand returns a command that deletes a task whether it is in the state or in the
+// archive when the command is applied. If part of the archive is unreachable, it assumes that the
+// task may be there.
 func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete, error) {
 	d := &fsmpb.Delete{Tasks: []uint64{id}}
 	var t *fsm.Task
@@ -161,7 +166,8 @@ func (s *Server) archivedTargets(ctx context.Context, broadcast *fsm.Task) (ids 
 	return ids, nil
 }
 
-// mayHaveArchived reports whether the archive may have tasks of a queue by the time a command is applied.
+// mayHaveArchived reports whether the archive may have tasks of a queue by the time a command is
+// applied.
 func (s *Server) mayHaveArchived(ctx context.Context, queue string) (bool, error) {
 	var archiveOn, exists bool
 	read := func(m *fsm.Machine) { archiveOn, exists = m.ArchiveFor() > 0, m.Queue(queue) != nil }
@@ -172,8 +178,9 @@ func (s *Server) mayHaveArchived(ctx context.Context, queue string) (bool, error
 	return len(found.Records) > 0 || found.Incomplete, err
 }
 
-// ReadArchive yields the tasks that match a filter from a directory with the files of an archive, newest
-// first, with the large values that these files have. It needs no master. An invalid filter is a status, as from ListTasks.
+// ReadArchive yields the tasks that match a filter from the archive files in dir, newest first,
+// including the large values that those files have. It needs no running master. An invalid filter
+// yields the same status error as ListTasks returns.
 func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		var v violations

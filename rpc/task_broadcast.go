@@ -21,7 +21,7 @@ const (
 	maxRequiredTargets   = 1_000_000
 )
 
-// parseBroadcast checks a broadcast's options.
+// parseBroadcast validates a broadcast's options and converts them to their log form.
 func (v *violations) parseBroadcast(field string, in *taskraftv1.BroadcastSpec) *fsmpb.BroadcastSpec {
 	if in == nil {
 		return nil
@@ -80,7 +80,7 @@ func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastR
 	return out, nil
 }
 
-// toAPITarget converts one target as it stands in m.
+// toAPITarget converts one target of a broadcast, in its current state in m.
 func toAPITarget(m *fsm.Machine, t *fsm.Task) *taskraftv1.Target {
 	x := t.Extras.Target
 	out := &taskraftv1.Target{
@@ -110,7 +110,7 @@ func targetState(m *fsm.Machine, t *fsm.Task) taskraftv1.TargetState {
 	return taskraftv1.TargetState_TARGET_PENDING
 }
 
-// addTaskExtras adds what few tasks have.
+// addTaskExtras adds the fields that only scheduled runs, broadcasts and their targets have.
 func addTaskExtras(out *taskraftv1.Task, x *fsm.TaskExtras) {
 	out.Schedule, out.FireTime = x.Schedule, toTimestamp(x.FireTime)
 	if b := x.Broadcast; b != nil {
@@ -131,7 +131,8 @@ func addTaskExtras(out *taskraftv1.Task, x *fsm.TaskExtras) {
 	}
 }
 
-// A token of targets is the task id of the last one seen.
+// encodeTargetToken returns the page token for a list of targets, which holds the task id of the
+// last target returned.
 func encodeTargetToken(after uint64) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(strconv.FormatUint(after, 10)))
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// pullLabelled requests tasks as a worker with labels and returns what it gets
-// within a moment.
+// pullLabelled polls as a worker with labels, and returns the assignments that arrive within 50 ms.
 func pullLabelled(t *testing.T, m *testMaster, w string, seq uint64, labels map[string]string) []*taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
@@ -26,7 +25,7 @@ func pullLabelled(t *testing.T, m *testMaster, w string, seq uint64, labels map[
 	return resp.GetAssignments()
 }
 
-// TestBroadcast: two of three workers match; one acknowledges, one fails.
+// Two of three workers match the selector. One acknowledges the broadcast, and the other fails.
 func TestBroadcast(t *testing.T) {
 	m := startMaster(t)
 	web := map[string]string{"role": "web"}
@@ -76,7 +75,7 @@ func TestBroadcast(t *testing.T) {
 	}
 }
 
-// TestBadBroadcasts: what a broadcast's options may not be.
+// Invalid broadcast options are rejected.
 func TestBadBroadcasts(t *testing.T) {
 	m := startMaster(t)
 	many := make(map[string]string)

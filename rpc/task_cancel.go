@@ -11,16 +11,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// waitingStates are the states that a purge is about; live those of a bulk cancellation.
+// By default a purge applies to waitingStates, and a bulk cancellation to unfinishedStates.
 var (
 	waitingStates    = []uint32{uint32(fsm.Scheduled), uint32(fsm.Ready)}
 	unfinishedStates = append(waitingStates, uint32(fsm.Running), uint32(fsm.Stopping))
 )
 
-// reasonPurged is what a purge leaves on its tasks.
+// reasonPurged is the cancellation reason that a purge records on its tasks.
 const reasonPurged = "purged"
 
-// CancelTasks cancels all tasks that match, or counts them.
+// CancelTasks cancels all tasks that match a filter. With validate_only, it only counts them.
 func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksRequest) (*taskraftv1.CancelTasksResponse, error) {
 	var v violations
 	filter := v.parseCancelFilter(req.GetFilter())
@@ -29,7 +29,7 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	if filter.WaitsFor != "" && !s.hasFeatureLevel(ctx, feature.Steps) { // older masters do not know the term
+	if filter.WaitsFor != "" && !s.hasFeatureLevel(ctx, feature.Steps) { // older masters do not support this filter term
 		return nil, featureLevelError(feature.Steps, "a filter by wait")
 	}
 	if len(filter.States) == 0 {
@@ -42,7 +42,7 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	return &taskraftv1.CancelTasksResponse{Sweep: sweep, Count: count, Position: pos}, nil
 }
 
-// PurgeQueue cancels what waits in a queue, or counts it.
+// PurgeQueue cancels the waiting tasks of a queue. With validate_only, it only counts them.
 func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueRequest) (*taskraftv1.PurgeQueueResponse, error) {
 	var v violations
 	v.checkQueueName("name", req.GetName())
@@ -68,7 +68,8 @@ func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueReque
 	return &taskraftv1.PurgeQueueResponse{Sweep: sweep, Count: count, Position: pos}, nil
 }
 
-// startSweep begins a sweep, or counts what it would be about.
+// startSweep starts a bulk operation on the tasks that match filter. If countOnly is set, it only
+// counts those tasks.
 func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (id, count uint64, at *taskraftv1.Position, err error) {
 	if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
 		return 0, 0, nil, err
@@ -99,7 +100,7 @@ func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Comma
 	return res.IDs[0], res.Count, s.position(pos), nil
 }
 
-// GetSweep returns how far a bulk operation is.
+// GetSweep returns the progress of a bulk operation.
 func (s *Server) GetSweep(ctx context.Context, req *taskraftv1.GetSweepRequest) (*taskraftv1.GetSweepResponse, error) {
 	var v violations
 	v.checkID(req.GetId())

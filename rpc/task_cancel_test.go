@@ -13,8 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestListTasksByFilter finds tasks by all terms of a filter, and by filters as the SDK
-// writes them.
+// ListTasks finds tasks by each term of a filter, including filters as the SDK formats them.
 func TestListTasksByFilter(t *testing.T) {
 	m := startMaster(t)
 	odd := map[string]string{"tenant": `a "b" = c`, "a key": "", "ü": "AND state=DEAD"}
@@ -77,11 +76,11 @@ func TestListTasksByFilter(t *testing.T) {
 	for _, bad := range []string{
 		"state", "state=", "state=SLEEPING", "queue=a queue=b", "label.=x", "label.a", `kind="x`, "batch=0", "batch=x", "id>=0", "id=1", "error=12",
 		"time>=soon", "time<1800-01-01T00:00:00Z", "colour=red", "time>2026-01-01T00:00:00Z", strings.Repeat("label.a=b ", 17),
-	} { // E27
+	} {
 		_, err := m.ListTasks(t.Context(), &taskraftv1.ListTasksRequest{Filter: bad})
 		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "filter")
 	}
-	for field, labels := range map[string]map[string]string{ // E26
+	for field, labels := range map[string]map[string]string{
 		"labels": {strings.Repeat("k", 65): "x"}, "labels[k]": {"k": strings.Repeat("v", 257)},
 	} {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Labels: labels}})
@@ -91,10 +90,10 @@ func TestListTasksByFilter(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "labels")
 }
 
-// TestCancelTasks cancels what matches and nothing else, and returns how many.
+// CancelTasks cancels exactly the tasks that match, and returns their number.
 func TestCancelTasks(t *testing.T) {
 	m := startMaster(t)
-	const n = 6000 // more than one entry may cancel
+	const n = 6000 // more tasks than one entry may cancel
 	if _, err := sendBatch(t.Context(), m, nil, bulkSpecs(n, func(i int, s *spec) { s.Queue = []string{"even", "odd"}[i%2] }), 1000); err != nil {
 		t.Fatal(err)
 	}

@@ -7,15 +7,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// CheckTask returns what every master refuses in a task, field by field; nil: nothing. A master may also have a lower
-// limit for payloads, or no room.
+// CheckTask validates a task without a cluster. It returns an error that lists the fields that
+// every master would reject, or nil. A master may still reject the task, because it has a lower
+// payload limit or no capacity.
 func CheckTask(t *taskraftv1.TaskSpec) error {
 	var v violations
 	mostPermissiveServer().parseSpec(&v, "", t)
 	return v.plainError()
 }
 
-// CheckSchedule returns a schedule as masters show it once they have it, or what every master refuses in it.
+// CheckSchedule validates a schedule without a cluster. It returns the spec in the normalized form
+// in which masters report it, or an error that lists the fields that every master would reject.
 func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.ScheduleSpec, error) {
 	var v violations
 	v.checkScheduleName("name", name)
@@ -29,9 +31,12 @@ func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.Sche
 	}, 0).GetSpec(), nil
 }
 
-// mostPermissiveServer has the highest limits that a master can have.
+// mostPermissiveServer returns a Server without a node, for validation. It has the highest limits
+// that a master can have.
 func mostPermissiveServer() *Server { return &Server{cfg: Config{MaxPayload: fsm.MaxPayload}} }
 
+// plainError returns the violations as an ordinary error instead of a status, or nil if there are
+// none.
 func (v *violations) plainError() error {
 	if len(v.listed) == 0 {
 		return nil

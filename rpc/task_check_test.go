@@ -22,7 +22,7 @@ func TestCheckTask(t *testing.T) {
 	}
 }
 
-// TestCheckSchedule: the form is the one of GetSchedule, with every option of a task.
+// CheckSchedule returns a spec in the same form as the masters do, with every option of its task.
 func TestCheckSchedule(t *testing.T) {
 	m := startMaster(t)
 	in := &taskraftv1.ScheduleSpec{Cron: "@daily", Task: &taskraftv1.TaskSpec{

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ListDead returns one page of DEAD tasks, newest first. A page ends early when
-// its filter matched little of what was read.
+// ListDead returns one page of DEAD tasks, newest first. A page may be short if few of the scanned
+// tasks matched.
 func (s *Server) ListDead(ctx context.Context, req *taskraftv1.ListDeadRequest) (*taskraftv1.ListDeadResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
@@ -55,7 +55,7 @@ func (s *Server) ListDead(ctx context.Context, req *taskraftv1.ListDeadRequest) 
 	return out, nil
 }
 
-// ListDeadGroups returns one page of groups by id.
+// ListDeadGroups returns one page of groups of DEAD tasks, sorted by id.
 func (s *Server) ListDeadGroups(ctx context.Context, req *taskraftv1.ListDeadGroupsRequest) (*taskraftv1.ListDeadGroupsResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
@@ -92,7 +92,8 @@ func (s *Server) ListDeadGroups(ctx context.Context, req *taskraftv1.ListDeadGro
 	return out, nil
 }
 
-// RetryDead retries all DEAD tasks that match, or counts them. The count leaves out those that stay DEAD.
+// RetryDead retries all DEAD tasks that match a filter. With validate_only, it only counts them.
+// The count excludes the tasks that stay DEAD.
 func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest) (*taskraftv1.RetryDeadResponse, error) {
 	var v violations
 	filter := v.parseDeadFilter(req.GetFilter())
@@ -116,11 +117,13 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	case res.Outcome != fsm.Accepted:
 		return nil, outcomeError(res.Outcome, nil)
 	}
-	// The table counts matches. Subtracting is also right for a repeated call, whose tasks are retried already.
+	// The state machine counts all matches, including the tasks that it skips. Subtracting those is
+	// also correct for a repeated call, whose tasks have already been retried.
 	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count), Position: s.position(pos)}, nil
 }
 
-// forecastPageSize is how many tasks one read of a forecast looks at, so that it does not hold up the table.
+// forecastPageSize limits the tasks that one read of a forecast examines, so that it holds the
+// state's lock only briefly.
 const forecastPageSize = 256
 
 // forecastDead counts the matching tasks that a bulk retry would retry now, and those that it would skip.
@@ -164,7 +167,7 @@ func toAPIDeadGroup(g *fsm.DeadGroup) *taskraftv1.DeadGroup {
 	}
 }
 
-// deadFilterScope is what a page token is for.
+// deadFilterScope returns the string that ties a page token to a filter.
 func deadFilterScope(f *taskraftv1.DeadFilter) string {
 	return fmt.Sprintf("%q %t %q %q", f.GetQueue(), f != nil && f.Kind != nil, f.GetKind(), f.GetGroup())
 }

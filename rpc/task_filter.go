@@ -20,35 +20,37 @@ import (
 
 const maxFilterBytes = 4096
 
-// filterTerms are the terms but label.KEY=.
+// filterTerms lists all terms of a filter except label.KEY=.
 var filterTerms = []string{
 	"state=", "queue=", "kind=", "batch=", "worker=", "waits_for=", "error=", "time>=", "time<", "since=", "until=", "id>=", "id<=",
 	"text=", "unique=", "archived=",
 }
 
-// termAliases are what the flags of the command line call the terms.
+// termAliases maps the names that the CLI's flags use to the equivalent terms.
 var termAliases = map[string]string{"since=": "time>=", "until=": "time<"}
 
-// taskFilter is a parsed filter: the terms that the table has indexes for, and the others.
+// taskFilter is a parsed filter. The embedded TaskFilter has the terms that the state machine has
+// indexes for, and the other fields have the remaining terms.
 type taskFilter struct {
 	*fsmpb.TaskFilter
-	text      *textsearch.Needle // nil: none
+	text      *textsearch.Needle // nil if the filter has no text term
 	uniqueKey string
-	archived  *bool // nil: tasks of the table and of the archive
+	archived  *bool // nil matches tasks both in the state and in the archive
 }
 
-// needsScan reports whether the filter has a term for which tasks must be read one by one.
+// needsScan reports whether the filter has a term that requires reading each task.
 func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey != "" }
 
-// parseFilter parses terms joined by blanks or AND, all of which must hold:
+// parseFilter parses a filter expression. It consists of terms that are separated by whitespace or
+// AND, all of which must match:
 //
 //	state=READY,RUNNING queue=mail kind=send label.tenant=7 batch=3 worker=w1 waits_for=approve
 //	error=9a3f01c2d4e5b687 time>=2026-01-31T09:00:00Z time<1h id>=1000 id<=2000
 //	text="no such host" unique=order-17 archived=false
 //
-// A value, and the key of a label, may stand in double quotes, as in Go, or in single
-// ones, between which every character stands for itself. since= and until= are other
-// names of time>= and time<; a duration means so long ago.
+// A value or a label's key may be in double quotes, with Go's escapes, or in single quotes, without
+// escapes. since= and until= are aliases of time>= and time<. A duration as a time means that long
+// ago.
 func (v *violations) parseFilter(s string) *taskFilter {
 	out := &taskFilter{TaskFilter: new(fsmpb.TaskFilter)}
 	if len(s) > maxFilterBytes {
@@ -72,17 +74,17 @@ func (v *violations) parseFilter(s string) *taskFilter {
 	return out
 }
 
-// filterParser reads a filter from the left.
+// filterParser parses a filter expression from left to right.
 type filterParser struct {
 	rest     string
 	out      *taskFilter
 	numTerms int
-	seen     []string // names of terms that may stand once
+	seen     []string // names of the terms so far, which must not repeat
 }
 
-// nextTerm goes to the next term, if there is one. An AND without a term on both sides is
-// refused: a variable that is not set may have left the place empty, and without its
-// condition more tasks would match.
+// nextTerm advances to the next term, and reports whether there is one. It rejects an AND without a
+// term on both sides: the gap may come from an unset variable, and without that term more tasks
+// would match.
 func (p *filterParser) nextTerm() (more bool, err error) {
 	p.rest = strings.TrimLeft(p.rest, filterSpaces)
 	if after, and := cutAnd(p.rest); and {
@@ -98,7 +100,8 @@ func (p *filterParser) nextTerm() (more bool, err error) {
 
 const filterSpaces = " \t\n"
 
-// cutAnd takes the word AND from the beginning of s, with the blanks behind it.
+// cutAnd removes the word AND and the whitespace after it from the start of s, and reports whether
+// the word was there.
 func cutAnd(s string) (after string, ok bool) {
 	const and = "AND"
 	if len(s) < len(and) || !strings.EqualFold(s[:len(and)], and) {
@@ -108,7 +111,7 @@ func cutAnd(s string) (after string, ok bool) {
 	return after, after == "" || len(after) < len(s)-len(and)
 }
 
-// parseTerm reads one term and notes its condition.
+// parseTerm parses one term and adds its condition to p.out.
 func (p *filterParser) parseTerm() error {
 	termText, _, _ := strings.Cut(p.rest, " ")
 	if after, ok := strings.CutPrefix(p.rest, "label."); ok {
@@ -125,7 +128,7 @@ func (p *filterParser) parseTerm() error {
 	}
 	name, op := p.rest[:i], p.rest[i:i+1]
 	p.rest = p.rest[i+1:]
-	if after, ok := strings.CutPrefix(p.rest, "="); ok { // == is =
+	if after, ok := strings.CutPrefix(p.rest, "="); ok { // == is accepted as =
 		op, p.rest = strings.TrimSuffix(op, "=")+"=", after
 	}
 	value, err := p.readWord(filterSpaces)
@@ -146,7 +149,7 @@ func (p *filterParser) parseTerm() error {
 	return p.setCondition(termText, name, value)
 }
 
-// readWord reads text in quotes, or up to one of these characters.
+// readWord reads a quoted string, or unquoted text up to one of the delimiters.
 func (p *filterParser) readWord(delimiters string) (string, error) {
 	switch first, _ := utf8.DecodeRuneInString(p.rest); first {
 	case '"':
@@ -161,7 +164,7 @@ func (p *filterParser) readWord(delimiters string) (string, error) {
 		}
 		return text, err
 	case '\'':
-		// Without its end it is an apostrophe, with which a word may begin.
+		// Without a closing quote, this is an apostrophe at the start of an unquoted word.
 		text, after, closed := strings.Cut(p.rest[1:], "'")
 		if closed && (after == "" || strings.ContainsAny(after[:1], delimiters)) {
 			p.rest = after
@@ -184,7 +187,7 @@ func (p *filterParser) parseLabel(termText, key string) error {
 	if p.rest, ok = strings.CutPrefix(p.rest, "="); !ok || key == "" || len(key) > maxLabelKeyBytes {
 		return fmt.Errorf("term %s: want label.KEY=VALUE with a key of 1 to %d bytes", quoted(termText), maxLabelKeyBytes)
 	}
-	p.rest = strings.TrimPrefix(p.rest, "=") // == is =
+	p.rest = strings.TrimPrefix(p.rest, "=") // == is accepted as =
 	value, err := p.readWord(filterSpaces)
 	if err != nil {
 		return err
@@ -196,7 +199,7 @@ func (p *filterParser) parseLabel(termText, key string) error {
 	return nil
 }
 
-// setCondition notes the condition of a term with one value.
+// setCondition validates the value of a term other than a label, and adds the condition to p.out.
 func (p *filterParser) setCondition(termText, name, value string) (err error) {
 	f := p.out
 	switch name {
@@ -247,7 +250,8 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 	return err
 }
 
-// didYouMean is a question after the known word that is most like an unknown one.
+// didYouMean returns a suffix for an error message that suggests the known word closest to word, or
+// "" if none is close.
 func didYouMean(word string, known []string) string {
 	near := nearest.Closest(word, slices.Values(known))
 	if near == "" {
@@ -256,7 +260,7 @@ func didYouMean(word string, known []string) string {
 	return ": did you mean " + near + "?"
 }
 
-// stateNames are the states that a task can have.
+// stateNames lists the names of all task states.
 var stateNames = func() []string {
 	var names []string
 	for state := range int32(len(taskraftv1.TaskState_name)) {
@@ -298,8 +302,8 @@ func parseFilterTime(value string) (int64, error) {
 	return t.UnixNano(), nil
 }
 
-// parseCancelFilter parses the filter of tasks that are to be cancelled: it must have
-// a term, and none about tasks that have ended.
+// parseCancelFilter parses the filter of a bulk cancellation. It must have at least one term, and
+// must not select finished tasks.
 func (v *violations) parseCancelFilter(s string) *taskFilter {
 	f := v.parseFilter(s)
 	if strings.TrimSpace(s) == "" {

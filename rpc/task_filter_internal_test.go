@@ -15,14 +15,15 @@ import (
 func TestFilterSyntax(t *testing.T) {
 	label := func(key, value string) []*fsmpb.Label { return []*fsmpb.Label{{Key: key, Value: value}} }
 	for text, want := range map[string]*fsmpb.TaskFilter{
-		"":                                {},
-		"queue=mail kind=send":            {Queue: "mail", Kind: "send"},
-		"queue='mail'":                    {Queue: "mail"},
-		`kind="send it"`:                  {Kind: "send it"},
-		"kind='send it' AND queue=mail":   {Kind: "send it", Queue: "mail"},
-		"queue=mail and kind==send":       {Queue: "mail", Kind: "send"},
-		"state=ready,running,":            {States: []uint32{uint32(fsm.Ready), uint32(fsm.Running)}},
-		"label.city='s-Hertogenbosch":     {Labels: label("city", "'s-Hertogenbosch")}, // no quote: released clients write it so
+		"":                              {},
+		"queue=mail kind=send":          {Queue: "mail", Kind: "send"},
+		"queue='mail'":                  {Queue: "mail"},
+		`kind="send it"`:                {Kind: "send it"},
+		"kind='send it' AND queue=mail": {Kind: "send it", Queue: "mail"},
+		"queue=mail and kind==send":     {Queue: "mail", Kind: "send"},
+		"state=ready,running,":          {States: []uint32{uint32(fsm.Ready), uint32(fsm.Running)}},
+		// an apostrophe, not a quote: released clients send it unquoted
+		"label.city='s-Hertogenbosch":     {Labels: label("city", "'s-Hertogenbosch")},
 		"label.x==1":                      {Labels: label("x", "1")},
 		"label.x=":                        {Labels: label("x", "")},
 		`label."a b"='c=d'`:               {Labels: label("a b", "c=d")},
@@ -49,7 +50,7 @@ func TestFilterAcceptsDurationAsTime(t *testing.T) {
 	}
 }
 
-// TestFilterRejectsLikelyMistakes: what could match nothing, or everything, by mistake.
+// A filter is rejected if a mistake in it could make it match nothing or everything.
 func TestFilterRejectsLikelyMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"queue=":                     "want a value",

@@ -12,11 +12,11 @@ import (
 
 const (
 	maxOutputOffset = 1 << 62
-	followPageBytes = 512 << 10 // bytes of output in one response
+	followPageBytes = 512 << 10 // output per response
 
 )
 
-// FollowTask streams the changes of one task until it has ended.
+// FollowTask streams the changes of one task until it has finished.
 func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.ServerStreamingServer[taskraftv1.FollowTaskResponse]) error {
 	var v violations
 	v.checkID(req.GetId())
@@ -61,8 +61,8 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 	}
 }
 
-// followSender sends the output of a followed task. The leader's memory has only the newest, so it reads the rest
-// from the store, at the caller's pace.
+// followSender sends the output of a followed task. The leader keeps only the newest output in
+// memory, so followSender reads the rest from the store, as fast as the caller receives it.
 type followSender struct {
 	s      *Server
 	stream grpc.ServerStreamingServer[taskraftv1.FollowTaskResponse]
@@ -70,8 +70,8 @@ type followSender struct {
 	next   output.Position
 }
 
-// send sends the response for an update, with all new output. If that takes several responses, the final
-// record goes with the last of them, and any other with the first.
+// send sends m, the response for an update, together with all new output. If the output takes
+// several responses, m is the last of them if the task has finished, and otherwise the first.
 func (f *followSender) send(ctx context.Context, u *leader.FollowUpdate, m *taskraftv1.FollowTaskResponse) error {
 	view, err := f.openView(ctx, u)
 	if err != nil {
@@ -101,7 +101,7 @@ func (f *followSender) openView(ctx context.Context, u *leader.FollowUpdate) (_ 
 		if f.reader, err = f.s.node.OutputReader(); err != nil {
 			return nil, err
 		}
-		if !f.s.node.IsLeaderSince(u.Current.SubmittedAt) { // later output comes to this leader
+		if !f.s.node.IsLeaderSince(u.Current.SubmittedAt) { // needed only once, because later output arrives at this leader
 			f.reader.QueryPeers(ctx, u.Current.ID)
 		}
 	}

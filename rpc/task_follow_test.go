@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What a pulling worker reports with its heartbeats is in every answer about the task
-// while the attempt runs, and clients that follow the task get it as it comes.
+// The progress that a polling worker sends with its heartbeats appears in every response about the
+// task while the attempt runs. Clients that follow the task receive progress and output as they
+// arrive.
 func TestFollowTask(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &taskraftv1.TaskSpec{Queue: "q", Payload: []byte("hello")})
@@ -49,7 +50,7 @@ func TestFollowTask(t *testing.T) {
 	if len(u.GetOutput()) != 1 || string(u.GetOutput()[0].GetData()) != "one " || u.GetProgress().GetFraction() != 0.25 || u.GetTask() != nil {
 		t.Fatalf("then %v", u)
 	}
-	// Another worker cannot speak for the attempt.
+	// Another worker cannot report progress or output for the attempt.
 	other := submit(t, m, &taskraftv1.TaskSpec{Queue: "other"})
 	pullTask(t, m, "w2", 1, "other")
 	say("w2", a.GetFence(), "lies", 4, 4)
@@ -79,7 +80,7 @@ func TestFollowTask(t *testing.T) {
 		t.Errorf("after the last %v", resp)
 	}
 
-	// A later follower gets what is still there, from any offset.
+	// A client that starts following later gets the remaining output, from any offset.
 	for offset, want := range map[uint64]string{0: "one two", 2: "e two", 7: ""} {
 		again, err := m.FollowTask(t.Context(), &taskraftv1.FollowTaskRequest{Id: id, Fence: a.GetFence(), Offset: offset, Once: offset == 2})
 		if err != nil {

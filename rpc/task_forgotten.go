@@ -15,14 +15,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// forgottenError is the status FORGOTTEN for a task of which more is known. record is a value of reason.MetaRecord.
+// forgottenError returns a FORGOTTEN status for a task whose fate is known. record is the value for
+// the reason.MetaRecord key.
 func forgottenError(id uint64, record, format string, args ...any) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10), reason.MetaRecord: record}
 	return statusError(codes.NotFound, reason.Forgotten, fmt.Sprintf(format, args...), meta)
 }
 
-// deletedError returns the status for a task that is known to have been deleted, or nil. The table lists
-// the latest deletions.
+// deletedError returns a status if a task is known to have been deleted, and otherwise nil. The
+// state lists only the latest deletions.
 func (s *Server) deletedError(ctx context.Context, id uint64) error {
 	var state fsm.Archive
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { state = m.Archive() })
@@ -48,17 +49,19 @@ func (s *Server) explainForgotten(ctx context.Context, id uint64, rejection erro
 	return forgottenError(id, reason.RecordArchived, "task %d has already finished: it is %s, and archived", id, strings.ToUpper(r.State.String()))
 }
 
-// isTaskMissing reports whether a status says that there is no record of a task.
+// isTaskMissing reports whether err is a status that says that a task has no record.
 func isTaskMissing(err error) bool {
 	return errorReason(err) == reason.Forgotten || errorReason(err) == reason.TaskNotFound
 }
 
-// resultNotArchivedError is the status of a wait for a task that was archived without its result.
+// resultNotArchivedError returns the status for a wait on a task that was archived without its
+// result.
 func resultNotArchivedError(id uint64) error {
 	return forgottenError(id, reason.RecordArchived, "task %d succeeded, but its queue archives no results", id)
 }
 
-// unknownTaskError is the status TASK_NOT_FOUND. It mentions a restore if that can be the cause.
+// unknownTaskError returns a TASK_NOT_FOUND status. The message mentions a restore if that may be
+// the cause.
 func (s *Server) unknownTaskError(ctx context.Context, id uint64) error {
 	var skipped bool
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { skipped = m.SkippedByRestore(id) })

@@ -19,10 +19,10 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// sdkRecvLimit accepts what the SDKs accept.
+// sdkRecvLimit accepts responses up to the size that the SDKs accept.
 var sdkRecvLimit = grpc.MaxCallRecvMsgSize(16 << 20)
 
-// pullWorkflow gets the next task of the queue q, for a worker that knows steps and blobs.
+// pullWorkflow gets the next task of the queue q, as a worker that supports steps and blobs.
 func pullWorkflow(t *testing.T, m *testMaster, seq uint64) *v1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(blobAwareContext(t), &v1.RequestTaskRequest{
@@ -37,7 +37,8 @@ func pullWorkflow(t *testing.T, m *testMaster, seq uint64) *v1.Assignment {
 
 func paddedNumber(i, size int) string { return fmt.Sprintf("%0*d", size, i) }
 
-// recordMany records the steps with the numbers from first to end. Their names and results are these numbers.
+// recordMany records the steps numbered from first up to, but not including, end. Each step's name
+// and result is its number, padded to the given size.
 func recordMany(t *testing.T, m *testMaster, a *v1.Assignment, first, end, nameSize, resultSize int) {
 	t.Helper()
 	for first < end {
@@ -52,7 +53,7 @@ func recordMany(t *testing.T, m *testMaster, a *v1.Assignment, first, end, nameS
 	}
 }
 
-// A client that knows no bundles downloads each result by its own reference.
+// A client without support for bundles downloads each result by its own reference.
 func TestBundledResultsCanBeDownloadedIndividually(t *testing.T) {
 	const steps, size = 1100, 3000
 	m := startMaster(t)
@@ -60,7 +61,7 @@ func TestBundledResultsCanBeDownloadedIndividually(t *testing.T) {
 	id := submit(t, m, &v1.TaskSpec{Queue: "q"})
 	recordMany(t, m, pullWorkflow(t, m, 1), 0, steps, 4, size)
 	check := func(where string) {
-		for _, i := range []int{0, fsm.BlobChunk / size, fsm.ValuePartBytes / size, 1000} { // also across chunks and parts
+		for _, i := range []int{0, fsm.BlobChunk / size, fsm.ValuePartBytes / size, 1000} { // includes results that span two chunks or two parts
 			want := []byte(paddedNumber(i, size))
 			if got, err := download(t, m, id, 0, blobref.Of(want)); !bytes.Equal(got, want) {
 				t.Errorf("step %d has %d bytes in the %s: %v", i, len(got), where, err)
@@ -74,7 +75,8 @@ func TestBundledResultsCanBeDownloadedIndividually(t *testing.T) {
 	check("archive")
 }
 
-// killWorkflow ends a running attempt of the queue q permanently, and waits until its task is archived.
+// killWorkflow permanently fails a running attempt of the queue q, and checks that its task is
+// archived.
 func killWorkflow(t *testing.T, m *testMaster, id, fence uint64) {
 	t.Helper()
 	if _, err := m.FailTask(t.Context(), &v1.FailTaskRequest{WorkerId: "w", BootId: "b", Failure: &v1.Failure{Task: id, Fence: fence, Error: "no", Permanent: true}}); err != nil {
@@ -86,7 +88,7 @@ func killWorkflow(t *testing.T, m *testMaster, id, fence uint64) {
 	}
 }
 
-// TestLargestHistoryFitsIntoAMessage reaches all limits of a history at once.
+// A history that reaches all its limits at the same time still fits into one message.
 func TestLargestHistoryFitsIntoAMessage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -122,7 +124,8 @@ func TestLargestHistoryFitsIntoAMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := pullWorkflow(t, m, 2)
-	// The rest is for a payload, a result and callbacks at their highest limits, and for one signal beyond the limit.
+	// The rest of the 16 MiB is for a payload, a result and callbacks of the maximum size, and for
+	// one signal beyond the limit.
 	if size := proto.Size(second); len(second.GetSteps()) != steps+fsm.MaxSteps || size > 12<<20 {
 		t.Errorf("the assignment has %d steps and %d bytes", len(second.GetSteps()), size)
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ListInputs returns one page of the tasks that came before a task, or of those that it has called.
+// ListInputs returns one page of a task's inputs, which are the tasks that preceded it, or of the
+// child tasks that the request names.
 func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsRequest) (*taskraftv1.ListInputsResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
 	size, scope := v.parsePageSize(req.GetPageSize()), "inputs of "+strconv.FormatUint(req.GetId(), 10)
-	after, ok := decodePageToken(req.GetPageToken(), scope) // an id, or a number of children
+	after, ok := decodePageToken(req.GetPageToken(), scope) // the last input's id, or the number of children already returned
 	children := req.GetChildren()
 	if !ok || len(children) > 0 && after > uint64(len(children)) {
 		v.add("page_token", "not a page token for this list: start again without one")
@@ -60,14 +61,14 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 	return out, nil
 }
 
-// Why an input is unavailable.
+// The reasons why an input is unavailable.
 const (
 	inputDeleted   = "deleted"
 	inputForbidden = "forbidden"
 	inputTooLarge  = "too large"
 )
 
-// toAPIInput converts an input of t.
+// toAPIInput converts task id, an input of t, or marks it as unavailable.
 func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	in, _ := m.Task(id)
 	switch {
@@ -81,8 +82,9 @@ func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return out
 }
 
-// toAPIChildInput converts a task that t has called. Its payload is the worker's, and not for whoever may
-// read t. If t owns the result, it does not matter whether the child's record still exists.
+// toAPIChildInput converts task id, a child of t. It omits the child's payload, which the worker
+// supplied and readers of t may not see. If t owns the child's result, the child's record need not
+// exist any more.
 func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	done := t.Steps().Done
 	i := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Task == id })
@@ -98,7 +100,8 @@ func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return toAPIInputOutcome(child)
 }
 
-// findInputOrChild converts a task as ListInputs shows it to t.
+// findInputOrChild converts task id as ListInputs would return it for t, whether it is an input or
+// a child.
 func findInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	for next := range t.Inputs(id - 1) {
 		if next == id {
@@ -110,7 +113,8 @@ func findInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input 
 	return toAPIChildInput(m, t, id)
 }
 
-// toAPIInputOutcome converts how a task has finished. One that has been retried since shows its last error.
+// toAPIInputOutcome converts a task's state, result and error. If the task has been retried and is
+// unfinished, the error is that of its last failed attempt.
 func toAPIInputOutcome(t *fsm.Task) *taskraftv1.Input {
 	out := &taskraftv1.Input{
 		Id: t.ID, State: taskraftv1.TaskState(t.State), Queue: t.Queue, Kind: t.Kind,

@@ -14,11 +14,11 @@ import (
 
 const (
 	defaultPageSize = 100
-	maxPageSize     = 1000 // records read under one read lock
+	maxPageSize     = 1000 // limits the records that are read under one read lock
 )
 
-// ListTasks returns one page of tasks, newest first. A page ends early when its
-// tasks are large, or its search takes long; its token goes on from there.
+// ListTasks returns one page of tasks, newest first. A page is short if its tasks are large or its
+// search times out, and its token then continues from that point.
 func (s *Server) ListTasks(ctx context.Context, req *taskraftv1.ListTasksRequest) (*taskraftv1.ListTasksResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
@@ -48,7 +48,7 @@ func (s *Server) ListTasks(ctx context.Context, req *taskraftv1.ListTasksRequest
 	return out, nil
 }
 
-// ListQueues returns one page of queues by name.
+// ListQueues returns one page of queues, sorted by name.
 func (s *Server) ListQueues(ctx context.Context, req *taskraftv1.ListQueuesRequest) (*taskraftv1.ListQueuesResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
@@ -80,7 +80,7 @@ func (s *Server) ListQueues(ctx context.Context, req *taskraftv1.ListQueuesReque
 	return out, nil
 }
 
-// parsePageSize clamps to 1…maxPageSize; 0 means the default.
+// parsePageSize validates a page size and limits it to maxPageSize. 0 selects the default.
 func (v *violations) parsePageSize(n int32) int {
 	switch {
 	case n < 0:
@@ -92,8 +92,8 @@ func (v *violations) parsePageSize(n int32) int {
 	return min(int(n), maxPageSize)
 }
 
-// A page token is the last id seen and a checksum of the filter, so that a token
-// of another list is refused.
+// encodePageToken returns a page token that holds the last id returned and a checksum of the
+// filter, so that the token is rejected for any other list.
 func encodePageToken(before uint64, filter string) string {
 	b := binary.BigEndian.AppendUint64(nil, before)
 	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE([]byte(filter)))

@@ -12,15 +12,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Below feature.TrustedMoves the state machine moves any task, so its rule (S38) is applied here, before the command.
+// Below feature.TrustedMoves, the state machine moves any task. This file therefore enforces its
+// rule for moves (S38) before the command is proposed.
 
-// checkMove rejects an update or a retry that brings a task's history into a queue that cannot trust it.
+// checkMove rejects an update or a retry that would move a task's workflow history into a queue
+// that cannot trust it.
 func (s *Server) checkMove(ctx context.Context, cmd *fsmpb.Command, id uint64) error {
 	one := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: id, Last: id}}
 	return s.checkBulkMove(ctx, one, cmp.Or(cmd.GetUpdate().GetChange(), cmd.GetRetry().GetChange()))
 }
 
-// checkBulkMove is checkMove for all tasks that match.
+// checkBulkMove is checkMove for all tasks that match a filter.
 func (s *Server) checkBulkMove(ctx context.Context, f *taskFilter, c *fsmpb.Change) error {
 	if c.GetQueue() == "" || s.hasFeatureLevel(ctx, feature.TrustedMoves) {
 		return nil

@@ -9,7 +9,8 @@ import (
 	v1 "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// beforeAndAfterLevel5 runs a test where the edge has to apply a rule, and where the state machine does.
+// beforeAndAfterLevel5 runs a test twice: at level 4, where package rpc enforces the rule, and at
+// the newest level, where the state machine does.
 func beforeAndAfterLevel5(t *testing.T, test func(*testing.T, *keyedMaster)) {
 	t.Run("level 4", func(t *testing.T) { test(t, startKeyedMaster(t, withReleasedData(t, 4))) })
 	t.Run("newest", func(t *testing.T) { test(t, startKeyedMaster(t)) })

@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// parseUntil returns Unix nanoseconds; 0: the submit always counts.
+// parseUntil validates the deadline of a submit, and returns it in Unix nanoseconds. It returns 0
+// if there is no deadline.
 func (v *violations) parseUntil(at *timestamppb.Timestamp) int64 {
 	if at == nil {
 		return 0
@@ -29,7 +30,8 @@ func (v *violations) parseUntil(at *timestamppb.Timestamp) int64 {
 	return v.parseRunAt("until", at)
 }
 
-// ForgetRequests frees request ids with which no submit will count again.
+// ForgetRequests releases request ids that the client no longer needs, because no further submit
+// with them can take effect.
 func (s *Server) ForgetRequests(ctx context.Context, req *taskraftv1.ForgetRequestsRequest) (*taskraftv1.ForgetRequestsResponse, error) {
 	var v violations
 	if n := len(req.GetRequestIds()); n > fsm.MaxBatch {

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestFreedRequestID: with an id that was freed, a submit within its time makes a second task, and one
-// that comes late makes none.
+// After a request id is released, a submit with it creates a second task if it arrives before its
+// deadline, and no task if it arrives later.
 func TestFreedRequestID(t *testing.T) {
 	m := startMaster(t)
 	forget := func(ids ...string) *taskraftv1.ForgetRequestsResponse {

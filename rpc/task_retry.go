@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// RetryTask starts a new generation of a DEAD or CANCELLED task. Below feature level 2 the table knows
-// no dependents, and no task waits again.
+// RetryTask starts a new generation of a DEAD or CANCELLED task. Below feature level 2, the state
+// machine does not retry dependents, and a retried task does not wait for its dependencies again.
 func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
@@ -44,7 +44,7 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	switch {
 	case archived && !s.hasFeatureLevel(ctx, feature.Reloads):
 		return s.retryAsCopy(ctx, cmd, req, r)
-	case err != nil && !isTaskMissing(err): // else the command finds out
+	case err != nil && !isTaskMissing(err): // a missing task is left for the state machine to report
 		return nil, err
 	case err == nil && req.Payload != nil && r.HasRestarted() && !s.hasFeatureLevel(ctx, feature.RestartPayloads):
 		return nil, featureLevelError(feature.RestartPayloads, "a new payload for a workflow that has restarted")
@@ -79,8 +79,9 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
-// checkCompensatedSteps rejects a retry that forgets a saga's compensations, but keeps steps that they may have
-// undone: the order would be shipped although it was refunded.
+// checkCompensatedSteps rejects a retry from a step that would drop a saga's compensations but keep
+// steps that they may have undone. For example, an order would be shipped although it had been
+// refunded.
 func checkCompensatedSteps(t *fsm.Task, from string) error {
 	kept, _ := t.Steps().Before(from)
 	if !t.State.Terminal() || countFailedSagas(kept) == countFailedSagas(t.Steps().Done) {
@@ -97,7 +98,7 @@ func checkCompensatedSteps(t *fsm.Task, from string) error {
 	return nil
 }
 
-// countFailedSagas counts the steps that the SDKs record before a saga's first compensation.
+// countFailedSagas counts the marker steps that the SDKs record before a saga's first compensation.
 func countFailedSagas(steps []fsm.Step) (n int) {
 	for i := range steps {
 		if steps[i].Kind == fsm.StepRun && strings.Contains(steps[i].Name, " (compensating") {

@@ -18,7 +18,8 @@ import (
 
 const payloadNotKeptMessage = "its payload was not kept: give one with the retry"
 
-// checkArchivedRetry rejects the retries of an archived task that need no command to decide, or that only the archive can.
+// checkArchivedRetry rejects the retry of an archived task for the reasons that can be decided
+// without a command, or that only the archive knows.
 func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	switch to := req.GetChanges().GetQueue(); {
 	case r.State == fsm.Succeeded:
@@ -42,14 +43,16 @@ func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTa
 	return s.checkNewestVersion(ctx, r.Task)
 }
 
-// cannotRetryError rejects the retry of an archived task for what it lacks.
+// cannotRetryError returns the error that an archived task cannot be retried. detail completes the
+// sentence "task N is archived, and".
 func cannotRetryError(id uint64, detail string) error {
 	return statusError(codes.FailedPrecondition, reason.NotChangeable,
 		fmt.Sprintf("task %d is archived, and %s", id, detail), map[string]string{"id": strconv.FormatUint(id, 10)})
 }
 
-// missingRecordError rejects the retry of an archived task that needs another task's record. Inputs are older than their
-// task, and children newer.
+// missingRecordError returns the error for the retry of an archived task that needs the record of
+// the task other. The ids tell the two cases apart: inputs are older than their task, and children
+// are newer.
 func missingRecordError(id, other uint64) error {
 	if other < id {
 		return cannotRetryError(id, fmt.Sprintf("its input, task %d, cannot be loaded with it: to run it without that, retry it with at_once (--at-once)", other))
@@ -59,8 +62,9 @@ func missingRecordError(id, other uint64) error {
 		other, fsm.MaxReloaded))
 }
 
-// checkNewestVersion rejects the retry of an archived task unless it is the newest of its unique key (S28). A
-// debounced submit cannot mark a record in the archive as replaced, so this looks for a later task.
+// checkNewestVersion rejects the retry of an archived task unless it is the newest task with its
+// unique key (S28). A debounced submit cannot mark an archived record as replaced, so this searches
+// for a later task.
 func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 	if t.Extras == nil || t.Extras.UniqueKey == "" || t.Extras.Batch != 0 {
 		return nil
@@ -83,11 +87,11 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 		return s.toStatus(err)
 	case deleted && !held:
 		detail = "a later task that was deleted may have had its unique key"
-	case held, len(q.tasks) == 0 && complete: // the submit finds the holder
+	case held, len(q.tasks) == 0 && complete: // if the key is held, the command itself finds the holder
 		return nil
 	case len(q.tasks) == 0:
 		detail = "the archive cannot tell whether " + detail
-	case q.tasks[0].GetSpec().GetLabels()[retryOfLabel] == strconv.FormatUint(t.ID, 10): // the same version
+	case q.tasks[0].GetSpec().GetLabels()[retryOfLabel] == strconv.FormatUint(t.ID, 10): // a copy from an earlier retry, with the same payload version
 		return nil
 	}
 	return statusError(codes.FailedPrecondition, reason.Outdated,

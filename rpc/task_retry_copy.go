@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// retryOfLabel is the label by which the copy of an archived task names it.
+// retryOfLabel is the label in which the copy of an archived task has the id of the original.
 const retryOfLabel = "retry_of"
 
 // retryAsCopy retries an archived task below feature.Reloads, by submitting a copy of it.
@@ -55,7 +55,7 @@ func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskr
 		meta := map[string]string{"id": strconv.FormatUint(r.ID, 10)}
 		return nil, keyHeldError(res.IDs[0], waitOrCancelAdvice, meta)
 	}
-	id := r.ID // without ids this repeats a call that retried the task while it was in the table
+	id := r.ID // no ids: this call repeats one that retried the task while it was still in the state
 	if len(res.IDs) > 0 {
 		id = res.IDs[0]
 	}
@@ -69,7 +69,7 @@ func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskr
 	return out, nil
 }
 
-// checkCopyable rejects the retries that a copy cannot stand in for.
+// checkCopyable rejects a retry if a copy would not be equivalent to the archived task.
 func checkCopyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	x, done := r.Extras, r.Steps().Done
 	first := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Kind != fsm.StepSignal })
@@ -88,7 +88,8 @@ func checkCopyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	return nil
 }
 
-// copySpec returns the options of an archived task, with the changes of its retry.
+// copySpec returns the spec for the copy of an archived task, with the changes of the retry
+// applied.
 func copySpec(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
 	spec, c := toAPITask(r.Task, true).GetSpec(), req.GetChanges()
 	spec.RequestId, spec.After, spec.AfterPolicy = "", nil, 0

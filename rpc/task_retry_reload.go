@@ -17,31 +17,36 @@ import (
 )
 
 const (
-	// maxInlineRecordBytes is the size up to which a retry's records travel in its command, and not as blobs.
+	// maxInlineRecordBytes is the size up to which a retry's records are sent inside its command
+	// instead of as blobs.
 	maxInlineRecordBytes = fsm.BlobChunk
-	// maxReloadedBytes is the size of a retry's records from which it takes no more of them.
+	// maxReloadedBytes is the total size of records at which a retry stops adding more.
 	maxReloadedBytes = 64 << 20
-	// maxMissingRecords is how many absent records a retry looks for, before it gives up on the rest.
+	// maxMissingRecords is the number of missing records after which a retry stops looking for
+	// further ones.
 	maxMissingRecords = 1000
-	// roundsPerGeneration exceeds the rounds that a task's step keys have had in one generation.
+	// roundsPerGeneration is more than the number of rounds that a task's step keys can have used
+	// in one generation.
 	roundsPerGeneration = 1 << 20
 )
 
-// reloader collects what a retry needs from the archive.
+// reloader collects the archived records that a retry has to load back into the state.
 type reloader struct {
 	s           *Server
 	records     *fsmpb.ArchivedTasks
 	recordBytes int
 
-	values     map[string]bool // the blobs of the records
+	values     map[string]bool // references of the records' blobs
 	valueBytes int64
-	blobLimit  int64 // 0: not looked up yet
+	blobLimit  int64 // 0 until it has been looked up
 }
 
-// attachArchived adds to a retry the archived records that it needs, and uploads their large values. r is the task to
-// retry, and erased the number of erasures before it was looked up.
+// attachArchived adds to a retry the archived records that it needs, and uploads their large
+// values. r is the task to retry, and erased is the number of erasures before r was looked up.
 func (s *Server) attachArchived(ctx context.Context, retry *fsmpb.Retry, r archive.Record, archived bool, erased uint64) error {
-	ctx = leader.WithToken(ctx, leader.Token{}) // the caller may have no permission to read the values, and must not gain it
+	// Upload without the caller's token. The caller may have no permission to read the values, and
+	// must not gain it as their uploader.
+	ctx = leader.WithToken(ctx, leader.Token{})
 	rl := &reloader{s: s, records: &fsmpb.ArchivedTasks{Erased: erased}, values: map[string]bool{}}
 	if archived {
 		if err := rl.addTask(ctx, retry, r); err != nil {
@@ -77,7 +82,7 @@ func (rl *reloader) isFull() bool {
 
 // addTask adds the task to retry.
 func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.Record) error {
-	if r.WithoutPayload { // it has no step to go back to, and its steps get keys that they have not had
+	if r.WithoutPayload { // The archive has not kept the task's steps, so there is no step to go back to. The task starts at an unused round, so that no step key repeats an earlier one.
 		retry.FromStep = ""
 		if r.HasSteps {
 			r.EditSteps().Round = r.Generation * roundsPerGeneration
@@ -99,7 +104,8 @@ func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.R
 	}
 }
 
-// addCallers adds the archived workflows above a task.
+// addCallers adds the archived ancestors of a child task. It stops at the first ancestor that is
+// not DEAD or CANCELLED.
 func (rl *reloader) addCallers(ctx context.Context, t *fsm.Task) error {
 	for t.IsChild() && !rl.isFull() {
 		r, archived, err := rl.findTask(ctx, t.Extras.Follows)
@@ -116,8 +122,8 @@ func (rl *reloader) addCallers(ctx context.Context, t *fsm.Task) error {
 	return nil
 }
 
-// addRelated adds the children and inputs of a task that can be loaded. The state machine rejects the retry if it
-// cannot do without one of the others.
+// addRelated adds those children and inputs of a task that can be loaded. The state machine rejects
+// the retry if it needs one of the others.
 func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task) error {
 	added, absent := make(map[uint64]*fsm.Task), 0
 	for id, needed := range fsm.RecordsForRetry(t, retry.FromStep, retry.AtOnce, added) {
@@ -151,7 +157,7 @@ func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.T
 	return nil
 }
 
-// findTask is Server.findTask with an empty record for a task that is gone.
+// findTask is Server.findTask, but returns an empty record instead of an error for a missing task.
 func (rl *reloader) findTask(ctx context.Context, id uint64) (r archive.Record, archived bool, err error) {
 	r, archived, err = rl.s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	if isTaskMissing(err) {
@@ -160,12 +166,13 @@ func (rl *reloader) findTask(ctx context.Context, id uint64) (r archive.Record, 
 	return r, archived, err
 }
 
-// prepare reports whether a record, which may be empty, can be loaded beside the task to retry, and uploads its values.
+// prepare reports whether a record, which may be empty, can be loaded together with the task to
+// retry. It also uploads the record's large values.
 func (rl *reloader) prepare(ctx context.Context, r archive.Record) (ok bool, err error) {
 	if r.Task == nil || r.WithoutPayload || r.Broadcast() != nil {
 		return false, nil
 	}
-	if r.State != fsm.Succeeded && !r.IsReplaced() { // in the table, anybody could retry it (S28)
+	if r.State != fsm.Succeeded && !r.IsReplaced() { // once the task is back in the state, any caller could retry it (S28)
 		err = rl.s.checkNewestVersion(ctx, r.Task)
 	}
 	if errorReason(err) == reason.Outdated {
@@ -178,7 +185,8 @@ func (rl *reloader) prepare(ctx context.Context, r archive.Record) (ok bool, err
 	return missingRef == "", err
 }
 
-// uploadValues puts the blobs of an archived task into the table, and returns the first one that is gone, or "".
+// uploadValues uploads the blobs of an archived task into the state. It returns the reference of
+// the first blob that is missing, or "".
 func (rl *reloader) uploadValues(ctx context.Context, t *fsm.Task) (missingRef string, _ error) {
 	if err := rl.checkBlobLimit(t); err != nil {
 		return "", err
@@ -196,7 +204,9 @@ func (rl *reloader) uploadValues(ctx context.Context, t *fsm.Task) (missingRef s
 	return "", nil
 }
 
-// checkBlobLimit rejects a retry whose blobs, with those of a task, exceed the whole limit, before they take room in vain.
+// checkBlobLimit adds a task's blobs to the retry's total, and returns an error if that exceeds the
+// cluster's limit for blobs. Checking before the upload avoids using space for a retry that must
+// fail.
 func (rl *reloader) checkBlobLimit(t *fsm.Task) error {
 	for _, ref := range t.OwnedBlobs() {
 		if !rl.values[ref] {
@@ -218,7 +228,8 @@ func (rl *reloader) checkBlobLimit(t *fsm.Task) error {
 	return nil
 }
 
-// attach puts the records into the retry.
+// attach stores the collected records in the retry, inline if they are small and otherwise as
+// blobs.
 func (rl *reloader) attach(ctx context.Context, retry *fsmpb.Retry, queue string) error {
 	if rl.recordBytes == 0 {
 		return nil

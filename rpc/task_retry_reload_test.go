@@ -24,7 +24,7 @@ func mustGetTask(t *testing.T, m *testMaster, id uint64) *v1.Task {
 	return resp.GetTask()
 }
 
-// startAttempt starts the next task of a queue on a worker of that name.
+// startAttempt starts the next task of a queue, on a worker that has the queue's name as its id.
 func startAttempt(t *testing.T, m *testMaster, queue string, seq uint64) *v1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(blobAwareContext(t), &v1.RequestTaskRequest{

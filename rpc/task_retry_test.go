@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A retry brings back what was cancelled with the task, and in its order.
+// A retry with dependents restores the tasks that were cancelled with the task, and they wait for
+// their dependencies again.
 func TestRetryWithDependents(t *testing.T) {
 	m := startMaster(t)
 	once := int32(1)

@@ -19,24 +19,25 @@ import (
 )
 
 const (
-	// searchTimeout is how long a page looks through the table, and then again through the archive.
+	// searchTimeout is how long the search for one page may spend on the state, and then again on
+	// the archive.
 	searchTimeout = time.Second
-	// A scan releases the table's lock after so many tasks or bytes.
+	// A scan releases the state's lock after this many tasks or bytes.
 	scanBatchTasks = 256
 	scanBatchBytes = 512 << 10
-	// maxScanMatches is how many tasks a bulk operation can select with terms that need a scan.
+	// maxScanMatches limits the tasks that a bulk operation can select with terms that need a scan.
 	maxScanMatches = 100_000
 )
 
 const incompleteArchiveWarning = "this master lacks a part of the archive, and no other master could supply it, so tasks may be missing, or still on their way from a backup: see taskraft archive status"
 
-// matchesKey reports whether t has the filter's unique key, if that has one.
+// matchesKey reports whether t has the filter's unique key, or the filter has none.
 func (f *taskFilter) matchesKey(t *fsm.Task) bool {
 	return f.uniqueKey == "" || (t.Extras != nil && t.Extras.UniqueKey == f.uniqueKey)
 }
 
-// matcher returns the test for the terms that need a scan. Encrypted data is never searched, and large values are left to a
-// largeValueSearch.
+// matcher returns a predicate for the terms that need a scan. It never searches encrypted data, and
+// leaves large values to a largeValueSearch.
 func (f *taskFilter) matcher() func(*fsm.Task) bool {
 	needle := f.text
 	if needle != nil {
@@ -55,24 +56,26 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 	}
 }
 
-// taskSearch finds one page of tasks, in the table and in the archive, greatest id first.
+// taskSearch holds the parameters and the results of a search for one page of tasks. The search
+// covers the state and the archive, in descending order of id.
 type taskSearch struct {
 	read        leader.ReadOptions
 	filter      *taskFilter
 	visible     rowFilter
-	before      uint64 // 0: from the newest
+	before      uint64 // only ids below this; 0 starts at the newest task
 	size        int
-	withContent bool // with payloads and results
-	alwaysYield bool // the scan releases the table's lock at intervals, whatever the filter is
+	withContent bool // include payloads and results
+	alwaysYield bool // release the state's lock at intervals, even if the filter needs no scan
 
 	tasks    []*taskraftv1.Task
-	low      uint64 // all matches from this id up are in tasks; above 1, more may follow
+	low      uint64 // tasks has all matches with this id or higher. If low is above 1, there may be more matches.
 	timedOut bool
 	warning  string
 	position leader.Position
 }
 
-// searchTasks reads the table first: a task that moves meanwhile is then found twice, and never missed.
+// searchTasks runs a search and stores the results in q. It reads the state before the archive, so
+// that a task that is archived concurrently is found twice instead of being missed.
 func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 	var page pageBudget
 	q.position, q.low, q.timedOut, err = s.scanState(ctx, q, searchTimeout, func(explainer *waitExplainer, t *fsm.Task) bool {
@@ -110,7 +113,8 @@ func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 	return nil
 }
 
-// merge adds the archive's tasks, and cuts the page to its size.
+// merge adds the tasks found in the archive, removes duplicates, and truncates the page to its
+// size.
 func (q *taskSearch) merge(found *archive.SearchResult) {
 	if found.Incomplete {
 		q.warning = incompleteArchiveWarning
@@ -138,14 +142,14 @@ func (q *taskSearch) merge(found *archive.SearchResult) {
 	}
 }
 
-// scanState gives the table's matches to take, under the table's lock, until it declines one or the time is
-// up. It returns the id from which up it has taken all.
+// scanState calls take for each matching task in the state, while holding the state's lock, until
+// take returns false or limit has elapsed. All matches with an id of low or higher have been taken.
 func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Duration, take func(*waitExplainer, *fsm.Task) bool) (pos leader.Position, low uint64, timedOut bool, err error) {
 	f, match, start := q.filter, q.filter.matcher(), time.Now()
 	large := &largeValueSearch{filter: f, read: s.readValue}
 	for read, before := q.read, q.before; ; read = (leader.ReadOptions{Level: leader.Stale}) {
 		paused := false
-		var unread []largeValue // of the task at which the scan has paused
+		var unread []largeValue // values to read outside the lock, for the task at which the scan paused
 		var owner uint64
 		at, err := s.node.Read(ctx, read, func(m *fsm.Machine) {
 			if f.archived != nil && *f.archived {
@@ -189,8 +193,8 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 	}
 }
 
-// resolveSweepFilter returns the filter as the state machine can apply it. Terms that need a scan become the ids of
-// the tasks that match now.
+// resolveSweepFilter converts a filter to a form that the state machine can apply. It replaces the
+// terms that need a scan with the ids of the tasks that currently match.
 func (s *Server) resolveSweepFilter(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter, error) {
 	switch {
 	case f.archived != nil && *f.archived:

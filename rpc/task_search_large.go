@@ -15,20 +15,22 @@ import (
 
 const valuesNotSearchedWarning = "some large payloads or results were not searched, because the archive no longer has them"
 
-// largeValue is a payload or a result that is a blob.
+// largeValue is a payload or a result that is stored as a blob.
 type largeValue struct {
 	ref  string
-	kind string // of the task whose payload it is
+	kind string // the task's kind, if the value is a payload
 }
 
-// largeValueSearch applies a filter's text to large values. Reading one takes too long for the table's lock or the archive's
-// scan, so those only ask which values are left to read. Each value is read once.
+// largeValueSearch searches large values for a filter's text. Reading a value is too slow to do
+// under the state's lock or inside the archive's scan, so those only determine which values remain
+// to be read. Each value is read once.
 type largeValueSearch struct {
 	filter *taskFilter
-	read   func(ctx context.Context, task uint64, ref string) ([]byte, error) // nil bytes: the value is gone
+	// read returns a value, or nil bytes if the value no longer exists.
+	read func(ctx context.Context, task uint64, ref string) ([]byte, error)
 
 	results map[largeValue]bool
-	skipped bool // a value was gone
+	skipped bool // at least one value no longer existed
 }
 
 // largeValues returns the large values that could make t match the filter.
@@ -45,19 +47,22 @@ func (f *taskFilter) largeValues(t *fsm.Task) (values []largeValue) {
 	return values
 }
 
-// candidateMatcher is matcher for a scan whose records largeValueSearch.filterCandidates checks afterwards.
+// candidateMatcher is like matcher, but also accepts tasks whose large values may match. Pass the
+// scan's results to largeValueSearch.filterCandidates.
 func (f *taskFilter) candidateMatcher() func(*fsm.Task) bool {
 	match := f.matcher()
 	return func(t *fsm.Task) bool { return match(t) || f.largeValues(t) != nil }
 }
 
-// valueContains reports whether a payload of a kind, or a result, has the text. A text with a space can span the arguments of a
-// command, so it is also looked for in the command line that lists show.
+// valueContains reports whether data contains the text. kind is the task's kind for a payload, and
+// "" for a result. A text with a space can span the arguments of a command, so it is also searched
+// for in the command line that lists show.
 func valueContains(needle *textsearch.Needle, kind string, data []byte) bool {
 	return needle.In(data) || (kind != "" && needle.HasSpace() && needle.InString(cmdline.FromPayload(kind, data)))
 }
 
-// cachedMatch reports whether one of some values has the text, and whether that is known without reading.
+// cachedMatch reports whether any of the values contains the text, using only earlier results.
+// known is false if the answer requires reading a value.
 func (l *largeValueSearch) cachedMatch(values []largeValue) (matches, known bool) {
 	if slices.ContainsFunc(values, func(v largeValue) bool { return l.results[v] }) {
 		return true, true
@@ -68,7 +73,8 @@ func (l *largeValueSearch) cachedMatch(values []largeValue) (matches, known bool
 	})
 }
 
-// matches reports whether one of a task's values has the text, and reads those that it has to.
+// matches reports whether any of a task's values contains the text. It reads the values that have
+// no cached result.
 func (l *largeValueSearch) matches(ctx context.Context, task uint64, values []largeValue) (bool, error) {
 	if l.results == nil {
 		l.results = make(map[largeValue]bool)
@@ -89,8 +95,9 @@ func (l *largeValueSearch) matches(ctx context.Context, task uint64, values []la
 	return false, nil
 }
 
-// filterCandidates removes the records that were found only for their large values, unless one of those has the text. At the deadline
-// it leaves the remaining records to the next page.
+// filterCandidates removes the records that were found only because they have large values, unless
+// one of those values contains the text. At the deadline, it leaves the remaining records to the
+// next page.
 func (l *largeValueSearch) filterCandidates(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
 	match, candidates := l.filter.matcher(), found.Records
 	found.Records = nil
@@ -114,7 +121,7 @@ func (l *largeValueSearch) filterCandidates(ctx context.Context, found *archive.
 	return nil
 }
 
-// readValue returns a task's blob from the table or the archive, or nil if neither has it.
+// readValue returns a task's blob from the state or the archive, or nil if neither has it.
 func (s *Server) readValue(ctx context.Context, task uint64, ref string) ([]byte, error) {
 	blob, size := &blobReader{s: s, task: task, ref: ref}, blobref.Size(ref)
 	data := make([]byte, 0, size)

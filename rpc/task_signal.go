@@ -16,10 +16,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxSignalNames is how many signals, early and awaited, a history can have.
+// maxSignalNames limits the signal names in a history, counting both early and awaited signals.
 const maxSignalNames = 2 * fsm.MaxSteps
 
-// signalRequest is what SignalTaskRequest and AskTaskRequest have in common.
+// signalRequest has the fields that SignalTaskRequest and AskTaskRequest share.
 type signalRequest interface {
 	GetId() uint64
 	GetUniqueKey() string
@@ -31,12 +31,13 @@ type signalRequest interface {
 	GetCall() *taskraftv1.Call
 }
 
-// SignalTask gives a task what it waits for, or will wait for.
+// SignalTask sends a signal to a task, which may already be waiting for it or may wait for it
+// later.
 func (s *Server) SignalTask(ctx context.Context, req *taskraftv1.SignalTaskRequest) (*taskraftv1.SignalTaskResponse, error) {
 	return s.sendSignal(ctx, req, false)
 }
 
-// sendSignal proposes a signal. ask says that its sender waits for an answer.
+// sendSignal validates and proposes a signal. ask means that the sender waits for an answer.
 func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_ *taskraftv1.SignalTaskResponse, err error) {
 	var v violations
 	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
@@ -92,7 +93,8 @@ func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_
 	return &taskraftv1.SignalTaskResponse{Outcome: toAPIOutcome(res.Outcome), Position: s.position(pos), Id: id, Started: submitted}, nil
 }
 
-// parseStartSpec checks the task of a signal-with-start; nil: there is none.
+// parseStartSpec validates and converts the task of a signal-with-start. It returns nil if the
+// request has no such task.
 func (s *Server) parseStartSpec(v *violations, req signalRequest) *fsmpb.TaskSpec {
 	if req.GetStart() == nil {
 		return nil
@@ -109,7 +111,8 @@ func (s *Server) parseStartSpec(v *violations, req signalRequest) *fsmpb.TaskSpe
 	return spec
 }
 
-// parseReceivedSignals checks what a completion says about its task's signals.
+// parseReceivedSignals validates and converts a completion's report of the signals that its handler
+// received.
 func (v *violations) parseReceivedSignals(in []*taskraftv1.ReceivedSignals) (out []*fsmpb.ReceivedSignals) {
 	if len(in) > maxSignalNames {
 		v.add("completion.signals", "got %d names, want at most %d", len(in), maxSignalNames)
@@ -122,7 +125,7 @@ func (v *violations) parseReceivedSignals(in []*taskraftv1.ReceivedSignals) (out
 	return out
 }
 
-// signalError says why a task does not take a signal.
+// signalError returns the status for a signal that a task has rejected.
 func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 	id := strconv.FormatUint(task, 10)
 	meta := map[string]string{"id": id, "signal": req.GetName()}
@@ -144,7 +147,7 @@ func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 	return outcomeError(o, meta)
 }
 
-// checkIDOrKey checks that a request names one task.
+// checkIDOrKey checks that a request names a task by either an id or a unique key.
 func (v *violations) checkIDOrKey(id uint64, uniqueKey string) {
 	switch {
 	case uniqueKey == "":

@@ -14,10 +14,10 @@ import (
 const (
 	maxStepNameBytes   = 128
 	maxStepResultBytes = 64 << 10
-	stepOverheadBytes  = 64 // about what a step takes in a message beside its own bytes
+	stepOverheadBytes  = 64 // a step's approximate size in a message, excluding its data
 )
 
-// RecordSteps records what running attempts have done.
+// RecordSteps records the steps that running attempts have completed.
 func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsRequest) (*taskraftv1.RecordStepsResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -66,7 +66,7 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 	return out, nil
 }
 
-// checkPublishFields checks the fields that make a step a value or an answer.
+// checkPublishFields validates the fields that make a step a published value or an answer.
 func (v *violations) checkPublishFields(prefix string, step *taskraftv1.StepDone) {
 	v.text(prefix+"answers", step.GetAnswers(), tasklimit.MaxRequestID)
 	switch {
@@ -107,7 +107,7 @@ func toAPIStepOutcome(o fsm.Outcome) taskraftv1.StepOutcome {
 	return taskraftv1.StepOutcome_STEP_VOID
 }
 
-// checkStepName checks the name of a step, a wait or a signal.
+// checkStepName validates the name of a step, a wait or a signal.
 func (v *violations) checkStepName(field, name string) {
 	if name == "" {
 		v.add(field, "missing")
@@ -115,7 +115,7 @@ func (v *violations) checkStepName(field, name string) {
 	v.text(field, name, maxStepNameBytes)
 }
 
-// toAPISteps converts a task's history, in the order in which its handler got to see it; whole adds the results.
+// toAPISteps converts a task's history, in the order in which its handler saw the steps.
 func toAPISteps(t *fsm.Task, withResults bool) (out []*taskraftv1.Step) {
 	answered := collectAnswers(t.Steps().Done)
 	for d := range t.Steps().InReplayOrder(0) {
@@ -126,8 +126,8 @@ func toAPISteps(t *fsm.Task, withResults bool) (out []*taskraftv1.Step) {
 	return out
 }
 
-// addHistory gives an assignment the steps and waits of its task. Only workers get the digests of calls: other readers
-// could use one to guess a payload.
+// addHistory adds a task's steps and waits to its assignment. Only workers get the input digests of
+// calls, because other readers could use a digest to guess a payload.
 func addHistory(a *taskraftv1.Assignment, t *fsm.Task) {
 	s := t.Steps()
 	answered := collectAnswers(s.AddedSince(a.Resumes))
@@ -151,7 +151,7 @@ func addHistory(a *taskraftv1.Assignment, t *fsm.Task) {
 	}
 }
 
-// toAPIStep converts one step; whole adds its result.
+// toAPIStep converts one step of a history.
 func toAPIStep(d *fsm.Step, withResult bool) *taskraftv1.Step {
 	out := &taskraftv1.Step{
 		Kind: taskraftv1.StepKind(d.Kind), Name: d.Name, Index: d.Index, ContentType: d.ContentType, Error: d.Error,
@@ -166,7 +166,7 @@ func toAPIStep(d *fsm.Step, withResult bool) *taskraftv1.Step {
 	if d.Kind == fsm.StepCall && d.Blob != "" { // workers get a child's large result from ListInputs, whoever owns it
 		out.Omitted, out.ContentType = true, ""
 	}
-	if d.Kind == fsm.StepCall && out.Omitted && d.Error == "" && withResult { // older workers must not take it for an empty result
+	if d.Kind == fsm.StepCall && out.Omitted && d.Error == "" && withResult { // so that older workers do not mistake it for an empty result
 		out.Error = fsm.ErrorTooLarge
 	}
 	if d.Ends != nil {
@@ -179,7 +179,7 @@ func toAPIStep(d *fsm.Step, withResult bool) *taskraftv1.Step {
 	return out
 }
 
-// answerSet has the names and request ids of answers.
+// answerSet is a set of answers, keyed by signal name and request id.
 type answerSet map[[2]string]bool
 
 func collectAnswers(done []fsm.Step) (set answerSet) {
@@ -199,10 +199,11 @@ func (set answerSet) isAnswered(d *fsm.Step) bool {
 	return d.IsSignal() && (d.Answered || set[[2]string{d.Name, d.RequestID}])
 }
 
-// maxListedWaits is how many waits of a task a list shows.
+// maxListedWaits limits the waits that a list shows for each task.
 const maxListedWaits = 16
 
-// toAPIOpenWaits converts what a task waits for; whole: all of it.
+// toAPIOpenWaits converts a task's open waits. Unless all is set, it returns at most
+// maxListedWaits.
 func toAPIOpenWaits(t *fsm.Task, all bool) (out []*taskraftv1.StepWait) {
 	for w := range t.Steps().Open() {
 		if !all && len(out) == maxListedWaits {
@@ -222,7 +223,8 @@ func toAPIStepWait(w *fsm.Wait) *taskraftv1.StepWait {
 	}
 }
 
-// clearStepContent takes out what handlers have recorded and others have sent.
+// clearStepContent removes from steps the data that handlers have recorded and that senders of
+// signals have supplied.
 func clearStepContent(all []*taskraftv1.Step) {
 	for _, s := range all {
 		s.Result, s.ResultBlob, s.Error = nil, "", ""

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// pullSteps is a poll of a worker that knows steps.
+// pullSteps polls for one task as a worker that supports steps.
 func pullSteps(t *testing.T, m *testMaster, seq uint64, held ...uint64) *taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
@@ -25,8 +25,8 @@ func pullSteps(t *testing.T, m *testMaster, seq uint64, held ...uint64) *taskraf
 	return resp.GetAssignments()[0]
 }
 
-// A worker over HTTP or gRPC records a step, waits for a signal and calls another task; each attempt
-// gets what those before have left.
+// A polling worker records a step, waits for a signal and calls another task. Each attempt receives
+// the steps of the earlier attempts.
 func TestPollingWorkerRunsWorkflow(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{Kind: "order"})
@@ -108,7 +108,7 @@ func completeAssignment(t *testing.T, m *testMaster, a *taskraftv1.Assignment, r
 	return resp.GetOutcome()
 }
 
-// What is no step, no wait or no signal is refused with its field, or ends the attempt.
+// An invalid step, wait or signal is rejected with the name of its field, or fails the attempt.
 func TestBadSteps(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{})

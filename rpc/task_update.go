@@ -39,7 +39,8 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 	return &taskraftv1.UpdateTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 
-// UpdateTasks changes all waiting tasks that match, or counts them.
+// UpdateTasks changes all waiting tasks that match a filter. With validate_only, it only counts
+// them.
 func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksRequest) (*taskraftv1.UpdateTasksResponse, error) {
 	var v violations
 	filter := v.parseFilterForStates(req.GetFilter(), waitingStates, waitingStates, "want SCHEDULED or READY: only waiting tasks can be updated")
@@ -61,7 +62,7 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	return &taskraftv1.UpdateTasksResponse{Sweep: sweep, Count: count, Position: pos}, nil
 }
 
-// RetryTasks retries all tasks that match, or counts them.
+// RetryTasks retries all tasks that match a filter. With validate_only, it only counts them.
 func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksRequest) (*taskraftv1.RetryTasksResponse, error) {
 	var v violations
 	failed := []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}
@@ -81,8 +82,9 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	return &taskraftv1.RetryTasksResponse{Sweep: sweep, Count: count, Position: pos, Warnings: v.warnings}, nil
 }
 
-// parseFilterForStates parses the filter of a bulk operation that applies to some states only. A filter without
-// a state gets the usual ones.
+// parseFilterForStates parses the filter of a bulk operation that applies only to the allowed
+// states. A filter without a state term gets defaults. rule is the error message for any other
+// state.
 func (v *violations) parseFilterForStates(s string, allowed, defaults []uint32, rule string) *taskFilter {
 	f := v.parseFilter(s)
 	if strings.TrimSpace(s) == "" {
@@ -99,7 +101,8 @@ func (v *violations) parseFilterForStates(s string, allowed, defaults []uint32, 
 	return f
 }
 
-// parseChanges checks new options of a task; nil: there are none.
+// parseChanges validates and converts changes to a task's options. It returns nil if there are
+// none.
 func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
 	if proto.Size(in) == 0 {
 		return nil
@@ -129,7 +132,7 @@ func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.
 	return out
 }
 
-// parseUpdateChanges is changes where there must be at least one.
+// parseUpdateChanges is parseChanges for an update, which must have at least one change.
 func (s *Server) parseUpdateChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Change {
 	out := s.parseChanges(v, in)
 	if out == nil {
@@ -141,11 +144,11 @@ func (s *Server) parseUpdateChanges(v *violations, in *taskraftv1.TaskChanges) *
 	return out
 }
 
-// parseRetryChanges is changes with the new payload of a retry.
+// parseRetryChanges is parseChanges for a retry, which may also have a new payload.
 func (s *Server) parseRetryChanges(v *violations, req *taskraftv1.RetryTaskRequest) *fsmpb.Change {
 	out := s.parseChanges(v, req.GetChanges())
 	if req.Payload == nil && req.PayloadBlob != "" {
-		req.Payload = []byte{} // from here on, its presence stands for both
+		req.Payload = []byte{} // from here on, a non-nil Payload means an inline payload or a blob
 	}
 	if req.Payload == nil {
 		if req.ContentType != nil {
@@ -162,8 +165,9 @@ func (s *Server) parseRetryChanges(v *violations, req *taskraftv1.RetryTaskReque
 	return out
 }
 
-// checkNewPayload compares a new payload with its task, and notes which program it runs if that is a command.
-// A task's kind can only change before its first start, so the read need not be in the same entry.
+// checkNewPayload validates a new payload against its task. For a command task, it also sets
+// c.Program to the program that the payload runs. A task's kind can change only before its first
+// start, so the read need not be atomic with the command.
 func (s *Server) checkNewPayload(ctx context.Context, id uint64, c *fsmpb.Change) error {
 	r, _, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Linearizable}, id)
 	if err != nil && !isTaskMissing(err) {
@@ -189,7 +193,8 @@ func (s *Server) checkNewPayload(ctx context.Context, id uint64, c *fsmpb.Change
 	return nil
 }
 
-// unchangeableMessage explains why a task cannot be changed. It is read after the command was rejected.
+// unchangeableMessage explains why a task cannot be changed. It reads the task after the command
+// was rejected.
 func (s *Server) unchangeableMessage(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
 	var t *fsm.Task
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { t, _ = m.Task(id) })

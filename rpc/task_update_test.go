@@ -43,7 +43,7 @@ func TestBadChanges(t *testing.T) {
 	wantStatus(t, err, codes.FailedPrecondition, reason.NotChangeable, "")
 }
 
-// A move or a new payload takes the role with which such a task could be submitted.
+// Moving a task or giving it a new payload requires the role to submit such a task.
 func TestChangesNeedTheRoleToSubmit(t *testing.T) {
 	k := startKeyedMaster(t)
 	m := k.dialWithTokenCert(k.createToken("ops", "operate:mail", "submit:fast"))
@@ -104,7 +104,7 @@ func TestRetryDeadCountsOnlyRetries(t *testing.T) {
 	for range 3 {
 		submitDead(t, k, &taskraftv1.TaskSpec{Queue: "keyed", UniqueKey: "k"})
 	}
-	for range 257 { // more than one read takes
+	for range 257 { // more than forecastPageSize
 		submitDead(t, k, &taskraftv1.TaskSpec{Queue: "many"})
 	}
 	for queue, want := range map[string]uint64{"replaced": 0, "keyed": 1, "many": 257} {

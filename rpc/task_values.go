@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// GetValue returns a published value or an answer, and may wait for it.
+// GetValue returns a published value or an answer. It waits for it if the request has a timeout.
 func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) (*taskraftv1.GetValueResponse, error) {
 	var v violations
 	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
@@ -63,7 +63,7 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
 	sent, err := s.sendSignal(ctx, req, true)
 	id := sent.GetId()
-	if isTaskMissing(err) || status.Code(err) == codes.ResourceExhausted { // a repeat needs neither the record nor room
+	if isTaskMissing(err) || status.Code(err) == codes.ResourceExhausted { // a repeated request needs neither the task's record nor free capacity
 		id = s.findAskRecipient(ctx, req)
 	}
 	if err != nil && id == 0 {
@@ -87,7 +87,8 @@ func newRequestID(call *taskraftv1.Call) string {
 	return fmt.Sprintf("%x-%d-%x", call.GetClientId(), call.GetSeq(), call.GetNonce())
 }
 
-// askError says why a request was not delivered.
+// askError returns the error for an ask that was not delivered. It replaces the message of
+// SIGNAL_DENIED, because asking requires more roles than signalling.
 func askError(err error) error {
 	if errorReason(err) == reason.SignalDenied {
 		const text = "the token may not ask this task: it needs the roles signal and read in the task's queue. " +
@@ -97,8 +98,8 @@ func askError(err error) error {
 	return err
 }
 
-// errorAfterDelivery returns the error of a wait that follows a delivered request. NOT_LEADER would promise that the call had
-// no effect.
+// errorAfterDelivery converts the error of the wait that follows a delivered ask. It replaces
+// NOT_LEADER and NO_LEADER, which would promise that the call had no effect.
 func errorAfterDelivery(err error) error {
 	if r := errorReason(err); r == reason.NotLeader || r == reason.NoLeader {
 		return statusError(codes.Unavailable, reason.OutcomeUnknown, "leadership was lost before the task answered: repeat the request", nil)
@@ -106,15 +107,16 @@ func errorAfterDelivery(err error) error {
 	return err
 }
 
-// findAskRecipient returns the task that has already received a request, wherever its record is, or 0.
+// findAskRecipient returns the id of the task that has already received this ask, even if its
+// record has left the state. It returns 0 if there is none.
 func (s *Server) findAskRecipient(ctx context.Context, req *taskraftv1.AskTaskRequest) (id uint64) {
-	stale := leader.ReadOptions{Level: leader.Stale} // the leader has just rejected the request
+	stale := leader.ReadOptions{Level: leader.Stale} // sufficient, because the leader has just rejected the request
 	if req.GetId() == 0 {
 		read := func(m *fsm.Machine) { id = m.TaskOfAsk(req.GetUniqueKey(), req.GetName(), req.GetRequestId()) }
-		_, _ = s.node.Read(ctx, stale, read) // otherwise the rejection stands
+		_, _ = s.node.Read(ctx, stale, read) // if the read fails, the rejection stands
 		return id
 	}
-	t := s.node.Trimmed(req.GetId()) // the archive may have it without its steps
+	t := s.node.Trimmed(req.GetId()) // try the cache first, because the archive may have the task without its steps
 	if t == nil {
 		r, _, err := s.findTask(ctx, stale, req.GetId())
 		if err != nil {
@@ -128,14 +130,15 @@ func (s *Server) findAskRecipient(ctx context.Context, req *taskraftv1.AskTaskRe
 	return t.ID
 }
 
-// latestTaskWithKey returns the task that holds a unique key, or else the newest one that had it, wherever its record is.
+// latestTaskWithKey returns the id of the task that holds a unique key, or else of the newest task
+// that had it, even if its record has left the state.
 func (s *Server) latestTaskWithKey(ctx context.Context, key string) (uint64, error) {
 	var latest *fsm.Task
 	read := func(m *fsm.Machine) { latest, _ = m.Task(m.LatestOfUniqueKey(key)) }
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
 		return 0, s.toStatus(err)
 	}
-	if latest == nil || latest.State.Terminal() { // retention may have removed a newer one, such as a success after a dead letter
+	if latest == nil || latest.State.Terminal() { // retention may have removed a newer task, such as a success after a dead letter
 		var err error
 		if latest, err = s.newestRemovedWithKey(ctx, key, latest); err != nil {
 			return 0, err
@@ -147,8 +150,8 @@ func (s *Server) latestTaskWithKey(ctx context.Context, key string) (uint64, err
 	return latest.ID, nil
 }
 
-// newestRemovedWithKey returns the newest task with a unique key that retention has removed, if that is newer than known, which
-// may be nil. Otherwise it returns known.
+// newestRemovedWithKey returns the newest task with a unique key that retention has removed, if it
+// is newer than known. Otherwise it returns known, which may be nil.
 func (s *Server) newestRemovedWithKey(ctx context.Context, key string, known *fsm.Task) (*fsm.Task, error) {
 	q := archive.Query{High: math.MaxUint64, UniqueKey: key, Limit: 1}
 	if t := s.node.TrimmedWithKey(key); t != nil && (known == nil || t.ID > known.ID) {
@@ -167,7 +170,7 @@ func (s *Server) newestRemovedWithKey(ctx context.Context, key string, known *fs
 	return known, nil
 }
 
-// awaitValue waits until a query's result is final, or for wait.
+// awaitValue waits until a query's result is final, or until wait has elapsed.
 func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (*taskraftv1.GetValueResponse, error) {
 	t, known, pos, err := s.node.WaitValue(ctx, id, q, wait)
 	if err != nil {
@@ -179,7 +182,7 @@ func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wa
 			return nil, err
 		}
 	}
-	if err := s.checkRead(ctx, r.Task); err != nil { // the task may have moved meanwhile
+	if err := s.checkRead(ctx, r.Task); err != nil { // the task may have moved to another queue during the wait
 		return nil, err
 	}
 	if r.WithoutPayload {
@@ -200,7 +203,7 @@ func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wa
 	return out, nil
 }
 
-// noAnswerError says why a request will get no answer.
+// noAnswerError returns an error that explains why an ask will get no answer.
 func noAnswerError(t *fsm.Task, q fsm.ValueQuery) error {
 	state := strings.ToUpper(t.State.String())
 	request := t.Steps().FindRequest(q.Name, q.RequestID)
@@ -219,7 +222,7 @@ func noAnswerError(t *fsm.Task, q fsm.ValueQuery) error {
 	return statusError(codes.FailedPrecondition, reason.NoAnswer, fmt.Sprintf("task %d %s", t.ID, detail), meta)
 }
 
-// parseWaitTimeout checks the timeout of a long poll, and limits it.
+// parseWaitTimeout validates the timeout of a long poll, and limits it to maxWait.
 func (v *violations) parseWaitTimeout(timeout *durationpb.Duration, fallback time.Duration) time.Duration {
 	if timeout == nil {
 		return fallback

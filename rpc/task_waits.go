@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	maxWaitsPerMessage = 1000 // waits in one message
+	maxWaitsPerMessage = 1000
 	maxWaitDuration    = 100 * year
 )
 
-// StartWaits starts waits of an attempt that goes on running.
+// StartWaits starts waits for an attempt that continues to run.
 func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsRequest) (*taskraftv1.StartWaitsResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -53,12 +53,15 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	return &taskraftv1.StartWaitsResponse{Outcome: toAPIStepOutcome(outcomes[0]), Deferred: outcomes[0] == fsm.Deferred, Position: pos}, nil
 }
 
-// isSuspension reports whether a failure is none: its attempt waits, or starts anew.
+// isSuspension reports whether a Failure message is not a real failure, but suspends the task or
+// restarts its handler.
 func isSuspension(f *taskraftv1.Failure) bool {
 	return f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
 }
 
-// parseSuspensionForCaller converts such a report of a worker that has called.
+// parseSuspensionForCaller is parseSuspension for a report that a worker sends in its own call, as
+// opposed to a push worker. It determines the feature level, and fails the task permanently if the
+// caller may not submit the child tasks.
 func (s *Server) parseSuspensionForCaller(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	level := uint32(feature.Workflows)
 	if needsKeptHandlers(f) {
@@ -79,8 +82,9 @@ func (s *Server) parseSuspensionForCaller(ctx context.Context, f *taskraftv1.Fai
 	return item, err
 }
 
-// parseSuspension converts a report that suspends. What cannot be done fails the attempt instead: on a
-// stream, a refusal would have the worker attach and report it again, for ever.
+// parseSuspension validates and converts a report that suspends a task or restarts its handler.
+// Most invalid reports fail the attempt instead of returning an error, because on a stream an error
+// would make the worker reattach and send the same report forever.
 func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	var v violations
 	item, p := new(fsmpb.Failure), f.GetPark()
@@ -114,7 +118,7 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	}
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
-	if setPrograms(item.Calls()); s.node != nil { // for a push worker, the leader does it
+	if setPrograms(item.Calls()); s.node != nil { // for a push worker there is no node, and the leader converts the start times
 		s.node.ConvertStartTimes(item.Calls())
 	}
 	return item, nil
@@ -126,7 +130,8 @@ func needsWorkflows(p *taskraftv1.Park) bool {
 		p.GetCall().GetDeadline() != nil || p.GetCall().GetCompleteOutput()
 }
 
-// needsKeptHandlers reports whether a suspension keeps its handler, or calls a task with a cancel signal.
+// needsKeptHandlers reports whether a suspension requires feature.KeptHandlers, because it keeps
+// its handler or calls a task with a cancel signal.
 func needsKeptHandlers(f *taskraftv1.Failure) bool {
 	signals := func(p *taskraftv1.Park) bool { return p.GetCancelSignal() != "" }
 	return f.GetSuspend().GetKeep() != nil || signals(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), signals)
@@ -142,8 +147,9 @@ func dropInputDigests(waits []*fsmpb.Park) {
 	}
 }
 
-// suspensionDigest is what the fence of a suspension stands for. That of a single wait is as masters
-// below feature.Workflows compute it, since a worker may repeat its report to one of them.
+// suspensionDigest returns the digest that binds a suspension to its fencing token. For a single
+// wait it must equal the digest that masters below feature.Workflows compute, because a worker may
+// repeat its report to one of them.
 func suspensionDigest(item *fsmpb.Failure, p *taskraftv1.Park) uint64 {
 	if out := item.Park; out != nil {
 		sum := digestParts([]byte("park"), []byte{byte(out.Kind)}, []byte(out.Name), strconv.AppendInt(nil, out.Patience, 10))
@@ -156,7 +162,7 @@ func suspensionDigest(item *fsmpb.Failure, p *taskraftv1.Park) uint64 {
 	}
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(item)
 	if err != nil {
-		panic(err) // all strings are checked to be UTF-8 by the decoder
+		panic(err) // unreachable: the decoder has checked that all strings are UTF-8
 	}
 	return digestParts(b)
 }
@@ -165,7 +171,7 @@ func (s *Server) permanentFailure(f *taskraftv1.Failure, cause error) (*fsmpb.Fa
 	return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: status.Convert(cause).Message(), Permanent: true})
 }
 
-// parseWaits checks waits that are to start.
+// parseWaits validates and converts the waits that a handler starts.
 func (s *Server) parseWaits(v *violations, field string, in []*taskraftv1.Park) []*fsmpb.Park {
 	size := 0
 	for _, p := range in {
@@ -184,7 +190,7 @@ func (s *Server) parseWaits(v *violations, field string, in []*taskraftv1.Park) 
 	return out
 }
 
-// parseWait checks a wait, apart from the task that it calls.
+// parseWait validates and converts a wait, except for the child task that it calls.
 func (v *violations) parseWait(prefix string, p *taskraftv1.Park) *fsmpb.Park {
 	out := &fsmpb.Park{
 		Kind: toLogWaitKind(p), Name: p.GetName(), Index: p.GetIndex(), Patience: v.duration(prefix+"patience", p.GetPatience(), 0, maxWaitDuration),
@@ -214,7 +220,8 @@ func (v *violations) parseWait(prefix string, p *taskraftv1.Park) *fsmpb.Park {
 	return out
 }
 
-// toLogWaitKind is a wait's kind in the log, which has one for all signals; 0: there is no such kind.
+// toLogWaitKind returns a wait's kind in the log, which has a single kind for all signals. It
+// returns 0 for an unknown kind.
 func toLogWaitKind(p *taskraftv1.Park) uint32 {
 	switch kind := p.GetKind(); {
 	case kind == taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
@@ -226,7 +233,8 @@ func toLogWaitKind(p *taskraftv1.Park) uint32 {
 	}
 }
 
-// parseChildSpec checks the task that a wait calls, as a follow-up is checked; nil: there is none.
+// parseChildSpec validates and converts the child task that a wait calls, under the rules for
+// follow-ups. It returns nil if there is none.
 func (s *Server) parseChildSpec(v *violations, field string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	if in == nil {
 		return nil
@@ -242,7 +250,7 @@ func (s *Server) parseChildSpec(v *violations, field string, in *taskraftv1.Task
 	return out[0]
 }
 
-// parseCancelledWaits checks the waits that a handler cancels.
+// parseCancelledWaits validates and converts the waits that a handler cancels.
 func (v *violations) parseCancelledWaits(in []*taskraftv1.Park) []*fsmpb.Park {
 	out, size := make([]*fsmpb.Park, len(in)), 0
 	for i, p := range in {
@@ -255,7 +263,7 @@ func (v *violations) parseCancelledWaits(in []*taskraftv1.Park) []*fsmpb.Park {
 	return out
 }
 
-// parseRestart checks the new input of a handler.
+// parseRestart validates and converts the new input with which a handler restarts.
 func (s *Server) parseRestart(v *violations, in *taskraftv1.Restart) *fsmpb.Restart {
 	s.checkValue(v, "restart.payload", in.GetPayload(), in.GetPayloadBlob(), s.cfg.MaxPayload)
 	v.text("restart.content_type", in.GetContentType(), tasklimit.MaxContentType)
@@ -271,7 +279,7 @@ func (s *Server) parseRestart(v *violations, in *taskraftv1.Restart) *fsmpb.Rest
 	return out
 }
 
-// childSpecs returns the tasks that waits call.
+// childSpecs returns the specs of the child tasks that waits call.
 func childSpecs(waits []*taskraftv1.Park) (specs []*taskraftv1.TaskSpec) {
 	for _, p := range waits {
 		if p.GetCall() != nil {

@@ -12,15 +12,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Some valid calls drop a task or move it in time, which their callers rarely mean. Such a call succeeds, and its response
-// has a warning that names the remedy. The warnings of a submit name no key and no ID, so a client can log each text once.
+// Some valid calls drop a task or change when it runs, which their callers rarely intend. Such a
+// call succeeds, and its response has a warning that names the remedy. The warnings of a submit
+// contain no key and no ID, so a client can log each distinct text once.
 
 const (
 	sharedKeysRemedy = "all kinds and queues share the unique keys, so put the kind into the key"
 	keepStartRemedy  = "to keep the original start time, retry with keep_start (--keep-start)"
-	// maxCheckedRetries is how many tasks of a bulk retry are read to warn of early starts.
+	// maxCheckedRetries limits the tasks that a bulk retry reads in order to warn of early starts.
 	maxCheckedRetries = 2000
-	// maxUsualDelay is a leap year, and a day to spare for daylight saving time. A longer delay is often in the wrong unit.
+	// maxUsualDelay is the longest delay that causes no warning: a leap year, plus a day for
+	// daylight saving time. A longer delay is often in the wrong unit.
 	maxUsualDelay = 367 * 24 * time.Hour
 )
 
@@ -55,7 +57,8 @@ func describeTask(kind, queue string) string {
 	return fmt.Sprintf("a task of kind %s in queue %s", quoted(kind), queue)
 }
 
-// describeHolder is describeTask for the holder of a unique key, as far as the caller may see it.
+// describeHolder is describeTask for the task that holds a unique key. It omits the kind and queue
+// if the caller may not see that task.
 func describeHolder(ctx context.Context, holder *fsm.Task) string {
 	if !canSeeTask(ctx, holder) {
 		return "a task of another kind or queue"
@@ -68,8 +71,8 @@ func (s *Server) readForWarnings(ctx context.Context, read func(*fsm.Machine)) {
 	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, read)
 }
 
-// warnOfKeyCollisions follows a submit. It warns of tasks that were dropped because a task of another kind or queue has
-// their unique key.
+// warnOfKeyCollisions warns of tasks that were dropped because a task of another kind or queue
+// holds their unique key. Call it after the submit.
 func (s *Server) warnOfKeyCollisions(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec, res fsm.Result) {
 	var dropped []int
 	for i, outcome := range res.Outcomes {
@@ -95,7 +98,8 @@ func (s *Server) warnOfKeyCollisions(ctx context.Context, v *violations, specs [
 	})
 }
 
-// warnOfReplacedKinds precedes a submit. It warns of debounced tasks that replace a task of another kind.
+// warnOfReplacedKinds warns of debounced tasks that replace a task of another kind. Call it before
+// the submit.
 func (s *Server) warnOfReplacedKinds(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec) {
 	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) {
 		return
@@ -113,12 +117,14 @@ func (s *Server) warnOfReplacedKinds(ctx context.Context, v *violations, specs [
 	})
 }
 
-// setsStartTime reports whether the change of a retry, which may be nil, says when the task starts.
+// setsStartTime reports whether the change of a retry, which may be nil, specifies when the task
+// starts.
 func setsStartTime(c *fsmpb.Change) bool {
 	return c != nil && (c.Delay != nil || c.RunAt != 0 || c.KeepStart)
 }
 
-// warnOfEarlyStarts precedes a bulk retry, and warns of tasks that it starts before they were due.
+// warnOfEarlyStarts warns of tasks that a bulk retry starts before they were due. Call it before
+// the retry.
 func (s *Server) warnOfEarlyStarts(ctx context.Context, v *violations, filter *fsmpb.TaskFilter) {
 	checked, early, now := 0, 0, s.node.Now()
 	s.readForWarnings(ctx, func(m *fsm.Machine) {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// wantWarning checks that there is one warning with this text in it, or none if the text is empty.
+// wantWarning checks that got is one warning that contains text, or is empty if text is empty.
 func wantWarning(t *testing.T, what string, got []string, err error, text string) {
 	t.Helper()
 	switch {
@@ -135,7 +135,7 @@ func TestScheduleThatReplacesAnotherTaskWarns(t *testing.T) {
 		spec := &taskraftv1.ScheduleSpec{Cron: tt.cron, Task: &taskraftv1.TaskSpec{Queue: tt.queue, Kind: "cleanup"}}
 		resp, err := m.CreateSchedule(t.Context(), &taskraftv1.CreateScheduleRequest{Name: name, Spec: spec, Replace: true})
 		wantWarning(t, tt.cron+" in "+tt.queue, resp.GetWarnings(), err, tt.want)
-		if got := resp.GetWarning(); got != "" { // released programs may treat this field as an error
+		if got := resp.GetWarning(); got != "" { // released clients may treat this field as an error
 			t.Errorf("%s in %s has the warning %q", tt.cron, tt.queue, got)
 		}
 	}

@@ -17,11 +17,12 @@ import (
 type watchStream = grpc.BidiStreamingServer[taskraftv1.WatchTasksRequest, taskraftv1.WatchTasksResponse]
 
 const (
-	maxWatchIDs     = 10_000 // in one message
-	maxWatchResults = 1000   // in one message
+	maxWatchIDs     = 10_000 // per request message
+	maxWatchResults = 1000   // per response message
 )
 
-// WatchTasks sends tasks as they end: this goroutine sends, a second one reads.
+// WatchTasks sends each watched task when it finishes. Separate goroutines send the responses and
+// receive the requests.
 func (s *Server) WatchTasks(stream watchStream) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
@@ -38,7 +39,7 @@ func (s *Server) WatchTasks(stream watchStream) error {
 	received := make(chan error, 1)
 	go func() { received <- s.receiveWatches(ctx, stream, w) }()
 	select {
-	case err = <-sent: // returning ends the receiver
+	case err = <-sent: // returning closes the stream, which stops the receiver
 		return err
 	case err = <-received:
 		cancel()
@@ -47,7 +48,8 @@ func (s *Server) WatchTasks(stream watchStream) error {
 	}
 }
 
-// receiveWatches passes on which tasks to watch until the caller sends no more.
+// receiveWatches adds and removes watched tasks as the client requests, until the client closes its
+// side of the stream.
 func (s *Server) receiveWatches(ctx context.Context, stream watchStream, w *leader.Watch) error {
 	for {
 		req, err := stream.Recv()
@@ -78,7 +80,8 @@ func (s *Server) receiveWatches(ctx context.Context, stream watchStream, w *lead
 	}
 }
 
-// sendFinished sends the ends, in messages of bounded size, until the stream ends.
+// sendFinished sends watched tasks as they finish, in messages of bounded size, until the stream
+// closes.
 func (s *Server) sendFinished(ctx context.Context, stream watchStream, w *leader.Watch) error {
 	for {
 		ended, pos, err := w.Next(ctx)
@@ -121,8 +124,8 @@ func (s *Server) sendWatchResults(stream watchStream, ended []leader.Ended, pos 
 	return nil
 }
 
-// readArchivedResults looks up the last of some ascending ids in the archive: at least one, and as many as one
-// short search covers.
+// readArchivedResults looks up a suffix of ids, which must be ascending, in the archive. It returns
+// results for at least one id, and for as many as one short search covers.
 func (s *Server) readArchivedResults(ctx context.Context, ids []uint64) (ended []leader.Ended, err error) {
 	high := ids[len(ids)-1]
 	first, _ := slices.BinarySearch(ids, high-min(high, maxWatchResults))
@@ -148,7 +151,8 @@ func (s *Server) readArchivedResults(ctx context.Context, ids []uint64) (ended [
 	return ended, nil
 }
 
-// nextWatchResponse returns the next message and how many ends are in it, at least one.
+// nextWatchResponse returns a response with the first n elements of ended, which are as many as fit
+// and at least one.
 func (s *Server) nextWatchResponse(ended []leader.Ended, pos leader.Position) (m *taskraftv1.WatchTasksResponse, n int) {
 	m = &taskraftv1.WatchTasksResponse{Position: s.position(pos)}
 	var page pageBudget

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// taskWatch is a stream of WatchTasks and what it received.
+// taskWatch is a WatchTasks stream with helpers that fail the test on an error.
 type taskWatch struct {
 	t *testing.T
 	taskraftv1.TaskService_WatchTasksClient
@@ -60,7 +60,8 @@ func TestWatchTasks(t *testing.T) {
 	waiting := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
 	left := submit(t, m, &taskraftv1.TaskSpec{Queue: "left"})
 
-	// A task that has ended already is sent at once, also when it is asked for twice.
+	// A task that has already finished is sent immediately, and only once even if it is requested
+	// twice.
 	w := startWatch(t, m)
 	w.mustSend(&taskraftv1.WatchTasksRequest{Ids: []uint64{ended, ended, deleted, 1 << 60, waiting, left}})
 	var got taskraftv1.WatchTasksResponse
@@ -118,7 +119,7 @@ func TestWatchTasksLimits(t *testing.T) {
 	w = startWatch(t, m)
 	for chunk := range slices.Chunk(ids, 10_000) {
 		if w.Send(&taskraftv1.WatchTasksRequest{Ids: chunk}) != nil {
-			break // refused already
+			break // the server has already rejected the stream
 		}
 	}
 	_, err = w.Recv()

@@ -23,7 +23,8 @@ func suspend(t *testing.T, m *testMaster, a *taskraftv1.Assignment, start ...*ta
 	}
 }
 
-// A shop may submit an order, and has no say in the task that the order calls in another queue.
+// A shop's token may submit an order, but has no access to the child task that the order calls in
+// another queue.
 func TestChildTaskBelongsToWorkerToken(t *testing.T) {
 	k := startKeyedMaster(t)
 	shop, worker := k.dialWithTokenCert(k.createToken("shop", "submit:default")), k.dialWithTokenCert(k.createToken("worker", "work:default", "submit:payments"))
@@ -142,7 +143,7 @@ func TestSignalsCountTowardsTheRate(t *testing.T) {
 	wantStatus(t, err, codes.ResourceExhausted, reason.Overloaded, "")
 }
 
-// Naming a task as a dependency gives no right to its result.
+// Naming a task as a dependency grants no access to its result.
 func TestListInputsChecksPermissions(t *testing.T) {
 	k := startKeyedMaster(t)
 	shop, worker := k.dialWithTokenCert(k.createToken("shop", "submit")), k.dialWithTokenCert(k.createToken("worker", "work"))
@@ -172,7 +173,8 @@ func TestListInputsChecksPermissions(t *testing.T) {
 	}
 }
 
-// A sleep is as long as it was asked for. One that is too long ends its task, and not the worker.
+// A sleep lasts exactly as long as requested. A sleep that is too long fails its task, but does not
+// disconnect the worker.
 func TestLongSleeps(t *testing.T) {
 	m := startMaster(t)
 	const year = 365 * 24 * time.Hour

@@ -16,10 +16,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// defaultKeepOld is how long a token's former secret is taken unless the caller says so.
+// defaultKeepOld is how long a token's previous secret stays valid after a renewal, unless the
+// request sets another time.
 const defaultKeepOld = 7 * 24 * time.Hour
 
-// CreateToken makes a token.
+// CreateToken creates a token.
 func (s *Server) CreateToken(ctx context.Context, req *taskraftv1.CreateTokenRequest) (*taskraftv1.CreateTokenResponse, error) {
 	if err := s.checkTokensSupported(ctx); err != nil {
 		return nil, err
@@ -47,7 +48,7 @@ func (s *Server) CreateToken(ctx context.Context, req *taskraftv1.CreateTokenReq
 	return &taskraftv1.CreateTokenResponse{Token: t, Secret: line, Position: pos}, nil
 }
 
-// UpdateToken replaces what a token allows.
+// UpdateToken changes a token's roles, expiry, allowed addresses or rate limit.
 func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenRequest) (*taskraftv1.UpdateTokenResponse, error) {
 	old, err := s.readToken(ctx, req.GetName())
 	if err != nil {
@@ -95,8 +96,8 @@ func (s *Server) UpdateToken(ctx context.Context, req *taskraftv1.UpdateTokenReq
 	return &taskraftv1.UpdateTokenResponse{Token: t, Position: pos}, nil
 }
 
-// RenewToken gives a token a new secret. The one before the present one ends at once: a token has
-// at most two.
+// RenewToken gives a token a new secret. A token has at most two secrets, so any secret older than
+// the current one becomes invalid immediately.
 func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenRequest) (*taskraftv1.RenewTokenResponse, error) {
 	old, err := s.readToken(ctx, req.GetName())
 	if err != nil {
@@ -116,7 +117,7 @@ func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenReque
 	}
 	set := old.Spec()
 	last := set.Secrets[len(set.Secrets)-1]
-	if string(last.GetId()) == string(secret.GetId()) { // the same call again
+	if string(last.GetId()) == string(secret.GetId()) { // a repeat of the same call
 		pos := s.node.Position()
 		return &taskraftv1.RenewTokenResponse{Token: toAPIToken(old), Position: s.position(pos)}, nil
 	}
@@ -132,7 +133,7 @@ func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenReque
 	return &taskraftv1.RenewTokenResponse{Token: t, Secret: line, Position: pos}, nil
 }
 
-// ListTokens returns all tokens by name.
+// ListTokens returns all tokens, sorted by name.
 func (s *Server) ListTokens(ctx context.Context, _ *taskraftv1.ListTokensRequest) (*taskraftv1.ListTokensResponse, error) {
 	out := &taskraftv1.ListTokensResponse{}
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
@@ -147,7 +148,7 @@ func (s *Server) ListTokens(ctx context.Context, _ *taskraftv1.ListTokensRequest
 	return out, nil
 }
 
-// WhoAmI says as whom the caller was let in.
+// WhoAmI returns the identity and the roles with which the caller was authenticated.
 func (s *Server) WhoAmI(ctx context.Context, _ *taskraftv1.WhoAmIRequest) (*taskraftv1.WhoAmIResponse, error) {
 	out := &taskraftv1.WhoAmIResponse{Principal: principal(ctx, nil), May: []string{string(rights.Admin)}}
 	if call := tokenCallFrom(ctx); call != nil {
@@ -160,7 +161,8 @@ func (s *Server) WhoAmI(ctx context.Context, _ *taskraftv1.WhoAmIRequest) (*task
 	return out, nil
 }
 
-// checkTokensSupported returns an error where a token could prove nothing, or the table has none yet.
+// checkTokensSupported returns an error if tokens cannot be used, because the cluster has no key or
+// its feature level is too low.
 func (s *Server) checkTokensSupported(ctx context.Context) error {
 	if s.cfg.Negotiator == nil {
 		return statusError(codes.FailedPrecondition, reason.NoTokens,
@@ -172,7 +174,7 @@ func (s *Server) checkTokensSupported(ctx context.Context) error {
 	return nil
 }
 
-// readToken returns a token as the leader has it.
+// readToken returns a token from a linearizable read, or a status error.
 func (s *Server) readToken(ctx context.Context, name string) (t *fsm.Token, err error) {
 	if err := s.checkTokensSupported(ctx); err != nil {
 		return nil, err
@@ -186,7 +188,7 @@ func (s *Server) readToken(ctx context.Context, name string) (t *fsm.Token, err 
 	return t, nil
 }
 
-// setToken proposes a token and returns it as it is then.
+// setToken proposes a new or changed token, and returns the token after the change.
 func (s *Server) setToken(ctx context.Context, set *fsmpb.SetToken) (*taskraftv1.Token, *taskraftv1.Position, error) {
 	may, _ := rights.Parse(set.GetRights())
 	newer := slices.IndexFunc(may, func(g rights.Grant) bool { return g.Role == rights.Signal || g.Role == rights.Backup })

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// RemoveToken revokes a token, or those of all people with an address. After a failure, repeating the call revokes
-// the remaining ones.
+// RemoveToken revokes a token, or the tokens of all users with an email address. After a failure,
+// repeating the call revokes the remaining tokens.
 func (s *Server) RemoveToken(ctx context.Context, req *taskraftv1.RemoveTokenRequest) (*taskraftv1.RemoveTokenResponse, error) {
 	found, err := s.tokensToRemove(ctx, req)
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *Server) RemoveToken(ctx context.Context, req *taskraftv1.RemoveTokenReq
 		case err == nil:
 			out.Position = pos
 			out.Removed = append(out.Removed, t.GetName())
-		case errorReason(err) != reason.TokenNotFound: // a concurrent removal must not spare the other tokens
+		case errorReason(err) != reason.TokenNotFound: // a token that was removed concurrently must not stop the removal of the others
 			return nil, err
 		}
 	}

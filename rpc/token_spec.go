@@ -16,10 +16,10 @@ import (
 // maxTokenRate is the highest rate limit of a token, in tasks per second.
 const maxTokenRate = 1_000_000
 
-// maxAllowedPrefixes is how many addresses or prefixes a token may be taken from.
+// maxAllowedPrefixes limits the IP addresses and prefixes in a token's allowlist.
 const maxAllowedPrefixes = 64
 
-// parseGrants checks grants and returns them in their one form.
+// parseGrants validates grants and returns them in canonical form.
 func (v *violations) parseGrants(grants []string) []string {
 	r, err := rights.Parse(grants)
 	if err != nil {
@@ -29,7 +29,7 @@ func (v *violations) parseGrants(grants []string) []string {
 	return r.Strings()
 }
 
-// parseExpireTime returns when a token expires in Unix nanoseconds, 0 for never.
+// parseExpireTime validates a token's expiry and returns it in Unix nanoseconds, or 0 for never.
 func (v *violations) parseExpireTime(at *timestamppb.Timestamp) int64 {
 	if at == nil {
 		return 0
@@ -42,7 +42,7 @@ func (v *violations) parseExpireTime(at *timestamppb.Timestamp) int64 {
 	return t.UnixNano()
 }
 
-// parseAllowlist checks IP addresses and prefixes, and returns them as prefixes.
+// parseAllowlist validates IP addresses and prefixes, and returns them all as prefixes.
 func (v *violations) parseAllowlist(in []string) []string {
 	if len(in) > maxAllowedPrefixes {
 		v.add("from", "got %d, want at most %d", len(in), maxAllowedPrefixes)
@@ -63,7 +63,7 @@ func (v *violations) parseAllowlist(in []string) []string {
 	return out
 }
 
-// checkTokenRate checks how many tasks a token may submit in a second; 0: any number.
+// checkTokenRate validates a token's rate limit, in tasks per second. 0 means no limit.
 func (v *violations) checkTokenRate(rate uint32) uint32 {
 	if rate > maxTokenRate {
 		v.add("rate", "got %d, want at most %d tasks per second", rate, maxTokenRate)
@@ -71,8 +71,8 @@ func (v *violations) checkTokenRate(rate uint32) uint32 {
 	return rate
 }
 
-// parseOrCreateSecret returns how a caller's new secret is recognized. Without one it draws a secret, and
-// returns its line, too.
+// parseOrCreateSecret returns the id and hash by which masters verify a new secret. If the request
+// supplies none, it generates a secret, and also returns the token's text as line.
 func (s *Server) parseOrCreateSecret(v *violations, in *taskraftv1.NewSecret) (line string, out *fsmpb.TokenSecret) {
 	if in != nil {
 		if len(in.GetId()) != len(trust.Pin{}) || len(in.GetClusterKey()) != len(trust.Pin{}) || len(in.GetSum()) != len(fsm.TokenSecret{}.Sum) {
@@ -83,13 +83,13 @@ func (s *Server) parseOrCreateSecret(v *violations, in *taskraftv1.NewSecret) (l
 	line = trust.NewToken(s.cfg.Negotiator.Pin())
 	t, err := trust.ParseToken(line)
 	if err != nil {
-		panic(err) // it was just made
+		panic(err) // unreachable: NewToken has just created it
 	}
 	id, sum, key := t.ID(), t.Sum(), t.Cluster()
 	return line, &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]}
 }
 
-// toAPIToken converts a token, without how it is recognized.
+// toAPIToken converts a token, without the hashes of its secrets.
 func toAPIToken(t *fsm.Token) *taskraftv1.Token {
 	if t == nil {
 		return nil

@@ -16,15 +16,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Tracing makes a master's spans. A nil one makes none: the trace context of a submit
-// is passed on to workers as it is.
+// Tracing creates a master's spans. A nil *Tracing creates none, and the trace context of a submit
+// is then passed to workers unchanged.
 type Tracing struct{ tracer trace.Tracer }
 
-// NewTracing returns a Tracing whose spans the provider takes. The provider's ids
-// must come from tracing.IDGenerator: other masters derive the same ones.
+// NewTracing returns a Tracing that creates its spans with p. The provider's ids must come from
+// tracing.IDGenerator, so that other masters derive the same ids.
 func NewTracing(p trace.TracerProvider) *Tracing { return &Tracing{p.Tracer(tracing.Scope)} }
 
-// traceContext is the trace context of a task, as the log has it.
+// traceContext is a task's trace context, in the form that the log stores.
 type traceContext struct {
 	parent []byte
 	state  string
@@ -35,23 +35,24 @@ func packContext(sc trace.SpanContext) traceContext {
 	return traceContext{parent, state}
 }
 
-// submitTrace is the spans and trace contexts of one submit.
+// submitTrace holds the spans and trace contexts of one submit.
 type submitTrace struct {
-	tracer      trace.Tracer      // nil: no spans of our own
-	callContext trace.SpanContext // the call's
+	tracer      trace.Tracer      // nil if this master creates no spans
+	callContext trace.SpanContext // from the call's metadata
 	hasShared   bool
-	shared      traceContext // once asked: of tasks without a context of their own
+	shared      traceContext // for tasks without their own context; valid if hasShared is set
 	spans       []acceptSpan
 }
 
-// acceptSpan is the span of the item'th task, of all of them if that is negative.
+// acceptSpan is the span for accepting the task at index item, or all tasks of the submit if item
+// is negative.
 type acceptSpan struct {
 	trace.Span
 	item int
 }
 
-// startSubmitTrace begins the trace of a submit. Only the leader makes spans: another master
-// sends the caller away.
+// startSubmitTrace starts tracing a submit. Only the leader creates spans, because any other master
+// redirects the caller.
 func (s *Server) startSubmitTrace(ctx context.Context) submitTrace {
 	st := submitTrace{callContext: incomingSpanContext(ctx)}
 	if t := s.cfg.Tracing; t != nil {
@@ -62,17 +63,17 @@ func (s *Server) startSubmitTrace(ctx context.Context) submitTrace {
 	return st
 }
 
-// incomingSpanContext is the trace context of the call's metadata.
+// incomingSpanContext returns the trace context from the call's metadata.
 func incomingSpanContext(ctx context.Context) trace.SpanContext {
 	parent := metadata.ValueFromIncomingContext(ctx, tracing.ParentHeader)
-	if len(parent) != 1 { // several count as none, by the standard
+	if len(parent) != 1 { // the W3C standard treats several headers as none
 		return trace.SpanContext{}
 	}
 	return tracing.Parse(parent[0], strings.Join(metadata.ValueFromIncomingContext(ctx, tracing.StateHeader), ","))
 }
 
-// setContexts sets the trace contexts of a call's tasks, after the digests of their contents
-// were taken: trace context is not part of a task's identity.
+// setContexts sets the trace contexts of a call's tasks and their follow-ups. Call it after
+// computing the content digests, because a trace context is not part of a task's identity.
 func (st *submitTrace) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
 	for i, spec := range out {
 		var at traceContext
@@ -87,7 +88,8 @@ func (st *submitTrace) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskS
 	}
 }
 
-// sharedContext is the trace context of tasks without one of their own.
+// sharedContext returns the trace context for tasks that have none of their own. The first call
+// starts its span.
 func (st *submitTrace) sharedContext(tasks int) traceContext {
 	if !st.hasShared {
 		item := -1
@@ -99,7 +101,8 @@ func (st *submitTrace) sharedContext(tasks int) traceContext {
 	return st.shared
 }
 
-// startSpan begins our span below a context, or a trace if that is not valid.
+// startSpan starts an accept span as a child of parent, or as the root of a new trace if parent is
+// not valid. It returns the context for the task, which is parent itself if no span is recorded.
 func (st *submitTrace) startSpan(parent trace.SpanContext, item int) traceContext {
 	if st.tracer == nil {
 		return packContext(parent)
@@ -131,13 +134,13 @@ func (st *submitTrace) end(res fsm.Result, err error) {
 	}
 }
 
-// specSpanContext is the trace context that a task itself has.
+// specSpanContext returns the trace context that a spec itself carries.
 func specSpanContext(in *taskraftv1.TaskSpec) trace.SpanContext {
 	return tracing.Parse(in.GetTraceparent(), in.GetTracestate())
 }
 
-// setFollowUpContexts sets the trace contexts of follow-ups: their own, or else that of the task
-// that they follow.
+// setFollowUpContexts sets the trace context of each follow-up to its own, or else to inherited,
+// the context of the task that it follows.
 func setFollowUpContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec, inherited traceContext) {
 	for i, spec := range out {
 		at := inherited
@@ -148,8 +151,8 @@ func setFollowUpContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec, inher
 	}
 }
 
-// parentContext is the context that a task's spans are children of. What a schedule
-// submitted begins a trace of its own, if this master makes spans.
+// parentContext returns the context that is the parent of a task's spans. A task that a schedule
+// submitted starts its own trace, if this master creates spans.
 func (t *Tracing) parentContext(task *fsm.Task) trace.SpanContext {
 	switch x := task.Extras; {
 	case x == nil:
@@ -161,8 +164,9 @@ func (t *Tracing) parentContext(task *fsm.Task) trace.SpanContext {
 	return trace.SpanContext{}
 }
 
-// startFireSpan begins the first span of a task of a schedule, always with the same ids. One
-// that is not ended is never exported.
+// startFireSpan starts the root span of a task that a schedule submitted. The span's ids are
+// deterministic. A span is exported only when it is ended, so a caller may start it just to get its
+// context.
 func (t *Tracing) startFireSpan(task *fsm.Task) trace.Span {
 	id, span := tracing.ScheduledTaskIDs(task.ID, task.Extras.Schedule, task.SubmittedAt)
 	_, s := t.tracer.Start(tracing.WithIDs(context.Background(), id, span), tracing.FireSpan,
@@ -170,7 +174,7 @@ func (t *Tracing) startFireSpan(task *fsm.Task) trace.Span {
 	return s
 }
 
-// attemptContext is the context of a running task's attempt, for its worker.
+// attemptContext returns the trace context of a task's running attempt, for its worker.
 func (t *Tracing) attemptContext(task *fsm.Task) (parent, state string) {
 	at := t.parentContext(task)
 	if t != nil && at.IsSampled() {

@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// TraceEvent turns a change of a traced task into the spans that end with it: it is
-// cluster.Config.TraceEvents. The change has everything, so a leader can report the end of
-// a span that began under another leader.
+// TraceEvent emits the spans that end with a change to a traced task. It is meant for
+// cluster.Config.TraceEvents. The event has all the data for a span, so a leader can emit a span
+// that started under another leader.
 func (t *Tracing) TraceEvent(s leader.TraceEvent) {
 	from := t.parentContext(s.Task)
 	if !from.IsSampled() {
@@ -26,7 +26,7 @@ func (t *Tracing) TraceEvent(s leader.TraceEvent) {
 			t.startFireSpan(s.Task).End(withUnixNano(s.Task.SubmittedAt))
 		}
 	case fsm.TaskAssigned:
-		if s.Cause == fsm.CauseNone { // else a lost attempt was taken back
+		if s.Cause == fsm.CauseNone { // otherwise a lost attempt was given back to its worker
 			t.emitWaitSpan(from, s.Task)
 		}
 	case fsm.StepRecorded:
@@ -40,7 +40,7 @@ func (t *Tracing) TraceEvent(s leader.TraceEvent) {
 
 func withUnixNano(ns int64) trace.SpanEventOption { return trace.WithTimestamp(time.Unix(0, ns)) }
 
-// emitWaitSpan reports the time from the submit, or the end of the attempt before, to the
+// emitWaitSpan emits a span from the submit, or from the end of the previous attempt, to the
 // assignment.
 func (t *Tracing) emitWaitSpan(from trace.SpanContext, task *fsm.Task) {
 	since := task.SubmittedAt
@@ -57,8 +57,8 @@ func (t *Tracing) emitWaitSpan(from trace.SpanContext, task *fsm.Task) {
 	span.End(withUnixNano(task.StartedAt))
 }
 
-// emitStepSpan marks when the newest step of a task was recorded. It belongs to the attempt that
-// did it; what a task has waited for belongs to none.
+// emitStepSpan emits a zero-length span at the time when a task's newest step was recorded. Its
+// parent is the attempt that ran the step. A finished wait belongs to no attempt.
 func (t *Tracing) emitStepSpan(from trace.SpanContext, task *fsm.Task) {
 	done := task.Steps().Done
 	step := &done[len(done)-1]
@@ -75,9 +75,9 @@ func contextWithParent(sc trace.SpanContext) context.Context {
 	return trace.ContextWithRemoteSpanContext(context.Background(), sc)
 }
 
-// finishedAttempt returns the attempt whose fence became void by a change, nil if none did. A
-// lost attempt that may still be redeemed has not ended: its end is reported with the
-// change that redeems or voids it.
+// finishedAttempt returns the attempt whose fencing token an event made invalid, or nil. A lost
+// attempt that its worker may still complete has not finished. It is reported with the later event
+// that completes or invalidates it.
 func finishedAttempt(s leader.TraceEvent) *fsm.EndedAttempt {
 	n := len(s.Task.Ended)
 	if s.Fence == 0 || n == 0 || s.Task.Ended[n-1].Fence != s.Fence {
@@ -91,14 +91,14 @@ func finishedAttempt(s leader.TraceEvent) *fsm.EndedAttempt {
 			return e
 		}
 	case fsm.TaskReady, fsm.TaskScheduled, fsm.TaskFinished:
-		if !lost && e.Cause == s.Cause { // else it ended before
+		if !lost && e.Cause == s.Cause { // otherwise the attempt finished in an earlier event
 			return e
 		}
 	}
 	return nil
 }
 
-// emitAttemptSpan reports an attempt, from its assignment to its end.
+// emitAttemptSpan emits the span of an attempt, from its assignment until it finished.
 func (t *Tracing) emitAttemptSpan(from trace.SpanContext, s leader.TraceEvent, e *fsm.EndedAttempt) {
 	attrs := append(taskAttributes(s.Task),
 		tracing.AttemptKey.Int(int(s.Task.Attempts)), tracing.Uint64Attribute(tracing.FenceKey, e.Fence), tracing.WorkerKey.String(e.Worker),
@@ -116,7 +116,7 @@ func (t *Tracing) emitAttemptSpan(from trace.SpanContext, s leader.TraceEvent, e
 	span.End(withUnixNano(e.At))
 }
 
-// failureDescription is the error or cause of an attempt without success.
+// failureDescription returns the error of an unsuccessful attempt, or else its cause.
 func failureDescription(e *fsm.EndedAttempt) string {
 	if e.Error != "" {
 		return e.Error

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Whatever happens to a task, the end of each of its attempts is reported once, and
-// that of a lost one only when it can no longer be redeemed.
+// Whatever happens to a task, the end of each attempt is reported exactly once. A lost attempt is
+// reported only when its worker can no longer complete it.
 func TestEachAttemptEndsOnce(t *testing.T) {
 	open := func(worker, boot string, held ...uint64) *fsmpb.Command {
 		return &fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{

@@ -26,14 +26,14 @@ const (
 	unsampledTraceparent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00"
 )
 
-// tracedMaster is a master with tracing, and the spans that it exports.
+// tracedMaster is a master with tracing, and the spans that it has exported.
 type tracedMaster struct {
 	*testMaster
 	t        *testing.T
 	exported *notifyingExporter
 }
 
-// notifyingExporter keeps spans and signals new ones.
+// notifyingExporter stores spans in memory, and signals wakeup after each export.
 type notifyingExporter struct {
 	*tracetest.InMemoryExporter
 	wakeup chan struct{}
@@ -55,8 +55,8 @@ func startTracedMaster(t *testing.T) *tracedMaster {
 	return &tracedMaster{startMasterWith(t, rpc.NewTracing(p)), t, e}
 }
 
-// awaitTrace waits until a trace has so many spans, and returns each as
-// "span(task): parent", in order, with the ends of attempts.
+// awaitTrace waits until a trace has at least n spans. It returns them sorted, each as "span:
+// parent" followed by its main attributes and its error.
 func (o *tracedMaster) awaitTrace(id string, n int) []string {
 	o.t.Helper()
 	var spans []tracetest.SpanStub
@@ -111,8 +111,8 @@ func (o *tracedMaster) mustComplete(as *taskraftv1.Assignment) {
 	}
 }
 
-// The whole life of tasks that a caller traces: one trace, an attempt's span for
-// every attempt, the worker's context below it.
+// A task that a caller traces has one trace for its whole life. Each attempt has a span, which is
+// the parent of the worker's spans.
 func TestSpansOfATask(t *testing.T) {
 	o := startTracedMaster(t)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent, "tracestate", "a=1", "tracestate", "b=2")
@@ -163,7 +163,7 @@ func TestSpansOfATask(t *testing.T) {
 	}
 }
 
-// What a handler records belongs to its attempt, and a task that waits has not failed.
+// The span of a recorded step is a child of its attempt, and a suspension is not an error.
 func TestSpansOfSteps(t *testing.T) {
 	o := startTracedMaster(t)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent)
@@ -197,8 +197,7 @@ func TestSpansOfSteps(t *testing.T) {
 	}
 }
 
-// A context that cannot be read is none; a caller that does not sample has its
-// context passed on and no spans made.
+// An invalid trace context counts as none. An unsampled context is passed on, and causes no spans.
 func TestInvalidAndUnsampledTraceContexts(t *testing.T) {
 	o := startTracedMaster(t)
 	send := func(parent ...string) *taskraftv1.Assignment {
@@ -226,7 +225,7 @@ func TestInvalidAndUnsampledTraceContexts(t *testing.T) {
 	if as := send(unsampledTraceparent); as.GetTraceparent() != unsampledTraceparent {
 		t.Errorf("the worker is told %q, want %q", as.GetTraceparent(), unsampledTraceparent)
 	}
-	send() // a later submit is exported later
+	send() // its spans are exported after any of the unsampled submit
 	if n := len(o.awaitTrace(tracing.Parse(unsampledTraceparent, "").TraceID().String(), 0)); n != 0 {
 		t.Errorf("%d spans of a trace that is not sampled", n)
 	}
@@ -235,8 +234,8 @@ func TestInvalidAndUnsampledTraceContexts(t *testing.T) {
 	}
 }
 
-// Many tasks of one call: those with a context of their own have a span each, the
-// others share one. What request ids stand for does not depend on any of it.
+// In a call with many tasks, each task with its own context has its own span, and the others share
+// one. Trace contexts do not affect the content that a request id is compared with.
 func TestSpansOfMultiTaskSubmit(t *testing.T) {
 	o := startTracedMaster(t)
 	req := &taskraftv1.SubmitTasksRequest{Tasks: []*spec{{Queue: "q"}, {Queue: "q", Traceparent: otherTraceparent, RequestId: "r"}, {Queue: "q"}}}
@@ -282,7 +281,7 @@ func TestSpansOfMultiTaskSubmit(t *testing.T) {
 	}
 }
 
-// A task of a schedule begins a trace of its own.
+// Each task of a schedule starts its own trace.
 func TestSpansOfASchedule(t *testing.T) {
 	o := startTracedMaster(t)
 	c := taskraftv1.NewScheduleServiceClient(o.conn)
@@ -305,7 +304,7 @@ func TestSpansOfASchedule(t *testing.T) {
 	}
 }
 
-// Without tracing a master passes on the trace context of callers.
+// A master without tracing passes on the trace context of callers.
 func TestTraceContextIsForwardedWithoutTracing(t *testing.T) {
 	m := startMaster(t)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", callerTraceparent)

@@ -21,7 +21,7 @@ import (
 
 const (
 	year               = 365 * 24 * time.Hour
-	maxIDBytes         = 128 // bytes of a worker or boot id, or of a name
+	maxIDBytes         = 128 // a worker id, a boot id or a name
 	maxLabels          = 16
 	maxLabelKeyBytes   = 64
 	maxLabelValueBytes = 256
@@ -29,19 +29,24 @@ const (
 )
 
 const (
-	maxListedViolations = 10  // violations that a refusal lists; of the others it has the number
-	maxViolationBytes   = 768 // bytes of a description
+	maxListedViolations = 10  // violations listed in one error; the rest are only counted
+	maxViolationBytes   = 768 // the description of one violation
 	maxErrorBytes       = 8 << 10
 )
 
-// violations collects what is wrong with one request.
+// violations collects the validation errors and warnings of one request. Its methods add a
+// violation and continue, so their results are meaningful only if err returns nil.
 type violations struct {
 	listed     []*errdetails.BadRequest_FieldViolation // at most maxListedViolations
 	numOmitted int
 
-	warnings []string // about what is valid, and probably not meant; at most maxListedViolations, all different
+	// warnings describe input that is valid but probably unintended. They are distinct, and at most
+	// maxListedViolations.
+	warnings []string
 
-	levelCache [feature.Newest + 1]*bool // whether the cluster has reached a feature level; nil: not asked yet
+	// levelCache records whether the cluster has reached each feature level. An element is nil
+	// until that level has been checked.
+	levelCache [feature.Newest + 1]*bool
 }
 
 func (v *violations) add(field, format string, args ...any) {
@@ -61,8 +66,8 @@ func (v *violations) warn(text string) {
 	}
 }
 
-// err returns nil or one INVALID_ARGUMENT. It lists as many violations as fit into the
-// headers that clients and proxies accept.
+// err returns one INVALID_ARGUMENT status for all violations, or nil if there are none. It lists as
+// many violations as fit into the headers that clients and proxies accept.
 func (v *violations) err() error {
 	for n := len(v.listed); n > 0; n-- {
 		meta := map[string]string{"field": v.listed[0].GetField()}
@@ -77,7 +82,7 @@ func (v *violations) err() error {
 	return nil
 }
 
-// message names the first n violations and the number of the rest.
+// message formats the first n violations, followed by the number of the rest.
 func (v *violations) message(n int) string {
 	msgs := make([]string, n, n+1)
 	for i, f := range v.listed[:n] {
@@ -125,8 +130,8 @@ func (v *violations) checkWorkerID(field, id string) {
 	}
 }
 
-// parseDelay checks the time until a start, and returns it in nanoseconds. A negative delay means now, as a start time in the
-// past does.
+// parseDelay validates the delay before a task's start, and returns it in nanoseconds. A negative
+// delay means now, like a start time in the past.
 func (v *violations) parseDelay(field string, d *durationpb.Duration) int64 {
 	if d.IsValid() && d.AsDuration() < 0 {
 		return 0
@@ -138,7 +143,8 @@ func (v *violations) parseDelay(field string, d *durationpb.Duration) int64 {
 	return delay
 }
 
-// duration checks an optional duration and returns it in nanoseconds, 0 when unset.
+// duration validates that an optional duration is between lo and hi, and returns it in nanoseconds.
+// It returns 0 if the duration is unset or invalid.
 func (v *violations) duration(field string, d *durationpb.Duration, lo, hi time.Duration) int64 {
 	if d == nil {
 		return 0
@@ -159,7 +165,8 @@ func (v *violations) duration(field string, d *durationpb.Duration, lo, hi time.
 	return int64(got)
 }
 
-// quoted shows a caller's string safely and shortly.
+// quoted quotes a caller's string for an error message. It escapes the string and truncates it to
+// 80 bytes.
 func quoted(s string) string {
 	const maxBytes = 80
 	if len(s) > maxBytes {

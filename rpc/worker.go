@@ -20,11 +20,11 @@ import (
 const (
 	minSessionTTL    = time.Second
 	maxSessionTTL    = 10 * time.Minute
-	maxSessionQueues = 64     // per session
-	maxAborts        = 50_000 // in one answer; a worker that lists more void fences is told of the rest later
+	maxSessionQueues = 64
+	maxAborts        = 50_000 // per response; a worker that lists more invalid fencing tokens learns of the rest later
 )
 
-// RequestTask is the unary pull.
+// RequestTask assigns tasks to a worker that polls instead of using a stream.
 func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskRequest) (*taskraftv1.RequestTaskResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -64,10 +64,10 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 	}, nil
 }
 
-// truncateToPage returns those of the assignments that one answer can carry. Mostly that is all:
-// the poll asked for no more. But tasks may be larger than this master accepts, if another
-// one did, and large ones may have come at the last moment. The worker does not list the
-// rest with its next request, and so is given it then.
+// truncateToPage returns the assignments that fit into one response. Usually all fit, because the
+// poll had a size limit. But another master may have accepted larger tasks than this one does, and
+// large tasks may have been assigned at the last moment. The worker's next request does not list
+// the remaining assignments as held, so it receives them then.
 func truncateToPage(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
 	var page pageBudget
 	for i, a := range all {
@@ -78,7 +78,7 @@ func truncateToPage(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
 	return all
 }
 
-// CompleteTask ends an attempt with success.
+// CompleteTask reports that an attempt has succeeded.
 func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskRequest) (*taskraftv1.CompleteTaskResponse, error) {
 	item := new(fsmpb.Completion)
 	if err := s.parseCompletion(s.node.FeatureLevel, item, req.GetCompletion()); err != nil {
@@ -94,7 +94,7 @@ func (s *Server) CompleteTask(ctx context.Context, req *taskraftv1.CompleteTaskR
 	return &taskraftv1.CompleteTaskResponse{Outcome: o, Position: pos}, nil
 }
 
-// FailTask ends an attempt without success.
+// FailTask reports that an attempt has finished without success.
 func (s *Server) FailTask(ctx context.Context, req *taskraftv1.FailTaskRequest) (*taskraftv1.FailTaskResponse, error) {
 	end, err := s.parseFailureReport(ctx, req.GetFailure())
 	if err != nil {
@@ -115,7 +115,7 @@ func (s *Server) FailTask(ctx context.Context, req *taskraftv1.FailTaskRequest) 
 	return &taskraftv1.FailTaskResponse{Outcome: o, Position: pos}, nil
 }
 
-// proposeReport proposes a worker's unary verb and returns its outcome.
+// proposeReport proposes the command for a worker's single report, and returns its outcome.
 func (s *Server) proposeReport(ctx context.Context, worker, boot string, cmd *fsmpb.Command) (taskraftv1.Outcome, *taskraftv1.Position, error) {
 	var v violations
 	v.checkWorkerAndBoot(worker, boot)
@@ -133,7 +133,7 @@ func (s *Server) proposeReport(ctx context.Context, worker, boot string, cmd *fs
 	return toAPIOutcome(res.Outcomes[0]), s.position(pos), nil
 }
 
-// Heartbeat keeps a pulling worker's session.
+// Heartbeat keeps the session of a polling worker alive.
 func (s *Server) Heartbeat(ctx context.Context, req *taskraftv1.HeartbeatRequest) (*taskraftv1.HeartbeatResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -141,7 +141,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *taskraftv1.HeartbeatRequest
 		return nil, err
 	}
 	progress := parseProgress(req.GetProgress())
-	output, _ := parseOutput(req.GetOutput()) // readers see a gap where a chunk was invalid
+	output, _ := parseOutput(req.GetOutput()) // invalid chunks are dropped, and readers see a gap
 	aborted, ttl, err := s.node.Heartbeat(ctx, req.GetWorkerId(), req.GetBootId(), req.GetHeld())
 	if err != nil {
 		return nil, s.toStatus(err)
@@ -172,11 +172,11 @@ func (v *violations) parseQueueWeights(in []*taskraftv1.QueueWeight) []fsm.Queue
 	return out
 }
 
-// emptyResultDigest is the digest of most completions.
+// emptyResultDigest is the digest of a completion without a result, which is the common case.
 var emptyResultDigest = digestParts(nil, nil)
 
-// parseCompletion checks a completion and turns it into the log's, which is empty, with its
-// digest.
+// parseCompletion validates a completion, and stores its log form and its digest in out, which must
+// be empty.
 func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *taskraftv1.Completion) error {
 	if c == nil {
 		return invalidFieldError("completion", "missing")
@@ -219,8 +219,9 @@ func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *
 	return nil
 }
 
-// retryDelay returns the delay of a failure's next attempt in nanoseconds, or 0 for the task's backoff. Handlers often take
-// the delay from another server's response, so a time in the past or beyond the limit is brought into range.
+// retryDelay returns the delay before a failed task's next attempt in nanoseconds, or 0 to use the
+// task's backoff. Handlers often take the delay from another server's response, so a negative or
+// excessive delay is clamped instead of rejected.
 func retryDelay(f *taskraftv1.Failure) int64 {
 	delay := f.GetRetryAfter().AsDuration()
 	if delay < 0 || (delay == 0 && f.GetSnooze() && f.RetryAfter != nil) {
@@ -229,7 +230,7 @@ func retryDelay(f *taskraftv1.Failure) int64 {
 	return int64(min(delay, tasklimit.MaxDelay))
 }
 
-// parseFailure checks a failure and stamps its digest.
+// parseFailure validates a failure and converts it to its log form, including its digest.
 func (s *Server) parseFailure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	if f == nil {
 		return nil, invalidFieldError("failure", "missing")
@@ -269,7 +270,7 @@ func (s *Server) parseFailure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	return item, nil
 }
 
-// checkResultSize refuses a result that is too large; the task keeps its attempt.
+// checkResultSize rejects a result that is too large. The task's attempt stays valid.
 func (s *Server) checkResultSize(task uint64, result []byte) error {
 	if len(result) <= s.cfg.MaxResult {
 		return nil

@@ -9,11 +9,11 @@ import (
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
-// maxProgramBytes is the longest name of a program that tasks and workers are matched by, in bytes.
+// maxProgramBytes limits the name of a program by which tasks are matched to workers.
 const maxProgramBytes = 4096
 
-// setProgramsIfSupported writes into specs which programs they run, so that only workers that run them get
-// the tasks.
+// setProgramsIfSupported records in specs the programs that they run, if the feature level allows
+// it. A task is then assigned only to workers that can run its program.
 func (s *Server) setProgramsIfSupported(specs []*fsmpb.TaskSpec) {
 	for i, spec := range specs {
 		if spec.GetKind() != fsm.KindCommand && len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 {
@@ -26,7 +26,7 @@ func (s *Server) setProgramsIfSupported(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// checkNames checks kinds or programs that a worker lists.
+// checkNames validates the kinds or programs that a worker lists.
 func (v *violations) checkNames(field string, names []string, maxBytes int) []string {
 	if len(names) > fsm.MaxKinds {
 		v.add(field, "got %d, want at most %d", len(names), fsm.MaxKinds)
@@ -46,8 +46,8 @@ func setPrograms(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// commandProgram returns the program that a task of the kind "command" runs, or "" if its payload does
-// not say that.
+// commandProgram returns the program that a task of the kind "command" runs, or "" if it cannot be
+// determined from the payload.
 func commandProgram(kind, contentType string, payload []byte) string {
 	if kind != fsm.KindCommand || contentType != "" && contentType != "application/json" && contentType != cmdpayload.RunContentType {
 		return ""

@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// pollWithKinds polls as a worker that names what it runs.
+// pollWithKinds polls as a worker that lists the kinds and programs that it runs.
 func pollWithKinds(t *testing.T, m *testMaster, w string, seq uint64, kinds, programs []string, held ...uint64) []*taskraftv1.Assignment {
 	t.Helper()
 	resp, err := m.RequestTask(t.Context(), &taskraftv1.RequestTaskRequest{
@@ -19,8 +19,7 @@ func pollWithKinds(t *testing.T, m *testMaster, w string, seq uint64, kinds, pro
 	return resp.GetAssignments()
 }
 
-// TestCommandsGoOnlyToWorkersWithTheirProgram: however a task of the kind "command" is submitted, only a worker that runs its
-// program gets it.
+// However a task of the kind "command" is submitted, only a worker that runs its program gets it.
 func TestCommandsGoOnlyToWorkersWithTheirProgram(t *testing.T) {
 	m := startMaster(t)
 	run := func(program string) *spec { return &spec{Cmd: program + " -x"} }
@@ -71,8 +70,8 @@ func TestCommandsGoOnlyToWorkersWithTheirProgram(t *testing.T) {
 	}
 }
 
-// TestOldWorkerCannotRunFailureReleasesTask: a worker of an older version fails what it cannot run. That counts nothing,
-// and the task goes to another worker.
+// A worker of an older version reports a failure for a task that it cannot run. That does not count
+// as a failure, and the task goes to another worker.
 func TestOldWorkerCannotRunFailureReleasesTask(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{Cmd: "ls", MaxAttempts: new(int32(1))})
@@ -110,7 +109,7 @@ func TestOldWorkerCannotRunFailureReleasesTask(t *testing.T) {
 	}
 }
 
-// TestUnwellReleaseAndStuckSlotsAreRecorded hands a task back over a stream, and reports a stuck slot.
+// An unhealthy worker releases a task over a stream, and reports stuck slots.
 func TestUnwellReleaseAndStuckSlotsAreRecorded(t *testing.T) {
 	m := startMaster(t)
 	id := submit(t, m, &spec{})

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// DrainWorker keeps ordinary tasks from a worker, or ends that.
+// DrainWorker stops assigning ordinary tasks to a worker. With undo, it resumes assigning them.
 func (s *Server) DrainWorker(ctx context.Context, req *taskraftv1.DrainWorkerRequest) (*taskraftv1.DrainWorkerResponse, error) {
 	o, pos, err := s.proposeForWorker(ctx, req.GetWorkerId(), req.GetCall(), &fsmpb.Command{Kind: &fsmpb.Command_DrainWorker{
 		DrainWorker: &fsmpb.DrainWorker{Worker: req.GetWorkerId(), Undo: req.GetUndo()},
@@ -24,7 +24,7 @@ func (s *Server) DrainWorker(ctx context.Context, req *taskraftv1.DrainWorkerReq
 	return &taskraftv1.DrainWorkerResponse{Outcome: toAPIOutcome(o), Worker: w, Position: s.position(pos)}, nil
 }
 
-// RemoveWorker ends a worker's session and refuses its process for ever.
+// RemoveWorker closes a worker's session, and permanently rejects that worker process.
 func (s *Server) RemoveWorker(ctx context.Context, req *taskraftv1.RemoveWorkerRequest) (*taskraftv1.RemoveWorkerResponse, error) {
 	_, pos, err := s.proposeForWorker(ctx, req.GetWorkerId(), req.GetCall(), &fsmpb.Command{Kind: &fsmpb.Command_RemoveWorker{
 		RemoveWorker: &fsmpb.RemoveWorker{Worker: req.GetWorkerId(), Force: req.GetForce()},
@@ -35,7 +35,7 @@ func (s *Server) RemoveWorker(ctx context.Context, req *taskraftv1.RemoveWorkerR
 	return &taskraftv1.RemoveWorkerResponse{Position: s.position(pos)}, nil
 }
 
-// proposeForWorker proposes an operator's command about a worker.
+// proposeForWorker proposes an operator's command for one worker.
 func (s *Server) proposeForWorker(ctx context.Context, worker string, call *taskraftv1.Call, cmd *fsmpb.Command) (fsm.Outcome, leader.Position, error) {
 	var v violations
 	v.checkWorkerListName("worker_id", worker)

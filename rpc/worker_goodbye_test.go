@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The stream of a worker that sends a goodbye ends with OK, though the end of its
-// session also ends the sending side.
+// The stream of a worker that sends a goodbye closes with OK, although closing the session also
+// stops the server's send loop with an error.
 func TestGoodbyeClosesStreamWithoutError(t *testing.T) {
 	m := startMaster(t)
 	bad := 0

@@ -15,7 +15,8 @@ import (
 // maxHandlersPerReport limits both lists of a ReportHandlersRequest.
 const maxHandlersPerReport = 1000
 
-// ReportHandlers records news about the handlers of suspended tasks, and returns the kept ones that are no longer needed.
+// ReportHandlers records a worker's reports about the handlers of suspended tasks. It returns the
+// tasks whose kept handlers are no longer needed.
 func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (*taskraftv1.ReportHandlersResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -50,7 +51,8 @@ func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandl
 	return &taskraftv1.ReportHandlersResponse{Gone: gone, Position: s.position(s.node.Position())}, nil
 }
 
-// goneTasks returns the tasks that the caller will not run again. Tasks of other queues look like finished ones.
+// goneTasks returns those of the tasks that the caller will not run again. A task in a queue where
+// the caller has no work role is reported like a finished task.
 func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, err error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -67,7 +69,8 @@ func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, er
 	return gone, err
 }
 
-// parseSuspendedHandler checks the handler of a suspension; nil: it has none.
+// parseSuspendedHandler validates and converts the handler field of a suspension. It returns nil if
+// the field is unset.
 func (v *violations) parseSuspendedHandler(in *taskraftv1.Suspend) *fsmpb.SuspendedHandler {
 	h := in.GetHandler()
 	if h == nil {

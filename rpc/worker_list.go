@@ -13,13 +13,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// uncontactedTokenPrefix begins the tokens of pages that go on behind an address at which no
-// worker was reached yet. No worker's id has it.
+// uncontactedTokenPrefix marks a page token that continues among the push addresses at which no
+// worker has been reached yet. No worker id contains this character.
 const uncontactedTokenPrefix = "+"
 
-// ListWorkers returns one page of workers by id, and after the last one the addresses at
-// which none was reached yet. A page ends early when few of many workers that were read
-// have a session, or when it is large; its token goes on from there.
+// ListWorkers returns one page of workers, sorted by id. The push addresses at which no worker has
+// been reached yet follow the last worker. A page is short if it is large in bytes, or if few of
+// the scanned workers have a session. Its token then continues from that point.
 func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersRequest) (*taskraftv1.ListWorkersResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
@@ -34,7 +34,7 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 	}
 	var found []*fsm.Worker
 	var addresses []*taskraftv1.Worker
-	next := "" // where the next page begins, "" for none
+	next := "" // where the next page starts; "" if there is none
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		if uncontactedOnly {
 			addresses = uncontactedWorkers(m, after)
@@ -95,7 +95,7 @@ func (s *Server) GetWorker(ctx context.Context, req *taskraftv1.GetWorkerRequest
 	return &taskraftv1.GetWorkerResponse{Worker: w, Position: s.position(pos)}, nil
 }
 
-// readWorker reads a worker and what it holds.
+// readWorker returns a worker with the tasks that it holds.
 func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions) (*taskraftv1.Worker, leader.Position, error) {
 	var w *fsm.Worker
 	var held []*fsm.Task
@@ -116,7 +116,8 @@ func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions
 	return s.toAPIWorker(w, held), pos, nil
 }
 
-// toAPIWorker converts a record, with its present state if this master leads.
+// toAPIWorker converts a worker's record. It includes the state of the worker's connection if this
+// master is the leader.
 func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker {
 	out := &taskraftv1.Worker{
 		WorkerId: w.Name, BootId: w.Boot, SeenTime: toTimestamp(w.SeenAt), Drained: w.Drained,
@@ -162,7 +163,7 @@ func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker
 	return out
 }
 
-// sessionMode is how the session takes tasks.
+// sessionMode returns the API's name for the way in which a session receives tasks.
 func sessionMode(r *fsm.Session) string {
 	switch {
 	case r.Push != "":

@@ -9,16 +9,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Progress and live output travel with a worker's heartbeats. A heartbeat that was rejected for them would cost the worker
-// its session, and every task on it a second start. So invalid progress is corrected, and invalid output is dropped.
+// Workers send progress and live output with their heartbeats. Rejecting a heartbeat because of
+// them would cost the worker its session, and make all its tasks start again. So invalid progress
+// is corrected, and invalid output is dropped.
 
 const maxProgressTextBytes = 256
 
-// parseProgress converts the progress of running attempts, and brings each value into its range.
+// parseProgress converts the progress of running attempts, and clamps each value to its valid
+// range.
 func parseProgress(in []*taskraftv1.Progress) []*leader.Progress {
 	out := make([]*leader.Progress, len(in))
 	for i, p := range in {
-		total := max(p.GetTotal(), p.GetDone()) // an import may find more rows than it has counted
+		total := max(p.GetTotal(), p.GetDone()) // for example, an import may find more rows than it first counted
 		fraction := p.GetFraction()
 		if total > 0 {
 			fraction = float64(p.GetDone()) / float64(total)
@@ -41,7 +43,8 @@ func controlToSpace(r rune) rune {
 	return r
 }
 
-// parseOutput converts the valid chunks of output. The error describes the others.
+// parseOutput converts the valid chunks of output, and returns an error that describes the invalid
+// ones.
 func parseOutput(chunks []*taskraftv1.OutputChunk) (valid []leader.Output, _ error) {
 	var v violations
 	for _, o := range chunks {

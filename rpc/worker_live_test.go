@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Row E18.
+// Invalid progress is corrected and invalid output is dropped, so that neither makes a heartbeat
+// fail.
 func TestHeartbeatWithInvalidReportsIsAccepted(t *testing.T) {
 	type progress = taskraftv1.Progress
 	m := startMaster(t)
@@ -51,7 +52,8 @@ func TestHeartbeatWithInvalidReportsIsAccepted(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 		_, err := m.WriteOutput(t.Context(), &taskraftv1.WriteOutputRequest{WorkerId: "w", BootId: "w-boot", Output: output})
-		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field) // that call promises to store it
+		// unlike a heartbeat, WriteOutput promises to store the output
+		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, field)
 	}
 }
 

@@ -2,8 +2,8 @@ package rpc_test
 
 import "testing"
 
-// TestPollRepeatsUnlistedAssignments: an assignment whose answer was lost, or went to
-// a late request, is repeated by the next poll; one that the worker lists is not.
+// If the response with an assignment was lost, or went to a late request, the next poll repeats the
+// assignment. It does not repeat one that the worker lists as held.
 func TestPollRepeatsUnlistedAssignments(t *testing.T) {
 	m := startMaster(t)
 	for range 2 {

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// AddWorker puts an address on the list that the leader dials.
+// AddWorker registers the address of a push worker, which the leader then dials.
 func (s *Server) AddWorker(ctx context.Context, req *taskraftv1.AddWorkerRequest) (*taskraftv1.AddWorkerResponse, error) {
 	var v violations
 	v.checkPushAddress("push", req.GetPush())
@@ -30,8 +30,9 @@ func (s *Server) AddWorker(ctx context.Context, req *taskraftv1.AddWorkerRequest
 	return &taskraftv1.AddWorkerResponse{Outcome: toAPIOutcome(res.Outcome), Position: s.position(pos)}, nil
 }
 
-// checkPushAddress checks that host:port can be dialled. It must be listable, too:
-// the list shows a worker under its address until a leader has reached it.
+// checkPushAddress checks that addr is a host:port that can be dialled. It must also satisfy
+// isWorkerListName, because ListWorkers shows a push worker under its address until a leader has
+// reached it.
 func (v *violations) checkPushAddress(field, addr string) {
 	host, port, err := net.SplitHostPort(addr)
 	n, portErr := strconv.ParseUint(port, 10, 16)
@@ -44,22 +45,22 @@ func (v *violations) checkPushAddress(field, addr string) {
 	}
 }
 
-// isWorkerListName reports whether the list of workers can have an entry of this name: a worker's id, or an
-// address, which passes for one unless it is IPv6.
+// isWorkerListName reports whether name can identify an entry of ListWorkers: a worker id, or an
+// address. Every address except an IPv6 one is also a valid worker id.
 func isWorkerListName(name string) bool {
 	addr, err := netip.ParseAddrPort(name)
 	return workerIDRule.matches(name) || err == nil && addr.Addr().Zone() == ""
 }
 
-// checkWorkerListName checks a field that names an entry of that list.
+// checkWorkerListName validates a field that names an entry of ListWorkers.
 func (v *violations) checkWorkerListName(field, name string) {
 	if !isWorkerListName(name) {
 		v.checkWorkerID(field, name)
 	}
 }
 
-// uncontactedWorkers are the addresses on the list at which no worker was reached yet, those
-// after one.
+// uncontactedWorkers returns the registered push addresses greater than after at which no worker
+// has been reached yet.
 func uncontactedWorkers(m *fsm.Machine, after string) (out []*taskraftv1.Worker) {
 	for p := range m.Pushes() {
 		if p.Worker == "" && p.Addr > after {

@@ -26,7 +26,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// checkPollTimeout is how long a worker may hold a Check while its state does not change.
+// checkPollTimeout is how long a worker may delay its response to a Check while its state does not
+// change.
 const checkPollTimeout = time.Second
 
 // PushDialer calls push workers over gRPC. It implements leader.PushDialer.
@@ -34,11 +35,10 @@ type PushDialer struct {
 	cfg Config
 }
 
-// NewPushDialer returns a dialer whose workers' reports are checked by the limits
-// of cfg.
+// NewPushDialer returns a dialer that validates its workers' reports against the limits in cfg.
 func NewPushDialer(cfg Config) *PushDialer { return &PushDialer{cfg: cfg} }
 
-// Dial returns a connection that is made when it is first used.
+// Dial returns a client for the worker at addr. It connects on first use.
 func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
 	w := &pushWorker{converter: &Server{cfg: d.cfg}, gate: d.cfg.Negotiator}
 	conn, err := grpc.NewClient("passthrough:///"+addr,
@@ -58,11 +58,13 @@ func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
 
 // pushWorker is the connection to one worker.
 type pushWorker struct {
-	gate        *trust.Negotiator
-	converter   *Server // only to convert, and to check reports, by the same rules
+	gate *trust.Negotiator
+	// converter is a Server without a node. It is used only to convert messages and to validate
+	// reports by the same rules as for other workers.
+	converter   *Server
 	conn        *grpc.ClientConn
 	client      taskraftv1.TaskExecutorClient
-	connRefused atomic.Bool // by the host, at the last dial: the port is closed
+	connRefused atomic.Bool // the last dial failed with ECONNREFUSED
 	identity    atomic.Pointer[trust.Identity]
 }
 
@@ -85,10 +87,11 @@ func (w *pushWorker) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, nil
 }
 
-// errWorkerTokenChanged ends the link to a worker: the next one asks again who is there.
+// errWorkerTokenChanged fails a reconnect to a worker that presents another token. The leader's
+// next link to the address identifies the worker again.
 var errWorkerTokenChanged = errors.New("the worker's token has changed")
 
-// translateError returns what an error of a call means for the worker.
+// translateError maps the error of a call to the leader package's errors for push workers.
 func (w *pushWorker) translateError(err error) error {
 	switch status.Code(err) {
 	case codes.OK:
@@ -109,7 +112,7 @@ func toAPICaller(from leader.PushCaller) *taskraftv1.Caller {
 	return &taskraftv1.Caller{ClusterId: from.ClusterID, Term: from.Term}
 }
 
-// Describe asks which worker is there, and what it holds.
+// Describe returns the worker's identity and the attempts that it holds.
 func (w *pushWorker) Describe(ctx context.Context, from leader.PushCaller) (leader.Hello, error) {
 	resp, err := w.client.Describe(ctx, &taskraftv1.DescribeRequest{Caller: toAPICaller(from)})
 	if err != nil {
@@ -122,7 +125,7 @@ func (w *pushWorker) Describe(ctx context.Context, from leader.PushCaller) (lead
 	return h, err
 }
 
-// Do has an attempt executed and returns its report.
+// Do runs an attempt on the worker and returns its report.
 func (w *pushWorker) Do(ctx context.Context, from leader.PushCaller, boot string, t *fsm.Task, now int64, join bool) (leader.PushReport, error) {
 	req := &taskraftv1.DoTaskRequest{
 		Caller: toAPICaller(from), BootId: boot, Assignment: w.converter.toAssignments(make([]taskraftv1.Assignment, 1), []*fsm.Task{t}, now)[0], Join: join,
@@ -140,8 +143,8 @@ func (w *pushWorker) Do(ctx context.Context, from leader.PushCaller, boot string
 	return w.parseReport(from.Level, t, resp)
 }
 
-// parseReport converts a worker's report about t. One that breaks a rule is a failure
-// for good: another attempt would report the same.
+// parseReport converts a worker's report about t. An invalid report becomes a permanent failure,
+// because another attempt would report the same.
 func (w *pushWorker) parseReport(level uint32, t *fsm.Task, resp *taskraftv1.DoTaskResponse) (r leader.PushReport, err error) {
 	var end unsuccessfulReport
 	switch x := resp.GetReport().(type) {
@@ -167,7 +170,7 @@ func (w *pushWorker) parseReport(level uint32, t *fsm.Task, resp *taskraftv1.DoT
 			Error: fsm.Clip("the master refused the report: "+status.Convert(err).Message(), fsm.MaxError), Permanent: true,
 		})
 	}
-	switch { // whatever ids it has, it is about this attempt
+	switch { // the report is about this attempt, whatever ids it contains
 	case r.Failed != nil:
 		r.Done = nil
 		r.Failed.Task, r.Failed.Fence = t.ID, t.Fence
@@ -179,13 +182,14 @@ func (w *pushWorker) parseReport(level uint32, t *fsm.Task, resp *taskraftv1.DoT
 	return r, err
 }
 
-// Stop asks for the end of an execution.
+// Stop asks the worker to stop an attempt.
 func (w *pushWorker) Stop(ctx context.Context, from leader.PushCaller, boot string, a leader.Abort) error {
 	_, err := w.client.StopTask(ctx, &taskraftv1.StopTaskRequest{Caller: toAPICaller(from), BootId: boot, Abort: toAPIAborts([]leader.Abort{a})[0]})
 	return w.translateError(err)
 }
 
-// Check sends outcomes, or waits for a change of the worker's state.
+// Check sends outcomes to the worker and returns its state. Without outcomes, it waits up to
+// checkPollTimeout for that state to change.
 func (w *pushWorker) Check(ctx context.Context, from leader.PushCaller, boot string, outcomes []leader.TaskOutcome) (leader.PushState, error) {
 	req := &taskraftv1.CheckRequest{Caller: toAPICaller(from), BootId: boot, Outcomes: toOutcomeReplies(make([]taskraftv1.OutcomeReply, len(outcomes)), outcomes)}
 	if len(outcomes) == 0 {
@@ -198,5 +202,5 @@ func (w *pushWorker) Check(ctx context.Context, from leader.PushCaller, boot str
 	return leader.PushState{Draining: resp.GetDraining(), Goodbye: resp.GetGoodbye(), Steps: parseRunningSteps(resp.GetRunning())}, nil
 }
 
-// Close ends the connection; executions at the worker go on.
+// Close closes the connection. Attempts on the worker keep running.
 func (w *pushWorker) Close() error { return w.conn.Close() }

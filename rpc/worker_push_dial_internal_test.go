@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestInvalidPushReportFailsAttemptPermanently: a report that breaks a rule is a failure for good of the
-// attempt that was asked for, whatever the report names.
+// An invalid report permanently fails the attempt that the leader pushed, whichever task the report
+// names.
 func TestInvalidPushReportFailsAttemptPermanently(t *testing.T) {
 	w := &pushWorker{converter: &Server{cfg: DefaultConfig()}}
 	task := &fsm.Task{ID: 7, Options: new(fsm.Options), Attempt: &fsm.Attempt{Fence: 9}, ResultFields: new(fsm.ResultFields)}

@@ -12,8 +12,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// SDKs that were released with feature level 1 know no hand-back with a reason: where a worker has no
-// handler for a kind, or no such program, it reports a failure with one of these texts.
+// cannotRunPatterns match the failures that mean that a worker has no handler for a kind, or cannot
+// run a program. The SDKs of feature level 1 report those texts, because they cannot release a task
+// with a reason.
 var cannotRunPatterns = []struct {
 	permanent bool
 	text      *regexp.Regexp
@@ -25,7 +26,7 @@ var cannotRunPatterns = []struct {
 	{true, regexp.MustCompile(`^start [^:]+: fork/exec [^:]+: (?:no such file or directory|permission denied|exec format error)$`)},
 }
 
-// isCannotRun reports whether a failure says that its worker cannot run the task.
+// isCannotRun reports whether a failure means that its worker cannot run the task.
 func isCannotRun(f *taskraftv1.Failure) bool {
 	text := f.GetError()
 	if f.GetSnooze() || f.GetRetryAfter() != nil || len(f.GetResult()) > 0 ||
@@ -40,7 +41,7 @@ func isCannotRun(f *taskraftv1.Failure) bool {
 	return false
 }
 
-// parseFailureReport converts a failure that a worker reports.
+// parseFailureReport converts a failure that a worker sends in its own call.
 func (s *Server) parseFailureReport(ctx context.Context, f *taskraftv1.Failure) (unsuccessfulReport, error) {
 	if isSuspension(f) {
 		item, err := s.parseSuspensionForCaller(ctx, f)
@@ -53,7 +54,7 @@ func (s *Server) parseFailureReport(ctx context.Context, f *taskraftv1.Failure) 
 	return s.parseFailureAtLevel(s.node.FeatureLevel(), s.localTask(ctx, f.GetTask()), f)
 }
 
-// parseReleaseReport converts a hand-back that a worker reports.
+// parseReleaseReport converts a release (a Handback) that a worker sends in its own call.
 func (s *Server) parseReleaseReport(ctx context.Context, h *taskraftv1.Handback) (unsuccessfulReport, error) {
 	if h.GetReason() == taskraftv1.HandbackReason_HANDBACK_REASON_UNSPECIFIED {
 		return unsuccessfulReport{release: newHandback(h.GetTask(), h.GetFence())}, nil
@@ -61,14 +62,15 @@ func (s *Server) parseReleaseReport(ctx context.Context, h *taskraftv1.Handback)
 	return s.parseReleaseAtLevel(s.node.FeatureLevel(), s.localTask(ctx, h.GetTask()), h)
 }
 
-// unsuccessfulReport is a report of an attempt without success: one of the two.
+// unsuccessfulReport is the log form of a report of an attempt that did not succeed. Only one of
+// its fields is set.
 type unsuccessfulReport struct {
 	failure *fsmpb.Failure
 	release *fsmpb.Handback
 }
 
-// parseFailureAtLevel converts a failure. From feature level 2 on, one that says that the worker cannot run the
-// task is a hand-back.
+// parseFailureAtLevel converts a failure of t. From feature level 2 on, a failure that means that
+// the worker cannot run the task becomes a release.
 func (s *Server) parseFailureAtLevel(level uint32, t *fsm.Task, f *taskraftv1.Failure) (unsuccessfulReport, error) {
 	if isSuspension(f) {
 		item, err := s.parseSuspension(level, f)
@@ -86,9 +88,9 @@ func (s *Server) parseFailureAtLevel(level uint32, t *fsm.Task, f *taskraftv1.Fa
 	return unsuccessfulReport{failure: item}, err
 }
 
-// parseReleaseAtLevel converts a hand-back of t, which may be nil. At feature level 1 the log has no reasons
-// for one: then a hand-back with a reason is a failure, since the same worker would get the task
-// again at once.
+// parseReleaseAtLevel converts a release of t, which may be nil. At feature level 1 the log cannot
+// store a release's reason. A release with a reason then becomes a failure, because otherwise the
+// same worker would immediately get the task again.
 func (s *Server) parseReleaseAtLevel(level uint32, t *fsm.Task, h *taskraftv1.Handback) (unsuccessfulReport, error) {
 	reason := fsm.HandbackStopped
 	switch h.GetReason() {
@@ -96,7 +98,7 @@ func (s *Server) parseReleaseAtLevel(level uint32, t *fsm.Task, h *taskraftv1.Ha
 		reason = fsm.HandbackCannotRun
 	case taskraftv1.HandbackReason_UNWELL:
 		reason = fsm.HandbackUnwell
-	default: // a newer reason is at least a hand-back
+	default: // treat an unknown, newer reason as a plain release
 		return unsuccessfulReport{release: newHandback(h.GetTask(), h.GetFence())}, nil
 	}
 	if level < feature.TaskMatching {
@@ -110,7 +112,8 @@ func (s *Server) parseReleaseAtLevel(level uint32, t *fsm.Task, h *taskraftv1.Ha
 	return unsuccessfulReport{release: out}, nil
 }
 
-// localTask returns a task that a worker reports on as this master has it, or nil.
+// localTask returns a task from this master's state, which may be stale. It returns nil if the task
+// is missing or the read fails.
 func (s *Server) localTask(ctx context.Context, id uint64) (t *fsm.Task) {
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { t, _ = m.Task(id) })
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestIsCannotRunMatchesOldWorkerTexts has the texts as SDKs of feature level 1 make them, and others that
-// only look like them.
+// The cases are the texts that the SDKs of feature level 1 produce, and similar texts that must not
+// match.
 func TestIsCannotRunMatchesOldWorkerTexts(t *testing.T) {
 	start := func(path string, err error) error {
 		return fmt.Errorf("start %s: %w", "ls", &fs.PathError{Op: "fork/exec", Path: path, Err: err})
@@ -56,8 +56,8 @@ func TestIsCannotRunMatchesOldWorkerTexts(t *testing.T) {
 	}
 }
 
-// TestReleaseWithReasonAtEachLevel: the log of feature level 1 has no reasons, so a hand-back with one is the
-// failure that it was before.
+// The log of feature level 1 cannot store the reason of a release, so there a release with a reason
+// becomes a failure.
 func TestReleaseWithReasonAtEachLevel(t *testing.T) {
 	s := &Server{cfg: DefaultConfig()}
 	task := &fsm.Task{ID: 7, Options: &fsm.Options{Kind: fsm.KindCommand}, Payload: []byte(`{"argv":["ls","-l"]}`)}

@@ -10,8 +10,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ReportTasks ends many attempts of a worker that pulls, and perhaps its session. Each kind of
-// report is one command: a repeat after a lost answer finds those that were applied.
+// ReportTasks reports many attempts of a polling worker, and closes its session if the request says
+// goodbye. Each kind of report is proposed as one command. A retry after a lost response is safe,
+// because the reports that were applied are recognized as duplicates.
 func (s *Server) ReportTasks(ctx context.Context, req *taskraftv1.ReportTasksRequest) (*taskraftv1.ReportTasksResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -44,14 +45,15 @@ func (s *Server) ReportTasks(ctx context.Context, req *taskraftv1.ReportTasksReq
 	return out, nil
 }
 
-// workerReports are the reports of one request, sorted by what the log has for them.
+// workerReports holds the reports of one request, grouped by the kind of command that carries them.
 type workerReports struct {
 	outcomes []*taskraftv1.OutcomeReply // in the order of the request
 
 	completions []*fsmpb.Completion
 	failures    []*fsmpb.Failure
 	releases    []*fsmpb.Handback
-	// indexes has, for each of these lists, the places of its items in outcomes.
+	// indexes has, for completions, failures and releases in that order, the index in outcomes of
+	// each item.
 	indexes [3][]int
 }
 
@@ -95,7 +97,8 @@ func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRe
 	return r, nil
 }
 
-// addOutcomeSlot notes that the next item of a list is about this attempt.
+// addOutcomeSlot appends an outcome for an attempt, and ties it to the next item of a list. list is
+// an index into r.indexes.
 func (r *workerReports) addOutcomeSlot(list int, task, fence uint64) {
 	r.indexes[list] = append(r.indexes[list], len(r.outcomes))
 	r.outcomes = append(r.outcomes, &taskraftv1.OutcomeReply{Task: task, Fence: fence})
@@ -125,7 +128,8 @@ func (r *workerReports) commands(worker, boot string) (out []*fsmpb.Command) {
 	return out
 }
 
-// setOutcomes fills in the outcomes of a command's items. It reports false if the whole was refused.
+// setOutcomes fills in the outcomes of a command's items. It returns false if the whole command was
+// rejected.
 func (r *workerReports) setOutcomes(cmd *fsmpb.Command, res fsm.Result) bool {
 	list := 0
 	switch cmd.Kind.(type) {
@@ -143,7 +147,8 @@ func (r *workerReports) setOutcomes(cmd *fsmpb.Command, res fsm.Result) bool {
 	return true
 }
 
-// closeSession closes the session of a worker's process. One that has none has left already.
+// closeSession closes the session of a worker process. It succeeds if the process has no session,
+// because the worker has then already left.
 func (s *Server) closeSession(ctx context.Context, worker, boot string) error {
 	var session uint64
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A worker that pulls ends all kinds of attempts with one call, repeats it after a lost answer, and
-// leaves with what it still held.
+// A polling worker sends every kind of report in one call, repeats the call as after a lost
+// response, and then says goodbye while it still holds a task.
 func TestReportTasks(t *testing.T) {
 	m := startMaster(t)
 	var got []*taskraftv1.Assignment

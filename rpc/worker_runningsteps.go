@@ -8,11 +8,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxStepReports is how many running steps of one heartbeat are read.
+// maxStepReports limits the running steps that are read from one heartbeat.
 const maxStepReports = 16 << 10
 
-// parseRunningSteps converts a worker's running steps. It leaves out those that no step could be recorded for, instead of
-// rejecting the heartbeat: they are only shown, and must not cost the worker its session.
+// parseRunningSteps converts a worker's running steps. It drops those with invalid names instead of
+// rejecting the heartbeat, because running steps are only displayed, and must not cost the worker
+// its session.
 func parseRunningSteps(in *taskraftv1.RunningSteps) (out []leader.StepReport) {
 	steps := in.GetSteps()
 	for _, step := range steps[:min(len(steps), maxStepReports)] {

@@ -10,8 +10,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// addFailedStep adds the step that a failure names, if the log can have it. An invalid name is left out: it is only
-// shown, and must not cost the worker its report. The digest does not cover it, so a repeat without it is a duplicate.
+// addFailedStep adds the step that a failure names to item, if the feature level allows it. An
+// invalid name is dropped, because it is only displayed and must not cost the worker its report.
+// The digest does not cover the step, so a repeated report without it is still a duplicate.
 func (s *Server) addFailedStep(item *fsmpb.Failure, f *taskraftv1.Failure) {
 	if f.GetStep() == "" || s.node.FeatureLevel() < feature.Values {
 		return
@@ -23,7 +24,8 @@ func (s *Server) addFailedStep(item *fsmpb.Failure, f *taskraftv1.Failure) {
 	}
 }
 
-// parseStepElapsed converts the time that a step has run for. It returns 0, which means unknown, if the log cannot have it.
+// parseStepElapsed converts a step's running time to nanoseconds. It returns 0, which means
+// unknown, if the time is unset or negative, or the feature level does not support it.
 func (s *Server) parseStepElapsed(d *durationpb.Duration) int64 {
 	if d == nil || d.AsDuration() < 0 || s.node.FeatureLevel() < feature.Values {
 		return 0

@@ -20,14 +20,14 @@ import (
 
 type workStream = grpc.BidiStreamingServer[taskraftv1.WorkerMessage, taskraftv1.MasterMessage]
 
-// One message carries at most this much, so that a worker can start on the
-// first task while the rest is on its way, and no message is too large.
+// Limits on the assignments in one message. They let a worker start its first task while the others
+// are still in transit, and keep messages from growing too large.
 const (
 	maxAssignmentsPerMessage     = 512
-	maxAssignmentBytesPerMessage = 1 << 20 // of payload; one task may have more
+	maxAssignmentBytesPerMessage = 1 << 20 // a single task may exceed this
 )
 
-// Work serves one worker: this goroutine sends, a second one reads.
+// Work serves one worker's stream. The calling goroutine sends, and a second goroutine receives.
 func (s *Server) Work(stream workStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -59,17 +59,17 @@ func (s *Server) Work(stream workStream) error {
 		received <- s.receiveLoop(ctx, stream, ws, &goodbye)
 	}()
 	err = s.sendLoop(ctx, stream, ws)
-	if goodbye.Load() { // its session has ended, and so what is sent
+	if goodbye.Load() { // the goodbye has closed the session, which stopped sendLoop
 		return <-received
 	}
 	select {
-	case err = <-received: // a bad message, or the worker is gone
-	default: // moved, replaced or broken: returning ends the receiver
+	case err = <-received: // an invalid message, or the worker has disconnected
+	default: // leadership moved, or the stream was replaced or broke; returning stops the receiver
 	}
 	return err
 }
 
-// parseAttach checks an attach.
+// parseAttach validates an Attach message and converts it to a leader.Hello.
 func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 	if a == nil {
 		return leader.Hello{}, invalidFieldError("attach", "missing: it must be the first message")
@@ -92,8 +92,9 @@ func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 	return h, v.err()
 }
 
-// receiveLoop passes the worker's messages to the node until the worker's goodbye, which is
-// noted in goodbye first. All are read into the same message.
+// receiveLoop passes the worker's messages to the node until the stream closes or the worker says
+// goodbye. It sets goodbye before it closes the session. It reads every message into the same
+// WorkerMessage.
 func (s *Server) receiveLoop(ctx context.Context, stream workStream, ws *leader.Stream, goodbye *atomic.Bool) error {
 	m := new(taskraftv1.WorkerMessage)
 	for {
@@ -106,13 +107,13 @@ func (s *Server) receiveLoop(ctx context.Context, stream workStream, ws *leader.
 			ws.Heartbeat(h.GetSeq(), int(h.GetHeldCount()), h.GetHeldHash())
 		}
 		if len(m.GetProgress())+len(m.GetOutput()) > 0 {
-			output, _ := parseOutput(m.GetOutput()) // readers see a gap where a chunk was invalid
+			output, _ := parseOutput(m.GetOutput()) // invalid chunks are dropped, and readers see a gap
 			ws.AddLive(parseProgress(m.GetProgress()), output)
 		}
 		if running := m.GetRunning(); running != nil {
 			ws.SetRunningSteps(parseRunningSteps(running))
 		}
-		if m.Withheld != nil { // before the reports, whose slots would be filled at once
+		if m.Withheld != nil { // before the reports, whose freed slots would be refilled immediately
 			ws.Withhold(int(min(m.GetWithheld(), fsm.MaxSlots)))
 		}
 		if err := s.submitReports(ctx, m, ws); err != nil {
@@ -138,7 +139,8 @@ func (s *Server) receiveLoop(ctx context.Context, stream workStream, ws *leader.
 	}
 }
 
-// submitReports offers one message's results.
+// submitReports converts the completions, failures and releases of one message, and passes them to
+// the node.
 func (s *Server) submitReports(ctx context.Context, m *taskraftv1.WorkerMessage, ws *leader.Stream) error {
 	if len(m.GetCompletions())+len(m.GetFailures())+len(m.GetReleases()) == 0 {
 		return nil
@@ -191,7 +193,7 @@ func (s *Server) submitReports(ctx context.Context, m *taskraftv1.WorkerMessage,
 	return nil
 }
 
-// sendLoop writes whatever is ready until the stream ends or leadership moves.
+// sendLoop sends the node's deliveries to the worker, until the stream closes or leadership moves.
 func (s *Server) sendLoop(ctx context.Context, stream workStream, ws *leader.Stream) error {
 	at := ws.Attached()
 	err := stream.Send(&taskraftv1.MasterMessage{Attached: &taskraftv1.Attached{
@@ -223,7 +225,7 @@ func (s *Server) sendLoop(ctx context.Context, stream workStream, ws *leader.Str
 	}
 }
 
-// countFitting returns how many of the tasks go into one message.
+// countFitting returns how many of the leading tasks fit into one message.
 func countFitting(tasks []*fsm.Task) int {
 	size := 0
 	for i, t := range tasks {
@@ -244,7 +246,8 @@ func newHandback(task, fence uint64) *fsmpb.Handback {
 	return &fsmpb.Handback{Task: task, Fence: fence}
 }
 
-// toOutcomeReplies converts the outcomes for a worker, into as many empty replies.
+// toOutcomeReplies converts outcomes for a worker. storage must hold one empty reply for each
+// outcome.
 func toOutcomeReplies(storage []taskraftv1.OutcomeReply, in []leader.TaskOutcome) []*taskraftv1.OutcomeReply {
 	if len(in) == 0 {
 		return nil
@@ -258,14 +261,14 @@ func toOutcomeReplies(storage []taskraftv1.OutcomeReply, in []leader.TaskOutcome
 	return out
 }
 
-// messageBuffer is the memory in which the messages of a stream are made, one after the
-// other: once sent a message is encoded, and the server does not use it any more.
+// messageBuffer is the memory that a stream reuses for each outgoing message. That is safe because
+// Send encodes a message, and the server does not use it afterwards.
 type messageBuffer struct {
 	assignments slab.Slab[taskraftv1.Assignment]
 	outcomes    slab.Slab[taskraftv1.OutcomeReply]
 }
 
-// buildMessage returns the next message for a worker, valid until the next call with r.
+// buildMessage returns the message for a delivery. It is valid until the next call with buf.
 func (s *Server) buildMessage(d *leader.Delivery, buf *messageBuffer) *taskraftv1.MasterMessage {
 	buf.assignments.Reset()
 	buf.outcomes.Reset()

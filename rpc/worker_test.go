@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestGetDrainAndRemoveWorker lists, drains and removes a worker that pulls.
+// An operator inspects, drains and removes a polling worker.
 func TestGetDrainAndRemoveWorker(t *testing.T) {
 	m := startMaster(t)
 	submit(t, m, &spec{})
@@ -69,7 +69,7 @@ func TestGetDrainAndRemoveWorker(t *testing.T) {
 	}
 }
 
-// TestWorkerPages pages through workers that are gone.
+// ListWorkers pages through the workers in the order of their ids.
 func TestWorkerPages(t *testing.T) {
 	m := startMaster(t)
 	for _, w := range []string{"w3", "w1", "w2"} {
@@ -94,7 +94,7 @@ func TestWorkerPages(t *testing.T) {
 	}
 }
 
-// TestBadWorkerCalls: calls of operators about workers that are refused.
+// Invalid operator calls about workers are rejected.
 func TestBadWorkerCalls(t *testing.T) {
 	m := startMaster(t)
 	t.Run("E27", func(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// What the audit log has, besides refusals: who has changed the cluster itself, and who has read
-// what tasks carry. Changes of tasks and queues are events.
+// Besides rejections, the audit log records who has changed the cluster itself, and who has read
+// the contents of tasks. Changes to tasks and queues are in the event log instead.
 
-// auditName says as whom a caller was let in.
+// auditName describes how a caller authenticated, for the audit log.
 func (c *Caller) auditName() string {
 	switch {
 	case c == nil || c == anonymousCaller:
@@ -23,7 +23,8 @@ func (c *Caller) auditName() string {
 	return "cluster key"
 }
 
-// auditAddr returns where a caller is; addr is where the call says that it comes from.
+// auditAddr returns the address from a caller's credentials, or else addr, the peer address of the
+// call.
 func (c *Caller) auditAddr(addr string) string {
 	if c != nil && c.creds.Addr != nil {
 		return c.creds.Addr.String()
@@ -31,8 +32,8 @@ func (c *Caller) auditAddr(addr string) string {
 	return addr
 }
 
-// AuditChange logs that a caller has changed the cluster itself, or has tried to: about is what, in pairs for
-// the log.
+// AuditChange logs that a caller has changed the cluster itself or, if err is not nil, has tried
+// to. attrs describes the change as key-value pairs.
 func (a *Authenticator) AuditChange(c *Caller, method, addr string, err error, attrs ...any) {
 	log := a.cfg.Audit.With("method", method, "by", c.auditName(), "caller", c.auditAddr(addr)).With(attrs...)
 	if err != nil {
@@ -42,7 +43,8 @@ func (a *Authenticator) AuditChange(c *Caller, method, addr string, err error, a
 	log.Info("call carried out")
 }
 
-// AuditRead logs that a caller has read payloads or results of a queue, once an hour.
+// AuditRead writes to the audit log that a caller has read payloads or results of a queue. It logs
+// each combination of caller, IP address and queue once an hour.
 func (a *Authenticator) AuditRead(c *Caller, addr, queue string) {
 	ip := c.auditAddr(addr)
 	if host, _, err := net.SplitHostPort(ip); err == nil {
@@ -53,8 +55,8 @@ func (a *Authenticator) AuditRead(c *Caller, addr, queue string) {
 	}
 }
 
-// AuditLogin logs that somebody has logged in and may come back without a token. Refused is for who has
-// tried.
+// AuditLogin logs that a caller has logged in, and so can make further requests without a token.
+// Use Refused for a failed login.
 func (a *Authenticator) AuditLogin(c *Caller, addr string) {
 	log := a.cfg.Audit
 	if t := c.Token; t != nil && t.Person != nil {
@@ -63,7 +65,7 @@ func (a *Authenticator) AuditLogin(c *Caller, addr string) {
 	log.Info("logged in", "by", c.auditName(), "caller", addr)
 }
 
-// errorMessage returns what a caller is told.
+// errorMessage returns the message of an error as the caller sees it.
 func errorMessage(err error) string {
 	if s, ok := status.FromError(err); ok {
 		return s.Message()
@@ -71,7 +73,7 @@ func errorMessage(err error) string {
 	return err.Error()
 }
 
-// rejectedTokenName returns the name of the token that was refused, "" if that is not known.
+// rejectedTokenName returns the name of the token that err rejects, or "" if it is unknown.
 func rejectedTokenName(err error) string {
 	if r, ok := errors.AsType[*Rejection](err); ok {
 		return r.Token
@@ -80,15 +82,17 @@ func rejectedTokenName(err error) string {
 }
 
 const (
-	// readAuditInterval is how often it is logged that somebody reads.
+	// readAuditInterval is how long repeated reads of a queue by the same caller are not logged
+	// again.
 	readAuditInterval = time.Hour
-	// maxTrackedReads bounds the memory of who reads; beyond it some are logged twice.
+	// maxTrackedReads bounds a readTracker's memory. At the limit it is cleared, so some reads are
+	// logged twice.
 	maxTrackedReads = 10_000
 )
 
 type readKey struct{ by, ip, queue string }
 
-// readTracker remembers what was logged within the last hour.
+// readTracker records when each read was last logged.
 type readTracker struct {
 	mu         sync.Mutex
 	lastLogged map[readKey]time.Time

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// newAuditedAuthenticator returns callers whose audit log is text, and whose other log must stay empty.
+// newAuditedAuthenticator returns an Authenticator and its audit log. The test fails if anything is
+// written to the ordinary log.
 func newAuditedAuthenticator(t *testing.T) (*Authenticator, *logBuffer) {
 	t.Helper()
 	audit, other := new(logBuffer), new(logBuffer)
@@ -29,7 +30,7 @@ func newAuditedAuthenticator(t *testing.T) (*Authenticator, *logBuffer) {
 	return a, audit
 }
 
-// Each caller is logged once for each queue and hour, whatever port he calls from.
+// Each caller is logged once for each queue and hour, whichever port it calls from.
 func TestReadsAreAuditedOncePerHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, log := newAuditedAuthenticator(t)

@@ -9,13 +9,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Call is a call of a token's holder while it lasts. It remembers what it has needed, so that it
-// ends as soon as its token does not allow that any more.
+// Call is a call in progress that was made with a token. It records the roles that it has required,
+// so that it can be cancelled as soon as its token loses one of them.
 type Call struct {
 	auth   *Authenticator
 	cancel context.CancelCauseFunc
-	caller atomic.Pointer[Caller] // with mu held for writing
-	expiry *time.Timer            // of its JWT; nil without one
+	caller atomic.Pointer[Caller] // written only with mu held
+	expiry *time.Timer            // cancels the call when its JWT expires; nil without a JWT
 
 	mu       sync.Mutex
 	required map[roleInQueue]struct{}
@@ -26,8 +26,9 @@ type roleInQueue struct {
 	queue string
 }
 
-// Begin returns a call of a token's holder, and a context that ends with the call or, by a
-// *Refusal as its cause, with the right to go on. The caller of Begin calls End.
+// Begin registers a call that is made with a token. The returned context is cancelled by End, or
+// with a *Rejection as its cause when the token no longer permits the call. The caller must call
+// End.
 func (a *Authenticator) Begin(ctx context.Context, c *Caller) (context.Context, *Call, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	call := &Call{auth: a, cancel: cancel, required: make(map[roleInQueue]struct{})}
@@ -35,7 +36,7 @@ func (a *Authenticator) Begin(ctx context.Context, c *Caller) (context.Context, 
 	a.mu.Lock()
 	a.openCalls[call] = struct{}{}
 	a.mu.Unlock()
-	if err := call.Revalidate(); err != nil { // the token may have changed before the call was known
+	if err := call.Revalidate(); err != nil { // the token may have changed before the call was registered
 		call.End()
 		return nil, nil, err
 	}
@@ -45,7 +46,7 @@ func (a *Authenticator) Begin(ctx context.Context, c *Caller) (context.Context, 
 	return ctx, call, nil
 }
 
-// End forgets the call.
+// End unregisters the call and cancels its context.
 func (c *Call) End() {
 	c.auth.mu.Lock()
 	delete(c.auth.openCalls, c)
@@ -56,11 +57,11 @@ func (c *Call) End() {
 	c.cancel(nil)
 }
 
-// Caller returns who makes the call, with the rights of the present. It waits for nothing: some ask
-// while they hold the lock of the table, for which Renew may wait.
+// Caller returns the caller with its current roles. It never blocks, because it is also called
+// under the state's lock, for which Revalidate may be waiting.
 func (c *Call) Caller() *Caller { return c.caller.Load() }
 
-// Want is Caller.Want for as long as the call lasts.
+// Want is like Caller.Want, but the role stays required until the call finishes.
 func (c *Call) Want(role rights.Role, queue string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,8 +76,8 @@ func (c *Call) Want(role rights.Role, queue string) error {
 	return nil
 }
 
-// WantFound is Want for the queue of a stored task or schedule, which the request did not name. The refusal does
-// not name it either, unless the caller has some role in it.
+// WantFound is Want for the queue of a stored task or schedule, which the request did not name. The
+// rejection does not reveal the queue's name, unless the caller has some role in that queue.
 func (c *Call) WantFound(role rights.Role, queue string) error {
 	caller := c.Caller()
 	if caller.Token != nil && caller.CheckUpToDate() == nil && !caller.Token.Rights.Covers(queue) {
@@ -85,7 +86,7 @@ func (c *Call) WantFound(role rights.Role, queue string) error {
 	return c.Want(role, queue)
 }
 
-// Revalidate looks the token up again, and returns a *Refusal if it does not allow the call any more.
+// Revalidate looks the token up again, and returns a *Rejection if it no longer permits the call.
 func (c *Call) Revalidate() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +109,8 @@ func (c *Call) Revalidate() error {
 	return nil
 }
 
-// watchTokens ends calls whose tokens change, until ctx is done.
+// watchTokens revalidates all calls whenever the tokens change, and cancels those that are no
+// longer permitted. It runs until ctx is done.
 func (a *Authenticator) watchTokens(ctx context.Context) {
 	for {
 		_, changed := a.cfg.Tokens()
@@ -125,7 +127,7 @@ func (a *Authenticator) watchTokens(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(maxTokensAge / 5): // the tokens may be too old by now
+		case <-time.After(maxTokensAge / 5): // the tokens may have become outdated without changing
 		case <-ctx.Done():
 			return
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// While a call's token is looked up again, which may wait for the lock of the table, those who hold
-// that lock can ask who makes the call.
+// Revalidate may wait for the state's lock, so Call.Caller must not wait for Revalidate. Otherwise
+// code that calls Call.Caller under that lock would deadlock.
 func TestCallerDoesNotBlockDuringRevalidate(t *testing.T) {
 	id, m := [16]byte{1}, fsm.New()
 	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{

@@ -8,37 +8,41 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Caller is who makes a call. It is frozen.
+// Caller is the identity and the permissions of a client that makes a call. It is immutable.
 type Caller struct {
-	Token *fsm.Token // nil: it may do everything
+	Token *fsm.Token // nil means full access
 	creds CallCredentials
-	// outdated means that the token may have been removed long ago: nobody has told this master.
+	// outdated means that this master has been out of contact with the leader for so long that the
+	// token may have been revoked without its knowledge.
 	outdated bool
-	// jwtExpiry is when its JWT expires; zero if it has authenticated in another way.
+	// jwtExpiry is when the caller's JWT expires. It is zero if the caller authenticated in another
+	// way.
 	jwtExpiry time.Time
 }
 
 var (
-	// clusterKeyCaller has the cluster key.
+	// clusterKeyCaller is a caller that has authenticated with the cluster key.
 	clusterKeyCaller = &Caller{}
-	// anonymousCaller has proved nothing, and calls where nobody needs to.
+	// anonymousCaller is a caller without credentials, on a cluster that requires none.
 	anonymousCaller = &Caller{}
 )
 
-// IsAnonymous reports whether the caller has proved nothing. It may do everything here, and nothing at
-// a master that knows that the cluster is locked by now.
+// IsAnonymous reports whether the caller has presented no credentials. Such a caller has full
+// access on this master, but none on a master that knows that the cluster has been locked since.
 func (c *Caller) IsAnonymous() bool { return c == anonymousCaller }
 
-// Bearer returns the token or the JWT that the caller has sent, "" if it has sent none.
+// Bearer returns the token or the JWT that the caller sent as a bearer token, or "" if it sent
+// none.
 func (c *Caller) Bearer() string {
 	if !c.jwtExpiry.IsZero() {
 		return c.creds.jwt()
 	}
-	line, _ := c.creds.bearer() // two of them would not have been let in
+	line, _ := c.creds.bearer() // a call with two tokens would have been rejected
 	return line
 }
 
-// Login returns the secret of a person's single sign-on. It reports false for all other callers.
+// Login returns the secret of a user's single sign-on login. It returns false for all other
+// callers.
 func (c *Caller) Login() (fsm.TokenSecret, bool) {
 	if c != nil && c.Token != nil && c.Token.Person != nil {
 		for _, s := range c.Token.Secrets {
@@ -50,13 +54,13 @@ func (c *Caller) Login() (fsm.TokenSecret, bool) {
 	return fsm.TokenSecret{}, false
 }
 
-// What a role may be wanted in, besides a queue of some name.
+// Special values for the queue in which a role is checked.
 const (
-	AllQueues = "*" // all queues that there may ever be
-	AnyQueue  = ""  // any queue: what the caller gets then depends on its rights
+	AllQueues = "*" // every queue, including future ones
+	AnyQueue  = ""  // at least one queue; the results must then be filtered by the caller's roles
 )
 
-// May reports whether the caller has a role in a queue, in Every or in Some.
+// May reports whether the caller has a role in a queue, which may be AllQueues or AnyQueue.
 func (c *Caller) May(role rights.Role, queue string) bool {
 	switch {
 	case c.Token == nil:
@@ -71,7 +75,8 @@ func (c *Caller) May(role rights.Role, queue string) bool {
 	return c.Token.Rights.May(role, queue)
 }
 
-// CheckUpToDate returns a temporary *Refusal if this master cannot know whether the caller's token is still valid.
+// CheckUpToDate returns a temporary *Rejection if this master cannot know whether the caller's
+// token is still valid.
 func (c *Caller) CheckUpToDate() error {
 	if c.outdated {
 		return provisionalError{errCatchingUp}
@@ -79,7 +84,7 @@ func (c *Caller) CheckUpToDate() error {
 	return nil
 }
 
-// Want returns nil if the caller May, and otherwise a *Refusal.
+// Want returns nil if the caller has a role in a queue, as May decides, and otherwise a *Rejection.
 func (c *Caller) Want(role rights.Role, queue string) error {
 	if err := c.CheckUpToDate(); err != nil {
 		return err
@@ -90,19 +95,20 @@ func (c *Caller) Want(role rights.Role, queue string) error {
 	return provisionalError{missingRoleError(c.Token, role, queue)}
 }
 
-// IsCreator reports whether something was made with the caller's token, by the number of its maker's.
+// IsCreator reports whether the caller's token has the number creator, which a task, batch or
+// schedule records for the token that created it.
 func (c *Caller) IsCreator(creator uint64) bool {
 	return creator != 0 && c.Token != nil && c.Token.Number == creator && !c.outdated
 }
 
 type callerKey struct{}
 
-// NewContext returns a context for calls in this process that somebody else makes.
+// NewContext returns a context that carries c, for in-process calls on behalf of that caller.
 func NewContext(ctx context.Context, c *Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// FromContext returns the caller of With, nil if there is none.
+// FromContext returns the caller that NewContext stored in ctx, or nil.
 func FromContext(ctx context.Context) *Caller {
 	c, _ := ctx.Value(callerKey{}).(*Caller)
 	return c

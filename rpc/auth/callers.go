@@ -12,42 +12,46 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Config is what Callers needs.
+// Config configures an Authenticator.
 type Config struct {
-	// Negotiator says whether plain text is spoken; nil: always, as there is no cluster key.
+	// Negotiator decides whether plaintext is accepted. It is nil if there is no cluster key, and
+	// plaintext is then always accepted.
 	Negotiator *trust.Negotiator
-	// Tokens returns the present tokens, and a channel that is closed when they change.
+	// Tokens returns the current tokens, and a channel that is closed when they change.
 	Tokens func() (*fsm.Tokens, <-chan struct{})
-	// Age returns how long ago the tokens were last known to be up to date. After a start, that is
-	// longer than any limit until the master has caught up.
+	// Age returns how long ago the tokens were last known to be up to date. After a start, it
+	// exceeds any limit until the master has caught up.
 	Age func() time.Duration
-	// IsLeader reports whether this master leads.
+	// IsLeader reports whether this master is the leader.
 	IsLeader func() bool
-	// Replica is this master's, which may be behind the leader's; nil: it never is.
+	// Replica is this master's copy of the state, which may be behind the leader's. If it is nil,
+	// the state is assumed never to be behind, so no rejection waits for catching up.
 	Replica Replica
-	// JWTs is nil if this master accepts none.
+	// JWTs is nil if this master accepts no JWTs.
 	JWTs   JWTs
 	Logger *slog.Logger
-	// Audit has who was refused, and who did and read what; default: Logger.
+	// Audit logs rejections, changes to the cluster, reads and logins. It defaults to Logger.
 	Audit *slog.Logger
 }
 
-// Authenticator tells the callers of one master apart. Close it after use.
+// Authenticator identifies the callers of one master, tracks their calls and writes the audit log.
+// Close it after use.
 type Authenticator struct {
 	cfg  Config
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	// rejections and exposures are apart, so that no stranger keeps the latter out of the log.
+	// rejections and exposures have separate rate limits, so that a flood of rejected calls cannot
+	// keep exposed tokens out of the log.
 	rejections, exposures logLimiter
 	reads                 readTracker
-	lastConfirmed         atomic.Pointer[time.Time] // when a majority last confirmed that this master leads
+	lastConfirmed         atomic.Pointer[time.Time] // when a quorum last confirmed that this master is the leader
 
 	mu        sync.Mutex
 	openCalls map[*Call]struct{}
 }
 
-// New returns the callers of a master.
+// New returns an Authenticator, and starts its background goroutine.
 func New(cfg Config) *Authenticator {
 	if cfg.Audit == nil {
 		cfg.Audit = cfg.Logger
@@ -59,7 +63,7 @@ func New(cfg Config) *Authenticator {
 	return a
 }
 
-// Close ends what New has begun.
+// Close stops the background goroutine and the log timers.
 func (a *Authenticator) Close() {
 	a.stop()
 	a.wg.Wait()
@@ -67,18 +71,20 @@ func (a *Authenticator) Close() {
 	a.exposures.close()
 }
 
-// maxTokensAge is for how long a master that cannot catch up with a leader believes the tokens that it
-// knows. Then they allow only the cluster's status, which an operator needs to find out what is wrong.
+// maxTokensAge is how long a master that cannot catch up with a leader trusts the tokens that it
+// has. After that they allow only reading the cluster's status, which an operator needs to diagnose
+// the problem.
 const maxTokensAge = 5 * time.Minute
 
-// Identify returns who makes a call, or a *Refusal. Before it rejects a token on the evidence of
-// its own table, it catches up with the leader; if it cannot within a moment, the refusal is temporary.
-// The moment is short because gRPC asks while it holds up everything else on the connection.
+// Identify returns the caller that presents s, or a *Rejection. Before it rejects a token based on
+// the local state, it catches up with the leader. If that takes longer than catchUpTimeout, the
+// rejection is temporary. The timeout is short because gRPC calls Identify while it blocks
+// everything else on the connection.
 func (a *Authenticator) Identify(s CallCredentials) (*Caller, error) {
 	return a.IdentifyWithin(s, catchUpTimeout)
 }
 
-// IdentifyWithin is Identify with its own limit for catching up, which may be 0.
+// IdentifyWithin is Identify with a custom timeout for catching up, which may be 0.
 func (a *Authenticator) IdentifyWithin(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.identify(s)
 	if !isProvisional(err) {
@@ -96,7 +102,7 @@ func (a *Authenticator) IdentifyWithin(s CallCredentials, limit time.Duration) (
 	return a.identify(s)
 }
 
-// identify looks a caller up in the table as it is.
+// identify looks a caller up in the local state, without catching up.
 func (a *Authenticator) identify(s CallCredentials) (*Caller, error) {
 	if len(s.Authorization) == 0 && s.Who.Role != trust.Holder && s.Session == "" {
 		return a.identifyWithoutToken(&s)
@@ -114,14 +120,16 @@ func (a *Authenticator) identify(s CallCredentials) (*Caller, error) {
 	case s.Who.Role == trust.Holder:
 		return a.identifyByID(s)
 	}
-	// Beside other credentials a JWT is ignored, because authenticating proxies add their own.
+	// A JWT is ignored if there are other credentials, because authenticating proxies add their
+	// own.
 	if jwt := s.jwt(); jwt != "" && (s.Who.Role == "" || s.Forwarded) {
 		return a.identifyByJWT(jwt, s)
 	}
 	return a.identifyWithoutToken(&s)
 }
 
-// identifyWithoutToken returns who shows no token.
+// identifyWithoutToken identifies a caller that presents no token. It either has the cluster key or
+// is anonymous.
 func (a *Authenticator) identifyWithoutToken(s *CallCredentials) (*Caller, error) {
 	switch {
 	case s.Who.Role != "":
@@ -133,7 +141,7 @@ func (a *Authenticator) identifyWithoutToken(s *CallCredentials) (*Caller, error
 }
 
 // tokens returns this master's tokens, and whether they are too old to rely on. It reads the age
-// first: the master may catch up in between.
+// first, because the master may catch up between the two reads.
 func (a *Authenticator) tokens() (known *fsm.Tokens, outdated bool) {
 	outdated = a.cfg.Age() > maxTokensAge
 	known, _ = a.cfg.Tokens()
@@ -162,8 +170,8 @@ func (a *Authenticator) identifyByBearer(line string, s CallCredentials) (*Calle
 	return nil, a.missingTokenError(known.RemovedWithSum(sum), token, token.ID())
 }
 
-// missingTokenError rejects a token that is not in the table. That is certain only for one that was revoked,
-// or that belongs to another cluster.
+// missingTokenError returns the rejection for a token that is not in the state. The rejection is
+// provisional, unless the token is known to have been removed, or belongs to another cluster.
 func (a *Authenticator) missingTokenError(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	err := a.unknownTokenError(removed, t, id)
 	if g := a.cfg.Negotiator; removed != nil || t != nil && g != nil && !g.Trusts(t.Cluster()) {
@@ -172,9 +180,10 @@ func (a *Authenticator) missingTokenError(removed *fsm.RemovedToken, t *trust.To
 	return provisionalError{err}
 }
 
-// newTokenCaller returns the holder of a token, if it is taken from there. The table removes tokens and
-// secrets that have expired: its clock counts, and not this master's. A secret ends with the cluster
-// key that it is for, whoever sends it.
+// newTokenCaller returns the caller for a token, if the secret that isPresented selects and the
+// caller's address are accepted. A secret is invalid once its cluster key is no longer trusted,
+// however it is sent. Expiry is not checked here, because the state machine removes expired tokens
+// and secrets by its own clock.
 func (a *Authenticator) newTokenCaller(t *fsm.Token, s CallCredentials, outdated bool, isPresented func(fsm.TokenSecret) bool) (*Caller, error) {
 	if i := slices.IndexFunc(t.Secrets, isPresented); a.cfg.Negotiator != nil && (i < 0 || !a.cfg.Negotiator.Trusts(t.Secrets[i].ClusterKey)) {
 		return nil, keyRemovedError(t)
@@ -182,7 +191,7 @@ func (a *Authenticator) newTokenCaller(t *fsm.Token, s CallCredentials, outdated
 	return checkAllowlist(&Caller{Token: t, creds: s, outdated: outdated})
 }
 
-// checkAllowlist returns a caller that has proved its token, if the token is accepted from its address.
+// checkAllowlist returns c, an authenticated caller, if its token is accepted from its address.
 func checkAllowlist(c *Caller) (*Caller, error) {
 	if t := c.Token; len(t.From) > 0 && !inPrefixes(c.creds.Addr, t.From) {
 		return nil, provisionalError{addressNotAllowedError(t.Name, c.creds.Addr)}

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// A master that hears no leader for long does not know which tokens were removed since.
+// A master that has had no contact with a leader for a long time grants no roles, because it does
+// not know which tokens have been removed since.
 func TestOutdatedTokens(t *testing.T) {
 	token := &fsm.Token{Number: 7, Name: "ci", Rights: rights.Rights{{Role: rights.Admin, Queues: []string{"*"}}}}
 	a := New(Config{
@@ -35,7 +36,7 @@ func TestOutdatedTokens(t *testing.T) {
 	}
 }
 
-// A token ends with the cluster key that it is for, also as a bearer.
+// A token becomes invalid with its cluster key, even as a bearer token.
 func TestTokenOfRemovedKey(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -60,7 +61,8 @@ func TestTokenOfRemovedKey(t *testing.T) {
 	}
 }
 
-// Who shows no token costs a master nothing: most tasks come from there.
+// Identifying a caller without a token allocates nothing, because most tasks come from such
+// callers.
 func TestIdentifyWithoutTokenDoesNotAllocate(t *testing.T) {
 	a := New(Config{
 		Logger: slog.New(slog.DiscardHandler),

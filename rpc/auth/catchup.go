@@ -9,22 +9,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// Replica is a master's replica of the table; *cluster.Node implements it.
+// Replica is a master's replica of the state. *cluster.Node implements it.
 type Replica interface {
-	// CatchUp returns nil once the table has every change that was acknowledged before the call.
+	// CatchUp returns nil once the replica has every change that was acknowledged before the call.
 	CatchUp(context.Context) error
-	// CaughtUp reports whether it has caught up at least once since the master started.
+	// CaughtUp reports whether the replica has caught up at least once since the master started.
 	CaughtUp() bool
-	// AwaitsRestore reports whether it is about to be replaced by a backup, which may bring tokens.
+	// AwaitsRestore reports whether the state is about to be replaced by a backup, which may
+	// contain tokens.
 	AwaitsRestore() bool
 }
 
 const (
-	// catchUpTimeout is how long a call waits for its master to catch up, unless it has more time.
+	// catchUpTimeout is how long a call waits by default for its master to catch up.
 	catchUpTimeout = 300 * time.Millisecond
-	// confirmationTTL is how long a leader relies on a confirmation by a majority, so that a flood of
-	// invalid tokens does not cost a round trip each. A silent leader is replaced no sooner than
-	// after three times as long.
+	// confirmationTTL is how long a leader relies on a quorum's confirmation of its leadership, so
+	// that a flood of invalid tokens does not cost a round trip each. An unresponsive leader is
+	// replaced no sooner than after three times this long.
 	confirmationTTL = 100 * time.Millisecond
 )
 
@@ -34,14 +35,14 @@ var errCatchingUp = &Rejection{Reason: reason.NoLeader, Message: "this master ha
 var errAwaitsRestore = &Rejection{Reason: reason.NoLeader, Message: "this cluster is waiting for a backup to be restored, " +
 	"so it cannot check the token yet: retry later"}
 
-// IsTemporary reports whether err only says that this master cannot check a token at present.
+// IsTemporary reports whether err only means that this master cannot check a token at the moment.
 func IsTemporary(err error) bool {
 	r, ok := errors.AsType[*Rejection](err)
 	return ok && r.Reason == reason.NoLeader
 }
 
-// provisionalError is a *Refusal that a newer table might not give: the token, an address or a role may
-// have been added since.
+// provisionalError wraps a *Rejection that may be wrong if the local state is stale, because the
+// token, an allowed address or a role may have been added since.
 type provisionalError struct{ error }
 
 func (e provisionalError) Unwrap() error { return e.error }
@@ -71,8 +72,8 @@ func (a *Authenticator) catchUp(limit time.Duration) error {
 	return nil
 }
 
-// Verify is IdentifyWithin for a login, whose success already says that the token is valid. It also
-// catches up before it accepts a token on the evidence of an outdated table.
+// Verify is IdentifyWithin for a login, whose success alone tells the client that the token is
+// valid. It therefore also catches up before it accepts a token from outdated state.
 func (a *Authenticator) Verify(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.IdentifyWithin(s, limit)
 	if err != nil || !c.outdated {
@@ -85,7 +86,7 @@ func (a *Authenticator) Verify(s CallCredentials, limit time.Duration) (*Caller,
 }
 
 // Authorize is Caller.Want, but catches up with the leader before it denies a role. It must not be
-// called while the table is locked.
+// called under the state's lock.
 func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) error {
 	err := c.Want(role, queue)
 	if !isProvisional(err) {
@@ -100,8 +101,8 @@ func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) err
 	return c.Want(role, queue)
 }
 
-// Authorize runs a check that uses Call.Want. If it denies a role, Authorize catches up with the
-// leader and runs it again. It must not be called while the table is locked.
+// Authorize runs a check that uses Call.Want. If the check denies a role, Authorize catches up with
+// the leader and runs it again. It must not be called under the state's lock.
 func (c *Call) Authorize(check func() error) error {
 	err := check()
 	if !isProvisional(err) {
@@ -116,8 +117,8 @@ func (c *Call) Authorize(check func() error) error {
 	return check()
 }
 
-// temporaryIfReplaying makes a refusal temporary if the table is still replaying its log after a start:
-// it then passes through states of a token that are long over.
+// temporaryIfReplaying makes a provisional rejection temporary while the master is still replaying
+// its log after a start. During the replay, tokens pass through long outdated states.
 func (a *Authenticator) temporaryIfReplaying(err error) error {
 	if isProvisional(err) && a.cfg.Replica != nil && !a.cfg.Replica.CaughtUp() {
 		return errCatchingUp

@@ -1,16 +1,17 @@
-// Package auth finds out who makes a call to a master, and what that caller may do.
+// Package auth authenticates the callers of a master, and decides what they may do.
 //
-//	shown.go     what a call shows of its caller: a certificate, a bearer
-//	callers.go   who that is, or why nobody
-//	workload.go  callers with a JWT
-//	catchup.go   no final refusal from a table that is behind the leader's
-//	caller.go    what a caller may do, in which queues
-//	session.go   logins of browsers, and callers that one master passes on to another
-//	logins*.go   codes by which browsers log in
-//	call.go      calls under way, which end when their token no longer allows them
-//	refusal.go   refusals in plain words; refused.go logs them
-//	audit.go     who did and read what
+//	credentials.go    the credentials that a call presents: a certificate, a bearer token
+//	authenticator.go  identifying the caller from its credentials
+//	workload.go       callers with a JWT
+//	catchup.go        catching up with the leader before a rejection becomes final
+//	caller.go         a caller's roles in queues
+//	session.go        browser sessions, and callers that one master forwards to another
+//	logins*.go        the codes with which browsers log in
+//	call.go           calls in progress, cancelled when their token stops permitting them
+//	rejection.go      the messages of rejections; rejection_log.go logs them
+//	audit.go          the audit log of changes, reads and logins
 //
-// Who has the cluster key may do everything, and so may everybody where plain text is spoken. The
-// rights of a token count wherever it is shown.
+// A caller with the cluster key has full access, and so has a caller without credentials on a
+// cluster that accepts plaintext. A caller that presents a token is always limited to that token's
+// roles.
 package auth

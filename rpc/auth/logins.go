@@ -15,42 +15,44 @@ import (
 )
 
 const (
-	// CodeTTL is how long a code or a ticket waits for its use.
+	// CodeTTL is how long a code or a ticket stays valid.
 	CodeTTL = 5 * time.Minute
-	// maxCodesPerToken is how many codes of one token wait at a time. A further one ends the oldest.
+	// maxCodesPerToken limits the unused codes of one token. A further code replaces the oldest.
 	maxCodesPerToken = 8
-	// maxUsedTickets is how many tickets are remembered as used.
+	// maxUsedTickets limits the used tickets that are remembered until they expire.
 	maxUsedTickets = 4096
 
-	codeAlphabet = "abcdefghijkmnpqrstuvwxyz23456789" // none looks like another
+	codeAlphabet = "abcdefghijkmnpqrstuvwxyz23456789" // without easily confused characters
 	codeLength   = 12                                 // 60 bits
 
 	ticketPurpose = "ticket 1"
 )
 
-// Logins lets browsers in. People give them a code in place of a token, which a page that only
-// pretends to be a master's could keep.
+// Logins logs browsers in. A user enters a one-time code instead of a token, because a page that
+// only pretends to be a master's could keep a token.
 //
-// A code is on one master at a time. A ticket is what an open page has for another master, should
-// its own be lost: any master can make one without asking the other.
+// A code is stored on one master at a time. A ticket lets an open page log in to another master if
+// its own master fails. Any master can create a ticket without contacting the master that it is
+// for.
 type Logins struct {
 	auth       *Authenticator
 	master     string
 	peers      Peers
-	fetchSlots chan struct{} // a semaphore
+	fetchSlots chan struct{} // a semaphore that limits concurrent fetches
 
 	mu          sync.Mutex
 	codes       map[[sha256.Size]byte]pendingLogin
-	usedTickets map[[sha256.Size]byte]time.Time // tickets, until when they would be good
+	usedTickets map[[sha256.Size]byte]time.Time // the expiry time of each used ticket
 }
 
-// pendingLogin is what a code stands for.
+// pendingLogin is the session that an unused code grants.
 type pendingLogin struct {
 	session
 	expiry time.Time
 }
 
-// NewLogins returns the logins of a master.
+// NewLogins returns the Logins of the named master, and registers its service for the other
+// masters.
 func NewLogins(c *Authenticator, master string, peers Peers) *Logins {
 	l := &Logins{
 		auth: c, master: master, peers: peers, fetchSlots: make(chan struct{}, maxFetches),
@@ -67,7 +69,7 @@ var (
 	errTooManyLogins  = &Rejection{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
 )
 
-// Code returns a code by which a browser becomes the caller, once.
+// Code returns a one-time code with which a browser can log in as c.
 func (l *Logins) Code(c *Caller) (string, error) {
 	if l.auth.cfg.Negotiator == nil {
 		return "", errLoginNotNeeded
@@ -101,7 +103,8 @@ func (l *Logins) Code(c *Caller) (string, error) {
 	return code, nil
 }
 
-// sessionFor returns the session that a caller may give to a browser. Who has one gets no longer one.
+// sessionFor returns the session that a caller may give to a browser. A caller that is itself
+// logged in through a session passes on that session, and so cannot extend it.
 func (l *Logins) sessionFor(c *Caller) session {
 	if c.HasBrowserSession() {
 		if s, err := decryptSession(l.auth.cfg.Negotiator.Credentials, sessionPurpose, c.creds.Session); err == nil {
@@ -111,7 +114,7 @@ func (l *Logins) sessionFor(c *Caller) session {
 	return newSession(c, time.Now().Add(sessionTTL))
 }
 
-// newCode draws a code, in groups that people can read out.
+// newCode generates a random code, in groups of four characters that are easy to read out.
 func newCode() string {
 	b := make([]byte, codeLength)
 	rand.Read(b)
@@ -125,7 +128,7 @@ func newCode() string {
 	return out.String()
 }
 
-// normalizeCode is a code without what people add to it or leave out.
+// normalizeCode removes dashes and whitespace from a code, and converts it to lower case.
 func normalizeCode(s string) string {
 	return strings.ToLower(strings.Map(func(r rune) rune {
 		if r == '-' || r == ' ' || r == '\t' || r == '\n' {
@@ -135,8 +138,8 @@ func normalizeCode(s string) string {
 	}, s))
 }
 
-// Ticket returns by what a logged-in caller's browser goes on at another master, once; "" if the
-// caller is none.
+// Ticket returns a one-time ticket with which the caller's browser can continue its session at the
+// named master. It returns "" if the caller has no browser session.
 func (l *Logins) Ticket(c *Caller, master string) string {
 	if c == nil || !c.HasBrowserSession() {
 		return ""
@@ -149,8 +152,8 @@ func (l *Logins) Ticket(c *Caller, master string) string {
 	return ticket
 }
 
-// LogIn takes a code or a ticket from a browser at an address, and returns its session, who it is
-// now and until when. Errors are *Refusal.
+// LogIn redeems a code or a ticket from a browser at the address from. It returns the session
+// cookie, the caller that the browser has become, and the session's expiry. Errors are *Rejection.
 func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie string, c *Caller, end time.Time, err error) {
 	if l.auth.cfg.Negotiator == nil {
 		return "", nil, end, errLoginNotNeeded
@@ -167,7 +170,7 @@ func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie 
 	return cookie, c, s.expiry, err
 }
 
-// SignIn is LogIn for the secret of a single sign-on.
+// SignIn is LogIn for the secret of a single sign-on login.
 func (l *Logins) SignIn(secret trust.Pin, end time.Time, from net.Addr) (cookie string, c *Caller, err error) {
 	return l.openSession(session{token: secret, expiry: end}, from)
 }
@@ -180,7 +183,8 @@ func (l *Logins) openSession(s session, from net.Addr) (cookie string, c *Caller
 	return cookie, c, err
 }
 
-// redeem uses up a code or a ticket.
+// redeem consumes a code or a ticket, and returns its session. Calling putBack makes it usable
+// again.
 func (l *Logins) redeem(code string) (s session, putBack func(), err error) {
 	sum, now := sha256.Sum256([]byte(normalizeCode(code))), time.Now()
 	l.mu.Lock()

@@ -14,14 +14,15 @@ const (
 	maxFetches = 4
 )
 
-// Peers reaches the other masters; *cluster.Node implements it.
+// Peers makes and serves calls between masters. *cluster.Node implements it.
 type Peers interface {
 	HandleCalls(service string, h func(ctx context.Context, request []byte) ([]byte, error))
 	CallOthers(ctx context.Context, service string, request []byte) []byte
 }
 
-// fetchCode moves a code here from the master that has made it, because a load balancer may send the browser to any. A
-// code is never on two masters, so it works once. This needs no leader.
+// fetchCode moves a code to this master from the master that created it, because a load balancer
+// may send the browser to any master. A code is never on two masters, so it works only once.
+// Fetching needs no leader.
 func (l *Logins) fetchCode(ctx context.Context, code string) {
 	code = normalizeCode(code)
 	sum := sha256.Sum256([]byte(code))
@@ -47,7 +48,8 @@ func (l *Logins) fetchCode(ctx context.Context, code string) {
 	}
 }
 
-// serveFetch answers fetch with the session of a code and the time that it has left.
+// serveFetch serves another master's fetchCode. It removes the code, and returns its session and
+// its remaining lifetime.
 func (l *Logins) serveFetch(_ context.Context, request []byte) ([]byte, error) {
 	var sum [sha256.Size]byte
 	copy(sum[:], request)

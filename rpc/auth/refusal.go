@@ -15,11 +15,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// Rejection says why a caller is not let in, or may not do something, and what to do about it.
+// Rejection is an authentication or authorization error. Its message says why the caller was
+// rejected, and what to do about it.
 type Rejection struct {
-	Reason  string // one of package reason
+	Reason  string // a constant of package reason
 	Message string
-	Token   string // its name, if there is one
+	Token   string // the token's name, if known
 }
 
 func (r *Rejection) Error() string { return r.Message }
@@ -31,12 +32,14 @@ var (
 	errTwoIdentities = &Rejection{Reason: reason.TokenRefused, Message: "the call has two sets of credentials: send a token either as a bearer token or as a certificate, and never together with the cluster key"}
 )
 
-// KeyOnlyError refuses what no token can allow.
+// KeyOnlyError returns the rejection for a call that requires the cluster key, so that no token can
+// permit it.
 func KeyOnlyError(t *fsm.Token) error {
 	return &Rejection{Reason: reason.NoRight, Token: t.Name, Message: t.Name + " may not do this: it takes the cluster key itself"}
 }
 
-// rejectExposedToken refuses a token that came in plain text, where others could read it. The log names it.
+// rejectExposedToken returns the rejection for a token that was sent in plaintext, where others
+// could read it. It logs the token's name if it is known.
 func (a *Authenticator) rejectExposedToken(line string, from net.Addr) error {
 	r := &Rejection{Reason: reason.TokenExposed, Message: "the token was sent in plaintext and is compromised: rotate it with taskraft token renew NAME --now, and send the new token over TLS only"}
 	known, _ := a.cfg.Tokens()
@@ -53,8 +56,8 @@ func (a *Authenticator) rejectExposedToken(line string, from net.Addr) error {
 	return r
 }
 
-// unknownTokenError says what became of a token that is not in the table, or of its secret; was is nil if
-// that is not remembered.
+// unknownTokenError returns a rejection that explains what happened to a token or secret that is
+// not in the state. removed is nil if the state has no record of its removal.
 func (a *Authenticator) unknownTokenError(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	switch {
 	case removed == nil:
@@ -62,7 +65,7 @@ func (a *Authenticator) unknownTokenError(removed *fsm.RemovedToken, t *trust.To
 		return tokenRejection(removed.Name, "was rotated, and its previous secret expired on "+formatDate(removed.At)+": use the new secret")
 	case removed.Expired:
 		return tokenRejection(removed.Name, "expired on "+formatDate(removed.At)+": create a new token with taskraft token create")
-	case removed.By == "": // on a cluster without authentication
+	case removed.By == "": // revoked on a cluster without authentication
 		return tokenRejection(removed.Name, "was revoked on "+formatDate(removed.At)+": create a new token with taskraft token create")
 	default:
 		return tokenRejection(removed.Name, "was revoked by "+removed.By+" on "+formatDate(removed.At)+": create a new token with taskraft token create")
@@ -101,7 +104,8 @@ func keyRemovedError(t *fsm.Token) error {
 
 func formatDate(ns int64) string { return time.Unix(0, ns).UTC().Format("2 Jan 2006 at 15:04 UTC") }
 
-// rolePhrases are what a role allows, in words: "may submit to build".
+// rolePhrases has the verb and the preposition that describe each role in a message, as in "may
+// submit to build".
 var rolePhrases = map[rights.Role]struct{ verb, to string }{
 	rights.Watch: {"watch", ""}, rights.Read: {"read", ""}, rights.Operate: {"operate", ""},
 	rights.Submit: {"submit", "to "}, rights.Command: {"submit commands", "to "}, rights.Work: {"work", "for "},
@@ -109,11 +113,11 @@ var rolePhrases = map[rights.Role]struct{ verb, to string }{
 }
 
 const (
-	maxNamedQueues    = 5  // queues that a refusal names
-	maxQueueNameBytes = 64 // bytes of a queue's name
+	maxNamedQueues    = 5 // queues listed in a rejection
+	maxQueueNameBytes = 64
 )
 
-// isInvalidQueueRune reports whether no queue's name has a character.
+// isInvalidQueueRune reports whether a character cannot occur in a queue name.
 func isInvalidQueueRune(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < '0' || r > '9') && !strings.ContainsRune("_.-", r)
 }
@@ -121,7 +125,8 @@ func isInvalidQueueRune(r rune) bool {
 // undisclosedQueue stands for a queue whose name the caller must not learn.
 const undisclosedQueue = "?"
 
-// missingRoleError says what a token may do instead, and how it gets the right.
+// missingRoleError returns a rejection that says where the token does have the role, and how to
+// grant it the missing one.
 func missingRoleError(t *fsm.Token, role rights.Role, queue string) error {
 	r := &Rejection{Reason: reason.NoRight, Token: t.Name}
 	allow := ": taskraft token allow " + t.Name + " --may " + string(role)
@@ -154,7 +159,8 @@ func missingRoleError(t *fsm.Token, role rights.Role, queue string) error {
 	return r
 }
 
-// WithAdvice adds to a refusal for a missing role how a narrower request avoids it. It returns err.
+// WithAdvice prefixes a rejection for a missing role with advice on how a narrower request avoids
+// it. It modifies err, and returns it.
 func WithAdvice(err error, advice string) error {
 	if r, ok := errors.AsType[*Rejection](err); ok && r.Reason == reason.NoRight {
 		r.Message = advice + ", and " + r.Message
@@ -162,7 +168,8 @@ func WithAdvice(err error, advice string) error {
 	return err
 }
 
-// queuesWithRole returns in which queues the rights include a role.
+// queuesWithRole returns the sorted names of the queues in which grants include a role. It replaces
+// the names beyond maxNamedQueues with their number.
 func queuesWithRole(grants rights.Rights, role rights.Role) []string {
 	var out []string
 	for i := range grants {

@@ -7,22 +7,23 @@ import (
 	"time"
 )
 
-// maxLinesPerSecond is how many refusals are logged within a second; of the others there is a count.
+// maxLinesPerSecond limits the rejections that are logged. The others are only counted.
 const maxLinesPerSecond = 10
 
-// logLimiter logs who was refused, and does not let strangers fill the log.
+// logLimiter limits the rate of log lines about rejections, so that unauthenticated clients cannot
+// flood the log.
 type logLimiter struct {
 	log *slog.Logger
 
 	mu         sync.Mutex
-	timer      *time.Timer // ends the second; nil: none has begun
+	timer      *time.Timer // ends the current one-second window; nil if none is open
 	lines      int
 	suppressed int
 	closed     bool
 }
 
-// AuditRejection logs that a call was refused, unless this master only could not check its token yet, or the call
-// has merely outlasted a valid JWT.
+// AuditRejection writes to the audit log that a call was rejected. It logs nothing if this master
+// just could not check the token yet, or if the call merely outlasted a valid JWT.
 func (a *Authenticator) AuditRejection(method, addr string, err error) {
 	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTOutlived) || !a.rejections.allow() {
 		return
@@ -34,7 +35,8 @@ func (a *Authenticator) AuditRejection(method, addr string, err error) {
 	log.Warn("call refused", "method", method, "caller", addr, "err", errorMessage(err))
 }
 
-// allow reports whether there is a line left in this second.
+// allow reports whether another line may be logged in the current window. If not, it counts the
+// line as suppressed.
 func (l *logLimiter) allow() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,7 +55,7 @@ func (l *logLimiter) allow() bool {
 	return false
 }
 
-// endWindow ends a second.
+// endWindow closes the current window, and logs the number of suppressed lines.
 func (l *logLimiter) endWindow() {
 	l.mu.Lock()
 	more := l.suppressed

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// logBuffer is a log that a timer also writes.
+// logBuffer captures a log. It has a lock because a timer also writes to it.
 type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -31,7 +31,7 @@ func (l *logBuffer) String() string {
 	return l.text.String()
 }
 
-// Strangers fill ten lines of the log in a second, and then a count.
+// At most ten rejections are logged in a second, followed by a count of the rest.
 func TestRejectionLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := new(logBuffer)

@@ -9,35 +9,40 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// SessionCookie returns the name of the cookie with a browser's session in a cluster. Browsers send
-// one with this prefix only over TLS and to the host that has set it, but to all ports there, which
-// may belong to several clusters.
+// SessionCookie returns the name of the cookie that holds a browser's session for a cluster.
+// Browsers send a cookie with the __Host- prefix only over TLS and only to the host that set it.
+// They send it to all of that host's ports, which may belong to several clusters, so the name
+// includes the cluster.
 func SessionCookie(cluster string) string { return "__Host-taskraft-" + cluster }
 
-// PassHeader is in what a master passes on for the holder of a token who has sent no bearer.
+// PassHeader carries a pass, which identifies the caller of a forwarded request if it authenticated
+// with a token but sent no bearer token. See Caller.Pass.
 const PassHeader = "Taskraft-Pass"
 
-// UIHeader is in requests of taskraft ui, through which a browser sees the dashboard without a session.
+// UIHeader marks the requests of taskraft ui, a proxy through which a browser sees the dashboard
+// without a session.
 const UIHeader = "Taskraft-Ui"
 
 // sessionTTL is how long a browser stays logged in.
 const sessionTTL = 12 * time.Hour
 
-// What a session is encrypted for: what browsers have is no pass among masters, nor the other way round.
+// The encryption purposes of a session. They differ so that a browser's session cannot be used as a
+// pass between masters, or the other way round.
 const (
 	sessionPurpose = "session 1"
 	passPurpose    = "pass 1"
 )
 
-// session is a login: who it was, until when. Masters keep none. They encrypt it with the cluster
-// key, so each of them reads what the others have written.
+// session records who has logged in, and until when. Masters do not store sessions. They encrypt
+// them with the cluster key, so that every master can read the sessions that the others have
+// issued.
 type session struct {
-	root   bool      // the cluster key has logged in, and no token
-	token  trust.Pin // names the secret that has
-	expiry time.Time // of a pass, nothing: it lasts as long as the request
+	root   bool      // logged in with the cluster key instead of a token
+	token  trust.Pin // the id of the token's secret
+	expiry time.Time // unused in a pass, which lasts as long as its request
 }
 
-// newSession is that of a caller who begins one now.
+// newSession returns a session for c that expires at end.
 func newSession(c *Caller, end time.Time) session { return session{c.Token == nil, c.secretID(), end} }
 
 func (s session) encrypt(p *trust.Credentials, purpose string) (string, error) {
@@ -70,22 +75,22 @@ func decryptSession(p *trust.Credentials, purpose, encrypted string) (s session,
 	return parseSession(b), nil
 }
 
-// parseSession reads what append has written.
+// parseSession decodes the output of session.append.
 func parseSession(b []byte) session {
 	end := sessionBytes - 8
 	return session{b[0] == rootSessionKind, trust.Pin(b[1:end]), time.Unix(int64(binary.BigEndian.Uint64(b[end:])), 0)}
 }
 
-// Pass returns what a master sends in PassHeader for the holder of a token. The other one looks the
-// token up by itself.
+// Pass returns the value of PassHeader for a request that a master forwards for a caller with a
+// token. The receiving master looks the token up itself.
 func (c *Caller) Pass(p *trust.Credentials) (string, error) {
 	return newSession(c, time.Time{}).encrypt(p, passPurpose)
 }
 
-// HasBrowserSession reports whether a browser's session has let the caller in.
+// HasBrowserSession reports whether the caller authenticated with a browser's session.
 func (c *Caller) HasBrowserSession() bool { return c.creds.Session != "" && !c.creds.Forwarded }
 
-// secretID names the secret that a token's holder has shown.
+// secretID returns the id of the secret with which a token's caller authenticated.
 func (c *Caller) secretID() trust.Pin {
 	if line := c.Bearer(); line != "" {
 		sum := trust.HashBearer(line)
@@ -100,8 +105,8 @@ func (c *Caller) secretID() trust.Pin {
 
 var errSessionExpired = &Rejection{Reason: reason.TokenRefused, Message: "the session has expired: log in again"}
 
-// identifyBySession returns who has logged in. The table decides what became of a token since, and the party
-// what became of the cluster key.
+// identifyBySession identifies the caller of a session or a pass. The session is valid only while
+// its token is in the state, and while the cluster key that encrypted it is still in use.
 func (a *Authenticator) identifyBySession(s CallCredentials) (*Caller, error) {
 	purpose := sessionPurpose
 	if s.Forwarded {

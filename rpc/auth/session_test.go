@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// testMaster is a master with these cluster keys, whose table has the token ada.
+// testMaster is the authentication side of a master whose state has the token ada.
 type testMaster struct {
 	*Authenticator
 	*Logins
@@ -26,7 +26,7 @@ func (noPeers) HandleCalls(string, func(context.Context, []byte) ([]byte, error)
 
 func (noPeers) CallOthers(context.Context, string, []byte) []byte { return nil }
 
-// onePeer reaches another master.
+// onePeer is a Peers that reaches one other master.
 type onePeer struct {
 	noPeers
 	other *Logins
@@ -66,7 +66,7 @@ func newClusterKey(t testing.TB) *trust.Key {
 	return k
 }
 
-// adaByTLS is the holder of the token, who has proved it by TLS.
+// adaByTLS returns the caller that has proved the token ada in a TLS handshake.
 func (p *testMaster) adaByTLS(t testing.TB) *Caller {
 	t.Helper()
 	c, err := p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: p.ada}})
@@ -89,7 +89,7 @@ func (p *testMaster) logIn(t testing.TB, c *Caller) string {
 	return cookie
 }
 
-// A session lasts 12 hours, and neither a code nor a ticket makes one longer.
+// A session lasts 12 hours, and neither a code nor a ticket extends it.
 func TestSessionsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestMaster(t, newClusterKey(t))
@@ -141,8 +141,8 @@ func mustCode(t *testing.T, p *testMaster, c *Caller) string {
 	return code
 }
 
-// While a cluster key is replaced, sessions go on at every master. They end with the key under which
-// they began: a thief who has it could have made them.
+// During a rotation of the cluster key, sessions stay valid at every master. They become invalid
+// when the key that encrypted them is removed, because a thief of that key could have forged them.
 func TestSessionsDuringKeyRotation(t *testing.T) {
 	old, next := newClusterKey(t), newClusterKey(t)
 	before, between, after := newTestMaster(t, old, next), newTestMaster(t, next, old), newTestMaster(t, next)
@@ -170,7 +170,7 @@ func TestSessionsDuringKeyRotation(t *testing.T) {
 	}
 }
 
-// A code of one person does not push out those of others, and few wait.
+// Each token has a limited number of unused codes, and its codes do not evict those of others.
 func TestCodesAreLimitedPerToken(t *testing.T) {
 	p := newTestMaster(t, newClusterKey(t))
 	root, err := p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
@@ -189,7 +189,7 @@ func TestCodesAreLimitedPerToken(t *testing.T) {
 	}
 }
 
-// What one master passes on to another is no browser's session, and the other way round.
+// A pass between masters is not valid as a browser's session, or the other way round.
 func TestPassesAndSessionsAreNotInterchangeable(t *testing.T) {
 	p := newTestMaster(t, newClusterKey(t))
 	ada := p.adaByTLS(t)
@@ -222,8 +222,8 @@ func must(c *Caller, err error) *Caller {
 	return c
 }
 
-// Nobody makes a session but who has the cluster key: of all texts, only the one that a master has
-// written lets somebody in.
+// A session cannot be forged without the cluster key: only the exact cookie that a master has
+// issued is accepted.
 func FuzzSession(f *testing.F) {
 	p := newTestMaster(f, newClusterKey(f))
 	own := p.logIn(f, p.adaByTLS(f))

@@ -9,32 +9,34 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// CallCredentials is what a call shows of who makes it.
+// CallCredentials holds the credentials that a call presents, and where it comes from.
 type CallCredentials struct {
-	Secure        bool           // it came over TLS
-	Who           trust.Identity // what the other side of the connection has proved
-	Authorization []string       // values of the header of that name
-	Session       string         // of a browser, or if Forwarded a Pass
-	Addr          net.Addr       // where the caller is
-	// Forwarded means that another master has let the call in and passes it on, with the
-	// caller's own bearer if it has one.
+	Secure        bool           // the call arrived over TLS
+	Who           trust.Identity // the identity that the peer proved in the TLS handshake
+	Authorization []string       // the values of the Authorization header
+	Session       string         // a browser's session, or a pass if Forwarded is set
+	Addr          net.Addr       // the caller's address
+	// Forwarded means that another master has authenticated the call and forwarded it, together
+	// with the caller's own bearer token if it has one.
 	Forwarded bool
-	// verified is the workload of a call whose JWT is not verified again; see Call.OutliveJWT.
+	// verified is the caller whose JWT has already been verified and is not verified again. See
+	// Call.OutliveJWT.
 	verified *Caller
 }
 
-// AnonymousHeader is in what a master passes on for a caller who has proved nothing. Nobody gets more
-// by it.
+// AnonymousHeader marks a request that a master forwards for a caller without credentials. It
+// grants no permissions.
 const AnonymousHeader = "Taskraft-Stranger"
 
 const (
 	bearerScheme = "bearer"
-	tokenPrefix  = "tktok1_" // of tokens; other headers are for others, such as a proxy
+	tokenPrefix  = "tktok1_" // bearer values without it may be meant for others, such as a proxy
 )
 
 var errTwoBearers = errors.New("two tokens")
 
-// bearer returns the line of the token that a call brings in its header, "" if there is none.
+// bearer returns the Taskraft token from the call's Authorization headers, or "" if there is none.
+// It returns an error if there are several.
 func (s *CallCredentials) bearer() (line string, err error) {
 	for _, value := range s.Authorization {
 		rest := parseBearerHeader(value)
@@ -49,7 +51,8 @@ func (s *CallCredentials) bearer() (line string, err error) {
 	return line, nil
 }
 
-// jwt returns the first bearer token that has the three parts of a signed JWT, "" if there is none.
+// jwt returns the first bearer token that has the three parts of a signed JWT, or "" if there is
+// none.
 func (s *CallCredentials) jwt() string {
 	for _, value := range s.Authorization {
 		if rest := parseBearerHeader(value); strings.Count(rest, ".") == 2 {
@@ -59,7 +62,8 @@ func (s *CallCredentials) jwt() string {
 	return ""
 }
 
-// parseBearerHeader returns the credential of an Authorization header, "" if it has another scheme.
+// parseBearerHeader returns the credential in an Authorization header, or "" if its scheme is not
+// Bearer.
 func parseBearerHeader(header string) string {
 	kind, rest, _ := strings.Cut(strings.TrimSpace(header), " ")
 	if !strings.EqualFold(kind, bearerScheme) {
@@ -68,7 +72,8 @@ func parseBearerHeader(header string) string {
 	return strings.TrimSpace(rest)
 }
 
-// addrIP returns the IP address of an address with a port or without; the zero one if there is none.
+// addrIP returns the IP address of addr, which may or may not have a port. It returns the zero Addr
+// if there is none.
 func addrIP(addr net.Addr) netip.Addr {
 	if addr == nil {
 		return netip.Addr{}
@@ -84,7 +89,8 @@ func addrIP(addr net.Addr) netip.Addr {
 	return ip.Unmap().WithZone("")
 }
 
-// inPrefixes reports whether an address is in one of these prefixes, which may be single addresses.
+// inPrefixes reports whether an address is in one of the prefixes, which may also be single
+// addresses.
 func inPrefixes(addr net.Addr, prefixes []string) bool {
 	ip := addrIP(addr)
 	for _, text := range prefixes {

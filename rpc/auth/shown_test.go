@@ -17,7 +17,7 @@ func TestBearer(t *testing.T) {
 		{[]string{"  bearer   tktok1_a  "}, "tktok1_a", false},
 		{[]string{"Basic dXNlcjpwYXNz"}, "", false},
 		{[]string{"Basic x", "BEARER tktok1_a"}, "tktok1_a", false},
-		{[]string{"Bearer eyJhbGci"}, "", false}, // a proxy's
+		{[]string{"Bearer eyJhbGci"}, "", false}, // meant for a proxy
 		{[]string{"tktok1_a"}, "", false},
 		{[]string{"Bearer tktok1_a", "Bearer tktok1_a"}, "", true},
 	} {
@@ -48,7 +48,8 @@ func TestInPrefixes(t *testing.T) {
 	}
 }
 
-// Whatever a header has, at most a line that begins as tokens do comes out of it.
+// Whatever a header contains, bearer returns either nothing or a part of it that starts with the
+// token prefix.
 func FuzzBearer(f *testing.F) {
 	for _, s := range []string{"", "Bearer tktok1_a", "bearer\ttktok1_a", "Basic x", "Bearer", " Bearer tktok1_ x", "\x00Bearer tktok1_"} {
 		f.Add(s, s)

@@ -17,13 +17,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// fakeReplica is a table that gets the leader's tokens when it catches up, unless it is cut off.
+// fakeReplica is a Table that gets the leader's tokens when it catches up, unless it is partitioned
+// from the leader.
 type fakeReplica struct {
 	local         atomic.Pointer[fsm.Tokens]
-	leaderTokens  *fsm.Tokens // nil: cut off
+	leaderTokens  *fsm.Tokens // nil if partitioned
 	numCatchUps   int
 	awaitsRestore bool
-	age           time.Duration // until it has caught up
+	age           time.Duration // reported until the replica has caught up
 	caughtUp      atomic.Bool
 }
 
@@ -61,7 +62,7 @@ var (
 	appCredentials = CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: appID}, Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
 )
 
-// tokensWithApp returns tokens among which is app, with a role and from some addresses.
+// tokensWithApp returns tokens that include app, with a role and an allowlist.
 func tokensWithApp(role string, from ...string) *fsm.Tokens {
 	m := fsm.New()
 	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{{Kind: &fsmpb.Command_SetToken{
@@ -77,7 +78,7 @@ func rejectionReason(err error) string {
 	return ""
 }
 
-// A refusal is final only if it comes from a table that is up to date.
+// A rejection is final only if it is based on up-to-date state.
 func TestStaleStateGivesNoFinalRejection(t *testing.T) {
 	submit := map[string]func(a *Authenticator, c *Caller) error{
 		"once": func(a *Authenticator, c *Caller) error { return a.Authorize(c, rights.Submit, "mail") },
@@ -116,8 +117,8 @@ func TestStaleStateGivesNoFinalRejection(t *testing.T) {
 	}
 }
 
-// A valid token costs no question to the leader. A leader asks its followers once for many invalid
-// ones: others on the same connection would wait, too.
+// A valid token needs no round trip to the leader. A leader confirms its leadership only once for
+// many invalid tokens, because other calls on the same connection would also have to wait.
 func TestLeaderConfirmsOnceForManyUnknownTokens(t *testing.T) {
 	for leads, want := range map[bool]int{true: 1, false: 4} {
 		synctest.Test(t, func(t *testing.T) {
@@ -138,7 +139,7 @@ func TestLeaderConfirmsOnceForManyUnknownTokens(t *testing.T) {
 				t.Errorf("leads %v: %d questions, want %d", leads, table.numCatchUps, want)
 			}
 			time.Sleep(confirmationTTL)
-			table.leaderTokens = nil // it was paused, and may have been replaced meanwhile
+			table.leaderTokens = nil // as if the leader had been paused, and possibly replaced
 			if _, err := a.Identify(byTLS); !IsTemporary(err) {
 				t.Errorf("leads %v, without a majority: %v", leads, err)
 			}
@@ -146,7 +147,7 @@ func TestLeaderConfirmsOnceForManyUnknownTokens(t *testing.T) {
 	}
 }
 
-// A table that replays its log passes through a state in which the token lacked the role.
+// A replica that replays its log passes through a state in which the token did not have the role.
 func TestRejectionDuringReplayIsTemporary(t *testing.T) {
 	table := new(fakeReplica)
 	a := table.newAuthenticator(tokensWithApp("submit"), false)
@@ -170,7 +171,8 @@ func TestRejectionDuringReplayIsTemporary(t *testing.T) {
 	}
 }
 
-// The backup that a cluster waits for may have the token.
+// An unknown token is rejected only temporarily while the cluster awaits a restore, because the
+// backup may contain it.
 func TestUnknownTokenBeforeRestore(t *testing.T) {
 	a := (&fakeReplica{leaderTokens: new(fsm.Tokens), awaitsRestore: true}).newAuthenticator(new(fsm.Tokens), true)
 	defer a.Close()
@@ -179,7 +181,7 @@ func TestUnknownTokenBeforeRestore(t *testing.T) {
 	}
 }
 
-// An outdated table accepts a token only after it has caught up.
+// A master with outdated state accepts a token only after it has caught up.
 func TestOutdatedStateGrantsNothing(t *testing.T) {
 	for how, use := range map[string]func(a *Authenticator) error{
 		"a login": func(a *Authenticator) error {

@@ -12,30 +12,33 @@ import (
 
 // JWTs verifies the JSON Web Tokens of workloads. Package sso implements it.
 type JWTs interface {
-	// Verify returns the binding of the token that applies to a JWT, or the JWT's own subject if none does, and the
-	// end of its validity. Errors are *Refusal. It does no I/O.
+	// Verify returns the binding of the token that applies to a JWT, or the JWT's own subject if no
+	// token does, and the JWT's expiry. Errors are *Rejection. It does no I/O.
 	Verify(jwt string, known *fsm.Tokens) (fsm.Binding, time.Time, error)
-	// FetchKeys tries to bring the keys of a JWT's issuer up to date on this master, and notes if it cannot.
+	// FetchKeys tries to update this master's keys for a JWT's issuer, and records a failure.
 	FetchKeys(ctx context.Context, jwt string)
 }
 
-// ErrUnknownKey rejects a JWT whose signing key its issuer does not have. Clients retry it, because the key may be
-// new, or their next JWT may have another one.
+// ErrUnknownKey rejects a JWT that is signed with a key that is not known for its issuer. Clients
+// retry after it, because the key may be new, or their next JWT may have another key.
 var ErrUnknownKey = &Rejection{Reason: reason.TokenExpired, Message: "the JWT is not signed with a known key of its issuer: " +
 	"a new key is fetched within a minute, unless the keys were fixed with taskraft issuer set --keys"}
 
 // ErrBadSignature rejects a JWT that names a known key, but is not signed with it.
 var ErrBadSignature = &Rejection{Reason: reason.TokenRefused, Message: "the JWT has an invalid signature"}
 
-// MayBeNewKey reports whether a JWT's error can come from a rotation. Some providers give a new key the old one's id.
+// MayBeNewKey reports whether a JWT's error may be caused by a key rotation. That includes a bad
+// signature, because some providers give a new key the id of the old one.
 func MayBeNewKey(err error) bool {
 	return errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrBadSignature)
 }
 
-// errJWTOutlived ends every long stream of a workload.
+// errJWTOutlived cancels a call that lasts longer than its JWT, which happens to every long stream
+// of a workload.
 var errJWTOutlived = &Rejection{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
 
-// errRebound ends a call whose JWT has come to stand for another token. Clients retry it, as after an expiry.
+// errRebound cancels a call whose JWT's subject has been bound to another token. Clients retry it,
+// as after an expiry.
 var errRebound = &Rejection{Reason: reason.TokenExpired, Message: "another token was bound to the JWT's subject during the call: call again"}
 
 // errNoIssuers has the reason of a call without credentials, because the JWT may be meant for a proxy.
@@ -44,11 +47,11 @@ var errNoIssuers = &Rejection{Reason: reason.NoClusterKey, Message: "authenticat
 
 var errJWTExposed = &Rejection{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
 
-// identifyByJWT returns the workload that has sent a JWT.
+// identifyByJWT identifies the workload that has sent a JWT.
 func (a *Authenticator) identifyByJWT(jwt string, s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	switch {
-	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Negotiator.AllowsPlaintext(): // it is meant for a proxy
+	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Negotiator.AllowsPlaintext(): // the JWT is meant for a proxy
 		return anonymousCaller, nil
 	case a.cfg.JWTs == nil:
 		return nil, errNoCredentials
@@ -62,7 +65,7 @@ func (a *Authenticator) identifyByJWT(jwt string, s CallCredentials) (*Caller, e
 		return nil, provisionalError{err}
 	}
 	t := known.BoundTo(b)
-	if t == nil || t.Person != nil { // a person's roles last only as long as a login
+	if t == nil || t.Person != nil { // a user's roles last only as long as a login
 		return nil, provisionalError{&Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}
 	}
@@ -76,8 +79,9 @@ func (a *Authenticator) verifyJWT(jwt string, s CallCredentials, known *fsm.Toke
 	return a.cfg.JWTs.Verify(jwt, known)
 }
 
-// OutliveJWT lets a call continue after its JWT has expired. It is for a download that cannot be resumed, once its
-// content is fixed. The call still ends with its token or its role. c may be nil.
+// OutliveJWT lets a call continue after its JWT has expired. It is for a download that cannot be
+// resumed, once its content is fixed. The call is still cancelled if its token or its role is
+// removed. c may be nil.
 func (c *Call) OutliveJWT() {
 	if c == nil || c.expiry == nil || !c.expiry.Stop() {
 		return
@@ -89,7 +93,7 @@ func (c *Call) OutliveJWT() {
 	c.caller.Store(&next)
 }
 
-// fetchKeys waits up to limit for the key of a call's JWT.
+// fetchKeys waits up to limit for the keys of the issuer of a call's JWT.
 func (a *Authenticator) fetchKeys(s CallCredentials, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()

@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// expiringJWTs accepts any JWT as that of one pod, until a time.
+// expiringJWTs is a JWTs that accepts any JWT as that of the subject pod, until the time that is
+// its value.
 type expiringJWTs time.Time
 
 func (p expiringJWTs) Verify(string, *fsm.Tokens) (fsm.Binding, time.Time, error) {

@@ -12,18 +12,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Conn is client and server at once. It implements grpc.ServiceRegistrar and
-// grpc.ClientConnInterface; register everything before the first call.
+// Conn is both the client and the server side of an in-process connection. It implements
+// grpc.ServiceRegistrar and grpc.ClientConnInterface. Register all services before the first call.
 type Conn struct {
 	unaryInterceptor  grpc.UnaryServerInterceptor
 	streamInterceptor grpc.StreamServerInterceptor
 	unary             map[string]unaryMethod
 	streams           map[string]streamMethod
 
-	mu     sync.Mutex // orders the start of a handler and Close
+	mu     sync.Mutex // serializes addHandler and Close
 	closed context.Context
 	close  context.CancelFunc
-	wg     sync.WaitGroup // of the streams' handlers
+	wg     sync.WaitGroup // counts the running stream handlers
 }
 
 type unaryMethod struct {
@@ -36,8 +36,7 @@ type streamMethod struct {
 	desc grpc.StreamDesc
 }
 
-// New returns a connection without services, whose handlers run inside the two
-// interceptors.
+// New returns a connection without services. Its handlers run inside the given interceptors.
 func New(unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) *Conn {
 	c := &Conn{unaryInterceptor: unary, streamInterceptor: stream, unary: make(map[string]unaryMethod), streams: make(map[string]streamMethod)}
 	c.closed, c.close = context.WithCancel(context.Background())
@@ -54,8 +53,7 @@ func (c *Conn) RegisterService(d *grpc.ServiceDesc, impl any) {
 	}
 }
 
-// Close ends every stream and waits for its handler. Calls fail from then on with
-// UNAVAILABLE.
+// Close cancels every stream and waits for its handler. Later calls fail with UNAVAILABLE.
 func (c *Conn) Close() {
 	c.mu.Lock()
 	c.close()
@@ -63,7 +61,7 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// addHandler counts a stream's handler in wg, unless the connection is closed.
+// addHandler adds a stream's handler to wg. It returns false if the connection is closed.
 func (c *Conn) addHandler() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,7 +89,8 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, _ ...
 	return copyMessage(reply, out)
 }
 
-// serverContext is a call's context at the other side: what was to go out has come in.
+// serverContext converts a client's context for the handler, by turning its outgoing metadata into
+// incoming metadata.
 func serverContext(ctx context.Context) context.Context {
 	md, ok := metadata.FromOutgoingContext(ctx)
 	if !ok || len(md) == 0 {
@@ -106,7 +105,7 @@ func unknownMethodError(method string) error {
 	return status.Errorf(codes.Unimplemented, "unknown method %s", method)
 }
 
-// copyMessage makes to a copy of from.
+// copyMessage replaces the contents of to with a copy of from. Both must be protobuf messages.
 func copyMessage(to, from any) error {
 	dst, ok1 := to.(proto.Message)
 	src, ok2 := from.(proto.Message)
@@ -118,7 +117,7 @@ func copyMessage(to, from any) error {
 	return nil
 }
 
-// toStatus is what a transport makes of a handler's error.
+// toStatus converts a handler's error to a status error, as gRPC's transport does.
 func toStatus(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/inproc"
 )
 
-// echoServer answers with what it was asked, and by the service's name in other ways.
+// echoServer echoes requests. Special service names make it fail or block instead.
 type echoServer struct {
 	healthpb.UnimplementedHealthServer
 	reflectionpb.UnimplementedServerReflectionServer
@@ -38,7 +38,7 @@ func (e *echoServer) Check(ctx context.Context, req *healthpb.HealthCheckRequest
 func (e *echoServer) Watch(req *healthpb.HealthCheckRequest, s grpc.ServerStreamingServer[healthpb.HealthCheckResponse]) error {
 	m := &healthpb.HealthCheckResponse{}
 	for i := range 3 {
-		m.Status = healthpb.HealthCheckResponse_ServingStatus(i) // the same message again: it was copied
+		m.Status = healthpb.HealthCheckResponse_ServingStatus(i) // reusing the message is safe, because Send copies it
 		if err := s.Send(m); err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func TestServerStream(t *testing.T) {
 			}
 		}
 		if service == "wait" {
-			conn.Close() // ends the stream
+			conn.Close() // cancels the stream
 			_, err = s.Recv()
 			wantCode(t, err, codes.Canceled)
 		} else if _, err = s.Recv(); err != io.EOF {
@@ -169,7 +169,7 @@ func TestBidiStream(t *testing.T) {
 	}
 }
 
-// A client that sends after its own end gets an error, whether the handler has noticed or not.
+// Sending after CloseSend returns an error, whether or not the handler has already returned.
 func TestSendAfterCloseSend(t *testing.T) {
 	_, conn := newEchoConn(t)
 	for range 200 {

@@ -8,20 +8,21 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Peer is the caller of a stream that arrives by another transport. As with gRPC, one goroutine
-// may send while another receives.
+// Peer is the client side of a stream that arrives over another transport. As with gRPC, one
+// goroutine may send while another receives.
 type Peer interface {
 	// Send encodes m before it returns.
 	Send(m proto.Message) error
-	// Receive replaces the content of m. It returns io.EOF once the caller has finished in good order.
+	// Receive replaces the contents of m with the next message. It returns io.EOF once the client
+	// has closed its side normally.
 	Receive(m proto.Message) error
 	// Abort makes pending and later calls of Send and Receive fail.
 	Abort()
 }
 
-// Serve runs the handler of a streaming method on the calling goroutine, inside the interceptor, and
-// returns its status. Unlike NewStream it copies no message. A Receive may still be pending when it
-// returns: the caller closes the peer's transport.
+// Serve runs the handler of a streaming method on the calling goroutine, inside the interceptor,
+// and returns its status. Unlike NewStream, it copies no messages. A Receive may still be pending
+// when Serve returns, so the caller must close the peer's transport.
 func (c *Conn) Serve(ctx context.Context, method string, peer Peer) error {
 	m, ok := c.streams[method]
 	switch {
@@ -44,7 +45,7 @@ func (c *Conn) Serve(ctx context.Context, method string, peer Peer) error {
 	return nil
 }
 
-// peerStream is the server's end of a Peer's stream.
+// peerStream adapts a Peer to grpc.ServerStream.
 type peerStream struct {
 	noMetadata
 	ctx  context.Context
@@ -65,7 +66,7 @@ func (p peerStream) RecvMsg(m any) error {
 	return toStatus(p.ctx.Err())
 }
 
-// noMetadata is the part of grpc.ServerStream that has no effect here.
+// noMetadata implements the header and trailer methods of grpc.ServerStream as no-ops.
 type noMetadata struct{}
 
 // SetHeader implements grpc.ServerStream.

@@ -12,14 +12,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// stream is both ends of one streaming call.
+// stream is the state that the client and the server side of one streaming call share.
 type stream struct {
 	ctx                context.Context
 	toServer, toClient chan proto.Message // unbuffered: a sender waits for its receiver
-	closeSendOnce      sync.Once          // closes ended
-	sendClosed         chan struct{}      // the client sends no more
-	done               chan struct{}      // the handler has returned
-	err                error              // set before done is closed
+	closeSendOnce      sync.Once          // closes sendClosed
+	sendClosed         chan struct{}      // closed by CloseSend
+	done               chan struct{}      // closed when the handler has returned
+	err                error              // the handler's status; set before done is closed
 }
 
 // NewStream implements grpc.ClientConnInterface.
@@ -50,15 +50,15 @@ func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string,
 	return clientStream{s}, nil
 }
 
-// cloneMessage is a message of its receiver's own.
+// cloneMessage returns a copy of m for the receiver to own.
 func cloneMessage(m any) proto.Message { return proto.Clone(m.(proto.Message)) }
 
 type clientStream struct{ *stream }
 
-// Header implements grpc.ClientStream: there is none.
+// Header implements grpc.ClientStream. It returns no metadata.
 func (clientStream) Header() (metadata.MD, error) { return metadata.MD{}, nil }
 
-// Trailer implements grpc.ClientStream: there is none.
+// Trailer implements grpc.ClientStream. It returns no metadata.
 func (clientStream) Trailer() metadata.MD { return nil }
 
 // Context implements grpc.ClientStream.
@@ -72,10 +72,11 @@ func (c clientStream) CloseSend() error {
 
 var errSendAfterClose = status.Error(codes.Internal, "message sent after CloseSend")
 
-// SendMsg implements grpc.ClientStream; io.EOF means that RecvMsg returns the reason.
+// SendMsg implements grpc.ClientStream. io.EOF means that the handler has returned, and RecvMsg
+// returns its status.
 func (c clientStream) SendMsg(m any) error {
 	select {
-	case <-c.done: // first: the handler's end is the better answer
+	case <-c.done: // checked first, because the handler's status is the more useful error
 		return io.EOF
 	default:
 	}
@@ -123,7 +124,7 @@ func (s serverStream) SendMsg(m any) error {
 	}
 }
 
-// RecvMsg implements grpc.ServerStream; io.EOF means that the client is done.
+// RecvMsg implements grpc.ServerStream. It returns io.EOF after the client has called CloseSend.
 func (s serverStream) RecvMsg(m any) error {
 	select {
 	case got := <-s.toServer:

@@ -11,10 +11,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxSkipped is how many tasks of other queues Find skips before it turns to the index of each queue.
+// maxSkipped is how many tasks of other queues Find skips before it switches to searching each of
+// the scope's queues separately.
 const maxSkipped = 64
 
-// Find is m.Find in the scope's queues. Its cost does not grow with the backlog of other queues.
+// Find is m.Find restricted to the scope's queues. Its cost does not grow with the backlog of other
+// queues.
 func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[*fsm.Task] {
 	if s.Queue(f.GetQueue()) {
 		return m.Find(f, before)
@@ -80,8 +82,8 @@ func (s Scope) splitFilter(m *fsm.Machine, f *fsmpb.TaskFilter) (out []*fsmpb.Ta
 	return out
 }
 
-// queues yields the scope's queues by name. It seeks to each name and prefix in the token's grants,
-// because a cluster can have 100,000 other queues.
+// queues yields the scope's queues, sorted by name. It seeks to each name and prefix in the token's
+// grants, because a cluster can have 100,000 other queues.
 func (s Scope) queues(m *fsm.Machine) iter.Seq[*fsm.Queue] {
 	if s.All() {
 		return m.QueuesAfter("")

@@ -8,14 +8,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// Scope is the queues in which a caller has a role, and the records that its token has created elsewhere.
-// The zero value covers nothing.
+// Scope covers the queues in which a caller has a role, and the records that its token has created
+// in other queues. The zero value covers nothing.
 type Scope struct {
 	caller *auth.Caller
 	role   rights.Role
 }
 
-// Everything is the scope of the cluster key, and of a master that reads for itself.
+// Everything covers all records. It is the scope of the cluster key, and of a master's own reads.
 var Everything = For(new(auth.Caller), rights.Read)
 
 // For returns a caller's scope. A nil caller has not authenticated, and sees nothing.
@@ -40,7 +40,8 @@ func (s Scope) may(role rights.Role, queue string) bool {
 	return s.caller != nil && s.caller.May(role, queue)
 }
 
-// isCreator reports whether the caller's token has created a record. That does not let it work on a task.
+// isCreator reports whether the caller's token has created a record. It is false for the work role,
+// because creating a task does not permit running it.
 func (s Scope) isCreator(maker uint64) bool {
 	return s.caller != nil && s.role != rights.Work && s.caller.IsCreator(maker)
 }

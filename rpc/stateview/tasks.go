@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Task returns a task, or nil. known is true for a removed record, and false for a task outside the scope.
+// Task returns a task, or nil. known is true for a task whose record has been removed, and false
+// for a task outside the scope.
 func (v View) Task(id uint64) (t *fsm.Task, known bool) {
 	if t, known = v.m.Task(id); t == nil || !v.scope.Task(t) {
 		return nil, t == nil && known
@@ -22,7 +23,8 @@ func (v View) TaskOfRequest(key string) uint64 { return v.idIfVisible(v.m.TaskOf
 // TaskOfUniqueKey returns the id of the task that holds a unique key, or 0.
 func (v View) TaskOfUniqueKey(key string) uint64 { return v.idIfVisible(v.m.TaskOfUniqueKey(key)) }
 
-// idIfVisible returns id, or 0 if the task may be another tenant's. A removed record has no queue to tell by.
+// idIfVisible returns id, or 0 if the task may belong to another tenant. That includes a task whose
+// record has been removed, because its queue is unknown.
 func (v View) idIfVisible(id uint64) uint64 {
 	if t, _ := v.Task(id); t == nil && !v.scope.All() {
 		return 0
@@ -65,10 +67,12 @@ func (v View) Targets(broadcast uint64) iter.Seq[*fsm.Task] {
 	return v.filterTasks(v.m.Targets(broadcast, 0))
 }
 
-// HistoryBytes is how much of the workflows' histories a reader decodes before it releases the state's lock.
+// HistoryBytes limits the workflow histories that a reader decodes before it releases the state's
+// lock.
 const HistoryBytes = 32 << 20
 
-// Sample returns a view whose lists of tasks end after HistoryBytes. It is for hints, which need not be complete.
+// Sample returns a view whose lists of tasks stop once their histories exceed HistoryBytes. It is
+// for hints, which need not be complete.
 func (v View) Sample() View {
 	v.sample = true
 	return v
@@ -89,8 +93,9 @@ func (v View) filterTasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
 	}
 }
 
-// redact returns a task of the scope. A caller that may only watch it gets a copy of the fields that are
-// listed here, so that a new field with payloads, results or errors stays hidden.
+// redact returns t, which must be in the scope, as the caller may see it. A caller that may only
+// watch t gets a copy with an explicit list of fields, so that any new field with payloads, results
+// or errors stays hidden.
 func (v View) redact(t *fsm.Task) *fsm.Task {
 	if v.scope.role != rights.Watch || For(v.scope.caller, rights.Read).Task(t) {
 		return t

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Node is a master's state, as *cluster.Node has it.
+// Node provides read access to a master's state. *cluster.Node implements it.
 type Node interface {
 	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
 }
@@ -23,7 +23,8 @@ type View struct {
 	sample bool // see Sample
 }
 
-// Read is a stale read: it calls f with a master's own state, once that has reached a log index.
+// Read performs a stale read. It calls f with a view of the master's local state, once that has
+// reached minIndex.
 func (s Scope) Read(ctx context.Context, n Node, minIndex uint64, f func(View)) (leader.Position, error) {
 	return n.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: minIndex}, func(m *fsm.Machine) { f(View{m: m, scope: s}) })
 }
@@ -48,7 +49,7 @@ func (v View) Queue(name string) *fsm.Queue {
 	return v.m.Queue(name)
 }
 
-// Queues yields the queues by name.
+// Queues yields the queues, sorted by name.
 func (v View) Queues() iter.Seq[*fsm.Queue] { return v.scope.queues(v.m) }
 
 // DeadLossOfQueue returns how many dead letters a change of a queue would delete.
@@ -64,12 +65,13 @@ func (v View) DeadGroups(after uint64) iter.Seq[*fsm.DeadGroup] {
 	return filter(v.m.DeadGroups(new(fsmpb.RetryDead), after), func(g *fsm.DeadGroup) bool { return v.scope.may(rights.Read, g.Queue) })
 }
 
-// Schedules yields the schedules by name.
+// Schedules yields the schedules, sorted by name.
 func (v View) Schedules() iter.Seq[*fsm.Schedule] {
 	return filter(v.m.SchedulesAfter(""), v.scope.Schedule)
 }
 
-// Batch returns a batch, or nil. A batch can span queues, so it requires Scope.All or its own token.
+// Batch returns a batch, or nil. A batch can span queues, so it is visible only with Scope.All or
+// to the token that created it.
 func (v View) Batch(id uint64) *fsm.Batch {
 	if b := v.m.Batch(id); b != nil && (v.scope.All() || v.scope.isCreator(b.Maker)) {
 		return b
@@ -80,7 +82,7 @@ func (v View) Batch(id uint64) *fsm.Batch {
 // Batches yields the batches, newest first. It requires Scope.All.
 func (v View) Batches() iter.Seq[*fsm.Batch] { return onlyIf(v.scope.All(), v.m.BatchesBefore(0)) }
 
-// Workers yields the workers by id. It requires Scope.All.
+// Workers yields the workers, sorted by id. It requires Scope.All.
 func (v View) Workers() iter.Seq[*fsm.Worker] { return onlyIf(v.scope.All(), v.m.WorkersAfter("")) }
 
 // Sessions yields the workers' sessions. It requires Scope.All.

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// TestListsMatchPermissions compares the indexed lists with a check of every record.
+// The lists that use indexes match the result of checking the permissions of every record.
 func TestListsMatchPermissions(t *testing.T) {
 	queues := []string{"a", "a-b", "a.x", "a.x.y", "a.z", "b", "c", "c.x"}
 	var specs []*fsmpb.TaskSpec

@@ -2,8 +2,8 @@ package taskraftv1
 
 import "google.golang.org/protobuf/reflect/protoreflect"
 
-// The descriptors of the .proto files, under the names that released versions export them by.
-// The names that are generated from the files' import paths refer to the same descriptors.
+// The descriptors of the .proto files, under the names that earlier releases export. The generated
+// names, which derive from the files' import paths, refer to the same descriptors.
 var (
 	File_batch_proto    = buildDescriptor(file_taskraft_v1_batch_proto_init, &File_taskraft_v1_batch_proto)
 	File_cluster_proto  = buildDescriptor(file_taskraft_v1_cluster_proto_init, &File_taskraft_v1_cluster_proto)
@@ -17,7 +17,8 @@ var (
 	File_worker_proto   = buildDescriptor(file_taskraft_v1_worker_proto_init, &File_taskraft_v1_worker_proto)
 )
 
-// buildDescriptor returns a descriptor before the init function that builds it has run. Building is idempotent.
+// buildDescriptor builds a file's descriptor and returns it. Package variables are initialized
+// before the generated init function runs, so it must call build itself, which is idempotent.
 func buildDescriptor(build func(), file *protoreflect.FileDescriptor) protoreflect.FileDescriptor {
 	build()
 	return *file

@@ -1,3 +1,3 @@
-// Package textsearch finds text in payloads the way that people expect: in any case, and also where a JSON
-// encoder has escaped it, as in "M\u00fcller".
+// Package textsearch searches payloads for a text as users expect. It ignores case, and also finds
+// text that a JSON encoder has escaped, as in "M\u00fcller".
 package textsearch

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// Needle is a text to search for. It is for one goroutine at a time.
+// Needle is a text to search for. It is not safe for concurrent use, because it reuses its buffers.
 type Needle struct {
 	lower           []byte
 	isASCII         bool
@@ -23,7 +23,7 @@ func New(text string) *Needle {
 	return n
 }
 
-// Clone returns a needle for another goroutine.
+// Clone returns a copy with its own buffers, for use by another goroutine.
 func (n *Needle) Clone() *Needle { return &Needle{lower: n.lower, isASCII: n.isASCII} }
 
 // In reports whether data contains the text. The data need not be text itself.
@@ -47,6 +47,8 @@ func (n *Needle) HasSpace() bool { return bytes.IndexByte(n.lower, ' ') >= 0 }
 // InString is In for a string.
 func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
 
+// inLiteral reports whether data contains the text, ignoring case but without decoding escape
+// sequences.
 func (n *Needle) inLiteral(data []byte) bool {
 	if !n.isASCII {
 		return bytes.Contains(bytes.ToLower(data), n.lower)
@@ -60,7 +62,8 @@ func (n *Needle) inLiteral(data []byte) bool {
 	return bytes.Contains(n.folded, n.lower)
 }
 
-// unescape appends data with JSON's escape sequences decoded. Anything else stays as it is.
+// unescape appends data to out, with JSON's escape sequences decoded. It leaves all other bytes
+// unchanged.
 func unescape(out, data []byte) []byte {
 	for {
 		before, after, found := bytes.Cut(data, []byte{'\\'})
@@ -78,7 +81,8 @@ func unescape(out, data []byte) []byte {
 	}
 }
 
-// decodeEscape decodes what follows a backslash. If that is no escape sequence, it returns the backslash.
+// decodeEscape decodes the escape sequence that follows a backslash. If there is no valid sequence,
+// it returns the backslash itself.
 func decodeEscape(after []byte) (r rune, rest []byte) {
 	if i := strings.IndexByte(`"\/bfnrt`, after[0]); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), after[1:]
