@@ -10,8 +10,8 @@ import (
 // file, the run fails on a panic even if no test notices it.
 var crashLog string
 
-// copyCrashes has the runtime append a crash to crashLog, which exists only during a test run.
-func copyCrashes() {
+// enableCrashLog has the runtime append a crash to crashLog, which exists only during a test run.
+func enableCrashLog() {
 	if crashLog == "" {
 		return
 	}

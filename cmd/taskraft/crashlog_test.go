@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-func TestCrashesAreCopied(t *testing.T) {
+func TestCrashIsAppendedToCrashLog(t *testing.T) {
 	if crashLog = os.Getenv("CRASH_LOG_OF_CHILD"); crashLog != "" {
-		copyCrashes()
+		enableCrashLog()
 		go panic("on purpose")
 		select {}
 	}

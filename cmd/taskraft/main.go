@@ -17,7 +17,7 @@ var version string
 func init() { runtime.LockOSThread() }
 
 func main() {
-	copyCrashes()
+	enableCrashLog()
 	std := app.IO{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Env: os.Environ(), Process: true}
 	os.Exit(cli.Run(context.Background(), os.Args[1:], std, version))
 }

@@ -50,13 +50,13 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": exits, "paste": paste, "serving": serving, "until": until, "term": term, "send": send, "devmasters": devMasters,
+			"exits": scriptExits, "paste": scriptPaste, "serving": scriptServing, "until": scriptUntil, "term": scriptTerm, "send": scriptSend, "devmasters": scriptDevMasters,
 		},
 	})
 }
 
-// exits CODE PROGRAM ARG… runs a program and wants that exit code.
-func exits(ts *testscript.TestScript, neg bool, args []string) {
+// scriptExits CODE PROGRAM ARG… runs a program and wants that exit code.
+func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE PROGRAM ARG…")
 	}
@@ -78,23 +78,23 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// paste CODE gives the first command that the last one suggested to a shell, and wants that exit code.
-func paste(ts *testscript.TestScript, neg bool, args []string) {
+// scriptPaste CODE gives the first command that the last one suggested to a shell, and wants that exit code.
+func scriptPaste(ts *testscript.TestScript, neg bool, args []string) {
 	_, command, found := strings.Cut(ts.ReadFile("stderr"), "  try: ")
 	if !found {
 		ts.Fatalf("no command was suggested")
 	}
 	command, _, _ = strings.Cut(command, "\n")
-	exits(ts, neg, append(args, "sh", "-c", command))
+	scriptExits(ts, neg, append(args, "sh", "-c", command))
 }
 
-// term COMMAND sends SIGTERM to the background processes of `taskraft COMMAND`.
-func term(ts *testscript.TestScript, neg bool, args []string) {
-	send(ts, neg, []string{"TERM", args[0]})
+// scriptTerm COMMAND sends SIGTERM to the background processes of `taskraft COMMAND`.
+func scriptTerm(ts *testscript.TestScript, neg bool, args []string) {
+	scriptSend(ts, neg, []string{"TERM", args[0]})
 }
 
-// send SIGNAL COMMAND sends another signal to them.
-func send(ts *testscript.TestScript, _ bool, args []string) {
+// scriptSend SIGNAL COMMAND sends another signal to them.
+func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 	signals := map[string]syscall.Signal{"TERM": syscall.SIGTERM, "HUP": syscall.SIGHUP, "QUIT": syscall.SIGQUIT}
 	for _, cmd := range ts.BackgroundCmds() {
 		if slices.Contains(cmd.Args, args[1]) {
@@ -105,7 +105,7 @@ func send(ts *testscript.TestScript, _ bool, args []string) {
 
 // devmasters DIR waits until `taskraft dev --keep DIR` has chosen its ports, and
 // has client commands use them.
-func devMasters(ts *testscript.TestScript, _ bool, args []string) {
+func scriptDevMasters(ts *testscript.TestScript, _ bool, args []string) {
 	var state struct {
 		FirstPort int `json:"first_port"`
 	}
@@ -119,13 +119,13 @@ func devMasters(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("TASKRAFT_MASTERS", net.JoinHostPort("127.0.0.1", strconv.Itoa(state.FirstPort)))
 }
 
-// serving waits until a leader serves.
-func serving(ts *testscript.TestScript, _ bool, _ []string) {
+// scriptServing waits until a leader serves.
+func scriptServing(ts *testscript.TestScript, _ bool, _ []string) {
 	poll(ts, "a leader serves", func() error { return ts.Exec("taskraft", "cluster", "status") })
 }
 
-// until TEXT PROGRAM ARG… runs a program until its output is TEXT.
-func until(ts *testscript.TestScript, _ bool, args []string) {
+// scriptUntil TEXT PROGRAM ARG… runs a program until its output is TEXT.
+func scriptUntil(ts *testscript.TestScript, _ bool, args []string) {
 	poll(ts, args[0], func() error {
 		if err := ts.Exec(args[1], args[2:]...); err != nil {
 			return err

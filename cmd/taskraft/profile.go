@@ -15,19 +15,19 @@ import (
 // A build with this tag is for scripts/profile.sh: each of its processes leaves a CPU profile of some
 // seconds under load beside the binary. PROFILE_AFTER says when that begins.
 func init() {
-	const lasts = 15 * time.Second
+	const duration = 15 * time.Second
 	warmup, err := time.ParseDuration(cmp.Or(os.Getenv("PROFILE_AFTER"), "8s"))
 	if err != nil {
 		log.Fatalf("PROFILE_AFTER: %v", err)
 	}
 	time.AfterFunc(warmup, func() {
-		if err := profile(lasts); err != nil {
+		if err := writeCPUProfile(duration); err != nil {
 			log.Fatalf("profile: %v", err)
 		}
 	})
 }
 
-func profile(lasts time.Duration) error {
+func writeCPUProfile(duration time.Duration) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func profile(lasts time.Duration) error {
 	if err := pprof.StartCPUProfile(f); err != nil {
 		return errors.Join(err, f.Close())
 	}
-	<-time.After(lasts)
+	<-time.After(duration)
 	pprof.StopCPUProfile()
 	return f.Close()
 }

@@ -12,33 +12,33 @@ import (
 )
 
 const (
-	// maxWaiting is how many lines wait to be written; more are lost.
-	maxWaiting = 4096
-	// maxTogether is how many bytes of lines are written at a time.
-	maxTogether = 64 << 10
-	// lastWithin bounds how long Close waits for the disk.
-	lastWithin = 2 * time.Second
+	// maxQueuedLines is how many lines wait to be written; more are lost.
+	maxQueuedLines = 4096
+	// maxBatchBytes is how many bytes of lines are written at a time.
+	maxBatchBytes = 64 << 10
+	// closeTimeout bounds how long Close waits for the disk.
+	closeTimeout = 2 * time.Second
 )
 
-// again is how long after a failure the file is tried again; tests have less patience.
-var again = time.Second
+// retryInterval is how long after a failure the file is tried again; tests have less patience.
+var retryInterval = time.Second
 
 // Log takes lines. Its methods may be called from any goroutine.
 type Log struct {
-	path  string
-	log   *slog.Logger // hears when the file cannot be written
-	lines chan []byte
-	lost  atomic.Int64
-	stop  chan struct{}
-	once  sync.Once
-	done  chan struct{}
+	path     string
+	log      *slog.Logger // hears when the file cannot be written
+	lines    chan []byte
+	dropped  atomic.Int64
+	stop     chan struct{}
+	stopOnce sync.Once
+	done     chan struct{}
 }
 
 // Open returns a log that appends to a file, once it has seen that it can. The file is made if there
 // is none, and only this user may read it.
 func Open(path string, log *slog.Logger) (*Log, error) {
-	l := &Log{path: path, log: log, lines: make(chan []byte, maxWaiting), stop: make(chan struct{}), done: make(chan struct{})}
-	if _, err := l.append(nil); err != nil {
+	l := &Log{path: path, log: log, lines: make(chan []byte, maxQueuedLines), stop: make(chan struct{}), done: make(chan struct{})}
+	if _, err := l.appendToFile(nil); err != nil {
 		return nil, err
 	}
 	go l.run()
@@ -50,18 +50,18 @@ func (l *Log) Write(line []byte) (int, error) {
 	select {
 	case l.lines <- append([]byte(nil), line...):
 	default:
-		l.lost.Add(1)
+		l.dropped.Add(1)
 	}
 	return len(line), nil
 }
 
 // Close writes what waits, unless the disk hangs.
 func (l *Log) Close() error {
-	l.once.Do(func() { close(l.stop) })
+	l.stopOnce.Do(func() { close(l.stop) })
 	select {
 	case <-l.done:
 		return nil
-	case <-time.After(lastWithin):
+	case <-time.After(closeTimeout):
 		return fmt.Errorf("write the last lines of %s: the disk is not responding", l.path)
 	}
 }
@@ -81,11 +81,11 @@ func (l *Log) run() {
 				stopped = true
 			}
 		}
-		batch = l.gather(batch)
+		batch = l.fillBatch(batch)
 		if len(batch) == 0 && stopped {
 			return
 		}
-		n, err := l.append(batch)
+		n, err := l.appendToFile(batch)
 		batch = batch[n:]
 		if err == nil {
 			if failing {
@@ -99,16 +99,16 @@ func (l *Log) run() {
 			l.log.Error("cannot write the audit log: lines are buffered, and later lines may be lost", "path", l.path, "err", err)
 		}
 		select {
-		case <-time.After(again):
+		case <-time.After(retryInterval):
 		case <-l.stop:
 			return
 		}
 	}
 }
 
-// gather adds lines that wait, and how many were lost before them.
-func (l *Log) gather(batch []byte) []byte {
-	for len(batch) < maxTogether {
+// fillBatch adds lines that wait, and how many were lost before them.
+func (l *Log) fillBatch(batch []byte) []byte {
+	for len(batch) < maxBatchBytes {
 		select {
 		case line := <-l.lines:
 			batch = append(batch, line...)
@@ -117,14 +117,14 @@ func (l *Log) gather(batch []byte) []byte {
 		}
 		break
 	}
-	if n := l.lost.Swap(0); n > 0 {
+	if n := l.dropped.Swap(0); n > 0 {
 		batch = fmt.Appendf(batch, `{"time":%q,"level":"WARN","msg":"lines lost","count":%d}`+"\n", time.Now().Format(time.RFC3339Nano), n)
 	}
 	return batch
 }
 
-// append returns how much of b the file has then.
-func (l *Log) append(b []byte) (int, error) {
+// appendToFile returns how much of b the file has then.
+func (l *Log) appendToFile(b []byte) (int, error) {
 	info, err := os.Stat(l.path)
 	if err == nil && !info.Mode().IsRegular() { // to open a pipe could take for ever
 		return 0, fmt.Errorf("open %s: not a regular file", l.path)

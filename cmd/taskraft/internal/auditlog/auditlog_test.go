@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// patience is how long a busy machine may take.
-const patience = time.Minute
+// testTimeout is how long a busy machine may take.
+const testTimeout = time.Minute
 
-func open(t *testing.T, path string) *Log {
+func openLog(t *testing.T, path string) *Log {
 	t.Helper()
 	l, err := Open(path, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -30,7 +30,7 @@ func open(t *testing.T, path string) *Log {
 func wantFile(t *testing.T, path, want string) {
 	t.Helper()
 	var got []byte
-	until(t, "the file has its lines", func() bool {
+	waitUntil(t, "the file has its lines", func() bool {
 		got, _ = os.ReadFile(path)
 		return string(got) == want
 	})
@@ -39,9 +39,9 @@ func wantFile(t *testing.T, path, want string) {
 	}
 }
 
-func until(t *testing.T, what string, ready func() bool) {
+func waitUntil(t *testing.T, what string, ready func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := localcluster.Poll(ctx, time.Millisecond, what, ready); err != nil {
 		t.Fatal(err)
@@ -54,21 +54,21 @@ func TestRotation(t *testing.T) {
 	if err := os.WriteFile(path, []byte("before\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	l := open(t, path)
+	l := openLog(t, path)
 	defer l.Close()
-	say := func(line string) { fmt.Fprintln(l, line) }
-	say("one")
+	logLine := func(line string) { fmt.Fprintln(l, line) }
+	logLine("one")
 	wantFile(t, path, "before\none\n")
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	say("two")
+	logLine("two")
 	wantFile(t, path, "two\n")
 	wantFile(t, path+".1", "before\none\n")
 	if err := os.Truncate(path, 0); err != nil { // copytruncate
 		t.Fatal(err)
 	}
-	say("three")
+	logLine("three")
 	wantFile(t, path, "three\n")
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
@@ -76,13 +76,13 @@ func TestRotation(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o640); err != nil { // create
 		t.Fatal(err)
 	}
-	say("four")
+	logLine("four")
 	wantFile(t, path, "four\n")
 }
 
-func TestCloseWritesWhatWaits(t *testing.T) {
+func TestCloseFlushesQueuedLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
-	l := open(t, path)
+	l := openLog(t, path)
 	var want strings.Builder
 	for i := range 1000 {
 		fmt.Fprintln(l, i)
@@ -96,31 +96,31 @@ func TestCloseWritesWhatWaits(t *testing.T) {
 
 // While the file cannot be written nobody waits. Then come the lines that were kept, and how many
 // were not.
-func TestFailure(t *testing.T) {
-	defer func(was time.Duration) { again = was }(again)
-	again = time.Millisecond
+func TestWriteFailureDropsAndCountsLines(t *testing.T) {
+	defer func(was time.Duration) { retryInterval = was }(retryInterval)
+	retryInterval = time.Millisecond
 	dir := filepath.Join(t.TempDir(), "logs")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, "audit.log")
-	var said said
-	l, err := Open(path, slog.New(slog.NewTextHandler(&said, nil)))
+	var logged logBuffer
+	l, err := Open(path, slog.New(slog.NewTextHandler(&logged, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	const many = 3 * maxWaiting
+	const many = 3 * maxQueuedLines
 	for range many {
 		fmt.Fprintf(l, "{%q:%q}\n", "msg", strings.Repeat("x", 100))
 	}
-	said.await(t, "cannot write the audit log")
+	logged.await(t, "cannot write the audit log")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	said.await(t, "audit log writes have resumed")
+	logged.await(t, "audit log writes have resumed")
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -146,35 +146,35 @@ func TestFailure(t *testing.T) {
 	if kept+lost != many || lost == 0 {
 		t.Errorf("%d lines are there and %d are said to be lost, of %d", kept, lost, many)
 	}
-	if n := strings.Count(said.String(), "cannot write"); n != 1 {
+	if n := strings.Count(logged.String(), "cannot write"); n != 1 {
 		t.Errorf("the master's log says %d times that the file cannot be written", n)
 	}
 }
 
-// said is a log that may be read meanwhile.
-type said struct {
+// logBuffer is a log that may be read meanwhile.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (s *said) Write(b []byte) (int, error) {
+func (s *logBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.Write(b)
 }
 
-func (s *said) String() string {
+func (s *logBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.String()
 }
 
-func (s *said) await(t *testing.T, want string) {
+func (s *logBuffer) await(t *testing.T, want string) {
 	t.Helper()
-	until(t, "the master's log says: "+want, func() bool { return strings.Contains(s.String(), want) })
+	waitUntil(t, "the master's log says: "+want, func() bool { return strings.Contains(s.String(), want) })
 }
 
-func TestFilesThatCannotBe(t *testing.T) {
+func TestOpenRejectsUnusablePaths(t *testing.T) {
 	dir := t.TempDir()
 	for path, want := range map[string]string{dir: "not a regular file", filepath.Join(dir, "none", "audit.log"): "no such file"} {
 		if l, err := Open(path, slog.Default()); err == nil || !strings.Contains(err.Error(), want) {

@@ -74,7 +74,7 @@ func TestExpandAliases(t *testing.T) {
 // An alias whose target is renamed, or that a new command hides, would silently stop working.
 func TestEveryAliasIsInUse(t *testing.T) {
 	var listed []app.Alias
-	everyCommand(t, func(cmd *cobra.Command) { listed = append(listed, app.Aliases(cmd)...) })
+	forEachCommand(t, func(cmd *cobra.Command) { listed = append(listed, app.Aliases(cmd)...) })
 	for _, declared := range app.DeclaredAliases() {
 		if !slices.ContainsFunc(listed, func(a app.Alias) bool {
 			return app.HasWord(strings.NewReplacer(",", "", "|", " ").Replace(a.Typed), declared.Typed) && strings.Contains(a.Means, declared.Means)

@@ -13,7 +13,7 @@ import (
 
 // The tests build thousands of command trees. If those stay reachable, each garbage collection takes seconds.
 func TestCommandTreeIsCollected(t *testing.T) {
-	a := &app.App{Program: program(), IO: app.IO{Out: io.Discard, Err: io.Discard}}
+	a := &app.App{Program: newProgram(), IO: app.IO{Out: io.Discard, Err: io.Discard}}
 	if err := a.Execute(t.Context(), []string{"version"}); err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestCommandTreeIsCollected(t *testing.T) {
 func TestInProcessMasterKeepsGCSettings(t *testing.T) {
 	const percent = 123
 	defer debug.SetGCPercent(debug.SetGCPercent(percent))
-	startSolo(t)
+	startSoloMaster(t)
 	if got := tuning.GCPercent(); got != percent {
 		t.Errorf("GOGC is %d, want %d", got, percent)
 	}

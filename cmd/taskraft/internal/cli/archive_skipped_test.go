@@ -8,7 +8,7 @@ import (
 )
 
 func TestMessagesForArchivedAndDeletedTasks(t *testing.T) {
-	_, do := archiveMaster(t, t.TempDir())
+	_, do := startArchiveMaster(t, t.TempDir())
 	do("task delete 2").wantCode(t, exit.OK)
 	for line, want := range map[string]string{
 		"task cancel 1":         "task 1 has already finished: it is DEAD, and archived",
@@ -30,7 +30,7 @@ func TestBulkRetriesNameArchivedTasks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	m, do := archiveMaster(t, t.TempDir())
+	m, do := startArchiveMaster(t, t.TempDir())
 	do("task retry --queue mail --yes").wantCode(t, exit.OK, "archived tasks are skipped", "taskraft task retry 3")
 	if r := do("task retry --queue other --yes"); strings.Contains(r.errOut, "archived") {
 		t.Errorf("no archived task matches: %+v", r)

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// archiveMaster has three dead tasks in its archive, with JSON, text and binary payloads.
-func archiveMaster(t *testing.T, dir string) (m *tasktest.Master, do func(line string) result) {
+// startArchiveMaster has three dead tasks in its archive, with JSON, text and binary payloads.
+func startArchiveMaster(t *testing.T, dir string) (m *tasktest.Master, do func(line string) runResult) {
 	t.Helper()
 	m, err := tasktest.Open(tasktest.Config{Dir: dir})
 	if err != nil {
@@ -25,7 +25,7 @@ func archiveMaster(t *testing.T, dir string) (m *tasktest.Master, do func(line s
 			t.Error(err)
 		}
 	})
-	do = func(line string) result { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
+	do = func(line string) runResult { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
 	do("queue set mail --retain-dead-count 0 --archive failed").wantCode(t, exit.OK)
 	for _, payload := range []string{"{\n\"to\": \"ada@example.org\"}", "plain & text", "\xff\x00"} {
 		if _, err := m.Client().Submit(t.Context(), client.Task{Queue: "mail", Kind: "send", Payload: []byte(payload)}); err != nil {
@@ -37,7 +37,7 @@ func archiveMaster(t *testing.T, dir string) (m *tasktest.Master, do func(line s
 }
 
 func TestCommandsReachTheArchive(t *testing.T) {
-	_, do := archiveMaster(t, t.TempDir())
+	_, do := startArchiveMaster(t, t.TempDir())
 	ids := func(flags, want string) {
 		t.Helper()
 		r := do("task list -o name " + flags)
@@ -63,7 +63,7 @@ func TestCommandsReachTheArchive(t *testing.T) {
 
 func TestArchiveExport(t *testing.T) {
 	dir := t.TempDir()
-	m, do := archiveMaster(t, dir)
+	m, do := startArchiveMaster(t, dir)
 	online := do("archive export --since 1h")
 	if err := m.Stop(); err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestArchiveExport(t *testing.T) {
 		Binary  []byte `json:"payload_base64"`
 	}
 	want := []row{{ID: "3", Binary: []byte{0xff, 0}}, {ID: "2", Payload: "plain & text"}, {ID: "1", Payload: map[string]any{"to": "ada@example.org"}}}
-	for _, r := range []result{online, run(t, "archive", "export", "--dir", filepath.Join(dir, "n1", "archive")), run(t, "archive", "export", "--dir", filepath.Join(dir, "n1"))} {
+	for _, r := range []runResult{online, run(t, "archive", "export", "--dir", filepath.Join(dir, "n1", "archive")), run(t, "archive", "export", "--dir", filepath.Join(dir, "n1"))} {
 		r.wantCode(t, exit.OK)
 		if !strings.Contains(r.out, "plain & text") {
 			t.Errorf("the text is escaped: %s", r.out)
@@ -98,7 +98,7 @@ func TestExportWithARestrictedToken(t *testing.T) {
 	dir := t.TempDir()
 	key, token := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "support.token")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
-	m := startSolo(t, "--cluster-key-file", key)
+	m := startSoloMaster(t, "--cluster-key-file", key)
 	admin := func(args ...string) {
 		t.Helper()
 		runIn(t, []string{"TASKRAFT_MASTERS=" + m.grpc, "TASKRAFT_CLUSTER_KEY_FILE=" + key}, "", args...).wantCode(t, exit.OK)
@@ -115,7 +115,7 @@ func TestExportWithARestrictedToken(t *testing.T) {
 }
 
 func TestArchiveMessages(t *testing.T) {
-	_, do := archiveMaster(t, t.TempDir())
+	_, do := startArchiveMaster(t, t.TempDir())
 	run(t, "archive", "list").wantCode(t, exit.Usage, "taskraft task list --archived")
 	do("queue delete mail --records").wantCode(t, exit.OK, "and any archived tasks")
 }

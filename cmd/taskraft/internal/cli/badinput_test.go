@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// good are flags of a master that would start.
-func good(t *testing.T, more ...string) []string {
+// validMasterArgs are flags of a master that would start.
+func validMasterArgs(t *testing.T, more ...string) []string {
 	t.Helper()
 	return append([]string{
 		"master", "--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "data"),
@@ -25,10 +25,10 @@ func good(t *testing.T, more ...string) []string {
 	}, more...)
 }
 
-// with replaces the value of flags in a good master's arguments.
-func with(t *testing.T, pairs ...string) []string {
+// masterArgsWith replaces the value of flags in a good master's arguments.
+func masterArgsWith(t *testing.T, pairs ...string) []string {
 	t.Helper()
-	args := good(t)
+	args := validMasterArgs(t)
 	for i := 0; i < len(pairs); i += 2 {
 		found := false
 		for j := range args {
@@ -52,57 +52,57 @@ func TestBadFlags(t *testing.T) {
 		args      []string
 		want      []string
 	}{
-		{"A01", "unknown flag", with(t, "--dta-dir", "x"), []string{"unknown flag --dta-dir (did you mean --data-dir?)"}},
+		{"A01", "unknown flag", masterArgsWith(t, "--dta-dir", "x"), []string{"unknown flag --dta-dir (did you mean --data-dir?)"}},
 		{"A01", "unknown flag of a client command", []string{"task", "list", "--stat", "dead"}, []string{"unknown flag --stat (did you mean --state?)"}},
 		{"A01", "unknown letter", []string{"task", "list", "-z"}, []string{"unknown flag -z"}},
-		{"A04", "duplicate flag", good(t, "--name", "n2"), []string{"--name: given 2 times", "arguments 2 and 14", `"n1" and "n2"`}},
-		{"A08", "port too high", with(t, "--grpc-addr", ":99999"), []string{"--grpc-addr", "host:port", `":99999"`}},
-		{"A08", "negative port", with(t, "--grpc-addr", ":-1"), []string{"--grpc-addr", "host:port"}},
-		{"A08", "no port", with(t, "--grpc-addr", "foo"), []string{"--grpc-addr", "host:port"}},
-		{"A08", "address without port", with(t, "--raft-addr", "1.2.3.4"), []string{"--raft-addr", "host:port"}},
-		{"A08", "open bracket", with(t, "--grpc-addr", "[::1"), []string{"--grpc-addr", "host:port"}},
-		{"A08", "empty", with(t, "--grpc-addr", ""), []string{"--grpc-addr", `""`, "host:port"}},
+		{"A04", "duplicate flag", validMasterArgs(t, "--name", "n2"), []string{"--name: given 2 times", "arguments 2 and 14", `"n1" and "n2"`}},
+		{"A08", "port too high", masterArgsWith(t, "--grpc-addr", ":99999"), []string{"--grpc-addr", "host:port", `":99999"`}},
+		{"A08", "negative port", masterArgsWith(t, "--grpc-addr", ":-1"), []string{"--grpc-addr", "host:port"}},
+		{"A08", "no port", masterArgsWith(t, "--grpc-addr", "foo"), []string{"--grpc-addr", "host:port"}},
+		{"A08", "address without port", masterArgsWith(t, "--raft-addr", "1.2.3.4"), []string{"--raft-addr", "host:port"}},
+		{"A08", "open bracket", masterArgsWith(t, "--grpc-addr", "[::1"), []string{"--grpc-addr", "host:port"}},
+		{"A08", "empty", masterArgsWith(t, "--grpc-addr", ""), []string{"--grpc-addr", `""`, "host:port"}},
 		{"A08", "masters", []string{"task", "list", "--masters", "127.0.0.1:7400,foo:bar"}, []string{"--masters", "host:port"}},
-		{"A11", "unspecified", with(t, "--advertise-grpc", "0.0.0.0:7400"), []string{"--advertise-grpc", "not an address to connect to"}},
-		{"A11", "unresolvable", with(t, "--advertise-grpc", "no-such-host.invalid:7400"), []string{"--advertise-grpc", "cannot resolve no-such-host.invalid"}},
+		{"A11", "unspecified", masterArgsWith(t, "--advertise-grpc", "0.0.0.0:7400"), []string{"--advertise-grpc", "not an address to connect to"}},
+		{"A11", "unresolvable", masterArgsWith(t, "--advertise-grpc", "no-such-host.invalid:7400"), []string{"--advertise-grpc", "cannot resolve no-such-host.invalid"}},
 		{
-			"A11", "loopback with remote peers", with(t, "--peers", "n1=127.0.0.1:7401,n2=10.1.2.3:7401,n3=10.1.2.4:7401"),
+			"A11", "loopback with remote peers", masterArgsWith(t, "--peers", "n1=127.0.0.1:7401,n2=10.1.2.3:7401,n3=10.1.2.4:7401"),
 			[]string{"--advertise-raft", "--advertise-grpc", "peers cannot reach 127.0.0.1"},
 		},
-		{"A12", "every interface", with(t, "--grpc-addr", "0.0.0.0:7400"), []string{"refusing plaintext on 0.0.0.0", "--insecure"}},
-		{"A12", "no host", with(t, "--raft-addr", ":7401"), []string{"refusing plaintext on 0.0.0.0", "listen on 127.0.0.1:7401"}},
-		{"A12", "for Faktory", with(t, "--fwp-addr", ":7419"), []string{"--fwp-addr", "refusing plaintext on 0.0.0.0"}},
-		{"", "a port of its own", with(t, "--http-addr", "127.0.0.1:7402", "--fwp-addr", "127.0.0.1:7402"), []string{"--fwp-addr", "the same address as another port"}},
-		{"", "passwords for nobody", with(t, "--fwp-password-file", "secrets"), []string{"--fwp-password-file", "without --fwp-addr"}},
-		{"", "no passwords", with(t, "--fwp-addr", "127.0.0.1:7419", "--fwp-password-file", filepath.Join(t.TempDir(), "none")), []string{"--fwp-password-file", "no such file"}},
-		{"A12", "another address", with(t, "--grpc-addr", "192.0.2.1:7400"), []string{"refusing plaintext on 192.0.2.1"}},
-		{"A13", "empty", with(t, "--name", ""), []string{"--name", "[a-z0-9][a-z0-9-]{0,62}"}},
-		{"A13", "300 characters", with(t, "--name", strings.Repeat("n", 300)), []string{"--name", "[a-z0-9][a-z0-9-]{0,62}"}},
-		{"A13", "path", with(t, "--name", "../x"), []string{"--name", `"../x"`}},
-		{"A13", "blank", with(t, "--name", "n 1"), []string{"--name", "[a-z0-9]"}},
-		{"A13", "NUL", with(t, "--name", "n\x001"), []string{"--name", `\x00`}},
-		{"A13", "emoji", with(t, "--name", "n🙂"), []string{"--name", "[a-z0-9]"}},
-		{"A13", "line end", with(t, "--name", "n1\n"), []string{"--name", `"n1\n"`}},
-		{"A14", "itself with another address", with(t, "--peers", "n1=127.0.0.1:7499"), []string{"--peers", "n1 is listed with a different address than it listens on"}},
-		{"A14", "itself with another address than advertised", with(t, "--advertise-raft", "127.0.0.1:7402"), []string{"n1 is listed with a different address than it advertises"}},
-		{"A14", "not on the list", with(t, "--peers", "n2=127.0.0.1:7401"), []string{"this master, n1, is not on the list"}},
-		{"A14", "duplicate names", with(t, "--peers", peers3+",n2=127.0.0.1:7431"), []string{"name n2 is listed twice"}},
-		{"A14", "duplicate addresses", with(t, "--peers", peers3+",n4=127.0.0.1:7421"), []string{"address 127.0.0.1:7421 is listed twice"}},
-		{"A14", "two masters", with(t, "--peers", "n1=127.0.0.1:7401,n2=127.0.0.1:7411"), []string{"two masters cannot survive a failure", "--allow-two-nodes"}},
-		{"A14", "not a peer", with(t, "--peers", "n1"), []string{"--peers", "NAME=HOST:PORT"}},
-		{"A16", "no unit", with(t, "--session-ttl", "10"), durationWanted},
-		{"A16", "negative", with(t, "--session-ttl", "-5s"), durationWanted},
-		{"A16", "zero", with(t, "--session-ttl", "0"), durationWanted},
-		{"A16", "exponent", with(t, "--session-ttl", "1e9h"), durationWanted},
-		{"A16", "NaN", with(t, "--session-ttl", "NaN"), durationWanted},
-		{"A16", "unknown unit", with(t, "--session-ttl", "5 x"), durationWanted},
-		{"A16", "full-width digits", with(t, "--session-ttl", "１０s"), durationWanted},
-		{"A18", "negative", with(t, "--snapshot-bytes", "-1"), sizeWanted},
-		{"A18", "too much", with(t, "--snapshot-bytes", "1TB"), sizeWanted},
-		{"A18", "unknown unit", with(t, "--snapshot-bytes", "10Q"), sizeWanted},
-		{"A18", "hexadecimal", with(t, "--snapshot-bytes", "0x10"), sizeWanted},
-		{"A20", "level", with(t, "--log-level", "verbos"), []string{"--log-level", "debug, info, warn, error"}},
-		{"A20", "format", with(t, "--log-format", "xml"), []string{"--log-format", "text, json"}},
+		{"A12", "every interface", masterArgsWith(t, "--grpc-addr", "0.0.0.0:7400"), []string{"refusing plaintext on 0.0.0.0", "--insecure"}},
+		{"A12", "no host", masterArgsWith(t, "--raft-addr", ":7401"), []string{"refusing plaintext on 0.0.0.0", "listen on 127.0.0.1:7401"}},
+		{"A12", "for Faktory", masterArgsWith(t, "--fwp-addr", ":7419"), []string{"--fwp-addr", "refusing plaintext on 0.0.0.0"}},
+		{"", "a port of its own", masterArgsWith(t, "--http-addr", "127.0.0.1:7402", "--fwp-addr", "127.0.0.1:7402"), []string{"--fwp-addr", "the same address as another port"}},
+		{"", "passwords for nobody", masterArgsWith(t, "--fwp-password-file", "secrets"), []string{"--fwp-password-file", "without --fwp-addr"}},
+		{"", "no passwords", masterArgsWith(t, "--fwp-addr", "127.0.0.1:7419", "--fwp-password-file", filepath.Join(t.TempDir(), "none")), []string{"--fwp-password-file", "no such file"}},
+		{"A12", "another address", masterArgsWith(t, "--grpc-addr", "192.0.2.1:7400"), []string{"refusing plaintext on 192.0.2.1"}},
+		{"A13", "empty", masterArgsWith(t, "--name", ""), []string{"--name", "[a-z0-9][a-z0-9-]{0,62}"}},
+		{"A13", "300 characters", masterArgsWith(t, "--name", strings.Repeat("n", 300)), []string{"--name", "[a-z0-9][a-z0-9-]{0,62}"}},
+		{"A13", "path", masterArgsWith(t, "--name", "../x"), []string{"--name", `"../x"`}},
+		{"A13", "blank", masterArgsWith(t, "--name", "n 1"), []string{"--name", "[a-z0-9]"}},
+		{"A13", "NUL", masterArgsWith(t, "--name", "n\x001"), []string{"--name", `\x00`}},
+		{"A13", "emoji", masterArgsWith(t, "--name", "n🙂"), []string{"--name", "[a-z0-9]"}},
+		{"A13", "line end", masterArgsWith(t, "--name", "n1\n"), []string{"--name", `"n1\n"`}},
+		{"A14", "itself with another address", masterArgsWith(t, "--peers", "n1=127.0.0.1:7499"), []string{"--peers", "n1 is listed with a different address than it listens on"}},
+		{"A14", "itself with another address than advertised", masterArgsWith(t, "--advertise-raft", "127.0.0.1:7402"), []string{"n1 is listed with a different address than it advertises"}},
+		{"A14", "not on the list", masterArgsWith(t, "--peers", "n2=127.0.0.1:7401"), []string{"this master, n1, is not on the list"}},
+		{"A14", "duplicate names", masterArgsWith(t, "--peers", peers3+",n2=127.0.0.1:7431"), []string{"name n2 is listed twice"}},
+		{"A14", "duplicate addresses", masterArgsWith(t, "--peers", peers3+",n4=127.0.0.1:7421"), []string{"address 127.0.0.1:7421 is listed twice"}},
+		{"A14", "two masters", masterArgsWith(t, "--peers", "n1=127.0.0.1:7401,n2=127.0.0.1:7411"), []string{"two masters cannot survive a failure", "--allow-two-nodes"}},
+		{"A14", "not a peer", masterArgsWith(t, "--peers", "n1"), []string{"--peers", "NAME=HOST:PORT"}},
+		{"A16", "no unit", masterArgsWith(t, "--session-ttl", "10"), wantDurationError},
+		{"A16", "negative", masterArgsWith(t, "--session-ttl", "-5s"), wantDurationError},
+		{"A16", "zero", masterArgsWith(t, "--session-ttl", "0"), wantDurationError},
+		{"A16", "exponent", masterArgsWith(t, "--session-ttl", "1e9h"), wantDurationError},
+		{"A16", "NaN", masterArgsWith(t, "--session-ttl", "NaN"), wantDurationError},
+		{"A16", "unknown unit", masterArgsWith(t, "--session-ttl", "5 x"), wantDurationError},
+		{"A16", "full-width digits", masterArgsWith(t, "--session-ttl", "１０s"), wantDurationError},
+		{"A18", "negative", masterArgsWith(t, "--snapshot-bytes", "-1"), wantSizeError},
+		{"A18", "too much", masterArgsWith(t, "--snapshot-bytes", "1TB"), wantSizeError},
+		{"A18", "unknown unit", masterArgsWith(t, "--snapshot-bytes", "10Q"), wantSizeError},
+		{"A18", "hexadecimal", masterArgsWith(t, "--snapshot-bytes", "0x10"), wantSizeError},
+		{"A20", "level", masterArgsWith(t, "--log-level", "verbos"), []string{"--log-level", "debug, info, warn, error"}},
+		{"A20", "format", masterArgsWith(t, "--log-format", "xml"), []string{"--log-format", "text, json"}},
 		{"A26", "time zone", []string{"schedule", "create", "s", "--time-zone", "Mars/Base"}, []string{"--time-zone", "Mars/Base", "Europe/Berlin"}},
 		{"H01", "worker without programs", []string{"worker", "run"}, []string{"--allow-command", "could not run any task"}},
 		{"H01", "missing program", []string{"worker", "run", "--allow-command", "/no/such/program"}, []string{"--allow-command", "/no/such/program"}},
@@ -111,8 +111,8 @@ func TestBadFlags(t *testing.T) {
 		{"", "not a group", []string{"task", "list", "--group", "boom"}, []string{"--group", "an error group id"}},
 		{"", "cancel what has ended", []string{"task", "cancel", "--error", "9a3f01c2d4e5b687"}, []string{"unknown flag --error"}},
 		{"", "two worker queues alike", []string{"worker", "run", "--allow-command", "*", "--queue", "a", "--queue", "a=2"}, []string{"--queue", "listed twice"}},
-		{"", "raft timing", with(t, "--raft-timing", "slow"), []string{"--raft-timing", "default, lan, wan"}},
-		{"", "same addresses", with(t, "--grpc-addr", "127.0.0.1:7401"), []string{"the same address as --grpc-addr"}},
+		{"", "raft timing", masterArgsWith(t, "--raft-timing", "slow"), []string{"--raft-timing", "default, lan, wan"}},
+		{"", "same addresses", masterArgsWith(t, "--grpc-addr", "127.0.0.1:7401"), []string{"the same address as --grpc-addr"}},
 		{"A18", "rate without a period", []string{"queue", "set", "q", "--rate", "100"}, []string{"--rate", "N/PERIOD"}},
 		{"", "burst without rate", []string{"queue", "set", "q", "--burst", "5"}, []string{"--burst", "given without --rate"}},
 		{"", "unique-until without unique", []string{"submit", "--unique-until", "start"}, []string{"--unique-until", "given without --unique"}},
@@ -147,12 +147,12 @@ func TestBadFlags(t *testing.T) {
 }
 
 var (
-	durationWanted = []string{"--session-ttl (or master.session_ttl, or TASKRAFT_SESSION_TTL)", "duration like 500ms, min 1s max 24h"}
-	sizeWanted     = []string{"--snapshot-bytes", "64KiB to 64GiB"}
+	wantDurationError = []string{"--session-ttl (or master.session_ttl, or TASKRAFT_SESSION_TTL)", "duration like 500ms, min 1s max 24h"}
+	wantSizeError     = []string{"--snapshot-bytes", "64KiB to 64GiB"}
 )
 
-// TestAllProblemsAtOnce: one line for each, in one run, and nothing was made.
-func TestAllProblemsAtOnce(t *testing.T) {
+// TestAllProblemsAreReportedInOneRun: one line for each, in one run, and nothing was made.
+func TestAllProblemsAreReportedInOneRun(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	r := run(t, "master", "--data-dir", dir, "--dta-dir", "x", "--grpc-addr", "foo", "--log-level", "loud", "--peers", "n1=127.0.0.1:7401")
 	r.wantCode(t, exit.Usage, "--dta-dir", "--name", "--grpc-addr", "--log-level")
@@ -201,7 +201,7 @@ func TestConfigFiles(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.row+" "+tt.name, func(t *testing.T) {
-			file := write(t, "taskraft.yaml", tt.text)
+			file := writeTempFile(t, "taskraft.yaml", tt.text)
 			run(t, "config", "show", "--config", file).wantCode(t, tt.code, tt.want...)
 			run(t, "config", "validate", file).wantCode(t, tt.code, tt.want...)
 			run(t, "config", "validate", "--config", file).wantCode(t, tt.code, tt.want...)
@@ -225,8 +225,8 @@ func TestConfigFileCannotBeRead(t *testing.T) { // A05
 	}
 }
 
-func TestPrecedence(t *testing.T) { // A03
-	file := write(t, "taskraft.yaml", "master:\n  name: from-file\n  data_dir: /file\nlog:\n  level: warn\n")
+func TestSettingPrecedence(t *testing.T) { // A03
+	file := writeTempFile(t, "taskraft.yaml", "master:\n  name: from-file\n  data_dir: /file\nlog:\n  level: warn\n")
 	env := []string{"TASKRAFT_NAME=from-env", "TASKRAFT_DATA_DIR=/env", "TASKRAFT_CONFIG=" + file}
 	r := runIn(t, env, "", "config", "show", "--origin", "--name", "from-flag")
 	r.wantCode(t, exit.OK)
@@ -255,7 +255,7 @@ func TestPrecedence(t *testing.T) { // A03
 	}
 }
 
-func TestVariables(t *testing.T) {
+func TestEnvironmentVariables(t *testing.T) {
 	t.Run("A22 set but empty", func(t *testing.T) {
 		r := runIn(t, []string{"TASKRAFT_DATA_DIR="}, "", "master", "--name", "n1", "--peers", "n1=127.0.0.1:7401")
 		r.wantCode(t, exit.Usage, "--data-dir (or master.data_dir, or TASKRAFT_DATA_DIR): set but empty")
@@ -264,7 +264,7 @@ func TestVariables(t *testing.T) {
 		}
 	})
 	t.Run("A22 set but empty under a flag", func(t *testing.T) {
-		runIn(t, []string{"TASKRAFT_DATA_DIR="}, "", good(t)...).wantCode(t, exit.Usage, "set but empty")
+		runIn(t, []string{"TASKRAFT_DATA_DIR="}, "", validMasterArgs(t)...).wantCode(t, exit.Usage, "set but empty")
 	})
 	t.Run("A23 unknown", func(t *testing.T) {
 		env := []string{"TASKRAFT_DATADIR=/x", "TASKRAFT_TASK=7", "PATH=/bin"}
@@ -285,7 +285,7 @@ func TestVariables(t *testing.T) {
 		runIn(t, []string{"TASKRAFT_DATADIR=/x", "TASKRAFT_STRICT_ENV=true"}, "", "config", "show").wantCode(t, exit.Usage, "TASKRAFT_DATADIR")
 	})
 	t.Run("A16 value from a variable", func(t *testing.T) {
-		r := runIn(t, []string{"TASKRAFT_SESSION_TTL=10"}, "", good(t)...)
+		r := runIn(t, []string{"TASKRAFT_SESSION_TTL=10"}, "", validMasterArgs(t)...)
 		r.wantCode(t, exit.Usage, "--session-ttl", `"10" from env TASKRAFT_SESSION_TTL`)
 	})
 }
@@ -297,9 +297,9 @@ func TestPortInUse(t *testing.T) { // A09
 	}
 	defer l.Close()
 	addr := l.Addr().String()
-	run(t, with(t, "--grpc-addr", addr)...).wantCode(t, exit.Bind, "--grpc-addr: address in use "+addr, fmt.Sprintf("by pid %d", os.Getpid()))
+	run(t, masterArgsWith(t, "--grpc-addr", addr)...).wantCode(t, exit.Bind, "--grpc-addr: address in use "+addr, fmt.Sprintf("by pid %d", os.Getpid()))
 	t.Run("raft", func(t *testing.T) {
-		run(t, with(t, "--raft-addr", addr, "--peers", "n1="+addr)...).wantCode(t, exit.Bind, "--raft-addr: address in use "+addr)
+		run(t, masterArgsWith(t, "--raft-addr", addr, "--peers", "n1="+addr)...).wantCode(t, exit.Bind, "--raft-addr: address in use "+addr)
 	})
 }
 
@@ -317,8 +317,8 @@ func TestBindFailures(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.row, func(t *testing.T) {
 			var out strings.Builder
-			code := (&app.App{Program: program(), IO: app.IO{Err: &out}}).Report(bind.ListenFailure("grpc-addr", tt.addr, &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", tt.err)}))
-			result{code: code, errOut: out.String()}.wantCode(t, exit.Bind, tt.want, "hint:")
+			code := (&app.App{Program: newProgram(), IO: app.IO{Err: &out}}).Report(bind.ListenFailure("grpc-addr", tt.addr, &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", tt.err)}))
+			runResult{code: code, errOut: out.String()}.wantCode(t, exit.Bind, tt.want, "hint:")
 		})
 	}
 }

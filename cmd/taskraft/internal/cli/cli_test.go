@@ -14,26 +14,26 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// result is what one run of the program left.
-type result struct {
+// runResult is what one run of the program left.
+type runResult struct {
 	code        int
 	out, errOut string
 }
 
-// sharedLog stands in for a file, which several goroutines may write to. Commands rely on that: a timer
+// syncBuffer stands in for a file, which several goroutines may write to. Commands rely on that: a timer
 // prints what they are waiting for, for example.
-type sharedLog struct {
+type syncBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *sharedLog) Write(b []byte) (int, error) {
+func (l *syncBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *sharedLog) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
@@ -48,21 +48,21 @@ func completions(t *testing.T, env []string, line string) string {
 }
 
 // runIn runs the real command tree with a clean environment.
-func runIn(t *testing.T, env []string, stdin string, args ...string) result {
+func runIn(t *testing.T, env []string, stdin string, args ...string) runResult {
 	t.Helper()
-	var out, errOut sharedLog
+	var out, errOut syncBuffer
 	std := app.IO{In: strings.NewReader(stdin), Out: &out, Err: &errOut, Env: env}
 	code := Run(t.Context(), args, std, "v0-test")
-	return result{code, out.String(), errOut.String()}
+	return runResult{code, out.String(), errOut.String()}
 }
 
-func run(t *testing.T, args ...string) result {
+func run(t *testing.T, args ...string) runResult {
 	t.Helper()
 	return runIn(t, nil, "", args...)
 }
 
 // wantCode fails unless the run ended with the code and all of want is on stderr.
-func (r result) wantCode(t *testing.T, code int, want ...string) {
+func (r runResult) wantCode(t *testing.T, code int, want ...string) {
 	t.Helper()
 	if r.code != code {
 		t.Errorf("exit code %d, want %d; stderr:\n%s", r.code, code, r.errOut)
@@ -79,7 +79,7 @@ func (r result) wantCode(t *testing.T, code int, want ...string) {
 	}
 }
 
-func write(t *testing.T, name, text string) string {
+func writeTempFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -90,7 +90,7 @@ func write(t *testing.T, name, text string) string {
 
 func TestNoTwoSettingsShareAName(t *testing.T) {
 	flags, envs, paths := map[string]bool{}, map[string]bool{}, map[string]bool{}
-	for _, r := range allRows(new(app.Config)) {
+	for _, r := range allSettings(new(app.Config)) {
 		for name, seen := range map[string]map[string]bool{r.Flag: flags, r.Env: envs, r.Path: paths} {
 			if name != "" && seen[name] {
 				t.Errorf("%s is used twice", name)
@@ -105,14 +105,14 @@ func TestNoTwoSettingsShareAName(t *testing.T) {
 
 func TestHelpShowsEveryVariable(t *testing.T) {
 	shown := run(t, "master", "--help").out + run(t, "worker", "run", "--help").out + run(t, "task", "list", "--help").out
-	for _, r := range allRows(new(app.Config)) {
+	for _, r := range allSettings(new(app.Config)) {
 		if r.Env != "" && !strings.Contains(shown, "["+r.Env+"]") {
 			t.Errorf("no --help shows %s", r.Env)
 		}
 	}
 }
 
-func TestEveryCommandExplainsItself(t *testing.T) {
+func TestEveryCommandHasHelp(t *testing.T) {
 	for _, args := range [][]string{
 		{"master"},
 		{"worker", "run"},

@@ -28,11 +28,11 @@ type settingView struct {
 	Doc    string `json:"doc"`
 }
 
-// optional are all settings that a file may hold; none is required, so that a
+// optionalFileSettings are all settings that a file may hold; none is required, so that a
 // file for one command need not hold another's.
-func optional(c *app.Config) settings.Table {
+func optionalFileSettings(c *app.Config) settings.Table {
 	var rows settings.Table
-	for _, r := range allRows(c) {
+	for _, r := range allSettings(c) {
 		if r.Path == "" {
 			continue
 		}
@@ -44,7 +44,7 @@ func optional(c *app.Config) settings.Table {
 
 func configShowCommand(a *app.App) *cobra.Command {
 	var origin bool
-	rows := optional(&a.Config)
+	rows := optionalFileSettings(&a.Config)
 	own := settings.Table{{Flag: "origin", Value: settings.Switch(&origin), Doc: "show where each value comes from"}}
 	return a.Command(app.Spec{
 		Use: "show [flags]", Short: "Print every setting with its value",
@@ -70,7 +70,7 @@ variable, and an environment variable over the configuration file.`,
 				}
 			}
 			if a.Caller.Token != "" {
-				if err := list.Add(tokenView(&a.Caller)); err != nil {
+				if err := list.Add(tokenSettingView(&a.Caller)); err != nil {
 					return err
 				}
 			}
@@ -93,7 +93,7 @@ values are checked when a master starts.`,
 			if name == "" || len(args) > 1 {
 				return app.MissingArg("FILE", "taskraft config validate taskraft.yaml")
 			}
-			rows := optional(new(app.Config))
+			rows := optionalFileSettings(new(app.Config))
 			file, bad := settings.ReadFile(name, rows)
 			if len(args) == 0 {
 				bad = nil // every command has reported the faults of --config itself
@@ -111,8 +111,8 @@ values are checked when a master starts.`,
 	})
 }
 
-// tokenView is a token that no file has, without its secret.
-func tokenView(c *app.Caller) settingView {
+// tokenSettingView is a token that no file has, without its secret.
+func tokenSettingView(c *app.Caller) settingView {
 	v := settingView{Path: "token", Value: "damaged", Origin: c.Origin.String(), Env: app.TokenVariable, Doc: "an access token; only its id is shown"}
 	if t, err := trust.ParseToken(c.Token); err == nil {
 		v.Value = t.String()

@@ -12,7 +12,7 @@ import (
 
 func TestCommandsGoToTheClusterOfTheQueue(t *testing.T) {
 	a, b := tasktest.Start(t), tasktest.Start(t)
-	places, err := json.Marshal(map[string]any{
+	clusterMap, err := json.Marshal(map[string]any{
 		"clusters": map[string]any{
 			"a": map[string]any{"masters": a.Addrs()}, "b": map[string]any{"masters": b.Addrs()},
 			"none": map[string]any{"masters": []string{"127.0.0.1:1"}, "token_file": "not on this machine"},
@@ -22,7 +22,7 @@ func TestCommandsGoToTheClusterOfTheQueue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	env := []string{"TASKRAFT_CLUSTERS=" + write(t, "clusters.json", string(places)), "TASKRAFT_MASTERS=127.0.0.1:1"}
+	env := []string{"TASKRAFT_CLUSTERS=" + writeTempFile(t, "clusters.json", string(clusterMap)), "TASKRAFT_MASTERS=127.0.0.1:1"}
 	for want, args := range map[*tasktest.Master][]string{
 		a: {"submit", "--kind", "k"},
 		b: {"submit", "--kind", "k", "--queue", "images"},
@@ -45,9 +45,9 @@ func TestCommandsGoToTheClusterOfTheQueue(t *testing.T) {
 	runIn(t, env, `{"queue":"images","kind":"k"}`, "submit", "-f", "-").wantCode(t, exit.Usage, "stdin:1", "a queue in cluster b, want a queue in cluster a")
 }
 
-func TestWhatIsWrongWithClusters(t *testing.T) {
-	file := write(t, "clusters.json", `{"clusters": {"a": {"masters": ["127.0.0.1:1"]}}, "queues": {"*": "b"}}`)
-	good := write(t, "good.json", `{"clusters": {"a": {"masters": ["127.0.0.1:1"]}}, "queues": {"*": "a"}}`)
+func TestClusterMapErrors(t *testing.T) {
+	file := writeTempFile(t, "clusters.json", `{"clusters": {"a": {"masters": ["127.0.0.1:1"]}}, "queues": {"*": "b"}}`)
+	good := writeTempFile(t, "good.json", `{"clusters": {"a": {"masters": ["127.0.0.1:1"]}}, "queues": {"*": "a"}}`)
 	for want, args := range map[string][]string{
 		file + ": queues.*: there is no cluster b":                              {"submit", "--kind", "k", "--clusters", file},
 		`there is no such cluster (got "c", want a)`:                            {"task", "get", "1", "--clusters", good, "--cluster", "c"},

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// suggested returns the arguments of each command that follows "try:".
-func suggested(t *testing.T, stderr string) (out [][]string) {
+// suggestedCommands returns the arguments of each command that follows "try:".
+func suggestedCommands(t *testing.T, stderr string) (out [][]string) {
 	t.Helper()
 	for line := range strings.Lines(stderr) {
 		if command, ok := strings.CutPrefix(line, "  try: taskraft "); ok {
@@ -24,13 +24,13 @@ func suggested(t *testing.T, stderr string) (out [][]string) {
 
 func wantSuggestion(t *testing.T, typed, stderr, want string) {
 	t.Helper()
-	got := suggested(t, stderr)
+	got := suggestedCommands(t, stderr)
 	if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !slices.Equal(got[0], shellWords(t, want))) {
 		t.Errorf("%s: want the suggestion %q in:\n%s", typed, want, stderr)
 	}
 }
 
-func inDirectoryWith(t *testing.T, files ...string) {
+func chdirToTempWith(t *testing.T, files ...string) {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	for _, name := range files {
@@ -41,7 +41,7 @@ func inDirectoryWith(t *testing.T, files ...string) {
 }
 
 func TestCorrections(t *testing.T) {
-	inDirectoryWith(t, "a.json", "b.txt")
+	chdirToTempWith(t, "a.json", "b.txt")
 	for typed, want := range map[string]string{
 		"submit --wait echo 'a b'":                "submit --wait -- echo 'a b'",
 		"submit ls -la /tmp":                      "submit -- ls -la /tmp",
@@ -84,7 +84,7 @@ func TestCorrections(t *testing.T) {
 		"schedule create n --cron '30 0 2 * * *'": "",
 		"schedule create n --cron 0 2 a.json b.txt a.json b.txt MON": "schedule create n --cron '0 2 * * MON'",
 	} {
-		a := &app.App{Program: program(), IO: app.IO{In: strings.NewReader(""), Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
+		a := &app.App{Program: newProgram(), IO: app.IO{In: strings.NewReader(""), Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
 		if code := a.Report(a.Execute(t.Context(), shellWords(t, typed))); code != exit.Usage {
 			t.Errorf("%s: exit code %d, want %d", typed, code, exit.Usage)
 		}
@@ -104,7 +104,7 @@ func TestGuessesExplainTheRealMistake(t *testing.T) {
 
 // These mean something today, so they keep that meaning and get a warning.
 func TestLikelyMistakes(t *testing.T) {
-	inDirectoryWith(t, "data.json")
+	chdirToTempWith(t, "data.json")
 	for _, tt := range []struct{ typed, warning, want string }{
 		{"--payload @data.json", "not the contents", "--payload-file data.json"},
 		{"--payload @alice", "", ""},

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// everyCommand calls f for each command that a user can call, help and completion included.
-func everyCommand(t *testing.T, f func(cmd *cobra.Command)) {
+// forEachCommand calls f for each command that a user can call, help and completion included.
+func forEachCommand(t *testing.T, f func(cmd *cobra.Command)) {
 	t.Helper()
 	root := rootCommand((&app.App{}))
 	root.InitDefaultHelpCmd()
@@ -35,7 +35,7 @@ func everyCommand(t *testing.T, f func(cmd *cobra.Command)) {
 
 // No line of any command's help is wider than a terminal, and no word is broken for it.
 func TestHelpFitsTheTerminal(t *testing.T) {
-	everyCommand(t, func(cmd *cobra.Command) {
+	forEachCommand(t, func(cmd *cobra.Command) {
 		var out bytes.Buffer
 		cmd.SetOut(&out)
 		cmd.InitDefaultHelpFlag()

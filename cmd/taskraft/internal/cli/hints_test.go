@@ -19,10 +19,10 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-func hintAfter(t *testing.T, typed, hint, arg string) string {
+func renderHint(t *testing.T, typed, hint, arg string) string {
 	t.Helper()
 	var out bytes.Buffer
-	(&app.App{Program: program(), IO: app.IO{Err: &out}, Args: shellWords(t, typed)}).PrintHint(hint, arg)
+	(&app.App{Program: newProgram(), IO: app.IO{Err: &out}, Args: shellWords(t, typed)}).PrintHint(hint, arg)
 	return out.String()
 }
 
@@ -38,7 +38,7 @@ func TestHints(t *testing.T) {
 		{"queue set q --rate 1/s", "{help}", "", "  try: taskraft queue set --help\n"},
 		{"whoami", "taskraft token create makes a new one", "", "  hint: taskraft token create makes a new one\n"},
 	} {
-		if got := hintAfter(t, tt.typed, tt.hint, tt.arg); got != tt.want {
+		if got := renderHint(t, tt.typed, tt.hint, tt.arg); got != tt.want {
 			t.Errorf("%s, hint %q:\n got %q\nwant %q", tt.typed, tt.hint, got, tt.want)
 		}
 	}
@@ -47,7 +47,7 @@ func TestHints(t *testing.T) {
 func TestHintsOfReasonsAreCommands(t *testing.T) {
 	for name, known := range exit.ReasonExits {
 		for line := range strings.Lines(known.Try) {
-			if got := hintAfter(t, "whoami", line, "7"); strings.HasPrefix(line, "taskraft ") && !strings.HasPrefix(got, "  try: ") {
+			if got := renderHint(t, "whoami", line, "7"); strings.HasPrefix(line, "taskraft ") && !strings.HasPrefix(got, "  try: ") {
 				t.Errorf("%s: %q is not a valid command", name, line)
 			}
 		}
@@ -57,16 +57,16 @@ func TestHintsOfReasonsAreCommands(t *testing.T) {
 var exampleCommand = regexp.MustCompile(`taskraft ((?:'[^']*'|"[^"]*"|[^|&)<>#\n'"])*)`)
 
 func TestExamplesAreValid(t *testing.T) {
-	inDirectoryWith(t)
+	chdirToTempWith(t)
 	inner := regexp.MustCompile(`(taskraft [^\n]*)\$\((taskraft [^)]*)\)`)
-	everyCommand(t, func(cmd *cobra.Command) {
+	forEachCommand(t, func(cmd *cobra.Command) {
 		examples := inner.ReplaceAllString(strings.ReplaceAll(cmd.Example, "\\\n", ""), "$1 7\n$2")
 		for _, m := range exampleCommand.FindAllStringSubmatch(examples, -1) {
 			words := shellWords(t, m[1])
 			if slices.Contains(words, "--config") || cmd.Name() == "validate" { // checking reads the file
 				continue
 			}
-			a := &app.App{Program: program(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
+			a := &app.App{Program: newProgram(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
 			if err := a.Execute(t.Context(), words); err != nil {
 				t.Errorf("%s: %v", m[0], err)
 			}
@@ -77,8 +77,8 @@ func TestExamplesAreValid(t *testing.T) {
 // A command that lacks its argument shows an example, which has to be complete.
 func TestExamplesInErrorsAreValid(t *testing.T) {
 	example := regexp.MustCompile(`for example taskraft ([^(\n]*)`)
-	everyCommand(t, func(cmd *cobra.Command) {
-		a := &app.App{Program: program(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
+	forEachCommand(t, func(cmd *cobra.Command) {
+		a := &app.App{Program: newProgram(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
 		if err := a.Execute(t.Context(), app.CommandWords(cmd)); err != nil && cmd.Name() != "validate" {
 			if m := example.FindStringSubmatch(err.Error()); m != nil && !a.IsValidCommand(shellWords(t, m[1])) {
 				t.Errorf("%s: %s is not valid", cmd.CommandPath(), m[0])
@@ -87,7 +87,7 @@ func TestExamplesInErrorsAreValid(t *testing.T) {
 	})
 }
 
-var mention = regexp.MustCompile(`(?:^|[^/\w])taskraft((?: [a-z][a-z-]*)+)((?: (?:--?[a-z][a-z-]*|[A-Z%][\w:=]*))*)`)
+var commandMention = regexp.MustCompile(`(?:^|[^/\w])taskraft((?: [a-z][a-z-]*)+)((?: (?:--?[a-z][a-z-]*|[A-Z%][\w:=]*))*)`)
 
 // Messages all over the product mention commands. Each of those commands and flags must exist.
 func TestMentionedCommandsExist(t *testing.T) {
@@ -95,8 +95,8 @@ func TestMentionedCommandsExist(t *testing.T) {
 	root.InitDefaultCompletionCmd()
 	found := 0
 	for _, dir := range []string{"client", "cluster", "cmd", "fwp", "internal/explain/findings", "server", "rpc", "sealed", "web", "worker"} {
-		eachString(t, filepath.Join("../../../..", dir), func(file, text string) {
-			for _, m := range mention.FindAllStringSubmatch(text, -1) {
+		forEachStringLiteral(t, filepath.Join("../../../..", dir), func(file, text string) {
+			for _, m := range commandMention.FindAllStringSubmatch(text, -1) {
 				if strings.Contains(text, "python3 -m"+m[0]) {
 					continue
 				}
@@ -118,8 +118,8 @@ func TestMentionedCommandsExist(t *testing.T) {
 	}
 }
 
-// eachString visits the string literals of the Go files below dir, apart from tests.
-func eachString(t *testing.T, dir string, visit func(file, text string)) {
+// forEachStringLiteral visits the string literals of the Go files below dir, apart from tests.
+func forEachStringLiteral(t *testing.T, dir string, visit func(file, text string)) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -10,10 +10,10 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// home is the environment of a user who has nothing but a home.
-func home(t *testing.T) []string { return []string{"HOME=" + t.TempDir()} }
+// emptyHomeEnv is the environment of a user who has nothing but a home.
+func emptyHomeEnv(t *testing.T) []string { return []string{"HOME=" + t.TempDir()} }
 
-func wantQueue(t *testing.T, r result, name string) {
+func wantQueue(t *testing.T, r runResult, name string) {
 	t.Helper()
 	r.wantCode(t, exit.OK)
 	if strings.TrimSpace(r.out) != name {
@@ -23,12 +23,12 @@ func wantQueue(t *testing.T, r result, name string) {
 
 func TestLogin(t *testing.T) {
 	prod, test := startTokenMaster(t), startTokenMaster(t)
-	env := home(t)
+	env := emptyHomeEnv(t)
 	pasted := runIn(t, prod.env(), "", "token", "create", "ada", "--may", "read").out
 	in := runIn(t, env, pasted, "login", "prod")
 	in.wantCode(t, exit.OK, "logged in as ada, which may read", "contexts.yaml")
 	wantQueue(t, runIn(t, env, "", "queue", "list", "-o", "name"), "of-ada")
-	runIn(t, env, test.create(t, "bob", "admin")+"\n", "login", "--masters", test.addr).wantCode(t, exit.OK)
+	runIn(t, env, test.createToken(t, "bob", "admin")+"\n", "login", "--masters", test.addr).wantCode(t, exit.OK)
 	wantQueue(t, runIn(t, env, "", "queue", "list", "-o", "name"), "of-bob")
 
 	list := runIn(t, env, "", "context")
@@ -60,9 +60,9 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-func TestLoginRefused(t *testing.T) {
+func TestLoginRejectsInvalidCredentials(t *testing.T) {
 	m, other := startTokenMaster(t), startTokenMaster(t)
-	line, env := m.create(t, "ada", "read"), home(t)
+	line, env := m.createToken(t, "ada", "read"), emptyHomeEnv(t)
 	for _, tt := range []struct {
 		name, in, at string
 		code         int
@@ -87,15 +87,15 @@ func TestLoginRefused(t *testing.T) {
 	}
 }
 
-// TestWhoCalls: of a cluster key and tokens the nearest counts.
-func TestWhoCalls(t *testing.T) {
+// TestCredentialPrecedence: of a cluster key and tokens the nearest counts.
+func TestCredentialPrecedence(t *testing.T) {
 	m := startTokenMaster(t)
-	env := home(t)
-	line := func(name string) string { return m.create(t, name, "read") }
+	env := emptyHomeEnv(t)
+	line := func(name string) string { return m.createToken(t, name, "read") }
 	runIn(t, env, line("context"), "login", "--masters", m.addr).wantCode(t, exit.OK)
-	file := write(t, "a.token", "# for the test\n"+line("file")+"\n")
-	variable, settings := "TASKRAFT_TOKEN="+line("variable"), write(t, "taskraft.yaml", "token_file: "+file)
-	keyed := write(t, "key.yaml", "cluster_key_file: "+m.keyFile)
+	file := writeTempFile(t, "a.token", "# for the test\n"+line("file")+"\n")
+	variable, settings := "TASKRAFT_TOKEN="+line("variable"), writeTempFile(t, "taskraft.yaml", "token_file: "+file)
+	keyed := writeTempFile(t, "key.yaml", "cluster_key_file: "+m.keyFile)
 	for _, tt := range []struct {
 		name string
 		env  []string
@@ -133,11 +133,11 @@ func TestWhoCalls(t *testing.T) {
 	}
 }
 
-// TestContextThatCannotBeRead matters only where it would be used.
-func TestContextThatCannotBeRead(t *testing.T) {
+// TestUnreadableContextFailsOnlyWhenUsed matters only where it would be used.
+func TestUnreadableContextFailsOnlyWhenUsed(t *testing.T) {
 	m := startTokenMaster(t)
-	env := home(t)
-	runIn(t, env, m.create(t, "ada", "read"), "login", "--masters", m.addr).wantCode(t, exit.OK)
+	env := emptyHomeEnv(t)
+	runIn(t, env, m.createToken(t, "ada", "read"), "login", "--masters", m.addr).wantCode(t, exit.OK)
 	path := filepath.Join(strings.TrimPrefix(env[0], "HOME="), ".config", "taskraft", "contexts.yaml")
 	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
@@ -148,7 +148,7 @@ func TestContextThatCannotBeRead(t *testing.T) {
 	wantQueue(t, runIn(t, append(env, m.env()...), "", "queue", "list", "-o", "name"), "of-the-cluster-key")
 }
 
-func TestMasterTakesNoToken(t *testing.T) {
-	runIn(t, []string{"TASKRAFT_TOKEN=tktok1_a"}, "", good(t)...).wantCode(t, exit.Usage, "TASKRAFT_TOKEN: a master needs the cluster key")
-	run(t, good(t, "--token-file", "x")...).wantCode(t, exit.Usage, "unknown flag --token-file")
+func TestMasterRejectsToken(t *testing.T) {
+	runIn(t, []string{"TASKRAFT_TOKEN=tktok1_a"}, "", validMasterArgs(t)...).wantCode(t, exit.Usage, "TASKRAFT_TOKEN: a master needs the cluster key")
+	run(t, validMasterArgs(t, "--token-file", "x")...).wantCode(t, exit.Usage, "unknown flag --token-file")
 }

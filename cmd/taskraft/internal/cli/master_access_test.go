@@ -32,11 +32,11 @@ import (
 // soloMaster is a whole master in this process, alone in its cluster.
 type soloMaster struct {
 	grpc, raft, http string
-	log              sharedLog
+	log              syncBuffer
 }
 
-// startSolo returns when the master leads.
-func startSolo(t *testing.T, args ...string) *soloMaster {
+// startSoloMaster returns when the master leads.
+func startSoloMaster(t *testing.T, args ...string) *soloMaster {
 	t.Helper()
 	ports, err := localcluster.FreePorts(3)
 	if err != nil {
@@ -59,9 +59,9 @@ func startSolo(t *testing.T, args ...string) *soloMaster {
 			t.Errorf("the master ended with %d:\n%s", c, m.log.String())
 		}
 	})
-	within, cancel := context.WithTimeout(t.Context(), time.Minute)
+	waitCtx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := localcluster.Poll(within, 20*time.Millisecond, "a leader", func() bool {
+	if err := localcluster.Poll(waitCtx, 20*time.Millisecond, "a leader", func() bool {
 		return strings.Contains(m.log.String(), "self=true")
 	}); err != nil {
 		t.Fatalf("%v:\n%s", err, m.log.String())
@@ -69,12 +69,12 @@ func startSolo(t *testing.T, args ...string) *soloMaster {
 	return m
 }
 
-func TestOwnCertificate(t *testing.T) {
+func TestCustomTLSCertificate(t *testing.T) {
 	dir := t.TempDir()
 	key, cert := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "web.pem")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
 	run(t, "key", "cert", cert, "--cluster-key-file", key, "--for", "1h").wantCode(t, exit.OK) // any pair will do
-	m := startSolo(t, "--cluster-key-file", key, "--tls-cert", cert, "--tls-key", cert)
+	m := startSoloMaster(t, "--cluster-key-file", key, "--tls-cert", cert, "--tls-key", cert)
 
 	conn, err := tls.Dial("tcp", m.http, &tls.Config{InsecureSkipVerify: true, ServerName: "tasks.example"})
 	if err != nil {
@@ -96,7 +96,7 @@ func TestOwnCertificate(t *testing.T) {
 	}
 }
 
-func TestCertificatesThatCannotBeUsed(t *testing.T) {
+func TestMasterRejectsUnusableCertificates(t *testing.T) {
 	dir := t.TempDir()
 	key, one, other := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "one.pem"), filepath.Join(dir, "other.pem")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
@@ -113,17 +113,17 @@ func TestCertificatesThatCannotBeUsed(t *testing.T) {
 		{[]string{"--cluster-key-file", key, "--tls-key", one}, "TASKRAFT_TLS_CERT): missing, and --tls-key is given"},
 		{[]string{"--tls-cert", one, "--tls-key", one}, "TLS requires a cluster key"},
 	} {
-		run(t, good(t, c.args...)...).wantCode(t, exit.Usage, c.want)
+		run(t, validMasterArgs(t, c.args...)...).wantCode(t, exit.Usage, c.want)
 	}
 }
 
 // Each port tells another user whose master it is, and answers its own.
-func TestSameUser(t *testing.T) {
+func TestSameUserRejectsOtherUsers(t *testing.T) {
 	owner, err := localuser.Self()
 	if err != nil {
 		t.Skip(err)
 	}
-	m := startSolo(t, "--same-user")
+	m := startSoloMaster(t, "--same-user")
 	runIn(t, []string{"TASKRAFT_MASTERS=" + m.grpc}, "", "queue", "list").wantCode(t, exit.OK)
 
 	dial := func(ctx context.Context, _, addr string) (c net.Conn, err error) {
@@ -184,11 +184,11 @@ func TestSameUser(t *testing.T) {
 	}
 }
 
-func TestSameUserWhereNobodyHasOne(t *testing.T) {
+func TestSameUserIsRejectedWithKeyOrRemoteClients(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
-	run(t, good(t, "--same-user", "--cluster-key-file", key)...).wantCode(t, exit.Usage, "--same-user", "authenticates clients by key or token")
-	run(t, append(with(t, "--http-addr", "0.0.0.0:7402"), "--same-user", "--insecure")...).wantCode(t, exit.Usage, "cannot identify the users of clients on other machines")
+	run(t, validMasterArgs(t, "--same-user", "--cluster-key-file", key)...).wantCode(t, exit.Usage, "--same-user", "authenticates clients by key or token")
+	run(t, append(masterArgsWith(t, "--http-addr", "0.0.0.0:7402"), "--same-user", "--insecure")...).wantCode(t, exit.Usage, "cannot identify the users of clients on other machines")
 }
 
 // The log says who was refused as JSON, also after its file was renamed.
@@ -196,7 +196,7 @@ func TestAuditLog(t *testing.T) {
 	dir := t.TempDir()
 	key, path := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "audit.log")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
-	m := startSolo(t, "--cluster-key-file", key, "--audit-log", path)
+	m := startSoloMaster(t, "--cluster-key-file", key, "--audit-log", path)
 	await := func(name string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -220,5 +220,5 @@ func TestAuditLog(t *testing.T) {
 	if strings.Contains(m.log.String(), "call carried out") {
 		t.Errorf("the master's log has it, too:\n%s", m.log.String())
 	}
-	run(t, good(t, "--audit-log", filepath.Join(dir, "none", "audit.log"))...).wantCode(t, exit.Data, "--audit-log", "no such file")
+	run(t, validMasterArgs(t, "--audit-log", filepath.Join(dir, "none", "audit.log"))...).wantCode(t, exit.Data, "--audit-log", "no such file")
 }

@@ -41,15 +41,15 @@ func TestKeyCommands(t *testing.T) {
 	}
 }
 
-func TestKeyFileThatCannotBeUsed(t *testing.T) {
-	open := write(t, "open.key", "tkkey1_")
+func TestUnusableKeyFileIsRejected(t *testing.T) {
+	open := writeTempFile(t, "open.key", "tkkey1_")
 	if err := os.Chmod(open, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ file, want string }{
-		{write(t, "cut.key", "tkkey1_abc"), "it is truncated or corrupted"},
-		{write(t, "token.key", "tktok1_abc"), "not a cluster key"},
-		{write(t, "empty.key", "\n"), "it contains no cluster key"},
+		{writeTempFile(t, "cut.key", "tkkey1_abc"), "it is truncated or corrupted"},
+		{writeTempFile(t, "token.key", "tktok1_abc"), "not a cluster key"},
+		{writeTempFile(t, "empty.key", "\n"), "it contains no cluster key"},
 		{open, "all users can read the key"},
 		{t.TempDir(), "is a directory"},
 		{filepath.Join(t.TempDir(), "none"), "no such file"},
@@ -59,9 +59,9 @@ func TestKeyFileThatCannotBeUsed(t *testing.T) {
 	}
 }
 
-// TestMasterFollowsPeers: the command as it is typed listens where --peers says; here that is no
+// TestMasterListensOnItsPeersAddress: the command as it is typed listens where --peers says; here that is no
 // address of this machine.
-func TestMasterFollowsPeers(t *testing.T) {
+func TestMasterListensOnItsPeersAddress(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
 	run(t, "master", "--name", "n1", "--data-dir", t.TempDir(), "--cluster-key-file", key,

@@ -24,7 +24,7 @@ func TestServiceManagerIsNotified(t *testing.T) {
 	}
 	defer conn.Close()
 	t.Setenv("NOTIFY_SOCKET", socket)
-	hear := func(want string) {
+	wantNotification := func(want string) {
 		t.Helper()
 		if err := conn.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
 			t.Fatal(err)
@@ -41,15 +41,15 @@ func TestServiceManagerIsNotified(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var out, errOut sharedLog
+	var out, errOut syncBuffer
 	code := make(chan int)
 	go func() {
-		code <- Run(ctx, with(t, "--raft-addr", raft, "--peers", "n1="+raft), app.IO{Out: &out, Err: &errOut}, "v0-test")
+		code <- Run(ctx, masterArgsWith(t, "--raft-addr", raft, "--peers", "n1="+raft), app.IO{Out: &out, Err: &errOut}, "v0-test")
 	}()
-	hear("READY=1")
+	wantNotification("READY=1")
 	cancel()
-	hear("STOPPING=1")
-	result{code: <-code, errOut: errOut.String()}.wantCode(t, exit.OK, "version=v0-test", "stopped")
+	wantNotification("STOPPING=1")
+	runResult{code: <-code, errOut: errOut.String()}.wantCode(t, exit.OK, "version=v0-test", "stopped")
 }
 
 // A master whose log is never read starts, leads and stops.
@@ -69,7 +69,7 @@ func TestMasterWithBlockedLog(t *testing.T) {
 	defer unread.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	args := with(t, "--raft-addr", raft, "--peers", "n1="+raft, "--grpc-addr", grpc)
+	args := masterArgsWith(t, "--raft-addr", raft, "--peers", "n1="+raft, "--grpc-addr", grpc)
 	code := make(chan int, 1)
 	go func() { code <- Run(ctx, args, app.IO{Out: io.Discard, Err: stderr}, "v0-test") }()
 
@@ -84,5 +84,5 @@ func TestMasterWithBlockedLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	cancel()
-	result{code: <-code}.wantCode(t, exit.OK)
+	runResult{code: <-code}.wantCode(t, exit.OK)
 }

@@ -16,8 +16,8 @@ import (
 
 const staleWarning = "may be stale"
 
-// laggingCluster has three masters. Only the leader has applied the entry that submits task 2 to the queue new.
-func laggingCluster(t *testing.T) *leaderconntest.Cluster {
+// newLaggingCluster has three masters. Only the leader has applied the entry that submits task 2 to the queue new.
+func newLaggingCluster(t *testing.T) *leaderconntest.Cluster {
 	t.Helper()
 	c := leaderconntest.New(t, 3)
 	c.EveryMaster = func(req proto.Message) bool {
@@ -54,7 +54,7 @@ func laggingCluster(t *testing.T) *leaderconntest.Cluster {
 
 // Each master leads in turn, so the master that a client asks first is a follower at least twice.
 func TestReadsAreFreshWithALeader(t *testing.T) {
-	c := laggingCluster(t)
+	c := newLaggingCluster(t)
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}
 	for _, leader := range c.Masters {
 		c.Lead(leader)
@@ -71,7 +71,7 @@ func TestReadsAreFreshWithALeader(t *testing.T) {
 }
 
 func TestReadsWithoutALeader(t *testing.T) {
-	c := laggingCluster(t)
+	c := newLaggingCluster(t)
 	c.Lead(c.Masters[0]) // the followers still name it
 	c.Masters[0].Kill()
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}

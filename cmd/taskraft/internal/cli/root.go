@@ -29,20 +29,20 @@ import (
 // go command has noted in the binary.
 func Run(ctx context.Context, args []string, std app.IO, version string) int {
 	if info, ok := debug.ReadBuildInfo(); version == "" && ok {
-		version = builtVersion(info)
+		version = versionFromBuildInfo(info)
 	}
-	return (&app.App{IO: std, Program: program(), Version: version}).Run(ctx, args)
+	return (&app.App{IO: std, Program: newProgram(), Version: version}).Run(ctx, args)
 }
 
-func program() app.Program { return app.Program{Root: rootCommand, Settings: Settings} }
+func newProgram() app.Program { return app.Program{Root: rootCommand, Settings: Settings} }
 
 // Commands returns the tree of commands, for its manual.
 func Commands(version string) *cobra.Command {
-	return rootCommand((&app.App{Program: program(), Version: version}))
+	return rootCommand((&app.App{Program: newProgram(), Version: version}))
 }
 
 // Settings returns every setting that has an environment variable, for the manual.
-func Settings() settings.Table { return allRows(new(app.Config)) }
+func Settings() settings.Table { return allSettings(new(app.Config)) }
 
 // ExitCode returns the exit code of a command that fails with err, for the manual.
 func ExitCode(err error) int { return exit.Classify(err).Code }
@@ -77,7 +77,7 @@ Get started:
   taskraft cluster start                  start a cluster that others can join`
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
 	root.Flags().BoolVar(&asJSON, "json", false, "with --version: print JSON")
-	sub := root.RunE
+	runGroup := root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {
 		if showVersion {
 			if asJSON {
@@ -85,7 +85,7 @@ Get started:
 			}
 			return printVersion(a)
 		}
-		return sub(cmd, args)
+		return runGroup(cmd, args)
 	}
 	root.SilenceErrors, root.SilenceUsage = true, true
 	a.Config.FileRows().Bind(root.PersistentFlags())
@@ -96,8 +96,8 @@ Get started:
 	return root
 }
 
-// allRows are the settings of every command: what a file may contain and which
+// allSettings are the settings of every command: what a file may contain and which
 // variables there are.
-func allRows(c *app.Config) settings.Table {
+func allSettings(c *app.Config) settings.Table {
 	return slices.Concat(c.FileRows(), c.OutputRows(), c.ClientRows(), c.LogRows(), mastercmd.Settings(), workercmd.Settings())
 }

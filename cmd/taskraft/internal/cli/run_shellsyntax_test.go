@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-func TestRunReportsHabitsOfParallel(t *testing.T) {
+func TestRunWarnsAboutGNUParallelSyntax(t *testing.T) {
 	const noShell = "without a shell"
 	for line, want := range map[string]string{
 		`zcat,{},>{.}`: noShell, `echo,{},| wc -c`: noShell, `ls,2>/dev/null`: noShell, `echo,{}|wc`: noShell, `ls,{}/*`: noShell,

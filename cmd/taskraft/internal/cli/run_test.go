@@ -12,7 +12,7 @@ import (
 )
 
 func TestRunDryRun(t *testing.T) {
-	sweep := write(t, "sweep.csv", "\ufeffLR;Seed\r\n0.1;1\r\n")
+	sweep := writeTempFile(t, "sweep.csv", "\ufeffLR;Seed\r\n0.1;1\r\n")
 	for _, c := range []struct {
 		args        []string
 		stdin, want string
@@ -57,7 +57,7 @@ func TestRunMakesPathsAbsolute(t *testing.T) {
 
 // None of these reaches a master: there is none.
 func TestRunRejectsBeforeSubmitting(t *testing.T) {
-	table := write(t, "t.csv", "name,n\na,1\nTotal,1\n")
+	table := writeTempFile(t, "t.csv", "name,n\na,1\nTotal,1\n")
 	for args, want := range map[string]string{
 		"rm {} ::: a --dry-run":              "put it before the command",
 		"--each-row " + table + " x {name}":  "t.csv:3: the last row",
@@ -95,8 +95,8 @@ func TestRunRejectsBeforeSubmitting(t *testing.T) {
 	runIn(t, nil, ".\x00./a\x00", "run", "--dry-run", "x", "{}").wantCode(t, exit.Usage, "use --null")
 }
 
-func TestRunReportsDifferences(t *testing.T) {
-	table := write(t, "t.csv", "id,mass (g)\na,1\n")
+func TestRunWarnsAboutDifferencesFromLocalShell(t *testing.T) {
+	table := writeTempFile(t, "t.csv", "id,mass (g)\na,1\n")
 	for _, c := range []struct {
 		env  string
 		args []string

@@ -46,10 +46,10 @@ func TestSubmitFiles(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			tb := newSubmitTable(t)
-			r := runIn(t, nil, tt.stdin, append([]string{"submit", "--masters", tb.c.Masters[0].Addr}, tt.args...)...)
+			srv := newFakeSubmitServer(t)
+			r := runIn(t, nil, tt.stdin, append([]string{"submit", "--masters", srv.cluster.Masters[0].Addr}, tt.args...)...)
 			r.wantCode(t, tt.code, tt.want)
-			if got := strings.Join(tb.kinds, " "); got != tt.kinds {
+			if got := strings.Join(srv.kinds, " "); got != tt.kinds {
 				t.Errorf("submitted %q, want %q", got, tt.kinds)
 			}
 		})

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// TestFilesPage: the files that the page shows describe the same tasks, as it says.
-func TestFilesPage(t *testing.T) {
+// TestDocumentedTaskFilesAreEquivalent: the files that the page shows describe the same tasks, as it says.
+func TestDocumentedTaskFilesAreEquivalent(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs/guides/files.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -22,7 +22,7 @@ func TestFilesPage(t *testing.T) {
 	}
 	first := ""
 	for _, f := range files {
-		r := run(t, "submit", "--dry-run", "-o", "jsonl", "-f", write(t, "tasks."+f[1], f[2]))
+		r := run(t, "submit", "--dry-run", "-o", "jsonl", "-f", writeTempFile(t, "tasks."+f[1], f[2]))
 		r.wantCode(t, exit.OK)
 		if first == "" {
 			first = r.out

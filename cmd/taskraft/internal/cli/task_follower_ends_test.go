@@ -16,7 +16,7 @@ import (
 )
 
 // Output without its end mark is what a new leader has after the old one has crashed with the last chunks.
-func TestLogsReportAMissingEnd(t *testing.T) {
+func TestLogsReportAMissingEndMark(t *testing.T) {
 	m := tasktest.Start(t)
 	conn, err := grpc.NewClient(m.Addrs()[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -30,7 +30,7 @@ func TestLogsReportAMissingEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	do := func(line string) result { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
+	do := func(line string) runResult { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
 	do("queue set unstored --keep-output 0B").wantCode(t, exit.OK)
 	var polls uint64
 	for i, tt := range []struct {

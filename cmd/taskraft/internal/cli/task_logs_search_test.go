@@ -12,19 +12,19 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// printingMaster has a worker that writes each payload as output, and then fails.
-func printingMaster(t *testing.T) (do func(line string) result) {
+// startPrintingMaster has a worker that writes each payload as output, and then fails.
+func startPrintingMaster(t *testing.T) (do func(line string) runResult) {
 	t.Helper()
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
 		fmt.Fprintf(worker.Output(ctx, worker.Stdout), "%s", task.Payload)
 		return worker.Result{}, errors.New("mailbox full")
 	}})
-	return func(line string) result { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
+	return func(line string) runResult { return run(t, append(strings.Fields(line), "--masters", m.Addrs()[0])...) }
 }
 
 func TestLogsOfSilentAndUnstoredTasks(t *testing.T) {
-	do := printingMaster(t)
+	do := startPrintingMaster(t)
 	do("submit --wait --kind send --max-attempts 1")
 	do("logs 1").wantCode(t, exit.OK, "mailbox full", "worker's log")
 	if r := do("logs --grep x"); strings.Contains(r.errOut, "warning") {
@@ -37,7 +37,7 @@ func TestLogsOfSilentAndUnstoredTasks(t *testing.T) {
 }
 
 func TestLogsKeepTasksApart(t *testing.T) {
-	do := printingMaster(t)
+	do := startPrintingMaster(t)
 	for _, text := range []string{"one", "two"} {
 		do("submit --wait --kind send --max-attempts 1 --complete-output --payload " + text)
 	}

@@ -17,10 +17,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// filler gives every field of a message a value of its own.
-type filler struct{ n int }
+// messageFiller gives every field of a message a value of its own.
+type messageFiller struct{ n int }
 
-func (f *filler) fill(m protoreflect.Message, depth int) {
+func (f *messageFiller) fill(m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		field := fields.Get(i)
@@ -46,7 +46,7 @@ func (f *filler) fill(m protoreflect.Message, depth int) {
 	}
 }
 
-func (f *filler) scalar(field protoreflect.FieldDescriptor) protoreflect.Value {
+func (f *messageFiller) scalar(field protoreflect.FieldDescriptor) protoreflect.Value {
 	switch field.Kind() {
 	case protoreflect.BoolKind:
 		return protoreflect.ValueOfBool(true)
@@ -71,9 +71,9 @@ func (f *filler) scalar(field protoreflect.FieldDescriptor) protoreflect.Value {
 	return protoreflect.ValueOfUint64(uint64(f.n))
 }
 
-// unseen returns the paths of the fields whose value makes no difference to what print returns.
-func unseen(root proto.Message, print func(proto.Message) string) []string {
-	whole := print(root)
+// unprintedFields returns the paths of the fields whose value makes no difference to what print returns.
+func unprintedFields(root proto.Message, print func(proto.Message) string) []string {
+	fullOutput := print(root)
 	var out []string
 	var walk func(path string, at func(proto.Message) protoreflect.Message)
 	walk = func(path string, at func(proto.Message) protoreflect.Message) {
@@ -82,7 +82,7 @@ func unseen(root proto.Message, print func(proto.Message) string) []string {
 			name := path + string(field.Name())
 			without := proto.Clone(root)
 			at(without).Clear(field)
-			if print(without) == whole {
+			if print(without) == fullOutput {
 				out = append(out, name)
 				return true
 			}
@@ -123,7 +123,7 @@ func TestGetShowsEveryField(t *testing.T) {
 		"progress.task":  "the task itself",
 		"progress.fence": "its attempt",
 		"progress.time":  "a moment ago",
-		// A workflow's timeline shows these where they apply: see TestGetTellsAWorkflow in taskcmd.
+		// A workflow's timeline shows these where they apply: see TestGetShowsWorkflowTimeline in taskcmd.
 		"ended.fence":      "of an attempt that went wrong",
 		"ended.worker_id":  "of an attempt that went wrong",
 		"steps.time":       "as a duration",
@@ -144,7 +144,7 @@ func TestGetShowsEveryField(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			new(filler).fill(tt.root.ProtoReflect(), 2)
+			new(messageFiller).fill(tt.root.ProtoReflect(), 2)
 			print := func(m proto.Message) string {
 				var b strings.Builder
 				if err := tt.print(&b, m); err != nil {
@@ -152,7 +152,7 @@ func TestGetShowsEveryField(t *testing.T) {
 				}
 				return b.String()
 			}
-			for _, path := range unseen(tt.root, print) {
+			for _, path := range unprintedFields(tt.root, print) {
 				if elsewhere[path] == "" && elsewhere[path[strings.LastIndexByte(path, '.')+1:]] == "" {
 					t.Errorf("%s get does not show %s", name, path)
 				}

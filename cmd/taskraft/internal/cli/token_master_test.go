@@ -47,7 +47,7 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 		t.Fatal(err)
 	}
 	m.pin = key.Pin()
-	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
+	creds, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,9 +56,9 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 		t.Fatal(err)
 	}
 	m.addr = l.Addr().String()
-	gate := trust.NewNegotiator(party, true)
+	gate := trust.NewNegotiator(creds, true)
 	gate.SetTokenLookup(func(trust.Pin) bool { return true }) // calls of others are refused
-	s := grpc.NewServer(grpc.Creds(gated{insecure.NewCredentials(), gate}))
+	s := grpc.NewServer(grpc.Creds(gateCredentials{insecure.NewCredentials(), gate}))
 	taskraftv1.RegisterTokenServiceServer(s, m)
 	taskraftv1.RegisterClusterServiceServer(s, m)
 	taskraftv1.RegisterQueueServiceServer(s, m)
@@ -71,26 +71,26 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 	return m
 }
 
-// gated has a gate find out who connects.
-type gated struct {
+// gateCredentials has a gate find out who connects.
+type gateCredentials struct {
 	credentials.TransportCredentials
 	gate *trust.Negotiator
 }
 
-func (g gated) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (g gateCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, err := g.gate.Accept(trust.GRPC, raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	return c, identified{who: c.Identity()}, nil
+	return c, identityAuthInfo{identity: c.Identity()}, nil
 }
 
-type identified struct {
+type identityAuthInfo struct {
 	credentials.CommonAuthInfo
-	who trust.Identity
+	identity trust.Identity
 }
 
-func (identified) AuthType() string { return "taskraft" }
+func (identityAuthInfo) AuthType() string { return "taskraft" }
 
 // env are the variables of who has the cluster key.
 func (m *tokenMaster) env() []string {
@@ -100,14 +100,14 @@ func (m *tokenMaster) env() []string {
 // caller returns the token of who calls, nil for the cluster key.
 func (m *tokenMaster) caller(ctx context.Context) (*taskraftv1.Token, error) {
 	p, _ := peer.FromContext(ctx)
-	who := p.AuthInfo.(identified).who
-	if who.Role != trust.Holder {
+	identity := p.AuthInfo.(identityAuthInfo).identity
+	if identity.Role != trust.Holder {
 		return nil, nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, t := range m.tokens {
-		if t.GetId() == who.Token.String() {
+		if t.GetId() == identity.Token.String() {
 			return t, nil
 		}
 	}
@@ -123,18 +123,18 @@ func (m *tokenMaster) find(name string) (*taskraftv1.Token, error) {
 	return nil, status.Errorf(codes.NotFound, "there is no token %s", name)
 }
 
-func (m *tokenMaster) keep(t *taskraftv1.Token, s *taskraftv1.NewSecret) {
+func (m *tokenMaster) addSecret(t *taskraftv1.Token, s *taskraftv1.NewSecret) {
 	t.Id, t.ClusterKeys = trust.Pin(s.GetId()).String(), append(t.GetClusterKeys(), trust.Pin(s.GetClusterKey()).Short())
 	m.sums[t.GetName()] = append(m.sums[t.GetName()], s.GetSum())
 }
 
 func (m *tokenMaster) CreateToken(ctx context.Context, r *taskraftv1.CreateTokenRequest) (*taskraftv1.CreateTokenResponse, error) {
-	who, err := m.caller(ctx)
+	caller, err := m.caller(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if who != nil && !slices.Contains(who.GetMay(), "admin") {
-		return nil, status.Errorf(codes.PermissionDenied, "%s may not do this: taskraft token allow %[1]s --may admin", who.GetName())
+	if caller != nil && !slices.Contains(caller.GetMay(), "admin") {
+		return nil, status.Errorf(codes.PermissionDenied, "%s may not do this: taskraft token allow %[1]s --may admin", caller.GetName())
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -142,7 +142,7 @@ func (m *tokenMaster) CreateToken(ctx context.Context, r *taskraftv1.CreateToken
 		return nil, status.Errorf(codes.AlreadyExists, "there is a token %s already", r.GetName())
 	}
 	t := &taskraftv1.Token{Name: r.GetName(), May: r.GetMay(), ExpireTime: r.GetExpireTime(), From: r.GetFrom(), Rate: r.GetRate(), CreateTime: timestamppb.Now(), CreatedBy: "root:test"}
-	m.keep(t, r.GetNewSecret())
+	m.addSecret(t, r.GetNewSecret())
 	m.tokens = append(m.tokens, t)
 	return &taskraftv1.CreateTokenResponse{Token: t}, nil
 }
@@ -180,7 +180,7 @@ func (m *tokenMaster) RenewToken(_ context.Context, r *taskraftv1.RenewTokenRequ
 	if r.GetKeepOld() != nil {
 		t.RenewedUntil, t.ClusterKeys = nil, nil
 	}
-	m.keep(t, r.GetNewSecret())
+	m.addSecret(t, r.GetNewSecret())
 	return &taskraftv1.RenewTokenResponse{Token: t}, nil
 }
 
@@ -247,8 +247,8 @@ func (m *tokenMaster) ListQueues(ctx context.Context, _ *taskraftv1.ListQueuesRe
 	return &taskraftv1.ListQueuesResponse{Queues: []*taskraftv1.Queue{{Name: name}}}, nil
 }
 
-// create makes a token as a user does, and returns its line.
-func (m *tokenMaster) create(t *testing.T, name, may string) string {
+// createToken makes a token as a user does, and returns its line.
+func (m *tokenMaster) createToken(t *testing.T, name, may string) string {
 	t.Helper()
 	r := runIn(t, m.env(), "", "token", "create", name, "--may", may, "-o", "name")
 	r.wantCode(t, exit.OK, "secret, shown once")

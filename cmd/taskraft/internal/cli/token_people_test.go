@@ -21,7 +21,7 @@ func TestTokensOfPeopleAndPatterns(t *testing.T) {
 		{Name: "old", Issuer: "ci", Subject: "job-*"},
 		{Name: "jobs", Issuer: "ci", Subject: "job*", SubjectIsPattern: true},
 	}
-	token := func(args string) result { return runIn(t, m.env(), "", strings.Fields("token "+args)...) }
+	token := func(args string) runResult { return runIn(t, m.env(), "", strings.Fields("token "+args)...) }
 	shows := func(args, want string) {
 		t.Helper()
 		if r := token(args); !strings.Contains(r.out, want) {

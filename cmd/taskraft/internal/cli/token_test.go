@@ -50,7 +50,7 @@ func TestTokenCreate(t *testing.T) {
 
 func TestTokenListAllowRenewRemove(t *testing.T) {
 	m := startTokenMaster(t)
-	first := m.create(t, "ci", "submit:mail")
+	first := m.createToken(t, "ci", "submit:mail")
 	may := func() string { return strings.Join(m.tokens[0].GetMay(), " ") }
 	for _, step := range []struct {
 		args []string
@@ -143,9 +143,9 @@ func TestTokenInAFile(t *testing.T) {
 	runIn(t, m.env(), "", "queue", "list", "--token-file", file).wantCode(t, exit.Usage, "all users can read the token", "chmod 600")
 }
 
-// TestMistypedTokens: what people write in place of a right, an end or an address is answered with
+// TestTokenCreateExplainsMistypedArguments: what people write in place of a right, an end or an address is answered with
 // what they mean.
-func TestMistypedTokens(t *testing.T) {
+func TestTokenCreateExplainsMistypedArguments(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -179,7 +179,7 @@ func TestMistypedTokens(t *testing.T) {
 
 func TestTokenCompletion(t *testing.T) {
 	m := startTokenMaster(t)
-	m.create(t, "builder", "work")
+	m.createToken(t, "builder", "work")
 	for line, want := range map[string]string{
 		"token get ":              "builder :4",
 		"token create ":           ":4",

@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// TestCommandLinesAsMeant runs commands against a master: each does what it says, or is
+// TestAmbiguousArgumentsAreRejectedWithoutEffect runs commands against a master: each does what it says, or is
 // refused before anything was done.
-func TestCommandLinesAsMeant(t *testing.T) {
+func TestAmbiguousArgumentsAreRejectedWithoutEffect(t *testing.T) {
 	m := tasktest.Start(t)
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(m.Addrs(), ",") + ","}
 	taskraft := func(code int, want string, args ...string) string {
@@ -94,9 +94,9 @@ func TestCompletion(t *testing.T) {
 		}
 	}
 	silent := listenSilently(t)
-	began := time.Now()
+	start := time.Now()
 	r := runIn(t, []string{"TASKRAFT_MASTERS=" + silent}, "", "__complete", "queue", "get", "")
-	if took := time.Since(began); strings.TrimSpace(r.out) != ":4" || strings.Contains(r.errOut, "taskraft:") {
+	if took := time.Since(start); strings.TrimSpace(r.out) != ":4" || strings.Contains(r.errOut, "taskraft:") {
 		t.Errorf("without an answer: %q and %q after %v", r.out, r.errOut, took)
 	}
 }

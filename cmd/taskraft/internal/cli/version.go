@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 )
 
-// build is what `taskraft version -o json` prints.
-type build struct {
+// versionView is what `taskraft version -o json` prints.
+type versionView struct {
 	Version  string `json:"version"`
 	Revision string `json:"revision,omitempty"`
 	Go       string `json:"go"`
@@ -27,25 +27,25 @@ func versionCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// builtVersion returns what the go command has noted in a binary: the version of its module, as
+// versionFromBuildInfo returns what the go command has noted in a binary: the version of its module, as
 // after go install, or the commit. Masters that run different binaries can so be told apart.
-func builtVersion(info *debug.BuildInfo) string {
+func versionFromBuildInfo(info *debug.BuildInfo) string {
 	if v := info.Main.Version; v != "" && v != "(devel)" {
 		return v
 	}
-	revision := noted(info, "vcs.revision")
+	revision := buildSetting(info, "vcs.revision")
 	if revision == "" {
 		return "dev"
 	}
 	revision = revision[:min(len(revision), 12)]
-	if noted(info, "vcs.modified") == "true" {
+	if buildSetting(info, "vcs.modified") == "true" {
 		revision += "-dirty"
 	}
 	return revision
 }
 
-// noted returns a setting that a binary was built with, "" if there is none.
-func noted(info *debug.BuildInfo, key string) string {
+// buildSetting returns a setting that a binary was built with, "" if there is none.
+func buildSetting(info *debug.BuildInfo, key string) string {
 	for _, s := range info.Settings {
 		if s.Key == key {
 			return s.Value
@@ -55,9 +55,9 @@ func noted(info *debug.BuildInfo, key string) string {
 }
 
 func printVersion(a *app.App) error {
-	b := build{Version: a.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	b := versionView{Version: a.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if info, ok := debug.ReadBuildInfo(); ok {
-		b.Revision = noted(info, "vcs.revision")
+		b.Revision = buildSetting(info, "vcs.revision")
 	}
 	if a.Config.Output == "" {
 		a.Config.Output = "table"

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBuiltVersion(t *testing.T) {
+func TestVersionFromBuildInfo(t *testing.T) {
 	setting := func(pairs ...string) (s []debug.BuildSetting) {
 		for i := 0; i < len(pairs); i += 2 {
 			s = append(s, debug.BuildSetting{Key: pairs[i], Value: pairs[i+1]})
@@ -25,7 +25,7 @@ func TestBuiltVersion(t *testing.T) {
 		{"changed since", "(devel)", setting("vcs.revision", revision, "vcs.modified", "true"), "0b5320a1c6d2-dirty"},
 		{"nothing known", "", nil, "dev"},
 	} {
-		if got := builtVersion(&debug.BuildInfo{Main: debug.Module{Version: c.module}, Settings: c.set}); got != c.want {
+		if got := versionFromBuildInfo(&debug.BuildInfo{Main: debug.Module{Version: c.module}, Settings: c.set}); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

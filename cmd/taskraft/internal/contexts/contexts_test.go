@@ -40,7 +40,7 @@ func TestSavedContextsAreReadAgain(t *testing.T) {
 	}
 }
 
-func TestFilesThatAreRefused(t *testing.T) {
+func TestOpenRejectsExposedOrInvalidFiles(t *testing.T) {
 	dir := t.TempDir()
 	for name, tt := range map[string]struct {
 		mode       os.FileMode

@@ -40,14 +40,14 @@ type Skipped struct {
 
 func (l Skipped) String() string { return fmt.Sprintf("line %d: %s", l.Line, l.Why) }
 
-// setting is a line like NAME = value. Quotes keep white space around either.
-var setting = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s="'][^\s=]*))\s*=\s*(?:"([^"]*)"|'([^']*)'|([^"'].*|))\s*$`)
+// variablePattern is a line like NAME = value. Quotes keep white space around either.
+var variablePattern = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s="'][^\s=]*))\s*=\s*(?:"([^"]*)"|'([^']*)'|([^"'].*|))\s*$`)
 
-// badSetting matches the start of a line that was meant to be a setting.
-var badSetting = regexp.MustCompile(`^(\w+)\s*=`)
+// variableStartPattern matches the start of a line that was meant to be a setting.
+var variableStartPattern = regexp.MustCompile(`^(\w+)\s*=`)
 
-// ignored are variables of cron itself, and what becomes of their purpose.
-var ignored = map[string]string{
+// ignoredVariables are variables of cron itself, and what becomes of their purpose.
+var ignoredVariables = map[string]string{
 	"MAILTO":                    "output is not mailed: it is in the task's result",
 	"MAILFROM":                  "nothing is mailed",
 	"CONTENT_TYPE":              "nothing is mailed",
@@ -56,7 +56,7 @@ var ignored = map[string]string{
 }
 
 // Read reads a table. With system the sixth field is the user, as in /etc/crontab.
-func Read(in io.Reader, system bool) (jobs []Job, left []Skipped, err error) {
+func Read(in io.Reader, system bool) (jobs []Job, skipped []Skipped, err error) {
 	env := make(map[string]string)
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 1<<20)
@@ -67,28 +67,28 @@ func Read(in io.Reader, system bool) (jobs []Job, left []Skipped, err error) {
 		if strings.TrimSpace(line) == "" || line[0] == '#' {
 			continue
 		}
-		if m := setting.FindStringSubmatch(line); m != nil {
+		if m := variablePattern.FindStringSubmatch(line); m != nil {
 			name, value := m[1]+m[2]+m[3], m[4]+m[5]+strings.TrimSpace(m[6])
-			if why, known := ignored[name]; !known {
+			if reason, known := ignoredVariables[name]; !known {
 				env[name] = value
 			} else if value != "" {
-				left = append(left, Skipped{Line: n, Why: name + ": " + why})
+				skipped = append(skipped, Skipped{Line: n, Why: name + ": " + reason})
 			}
 			continue
 		}
-		job, err := entry(line, system)
+		job, err := parseJob(line, system)
 		if last := len(jobs) - 1; err != nil && !errors.Is(err, errReboot) && last >= 0 && jobs[last].Line == n-1 && strings.HasSuffix(jobs[last].Command, `\`) {
 			jobs = jobs[:last] // half a command must not run
-			left = append(left, Skipped{Line: n - 1, Job: true, Why: "a command cannot continue on the next line: join the lines", Mistake: true})
+			skipped = append(skipped, Skipped{Line: n - 1, Job: true, Why: "a command cannot continue on the next line: join the lines", Mistake: true})
 			continue
 		}
 		if err != nil {
-			left = append(left, Skipped{Line: n, Job: true, Why: err.Error(), Mistake: !errors.Is(err, errReboot)})
+			skipped = append(skipped, Skipped{Line: n, Job: true, Why: err.Error(), Mistake: !errors.Is(err, errReboot)})
 			continue
 		}
 		job.Line = n
-		if err := job.surround(env); err != nil {
-			left = append(left, Skipped{Line: n, Job: true, Why: err.Error(), Mistake: true})
+		if err := job.applyEnv(env); err != nil {
+			skipped = append(skipped, Skipped{Line: n, Job: true, Why: err.Error(), Mistake: true})
 			continue
 		}
 		jobs = append(jobs, job)
@@ -96,11 +96,11 @@ func Read(in io.Reader, system bool) (jobs []Job, left []Skipped, err error) {
 	if err := lines.Err(); err != nil {
 		return nil, nil, fmt.Errorf("read crontab: %w", err)
 	}
-	return jobs, left, nil
+	return jobs, skipped, nil
 }
 
-// surround gives a job what the lines above it have set.
-func (j *Job) surround(env map[string]string) error {
+// applyEnv gives a job what the lines above it have set.
+func (j *Job) applyEnv(env map[string]string) error {
 	j.Env = maps.Clone(env)
 	j.Zone, j.Dir, j.Shell = env["CRON_TZ"], env["HOME"], "sh"
 	if shell := env["SHELL"]; shell != "" {
@@ -123,17 +123,17 @@ func (j *Job) surround(env map[string]string) error {
 
 var errReboot = errors.New("@reboot is not supported: run the command from the machine's service manager")
 
-// entry reads a line with a rule, perhaps a user, and a command.
-func entry(line string, system bool) (Job, error) {
+// parseJob reads a line with a rule, perhaps a user, and a command.
+func parseJob(line string, system bool) (Job, error) {
 	line = strings.TrimPrefix(line, "-") // cron would not log it
-	if m := badSetting.FindStringSubmatch(line); m != nil {
+	if m := variableStartPattern.FindStringSubmatch(line); m != nil {
 		return Job{}, fmt.Errorf("the value of %s must end with its closing quote: not even a comment can follow it", m[1])
 	}
 	count := 5
 	if line != "" && line[0] == '@' {
 		count = 1
 	}
-	fields, rest := cut(line, count)
+	fields, rest := cutFields(line, count)
 	job := Job{Rule: strings.Join(fields, " ")}
 	if strings.EqualFold(job.Rule, "@reboot") {
 		return job, errReboot
@@ -141,34 +141,34 @@ func entry(line string, system bool) (Job, error) {
 	if i := strings.IndexFunc(job.Rule, func(r rune) bool { return r > unicode.MaxASCII }); i >= 0 {
 		return job, fmt.Errorf("the time fields contain the character %#U, as text copied from a web page may: type them again", []rune(job.Rule[i:])[0])
 	}
-	if next, _ := cut(rest, 1); count == 5 && len(next) > 0 && timeField.MatchString(next[0]) {
+	if next, _ := cutFields(rest, 1); count == 5 && len(next) > 0 && sixthTimeFieldPattern.MatchString(next[0]) {
 		return job, fmt.Errorf("%q looks like a sixth time field, but a crontab has five and none for seconds: "+
 			"remove the seconds field or, if this is the command, write its path", next[0])
 	}
 	var err error
-	if job.Rule, err = ruleOf(fields, rest); err != nil {
+	if job.Rule, err = convertRule(fields, rest); err != nil {
 		return job, err
 	}
 	if system {
 		var user []string
-		user, rest = cut(rest, 1)
+		user, rest = cutFields(rest, 1)
 		job.User = strings.Join(user, "")
 	}
 	if trimmed := strings.TrimRight(rest, " \t"); !strings.HasSuffix(trimmed, `\`) { // which may escape a blank
 		rest = trimmed
 	}
-	if option, command := cut(rest, 1); len(option) > 0 && option[0] == "-n" { // cron would mail only failures
+	if option, command := cutFields(rest, 1); len(option) > 0 && option[0] == "-n" { // cron would mail only failures
 		rest = command
 	}
-	job.Command, job.Stdin = split(rest)
+	job.Command, job.Stdin = splitStdin(rest)
 	if strings.TrimSpace(job.Command) == "" {
 		return job, errors.New("there is no command after the cron expression")
 	}
 	return job, nil
 }
 
-// cut takes the first n fields of a line.
-func cut(line string, n int) (fields []string, rest string) {
+// cutFields takes the first n fields of a line.
+func cutFields(line string, n int) (fields []string, rest string) {
 	for range n {
 		line = strings.TrimLeft(line, " \t")
 		end := strings.IndexAny(line, " \t")
@@ -183,34 +183,34 @@ func cut(line string, n int) (fields []string, rest string) {
 	return fields, strings.TrimLeft(line, " \t")
 }
 
-// split ends the command at its first percent sign. What follows is its input, in which each percent sign ends a line.
+// splitStdin ends the command at its first percent sign. What follows is its input, in which each percent sign ends a line.
 // A backslash before a percent sign makes it one.
-func split(text string) (command, stdin string) {
+func splitStdin(text string) (command, stdin string) {
 	var parts [2]strings.Builder
-	at, escaped := 0, false
+	part, escaped := 0, false
 	for _, c := range text {
 		switch {
 		case c == '%' && escaped:
 			escaped = false
 		case escaped:
-			parts[at].WriteRune('\\')
-			if c == '\\' && at == 1 { // in the input, this one may escape, too
+			parts[part].WriteRune('\\')
+			if c == '\\' && part == 1 { // in the input, this one may escape, too
 				continue
 			}
 			escaped = false
 		case c == '\\':
 			escaped = true
 			continue
-		case c == '%' && at == 0:
-			at = 1
+		case c == '%' && part == 0:
+			part = 1
 			continue
 		case c == '%':
 			c = '\n'
 		}
-		parts[at].WriteRune(c)
+		parts[part].WriteRune(c)
 	}
 	if escaped {
-		parts[at].WriteRune('\\')
+		parts[part].WriteRune('\\')
 	}
 	command, stdin = parts[0].String(), parts[1].String()
 	if stdin != "" && !strings.HasSuffix(stdin, "\n") {

@@ -115,7 +115,7 @@ func TestRandomRange(t *testing.T) {
 }
 
 // A crontab that an editor on Windows has saved, or that lacks its last newline, gives the same jobs.
-func TestSavedForms(t *testing.T) {
+func TestReadIgnoresLineEndingsAndBOM(t *testing.T) {
 	const clean = "A=b\n@daily one\n\n0 3 * * * two%in\n"
 	want, _, _ := Read(strings.NewReader(clean), false)
 	for _, saved := range []string{"\ufeff" + strings.ReplaceAll(clean, "\n", "\r\n"), strings.TrimSpace(clean), strings.ReplaceAll(clean, "\n", " \t\n")} {

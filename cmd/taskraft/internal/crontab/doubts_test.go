@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDoubt(t *testing.T) {
+func TestWarning(t *testing.T) {
 	for _, c := range []struct {
 		command string
 		system  bool

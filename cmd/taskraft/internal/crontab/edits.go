@@ -20,13 +20,13 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 		similarity float64
 		otherRule  int // 0 or 1
 	}
-	old := make([]features, len(before))
+	old := make([]commandFeatures, len(before))
 	for i := range before {
-		old[i] = featuresOf(&before[i])
+		old[i] = extractFeatures(&before[i])
 	}
 	var pairs []pair
 	for to := range after {
-		f := featuresOf(&after[to])
+		f := extractFeatures(&after[to])
 		for from, o := range old {
 			p := pair{from: from, to: to}
 			if before[from].Rule != after[to].Rule {
@@ -34,7 +34,7 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 					continue
 				}
 			}
-			p.similarity = (dice(o.words, f.words) + dice(o.bigrams, f.bigrams)) / 2
+			p.similarity = (diceCoefficient(o.words, f.words) + diceCoefficient(o.bigrams, f.bigrams)) / 2
 			if o.program == f.program || p.similarity >= minSimilarity {
 				pairs = append(pairs, p)
 			}
@@ -52,15 +52,15 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 	return edits
 }
 
-// features are what commands are compared by. Bigrams recognise a word that was itself edited.
-type features struct {
+// commandFeatures are what commands are compared by. Bigrams recognise a word that was itself edited.
+type commandFeatures struct {
 	program        string
 	words, bigrams []string // sorted
 }
 
-func featuresOf(j *Job) features {
-	var f features
-	f.program, _ = describe(j.Command)
+func extractFeatures(j *Job) commandFeatures {
+	var f commandFeatures
+	f.program, _ = programAndTitle(j.Command)
 	f.words = strings.FieldsFunc(j.Command+" "+j.Stdin, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	for _, word := range f.words {
 		word = " " + word + " "
@@ -73,8 +73,8 @@ func featuresOf(j *Job) features {
 	return f
 }
 
-// dice returns the Dice coefficient of two sorted lists: 0 if they share nothing, 1 if they are equal.
-func dice(a, b []string) float64 {
+// diceCoefficient returns the Dice coefficient of two sorted lists: 0 if they share nothing, 1 if they are equal.
+func diceCoefficient(a, b []string) float64 {
 	total, shared := len(a)+len(b), 0
 	for len(a) > 0 && len(b) > 0 {
 		switch {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEdits(t *testing.T) {
+func TestMatchEditedJobs(t *testing.T) {
 	jobs := func(lines string) (out []Job) {
 		for line := range strings.SplitSeq(lines, "\n") {
 			rule, command, _ := strings.Cut(line, " ")

@@ -10,24 +10,24 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 )
 
-// timeField matches a day of the week, as the last of six fields has it, or a year.
-var timeField = regexp.MustCompile(`(?i)^(?:(?:[*?~]|(?-i:L)|\d+|sun(?:day)?|mon(?:day)?|tue(?:s|sday)?|wed(?:nesday)?|thu(?:rs?|rsday)?|fri(?:day)?|sat(?:urday)?)L?[-,/#~]?)+$`)
+// sixthTimeFieldPattern matches a day of the week, as the last of six fields has it, or a year.
+var sixthTimeFieldPattern = regexp.MustCompile(`(?i)^(?:(?:[*?~]|(?-i:L)|\d+|sun(?:day)?|mon(?:day)?|tue(?:s|sday)?|wed(?:nesday)?|thu(?:rs?|rsday)?|fri(?:day)?|sat(?:urday)?)L?[-,/#~]?)+$`)
 
-// bounds are the lowest and highest value of each field.
-var bounds = [5][2]int{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}}
+// fieldBounds are the lowest and highest value of each field.
+var fieldBounds = [5][2]int{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}}
 
-// ruleOf returns a schedule's rule that fires when cron runs a line with these fields. seed decides
+// convertRule returns a schedule's rule that fires when cron runs a line with these fields. seed decides
 // random values, so that they stay the same when the line is imported again.
-func ruleOf(fields []string, seed string) (string, error) {
-	if len(fields) == len(bounds) {
+func convertRule(fields []string, seed string) (string, error) {
+	if len(fields) == len(fieldBounds) {
 		for i, field := range fields {
 			items := strings.Split(field, ",")
 			for j, item := range items {
 				var err error
-				if items[j], err = drawn(item, i, seed); err != nil {
+				if items[j], err = resolveRandomRange(item, i, seed); err != nil {
 					return "", fmt.Errorf("field %d: %w", i+1, err)
 				}
-				items[j] = withinField(items[j], i)
+				items[j] = clampStep(items[j], i)
 			}
 			fields[i] = strings.Join(items, ",")
 		}
@@ -36,34 +36,34 @@ func ruleOf(fields []string, seed string) (string, error) {
 	return rule, err
 }
 
-// drawn replaces a random range, such as 0~30, by one of its values. Either end may be left out.
-func drawn(item string, field int, seed string) (string, error) {
+// resolveRandomRange replaces a random range, such as 0~30, by one of its values. Either end may be left out.
+func resolveRandomRange(item string, field int, seed string) (string, error) {
 	from, to, random := strings.Cut(item, "~")
 	if !random {
 		return item, nil
 	}
-	ends := bounds[field]
+	limits := fieldBounds[field]
 	for i, text := range []string{from, to} {
 		if text == "" {
 			continue
 		}
 		n, err := strconv.Atoi(text)
-		if err != nil || n < ends[0] || n > ends[1] {
-			return "", fmt.Errorf("%q: want a random range of numbers within %d~%d", item, bounds[field][0], bounds[field][1])
+		if err != nil || n < limits[0] || n > limits[1] {
+			return "", fmt.Errorf("%q: want a random range of numbers within %d~%d", item, fieldBounds[field][0], fieldBounds[field][1])
 		}
-		ends[i] = n
+		limits[i] = n
 	}
 	sum := fnv.New32a()
 	fmt.Fprint(sum, field, seed)
-	return strconv.Itoa(ends[0] + int(sum.Sum32()%uint32(ends[1]-ends[0]+1))), nil
+	return strconv.Itoa(limits[0] + int(sum.Sum32()%uint32(limits[1]-limits[0]+1))), nil
 }
 
-// withinField rewrites a step that is larger than its field, such as */60 for minutes. Cron then takes
+// clampStep rewrites a step that is larger than its field, such as */60 for minutes. Cron then takes
 // only the first value. A day field keeps its star, which decides how the two day fields combine.
-func withinField(item string, field int) string {
+func clampStep(item string, field int) string {
 	span, text, _ := strings.Cut(item, "/")
 	step, err := strconv.Atoi(text)
-	switch high := bounds[field][1]; {
+	switch high := fieldBounds[field][1]; {
 	case err != nil || step <= high:
 		return item
 	case span == "*" && field < 2:

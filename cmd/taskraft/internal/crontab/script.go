@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// shellOnly matches the variables that a worker does not take from a task's env. The shell can set them,
+// reservedVariablePattern matches the variables that a worker does not take from a task's env. The shell can set them,
 // as any command of the crontab could.
-var shellOnly = regexp.MustCompile(`^(PATH|GCONV_PATH|GLIBC_TUNABLES|(LD|DYLD|TASKRAFT)_\w*)$`)
+var reservedVariablePattern = regexp.MustCompile(`^(PATH|GCONV_PATH|GLIBC_TUNABLES|(LD|DYLD|TASKRAFT)_\w*)$`)
 
 // Script returns what the job's shell runs, and the variables that it starts with. As in cron, the command
 // runs in the home directory, which only the worker knows unless the crontab sets HOME.
@@ -24,7 +24,7 @@ func (j *Job) Script() (script string, env map[string]string) {
 		script = "cd; "
 	}
 	for _, name := range slices.Sorted(maps.Keys(j.Env)) {
-		if !shellOnly.MatchString(name) {
+		if !reservedVariablePattern.MatchString(name) {
 			continue
 		}
 		value := "'" + strings.ReplaceAll(env[name], "'", `'\''`) + "'"
@@ -38,8 +38,8 @@ func (j *Job) Script() (script string, env map[string]string) {
 	return script + j.Command, env
 }
 
-// prelude matches what Script puts before a command.
-var prelude = regexp.MustCompile(`^(cd; )?((export \w+=|setenv \w+ )('[^']*'|\\')+; )*`)
+// preludePattern matches what Script puts before a command.
+var preludePattern = regexp.MustCompile(`^(cd; )?((export \w+=|setenv \w+ )('[^']*'|\\')+; )*`)
 
 // StripPrelude returns the command of a script that Script has made.
-func StripPrelude(script string) string { return prelude.ReplaceAllString(script, "") }
+func StripPrelude(script string) string { return preludePattern.ReplaceAllString(script, "") }

@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// flushLimit is how long the end of a process waits for its last spans to leave.
-const flushLimit = time.Second
+// flushTimeout is how long the end of a process waits for its last spans to leave.
+const flushTimeout = time.Second
 
 // Service names the service that makes the spans. OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES
 // take precedence.
@@ -31,11 +31,11 @@ type Provider struct{ sdk *sdktrace.TracerProvider }
 // when it cannot be followed, which is logged. The collector need not answer yet. Close
 // it after use.
 func Start(ctx context.Context, env func(string) string, s Service, log *slog.Logger) *Provider {
-	t := targetOf(env, log)
+	t := targetFromEnv(env, log)
 	if t == nil {
 		return nil
 	}
-	otel.SetErrorHandler(newComplaints(log))
+	otel.SetErrorHandler(newErrorLogger(log))
 	exporter, err := newExporter(ctx, t)
 	if err != nil {
 		log.Warn("no spans are exported", "err", err)
@@ -57,12 +57,12 @@ func Start(ctx context.Context, env func(string) string, s Service, log *slog.Lo
 	)}
 }
 
-func newExporter(ctx context.Context, t *target) (sdktrace.SpanExporter, error) {
-	if t.protocol == overGRPC {
+func newExporter(ctx context.Context, t *exportTarget) (sdktrace.SpanExporter, error) {
+	if t.protocol == protocolGRPC {
 		return otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(t.url))
 	}
 	encoding := otlptracehttp.EncodingProtobuf
-	if t.protocol == overHTTPJSON {
+	if t.protocol == protocolHTTPJSON {
 		encoding = otlptracehttp.EncodingJSON
 	}
 	return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(t.url), otlptracehttp.WithEncoding(encoding))
@@ -82,26 +82,26 @@ func (p *Provider) Close() {
 	if p == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), flushLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := p.sdk.Shutdown(ctx); err != nil {
 		otel.Handle(err)
 	}
 }
 
-// complaints logs what goes wrong with the export, at most once a minute: work does
+// errorLogger logs what goes wrong with the export, at most once a minute: work does
 // not depend on it.
-type complaints struct {
-	log  *slog.Logger
-	last atomic.Int64 // Unix seconds
+type errorLogger struct {
+	log        *slog.Logger
+	lastLogged atomic.Int64 // Unix seconds
 }
 
-func newComplaints(log *slog.Logger) *complaints { return &complaints{log: log} }
+func newErrorLogger(log *slog.Logger) *errorLogger { return &errorLogger{log: log} }
 
 // Handle implements otel.ErrorHandler.
-func (c *complaints) Handle(err error) {
+func (l *errorLogger) Handle(err error) {
 	now := time.Now().Unix()
-	if last := c.last.Load(); now-last >= 60 && c.last.CompareAndSwap(last, now) {
-		c.log.Warn("spans are not exported", "err", err)
+	if last := l.lastLogged.Load(); now-last >= 60 && l.lastLogged.CompareAndSwap(last, now) {
+		l.log.Warn("spans are not exported", "err", err)
 	}
 }

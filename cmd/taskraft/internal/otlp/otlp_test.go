@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// environment is variables, as NAME=VALUE without their common beginning.
-func environment(variables string) func(string) string {
+// fakeEnv is variables, as NAME=VALUE without their common beginning.
+func fakeEnv(variables string) func(string) string {
 	all := make(map[string]string)
 	for v := range strings.FieldsSeq(variables) {
 		name, value, _ := strings.Cut(v, "=")
@@ -46,7 +46,7 @@ func TestTarget(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		got := ""
-		if to := targetOf(environment(tt.variables), slog.New(slog.NewTextHandler(&log, nil))); to != nil {
+		if to := targetFromEnv(fakeEnv(tt.variables), slog.New(slog.NewTextHandler(&log, nil))); to != nil {
 			got = to.protocol + " " + to.url
 		}
 		if got != tt.want || (tt.warning == "") != (log.Len() == 0) || !strings.Contains(log.String(), tt.warning) {
@@ -70,7 +70,7 @@ func TestExportOverHTTP(t *testing.T) {
 			}
 			got <- r.URL.Path + " " + m.GetResourceSpans()[0].GetScopeSpans()[0].GetSpans()[0].GetName()
 		}))
-		p := Start(t.Context(), environment("EXPORTER_OTLP_ENDPOINT="+server.URL+" EXPORTER_OTLP_PROTOCOL="+protocol), Service{Name: "s"}, slog.New(slog.DiscardHandler))
+		p := Start(t.Context(), fakeEnv("EXPORTER_OTLP_ENDPOINT="+server.URL+" EXPORTER_OTLP_PROTOCOL="+protocol), Service{Name: "s"}, slog.New(slog.DiscardHandler))
 		_, span := p.Tracer().Tracer("t").Start(t.Context(), "work")
 		span.End()
 		p.Close()

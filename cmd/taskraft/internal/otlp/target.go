@@ -24,28 +24,28 @@ const (
 
 // The protocols.
 const (
-	overGRPC     = "grpc"
-	overHTTP     = "http/protobuf"
-	overHTTPJSON = "http/json"
+	protocolGRPC     = "grpc"
+	protocolHTTP     = "http/protobuf"
+	protocolHTTPJSON = "http/json"
 )
 
-// target is where spans go.
-type target struct{ protocol, url string }
+// exportTarget is where spans go.
+type exportTarget struct{ protocol, url string }
 
-// targetOf reads the variables. It returns nil if nothing is to be exported, also
+// targetFromEnv reads the variables. It returns nil if nothing is to be exported, also
 // because a variable cannot be followed, which is logged: no work depends on spans.
-func targetOf(env func(string) string, log *slog.Logger) *target {
+func targetFromEnv(env func(string) string, log *slog.Logger) *exportTarget {
 	get := func(name string) string { return strings.TrimSpace(env(name)) }
-	if strings.EqualFold(get(disabledVar), "true") || !exports(get, log) {
+	if strings.EqualFold(get(disabledVar), "true") || !isExportEnabled(get, log) {
 		return nil
 	}
-	t := &target{protocol: protocolOf(get, log)}
+	t := &exportTarget{protocol: protocolFromEnv(get, log)}
 	name, text := tracesEndpointVar, get(tracesEndpointVar)
 	if text == "" {
 		name, text = endpointVar, get(endpointVar)
 	}
 	if text == "" {
-		t.url = map[string]string{overGRPC: "http://localhost:4317"}[t.protocol]
+		t.url = map[string]string{protocolGRPC: "http://localhost:4317"}[t.protocol]
 		t.url = cmp.Or(t.url, "http://localhost:4318/v1/traces")
 		return t
 	}
@@ -61,36 +61,36 @@ func targetOf(env func(string) string, log *slog.Logger) *target {
 		log.Warn("no spans are exported: the endpoint is not an http or https URL", "variable", name)
 		return nil
 	}
-	if t.protocol != overGRPC && name == endpointVar { // the other one is complete
+	if t.protocol != protocolGRPC && name == endpointVar { // the other one is complete
 		u = u.JoinPath("v1", "traces")
 	}
 	t.url = u.String()
 	return t
 }
 
-// exports reports whether spans are to be exported: if there is an endpoint, or if the
+// isExportEnabled reports whether spans are to be exported: if there is an endpoint, or if the
 // exporter is asked for by name.
-func exports(get func(string) string, log *slog.Logger) bool {
-	there := cmp.Or(get(tracesEndpointVar), get(endpointVar)) != ""
+func isExportEnabled(get func(string) string, log *slog.Logger) bool {
+	hasEndpoint := cmp.Or(get(tracesEndpointVar), get(endpointVar)) != ""
 	names := strings.FieldsFunc(get(exporterVar), func(r rune) bool { return r == ',' || r == ' ' })
 	for _, name := range names {
 		if name != "otlp" && name != "none" {
 			log.Warn("ignoring an unknown span exporter", "variable", exporterVar, "got", name, "want", "otlp or none")
 		}
 	}
-	return slices.Contains(names, "otlp") || there && len(names) == 0
+	return slices.Contains(names, "otlp") || hasEndpoint && len(names) == 0
 }
 
-// protocolOf is the protocol of spans, or of everything.
-func protocolOf(get func(string) string, log *slog.Logger) string {
+// protocolFromEnv is the protocol of spans, or of everything.
+func protocolFromEnv(get func(string) string, log *slog.Logger) string {
 	for _, name := range []string{tracesProtocolVar, protocolVar} {
 		switch p := strings.ToLower(get(name)); p {
 		case "":
-		case overGRPC, overHTTP, overHTTPJSON:
+		case protocolGRPC, protocolHTTP, protocolHTTPJSON:
 			return p
 		default:
 			log.Warn("ignoring an unknown span protocol", "variable", name, "got", p, "want", "grpc, http/protobuf or http/json")
 		}
 	}
-	return overGRPC
+	return protocolGRPC
 }

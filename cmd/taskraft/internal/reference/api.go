@@ -40,13 +40,13 @@ func (r route) String() string {
 // apiPage collects the parts of the API reference.
 type apiPage struct {
 	routes   []route
-	index    *table
+	index    *markdownTable
 	services []string
 	types    []protoreflect.Descriptor // those that are not shown with their method
 }
 
-// api is an index of the methods, a section for each service, and the shared types.
-func api() (string, error) {
+// renderAPI is an index of the methods, a section for each service, and the shared types.
+func renderAPI() (string, error) {
 	var config struct{ HTTP struct{ Rules []route } }
 	text, err := os.ReadFile(routesFile)
 	if err != nil {
@@ -61,22 +61,22 @@ func api() (string, error) {
 	}
 	p := apiPage{routes: config.HTTP.Rules, index: newTable("Method", "HTTP endpoint", "Description")}
 	for _, file := range files {
-		for _, service := range each(file.Services()) {
+		for _, service := range toSlice(file.Services()) {
 			p.addService(service)
 		}
-		for _, m := range each(file.Messages()) {
+		for _, m := range toSlice(file.Messages()) {
 			if !belongsToMethod(m) {
 				p.types = append(p.types, m)
 			}
 		}
-		for _, e := range each(file.Enums()) {
+		for _, e := range toSlice(file.Enums()) {
 			p.types = append(p.types, e)
 		}
 	}
 	blocks := slices.Concat([]string{"## Endpoints", p.index.String()}, p.services, []string{"## Types"})
 	slices.SortFunc(p.types, func(a, b protoreflect.Descriptor) int { return strings.Compare(string(a.Name()), string(b.Name())) })
 	for _, d := range p.types {
-		blocks = append(blocks, "### "+string(d.Name()), comment(d), members(d))
+		blocks = append(blocks, "### "+string(d.Name()), renderComment(d), memberTable(d))
 	}
 	return strings.Join(slices.DeleteFunc(blocks, func(b string) bool { return b == "" }), "\n\n"), nil
 }
@@ -108,7 +108,7 @@ func compileProtos() ([]protoreflect.FileDescriptor, error) {
 	return files, nil
 }
 
-func each[T any](list interface {
+func toSlice[T any](list interface {
 	Len() int
 	Get(int) T
 },
@@ -121,8 +121,8 @@ func each[T any](list interface {
 }
 
 func (p *apiPage) addService(service protoreflect.ServiceDescriptor) {
-	p.services = append(p.services, "## "+string(service.Name()), comment(service))
-	for _, m := range each(service.Methods()) {
+	p.services = append(p.services, "## "+string(service.Name()), renderComment(service))
+	for _, m := range toSlice(service.Methods()) {
 		name, endpoint, binding := string(m.Name()), "gRPC only", "Available over gRPC only."
 		if i := slices.IndexFunc(p.routes, func(r route) bool { return r.Selector == string(m.FullName()) }); i >= 0 {
 			endpoint, binding = p.routes[i].String(), describeRoute(p.routes[i])
@@ -130,9 +130,9 @@ func (p *apiPage) addService(service protoreflect.ServiceDescriptor) {
 				binding += " It is a [WebSocket](../sdks/http.md#websockets)."
 			}
 		}
-		summary, _, _ := strings.Cut(strings.TrimPrefix(leading(m), name+" "), ". ")
-		p.index.row(link(name, name), endpoint, sentence(summary))
-		p.services = append(p.services, "### "+name, comment(m), binding)
+		summary, _, _ := strings.Cut(strings.TrimPrefix(leadingComment(m), name+" "), ". ")
+		p.index.addRow(link(name, name), endpoint, sentence(summary))
+		p.services = append(p.services, "### "+name, renderComment(m), binding)
 		p.addMessage("Request", m.Input(), m.IsStreamingClient())
 		p.addMessage("Response", m.Output(), m.IsStreamingServer())
 	}
@@ -168,26 +168,26 @@ func (p *apiPage) addMessage(role string, m protoreflect.MessageDescriptor, stre
 	case m.Fields().Len() == 0:
 		p.services = append(p.services, "**"+role+":** "+code(name)+", which has no fields.")
 	default:
-		p.services = append(p.services, strings.TrimSpace("**"+role+":** "+code(name)+". "+comment(m)), members(m))
+		p.services = append(p.services, strings.TrimSpace("**"+role+":** "+code(name)+". "+renderComment(m)), memberTable(m))
 	}
 }
 
-// members is the table of a message's fields or an enum's values.
-func members(d protoreflect.Descriptor) string {
+// memberTable is the table of a message's fields or an enum's values.
+func memberTable(d protoreflect.Descriptor) string {
 	if enum, ok := d.(protoreflect.EnumDescriptor); ok {
 		t := newTable("Value", "Description")
-		for _, v := range each(enum.Values()) {
-			t.row(code(string(v.Name())), prose(leading(v)+" "+trailing(v)))
+		for _, v := range toSlice(enum.Values()) {
+			t.addRow(code(string(v.Name())), prose(leadingComment(v)+" "+trailingComment(v)))
 		}
 		return t.String()
 	}
 	t := newTable("Field", "Type", "Description")
-	for _, f := range each(d.(protoreflect.MessageDescriptor).Fields()) {
-		text := leading(f) + " " + trailing(f)
+	for _, f := range toSlice(d.(protoreflect.MessageDescriptor).Fields()) {
+		text := leadingComment(f) + " " + trailingComment(f)
 		if oneof := f.ContainingOneof(); oneof != nil && !oneof.IsSynthetic() {
 			text += " Set at most one field of the group `" + string(oneof.Name()) + "`."
 		}
-		t.row(code(string(f.Name())), fieldType(f), prose(text))
+		t.addRow(code(string(f.Name())), fieldType(f), prose(text))
 	}
 	return t.String()
 }
@@ -212,16 +212,16 @@ func fieldType(f protoreflect.FieldDescriptor) string {
 	return text
 }
 
-func location(d protoreflect.Descriptor) protoreflect.SourceLocation {
+func sourceLocation(d protoreflect.Descriptor) protoreflect.SourceLocation {
 	return d.ParentFile().SourceLocations().ByDescriptor(d)
 }
 
-func leading(d protoreflect.Descriptor) string {
-	return strings.Join(strings.Fields(location(d).LeadingComments), " ")
+func leadingComment(d protoreflect.Descriptor) string {
+	return strings.Join(strings.Fields(sourceLocation(d).LeadingComments), " ")
 }
 
-func trailing(d protoreflect.Descriptor) string { return location(d).TrailingComments }
+func trailingComment(d protoreflect.Descriptor) string { return sourceLocation(d).TrailingComments }
 
-func comment(d protoreflect.Descriptor) string {
-	return paragraphs(strings.ReplaceAll(location(d).LeadingComments, "\n  ", "\n"))
+func renderComment(d protoreflect.Descriptor) string {
+	return paragraphs(strings.ReplaceAll(sourceLocation(d).LeadingComments, "\n  ", "\n"))
 }

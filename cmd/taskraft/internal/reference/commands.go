@@ -40,14 +40,14 @@ func commandTable(commands []*cobra.Command) string {
 	t := newTable("Command", "Description")
 	for _, cmd := range commands {
 		if cmd.IsAvailableCommand() {
-			t.row(link(code(cmd.CommandPath()), cmd.CommandPath()), sentence(cmd.Short))
+			t.addRow(link(code(cmd.CommandPath()), cmd.CommandPath()), sentence(cmd.Short))
 		}
 	}
 	return t.String()
 }
 
-// commands is a section for each command.
-func commands() string {
+// renderCommands is a section for each command.
+func renderCommands() string {
 	var blocks []string
 	for _, cmd := range allCommands() {
 		blocks = append(blocks, strings.Repeat("#", len(strings.Fields(cmd.CommandPath())))+" "+cmd.CommandPath())
@@ -73,7 +73,7 @@ func commands() string {
 func commandFlags(cmd *cobra.Command) (blocks []string) {
 	var own []*pflag.Flag
 	var shared []string
-	for _, f := range visible(cmd.LocalFlags()) {
+	for _, f := range visibleFlags(cmd.LocalFlags()) {
 		if slices.ContainsFunc(sharedFlags(cmd.Root()), func(s *pflag.Flag) bool { return s.Name == f.Name && s.Usage == f.Usage }) {
 			shared = append(shared, code("--"+f.Name))
 		} else {
@@ -92,14 +92,14 @@ func commandFlags(cmd *cobra.Command) (blocks []string) {
 // sharedFlags are the flags of a command that calls the cluster and has no flags of its own.
 func sharedFlags(root *cobra.Command) []*pflag.Flag {
 	cmd, _, _ := root.Find([]string{"queue", "list"})
-	return visible(cmd.LocalFlags())
+	return visibleFlags(cmd.LocalFlags())
 }
 
 func clientFlags() string { return flagTable(sharedFlags(cli.Commands(""))) }
 
-func globalFlags() string { return flagTable(visible(cli.Commands("").PersistentFlags())) }
+func globalFlags() string { return flagTable(visibleFlags(cli.Commands("").PersistentFlags())) }
 
-func visible(flags *pflag.FlagSet) (out []*pflag.Flag) {
+func visibleFlags(flags *pflag.FlagSet) (out []*pflag.Flag) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && f.Deprecated == "" {
 			out = append(out, f)
@@ -121,15 +121,15 @@ func flagTable(flags []*pflag.Flag, aliases ...app.Alias) string {
 		if usage = sentence(usage); ok {
 			usage += " Environment variable: " + code("TASKRAFT_"+strings.TrimSuffix(variable, "]")) + "."
 		}
-		t.row(name, usage)
+		t.addRow(name, usage)
 	}
 	for _, alias := range aliases {
-		t.row(strings.ReplaceAll(code(alias.Typed), ", ", "`, `"), "Same as "+aliasTarget(alias)+".")
+		t.addRow(strings.ReplaceAll(code(alias.Typed), ", ", "`, `"), "Same as "+aliasTarget(alias)+".")
 	}
 	return t.String()
 }
 
-func aliases() string {
+func aliasTable() string {
 	var all []app.Alias
 	for _, cmd := range append(allCommands(), cli.Commands("")) {
 		all = append(all, app.Aliases(cmd)...)
@@ -137,7 +137,7 @@ func aliases() string {
 	slices.SortFunc(all, func(a, b app.Alias) int { return strings.Compare(a.Typed+" "+a.Means, b.Typed+" "+b.Means) })
 	t := newTable("You can type", "Same as")
 	for _, alias := range slices.Compact(all) {
-		t.row(code(alias.Typed), aliasTarget(alias))
+		t.addRow(code(alias.Typed), aliasTarget(alias))
 	}
 	return t.String()
 }
@@ -155,14 +155,14 @@ func aliasTarget(alias app.Alias) string {
 func settingsTable(section string) string {
 	t := newTable("Key", "Flag", "Environment variable", "Default", "Description")
 	for _, r := range cli.Settings() {
-		if sectionOf(r) == section {
-			t.row(code(r.Path), code(strings.TrimSpace("--"+r.Flag+" "+r.Arg)), code(r.Env), code(r.Default), sentence(r.Doc))
+		if settingSection(r) == section {
+			t.addRow(code(r.Path), code(strings.TrimSpace("--"+r.Flag+" "+r.Arg)), code(r.Env), code(r.Default), sentence(r.Doc))
 		}
 	}
 	return t.String()
 }
 
-func sectionOf(r *settings.Row) string {
+func settingSection(r *settings.Row) string {
 	if section, _, _ := strings.Cut(r.Path, "."); section == "master" || section == "worker" {
 		return section
 	}

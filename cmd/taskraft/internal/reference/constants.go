@@ -119,8 +119,8 @@ func (c constantCache) integer(ref string) (int64, error) {
 func (c constantCache) count(ref string) (string, error) {
 	n, err := c.integer(ref)
 	text := strconv.FormatInt(n, 10)
-	for at := len(text) - 3; at > 0; at -= 3 {
-		text = text[:at] + "," + text[at:]
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
 	}
 	return text, err
 }

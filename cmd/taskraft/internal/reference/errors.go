@@ -21,14 +21,14 @@ const (
 	reasonsFile   = "rpc/reason/reason.go"
 )
 
-func literal(spec *ast.ValueSpec) string {
+func literalValue(spec *ast.ValueSpec) string {
 	if lit, ok := spec.Values[0].(*ast.BasicLit); ok {
 		return strings.Trim(lit.Value, `"`)
 	}
 	return ""
 }
 
-func exitCodes() (string, error) {
+func exitCodeTable() (string, error) {
 	blocks, err := constBlocks(exitCodesFile)
 	if err != nil {
 		return "", err
@@ -39,27 +39,27 @@ func exitCodes() (string, error) {
 		if spec.Doc == nil {
 			return "", fmt.Errorf("%s: %s has no comment", exitCodesFile, spec.Names[0])
 		}
-		t.row(literal(spec), prose(spec.Doc.Text()))
+		t.addRow(literalValue(spec), prose(spec.Doc.Text()))
 	}
 	return t.String(), nil
 }
 
 var (
-	isReason = regexp.MustCompile(`^[A-Z_]+$`)
-	// reasonComment is "Name: GRPC_CODE. Text", or "Name: 404. Text" for a reason of HTTP only.
-	reasonComment = regexp.MustCompile(`(?s)^\w+: ([A-Z_]+|\d+)\.\s(.+)`)
+	reasonPattern = regexp.MustCompile(`^[A-Z_]+$`)
+	// reasonCommentPattern is "Name: GRPC_CODE. Text", or "Name: 404. Text" for a reason of HTTP only.
+	reasonCommentPattern = regexp.MustCompile(`(?s)^\w+: ([A-Z_]+|\d+)\.\s(.+)`)
 )
 
-// reasons is a section for each block of reasons. The first sentence of the block's comment is the
+// renderReasons is a section for each block of reasons. The first sentence of the block's comment is the
 // heading.
-func reasons() (string, error) {
+func renderReasons() (string, error) {
 	blocks, err := constBlocks(reasonsFile)
 	if err != nil {
 		return "", err
 	}
 	var sections []string
 	for _, block := range blocks {
-		if !isReason.MatchString(literal(block.Specs[0].(*ast.ValueSpec))) {
+		if !reasonPattern.MatchString(literalValue(block.Specs[0].(*ast.ValueSpec))) {
 			continue
 		}
 		t := newTable("Reason", "gRPC code", "HTTP status", "Exit code", "Cause and solution")
@@ -68,7 +68,7 @@ func reasons() (string, error) {
 			if err != nil {
 				return "", fmt.Errorf("%s: %s: %w", reasonsFile, spec.(*ast.ValueSpec).Names[0], err)
 			}
-			t.row(row...)
+			t.addRow(row...)
 		}
 		heading, intro, _ := strings.Cut(prose(block.Doc.Text()), ". ")
 		sections = append(sections, "### "+heading, intro, t.String())
@@ -78,9 +78,9 @@ func reasons() (string, error) {
 
 // reasonRow asks the HTTP API and the CLI what they make of a reason.
 func reasonRow(spec *ast.ValueSpec) ([]string, error) {
-	name, comment := literal(spec), reasonComment.FindStringSubmatch(spec.Doc.Text())
+	name, comment := literalValue(spec), reasonCommentPattern.FindStringSubmatch(spec.Doc.Text())
 	if comment == nil {
-		return nil, fmt.Errorf("its comment must match %s", reasonComment)
+		return nil, fmt.Errorf("its comment must match %s", reasonCommentPattern)
 	}
 	if _, err := strconv.Atoi(comment[1]); err == nil {
 		return []string{code(name), "none", comment[1], "none", prose(comment[2])}, nil

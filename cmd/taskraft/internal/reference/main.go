@@ -20,13 +20,13 @@ func main() {
 	if len(os.Args) > 1 {
 		out = os.Args[1]
 	}
-	if err := write(filepath.Join(out, pagesDir)); err != nil {
+	if err := writePages(filepath.Join(out, pagesDir)); err != nil {
 		fmt.Fprintln(os.Stderr, "reference:", err)
 		os.Exit(1)
 	}
 }
 
-func write(dir string) error {
+func writePages(dir string) error {
 	pages, err := generate()
 	if err != nil {
 		return err
@@ -46,9 +46,9 @@ func write(dir string) error {
 func generate() (map[string][]byte, error) {
 	constants := make(constantCache)
 	all, err := template.New("").Funcs(template.FuncMap{
-		"commandIndex": commandIndex, "commands": commands, "globalFlags": globalFlags, "clientFlags": clientFlags,
-		"aliases": aliases, "settings": settingsTable, "metrics": metricsTable, "api": api,
-		"exitCodes": exitCodes, "reasons": reasons,
+		"commandIndex": commandIndex, "commands": renderCommands, "globalFlags": globalFlags, "clientFlags": clientFlags,
+		"aliases": aliasTable, "settings": settingsTable, "metrics": metricsTable, "api": renderAPI,
+		"exitCodes": exitCodeTable, "reasons": renderReasons,
 		"count": constants.count, "size": constants.size, "duration": constants.duration,
 	}).ParseFS(templates, "pages/*.tmpl")
 	if err != nil {

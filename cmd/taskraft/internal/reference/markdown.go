@@ -5,22 +5,22 @@ import (
 	"strings"
 )
 
-// table is a Markdown table under construction.
-type table struct{ strings.Builder }
+// markdownTable is a Markdown table under construction.
+type markdownTable struct{ strings.Builder }
 
-func newTable(heads ...string) *table {
-	t := new(table)
-	t.row(heads...)
+func newTable(heads ...string) *markdownTable {
+	t := new(markdownTable)
+	t.addRow(heads...)
 	t.WriteString(strings.Repeat("|---", len(heads)) + "|\n")
 	return t
 }
 
-// row adds cells that are already Markdown.
-func (t *table) row(cells ...string) {
+// addRow adds cells that are already Markdown.
+func (t *markdownTable) addRow(cells ...string) {
 	t.WriteString("| " + strings.Join(cells, " | ") + " |\n")
 }
 
-func (t *table) String() string { return strings.TrimSuffix(t.Builder.String(), "\n") }
+func (t *markdownTable) String() string { return strings.TrimSuffix(t.Builder.String(), "\n") }
 
 // code formats text as code. Renderers disagree on how to escape a pipe within code in a table, so
 // alternatives become separate spans.
@@ -32,22 +32,22 @@ func code(text string) string {
 }
 
 var (
-	// codeWords are the parts of plain text that are shown as code: spans that already are, flags,
+	// codeSpanPattern are the parts of plain text that are shown as code: spans that already are, flags,
 	// and names with an underscore.
-	codeWords = regexp.MustCompile("`[^`]*`|\\B--[a-z][a-z0-9-]*|\\$?\\b[A-Za-z][A-Za-z0-9.]*_[A-Za-z0-9_]*")
-	escapes   = strings.NewReplacer("*", `\*`, "|", `\|`, "<", "&lt;", "[", `\[`, "]", `\]`)
+	codeSpanPattern = regexp.MustCompile("`[^`]*`|\\B--[a-z][a-z0-9-]*|\\$?\\b[A-Za-z][A-Za-z0-9.]*_[A-Za-z0-9_]*")
+	markdownEscaper = strings.NewReplacer("*", `\*`, "|", `\|`, "<", "&lt;", "[", `\[`, "]", `\]`)
 )
 
 // prose turns plain text into one line of Markdown.
 func prose(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	var b strings.Builder
-	at := 0
-	for _, span := range codeWords.FindAllStringIndex(text, -1) {
-		b.WriteString(escapes.Replace(text[at:span[0]]) + code(strings.Trim(text[span[0]:span[1]], "`")))
-		at = span[1]
+	offset := 0
+	for _, span := range codeSpanPattern.FindAllStringIndex(text, -1) {
+		b.WriteString(markdownEscaper.Replace(text[offset:span[0]]) + code(strings.Trim(text[span[0]:span[1]], "`")))
+		offset = span[1]
 	}
-	return b.String() + escapes.Replace(text[at:])
+	return b.String() + markdownEscaper.Replace(text[offset:])
 }
 
 // sentence is prose with a capital letter and a full stop.

@@ -15,13 +15,13 @@ func metricsTable(scope string) (string, error) {
 	}
 	t := newTable("Metric", "Type", "Labels", "Description")
 	for _, f := range families {
-		at := strings.LastIndex(f.Help, " (")
-		suffix := f.Help[at+1:]
+		i := strings.LastIndex(f.Help, " (")
+		suffix := f.Help[i+1:]
 		if suffix != "(node)." && suffix != "(table)." && suffix != "(leader)." {
 			return "", fmt.Errorf("the help text of %s must end with (node), (table) or (leader)", f.Name)
 		}
 		if suffix == "("+scope+")." {
-			t.row(code(f.Name), f.Type, strings.ReplaceAll(code(strings.Join(f.Labels, ",")), ",", "`, `"), sentence(f.Help[:at]))
+			t.addRow(code(f.Name), f.Type, strings.ReplaceAll(code(strings.Join(f.Labels, ",")), ",", "`, `"), sentence(f.Help[:i]))
 		}
 	}
 	return t.String(), nil

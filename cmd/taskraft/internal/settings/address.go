@@ -15,13 +15,13 @@ import (
 // CheckListenAddr checks an address to listen on: host:port, where an empty host means
 // every interface. Port 0 lets the system choose.
 func CheckListenAddr(s string) error {
-	_, _, err := hostPort(s, 0)
+	_, _, err := parseHostPort(s, 0)
 	return err
 }
 
 // CheckDialAddr checks an address that others connect to: host:port with both present.
 func CheckDialAddr(s string) error {
-	host, _, err := hostPort(s, 1)
+	host, _, err := parseHostPort(s, 1)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func CheckDialAddr(s string) error {
 type addressesValue struct {
 	Value
 	port, httpPort int
-	takesURLs      bool
+	allowURLs      bool
 }
 
 // Addresses is a list of gRPC addresses to connect to. A host without a port gets port. A URL is
@@ -59,13 +59,13 @@ func CheckDialAddrOrURL(s string) error {
 	return nil
 }
 
-// bareHost matches a host name, but not a port that lacks its host.
-var bareHost = regexp.MustCompile(`^[\w.-]*[A-Za-z][\w.-]*$`)
+// bareHostPattern matches a host name, but not a port that lacks its host.
+var bareHostPattern = regexp.MustCompile(`^[\w.-]*[A-Za-z][\w.-]*$`)
 
 func (v addressesValue) Set(texts []string) error {
 	texts = slices.Clone(texts)
 	for i, s := range texts {
-		if v.takesURLs && tunnel.IsURL(s) {
+		if v.allowURLs && tunnel.IsURL(s) {
 			continue
 		}
 		if u, err := url.Parse(s); err == nil && u.Hostname() != "" {
@@ -80,16 +80,16 @@ func (v addressesValue) Set(texts []string) error {
 				Wrong: s, Right: net.JoinHostPort(u.Hostname(), strconv.Itoa(port)),
 			}
 		}
-		if host := strings.Trim(s, "[]"); bareHost.MatchString(s) || net.ParseIP(host) != nil {
+		if host := strings.Trim(s, "[]"); bareHostPattern.MatchString(s) || net.ParseIP(host) != nil {
 			texts[i] = net.JoinHostPort(host, strconv.Itoa(v.port))
 		}
 	}
 	return v.Value.Set(texts)
 }
 
-func hostPort(s string, lowest int) (host string, port int, err error) {
+func parseHostPort(s string, minPort int) (host string, port int, err error) {
 	bad := func(problem string) error {
-		return &Invalid{Problem: problem, Want: fmt.Sprintf("host:port with a port from %d to 65535", lowest)}
+		return &Invalid{Problem: problem, Want: fmt.Sprintf("host:port with a port from %d to 65535", minPort)}
 	}
 	host, text, err := net.SplitHostPort(s)
 	if err != nil {
@@ -99,7 +99,7 @@ func hostPort(s string, lowest int) (host string, port int, err error) {
 	if err != nil || strings.TrimLeft(text, "0123456789") != "" {
 		return "", 0, bad("the port is not a number")
 	}
-	if port < lowest || port > 65535 {
+	if port < minPort || port > 65535 {
 		return "", 0, bad("no such port")
 	}
 	if strings.ContainsAny(host, " /\x00") || strings.TrimSpace(host) != host {

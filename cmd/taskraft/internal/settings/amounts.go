@@ -9,17 +9,17 @@ import (
 )
 
 type amountsValue struct {
-	p    *map[string]uint64
-	most int
+	p        *map[string]uint64
+	maxItems int
 }
 
 // Amounts is up to most texts like gpu=2 or mem=64GiB.
-func Amounts(p *map[string]uint64, most int) Value { return &amountsValue{p, most} }
+func Amounts(p *map[string]uint64, maxItems int) Value { return &amountsValue{p, maxItems} }
 
 func (v *amountsValue) Set(texts []string) error {
 	texts = TrimTrailingEmpty(texts)
-	if len(texts) > v.most {
-		return &Invalid{Problem: "too many", Want: fmt.Sprintf("at most %d", v.most)}
+	if len(texts) > v.maxItems {
+		return &Invalid{Problem: "too many", Want: fmt.Sprintf("at most %d", v.maxItems)}
 	}
 	m := make(map[string]uint64, len(texts))
 	for _, s := range texts {
@@ -32,7 +32,7 @@ func (v *amountsValue) Set(texts []string) error {
 		if err != nil {
 			return fmt.Errorf("%q: %w", s, FromQuantityError(err))
 		}
-		if old, twice := m[name]; twice && old != n {
+		if old, duplicate := m[name]; duplicate && old != n {
 			return fmt.Errorf("%q: %w", s, &Invalid{Problem: "name given twice with different amounts", Want: "each name once"})
 		}
 		m[name] = n

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-const maxFile = 1 << 20
+const maxFileBytes = 1 << 20
 
 // File is a configuration file that was read, with known keys only.
 type File struct {
@@ -32,12 +32,12 @@ type fileValue struct {
 	line  int
 }
 
-func (f *File) at(line int) string { return fmt.Sprintf("%s:%d", f.name, line) }
+func (f *File) location(line int) string { return fmt.Sprintf("%s:%d", f.name, line) }
 
 // ReadFile reads the YAML file name. Its keys must be those of the table's
 // paths, each at most once.
 func ReadFile(name string, all Table) (*File, []Problem) {
-	data, err := readSmall(name)
+	data, err := readLimited(name)
 	if err != nil {
 		return nil, []Problem{{
 			Where: "--config (or TASKRAFT_CONFIG)", Problem: "cannot read " + name + ": " + errnoText(err),
@@ -47,15 +47,15 @@ func ReadFile(name string, all Table) (*File, []Problem) {
 	return parseFile(name, data, all)
 }
 
-func readSmall(name string) ([]byte, error) {
+func readLimited(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err == nil && len(data) > maxFile {
-		err = fmt.Errorf("larger than %s", FormatSize(maxFile))
+	data, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if err == nil && len(data) > maxFileBytes {
+		err = fmt.Errorf("larger than %s", FormatSize(maxFileBytes))
 	}
 	return data, err
 }
@@ -71,8 +71,8 @@ func errnoText(err error) string {
 func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 	f := &File{name: name, values: make(map[string]fileValue)}
 	data = bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
-	if at := invalidUTF8(data); at >= 0 {
-		return nil, []Problem{{Where: name, Problem: fmt.Sprintf("not UTF-8 at byte %d", at), Do: "save it as UTF-8"}}
+	if offset := firstInvalidUTF8(data); offset >= 0 {
+		return nil, []Problem{{Where: name, Problem: fmt.Sprintf("not UTF-8 at byte %d", offset), Do: "save it as UTF-8"}}
 	}
 	if syntaxhint.LooksLikeTOML(data) {
 		return nil, []Problem{{Where: name, Problem: "looks like TOML or INI (key = value)", Want: "YAML (key: value)", Do: "see taskraft config show -o yaml"}}
@@ -90,7 +90,7 @@ func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 	if !errors.Is(dec.Decode(new(yaml.Node)), io.EOF) {
 		return nil, []Problem{{Where: name, Problem: "more than one document", Want: "one", Do: "keep only one"}}
 	}
-	r := reader{file: f, rows: make(map[string]*Row), groups: make(map[string]bool)}
+	r := fileParser{file: f, rows: make(map[string]*Row), groups: make(map[string]bool)}
 	for _, row := range all {
 		if row.Path == "" {
 			continue
@@ -103,59 +103,59 @@ func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 	}
 	root := doc.Content[0]
 	if root.Kind != yaml.MappingNode {
-		return nil, []Problem{{Where: f.at(root.Line), Problem: "not a mapping", Want: "key: value", Do: "see taskraft config show -o yaml"}}
+		return nil, []Problem{{Where: f.location(root.Line), Problem: "not a mapping", Want: "key: value", Do: "see taskraft config show -o yaml"}}
 	}
-	r.mapping("", root)
+	r.parseMapping("", root)
 	return f, r.problems
 }
 
-func invalidUTF8(data []byte) int {
-	for at := 0; at < len(data); {
-		c, size := utf8.DecodeRune(data[at:])
+func firstInvalidUTF8(data []byte) int {
+	for offset := 0; offset < len(data); {
+		c, size := utf8.DecodeRune(data[offset:])
 		if c == utf8.RuneError && size == 1 {
-			return at
+			return offset
 		}
-		at += size
+		offset += size
 	}
 	return -1
 }
 
-type reader struct {
+type fileParser struct {
 	file     *File
 	rows     map[string]*Row
 	groups   map[string]bool
 	problems []Problem
 }
 
-func (r *reader) bad(n *yaml.Node, path string, p Problem) {
-	p.Where = r.file.at(n.Line) + ": " + path
+func (r *fileParser) addProblem(n *yaml.Node, path string, p Problem) {
+	p.Where = r.file.location(n.Line) + ": " + path
 	r.problems = append(r.problems, p)
 }
 
-func (r *reader) mapping(prefix string, n *yaml.Node) {
+func (r *fileParser) parseMapping(prefix string, n *yaml.Node) {
 	seen := make(map[string]int)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], resolveAlias(n.Content[i+1])
 		path := prefix + key.Value
-		if first, twice := seen[path]; twice {
-			r.bad(key, path, Problem{Problem: fmt.Sprintf("duplicate key, first on line %d", first), Do: "remove one of them"})
+		if first, duplicate := seen[path]; duplicate {
+			r.addProblem(key, path, Problem{Problem: fmt.Sprintf("duplicate key, first on line %d", first), Do: "remove one of them"})
 			continue
 		}
 		seen[path] = key.Line
 		row := r.rows[path]
 		switch {
 		case row != nil:
-			if texts, ok := r.texts(row, path, value); ok {
+			if texts, ok := r.valueTexts(row, path, value); ok {
 				r.file.values[path] = fileValue{texts, key.Line}
 			}
 		case r.groups[path] && value.Kind == yaml.MappingNode:
-			r.mapping(path+".", value)
+			r.parseMapping(path+".", value)
 		case r.groups[path]:
 			if value.Tag != "!!null" {
-				r.bad(key, path, Problem{Problem: "not a mapping", Want: "keys below it", Do: "see taskraft config show -o yaml"})
+				r.addProblem(key, path, Problem{Problem: "not a mapping", Want: "keys below it", Do: "see taskraft config show -o yaml"})
 			}
 		default:
-			r.unknown(key, path)
+			r.reportUnknownKey(key, path)
 		}
 	}
 }
@@ -167,48 +167,48 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-func (r *reader) unknown(key *yaml.Node, path string) {
+func (r *fileParser) reportUnknownKey(key *yaml.Node, path string) {
 	p := Problem{Problem: "unknown key", Do: "see taskraft config show -o yaml"}
 	names := slices.Concat(slices.Sorted(maps.Keys(r.rows)), slices.Sorted(maps.Keys(r.groups)))
 	near := Nearest(path, slices.Values(names))
 	if near == "" {
-		near = nearestEnd(path, names)
+		near = suggestMisplacedKey(path, names)
 	}
 	if near != "" {
 		p.Problem += " (did you mean " + near + "?)"
 	}
-	r.bad(key, path, p)
+	r.addProblem(key, path, p)
 }
 
-// nearestEnd looks for a key that stands in the wrong place: its last part is
+// suggestMisplacedKey looks for a key that stands in the wrong place: its last part is
 // known elsewhere.
-func nearestEnd(path string, names []string) string {
-	ends := make(map[string]string)
+func suggestMisplacedKey(path string, names []string) string {
+	byLastSegment := make(map[string]string)
 	for _, name := range names {
-		ends[name[strings.LastIndexByte(name, '.')+1:]] = name
+		byLastSegment[name[strings.LastIndexByte(name, '.')+1:]] = name
 	}
-	return ends[Nearest(path[strings.LastIndexByte(path, '.')+1:], maps.Keys(ends))]
+	return byLastSegment[Nearest(path[strings.LastIndexByte(path, '.')+1:], maps.Keys(byLastSegment))]
 }
 
-// texts turns a node into what Value.Set takes.
-func (r *reader) texts(row *Row, path string, n *yaml.Node) ([]string, bool) {
-	refuse := func(want string) ([]string, bool) {
-		r.bad(n, path, Problem{Problem: "wrong kind of value", Want: want, Do: row.advice()})
+// valueTexts turns a node into what Value.Set takes.
+func (r *fileParser) valueTexts(row *Row, path string, n *yaml.Node) ([]string, bool) {
+	reject := func(want string) ([]string, bool) {
+		r.addProblem(n, path, Problem{Problem: "wrong kind of value", Want: want, Do: row.advice()})
 		return nil, false
 	}
 	switch {
 	case n.Tag == "!!null":
-		return refuse(row.want())
+		return reject(row.want())
 	case n.Kind == yaml.ScalarNode:
 		return row.split(n.Value), true
 	case !row.List:
-		return refuse("one value")
+		return reject("one value")
 	}
 	var texts []string
 	for i, item := range n.Content {
 		item = resolveAlias(item)
 		if item.Kind != yaml.ScalarNode {
-			return refuse("a list of values")
+			return reject("a list of values")
 		}
 		if n.Kind == yaml.MappingNode && i%2 == 1 {
 			texts[len(texts)-1] += "=" + item.Value
@@ -217,7 +217,7 @@ func (r *reader) texts(row *Row, path string, n *yaml.Node) ([]string, bool) {
 		texts = append(texts, item.Value)
 	}
 	if len(texts) == 0 {
-		return refuse("at least one value")
+		return reject("at least one value")
 	}
 	return texts, true
 }

@@ -10,26 +10,26 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// given is a row as a flag. It keeps the texts for Resolve and refuses nothing,
+// rawFlag is a row as a flag. It keeps the texts for Resolve and refuses nothing,
 // so that one run reports everything that is wrong.
-type given struct {
+type rawFlag struct {
 	row   *Row
 	texts []string
 }
 
-func (g *given) Set(s string) error {
-	g.texts = append(g.texts, s)
+func (f *rawFlag) Set(s string) error {
+	f.texts = append(f.texts, s)
 	return nil
 }
 
-func (g *given) String() string { return "" }
+func (f *rawFlag) String() string { return "" }
 
 // Type is the word for the argument in usage texts.
-func (g *given) Type() string {
-	if g.row.IsSwitch() {
+func (f *rawFlag) Type() string {
+	if f.row.IsSwitch() {
 		return "bool"
 	}
-	return g.row.Arg
+	return f.row.Arg
 }
 
 // Bind adds a flag for every row that flags does not have yet.
@@ -38,7 +38,7 @@ func (t Table) Bind(flags *pflag.FlagSet) {
 		if flags.Lookup(r.Flag) != nil {
 			continue
 		}
-		f := flags.VarPF(&given{row: r}, r.Flag, r.Short, r.usage())
+		f := flags.VarPF(&rawFlag{row: r}, r.Flag, r.Short, r.usage())
 		if r.IsSwitch() {
 			f.NoOptDefVal = "true"
 		}
@@ -57,13 +57,13 @@ func (r *Row) usage() string {
 	return text
 }
 
-// texts returns what the command line gave for the row.
-func (r *Row) texts(flags *pflag.FlagSet) []string {
+// flagTexts returns what the command line gave for the row.
+func (r *Row) flagTexts(flags *pflag.FlagSet) []string {
 	f := flags.Lookup(r.Flag)
 	if f == nil {
 		return nil
 	}
-	if g, ok := f.Value.(*given); ok {
+	if g, ok := f.Value.(*rawFlag); ok {
 		return g.texts
 	}
 	return nil
@@ -78,20 +78,20 @@ func UnknownFlags(flags *pflag.FlagSet, args []string) []Problem {
 		if arg == "--" {
 			break
 		}
-		switch name, short, value := splitFlag(arg); {
+		switch name, short, hasValue := splitFlag(arg); {
 		case name != "":
 			f := flags.Lookup(name)
 			switch {
 			case f == nil:
-				out = append(out, unknownFlag(flags, name))
-			case value:
+				out = append(out, unknownFlagProblem(flags, name))
+			case hasValue:
 			case f.NoOptDefVal == "":
 				i++
 			case i+1 < len(args):
-				out = append(out, looseWord("--"+name, args[i+1])...)
+				out = append(out, checkWordAfterSwitch("--"+name, args[i+1])...)
 			}
 		case short != "":
-			takesNext, bad := shorts(flags, short)
+			takesNext, bad := parseShorthands(flags, short)
 			if bad != "" {
 				out = append(out, Problem{Where: "-" + bad, Problem: "unknown flag -" + bad, Do: "see --help"})
 			}
@@ -103,9 +103,9 @@ func UnknownFlags(flags *pflag.FlagSet, args []string) []Problem {
 	return out
 }
 
-// looseWord refuses a word behind a switch that looks like its value: the switch is on
+// checkWordAfterSwitch refuses a word behind a switch that looks like its value: the switch is on
 // without one, and the word would be an argument.
-func looseWord(flag, word string) []Problem {
+func checkWordAfterSwitch(flag, word string) []Problem {
 	switch strings.ToLower(word) {
 	case "true", "false", "yes", "no", "on", "off":
 		return []Problem{{
@@ -128,10 +128,10 @@ func splitFlag(arg string) (name, short string, hasValue bool) {
 	return "", "", false
 }
 
-// shorts walks a cluster like -qo: it reports whether the last letter takes the
+// parseShorthands walks a cluster like -qo: it reports whether the last letter takes the
 // next argument as its value, and the first letter that is no flag.
-func shorts(flags *pflag.FlagSet, cluster string) (takesNext bool, bad string) {
-	for i, c := range cluster {
+func parseShorthands(flags *pflag.FlagSet, letters string) (takesNext bool, bad string) {
+	for i, c := range letters {
 		if c > 0x7e {
 			return false, string(c)
 		}
@@ -140,13 +140,13 @@ func shorts(flags *pflag.FlagSet, cluster string) (takesNext bool, bad string) {
 			return false, string(c)
 		}
 		if f.NoOptDefVal == "" {
-			return i == len(cluster)-1, ""
+			return i == len(letters)-1, ""
 		}
 	}
 	return false, ""
 }
 
-func unknownFlag(flags *pflag.FlagSet, name string) Problem {
+func unknownFlagProblem(flags *pflag.FlagSet, name string) Problem {
 	p := Problem{Where: "--" + name, Problem: "unknown flag --" + name, Do: "see --help"}
 	if near := Nearest(name, flagNames(flags)); near != "" {
 		p.Problem += " (did you mean --" + near + "?)"
@@ -165,17 +165,17 @@ func flagNames(flags *pflag.FlagSet) iter.Seq[string] {
 	return slices.Values(names)
 }
 
-// positions returns where in args a flag is, counting from 1.
-func (r *Row) positions(args []string) string {
-	var at []string
+// argPositions returns where in args a flag is, counting from 1.
+func (r *Row) argPositions(args []string) string {
+	var positions []string
 	for i, arg := range args {
 		if arg == "--" {
 			break
 		}
 		name, short, _ := splitFlag(arg)
 		if name == r.Flag || r.Short != "" && strings.HasPrefix(short, r.Short) {
-			at = append(at, fmt.Sprint(i+1))
+			positions = append(positions, fmt.Sprint(i+1))
 		}
 	}
-	return strings.Join(at, " and ")
+	return strings.Join(positions, " and ")
 }

@@ -7,25 +7,25 @@ import (
 
 // Forward returns the table's flags for a command that passes them on to another process. Each flag that is given
 // is validated, and its texts are stored in given, with paths made absolute. An empty text stores nil.
-func (t Table) Forward(given map[string][]string) Table {
+func (t Table) Forward(values map[string][]string) Table {
 	var out Table
 	for _, r := range t {
 		out = append(out, &Row{
 			Flag: r.Flag, Arg: r.Arg, Doc: r.Doc, Example: r.Example, List: r.List, Whole: true,
-			Value: forwardedValue{row: r, given: given},
+			Value: forwardedValue{row: r, values: values},
 		})
 	}
 	return out
 }
 
 type forwardedValue struct {
-	row   *Row
-	given map[string][]string
+	row    *Row
+	values map[string][]string
 }
 
 func (v forwardedValue) Set(texts []string) error {
 	if slices.Equal(texts, []string{""}) {
-		v.given[v.row.Flag] = nil
+		v.values[v.row.Flag] = nil
 		return nil
 	}
 	var values []string
@@ -38,24 +38,24 @@ func (v forwardedValue) Set(texts []string) error {
 	var err error
 	switch value := v.row.Value.(type) {
 	case pathValue:
-		texts, err = absolute(*value.p)
+		texts, err = absolutePaths(*value.p)
 	case pathsValue:
-		texts, err = absolute(*value.p...)
+		texts, err = absolutePaths(*value.p...)
 	}
-	v.given[v.row.Flag] = texts
+	v.values[v.row.Flag] = texts
 	return err
 }
 
 func (v forwardedValue) String() string { return v.row.Value.String() }
 
-func absolute(paths ...string) ([]string, error) {
+func absolutePaths(paths ...string) ([]string, error) {
 	var out []string
 	for _, path := range paths {
-		whole, err := filepath.Abs(path)
+		abs, err := filepath.Abs(path)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, whole)
+		out = append(out, abs)
 	}
 	return out, nil
 }

@@ -8,20 +8,20 @@ import (
 )
 
 type pairsValue struct {
-	p      *map[string]string
-	most   int
-	joined bool // one flag may give several
+	p        *map[string]string
+	maxItems int
+	joined   bool // one flag may give several
 }
 
 // Pairs is up to most key=value texts, each from a flag of its own: a comma belongs to the value.
-func Pairs(p *map[string]string, most int) Value { return &pairsValue{p, most, false} }
+func Pairs(p *map[string]string, maxItems int) Value { return &pairsValue{p, maxItems, false} }
 
 // JoinedPairs is the same where commas separate pairs, in flags, too.
-func JoinedPairs(p *map[string]string, most int) Value { return &pairsValue{p, most, true} }
+func JoinedPairs(p *map[string]string, maxItems int) Value { return &pairsValue{p, maxItems, true} }
 
 func (v *pairsValue) Set(texts []string) error {
-	if len(texts) > v.most {
-		return &Invalid{Problem: "too many", Want: fmt.Sprintf("at most %d", v.most)}
+	if len(texts) > v.maxItems {
+		return &Invalid{Problem: "too many", Want: fmt.Sprintf("at most %d", v.maxItems)}
 	}
 	m := make(map[string]string, len(texts))
 	for _, s := range texts {
@@ -33,7 +33,7 @@ func (v *pairsValue) Set(texts []string) error {
 		if strings.ContainsFunc(key+value, unicode.IsControl) {
 			return fmt.Errorf("%q: %w", s, &Invalid{Problem: "a control character", Want: "printable text"})
 		}
-		if old, twice := m[key]; twice && old != value {
+		if old, duplicate := m[key]; duplicate && old != value {
 			return fmt.Errorf("%q: %w", s, &Invalid{Problem: "key given twice with different values", Want: "each key once"})
 		}
 		m[key] = value
@@ -51,16 +51,16 @@ func (v *pairsValue) String() string {
 	return strings.Join(out, ",")
 }
 
-// onePair takes the text of a flag that is given once for each pair: a comma belongs to
+// parseSinglePair takes the text of a flag that is given once for each pair: a comma belongs to
 // the value. If another pair could begin behind it, or an unset variable has left the
 // place of one empty, it is refused unless a backslash stands before the comma.
-func onePair(flag, s string) (string, error) {
+func parseSinglePair(flag, s string) (string, error) {
 	parts := splitCommas(s)
 	for _, part := range parts[1:] {
-		if !strings.Contains(part, "=") && !blank(part) {
+		if !strings.Contains(part, "=") && !isBlank(part) {
 			continue
 		}
-		if blank(part) {
+		if isBlank(part) {
 			part = "KEY=VALUE"
 		}
 		return "", &Invalid{

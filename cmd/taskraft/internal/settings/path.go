@@ -34,9 +34,9 @@ func (v pathValue) Set(texts []string) error {
 
 func (v pathValue) String() string { return *v.p }
 
-// variable matches a path up to the end of the first element that has $NAME, ${NAME}, $(NAME) or %NAME%.
+// unexpandedVariablePattern matches a path up to the end of the first element that has $NAME, ${NAME}, $(NAME) or %NAME%.
 // Within an element, $ followed by a lower-case letter is more likely part of a name.
-var variable = regexp.MustCompile(`^.*?(\$[A-Z_]\w*|\B\$[a-z]\w*|\$\{[^}]+\}|\$\([^)]+\)|%[A-Za-z_]\w{2,}%)[^/\\]*`)
+var unexpandedVariablePattern = regexp.MustCompile(`^.*?(\$[A-Z_]\w*|\B\$[a-z]\w*|\$\{[^}]+\}|\$\([^)]+\)|%[A-Za-z_]\w{2,}%)[^/\\]*`)
 
 // checkLiteral rejects a path that was meant to be expanded or unquoted, unless a file of that very name
 // exists. Expanding it would move a master that already has its data there to an empty directory.
@@ -45,7 +45,7 @@ func checkLiteral(name string) error {
 		_, err := os.Lstat(name)
 		return err != nil
 	}
-	if m := variable.FindStringSubmatch(name); m != nil && missing(m[0]) {
+	if m := unexpandedVariablePattern.FindStringSubmatch(name); m != nil && missing(m[0]) {
 		return &Invalid{
 			Problem: "the variable " + m[1] + " is not expanded", Want: "the full path, or ~ for the home directory",
 			Do: "replace " + m[1] + " with its value",

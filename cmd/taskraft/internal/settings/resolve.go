@@ -56,10 +56,10 @@ func (r *Row) resolve(in Input) []Problem {
 	set := func(texts []string, o Origin) {
 		err := r.Value.Set(texts)
 		if err == nil {
-			err = r.check(texts)
+			err = r.checkTexts(texts)
 		}
 		if err != nil {
-			out = append(out, r.problem(texts, o, err))
+			out = append(out, r.newProblem(texts, o, err))
 		}
 		r.origin = o
 	}
@@ -67,54 +67,54 @@ func (r *Row) resolve(in Input) []Problem {
 	if r.Default != "" {
 		set(r.split(r.Default), r.origin)
 	}
-	given := false
+	isSet := false
 	if texts, ok := in.Context.Values[r.Path]; ok && r.Path != "" {
-		given = true
+		isSet = true
 		set(texts, Origin{"context", in.Context.Name})
 	}
 	if in.File != nil && r.Path != "" {
 		if v, ok := in.File.values[r.Path]; ok {
-			given = true
-			set(v.texts, Origin{"file", in.File.at(v.line)})
+			isSet = true
+			set(v.texts, Origin{"file", in.File.location(v.line)})
 		}
 	}
 	env, inEnv := in.Env[r.Env]
 	inEnv = inEnv && r.Env != ""
 	if inEnv && env == "" {
 		inEnv = false
-		given = true // and refused: no second line for it being missing
+		isSet = true // and refused: no second line for it being missing
 		out = append(out, Problem{
 			Where: r.Where(), Problem: "set but empty", Got: r.Env + `=""`, Want: r.want(),
 			Do: "unset " + r.Env + " or give it a value",
 		})
 	}
-	texts := r.texts(in.Flags)
+	texts := r.flagTexts(in.Flags)
 	switch {
 	case len(texts) > 0:
-		given = true
-		set(r.fromFlags(texts, in.Args, &out), Origin{"flag", "--" + r.Flag})
+		isSet = true
+		set(r.mergeFlagTexts(texts, in.Args, &out), Origin{"flag", "--" + r.Flag})
 	case inEnv:
-		given = true
+		isSet = true
 		set(r.split(env), Origin{"env", r.Env})
 	}
-	if r.Required && !given {
+	if r.Required && !isSet {
 		out = append(out, Problem{Where: r.Where(), Problem: "missing", Want: r.want(), Do: r.advice()})
 	}
 	return out
 }
 
-// check refuses what no setting can mean: no condition where one was given, as an unset variable
+// checkTexts refuses what no setting can mean: no condition where one was given, as an unset variable
 // leaves it in --kind "$KIND", text in an encoding that the masters do not take, and what stands
 // around a word that was pasted or read from a file.
-func (r *Row) check(texts []string) error {
+func (r *Row) checkTexts(texts []string) error {
 	_, onePath := r.Value.(pathValue)
 	_, paths := r.Value.(pathsValue)
 	_, isText := r.Value.(*textValue)
 	for _, s := range texts {
-		bare := unquoted(strings.TrimSpace(s))
+		bare := trimTypographicQuotes(strings.TrimSpace(s))
 		switch {
-		case r.Narrows && !r.Whole && !r.List && blank(s):
-			return r.empty()
+		case r.Narrows && !r.Whole && !r.List && isBlank(s):
+			return r.emptyError()
 		case !r.Bytes && !onePath && !paths && !utf8.ValidString(s):
 			return &Invalid{Problem: "not UTF-8", Want: "UTF-8", Do: "write it in UTF-8"}
 		case !r.Whole && isText && bare != s:
@@ -124,50 +124,50 @@ func (r *Row) check(texts []string) error {
 	return nil
 }
 
-// unquoted returns text without the printed quotes that stand around all of it.
-func unquoted(s string) string {
+// trimTypographicQuotes returns text without the printed quotes that stand around all of it.
+func trimTypographicQuotes(s string) string {
 	if bare := strings.TrimRight(strings.TrimLeft(s, "“„«"), "”“»"); bare != "" && len(s) > len(bare)+len("«") && !strings.ContainsAny(bare, "“„«") {
 		return bare
 	}
 	return s
 }
 
-func blank(s string) bool { return strings.TrimSpace(s) == "" }
+func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
 
-func (r *Row) empty() error {
+func (r *Row) emptyError() error {
 	return &Invalid{Problem: "given, but empty", Want: r.want(), Do: "remove it or give it a value, and check for an unset shell variable"}
 }
 
-// fromFlags joins a repeated flag's texts, or refuses a second, different one.
-func (r *Row) fromFlags(texts, args []string, out *[]Problem) []string {
+// mergeFlagTexts joins a repeated flag's texts, or refuses a second, different one.
+func (r *Row) mergeFlagTexts(texts, args []string, out *[]Problem) []string {
 	if r.List {
-		return r.listFromFlags(texts, out)
+		return r.mergeListFlagTexts(texts, out)
 	}
 	if slices.ContainsFunc(texts, func(s string) bool { return s != texts[0] }) {
 		*out = append(*out, Problem{
-			Where: "--" + r.Flag, Problem: "given " + strconv.Itoa(len(texts)) + " times with different values, as arguments " + r.positions(args),
+			Where: "--" + r.Flag, Problem: "given " + strconv.Itoa(len(texts)) + " times with different values, as arguments " + r.argPositions(args),
 			Got: quoteAll(texts), Want: "one value", Do: "keep only one",
 		})
 	}
 	return texts[:1]
 }
 
-// listFromFlags joins the texts of a flag that may be repeated.
-func (r *Row) listFromFlags(texts []string, out *[]Problem) []string {
+// mergeListFlagTexts joins the texts of a flag that may be repeated.
+func (r *Row) mergeListFlagTexts(texts []string, out *[]Problem) []string {
 	labels, pairs := r.Value.(*pairsValue)
 	pairs = pairs && !labels.joined
 	var all []string
 	for _, s := range texts {
 		pair, err := s, error(nil)
 		switch {
-		case blank(s) && !r.Whole:
-			err = r.empty()
+		case isBlank(s) && !r.Whole:
+			err = r.emptyError()
 		case pairs:
-			pair, err = onePair(r.Flag, s)
+			pair, err = parseSinglePair(r.Flag, s)
 		}
 		switch {
 		case err != nil:
-			*out = append(*out, r.problem([]string{s}, Origin{Kind: "flag"}, err))
+			*out = append(*out, r.newProblem([]string{s}, Origin{Kind: "flag"}, err))
 		case pairs:
 			all = append(all, pair)
 		default:
@@ -188,7 +188,7 @@ func (r *Row) split(s string) []string {
 	return parts
 }
 
-func (r *Row) problem(texts []string, o Origin, err error) Problem {
+func (r *Row) newProblem(texts []string, o Origin, err error) Problem {
 	p := Problem{Where: r.Where(), Problem: err.Error(), Got: quoteAll(texts), Do: r.advice()}
 	if o.Kind != "flag" {
 		p.Got += " from " + o.String()
@@ -224,11 +224,11 @@ func (r *Row) advice() string {
 }
 
 func quoteAll(texts []string) string {
-	const most = 100
+	const maxBytes = 100
 	q := make([]string, len(texts))
 	for i, s := range texts {
-		if len(s) > most {
-			s = strings.ToValidUTF8(s[:most], "") + "…"
+		if len(s) > maxBytes {
+			s = strings.ToValidUTF8(s[:maxBytes], "") + "…"
 		}
 		q[i] = strconv.Quote(s)
 	}

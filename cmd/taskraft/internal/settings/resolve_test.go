@@ -36,8 +36,8 @@ func (s *settingsUnderTest) table() Table {
 	}
 }
 
-// resolved reads a command line, variables and a file.
-func resolved(t *testing.T, args []string, env map[string]string, file string) (*settingsUnderTest, string) {
+// resolveInputs reads a command line, variables and a file.
+func resolveInputs(t *testing.T, args []string, env map[string]string, file string) (*settingsUnderTest, string) {
 	t.Helper()
 	s := new(settingsUnderTest)
 	all := s.table()
@@ -56,8 +56,8 @@ func resolved(t *testing.T, args []string, env map[string]string, file string) (
 	return s, strings.Join(lines, "\n")
 }
 
-// TestAsTyped: an ordinary value is what the clean one would be.
-func TestAsTyped(t *testing.T) {
+// TestCommonInputFormsAreNormalized: an ordinary value is what the clean one would be.
+func TestCommonInputFormsAreNormalized(t *testing.T) {
 	home, err := os.UserHomeDir()
 	if err != nil {
 		t.Skip(err)
@@ -94,7 +94,7 @@ func TestAsTyped(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, problems := resolved(t, tt.args, tt.env, tt.file)
+			got, problems := resolveInputs(t, tt.args, tt.env, tt.file)
 			if problems != "" {
 				t.Fatal(problems)
 			}
@@ -105,8 +105,8 @@ func TestAsTyped(t *testing.T) {
 	}
 }
 
-// TestRefusedValues: what can mean nothing, or two things, is refused with the right form.
-func TestRefusedValues(t *testing.T) {
+// TestEmptyOrAmbiguousValuesAreRejected: what can mean nothing, or two things, is refused with the right form.
+func TestEmptyOrAmbiguousValuesAreRejected(t *testing.T) {
 	tests := []struct {
 		name string
 		args []string
@@ -136,7 +136,7 @@ func TestRefusedValues(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			_, problems := resolved(t, tt.args, tt.env, tt.file)
+			_, problems := resolveInputs(t, tt.args, tt.env, tt.file)
 			for _, want := range tt.want {
 				if !strings.Contains(problems, want) {
 					t.Errorf("got %q, want %q in it", problems, want)

@@ -13,8 +13,8 @@ import (
 // close enough to be meant.
 func Nearest(given string, known iter.Seq[string]) string { return nearest.Closest(given, known) }
 
-// suggest adds a guess at the intended value to an *Invalid. The guess need not be valid.
-func suggest(err error, wrong, right string) error {
+// withSuggestion adds a guess at the intended value to an *Invalid. The guess need not be valid.
+func withSuggestion(err error, wrong, right string) error {
 	if bad, ok := errors.AsType[*Invalid](err); ok {
 		bad.Wrong, bad.Right = wrong, right
 	}

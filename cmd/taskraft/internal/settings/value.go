@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-type switchValue struct{ p, given *bool }
+type switchValue struct{ p, isSet *bool }
 
 // Switch is true or false, in the words that people have for them, or a flag without a
 // value.
@@ -21,7 +21,7 @@ func Switch(p *bool) Value { return &switchValue{p, nil} }
 
 // OptionalSwitch is a Switch whose absence means something else than false: given becomes
 // true once it is there.
-func OptionalSwitch(p, given *bool) Value { return &switchValue{p, given} }
+func OptionalSwitch(p, isSet *bool) Value { return &switchValue{p, isSet} }
 
 func (v *switchValue) Set(texts []string) error {
 	on, err := quantity.ParseBool(texts[0])
@@ -29,8 +29,8 @@ func (v *switchValue) Set(texts []string) error {
 		return &Invalid{Problem: "not a boolean", Want: "true or false"}
 	}
 	*v.p = on
-	if v.given != nil {
-		*v.given = true
+	if v.isSet != nil {
+		*v.isSet = true
 	}
 	return nil
 }
@@ -70,8 +70,8 @@ func FromQuantityError(err error) error {
 	return &Invalid{Problem: bad.Problem, Want: bad.Want}
 }
 
-// unread is why package quantity could not read a value that has to be in a range.
-func unread(err error, want string) error {
+// fromQuantityErrorInRange is why package quantity could not read a value that has to be in a range.
+func fromQuantityErrorInRange(err error, want string) error {
 	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {
 		return err
@@ -119,8 +119,8 @@ func OneOf(words ...string) func(string) error {
 		}
 		e := &Invalid{Problem: "unknown value", Want: strings.Join(words, ", ")}
 		near := Nearest(s, slices.Values(words))
-		if small := strings.ToLower(strings.TrimSpace(s)); slices.Contains(words, small) {
-			near = small
+		if lower := strings.ToLower(strings.TrimSpace(s)); slices.Contains(words, lower) {
+			near = lower
 		}
 		if near != "" {
 			e.Do, e.Wrong, e.Right = "did you mean "+near+"?", s, near
@@ -132,13 +132,13 @@ func OneOf(words ...string) func(string) error {
 type intValue[T ~int | ~int32 | ~int64 | ~uint32 | ~uint64] struct {
 	p         *T
 	low, high int64
-	set       *bool
+	isSet     *bool
 }
 
 // Int is a whole number from low to high. set, if not nil, becomes true once the
 // number is given, for options whose absence means something.
-func Int[T ~int | ~int32 | ~int64 | ~uint32 | ~uint64](p *T, low, high int64, set *bool) Value {
-	return &intValue[T]{p, low, high, set}
+func Int[T ~int | ~int32 | ~int64 | ~uint32 | ~uint64](p *T, low, high int64, isSet *bool) Value {
+	return &intValue[T]{p, low, high, isSet}
 }
 
 func (v *intValue[T]) Set(texts []string) error {
@@ -151,14 +151,14 @@ func (v *intValue[T]) Set(texts []string) error {
 		return &Invalid{Problem: problem, Want: fmt.Sprintf("%d to %d", v.low, v.high)}
 	}
 	*v.p = T(n)
-	if v.set != nil {
-		*v.set = true
+	if v.isSet != nil {
+		*v.isSet = true
 	}
 	return nil
 }
 
 func (v *intValue[T]) String() string {
-	if v.set != nil && !*v.set {
+	if v.isSet != nil && !*v.isSet {
 		return ""
 	}
 	return fmt.Sprint(*v.p)
@@ -178,7 +178,7 @@ func (v *durationValue) Set(texts []string) error {
 	want := fmt.Sprintf("duration like 500ms, min %s max %s", ShortDuration(v.low), ShortDuration(v.high))
 	d, err := quantity.ParseDuration(texts[0])
 	if err != nil {
-		return suggest(unread(err, want), texts[0], texts[0]+"s")
+		return withSuggestion(fromQuantityErrorInRange(err, want), texts[0], texts[0]+"s")
 	}
 	if d < v.low || d > v.high {
 		return &Invalid{Problem: "out of range", Want: want}
@@ -209,7 +209,7 @@ func (v *sizeValue) Set(texts []string) error {
 	want := fmt.Sprintf("%s to %s", FormatSize(v.low), FormatSize(v.high))
 	n, err := quantity.ParseSize(texts[0])
 	if err != nil {
-		return unread(err, want)
+		return fromQuantityErrorInRange(err, want)
 	}
 	if n < v.low || n > v.high {
 		return &Invalid{Problem: "out of range", Want: want}
@@ -264,7 +264,7 @@ func Time(p *time.Time) Value { return &timeValue{p} }
 func (v *timeValue) Set(texts []string) error {
 	t, err := quantity.ParseTime(texts[0], time.Local)
 	if err != nil {
-		return suggest(FromQuantityError(err), texts[0], guessTime(texts[0], time.Now()))
+		return withSuggestion(FromQuantityError(err), texts[0], guessTime(texts[0], time.Now()))
 	}
 	*v.p = t
 	return nil

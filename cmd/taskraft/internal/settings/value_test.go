@@ -104,7 +104,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-func TestListsFromEverywhere(t *testing.T) {
+func TestYAMLListForms(t *testing.T) {
 	var list []string
 	all := Table{{Flag: "masters", Env: "TASKRAFT_MASTERS", Path: "masters", Arg: "HOST:PORT", List: true, Value: List(&list, CheckDialAddr)}}
 	for text, want := range map[string][]string{

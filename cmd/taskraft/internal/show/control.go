@@ -7,15 +7,15 @@ import (
 	"unicode/utf8"
 )
 
-// acts reports whether a character does something to a terminal instead of being shown:
+// isControl reports whether a character does something to a terminal instead of being shown:
 // control characters of both sets, and those that change the writing direction.
-func acts(r rune) bool {
+func isControl(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 }
 
 // Clean makes text one line that shows its control characters instead of sending them.
 func Clean(s string) string {
-	if strings.IndexFunc(s, acts) < 0 && utf8.ValidString(s) {
+	if strings.IndexFunc(s, isControl) < 0 && utf8.ValidString(s) {
 		return s
 	}
 	var b strings.Builder
@@ -23,9 +23,9 @@ func Clean(s string) string {
 		switch {
 		case r == '\n' || r == '\t':
 			b.WriteByte(' ')
-		case acts(r) && r > unicode.MaxLatin1:
+		case isControl(r) && r > unicode.MaxLatin1:
 			fmt.Fprintf(&b, "\\u%04x", r)
-		case acts(r):
+		case isControl(r):
 			fmt.Fprintf(&b, "\\x%02x", r)
 		default:
 			b.WriteRune(r)
@@ -34,138 +34,138 @@ func Clean(s string) string {
 	return b.String()
 }
 
-// maxStyle is how long a sequence for colours may be.
-const maxStyle = 64
+// maxStyleBytes is how long a sequence for colours may be.
+const maxStyleBytes = 64
 
 // controlFilter takes out of a stream what would act on a terminal. Colours, tabs and line
 // ends stay. Sequences may be cut anywhere between two pieces of the stream.
 type controlFilter struct {
-	in      sequence
-	style   []byte // of a CSI sequence, what may be a colour's
-	styled  bool   // the last colour was not a reset
-	newline bool   // the last character was a carriage return, which was shown as a line end
-	rest    []byte // the beginning of a character
+	state       filterState
+	csiParams   []byte // of a CSI sequence, what may be a colour's
+	styled      bool   // the last colour was not a reset
+	afterCR     bool   // the last character was a carriage return, which was shown as a line end
+	partialRune []byte // the beginning of a character
 }
 
-// sequence is what the next character belongs to.
-type sequence uint8
+// filterState is what the next character belongs to.
+type filterState uint8
 
 const (
-	inText   sequence = iota
-	inEscape          // behind ESC
-	inCSI             // behind ESC [: parameters, then one letter
-	inString          // a title, the clipboard, …: up to its terminator
-	inEnd             // behind ESC in a string
+	inText         filterState = iota
+	inEscape                   // behind ESC
+	inCSI                      // behind ESC [: parameters, then one letter
+	inString                   // a title, the clipboard, …: up to its terminator
+	inStringEscape             // behind ESC in a string
 )
 
-// append appends what of p is shown to out.
-func (f *controlFilter) append(out, p []byte) []byte {
-	if len(f.rest) > 0 {
-		p = append(f.rest, p...)
-		f.rest = nil
+// appendFiltered appends what of p is shown to out.
+func (f *controlFilter) appendFiltered(out, p []byte) []byte {
+	if len(f.partialRune) > 0 {
+		p = append(f.partialRune, p...)
+		f.partialRune = nil
 	}
 	for len(p) > 0 {
 		r, n := utf8.DecodeRune(p)
 		if r == utf8.RuneError && n == 1 && !utf8.FullRune(p) {
-			f.rest = append([]byte(nil), p...)
+			f.partialRune = append([]byte(nil), p...)
 			break
 		}
-		out, p = f.next(out, r), p[n:]
+		out, p = f.handleRune(out, r), p[n:]
 	}
 	return out
 }
 
-func (f *controlFilter) next(out []byte, r rune) []byte {
-	switch f.in {
+func (f *controlFilter) handleRune(out []byte, r rune) []byte {
+	switch f.state {
 	case inEscape:
-		return f.escape(out, r)
+		return f.handleEscape(out, r)
 	case inCSI:
-		return f.csi(out, r)
-	case inEnd:
+		return f.handleCSI(out, r)
+	case inStringEscape:
 		if r == '\\' {
-			f.in = inText
+			f.state = inText
 			return out
 		}
-		return f.escape(out, r)
+		return f.handleEscape(out, r)
 	case inString:
 		switch r {
 		case '\a', 0x9c, 0x18, 0x1a: // BEL and ST end it, CAN and SUB break it off
-			f.in = inText
+			f.state = inText
 		case 0x1b:
-			f.in = inEnd
+			f.state = inStringEscape
 		case '\n': // it was none, or has no end: what follows must not vanish
-			f.in = inText
-			return f.text(out, r)
+			f.state = inText
+			return f.handleText(out, r)
 		}
 		return out
 	}
-	return f.text(out, r)
+	return f.handleText(out, r)
 }
 
-func (f *controlFilter) text(out []byte, r rune) []byte {
-	after := f.newline
-	f.newline = false
+func (f *controlFilter) handleText(out []byte, r rune) []byte {
+	afterCR := f.afterCR
+	f.afterCR = false
 	switch r {
 	case '\r': // alone it would let a line write over itself
-		f.newline = true
-		if after {
+		f.afterCR = true
+		if afterCR {
 			return out
 		}
 		return append(out, '\n')
 	case '\n':
-		if after {
+		if afterCR {
 			return out
 		}
 		return append(out, '\n')
 	case '\t':
 		return append(out, '\t')
 	case 0x1b:
-		f.in = inEscape
+		f.state = inEscape
 	case 0x9b:
-		f.in, f.style = inCSI, f.style[:0]
+		f.state, f.csiParams = inCSI, f.csiParams[:0]
 	case 0x90, 0x98, 0x9d, 0x9e, 0x9f:
-		f.in = inString
+		f.state = inString
 	default:
-		if !acts(r) {
+		if !isControl(r) {
 			return utf8.AppendRune(out, r)
 		}
 	}
 	return out
 }
 
-// escape follows an ESC.
-func (f *controlFilter) escape(out []byte, r rune) []byte {
+// handleEscape follows an ESC.
+func (f *controlFilter) handleEscape(out []byte, r rune) []byte {
 	switch {
 	case r == '[':
-		f.in, f.style = inCSI, f.style[:0]
+		f.state, f.csiParams = inCSI, f.csiParams[:0]
 	case strings.ContainsRune("]PX^_", r):
-		f.in = inString
+		f.state = inString
 	case r >= ' ' && r <= '/': // goes on
-		f.in = inEscape
+		f.state = inEscape
 	case r < ' ' || r >= 0x7f:
-		f.in = inText
-		return f.text(out, r)
+		f.state = inText
+		return f.handleText(out, r)
 	default:
-		f.in = inText
+		f.state = inText
 	}
 	return out
 }
 
-// csi follows ESC [. Of these sequences only colours pass.
-func (f *controlFilter) csi(out []byte, r rune) []byte {
+// handleCSI follows ESC [. Of these sequences only colours pass.
+func (f *controlFilter) handleCSI(out []byte, r rune) []byte {
 	switch {
 	case r >= ' ' && r <= '?':
-		if len(f.style) <= maxStyle {
-			f.style = append(f.style, byte(r))
+		if len(f.csiParams) <= maxStyleBytes {
+			f.csiParams = append(f.csiParams, byte(r))
 		}
 		return out
 	case r < ' ' || r >= 0x7f: // broken off
-		f.in = inText
-		return f.text(out, r)
+		f.state = inText
+		return f.handleText(out, r)
 	}
-	f.in = inText
-	parameters := string(f.style)
-	if r != 'm' || len(parameters) > maxStyle || strings.Trim(parameters, "0123456789;:") != "" {
+	f.state = inText
+	parameters := string(f.csiParams)
+	if r != 'm' || len(parameters) > maxStyleBytes || strings.Trim(parameters, "0123456789;:") != "" {
 		return out
 	}
 	f.styled = strings.Trim(parameters, "0") != ""

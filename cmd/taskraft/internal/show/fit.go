@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// minFlex is what is left of a flexible column that asks for no more.
-	minFlex = 14
-	// minWidth is what is left of it where nothing else can go.
-	minWidth = 8
+	// defaultFlexWidth is what is left of a flexible column that asks for no more.
+	defaultFlexWidth = 14
+	// minFlexWidth is what is left of it where nothing else can go.
+	minFlexWidth = 8
 )
 
 // ColumnGap is the blanks between two columns.
@@ -26,71 +26,71 @@ type ColumnLayout struct {
 	Void bool // nothing stands in it: it is left out before anything is cut
 }
 
-// least is how far the column is cut before others are left out.
-func (f *ColumnLayout) least() int { return max(f.Room, minFlex) }
+// preferredMinWidth is how far the column is cut before others are left out.
+func (l *ColumnLayout) preferredMinWidth() int { return max(l.Room, defaultFlexWidth) }
 
-// rank is the higher the sooner the column goes; 0: it stays.
-func (f *ColumnLayout) rank() int {
-	if f.Void {
+// dropPriority is the higher the sooner the column goes; 0: it stays.
+func (l *ColumnLayout) dropPriority() int {
+	if l.Void {
 		return math.MaxInt
 	}
-	return f.Drop
+	return l.Drop
 }
 
 // FitColumns returns which columns of a table have room in so many columns of a terminal, and how wide
 // they are then. Flexible ones are cut before others are left out.
-func FitColumns(flows []ColumnLayout, widths []int, room int) (kept, narrowed []int) {
-	for i := range flows {
+func FitColumns(layouts []ColumnLayout, widths []int, totalWidth int) (kept, narrowed []int) {
+	for i := range layouts {
 		kept = append(kept, i)
 	}
 	for {
 		need, flexible := -ColumnGap, 0
 		for _, i := range kept {
 			need += widths[i] + ColumnGap
-			if flows[i].Flex {
-				flexible += max(widths[i]-flows[i].least(), 0)
+			if layouts[i].Flex {
+				flexible += max(widths[i]-layouts[i].preferredMinWidth(), 0)
 			}
 		}
-		last := -1
-		for at, i := range kept {
-			if r := flows[i].rank(); r > 0 && (last < 0 || r > flows[kept[last]].rank()) {
-				last = at
+		victim := -1
+		for pos, i := range kept {
+			if r := layouts[i].dropPriority(); r > 0 && (victim < 0 || r > layouts[kept[victim]].dropPriority()) {
+				victim = pos
 			}
 		}
-		if need <= room || last < 0 || need-flexible <= room && !flows[kept[last]].Void {
-			return kept, shrink(flows, widths, kept, need-room)
+		if need <= totalWidth || victim < 0 || need-flexible <= totalWidth && !layouts[kept[victim]].Void {
+			return kept, shrink(layouts, widths, kept, need-totalWidth)
 		}
-		kept = slices.Delete(kept, last, last+1)
+		kept = slices.Delete(kept, victim, victim+1)
 	}
 }
 
 // shrink takes what is too much from the flexible columns, the widest first: down to what they
 // ask for, and further only if that is still too much.
-func shrink(flows []ColumnLayout, widths, kept []int, by int) []int {
+func shrink(layouts []ColumnLayout, widths, kept []int, excess int) []int {
 	out := make([]int, len(kept))
-	for at, i := range kept {
-		out[at] = widths[i]
+	for pos, i := range kept {
+		out[pos] = widths[i]
 	}
-	widest := func(least func(*ColumnLayout) int) int {
+	widest := func(floor func(*ColumnLayout) int) int {
 		best := -1
-		for at, i := range kept {
-			if flows[i].Flex && out[at] > least(&flows[i]) && (best < 0 || out[at] > out[best]) {
-				best = at
+		for pos, i := range kept {
+			if layouts[i].Flex && out[pos] > floor(&layouts[i]) && (best < 0 || out[pos] > out[best]) {
+				best = pos
 			}
 		}
 		return best
 	}
-	for _, least := range []func(*ColumnLayout) int{
-		(*ColumnLayout).least,
-		func(*ColumnLayout) int { return minFlex },
-		func(*ColumnLayout) int { return minWidth },
+	for _, floor := range []func(*ColumnLayout) int{
+		(*ColumnLayout).preferredMinWidth,
+		func(*ColumnLayout) int { return defaultFlexWidth },
+		func(*ColumnLayout) int { return minFlexWidth },
 	} {
-		for ; by > 0; by-- {
-			at := widest(least)
-			if at < 0 {
+		for ; excess > 0; excess-- {
+			pos := widest(floor)
+			if pos < 0 {
 				break
 			}
-			out[at]--
+			out[pos]--
 		}
 	}
 	return out
@@ -104,12 +104,12 @@ func Width(s string) int { return ansi.StringWidth(s) }
 func Truncate(s string, width int) string { return ansi.Truncate(s, max(width, 0), "…") }
 
 // Pad brings a text to so many columns of a terminal.
-func Pad(s string, width int, right bool) string {
-	blanks := strings.Repeat(" ", max(width-Width(s), 0))
-	if right {
-		return blanks + s
+func Pad(s string, width int, alignRight bool) string {
+	padding := strings.Repeat(" ", max(width-Width(s), 0))
+	if alignRight {
+		return padding + s
 	}
-	return s + blanks
+	return s + padding
 }
 
 // Wrap breaks a line between words, so that it takes at most so many columns of a terminal.

@@ -11,17 +11,17 @@ import (
 // person is a row of the tables here.
 type person struct{ name, city, says, age string }
 
-func people(format Format, width int, stream bool, rows ...person) string {
+func renderPeople(format Format, width int, stream bool, rows ...person) string {
 	var out bytes.Buffer
 	p := &Printer{Out: &out, Format: format}
 	if width > 0 {
 		p.Out = NewScreen(&out, func() int { return width })
 	}
-	begin := NewList[person]
+	newList := NewList[person]
 	if stream {
-		begin = NewStream[person]
+		newList = NewStream[person]
 	}
-	l := begin(p, "people", nil, []Column[person]{
+	l := newList(p, "people", nil, []Column[person]{
 		{Head: "NAME", Full: true, Cell: func(x person) string { return x.name }},
 		{Head: "AGE", Right: true, Drop: 2, Cell: func(x person) string { return x.age }},
 		{Head: "CITY", Drop: 1, Cell: func(x person) string { return x.city }},
@@ -74,7 +74,7 @@ Yukihiro 松本  短い
 `},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(tt.want, people(tt.format, tt.width, false, rows...)); diff != "" {
+			if diff := cmp.Diff(tt.want, renderPeople(tt.format, tt.width, false, rows...)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
@@ -82,8 +82,8 @@ Yukihiro 松本  短い
 }
 
 // Columns in which nothing stands are the first to go.
-func TestEmptyColumnsGoFirst(t *testing.T) {
-	got := people(Tabular, 40, false, person{"Ada", "", "the engine has no pretensions whatever", "36"})
+func TestEmptyColumnsAreDroppedFirst(t *testing.T) {
+	got := renderPeople(Tabular, 40, false, person{"Ada", "", "the engine has no pretensions whatever", "36"})
 	want := "NAME  AGE  SAYS\nAda    36  the engine has no pretension…\n"
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -91,14 +91,14 @@ func TestEmptyColumnsGoFirst(t *testing.T) {
 }
 
 // The columns of rows that come one by one grow as long as there is room.
-func TestStreamsGrow(t *testing.T) {
+func TestStreamColumnsWiden(t *testing.T) {
 	rows := []person{{"Ada", "Rome", "hi", "1"}, {"Bo", "Llanfair", "good morning to everybody", "2"}, {"Cy", strings.Repeat("x", 40), "bye", "3"}}
 	want := `NAME  AGE  CITY  SAYS
 Ada     1  Rome  hi
 Bo      2  Llanfair  good morning to ev…
 Cy      3  xxxxxxx…  bye
 `
-	if diff := cmp.Diff(want, people(Tabular, 40, true, rows...)); diff != "" {
+	if diff := cmp.Diff(want, renderPeople(Tabular, 40, true, rows...)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

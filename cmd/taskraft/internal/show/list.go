@@ -13,28 +13,28 @@ const flushRows = 1000
 
 // List prints things one after the other; Close ends it.
 type List[T any] struct {
-	p       *Printer
-	key     string
-	name    func(T) string
-	columns []Column[T]
-	grid    grid
-	rows    [][]cell
-	batch   int // so many rows are printed together
-	count   int
-	printed bool
+	p            *Printer
+	key          string
+	name         func(T) string
+	columns      []Column[T]
+	grid         grid
+	rows         [][]cell
+	rowsPerFlush int // so many rows are printed together
+	count        int
+	printed      bool
 }
 
 // NewList starts a list. key is its name in the API's answer ("tasks").
 func NewList[T any](p *Printer, key string, name func(T) string, columns []Column[T]) *List[T] {
-	l := &List[T]{p: p, key: key, name: name, batch: flushRows}
+	l := &List[T]{p: p, key: key, name: name, rowsPerFlush: flushRows}
 	head := []cell{}
 	for _, c := range columns {
 		if c.Wide && p.Format != Wide {
 			continue
 		}
 		l.columns = append(l.columns, c)
-		l.grid.flows = append(l.grid.flows, ColumnLayout{Flex: !c.Right && !c.Full, Room: c.Room, Drop: c.Drop})
-		l.grid.right = append(l.grid.right, c.Right)
+		l.grid.layouts = append(l.grid.layouts, ColumnLayout{Flex: !c.Right && !c.Full, Room: c.Room, Drop: c.Drop})
+		l.grid.alignRight = append(l.grid.alignRight, c.Right)
 		l.grid.widths = append(l.grid.widths, c.Least)
 		head = append(head, cell{text: c.Head})
 	}
@@ -45,7 +45,7 @@ func NewList[T any](p *Printer, key string, name func(T) string, columns []Colum
 // NewStream starts a list whose rows are printed at once: its columns only grow.
 func NewStream[T any](p *Printer, key string, name func(T) string, columns []Column[T]) *List[T] {
 	l := NewList(p, key, name, columns)
-	l.batch, l.grid.stream = 1, true
+	l.rowsPerFlush, l.grid.stream = 1, true
 	return l
 }
 
@@ -54,8 +54,8 @@ func (l *List[T]) Add(v T) error {
 	l.count++
 	switch l.p.Format {
 	case Tabular, Wide:
-		l.rows = append(l.rows, l.row(v))
-		if len(l.rows) < l.batch {
+		l.rows = append(l.rows, l.formatRow(v))
+		if len(l.rows) < l.rowsPerFlush {
 			return nil
 		}
 		return l.flush()
@@ -67,11 +67,11 @@ func (l *List[T]) Add(v T) error {
 	if err != nil {
 		return err
 	}
-	return l.item(data)
+	return l.printItem(data)
 }
 
-// item prints one element of the JSON or YAML list.
-func (l *List[T]) item(data []byte) error {
+// printItem prints one element of the JSON or YAML list.
+func (l *List[T]) printItem(data []byte) error {
 	var b bytes.Buffer
 	switch l.p.Format {
 	case JSONL:
@@ -87,7 +87,7 @@ func (l *List[T]) item(data []byte) error {
 		}
 		b.Write(text)
 	default:
-		b.WriteString(l.opening())
+		b.WriteString(l.itemPrefix())
 		b.WriteString("\n    ")
 		if err := json.Indent(&b, data, "    ", "  "); err != nil {
 			return fmt.Errorf("indent json: %w", err)
@@ -97,19 +97,19 @@ func (l *List[T]) item(data []byte) error {
 	return err
 }
 
-func (l *List[T]) opening() string {
+func (l *List[T]) itemPrefix() string {
 	if l.count > 1 {
 		return ","
 	}
 	return "{\n  \"" + l.key + "\": ["
 }
 
-func (l *List[T]) row(v T) []cell {
+func (l *List[T]) formatRow(v T) []cell {
 	row := make([]cell, len(l.columns))
 	for i, c := range l.columns {
 		row[i].text = Clean(c.Cell(v))
 		if c.Tint != nil && l.p.Color {
-			row[i].tint = c.Tint(v)
+			row[i].color = c.Tint(v)
 		}
 	}
 	return row
@@ -117,23 +117,23 @@ func (l *List[T]) row(v T) []cell {
 
 // flush prints the rows. The first of them decide which columns a terminal has room for.
 func (l *List[T]) flush() error {
-	room := TerminalWidth(l.p.Out)
+	termWidth := TerminalWidth(l.p.Out)
 	if l.p.Format == Wide {
-		room = 0
+		termWidth = 0
 	}
-	if !l.printed && room > 0 {
+	if !l.printed && termWidth > 0 {
 		if !l.grid.stream {
 			l.grid.measure(l.rows)
-			l.grid.findVoid(l.rows[1:])
+			l.grid.markEmptyColumns(l.rows[1:])
 		}
-		kept, _ := FitColumns(l.grid.flows, l.grid.widths, room)
-		l.grid.keep(kept)
-		l.columns = chosen(l.columns, kept)
+		kept, _ := FitColumns(l.grid.layouts, l.grid.widths, termWidth)
+		l.grid.keepColumns(kept)
+		l.columns = selectIndexes(l.columns, kept)
 		for i, row := range l.rows {
-			l.rows[i] = chosen(row, kept)
+			l.rows[i] = selectIndexes(row, kept)
 		}
 	}
-	err := l.grid.print(l.p.Out, l.rows, room)
+	err := l.grid.print(l.p.Out, l.rows, termWidth)
 	l.rows, l.printed = l.rows[:0], true
 	return err
 }

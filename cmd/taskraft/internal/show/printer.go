@@ -38,10 +38,10 @@ func (p *Printer) IsHumanReadable() bool { return p.Format == Tabular || p.Forma
 
 // PrintObject prints one thing: by name for -o name, by people for table and wide,
 // and its JSON form otherwise.
-func (p *Printer) PrintObject(v any, name string, people func(io.Writer) error) error {
+func (p *Printer) PrintObject(v any, name string, describe func(io.Writer) error) error {
 	switch p.Format {
 	case Tabular, Wide:
-		return people(p.Out)
+		return describe(p.Out)
 	case Name:
 		_, err := fmt.Fprintln(p.Out, name)
 		return err
@@ -50,10 +50,10 @@ func (p *Printer) PrintObject(v any, name string, people func(io.Writer) error) 
 	if err != nil {
 		return err
 	}
-	return p.structured(data)
+	return p.printStructured(data)
 }
 
-func (p *Printer) structured(data []byte) error {
+func (p *Printer) printStructured(data []byte) error {
 	var b bytes.Buffer
 	switch p.Format {
 	case JSONL:

@@ -8,8 +8,8 @@ import (
 // Screen is a terminal that shows text and lets none of it act: what it is given may come
 // from users and their programs. It is safe for concurrent use.
 type Screen struct {
-	to    io.Writer
-	width func() int
+	terminal io.Writer
+	width    func() int
 
 	mu     sync.Mutex
 	filter controlFilter
@@ -17,15 +17,15 @@ type Screen struct {
 }
 
 // NewScreen returns a screen that writes to a terminal of so many columns.
-func NewScreen(to io.Writer, width func() int) *Screen { return &Screen{to: to, width: width} }
+func NewScreen(to io.Writer, width func() int) *Screen { return &Screen{terminal: to, width: width} }
 
 // Write shows p.
 func (s *Screen) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.buffer = s.filter.append(s.buffer[:0], p)
+	s.buffer = s.filter.appendFiltered(s.buffer[:0], p)
 	if len(s.buffer) > 0 {
-		if _, err := s.to.Write(s.buffer); err != nil {
+		if _, err := s.terminal.Write(s.buffer); err != nil {
 			return 0, err
 		}
 	}
@@ -33,7 +33,7 @@ func (s *Screen) Write(p []byte) (int, error) {
 }
 
 // Terminal is for what this program itself draws: nothing is taken out of it.
-func (s *Screen) Terminal() io.Writer { return s.to }
+func (s *Screen) Terminal() io.Writer { return s.terminal }
 
 // Reset ends a colour that a text has left on.
 func (s *Screen) Reset() {
@@ -41,7 +41,7 @@ func (s *Screen) Reset() {
 	defer s.mu.Unlock()
 	if s.filter.styled {
 		s.filter.styled = false
-		_, _ = io.WriteString(s.to, "\x1b[0m") // the terminal may be gone: nobody sees it then
+		_, _ = io.WriteString(s.terminal, "\x1b[0m") // the terminal may be gone: nobody sees it then
 	}
 }
 

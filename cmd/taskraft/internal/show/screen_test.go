@@ -56,7 +56,7 @@ func TestScreenShowsTextOnly(t *testing.T) {
 }
 
 // Whatever is written, only colours are left of all that could act.
-func TestScreenLetsNothingAct(t *testing.T) {
+func TestScreenPassesNoControlsExceptColours(t *testing.T) {
 	alphabet := []rune("\x1b\x1b\x1b[[]PX^_\\\a\b\r\n\t\x18\u009b\u009d\u0090\u009c\u202e;:?0123mHJabc é日")
 	rapid.Check(t, func(t *rapid.T) {
 		var out bytes.Buffer
@@ -70,7 +70,7 @@ func TestScreenLetsNothingAct(t *testing.T) {
 		for {
 			before, behind, found := strings.Cut(left, "\x1b")
 			for _, r := range before {
-				if acts(r) && r != '\n' && r != '\t' || r == utf8.RuneError {
+				if isControl(r) && r != '\n' && r != '\t' || r == utf8.RuneError {
 					t.Fatalf("%q is left in %q", r, out.String())
 				}
 			}

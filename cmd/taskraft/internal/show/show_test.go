@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func queues(format Format) (string, error) {
+func renderQueues(format Format) (string, error) {
 	var out strings.Builder
 	type Q = *taskraftv1.Queue
 	l := NewList(&Printer{Out: &out, Format: format}, "queues", Q.GetName, []Column[Q]{
@@ -37,7 +37,7 @@ func TestFormats(t *testing.T) {
 		Name:    "a\nb\x1b[31m\n" + strings.Repeat("x", 80) + "\n",
 	}
 	for format, want := range want {
-		got, err := queues(format)
+		got, err := renderQueues(format)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func TestStructuredFormats(t *testing.T) {
 		} `json:"queues" yaml:"queues"`
 	}
 	for format, decode := range map[Format]func([]byte, any) error{JSON: json.Unmarshal, YAML: yaml.Unmarshal} {
-		text, err := queues(format)
+		text, err := renderQueues(format)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +69,7 @@ func TestStructuredFormats(t *testing.T) {
 			t.Errorf("%s: got %+v from\n%s", format, got, text)
 		}
 	}
-	text, err := queues(JSONL)
+	text, err := renderQueues(JSONL)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,25 +34,25 @@ const (
 )
 
 type cell struct {
-	text string
-	tint int
+	text  string
+	color int
 }
 
 // grid is the columns of a table as they are printed.
 type grid struct {
-	flows  []ColumnLayout
-	right  []bool
-	widths []int // of the widest cells so far
-	stream bool  // rows come one by one: on a terminal no column gets narrower
+	layouts    []ColumnLayout
+	alignRight []bool
+	widths     []int // of the widest cells so far
+	stream     bool  // rows come one by one: on a terminal no column gets narrower
 }
 
 // print prints rows below each other. Where there is only so much room, cells are cut; 0: nothing is.
-func (g *grid) print(w io.Writer, rows [][]cell, room int) error {
+func (g *grid) print(w io.Writer, rows [][]cell, termWidth int) error {
 	widths := g.widths
-	if room > 0 && g.stream {
-		g.grow(rows, room)
-	} else if g.measure(rows); room > 0 {
-		_, widths = FitColumns(g.flows, widths, room)
+	if termWidth > 0 && g.stream {
+		g.grow(rows, termWidth)
+	} else if g.measure(rows); termWidth > 0 {
+		_, widths = FitColumns(g.layouts, widths, termWidth)
 	}
 	out := bufio.NewWriter(w)
 	for _, row := range rows {
@@ -61,17 +61,17 @@ func (g *grid) print(w io.Writer, rows [][]cell, room int) error {
 			if i > 0 {
 				line.WriteString(strings.Repeat(" ", ColumnGap))
 			}
-			if g.flows[i].Flex {
+			if g.layouts[i].Flex {
 				c.text = Truncate(c.text, widths[i])
 			}
-			blanks := strings.Repeat(" ", max(widths[i]-Width(c.text), 0))
-			if c.tint != 0 && c.text != "" {
-				c.text = fmt.Sprintf("\x1b[%dm%s\x1b[0m", c.tint, c.text)
+			padding := strings.Repeat(" ", max(widths[i]-Width(c.text), 0))
+			if c.color != 0 && c.text != "" {
+				c.text = fmt.Sprintf("\x1b[%dm%s\x1b[0m", c.color, c.text)
 			}
-			if g.right[i] {
-				c.text, blanks = blanks, c.text
+			if g.alignRight[i] {
+				c.text, padding = padding, c.text
 			}
-			line.WriteString(c.text + blanks)
+			line.WriteString(c.text + padding)
 		}
 		out.WriteString(strings.TrimRight(line.String(), " "))
 		out.WriteByte('\n')
@@ -88,9 +88,9 @@ func (g *grid) measure(rows [][]cell) {
 }
 
 // grow widens columns for the cells of rows as long as there is room; the last one has the rest.
-func (g *grid) grow(rows [][]cell, room int) {
+func (g *grid) grow(rows [][]cell, termWidth int) {
 	last := len(g.widths) - 1
-	spare := room - minFlex - last*ColumnGap
+	spare := termWidth - defaultFlexWidth - last*ColumnGap
 	for _, width := range g.widths[:last] {
 		spare -= width
 	}
@@ -102,28 +102,28 @@ func (g *grid) grow(rows [][]cell, room int) {
 			}
 		}
 	}
-	g.widths[last] = spare + minFlex
+	g.widths[last] = spare + defaultFlexWidth
 }
 
-// findVoid notes the columns that have nothing in any row.
-func (g *grid) findVoid(rows [][]cell) {
-	for i := range g.flows {
-		g.flows[i].Void = !slices.ContainsFunc(rows, func(row []cell) bool { return row[i].text != "" })
+// markEmptyColumns notes the columns that have nothing in any row.
+func (g *grid) markEmptyColumns(rows [][]cell) {
+	for i := range g.layouts {
+		g.layouts[i].Void = !slices.ContainsFunc(rows, func(row []cell) bool { return row[i].text != "" })
 	}
 }
 
-// keep leaves all columns but these out.
-func (g *grid) keep(columns []int) {
-	g.flows, g.right, g.widths = chosen(g.flows, columns), chosen(g.right, columns), chosen(g.widths, columns)
-	for i := range g.flows {
-		g.flows[i].Drop, g.flows[i].Void = 0, false
+// keepColumns leaves all columns but these out.
+func (g *grid) keepColumns(columns []int) {
+	g.layouts, g.alignRight, g.widths = selectIndexes(g.layouts, columns), selectIndexes(g.alignRight, columns), selectIndexes(g.widths, columns)
+	for i := range g.layouts {
+		g.layouts[i].Drop, g.layouts[i].Void = 0, false
 	}
 }
 
-func chosen[T any](all []T, places []int) []T {
-	out := make([]T, len(places))
-	for i, at := range places {
-		out[i] = all[at]
+func selectIndexes[T any](all []T, indexes []int) []T {
+	out := make([]T, len(indexes))
+	for i, index := range indexes {
+		out[i] = all[index]
 	}
 	return out
 }

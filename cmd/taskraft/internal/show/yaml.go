@@ -18,7 +18,7 @@ import (
 func toYAML(data []byte) ([]byte, error) {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.UseNumber()
-	n, err := yamlNode(dec)
+	n, err := decodeYAMLNode(dec)
 	if err != nil {
 		return nil, fmt.Errorf("convert to yaml: %w", err)
 	}
@@ -31,11 +31,11 @@ func toYAML(data []byte) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// errEnd is the end of a list or an object.
-var errEnd = errors.New("unexpected end")
+// errEndOfContainer is the end of a list or an object.
+var errEndOfContainer = errors.New("unexpected end")
 
-// yamlNode reads the next value.
-func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
+// decodeYAMLNode reads the next value.
+func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	token, err := dec.Token()
 	if err != nil {
 		return nil, err
@@ -47,11 +47,11 @@ func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
 		case '[':
 			n.Kind = yaml.SequenceNode
 		case ']', '}':
-			return nil, errEnd
+			return nil, errEndOfContainer
 		}
 		for {
-			child, err := yamlNode(dec)
-			if errors.Is(err, errEnd) {
+			child, err := decodeYAMLNode(dec)
+			if errors.Is(err, errEndOfContainer) {
 				return n, nil
 			}
 			if err != nil {
@@ -60,7 +60,7 @@ func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
 			n.Content = append(n.Content, child)
 		}
 	case string:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: v, Style: textStyle(v)}, nil
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: v, Style: stringStyle(v)}, nil
 	case json.Number:
 		return &yaml.Node{Kind: yaml.ScalarNode, Value: v.String()}, nil
 	case bool:
@@ -69,20 +69,20 @@ func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}, nil
 }
 
-// otherThanText are words that some reader of YAML takes for no text, in small letters.
-var otherThanText = []string{"", "~", "null", "true", "false", "yes", "no", "on", "off", "y", "n", "=", "<<", ".inf", "-.inf", "+.inf", ".nan"}
+// nonStringWords are words that some reader of YAML takes for no text, in small letters.
+var nonStringWords = []string{"", "~", "null", "true", "false", "yes", "no", "on", "off", "y", "n", "=", "<<", ".inf", "-.inf", "+.inf", ".nan"}
 
-// numeric begins like a number, a date or a time, and has nothing that these have not.
-var numeric = regexp.MustCompile(`^[-+]?\.?[0-9][0-9a-fA-FxXoObB_.,:+\-TtZz ]*$`)
+// numberLikePattern begins like a number, a date or a time, and has nothing that these have not.
+var numberLikePattern = regexp.MustCompile(`^[-+]?\.?[0-9][0-9a-fA-FxXoObB_.,:+\-TtZz ]*$`)
 
-// textStyle says how a text is written so that every reader takes it as the same text.
-func textStyle(s string) yaml.Style {
+// stringStyle says how a text is written so that every reader takes it as the same text.
+func stringStyle(s string) yaml.Style {
 	special := strings.ContainsFunc(s, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
 	bare := strings.TrimSpace(s)
 	switch {
 	case special, s != bare && s != bare+"\n":
 		return yaml.DoubleQuotedStyle
-	case slices.Contains(otherThanText, strings.ToLower(s)), numeric.MatchString(s):
+	case slices.Contains(nonStringWords, strings.ToLower(s)), numberLikePattern.MatchString(s):
 		return yaml.DoubleQuotedStyle
 	}
 	return 0 // quoted where YAML needs it

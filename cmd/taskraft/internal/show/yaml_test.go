@@ -11,7 +11,7 @@ import (
 )
 
 // Some readers of YAML take these for numbers, dates, truth or nothing unless they are quoted.
-func TestYAMLQuotesWhatLooksLikeMore(t *testing.T) {
+func TestYAMLQuotesAmbiguousStrings(t *testing.T) {
 	for _, text := range []string{
 		"no", "No", "yes", "on", "OFF", "y", "N", "true", "null", "~", "=", "<<", "", ".inf", "-.INF", ".nan",
 		"12", "-1", "+1", "1_000", "0o7", "0777", "0x1F", "0b11", "1e3", "1.5", ".5", "12:30:45", "190:20:30.15",
@@ -61,7 +61,7 @@ none: {}
 }
 
 // Every text comes back as it was.
-func TestYAMLKeepsTexts(t *testing.T) {
+func TestYAMLStringsRoundTrip(t *testing.T) {
 	alphabet := []rune("0123abefnoxyzENOT-+.:_~=<>!&*?|%@'\"#,[]{}\\ \t\n\r\x00\x1b\x7f\u0085\u00a0\u2028\ufeffé日😀")
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.MapOf(rapid.StringOf(rapid.SampledFrom(alphabet)), rapid.StringOf(rapid.SampledFrom(alphabet))).Draw(t, "texts")

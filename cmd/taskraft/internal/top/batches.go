@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// batchesRead is how many of the newest batches are listed.
-const batchesRead = 200
+// maxBatches is how many of the newest batches are listed.
+const maxBatches = 200
 
 // Batch is a batch with its progress.
 type Batch struct {
@@ -25,12 +25,12 @@ type Batch struct {
 	Submitted                      time.Time
 }
 
-func (l *Snapshot) readBatches(ctx context.Context, c *client.Client) error {
+func (snap *Snapshot) readBatches(ctx context.Context, c *client.Client) error {
 	for b, err := range c.Batches(ctx) {
-		if err != nil || len(l.Batches) == batchesRead {
+		if err != nil || len(snap.Batches) == maxBatches {
 			return err
 		}
-		l.Batches = append(l.Batches, Batch{
+		snap.Batches = append(snap.Batches, Batch{
 			ID: b.GetId(), Name: show.Clean(b.GetName()), Total: b.GetTotal(), Finished: b.GetSucceeded() + b.GetDead() + b.GetCancelled(),
 			Running: b.GetRunning() + b.GetStopping(), Dead: b.GetDead(), Submitted: b.GetSubmitTime().AsTime(),
 		})
@@ -45,11 +45,11 @@ var batchOrders = map[string]func(a, b Batch) int{
 }
 
 func (m *Model) sortedBatches() []Batch {
-	return sorted(m, m.look.Batches, batchOrders, func(a, b Batch) int { return cmp.Compare(b.ID, a.ID) })
+	return sortRows(m, m.snapshot.Batches, batchOrders, func(a, b Batch) int { return cmp.Compare(b.ID, a.ID) })
 }
 
-// progress is a bar with a percentage, which is 100 only when every task has finished.
-func (b Batch) progress() string {
+// progressBar is a bar with a percentage, which is 100 only when every task has finished.
+func (b Batch) progressBar() string {
 	percent := 100
 	if b.Finished < b.Total {
 		percent = int(100 * b.Finished / b.Total)
@@ -59,13 +59,13 @@ func (b Batch) progress() string {
 
 func batchColumns(now time.Time) []column[Batch] {
 	return []column[Batch]{
-		{head: "BATCH", right: true, cell: func(b Batch) string { return strconv.FormatUint(b.ID, 10) }},
+		{head: "BATCH", alignRight: true, cell: func(b Batch) string { return strconv.FormatUint(b.ID, 10) }},
 		{head: "NAME", flex: true, cell: func(b Batch) string { return b.Name }},
-		{head: "PROGRESS", cell: Batch.progress, style: func(b Batch) lipgloss.Style { return when(b.Finished < b.Total, accent) }},
-		{head: "TASKS", right: true, drop: 1, cell: func(b Batch) string { return count(b.Total) }},
-		{head: "LEFT", right: true, cell: func(b Batch) string { return nonzero(b.Total - b.Finished) }},
-		{head: "RUNNING", right: true, drop: 2, cell: func(b Batch) string { return nonzero(b.Running) }},
-		{head: "DEAD", right: true, cell: func(b Batch) string { return nonzero(b.Dead) }, style: func(b Batch) lipgloss.Style { return when(b.Dead > 0, bad) }},
-		{head: "AGE", right: true, drop: 3, cell: func(b Batch) string { return span(now.Sub(b.Submitted).Truncate(time.Second)) }},
+		{head: "PROGRESS", cell: Batch.progressBar, style: func(b Batch) lipgloss.Style { return styleIf(b.Finished < b.Total, accentStyle) }},
+		{head: "TASKS", alignRight: true, drop: 1, cell: func(b Batch) string { return formatCount(b.Total) }},
+		{head: "LEFT", alignRight: true, cell: func(b Batch) string { return formatCountOrDot(b.Total - b.Finished) }},
+		{head: "RUNNING", alignRight: true, drop: 2, cell: func(b Batch) string { return formatCountOrDot(b.Running) }},
+		{head: "DEAD", alignRight: true, cell: func(b Batch) string { return formatCountOrDot(b.Dead) }, style: func(b Batch) lipgloss.Style { return styleIf(b.Dead > 0, badStyle) }},
+		{head: "AGE", alignRight: true, drop: 3, cell: func(b Batch) string { return formatDuration(now.Sub(b.Submitted).Truncate(time.Second)) }},
 	}
 }

@@ -2,15 +2,15 @@ package top
 
 import "strings"
 
-var eighths = []rune(" ▁▂▃▄▅▆▇█")
+var barGlyphs = []rune(" ▁▂▃▄▅▆▇█")
 
-// chart draws the newest values as bars, height lines high, the newest rightmost. A
+// drawChart draws the newest values as bars, height lines high, the newest rightmost. A
 // value above zero always shows.
-func chart(values []float64, width, height int) []string {
+func drawChart(values []float64, width, height int) []string {
 	values = values[max(len(values)-width, 0):]
-	top := 0.0
+	peak := 0.0
 	for _, v := range values {
-		top = max(top, v)
+		peak = max(peak, v)
 	}
 	lines := make([]string, height)
 	for row := range lines {
@@ -20,9 +20,9 @@ func chart(values []float64, width, height int) []string {
 		for _, v := range values {
 			bar := 0
 			if v > 0 {
-				bar = max(int(v/top*float64(8*height)+0.5), 1)
+				bar = max(int(v/peak*float64(8*height)+0.5), 1)
 			}
-			b.WriteRune(eighths[max(min(bar-floor, 8), 0)])
+			b.WriteRune(barGlyphs[max(min(bar-floor, 8), 0)])
 		}
 		lines[row] = b.String()
 	}

@@ -14,8 +14,8 @@ import (
 const (
 	headerLines = 5
 	footerLines = 1
-	// roomy is from how many lines of body on the overview has a chart.
-	roomy = 26
+	// minChartBodyLines is from how many lines of body on the overview has a chart.
+	minChartBodyLines = 26
 )
 
 // draw is the whole screen.
@@ -24,113 +24,113 @@ func (m *Model) draw() string {
 		return show.Truncate(fmt.Sprintf("taskraft top: %d × %d is too small; it needs 80 × 24", m.width, m.height), max(m.width, 1))
 	}
 	body := m.height - headerLines - footerLines
-	lines := m.header()
+	lines := m.drawHeader()
 	switch {
-	case m.help:
+	case m.showHelp:
 		lines = append(lines, helpText...)
-	case m.look == nil:
-		lines = append(lines, "", " "+m.waiting())
-	case m.task != 0:
-		lines = append(lines, m.lifeBody(body)...)
+	case m.snapshot == nil:
+		lines = append(lines, "", " "+m.loadingText())
+	case m.timelineTask != 0:
+		lines = append(lines, m.drawTimeline(body)...)
 	default:
-		lines = append(lines, m.body(body)...)
+		lines = append(lines, m.drawPage(body)...)
 	}
 	for len(lines) < headerLines+body {
 		lines = append(lines, "")
 	}
-	lines = append(lines[:headerLines+body], m.footer())
+	lines = append(lines[:headerLines+body], m.drawFooter())
 	for i := range lines {
 		lines[i] = clip(lines[i], m.width)
 	}
 	return strings.Join(lines, "\n")
 }
 
-// waiting is what there is before the first answer.
-func (m *Model) waiting() string {
-	if m.fault != nil {
-		return bad.Render(show.Truncate("no answer yet: "+m.fault.Error(), m.width-2))
+// loadingText is what there is before the first answer.
+func (m *Model) loadingText() string {
+	if m.refreshErr != nil {
+		return badStyle.Render(show.Truncate("no answer yet: "+m.refreshErr.Error(), m.width-2))
 	}
-	return faint.Render("asking the masters …")
+	return faintStyle.Render("asking the masters …")
 }
 
-// header is the state of the cluster in five lines, the last of them the tabs.
-func (m *Model) header() []string {
-	l := m.look
-	if l == nil {
-		l = &Snapshot{At: m.now()}
+// drawHeader is the state of the cluster in five lines, the last of them the tabs.
+func (m *Model) drawHeader() []string {
+	snap := m.snapshot
+	if snap == nil {
+		snap = &Snapshot{At: m.now()}
 	}
-	s := l.sums()
-	title := " " + bold.Render("taskraft top")
-	if l.Cluster != "" {
-		title += faint.Render("  cluster " + l.Cluster)
+	s := snap.totals()
+	title := " " + boldStyle.Render("taskraft top")
+	if snap.Cluster != "" {
+		title += faintStyle.Render("  cluster " + snap.Cluster)
 	}
-	if l.Stale {
-		title += "  " + bad.Render("stale")
+	if snap.Stale {
+		title += "  " + badStyle.Render("stale")
 	}
 	lines := []string{
-		between(title, m.leadership(l)+"  "+faint.Render(m.now().Format("15:04:05"))+" ", m.width),
-		m.counters(s),
-		m.rates(),
+		justify(title, m.leaderText(snap)+"  "+faintStyle.Render(m.now().Format("15:04:05"))+" ", m.width),
+		m.drawCounters(s),
+		m.drawRates(),
 	}
 	if n := m.history.banner(m.now()); n != nil {
-		style := good
+		style := goodStyle
 		if n.bad {
-			style = bad
+			style = badStyle
 		}
 		lines = append(lines, style.Reverse(true).Render(show.Pad(show.Truncate(" ◆ "+n.text, m.width), m.width, false)))
 	} else {
 		lines = append(lines, "")
 	}
-	return append(lines, m.tabs())
+	return append(lines, m.drawTabs())
 }
 
-// leadership is the line about the leader.
-func (m *Model) leadership(l *Snapshot) string {
-	if leader := l.leader(); leader != nil {
-		return good.Render("● "+leader.Name+" leads") + faint.Render(fmt.Sprintf("  term %d", leader.Term))
+// leaderText is the line about the leader.
+func (m *Model) leaderText(snap *Snapshot) string {
+	if leader := snap.leader(); leader != nil {
+		return goodStyle.Render("● "+leader.Name+" leads") + faintStyle.Render(fmt.Sprintf("  term %d", leader.Term))
 	}
-	if len(l.Masters) == 0 {
+	if len(snap.Masters) == 0 {
 		return ""
 	}
-	return bad.Render("✗ no leader")
+	return badStyle.Render("✗ no leader")
 }
 
-func (m *Model) counters(s sums) string {
+func (m *Model) drawCounters(s totals) string {
 	var parts []string
 	add := func(label, value string, style interface{ Render(...string) string }) {
-		parts = append(parts, faint.Render(label)+" "+style.Render(value))
+		parts = append(parts, faintStyle.Render(label)+" "+style.Render(value))
 	}
-	add("ready", count(s.ready), bold)
-	running := count(s.running)
+	add("ready", formatCount(s.ready), boldStyle)
+	running := formatCount(s.running)
 	if s.slots > 0 {
-		running = fmt.Sprintf("%s of %s slots", running, count(s.slots))
+		running = fmt.Sprintf("%s of %s slots", running, formatCount(s.slots))
 	}
-	add("running", running, bold)
-	add("scheduled", count(s.scheduled), bold)
-	add("dead", count(s.dead), when(s.dead > 0, bad).Bold(true))
-	add("oldest", span(s.oldest), ageStyle(s.oldest).Bold(true))
+	add("running", running, boldStyle)
+	add("scheduled", formatCount(s.scheduled), boldStyle)
+	add("dead", formatCount(s.dead), styleIf(s.dead > 0, badStyle).Bold(true))
+	add("oldest", formatDuration(s.oldest), ageStyle(s.oldest).Bold(true))
 	return " " + strings.Join(parts, "   ")
 }
 
-// rates are the two sparklines and how long a commit takes.
-func (m *Model) rates() string {
+// drawRates are the two sparklines and how long a commit takes.
+func (m *Model) drawRates() string {
 	now := m.history.newest()
-	labels := []string{"in " + show.Pad(each(now.in), 9, true), "done " + show.Pad(each(now.done), 9, true)}
-	end := faint.Render("commit ") + bold.Render(show.Pad(span(m.history.commit), 6, true))
+	labels := []string{"in " + show.Pad(formatRateWithUnit(now.in), 9, true), "done " + show.Pad(formatRateWithUnit(now.done), 9, true)}
+	end := faintStyle.Render("commit ") + boldStyle.Render(show.Pad(formatDuration(m.history.commitLatency), 6, true))
 	width := (m.width - len(labels[0]) - len(labels[1]) - len("commit ") - 6 - 8) / 2
-	spark := func(pick func(sample) float64) string { return chart(m.history.series(pick), max(width, 4), 1)[0] }
-	return " " + labels[0] + " " + accent.Render(spark(func(s sample) float64 { return s.in })) +
-		"  " + labels[1] + " " + good.Render(spark(func(s sample) float64 { return s.done })) + "  " + end
+	spark := func(pick func(sample) float64) string { return drawChart(m.history.series(pick), max(width, 4), 1)[0] }
+	return " " + labels[0] + " " + accentStyle.Render(spark(func(s sample) float64 { return s.in })) +
+		"  " + labels[1] + " " + goodStyle.Render(spark(func(s sample) float64 { return s.done })) + "  " + end
 }
 
-// tabs names the pages. Where the names do not fit, the other pages show only their keys.
-func (m *Model) tabs() string {
+// drawTabs names the pages. Where the names do not fit, the other pages show only their keys.
+func (m *Model) drawTabs() string {
 	state := ""
 	switch {
 	case m.paused:
-		state = warn.Bold(true).Render("PAUSED ")
-	case m.fault != nil:
-		state = bad.Render(show.Truncate("! "+m.fault.Error(), max(m.width-60, 12)) + " ")
+		state = warnStyle.Bold(true).Render("PAUSED ")
+	case m.refreshErr != nil:
+		state = badStyle.Render(show.Truncate("! "+m.refreshErr.Error(), max(m.width-60, 12)) + " ")
 	}
 	tabs := func(named bool) string {
 		var line strings.Builder
@@ -138,124 +138,124 @@ func (m *Model) tabs() string {
 		for p, name := range pageNames {
 			switch {
 			case page(p) == m.page:
-				line.WriteString(picked.Render(fmt.Sprintf(" %d %s ", p+1, name)))
+				line.WriteString(selectedStyle.Render(fmt.Sprintf(" %d %s ", p+1, name)))
 			case named:
-				line.WriteString(faint.Render(fmt.Sprintf(" %d %s ", p+1, name)))
+				line.WriteString(faintStyle.Render(fmt.Sprintf(" %d %s ", p+1, name)))
 			default:
-				line.WriteString(faint.Render(fmt.Sprintf(" %d ", p+1)))
+				line.WriteString(faintStyle.Render(fmt.Sprintf(" %d ", p+1)))
 			}
 		}
 		return line.String()
 	}
-	return between(tabs(ansi.StringWidth(tabs(true)+state) < m.width), state, m.width)
+	return justify(tabs(ansi.StringWidth(tabs(true)+state) < m.width), state, m.width)
 }
 
-// body is the page.
-func (m *Model) body(height int) []string {
-	l, offset, order := m.look, m.offset[m.page], m.order()
+// drawPage is the page.
+func (m *Model) drawPage(height int) []string {
+	snap, offset, order := m.snapshot, m.offset[m.page], m.sortColumn()
 	switch m.page {
 	case failuresPage:
-		return m.selected(m.list(table(failureColumns(l.At), m.sortedFailures(), max(offset-height+2, 0), m.width, height, order), cmp.Or(l.NoFailures, "no dead tasks")), height)
+		return m.highlightSelection(m.withEmptyMessage(drawTable(failureColumns(snap.At), m.sortedFailures(), max(offset-height+2, 0), m.width, height, order), cmp.Or(snap.NoFailures, "no dead tasks")), height)
 	case batchesPage:
-		return m.list(table(batchColumns(l.At), m.sortedBatches(), offset, m.width, height, order), cmp.Or(l.NoBatches, "no batches"))
+		return m.withEmptyMessage(drawTable(batchColumns(snap.At), m.sortedBatches(), offset, m.width, height, order), cmp.Or(snap.NoBatches, "no batches"))
 	case queuesPage:
-		return m.list(table(queueColumns(l.At), m.sortedQueues(), offset, m.width, height, order), cmp.Or(l.NoQueues, "no queue has been used yet: taskraft submit -- echo hello"))
+		return m.withEmptyMessage(drawTable(queueColumns(snap.At), m.sortedQueues(), offset, m.width, height, order), cmp.Or(snap.NoQueues, "no queue has been used yet: taskraft submit -- echo hello"))
 	case workersPage:
-		return m.list(table(workerColumns(), m.sortedWorkers(), offset, m.width, height, order), cmp.Or(l.NoWorkers, "no worker is connected: taskraft worker run --allow-command '*'"))
+		return m.withEmptyMessage(drawTable(workerColumns(), m.sortedWorkers(), offset, m.width, height, order), cmp.Or(snap.NoWorkers, "no worker is connected: taskraft worker run --allow-command '*'"))
 	case tasksPage:
-		return m.selected(m.list(table(taskColumns(l.At), m.sortedTasks(), max(offset-height+2, 0), m.width, height, order), cmp.Or(l.NoTasks, "no running tasks")), height)
+		return m.highlightSelection(m.withEmptyMessage(drawTable(taskColumns(snap.At), m.sortedTasks(), max(offset-height+2, 0), m.width, height, order), cmp.Or(snap.NoTasks, "no running tasks")), height)
 	case mastersPage:
-		return m.list(table(m.history.masterColumns(l.At, true), l.Masters, offset, m.width, height, order), "")
+		return m.withEmptyMessage(drawTable(m.history.masterColumns(snap.At, true), snap.Masters, offset, m.width, height, order), "")
 	}
-	return m.overview(height)
+	return m.drawOverview(height)
 }
 
-// list draws a table; an empty one has a sentence on what that means.
-func (m *Model) list(lines []string, empty string) []string {
+// withEmptyMessage draws a table; an empty one has a sentence on what that means.
+func (m *Model) withEmptyMessage(lines []string, empty string) []string {
 	if len(lines) > 1 {
 		return lines
 	}
-	return append(lines, "", " "+faint.Render(empty))
+	return append(lines, "", " "+faintStyle.Render(empty))
 }
 
-// selected highlights the row that Enter opens.
-func (m *Model) selected(lines []string, height int) []string {
-	if at := min(m.offset[m.page], height-2) + 1; at < len(lines) && m.rows() > 0 {
-		lines[at] = picked.Render(show.Pad(ansi.Strip(lines[at]), m.width, false))
+// highlightSelection highlights the row that Enter opens.
+func (m *Model) highlightSelection(lines []string, height int) []string {
+	if line := min(m.offset[m.page], height-2) + 1; line < len(lines) && m.rowCount() > 0 {
+		lines[line] = selectedStyle.Render(show.Pad(ansi.Strip(lines[line]), m.width, false))
 	}
 	return lines
 }
 
-// overview is masters, queues, what happened and, where there is room, a chart.
-func (m *Model) overview(height int) []string {
-	l := m.look
-	lines := table(m.history.masterColumns(l.At, false), l.Masters, 0, m.width, height, "")
+// drawOverview is masters, queues, what happened and, where there is room, a chart.
+func (m *Model) drawOverview(height int) []string {
+	snap := m.snapshot
+	lines := drawTable(m.history.masterColumns(snap.At, false), snap.Masters, 0, m.width, height, "")
 	lines = append(lines, "")
-	left := height - len(lines)
-	news := m.newsLines(min(max(left/4, 1), 6))
-	if height >= roomy {
-		drawn := m.throughput(6)
+	remaining := height - len(lines)
+	notices := m.drawNotices(min(max(remaining/4, 1), 6))
+	if height >= minChartBodyLines {
+		drawn := m.drawThroughput(6)
 		lines = append(lines, drawn...)
-		left -= len(drawn)
+		remaining -= len(drawn)
 	}
-	if len(news) > 0 {
-		left -= len(news) + 1
+	if len(notices) > 0 {
+		remaining -= len(notices) + 1
 	}
-	queues := m.list(table(queueColumns(l.At), m.sortedQueues(), m.offset[m.page], m.width, left, m.order()), cmp.Or(l.NoQueues, "no queue has been used yet: taskraft submit -- echo hello"))
+	queues := m.withEmptyMessage(drawTable(queueColumns(snap.At), m.sortedQueues(), m.offset[m.page], m.width, remaining, m.sortColumn()), cmp.Or(snap.NoQueues, "no queue has been used yet: taskraft submit -- echo hello"))
 	lines = append(lines, queues...)
-	if len(news) > 0 {
-		for range left - len(queues) {
+	if len(notices) > 0 {
+		for range remaining - len(queues) {
 			lines = append(lines, "")
 		}
-		lines = append(append(lines, ""), news...)
+		lines = append(append(lines, ""), notices...)
 	}
 	return lines
 }
 
-// newsLines are the newest news, the last one lowest.
-func (m *Model) newsLines(most int) []string {
-	all := m.history.news
+// drawNotices are the newest news, the last one lowest.
+func (m *Model) drawNotices(limit int) []string {
+	all := m.history.notices
 	var lines []string
-	for _, n := range all[max(len(all)-most, 0):] {
-		style := plain
+	for _, n := range all[max(len(all)-limit, 0):] {
+		style := plainStyle
 		if n.bad {
-			style = bad
+			style = badStyle
 		}
-		lines = append(lines, " "+faint.Render(n.at.Format("15:04:05"))+"  "+style.Render(show.Truncate(n.text, m.width-12)))
+		lines = append(lines, " "+faintStyle.Render(n.at.Format("15:04:05"))+"  "+style.Render(show.Truncate(n.text, m.width-12)))
 	}
 	return lines
 }
 
-// throughput is the chart of what was done, with its scale.
-func (m *Model) throughput(height int) []string {
+// drawThroughput is the chart of what was done, with its scale.
+func (m *Model) drawThroughput(height int) []string {
 	values := m.history.series(func(s sample) float64 { return s.done })
 	width := m.width - 14
 	shown := values[max(len(values)-width, 0):]
-	top := 0.0
+	peak := 0.0
 	for _, v := range shown {
-		top = max(top, v)
+		peak = max(peak, v)
 	}
-	lines := []string{" " + faint.Render(fmt.Sprintf("DONE/S, the last %s", span(time.Duration(min(width, kept))*every)))}
-	for i, row := range chart(values, width, height) {
+	lines := []string{" " + faintStyle.Render(fmt.Sprintf("DONE/S, the last %s", formatDuration(time.Duration(min(width, maxSamples))*refreshInterval)))}
+	for i, row := range drawChart(values, width, height) {
 		scale := ""
 		switch i {
 		case 0:
-			scale = perSecond(top)
+			scale = formatRate(peak)
 		case height - 1:
 			scale = "0"
 		}
-		lines = append(lines, " "+good.Render(row)+"  "+faint.Render(scale))
+		lines = append(lines, " "+goodStyle.Render(row)+"  "+faintStyle.Render(scale))
 	}
 	return append(lines, "")
 }
 
-func (m *Model) footer() string {
-	if m.task != 0 {
-		return m.lifeFooter()
+func (m *Model) drawFooter() string {
+	if m.timelineTask != 0 {
+		return m.drawTimelineFooter()
 	}
 	keys := [][2]string{{"q", "quit"}, {"?", "help"}, {"tab", "next view"}}
-	if len(orders[m.page]) > 0 {
-		keys = append(keys, [2]string{"s", "sort: " + strings.ToLower(m.order())}, [2]string{"r", "reverse"})
+	if len(sortColumns[m.page]) > 0 {
+		keys = append(keys, [2]string{"s", "sort: " + strings.ToLower(m.sortColumn())}, [2]string{"r", "reverse"})
 	}
 	if m.page == tasksPage || m.page == failuresPage {
 		keys[2][1] = "next" // there is more to say
@@ -268,19 +268,19 @@ func (m *Model) footer() string {
 	}
 	var parts []string
 	for _, k := range keys {
-		parts = append(parts, bold.Render(k[0])+" "+faint.Render(k[1]))
+		parts = append(parts, boldStyle.Render(k[0])+" "+faintStyle.Render(k[1]))
 	}
-	return between(" "+strings.Join(parts, "  "), faint.Render(m.place())+" ", m.width)
+	return justify(" "+strings.Join(parts, "  "), faintStyle.Render(m.positionText())+" ", m.width)
 }
 
-// place is which rows are shown when not all are.
-func (m *Model) place() string {
-	n := m.rows()
-	if m.look == nil || m.page == overviewPage || n == 0 {
+// positionText is which rows are shown when not all are.
+func (m *Model) positionText() string {
+	n := m.rowCount()
+	if m.snapshot == nil || m.page == overviewPage || n == 0 {
 		return ""
 	}
 	more := ""
-	if m.page == tasksPage && m.look.More {
+	if m.page == tasksPage && m.snapshot.More {
 		more = "+"
 	}
 	return fmt.Sprintf("%d of %d%s", m.offset[m.page]+1, n, more)

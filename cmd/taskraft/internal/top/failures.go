@@ -20,12 +20,12 @@ type Failure struct {
 	First, Last        time.Time
 }
 
-func (l *Snapshot) readFailures(ctx context.Context, c *client.Client) error {
+func (snap *Snapshot) readFailures(ctx context.Context, c *client.Client) error {
 	for g, err := range c.DeadGroups(ctx, client.DeadFilter{}) {
 		if err != nil {
 			return err
 		}
-		l.Failures = append(l.Failures, Failure{
+		snap.Failures = append(snap.Failures, Failure{
 			Queue: g.GetQueue(), Kind: show.Clean(g.GetKind()), Title: show.Clean(g.GetError()), Dead: g.GetCount(), Example: g.GetExample(),
 			First: g.GetFirstTime().AsTime(), Last: g.GetLastTime().AsTime(),
 		})
@@ -41,18 +41,18 @@ var failureOrders = map[string]func(a, b Failure) int{
 }
 
 func (m *Model) sortedFailures() []Failure {
-	return sorted(m, m.look.Failures, failureOrders, func(a, b Failure) int { return cmp.Compare(a.Example, b.Example) })
+	return sortRows(m, m.snapshot.Failures, failureOrders, func(a, b Failure) int { return cmp.Compare(a.Example, b.Example) })
 }
 
 func failureColumns(now time.Time) []column[Failure] {
-	ago := func(t time.Time) string { return span(max(now.Sub(t).Truncate(time.Second), time.Second)) }
+	ago := func(t time.Time) string { return formatDuration(max(now.Sub(t).Truncate(time.Second), time.Second)) }
 	return []column[Failure]{
-		{head: "DEAD", right: true, cell: func(f Failure) string { return count(f.Dead) }, style: func(Failure) lipgloss.Style { return bad }},
-		{head: "FIRST", right: true, cell: func(f Failure) string { return ago(f.First) }},
-		{head: "LAST", right: true, cell: func(f Failure) string { return ago(f.Last) }, style: func(f Failure) lipgloss.Style { return when(now.Sub(f.Last) < time.Minute, warn) }},
+		{head: "DEAD", alignRight: true, cell: func(f Failure) string { return formatCount(f.Dead) }, style: func(Failure) lipgloss.Style { return badStyle }},
+		{head: "FIRST", alignRight: true, cell: func(f Failure) string { return ago(f.First) }},
+		{head: "LAST", alignRight: true, cell: func(f Failure) string { return ago(f.Last) }, style: func(f Failure) lipgloss.Style { return styleIf(now.Sub(f.Last) < time.Minute, warnStyle) }},
 		{head: "QUEUE", flex: true, cell: func(f Failure) string { return f.Queue }},
 		{head: "KIND", flex: true, drop: 2, cell: func(f Failure) string { return f.Kind }},
-		{head: "EXAMPLE", right: true, drop: 1, cell: func(f Failure) string { return strconv.FormatUint(f.Example, 10) }},
+		{head: "EXAMPLE", alignRight: true, drop: 1, cell: func(f Failure) string { return strconv.FormatUint(f.Example, 10) }},
 		{head: "ERROR", flex: true, cell: func(f Failure) string { return f.Title }},
 	}
 }

@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	kept     = 600 // seconds of samples
-	newsKept = 50
-	// bannerFor is how long a change of the leader stands in the header.
-	bannerFor = 10 * time.Second
+	maxSamples = 600 // seconds of samples
+	maxNotices = 50
+	// bannerDuration is how long a change of the leader stands in the header.
+	bannerDuration = 10 * time.Second
 )
 
 // sample is one refresh's point of the charts.
 type sample struct{ in, done, dead float64 }
 
-// news is something that happened while we looked.
-type news struct {
+// notice is something that happened while we looked.
+type notice struct {
 	at   time.Time
 	text string
 	bad  bool
@@ -25,63 +25,63 @@ type news struct {
 
 // history turns Looks into rates, charts and news.
 type history struct {
-	last    *Snapshot
-	samples []sample
-	news    []news
-	leader  string // the last one that was seen
-	term    uint64
-	gone    bool              // there is no leader
-	silent  map[string]bool   // by address
-	names   map[string]string // the same; of those that have answered once
-	commit  time.Duration     // the mean of the entries since the last look; 0: none
+	last          *Snapshot
+	samples       []sample
+	notices       []notice
+	leader        string // the last one that was seen
+	term          uint64
+	leaderless    bool              // there is no leader
+	unreachable   map[string]bool   // by address
+	names         map[string]string // the same; of those that have answered once
+	commitLatency time.Duration     // the mean of the entries since the last look; 0: none
 }
 
 // add takes the next Look in and fills its rates.
-func (h *history) add(l *Snapshot) {
-	h.compare(l)
-	h.tell(l)
-	h.last = l
+func (h *history) add(snap *Snapshot) {
+	h.computeRates(snap)
+	h.detectChanges(snap)
+	h.last = snap
 }
 
-// compare works out rates against the Look before.
-func (h *history) compare(l *Snapshot) {
+// computeRates works out rates against the Look before.
+func (h *history) computeRates(snap *Snapshot) {
 	if h.last == nil {
 		return
 	}
-	passed := l.At.Sub(h.last.At).Seconds()
-	if passed <= 0 {
+	elapsed := snap.At.Sub(h.last.At).Seconds()
+	if elapsed <= 0 {
 		return
 	}
 	queues := make(map[string]*Queue, len(h.last.Queues))
 	for i := range h.last.Queues {
 		queues[h.last.Queues[i].Name] = &h.last.Queues[i]
 	}
-	s := sample{dead: rate(h.last.sums().dead, l.sums().dead, passed)}
-	for i := range l.Queues { // queues come and go, so the rates are added up, not the counters
-		q, old := &l.Queues[i], queues[l.Queues[i].Name]
+	s := sample{dead: rate(h.last.totals().dead, snap.totals().dead, elapsed)}
+	for i := range snap.Queues { // queues come and go, so the rates are added up, not the counters
+		q, old := &snap.Queues[i], queues[snap.Queues[i].Name]
 		if old == nil {
 			old = new(Queue)
 		}
-		q.In, q.Done = rate(old.Submitted, q.Submitted, passed), rate(old.Ended, q.Ended, passed)
+		q.In, q.Done = rate(old.Submitted, q.Submitted, elapsed), rate(old.Ended, q.Ended, elapsed)
 		s.in += q.In
 		s.done += q.Done
 	}
 	h.samples = append(h.samples, s)
-	if n := len(h.samples) - kept; n > 0 {
+	if n := len(h.samples) - maxSamples; n > 0 {
 		h.samples = h.samples[n:]
 	}
 	workers := make(map[string]*Worker, len(h.last.Workers))
 	for i := range h.last.Workers {
 		workers[h.last.Workers[i].ID] = &h.last.Workers[i]
 	}
-	for i := range l.Workers {
-		if w, old := &l.Workers[i], workers[l.Workers[i].ID]; old != nil {
-			w.Rate = rate(old.Completed, w.Completed, passed)
+	for i := range snap.Workers {
+		if w, old := &snap.Workers[i], workers[snap.Workers[i].ID]; old != nil {
+			w.Rate = rate(old.Completed, w.Completed, elapsed)
 		}
 	}
-	h.commit = 0
-	if is, was := l.leader(), h.last.leader(); is != nil && was != nil && is.Name == was.Name && is.Commits > was.Commits && is.CommitNanos > was.CommitNanos {
-		h.commit = time.Duration((is.CommitNanos - was.CommitNanos) / (is.Commits - was.Commits))
+	h.commitLatency = 0
+	if leader, prevLeader := snap.leader(), h.last.leader(); leader != nil && prevLeader != nil && leader.Name == prevLeader.Name && leader.Commits > prevLeader.Commits && leader.CommitNanos > prevLeader.CommitNanos {
+		h.commitLatency = time.Duration((leader.CommitNanos - prevLeader.CommitNanos) / (leader.Commits - prevLeader.Commits))
 	}
 }
 
@@ -93,63 +93,63 @@ func rate(before, now uint64, seconds float64) float64 {
 	return float64(now-before) / seconds
 }
 
-// tell notes changes of masters and leadership as news.
-func (h *history) tell(l *Snapshot) {
-	silent := make(map[string]bool, len(l.Masters))
+// detectChanges notes changes of masters and leadership as news.
+func (h *history) detectChanges(snap *Snapshot) {
+	unreachable := make(map[string]bool, len(snap.Masters))
 	if h.names == nil {
 		h.names = make(map[string]string)
 	}
-	for i := range l.Masters {
-		m := &l.Masters[i]
+	for i := range snap.Masters {
+		m := &snap.Masters[i]
 		if m.Name != "" {
 			h.names[m.Address] = m.Name
 		}
-		silent[m.Address] = m.Fault != ""
-		was, known := h.silent[m.Address]
+		unreachable[m.Address] = m.Fault != ""
+		wasUnreachable, known := h.unreachable[m.Address]
 		switch {
-		case known && !was && m.Fault != "":
-			h.say(l.At, true, "%s does not answer: %s", h.nameOf(m), m.Fault)
-		case known && was && m.Fault == "":
-			h.say(l.At, false, "%s is back", m.Name)
+		case known && !wasUnreachable && m.Fault != "":
+			h.addNotice(snap.At, true, "%s does not answer: %s", h.masterName(m), m.Fault)
+		case known && wasUnreachable && m.Fault == "":
+			h.addNotice(snap.At, false, "%s is back", m.Name)
 		}
 	}
-	h.silent = silent
-	leader := l.leader()
+	h.unreachable = unreachable
+	leader := snap.leader()
 	switch {
-	case leader == nil && h.leader != "" && !h.gone:
-		h.gone = true
-		h.say(l.At, true, "no leader")
+	case leader == nil && h.leader != "" && !h.leaderless:
+		h.leaderless = true
+		h.addNotice(snap.At, true, "no leader")
 	case leader == nil:
 	case h.leader == "":
-		h.leader, h.term, h.gone = leader.Name, leader.Term, false
+		h.leader, h.term, h.leaderless = leader.Name, leader.Term, false
 	case leader.Name != h.leader || leader.Term != h.term:
 		from := h.leader
-		h.leader, h.term, h.gone = leader.Name, leader.Term, false
+		h.leader, h.term, h.leaderless = leader.Name, leader.Term, false
 		if from == leader.Name {
-			h.say(l.At, false, "%s leads again, in term %d", leader.Name, leader.Term)
+			h.addNotice(snap.At, false, "%s leads again, in term %d", leader.Name, leader.Term)
 		} else {
-			h.say(l.At, false, "%s leads now, in term %d, after %s", leader.Name, leader.Term, from)
+			h.addNotice(snap.At, false, "%s leads now, in term %d, after %s", leader.Name, leader.Term, from)
 		}
-	case h.gone:
-		h.gone = false
-		h.say(l.At, false, "%s leads again, in term %d", leader.Name, leader.Term)
+	case h.leaderless:
+		h.leaderless = false
+		h.addNotice(snap.At, false, "%s leads again, in term %d", leader.Name, leader.Term)
 	}
 }
 
-// nameOf is what a silent master was called when it answered.
-func (h *history) nameOf(m *Master) string { return cmp.Or(m.Name, h.names[m.Address], m.Address) }
+// masterName is what a silent master was called when it answered.
+func (h *history) masterName(m *Master) string { return cmp.Or(m.Name, h.names[m.Address], m.Address) }
 
-func (h *history) say(at time.Time, bad bool, format string, args ...any) {
-	h.news = append(h.news, news{at, fmt.Sprintf(format, args...), bad})
-	if n := len(h.news) - newsKept; n > 0 {
-		h.news = h.news[n:]
+func (h *history) addNotice(at time.Time, bad bool, format string, args ...any) {
+	h.notices = append(h.notices, notice{at, fmt.Sprintf(format, args...), bad})
+	if n := len(h.notices) - maxNotices; n > 0 {
+		h.notices = h.notices[n:]
 	}
 }
 
 // banner is the newest news while it is fresh.
-func (h *history) banner(now time.Time) *news {
-	if n := len(h.news); n > 0 && now.Sub(h.news[n-1].at) < bannerFor {
-		return &h.news[n-1]
+func (h *history) banner(now time.Time) *notice {
+	if n := len(h.notices); n > 0 && now.Sub(h.notices[n-1].at) < bannerDuration {
+		return &h.notices[n-1]
 	}
 	return nil
 }

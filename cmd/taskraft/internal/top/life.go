@@ -13,81 +13,81 @@ import (
 )
 
 // ShowTask shows the life of a task until somebody goes back to the lists.
-func (m *Model) ShowTask(id uint64) { m.task, m.scrolled = id, 0 }
+func (m *Model) ShowTask(id uint64) { m.timelineTask, m.timelineOffset = id, 0 }
 
-// lifeKey does what a key is for while a life is shown, or opens one.
-func (m *Model) lifeKey(k string) (done bool, cmd tea.Cmd) {
-	if m.task == 0 {
-		if k != "enter" || m.rows() == 0 || m.help {
+// handleTimelineKey does what a key is for while a life is shown, or opens one.
+func (m *Model) handleTimelineKey(k string) (handled bool, cmd tea.Cmd) {
+	if m.timelineTask == 0 {
+		if k != "enter" || m.rowCount() == 0 || m.showHelp {
 			return false, nil
 		}
-		switch at := min(m.offset[m.page], m.rows()-1); m.page {
+		switch row := min(m.offset[m.page], m.rowCount()-1); m.page {
 		case tasksPage:
-			m.ShowTask(m.sortedTasks()[at].ID)
+			m.ShowTask(m.sortedTasks()[row].ID)
 		case failuresPage:
-			m.ShowTask(m.sortedFailures()[at].Example)
+			m.ShowTask(m.sortedFailures()[row].Example)
 		default:
 			return false, nil
 		}
-		if m.reading || m.paused {
+		if m.refreshing || m.paused {
 			return true, nil
 		}
-		return true, m.refresh()
+		return true, m.startRefresh()
 	}
-	page := max(m.height-headerLines-footerLines-4, 1)
+	pageLines := max(m.height-headerLines-footerLines-4, 1)
 	switch k {
 	case "esc", "backspace", "1", "2", "3", "4", "5", "6", "7", "tab", "shift+tab":
-		m.task = 0
+		m.timelineTask = 0
 		return k == "esc" || k == "backspace", nil
 	case "down", "j":
-		m.scrolled++
+		m.timelineOffset++
 	case "up", "k":
-		m.scrolled--
+		m.timelineOffset--
 	case "pgdown":
-		m.scrolled += page
+		m.timelineOffset += pageLines
 	case "pgup":
-		m.scrolled -= page
+		m.timelineOffset -= pageLines
 	case "home", "g":
-		m.scrolled = 0
+		m.timelineOffset = 0
 	case "end", "G":
-		m.scrolled = 1 << 20 // drawing stops at the end
+		m.timelineOffset = 1 << 20 // drawing stops at the end
 	default:
 		return false, nil
 	}
-	m.scrolled = max(m.scrolled, 0)
+	m.timelineOffset = max(m.timelineOffset, 0)
 	return true, nil
 }
 
-// lifeBody is the task in a line, its life in another, and the parts of it.
-func (m *Model) lifeBody(height int) []string {
-	l := m.look.Life
+// drawTimeline is the task in a line, its life in another, and the parts of it.
+func (m *Model) drawTimeline(height int) []string {
+	tl := m.snapshot.Life
 	switch {
-	case l == nil || l.Fault == "" && l.Task.GetId() != m.task:
-		return []string{"", " " + faint.Render(fmt.Sprintf("asking for task %d …", m.task))}
-	case l.Fault != "":
-		return []string{"", " " + bad.Render(show.Truncate(fmt.Sprintf("task %d: %s", m.task, l.Fault), m.width-2))}
+	case tl == nil || tl.Fault == "" && tl.Task.GetId() != m.timelineTask:
+		return []string{"", " " + faintStyle.Render(fmt.Sprintf("asking for task %d …", m.timelineTask))}
+	case tl.Fault != "":
+		return []string{"", " " + badStyle.Render(show.Truncate(fmt.Sprintf("task %d: %s", m.timelineTask, tl.Fault), m.width-2))}
 	}
-	state := strings.ToLower(l.Task.GetState().String())
-	end := span(l.To.Sub(l.From))
-	if l.Live {
+	state := strings.ToLower(tl.Task.GetState().String())
+	end := formatDuration(tl.To.Sub(tl.From))
+	if tl.Live {
 		end += " so far"
 	}
 	lines := []string{
-		between(fmt.Sprintf(" %s  %s  %s", bold.Render(fmt.Sprintf("task %d", m.task)), stateStyle(state).Render(state), l.name()), faint.Render(end)+" ", m.width),
-		m.lane(l),
+		justify(fmt.Sprintf(" %s  %s  %s", boldStyle.Render(fmt.Sprintf("task %d", m.timelineTask)), stateStyle(state).Render(state), tl.displayName()), faintStyle.Render(end)+" ", m.width),
+		m.drawTimelineBar(tl),
 	}
-	if !l.KnownFrom.IsZero() {
-		lines = append(lines, faint.Render(" older events are gone: the timeline before "+l.KnownFrom.In(m.now().Location()).Format("Jan _2 15:04:05")+" comes from the task record"))
+	if !tl.KnownFrom.IsZero() {
+		lines = append(lines, faintStyle.Render(" older events are gone: the timeline before "+tl.KnownFrom.In(m.now().Location()).Format("Jan _2 15:04:05")+" comes from the task record"))
 	}
-	rows := m.lifeRows(l, height-len(lines))
-	m.scrolled = max(min(m.scrolled, len(rows)-(height-len(lines))), 0)
-	return append(lines, rows[m.scrolled:]...)
+	rows := m.drawTimelineRows(tl, height-len(lines))
+	m.timelineOffset = max(min(m.timelineOffset, len(rows)-(height-len(lines))), 0)
+	return append(lines, rows[m.timelineOffset:]...)
 }
 
-// lane draws the whole life in one line.
-func (m *Model) lane(l *TaskTimeline) string {
+// drawTimelineBar draws the whole life in one line.
+func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 	width := max(m.width-2, 1)
-	parts := l.Folded(width / 3)
+	parts := tl.Folded(width / 3)
 	scale := tasklife.NewScale(parts, 1.5/float64(width))
 	cells := make([]*tasklife.Part, width)
 	for i := range parts {
@@ -96,8 +96,8 @@ func (m *Model) lane(l *TaskTimeline) string {
 			continue
 		}
 		from, to := int(scale.At(p.From)*float64(width)), int(scale.At(p.To)*float64(width))
-		for at := from; at < min(max(to, from+1), width); at++ {
-			cells[at] = p
+		for col := from; col < min(max(to, from+1), width); col++ {
+			cells[col] = p
 		}
 	}
 	var b strings.Builder
@@ -111,9 +111,9 @@ func (m *Model) lane(l *TaskTimeline) string {
 		case p.Kind == tasklife.Fold:
 			b.WriteString(partStyle(p).Render("▓"))
 		case p.Bad:
-			b.WriteString(warn.Render("▒"))
+			b.WriteString(warnStyle.Render("▒"))
 		default:
-			b.WriteString(faint.Render("░"))
+			b.WriteString(faintStyle.Render("░"))
 		}
 	}
 	return b.String()
@@ -123,40 +123,40 @@ func (m *Model) lane(l *TaskTimeline) string {
 func partStyle(p *tasklife.Part) lipgloss.Style {
 	switch {
 	case p.Open && p.Kind == tasklife.Run:
-		return accent
+		return accentStyle
 	case p.Kind == tasklife.Wait && p.Bad:
-		return warn
+		return warnStyle
 	case p.Bad:
-		return bad
+		return badStyle
 	case p.Cause == "completed":
-		return good
+		return goodStyle
 	}
-	return plain
+	return plainStyle
 }
 
-// lifeRows are the parts, each with a second line for why it was if all of them have room.
-func (m *Model) lifeRows(l *TaskTimeline, height int) []string {
-	const when = 25
-	zone, room, day := m.now().Location(), max(m.width-when-9, 10), ""
+// drawTimelineRows are the parts, each with a second line for why it was if all of them have room.
+func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
+	const timeWidth = 25
+	zone, textWidth, day := m.now().Location(), max(m.width-timeWidth-9, 10), ""
 	var short, long []string
-	for _, p := range l.Folded(max(height, 12)) {
+	for _, p := range tl.Folded(max(height, 12)) {
 		at := p.From.In(zone)
-		if d := at.Format("Jan _2"); d != day && d != l.To.In(zone).Format("Jan _2") || day != "" && d != day {
-			short, long, day = append(short, " "+faint.Render(d)), append(long, " "+faint.Render(d)), d
+		if d := at.Format("Jan _2"); d != day && d != tl.To.In(zone).Format("Jan _2") || day != "" && d != day {
+			short, long, day = append(short, " "+faintStyle.Render(d)), append(long, " "+faintStyle.Render(d)), d
 		}
 		took := ""
 		if p.Kind != tasklife.Moment {
-			took = span(p.Took())
+			took = formatDuration(p.Took())
 		}
-		begin := " " + at.Format("15:04:05.000") + faint.Render(show.Pad("+"+strings.Replace(span(p.From.Sub(l.From)), "·", "0", 1), when-14, true)) + " "
-		what, why := partText(&p, zone)
+		prefix := " " + at.Format("15:04:05.000") + faintStyle.Render(show.Pad("+"+strings.Replace(formatDuration(p.From.Sub(tl.From)), "·", "0", 1), timeWidth-14, true)) + " "
+		title, detail := partText(&p, zone)
 		end := show.Pad(took, 8, true)
-		long = append(long, begin+show.Pad(partStyle(&p).Render(show.Truncate(what, room)), room, false)+end)
-		if why != "" {
-			long = append(long, strings.Repeat(" ", when+2)+faint.Render(show.Truncate(why, room+6)))
-			what += ": " + why
+		long = append(long, prefix+show.Pad(partStyle(&p).Render(show.Truncate(title, textWidth)), textWidth, false)+end)
+		if detail != "" {
+			long = append(long, strings.Repeat(" ", timeWidth+2)+faintStyle.Render(show.Truncate(detail, textWidth+6)))
+			title += ": " + detail
 		}
-		short = append(short, begin+show.Pad(partStyle(&p).Render(show.Truncate(what, room)), room, false)+end)
+		short = append(short, prefix+show.Pad(partStyle(&p).Render(show.Truncate(title, textWidth)), textWidth, false)+end)
 	}
 	if len(long) <= height {
 		return long
@@ -165,7 +165,7 @@ func (m *Model) lifeRows(l *TaskTimeline, height int) []string {
 }
 
 // partText is a part in words, and what is behind it.
-func partText(p *tasklife.Part, zone *time.Location) (what, why string) {
+func partText(p *tasklife.Part, zone *time.Location) (title, detail string) {
 	words := []string{p.What, show.Clean(p.Name)}
 	if p.Task != 0 {
 		words = append(words, fmt.Sprint(p.Task))
@@ -187,11 +187,11 @@ func partText(p *tasklife.Part, zone *time.Location) (what, why string) {
 	if !p.Until.IsZero() {
 		more = append(more, "until "+p.Until.In(zone).Format("Jan _2 15:04:05"))
 	}
-	return sentence(words), sentence(more)
+	return joinNonEmpty(words), joinNonEmpty(more)
 }
 
-// sentence joins the words that there are.
-func sentence(words []string) string {
+// joinNonEmpty joins the words that there are.
+func joinNonEmpty(words []string) string {
 	var out []string
 	for _, w := range words {
 		if w != "" {
@@ -201,10 +201,10 @@ func sentence(words []string) string {
 	return strings.Join(out, " ")
 }
 
-func (m *Model) lifeFooter() string {
+func (m *Model) drawTimelineFooter() string {
 	var parts []string
 	for _, k := range [][2]string{{"esc", "back"}, {"↑ ↓", "scroll"}, {"p", "pause"}, {"q", "quit"}} {
-		parts = append(parts, bold.Render(k[0])+" "+faint.Render(k[1]))
+		parts = append(parts, boldStyle.Render(k[0])+" "+faintStyle.Render(k[1]))
 	}
 	return " " + strings.Join(parts, "  ")
 }

@@ -11,10 +11,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lived is a task that has waited for two days and runs for the second time.
-func lived() *Snapshot {
-	l := at(30)
-	since := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(l.At.Add(-50 * time.Hour).Add(d)) }
+// snapshotWithTimeline is a task that has waited for two days and runs for the second time.
+func snapshotWithTimeline() *Snapshot {
+	snap := snapshotAt(30)
+	since := func(d time.Duration) *timestamppb.Timestamp {
+		return timestamppb.New(snap.At.Add(-50 * time.Hour).Add(d))
+	}
 	x := &taskraftv1.Task{
 		Id: 120_331, Generation: 1, State: taskraftv1.TaskState_RUNNING, Attempts: 2, Failures: 1, SubmitTime: since(0),
 		Spec:    &taskraftv1.TaskSpec{Queue: "default", Kind: "command", Payload: []byte(`{"argv": ["convert", "a b\u001b[2J.png"]}`)},
@@ -27,46 +29,46 @@ func lived() *Snapshot {
 		{Type: "failed", State: taskraftv1.TaskState_SCHEDULED, Fence: 8, Cause: "failed", Error: "no such file\x1b]0;title\a\u202e", Time: since(48*time.Hour + 80*time.Millisecond)},
 		{Type: "assigned", Attempt: 2, Fence: 9, WorkerId: "w1", Time: since(49 * time.Hour)},
 	}}
-	l.Life = &TaskTimeline{Life: tasklife.Build(x, f, l.At), Task: x}
-	return l
+	snap.Life = &TaskTimeline{Life: tasklife.Build(x, f, snap.At), Task: x}
+	return snap
 }
 
-// TestLifeOfATask: it is opened from the list of running tasks, and esc leads back there.
-func TestLifeOfATask(t *testing.T) {
-	m := watched(80, 24, 30)
+// TestOpenAndCloseTimeline: it is opened from the list of running tasks, and esc leads back there.
+func TestOpenAndCloseTimeline(t *testing.T) {
+	m := modelAfter(80, 24, 30)
 	press(m, "4", "down", "enter")
-	if m.task != 120_331 {
-		t.Fatalf("task %d is opened", m.task)
+	if m.timelineTask != 120_331 {
+		t.Fatalf("task %d is opened", m.timelineTask)
 	}
-	if s := screen(t, m); !strings.Contains(s, "asking for task 120331") {
+	if s := renderScreen(t, m); !strings.Contains(s, "asking for task 120331") {
 		t.Errorf("before the first answer:\n%s", s)
 	}
-	m.look1(lived())
-	golden(t, "life", screen(t, m))
+	m.feedSnapshot(snapshotWithTimeline())
+	checkGolden(t, "life", renderScreen(t, m))
 	press(m, "G", "down")
-	if s := screen(t, m); !strings.Contains(s, "attempt 2 running") {
+	if s := renderScreen(t, m); !strings.Contains(s, "attempt 2 running") {
 		t.Errorf("its end is scrolled away:\n%s", s)
 	}
 	press(m, "esc")
-	if s := screen(t, m); m.task != 0 || !strings.Contains(s, "PROGRESS") {
+	if s := renderScreen(t, m); m.timelineTask != 0 || !strings.Contains(s, "PROGRESS") {
 		t.Errorf("esc does not lead back:\n%s", s)
 	}
 	m.ShowTask(7)
-	l := at(31)
-	l.Life = &TaskTimeline{Fault: "there is no task 7"}
-	m.look1(l)
-	if s := screen(t, m); !strings.Contains(s, "task 7: there is no task 7") {
+	snap := snapshotAt(31)
+	snap.Life = &TaskTimeline{Fault: "there is no task 7"}
+	m.feedSnapshot(snap)
+	if s := renderScreen(t, m); !strings.Contains(s, "task 7: there is no task 7") {
 		t.Errorf("a task that is not there:\n%s", s)
 	}
 }
 
-func TestLifeFitsEverySize(t *testing.T) {
+func TestTimelineFitsEverySize(t *testing.T) {
 	for width := 40; width <= 200; width += 16 {
 		for _, height := range []int{10, 24, 60} {
-			m := watched(width, height, 1)
+			m := modelAfter(width, height, 1)
 			m.ShowTask(120_331)
-			m.look1(lived())
-			screen(t, m)
+			m.feedSnapshot(snapshotWithTimeline())
+			renderScreen(t, m)
 		}
 	}
 }

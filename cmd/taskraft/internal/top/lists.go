@@ -10,8 +10,8 @@ import (
 	"charm.land/lipgloss/v2"
 )
 
-// orders are the columns that a page can be sorted by; the first is where it begins.
-var orders = [pages][]string{
+// sortColumns are the columns that a page can be sorted by; the first is where it begins.
+var sortColumns = [numPages][]string{
 	overviewPage: {"READY", "RUNNING", "DONE/S", "IN/S", "OLDEST", "QUEUE"},
 	queuesPage:   {"READY", "RUNNING", "DONE/S", "IN/S", "OLDEST", "DEAD", "QUEUE"},
 	workersPage:  {"WORKER", "HELD", "DONE/S", "DONE", "FAILED", "SILENT"},
@@ -21,30 +21,30 @@ var orders = [pages][]string{
 	batchesPage:  {"BATCH", "LEFT", "DEAD"},
 }
 
-// order is the page's present one.
-func (m *Model) order() string {
-	if all := orders[m.page]; len(all) > 0 {
-		return all[m.sort[m.page]]
+// sortColumn is the page's present one.
+func (m *Model) sortColumn() string {
+	if all := sortColumns[m.page]; len(all) > 0 {
+		return all[m.sortIndex[m.page]]
 	}
 	return ""
 }
 
-// sorted returns rows in the page's order: numbers fall, names rise, and equal rows
+// sortRows returns rows in the page's order: numbers fall, names rise, and equal rows
 // stand by name.
-func sorted[T any](m *Model, rows []T, by map[string]func(a, b T) int, name func(a, b T) int) []T {
+func sortRows[T any](m *Model, rows []T, comparators map[string]func(a, b T) int, defaultOrder func(a, b T) int) []T {
 	out := slices.Clone(rows)
-	order := by[m.order()]
+	order := comparators[m.sortColumn()]
 	slices.SortStableFunc(out, func(a, b T) int {
 		n := 0
 		if order != nil {
 			n = -order(a, b)
 		} else {
-			n = name(a, b)
+			n = defaultOrder(a, b)
 		}
 		if m.reverse[m.page] {
 			n = -n
 		}
-		return cmp.Or(n, name(a, b))
+		return cmp.Or(n, defaultOrder(a, b))
 	})
 	return out
 }
@@ -55,11 +55,11 @@ var queueOrders = map[string]func(a, b Queue) int{
 	"DONE/S":  func(a, b Queue) int { return cmp.Compare(a.Done, b.Done) },
 	"IN/S":    func(a, b Queue) int { return cmp.Compare(a.In, b.In) },
 	"DEAD":    func(a, b Queue) int { return cmp.Compare(a.Dead, b.Dead) },
-	"OLDEST":  older,
+	"OLDEST":  compareOldestReady,
 }
 
-// older compares by the task that has waited longest; none is younger than any.
-func older(a, b Queue) int {
+// compareOldestReady compares by the task that has waited longest; none is younger than any.
+func compareOldestReady(a, b Queue) int {
 	switch {
 	case a.Oldest.Equal(b.Oldest):
 		return 0
@@ -72,41 +72,41 @@ func older(a, b Queue) int {
 }
 
 func (m *Model) sortedQueues() []Queue {
-	return sorted(m, m.look.Queues, queueOrders, func(a, b Queue) int { return cmp.Compare(a.Name, b.Name) })
+	return sortRows(m, m.snapshot.Queues, queueOrders, func(a, b Queue) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 func queueColumns(now time.Time) []column[Queue] {
 	return []column[Queue]{
 		{head: "QUEUE", flex: true, cell: func(q Queue) string { return q.Name }},
-		{head: "READY", right: true, cell: func(q Queue) string { return nonzero(q.Ready) }},
-		{head: "RUNNING", right: true, cell: func(q Queue) string { return nonzero(q.Running) }, style: func(q Queue) lipgloss.Style { return when(q.Running > 0, good) }},
-		{head: "SCHEDULED", right: true, drop: 2, cell: func(q Queue) string { return nonzero(q.Scheduled) }},
-		{head: "DEAD", right: true, cell: func(q Queue) string { return nonzero(q.Dead) }, style: func(q Queue) lipgloss.Style { return when(q.Dead > 0, bad) }},
-		{head: "IN/S", right: true, cell: func(q Queue) string { return perSecond(q.In) }},
-		{head: "DONE/S", right: true, cell: func(q Queue) string { return perSecond(q.Done) }},
-		{head: "OLDEST", right: true, cell: func(q Queue) string { return span(q.age(now)) }, style: func(q Queue) lipgloss.Style { return ageStyle(q.age(now)) }},
-		{head: "RECORDS", right: true, drop: 3, cell: func(q Queue) string { return nonzero(q.Records) }},
-		{head: "HELD BY", drop: 1, cell: func(q Queue) string { return q.Held }, style: func(Queue) lipgloss.Style { return warn }},
+		{head: "READY", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Ready) }},
+		{head: "RUNNING", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Running) }, style: func(q Queue) lipgloss.Style { return styleIf(q.Running > 0, goodStyle) }},
+		{head: "SCHEDULED", alignRight: true, drop: 2, cell: func(q Queue) string { return formatCountOrDot(q.Scheduled) }},
+		{head: "DEAD", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Dead) }, style: func(q Queue) lipgloss.Style { return styleIf(q.Dead > 0, badStyle) }},
+		{head: "IN/S", alignRight: true, cell: func(q Queue) string { return formatRate(q.In) }},
+		{head: "DONE/S", alignRight: true, cell: func(q Queue) string { return formatRate(q.Done) }},
+		{head: "OLDEST", alignRight: true, cell: func(q Queue) string { return formatDuration(q.oldestReadyAge(now)) }, style: func(q Queue) lipgloss.Style { return ageStyle(q.oldestReadyAge(now)) }},
+		{head: "RECORDS", alignRight: true, drop: 3, cell: func(q Queue) string { return formatCountOrDot(q.Records) }},
+		{head: "HELD BY", drop: 1, cell: func(q Queue) string { return q.Held }, style: func(Queue) lipgloss.Style { return warnStyle }},
 	}
 }
 
-// when is a style for what is remarkable.
-func when(on bool, s lipgloss.Style) lipgloss.Style {
+// styleIf is a style for what is remarkable.
+func styleIf(on bool, s lipgloss.Style) lipgloss.Style {
 	if on {
 		return s
 	}
-	return plain
+	return plainStyle
 }
 
 // ageStyle is how bad it is that a task has waited so long.
 func ageStyle(d time.Duration) lipgloss.Style {
 	switch {
 	case d >= 5*time.Minute:
-		return bad
+		return badStyle
 	case d >= 30*time.Second:
-		return warn
+		return warnStyle
 	}
-	return plain
+	return plainStyle
 }
 
 var workerOrders = map[string]func(a, b Worker) int{
@@ -118,18 +118,18 @@ var workerOrders = map[string]func(a, b Worker) int{
 }
 
 func (m *Model) sortedWorkers() []Worker {
-	return sorted(m, m.look.Workers, workerOrders, func(a, b Worker) int { return cmp.Compare(a.ID, b.ID) })
+	return sortRows(m, m.snapshot.Workers, workerOrders, func(a, b Worker) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func workerColumns() []column[Worker] {
 	return []column[Worker]{
 		{head: "WORKER", flex: true, cell: func(w Worker) string { return w.ID }},
 		{head: "STATE", cell: func(w Worker) string { return w.State }, style: func(w Worker) lipgloss.Style { return stateStyle(w.State) }},
-		{head: "HELD", right: true, cell: func(w Worker) string { return nonzero(w.Held) + "/" + count(w.Slots) }, style: func(w Worker) lipgloss.Style { return when(w.Held > 0, good) }},
-		{head: "DONE/S", right: true, cell: func(w Worker) string { return perSecond(w.Rate) }},
-		{head: "DONE", right: true, drop: 1, cell: func(w Worker) string { return nonzero(w.Completed) }},
-		{head: "FAILED", right: true, drop: 2, cell: func(w Worker) string { return nonzero(w.Failed) }, style: func(w Worker) lipgloss.Style { return when(w.Failed > 0, warn) }},
-		{head: "SILENT", right: true, drop: 3, cell: func(w Worker) string { return span(w.Silent) }},
+		{head: "HELD", alignRight: true, cell: func(w Worker) string { return formatCountOrDot(w.Held) + "/" + formatCount(w.Slots) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Held > 0, goodStyle) }},
+		{head: "DONE/S", alignRight: true, cell: func(w Worker) string { return formatRate(w.Rate) }},
+		{head: "DONE", alignRight: true, drop: 1, cell: func(w Worker) string { return formatCountOrDot(w.Completed) }},
+		{head: "FAILED", alignRight: true, drop: 2, cell: func(w Worker) string { return formatCountOrDot(w.Failed) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Failed > 0, warnStyle) }},
+		{head: "SILENT", alignRight: true, drop: 3, cell: func(w Worker) string { return formatDuration(w.Silent) }},
 		{head: "MODE", drop: 6, cell: func(w Worker) string { return w.Mode }},
 		{head: "QUEUES", flex: true, cell: func(w Worker) string { return w.Queues }},
 		{head: "HOST", drop: 4, cell: func(w Worker) string { return w.Host }},
@@ -140,11 +140,11 @@ func workerColumns() []column[Worker] {
 func stateStyle(state string) lipgloss.Style {
 	switch state {
 	case "online", "running":
-		return good
+		return goodStyle
 	case "away", "stopping":
-		return bad
+		return badStyle
 	}
-	return warn
+	return warnStyle
 }
 
 var taskOrders = map[string]func(a, b Task) int{
@@ -156,52 +156,52 @@ var taskOrders = map[string]func(a, b Task) int{
 }
 
 func (m *Model) sortedTasks() []Task {
-	return sorted(m, m.look.Tasks, taskOrders, func(a, b Task) int { return cmp.Compare(a.ID, b.ID) })
+	return sortRows(m, m.snapshot.Tasks, taskOrders, func(a, b Task) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func taskColumns(now time.Time) []column[Task] {
 	left := func(t Task) time.Duration { return t.Deadline.Sub(now) }
 	return []column[Task]{
-		{head: "TASK", right: true, cell: func(t Task) string { return strconv.FormatUint(t.ID, 10) }},
+		{head: "TASK", alignRight: true, cell: func(t Task) string { return strconv.FormatUint(t.ID, 10) }},
 		{head: "STATE", drop: 3, cell: func(t Task) string { return t.State }, style: func(t Task) lipgloss.Style { return stateStyle(t.State) }},
 		{head: "QUEUE", flex: true, cell: func(t Task) string { return t.Queue }},
 		{head: "KIND", flex: true, cell: func(t Task) string { return t.Kind }},
-		{head: "ATTEMPT", right: true, drop: 4, cell: func(t Task) string { return strconv.Itoa(int(t.Attempt)) }, style: func(t Task) lipgloss.Style { return when(t.Attempt > 1, warn) }},
-		{head: "FOR", right: true, cell: func(t Task) string { return span(now.Sub(t.Started)) }},
-		{head: "LEFT", right: true, drop: 2, cell: func(t Task) string { return span(left(t)) }, style: func(t Task) lipgloss.Style { return when(left(t) < 10*time.Second, warn) }},
+		{head: "ATTEMPT", alignRight: true, drop: 4, cell: func(t Task) string { return strconv.Itoa(int(t.Attempt)) }, style: func(t Task) lipgloss.Style { return styleIf(t.Attempt > 1, warnStyle) }},
+		{head: "FOR", alignRight: true, cell: func(t Task) string { return formatDuration(now.Sub(t.Started)) }},
+		{head: "LEFT", alignRight: true, drop: 2, cell: func(t Task) string { return formatDuration(left(t)) }, style: func(t Task) lipgloss.Style { return styleIf(left(t) < 10*time.Second, warnStyle) }},
 		{head: "WORKER", flex: true, cell: func(t Task) string { return t.Worker }},
-		{head: "PROGRESS", flex: true, drop: 1, cell: func(t Task) string { return t.Progress }, style: func(Task) lipgloss.Style { return accent }},
+		{head: "PROGRESS", flex: true, drop: 1, cell: func(t Task) string { return t.Progress }, style: func(Task) lipgloss.Style { return accentStyle }},
 	}
 }
 
-func (h *history) masterColumns(now time.Time, whole bool) []column[Master] {
-	up := func(m Master, text string) string {
+func (h *history) masterColumns(now time.Time, detailed bool) []column[Master] {
+	ifReachable := func(m Master, text string) string {
 		if m.Fault != "" {
 			return ""
 		}
 		return text
 	}
 	all := []column[Master]{
-		{head: "MASTER", cell: func(m Master) string { return mark(m) + " " + h.nameOf(&m) }, style: masterStyle},
+		{head: "MASTER", cell: func(m Master) string { return masterSymbol(m) + " " + h.masterName(&m) }, style: masterStyle},
 		{head: "ROLE", cell: roleText, style: masterStyle, flex: true},
-		{head: "TERM", right: true, cell: func(m Master) string { return up(m, count(m.Term)) }},
-		{head: "APPLIED", right: true, drop: 3, cell: func(m Master) string { return up(m, count(m.Applied)) }},
-		{head: "LAG", right: true, cell: func(m Master) string { return up(m, nonzero(m.Lag)) }, style: func(m Master) lipgloss.Style { return when(m.Lag > 1000, warn) }},
-		{head: "FSYNC P50", right: true, cell: func(m Master) string { return up(m, span(m.FsyncP50)) }},
-		{head: "P99", right: true, cell: func(m Master) string { return up(m, span(m.FsyncP99)) }},
-		{head: "UP", right: true, drop: 4, cell: func(m Master) string { return up(m, span(now.Sub(m.Started).Truncate(time.Second))) }},
+		{head: "TERM", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatCount(m.Term)) }},
+		{head: "APPLIED", alignRight: true, drop: 3, cell: func(m Master) string { return ifReachable(m, formatCount(m.Applied)) }},
+		{head: "LAG", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatCountOrDot(m.Lag)) }, style: func(m Master) lipgloss.Style { return styleIf(m.Lag > 1000, warnStyle) }},
+		{head: "FSYNC P50", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatDuration(m.FsyncP50)) }},
+		{head: "P99", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatDuration(m.FsyncP99)) }},
+		{head: "UP", alignRight: true, drop: 4, cell: func(m Master) string { return ifReachable(m, formatDuration(now.Sub(m.Started).Truncate(time.Second))) }},
 	}
-	if whole {
+	if detailed {
 		all = append(all,
-			column[Master]{head: "RECORDS", right: true, drop: 5, cell: func(m Master) string { return up(m, count(m.Records)) }},
+			column[Master]{head: "RECORDS", alignRight: true, drop: 5, cell: func(m Master) string { return ifReachable(m, formatCount(m.Records)) }},
 			column[Master]{head: "ADDRESS", drop: 1, cell: func(m Master) string { return m.Address }},
 			column[Master]{head: "VERSION", drop: 6, flex: true, cell: func(m Master) string { return m.Version }},
 		)
 	}
-	return append(all, column[Master]{head: "ALARMS", cell: func(m Master) string { return strings.Join(m.Alarms, " ") }, style: func(Master) lipgloss.Style { return bad }})
+	return append(all, column[Master]{head: "ALARMS", cell: func(m Master) string { return strings.Join(m.Alarms, " ") }, style: func(Master) lipgloss.Style { return badStyle }})
 }
 
-func mark(m Master) string {
+func masterSymbol(m Master) string {
 	switch {
 	case m.Fault != "":
 		return "✗"
@@ -224,9 +224,9 @@ func roleText(m Master) string {
 func masterStyle(m Master) lipgloss.Style {
 	switch {
 	case m.Fault != "":
-		return bad
+		return badStyle
 	case m.Leads:
-		return good
+		return goodStyle
 	}
-	return plain
+	return plainStyle
 }

@@ -66,40 +66,40 @@ type Task struct {
 }
 
 // leader returns the master that leads and serves, nil if none does.
-func (l *Snapshot) leader() *Master {
-	for i := range l.Masters {
-		if l.Masters[i].Leads {
-			return &l.Masters[i]
+func (snap *Snapshot) leader() *Master {
+	for i := range snap.Masters {
+		if snap.Masters[i].Leads {
+			return &snap.Masters[i]
 		}
 	}
 	return nil
 }
 
-// sums are a Look's totals.
-type sums struct {
+// totals are a Look's totals.
+type totals struct {
 	scheduled, ready, running, dead uint64
 	slots, held                     uint64
 	oldest                          time.Duration
 }
 
-func (l *Snapshot) sums() (s sums) {
-	for i := range l.Queues {
-		q := &l.Queues[i]
-		s.scheduled += q.Scheduled
-		s.ready += q.Ready
-		s.running += q.Running
-		s.dead += q.Dead
-		s.oldest = max(s.oldest, q.age(l.At))
+func (snap *Snapshot) totals() (t totals) {
+	for i := range snap.Queues {
+		q := &snap.Queues[i]
+		t.scheduled += q.Scheduled
+		t.ready += q.Ready
+		t.running += q.Running
+		t.dead += q.Dead
+		t.oldest = max(t.oldest, q.oldestReadyAge(snap.At))
 	}
-	for i := range l.Workers {
-		s.slots += l.Workers[i].Slots
-		s.held += l.Workers[i].Held
+	for i := range snap.Workers {
+		t.slots += snap.Workers[i].Slots
+		t.held += snap.Workers[i].Held
 	}
-	return s
+	return t
 }
 
-// age is how long the oldest ready task has waited.
-func (q *Queue) age(now time.Time) time.Duration {
+// oldestReadyAge is how long the oldest ready task has waited.
+func (q *Queue) oldestReadyAge(now time.Time) time.Duration {
 	if q.Oldest.IsZero() {
 		return 0
 	}

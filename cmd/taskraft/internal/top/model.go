@@ -7,9 +7,9 @@ import (
 	tea "charm.land/bubbletea/v2"
 )
 
-// every is how often the cluster is looked at; a look that took longer than a quarter
+// refreshInterval is how often the cluster is looked at; a look that took longer than a quarter
 // of it makes the next one wait four times as long as it took.
-const every = time.Second
+const refreshInterval = time.Second
 
 type page int
 
@@ -21,10 +21,10 @@ const (
 	mastersPage
 	failuresPage
 	batchesPage
-	pages
+	numPages
 )
 
-var pageNames = [pages]string{"overview", "queues", "workers", "tasks", "masters", "failures", "batches"}
+var pageNames = [numPages]string{"overview", "queues", "workers", "tasks", "masters", "failures", "batches"}
 
 // Model is everything that is drawn, and what keys change.
 type Model struct {
@@ -32,20 +32,20 @@ type Model struct {
 	ctx  context.Context
 	now  func() time.Time
 
-	width, height int
-	page          page
-	sort          [pages]int  // which of the page's orders
-	reverse       [pages]bool // against that order's own direction
-	offset        [pages]int  // rows scrolled away
-	paused, help  bool
-	task          uint64 // whose life is shown instead of the page; 0: none
-	scrolled      int    // lines of it
-	reading       bool
-	ticks         int // of which the newest leads to a refresh
+	width, height    int
+	page             page
+	sortIndex        [numPages]int  // which of the page's orders
+	reverse          [numPages]bool // against that order's own direction
+	offset           [numPages]int  // rows scrolled away
+	paused, showHelp bool
+	timelineTask     uint64 // whose life is shown instead of the page; 0: none
+	timelineOffset   int    // lines of it
+	refreshing       bool
+	ticks            int // of which the newest leads to a refresh
 
-	history history
-	look    *Snapshot // shown; nil before the first
-	fault   error     // of the last refresh
+	history    history
+	snapshot   *Snapshot // shown; nil before the first
+	refreshErr error     // of the last refresh
 }
 
 // New returns the model of a cluster that read reads.
@@ -53,28 +53,28 @@ func New(ctx context.Context, read Reader) *Model {
 	return &Model{read: read, ctx: ctx, now: time.Now, width: 80, height: 24}
 }
 
-// looked is a refresh that is over.
-type looked struct {
-	look *Snapshot
-	err  error
-	took time.Duration
+// refreshDoneMsg is a refresh that is over.
+type refreshDoneMsg struct {
+	snapshot *Snapshot
+	err      error
+	elapsed  time.Duration
 }
 
-// refresh is a tick, by its number.
-type refresh struct{ tick int }
+// tickMsg is a tick, by its number.
+type tickMsg struct{ tick int }
 
 // Init implements tea.Model.
-func (m *Model) Init() tea.Cmd { return m.refresh() }
+func (m *Model) Init() tea.Cmd { return m.startRefresh() }
 
-// refresh reads in the background.
-func (m *Model) refresh() tea.Cmd {
-	m.reading = true
-	want := ReadOptions{Tasks: m.page == tasksPage && m.task == 0, Life: m.task}
-	want.Failures, want.Batches = m.page == failuresPage && m.task == 0, m.page == batchesPage && m.task == 0
+// startRefresh reads in the background.
+func (m *Model) startRefresh() tea.Cmd {
+	m.refreshing = true
+	want := ReadOptions{Tasks: m.page == tasksPage && m.timelineTask == 0, Life: m.timelineTask}
+	want.Failures, want.Batches = m.page == failuresPage && m.timelineTask == 0, m.page == batchesPage && m.timelineTask == 0
 	return func() tea.Msg {
-		began := time.Now()
-		l, err := m.read(m.ctx, want)
-		return looked{l, err, time.Since(began)}
+		start := time.Now()
+		snap, err := m.read(m.ctx, want)
+		return refreshDoneMsg{snap, err, time.Since(start)}
 	}
 }
 
@@ -83,39 +83,39 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
 		m.width, m.height = msg.Width, msg.Height
-	case looked:
-		m.reading = false
-		m.took(msg)
+	case refreshDoneMsg:
+		m.refreshing = false
+		m.applyRefresh(msg)
 		m.ticks++
-		next := refresh{m.ticks}
-		return m, tea.Tick(max(every-msg.took, 4*msg.took), func(time.Time) tea.Msg { return next })
-	case refresh:
-		if m.reading || msg.tick != m.ticks { // a key asked for one meanwhile, whose tick counts
+		next := tickMsg{m.ticks}
+		return m, tea.Tick(max(refreshInterval-msg.elapsed, 4*msg.elapsed), func(time.Time) tea.Msg { return next })
+	case tickMsg:
+		if m.refreshing || msg.tick != m.ticks { // a key asked for one meanwhile, whose tick counts
 			return m, nil
 		}
-		return m, m.refresh()
+		return m, m.startRefresh()
 	case tea.KeyPressMsg:
-		return m, m.key(msg.String())
+		return m, m.handleKey(msg.String())
 	}
-	m.offset[m.page] = max(min(m.offset[m.page], m.rows()-1), 0)
+	m.offset[m.page] = max(min(m.offset[m.page], m.rowCount()-1), 0)
 	return m, nil
 }
 
-// took takes the result of a refresh. What could not be read keeps its last value.
-func (m *Model) took(r looked) {
-	if m.fault = r.err; r.err != nil && m.look != nil {
+// applyRefresh takes the result of a refresh. What could not be read keeps its last value.
+func (m *Model) applyRefresh(r refreshDoneMsg) {
+	if m.refreshErr = r.err; r.err != nil && m.snapshot != nil {
 		old := m.history.last
-		r.look.Queues, r.look.Workers = old.Queues, old.Workers
+		r.snapshot.Queues, r.snapshot.Workers = old.Queues, old.Workers
 	}
-	m.history.add(r.look)
-	if !m.paused || m.look == nil {
-		m.look = r.look
+	m.history.add(r.snapshot)
+	if !m.paused || m.snapshot == nil {
+		m.snapshot = r.snapshot
 	}
 }
 
-// key does what a key is for.
-func (m *Model) key(k string) tea.Cmd {
-	if done, cmd := m.lifeKey(k); done {
+// handleKey does what a key is for.
+func (m *Model) handleKey(k string) tea.Cmd {
+	if handled, cmd := m.handleTimelineKey(k); handled {
 		return cmd
 	}
 	body := max(m.height-headerLines-footerLines-2, 1)
@@ -123,25 +123,25 @@ func (m *Model) key(k string) tea.Cmd {
 	case "q", "ctrl+c":
 		return tea.Quit
 	case "esc":
-		if !m.help {
+		if !m.showHelp {
 			return tea.Quit
 		}
-		m.help = false
+		m.showHelp = false
 	case "?", "h":
-		m.help = !m.help
+		m.showHelp = !m.showHelp
 	case "p", "space":
 		if m.paused = !m.paused; !m.paused && m.history.last != nil {
-			m.look = m.history.last
+			m.snapshot = m.history.last
 		}
 	case "1", "2", "3", "4", "5", "6", "7":
-		return m.turn(page(k[0] - '1'))
+		return m.switchPage(page(k[0] - '1'))
 	case "tab", "right":
-		return m.turn((m.page + 1) % pages)
+		return m.switchPage((m.page + 1) % numPages)
 	case "shift+tab", "left":
-		return m.turn((m.page + pages - 1) % pages)
+		return m.switchPage((m.page + numPages - 1) % numPages)
 	case "s":
-		if n := len(orders[m.page]); n > 0 {
-			m.sort[m.page] = (m.sort[m.page] + 1) % n
+		if n := len(sortColumns[m.page]); n > 0 {
+			m.sortIndex[m.page] = (m.sortIndex[m.page] + 1) % n
 		}
 	case "r":
 		m.reverse[m.page] = !m.reverse[m.page]
@@ -156,42 +156,42 @@ func (m *Model) key(k string) tea.Cmd {
 	case "home", "g":
 		m.offset[m.page] = 0
 	case "end", "G":
-		m.scroll(m.rows())
+		m.scroll(m.rowCount())
 	}
 	return nil
 }
 
-// turn shows another page, and reads at once what only that one needs.
-func (m *Model) turn(p page) tea.Cmd {
-	m.page, m.help = p, false
-	if (p == tasksPage || p >= failuresPage) && !m.reading && !m.paused {
-		return m.refresh()
+// switchPage shows another page, and reads at once what only that one needs.
+func (m *Model) switchPage(p page) tea.Cmd {
+	m.page, m.showHelp = p, false
+	if (p == tasksPage || p >= failuresPage) && !m.refreshing && !m.paused {
+		return m.startRefresh()
 	}
 	return nil
 }
 
 func (m *Model) scroll(by int) {
-	m.offset[m.page] = max(min(m.offset[m.page]+by, m.rows()-1), 0)
+	m.offset[m.page] = max(min(m.offset[m.page]+by, m.rowCount()-1), 0)
 }
 
-// rows is how many rows the page's list has.
-func (m *Model) rows() int {
-	if m.look == nil {
+// rowCount is how many rows the page's list has.
+func (m *Model) rowCount() int {
+	if m.snapshot == nil {
 		return 0
 	}
 	switch m.page {
 	case workersPage:
-		return len(m.look.Workers)
+		return len(m.snapshot.Workers)
 	case tasksPage:
-		return len(m.look.Tasks)
+		return len(m.snapshot.Tasks)
 	case mastersPage:
-		return len(m.look.Masters)
+		return len(m.snapshot.Masters)
 	case failuresPage:
-		return len(m.look.Failures)
+		return len(m.snapshot.Failures)
 	case batchesPage:
-		return len(m.look.Batches)
+		return len(m.snapshot.Batches)
 	}
-	return len(m.look.Queues)
+	return len(m.snapshot.Queues)
 }
 
 // View implements tea.Model.

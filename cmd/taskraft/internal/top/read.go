@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	askLimit  = 800 * time.Millisecond // for a master to answer
-	readLimit = 3 * time.Second        // for the lists
-	tasksRead = 200
+	masterTimeout    = 800 * time.Millisecond // for a master to answer
+	refreshTimeout   = 3 * time.Second        // for the lists
+	maxTasksPerState = 200
 )
 
 // ReadOptions is what a Look needs beyond the cluster.
@@ -37,50 +37,50 @@ type Reader func(context.Context, ReadOptions) (*Snapshot, error)
 // NewReader returns a Reader of the cluster that c is a client of. known are the addresses
 // that were given.
 func NewReader(c *client.Client, known []string) Reader {
-	var life lifeReader
+	var timelines timelineReader
 	return func(ctx context.Context, want ReadOptions) (*Snapshot, error) {
-		l := &Snapshot{}
+		snap := &Snapshot{}
 		var wg sync.WaitGroup
 		var errs [5]error
-		ctx, cancel := context.WithTimeout(ctx, readLimit)
+		ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 		defer cancel()
-		wg.Go(func() { l.readMasters(ctx, c, known) })
-		l.Stale = !catchUp(ctx, c)
-		wg.Go(func() { errs[0] = l.readQueues(ctx, c) })
-		wg.Go(func() { errs[1] = l.readWorkers(ctx, c) })
+		wg.Go(func() { snap.readMasters(ctx, c, known) })
+		snap.Stale = !catchUp(ctx, c)
+		wg.Go(func() { errs[0] = snap.readQueues(ctx, c) })
+		wg.Go(func() { errs[1] = snap.readWorkers(ctx, c) })
 		if want.Tasks {
-			wg.Go(func() { errs[2] = l.readTasks(ctx, c) })
+			wg.Go(func() { errs[2] = snap.readTasks(ctx, c) })
 		}
 		if want.Failures {
-			wg.Go(func() { errs[3] = l.readFailures(ctx, c) })
+			wg.Go(func() { errs[3] = snap.readFailures(ctx, c) })
 		}
 		if want.Batches {
-			wg.Go(func() { errs[4] = l.readBatches(ctx, c) })
+			wg.Go(func() { errs[4] = snap.readBatches(ctx, c) })
 		}
 		if want.Life != 0 {
-			wg.Go(func() { l.Life = life.read(ctx, c, want.Life) })
+			wg.Go(func() { snap.Life = timelines.read(ctx, c, want.Life) })
 		}
 		wg.Wait()
-		l.At = time.Now()
-		for i, hidden := range []*string{&l.NoQueues, &l.NoWorkers, &l.NoTasks, &l.NoFailures, &l.NoBatches} {
-			if *hidden = refusal(errs[i]); *hidden != "" {
+		snap.At = time.Now()
+		for i, hidden := range []*string{&snap.NoQueues, &snap.NoWorkers, &snap.NoTasks, &snap.NoFailures, &snap.NoBatches} {
+			if *hidden = deniedMessage(errs[i]); *hidden != "" {
 				errs[i] = nil
 			}
 		}
-		l.Stale = l.Stale && l.NoQueues == "" // a token that may not list queues cannot catch up, and sees no list
-		return l, errors.Join(errs[:]...)
+		snap.Stale = snap.Stale && snap.NoQueues == "" // a token that may not list queues cannot catch up, and sees no list
+		return snap, errors.Join(errs[:]...)
 	}
 }
 
 // catchUp makes the lists fresh, unless no leader answers in time.
 func catchUp(ctx context.Context, c *client.Client) bool {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	return c.CatchUp(ctx)
 }
 
-// refusal is what a master says to a token that may not see something; "": it may.
-func refusal(err error) string {
+// deniedMessage is what a master says to a token that may not see something; "": it may.
+func deniedMessage(err error) string {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Code != codes.PermissionDenied {
 		return ""
@@ -89,7 +89,7 @@ func refusal(err error) string {
 }
 
 // readMasters asks every master at once: a dead one does not delay the rest for long.
-func (l *Snapshot) readMasters(ctx context.Context, c *client.Client, known []string) {
+func (snap *Snapshot) readMasters(ctx context.Context, c *client.Client, known []string) {
 	addrs := c.Masters()
 	for _, addr := range known {
 		if !slices.Contains(addrs, addr) {
@@ -97,33 +97,33 @@ func (l *Snapshot) readMasters(ctx context.Context, c *client.Client, known []st
 		}
 	}
 	found := make([]Master, len(addrs))
-	var named []string
+	var listed []string
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, askLimit)
+			ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 			defer cancel()
 			s, err := c.Status(ctx, addr)
-			found[i] = masterOf(addr, s, err)
+			found[i] = toMaster(addr, s, err)
 			mu.Lock()
 			defer mu.Unlock()
-			named = append(named, s.GetLeader().GetMasters()...)
-			l.Cluster = cmp.Or(l.Cluster, s.GetClusterId())
+			listed = append(listed, s.GetLeader().GetMasters()...)
+			snap.Cluster = cmp.Or(snap.Cluster, s.GetClusterId())
 		})
 	}
 	wg.Wait()
-	nameSilent(ctx, c, found)
-	l.Masters = distinct(found, named)
-	l.lag()
+	nameUnreachable(ctx, c, found)
+	snap.Masters = dedupMasters(found, listed)
+	snap.computeLag()
 }
 
-// nameSilent names masters that do not answer, as the others know them.
-func nameSilent(ctx context.Context, c *client.Client, found []Master) {
+// nameUnreachable names masters that do not answer, as the others know them.
+func nameUnreachable(ctx context.Context, c *client.Client, found []Master) {
 	if !slices.ContainsFunc(found, func(m Master) bool { return m.Fault != "" }) || !slices.ContainsFunc(found, func(m Master) bool { return m.Fault == "" }) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
@@ -138,9 +138,9 @@ func nameSilent(ctx context.Context, c *client.Client, found []Master) {
 	}
 }
 
-func masterOf(addr string, s *taskraftv1.GetStatusResponse, err error) Master {
+func toMaster(addr string, s *taskraftv1.GetStatusResponse, err error) Master {
 	if err != nil {
-		return Master{Address: addr, Fault: fault(err)}
+		return Master{Address: addr, Fault: shortError(err)}
 	}
 	return Master{
 		Address: addr, Name: s.GetName(), Role: s.GetRole(), Leads: s.GetServing(), Term: s.GetTerm(), Applied: s.GetAppliedIndex(),
@@ -150,13 +150,13 @@ func masterOf(addr string, s *taskraftv1.GetStatusResponse, err error) Master {
 	}
 }
 
-// distinct leaves out a master's second address, and silent addresses that no master
+// dedupMasters leaves out a master's second address, and silent addresses that no master
 // names: a cluster of one has none of the other default addresses.
-func distinct(found []Master, named []string) []Master {
+func dedupMasters(found []Master, listed []string) []Master {
 	var out []Master
 	for _, m := range found {
 		switch {
-		case m.Name == "" && len(named) > 0 && !slices.Contains(named, m.Address):
+		case m.Name == "" && len(listed) > 0 && !slices.Contains(listed, m.Address):
 		case m.Name != "" && slices.ContainsFunc(out, func(o Master) bool { return o.Name == m.Name }):
 		default:
 			out = append(out, m)
@@ -166,16 +166,16 @@ func distinct(found []Master, named []string) []Master {
 	return out
 }
 
-// lag finds the leader of the highest term and how far the others are behind it.
-func (l *Snapshot) lag() {
+// computeLag finds the leader of the highest term and how far the others are behind it.
+func (snap *Snapshot) computeLag() {
 	var leader *Master
-	for i := range l.Masters {
-		if m := &l.Masters[i]; m.Leads && (leader == nil || m.Term > leader.Term) {
+	for i := range snap.Masters {
+		if m := &snap.Masters[i]; m.Leads && (leader == nil || m.Term > leader.Term) {
 			leader = m
 		}
 	}
-	for i := range l.Masters {
-		m := &l.Masters[i]
+	for i := range snap.Masters {
+		m := &snap.Masters[i]
 		m.Leads = m == leader
 		if leader != nil && m.Fault == "" && leader.Applied > m.Applied {
 			m.Lag = leader.Applied - m.Applied
@@ -183,8 +183,8 @@ func (l *Snapshot) lag() {
 	}
 }
 
-// fault is why a master did not answer, in few words.
-func fault(err error) string {
+// shortError is why a master did not answer, in few words.
+func shortError(err error) string {
 	text := err.Error()
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "no answer"
@@ -195,7 +195,7 @@ func fault(err error) string {
 	return show.Clean(text)
 }
 
-func (l *Snapshot) readQueues(ctx context.Context, c *client.Client) error {
+func (snap *Snapshot) readQueues(ctx context.Context, c *client.Client) error {
 	queues, err := c.Queues(ctx, client.WithStale())
 	if err != nil {
 		return err
@@ -210,12 +210,12 @@ func (l *Snapshot) readQueues(ctx context.Context, c *client.Client) error {
 		if at := q.GetOldestReadyTime(); at != nil {
 			row.Oldest = at.AsTime()
 		}
-		l.Queues = append(l.Queues, row)
+		snap.Queues = append(snap.Queues, row)
 	}
 	return nil
 }
 
-func (l *Snapshot) readWorkers(ctx context.Context, c *client.Client) error {
+func (snap *Snapshot) readWorkers(ctx context.Context, c *client.Client) error {
 	workers, err := c.Workers(ctx, false, client.WithStale())
 	if err != nil {
 		return err
@@ -229,7 +229,7 @@ func (l *Snapshot) readWorkers(ctx context.Context, c *client.Client) error {
 			}
 			queues = append(queues, text)
 		}
-		l.Workers = append(l.Workers, Worker{
+		snap.Workers = append(snap.Workers, Worker{
 			ID: show.Clean(w.GetWorkerId()), State: strings.ToLower(strings.TrimPrefix(w.GetState().String(), "WORKER_")), Mode: w.GetMode(),
 			Queues: strings.Join(queues, ","), Host: show.Clean(w.GetHost()), Version: show.Clean(w.GetVersion()),
 			Slots: uint64(w.GetSlots()), Held: uint64(w.GetHeld()), Completed: w.GetCompletedTotal(), Failed: w.GetFailedTotal(),
@@ -239,16 +239,16 @@ func (l *Snapshot) readWorkers(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-func (l *Snapshot) readTasks(ctx context.Context, c *client.Client) error {
+func (snap *Snapshot) readTasks(ctx context.Context, c *client.Client) error {
 	for _, state := range []string{"RUNNING", "STOPPING"} {
-		tasks, next, err := c.ListPage(ctx, "state="+state, tasksRead, "")
+		tasks, next, err := c.ListPage(ctx, "state="+state, maxTasksPerState, "")
 		if err != nil {
 			return err
 		}
-		l.More = l.More || next != ""
+		snap.More = snap.More || next != ""
 		for _, t := range tasks {
 			a, s := t.GetAttempt(), t.GetSpec()
-			l.Tasks = append(l.Tasks, Task{
+			snap.Tasks = append(snap.Tasks, Task{
 				ID: t.GetId(), State: strings.ToLower(t.GetState().String()), Queue: s.GetQueue(), Kind: show.Clean(s.GetKind()),
 				Worker: show.Clean(a.GetWorkerId()), Attempt: a.GetNumber(), Started: a.GetStartTime().AsTime(), Deadline: a.GetDeadline().AsTime(),
 				Progress: progressText(t.GetProgress()),

@@ -24,16 +24,16 @@ type TaskTimeline struct {
 	Fault string // why there is none
 }
 
-// lifeReader reads the life of one task, each time what is new.
-type lifeReader struct {
+// timelineReader reads the life of one task, each time what is new.
+type timelineReader struct {
 	task  uint64
 	trail tasklife.EventReader
 }
 
 // read returns the life of a task as the masters tell it now.
-func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *TaskTimeline {
+func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) *TaskTimeline {
 	if r.task != id {
-		*r = lifeReader{task: id}
+		*r = timelineReader{task: id}
 	}
 	t, err := c.Get(ctx, id, client.WithStale())
 	e, ok := errors.AsType[*client.Error](err)
@@ -41,7 +41,7 @@ func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Tas
 	if removed {
 		t = &taskraftv1.Task{Id: id}
 	} else if err != nil {
-		return &TaskTimeline{Fault: fault(err)}
+		return &TaskTimeline{Fault: shortError(err)}
 	}
 	list := func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		resp, err := c.EventPage(ctx, client.EventQuery{Since: req.GetSince(), Task: req.GetTask(), Types: req.GetTypes()}, int(req.GetPageSize()))
@@ -51,17 +51,17 @@ func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Tas
 		return resp, err
 	}
 	if err := r.trail.Read(ctx, list, t); err != nil {
-		return &TaskTimeline{Fault: fault(err)}
+		return &TaskTimeline{Fault: shortError(err)}
 	}
 	if removed { // events may still tell of it
 		facts := r.trail.Facts()
 		if t = tasklife.TaskFromEvents(id, facts.Events); t == nil {
-			return &TaskTimeline{Fault: fault(e)}
+			return &TaskTimeline{Fault: shortError(e)}
 		}
 		return &TaskTimeline{Life: tasklife.Build(t, tasklife.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
 	}
 	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // again: it must not be older than the events
-		return &TaskTimeline{Fault: fault(err)}
+		return &TaskTimeline{Fault: shortError(err)}
 	}
 	facts := r.trail.Facts()
 	if t.GetState() == taskraftv1.TaskState_READY {
@@ -72,8 +72,8 @@ func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Tas
 	return &TaskTimeline{Life: tasklife.Build(t, facts, time.Now()), Task: t}
 }
 
-// name is what people know the task by.
-func (l *TaskTimeline) name() string {
-	s := l.Task.GetSpec()
+// displayName is what people know the task by.
+func (tl *TaskTimeline) displayName() string {
+	s := tl.Task.GetSpec()
 	return show.Clean(cmp.Or(cmdline.FromPayload(s.GetKind(), s.GetPayload()), s.GetKind()))
 }

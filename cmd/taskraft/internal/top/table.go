@@ -10,47 +10,47 @@ import (
 
 // column is one column of a table of T.
 type column[T any] struct {
-	head  string
-	right bool
-	flex  bool // gives way first, and takes no more than it needs
-	drop  int  // left out when the screen is too narrow, the highest first; 0: never
-	cell  func(T) string
-	style func(T) lipgloss.Style // nil: plain
+	head       string
+	alignRight bool
+	flex       bool // gives way first, and takes no more than it needs
+	drop       int  // left out when the screen is too narrow, the highest first; 0: never
+	cell       func(T) string
+	style      func(T) lipgloss.Style // nil: plain
 }
 
-// table draws a head and the rows from offset on, in at most height lines.
-func table[T any](columns []column[T], rows []T, offset, width, height int, marked string) []string {
+// drawTable draws a head and the rows from offset on, in at most height lines.
+func drawTable[T any](columns []column[T], rows []T, offset, width, height int, sortColumn string) []string {
 	if height < 1 {
 		return nil
 	}
 	shown := rows[min(offset, len(rows)):]
 	shown = shown[:min(len(shown), height-1)]
-	columns, widths := layout(columns, shown, width)
+	columns, widths := layoutColumns(columns, shown, width)
 	lines := make([]string, 0, len(shown)+1)
 	var head strings.Builder
 	for i, c := range columns {
-		style := faint
-		if c.head == marked {
-			style = accent.Bold(true)
+		style := faintStyle
+		if c.head == sortColumn {
+			style = accentStyle.Bold(true)
 		}
-		put(&head, i, style.Render(show.Truncate(c.head, widths[i])), widths[i], c.right)
+		writeCell(&head, i, style.Render(show.Truncate(c.head, widths[i])), widths[i], c.alignRight)
 	}
 	lines = append(lines, head.String())
 	for _, row := range shown {
 		var line strings.Builder
 		for i, c := range columns {
-			style := plain
+			style := plainStyle
 			if c.style != nil {
 				style = c.style(row)
 			}
-			put(&line, i, style.Render(show.Truncate(c.cell(row), widths[i])), widths[i], c.right)
+			writeCell(&line, i, style.Render(show.Truncate(c.cell(row), widths[i])), widths[i], c.alignRight)
 		}
 		lines = append(lines, strings.TrimRight(line.String(), " "))
 	}
 	return lines
 }
 
-func put(b *strings.Builder, i int, text string, width int, right bool) {
+func writeCell(b *strings.Builder, i int, text string, width int, right bool) {
 	if i > 0 {
 		b.WriteString(strings.Repeat(" ", show.ColumnGap))
 	} else {
@@ -59,8 +59,8 @@ func put(b *strings.Builder, i int, text string, width int, right bool) {
 	b.WriteString(show.Pad(text, width, right))
 }
 
-// layout decides which columns have room, and how wide they are.
-func layout[T any](columns []column[T], rows []T, width int) ([]column[T], []int) {
+// layoutColumns decides which columns have room, and how wide they are.
+func layoutColumns[T any](columns []column[T], rows []T, width int) ([]column[T], []int) {
 	widths := make([]int, len(columns))
 	for i, c := range columns {
 		widths[i] = lipgloss.Width(c.head)
@@ -68,14 +68,14 @@ func layout[T any](columns []column[T], rows []T, width int) ([]column[T], []int
 			widths[i] = max(widths[i], lipgloss.Width(c.cell(row)))
 		}
 	}
-	flows := make([]show.ColumnLayout, len(columns))
+	layouts := make([]show.ColumnLayout, len(columns))
 	for i, c := range columns {
-		flows[i] = show.ColumnLayout{Flex: c.flex, Drop: c.drop}
+		layouts[i] = show.ColumnLayout{Flex: c.flex, Drop: c.drop}
 	}
-	kept, widths := show.FitColumns(flows, widths, width-2) // a blank on either side
+	kept, widths := show.FitColumns(layouts, widths, width-2) // a blank on either side
 	out := make([]column[T], len(kept))
-	for i, at := range kept {
-		out[i] = columns[at]
+	for i, index := range kept {
+		out[i] = columns[index]
 	}
 	return out, widths
 }

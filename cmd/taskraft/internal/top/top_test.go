@@ -21,17 +21,17 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden screens from what the code draws")
 
-var began = time.Date(2026, 11, 26, 14, 3, 0, 0, time.UTC)
+var startTime = time.Date(2026, 11, 26, 14, 3, 0, 0, time.UTC)
 
-// at is a Look of a busy cluster so many seconds after the beginning.
-func at(s int) *Snapshot {
-	now := began.Add(time.Duration(s) * time.Second)
+// snapshotAt is a Look of a busy cluster so many seconds after the beginning.
+func snapshotAt(s int) *Snapshot {
+	now := startTime.Add(time.Duration(s) * time.Second)
 	n := uint64(s)
 	master := func(name, role string, lag uint64) Master {
 		return Master{
 			Address: "127.0.0.1:74" + name[1:] + "0", Name: name, Role: role, Leads: role == "leader", Term: 2, Applied: 1_204_000 + n - lag, Lag: lag,
 			FsyncP50: 412 * time.Microsecond, FsyncP99: 2100 * time.Microsecond, Commits: 100 * n, CommitNanos: 130_000_000 * n,
-			Records: 120_331, Started: began.Add(-3 * time.Hour), Version: "v1.0.0",
+			Records: 120_331, Started: startTime.Add(-3 * time.Hour), Version: "v1.0.0",
 		}
 	}
 	return &Snapshot{
@@ -53,41 +53,41 @@ func at(s int) *Snapshot {
 		},
 		More: true,
 		Failures: []Failure{
-			{Queue: "mail", Kind: "send", Title: "mailbox # is full", Dead: 1, Example: 90_114, First: began.Add(-5 * time.Hour), Last: began.Add(-5 * time.Hour)},
-			{Queue: "default", Kind: "pay", Title: "KeyError in charge (billing.py)", Dead: 2, Example: 120_009, First: began, Last: now},
+			{Queue: "mail", Kind: "send", Title: "mailbox # is full", Dead: 1, Example: 90_114, First: startTime.Add(-5 * time.Hour), Last: startTime.Add(-5 * time.Hour)},
+			{Queue: "default", Kind: "pay", Title: "KeyError in charge (billing.py)", Dead: 2, Example: 120_009, First: startTime, Last: now},
 		},
 		Batches: []Batch{
-			{ID: 7, Name: "Spring mail", Total: 300, Finished: 300, Submitted: began.Add(-time.Hour)},
-			{ID: 8, Name: "Thumbnails", Total: 2000, Finished: 840, Running: 30, Dead: 2, Submitted: began},
+			{ID: 7, Name: "Spring mail", Total: 300, Finished: 300, Submitted: startTime.Add(-time.Hour)},
+			{ID: 8, Name: "Thumbnails", Total: 2000, Finished: 840, Running: 30, Dead: 2, Submitted: startTime},
 		},
 	}
 }
 
-// watched is a model that has looked for so many seconds.
-func watched(width, height, seconds int) *Model {
+// modelAfter is a model that has looked for so many seconds.
+func modelAfter(width, height, seconds int) *Model {
 	m := New(context.Background(), nil)
 	m.Update(tea.WindowSizeMsg{Width: width, Height: height})
 	for s := range seconds {
-		m.look1(at(s))
+		m.feedSnapshot(snapshotAt(s))
 	}
 	return m
 }
 
-func (m *Model) look1(l *Snapshot) {
-	m.now = func() time.Time { return l.At }
-	m.Update(looked{look: l, took: time.Millisecond})
+func (m *Model) feedSnapshot(snap *Snapshot) {
+	m.now = func() time.Time { return snap.At }
+	m.Update(refreshDoneMsg{snapshot: snap, elapsed: time.Millisecond})
 }
 
 func press(m *Model, keys ...string) {
 	for _, k := range keys {
-		m.key(k)
+		m.handleKey(k)
 	}
 }
 
-var styles = regexp.MustCompile("\x1b\\[[0-9;]*m")
+var stylePattern = regexp.MustCompile("\x1b\\[[0-9;]*m")
 
-// screen is what is drawn, without styles, and that it fits.
-func screen(t *testing.T, m *Model) string {
+// renderScreen is what is drawn, without styles, and that it fits.
+func renderScreen(t *testing.T, m *Model) string {
 	t.Helper()
 	lines := strings.Split(m.draw(), "\n")
 	if len(lines) != m.height {
@@ -97,27 +97,27 @@ func screen(t *testing.T, m *Model) string {
 		if w := lipgloss.Width(line); w > m.width {
 			t.Errorf("line %d is %d wide on a screen of %d: %q", i, w, m.width, line)
 		}
-		lines[i] = strings.TrimRight(styles.ReplaceAllString(line, ""), " ")
+		lines[i] = strings.TrimRight(stylePattern.ReplaceAllString(line, ""), " ")
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
 
 func TestScreens(t *testing.T) {
 	killed := func(m *Model) {
-		l := at(30)
-		l.Masters[0] = Master{Address: l.Masters[0].Address, Fault: "connection refused"}
-		m.look1(l)
-		l = at(31)
-		l.Masters[0] = Master{Address: l.Masters[0].Address, Fault: "connection refused"}
-		l.Masters[1].Leads, l.Masters[1].Role, l.Masters[1].Lag = true, "leader", 0
-		l.Masters[1].Term, l.Masters[2].Term = 3, 3
-		m.look1(l)
+		snap := snapshotAt(30)
+		snap.Masters[0] = Master{Address: snap.Masters[0].Address, Fault: "connection refused"}
+		m.feedSnapshot(snap)
+		snap = snapshotAt(31)
+		snap.Masters[0] = Master{Address: snap.Masters[0].Address, Fault: "connection refused"}
+		snap.Masters[1].Leads, snap.Masters[1].Role, snap.Masters[1].Lag = true, "leader", 0
+		snap.Masters[1].Term, snap.Masters[2].Term = 3, 3
+		m.feedSnapshot(snap)
 	}
 	stale := func(m *Model) {
-		l := at(30)
-		l.Masters[0] = Master{Address: l.Masters[0].Address, Fault: "connection refused"}
-		l.Stale = true
-		m.look1(l)
+		snap := snapshotAt(30)
+		snap.Masters[0] = Master{Address: snap.Masters[0].Address, Fault: "connection refused"}
+		snap.Stale = true
+		m.feedSnapshot(snap)
 	}
 	for _, tt := range []struct {
 		name          string
@@ -141,20 +141,20 @@ func TestScreens(t *testing.T) {
 		{"too-small", 39, 9, func(*Model) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m := watched(tt.width, tt.height, 30)
+			m := modelAfter(tt.width, tt.height, 30)
 			tt.then(m)
 			var got string
 			if tt.name == "too-small" {
 				got = m.draw() + "\n"
 			} else {
-				got = screen(t, m)
+				got = renderScreen(t, m)
 			}
-			golden(t, tt.name, got)
+			checkGolden(t, tt.name, got)
 		})
 	}
 }
 
-func golden(t *testing.T, name, got string) {
+func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name+".txt")
 	if *update {
@@ -175,38 +175,38 @@ func golden(t *testing.T, name, got string) {
 func TestEverySizeFits(t *testing.T) {
 	for width := 40; width <= 200; width += 7 {
 		for _, height := range []int{10, 11, 24, 25, 60} {
-			for p := range pages {
+			for p := range numPages {
 				for _, seconds := range []int{0, 1, 30} {
-					m := watched(width, height, seconds)
+					m := modelAfter(width, height, seconds)
 					m.page = p
-					screen(t, m)
+					renderScreen(t, m)
 				}
 			}
 		}
 	}
 }
 
-func TestNewsOfTheLeader(t *testing.T) {
-	m := watched(80, 24, 3)
-	silent := at(3)
+func TestLeadershipNotices(t *testing.T) {
+	m := modelAfter(80, 24, 3)
+	silent := snapshotAt(3)
 	silent.Masters[0] = Master{Address: silent.Masters[0].Address, Fault: "no answer"}
-	m.look1(silent)
-	back := at(4)
+	m.feedSnapshot(silent)
+	back := snapshotAt(4)
 	back.Masters[0].Term, back.Masters[1].Term, back.Masters[2].Term = 3, 3, 3
-	m.look1(back)
-	moved := at(5)
+	m.feedSnapshot(back)
+	moved := snapshotAt(5)
 	moved.Masters[0].Leads, moved.Masters[0].Role = false, "follower"
 	moved.Masters[2].Leads, moved.Masters[2].Role, moved.Masters[2].Term = true, "leader", 4
-	m.look1(moved)
+	m.feedSnapshot(moved)
 	var got []string
-	for _, n := range m.history.news {
+	for _, n := range m.history.notices {
 		got = append(got, n.text)
 	}
 	want := []string{"n1 does not answer: no answer", "no leader", "n1 is back", "n1 leads again, in term 3", "n3 leads now, in term 4, after n1"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("news (-want +got):\n%s", diff)
 	}
-	if m.history.banner(moved.At) == nil || m.history.banner(moved.At.Add(bannerFor)) != nil {
+	if m.history.banner(moved.At) == nil || m.history.banner(moved.At.Add(bannerDuration)) != nil {
 		t.Error("the banner does not come and go")
 	}
 }
@@ -216,31 +216,31 @@ func TestRefreshes(t *testing.T) {
 	reads := 0
 	m := New(context.Background(), func(_ context.Context, _ ReadOptions) (*Snapshot, error) {
 		reads++
-		return at(reads), nil
+		return snapshotAt(reads), nil
 	})
 	cmd := m.Init()
-	if cmd2 := m.turn(tasksPage); cmd2 != nil {
+	if cmd2 := m.switchPage(tasksPage); cmd2 != nil {
 		t.Error("two refreshes at a time")
 	}
 	m.Update(cmd())
-	if reads != 1 || m.look == nil || m.reading {
-		t.Fatalf("%d reads, look %v", reads, m.look)
+	if reads != 1 || m.snapshot == nil || m.refreshing {
+		t.Fatalf("%d reads, look %v", reads, m.snapshot)
 	}
-	m.Update(looked{look: &Snapshot{At: began.Add(time.Minute)}, err: errors.New("no leader")})
-	if len(m.look.Queues) != 3 || !strings.Contains(screen(t, m), "! no leader") {
-		t.Errorf("the last answer is gone, or nobody is told:\n%s", screen(t, m))
+	m.Update(refreshDoneMsg{snapshot: &Snapshot{At: startTime.Add(time.Minute)}, err: errors.New("no leader")})
+	if len(m.snapshot.Queues) != 3 || !strings.Contains(renderScreen(t, m), "! no leader") {
+		t.Errorf("the last answer is gone, or nobody is told:\n%s", renderScreen(t, m))
 	}
 	press(m, "p")
-	shown := m.look
-	m.look1(at(90))
-	if m.look != shown || !strings.Contains(screen(t, m), "PAUSED") {
+	shown := m.snapshot
+	m.feedSnapshot(snapshotAt(90))
+	if m.snapshot != shown || !strings.Contains(renderScreen(t, m), "PAUSED") {
 		t.Error("a paused screen moves")
 	}
-	if press(m, "p"); m.look == shown {
+	if press(m, "p"); m.snapshot == shown {
 		t.Error("it does not go on after the pause")
 	}
 	for _, k := range []string{"q", "ctrl+c", "esc"} {
-		if m.key(k) == nil {
+		if m.handleKey(k) == nil {
 			t.Errorf("%s does not quit", k)
 		}
 	}
@@ -248,22 +248,22 @@ func TestRefreshes(t *testing.T) {
 
 // A token that may see its own queue alone gets that, without a word of failure, and where its right
 // ends it is told so.
-func TestListsThatATokenMayNotSee(t *testing.T) {
-	if got := refusal(&client.Error{Code: codes.PermissionDenied, Message: "ada may watch build"}); got != "ada may watch build" {
+func TestForbiddenListsAreExplained(t *testing.T) {
+	if got := deniedMessage(&client.Error{Code: codes.PermissionDenied, Message: "ada may watch build"}); got != "ada may watch build" {
 		t.Errorf("a refusal is %q", got)
 	}
-	if got := refusal(errors.New("no leader")); got != "" {
+	if got := deniedMessage(errors.New("no leader")); got != "" {
 		t.Errorf("another error is a refusal: %q", got)
 	}
-	m := watched(80, 24, 1)
-	l := at(2)
-	l.Workers, l.NoWorkers = nil, "ada may watch build, not all queues"
-	m.look1(l)
-	if s := screen(t, m); strings.Contains(s, "!") || !strings.Contains(s, "mail") {
+	m := modelAfter(80, 24, 1)
+	snap := snapshotAt(2)
+	snap.Workers, snap.NoWorkers = nil, "ada may watch build, not all queues"
+	m.feedSnapshot(snap)
+	if s := renderScreen(t, m); strings.Contains(s, "!") || !strings.Contains(s, "mail") {
 		t.Errorf("the queues are gone, or something is said to be wrong:\n%s", s)
 	}
 	press(m, "3")
-	if s := screen(t, m); strings.Contains(s, "no worker") || !strings.Contains(s, l.NoWorkers) {
+	if s := renderScreen(t, m); strings.Contains(s, "no worker") || !strings.Contains(s, snap.NoWorkers) {
 		t.Errorf("workers that may not be seen:\n%s", s)
 	}
 }
@@ -280,7 +280,7 @@ func TestCharts(t *testing.T) {
 		{[]float64{4, 8, 6}, 3, 2, []string{" █▄", "███"}},
 		{[]float64{0, 0}, 2, 1, []string{"  "}},
 	} {
-		if diff := cmp.Diff(tt.want, chart(tt.values, tt.width, tt.height)); diff != "" {
+		if diff := cmp.Diff(tt.want, drawChart(tt.values, tt.width, tt.height)); diff != "" {
 			t.Errorf("%v (-want +got):\n%s", tt.values, diff)
 		}
 	}
@@ -289,16 +289,16 @@ func TestCharts(t *testing.T) {
 // TestTicksDoNotMultiply: a page that is read at once has a tick of its own; the one
 // that was under way leads to nothing any more.
 func TestTicksDoNotMultiply(t *testing.T) {
-	m := New(t.Context(), func(context.Context, ReadOptions) (*Snapshot, error) { return at(2), nil })
-	m.Update(looked{look: at(0)})
-	if m.key("4") == nil {
+	m := New(t.Context(), func(context.Context, ReadOptions) (*Snapshot, error) { return snapshotAt(2), nil })
+	m.Update(refreshDoneMsg{snapshot: snapshotAt(0)})
+	if m.handleKey("4") == nil {
 		t.Fatal("running tasks are not read at once")
 	}
-	m.Update(looked{look: at(1)})
-	if _, cmd := m.Update(refresh{1}); cmd != nil {
+	m.Update(refreshDoneMsg{snapshot: snapshotAt(1)})
+	if _, cmd := m.Update(tickMsg{1}); cmd != nil {
 		t.Error("the tick from before refreshes, too")
 	}
-	if _, cmd := m.Update(refresh{2}); cmd == nil {
+	if _, cmd := m.Update(tickMsg{2}); cmd == nil {
 		t.Error("no tick refreshes")
 	}
 }

@@ -51,19 +51,19 @@ func TestGarbageIsBounded(t *testing.T) {
 	}
 	const live = 256 // MiB
 	var held [][]byte
-	most := uint64(0)
+	peak := uint64(0)
 	growth := time.NewTicker(2 * time.Millisecond)
 	defer growth.Stop()
 	for range live {
 		<-growth.C
 		held = append(held, make([]byte, 1<<20))
-		most = max(most, metric("/memory/classes/heap/objects:bytes"))
+		peak = max(peak, readMetric("/memory/classes/heap/objects:bytes"))
 	}
 	stop.Store(true)
 	busy.Wait()
-	t.Logf("at most %d MiB with %d in use", most>>20, live)
-	if bound := uint64(live<<20 + hugeStep + 4*garbageRoom); most > bound {
-		t.Errorf("at most %d MiB with %d in use, want at most %d", most>>20, live, bound>>20)
+	t.Logf("at most %d MiB with %d in use", peak>>20, live)
+	if bound := uint64(live<<20 + hugePageStepBytes + 4*maxHeadroomBytes); peak > bound {
+		t.Errorf("at most %d MiB with %d in use, want at most %d", peak>>20, live, bound>>20)
 	}
 	runtime.KeepAlive(held)
 }
@@ -76,18 +76,18 @@ func TestPercentFallsBeforeAForcedCollectionReturns(t *testing.T) {
 		runtime.GC()
 		returns := make(chan struct{})
 		defer close(returns)
-		go makeRoom(func() {
+		go growAddressSpace(func() {
 			runtime.GC()
 			<-returns
 		})
 		<-time.After(time.Minute)
-		if got := GCPercent(); got > gcPercent {
-			t.Errorf("GOGC is still %d, want at most %d", got, gcPercent)
+		if got := GCPercent(); got > maxGCPercent {
+			t.Errorf("GOGC is still %d, want at most %d", got, maxGCPercent)
 		}
 	})
 }
 
-func TestPercentFor(t *testing.T) {
+func TestGCPercentFor(t *testing.T) {
 	for _, tt := range []struct {
 		live, scanned uint64 // MiB
 		want          int
@@ -105,20 +105,20 @@ func TestPercentFor(t *testing.T) {
 		{640, 10, 12},
 		{100 << 10, 20, 10},
 	} {
-		if got := percentFor(tt.live<<20, tt.scanned<<20); got != tt.want {
+		if got := gcPercentFor(tt.live<<20, tt.scanned<<20); got != tt.want {
 			t.Errorf("%d MiB live: %d %%, want %d", tt.live, got, tt.want)
 		}
 	}
 }
 
-// TestCollectorFollowsTheHeap fills the heap and looks at what is set.
-func TestCollectorFollowsTheHeap(t *testing.T) {
+// TestGCPercentFollowsHeapSize fills the heap and looks at what is set.
+func TestGCPercentFollowsHeapSize(t *testing.T) {
 	if ranInChild(t) {
 		return
 	}
 	PaceCollector()
-	if got := GCPercent(); got != gcPercent {
-		t.Errorf("GOGC is %d, want %d", got, gcPercent)
+	if got := GCPercent(); got != maxGCPercent {
+		t.Errorf("GOGC is %d, want %d", got, maxGCPercent)
 	}
 	// While the heap gets more address space, GOGC is far higher for one collection.
 	await := func(heap string, least, most int) {
@@ -133,29 +133,29 @@ func TestCollectorFollowsTheHeap(t *testing.T) {
 	held := make([]byte, 512<<20)
 	await("512 MiB live without pointers", 12, 20)
 	runtime.KeepAlive(held)
-	await("little live", gcPercent, gcPercent)
+	await("little live", maxGCPercent, maxGCPercent)
 }
 
-// TestGrowingHeapIsNotCollectedForItsRoom fills the heap far beyond the address space
+// TestGrowingHeapForcesFewCollections fills the heap far beyond the address space
 // that it began with: at most once for each step of it a collection is forced, when the
 // next one has left the block.
-func TestGrowingHeapIsNotCollectedForItsRoom(t *testing.T) {
+func TestGrowingHeapForcesFewCollections(t *testing.T) {
 	if ranInChild(t) {
 		return
 	}
 	PaceCollector()
 	const forced, automatic = "/gc/cycles/forced:gc-cycles", "/gc/cycles/automatic:gc-cycles"
-	began, ran := metric(forced), metric(automatic)
+	began, ran := readMetric(forced), readMetric(automatic)
 	var held [][]byte
 	const steps = 4
-	for range steps * hugeStep >> 20 {
+	for range steps * hugePageStepBytes >> 20 {
 		held = append(held, make([]byte, 1<<20))
 	}
 	runtime.KeepAlive(held)
-	if n := metric(forced) - began; n > steps+1 {
+	if n := readMetric(forced) - began; n > steps+1 {
 		t.Errorf("%d collections were forced for %d steps", n, steps)
 	}
-	if metric(automatic) == ran {
+	if readMetric(automatic) == ran {
 		t.Error("nothing was collected")
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// laysOut reports that layOut does something here.
-const laysOut = true
+// supportsHugePages reports that reserveHugePages does something here.
+const supportsHugePages = true
 
-// layOut gets the heap hugeStep bytes of address space of which the kernel may
+// reserveHugePages gets the heap hugePageStepBytes bytes of address space of which the kernel may
 // make pages of 2 MiB. The runtime asks for no such pages, and where the kernel
 // gives them only on request (transparent_hugepage is madvise, the default
 // of most servers) a heap has none: one that grows by 30 MB/s then faults 8,000
@@ -22,11 +22,11 @@ const laysOut = true
 // Nothing of the block is touched, so it is no memory in use until then. It is a
 // strings.Builder's because make would write zeros all over it if a part of its
 // addresses had been used before. The pointer is nil when it was collected.
-func layOut() weak.Pointer[byte] {
+func reserveHugePages() weak.Pointer[byte] {
 	var b strings.Builder
-	b.Grow(hugeStep)
+	b.Grow(hugePageStepBytes)
 	b.WriteByte(0)
-	block := unsafe.Slice(unsafe.StringData(b.String()), hugeStep)
+	block := unsafe.Slice(unsafe.StringData(b.String()), hugePageStepBytes)
 	_ = unix.Madvise(block, unix.MADV_HUGEPAGE) // a kernel without them keeps to small ones
 	return weak.Make(&block[0])
 }

@@ -8,29 +8,29 @@ import (
 	"testing"
 )
 
-// TestLayOut looks at the kernel's account of the process's memory: huge pages may
+// TestReserveHugePages looks at the kernel's account of the process's memory: huge pages may
 // be made of a block's worth, and it is not in use.
-func TestLayOut(t *testing.T) {
+func TestReserveHugePages(t *testing.T) {
 	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
 		t.Skip("a kernel without transparent huge pages")
 	}
 	if ranInChild(t) { // a heap that has freed as much would give it, used, once more
 		return
 	}
-	_, before := advised(t)
-	layOut()
-	size, after := advised(t)
-	if size < hugeStep {
-		t.Errorf("huge pages may be made of %d MiB, want %d", size>>20, hugeStep>>20)
+	_, before := hugePageRegions(t)
+	reserveHugePages()
+	size, after := hugePageRegions(t)
+	if size < hugePageStepBytes {
+		t.Errorf("huge pages may be made of %d MiB, want %d", size>>20, hugePageStepBytes>>20)
 	}
-	if more := after - before; more > hugeStep/4 {
+	if more := after - before; more > hugePageStepBytes/4 {
 		t.Errorf("%d MiB more are in use", more>>20)
 	}
 }
 
-// advised sums up what of the process's memory is advised to be of huge pages, and
+// hugePageRegions sums up what of the process's memory is advised to be of huge pages, and
 // how much of that is resident, in bytes.
-func advised(t *testing.T) (size, resident int64) {
+func hugePageRegions(t *testing.T) (size, resident int64) {
 	t.Helper()
 	f, err := os.Open("/proc/self/smaps")
 	if err != nil {

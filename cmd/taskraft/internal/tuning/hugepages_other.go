@@ -4,7 +4,7 @@ package tuning
 
 import "weak"
 
-const laysOut = false
+const supportsHugePages = false
 
-// layOut is for Linux.
-func layOut() (none weak.Pointer[byte]) { return none }
+// reserveHugePages is for Linux.
+func reserveHugePages() (none weak.Pointer[byte]) { return none }

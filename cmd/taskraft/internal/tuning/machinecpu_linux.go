@@ -13,15 +13,15 @@ func MachineCPU() time.Duration {
 	if err != nil {
 		return 0
 	}
-	return busy(text)
+	return parseBusyTime(text)
 }
 
-// tick is the unit of /proc/stat on every architecture that Go runs on.
-const tick = 10 * time.Millisecond
+// clockTick is the unit of /proc/stat on every architecture that Go runs on.
+const clockTick = 10 * time.Millisecond
 
-// busy adds up the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq. What
+// parseBusyTime adds up the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq. What
 // follows is other machines' time, or is counted in user already.
-func busy(stat []byte) (sum time.Duration) {
+func parseBusyTime(stat []byte) (sum time.Duration) {
 	line, _, _ := bytes.Cut(stat, []byte("\n"))
 	fields := bytes.Fields(line)
 	if len(fields) < 8 || string(fields[0]) != "cpu" {
@@ -35,7 +35,7 @@ func busy(stat []byte) (sum time.Duration) {
 		if err != nil {
 			return 0
 		}
-		sum += time.Duration(n) * tick
+		sum += time.Duration(n) * clockTick
 	}
 	return sum
 }

@@ -14,50 +14,50 @@ import (
 // of a slice or a pod.
 func MemoryLimit() int64 { return memoryLimit("/") }
 
-// noLimit is less than what version 1 says without a limit, and more than any memory.
-const noLimit = 1 << 60
+// unlimitedThreshold is less than what version 1 says without a limit, and more than any memory.
+const unlimitedThreshold = 1 << 60
 
-// hierarchy is a tree of control groups, as it is mounted, that limits memory.
-type hierarchy struct {
-	mount string // where it is mounted
-	root  string // the group that is seen there
-	files []string
+// cgroupHierarchy is a tree of control groups, as it is mounted, that limits memory.
+type cgroupHierarchy struct {
+	mount      string // where it is mounted
+	root       string // the group that is seen there
+	limitFiles []string
 }
 
 // memoryLimit looks in a file tree that has /proc and the control groups.
-func memoryLimit(tree string) (least int64) {
-	mounts, err := os.ReadFile(filepath.Join(tree, "proc/self/mountinfo"))
+func memoryLimit(fsRoot string) (lowest int64) {
+	mounts, err := os.ReadFile(filepath.Join(fsRoot, "proc/self/mountinfo"))
 	if err != nil {
 		return 0 // no Linux
 	}
-	groups, err := os.ReadFile(filepath.Join(tree, "proc/self/cgroup"))
+	groups, err := os.ReadFile(filepath.Join(fsRoot, "proc/self/cgroup"))
 	if err != nil {
 		return 0
 	}
-	v1, v2 := ownGroups(string(groups))
+	v1, v2 := parseOwnCgroups(string(groups))
 	for line := range strings.Lines(string(mounts)) {
-		h, second, ok := parseMount(line)
+		h, isV2, ok := parseMount(line)
 		if !ok {
 			continue
 		}
 		group := v1
-		if second {
+		if isV2 {
 			group = v2
 		}
-		for _, dir := range h.upwards(group) {
-			for _, file := range h.files {
-				if n := readLimit(filepath.Join(tree, dir, file)); n > 0 && (least == 0 || n < least) {
-					least = n
+		for _, dir := range h.ancestorDirs(group) {
+			for _, file := range h.limitFiles {
+				if n := readLimit(filepath.Join(fsRoot, dir, file)); n > 0 && (lowest == 0 || n < lowest) {
+					lowest = n
 				}
 			}
 		}
 	}
-	return least
+	return lowest
 }
 
-// ownGroups returns this process's groups from /proc/self/cgroup: that of version 1 that has
+// parseOwnCgroups returns this process's groups from /proc/self/cgroup: that of version 1 that has
 // the memory controller, and that of version 2. A system can have both.
-func ownGroups(lines string) (v1, v2 string) {
+func parseOwnCgroups(lines string) (v1, v2 string) {
 	for line := range strings.Lines(lines) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		switch {
@@ -74,34 +74,34 @@ func ownGroups(lines string) (v1, v2 string) {
 // parseMount reads a line of /proc/self/mountinfo; not ok if it is no hierarchy that limits
 // memory. The fields are: id, parent, device, root, mount point, options, more options,
 // a dash, type, source, options of the file system.
-func parseMount(line string) (h hierarchy, second, ok bool) {
+func parseMount(line string) (h cgroupHierarchy, isV2, ok bool) {
 	left, right, _ := strings.Cut(line, " - ")
-	place, kind := strings.Fields(left), strings.Fields(right)
-	if len(place) < 5 || len(kind) < 3 {
+	mountFields, fsFields := strings.Fields(left), strings.Fields(right)
+	if len(mountFields) < 5 || len(fsFields) < 3 {
 		return h, false, false
 	}
-	h = hierarchy{mount: place[4], root: place[3]}
+	h = cgroupHierarchy{mount: mountFields[4], root: mountFields[3]}
 	switch {
-	case kind[0] == "cgroup2":
-		h.files = []string{"memory.max", "memory.high"}
+	case fsFields[0] == "cgroup2":
+		h.limitFiles = []string{"memory.max", "memory.high"}
 		return h, true, true
-	case kind[0] == "cgroup" && slices.Contains(strings.Split(kind[2], ","), "memory"):
-		h.files = []string{"memory.limit_in_bytes"}
+	case fsFields[0] == "cgroup" && slices.Contains(strings.Split(fsFields[2], ","), "memory"):
+		h.limitFiles = []string{"memory.limit_in_bytes"}
 		return h, false, true
 	}
 	return h, false, false
 }
 
-// upwards returns the directories of a group and of all above it that are seen.
-func (h hierarchy) upwards(group string) []string {
-	below, inside := strings.CutPrefix(group, strings.TrimSuffix(h.root, "/"))
-	if !inside || strings.HasPrefix(below, "/..") { // a container may see its own group alone
-		below = "/"
+// ancestorDirs returns the directories of a group and of all above it that are seen.
+func (h cgroupHierarchy) ancestorDirs(group string) []string {
+	rel, inside := strings.CutPrefix(group, strings.TrimSuffix(h.root, "/"))
+	if !inside || strings.HasPrefix(rel, "/..") { // a container may see its own group alone
+		rel = "/"
 	}
 	var dirs []string
-	for below = path.Clean("/" + below); ; below = path.Dir(below) {
-		dirs = append(dirs, path.Join(h.mount, below))
-		if below == "/" {
+	for rel = path.Clean("/" + rel); ; rel = path.Dir(rel) {
+		dirs = append(dirs, path.Join(h.mount, rel))
+		if rel == "/" {
 			return dirs
 		}
 	}
@@ -114,7 +114,7 @@ func readLimit(name string) int64 {
 		return 0
 	}
 	n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
-	if err != nil || n >= noLimit { // "max", or what version 1 says
+	if err != nil || n >= unlimitedThreshold { // "max", or what version 1 says
 		return 0
 	}
 	return n

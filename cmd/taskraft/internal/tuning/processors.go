@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	processorLook = 250 * time.Millisecond
-	busyShare     = 0.06 // of a core: more than an idle master uses, less than one client in a loop costs it
-	muchShare     = 0.5  // of a core: no doubt that there is work
-	quietFor      = 5 * time.Second
+	cpuPollInterval = 250 * time.Millisecond
+	idleCPUFraction = 0.06 // of a core: more than an idle master uses, less than one client in a loop costs it
+	busyCPUFraction = 0.5  // of a core: no doubt that there is work
+	idleDelay       = 5 * time.Second
 )
 
 // PaceProcessors lets a master that has next to nothing to do run on one processor,
@@ -20,50 +20,50 @@ const (
 // Go wakes up a second thread, in case there is work for it, which is a quarter of
 // what an idle master costs. A lone submit takes as long on one.
 // With chosen the operator has set GOMAXPROCS, and it stays.
-func PaceProcessors(ctx context.Context, chosen bool) {
-	if chosen || runtime.GOMAXPROCS(0) == 1 {
+func PaceProcessors(ctx context.Context, setByOperator bool) {
+	if setByOperator || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
-	look := time.NewTimer(aligned.Next(processorLook))
-	defer look.Stop()
-	var quiet quietness
+	timer := time.NewTimer(aligned.Next(cpuPollInterval))
+	defer timer.Stop()
+	var detector idleDetector
 	used := CPUTime()
 	for {
 		select {
-		case <-look.C:
-			look.Reset(aligned.Next(processorLook))
+		case <-timer.C:
+			timer.Reset(aligned.Next(cpuPollInterval))
 		case <-ctx.Done():
 			return
 		}
 		before := used
 		used = CPUTime()
-		switch one := quiet.after(used - before); {
-		case one && runtime.GOMAXPROCS(0) > 1:
+		switch idle := detector.observe(used - before); {
+		case idle && runtime.GOMAXPROCS(0) > 1:
 			runtime.GOMAXPROCS(1)
-		case !one && runtime.GOMAXPROCS(0) == 1:
+		case !idle && runtime.GOMAXPROCS(0) == 1:
 			runtime.SetDefaultGOMAXPROCS()
 		}
 	}
 }
 
-// quietness is for how long a process has used little. One look at which it used more is
+// idleDetector is for how long a process has used little. One look at which it used more is
 // forgiven: on a shared machine a process is charged for what the host took from it.
-type quietness struct {
-	lasted   time.Duration
-	forgiven bool // the last look
+type idleDetector struct {
+	idleTime time.Duration
+	sawSpike bool // the last look
 }
 
-// after takes in what was used since the last look, and reports whether one processor
+// observe takes in what was used since the last look, and reports whether one processor
 // is enough.
-func (q *quietness) after(used time.Duration) bool {
-	share := used.Seconds() / processorLook.Seconds()
+func (d *idleDetector) observe(used time.Duration) bool {
+	fraction := used.Seconds() / cpuPollInterval.Seconds()
 	switch {
-	case share <= busyShare:
-		*q = quietness{lasted: min(q.lasted+processorLook, quietFor)}
-	case share > muchShare || q.forgiven:
-		*q = quietness{}
+	case fraction <= idleCPUFraction:
+		*d = idleDetector{idleTime: min(d.idleTime+cpuPollInterval, idleDelay)}
+	case fraction > busyCPUFraction || d.sawSpike:
+		*d = idleDetector{}
 	default:
-		q.forgiven = true
+		d.sawSpike = true
 	}
-	return q.lasted == quietFor
+	return d.idleTime == idleDelay
 }

@@ -32,43 +32,43 @@ func TestProcessorsFollowTheLoad(t *testing.T) {
 			}
 		}
 	}
-	look := time.NewTicker(processorLook)
-	defer look.Stop()
-	wait(1, func() { <-look.C })
+	ticker := time.NewTicker(cpuPollInterval)
+	defer ticker.Stop()
+	wait(1, func() { <-ticker.C })
 	wait(all, func() {
 		for began := time.Now(); time.Since(began) < time.Millisecond; { // without a pause
 		}
 	})
 }
 
-func TestQuietness(t *testing.T) {
-	const idle, busy, full = processorLook / 50, processorLook / 10, processorLook
-	looks := int(quietFor / processorLook)
-	var q quietness
+func TestIdleDetector(t *testing.T) {
+	const idle, busy, full = cpuPollInterval / 50, cpuPollInterval / 10, cpuPollInterval
+	polls := int(idleDelay / cpuPollInterval)
+	var q idleDetector
 	for _, step := range []struct {
 		times int
 		used  time.Duration
 		want  bool
 	}{
-		{looks - 1, idle, false},
+		{polls - 1, idle, false},
 		{1, busy, false}, // forgiven, but not quiet either
 		{1, idle, true},
 		{1, busy, true},
 		{1, idle, true},
 		{1, busy, true}, // each by itself
 		{1, busy, false},
-		{looks - 1, idle, false},
+		{polls - 1, idle, false},
 		{1, idle, true},
 		{1, full, false},
 	} {
 		for range step.times {
-			if got := q.after(step.used); got != step.want {
+			if got := q.observe(step.used); got != step.want {
 				t.Fatalf("after %v of CPU one processor is enough: %t, want %t", step.used, got, step.want)
 			}
 		}
 	}
 }
 
-func TestChosenProcessorsStay(t *testing.T) {
+func TestOperatorGOMAXPROCSIsKept(t *testing.T) {
 	PaceProcessors(t.Context(), true) // returns at once
 }

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// timerSlack is how late the kernel may let a sleeping thread go on, in ns, so
+	// timerSlackNanos is how late the kernel may let a sleeping thread go on, in ns, so
 	// that one wake-up serves several.
-	timerSlack = 2_000_000
-	// usualSlack is what a process has by default.
-	usualSlack = 50_000
+	timerSlackNanos = 2_000_000
+	// defaultSlackNanos is what a process has by default.
+	defaultSlackNanos = 50_000
 )
 
-// RelaxTimers gives every thread of the process timerSlack, unless another was
+// RelaxTimers gives every thread of the process timerSlackNanos, unless another was
 // chosen (TimerSlackNSec= of systemd). The runtime's monitor sleeps 20 µs at a time
 // while anything runs, on a thread that is there before main and that only a new
 // program can inherit the setting to: so the process executes itself again, with the same id.
@@ -32,17 +32,17 @@ func RelaxTimers() {
 	}
 	runtime.LockOSThread() // the setting of this thread is the one that Exec keeps
 	defer runtime.UnlockOSThread()
-	if now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || now != usualSlack {
+	if current, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || current != defaultSlackNanos {
 		return
 	}
 	path, err := os.Executable()
-	if err != nil || unix.Prctl(unix.PR_SET_TIMERSLACK, timerSlack, 0, 0, 0) != nil {
+	if err != nil || unix.Prctl(unix.PR_SET_TIMERSLACK, timerSlackNanos, 0, 0, 0) != nil {
 		return
 	}
-	var files syscall.Rlimit
-	limited := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
+	var fileLimit syscall.Rlimit
+	rlimitErr := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &fileLimit)
 	_ = syscall.Exec(path, os.Args, os.Environ()) // where that is forbidden a master costs more
-	if limited == nil {
-		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Exec has lowered it to what the process was given
+	if rlimitErr == nil {
+		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &fileLimit) // Exec has lowered it to what the process was given
 	}
 }

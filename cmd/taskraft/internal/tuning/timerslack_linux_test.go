@@ -30,8 +30,8 @@ func TestRelaxTimers(t *testing.T) {
 		if err != nil {
 			continue // it has ended
 		}
-		if got := strings.TrimSpace(string(b)); got != strconv.Itoa(timerSlack) {
-			t.Errorf("timer slack of %s: %s ns, want %d", thread, got, timerSlack)
+		if got := strings.TrimSpace(string(b)); got != strconv.Itoa(timerSlackNanos) {
+			t.Errorf("timer slack of %s: %s ns, want %d", thread, got, timerSlackNanos)
 		}
 	}
 }

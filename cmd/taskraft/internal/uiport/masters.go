@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	secureWithin = 3 * time.Second
-	answerWithin = 15 * time.Second // more than a master waits for a leader
+	handshakeTimeout = 3 * time.Second
+	responseTimeout  = 15 * time.Second // more than a master waits for a leader
 )
 
 // MasterTransport sends requests to one master, and to another one when that is lost. Close it after use.
 type MasterTransport struct {
-	party     *trust.Credentials
-	open      func(ctx context.Context, addr string) (net.Conn, error)
+	creds     *trust.Credentials
+	dialRaw   func(ctx context.Context, addr string) (net.Conn, error)
 	transport *http.Transport
 
 	mu    sync.Mutex
@@ -30,11 +30,11 @@ type MasterTransport struct {
 
 // NewMasterTransport returns the way to masters with these HTTP addresses, for who is a party of their cluster. open
 // connects to an address, within a few seconds.
-func NewMasterTransport(party *trust.Credentials, addrs []string, open func(ctx context.Context, addr string) (net.Conn, error)) *MasterTransport {
-	m := &MasterTransport{party: party, open: open, addrs: slices.Clone(addrs)}
+func NewMasterTransport(creds *trust.Credentials, addrs []string, dialRaw func(ctx context.Context, addr string) (net.Conn, error)) *MasterTransport {
+	m := &MasterTransport{creds: creds, dialRaw: dialRaw, addrs: slices.Clone(addrs)}
 	m.transport = &http.Transport{
 		DialContext:           func(ctx context.Context, _, _ string) (net.Conn, error) { return m.dial(ctx) },
-		ResponseHeaderTimeout: answerWithin, DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute,
+		ResponseHeaderTimeout: responseTimeout, DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute,
 	}
 	return m
 }
@@ -62,9 +62,9 @@ func (m *MasterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	tries := len(m.addrs)
 	m.mu.Unlock()
 	for {
-		resp, err := m.transport.RoundTrip(m.party.WithJWT(r))
-		reads := r.Method == http.MethodGet || r.Method == http.MethodHead
-		if tries--; err == nil || !reads || tries <= 0 || r.Context().Err() != nil {
+		resp, err := m.transport.RoundTrip(m.creds.WithJWT(r))
+		readOnly := r.Method == http.MethodGet || r.Method == http.MethodHead
+		if tries--; err == nil || !readOnly || tries <= 0 || r.Context().Err() != nil {
 			return resp, err
 		}
 	}
@@ -75,28 +75,28 @@ func (m *MasterTransport) dial(ctx context.Context) (net.Conn, error) {
 	m.mu.Lock()
 	addrs := slices.Clone(m.addrs)
 	m.mu.Unlock()
-	var all error
+	var errs error
 	for _, addr := range addrs {
-		for _, how := range m.party.Verifications() {
-			conn, err := m.connect(ctx, addr, how)
+		for _, verification := range m.creds.Verifications() {
+			conn, err := m.connect(ctx, addr, verification)
 			if err == nil {
 				m.prefer(addr)
 				return conn, nil
 			}
-			all = errors.Join(all, fmt.Errorf("%s: %w", addr, err))
+			errs = errors.Join(errs, fmt.Errorf("%s: %w", addr, err))
 		}
 	}
-	return nil, all
+	return nil, errs
 }
 
-func (m *MasterTransport) connect(ctx context.Context, addr string, how trust.Verification) (net.Conn, error) {
-	raw, err := m.open(ctx, addr)
+func (m *MasterTransport) connect(ctx context.Context, addr string, verification trust.Verification) (net.Conn, error) {
+	raw, err := m.dialRaw(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, secureWithin)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := m.party.SecureBy(ctx, how, trust.HTTP, addr, raw)
+	conn, err := m.creds.SecureBy(ctx, verification, trust.HTTP, addr, raw)
 	if err != nil { // a nil *Conn is no nil net.Conn
 		return nil, err
 	}

@@ -24,13 +24,13 @@ const cookieName = "taskraft-ui"
 
 // Port is the loopback port. Serve serves it.
 type Port struct {
-	listener net.Listener
-	masters  *MasterTransport
-	proxy    *httputil.ReverseProxy
-	below    string // the path of everything, between slashes
-	cookie   string
-	out      chan struct{} // closed when the browser logs out
-	logOut   func()
+	listener   net.Listener
+	masters    *MasterTransport
+	proxy      *httputil.ReverseProxy
+	pathPrefix string // the path of everything, between slashes
+	cookie     string
+	loggedOut  chan struct{} // closed when the browser logs out
+	logOut     func()
 
 	mu   sync.Mutex
 	code string // "": it was used
@@ -43,8 +43,8 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Port{listener: l, masters: masters, below: "/" + rand.Text() + "/", cookie: rand.Text(), code: rand.Text(), out: make(chan struct{})}
-	p.logOut = sync.OnceFunc(func() { close(p.out) })
+	p := &Port{listener: l, masters: masters, pathPrefix: "/" + rand.Text() + "/", cookie: rand.Text(), code: rand.Text(), loggedOut: make(chan struct{})}
+	p.logOut = sync.OnceFunc(func() { close(p.loggedOut) })
 	p.proxy = &httputil.ReverseProxy{
 		Transport: masters, FlushInterval: -1, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -56,7 +56,7 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 				r.Out.Header.Del(h)
 			}
 		},
-		ErrorHandler: noMaster,
+		ErrorHandler: handleProxyError,
 	}
 	return p, nil
 }
@@ -65,7 +65,7 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 func (p *Port) LoginURL() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return "http://" + p.listener.Addr().String() + p.below + "?code=" + p.code
+	return "http://" + p.listener.Addr().String() + p.pathPrefix + "?code=" + p.code
 }
 
 // Serve answers until ctx ends or the browser logs out, and closes the port. It then returns nil.
@@ -78,51 +78,51 @@ func (p *Port) Serve(ctx context.Context) error {
 	select {
 	case err := <-served:
 		return err
-	case <-p.out:
+	case <-p.loggedOut:
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		_ = s.Shutdown(ctx) // the last answer may get there; open pages do not end by themselves
 	case <-ctx.Done():
 	}
 	err := s.Close()
-	if ended := <-served; !errors.Is(ended, http.ErrServerClosed) {
-		err = errors.Join(err, ended)
+	if serveErr := <-served; !errors.Is(serveErr, http.ErrServerClosed) {
+		err = errors.Join(err, serveErr)
 	}
 	return err
 }
 
 // ServeHTTP implements http.Handler.
 func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	path, below := strings.CutPrefix(r.URL.Path, p.below)
+	path, hasPrefix := strings.CutPrefix(r.URL.Path, p.pathPrefix)
 	var origins http.CrossOriginProtection
 	switch {
-	case !below || r.Host != p.listener.Addr().String():
-		show(w, http.StatusNotFound, "Page not found.")
-	case path == "" && p.use(r.URL.Query().Get("code")):
-		http.SetCookie(w, &http.Cookie{Name: cookieName, Value: p.cookie, Path: p.below, HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	case !hasPrefix || r.Host != p.listener.Addr().String():
+		writeMessage(w, http.StatusNotFound, "Page not found.")
+	case path == "" && p.redeemCode(r.URL.Query().Get("code")):
+		http.SetCookie(w, &http.Cookie{Name: cookieName, Value: p.cookie, Path: p.pathPrefix, HttpOnly: true, SameSite: http.SameSiteStrictMode})
 		// A redirect would still count as coming from the file, and have no cookie.
-		w.Header().Set("Refresh", "0; url="+p.below+"ui/")
-		show(w, http.StatusOK, "The dashboard opens.")
-	case !p.knows(r):
-		show(w, http.StatusForbidden, "This port belongs to the browser that taskraft ui opened, and its code has been used. Run taskraft ui again for another browser.")
+		w.Header().Set("Refresh", "0; url="+p.pathPrefix+"ui/")
+		writeMessage(w, http.StatusOK, "The dashboard opens.")
+	case !p.hasValidCookie(r):
+		writeMessage(w, http.StatusForbidden, "This port belongs to the browser that taskraft ui opened, and its code has been used. Run taskraft ui again for another browser.")
 	case origins.Check(r) != nil:
-		show(w, http.StatusForbidden, "Cross-origin requests are not allowed.")
+		writeMessage(w, http.StatusForbidden, "Cross-origin requests are not allowed.")
 	case path == "":
-		http.Redirect(w, r, p.below+"ui/", http.StatusSeeOther)
+		http.Redirect(w, r, p.pathPrefix+"ui/", http.StatusSeeOther)
 	case path == "ui/logout" && r.Method == http.MethodPost:
-		http.SetCookie(w, &http.Cookie{Name: cookieName, Path: p.below, MaxAge: -1})
-		show(w, http.StatusOK, "You are logged out, and taskraft ui has exited.")
+		http.SetCookie(w, &http.Cookie{Name: cookieName, Path: p.pathPrefix, MaxAge: -1})
+		writeMessage(w, http.StatusOK, "You are logged out, and taskraft ui has exited.")
 		p.logOut()
 	default:
 		// The server closes the body when the response starts. The transport may read it once more after that, to
 		// see its end, and an error would cut the response short. This reader remembers the end.
 		r.Body = http.MaxBytesReader(w, r.Body, math.MaxInt64)
-		http.StripPrefix(strings.TrimSuffix(p.below, "/"), p.proxy).ServeHTTP(w, r)
+		http.StripPrefix(strings.TrimSuffix(p.pathPrefix, "/"), p.proxy).ServeHTTP(w, r)
 	}
 }
 
-// use takes the code, once.
-func (p *Port) use(code string) bool {
+// redeemCode takes the code, once.
+func (p *Port) redeemCode(code string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.code == "" || subtle.ConstantTimeCompare([]byte(code), []byte(p.code)) == 0 {
@@ -132,29 +132,29 @@ func (p *Port) use(code string) bool {
 	return true
 }
 
-func (p *Port) knows(r *http.Request) bool {
+func (p *Port) hasValidCookie(r *http.Request) bool {
 	c, err := r.Cookie(cookieName)
 	return err == nil && subtle.ConstantTimeCompare([]byte(c.Value), []byte(p.cookie)) == 1
 }
 
-// noMaster answers when no master does. Pages try again by themselves.
-func noMaster(w http.ResponseWriter, _ *http.Request, err error) {
+// handleProxyError answers when no master does. Pages try again by themselves.
+func handleProxyError(w http.ResponseWriter, _ *http.Request, err error) {
 	w.Header().Set("Refresh", "2")
-	show(w, http.StatusBadGateway, "No master is responding: "+err.Error())
+	writeMessage(w, http.StatusBadGateway, "No master is responding: "+err.Error())
 }
 
-func show(w http.ResponseWriter, status int, text string) {
+func writeMessage(w http.ResponseWriter, status int, text string) {
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'")
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "no-referrer")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, page(text, "")) // the browser is gone: the error is of no use
+	_, _ = io.WriteString(w, messagePage(text, "")) // the browser is gone: the error is of no use
 }
 
-// page is a sentence for people.
-func page(text, head string) string {
+// messagePage is a sentence for people.
+func messagePage(text, head string) string {
 	return fmt.Sprintf(`<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">%s
 <title>Taskraft</title><style>body { font: 1.1rem/1.5 system-ui, sans-serif; display: grid; place-items: center; min-height: 90vh; padding: 1rem }</style>

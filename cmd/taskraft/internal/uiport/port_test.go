@@ -19,10 +19,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// masterOf serves what a master would with TLS, and says its name and what it was asked.
-func masterOf(t *testing.T, key *trust.Key, name string) (addr string, stop func()) {
+// startFakeMaster serves what a master would with TLS, and says its name and what it was asked.
+func startFakeMaster(t *testing.T, key *trust.Key, name string) (addr string, stop func()) {
 	t.Helper()
-	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name)
+	creds, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func masterOf(t *testing.T, key *trust.Key, name string) (addr string, stop func
 		_, _ = io.WriteString(w, name+" "+r.Host+r.URL.Path+" ui="+r.Header.Get(auth.UIHeader)+" cookie="+r.Header.Get("Cookie")+" bearer="+r.Header.Get("Authorization"))
 	})}
 	served := make(chan error, 1)
-	go func() { served <- s.Serve(trust.NewNegotiator(party, true).Listen(trust.HTTP, l)) }()
+	go func() { served <- s.Serve(trust.NewNegotiator(creds, true).Listen(trust.HTTP, l)) }()
 	stop = func() { s.Close() }
 	t.Cleanup(func() { stop(); <-served })
 	return l.Addr().String(), stop
@@ -57,7 +57,7 @@ func newBrowser(t *testing.T) browser {
 	return browser{t, &http.Client{Jar: jar, Transport: tr, Timeout: 30 * time.Second}}
 }
 
-func (b browser) ask(method, address string, header ...string) (int, string) {
+func (b browser) request(method, address string, header ...string) (int, string) {
 	b.t.Helper()
 	r, err := http.NewRequestWithContext(b.t.Context(), method, address, nil)
 	if err != nil {
@@ -87,8 +87,8 @@ func TestPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, stopFirst := masterOf(t, key, "n1")
-	second, _ := masterOf(t, key, "n2")
+	first, stopFirst := startFakeMaster(t, key, "n1")
+	second, _ := startFakeMaster(t, key, "n2")
 	masters := NewMasterTransport(root, []string{first, second}, func(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	})
@@ -103,7 +103,7 @@ func TestPort(t *testing.T) {
 	address := port.LoginURL()
 	pages, _, _ := strings.Cut(address, "?")
 	own, other := newBrowser(t), newBrowser(t)
-	if status, body := own.ask("GET", address); status != http.StatusOK {
+	if status, body := own.request("GET", address); status != http.StatusOK {
 		t.Fatalf("the first browser: %d %s", status, body)
 	}
 	for _, tt := range []struct {
@@ -122,21 +122,21 @@ func TestPort(t *testing.T) {
 		{"a page of another port", "POST", pages + "ui/do", own, []string{"Sec-Fetch-Site", "same-site"}, 403, "Cross-origin"},
 		{"who cannot log it out", "POST", pages + "ui/logout", other, nil, 403, "has been used"},
 	} {
-		if status, body := tt.b.ask(tt.method, tt.address, tt.header...); status != tt.status || !strings.Contains(body, tt.says) {
+		if status, body := tt.b.request(tt.method, tt.address, tt.header...); status != tt.status || !strings.Contains(body, tt.says) {
 			t.Errorf("%s: %d %s, want %d with %q", tt.name, status, body, tt.status, tt.says)
 		}
 	}
 
 	stopFirst()
-	if status, body := own.ask("GET", pages+"ui/"); status != http.StatusOK || !strings.HasPrefix(body, "n2 ") {
+	if status, body := own.request("GET", pages+"ui/"); status != http.StatusOK || !strings.HasPrefix(body, "n2 ") {
 		t.Errorf("when the first master is lost: %d %s", status, body)
 	}
 	masters.Set([]string{first}) // the other one was removed
 	masters.Close()
-	if status, body := own.ask("GET", pages+"ui/"); status != http.StatusBadGateway || !strings.Contains(body, first) {
+	if status, body := own.request("GET", pages+"ui/"); status != http.StatusBadGateway || !strings.Contains(body, first) {
 		t.Errorf("without a master: %d %s", status, body)
 	}
-	if status, body := own.ask("POST", pages+"ui/logout"); status != http.StatusOK || !strings.Contains(body, "logged out") {
+	if status, body := own.request("POST", pages+"ui/logout"); status != http.StatusOK || !strings.Contains(body, "logged out") {
 		t.Errorf("log out: %d %s", status, body)
 	}
 	if err := <-served; err != nil {
@@ -167,7 +167,7 @@ func TestBodyClosedAfterItsLastByte(t *testing.T) {
 	defer port.listener.Close()
 	port.proxy.Transport = wireTransport{}
 	const form = "do=cancel"
-	address := "http://" + port.listener.Addr().String() + port.below + "ui/do"
+	address := "http://" + port.listener.Addr().String() + port.pathPrefix + "ui/do"
 	r := httptest.NewRequestWithContext(t.Context(), "POST", address, &closingBody{form})
 	r.ContentLength = int64(len(form))
 	r.AddCookie(&http.Cookie{Name: cookieName, Value: port.cookie})
@@ -190,7 +190,7 @@ func (wireTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // The file leads to the address, and nobody else may read it.
-func TestFile(t *testing.T) {
+func TestWriteRedirectFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	name, remove, err := WriteRedirectFile("http://127.0.0.1:1/x/?code=a")
 	if err != nil {

@@ -24,10 +24,10 @@ import (
 
 // apiRequest is a request to the JSON API as the command line gives it.
 type apiRequest struct {
-	http    string
-	data    string
-	headers []string
-	include bool
+	httpAddr       string
+	data           string
+	headers        []string
+	includeHeaders bool
 }
 
 // APICommand returns `taskraft api`.
@@ -43,8 +43,8 @@ An error response is printed like any other, and the exit code identifies the ki
 		Rows: slices.Concat(settings.Table{
 			{Flag: "data", Short: "d", Arg: "JSON|@FILE|-", Whole: true, Bytes: true, Value: settings.Text(&req.data, nil), Doc: "request body, or the file to read it from"},
 			{Flag: "header", Short: "H", Arg: "NAME:VALUE", List: true, Whole: true, Bytes: true, Value: settings.List(&req.headers, checkHeader), Doc: "request header; may be repeated"},
-			{Flag: "include", Short: "i", Value: settings.Switch(&req.include), Doc: "print the status line and headers before the body"},
-			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&req.http, settings.CheckDialAddr), Doc: "send the request to this master instead of finding the leader through --masters", Example: "127.0.0.1:7402"},
+			{Flag: "include", Short: "i", Value: settings.Switch(&req.includeHeaders), Doc: "print the status line and headers before the body"},
+			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&req.httpAddr, settings.CheckDialAddr), Doc: "send the request to this master instead of finding the leader through --masters", Example: "127.0.0.1:7402"},
 		}, a.Config.ClientRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) != 2 || !strings.HasPrefix(args[1], "/") {
@@ -64,36 +64,36 @@ func checkHeader(s string) error {
 }
 
 func runAPI(ctx context.Context, a *app.App, req *apiRequest, method, path string) error {
-	body, err := apiBody(a, req.data)
+	body, err := readAPIBody(a, req.data)
 	if err != nil {
 		return err
 	}
-	if req.http != "" {
+	if req.httpAddr != "" {
 		ctx, stop := app.Interruptible(ctx)
 		defer stop()
-		return askAPI(ctx, a, req, true, method, path, body)
+		return sendAPIRequest(ctx, a, req, true, method, path, body)
 	}
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		call, cancel := a.CallContext(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		defer cancel()
-		leader, err := c.Leader(call)
+		leader, err := c.Leader(callCtx)
 		if err != nil {
 			return err
 		}
 		if leader.HTTP == "" {
 			return exit.With(exit.NoLeader, "taskraft cluster status\nuse --http HOST:PORT to address one master directly", "no leader is known")
 		}
-		req.http = leader.HTTP
-		return askAPI(ctx, a, req, false, method, path, body)
+		req.httpAddr = leader.HTTP
+		return sendAPIRequest(ctx, a, req, false, method, path, body)
 	})
 }
 
-// apiBody reads what -d names.
-func apiBody(a *app.App, data string) ([]byte, error) {
-	switch name, file := strings.CutPrefix(data, "@"); {
+// readAPIBody reads what -d names.
+func readAPIBody(a *app.App, data string) ([]byte, error) {
+	switch name, isFile := strings.CutPrefix(data, "@"); {
 	case data == "-":
 		return io.ReadAll(a.Stdin())
-	case file:
+	case isFile:
 		name, err := settings.ExpandHome(name)
 		if err != nil {
 			return nil, exit.With(exit.Usage, "", "--data: %w", err)
@@ -107,12 +107,12 @@ func apiBody(a *app.App, data string) ([]byte, error) {
 	return []byte(data), nil
 }
 
-func askAPI(ctx context.Context, a *app.App, req *apiRequest, named bool, method, path string, body []byte) error {
-	scheme, caller, err := a.HTTPClient(named)
+func sendAPIRequest(ctx context.Context, a *app.App, req *apiRequest, userChoseMaster bool, method, path string, body []byte) error {
+	scheme, httpClient, err := a.HTTPClient(userChoseMaster)
 	if err != nil {
 		return err
 	}
-	r, err := http.NewRequestWithContext(ctx, strings.ToUpper(method), scheme+"://"+req.http+path, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, strings.ToUpper(method), scheme+"://"+req.httpAddr+path, bytes.NewReader(body))
 	if err != nil {
 		return exit.BadArguments(err.Error(), "for example taskraft api GET /v1/queues")
 	}
@@ -123,18 +123,18 @@ func askAPI(ctx context.Context, a *app.App, req *apiRequest, named bool, method
 		name, value, _ := strings.Cut(h, ":")
 		r.Header.Set(strings.TrimSpace(name), strings.TrimSpace(value))
 	}
-	resp, err := caller.Do(r)
+	resp, err := httpClient.Do(r)
 	if err != nil {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err
 		}
-		if why := trust.Explain(err); why != "" {
-			return exit.Untrusted(fmt.Errorf("%s %s", req.http, why))
+		if reason := trust.Explain(err); reason != "" {
+			return exit.Untrusted(fmt.Errorf("%s %s", req.httpAddr, reason))
 		}
-		return exit.With(exit.NoLeader, "taskraft cluster status", "%s %s: %w", r.Method, req.http, err)
+		return exit.With(exit.NoLeader, "taskraft cluster status", "%s %s: %w", r.Method, req.httpAddr, err)
 	}
 	defer resp.Body.Close()
-	if req.include {
+	if req.includeHeaders {
 		fmt.Fprintf(a.Out, "%s %s\n", resp.Proto, resp.Status)
 		_ = resp.Header.Write(a.Out) // the terminal is gone: the error is of no use
 		fmt.Fprintln(a.Out)
@@ -147,28 +147,28 @@ func askAPI(ctx context.Context, a *app.App, req *apiRequest, named bool, method
 		fmt.Fprintln(a.Out)
 		return err
 	}
-	return apiRefusal(a, resp)
+	return reportAPIError(a, resp)
 }
 
-// apiRefusal prints a refusal and finds its exit code.
-func apiRefusal(a *app.App, resp *http.Response) error {
+// reportAPIError prints a refusal and finds its exit code.
+func reportAPIError(a *app.App, resp *http.Response) error {
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	if err != nil {
 		return err
 	}
 	fmt.Fprintln(a.Out, strings.TrimSpace(string(text)))
-	var p struct{ Reason, Detail string }
-	_ = json.Unmarshal(text, &p) // an outcome has neither
+	var problem struct{ Reason, Detail string }
+	_ = json.Unmarshal(text, &problem) // an outcome has neither
 	code := exit.Error
-	if known, ok := exit.ReasonExits[p.Reason]; ok {
+	if known, ok := exit.ReasonExits[problem.Reason]; ok {
 		code = known.Code
-	} else if c, ok := statusExits[resp.StatusCode]; ok {
+	} else if c, ok := exitCodeByHTTPStatus[resp.StatusCode]; ok {
 		code = c
 	}
-	return exit.ExtractHint(code, errors.New(strings.TrimSpace(resp.Status+" "+p.Detail)), "")
+	return exit.ExtractHint(code, errors.New(strings.TrimSpace(resp.Status+" "+problem.Detail)), "")
 }
 
-var statusExits = map[int]int{
+var exitCodeByHTTPStatus = map[int]int{
 	http.StatusBadRequest: exit.Usage, http.StatusUnauthorized: exit.NotTrusted, http.StatusForbidden: exit.Conflict, http.StatusNotFound: exit.NotFound, http.StatusMethodNotAllowed: exit.Usage,
 	http.StatusConflict: exit.Conflict, http.StatusUnprocessableEntity: exit.Conflict,
 	http.StatusServiceUnavailable: exit.NoLeader, http.StatusGatewayTimeout: exit.Deadline,

@@ -22,13 +22,13 @@ func contextArgs(verb string) func(*cobra.Command, []string) []settings.Problem 
 		if len(args) == 0 {
 			return nil
 		}
-		bad := check(cmd, args)
+		problems := check(cmd, args)
 		for i, arg := range args {
 			if strings.HasPrefix(arg, "tktok1_") {
-				bad[i] = settings.Problem{Where: "argument NAME", Problem: "this is a token, and other users can see command-line arguments", Do: "rotate the token, and pass the new one on standard input"}
+				problems[i] = settings.Problem{Where: "argument NAME", Problem: "this is a token, and other users can see command-line arguments", Do: "rotate the token, and pass the new one on standard input"}
 			}
 		}
-		return bad
+		return problems
 	}
 }
 

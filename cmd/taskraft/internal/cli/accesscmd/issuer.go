@@ -129,13 +129,13 @@ func printIssuer(a *app.App, i *taskraftv1.Issuer) error {
 }
 
 func issuerRemoveCommand(a *app.App) *cobra.Command {
-	var sure bool
+	var confirmed bool
 	return a.Command(app.Spec{
 		Use: "remove NAME [flags]", Short: "Remove an issuer, and revoke its people and workloads",
 		Long: `Remove an issuer, and revoke all tokens of its people and workloads as taskraft token remove
 does. Their tasks and schedules continue.`,
 		Example: "  taskraft issuer remove corp --yes",
-		Rows:    slices.Concat(settings.Table{{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"}}, a.Config.ClientRows()),
+		Rows:    slices.Concat(settings.Table{{Flag: "yes", Short: "y", Value: settings.Switch(&confirmed), Doc: "do not ask for confirmation"}}, a.Config.ClientRows()),
 		Args:    issuerArgs("remove"), Names: issuerNames(a),
 		Run: withIssuer(a, func(ctx context.Context, t *app.TokenClient, i *taskraftv1.Issuer) error {
 			tokens, err := t.List(ctx)
@@ -143,7 +143,7 @@ does. Their tasks and schedules continue.`,
 				return err
 			}
 			warnOfSchedules(ctx, a, slices.DeleteFunc(tokens, func(token *taskraftv1.Token) bool { return token.GetIssuer() != i.GetName() })...)
-			if !sure && !a.Confirm("remove issuer "+i.GetName()+"? its people and workloads lose access immediately") {
+			if !confirmed && !a.Confirm("remove issuer "+i.GetName()+"? its people and workloads lose access immediately") {
 				return exit.With(exit.Error, "{same} --yes", "nothing was removed")
 			}
 			_, err = app.CallLeader(ctx, t, "remove issuer", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {

@@ -18,15 +18,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxIssuerFile bounds the files of --keys and --provider-ca.
-const maxIssuerFile = 1 << 20
+// maxIssuerFileBytes bounds the files of --keys and --provider-ca.
+const maxIssuerFileBytes = 1 << 20
 
 // issuerFlags are the flags of issuer set. Empty ones leave their setting unchanged.
 type issuerFlags struct {
 	url, clientID, redirectURL, audience, keys, ca string
 	scopes, unset                                  []string
 	loginFor                                       time.Duration
-	unverifiedEmail, unverifiedEmailGiven          bool
+	unverifiedEmail, unverifiedEmailSet            bool
 }
 
 func (f *issuerFlags) rows() settings.Table {
@@ -38,7 +38,7 @@ func (f *issuerFlags) rows() settings.Table {
 		{Flag: "scopes", Arg: "SCOPE,...", List: true, Value: settings.List(&f.scopes, settings.Match("a scope", `[ -~]+`)), Doc: "scopes to request besides openid (default email,profile)", Example: "email,profile,groups"},
 		{Flag: "login-for", Arg: "DURATION", Value: settings.Duration(&f.loginFor, time.Second, 30*24*time.Hour), Doc: "how long new logins last (default 12h)", Example: "8h"},
 		{
-			Flag: "allow-unverified-email", Value: settings.OptionalSwitch(&f.unverifiedEmail, &f.unverifiedEmailGiven),
+			Flag: "allow-unverified-email", Value: settings.OptionalSwitch(&f.unverifiedEmail, &f.unverifiedEmailSet),
 			Doc: "let email rules match addresses that the provider has not verified; =false turns it off",
 		},
 		{Flag: "audience", Arg: "AUDIENCE", Value: settings.Text(&f.audience, nil), Doc: "accept the JWTs of workloads that have this aud claim", Example: "taskraft"},
@@ -89,7 +89,7 @@ func (f *issuerFlags) request(a *app.App, name string) (*taskraftv1.SetIssuerReq
 	if f.loginFor != 0 {
 		req.LoginFor = durationpb.New(f.loginFor)
 	}
-	if f.unverifiedEmailGiven {
+	if f.unverifiedEmailSet {
 		req.AllowUnverifiedEmail = &f.unverifiedEmail
 	}
 	for _, o := range []struct {
@@ -102,34 +102,34 @@ func (f *issuerFlags) request(a *app.App, name string) (*taskraftv1.SetIssuerReq
 		{"keys", f.keys, true, &req.Keys},
 		{"provider-ca", f.ca, true, &req.ProviderCa},
 	} {
-		switch given, unset := o.value != "", slices.Contains(f.unset, o.flag); {
-		case given && unset:
+		switch hasValue, unset := o.value != "", slices.Contains(f.unset, o.flag); {
+		case hasValue && unset:
 			return nil, exit.With(exit.Usage, "choose one", "--%s contradicts --unset %[1]s", o.flag)
-		case given && o.isFile:
-			text, err := readText(a, o.value)
+		case hasValue && o.isFile:
+			text, err := readIssuerFile(a, o.value)
 			if err != nil {
 				return nil, exit.With(exit.Usage, "", "--%s: %w", o.flag, err)
 			}
 			*o.field = &text
-		case given, unset:
+		case hasValue, unset:
 			*o.field = &o.value
 		}
 	}
 	return req, nil
 }
 
-func readText(a *app.App, name string) (string, error) {
+func readIssuerFile(a *app.App, name string) (string, error) {
 	file, err := a.Open(name)
 	if err != nil {
 		return "", err
 	}
 	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxIssuerFile+1))
+	data, err := io.ReadAll(io.LimitReader(file, maxIssuerFileBytes+1))
 	text := strings.TrimSpace(strings.ToValidUTF8(string(textfile.Decode(data)), "?"))
 	switch {
 	case err != nil:
 		return "", err
-	case len(data) > maxIssuerFile:
+	case len(data) > maxIssuerFileBytes:
 		return "", errors.New("the input is larger than 1 MiB")
 	case text == "": // the command before a pipe has failed, and must not clear the setting
 		return "", errors.New("the input is empty")

@@ -21,7 +21,7 @@ func KeyCommand(a *app.App) *cobra.Command {
 		keyNewCommand(a), keyCACommand(a), keyCertCommand(a), keySealingCommand(a), keySigningCommand(a))
 }
 
-func newFile(_ *cobra.Command, args []string) []settings.Problem {
+func checkFileArg(_ *cobra.Command, args []string) []settings.Problem {
 	if len(args) != 1 || args[0] == "" {
 		return app.MissingArg("FILE", "taskraft key new cluster.key")
 	}
@@ -34,7 +34,7 @@ func keyNewCommand(a *app.App) *cobra.Command {
 		Long: `Generate a cluster key and write it to a new file that only you can read. Copy the same file
 to every master. The cluster key is the root credential and grants full access to the
 cluster.`,
-		Example: "  taskraft key new cluster.key", Args: newFile,
+		Example: "  taskraft key new cluster.key", Args: checkFileArg,
 		Run: func(_ context.Context, args []string) error {
 			k, err := trust.WriteKey(args[0])
 			if errors.Is(err, fs.ErrExist) {
@@ -84,7 +84,7 @@ store, because anyone with the cluster key could then impersonate any website.`,
 }
 
 func keyCertCommand(a *app.App) *cobra.Command {
-	var life time.Duration
+	var validity time.Duration
 	return a.Command(app.Spec{
 		Use: "cert FILE [flags]", Short: "Issue a client certificate for mutual TLS",
 		Long: `Write a client certificate and its private key to a new file, for tools that use standard
@@ -93,16 +93,16 @@ the certificate grants full access to the cluster, but it cannot be used to join
 master.`,
 		Example: `  taskraft key cert prometheus.pem --expires 2160h
   curl --cacert ca.pem --cert prometheus.pem https://10.0.0.1:7402/metrics`,
-		Args: newFile,
+		Args: checkFileArg,
 		Rows: slices.Concat(a.Config.KeyRows(), settings.Table{{
-			Flag: "expires", Arg: "DURATION", Default: "720h", Value: settings.Duration(&life, time.Minute, 10*365*24*time.Hour), Doc: "validity period",
+			Flag: "expires", Arg: "DURATION", Default: "720h", Value: settings.Duration(&validity, time.Minute, 10*365*24*time.Hour), Doc: "validity period",
 		}}),
 		Run: func(_ context.Context, args []string) error {
 			keys, err := ReadKeys(a)
 			if err != nil {
 				return err
 			}
-			err = keys[0].WriteCertificate(args[0], time.Now(), life)
+			err = keys[0].WriteCertificate(args[0], time.Now(), validity)
 			if errors.Is(err, fs.ErrExist) {
 				return exit.With(exit.Conflict, "choose another file name", "%s already exists", args[0])
 			}

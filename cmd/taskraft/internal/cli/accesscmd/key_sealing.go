@@ -34,11 +34,11 @@ producers.`,
 		},
 		Rows: settings.Table{{Flag: "rotate", Value: settings.Switch(&rotate), Doc: "add a new key to an existing file"}},
 		Run: func(_ context.Context, args []string) error {
-			change := sealed.NewKeys
+			writeKeys := sealed.NewKeys
 			if rotate {
-				change = sealed.AddKey
+				writeKeys = sealed.AddKey
 			}
-			err := change(args[0])
+			err := writeKeys(args[0])
 			if errors.Is(err, fs.ErrExist) {
 				return exit.With(exit.Conflict, "{same} --rotate\nor choose another file name", "%s already exists", args[0])
 			}

@@ -18,7 +18,7 @@ func keySigningCommand(a *app.App) *cobra.Command {
 		Long: `Generate a key for taskraft worker run --post URL --sign-key FILE, and write it to a new
 file that only you can read. Give the same key to your application, which uses it to verify
 the sender and the time of each request.`,
-		Example: "  taskraft key signing sign.key", Args: newFile,
+		Example: "  taskraft key signing sign.key", Args: checkFileArg,
 		Run: func(_ context.Context, args []string) error {
 			err := post.WriteKey(args[0])
 			if errors.Is(err, fs.ErrExist) {

@@ -20,11 +20,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// usualContext is the name of a context that got none.
-const usualContext = "default"
+// defaultContextName is the name of a context that got none.
+const defaultContextName = "default"
 
-// maxPasted bounds what is read for a token and addresses.
-const maxPasted = 64 << 10
+// maxLoginInputBytes bounds what is read for a token and addresses.
+const maxLoginInputBytes = 64 << 10
 
 // LoginCommand returns `taskraft login`.
 func LoginCommand(a *app.App) *cobra.Command {
@@ -55,24 +55,24 @@ clusters. Commands use the most recent login until you switch with taskraft cont
 			if dashboard != "" {
 				openSignIn(a, dashboard)
 			}
-			return login(ctx, a, append(args, usualContext)[0], rows.Find("masters"), dashboardURL(dashboard))
+			return login(ctx, a, append(args, defaultContextName)[0], rows.Find("masters"), dashboardURL(dashboard))
 		},
 	})
 }
 
 // login saves a token. public is the URL at which it was obtained, or "".
-func login(ctx context.Context, a *app.App, name string, masters *settings.Row, public string) error {
+func login(ctx context.Context, a *app.App, name string, masters *settings.Row, dashboard string) error {
 	file, err := a.ReadContexts()
 	if err != nil {
 		return err
 	}
-	known := file.Contexts[name]
-	next := contexts.Context{Masters: known.Masters}
-	chosen := slices.Contains([]string{"flag", "env", "file"}, masters.Origin().Kind)
-	if chosen {
+	saved := file.Contexts[name]
+	next := contexts.Context{Masters: saved.Masters}
+	mastersConfigured := slices.Contains([]string{"flag", "env", "file"}, masters.Origin().Kind)
+	if mastersConfigured {
 		next.Masters = a.Config.Masters
 	}
-	if err := readPasted(a, &next, masters.Origin().Kind == "flag", len(next.Masters) > 0); err != nil {
+	if err := readLoginInput(a, &next, masters.Origin().Kind == "flag", len(next.Masters) > 0); err != nil {
 		return err
 	}
 	if trust.ExtractJWT(next.Token) != "" {
@@ -82,16 +82,16 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row, 
 	if err != nil {
 		return exit.With(exit.Usage, "paste the line printed by taskraft token create", "read the token: %w", err)
 	}
-	if old, err := trust.ParseToken(known.Token); err == nil && old.Cluster() != token.Cluster() && !chosen && slices.Equal(next.Masters, known.Masters) {
+	if old, err := trust.ParseToken(saved.Token); err == nil && old.Cluster() != token.Cluster() && !mastersConfigured && slices.Equal(next.Masters, saved.Masters) {
 		return exit.With(exit.Conflict, "log in under another name, and give the cluster's address: taskraft login NAME --masters HOST:PORT", "context %s belongs to a different cluster than this token", name)
 	}
 	if len(next.Masters) == 0 {
 		next.Masters = strings.Split(app.DefaultMasters, ",")
 	}
-	if public != "" && masters.Origin().Kind != "flag" && opensTunnels(ctx, a, public, token) {
-		next.Masters = []string{public}
+	if dashboard != "" && masters.Origin().Kind != "flag" && canOpenTunnel(ctx, a, dashboard, token) {
+		next.Masters = []string{dashboard}
 	}
-	who, err := VerifyToken(ctx, a, next.Masters, token)
+	identity, err := VerifyToken(ctx, a, next.Masters, token)
 	if err != nil {
 		return err
 	}
@@ -99,9 +99,9 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row, 
 	if err := file.Save(); err != nil {
 		return exit.With(exit.Data, "set XDG_CONFIG_HOME to a writable directory", "save the token: %w", err)
 	}
-	a.Info("logged in as %s, which may %s; context %s is in %s", who.GetToken(), strings.Join(who.GetMay(), ", "), name, file.Path())
-	if who.GetExpireTime() != nil {
-		a.Info("it expires at %s", phrase.Timestamp(who.GetExpireTime()))
+	a.Info("logged in as %s, which may %s; context %s is in %s", identity.GetToken(), strings.Join(identity.GetMay(), ", "), name, file.Path())
+	if identity.GetExpireTime() != nil {
+		a.Info("it expires at %s", phrase.Timestamp(identity.GetExpireTime()))
 	}
 	WarnOfEnvOverrides(a)
 	return nil
@@ -117,69 +117,69 @@ func WarnOfEnvOverrides(a *app.App) {
 }
 
 // VerifyToken asks the masters what a token is for.
-func VerifyToken(ctx context.Context, a *app.App, masters []string, token *trust.Token) (who *taskraftv1.WhoAmIResponse, err error) {
-	party, err := trust.FromToken(token)
+func VerifyToken(ctx context.Context, a *app.App, masters []string, token *trust.Token) (identity *taskraftv1.WhoAmIResponse, err error) {
+	creds, err := trust.FromToken(token)
 	if err != nil {
 		return nil, err
 	}
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
-	err = a.WithTokenClientFor(ctx, masters, party, func(ctx context.Context, t *app.TokenClient) error {
-		who, err = t.WhoAmI(ctx)
+	err = a.WithTokenClientFor(ctx, masters, creds, func(ctx context.Context, t *app.TokenClient) error {
+		identity, err = t.WhoAmI(ctx)
 		return err
 	})
-	return who, err
+	return identity, err
 }
 
-// readPasted reads a token, and the masters if they stand below it. fixed: those that are known stay.
+// readLoginInput reads a token, and the masters if they stand below it. fixed: those that are known stay.
 // On a terminal it asks for both, unless the masters are known.
-func readPasted(a *app.App, c *contexts.Context, fixed, known bool) error {
-	take := func(text string) error {
-		token, masters, err := pasted(text)
+func readLoginInput(a *app.App, c *contexts.Context, keepMasters, haveMasters bool) error {
+	apply := func(text string) error {
+		token, masters, err := parseLoginInput(text)
 		if err != nil {
 			return err
 		}
 		if token != "" {
 			c.Token = token
 		}
-		if len(masters) > 0 && !fixed {
-			c.Masters, known = masters, true
+		if len(masters) > 0 && !keepMasters {
+			c.Masters, haveMasters = masters, true
 		}
 		return nil
 	}
 	f, ok := a.In.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
-		text, err := io.ReadAll(io.LimitReader(a.In, maxPasted))
+		text, err := io.ReadAll(io.LimitReader(a.In, maxLoginInputBytes))
 		if err != nil {
 			return exit.With(exit.Usage, "", "read the token: %w", err)
 		}
-		return take(string(textfile.Decode(text)))
+		return apply(string(textfile.Decode(text)))
 	}
-	line, err := hidden(a, f, "token (input is hidden): ")
+	line, err := promptHidden(a, f, "token (input is hidden): ")
 	if err == nil {
-		err = take(line)
+		err = apply(line)
 	}
 	// The second of two pasted lines would go to the shell.
-	if err == nil && (!known || strings.Contains(line, app.TokenVariable+"=")) {
-		if line, err = hidden(a, f, "masters, or Enter: "); err == nil && strings.TrimSpace(line) != "" {
+	if err == nil && (!haveMasters || strings.Contains(line, app.TokenVariable+"=")) {
+		if line, err = promptHidden(a, f, "masters, or Enter: "); err == nil && strings.TrimSpace(line) != "" {
 			if !strings.Contains(line, "=") {
 				line = "TASKRAFT_MASTERS=" + line
 			}
-			err = take(line)
+			err = apply(line)
 		}
 	}
 	return err
 }
 
-// pasted takes apart what taskraft token create prints, or a token alone.
-func pasted(text string) (token string, masters []string, err error) {
+// parseLoginInput takes apart what taskraft token create prints, or a token alone.
+func parseLoginInput(text string) (token string, masters []string, err error) {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
-		name, value, named := strings.Cut(strings.TrimPrefix(line, "export "), "=")
+		name, value, isAssignment := strings.Cut(strings.TrimPrefix(line, "export "), "=")
 		value = strings.Trim(value, `"'`)
 		switch {
 		case line == "" || strings.HasPrefix(line, "#"):
-		case !named && token == "":
+		case !isAssignment && token == "":
 			token = line
 		case name == app.TokenVariable:
 			token = value
@@ -194,19 +194,19 @@ func pasted(text string) (token string, masters []string, err error) {
 	return token, masters, nil
 }
 
-// hidden asks for a line on a terminal, and does not show what is typed.
-func hidden(a *app.App, f *os.File, question string) (string, error) {
+// promptHidden asks for a line on a terminal, and does not show what is typed.
+func promptHidden(a *app.App, f *os.File, prompt string) (string, error) {
 	fd := int(f.Fd())
-	before, err := term.GetState(fd)
+	savedState, err := term.GetState(fd)
 	if err != nil {
 		return "", err
 	}
 	defer app.OnSignals(func(int, os.Signal) {
-		_ = term.Restore(fd, before) // else the shell would show nothing either
+		_ = term.Restore(fd, savedState) // else the shell would show nothing either
 		a.Info("")
 		os.Exit(exit.Interrupted)
 	}, app.StopSignals...)()
-	_, _ = io.WriteString(a.Err, question)
+	_, _ = io.WriteString(a.Err, prompt)
 	line, err := term.ReadPassword(fd)
 	a.Info("")
 	if err != nil {

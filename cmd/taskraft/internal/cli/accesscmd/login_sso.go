@@ -36,15 +36,15 @@ func dashboardURL(dashboard string) string {
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: strings.TrimRight(prefix, "/")}).String()
 }
 
-// opensTunnels reports whether commands can reach the masters through a URL, and warns if not.
-func opensTunnels(ctx context.Context, a *app.App, public string, token *trust.Token) bool {
-	party, err := trust.FromToken(token)
+// canOpenTunnel reports whether commands can reach the masters through a URL, and warns if not.
+func canOpenTunnel(ctx context.Context, a *app.App, dashboard string, token *trust.Token) bool {
+	creds, err := trust.FromToken(token)
 	if err != nil {
 		return false // the next use reports it
 	}
-	conn, err := leaderconn.DialMember(ctx, leaderconn.Config{Masters: []string{public}, Credentials: party}, "")
+	conn, err := leaderconn.DialMember(ctx, leaderconn.Config{Masters: []string{dashboard}, Credentials: creds}, "")
 	if err != nil {
-		a.Warn("using the masters' own addresses, because of %s: %v", public, err)
+		a.Warn("using the masters' own addresses, because of %s: %v", dashboard, err)
 		return false
 	}
 	conn.Close()

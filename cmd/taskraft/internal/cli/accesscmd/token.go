@@ -44,8 +44,8 @@ func tokenArgs(verb string, flags ...string) func(*cobra.Command, []string) []se
 	}
 }
 
-// newName completes the name of what does not exist yet.
-func newName(context.Context, *client.Client) ([]string, error) { return nil, nil }
+// completeNothing completes the name of what does not exist yet.
+func completeNothing(context.Context, *client.Client) ([]string, error) { return nil, nil }
 
 func newTokenList(a *app.App, keyInUse string, all []*taskraftv1.Token) *show.List[*taskraftv1.Token] {
 	now := time.Now()
@@ -54,7 +54,7 @@ func newTokenList(a *app.App, keyInUse string, all []*taskraftv1.Token) *show.Li
 	return show.NewList(a.Printer(), "tokens", T.GetName, []show.Column[T]{
 		{Head: "TOKEN", Cell: T.GetName},
 		{Head: "MAY", Room: 30, Cell: func(t T) string { return strings.Join(t.GetMay(), " ") }},
-		{Head: "EXPIRES", Cell: func(t T) string { return expires(now, t) }},
+		{Head: "EXPIRES", Cell: func(t T) string { return expiryText(now, t) }},
 		{Head: "RATE", Drop: 3, Cell: func(t T) string {
 			if t.GetRate() == 0 {
 				return ""
@@ -63,7 +63,7 @@ func newTokenList(a *app.App, keyInUse string, all []*taskraftv1.Token) *show.Li
 		}},
 		{Head: "FROM", Drop: 2, Cell: func(t T) string { return strings.Join(t.GetFrom(), " ") }},
 		{Head: "MADE BY", Drop: 1, Cell: T.GetCreatedBy},
-		{Head: "KEY", Cell: func(t T) string { return oldKey(keyInUse, t) }, Tint: func(T) int { return show.Yellow }},
+		{Head: "KEY", Cell: func(t T) string { return oldKeyNote(keyInUse, t) }, Tint: func(T) int { return show.Yellow }},
 		{Head: "MADE", Wide: true, Right: true, Cell: func(t T) string { return phrase.Since(now, t.GetCreateTime()) }},
 		{Head: "ID", Wide: true, Cell: T.GetId},
 		{Head: "ISSUER", Wide: true, Cell: T.GetIssuer},
@@ -80,29 +80,29 @@ func markLiteral(text string, isPattern bool) string {
 	return text
 }
 
-// endOf returns when a token or a person's last login expires, and the text for having no such time.
-func endOf(t *taskraftv1.Token) (end *timestamppb.Timestamp, otherwise string) {
+// tokenExpiry returns when a token or a person's last login expires, and the text for having no such time.
+func tokenExpiry(t *taskraftv1.Token) (expireTime *timestamppb.Timestamp, fallback string) {
 	if t.GetLoginTime() != nil {
 		return t.GetLoginExpireTime(), "signed out"
 	}
 	return t.GetExpireTime(), "never"
 }
 
-// expires is how long a token goes on.
-func expires(now time.Time, t *taskraftv1.Token) string {
-	end, otherwise := endOf(t)
-	if end == nil {
-		return otherwise
+// expiryText is how long a token goes on.
+func expiryText(now time.Time, t *taskraftv1.Token) string {
+	expireTime, fallback := tokenExpiry(t)
+	if expireTime == nil {
+		return fallback
 	}
-	if d := end.AsTime().Sub(now).Truncate(time.Second); d > 0 {
+	if d := expireTime.AsTime().Sub(now).Truncate(time.Second); d > 0 {
 		return "in " + show.Duration(d)
 	}
 	return "expired"
 }
 
-// oldKey marks a token that ends with a cluster key which is being replaced. The newest of its
+// oldKeyNote marks a token that ends with a cluster key which is being replaced. The newest of its
 // secrets is the last.
-func oldKey(inUse string, t *taskraftv1.Token) string {
+func oldKeyNote(inUse string, t *taskraftv1.Token) string {
 	keys := t.GetClusterKeys()
 	switch {
 	case inUse == "" || !slices.ContainsFunc(keys, func(key string) bool { return key != inUse }):
@@ -205,9 +205,9 @@ func printToken(a *app.App, t *taskraftv1.Token, keyInUse string) error {
 		if from == "" {
 			from = "anywhere"
 		}
-		at, end := endOf(t)
-		if at != nil {
-			end = phrase.Timestamp(at)
+		expireTime, expires := tokenExpiry(t)
+		if expireTime != nil {
+			expires = phrase.Timestamp(expireTime)
 		}
 		subject := markLiteral(show.Clean(t.GetSubject()), t.GetSubjectIsPattern())
 		pairs := []string{"token", t.GetName(), "issuer", t.GetIssuer(), "subject", subject, "last sign-in", phrase.Timestamp(t.GetLoginTime())}
@@ -223,13 +223,13 @@ func printToken(a *app.App, t *taskraftv1.Token, keyInUse string) error {
 		if t.GetRate() != 0 {
 			pairs = append(pairs, "submits at most", submitRateText(t.GetRate()))
 		}
-		pairs = append(pairs, "expires", end, "from", from,
+		pairs = append(pairs, "expires", expires, "from", from,
 			"made", fmt.Sprintf("%s by %s", phrase.Timestamp(t.GetCreateTime()), show.Clean(t.GetCreatedBy())), "id", t.GetId())
 		if t.GetRenewedUntil() != nil {
 			pairs = append(pairs, "former secret", "valid until "+phrase.Timestamp(t.GetRenewedUntil()))
 		}
-		if old := oldKey(keyInUse, t); old != "" {
-			pairs = append(pairs, "cluster key", old)
+		if note := oldKeyNote(keyInUse, t); note != "" {
+			pairs = append(pairs, "cluster key", note)
 		}
 		return show.Fields(w, pairs...)
 	})

@@ -33,7 +33,7 @@ func (f *tokenFlags) rows() settings.Table {
 			Doc: "role to grant, optionally limited to queues; team-a.* matches a prefix; may be repeated",
 		},
 		{Flag: "expires", Arg: "DURATION|TIME|never", Value: expiryValue{&f.expires}, Doc: "expiry time (default never)", Example: "90d"},
-		{Flag: "from", Arg: "CIDR", List: true, Value: networks{&f.from}, Doc: "accept the token only from these IP addresses; may be repeated", Example: "10.0.0.0/8"},
+		{Flag: "from", Arg: "CIDR", List: true, Value: networksValue{&f.from}, Doc: "accept the token only from these IP addresses; may be repeated", Example: "10.0.0.0/8"},
 		{Flag: "rate", Arg: "N/s|none", Value: submitRateValue{&f.rate}, Doc: "rate limit in tasks submitted per second, shared by all users of the token (default none)", Example: "100/s"},
 	}
 }
@@ -41,12 +41,12 @@ func (f *tokenFlags) rows() settings.Table {
 // args checks the name of a token. A word behind it is often a queue.
 func (f *tokenFlags) args(verb string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
-		bad := tokenArgs(verb, "--may", "work")(cmd, args)
+		problems := tokenArgs(verb, "--may", "work")(cmd, args)
 		if len(args) > 1 && len(f.may) > 0 {
 			role, _, _ := strings.Cut(f.may[len(f.may)-1], ":")
-			bad[len(bad)-1].Do = fmt.Sprintf("put the queue after the role and a colon, as in --may %s:%s", role, args[1])
+			problems[len(problems)-1].Do = fmt.Sprintf("put the queue after the role and a colon, as in --may %s:%s", role, args[1])
 		}
-		return bad
+		return problems
 	}
 }
 
@@ -62,9 +62,9 @@ const rolesHelp = `
   admin    everything, including members, backups and tokens`
 
 func tokenCreateCommand(a *app.App) *cobra.Command {
-	f, out := new(tokenFlags), new(tokenOut)
+	f, out := new(tokenFlags), new(tokenFile)
 	var issuer, subject string
-	own := settings.Table{
+	createRows := settings.Table{
 		out.row("write the token to this new file instead of printing it"),
 		{Flag: "issuer", Arg: "NAME", Narrows: true, Value: settings.Text(&issuer, nil), Doc: "create no secret, and accept the JWTs that this issuer signs for --subject", Example: "k8s"},
 		{Flag: "subject", Arg: "SUBJECT", Narrows: true, Value: settings.Text(&subject, nil), Doc: "sub claim of the workload's JWTs; * matches any text", Example: "system:serviceaccount:shop:mailer"},
@@ -82,7 +82,7 @@ The roles are:` + rolesHelp,
   taskraft token create w7 --may work --out w7.token
   taskraft token create mailer --may work:mail --issuer k8s \
     --subject system:serviceaccount:shop:mailer`,
-		Rows: slices.Concat(f.rows(), own, a.DataRows()), Args: f.args("create"), Names: newName,
+		Rows: slices.Concat(f.rows(), createRows, a.DataRows()), Args: f.args("create"), Names: completeNothing,
 		Check: func() []settings.Problem {
 			switch {
 			case (issuer == "") != (subject == ""):
@@ -98,9 +98,9 @@ The roles are:` + rolesHelp,
 			if err := out.open(false); err != nil {
 				return err
 			}
-			defer func() { err = errors.Join(err, out.discard()) }()
+			defer func() { err = errors.Join(err, out.close()) }()
 			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) (err error) {
-				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.may, ExpireTime: f.expires.stamp(), From: f.from, Rate: f.rate.n, Issuer: issuer, Subject: subject}
+				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.may, ExpireTime: f.expires.timestamp(), From: f.from, Rate: f.rate.perSecond, Issuer: issuer, Subject: subject}
 				var line string
 				if issuer == "" {
 					if line, req.NewSecret, err = GenerateSecret(ctx, a, t); err != nil {
@@ -124,7 +124,7 @@ The roles are:` + rolesHelp,
 	})
 }
 
-func (e expiry) stamp() *timestamppb.Timestamp {
+func (e expiry) timestamp() *timestamppb.Timestamp {
 	if e.at.IsZero() {
 		return nil
 	}
@@ -132,8 +132,8 @@ func (e expiry) stamp() *timestamppb.Timestamp {
 }
 
 func tokenRenewCommand(a *app.App) *cobra.Command {
-	var now bool
-	out := new(tokenOut)
+	var revokeNow bool
+	out := new(tokenFile)
 	return a.Command(app.Spec{
 		Use: "renew NAME [flags]", Short: "Rotate a token's secret",
 		Long: `Generate a new secret for a token, and print it as taskraft token create does. The previous
@@ -141,7 +141,7 @@ secret stays valid for seven days so that clients can switch over. With --out yo
 overwrite the file that the clients use, and they reload it automatically.`,
 		Example: "  taskraft token renew builder\n  taskraft token renew builder --now    # after a leak",
 		Rows: slices.Concat(settings.Table{
-			{Flag: "now", Value: settings.Switch(&now), Doc: "revoke the previous secret immediately, and close its connections"},
+			{Flag: "now", Value: settings.Switch(&revokeNow), Doc: "revoke the previous secret immediately, and close its connections"},
 			out.row("write the token to this file, replacing it if it exists, instead of printing it"),
 		}, a.DataRows()),
 		Args: tokenArgs("renew"), Names: a.TokenNames,
@@ -149,14 +149,14 @@ overwrite the file that the clients use, and they reload it automatically.`,
 			if err := out.open(true); err != nil {
 				return err
 			}
-			defer func() { err = errors.Join(err, out.discard()) }()
+			defer func() { err = errors.Join(err, out.close()) }()
 			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				line, secret, err := GenerateSecret(ctx, a, t)
 				if err != nil {
 					return err
 				}
 				req := &taskraftv1.RenewTokenRequest{Name: args[0], NewSecret: secret}
-				if now {
+				if revokeNow {
 					req.KeepOld = durationpb.New(0)
 				}
 				resp, err := app.CallLeader(ctx, t, "renew token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.RenewTokenResponse, error) {

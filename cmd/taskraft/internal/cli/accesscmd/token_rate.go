@@ -11,8 +11,8 @@ import (
 
 // submitRate is how many tasks a token's holders may submit in a second.
 type submitRate struct {
-	given bool
-	n     uint32 // 0: any number
+	isSet     bool
+	perSecond uint32 // 0: any number
 }
 
 // submitRateValue takes N/s, or none.
@@ -24,7 +24,7 @@ const maxSubmitRate = 1_000_000
 func (v submitRateValue) Set(texts []string) error {
 	s := strings.TrimSpace(texts[0])
 	if strings.EqualFold(s, "none") {
-		*v.p = submitRate{given: true}
+		*v.p = submitRate{isSet: true}
 		return nil
 	}
 	n, period, err := quantity.ParseRate(s)
@@ -36,10 +36,10 @@ func (v submitRateValue) Set(texts []string) error {
 }
 
 func (v submitRateValue) String() string {
-	if v.p.n == 0 {
+	if v.p.perSecond == 0 {
 		return ""
 	}
-	return submitRateText(v.p.n)
+	return submitRateText(v.p.perSecond)
 }
 
 func submitRateText(n uint32) string { return fmt.Sprintf("%d/s", n) }

@@ -18,7 +18,7 @@ import (
 )
 
 func tokenRemoveCommand(a *app.App) *cobra.Command {
-	var pause, exact, sure bool
+	var pause, exact, confirmed bool
 	return a.Command(app.Spec{
 		Use: "remove NAME [flags]", Short: "Revoke a token",
 		Long: `Permanently revoke a token. Its connections and worker sessions are closed, and its workers'
@@ -31,7 +31,7 @@ address, verified or not.`,
 		Rows: slices.Concat(settings.Table{
 			{Flag: "pause-schedules", Value: settings.Switch(&pause), Doc: "also pause the schedules created with the token"},
 			{Flag: "exact", Value: settings.Switch(&exact), Doc: "revoke only the token with this name, even if other people have it as an address"},
-			{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"},
+			{Flag: "yes", Short: "y", Value: settings.Switch(&confirmed), Doc: "do not ask for confirmation"},
 		}, a.Config.ClientRows()),
 		Args: tokenArgs("remove"), Names: a.TokenNames,
 		Run: func(ctx context.Context, args []string) error {
@@ -51,10 +51,10 @@ address, verified or not.`,
 					warnOfSchedules(ctx, a, found.Tokens...)
 				}
 				warnOfPatterns(a, all, found.Tokens[0])
-				if !sure && !a.Confirm(revokeQuestion(tokenNames(found.Tokens))) {
+				if !confirmed && !a.Confirm(revokeQuestion(tokenNames(found.Tokens))) {
 					return exit.With(exit.Error, "{same} --yes", "nothing was revoked")
 				}
-				return revoke(ctx, a, t, found, pause)
+				return revokeTokens(ctx, a, t, found, pause)
 			})
 		},
 	})
@@ -67,8 +67,8 @@ func revokeQuestion(names []string) string {
 	return "revoke the tokens " + strings.Join(names, ", ") + "? their clients lose access immediately"
 }
 
-// revoke removes the tokens by name, so that it removes exactly those that the user has agreed to.
-func revoke(ctx context.Context, a *app.App, t *app.TokenClient, found people.Found, pauseSchedules bool) error {
+// revokeTokens removes the tokens by name, so that it removes exactly those that the user has agreed to.
+func revokeTokens(ctx context.Context, a *app.App, t *app.TokenClient, found people.Found, pauseSchedules bool) error {
 	if len(found.Tokens) > 1 {
 		me, err := t.WhoAmI(ctx)
 		if err != nil {

@@ -39,35 +39,35 @@ func (v mayValue) String() string { return strings.Join(*v.p, " ") }
 
 // checkRole has words for what people write in place of a role.
 func checkRole(s string) error {
-	role, queues, limited := strings.Cut(s, ":")
+	role, queues, hasQueues := strings.Cut(s, ":")
 	if slices.Contains(roles, role) {
 		return nil
 	}
-	bad := &settings.Invalid{Problem: "no such role", Want: strings.Join(roles, ", ")}
+	invalid := &settings.Invalid{Problem: "no such role", Want: strings.Join(roles, ", ")}
 	if name, value, found := strings.Cut(s, "="); found && slices.Contains(roles, name) {
-		bad.Problem, bad.Do = "separate the role from its queues with a colon", "write "+name+":"+value
-		return bad
+		invalid.Problem, invalid.Do = "separate the role from its queues with a colon", "write "+name+":"+value
+		return invalid
 	}
-	if several := strings.FieldsFunc(role, func(r rune) bool { return r == ',' || r == ' ' }); len(several) > 1 && slices.Contains(roles, several[0]) {
-		bad.Problem, bad.Do = "several roles in one flag", "write --may "+strings.Join(several, " --may ")
-		return bad
+	if words := strings.FieldsFunc(role, func(r rune) bool { return r == ',' || r == ' ' }); len(words) > 1 && slices.Contains(roles, words[0]) {
+		invalid.Problem, invalid.Do = "several roles in one flag", "write --may "+strings.Join(words, " --may ")
+		return invalid
 	}
-	near := strings.ToLower(strings.TrimSpace(role))
-	if !slices.Contains(roles, near) {
-		near = settings.Nearest(near, slices.Values(roles))
+	suggestion := strings.ToLower(strings.TrimSpace(role))
+	if !slices.Contains(roles, suggestion) {
+		suggestion = settings.Nearest(suggestion, slices.Values(roles))
 	}
-	if near != "" && limited {
-		near += ":" + queues
+	if suggestion != "" && hasQueues {
+		suggestion += ":" + queues
 	}
-	if near != "" {
-		bad.Do = "did you mean " + near + "?"
+	if suggestion != "" {
+		invalid.Do = "did you mean " + suggestion + "?"
 	}
-	return bad
+	return invalid
 }
 
 // expiry is when a token ends.
 type expiry struct {
-	given bool
+	isSet bool
 	at    time.Time // zero: never
 }
 
@@ -76,7 +76,7 @@ type expiryValue struct{ p *expiry }
 
 func (v expiryValue) Set(texts []string) error {
 	s := strings.TrimSpace(texts[0])
-	*v.p = expiry{given: true}
+	*v.p = expiry{isSet: true}
 	if strings.EqualFold(s, "never") {
 		return nil
 	}
@@ -101,14 +101,14 @@ func (v expiryValue) String() string {
 	return v.p.at.Format(time.RFC3339)
 }
 
-// networks takes IP addresses, alone or as prefixes.
-type networks struct{ p *[]string }
+// networksValue takes IP addresses, alone or as prefixes.
+type networksValue struct{ p *[]string }
 
-func (v networks) Set(texts []string) error {
+func (v networksValue) Set(texts []string) error {
 	var all []string
 	for _, s := range settings.TrimTrailingEmpty(texts) {
 		prefix, err := netip.ParsePrefix(s)
-		if ip, alone := netip.ParseAddr(s); alone == nil {
+		if ip, addrErr := netip.ParseAddr(s); addrErr == nil {
 			prefix, err = ip.Prefix(ip.BitLen())
 		}
 		if err != nil {
@@ -120,4 +120,4 @@ func (v networks) Set(texts []string) error {
 	return nil
 }
 
-func (v networks) String() string { return strings.Join(*v.p, ",") }
+func (v networksValue) String() string { return strings.Join(*v.p, ",") }

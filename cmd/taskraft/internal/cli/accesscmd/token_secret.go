@@ -37,28 +37,28 @@ func GenerateSecret(ctx context.Context, a *app.App, t *app.TokenClient) (line s
 			pins = append(pins, k.Pin())
 		}
 	}
-	at := slices.IndexFunc(pins, func(p trust.Pin) bool { return p.Short() == inUse })
-	if at < 0 {
+	i := slices.IndexFunc(pins, func(p trust.Pin) bool { return p.Short() == inUse })
+	if i < 0 {
 		return "", nil, nil
 	}
-	line = trust.NewToken(pins[at])
+	line = trust.NewToken(pins[i])
 	token, err := trust.ParseToken(line)
 	if err != nil {
 		return "", nil, err
 	}
 	id, sum := token.ID(), token.Sum()
-	return line, &taskraftv1.NewSecret{Id: id[:], Sum: sum[:], ClusterKey: pins[at][:]}, nil
+	return line, &taskraftv1.NewSecret{Id: id[:], Sum: sum[:], ClusterKey: pins[i][:]}, nil
 }
 
-// issued is a token with its secret, as -o json shows it once.
-type issued struct {
+// issuedTokenView is a token with its secret, as -o json shows it once.
+type issuedTokenView struct {
 	Token   json.RawMessage `json:"token"`
 	Secret  string          `json:"secret,omitempty"` // not if a file has it
 	Masters []string        `json:"masters"`
 }
 
 // printSecret prints what the holder of a token needs.
-func printSecret(ctx context.Context, a *app.App, t *app.TokenClient, token *taskraftv1.Token, line string, out *tokenOut) error {
+func printSecret(ctx context.Context, a *app.App, t *app.TokenClient, token *taskraftv1.Token, line string, out *tokenFile) error {
 	masters, err := t.Addresses(ctx)
 	if err != nil || len(masters) == 0 || publicURL(a) != "" { // the secret is there, and must not be lost for that
 		masters = a.Config.Masters
@@ -76,7 +76,7 @@ func printSecret(ctx context.Context, a *app.App, t *app.TokenClient, token *tas
 	} else {
 		a.Info("secret, shown once")
 	}
-	return a.Printer().PrintObject(issued{text, line, masters}, cmp.Or(line, token.GetName()), func(w io.Writer) error {
+	return a.Printer().PrintObject(issuedTokenView{text, line, masters}, cmp.Or(line, token.GetName()), func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s\nTASKRAFT_MASTERS=%s\n", variable, strings.Join(masters, ","))
 		return err
 	})

@@ -22,19 +22,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lookForMasters is how often taskraft ui asks where the masters are.
-const lookForMasters = 10 * time.Second
+// masterRefreshInterval is how often taskraft ui asks where the masters are.
+const masterRefreshInterval = 10 * time.Second
 
-// uiRequest is how somebody wants to see the dashboard.
-type uiRequest struct {
+// uiFlags is how somebody wants to see the dashboard.
+type uiFlags struct {
 	printOnly bool
 	code      bool
-	http      string // the master that a code is for; "": the leader
+	httpAddr  string // the master that a code is for; "": the leader
 }
 
 // UICommand returns `taskraft ui`.
 func UICommand(a *app.App) *cobra.Command {
-	u := new(uiRequest)
+	u := new(uiFlags)
 	return a.Command(app.Spec{
 		Use: "ui [flags]", Short: "Open the dashboard in your browser",
 		Long: `Open the dashboard in your browser, with the identity that taskraft whoami shows. If the
@@ -48,35 +48,35 @@ five minutes.`,
 		Rows: slices.Concat(settings.Table{
 			{Flag: "no-browser", Value: settings.Switch(&u.printOnly), Doc: "print the address without opening a browser"},
 			{Flag: "code", Value: settings.Switch(&u.code), Doc: "print a one-time code for logging in at a master's own address"},
-			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&u.http, settings.CheckDialAddr), Doc: "with --code: HTTP address of the master (default the leader's)", Example: "127.0.0.1:7402"},
+			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&u.httpAddr, settings.CheckDialAddr), Doc: "with --code: HTTP address of the master (default the leader's)", Example: "127.0.0.1:7402"},
 		}, a.Config.ClientRows()),
 		Check: func() []settings.Problem {
-			if u.http == "" || u.code {
+			if u.httpAddr == "" || u.code {
 				return nil
 			}
 			return []settings.Problem{{Where: "--http", Problem: "without --code", Do: "remove it: taskraft ui finds a master automatically"}}
 		},
 		Run: func(ctx context.Context, _ []string) error {
-			party, err := a.Caller.Credentials("taskraft ui")
+			creds, err := a.Caller.Credentials("taskraft ui")
 			if err != nil {
 				return err
 			}
-			if u.code && party == nil {
+			if u.code && creds == nil {
 				return exit.With(exit.Usage, "taskraft ui\nor provide a token or the cluster key", "a login code requires a token or the cluster key, and neither is configured")
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				if u.code {
-					return printCode(ctx, a, c, u.http)
+					return printLoginCode(ctx, a, c, u.httpAddr)
 				}
-				masters, err := dashboards(ctx, a, c)
+				masters, err := dashboardAddresses(ctx, a, c)
 				if err != nil {
 					return err
 				}
-				if party == nil {
+				if creds == nil {
 					openPage(a, cmp.Or(publicURL(a), "http://"+masters[0])+"/ui/", "", u)
 					return nil
 				}
-				return serveUI(ctx, a, c, party, masters, u)
+				return serveUI(ctx, a, c, creds, masters, u)
 			})
 		},
 	})
@@ -90,11 +90,11 @@ func publicURL(a *app.App) string {
 	return strings.TrimRight(a.Config.Masters[0], "/")
 }
 
-// dashboards returns the HTTP addresses of the masters: the leader's first, then those that answer.
-func dashboards(ctx context.Context, a *app.App, c *client.Client) ([]string, error) {
-	call, cancel := a.CallContext(ctx)
+// dashboardAddresses returns the HTTP addresses of the masters: the leader's first, then those that answer.
+func dashboardAddresses(ctx context.Context, a *app.App, c *client.Client) ([]string, error) {
+	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
-	members, err := c.Members(call)
+	members, err := c.Members(callCtx)
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +121,8 @@ func dashboards(ctx context.Context, a *app.App, c *client.Client) ([]string, er
 }
 
 // serveUI serves the dashboard to one browser until ctx ends or it logs out.
-func serveUI(ctx context.Context, a *app.App, c *client.Client, party *trust.Credentials, addrs []string, u *uiRequest) error {
-	masters := uiport.NewMasterTransport(party, addrs, a.MemberDialer(party))
+func serveUI(ctx context.Context, a *app.App, c *client.Client, creds *trust.Credentials, addrs []string, u *uiFlags) error {
+	masters := uiport.NewMasterTransport(creds, addrs, a.MemberDialer(creds))
 	defer masters.Close()
 	port, err := uiport.Listen(ctx, masters)
 	if err != nil {
@@ -139,34 +139,34 @@ func serveUI(ctx context.Context, a *app.App, c *client.Client, party *trust.Cre
 	openPage(a, address, file, u)
 	a.Info("if no browser opened, open this address yourself; it works for one browser; press Ctrl-C to stop")
 
-	serving, stop := context.WithCancel(ctx)
-	followed := make(chan struct{})
+	serveCtx, stop := context.WithCancel(ctx)
+	refreshDone := make(chan struct{})
 	go func() {
-		defer close(followed)
-		followMasters(serving, a, c, masters)
+		defer close(refreshDone)
+		refreshMasters(serveCtx, a, c, masters)
 	}()
-	read := make(chan struct{})
+	reloadDone := make(chan struct{})
 	go func() {
-		defer close(read)
-		party.WatchFiles(serving, slog.New(slog.DiscardHandler))
+		defer close(reloadDone)
+		creds.WatchFiles(serveCtx, slog.New(slog.DiscardHandler))
 	}()
-	err = port.Serve(serving)
+	err = port.Serve(serveCtx)
 	stop()
-	<-followed
-	<-read
+	<-refreshDone
+	<-reloadDone
 	return errors.Join(err, remove())
 }
 
-// followMasters learns of masters that come and go.
-func followMasters(ctx context.Context, a *app.App, c *client.Client, masters *uiport.MasterTransport) {
-	again := time.NewTicker(lookForMasters)
-	defer again.Stop()
+// refreshMasters learns of masters that come and go.
+func refreshMasters(ctx context.Context, a *app.App, c *client.Client, masters *uiport.MasterTransport) {
+	ticker := time.NewTicker(masterRefreshInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-again.C:
-			if addrs, err := dashboards(ctx, a, c); err == nil { // else those that are known stay
+		case <-ticker.C:
+			if addrs, err := dashboardAddresses(ctx, a, c); err == nil { // else those that are known stay
 				masters.Set(addrs)
 			}
 		}
@@ -174,7 +174,7 @@ func followMasters(ctx context.Context, a *app.App, c *client.Client, masters *u
 }
 
 // openPage prints an address, and has a browser open it, or the file that leads there.
-func openPage(a *app.App, address, file string, u *uiRequest) {
+func openPage(a *app.App, address, file string, u *uiFlags) {
 	fmt.Fprintln(a.Out, address)
 	if u.printOnly {
 		return

@@ -28,7 +28,7 @@ func openBrowser(env []string, target string) error {
 			continue
 		}
 		cmd := exec.Command(path, append(slices.Clone(command[1:]), target)...)
-		cmd.SysProcAttr = apart()
+		cmd.SysProcAttr = detachedProcAttr()
 		cmd.Env = slices.DeleteFunc(slices.Clone(env), func(kv string) bool { return strings.HasPrefix(kv, "TASKRAFT_") })
 		if err := cmd.Start(); err != nil {
 			return err

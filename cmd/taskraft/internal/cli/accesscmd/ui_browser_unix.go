@@ -4,5 +4,5 @@ package accesscmd
 
 import "syscall"
 
-// apart gives a program a session of its own, which a terminal's signals do not reach.
-func apart() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+// detachedProcAttr gives a program a session of its own, which a terminal's signals do not reach.
+func detachedProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }

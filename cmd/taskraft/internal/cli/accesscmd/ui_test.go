@@ -11,7 +11,7 @@ import (
 )
 
 // What answers in place of a master is told from one, and a master's refusal keeps its words.
-func TestAskForCode(t *testing.T) {
+func TestRequestLoginCode(t *testing.T) {
 	for _, tt := range []struct {
 		status     int
 		body, says string
@@ -29,7 +29,7 @@ func TestAskForCode(t *testing.T) {
 			w.WriteHeader(tt.status)
 			_, _ = w.Write([]byte(tt.body))
 		}))
-		code, err := askForCode(t.Context(), new(app.App), strings.TrimPrefix(s.URL, "http://"), true)
+		code, err := requestLoginCode(t.Context(), new(app.App), strings.TrimPrefix(s.URL, "http://"), true)
 		s.Close()
 		if tt.code == exit.OK {
 			if code != "abcd-efgh-jkmn" || err != nil {

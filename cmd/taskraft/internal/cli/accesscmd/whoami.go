@@ -19,24 +19,24 @@ func WhoamiCommand(a *app.App) *cobra.Command {
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
-				who, err := t.WhoAmI(ctx)
+				identity, err := t.WhoAmI(ctx)
 				if err != nil {
 					return err
 				}
-				return a.Printer().PrintObject(who, who.GetPrincipal(), func(w io.Writer) error { return describeMe(a, w, who) })
+				return a.Printer().PrintObject(identity, identity.GetPrincipal(), func(w io.Writer) error { return printIdentity(a, w, identity) })
 			})
 		},
 	})
 }
 
-func describeMe(a *app.App, w io.Writer, who *taskraftv1.WhoAmIResponse) error {
-	pairs := []string{"you are", show.Clean(who.GetPrincipal()), "token", who.GetToken()}
-	for _, grant := range who.GetMay() {
+func printIdentity(a *app.App, w io.Writer, identity *taskraftv1.WhoAmIResponse) error {
+	pairs := []string{"you are", show.Clean(identity.GetPrincipal()), "token", identity.GetToken()}
+	for _, grant := range identity.GetMay() {
 		pairs = append(pairs, "may", grant)
 	}
-	by := a.Caller.Origin.String()
+	origin := a.Caller.Origin.String()
 	if !a.Caller.UsesTLS() {
-		by = "nothing: the connection is plaintext"
+		origin = "nothing: the connection is plaintext"
 	}
-	return show.Fields(w, append(pairs, "expires", phrase.Timestamp(who.GetExpireTime()), "known by", by)...)
+	return show.Fields(w, append(pairs, "expires", phrase.Timestamp(identity.GetExpireTime()), "known by", origin)...)
 }

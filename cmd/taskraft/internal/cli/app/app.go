@@ -23,7 +23,7 @@ type IO struct {
 	Env      []string
 	Process  bool // this run has the process to itself, and may set it up
 
-	CompletionTimeout time.Duration // 0: completeWithin
+	CompletionTimeout time.Duration // 0: defaultCompletionTimeout
 }
 
 // Program is the whole CLI, which is built on this package.
@@ -32,8 +32,8 @@ type Program struct {
 	Settings func() settings.Table     // of all commands
 }
 
-// commands returns a command tree that is only inspected.
-func (p Program) commands() *cobra.Command { return p.Root(&App{Program: p}) }
+// commandTree returns a command tree that is only inspected.
+func (p Program) commandTree() *cobra.Command { return p.Root(&App{Program: p}) }
 
 // App is one run of the program.
 type App struct {
@@ -57,7 +57,7 @@ type App struct {
 
 // Run runs a command line, reports its error and returns the exit code.
 func (a *App) Run(ctx context.Context, args []string) int {
-	a.Out, a.Err = onScreen(a.Out), onScreen(a.Err)
+	a.Out, a.Err = sanitizeTerminal(a.Out), sanitizeTerminal(a.Err)
 	err := a.Execute(ctx, args)
 	a.resetScreens()
 	defer a.resetScreens() // an error can quote a user's text too

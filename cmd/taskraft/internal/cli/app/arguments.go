@@ -13,72 +13,72 @@ import (
 // ParseIDs parses task ids as the table prints them.
 func ParseIDs(args []string) ([]uint64, []settings.Problem) {
 	var ids []uint64
-	var bad []settings.Problem
+	var problems []settings.Problem
 	for _, s := range args {
 		id, err := strconv.ParseUint(strings.TrimPrefix(s, "#"), 10, 64)
 		if err != nil || id == 0 {
-			bad = append(bad, settings.Problem{
+			problems = append(problems, settings.Problem{
 				Where: "argument ID", Problem: "not a task id", Got: phrase.Quoted(s), Want: "a number like 1042", Do: "see taskraft task list",
 			})
 			continue
 		}
 		ids = append(ids, id)
 	}
-	return ids, bad
+	return ids, problems
 }
 
 // MissingArg is the problem of a command that needs arguments and got none.
-func MissingArg(what, example string) []settings.Problem {
-	return []settings.Problem{{Where: "argument " + what, Problem: "missing", Want: what, Do: "for example " + example}}
+func MissingArg(arg, example string) []settings.Problem {
+	return []settings.Problem{{Where: "argument " + arg, Problem: "missing", Want: arg, Do: "for example " + example}}
 }
 
 // QueueArgs checks the names of at most most queues.
-func QueueArgs(verb string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return NameArgs("QUEUE", "queue", "taskraft queue "+verb+" mail", "taskraft queue list", most)
+func QueueArgs(verb string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
+	return NameArgs("QUEUE", "queue", "taskraft queue "+verb+" mail", "taskraft queue list", maxCount)
 }
 
 // NameArgs checks the names of at most most things of a kind, which have the form
 // of queues' names.
-func NameArgs(arg, kind, example, list string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return formArgs(arg, kind, queueForm, example, list, most)
+func NameArgs(arg, kind, example, listCommand string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
+	return patternArgs(arg, kind, queueNamePattern, example, listCommand, maxCount)
 }
 
 // ScheduleArgs checks the names of at most most schedules.
-func ScheduleArgs(example string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return formArgs("SCHEDULE", "schedule", ScheduleNamePattern, example, "taskraft schedule list", most)
+func ScheduleArgs(example string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
+	return patternArgs("SCHEDULE", "schedule", ScheduleNamePattern, example, "taskraft schedule list", maxCount)
 }
 
-// formArgs checks at most most names against the regular expression form.
-func formArgs(arg, kind, form, example, list string, most int) func(*cobra.Command, []string) []settings.Problem {
+// patternArgs checks at most most names against the regular expression form.
+func patternArgs(arg, kind, pattern, example, listCommand string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
 			return MissingArg(arg, example)
 		}
-		var bad []settings.Problem
+		var problems []settings.Problem
 		for i, name := range args {
 			switch {
-			case i >= most:
-				return append(bad, settings.Problem{Where: "argument " + arg, Problem: "too many", Got: phrase.Quoted(strings.Join(args[i:], " ")), Want: phrase.Plural(most, kind), Do: "remove the extra arguments"})
-			case settings.Match("a name", form)(name) != nil:
-				bad = append(bad, settings.Problem{Where: "argument " + arg, Problem: "not a valid " + kind + " name", Got: phrase.Quoted(name), Want: form, Do: "see " + list})
+			case i >= maxCount:
+				return append(problems, settings.Problem{Where: "argument " + arg, Problem: "too many", Got: phrase.Quoted(strings.Join(args[i:], " ")), Want: phrase.Plural(maxCount, kind), Do: "remove the extra arguments"})
+			case settings.Match("a name", pattern)(name) != nil:
+				problems = append(problems, settings.Problem{Where: "argument " + arg, Problem: "not a valid " + kind + " name", Got: phrase.Quoted(name), Want: pattern, Do: "see " + listCommand})
 			}
 		}
-		return bad
+		return problems
 	}
 }
 
 const (
-	queueForm = `[a-z0-9][a-z0-9_.-]{0,63}`
+	queueNamePattern = `[a-z0-9][a-z0-9_.-]{0,63}`
 	// ScheduleNamePattern is the regular expression for a schedule's name.
 	ScheduleNamePattern = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
 )
 
 // CheckQueue accepts what a queue can be called.
 func CheckQueue(name string) error {
-	form := settings.Match("a queue's name", queueForm)
-	err := form(name)
-	if small := strings.ToLower(strings.TrimSpace(name)); err != nil && form(small) == nil {
-		return &settings.Invalid{Problem: "not a valid queue name", Want: queueForm, Do: "did you mean " + small + "?", Wrong: name, Right: small}
+	match := settings.Match("a queue's name", queueNamePattern)
+	err := match(name)
+	if lower := strings.ToLower(strings.TrimSpace(name)); err != nil && match(lower) == nil {
+		return &settings.Invalid{Problem: "not a valid queue name", Want: queueNamePattern, Do: "did you mean " + lower + "?", Wrong: name, Right: lower}
 	}
 	return err
 }

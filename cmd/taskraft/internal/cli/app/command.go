@@ -25,8 +25,8 @@ func (a *App) Group(name, short string, subs ...*cobra.Command) *cobra.Command {
 			if len(args) > 0 { // its flags would be unknown, too
 				return unknownCommand(cmd, args[0])
 			}
-			if bad := settings.UnknownFlags(cmd.Flags(), a.Args); len(bad) > 0 {
-				return &exit.UsageError{Problems: bad}
+			if problems := settings.UnknownFlags(cmd.Flags(), a.Args); len(problems) > 0 {
+				return &exit.UsageError{Problems: problems}
 			}
 			return a.showUsage(cmd)
 		},
@@ -45,10 +45,10 @@ func commandNames(group *cobra.Command) iter.Seq[string] {
 
 func unknownCommand(cmd *cobra.Command, name string) error {
 	p := settings.Problem{Where: strings.Join(CommandWords(cmd), " "), Problem: fmt.Sprintf("unknown command %q", name), Do: "see " + cmd.CommandPath() + " --help"}
-	_, isOtherVerb := otherVerbs[strings.Join(append(CommandWords(cmd), name), " ")]
-	if near := settings.Nearest(name, commandNames(cmd)); near != "" && !isOtherVerb {
-		p.Problem += " (did you mean " + near + "?)"
-		p.Fix = settings.Fix{Wrong: name, Right: near}
+	_, hasVerbGuess := verbGuesses[strings.Join(append(CommandWords(cmd), name), " ")]
+	if suggestion := settings.Nearest(name, commandNames(cmd)); suggestion != "" && !hasVerbGuess {
+		p.Problem += " (did you mean " + suggestion + "?)"
+		p.Fix = settings.Fix{Wrong: name, Right: suggestion}
 	}
 	if cmd.Name() == "queue" && HasWord("create add", name) {
 		p.Do = "a queue is created automatically by its first task or setting"
@@ -120,20 +120,20 @@ func (a *App) Command(c Spec) *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	c.Rows.Bind(cmd.Flags())
-	a.complete(cmd, c)
+	a.registerCompletions(cmd, c)
 	return cmd
 }
 
 // prepare resolves every setting and reports everything that is wrong at once,
 // before the command opens, binds or writes anything.
 func (a *App) prepare(cmd *cobra.Command, args []string, c Spec) error {
-	in, problems := a.input(cmd)
-	problems = append(problems, a.settle(c.Rows, in)...)
+	in, problems := a.readSettingsInput(cmd)
+	problems = append(problems, a.resolveSettings(c.Rows, in)...)
 	problems = append(problems, a.chooseCluster(c)...)
 	if c.Check != nil && len(problems) == 0 {
 		problems = c.Check()
 	} else if c.Check != nil {
-		problems = appendNew(problems, c.Check())
+		problems = mergeProblems(problems, c.Check())
 	}
 	switch {
 	case c.Args != nil:
@@ -149,9 +149,9 @@ func (a *App) prepare(cmd *cobra.Command, args []string, c Spec) error {
 	return nil
 }
 
-// appendNew adds problems of settings that have none yet: a wrong value alone is
+// mergeProblems adds problems of settings that have none yet: a wrong value alone is
 // not reported twice.
-func appendNew(have, more []settings.Problem) []settings.Problem {
+func mergeProblems(have, more []settings.Problem) []settings.Problem {
 	for _, p := range more {
 		if !slices.ContainsFunc(have, func(h settings.Problem) bool { return h.Where == p.Where }) {
 			have = append(have, p)
@@ -160,8 +160,8 @@ func appendNew(have, more []settings.Problem) []settings.Problem {
 	return have
 }
 
-// input reads the file and the environment for a command.
-func (a *App) input(cmd *cobra.Command) (settings.Input, []settings.Problem) {
+// readSettingsInput reads the file and the environment for a command.
+func (a *App) readSettingsInput(cmd *cobra.Command) (settings.Input, []settings.Problem) {
 	in := settings.Input{Flags: cmd.Flags(), Args: a.Args, Env: settings.Environ(a.Env)}
 	problems := settings.UnknownFlags(cmd.Flags(), a.Args)
 	problems = append(problems, a.Config.FileRows().Resolve(in)...)
@@ -177,14 +177,14 @@ func (a *App) input(cmd *cobra.Command) (settings.Input, []settings.Problem) {
 	if a.Config.File == "" {
 		return in, problems
 	}
-	file, bad := settings.ReadFile(a.Config.File, all)
+	file, fileProblems := settings.ReadFile(a.Config.File, all)
 	if file != nil {
 		for _, w := range file.Warnings {
 			a.Warn("%s", w)
 		}
 	}
 	in.File = file
-	return in, append(problems, bad...)
+	return in, append(problems, fileProblems...)
 }
 
 // CheckMasterOS refuses to start masters where none run.

@@ -14,17 +14,17 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// completeWithin is how long a shell waits for names from the cluster.
-const completeWithin = 500 * time.Millisecond
+// defaultCompletionTimeout is how long a shell waits for names from the cluster.
+const defaultCompletionTimeout = 500 * time.Millisecond
 
-// completion is where the words for an argument or a flag come from.
-type completion struct {
-	names  func(context.Context, *client.Client) ([]string, error) // from the cluster
-	words  []string                                                // known without it
-	list   bool                                                    // several between commas
-	both   bool                                                    // words also in capitals
-	open   bool                                                    // more of the word is to come
-	repeat bool                                                    // any number of arguments
+// completionSource is where the words for an argument or a flag come from.
+type completionSource struct {
+	fetch      func(context.Context, *client.Client) ([]string, error) // from the cluster
+	static     []string                                                // known without it
+	isList     bool                                                    // several between commas
+	allowUpper bool                                                    // words also in capitals
+	isPrefix   bool                                                    // more of the word is to come
+	variadic   bool                                                    // any number of arguments
 }
 
 // isCompletionRequest reports whether arg is the hidden command that a shell's completion script calls.
@@ -32,11 +32,11 @@ func isCompletionRequest(arg string) bool {
 	return arg == cobra.ShellCompRequestCmd || arg == cobra.ShellCompNoDescRequestCmd
 }
 
-// complete has the shell complete a command's arguments and flags.
-func (a *App) complete(cmd *cobra.Command, c Spec) {
-	from, known := argumentNames(c.Use)
+// registerCompletions has the shell complete a command's arguments and flags.
+func (a *App) registerCompletions(cmd *cobra.Command, c Spec) {
+	source, known := argumentCompletion(c.Use)
 	if c.Names != nil {
-		from, known = completion{names: c.Names}, true
+		source, known = completionSource{fetch: c.Names}, true
 	}
 	switch {
 	case known:
@@ -44,11 +44,11 @@ func (a *App) complete(cmd *cobra.Command, c Spec) {
 			switch {
 			case slices.Contains(a.Args, "--"): // a program and its arguments
 				return nil, cobra.ShellCompDirectiveDefault
-			case len(args) > 0 && !from.repeat:
+			case len(args) > 0 && !source.variadic:
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			found, how := a.completed(cmd, from, typed)
-			return slices.DeleteFunc(found, func(s string) bool { return slices.Contains(args, s) }), how
+			found, directive := a.completeWord(cmd, source, typed)
+			return slices.DeleteFunc(found, func(s string) bool { return slices.Contains(args, s) }), directive
 		}
 	case c.Args == nil:
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
@@ -60,72 +60,72 @@ func (a *App) complete(cmd *cobra.Command, c Spec) {
 		if r.IsSwitch() || strings.Contains(r.Arg, "FILE") || strings.Contains(r.Arg, "DIR") || strings.Contains(r.Arg, "PROGRAM") {
 			continue
 		}
-		from := flagNames(r)
+		source := flagCompletion(r)
 		// An error only means that another row has completed the flag already.
 		_ = cmd.RegisterFlagCompletionFunc(r.Flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return a.completed(cmd, from, typed)
+			return a.completeWord(cmd, source, typed)
 		})
 	}
 }
 
-// argumentNames are the names that the first argument of a command can have, by the word
+// argumentCompletion are the names that the first argument of a command can have, by the word
 // for it in its usage.
-func argumentNames(use string) (completion, bool) {
+func argumentCompletion(use string) (completionSource, bool) {
 	words := strings.Fields(use)
 	if len(words) < 2 {
-		return completion{}, false
+		return completionSource{}, false
 	}
-	word, repeat := strings.CutSuffix(strings.Trim(words[1], "[]"), "…")
+	placeholder, variadic := strings.CutSuffix(strings.Trim(words[1], "[]"), "…")
 	names, ok := map[string]func(context.Context, *client.Client) ([]string, error){
 		"QUEUE": QueueNames, "WORKER": workerNames, "SCHEDULE": scheduleNames, "NAME": masterNames, "ID": nil,
-	}[word]
-	return completion{names: names, repeat: repeat}, ok
+	}[placeholder]
+	return completionSource{fetch: names, variadic: variadic}, ok
 }
 
-// flagNames are the words for a flag.
-func flagNames(r *settings.Row) completion {
-	c := completion{words: r.Choices(), list: r.List}
+// flagCompletion are the words for a flag.
+func flagCompletion(r *settings.Row) completionSource {
+	c := completionSource{static: r.Choices(), isList: r.List}
 	if strings.Contains(r.Arg, "|") && r.Flag != "broadcast" {
 		return c
 	}
 	switch r.Flag {
 	case "queue":
-		c.names = QueueNames
+		c.fetch = QueueNames
 	case "worker":
-		c.names = workerNames
+		c.fetch = workerNames
 	case "kind":
-		c.names = kindNames
+		c.fetch = kindNames
 	case "masters":
-		c.names = masterAddresses
+		c.fetch = masterAddresses
 	case "require", "broadcast":
-		c.names = workerLabels
+		c.fetch = workerLabels
 	case "state":
-		c.both = true
+		c.allowUpper = true
 	case "needs":
-		c.names, c.open = amountNames, true
+		c.fetch, c.isPrefix = resourceNames, true
 	case "label":
-		c.names, c.open = labelKeys, true
+		c.fetch, c.isPrefix = labelKeys, true
 		if r.Path != "" { // a worker's
-			c.names, c.open = workerLabels, false
+			c.fetch, c.isPrefix = workerLabels, false
 		}
 	}
 	return c
 }
 
-// completed returns the words that begin like what is typed. It says nothing when no
+// completeWord returns the words that begin like what is typed. It says nothing when no
 // master answers in time: the shell shows the command line again.
-func (a *App) completed(cmd *cobra.Command, from completion, typed string) ([]string, cobra.ShellCompDirective) {
-	found := from.words
-	if from.names != nil {
-		found = append(found, a.ask(cmd, from.names)...)
+func (a *App) completeWord(cmd *cobra.Command, source completionSource, typed string) ([]string, cobra.ShellCompDirective) {
+	found := source.static
+	if source.fetch != nil {
+		found = append(found, a.fetchCompletions(cmd, source.fetch)...)
 	}
 	before := ""
-	if at := strings.LastIndexByte(typed, ','); at >= 0 && from.list {
-		before, typed = typed[:at+1], typed[at+1:]
+	if comma := strings.LastIndexByte(typed, ','); comma >= 0 && source.isList {
+		before, typed = typed[:comma+1], typed[comma+1:]
 	}
 	var out []string
 	for _, word := range found {
-		if upper := strings.ToUpper(word); from.both && typed != "" && strings.HasPrefix(upper, typed) {
+		if upper := strings.ToUpper(word); source.allowUpper && typed != "" && strings.HasPrefix(upper, typed) {
 			word = upper
 		}
 		if strings.HasPrefix(word, typed) {
@@ -133,21 +133,21 @@ func (a *App) completed(cmd *cobra.Command, from completion, typed string) ([]st
 		}
 	}
 	slices.Sort(out)
-	how := cobra.ShellCompDirectiveNoFileComp
-	if from.open {
-		how |= cobra.ShellCompDirectiveNoSpace
+	directive := cobra.ShellCompDirectiveNoFileComp
+	if source.isPrefix {
+		directive |= cobra.ShellCompDirectiveNoSpace
 	}
-	return slices.Compact(out), how
+	return slices.Compact(out), directive
 }
 
-// ask asks the masters that the command line, the environment or the file names.
-func (a *App) ask(cmd *cobra.Command, names func(context.Context, *client.Client) ([]string, error)) []string {
+// fetchCompletions asks the masters that the command line, the environment or the file names.
+func (a *App) fetchCompletions(cmd *cobra.Command, fetch func(context.Context, *client.Client) ([]string, error)) []string {
 	a.Err = io.Discard // a warning would stand in the middle of what is typed
-	in, _ := a.input(cmd)
-	if bad := a.settle(a.Config.ClientRows(), in); len(bad) > 0 {
+	in, _ := a.readSettingsInput(cmd)
+	if problems := a.resolveSettings(a.Config.ClientRows(), in); len(problems) > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(a.CompletionTimeout, completeWithin))
+	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(a.CompletionTimeout, defaultCompletionTimeout))
 	defer cancel()
 	cfg, err := a.Caller.ClientConfig(a.Config.Masters)
 	if err != nil {
@@ -158,7 +158,7 @@ func (a *App) ask(cmd *cobra.Command, names func(context.Context, *client.Client
 		return nil
 	}
 	defer c.Close()
-	found, err := names(ctx, c)
+	found, err := fetch(ctx, c)
 	if err != nil {
 		return nil
 	}

@@ -8,12 +8,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// completeTasks is how many of the newest tasks are looked at for kinds and labels.
-const completeTasks = 200
+// completionSampleTasks is how many of the newest tasks are looked at for kinds and labels.
+const completionSampleTasks = 200
 
-// caughtUp returns the option for a read that is fresh if a leader answers within half of the shell's time.
+// catchUpForCompletion returns the option for a read that is fresh if a leader answers within half of the shell's time.
 // A completion has no place for a warning.
-func caughtUp(ctx context.Context, c *client.Client) client.ReadOption {
+func catchUpForCompletion(ctx context.Context, c *client.Client) client.ReadOption {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
@@ -25,17 +25,17 @@ func caughtUp(ctx context.Context, c *client.Client) client.ReadOption {
 
 // QueueNames completes the names of queues.
 func QueueNames(ctx context.Context, c *client.Client) ([]string, error) {
-	queues, err := c.Queues(ctx, caughtUp(ctx, c))
+	queues, err := c.Queues(ctx, catchUpForCompletion(ctx, c))
 	return CollectStrings(queues, err, (*taskraftv1.Queue).GetName)
 }
 
 func scheduleNames(ctx context.Context, c *client.Client) ([]string, error) {
-	schedules, err := c.Schedules(ctx, caughtUp(ctx, c))
+	schedules, err := c.Schedules(ctx, catchUpForCompletion(ctx, c))
 	return CollectStrings(schedules, err, (*taskraftv1.Schedule).GetName)
 }
 
 func workerNames(ctx context.Context, c *client.Client) ([]string, error) {
-	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
+	workers, err := c.Workers(ctx, false, catchUpForCompletion(ctx, c))
 	return CollectStrings(workers, err, (*taskraftv1.Worker).GetWorkerId)
 }
 
@@ -51,7 +51,7 @@ func masterAddresses(ctx context.Context, c *client.Client) ([]string, error) {
 
 // workerLabels are the labels that a task can require of a worker.
 func workerLabels(ctx context.Context, c *client.Client) ([]string, error) {
-	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
+	workers, err := c.Workers(ctx, false, catchUpForCompletion(ctx, c))
 	var out []string
 	for _, w := range workers {
 		for key, value := range w.GetLabels() {
@@ -61,9 +61,9 @@ func workerLabels(ctx context.Context, c *client.Client) ([]string, error) {
 	return out, err
 }
 
-// amountNames are the names of what workers have.
-func amountNames(ctx context.Context, c *client.Client) ([]string, error) {
-	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
+// resourceNames are the names of what workers have.
+func resourceNames(ctx context.Context, c *client.Client) ([]string, error) {
+	workers, err := c.Workers(ctx, false, catchUpForCompletion(ctx, c))
 	var out []string
 	for _, w := range workers {
 		for name := range w.GetHas() {
@@ -74,12 +74,12 @@ func amountNames(ctx context.Context, c *client.Client) ([]string, error) {
 }
 
 func kindNames(ctx context.Context, c *client.Client) ([]string, error) {
-	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", caughtUp(ctx, c))
+	tasks, _, err := c.ListPage(ctx, "", completionSampleTasks, "", catchUpForCompletion(ctx, c))
 	return CollectStrings(tasks, err, func(t *taskraftv1.Task) string { return t.GetSpec().GetKind() })
 }
 
 func labelKeys(ctx context.Context, c *client.Client) ([]string, error) {
-	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", caughtUp(ctx, c))
+	tasks, _, err := c.ListPage(ctx, "", completionSampleTasks, "", catchUpForCompletion(ctx, c))
 	var out []string
 	for _, t := range tasks {
 		for key := range t.GetSpec().GetLabels() {
@@ -100,12 +100,12 @@ func (a *App) ContextNames(context.Context, *client.Client) ([]string, error) {
 
 // TokenNames completes the name of a token.
 func (a *App) TokenNames(ctx context.Context, _ *client.Client) ([]string, error) {
-	party, err := a.Caller.Credentials("client")
+	creds, err := a.Caller.Credentials("client")
 	if err != nil {
 		return nil, err
 	}
 	var names []string
-	err = a.WithTokenClientFor(ctx, a.Config.Masters, party, func(ctx context.Context, t *TokenClient) error {
+	err = a.WithTokenClientFor(ctx, a.Config.Masters, creds, func(ctx context.Context, t *TokenClient) error {
 		all, err := t.List(ctx)
 		names, err = CollectStrings(all, err, (*taskraftv1.Token).GetName)
 		return err

@@ -11,31 +11,31 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
-// waitsAfter is when a command that no master answers says that it waits.
-const waitsAfter = time.Second
+// waitNoticeDelay is when a command that no master answers says that it waits.
+const waitNoticeDelay = time.Second
 
 // WithClient is connected for commands that do not draw on the whole terminal: they say
 // what they wait for.
 func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	return a.WithQuietClient(ctx, func(ctx context.Context, c *client.Client) error {
-		defer a.explainWaiting(c.Unreachable)()
+		defer a.startWaitNotice(c.Unreachable)()
 		return f(ctx, c)
 	})
 }
 
-// explainWaiting says once on stderr why no master answers, unless one does in time or
+// startWaitNotice says once on stderr why no master answers, unless one does in time or
 // the function that it returns is called first.
-func (a *App) explainWaiting(why func() error) (stop func()) {
-	said := make(chan struct{})
-	timer := time.AfterFunc(waitsAfter, func() {
-		defer close(said)
-		if err := why(); err != nil && a.Config.CallTimeout != NoCallTimeout {
+func (a *App) startWaitNotice(unreachable func() error) (stop func()) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(waitNoticeDelay, func() {
+		defer close(done)
+		if err := unreachable(); err != nil && a.Config.CallTimeout != NoCallTimeout {
 			a.Info("taskraft: waiting for a master, up to %s for each call (--call-timeout): %v", settings.ShortDuration(a.Config.CallTimeout), err)
 		}
 	})
 	return func() {
 		if !timer.Stop() {
-			<-said
+			<-done
 		}
 	}
 }
@@ -43,7 +43,7 @@ func (a *App) explainWaiting(why func() error) (stop func()) {
 // WithQuietClient connects to the masters, runs f until it ends or the user interrupts it, and
 // disconnects.
 func (a *App) WithQuietClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
-	traces := a.clientTracing(ctx)
+	traces := a.startClientTracing(ctx)
 	defer traces.Close()
 	cfg, err := a.Caller.ClientConfig(a.Config.Masters)
 	if err != nil {
@@ -58,9 +58,9 @@ func (a *App) WithQuietClient(ctx context.Context, f func(context.Context, *clie
 	defer c.Close()
 	ctx, stop := Interruptible(ctx)
 	defer stop()
-	err = f(a.callerTrace(ctx), c)
-	_, said := errors.AsType[*exit.Failure](err)
-	if _, quiet := errors.AsType[exit.Silent](err); err != nil && !said && !quiet && errors.Is(context.Cause(ctx), ErrInterrupted) {
+	err = f(a.withParentTrace(ctx), c)
+	_, isFailure := errors.AsType[*exit.Failure](err)
+	if _, isSilent := errors.AsType[exit.Silent](err); err != nil && !isFailure && !isSilent && errors.Is(context.Cause(ctx), ErrInterrupted) {
 		return &exit.Failure{Code: exit.Interrupted, Err: ErrInterrupted}
 	}
 	return err

@@ -38,19 +38,19 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 	case a.Config.Clusters == "":
 		return []settings.Problem{{Where: c.Rows.Find("cluster").Where(), Problem: "no --clusters file defines this cluster", Got: phrase.Quoted(name), Do: "give " + file.Where()}}
 	}
-	places, err := clustermap.Read(a.Config.Clusters)
+	clusterMap, err := clustermap.Read(a.Config.Clusters)
 	if err != nil {
 		return []settings.Problem{{Where: file.Where(), Problem: err.Error(), Do: "fix the file, or use --masters"}}
 	}
 	if name == "" {
-		name = places.ClustersFor(*c.Queue)[0]
+		name = clusterMap.ClustersFor(*c.Queue)[0]
 	}
-	cluster := places.Cluster(name)
+	cluster := clusterMap.Cluster(name)
 	if cluster == nil {
-		return []settings.Problem{{Where: c.Rows.Find("cluster").Where(), Problem: "there is no such cluster", Got: phrase.Quoted(name), Want: places.Names()}}
+		return []settings.Problem{{Where: c.Rows.Find("cluster").Where(), Problem: "there is no such cluster", Got: phrase.Quoted(name), Want: clusterMap.Names()}}
 	}
-	nearer := slices.Index(nearness, a.Caller.Origin.Kind) <= slices.Index(nearness, file.Origin().Kind)
-	if a.Caller.UsesTLS() && nearer {
+	credsTakePrecedence := slices.Index(originPrecedence, a.Caller.Origin.Kind) <= slices.Index(originPrecedence, file.Origin().Kind)
+	if a.Caller.UsesTLS() && credsTakePrecedence {
 		return []settings.Problem{{Where: a.Caller.Origin.At + " and " + file.Where(), Problem: "both provide credentials", Do: "put the credentials file in the cluster map, or use --masters"}}
 	}
 	a.Cluster, a.Config.Masters = name, cluster.Masters

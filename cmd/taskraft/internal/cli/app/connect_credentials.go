@@ -95,28 +95,28 @@ func KeyFileFailure(err error) error {
 type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 
 // MemberDialer returns the way to the addresses that the masters have named: through --masters if that is the only one.
-func (a *App) MemberDialer(party *trust.Credentials) Dialer {
-	cfg := leaderconn.Config{Masters: a.Config.Masters, Credentials: party, CAFile: a.Caller.caFile}
+func (a *App) MemberDialer(creds *trust.Credentials) Dialer {
+	cfg := leaderconn.Config{Masters: a.Config.Masters, Credentials: creds, CAFile: a.Caller.caFile}
 	return func(ctx context.Context, addr string) (net.Conn, error) { return leaderconn.DialMember(ctx, cfg, addr) }
 }
 
 // HTTPClient calls the HTTP port of masters: with the cluster key or a token, if there is one. named says that the
 // user has named the address, which is then called directly.
-func (a *App) HTTPClient(named bool) (scheme string, c *http.Client, err error) {
-	party, err := a.Caller.Credentials("taskraft api")
+func (a *App) HTTPClient(direct bool) (scheme string, c *http.Client, err error) {
+	creds, err := a.Caller.Credentials("taskraft api")
 	if err != nil {
 		return "", nil, err
 	}
 	base := http.DefaultTransport.(*http.Transport).Clone()
-	if !named {
-		dial := a.MemberDialer(party)
+	if !direct {
+		dial := a.MemberDialer(creds)
 		base.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }
 		if leaderconn.OnlyURLs(a.Config.Masters) {
 			base.Proxy = nil // the tunnel uses it
 		}
 	}
-	if party == nil {
+	if creds == nil {
 		return "http", &http.Client{Transport: base}, nil
 	}
-	return "https", &http.Client{Transport: party.Transport(base)}, nil
+	return "https", &http.Client{Transport: creds.Transport(base)}, nil
 }

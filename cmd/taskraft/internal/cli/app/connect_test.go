@@ -26,7 +26,7 @@ func TestWaitNoticeComesAfterASecond(t *testing.T) {
 			var errOut strings.Builder
 			a := &App{IO: IO{Err: &errOut}}
 			a.Config.CallTimeout = 3 * time.Second
-			stop := a.explainWaiting(func() error { return tt.unreachable })
+			stop := a.startWaitNotice(func() error { return tt.unreachable })
 			time.Sleep(tt.runsFor)
 			stop()
 			time.Sleep(time.Hour)

@@ -27,25 +27,25 @@ type TokenClient struct {
 
 // WithTokenClient connects to the masters for calls about tokens.
 func (a *App) WithTokenClient(ctx context.Context, f func(context.Context, *TokenClient) error) error {
-	party, err := a.Caller.Credentials("client")
+	creds, err := a.Caller.Credentials("client")
 	if err != nil {
 		return err
 	}
 	ctx, stop := Interruptible(ctx)
 	defer stop()
-	return a.WithTokenClientFor(ctx, a.Config.Masters, party, f)
+	return a.WithTokenClientFor(ctx, a.Config.Masters, creds, f)
 }
 
 // WithTokenClientFor is WithTokenClient for the given masters and credentials.
-func (a *App) WithTokenClientFor(ctx context.Context, masters []string, party *trust.Credentials, f func(context.Context, *TokenClient) error) error {
-	follow, err := leaderconn.New(leaderconn.Config{Masters: masters, Credentials: party, CAFile: a.Caller.caFile, Logger: slog.New(slog.DiscardHandler)})
+func (a *App) WithTokenClientFor(ctx context.Context, masters []string, creds *trust.Credentials, f func(context.Context, *TokenClient) error) error {
+	follower, err := leaderconn.New(leaderconn.Config{Masters: masters, Credentials: creds, CAFile: a.Caller.caFile, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
-	defer follow.Close()
-	defer a.explainWaiting(follow.Unreachable)()
-	err = f(ctx, &TokenClient{follow, party, a.Config.CallTimeout})
-	if _, said := errors.AsType[*exit.Failure](err); err != nil && !said && errors.Is(context.Cause(ctx), ErrInterrupted) {
+	defer follower.Close()
+	defer a.startWaitNotice(follower.Unreachable)()
+	err = f(ctx, &TokenClient{follower, creds, a.Config.CallTimeout})
+	if _, isFailure := errors.AsType[*exit.Failure](err); err != nil && !isFailure && errors.Is(context.Cause(ctx), ErrInterrupted) {
 		return &exit.Failure{Code: exit.Interrupted, Err: ErrInterrupted}
 	}
 	return err
@@ -60,11 +60,11 @@ func CallLeader[Resp any](ctx context.Context, t *TokenClient, op string, call f
 		out, err = call(ctx, taskraftv1.NewTokenServiceClient(conn))
 		return err
 	})
-	return out, answered(op, err)
+	return out, toClientError(op, err)
 }
 
-// askAny has any master answer a call about the cluster.
-func askAny[Resp any](ctx context.Context, t *TokenClient, op string, call func(context.Context, taskraftv1.ClusterServiceClient) (Resp, error)) (Resp, error) {
+// callAnyMaster has any master answer a call about the cluster.
+func callAnyMaster[Resp any](ctx context.Context, t *TokenClient, op string, call func(context.Context, taskraftv1.ClusterServiceClient) (Resp, error)) (Resp, error) {
 	var out Resp
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
@@ -72,19 +72,19 @@ func askAny[Resp any](ctx context.Context, t *TokenClient, op string, call func(
 		out, err = call(ctx, taskraftv1.NewClusterServiceClient(conn))
 		return err
 	})
-	return out, answered(op, err)
+	return out, toClientError(op, err)
 }
 
-// answered gives an error the form that those of package client have.
-func answered(op string, err error) error {
-	if gave, ok := errors.AsType[*leaderconn.GaveUpError](err); ok {
+// toClientError gives an error the form that those of package client have.
+func toClientError(op string, err error) error {
+	if gaveUp, ok := errors.AsType[*leaderconn.GaveUpError](err); ok {
 		switch {
-		case gave.Maybe:
-			return fmt.Errorf("%s: %w: %w", op, client.ErrUncertain, gave)
-		case gave.NoLeader:
-			return fmt.Errorf("%s: %w: %w", op, client.ErrNoLeader, gave)
+		case gaveUp.Maybe:
+			return fmt.Errorf("%s: %w: %w", op, client.ErrUncertain, gaveUp)
+		case gaveUp.NoLeader:
+			return fmt.Errorf("%s: %w: %w", op, client.ErrNoLeader, gaveUp)
 		}
-		return fmt.Errorf("%s: %w", op, gave)
+		return fmt.Errorf("%s: %w", op, gaveUp)
 	}
 	if st, ok := status.FromError(err); ok && err != nil {
 		return &client.Error{Op: op, Code: st.Code(), Reason: leaderconn.Reason(err), Message: st.Message()}
@@ -116,7 +116,7 @@ func (t *TokenClient) Get(ctx context.Context, name string) (*taskraftv1.Token, 
 
 // ClusterKey returns the beginning of the name of the cluster key that is in use.
 func (t *TokenClient) ClusterKey(ctx context.Context) (string, error) {
-	resp, err := askAny(ctx, t, "get status", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
+	resp, err := callAnyMaster(ctx, t, "get status", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
 		return c.GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 	})
 	return resp.GetClusterKey(), err
@@ -130,7 +130,7 @@ func (t *TokenClient) Addresses(ctx context.Context) ([]string, error) {
 
 // Members lists the members of the cluster.
 func (t *TokenClient) Members(ctx context.Context) (*taskraftv1.ListMembersResponse, error) {
-	return askAny(ctx, t, "list members", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.ListMembersResponse, error) {
+	return callAnyMaster(ctx, t, "list members", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.ListMembersResponse, error) {
 		return c.ListMembers(ctx, &taskraftv1.ListMembersRequest{})
 	})
 }
@@ -144,13 +144,13 @@ func (t *TokenClient) WhoAmI(ctx context.Context) (*taskraftv1.WhoAmIResponse, e
 
 // Remove ends a token. That it is gone when the call is repeated means that it was carried out.
 func (t *TokenClient) Remove(ctx context.Context, name string, pauseSchedules bool) error {
-	perhaps := false
+	maybeApplied := false
 	_, err := CallLeader(ctx, t, "remove token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.RemoveTokenResponse, error) {
 		resp, err := c.RemoveToken(ctx, &taskraftv1.RemoveTokenRequest{Name: name, PauseSchedules: pauseSchedules, Exact: true})
-		if perhaps && status.Code(err) == codes.NotFound {
+		if maybeApplied && status.Code(err) == codes.NotFound {
 			return resp, nil
 		}
-		perhaps = perhaps || err != nil && leaderconn.MayHaveApplied(err)
+		maybeApplied = maybeApplied || err != nil && leaderconn.MayHaveApplied(err)
 		return resp, err
 	})
 	return err

@@ -19,13 +19,13 @@ func (a *App) contextsPath() string {
 
 // UserDir returns our directory below an XDG variable, or below its default in the home directory.
 // It returns "" if neither is set.
-func (a *App) UserDir(variable, inHome string) string {
+func (a *App) UserDir(variable, homeSubdir string) string {
 	if dir := a.Getenv(variable); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "taskraft")
 	}
 	for _, home := range []string{a.Getenv("HOME"), a.Getenv("USERPROFILE")} { // the latter on Windows
 		if home != "" {
-			return filepath.Join(home, inHome, "taskraft")
+			return filepath.Join(home, homeSubdir, "taskraft")
 		}
 	}
 	return ""
@@ -51,7 +51,7 @@ func (a *App) CurrentContext() (name string, c contexts.Context, err error) {
 		return "", c, nil
 	}
 	f, err := contexts.Open(path)
-	if _, closed := errors.AsType[*fs.PathError](err); closed { // HOME is another user's, or nothing
+	if _, inaccessible := errors.AsType[*fs.PathError](err); inaccessible { // HOME is another user's, or nothing
 		return "", c, nil
 	}
 	if err != nil {

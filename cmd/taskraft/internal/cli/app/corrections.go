@@ -21,11 +21,11 @@ import (
 // only valid commands are shown.
 type guess struct {
 	commands [][]string // alternatives, the likeliest first
-	// why replaces the problems, if they would only describe the consequences of the real mistake.
-	why string
+	// reason replaces the problems, if they would only describe the consequences of the real mistake.
+	reason string
 }
 
-func guessed(words []string) guess { return guess{commands: [][]string{words}} }
+func singleGuess(words []string) guess { return guess{commands: [][]string{words}} }
 
 // reportUsage prints a usage error, followed by the first guess that has a valid command.
 func (a *App) reportUsage(problems []settings.Problem) {
@@ -34,40 +34,40 @@ func (a *App) reportUsage(problems []settings.Problem) {
 		explainForeignFlags(l, problems)
 	}
 	root := l.cmd.Root()
-	guesses := []guess{guessed(a.respelled(problems))}
+	guesses := []guess{singleGuess(a.applyFixes(problems))}
 	if l.cmd.HasSubCommands() {
 		guesses = append(guessCommand(l, a.Args), guesses...)
 	} else {
-		guesses = append(guesses, guessSubmit(root, a.Args), guessed(guessGlob(l)), guessCron(l), guessed(guessTaskIDs(l)), guessed(guessDev(l)))
+		guesses = append(guesses, guessSubmit(root, a.Args), singleGuess(guessGlob(l)), guessCron(l), singleGuess(guessTaskIDs(l)), singleGuess(guessDev(l)))
 	}
 	var best guess
 	for _, g := range guesses {
 		for _, words := range g.commands {
 			if words = withoutMistakes(root, ExpandAliases(root, words)); len(words) > 0 && a.IsValidCommand(words) {
-				best.commands, best.why = append(best.commands, words), g.why
+				best.commands, best.reason = append(best.commands, words), g.reason
 			}
 		}
 		if len(best.commands) > 0 {
 			break
 		}
 	}
-	if best.why != "" {
-		problems = []settings.Problem{{Problem: best.why}}
+	if best.reason != "" {
+		problems = []settings.Problem{{Problem: best.reason}}
 	}
 	for _, p := range problems {
 		a.Info("taskraft: %s", p)
 	}
 	for _, words := range best.commands {
-		a.printCommand(words)
+		a.suggestCommand(words)
 	}
 	a.PrintHint(sdkWorkerHint(l), "")
 }
 
 // sdkWorkerHint is for those who expect taskraft worker run to load their handlers.
 func sdkWorkerHint(l CommandLine) string {
-	_, commands := l.get("--allow-command")
-	_, webhook := l.get("--post")
-	if l.cmd.CommandPath() != "taskraft worker run" || commands || webhook {
+	_, allowsCommands := l.get("--allow-command")
+	_, hasWebhook := l.get("--post")
+	if l.cmd.CommandPath() != "taskraft worker run" || allowsCommands || hasWebhook {
 		return ""
 	}
 	module := "MODULE"
@@ -77,8 +77,8 @@ func sdkWorkerHint(l CommandLine) string {
 	return "handlers written in Go, Python or TypeScript run in their SDK's own worker, as in: python3 -m taskraft " + module
 }
 
-// respelled applies the replacements that the problems suggest. It returns nil if there are none.
-func (a *App) respelled(problems []settings.Problem) []string {
+// applyFixes applies the replacements that the problems suggest. It returns nil if there are none.
+func (a *App) applyFixes(problems []settings.Problem) []string {
 	words := slices.Clone(a.Args)
 	cmd := a.CommandLine().cmd
 	for _, p := range problems {
@@ -117,8 +117,8 @@ func replaceValue(list string, fix settings.Fix) string {
 	return strings.Join(values, ",")
 }
 
-// otherVerbs are words that may mean one of our commands, but not so surely that they are aliases.
-var otherVerbs = map[string]string{
+// verbGuesses are words that may mean one of our commands, but not so surely that they are aliases.
+var verbGuesses = map[string]string{
 	"exec": "run", "parallel": "run", "xargs": "run",
 	"backup": "snapshot save", "restore": "snapshot restore", "task stop": "task cancel", "worker stop": "worker drain",
 	"queue clear": "queue purge", "queue flush": "queue purge", "queue create": "queue set", "queue add": "queue set",
@@ -131,25 +131,25 @@ func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 		return nil
 	}
 	// The group does not know which flags take a value, so the words stay in their order.
-	name, at := l.args[0], slices.Index(typed, l.args[0])
-	before, rest := typed[:at], typed[at+1:]
+	name, i := l.args[0], slices.Index(typed, l.args[0])
+	before, rest := typed[:i], typed[i+1:]
 	path := strings.Join(append(CommandWords(l.cmd), name), " ")
-	switch ours := strings.Fields(otherVerbs[path]); {
-	case len(ours) > 0:
-		words := slices.Concat(before, ours[len(CommandWords(l.cmd)):], rest)
+	switch target := strings.Fields(verbGuesses[path]); {
+	case len(target) > 0:
+		words := slices.Concat(before, target[len(CommandWords(l.cmd)):], rest)
 		withSetting := slices.Concat(words, []string{"--priority", "0"}) // queue set needs one
-		return []guess{guessed(words), guessed(withSetting), guessed(append(ours, "--help"))}
+		return []guess{singleGuess(words), singleGuess(withSetting), singleGuess(append(target, "--help"))}
 	case !l.cmd.HasParent():
 		for _, group := range slices.Concat([]string{"task", "queue"}, slices.Collect(commandNames(l.cmd))) {
 			if resolveCommand(subcommand(l.cmd, group), name) != nil {
-				guesses = append(guesses, guessed(slices.Concat(before, []string{group, name}, rest)))
+				guesses = append(guesses, singleGuess(slices.Concat(before, []string{group, name}, rest)))
 			}
 		}
 		return guesses
 	case settings.Nearest(name, commandNames(l.cmd)) != "":
 		return nil // a typo, which as an argument of get would be valid, too
 	}
-	return []guess{guessed(slices.Concat(before, []string{"get", name}, rest))}
+	return []guess{singleGuess(slices.Concat(before, []string{"get", name}, rest))}
 }
 
 // guessSubmit covers a submit with bare arguments: files without -f, a task kind without --kind, or
@@ -161,12 +161,12 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 	}
 	args := l.args
 	l.args = nil
-	g := guess{why: "unexpected argument " + phrase.Quoted(args[0]) + ": "}
+	g := guess{reason: "unexpected argument " + phrase.Quoted(args[0]) + ": "}
 	if HasWord(".json .jsonl .yaml .yml .csv .tsv", strings.ToLower(filepath.Ext(args[0]))) {
 		for _, file := range args {
 			l.Options = append(l.Options, Option{"--file", file, true})
 		}
-		return guess{[][]string{l.words()}, g.why + "use --file to submit the tasks in a file"}
+		return guess{[][]string{l.words()}, g.reason + "use --file to submit the tasks in a file"}
 	}
 	_, err := exec.LookPath(args[0])
 	hasJSON := len(args) == 2 && strings.ContainsAny(args[1], "{[") && json.Valid([]byte(args[1]))
@@ -175,12 +175,12 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 		if len(args) == 2 {
 			handler = handler.with("--payload", args[1])
 		}
-		g.commands, g.why = append(g.commands, handler.words()), g.why+"select a handler with --kind, or "
+		g.commands, g.reason = append(g.commands, handler.words()), g.reason+"select a handler with --kind, or "
 	}
-	g.why += "put -- before the command"
-	for at := range typed { // the flags after the program's name are the program's
-		if command := splitCommandLine(root, typed[:at+1]); len(command.args) > 0 && command.cmd == l.cmd {
-			command.args, command.program = nil, typed[at:]
+	g.reason += "put -- before the command"
+	for i := range typed { // the flags after the program's name are the program's
+		if command := splitCommandLine(root, typed[:i+1]); len(command.args) > 0 && command.cmd == l.cmd {
+			command.args, command.program = nil, typed[i:]
 			later := l.Options[len(command.Options):]
 			ourFlags := len(later) > 0 && !slices.ContainsFunc(later, func(o Option) bool { return FindFlag(l.cmd, o.Name) == nil })
 			if len(g.commands) == 0 || !hasJSON && !ourFlags {
@@ -215,7 +215,7 @@ func AllExist(files []string) bool {
 func guessCron(l CommandLine) guess {
 	first, ok := l.get("--cron")
 	if fields := strings.Fields(first); len(fields) == 6 && fields[0] == "0" {
-		return guessed(l.with("--cron", strings.Join(fields[1:], " ")).words())
+		return singleGuess(l.with("--cron", strings.Join(fields[1:], " ")).words())
 	}
 	if len(l.args) < 2 {
 		return guess{}

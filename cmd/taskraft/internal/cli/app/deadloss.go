@@ -55,15 +55,15 @@ func (a *App) ConfirmResume(ctx context.Context, c *client.Client, f DeadLetterL
 	if len(queues) > 1 {
 		where = "in these queues"
 	}
-	return a.ConfirmDeadLetterLoss(ctx, f, where, func(context.Context) (all uint64, err error) {
+	return a.ConfirmDeadLetterLoss(ctx, f, where, func(context.Context) (total uint64, err error) {
 		for _, name := range queues {
 			ctx, cancel := a.CallContext(ctx)
 			n, err := c.PreviewResumeQueue(ctx, name)
 			if cancel(); err != nil {
 				return 0, err
 			}
-			all += n
+			total += n
 		}
-		return all, nil
+		return total, nil
 	})
 }

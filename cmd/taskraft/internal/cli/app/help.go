@@ -15,9 +15,9 @@ import (
 const (
 	// HelpWidth is how wide help is at most: longer lines are hard to read.
 	HelpWidth = 80
-	// namesWidth is what the names of flags and commands take at most. The text about a
+	// maxNameWidth is what the names of flags and commands take at most. The text about a
 	// longer one begins below it.
-	namesWidth = 28
+	maxNameWidth = 28
 )
 
 // InstallHelp has the commands below root print their help in this form.
@@ -68,19 +68,19 @@ func usageText(cmd *cobra.Command, width int) string {
 	if cmd.HasExample() {
 		b.WriteString("\nExamples:\n" + cmd.Example + "\n")
 	}
-	b.WriteString(commandTexts(cmd, width))
+	b.WriteString(formatCommands(cmd, width))
 	if cmd.HasAvailableLocalFlags() {
-		b.WriteString("\nFlags:\n" + flagTexts(cmd.LocalFlags(), width))
+		b.WriteString("\nFlags:\n" + formatFlags(cmd.LocalFlags(), width))
 	}
 	if aliases := Aliases(cmd); len(aliases) > 0 {
 		var names, texts []string
 		for _, alias := range aliases {
 			names, texts = append(names, "  "+alias.Typed), append(texts, "same as "+alias.Means)
 		}
-		b.WriteString("\nAliases:\n" + beside(names, texts, width))
+		b.WriteString("\nAliases:\n" + formatTwoColumns(names, texts, width))
 	}
 	if cmd.HasAvailableInheritedFlags() {
-		b.WriteString("\nGlobal flags:\n" + flagTexts(cmd.InheritedFlags(), width))
+		b.WriteString("\nGlobal flags:\n" + formatFlags(cmd.InheritedFlags(), width))
 	}
 	if cmd.HasAvailableSubCommands() {
 		b.WriteString("\nRun " + cmd.CommandPath() + " COMMAND --help for details.\n")
@@ -88,8 +88,8 @@ func usageText(cmd *cobra.Command, width int) string {
 	return b.String()
 }
 
-// commandTexts lists the subcommands by section, with all descriptions in one column.
-func commandTexts(group *cobra.Command, width int) string {
+// formatCommands lists the subcommands by section, with all descriptions in one column.
+func formatCommands(group *cobra.Command, width int) string {
 	nameWidth := 0
 	for _, sub := range group.Commands() {
 		if sub.IsAvailableCommand() {
@@ -103,12 +103,12 @@ func commandTexts(group *cobra.Command, width int) string {
 			names = append(names, "  "+show.Pad(sub.Name(), nameWidth, false))
 			texts = append(texts, sub.Short)
 		}
-		b.WriteString("\n" + section.Title + ":\n" + beside(names, texts, width))
+		b.WriteString("\n" + section.Title + ":\n" + formatTwoColumns(names, texts, width))
 	}
 	return b.String()
 }
 
-func flagTexts(flags *pflag.FlagSet, width int) string {
+func formatFlags(flags *pflag.FlagSet, width int) string {
 	var names, texts []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden || f.Deprecated != "" {
@@ -121,26 +121,26 @@ func flagTexts(flags *pflag.FlagSet, width int) string {
 		}
 		names, texts = append(names, strings.TrimRight(name+" "+value, " ")), append(texts, text)
 	})
-	return beside(names, texts, width)
+	return formatTwoColumns(names, texts, width)
 }
 
-// beside puts texts beside names, or below those that are too long.
-func beside(names, texts []string, width int) string {
+// formatTwoColumns puts texts beside names, or below those that are too long.
+func formatTwoColumns(names, texts []string, width int) string {
 	column := 0
 	for _, name := range names {
-		if n := show.Width(name); n <= namesWidth {
+		if n := show.Width(name); n <= maxNameWidth {
 			column = max(column, n)
 		}
 	}
 	column += show.ColumnGap
 	var b strings.Builder
 	for i, name := range names {
-		begin := show.Pad(name, column, false)
+		prefix := show.Pad(name, column, false)
 		if show.Width(name) > column-show.ColumnGap {
 			b.WriteString(name + "\n")
-			begin = strings.Repeat(" ", column)
+			prefix = strings.Repeat(" ", column)
 		}
-		b.WriteString(strings.TrimRight(show.Wrap(begin+texts[i], width, column), " ") + "\n")
+		b.WriteString(strings.TrimRight(show.Wrap(prefix+texts[i], width, column), " ") + "\n")
 	}
 	return b.String()
 }
@@ -149,7 +149,7 @@ func beside(names, texts []string, width int) string {
 func reflow(text string, width int) string {
 	var b strings.Builder
 	var paragraph []string
-	end := func() {
+	flush := func() {
 		if len(paragraph) > 0 {
 			b.WriteString(show.Wrap(strings.Join(paragraph, " "), width, 0) + "\n")
 			paragraph = nil
@@ -161,9 +161,9 @@ func reflow(text string, width int) string {
 			paragraph = append(paragraph, line)
 			continue
 		}
-		end()
+		flush()
 		b.WriteString(line + "\n")
 	}
-	end()
+	flush()
 	return b.String()
 }

@@ -31,16 +31,16 @@ func (a *App) PrintHint(hint, arg string) {
 		line = strings.TrimSpace(line)
 		switch first, rest, _ := strings.Cut(line, " "); first {
 		case "{help}":
-			a.printCommand(append(CommandWords(a.CommandLine().cmd), "--help"))
+			a.suggestCommand(append(CommandWords(a.CommandLine().cmd), "--help"))
 		case "{same}":
-			a.printRerun(strings.Fields(rest))
+			a.suggestRerun(strings.Fields(rest))
 		case "taskraft":
 			if strings.HasPrefix(rest, "token allow ") { // pasted, it would run with the token that was just denied
 				a.Info("  hint: ask an administrator to run: %s", line)
 				continue
 			}
 			words, err := shellquote.Split(strings.ReplaceAll(rest, "{arg}", shellquote.Join(arg)))
-			if (err != nil || !a.printCommand(a.onSameCluster(words))) && !strings.Contains(rest, "{arg}") {
+			if (err != nil || !a.suggestCommand(a.withConnectionFlags(words))) && !strings.Contains(rest, "{arg}") {
 				a.Info("  hint: %s", line) // a sentence about a command, or a command of a newer version
 			}
 		case "chmod":
@@ -51,8 +51,8 @@ func (a *App) PrintHint(hint, arg string) {
 	}
 }
 
-// printRerun suggests the same command with another flag.
-func (a *App) printRerun(flag []string) {
+// suggestRerun suggests the same command with another flag.
+func (a *App) suggestRerun(flag []string) {
 	words := a.CommandLine().with(flag[0], flag[1:]...).words()
 	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength { // pasted, "-" would lack its pipe
 		if a.IsValidCommand(words) {
@@ -60,11 +60,11 @@ func (a *App) printRerun(flag []string) {
 		}
 		return
 	}
-	a.printCommand(words)
+	a.suggestCommand(words)
 }
 
-// printCommand suggests a command if it is valid, and reports whether it did.
-func (a *App) printCommand(words []string) bool {
+// suggestCommand suggests a command if it is valid, and reports whether it did.
+func (a *App) suggestCommand(words []string) bool {
 	ok := len(ShellCommand(words)) <= maxCommandLength && a.IsValidCommand(words)
 	if ok {
 		a.Info("  try: %s", ShellCommand(words))
@@ -73,24 +73,24 @@ func (a *App) printCommand(words []string) bool {
 }
 
 // CommandLine is the command line of this run.
-func (a *App) CommandLine() CommandLine { return splitCommandLine(a.Program.commands(), a.Args) }
+func (a *App) CommandLine() CommandLine { return splitCommandLine(a.Program.commandTree(), a.Args) }
 
-// onSameCluster adds this run's connection flags to another command.
-func (a *App) onSameCluster(words []string) []string {
-	ours, theirs := a.CommandLine(), splitCommandLine(a.Program.commands(), words)
-	inherited := slices.DeleteFunc(ours.Options, func(o Option) bool {
-		_, set := theirs.get(o.Name)
-		return set || !slices.Contains(connectionFlags, o.Name) || FindFlag(theirs.cmd, o.Name) == nil
+// withConnectionFlags adds this run's connection flags to another command.
+func (a *App) withConnectionFlags(words []string) []string {
+	current, suggested := a.CommandLine(), splitCommandLine(a.Program.commandTree(), words)
+	inherited := slices.DeleteFunc(current.Options, func(o Option) bool {
+		_, set := suggested.get(o.Name)
+		return set || !slices.Contains(connectionFlags, o.Name) || FindFlag(suggested.cmd, o.Name) == nil
 	})
-	if len(inherited) == 0 || slices.Contains(words, "--help") || ours.cmd.Name() == "dev" { // its --masters is a number
+	if len(inherited) == 0 || slices.Contains(words, "--help") || current.cmd.Name() == "dev" { // its --masters is a number
 		return words
 	}
-	theirs.Options = append(theirs.Options, inherited...)
-	return theirs.words()
+	suggested.Options = append(suggested.Options, inherited...)
+	return suggested.words()
 }
 
 // IsValidCommand reports whether a command line passes every check that precedes running it.
 func (a *App) IsValidCommand(words []string) bool {
-	std := IO{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Env: a.Env}
-	return (&App{IO: std, Program: a.Program, CheckOnly: true}).Execute(context.Background(), words) == nil
+	streams := IO{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Env: a.Env}
+	return (&App{IO: streams, Program: a.Program, CheckOnly: true}).Execute(context.Background(), words) == nil
 }

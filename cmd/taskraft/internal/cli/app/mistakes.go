@@ -13,13 +13,13 @@ import (
 )
 
 // mistakeChecks each return a warning about a valid command line, and a better one if they know it.
-var mistakeChecks = []func(CommandLine) (warning string, instead []string){payloadMistake, misplacedFlag, shellMistake}
+var mistakeChecks = []func(CommandLine) (warning string, suggestion []string){payloadMistake, misplacedFlag, shellMistake}
 
 // withoutMistakes improves a suggested command until pasting it would cause no further suggestion.
 func withoutMistakes(root *cobra.Command, words []string) []string {
 	for _, check := range mistakeChecks {
-		if _, instead := check(splitCommandLine(root, words)); instead != nil {
-			words = instead
+		if _, suggestion := check(splitCommandLine(root, words)); suggestion != nil {
+			words = suggestion
 		}
 	}
 	return words
@@ -32,19 +32,19 @@ func (a *App) warnAboutMistakes(l CommandLine) {
 		if warning, words := check(l); warning != "" {
 			a.Warn("%s", warning)
 			if words != nil {
-				a.printCommand(withoutMistakes(l.cmd.Root(), words))
+				a.suggestCommand(withoutMistakes(l.cmd.Root(), words))
 			}
 		}
 	}
 }
 
-func payloadMistake(l CommandLine) (warning string, instead []string) {
+func payloadMistake(l CommandLine) (warning string, suggestion []string) {
 	payload, _ := l.get("--payload")
-	_, typed := l.get("--content-type")
+	_, hasContentType := l.get("--content-type")
 	if file, ok := strings.CutPrefix(payload, "@"); ok && (file == "-" || AllExist([]string{file})) {
 		return "the payload is the text " + phrase.Quoted(payload) + ", not the contents of the file", l.without("--payload").with("--payload-file", file).words()
 	}
-	if !typed && strings.HasPrefix(payload, "{") && strings.HasSuffix(payload, "}") && !strings.Contains(payload, "\n") && !json.Valid([]byte(payload)) {
+	if !hasContentType && strings.HasPrefix(payload, "{") && strings.HasSuffix(payload, "}") && !strings.Contains(payload, "\n") && !json.Valid([]byte(payload)) {
 		return `the payload is not valid JSON and is sent as text: JSON needs double quotes around keys and strings, inside single quotes for the shell, as in --payload '{"to":"ann"}'`, nil
 	}
 	return "", nil
@@ -56,14 +56,14 @@ const shellOperators = "| || && > >> < 2>&1"
 var ShellAssignmentPattern = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 
 // shellMistake finds a command that only a shell could run.
-func shellMistake(l CommandLine) (warning string, instead []string) {
+func shellMistake(l CommandLine) (warning string, suggestion []string) {
 	if len(l.program) == 0 || l.cmd.Name() == "step" {
 		return "", nil
 	}
 	var inputs []string
 	if isRun(l.cmd) {
-		_, asked := l.get("--shell")
-		if l.program, inputs = CutInputs(l.program); asked || len(l.program) == 0 || IsScript(l.program) {
+		_, hasShellFlag := l.get("--shell")
+		if l.program, inputs = CutInputs(l.program); hasShellFlag || len(l.program) == 0 || IsScript(l.program) {
 			return "", nil
 		}
 	}
@@ -77,13 +77,13 @@ func shellMistake(l CommandLine) (warning string, instead []string) {
 	}
 	operator := slices.IndexFunc(l.program, func(word string) bool { return HasWord(shellOperators, word) })
 	if operator < 0 && isRun(l.cmd) {
-		operator = shellSyntaxIn(l.program)
+		operator = indexOfShellSyntax(l.program)
 	}
-	switch name, _, spaced := strings.Cut(program, " "); {
+	switch name, _, hasSpace := strings.Cut(program, " "); {
 	case ShellAssignmentPattern.MatchString(name) && len(l.program) > 1:
 		l.program = slices.Concat([]string{"env"}, l.program, inputs)
 		return noShell + phrase.Quoted(program) + " is taken as the name of a program", l.words()
-	case spaced && len(l.program) == 1 && !strings.ContainsAny(name, `/\`):
+	case hasSpace && len(l.program) == 1 && !strings.ContainsAny(name, `/\`):
 		warning, script = noShell+phrase.Quoted(program)+" is taken as the name of a program", l.program
 	case HasWord("cd export source", program):
 		warning = noShell + "the shell builtin " + program + " is not available"
@@ -101,7 +101,7 @@ func shellMistake(l CommandLine) (warning string, instead []string) {
 }
 
 // misplacedFlag finds --wait or --follow at the very end, where it belongs to the task's command.
-func misplacedFlag(l CommandLine) (warning string, instead []string) {
+func misplacedFlag(l CommandLine) (warning string, suggestion []string) {
 	last := len(l.program) - 1
 	_, waits := l.get("--wait")
 	_, follows := l.get("--follow")

@@ -16,22 +16,22 @@ func (a *App) PrintFindings(l *findings.List) error {
 	if !l.Healthy {
 		name = "unhealthy"
 	}
-	err := a.Printer().PrintObject(l, name, func(w io.Writer) error { return describeFindings(w, l) })
+	err := a.Printer().PrintObject(l, name, func(w io.Writer) error { return writeFindings(w, l) })
 	if err == nil && !l.Healthy {
 		return exit.Silent(exit.Error)
 	}
 	return err
 }
 
-func describeFindings(w io.Writer, l *findings.List) error {
-	for _, x := range l.Findings {
-		line := x.Severity + "  " + x.Check + ": "
-		if x.Who != "" {
-			line += x.Who + " "
+func writeFindings(w io.Writer, l *findings.List) error {
+	for _, f := range l.Findings {
+		line := f.Severity + "  " + f.Check + ": "
+		if f.Who != "" {
+			line += f.Who + " "
 		}
-		line += x.Text
-		if x.Do != "" {
-			line += "; " + x.Do
+		line += f.Text
+		if f.Do != "" {
+			line += "; " + f.Do
 		}
 		if err := show.Line(w, 4, "%s", show.Clean(line)); err != nil {
 			return err

@@ -19,23 +19,23 @@ type DeniedReads struct {
 
 // IgnoreDenied returns the error of a list, unless the list was refused for want of a right: then it counts as
 // hidden, and the command goes on with the others.
-func (h *DeniedReads) IgnoreDenied(what string, err error) error {
+func (d *DeniedReads) IgnoreDenied(subject string, err error) error {
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != codes.PermissionDenied {
 		return err
 	}
-	h.What = append(h.What, what)
-	if h.Why == nil {
-		h.Why = err
+	d.What = append(d.What, subject)
+	if d.Why == nil {
+		d.Why = err
 	}
 	return nil
 }
 
 // AddDeniedNote notes what was not looked at.
-func AddDeniedNote(l *findings.List, h *DeniedReads) {
-	if h.Why == nil {
+func AddDeniedNote(l *findings.List, d *DeniedReads) {
+	if d.Why == nil {
 		return
 	}
-	refused, _ := errors.AsType[*client.Error](h.Why)
-	told := exit.ExtractHint(exit.Conflict, errors.New(refused.Message), "")
-	l.Add(findings.Note, "rights", "", told.Try, "%s were not checked: %v", strings.Join(h.What, " and "), told.Err)
+	denial, _ := errors.AsType[*client.Error](d.Why)
+	failure := exit.ExtractHint(exit.Conflict, errors.New(denial.Message), "")
+	l.Add(findings.Note, "rights", "", failure.Try, "%s were not checked: %v", strings.Join(d.What, " and "), failure.Err)
 }

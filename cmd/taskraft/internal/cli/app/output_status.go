@@ -17,7 +17,7 @@ type StatusLine struct {
 	w         io.Writer
 	terminal  bool
 	Width     int
-	stands    bool
+	visible   bool
 	printedAt time.Time
 }
 
@@ -40,7 +40,7 @@ func (l *StatusLine) Set(text string) {
 	case l == nil:
 	case l.terminal:
 		fmt.Fprintf(RawTerminal(l.w), "\r\x1b[K%s", show.Truncate(text, l.Width-1))
-		l.stands = true
+		l.visible = true
 	case time.Since(l.printedAt) > ProgressInterval:
 		l.printedAt = time.Now()
 		fmt.Fprintln(l.w, text)
@@ -49,8 +49,8 @@ func (l *StatusLine) Set(text string) {
 
 // Clear removes the line from the terminal.
 func (l *StatusLine) Clear() {
-	if l != nil && l.stands {
+	if l != nil && l.visible {
 		fmt.Fprint(RawTerminal(l.w), "\r\x1b[K")
-		l.stands = false
+		l.visible = false
 	}
 }

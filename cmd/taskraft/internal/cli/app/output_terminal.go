@@ -10,12 +10,12 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// usualWidth is the columns of a terminal that does not say how many it has.
-const usualWidth = 80
+// defaultTerminalWidth is the columns of a terminal that does not say how many it has.
+const defaultTerminalWidth = 80
 
-// onScreen returns w itself, or for a terminal a screen on which no text can act: whatever a
+// sanitizeTerminal returns w itself, or for a terminal a screen on which no text can act: whatever a
 // command prints may come from a user. Files and pipes get every byte.
-func onScreen(w io.Writer) io.Writer {
+func sanitizeTerminal(w io.Writer) io.Writer {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return w
@@ -24,7 +24,7 @@ func onScreen(w io.Writer) io.Writer {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {
 			return width
 		}
-		return usualWidth
+		return defaultTerminalWidth
 	})
 }
 
@@ -74,14 +74,14 @@ func Wide[T any](c show.Column[T]) show.Column[T] {
 }
 
 // PrintList prints all items, or tells a person why there are none.
-func PrintList[T any](a *App, list *show.List[T], items []T, none string) error {
+func PrintList[T any](a *App, list *show.List[T], items []T, emptyMessage string) error {
 	for _, item := range items {
 		if err := list.Add(item); err != nil {
 			return err
 		}
 	}
 	if len(items) == 0 && a.Printer().IsHumanReadable() {
-		a.Info("%s", none)
+		a.Info("%s", emptyMessage)
 	}
 	return list.Close()
 }

@@ -18,8 +18,8 @@ func (a *App) Report(err error) int {
 
 // ReportForArg is report for an error that concerns one of several arguments.
 func (a *App) ReportForArg(arg string, err error) int {
-	if q, ok := errors.AsType[exit.Silent](err); ok {
-		return int(q)
+	if silent, ok := errors.AsType[exit.Silent](err); ok {
+		return int(silent)
 	}
 	if u, ok := errors.AsType[*exit.UsageError](err); ok {
 		a.reportUsage(u.Problems)

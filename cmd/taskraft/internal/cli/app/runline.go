@@ -22,13 +22,13 @@ func separateCommand(cmd *cobra.Command, args []string) []string {
 		f := FindFlag(cmd, name)
 		return f != nil && f.NoOptDefVal == ""
 	}
-	named := false // the word "run" has passed
+	sawRun := false // the word "run" has passed
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
 		switch word := args[i]; {
-		case !IsFlag(word) && named:
+		case !IsFlag(word) && sawRun:
 			return slices.Insert(args, i, "--")
 		case !IsFlag(word):
-			named = true
+			sawRun = true
 		case strings.HasPrefix(word, "--"):
 			if takesValue(word) {
 				i++
@@ -75,14 +75,14 @@ const QuoteAdvice = "-q selects a queue; omit GNU parallel's -q, because a comma
 
 // explainForeignFlags replaces the spelling suggestions for other tools' flags with what to do instead.
 func explainForeignFlags(l CommandLine, problems []settings.Problem) {
-	quotes := slices.ContainsFunc(l.Options, func(o Option) bool {
+	queueIsProgram := slices.ContainsFunc(l.Options, func(o Option) bool {
 		_, err := exec.LookPath(o.Value)
 		return o.Name == "--queue" && err == nil
 	})
 	for i, p := range problems {
 		if p.Where == "--max-args" && strings.Trim(p.Got, `"`) == "0" {
 			problems[i].Do = "use --env N={} to run the command for each input without appending it"
-		} else if quotes && (p.Where == "--queue" || len(p.Where) == 2) { // an option of that program
+		} else if queueIsProgram && (p.Where == "--queue" || len(p.Where) == 2) { // an option of that program
 			problems[i].Do = QuoteAdvice
 		}
 		for names, advice := range foreignRunFlags {
@@ -98,8 +98,8 @@ func IsInputSeparator(word string) bool { return HasWord("::: :::+ :::: ::::+", 
 
 // CutInputs splits the arguments of run at the first ::: or its like.
 func CutInputs(args []string) (command, inputs []string) {
-	if at := slices.IndexFunc(args, IsInputSeparator); at >= 0 {
-		return args[:at:at], args[at:]
+	if i := slices.IndexFunc(args, IsInputSeparator); i >= 0 {
+		return args[:i:i], args[i:]
 	}
 	return args, nil
 }

@@ -24,14 +24,14 @@ var (
 	endOfCommand = regexp.MustCompile(`^[\w./-]*\{[\d./]*\}[\w./-]*;$`)
 )
 
-// passesCommand reports whether a command hands some of its arguments to a shell or to another program.
-func passesCommand(command []string) bool {
+// runsOtherCommand reports whether a command hands some of its arguments to a shell or to another program.
+func runsOtherCommand(command []string) bool {
 	return slices.ContainsFunc(command, func(word string) bool { return HasWord("sh bash ssh tmux -exec -execdir", word) })
 }
 
-// shellSyntaxIn returns the index of the first word that was probably meant for a shell, or -1.
-func shellSyntaxIn(command []string) int {
-	if passesCommand(command) {
+// indexOfShellSyntax returns the index of the first word that was probably meant for a shell, or -1.
+func indexOfShellSyntax(command []string) int {
+	if runsOtherCommand(command) {
 		return -1
 	}
 	return slices.IndexFunc(command, shellSyntax.MatchString)
@@ -39,12 +39,12 @@ func shellSyntaxIn(command []string) int {
 
 // CheckOneCommand rejects `rm {}.tmp\; gzip {}`, which would remove the input. Printing such a line is harmless.
 func CheckOneCommand(command []string) error {
-	at := slices.IndexFunc(command[:len(command)-1], endOfCommand.MatchString)
-	if at < 0 || passesCommand(command) || HasWord("echo printf", command[0]) {
+	i := slices.IndexFunc(command[:len(command)-1], endOfCommand.MatchString)
+	if i < 0 || runsOtherCommand(command) || HasWord("echo printf", command[0]) {
 		return nil
 	}
-	if _, err := exec.LookPath(command[at+1]); err == nil {
-		return exit.With(exit.Usage, "add --shell", "%s and what follows it would be arguments of %s", phrase.Quoted(command[at+1]), phrase.Quoted(command[0]))
+	if _, err := exec.LookPath(command[i+1]); err == nil {
+		return exit.With(exit.Usage, "add --shell", "%s and what follows it would be arguments of %s", phrase.Quoted(command[i+1]), phrase.Quoted(command[0]))
 	}
 	return nil
 }

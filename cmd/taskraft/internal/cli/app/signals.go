@@ -13,9 +13,9 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// signalEcho is how soon after a signal another one does not count: timeout(1),
+// signalDebounceWindow is how soon after a signal another one does not count: timeout(1),
 // make and shells send one to a program and again to its whole group.
-const signalEcho = 500 * time.Millisecond
+const signalDebounceWindow = 500 * time.Millisecond
 
 // ErrInterrupted is the cause of a context that a signal ended.
 var ErrInterrupted = errors.New("interrupted")
@@ -28,22 +28,22 @@ func (InterruptedBy) Unwrap() error { return ErrInterrupted }
 
 // OnSignals calls act for each of the signals, with its number from 1 on, until stop
 // is called. A SIGHUP that is ignored stays so: that is what nohup(1) asks for.
-func OnSignals(act func(n int, s os.Signal), signals ...os.Signal) (stop func()) {
-	arrived := make(chan os.Signal, 2)
+func OnSignals(handle func(n int, s os.Signal), signals ...os.Signal) (stop func()) {
+	received := make(chan os.Signal, 2)
 	if signal.Ignored(syscall.SIGHUP) {
 		signals = slices.DeleteFunc(signals, func(s os.Signal) bool { return s == syscall.SIGHUP })
 	}
-	signal.Notify(arrived, signals...)
+	signal.Notify(received, signals...)
 	done := make(chan struct{})
 	go func() {
 		var last time.Time
 		for n := 0; ; {
 			select {
-			case s := <-arrived:
-				if now := time.Now(); now.Sub(last) > signalEcho {
+			case s := <-received:
+				if now := time.Now(); now.Sub(last) > signalDebounceWindow {
 					last = now
 					n++
-					act(n, s)
+					handle(n, s)
 				}
 			case <-done:
 				return
@@ -51,7 +51,7 @@ func OnSignals(act func(n int, s os.Signal), signals ...os.Signal) (stop func())
 		}
 	}()
 	return sync.OnceFunc(func() {
-		signal.Stop(arrived)
+		signal.Stop(received)
 		close(done)
 	})
 }
@@ -78,21 +78,21 @@ func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 // Drainable returns a context that ends at the first of StopSignals, and a channel
 // that is closed at the second, for a worker that then does not wait for its
 // programs. A third one ends the program, and so does a second Ctrl-C.
-func Drainable(ctx context.Context) (drain context.Context, now <-chan struct{}, stop func()) {
+func Drainable(ctx context.Context) (drain context.Context, force <-chan struct{}, stop func()) {
 	drain, cancel := context.WithCancelCause(ctx)
-	hurry := make(chan struct{})
-	end := OnSignals(func(n int, s os.Signal) {
+	forceCh := make(chan struct{})
+	stopSignals := OnSignals(func(n int, s os.Signal) {
 		switch {
 		case n == 1:
 			cancel(ErrInterrupted)
 		case n == 2 && s != os.Interrupt:
-			close(hurry)
+			close(forceCh)
 		default:
 			os.Exit(exit.Interrupted)
 		}
 	}, StopSignals...)
-	return drain, hurry, func() {
-		end()
+	return drain, forceCh, func() {
+		stopSignals()
 		cancel(context.Canceled)
 	}
 }

@@ -17,14 +17,14 @@ func (a *App) StartTracing(ctx context.Context, role, instance string, log *slog
 	return otlp.Start(ctx, a.Getenv, otlp.Service{Name: "taskraft-" + role, Instance: instance, Version: a.Version}, log)
 }
 
-// clientTracing is tracing for a command that makes calls.
-func (a *App) clientTracing(ctx context.Context) *otlp.Provider {
+// startClientTracing is tracing for a command that makes calls.
+func (a *App) startClientTracing(ctx context.Context) *otlp.Provider {
 	return a.StartTracing(ctx, "client", strconv.Itoa(os.Getpid()), a.logger())
 }
 
-// callerTrace is ctx with the trace that this process was started in: a program
+// withParentTrace is ctx with the trace that this process was started in: a program
 // that a task runs, and submits from, goes on with the task's.
-func (a *App) callerTrace(ctx context.Context) context.Context {
+func (a *App) withParentTrace(ctx context.Context) context.Context {
 	sc := tracing.Parse(a.Getenv("TRACEPARENT"), a.Getenv("TRACESTATE"))
 	if !sc.IsValid() {
 		return ctx

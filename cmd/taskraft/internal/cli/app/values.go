@@ -16,13 +16,13 @@ import (
 // ArchiveChoices are the values of --archive, in the order of client.Archiving.
 var ArchiveChoices = []string{"all", "failed", "none"}
 
-// backoffPair takes BASE or BASE,MAX.
-type backoffPair struct{ p *[]time.Duration }
+// backoffValue takes BASE or BASE,MAX.
+type backoffValue struct{ p *[]time.Duration }
 
 // BackoffValue reads BASE or BASE,MAX.
-func BackoffValue(p *[]time.Duration) settings.Value { return backoffPair{p} }
+func BackoffValue(p *[]time.Duration) settings.Value { return backoffValue{p} }
 
-func (b backoffPair) Set(texts []string) error {
+func (b backoffValue) Set(texts []string) error {
 	if len(texts) > 2 {
 		return &settings.Invalid{Problem: "more than two durations", Want: "BASE or BASE,MAX"}
 	}
@@ -39,7 +39,7 @@ func (b backoffPair) Set(texts []string) error {
 	return nil
 }
 
-func (b backoffPair) String() string {
+func (b backoffValue) String() string {
 	var out []string
 	for _, d := range *b.p {
 		out = append(out, settings.ShortDuration(d))

@@ -34,7 +34,7 @@ func FormatBatchID(b *taskraftv1.Batch) string { return strconv.FormatUint(b.Get
 func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 	now := time.Now()
 	type B = *taskraftv1.Batch
-	number := func(head string, drop, tint int, get func(B) uint64) show.Column[B] {
+	counterColumn := func(head string, drop, tint int, get func(B) uint64) show.Column[B] {
 		return show.Column[B]{
 			Head: head, Right: true, Drop: drop, Cell: func(b B) string { return strconv.FormatUint(get(b), 10) },
 			Tint: func(b B) int { return min(int(get(b)), 1) * tint },
@@ -44,10 +44,10 @@ func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 		{Head: "ID", Right: true, Cell: FormatBatchID},
 		{Head: "NAME", Cell: B.GetName},
 		{Head: "STATE", Cell: batchState},
-		number("TASKS", 0, 0, B.GetTotal), app.Wide(number("SCHEDULED", 0, 0, B.GetScheduled)), app.Wide(number("READY", 0, 0, B.GetReady)),
-		number("RUNNING", 1, show.Yellow, B.GetRunning), app.Wide(number("STOPPING", 0, 0, B.GetStopping)),
-		number("SUCCEEDED", 0, show.Green, B.GetSucceeded), number("DEAD", 0, show.Red, B.GetDead),
-		number("CANCELLED", 3, 0, B.GetCancelled),
+		counterColumn("TASKS", 0, 0, B.GetTotal), app.Wide(counterColumn("SCHEDULED", 0, 0, B.GetScheduled)), app.Wide(counterColumn("READY", 0, 0, B.GetReady)),
+		counterColumn("RUNNING", 1, show.Yellow, B.GetRunning), app.Wide(counterColumn("STOPPING", 0, 0, B.GetStopping)),
+		counterColumn("SUCCEEDED", 0, show.Green, B.GetSucceeded), counterColumn("DEAD", 0, show.Red, B.GetDead),
+		counterColumn("CANCELLED", 3, 0, B.GetCancelled),
 		{Head: "AGE", Right: true, Drop: 2, Cell: func(b B) string { return phrase.Since(now, b.GetSubmitTime()) }},
 		{Head: "REASON", Cell: B.GetReason},
 	})
@@ -89,7 +89,7 @@ func batchGetCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "get ID [flags]", Short: "Show a batch's progress", Rows: a.DataRows(),
 		Example: "  taskraft batch get 7\n  taskraft batch get 7 -o json | jq .succeeded",
-		Args:    oneID(&ids, "batch get"),
+		Args:    batchIDArg(&ids, "batch get"),
 		Run: func(ctx context.Context, _ []string) error {
 			return withParts(ctx, a, ids[0], func(_ context.Context, _ *client.Client, parts Parts) error {
 				return PrintBatch(a, parts.Sum())
@@ -98,8 +98,8 @@ func batchGetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// oneID takes one id.
-func oneID(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings.Problem {
+// batchIDArg takes one id.
+func batchIDArg(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
 			return app.MissingArg("ID", "taskraft "+verb+" 7")
@@ -107,12 +107,12 @@ func oneID(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings
 		if len(args) > 1 {
 			return []settings.Problem{{Where: "argument ID", Problem: "too many", Got: fmt.Sprintf("%q", args[1:]), Want: "one id", Do: "remove the extra arguments"}}
 		}
-		var bad []settings.Problem
-		*ids, bad = app.ParseIDs(args)
-		for i := range bad {
-			bad[i].Problem, bad[i].Do = "not a batch id", "see taskraft batch list"
+		var problems []settings.Problem
+		*ids, problems = app.ParseIDs(args)
+		for i := range problems {
+			problems[i].Problem, problems[i].Do = "not a batch id", "see taskraft batch list"
 		}
-		return bad
+		return problems
 	}
 }
 
@@ -142,17 +142,17 @@ func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
 
 func batchWaitCommand(a *app.App) *cobra.Command {
 	var ids []uint64
-	var most time.Duration
-	rows := settings.Table{app.WaitRow(&most)}
+	var waitLimit time.Duration
+	rows := settings.Table{app.WaitRow(&waitLimit)}
 	return a.Command(app.Spec{
 		Use: "wait ID [flags]", Short: "Wait for all tasks of a batch to finish",
 		Long: `Wait for all tasks of a batch to finish, then show its counters. The exit code is 0 if all
 tasks SUCCEEDED, 3 if any is DEAD, and otherwise 4 if any is CANCELLED.`,
 		Example: "  taskraft batch wait 7 --for 10m && echo done",
 		Rows:    slices.Concat(rows, a.DataRows()),
-		Args:    oneID(&ids, "batch wait"),
+		Args:    batchIDArg(&ids, "batch wait"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.WithWaitLimit(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, waitLimit)
 			defer cancel()
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return WaitBatch(ctx, a, c, ids[0]) })
 		},
@@ -183,18 +183,18 @@ func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) err
 		return err
 	}
 	if a.Printer().IsHumanReadable() {
-		listFailures(a, someDead(ctx, a, c, parts), all.GetDead())
+		listFailures(a, sampleDeadTasks(ctx, a, c, parts), all.GetDead())
 	}
-	return cmp.Or(batchFailure(all), parts.missing())
+	return cmp.Or(batchFailure(all), parts.checkComplete())
 }
 
-// someDead returns enough DEAD tasks for a summary, or none if the caller is not allowed to list them.
-func someDead(ctx context.Context, a *app.App, c *client.Client, parts Parts) (dead []*taskraftv1.Task) {
+// sampleDeadTasks returns enough DEAD tasks for a summary, or none if the caller is not allowed to list them.
+func sampleDeadTasks(ctx context.Context, a *app.App, c *client.Client, parts Parts) (dead []*taskraftv1.Task) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	for _, b := range parts {
-		if b.GetDead() > 0 && len(dead) < listedFailures {
-			page, _, _ := c.ListPage(ctx, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD"}}.String(), listedFailures-len(dead), "")
+		if b.GetDead() > 0 && len(dead) < maxListedFailures {
+			page, _, _ := c.ListPage(ctx, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD"}}.String(), maxListedFailures-len(dead), "")
 			dead = append(dead, page...)
 		}
 	}
@@ -228,33 +228,33 @@ func batchFailure(b *taskraftv1.Batch) error {
 
 func batchCancelCommand(a *app.App) *cobra.Command {
 	var ids []uint64
-	var because string
-	rows := settings.Table{{Flag: "reason", Arg: "TEXT", Whole: true, Value: settings.Text(&because, nil), Doc: "reason to record on the tasks"}}
+	var cancelReason string
+	rows := settings.Table{{Flag: "reason", Arg: "TEXT", Whole: true, Value: settings.Text(&cancelReason, nil), Doc: "reason to record on the tasks"}}
 	return a.Command(app.Spec{
 		Use: "cancel ID [flags]", Short: "Cancel a batch's unfinished tasks, including running ones",
 		Example: "  taskraft batch cancel 7 --reason 'wrong input'",
 		Rows:    slices.Concat(rows, a.DataRows()),
-		Args:    oneID(&ids, "batch cancel"),
+		Args:    batchIDArg(&ids, "batch cancel"),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				var later uint64
+				var cancelledInLaterParts uint64
 				parts, err := findParts(ctx, a, c, ids[0])
 				if err == nil {
-					later, err = CancelParts(ctx, a, c, parts[1:], because)
+					cancelledInLaterParts, err = CancelParts(ctx, a, c, parts[1:], cancelReason)
 				}
 				if err != nil && !errors.Is(err, client.ErrNotAllowed) { // the cancel itself names the missing role
 					return err
 				}
 				callCtx, cancel := a.CallContext(ctx)
 				defer cancel()
-				outcome, count, err := c.CancelBatch(callCtx, ids[0], because)
+				outcome, count, err := c.CancelBatch(callCtx, ids[0], cancelReason)
 				switch {
 				case err != nil:
 					return err
-				case outcome == taskraftv1.Outcome_ALREADY_TERMINAL && later == 0:
+				case outcome == taskraftv1.Outcome_ALREADY_TERMINAL && cancelledInLaterParts == 0:
 					return exit.With(exit.Conflict, fmt.Sprintf("taskraft batch get %d", ids[0]), "batch %d has already finished", ids[0])
 				}
-				a.Info("batch %d: %s cancelled; running tasks are being stopped", ids[0], phrase.Plural(int(count+later), "task"))
+				a.Info("batch %d: %s cancelled; running tasks are being stopped", ids[0], phrase.Plural(int(count+cancelledInLaterParts), "task"))
 				parts, err = findParts(ctx, a, c, ids[0])
 				if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.BatchNotFound {
 					return nil // it was not committed, and is gone

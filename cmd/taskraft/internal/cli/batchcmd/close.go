@@ -40,7 +40,7 @@ func IsPartlyDone(all *taskraftv1.Batch) bool {
 }
 
 // CloseRun follows the report of a run's end, and releases it as [ReleaseRun] does, unless it [KeepsIdempotencyKey].
-func CloseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, results bool) error {
+func CloseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, releaseResults bool) error {
 	if err := RefreshParts(ctx, a, c, parts); err != nil {
 		return err
 	}
@@ -48,5 +48,5 @@ func CloseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, re
 	if IsPartlyDone(parts.Sum()) && KeepsIdempotencyKey(ctx, a, c, parts[0]) {
 		return nil
 	}
-	return ReleaseRun(ctx, a, c, parts, results)
+	return ReleaseRun(ctx, a, c, parts, releaseResults)
 }

@@ -27,8 +27,8 @@ import (
 const (
 	// collectWindow is how many tasks are watched at a time. It bounds the results in memory.
 	collectWindow = 2000
-	// listedFailures is how many failed tasks a summary names.
-	listedFailures = 20
+	// maxListedFailures is how many failed tasks a summary names.
+	maxListedFailures = 20
 )
 
 // CollectFlags say how the output of a batch is collected.
@@ -76,12 +76,12 @@ func PrepareResultsDir(a *app.App, f CollectFlags, tasks uint64) error {
 
 // Collect waits for the tasks of a batch, prints the output of each, and then a summary. reported is true if it
 // got that far. The error then has the batch's exit code.
-func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) (reported bool, err error) {
-	return CollectFeed(ctx, a, c, closedFeed(parts), how)
+func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, flags CollectFlags) (reported bool, err error) {
+	return CollectFeed(ctx, a, c, closedFeed(parts), flags)
 }
 
 // CollectFeed is [Collect] for a run that is still being submitted.
-func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, how CollectFlags) (reported bool, err error) {
+func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, flags CollectFlags) (reported bool, err error) {
 	outer := ctx
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
@@ -93,62 +93,62 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 	}
 	var halted atomic.Bool
 	halt := func(failed uint64) {
-		if how.MaxFailures > 0 && failed >= uint64(how.MaxFailures) && !halted.Swap(true) {
-			halted.Store(Halt(ctx, a, c, feed.current(), how) == nil) // the next poll tries again
+		if flags.MaxFailures > 0 && failed >= uint64(flags.MaxFailures) && !halted.Swap(true) {
+			halted.Store(Halt(ctx, a, c, feed.currentParts(), flags) == nil) // the next poll tries again
 		}
 	}
-	progress, stop := showProgress(ctx, a, c, feed, how.Quiet, func(all *taskraftv1.Batch) { halt(all.GetDead()) })
+	progress, stop := showProgress(ctx, a, c, feed, flags.Quiet, func(all *taskraftv1.Batch) { halt(all.GetDead()) })
 	defer stop()
 	opts := []client.RunOption{client.WithInFlight(collectWindow)}
-	if how.Ordered {
+	if flags.Ordered {
 		opts = append(opts, client.WithOrder())
 	}
-	began := time.Now()
-	out := newTaskPrinter(a, c, feed, how)
+	start := time.Now()
+	out := newTaskPrinter(a, c, feed, flags)
 	var live *liveOutput
-	if how.Live && out.list == nil {
-		live = out.followLive(ctx, progress.above, abort)
+	if flags.Live && out.list == nil {
+		live = out.followLive(ctx, progress.printAbove, abort)
 		defer live.close()
 	}
-	sum := summary{batch: feed.current()[0].GetId(), total: feed.total, files: HasFiles(feed.current()[0])}
+	sum := runSummary{batch: feed.currentParts()[0].GetId(), total: feed.total, hasFiles: HasFiles(feed.currentParts()[0])}
 	var discards discardReport
-	for ended, err := range c.WaitAll(ctx, feed.tasks(ctx), opts...) {
+	for ended, err := range c.WaitAll(ctx, feed.taskIDs(ctx), opts...) {
 		if ended.Task != nil {
-			fetched, stopped := feed.awaitFiles(ctx, ended.ID)
-			if stopped != nil {
-				return false, cmp.Or(aborted(), stopped)
+			fetched, waitErr := feed.awaitFiles(ctx, ended.ID)
+			if waitErr != nil {
+				return false, cmp.Or(aborted(), waitErr)
 			}
 			ended.Task = cmp.Or(fetched.record, ended.Task)
 			sum.add(ended.Task)
 			task := withCommandResult(ctx, a, c, ended.Task)
 			halt(sum.dead)
 			live.finish(ctx, ended.Task.GetId(), func(printed printedOutput) {
-				progress.above(func() {
-					sum.nameBrokenWorkers(a, ended.Task)
-					err = cmp.Or(out.print(ctx, task, printed), fetched.missing)
-					discards.add(a, task, sum.files)
+				progress.printAbove(func() {
+					sum.warnOfBrokenWorkers(a, ended.Task)
+					err = cmp.Or(out.print(ctx, task, printed), fetched.missingErr)
+					discards.add(a, task, sum.hasFiles)
 				})
 			})
 		}
 		if errors.Is(err, client.ErrOutputIncomplete) || exit.HasReason(err, reason.Forgotten) {
-			if sum.incomplete++; sum.incomplete <= listedFailures {
-				progress.above(func() { a.Info("taskraft: input %d: %v", ended.Place+1, err) })
+			if sum.incomplete++; sum.incomplete <= maxListedFailures {
+				progress.printAbove(func() { a.Info("taskraft: input %d: %v", ended.Place+1, err) })
 			}
 		} else if err != nil {
 			abort(err) // WaitAll waits for feed.tasks
 			return false, cmp.Or(aborted(), err)
 		}
 	}
-	if err := cmp.Or(aborted(), ctx.Err(), out.close(), feed.end(ctx)); err != nil {
+	if err := cmp.Or(aborted(), ctx.Err(), out.close(), feed.awaitClose(ctx)); err != nil {
 		return false, err
 	}
 	stop()
 	discards.finish(a)
 	if halted.Load() && sum.cancelled > 0 {
-		a.Info("taskraft: stopped early: --max-failures is %d", how.MaxFailures)
+		a.Info("taskraft: stopped early: --max-failures is %d", flags.MaxFailures)
 	}
-	if !how.Quiet && sum.dead+sum.cancelled+sum.incomplete == 0 {
-		a.Info("batch %d: %s succeeded in %s", sum.batch, phrase.Plural(int(sum.succeeded), "task"), show.Duration(time.Since(began)))
+	if !flags.Quiet && sum.dead+sum.cancelled+sum.incomplete == 0 {
+		a.Info("batch %d: %s succeeded in %s", sum.batch, phrase.Plural(int(sum.succeeded), "task"), show.Duration(time.Since(start)))
 	}
 	return true, sum.report(a)
 }
@@ -170,13 +170,13 @@ func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *tas
 const TooManyFailuresReason = "too many failures"
 
 // Halt cancels the remaining tasks after too many failures.
-func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) error {
-	if !how.Drain {
+func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, flags CollectFlags) error {
+	if !flags.Drain {
 		_, err := CancelParts(ctx, a, c, parts, TooManyFailuresReason)
 		return err
 	}
 	for _, b := range slices.Backward(parts) {
-		filter := client.TaskFilter{Queue: how.Queue, Batch: b.GetId(), States: []string{"READY", "SCHEDULED"}}
+		filter := client.TaskFilter{Queue: flags.Queue, Batch: b.GetId(), States: []string{"READY", "SCHEDULED"}}
 		if _, _, err := c.CancelAll(ctx, filter.String(), TooManyFailuresReason); err != nil {
 			return err
 		}
@@ -184,50 +184,50 @@ func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how Co
 	return nil
 }
 
-// summary counts how the tasks of a batch have finished.
-type summary struct {
+// runSummary counts how the tasks of a batch have finished.
+type runSummary struct {
 	batch, total                           uint64
 	succeeded, dead, cancelled, incomplete uint64
-	files                                  bool               // the run has some
+	hasFiles                               bool               // the run has some
 	failed                                 []*taskraftv1.Task // some of the dead
-	named                                  []string           // workers
+	reportedWorkers                        []string           // workers
 }
 
-// nameBrokenWorkers reports, once each, the workers that could not do a task which another one then did.
-func (s *summary) nameBrokenWorkers(a *app.App, t *taskraftv1.Task) {
+// warnOfBrokenWorkers reports, once each, the workers that could not do a task which another one then did.
+func (s *runSummary) warnOfBrokenWorkers(a *app.App, t *taskraftv1.Task) {
 	for _, e := range t.GetEnded() {
-		worker, what := e.GetWorkerId(), "handed on"
+		worker, verb := e.GetWorkerId(), "handed on"
 		if e.GetCause() == "failed" && t.GetState() == taskraftv1.TaskState_SUCCEEDED {
-			what = "failed"
+			verb = "failed"
 		} else if !app.HasWord("released snoozed", e.GetCause()) || e.GetError() == "" {
 			continue
 		}
-		if worker != taskcmd.LastWorker(t) && !slices.Contains(s.named, worker) {
-			s.named = append(s.named, worker)
-			a.Warn("%s", show.Clean(fmt.Sprintf("worker %s %s task %d, which %s then took: %s", worker, what, t.GetId(), taskcmd.LastWorker(t), e.GetError())))
+		if worker != taskcmd.LastWorker(t) && !slices.Contains(s.reportedWorkers, worker) {
+			s.reportedWorkers = append(s.reportedWorkers, worker)
+			a.Warn("%s", show.Clean(fmt.Sprintf("worker %s %s task %d, which %s then took: %s", worker, verb, t.GetId(), taskcmd.LastWorker(t), e.GetError())))
 		}
 	}
 }
 
-func (s *summary) add(t *taskraftv1.Task) {
+func (s *runSummary) add(t *taskraftv1.Task) {
 	switch t.GetState() {
 	case taskraftv1.TaskState_SUCCEEDED:
 		s.succeeded++
 	case taskraftv1.TaskState_CANCELLED:
 		s.cancelled++
 	default:
-		if s.dead++; len(s.failed) < listedFailures {
+		if s.dead++; len(s.failed) < maxListedFailures {
 			s.failed = append(s.failed, t)
 		}
 	}
 }
 
 // report lists the failed tasks, and returns the error with the exit code.
-func (s *summary) report(a *app.App) error {
+func (s *runSummary) report(a *app.App) error {
 	id, total := s.batch, phrase.Plural(int(s.total), "task")
 	listFailures(a, s.failed, s.dead)
 	retry := fmt.Sprintf("taskraft batch retry %d", id)
-	if s.files { // only run moves them
+	if s.hasFiles { // only run moves them
 		retry = "the same taskraft run command with --resume runs what has not succeeded"
 	}
 	switch {
@@ -251,9 +251,9 @@ func (s *summary) report(a *app.App) error {
 }
 
 // listFailures names some of so many failed tasks by their inputs.
-func listFailures(a *app.App, some []*taskraftv1.Task, all uint64) {
-	slices.SortFunc(some, func(x, y *taskraftv1.Task) int { return cmp.Compare(x.GetId(), y.GetId()) })
-	for _, t := range some {
+func listFailures(a *app.App, sample []*taskraftv1.Task, total uint64) {
+	slices.SortFunc(sample, func(x, y *taskraftv1.Task) int { return cmp.Compare(x.GetId(), y.GetId()) })
+	for _, t := range sample {
 		name := "task " + taskcmd.FormatID(t)
 		if worker := taskcmd.LastWorker(t); worker != "" {
 			name += " on " + worker
@@ -263,7 +263,7 @@ func listFailures(a *app.App, some []*taskraftv1.Task, all uint64) {
 		}
 		a.Info("failed: %s", show.Clean(name+": "+cmp.Or(t.GetError(), t.GetReason())))
 	}
-	if more := all - uint64(len(some)); len(some) > 0 && all > uint64(len(some)) {
+	if more := total - uint64(len(sample)); len(sample) > 0 && total > uint64(len(sample)) {
 		a.Info("failed: … and %d more", more)
 	}
 }

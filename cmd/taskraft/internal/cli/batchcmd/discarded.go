@@ -14,15 +14,15 @@ import (
 
 // discardReport names the files that commands have left in their private directories, and that have not come back.
 type discardReport struct {
-	tasks     int    // that have left some
-	cutOff    int    // failed tasks whose last attempt has no result, as after a timeout
-	oldWorker string // one that does not list them
+	tasks      int    // that have left some
+	unreported int    // failed tasks whose last attempt has no result, as after a timeout
+	oldWorker  string // one that does not list them
 }
 
 // add warns of a task's discarded files. hasFiles is true in a run with files.
 func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
 	if ended := t.GetEnded(); hasFiles && t.GetState() == taskraftv1.TaskState_DEAD && len(ended) > 0 && !commandresult.HasResult(ended[len(ended)-1]) {
-		r.cutOff++
+		r.unreported++
 		return
 	}
 	if t.GetSpec().GetKind() != taskcmd.ProgramKind || len(t.GetResult()) == 0 {
@@ -36,7 +36,7 @@ func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
 		return
 	}
 	r.tasks++
-	if r.tasks > listedFailures {
+	if r.tasks > maxListedFailures {
 		return
 	}
 	names := strings.Join(discarded.Names, ", ")
@@ -51,8 +51,8 @@ func (r *discardReport) finish(a *app.App) {
 	if r.tasks > 0 {
 		a.Warn("%s created or changed files that did not come back: fetch results with --return, and write scratch files to $TMPDIR", phrase.Plural(r.tasks, "task"))
 	}
-	if r.cutOff > 0 {
-		a.Warn("discarded all files of %s that timed out or lost a worker", phrase.Plural(r.cutOff, "task"))
+	if r.unreported > 0 {
+		a.Warn("discarded all files of %s that timed out or lost a worker", phrase.Plural(r.unreported, "task"))
 	}
 	if r.oldWorker != "" {
 		a.Warn("worker %s is too old to name the files that it discards: it returns only the regular files of --return, after a success", show.Clean(r.oldWorker))

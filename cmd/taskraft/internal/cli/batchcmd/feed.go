@@ -24,8 +24,8 @@ type Feed struct {
 }
 
 type fetchedTask struct {
-	record  *taskraftv1.Task // only if a retry can make two readers see different outcomes
-	missing error            // why a file is
+	record     *taskraftv1.Task // only if a retry can make two readers see different outcomes
+	missingErr error            // why a file is
 }
 
 // NewFeed returns an open Feed with the first parts of so many tasks.
@@ -39,21 +39,21 @@ func closedFeed(parts Parts) *Feed {
 }
 
 // Add appends a part.
-func (f *Feed) Add(b *taskraftv1.Batch) { f.change(func() { f.parts = append(f.parts, b) }) }
+func (f *Feed) Add(b *taskraftv1.Batch) { f.update(func() { f.parts = append(f.parts, b) }) }
 
 // MarkFetched lets a task be printed with this outcome. missing is reported with it.
-func (f *Feed) MarkFetched(e client.Ended, missing error) {
-	t := fetchedTask{missing: missing}
+func (f *Feed) MarkFetched(e client.Ended, missingErr error) {
+	t := fetchedTask{missingErr: missingErr}
 	if e.Task.GetGeneration() > 1 || e.Task.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		t.record = e.Task
 	}
-	f.change(func() { f.fetched[e.ID] = t })
+	f.update(func() { f.fetched[e.ID] = t })
 }
 
 // Close ends the Feed, with the error that has stopped it, if any.
-func (f *Feed) Close(err error) { f.change(func() { f.closed, f.err = true, err }) }
+func (f *Feed) Close(err error) { f.update(func() { f.closed, f.err = true, err }) }
 
-func (f *Feed) change(apply func()) {
+func (f *Feed) update(apply func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	apply()
@@ -61,8 +61,8 @@ func (f *Feed) change(apply func()) {
 	f.changed = make(chan struct{})
 }
 
-// current returns the parts so far, which the caller must not change.
-func (f *Feed) current() Parts {
+// currentParts returns the parts so far, which the caller must not change.
+func (f *Feed) currentParts() Parts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.parts
@@ -86,14 +86,14 @@ func (f *Feed) await(ctx context.Context, ready func() bool) (bool, error) {
 	}
 }
 
-// tasks yields the ids of all tasks, and waits for those of later parts.
-func (f *Feed) tasks(ctx context.Context) iter.Seq[uint64] {
+// taskIDs yields the ids of all tasks, and waits for those of later parts.
+func (f *Feed) taskIDs(ctx context.Context) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		for i := 0; ; i++ {
 			if more, _ := f.await(ctx, func() bool { return i < len(f.parts) }); !more { // end has the error
 				return
 			}
-			b := f.current()[i]
+			b := f.currentParts()[i]
 			for n := range b.GetTotal() {
 				if !yield(b.GetFirstTask() + n) {
 					return
@@ -113,8 +113,8 @@ func (f *Feed) awaitFiles(ctx context.Context, id uint64) (t fetchedTask, err er
 	return t, err
 }
 
-// end waits until the Feed is closed, and returns its error.
-func (f *Feed) end(ctx context.Context) error {
+// awaitClose waits until the Feed is closed, and returns its error.
+func (f *Feed) awaitClose(ctx context.Context) error {
 	_, err := f.await(ctx, func() bool { return false })
 	return err
 }

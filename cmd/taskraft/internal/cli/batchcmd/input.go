@@ -25,7 +25,7 @@ const (
 )
 
 // FullInput returns the input of a task. If whole is false, only its beginning is known.
-func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (input string, whole bool) {
+func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (input string, complete bool) {
 	label := t.GetSpec().GetLabels()[InputLabel]
 	if len(label) < MaxLabelBytes-3 || !strings.HasSuffix(label, "…") {
 		return label, true
@@ -33,23 +33,23 @@ func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	t, _ = c.Get(ctx, t.GetId()) // without its payload, the label is all
 	t, _ = taskcmd.LoadBlobs(ctx, a, c, t)
 	if command, err := cmdpayload.Parse(t.GetSpec().GetPayload()); err == nil {
-		var at, size uint32
+		var offset, size uint32
 		args := strings.Join(command.Argv, " ")
-		if _, err := fmt.Sscan(command.Env[InputRangeVariable], &at, &size); err == nil && int64(at)+int64(size) <= int64(len(args)) {
-			return args[at:][:size], true
+		if _, err := fmt.Sscan(command.Env[InputRangeVariable], &offset, &size); err == nil && int64(offset)+int64(size) <= int64(len(args)) {
+			return args[offset:][:size], true
 		}
-		if input, kept := command.Env[InputVariable]; kept {
+		if input, ok := command.Env[InputVariable]; ok {
 			return input, true
 		}
 	}
 	return label, false
 }
 
-// inputOf returns the whole input of a task, or warns that only its beginning is known.
-func (p *taskPrinter) inputOf(ctx context.Context, t *taskraftv1.Task) string {
-	input, whole := FullInput(ctx, p.app, p.client, t)
-	if !whole {
-		p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.current().number(t.GetId()), MaxLabelBytes)
+// loadInput returns the whole input of a task, or warns that only its beginning is known.
+func (p *taskPrinter) loadInput(ctx context.Context, t *taskraftv1.Task) string {
+	input, complete := FullInput(ctx, p.app, p.client, t)
+	if !complete {
+		p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.currentParts().taskNumber(t.GetId()), MaxLabelBytes)
 	}
 	return input
 }

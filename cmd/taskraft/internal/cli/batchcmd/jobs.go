@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// jobsKey matches the concurrency key of a run with --jobs. The queue's limit for that key changes --jobs.
-var jobsKey = regexp.MustCompile(`\d:run-[0-9a-f]{8}$`)
+// jobsKeyPattern matches the concurrency key of a run with --jobs. The queue's limit for that key changes --jobs.
+var jobsKeyPattern = regexp.MustCompile(`\d:run-[0-9a-f]{8}$`)
 
 func batchSetCommand(a *app.App) *cobra.Command {
 	var ids []uint64
@@ -31,7 +31,7 @@ func batchSetCommand(a *app.App) *cobra.Command {
 		Long:    "Change the concurrency limit of a run that was started with --jobs. Running tasks continue.",
 		Example: "  taskraft batch set 7 --jobs 16",
 		Rows:    slices.Concat(rows, a.Config.ClientRows()),
-		Args:    oneID(&ids, "batch set"),
+		Args:    batchIDArg(&ids, "batch set"),
 		Run: func(ctx context.Context, _ []string) error {
 			if jobs == 0 {
 				return exit.With(exit.Usage, "add --jobs N", "there is nothing to change")
@@ -48,17 +48,17 @@ func batchSetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// jobsKeyOf returns the queue of a run, and the key that limits it or "".
-func jobsKeyOf(ctx context.Context, c *client.Client, parts Parts) (queue, key string, err error) {
+// lookupJobsKey returns the queue of a run, and the key that limits it or "".
+func lookupJobsKey(ctx context.Context, c *client.Client, parts Parts) (queue, key string, err error) {
 	t, err := c.Get(ctx, parts[len(parts)-1].GetFirstTask())
-	if jobsKey.MatchString(t.GetSpec().GetConcurrencyKey()) {
+	if jobsKeyPattern.MatchString(t.GetSpec().GetConcurrencyKey()) {
 		key = t.GetSpec().GetConcurrencyKey()
 	}
 	return cmp.Or(t.GetSpec().GetQueue(), "default"), key, err
 }
 
 func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, jobs int) error {
-	queue, key, err := jobsKeyOf(ctx, c, parts)
+	queue, key, err := lookupJobsKey(ctx, c, parts)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, job
 func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
-	queue, key, _ := jobsKeyOf(ctx, c, parts)
+	queue, key, _ := lookupJobsKey(ctx, c, parts)
 	if key == "" {
 		return
 	}
@@ -91,8 +91,8 @@ func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 
 // WarnOfMissingSlots reports that the workers of a queue cannot run so many tasks at a time, if the token may see them.
 func WarnOfMissingSlots(ctx context.Context, a *app.App, c *client.Client, queue string, jobs int) {
-	_, notProgram := exec.LookPath(queue)
-	if jobs < 2 && notProgram != nil {
+	_, lookPathErr := exec.LookPath(queue)
+	if jobs < 2 && lookPathErr != nil {
 		return
 	}
 	ctx, cancel := a.CallContext(ctx)
@@ -107,7 +107,7 @@ func WarnOfMissingSlots(ctx context.Context, a *app.App, c *client.Client, queue
 	}
 	if slots > 0 && slots < jobs {
 		a.Info("taskraft: --jobs exceeds the %s of the queue's workers: add workers, or start them with more --slots", phrase.Plural(slots, "slot"))
-	} else if slots == 0 && errors.Join(err, notProgram) == nil {
+	} else if slots == 0 && errors.Join(err, lookPathErr) == nil {
 		a.Warn("no worker serves the queue %s: %s", queue, app.QuoteAdvice)
 	}
 }

@@ -37,7 +37,7 @@ func (w *outputSplicer) fields(output *Spool) (text, encoded string, err error) 
 		return "", base64.StdEncoding.EncodeToString(data), err
 	}
 	marker := rand.Text()
-	if err := eachText(output.Reader(), func([]byte) error { return nil }); !errors.Is(err, errNotText) {
+	if err := forEachTextChunk(output.Reader(), func([]byte) error { return nil }); !errors.Is(err, errNotText) {
 		w.splices = append(w.splices, splice{marker, func(to io.Writer) error { return copyEscaped(to, output.Reader()) }})
 		return marker, "", err
 	}
@@ -74,7 +74,7 @@ func copyBase64(to io.Writer, from io.Reader) error {
 
 // copyEscaped copies text as the inside of a JSON string.
 func copyEscaped(to io.Writer, from io.Reader) error {
-	return eachText(from, func(text []byte) error {
+	return forEachTextChunk(from, func(text []byte) error {
 		quoted, err := json.Marshal(string(text))
 		if err == nil {
 			_, err = to.Write(quoted[1 : len(quoted)-1])
@@ -83,8 +83,8 @@ func copyEscaped(to io.Writer, from io.Reader) error {
 	})
 }
 
-// eachText calls do with pieces of whole characters, or returns errNotText.
-func eachText(from io.Reader, do func([]byte) error) error {
+// forEachTextChunk calls do with pieces of whole characters, or returns errNotText.
+func forEachTextChunk(from io.Reader, f func([]byte) error) error {
 	in := bufio.NewReaderSize(from, 64<<10)
 	for {
 		text, err := in.Peek(in.Size())
@@ -100,8 +100,8 @@ func eachText(from io.Reader, do func([]byte) error) error {
 		if !utf8.Valid(text) {
 			return errNotText
 		}
-		if failed := do(text); failed != nil || err != nil {
-			return failed
+		if callErr := f(text); callErr != nil || err != nil {
+			return callErr
 		}
 		_, _ = in.Discard(len(text)) // they are buffered
 	}

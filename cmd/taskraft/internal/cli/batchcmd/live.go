@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	// followedTasks is how many unfinished tasks are followed. They are the first ones, because tasks start in their order.
-	followedTasks = 200
-	// longestLiveLine bounds the memory for an open line. From a longer one on, a task's output waits for its end.
-	longestLiveLine = 1 << 20
+	// maxFollowedTasks is how many unfinished tasks are followed. They are the first ones, because tasks start in their order.
+	maxFollowedTasks = 200
+	// maxLiveLineBytes bounds the memory for an open line. From a longer one on, a task's output waits for its end.
+	maxLiveLineBytes = 1 << 20
 )
 
 // liveOutput prints whole lines of tasks while they run. What it has not printed when a task finishes is printed from the
 // stored output, so a stream that breaks loses nothing.
 type liveOutput struct {
-	printer *taskPrinter
-	above   func(print func())
-	fail    func(error)
-	stop    func() // ends the search for new parts
+	printer       *taskPrinter
+	aboveProgress func(print func())
+	fail          func(error)
+	stop          func() // ends the search for new parts
 
-	mu    sync.Mutex
-	next  uint64               // the place of the next task to follow, from 0
-	free  int                  // how many more can be followed
-	tasks map[uint64]*liveTask // nil for a task that has finished before its turn
+	mu        sync.Mutex
+	nextIndex uint64               // the place of the next task to follow, from 0
+	capacity  int                  // how many more can be followed
+	tasks     map[uint64]*liveTask // nil for a task that has finished before its turn
 }
 
 // liveTask is a task that is followed.
@@ -44,13 +44,13 @@ type printedOutput struct {
 }
 
 // followLive begins to follow the tasks. fail gets the error of a write.
-func (p *taskPrinter) followLive(ctx context.Context, above func(func()), fail func(error)) *liveOutput {
-	l := &liveOutput{printer: p, above: above, fail: fail, tasks: make(map[uint64]*liveTask)}
-	if l.free = followedTasks; p.how.Ordered {
-		l.free = 1
+func (p *taskPrinter) followLive(ctx context.Context, aboveProgress func(func()), fail func(error)) *liveOutput {
+	l := &liveOutput{printer: p, aboveProgress: aboveProgress, fail: fail, tasks: make(map[uint64]*liveTask)}
+	if l.capacity = maxFollowedTasks; p.flags.Ordered {
+		l.capacity = 1
 	}
 	l.followMore(ctx)
-	l.stop = taskcmd.RunPeriodically(ctx, progressPoll, func(context.Context) {
+	l.stop = taskcmd.RunPeriodically(ctx, progressPollInterval, func(context.Context) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.followMore(ctx)
@@ -60,8 +60,8 @@ func (p *taskPrinter) followLive(ctx context.Context, above func(func()), fail f
 
 // followMore is called with mu held.
 func (l *liveOutput) followMore(ctx context.Context) {
-	for parts := l.printer.feed.current(); l.free > 0; l.next++ {
-		id := parts.TaskAt(l.next)
+	for parts := l.printer.feed.currentParts(); l.capacity > 0; l.nextIndex++ {
+		id := parts.TaskAt(l.nextIndex)
 		if id == 0 {
 			return
 		}
@@ -77,47 +77,47 @@ func (l *liveOutput) followMore(ctx context.Context) {
 			defer close(done)
 			l.follow(ctx, id, &t.printed)
 		}()
-		l.free--
+		l.capacity--
 	}
 }
 
 func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutput) {
 	var task *taskraftv1.Task
-	var open [2][]byte
-	var since uint64 // the attempts before this one had ended when the stream began
+	var partial [2][]byte
+	var minFence uint64 // the attempts before this one had ended when the stream began
 	for u, err := range l.printer.client.Follow(ctx, id) {
 		if err != nil {
 			return
 		}
 		if task == nil {
-			if task, since = u.Task, taskcmd.LastFence(u.Task); task.GetAttempt() == nil {
-				since++
+			if task, minFence = u.Task, taskcmd.LastFence(u.Task); task.GetAttempt() == nil {
+				minFence++
 			}
 		}
 		for _, o := range u.Output {
-			if o.Fence < since {
+			if o.Fence < minFence {
 				continue
 			}
 			if o.Fence != printed.fence {
 				if printed.bytes != [2]int{} {
-					l.above(func() { l.printer.noteRestart(id) })
+					l.aboveProgress(func() { l.printer.warnOfRestart(id) })
 				}
-				*printed, open = printedOutput{fence: o.Fence}, [2][]byte{}
+				*printed, partial = printedOutput{fence: o.Fence}, [2][]byte{}
 			}
 			i := 0
 			if o.Stderr {
 				i = 1
 			}
-			if task == nil || o.Dropped > 0 || len(open[i]) > longestLiveLine {
+			if task == nil || o.Dropped > 0 || len(partial[i]) > maxLiveLineBytes {
 				return
 			}
-			open[i] = append(open[i], o.Data...)
-			n := bytes.LastIndexByte(open[i], '\n') + 1
-			if l.above(func() { _, err = l.printer.streams(task)[i].Write(open[i][:n]) }); err != nil {
+			partial[i] = append(partial[i], o.Data...)
+			n := bytes.LastIndexByte(partial[i], '\n') + 1
+			if l.aboveProgress(func() { _, err = l.printer.streams(task)[i].Write(partial[i][:n]) }); err != nil {
 				l.fail(err)
 				return
 			}
-			printed.bytes[i], open[i] = printed.bytes[i]+n, open[i][n:]
+			printed.bytes[i], partial[i] = printed.bytes[i]+n, partial[i][n:]
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (l *liveOutput) finish(ctx context.Context, id uint64, print func(printedOu
 		l.tasks[id].stop()
 		print(l.tasks[id].printed)
 		delete(l.tasks, id)
-		l.free++
+		l.capacity++
 		l.followMore(ctx)
 	}
 }

@@ -27,22 +27,22 @@ const PartSuffix = " (part %d of %d)"
 // FilesPartSuffix takes its place in a run with files, whose parts depend on the room in the cluster.
 const FilesPartSuffix = " (part %d; tasks with files: %d)"
 
-// fedTotal returns the number of tasks in the run with files that begins with this batch, or 0.
-func fedTotal(b *taskraftv1.Batch) uint64 { return uint64(countIn(b, FilesPartSuffix)) }
+// fileRunTotal returns the number of tasks in the run with files that begins with this batch, or 0.
+func fileRunTotal(b *taskraftv1.Batch) uint64 { return uint64(parseSuffixCount(b, FilesPartSuffix)) }
 
 // HasFiles reports whether a run with files begins with this batch.
-func HasFiles(b *taskraftv1.Batch) bool { return fedTotal(b) > 0 }
+func HasFiles(b *taskraftv1.Batch) bool { return fileRunTotal(b) > 0 }
 
-func hasParts(b *taskraftv1.Batch) bool { return partCount(b) > 1 || fedTotal(b) > b.GetTotal() }
+func hasParts(b *taskraftv1.Batch) bool { return partCount(b) > 1 || fileRunTotal(b) > b.GetTotal() }
 
 // partCount returns how many batches begin with this one.
-func partCount(b *taskraftv1.Batch) int { return max(countIn(b, PartSuffix), 1) }
+func partCount(b *taskraftv1.Batch) int { return max(parseSuffixCount(b, PartSuffix), 1) }
 
-// countIn returns the second number in the suffix of a first part, or 0.
-func countIn(b *taskraftv1.Batch, suffix string) int {
+// parseSuffixCount returns the second number in the suffix of a first part, or 0.
+func parseSuffixCount(b *taskraftv1.Batch, suffix string) int {
 	var number, count int
-	at := max(strings.LastIndex(b.GetName(), " (part "), 0)
-	if _, err := fmt.Sscanf(b.GetName()[at:], suffix, &number, &count); err != nil || number != 1 {
+	start := max(strings.LastIndex(b.GetName(), " (part "), 0)
+	if _, err := fmt.Sscanf(b.GetName()[start:], suffix, &number, &count); err != nil || number != 1 {
 		return 0
 	}
 	return count
@@ -83,9 +83,9 @@ func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraf
 	return parts, nil
 }
 
-// missing is the error for a run of which some batches do not exist, or nil.
-func (p Parts) missing() error {
-	if got, want := p.Sum().GetTotal(), fedTotal(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
+// checkComplete is the error for a run of which some batches do not exist, or nil.
+func (p Parts) checkComplete() error {
+	if got, want := p.Sum().GetTotal(), fileRunTotal(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
 		return exit.With(exit.Error, "the same taskraft run command submits the rest while it is attached", "only %d of the %d tasks of batch %d were submitted", got, want, p[0].GetId())
 	}
 	if want := partCount(p[0]); len(p) < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
@@ -115,21 +115,23 @@ func (p Parts) Sum() *taskraftv1.Batch {
 	return all
 }
 
-func finishedIn(b *taskraftv1.Batch) uint64 { return b.GetSucceeded() + b.GetDead() + b.GetCancelled() }
+func finishedCount(b *taskraftv1.Batch) uint64 {
+	return b.GetSucceeded() + b.GetDead() + b.GetCancelled()
+}
 
 // TaskAt returns the id of the task at a place, from 0, or 0 if there is none.
-func (p Parts) TaskAt(place uint64) uint64 {
+func (p Parts) TaskAt(index uint64) uint64 {
 	for _, b := range p {
-		if place < b.GetTotal() {
-			return b.GetFirstTask() + place
+		if index < b.GetTotal() {
+			return b.GetFirstTask() + index
 		}
-		place -= b.GetTotal()
+		index -= b.GetTotal()
 	}
 	return 0
 }
 
-// number returns the place of a task among all tasks, from 1.
-func (p Parts) number(id uint64) (n uint64) {
+// taskNumber returns the place of a task among all tasks, from 1.
+func (p Parts) taskNumber(id uint64) (n uint64) {
 	for _, b := range p {
 		if id >= b.GetFirstTask() && id < b.GetFirstTask()+b.GetTotal() {
 			return n + id - b.GetFirstTask() + 1
@@ -158,10 +160,10 @@ func RefreshParts(ctx context.Context, a *app.App, c *client.Client, parts Parts
 
 // CancelParts cancels the unfinished tasks, and returns their number. It begins with the last batch, so that its
 // tasks do not start in the slots that the first one frees.
-func CancelParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, why string) (count uint64, err error) {
+func CancelParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, cancelReason string) (count uint64, err error) {
 	for _, b := range slices.Backward(parts) {
 		ctx, cancel := a.CallContext(ctx)
-		_, n, err := c.CancelBatch(ctx, b.GetId(), why)
+		_, n, err := c.CancelBatch(ctx, b.GetId(), cancelReason)
 		if cancel(); err != nil {
 			return count, err
 		}
@@ -213,21 +215,21 @@ func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1
 
 // ReleaseRun lets the same command line start a new run. With results, the tasks' records are also left to the
 // retention of their queue.
-func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, results bool) error {
+func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, releaseResults bool) error {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
-	requests, ids := []uint64{parts[0].GetId()}, []uint64(nil)
+	keyIDs, resultIDs := []uint64{parts[0].GetId()}, []uint64(nil)
 	for _, b := range parts {
-		if results {
-			ids = append(ids, b.GetId())
+		if releaseResults {
+			resultIDs = append(resultIDs, b.GetId())
 		}
 	}
-	for len(requests)+len(ids) > 0 {
-		n := min(len(ids), 1000)
-		if err := c.ReleaseBatches(ctx, requests, ids[:n]); err != nil {
+	for len(keyIDs)+len(resultIDs) > 0 {
+		n := min(len(resultIDs), 1000)
+		if err := c.ReleaseBatches(ctx, keyIDs, resultIDs[:n]); err != nil {
 			return fmt.Errorf("record that batch %d was collected: %w", parts[0].GetId(), err)
 		}
-		requests, ids = nil, ids[n:]
+		keyIDs, resultIDs = nil, resultIDs[n:]
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ type taskPrinter struct {
 	app     *app.App
 	client  *client.Client
 	feed    *Feed
-	how     CollectFlags
+	flags   CollectFlags
 	splicer outputSplicer           // through which list prints
 	list    *show.List[*taskResult] // nil: the format is for people
 }
@@ -47,9 +47,9 @@ type taskResult struct {
 	StderrBase64 string  `json:"stderr_base64,omitempty"`
 }
 
-func newTaskPrinter(a *app.App, c *client.Client, feed *Feed, how CollectFlags) *taskPrinter {
-	p := &taskPrinter{app: a, client: c, feed: feed, how: how}
-	if printer := a.Printer(); !printer.IsHumanReadable() && !how.logs {
+func newTaskPrinter(a *app.App, c *client.Client, feed *Feed, flags CollectFlags) *taskPrinter {
+	p := &taskPrinter{app: a, client: c, feed: feed, flags: flags}
+	if printer := a.Printer(); !printer.IsHumanReadable() && !flags.logs {
 		p.splicer = outputSplicer{to: printer.Out, enabled: printer.Format == show.JSON || printer.Format == show.JSONL}
 		printer.Out = &p.splicer
 		p.list = show.NewList(printer, "results", func(r *taskResult) string { return r.Task }, nil)
@@ -71,42 +71,42 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 	defer stderr.Close()
 	var err error
 	switch {
-	case p.how.Results != "":
-		err = p.save(ctx, t)
+	case p.flags.Results != "":
+		err = p.saveResults(ctx, t)
 	case p.list != nil:
-		err = p.copy(ctx, t, &stdout, &stderr)
+		err = p.copyOutput(ctx, t, &stdout, &stderr)
 	default:
-		return p.show(ctx, t, printed)
+		return p.printRemaining(ctx, t, printed)
 	}
 	if p.list == nil || err != nil && !errors.Is(err, client.ErrOutputIncomplete) {
 		return err
 	}
-	ran, _ := taskcmd.RunTime(t, time.Now())
+	runTime, _ := taskcmd.RunTime(t, time.Now())
 	r := &taskResult{
-		Number: p.feed.current().number(t.GetId()), Input: p.inputOf(ctx, t), Task: taskcmd.FormatID(t), State: t.GetState().String(),
-		ExitCode: exitCodeOf(t), Error: cmp.Or(t.GetError(), t.GetReason()), Worker: taskcmd.LastWorker(t), Seconds: ran.Seconds(),
+		Number: p.feed.currentParts().taskNumber(t.GetId()), Input: p.loadInput(ctx, t), Task: taskcmd.FormatID(t), State: t.GetState().String(),
+		ExitCode: commandExitCode(t), Error: cmp.Or(t.GetError(), t.GetReason()), Worker: taskcmd.LastWorker(t), Seconds: runTime.Seconds(),
 	}
-	var unread [2]error
-	r.Stdout, r.StdoutBase64, unread[0] = p.splicer.fields(&stdout)
-	r.Stderr, r.StderrBase64, unread[1] = p.splicer.fields(&stderr)
-	if err := errors.Join(unread[:]...); err != nil {
+	var readErrs [2]error
+	r.Stdout, r.StdoutBase64, readErrs[0] = p.splicer.fields(&stdout)
+	r.Stderr, r.StderrBase64, readErrs[1] = p.splicer.fields(&stderr)
+	if err := errors.Join(readErrs[:]...); err != nil {
 		return fmt.Errorf("read the output from its temporary file: %w", err)
 	}
 	return cmp.Or(p.list.Add(r), err)
 }
 
-// exitCodeOf returns the exit status of a task's command, or nil if it did not exit by itself.
-func exitCodeOf(t *taskraftv1.Task) *int {
+// commandExitCode returns the exit status of a task's command, or nil if it did not exit by itself.
+func commandExitCode(t *taskraftv1.Task) *int {
 	if r := taskcmd.RecordedOutput(t); r != nil && r.Signal == "" && t.GetState() != taskraftv1.TaskState_CANCELLED {
 		return &r.ExitCode
 	}
 	return nil
 }
 
-// copy writes the output of a command, or the result of a handler.
-func (p *taskPrinter) copy(ctx context.Context, t *taskraftv1.Task, stdout, stderr io.Writer) error {
+// copyOutput writes the output of a command, or the result of a handler.
+func (p *taskPrinter) copyOutput(ctx context.Context, t *taskraftv1.Task, stdout, stderr io.Writer) error {
 	switch {
-	case p.how.logs:
+	case p.flags.logs:
 	case t.GetState() == taskraftv1.TaskState_CANCELLED: // it was cut off at any point
 		return nil
 	case t.GetResultRestricted() && t.GetState() == taskraftv1.TaskState_SUCCEEDED:
@@ -130,39 +130,39 @@ func (p *taskPrinter) copy(ctx context.Context, t *taskraftv1.Task, stdout, stde
 // streams returns the writers for a task's standard output and standard error.
 func (p *taskPrinter) streams(t *taskraftv1.Task) [2]*lineWriter {
 	var tag string
-	if p.how.Tag {
+	if p.flags.Tag {
 		tag = show.Clean(cmp.Or(t.GetSpec().GetLabels()[InputLabel], taskcmd.FormatID(t))) + "\t"
 	}
 	out, errOut := taskcmd.ProgramStreams(p.app)
 	return [2]*lineWriter{{to: out, tag: tag}, {to: errOut, tag: tag}}
 }
 
-func (p *taskPrinter) noteRestart(id uint64) {
-	p.app.Warn("input %d has started again, so its output begins again", p.feed.current().number(id))
+func (p *taskPrinter) warnOfRestart(id uint64) {
+	p.app.Warn("input %d has started again, so its output begins again", p.feed.currentParts().taskNumber(id))
 }
 
-// show prints the rest of a task's output where the command would have written it.
-func (p *taskPrinter) show(ctx context.Context, t *taskraftv1.Task, printed printedOutput) error {
+// printRemaining prints the rest of a task's output where the command would have written it.
+func (p *taskPrinter) printRemaining(ctx context.Context, t *taskraftv1.Task, printed printedOutput) error {
 	if printed.fence != taskcmd.LastFence(t) && printed.bytes != [2]int{} {
-		p.noteRestart(t.GetId())
+		p.warnOfRestart(t.GetId())
 		printed = printedOutput{}
 	}
 	streams := p.streams(t)
 	stdout, stderr := streams[0], streams[1]
-	err := p.copy(ctx, t, &skipWriter{stdout, printed.bytes[0]}, &skipWriter{stderr, printed.bytes[1]})
-	if p.how.logs && errors.Is(err, client.ErrOutputIncomplete) && maybeSilent(ctx, p.app, p.client, t) {
+	err := p.copyOutput(ctx, t, &skipWriter{stdout, printed.bytes[0]}, &skipWriter{stderr, printed.bytes[1]})
+	if p.flags.logs && errors.Is(err, client.ErrOutputIncomplete) && probablyHadNoOutput(ctx, p.app, p.client, t) {
 		err = nil
 	}
 	// Files and pipes get the exact bytes. A progress bar or the next tag would spoil an open line.
-	if p.how.Tag || app.IsTerminal(p.app.Out) || t.GetSpec().GetKind() != taskcmd.ProgramKind {
+	if p.flags.Tag || app.IsTerminal(p.app.Out) || t.GetSpec().GetKind() != taskcmd.ProgramKind {
 		err = cmp.Or(stdout.endLine(), err)
 	}
 	return cmp.Or(stderr.endLine(), err)
 }
 
-// save writes the files of a task. status comes last, so a directory that has it is complete.
-func (p *taskPrinter) save(ctx context.Context, t *taskraftv1.Task) error {
-	dir := filepath.Join(p.how.Results, strconv.FormatUint(p.feed.current().number(t.GetId()), 10))
+// saveResults writes the files of a task. status comes last, so a directory that has it is complete.
+func (p *taskPrinter) saveResults(ctx context.Context, t *taskraftv1.Task) error {
+	dir := filepath.Join(p.flags.Results, strconv.FormatUint(p.feed.currentParts().taskNumber(t.GetId()), 10))
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}
@@ -175,13 +175,13 @@ func (p *taskPrinter) save(ctx context.Context, t *taskraftv1.Task) error {
 	if err != nil {
 		return errors.Join(err, stdout.Close())
 	}
-	copied := p.copy(ctx, t, stdout, stderr)
-	input := os.WriteFile(filepath.Join(dir, "input"), []byte(p.inputOf(ctx, t)+"\n"), 0o666)
-	if err := cmp.Or(errors.Join(stdout.Close(), stderr.Close(), input), copied); err != nil {
+	copyErr := p.copyOutput(ctx, t, stdout, stderr)
+	inputErr := os.WriteFile(filepath.Join(dir, "input"), []byte(p.loadInput(ctx, t)+"\n"), 0o666)
+	if err := cmp.Or(errors.Join(stdout.Close(), stderr.Close(), inputErr), copyErr); err != nil {
 		return err
 	}
 	status := t.GetState().String()
-	if code := exitCodeOf(t); code != nil {
+	if code := commandExitCode(t); code != nil {
 		status = strconv.Itoa(*code)
 	}
 	return os.WriteFile(filepath.Join(dir, "status"), fmt.Appendln(nil, status), 0o666)
@@ -189,9 +189,9 @@ func (p *taskPrinter) save(ctx context.Context, t *taskraftv1.Task) error {
 
 // lineWriter begins each line with a tag, which may be empty.
 type lineWriter struct {
-	to   io.Writer
-	tag  string
-	open bool // the last line has no end
+	to      io.Writer
+	tag     string
+	midLine bool // the last line has no end
 }
 
 func (w *lineWriter) Write(data []byte) (int, error) {
@@ -202,13 +202,13 @@ func (w *lineWriter) Write(data []byte) (int, error) {
 	if w.tag != "" {
 		tagged = nil
 		for line := range bytes.Lines(data) {
-			if !w.open {
+			if !w.midLine {
 				tagged = append(tagged, w.tag...)
 			}
-			tagged, w.open = append(tagged, line...), false
+			tagged, w.midLine = append(tagged, line...), false
 		}
 	}
-	w.open = data[len(data)-1] != '\n'
+	w.midLine = data[len(data)-1] != '\n'
 	if _, err := w.to.Write(tagged); err != nil {
 		return 0, err
 	}
@@ -216,7 +216,7 @@ func (w *lineWriter) Write(data []byte) (int, error) {
 }
 
 func (w *lineWriter) endLine() error {
-	if !w.open {
+	if !w.midLine {
 		return nil
 	}
 	_, err := w.Write([]byte("\n"))

@@ -12,7 +12,7 @@ import (
 )
 
 func TestLargeOutputIsSplicedIntoJSON(t *testing.T) {
-	text := strings.Repeat("€\"\n😀", spoolInMemory/8)
+	text := strings.Repeat("€\"\n😀", spoolMemoryBytes/8)
 	var stdout, stderr Spool
 	defer stdout.Close()
 	defer stderr.Close()
@@ -55,12 +55,12 @@ func TestBatchProgressText(t *testing.T) {
 	}
 }
 
-func TestSpoolOutgrowsMemory(t *testing.T) {
+func TestSpoolSpillsToFile(t *testing.T) {
 	var s Spool
 	defer s.Close()
 	var want, got bytes.Buffer
 	for i := range 5 {
-		part := bytes.Repeat([]byte{byte(i)}, spoolInMemory/3)
+		part := bytes.Repeat([]byte{byte(i)}, spoolMemoryBytes/3)
 		want.Write(part)
 		if err := s.Add(part); err != nil {
 			t.Fatal(err)

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	progressPoll = 500 * time.Millisecond
-	// plainProgressEvery is the time between two lines of progress where there is no terminal.
-	plainProgressEvery = 10 * time.Second
-	// explainedTasks is how many unfinished tasks of a batch are searched for reasons to wait.
-	explainedTasks = 100
+	progressPollInterval = 500 * time.Millisecond
+	// plainProgressInterval is the time between two lines of progress where there is no terminal.
+	plainProgressInterval = 10 * time.Second
+	// maxExplainedTasks is how many unfinished tasks of a batch are searched for reasons to wait.
+	maxExplainedTasks = 100
 )
 
 // batchProgress shows how far a batch is, and why its tasks do not start, while a command waits for it.
@@ -31,14 +31,14 @@ type batchProgress struct {
 	feed   *Feed
 	parts  Parts // its own
 	quiet  bool  // only problems are shown
-	seen   func(all *taskraftv1.Batch)
+	onPoll func(all *taskraftv1.Batch)
 
-	explainer taskcmd.WaitExplainer
-	askedAt   time.Time // why nothing starts
-	explained uint64    // were finished then
-	since     time.Time // when the tasks began to run
-	before    uint64    // were finished then
-	lost      bool      // the last poll found no leader
+	explainer         taskcmd.WaitExplainer
+	lastExplainTime   time.Time // why nothing starts
+	finishedAtExplain uint64    // were finished then
+	rateStart         time.Time // when the tasks began to run
+	finishedAtStart   uint64    // were finished then
+	noLeader          bool      // the last poll found no leader
 
 	mu        sync.Mutex // of the terminal
 	line      *app.StatusLine
@@ -48,40 +48,40 @@ type batchProgress struct {
 }
 
 // showProgress begins to show the progress. seen, which may be nil, gets the counters of each poll.
-func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed, quiet bool, seen func(*taskraftv1.Batch)) (p *batchProgress, stop func()) {
-	now, parts := time.Now(), feed.current()
+func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed, quiet bool, onPoll func(*taskraftv1.Batch)) (p *batchProgress, stop func()) {
+	now, parts := time.Now(), feed.currentParts()
 	p = &batchProgress{
-		app: a, client: c, feed: feed, parts: slices.Clone(parts), quiet: quiet, seen: seen, explainer: taskcmd.WaitExplainer{App: a, Began: now},
-		askedAt: now, since: now, before: finishedIn(parts.Sum()), explained: finishedIn(parts.Sum()), printedAt: now,
+		app: a, client: c, feed: feed, parts: slices.Clone(parts), quiet: quiet, onPoll: onPoll, explainer: taskcmd.WaitExplainer{App: a, Began: now},
+		lastExplainTime: now, rateStart: now, finishedAtStart: finishedCount(parts.Sum()), finishedAtExplain: finishedCount(parts.Sum()), printedAt: now,
 	}
 	if a.CanAnimate() && !quiet {
 		p.line = a.StatusLine()
 	}
-	end := taskcmd.RunPeriodically(ctx, progressPoll, p.poll)
+	stopPolling := taskcmd.RunPeriodically(ctx, progressPollInterval, p.poll)
 	return p, sync.OnceFunc(func() {
-		end()
+		stopPolling()
 		p.line.Clear()
 	})
 }
 
-// above calls print while the progress bar is out of the way.
-func (p *batchProgress) above(print func()) {
+// printAbove calls print while the progress bar is out of the way.
+func (p *batchProgress) printAbove(print func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.line.Clear()
 	print()
-	if p.text != "" && time.Since(p.drawnAt) > progressPoll/10 { // else the next poll draws it
+	if p.text != "" && time.Since(p.drawnAt) > progressPollInterval/10 { // else the next poll draws it
 		p.drawnAt = time.Now()
 		p.line.Set(p.text)
 	}
 }
 
 func (p *batchProgress) poll(ctx context.Context) {
-	p.parts = append(p.parts, p.feed.current()[len(p.parts):]...)
+	p.parts = append(p.parts, p.feed.currentParts()[len(p.parts):]...)
 	err := RefreshParts(ctx, p.app, p.client, p.parts)
-	was := p.lost
-	if p.lost = errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil; p.lost && !was {
-		p.above(func() {
+	wasNoLeader := p.noLeader
+	if p.noLeader = errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil; p.noLeader && !wasNoLeader {
+		p.printAbove(func() {
 			p.app.Info("taskraft: no leader for %s; still waiting for batch %d", p.app.Config.CallTimeout, p.parts[0].GetId())
 		})
 	}
@@ -89,24 +89,24 @@ func (p *batchProgress) poll(ctx context.Context) {
 		return // whatever lasts also ends the wait
 	}
 	all, now := p.parts.Sum(), time.Now()
-	if all.Total = max(all.GetTotal(), p.feed.total); p.seen != nil {
-		p.seen(all)
+	if all.Total = max(all.GetTotal(), p.feed.total); p.onPoll != nil {
+		p.onPoll(all)
 	}
-	if all.GetRunning() == 0 && finishedIn(all) == p.before {
-		p.since = now
+	if all.GetRunning() == 0 && finishedCount(all) == p.finishedAtStart {
+		p.rateStart = now
 	}
-	if now.Sub(p.askedAt) >= taskcmd.ExplainInterval {
-		p.askedAt = now
+	if now.Sub(p.lastExplainTime) >= taskcmd.ExplainInterval {
+		p.lastExplainTime = now
 		p.explain(ctx, all)
 	}
-	text := describeBatchProgress(all, finishedIn(all)-p.before, now.Sub(p.since))
+	text := describeBatchProgress(all, finishedCount(all)-p.finishedAtStart, now.Sub(p.rateStart))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.line != nil:
-		p.text, p.drawnAt = progressBar(finishedIn(all), all.GetTotal(), p.line.Width-len(text)-4)+text, now
+		p.text, p.drawnAt = progressBar(finishedCount(all), all.GetTotal(), p.line.Width-len(text)-4)+text, now
 		p.line.Set(p.text)
-	case !p.quiet && now.Sub(p.printedAt) >= plainProgressEvery:
+	case !p.quiet && now.Sub(p.printedAt) >= plainProgressInterval:
 		p.printedAt = now
 		p.app.Info("batch %d: %s", all.GetId(), text)
 	}
@@ -114,16 +114,16 @@ func (p *batchProgress) poll(ctx context.Context) {
 
 // explain reports why tasks do not start. While others run, only a task that no worker can run is news.
 func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
-	stalled := finishedIn(all) == p.explained
-	p.explained = finishedIn(all)
-	at := slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetReady()+b.GetScheduled() > 0 })
-	if at < 0 { // a task may be passing from one worker that cannot run it to the next
-		at = slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetRunning() > 0 })
+	stalled := finishedCount(all) == p.finishedAtExplain
+	p.finishedAtExplain = finishedCount(all)
+	i := slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetReady()+b.GetScheduled() > 0 })
+	if i < 0 { // a task may be passing from one worker that cannot run it to the next
+		i = slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetRunning() > 0 })
 	}
-	if at < 0 {
+	if i < 0 {
 		return
 	}
-	b := p.parts[at]
+	b := p.parts[i]
 	ctx, cancel := p.app.CallContext(ctx)
 	defer cancel()
 	// Tasks mostly start in their order, and this one can be read without the permission to list.
@@ -131,25 +131,25 @@ func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 	tasks := []*taskraftv1.Task{next}
 	if _, routine := taskcmd.ExplainWaiting(next); b.GetTotal() > 1 && (stalled || !routine) { // the others may have other programs
 		filter := client.TaskFilter{Batch: b.GetId(), States: []string{"READY", "SCHEDULED", "RUNNING"}}
-		others, _, _ := p.client.ListPage(ctx, filter.String(), explainedTasks, "")
+		others, _, _ := p.client.ListPage(ctx, filter.String(), maxExplainedTasks, "")
 		tasks = append(tasks, others...)
 	}
-	p.above(func() {
+	p.printAbove(func() {
 		p.explainer.Explain(ctx, p.client, "batch "+FormatBatchID(all), all.GetRunning() == 0, tasks...)
 	})
 }
 
 // describeBatchProgress returns the counters, with the rate at which recent tasks have finished within a time.
-func describeBatchProgress(b *taskraftv1.Batch, recent uint64, within time.Duration) string {
-	text := fmt.Sprintf("%d/%d done, %d running", finishedIn(b), b.GetTotal(), b.GetRunning())
+func describeBatchProgress(b *taskraftv1.Batch, recent uint64, elapsed time.Duration) string {
+	text := fmt.Sprintf("%d/%d done, %d running", finishedCount(b), b.GetTotal(), b.GetRunning())
 	if b.GetDead() > 0 {
 		text += fmt.Sprintf(", %d failed", b.GetDead())
 	}
-	if recent == 0 || recent > b.GetTotal() || within <= 0 { // a retry makes the count go back
+	if recent == 0 || recent > b.GetTotal() || elapsed <= 0 { // a retry makes the count go back
 		return text
 	}
-	rate := float64(recent) / within.Seconds()
-	left := time.Duration(float64(b.GetTotal()-finishedIn(b)) / rate * float64(time.Second))
+	rate := float64(recent) / elapsed.Seconds()
+	remaining := time.Duration(float64(b.GetTotal()-finishedCount(b)) / rate * float64(time.Second))
 	switch {
 	case rate >= 1:
 		text += fmt.Sprintf(", %.1f/s", rate)
@@ -158,15 +158,15 @@ func describeBatchProgress(b *taskraftv1.Batch, recent uint64, within time.Durat
 	default:
 		text += fmt.Sprintf(", %.1f/h", rate*3600)
 	}
-	return text + ", ETA " + show.Duration(max(left.Round(time.Second), time.Second))
+	return text + ", ETA " + show.Duration(max(remaining.Round(time.Second), time.Second))
 }
 
 // progressBar returns a bar with a space after it, or "" if there is no room for one.
-func progressBar(done, total uint64, room int) string {
-	width := min(room, 30)
+func progressBar(done, total uint64, maxWidth int) string {
+	width := min(maxWidth, 30)
 	if width < 10 || total == 0 {
 		return ""
 	}
-	full := int(done * uint64(width) / total)
-	return "[" + strings.Repeat("#", full) + strings.Repeat(".", width-full) + "] "
+	filled := int(done * uint64(width) / total)
+	return "[" + strings.Repeat("#", filled) + strings.Repeat(".", width-filled) + "] "
 }

@@ -34,8 +34,8 @@ func withParts(ctx context.Context, a *app.App, id uint64, f func(context.Contex
 
 func batchResultsCommand(a *app.App) *cobra.Command {
 	var ids []uint64
-	var most time.Duration
-	how := CollectFlags{Ordered: true}
+	var waitLimit time.Duration
+	flags := CollectFlags{Ordered: true}
 	return a.Command(app.Spec{
 		Use: "results ID [flags]", Short: "Print the output or result of each task, waiting if necessary",
 		Long: `Print the output of each command, or the result of each handler, in the order of the tasks, as
@@ -45,27 +45,27 @@ exit code, worker, run time and output. Ctrl-C leaves the batch running.
 The exit code is 0 if all tasks SUCCEEDED and all output was printed, 3 if any task is DEAD,
 otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 		Example: "  taskraft batch results 7 > all.txt\n  taskraft batch results 7 --results out/\n  taskraft batch results 7 -o jsonl | jq -r 'select(.state == \"DEAD\") | .input'",
-		Rows:    slices.Concat(how.Rows(), settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
-		Args:    oneID(&ids, "batch results"),
+		Rows:    slices.Concat(flags.Rows(), settings.Table{app.WaitRow(&waitLimit), a.RawRow()}, a.DataRows()),
+		Args:    batchIDArg(&ids, "batch results"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.WithWaitLimit(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, waitLimit)
 			defer cancel()
 			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
-				if err := errors.Join(committed(parts), parts.missing(), PrepareResultsDir(a, how, parts.Sum().GetTotal())); err != nil {
+				if err := errors.Join(checkCommitted(parts), parts.checkComplete(), PrepareResultsDir(a, flags, parts.Sum().GetTotal())); err != nil {
 					return err
 				}
-				returns := returnsFiles(ctx, a, c, parts[0])
-				if returns {
+				hasReturnFiles := mayHaveUncollectedFiles(ctx, a, c, parts[0])
+				if hasReturnFiles {
 					a.Warn("batch %d returns files: run its taskraft run command again, with --resume and without --detach, to collect them", ids[0])
 				}
-				reported, err := Collect(ctx, a, c, parts, how)
+				reported, err := Collect(ctx, a, c, parts, flags)
 				if !reported {
 					return batchWaitFailure(ctx, err, ids[0])
 				}
 				// A cancelled run can still be resumed, and releasing one needs the permission to submit.
-				if all := parts.Sum(); !returns && strings.HasPrefix(all.GetRequestId(), RunKeyPrefix) && (err == nil || !WasCancelled(all)) {
-					if released := CloseRun(ctx, a, c, parts, err == nil && HasFiles(all)); !errors.Is(released, client.ErrNotAllowed) {
-						return errors.Join(err, released)
+				if all := parts.Sum(); !hasReturnFiles && strings.HasPrefix(all.GetRequestId(), RunKeyPrefix) && (err == nil || !WasCancelled(all)) {
+					if closeErr := CloseRun(ctx, a, c, parts, err == nil && HasFiles(all)); !errors.Is(closeErr, client.ErrNotAllowed) {
+						return errors.Join(err, closeErr)
 					}
 				}
 				return err
@@ -74,8 +74,8 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 	})
 }
 
-// returnsFiles reports whether a run may have files that its own command line has yet to collect.
-func returnsFiles(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
+// mayHaveUncollectedFiles reports whether a run may have files that its own command line has yet to collect.
+func mayHaveUncollectedFiles(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
 	if !HasFiles(first) || (first.GetRequestId() == "" && !first.GetHoldsResults()) {
 		return false
 	}
@@ -86,8 +86,8 @@ func returnsFiles(ctx context.Context, a *app.App, c *client.Client, first *task
 	return err != nil || len(p.Return) > 0
 }
 
-// committed is the error for a batch that is still being uploaded, or nil.
-func committed(parts Parts) error {
+// checkCommitted is the error for a batch that is still being uploaded, or nil.
+func checkCommitted(parts Parts) error {
 	if b := parts[0]; b.GetSubmitTime() == nil {
 		return exit.With(exit.Conflict, "", "batch %d is still being uploaded, and has no tasks yet", b.GetId())
 	}
@@ -108,7 +108,7 @@ func batchLogsCommand(a *app.App) *cobra.Command {
 it has none. Only -f waits for more, and Ctrl-C then leaves the batch running.`,
 		Example: "  taskraft batch logs 7\n  taskraft batch logs 7 --failed",
 		Rows:    slices.Concat(rows, a.Config.ClientRows()),
-		Args:    oneID(&ids, "batch logs"),
+		Args:    batchIDArg(&ids, "batch logs"),
 		Run: func(ctx context.Context, _ []string) error {
 			states := []string{"RUNNING", "STOPPING", "SUCCEEDED", "DEAD", "CANCELLED"}
 			if failed && follow {
@@ -120,7 +120,7 @@ it has none. Only -f waits for more, and Ctrl-C then leaves the batch running.`,
 				if !follow {
 					return showBatchLogs(ctx, a, c, parts, states)
 				}
-				if err := committed(parts); err != nil {
+				if err := checkCommitted(parts); err != nil {
 					return err
 				}
 				_, err := Collect(ctx, a, c, parts, CollectFlags{Tag: true, Quiet: true, Live: true, logs: true})
@@ -131,7 +131,7 @@ it has none. Only -f waits for more, and Ctrl-C then leaves the batch running.`,
 }
 
 func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Parts, states []string) error {
-	out := &taskPrinter{app: a, client: c, feed: closedFeed(parts), how: CollectFlags{Tag: true, logs: true}}
+	out := &taskPrinter{app: a, client: c, feed: closedFeed(parts), flags: CollectFlags{Tag: true, logs: true}}
 	incomplete := 0
 	for _, b := range parts {
 		var ids []uint64
@@ -146,13 +146,13 @@ func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Part
 		for _, id := range slices.Backward(ids) {
 			t, err := c.Get(ctx, id)
 			if err == nil {
-				err = out.show(ctx, t, printedOutput{})
+				err = out.printRemaining(ctx, t, printedOutput{})
 			}
-			switch gap := errors.Is(err, client.ErrOutputIncomplete) || exit.HasReason(err, reason.Forgotten); {
-			case gap && t.GetAttempt() == nil:
+			switch isGap := errors.Is(err, client.ErrOutputIncomplete) || exit.HasReason(err, reason.Forgotten); {
+			case isGap && t.GetAttempt() == nil:
 				a.Warn("%v", err)
 				incomplete++
-			case !gap && err != nil:
+			case !isGap && err != nil:
 				return err
 			}
 		}
@@ -160,9 +160,9 @@ func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Part
 	return taskcmd.IncompleteOutputError(incomplete)
 }
 
-// maybeSilent reports whether a task's handler has left no trace of output, as most handlers do. Only complete
+// probablyHadNoOutput reports whether a task's handler has left no trace of output, as most handlers do. Only complete
 // output tells silence from loss.
-func maybeSilent(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) bool {
+func probablyHadNoOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) bool {
 	if t == nil || t.GetSpec().GetKind() == taskcmd.ProgramKind || t.GetSpec().GetCompleteOutput() {
 		return false
 	}
@@ -183,7 +183,7 @@ func batchRetryCommand(a *app.App) *cobra.Command {
 		Long:    "Retry the DEAD and CANCELLED tasks of a batch. Tasks that have succeeded keep their results.",
 		Example: "  taskraft batch retry 7 && taskraft batch results 7",
 		Rows:    slices.Concat(rows, a.DataRows()),
-		Args:    oneID(&ids, "batch retry"),
+		Args:    batchIDArg(&ids, "batch retry"),
 		Run: func(ctx context.Context, _ []string) error {
 			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
 				o.Dependents = true

@@ -9,19 +9,19 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// spoolInMemory is the size from which the commands of a run wait in a temporary file.
-const spoolInMemory = 4 << 20
+// spoolMemoryBytes is the size from which the commands of a run wait in a temporary file.
+const spoolMemoryBytes = 4 << 20
 
 // Spool holds bytes in a temporary file, except for the last few.
 type Spool struct {
-	file   *os.File // nil: all are in memory
-	stored int64
-	Tail   []byte
+	file      *os.File // nil: all are in memory
+	fileBytes int64
+	Tail      []byte
 }
 
 // Add appends data.
 func (s *Spool) Add(data []byte) (err error) {
-	if s.Tail = append(s.Tail, data...); len(s.Tail) < spoolInMemory {
+	if s.Tail = append(s.Tail, data...); len(s.Tail) < spoolMemoryBytes {
 		return nil
 	}
 	if s.file == nil {
@@ -35,7 +35,7 @@ func (s *Spool) Add(data []byte) (err error) {
 	if err != nil {
 		return exit.With(exit.Error, "set TMPDIR to a directory with free space", "write a temporary file: %w", err)
 	}
-	s.stored, s.Tail = s.stored+int64(len(s.Tail)), s.Tail[:0]
+	s.fileBytes, s.Tail = s.fileBytes+int64(len(s.Tail)), s.Tail[:0]
 	return nil
 }
 
@@ -52,7 +52,7 @@ func (s *Spool) Reader() io.Reader {
 	if s.file == nil {
 		return bytes.NewReader(s.Tail)
 	}
-	return io.MultiReader(io.NewSectionReader(s.file, 0, s.stored), bytes.NewReader(s.Tail))
+	return io.MultiReader(io.NewSectionReader(s.file, 0, s.fileBytes), bytes.NewReader(s.Tail))
 }
 
 // Close releases the temporary file.

@@ -26,22 +26,22 @@ const maxRetainCount = 1_000_000
 
 // benchFlags are the flags of `taskraft bench`.
 type benchFlags struct {
-	start, dataDir   string
-	producers, batch int
-	workers, slots   int
-	queues, keys     int
-	payload          int64
-	shape            string
-	backlog          int
-	duration, warmup time.Duration
-	killLeader       int
-	observedDeath    bool
-	raftTiming       string
-	logStore         string
-	archive          string
-	retainCount      int
-	retainCountGiven bool
-	keyWindow        time.Duration
+	start, dataDir    string
+	producers, batch  int
+	workers, slots    int
+	queues, keys      int
+	payload           int64
+	shape             string
+	backlog           int
+	duration, warmup  time.Duration
+	killLeader        int
+	observedDeath     bool
+	raftTiming        string
+	logStore          string
+	archive           string
+	retainCount       int
+	retainCountSet    bool
+	idempotencyWindow time.Duration
 }
 
 func (f *benchFlags) rows() settings.Table {
@@ -57,8 +57,8 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "payload-size", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
 		{Flag: "shape", Arg: "SHAPE", Default: string(shape.Bare), Value: settings.Text(&f.shape, settings.OneOf(shape.Names()...)), Doc: "fields of each task: bare, kinds, ordinary, keyed or delayed"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which of the tasks are archived: all, failed or none (default: as in any new queue)"},
-		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, maxRetainCount, &f.retainCountGiven), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
-		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.keyWindow, time.Second, 24*time.Hour), Doc: "how long the keys of --shape keyed are kept (default: as in any new queue)", Example: "30m"},
+		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, maxRetainCount, &f.retainCountSet), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
+		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.idempotencyWindow, time.Second, 24*time.Hour), Doc: "how long the keys of --shape keyed are kept (default: as in any new queue)", Example: "30m"},
 		{Flag: "backlog", Arg: "N", Default: "0", Value: settings.Int(&f.backlog, 0, 100_000_000, nil), Doc: "maximum number of unfinished tasks; 0 for enough to keep all slots busy"},
 		{Flag: "duration", Arg: "DURATION", Default: "10s", Value: settings.Duration(&f.duration, 100*time.Millisecond, 24*time.Hour), Doc: "how long to measure"},
 		{Flag: "warmup", Arg: "DURATION", Default: "2s", Value: settings.Duration(&f.warmup, time.Millisecond, time.Hour), Doc: "how long to run before measuring"},
@@ -126,13 +126,13 @@ func (f *benchFlags) shapeProblems() []settings.Problem {
 }
 
 // queueSettings returns the settings for the benchmark's queues, and whether any flag has given one.
-func (f *benchFlags) queueSettings() (set client.QueueSettings, given bool) {
+func (f *benchFlags) queueSettings() (set client.QueueSettings, anySet bool) {
 	set.Archive = client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1)
-	set.IdempotencyWindow = f.keyWindow
-	if f.retainCountGiven {
+	set.IdempotencyWindow = f.idempotencyWindow
+	if f.retainCountSet {
 		set.RetainCount = new(uint64(f.retainCount))
 	}
-	return set, f.archive != "" || f.keyWindow != 0 || f.retainCountGiven
+	return set, f.archive != "" || f.idempotencyWindow != 0 || f.retainCountSet
 }
 
 func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
@@ -141,10 +141,10 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 	b := &benchRun{app: a, flags: f, masters: a.Config.Masters}
 	defer b.close()
 	if f.start != "" {
-		if err := b.start(ctx); err != nil {
+		if err := b.startCluster(ctx); err != nil {
 			return err
 		}
-	} else if err := b.reach(ctx); err != nil {
+	} else if err := b.checkReachable(ctx); err != nil {
 		return err
 	}
 	caller, err := a.Caller.ClientConfig(b.masters)
@@ -154,10 +154,10 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 	cfg := loadgen.Config{
 		Masters: b.masters, Caller: caller, Producers: f.producers, Batch: f.batch, Workers: f.workers, Slots: f.slots, Queues: f.queues, Keys: f.keys,
 		Payload: int(f.payload), Shape: shape.Shape(f.shape), Backlog: f.backlog, Warmup: f.warmup, Duration: f.duration,
-		Progress: b.progress, Logger: slog.New(slog.DiscardHandler),
-		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.during(ctx, gaps) },
+		Progress: b.printProgress, Logger: slog.New(slog.DiscardHandler),
+		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.measure(ctx, gaps) },
 	}
-	if set, given := f.queueSettings(); given {
+	if set, anySet := f.queueSettings(); anySet {
 		cfg.Prepare = func(ctx context.Context, c *client.Client, queue string) error {
 			_, err := c.UpdateQueue(ctx, queue, set)
 			return err
@@ -168,7 +168,7 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 		if ctx.Err() != nil {
 			return exit.Silent(exit.Interrupted)
 		}
-		return b.explain(err)
+		return b.printMasterLogs(err)
 	}
-	return b.finish(report)
+	return b.printReport(report)
 }

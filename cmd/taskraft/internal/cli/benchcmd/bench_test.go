@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-func TestOnlyGivenFlagsChangeTheQueues(t *testing.T) {
+func TestOnlyExplicitFlagsChangeQueueSettings(t *testing.T) {
 	for _, c := range []struct {
 		flag, value string
 		want        client.QueueSettings

@@ -26,15 +26,15 @@ const (
 	drillMasters = "3"
 	drillWarmup  = 2 * time.Second
 	drillWorkers = 4
-	// drillFollow bounds the memory that the history takes here.
-	drillFollow = 1 << 18
+	// maxDrillHistories bounds the memory that the history takes here.
+	maxDrillHistories = 1 << 18
 )
 
 // drillFlags are the flags of `taskraft drill kill-leader` and `freeze-leader`.
 type drillFlags struct {
-	n                int
-	kill             string // the command that kills or freezes the leader of a running cluster
-	thaw             string
+	count            int
+	faultCommand     string // the command that kills or freezes the leader of a running cluster
+	thawCommand      string
 	freeze           bool
 	producers, slots int
 	bench            benchFlags // of the cluster that is started
@@ -46,20 +46,20 @@ func DrillCommand(a *app.App) *cobra.Command {
 }
 
 // drillRows returns the flags of a drill: those that all drills have, and its own.
-func drillRows(a *app.App, f *drillFlags, verb string, own settings.Table) settings.Table {
+func drillRows(a *app.App, f *drillFlags, verb string, extra settings.Table) settings.Table {
 	masters := a.Config.MastersRows()
 	masters[0].Default, masters[0].Doc = "", "gRPC addresses of a running cluster to test (default three temporary masters)"
-	started := settings.Table{}
+	localClusterRows := settings.Table{}
 	for _, r := range f.bench.rows() {
 		if r.Flag == "data-dir" || r.Flag == "observed-death" || r.Flag == "raft-timing" || r.Flag == "log-store" {
-			started = append(started, r)
+			localClusterRows = append(localClusterRows, r)
 		}
 	}
 	return slices.Concat(settings.Table{
-		{Flag: "count", Arg: "N", Default: "10", Value: settings.Int(&f.n, 1, 1000, nil), Doc: "number of times to " + verb + " the leader"},
+		{Flag: "count", Arg: "N", Default: "10", Value: settings.Int(&f.count, 1, 1000, nil), Doc: "number of times to " + verb + " the leader"},
 		{Flag: "producers", Arg: "N", Default: "64", Value: settings.Int(&f.producers, 1, 10_000, nil), Doc: "number of concurrent producers, each making one call at a time"},
 		{Flag: "slots", Arg: "N", Default: "64", Value: settings.Int(&f.slots, drillWorkers, 1_000_000, nil), Doc: fmt.Sprintf("total concurrency of the %d workers", drillWorkers)},
-	}, own, masters, started, a.Config.OutputRows())
+	}, extra, masters, localClusterRows, a.Config.OutputRows())
 }
 
 func drillKillLeaderCommand(a *app.App) *cobra.Command {
@@ -83,18 +83,18 @@ leader's supervisor must restart it.`,
   taskraft drill kill-leader --count 5 --masters n1:7400,n2:7400,n3:7400 \
     --kill-command 'ssh "$TASKRAFT_LEADER" systemctl kill -s KILL taskraft'`,
 		Rows: drillRows(a, f, "kill", settings.Table{
-			{Flag: "kill-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.kill, nil), Doc: "with --masters: shell command that kills the master named $TASKRAFT_LEADER at $TASKRAFT_LEADER_GRPC"},
+			{Flag: "kill-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.faultCommand, nil), Doc: "with --masters: shell command that kills the master named $TASKRAFT_LEADER at $TASKRAFT_LEADER_GRPC"},
 		}),
-		Check: func() []settings.Problem { return f.check(len(a.Config.Masters) > 0) },
+		Check: func() []settings.Problem { return f.checkKill(len(a.Config.Masters) > 0) },
 		Run:   func(ctx context.Context, _ []string) error { return runDrill(ctx, a, f) },
 	})
 }
 
-func (f *drillFlags) check(running bool) []settings.Problem {
+func (f *drillFlags) checkKill(existingCluster bool) []settings.Problem {
 	switch {
-	case running && f.kill == "":
+	case existingCluster && f.faultCommand == "":
 		return []settings.Problem{{Where: "--kill-command", Problem: "missing: a command is needed to kill the leader of a running cluster", Want: "a shell command", Do: "see the example in --help, or remove --masters"}}
-	case !running && f.kill != "":
+	case !existingCluster && f.faultCommand != "":
 		return []settings.Problem{{Where: "--kill-command", Problem: "only for a running cluster", Do: "add --masters"}}
 	}
 	return nil
@@ -103,15 +103,15 @@ func (f *drillFlags) check(running bool) []settings.Problem {
 func runDrill(ctx context.Context, a *app.App, f *drillFlags) error {
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
-	f.bench.start, f.bench.killLeader = drillMasters, f.n
+	f.bench.start, f.bench.killLeader = drillMasters, f.count
 	b := &benchRun{app: a, flags: &f.bench, masters: a.Config.Masters, freeze: f.freeze}
 	defer b.close()
 	if len(b.masters) > 0 {
-		if err := b.reach(ctx); err != nil {
+		if err := b.checkReachable(ctx); err != nil {
 			return err
 		}
-		b.victim = func(ctx context.Context) (*victim, error) { return remoteVictim(ctx, a, b.masters, f) }
-	} else if err := b.start(ctx); err != nil {
+		b.findTarget = func(ctx context.Context) (*faultTarget, error) { return remoteTarget(ctx, a, b.masters, f) }
+	} else if err := b.startCluster(ctx); err != nil {
 		return err
 	}
 	caller, err := a.Caller.ClientConfig(b.masters)
@@ -120,32 +120,32 @@ func runDrill(ctx context.Context, a *app.App, f *drillFlags) error {
 	}
 	report, err := loadgen.Run(ctx, loadgen.Config{
 		Masters: b.masters, Caller: caller, Producers: f.producers, Batch: 1, Workers: drillWorkers, Slots: f.slots,
-		Payload: 256, Warmup: drillWarmup, Follow: drillFollow, Logger: slog.New(slog.DiscardHandler),
-		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.during(ctx, gaps) },
+		Payload: 256, Warmup: drillWarmup, Follow: maxDrillHistories, Logger: slog.New(slog.DiscardHandler),
+		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.measure(ctx, gaps) },
 	})
 	if err != nil {
 		if ctx.Err() != nil {
 			return exit.Silent(exit.Interrupted)
 		}
-		return b.explain(err)
+		return b.printMasterLogs(err)
 	}
 	v := b.drillView(report)
-	v.judge(b.faults, report.History)
+	v.checkHistory(b.faults, report.History)
 	if err := a.Printer().PrintObject(v, strconv.FormatFloat(v.GapP50, 'f', -1, 64), v.describe); err != nil {
 		return err
 	}
-	err = b.verdict(report)
+	err = b.checkReport(report)
 	if err == nil {
-		err = v.verdict()
+		err = v.violationError()
 	}
 	if err != nil {
-		b.keep()
+		b.keepData()
 	}
 	return err
 }
 
-// verdict is an error when something does not hold.
-func (v *drillView) verdict() error {
+// violationError is an error when something does not hold.
+func (v *drillView) violationError() error {
 	n := len(v.Violations)
 	if n == 0 {
 		return nil
@@ -174,8 +174,8 @@ type drillView struct {
 	Violations           []string  `json:"violations"` // of an invariant of docs/internals/invariants.md
 }
 
-// judge has the checker look at the history.
-func (v *drillView) judge(faults []checker.Fault, h *checker.History) {
+// checkHistory has the checker look at the history.
+func (v *drillView) checkHistory(faults []checker.Fault, h *checker.History) {
 	h.Faults = faults
 	r := checker.Check(h, checker.Floor{"acknowledged": 1, "confirmed": 1, "answer with an index": 1, "fault": v.Kills})
 	v.Checked, v.Violations = r.Counts["acknowledged"], []string{}
@@ -186,20 +186,20 @@ func (v *drillView) judge(faults []checker.Fault, h *checker.History) {
 
 func (b *benchRun) drillView(r *loadgen.Report) *drillView {
 	v := &drillView{
-		Fault: b.verb(), Kills: len(b.gaps), Lost: r.Lost, DuplicateCompletions: r.Duplicates, Acknowledged: r.Acknowledged,
+		Fault: b.faultName(), Kills: len(b.gaps), Lost: r.Lost, DuplicateCompletions: r.Duplicates, Acknowledged: r.Acknowledged,
 		Uncertain: r.Uncertain, SubmitErrors: r.Errors, LifecyclesPerSecond: perSecond(r.Completed, r.Elapsed),
 		Seconds: seconds(r.Elapsed), FileSystem: b.fs,
 	}
 	for _, g := range b.gaps {
 		v.Gaps = append(v.Gaps, millis(g))
 	}
-	v.GapP50, v.GapP99, v.GapMax = millis(rank(b.gaps, 50)), millis(rank(b.gaps, 99)), millis(rank(b.gaps, 100))
+	v.GapP50, v.GapP99, v.GapMax = millis(percentile(b.gaps, 50)), millis(percentile(b.gaps, 99)), millis(percentile(b.gaps, 100))
 	return v
 }
 
-// rank returns the nearest-rank percentile: the least duration that at least p of a
+// percentile returns the nearest-rank percentile: the least duration that at least p of a
 // hundred do not exceed.
-func rank(all []time.Duration, p int) time.Duration {
+func percentile(all []time.Duration, p int) time.Duration {
 	if len(all) == 0 {
 		return 0
 	}
@@ -212,12 +212,12 @@ func (v *drillView) describe(w io.Writer) error {
 	for i, g := range v.Gaps {
 		all[i] = strconv.FormatFloat(g, 'f', 0, 64)
 	}
-	what, how := "leader killed", " with kill -9"
+	label, method := "leader killed", " with kill -9"
 	if v.Fault == "freeze" {
-		what, how = "leader frozen", ""
+		label, method = "leader frozen", ""
 	}
 	return show.Fields(w,
-		what, fmt.Sprintf("%d times%s, in %.0f s", v.Kills, how, v.Seconds),
+		label, fmt.Sprintf("%d times%s, in %.0f s", v.Kills, method, v.Seconds),
 		"gap in completions", fmt.Sprintf("p50 %.1f ms, p99 %.1f ms, max %.1f ms", v.GapP50, v.GapP99, v.GapMax),
 		"gaps, ms", strings.Join(all, " "),
 		"load", fmt.Sprintf("%.0f lifecycles/s", v.LifecyclesPerSecond),

@@ -27,20 +27,20 @@ is interrupted.`,
     --freeze-command 'ssh "$TASKRAFT_LEADER" systemctl kill -s STOP taskraft' \
     --thaw-command 'ssh "$TASKRAFT_LEADER" systemctl kill -s CONT taskraft'`,
 		Rows: drillRows(a, f, "freeze", settings.Table{
-			{Flag: "freeze-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.kill, nil), Doc: "with --masters: shell command that freezes the master named $TASKRAFT_LEADER at $TASKRAFT_LEADER_GRPC"},
-			{Flag: "thaw-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.thaw, nil), Doc: "with --masters: shell command that resumes that master"},
+			{Flag: "freeze-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.faultCommand, nil), Doc: "with --masters: shell command that freezes the master named $TASKRAFT_LEADER at $TASKRAFT_LEADER_GRPC"},
+			{Flag: "thaw-command", Arg: "COMMAND", Whole: true, Bytes: true, Value: settings.Text(&f.thawCommand, nil), Doc: "with --masters: shell command that resumes that master"},
 		}),
 		Check: func() []settings.Problem { return f.checkFreeze(len(a.Config.Masters) > 0) },
 		Run:   func(ctx context.Context, _ []string) error { return runDrill(ctx, a, f) },
 	})
 }
 
-func (f *drillFlags) checkFreeze(running bool) (problems []settings.Problem) {
-	for _, c := range []struct{ verb, command string }{{"freeze", f.kill}, {"thaw", f.thaw}} {
+func (f *drillFlags) checkFreeze(existingCluster bool) (problems []settings.Problem) {
+	for _, c := range []struct{ verb, command string }{{"freeze", f.faultCommand}, {"thaw", f.thawCommand}} {
 		switch flag := "--" + c.verb + "-command"; {
-		case running && c.command == "":
+		case existingCluster && c.command == "":
 			problems = append(problems, settings.Problem{Where: flag, Problem: "missing: a command is needed to " + c.verb + " the leader of a running cluster", Want: "a shell command", Do: "see the example in --help, or remove --masters"})
-		case !running && c.command != "":
+		case !existingCluster && c.command != "":
 			problems = append(problems, settings.Problem{Where: flag, Problem: "only for a running cluster", Do: "add --masters"})
 		}
 	}

@@ -15,33 +15,33 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// victim is a leader that is about to be killed or frozen.
-type victim struct {
-	name string
-	kill func(context.Context) error
-	thaw func(context.Context) error // nil unless kill only freezes it
-	// back returns when it has been started again and has caught up.
-	back func(context.Context) error
+// faultTarget is a leader that is about to be killed or frozen.
+type faultTarget struct {
+	name   string
+	inject func(context.Context) error
+	thaw   func(context.Context) error // nil unless kill only freezes it
+	// awaitRejoin returns when it has been started again and has caught up.
+	awaitRejoin func(context.Context) error
 }
 
-// startedVictim is the leader of the cluster that was started here.
-func (b *benchRun) startedVictim(ctx context.Context) (*victim, error) {
+// localTarget is the leader of the cluster that was started here.
+func (b *benchRun) localTarget(ctx context.Context) (*faultTarget, error) {
 	leader, err := b.cluster.Leader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if b.freeze {
-		return &victim{
-			name: leader.Name,
-			kill: func(context.Context) error { return leader.Process().Freeze() },
-			thaw: func(context.Context) error { return leader.Process().Thaw() },
-			back: func(ctx context.Context) error { return b.cluster.AwaitCatchUp(ctx, leader) },
+		return &faultTarget{
+			name:        leader.Name,
+			inject:      func(context.Context) error { return leader.Process().Freeze() },
+			thaw:        func(context.Context) error { return leader.Process().Thaw() },
+			awaitRejoin: func(ctx context.Context) error { return b.cluster.AwaitCatchUp(ctx, leader) },
 		}, nil
 	}
-	return &victim{
-		name: leader.Name,
-		kill: func(context.Context) error { return leader.Kill() },
-		back: func(ctx context.Context) error {
+	return &faultTarget{
+		name:   leader.Name,
+		inject: func(context.Context) error { return leader.Kill() },
+		awaitRejoin: func(ctx context.Context) error {
 			if err := leader.Start(); err != nil {
 				return err
 			}
@@ -51,14 +51,14 @@ func (b *benchRun) startedVictim(ctx context.Context) (*victim, error) {
 }
 
 const (
-	// backWithin is how long a supervisor may take to start a killed master again.
-	backWithin = 2 * time.Minute
-	lookEvery  = 100 * time.Millisecond
+	// rejoinTimeout is how long a supervisor may take to start a killed master again.
+	rejoinTimeout      = 2 * time.Minute
+	rejoinPollInterval = 100 * time.Millisecond
 )
 
-// remoteVictim is the leader of a cluster that runs elsewhere: a command kills it, and
+// remoteTarget is the leader of a cluster that runs elsewhere: a command kills it, and
 // its supervisor starts it again, or one command freezes it and another thaws it.
-func remoteVictim(ctx context.Context, a *app.App, masters []string, f *drillFlags) (*victim, error) {
+func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFlags) (*faultTarget, error) {
 	cfg, err := a.Caller.ClientConfig(masters)
 	if err != nil {
 		return nil, err
@@ -85,19 +85,19 @@ func remoteVictim(ctx context.Context, a *app.App, masters []string, f *drillFla
 			return nil
 		}
 	}
-	kill, thaw := shell("--kill-command", f.kill), (func(context.Context) error)(nil)
+	kill, thaw := shell("--kill-command", f.faultCommand), (func(context.Context) error)(nil)
 	if f.freeze {
-		kill, thaw = shell("--freeze-command", f.kill), shell("--thaw-command", f.thaw)
+		kill, thaw = shell("--freeze-command", f.faultCommand), shell("--thaw-command", f.thawCommand)
 	}
-	return &victim{
-		name: leader.Name, kill: kill, thaw: thaw,
-		back: func(ctx context.Context) error {
+	return &faultTarget{
+		name: leader.Name, inject: kill, thaw: thaw,
+		awaitRejoin: func(ctx context.Context) error {
 			defer c.Close()
-			ctx, cancel := context.WithTimeoutCause(ctx, backWithin,
-				fmt.Errorf("%s did not come back within %s: does its supervisor restart it?", leader.Name, backWithin))
+			ctx, cancel := context.WithTimeoutCause(ctx, rejoinTimeout,
+				fmt.Errorf("%s did not come back within %s: does its supervisor restart it?", leader.Name, rejoinTimeout))
 			defer cancel()
-			for !whole(ctx, a, c, leader.Addr) {
-				if err := sleep.For(ctx, lookEvery); err != nil {
+			for !hasCaughtUp(ctx, a, c, leader.Addr) {
+				if err := sleep.For(ctx, rejoinPollInterval); err != nil {
 					return err
 				}
 			}
@@ -106,16 +106,16 @@ func remoteVictim(ctx context.Context, a *app.App, masters []string, f *drillFla
 	}, nil
 }
 
-// whole reports whether the master at an address follows a leader closely again.
-func whole(ctx context.Context, a *app.App, c *client.Client, addr string) bool {
+// hasCaughtUp reports whether the master at an address follows a leader closely again.
+func hasCaughtUp(ctx context.Context, a *app.App, c *client.Client, addr string) bool {
 	v := survey.Collect(ctx, a, c)
 	for _, m := range v.Masters {
 		if m.Answer.GetLeader().GetGrpc() == addr && m.Answer.GetServing() || m.Address == addr && m.Reachable {
-			return v.Leader != "" && m.Lag < closeBehind
+			return v.Leader != "" && m.Lag < maxCaughtUpLag
 		}
 	}
 	return false
 }
 
-// closeBehind entries is no distance under load.
-const closeBehind = 1000
+// maxCaughtUpLag entries is no distance under load.
+const maxCaughtUpLag = 1000

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// TestDrillSaysWhatDoesNotHold: what the checker finds is in the output, and is an error.
-func TestDrillSaysWhatDoesNotHold(t *testing.T) {
+// TestDrillReportsViolations: what the checker finds is in the output, and is an error.
+func TestDrillReportsViolations(t *testing.T) {
 	for name, c := range map[string]struct {
 		corrupt func(*checker.History)
 		want    string
@@ -26,8 +26,8 @@ func TestDrillSaysWhatDoesNotHold(t *testing.T) {
 			}
 			c.corrupt(h)
 			v := &drillView{Kills: 1}
-			v.judge(h.Faults, h)
-			err := v.verdict()
+			v.checkHistory(h.Faults, h)
+			err := v.violationError()
 			if v.Checked != 1 || (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want) {
 				t.Errorf("%d checked, %v; want 1, %q", v.Checked, err, c.want)
 			}

@@ -95,17 +95,17 @@ func (b *benchRun) view(r *loadgen.Report) *benchView {
 
 func seconds(d time.Duration) float64 { return math.Round(d.Seconds()*100) / 100 }
 
-// finish prints the report and judges it.
-func (b *benchRun) finish(r *loadgen.Report) error {
+// printReport prints the report and judges it.
+func (b *benchRun) printReport(r *loadgen.Report) error {
 	v := b.view(r)
 	if err := b.app.Printer().PrintObject(v, fmt.Sprint(v.LifecyclesPerSecond), v.describe); err != nil {
 		return err
 	}
-	return b.verdict(r)
+	return b.checkReport(r)
 }
 
-// verdict makes a run fail that lost a task or doubled one.
-func (b *benchRun) verdict(r *loadgen.Report) error {
+// checkReport makes a run fail that lost a task or doubled one.
+func (b *benchRun) checkReport(r *loadgen.Report) error {
 	if r.LastError != nil {
 		b.app.Info("%d submit calls failed; last error: %s", r.Errors, r.LastError)
 	}
@@ -115,8 +115,8 @@ func (b *benchRun) verdict(r *loadgen.Report) error {
 	return nil
 }
 
-// load describes what was submitted.
-func (v *benchView) load() string {
+// describeLoad describes what was submitted.
+func (v *benchView) describeLoad() string {
 	s := fmt.Sprintf("%d producers × %d per call, %d workers, %d slots, payload %d B", v.Producers, v.Batch, v.Workers, v.Slots, v.Payload)
 	if shape.Shape(v.Shape) != shape.Bare {
 		s += ", shape " + v.Shape
@@ -155,7 +155,7 @@ func (v *benchView) describe(w io.Writer) error {
 		starts = ms(v.StartP50, v.StartP99)
 	}
 	return show.Fields(w,
-		"load", v.load(),
+		"load", v.describeLoad(),
 		"masters", storage,
 		"lifecycles", lifecycles,
 		"submits", fmt.Sprintf("%.0f /s, %s", v.SubmitPerSecond, ms(v.SubmitP50, v.SubmitP99)),

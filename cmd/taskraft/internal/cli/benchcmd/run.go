@@ -23,16 +23,16 @@ import (
 )
 
 const (
-	// killPause is how far kills are apart: observed death acts at most once in 5 s.
-	killPause = 6 * time.Second
-	// settle is how long after a kill completions must flow for the gap to be over.
-	settle = 2 * time.Second
-	// flowing is the silence below which completions flow.
-	flowing = 100 * time.Millisecond
-	// benchReach is how long a running cluster may take to answer.
-	benchReach = 5 * time.Second
-	// benchReady is how long the started cluster may take to have a leader.
-	benchReady = 30 * time.Second
+	// killInterval is how far kills are apart: observed death acts at most once in 5 s.
+	killInterval = 6 * time.Second
+	// minGapWindow is how long after a kill completions must flow for the gap to be over.
+	minGapWindow = 2 * time.Second
+	// maxFlowingGap is the silence below which completions flow.
+	maxFlowingGap = 100 * time.Millisecond
+	// reachTimeout is how long a running cluster may take to answer.
+	reachTimeout = 5 * time.Second
+	// firstLeaderTimeout is how long the started cluster may take to have a leader.
+	firstLeaderTimeout = 30 * time.Second
 )
 
 // benchRun is one run of `taskraft bench`.
@@ -42,17 +42,17 @@ type benchRun struct {
 	masters []string
 	freeze  bool // the leader is frozen instead of killed
 
-	cluster *localcluster.Cluster // nil unless started here
-	dir, fs string
-	fsync   time.Duration
-	gaps    []time.Duration
-	faults  []checker.Fault                        // one for each gap
-	victim  func(context.Context) (*victim, error) // nil: the started cluster's leader
-	cpu     cpuTimes                               // of the measurement
+	cluster    *localcluster.Cluster // nil unless started here
+	dir, fs    string
+	fsync      time.Duration
+	gaps       []time.Duration
+	faults     []checker.Fault                             // one for each gap
+	findTarget func(context.Context) (*faultTarget, error) // nil: the started cluster's leader
+	cpu        cpuTimes                                    // of the measurement
 }
 
-// start starts a cluster on a real disk.
-func (b *benchRun) start(ctx context.Context) error {
+// startCluster starts a cluster on a real disk.
+func (b *benchRun) startCluster(ctx context.Context) error {
 	if err := app.CheckMasterOS(); err != nil {
 		return err
 	}
@@ -87,19 +87,19 @@ func (b *benchRun) start(ctx context.Context) error {
 	if err := b.cluster.Start(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, benchReady)
+	ctx, cancel := context.WithTimeout(ctx, firstLeaderTimeout)
 	defer cancel()
 	leader, err := b.cluster.Leader(ctx)
 	if err != nil {
-		return b.explain(err)
+		return b.printMasterLogs(err)
 	}
 	b.masters = b.cluster.Addrs()
 	b.app.Info("%s up, %s is the leader", phrase.Plural(n, "master"), leader.Name)
 	return nil
 }
 
-// reach makes sure that the given cluster has a leader.
-func (b *benchRun) reach(ctx context.Context) error {
+// checkReachable makes sure that the given cluster has a leader.
+func (b *benchRun) checkReachable(ctx context.Context) error {
 	cfg, err := b.app.Caller.ClientConfig(b.masters)
 	if err != nil {
 		return err
@@ -109,94 +109,94 @@ func (b *benchRun) reach(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, benchReach)
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	_, err = c.Queues(ctx)
 	if errors.Is(err, client.ErrNoLeader) {
-		return exit.With(exit.NoLeader, "taskraft cluster status\nuse --start 3 instead of --masters to benchmark a temporary cluster", "no leader at %s within %s", strings.Join(b.masters, ", "), benchReach)
+		return exit.With(exit.NoLeader, "taskraft cluster status\nuse --start 3 instead of --masters to benchmark a temporary cluster", "no leader at %s within %s", strings.Join(b.masters, ", "), reachTimeout)
 	}
 	return err
 }
 
-// explain adds the started masters' last words to an error.
-func (b *benchRun) explain(err error) error {
+// printMasterLogs adds the started masters' last words to an error.
+func (b *benchRun) printMasterLogs(err error) error {
 	if b.cluster != nil && b.app.IO.Err != nil {
 		b.app.Info("%s", b.cluster.Logs())
 	}
 	return err
 }
 
-// during is the measured part of the run.
-func (b *benchRun) during(ctx context.Context, gaps *loadgen.Gaps) error {
-	before := b.cpuTimes()
-	defer func() { b.cpu = b.cpuTimes().since(before) }()
+// measure is the measured part of the run.
+func (b *benchRun) measure(ctx context.Context, gaps *loadgen.Gaps) error {
+	before := b.readCPUTimes()
+	defer func() { b.cpu = b.readCPUTimes().since(before) }()
 	if b.flags.killLeader == 0 {
 		return sleep.For(ctx, b.flags.duration)
 	}
 	for i := range b.flags.killLeader {
-		if err := b.kill(ctx, gaps, i+1); err != nil {
+		if err := b.injectFault(ctx, gaps, i+1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// verb names the fault.
-func (b *benchRun) verb() string {
+// faultName names the fault.
+func (b *benchRun) faultName() string {
 	if b.freeze {
 		return "freeze"
 	}
 	return "kill"
 }
 
-// thawWithin bounds the thawing of a leader, which also happens after an interrupt.
-const thawWithin = time.Minute
+// thawTimeout bounds the thawing of a leader, which also happens after an interrupt.
+const thawTimeout = time.Minute
 
-// kill kills or freezes the leader under load, measures the gap, and brings it back.
-func (b *benchRun) kill(ctx context.Context, gaps *loadgen.Gaps, i int) error {
-	find := b.victim
+// injectFault kills or freezes the leader under load, measures the gap, and brings it back.
+func (b *benchRun) injectFault(ctx context.Context, gaps *loadgen.Gaps, i int) error {
+	find := b.findTarget
 	if find == nil {
-		find = b.startedVictim
+		find = b.localTarget
 	}
 	leader, err := find(ctx)
 	if err != nil {
 		return err
 	}
 	gaps.Reset()
-	at := time.Now()
-	if err = leader.kill(ctx); err == nil {
+	start := time.Now()
+	if err = leader.inject(ctx); err == nil {
 		err = localcluster.Poll(ctx, 10*time.Millisecond, "completions flow again", func() bool {
-			return time.Since(at) > settle && gaps.SinceLastCompletion() < flowing
+			return time.Since(start) > minGapWindow && gaps.SinceLastCompletion() < maxFlowingGap
 		})
 	}
 	gap := gaps.Longest()
 	if leader.thaw != nil {
-		thawing, cancel := context.WithTimeout(context.WithoutCancel(ctx), thawWithin)
+		thawCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), thawTimeout)
 		defer cancel()
-		err = errors.Join(err, leader.thaw(thawing))
+		err = errors.Join(err, leader.thaw(thawCtx))
 	}
 	if err != nil {
 		return err
 	}
 	b.gaps = append(b.gaps, gap)
 	b.faults = append(b.faults, checker.Fault{
-		Kind: b.verb() + " leader", Target: leader.name, Start: at.UnixNano(), End: time.Now().UnixNano(),
+		Kind: b.faultName() + " leader", Target: leader.name, Start: start.UnixNano(), End: time.Now().UnixNano(),
 		Effect: "completions go on after " + gap.String(),
 	})
-	b.app.Info("%s %d of %d: %s, gap %s", b.verb(), i, b.flags.killLeader, leader.name, gap.Round(100*time.Microsecond))
-	if err := leader.back(ctx); err != nil {
+	b.app.Info("%s %d of %d: %s, gap %s", b.faultName(), i, b.flags.killLeader, leader.name, gap.Round(100*time.Microsecond))
+	if err := leader.awaitRejoin(ctx); err != nil {
 		return err
 	}
-	return sleep.For(ctx, killPause-time.Since(at))
+	return sleep.For(ctx, killInterval-time.Since(start))
 }
 
-func (b *benchRun) progress(p loadgen.Progress) {
+func (b *benchRun) printProgress(p loadgen.Progress) {
 	b.app.Info("%-8s %4.0fs  %9.0f lifecycles/s  submit p99 %s  %d unfinished",
 		p.Phase, p.Elapsed.Seconds(), p.PerSecond, p.SubmitP99.Round(10*time.Microsecond), p.Unfinished)
 }
 
-// keep leaves the started cluster's data where it is.
-func (b *benchRun) keep() {
+// keepData leaves the started cluster's data where it is.
+func (b *benchRun) keepData() {
 	if b.dir != "" {
 		b.app.Info("the masters' data is kept in %s", b.dir)
 		b.dir = ""
@@ -236,8 +236,8 @@ func (c cpuTimes) since(before cpuTimes) cpuTimes {
 // others is what other processes of this machine have used: a figure is worth little if that is much.
 func (c cpuTimes) others() time.Duration { return max(c.machine-c.own-c.masters, 0) }
 
-// cpuTimes asks for this process and the started masters.
-func (b *benchRun) cpuTimes() cpuTimes {
+// readCPUTimes asks for this process and the started masters.
+func (b *benchRun) readCPUTimes() cpuTimes {
 	c := cpuTimes{own: tuning.CPUTime(), machine: tuning.MachineCPU()}
 	if b.cluster == nil {
 		return c

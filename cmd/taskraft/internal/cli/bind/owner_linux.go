@@ -22,7 +22,7 @@ func PortOwner(port string) (pid int, name string) {
 	}
 	inodes := make(map[string]string)
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		listenInodes(table, fmt.Sprintf(":%04X", n), inodes)
+		addListeningSockets(table, fmt.Sprintf(":%04X", n), inodes)
 	}
 	links, _ := filepath.Glob("/proc/[0-9]*/fd/[0-9]*")
 	for _, link := range links {
@@ -35,27 +35,27 @@ func PortOwner(port string) (pid int, name string) {
 		comm, _ := os.ReadFile(filepath.Join(process, "comm"))
 		return pid, strings.TrimSpace(string(comm))
 	}
-	for _, user := range inodes {
-		return hiddenListener(user, port)
+	for _, uid := range inodes {
+		return guessTaskraftOwner(uid, port)
 	}
 	return 0, ""
 }
 
-// hiddenListener looks for the listener among the processes of this program that a user runs.
-func hiddenListener(user, port string) (pid int, name string) {
-	const own = "taskraft"
+// guessTaskraftOwner looks for the listener among the processes of this program that a user runs.
+func guessTaskraftOwner(uid, port string) (pid int, name string) {
+	const programName = "taskraft"
 	var found []int
 	names, _ := filepath.Glob("/proc/[0-9]*/comm")
 	for _, file := range names {
 		process := filepath.Dir(file)
 		comm, _ := os.ReadFile(file)
 		status, _ := os.ReadFile(filepath.Join(process, "status"))
-		if strings.TrimSpace(string(comm)) != own || !strings.Contains(string(status), "\nUid:\t"+user+"\t") {
+		if strings.TrimSpace(string(comm)) != programName || !strings.Contains(string(status), "\nUid:\t"+uid+"\t") {
 			continue
 		}
 		pid, _ := strconv.Atoi(filepath.Base(process))
 		if args, _ := os.ReadFile(filepath.Join(process, "cmdline")); strings.Contains(string(args), ":"+port+"\x00") {
-			return pid, own
+			return pid, programName
 		}
 		found = append(found, pid)
 	}
@@ -63,14 +63,14 @@ func hiddenListener(user, port string) (pid int, name string) {
 	case 0:
 		return 0, ""
 	case 1:
-		return found[0], own
+		return found[0], programName
 	}
-	return 0, own
+	return 0, programName
 }
 
-// listenInodes adds the sockets of a /proc/net table that listen on the port, as
+// addListeningSockets adds the sockets of a /proc/net table that listen on the port, as
 // their links in /proc/PID/fd read, with the ids of their users.
-func listenInodes(table, port string, inodes map[string]string) {
+func addListeningSockets(table, portSuffix string, inodes map[string]string) {
 	f, err := os.Open(table)
 	if err != nil {
 		return
@@ -78,7 +78,7 @@ func listenInodes(table, port string, inodes map[string]string) {
 	defer f.Close()
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		fields := strings.Fields(lines.Text())
-		if len(fields) > 9 && strings.HasSuffix(fields[1], port) && fields[3] == stateListen {
+		if len(fields) > 9 && strings.HasSuffix(fields[1], portSuffix) && fields[3] == stateListen {
 			inodes["socket:["+fields[9]+"]"] = fields[7]
 		}
 	}

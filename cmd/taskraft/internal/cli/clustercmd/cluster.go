@@ -57,7 +57,7 @@ func clusterMembersCommand(a *app.App) *cobra.Command {
 		Use: "members [flags]", Short: "List the cluster's members as the leader sees them", Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
-				members, err := leadersMembers(ctx, a, c)
+				members, err := membersSeenByLeader(ctx, a, c)
 				if err != nil {
 					return err
 				}
@@ -86,9 +86,9 @@ func clusterMembersCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// leadersMembers returns the members as the leader sees them, or else with a warning as any master does.
+// membersSeenByLeader returns the members as the leader sees them, or else with a warning as any master does.
 // It cannot use App.WithRead, because a token needs no role to list the members.
-func leadersMembers(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Member, error) {
+func membersSeenByLeader(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Member, error) {
 	const leaderTimeout = 2 * time.Second
 	members, err := c.Members(ctx)
 	if err != nil {
@@ -120,7 +120,7 @@ func clusterTransferCommand(a *app.App) *cobra.Command {
 				to := ""
 				if len(args) > 0 {
 					to = args[0]
-					if err := isMember(ctx, c, to); err != nil {
+					if err := checkMember(ctx, c, to); err != nil {
 						return err
 					}
 				}
@@ -137,8 +137,8 @@ func clusterTransferCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// isMember returns an error for a mistyped name, before a transfer fails for it.
-func isMember(ctx context.Context, c *client.Client, name string) error {
+// checkMember returns an error for a mistyped name, before a transfer fails for it.
+func checkMember(ctx context.Context, c *client.Client, name string) error {
 	members, err := c.Members(ctx)
 	if err != nil || slices.ContainsFunc(members, func(m *taskraftv1.Member) bool { return m.GetName() == name }) {
 		return err

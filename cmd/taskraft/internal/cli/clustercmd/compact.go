@@ -55,14 +55,14 @@ Masters compact automatically after a large purge, so you rarely need this comma
 						return exit.With(exit.NotFound, "taskraft cluster members", "no master is named %q", name)
 					}
 				}
-				return compact(ctx, a, c, slices.DeleteFunc(masters, func(m *survey.Master) bool { return len(names) > 0 && !slices.Contains(names, m.Name) }))
+				return compactMasters(ctx, a, c, slices.DeleteFunc(masters, func(m *survey.Master) bool { return len(names) > 0 && !slices.Contains(names, m.Name) }))
 			})
 		},
 	})
 }
 
-// compact compacts every master, and returns the first error.
-func compact(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) (failed error) {
+// compactMasters compacts every master, and returns the first error.
+func compactMasters(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) (firstErr error) {
 	size := func(n uint64) string {
 		if n == 0 {
 			return ""
@@ -81,11 +81,11 @@ func compact(ctx context.Context, a *app.App, c *client.Client, masters []*surve
 		cancel()
 		v := compactView{Name: m.Name, Address: m.Address, Before: got.GetBytesBefore(), After: got.GetBytesAfter()}
 		if err != nil {
-			v.Error, failed = survey.ShortError(err, a.Config.CallTimeout), cmp.Or(failed, err)
+			v.Error, firstErr = survey.ShortError(err, a.Config.CallTimeout), cmp.Or(firstErr, err)
 		}
 		if err := list.Add(v); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(list.Close(), failed)
+	return cmp.Or(list.Close(), firstErr)
 }

@@ -41,25 +41,25 @@ that it could not compare.`,
 
 // compareDigests falls back on the state hashes if the digests are of different indexes.
 func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) error {
-	digests, err := compare(ctx, a, masters, "SHA256", func(ctx context.Context, m *survey.Master) (tableView, error) {
+	digests, err := compareStates(ctx, a, masters, "SHA256", func(ctx context.Context, m *survey.Master) (stateSumView, error) {
 		got, err := c.Digest(ctx, m.Address)
-		return tableView{Index: got.GetIndex(), SHA256: got.GetSha256()}, err
+		return stateSumView{Index: got.GetIndex(), SHA256: got.GetSha256()}, err
 	})
 	if err != nil {
 		return err
 	}
-	if len(indexesOf(digests)) == 1 {
+	if len(distinctIndexes(digests)) == 1 {
 		warnOfUncompared(a, digests)
 		return nil
 	}
 	// A digest can take longer than a master keeps a hash, so this needs a fresh index.
-	hashes, _ := askTables(ctx, a, masters, hashAt(c, 0))
-	if indexes := indexesOf(hashes); len(indexes) > 0 {
+	hashes, _ := queryStateSums(ctx, a, masters, hashQuery(c, 0))
+	if indexes := distinctIndexes(hashes); len(indexes) > 0 {
 		a.Info("the digests are of different log indexes: comparing the state hashes at index %d instead", indexes[0])
-		hashes, _ = askTables(ctx, a, masters, hashAt(c, indexes[0]))
+		hashes, _ = queryStateSums(ctx, a, masters, hashQuery(c, indexes[0]))
 	}
-	if _, differ := judgeTables(hashes); differ {
-		return divergence()
+	if _, differ := detectDivergence(hashes); differ {
+		return divergenceError()
 	}
 	if !warnOfUncompared(a, hashes) {
 		a.Info("the state hashes are equal")
@@ -68,7 +68,7 @@ func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters [
 }
 
 func debugHashCommand(a *app.App) *cobra.Command {
-	var at uint64
+	var index uint64
 	return a.Command(app.Spec{
 		Use: "hash [flags]", Short: "Compare the masters' state hashes at one log index, even under load",
 		Long: `Ask every master for the hash of its replicated state at the same log index. Masters of the
@@ -79,19 +79,19 @@ A master keeps the hashes of its last 32,768 entries. The masters already compar
 automatically once a second, and this command lets you see the result.`,
 		Example: "  taskraft debug hash\n  taskraft debug hash --index 1200345",
 		Rows: slices.Concat(settings.Table{
-			{Flag: "index", Arg: "INDEX", Value: settings.Int(&at, 1, math.MaxInt64, nil), Doc: "log index (default the last entry that all masters have applied)"},
+			{Flag: "index", Arg: "INDEX", Value: settings.Int(&index, 1, math.MaxInt64, nil), Doc: "log index (default the last entry that all masters have applied)"},
 		}, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				masters := survey.Collect(ctx, a, c).Masters
-				first, last := applied(masters)
+				first, last := appliedIndexRange(masters)
 				switch {
-				case at == 0:
-					at = first
-				case last != 0 && at > last:
-					return exit.With(exit.NotFound, "taskraft debug hash", "--index: entry %d has not been applied yet: the last applied entry is %d", at, last)
+				case index == 0:
+					index = first
+				case last != 0 && index > last:
+					return exit.With(exit.NotFound, "taskraft debug hash", "--index: entry %d has not been applied yet: the last applied entry is %d", index, last)
 				}
-				hashes, err := compare(ctx, a, masters, "HASH", hashAt(c, at))
+				hashes, err := compareStates(ctx, a, masters, "HASH", hashQuery(c, index))
 				if err == nil {
 					warnOfUncompared(a, hashes)
 				}
@@ -101,21 +101,21 @@ automatically once a second, and this command lets you see the result.`,
 	})
 }
 
-// applied returns the last entry that all masters have applied that can be asked, and
+// appliedIndexRange returns the last entry that all masters have applied that can be asked, and
 // the last one that any has; 0 when none can.
-func applied(masters []*survey.Master) (byAll, byAny uint64) {
+func appliedIndexRange(masters []*survey.Master) (lowest, highest uint64) {
 	for _, m := range masters {
 		i := m.Answer.GetAppliedIndex()
-		if i != 0 && (byAll == 0 || i < byAll) {
-			byAll = i
+		if i != 0 && (lowest == 0 || i < lowest) {
+			lowest = i
 		}
-		byAny = max(byAny, i)
+		highest = max(highest, i)
 	}
-	return byAll, byAny
+	return lowest, highest
 }
 
-// tableView is one master's answer to `cluster digest` and `debug hash`.
-type tableView struct {
+// stateSumView is one master's answer to `cluster digest` and `debug hash`.
+type stateSumView struct {
 	Address string `json:"address"`
 	Name    string `json:"name,omitempty"`
 	Index   uint64 `json:"index,omitempty,string"`
@@ -126,49 +126,49 @@ type tableView struct {
 	version string // of the master, if another may count otherwise
 }
 
-func (v tableView) sum() string { return v.SHA256 + v.Hash }
+func (v stateSumView) sum() string { return v.SHA256 + v.Hash }
 
-// tableQuery asks one master about its table.
-type tableQuery func(context.Context, *survey.Master) (tableView, error)
+// stateSumQuery asks one master about its table.
+type stateSumQuery func(context.Context, *survey.Master) (stateSumView, error)
 
-// hashAt asks for the state hash at an index; 0 is the master's latest.
-func hashAt(c *client.Client, index uint64) tableQuery {
-	return func(ctx context.Context, m *survey.Master) (tableView, error) {
+// hashQuery asks for the state hash at an index; 0 is the master's latest.
+func hashQuery(c *client.Client, index uint64) stateSumQuery {
+	return func(ctx context.Context, m *survey.Master) (stateSumView, error) {
 		got, err := c.StateHash(ctx, m.Address, index)
-		return tableView{Index: got.GetIndex(), Hash: got.GetHash(), version: m.Answer.GetVersion()}, err
+		return stateSumView{Index: got.GetIndex(), Hash: got.GetHash(), version: m.Answer.GetVersion()}, err
 	}
 }
 
-// askTables returns an answer or an error for each master.
-func askTables(ctx context.Context, a *app.App, masters []*survey.Master, ask tableQuery) (all []tableView, unseen *app.DeniedReads) {
-	unseen = new(app.DeniedReads)
+// queryStateSums returns an answer or an error for each master.
+func queryStateSums(ctx context.Context, a *app.App, masters []*survey.Master, query stateSumQuery) (all []stateSumView, denied *app.DeniedReads) {
+	denied = new(app.DeniedReads)
 	for _, m := range masters {
-		v := tableView{Error: m.Error}
+		v := stateSumView{Error: m.Error}
 		if m.Reachable {
 			callCtx, cancel := a.CallContext(ctx)
 			var err error
-			if v, err = ask(callCtx, m); err != nil {
-				v = tableView{Error: survey.ShortError(err, a.Config.CallTimeout)}
-				_ = unseen.IgnoreDenied(m.Name, err) // the others are asked, too
+			if v, err = query(callCtx, m); err != nil {
+				v = stateSumView{Error: survey.ShortError(err, a.Config.CallTimeout)}
+				_ = denied.IgnoreDenied(m.Name, err) // the others are asked, too
 			}
 			cancel()
 		}
 		v.Address, v.Name = m.Address, m.Name
 		all = append(all, v)
 	}
-	return all, unseen
+	return all, denied
 }
 
-// compare prints and returns what each master answers about its table, and fails when two differ
+// compareStates prints and returns what each master answers about its table, and fails when two differ
 // that must not, or none answers.
-func compare(ctx context.Context, a *app.App, masters []*survey.Master, head string, ask tableQuery) ([]tableView, error) {
-	list := show.NewList(a.Printer(), "tables", tableView.sum, []show.Column[tableView]{
-		{Head: "NAME", Cell: func(v tableView) string { return v.Name }},
-		{Head: "INDEX", Right: true, Cell: func(v tableView) string { return phrase.NonZero(v.Index) }},
-		{Head: head, Full: true, Cell: func(v tableView) string { return v.sum() + v.Error }},
-		{Head: "ADDRESS", Drop: 1, Cell: func(v tableView) string { return v.Address }},
+func compareStates(ctx context.Context, a *app.App, masters []*survey.Master, head string, query stateSumQuery) ([]stateSumView, error) {
+	list := show.NewList(a.Printer(), "tables", stateSumView.sum, []show.Column[stateSumView]{
+		{Head: "NAME", Cell: func(v stateSumView) string { return v.Name }},
+		{Head: "INDEX", Right: true, Cell: func(v stateSumView) string { return phrase.NonZero(v.Index) }},
+		{Head: head, Full: true, Cell: func(v stateSumView) string { return v.sum() + v.Error }},
+		{Head: "ADDRESS", Drop: 1, Cell: func(v stateSumView) string { return v.Address }},
 	})
-	all, unseen := askTables(ctx, a, masters, ask)
+	all, denied := queryStateSums(ctx, a, masters, query)
 	for _, v := range all {
 		if err := list.Add(v); err != nil {
 			return nil, err
@@ -177,23 +177,23 @@ func compare(ctx context.Context, a *app.App, masters []*survey.Master, head str
 	if err := list.Close(); err != nil {
 		return nil, err
 	}
-	switch answered, differ := judgeTables(all); {
-	case !answered && unseen.Why != nil:
-		return nil, unseen.Why
+	switch answered, differ := detectDivergence(all); {
+	case !answered && denied.Why != nil:
+		return nil, denied.Why
 	case !answered:
 		return nil, exit.With(exit.NoLeader, "taskraft cluster status", "no master answered")
 	case differ:
-		return nil, divergence()
+		return nil, divergenceError()
 	}
 	return all, nil
 }
 
-func divergence() error {
+func divergenceError() error {
 	return exit.With(exit.Error, "keep the data directories and report this as a bug", "state divergence: the masters have different state at the same log index")
 }
 
-// indexesOf returns the distinct indexes of the answers, in ascending order.
-func indexesOf(all []tableView) (indexes []uint64) {
+// distinctIndexes returns the distinct indexes of the answers, in ascending order.
+func distinctIndexes(all []stateSumView) (indexes []uint64) {
 	for _, v := range all {
 		if v.Error == "" {
 			indexes = append(indexes, v.Index)
@@ -204,7 +204,7 @@ func indexesOf(all []tableView) (indexes []uint64) {
 }
 
 // warnOfUncompared names the gaps in answers of one index that show no divergence.
-func warnOfUncompared(a *app.App, all []tableView) (warned bool) {
+func warnOfUncompared(a *app.App, all []stateSumView) (warned bool) {
 	sums := make(map[string]bool)
 	for _, v := range all {
 		if v.Error == "" {
@@ -221,23 +221,23 @@ func warnOfUncompared(a *app.App, all []tableView) (warned bool) {
 	return warned
 }
 
-// judgeTables reports whether any master answered, and whether two differ that are
+// detectDivergence reports whether any master answered, and whether two differ that are
 // for the same index and count alike.
-func judgeTables(all []tableView) (answered, differ bool) {
-	type what struct {
+func detectDivergence(all []stateSumView) (answered, differ bool) {
+	type sumKey struct {
 		index   uint64
 		version string
 	}
-	said := make(map[what]string)
+	sums := make(map[sumKey]string)
 	for _, v := range all {
 		if v.Error != "" {
 			continue
 		}
-		at := what{v.Index, v.version}
-		if sum, known := said[at]; known && sum != v.sum() {
+		key := sumKey{v.Index, v.version}
+		if sum, known := sums[key]; known && sum != v.sum() {
 			differ = true
 		}
-		said[at] = v.sum()
+		sums[key] = v.sum()
 	}
-	return len(said) > 0, differ
+	return len(sums) > 0, differ
 }

@@ -104,8 +104,8 @@ func createPrivate(name string, write func(io.Writer) error) error {
 		return exit.With(exit.Data, "choose another directory, or - for standard output", "%w", err)
 	}
 	err = write(f)
-	if closed := f.Close(); err == nil && closed != nil {
-		err = exit.With(exit.Data, "choose another directory", "%w", closed)
+	if closeErr := f.Close(); err == nil && closeErr != nil {
+		err = exit.With(exit.Data, "choose another directory", "%w", closeErr)
 	}
 	if err != nil {
 		_ = os.Remove(name) // err is the one to report

@@ -35,8 +35,8 @@ func (b *bundle) add(name string, data []byte, err error) {
 // missing returns one line for each reason, with the files that it applies to.
 func (b *bundle) missing() []string {
 	lines := []string{}
-	for why, names := range b.failures {
-		lines = append(lines, strings.Join(slices.Sorted(slices.Values(names)), ", ")+": "+why)
+	for reason, names := range b.failures {
+		lines = append(lines, strings.Join(slices.Sorted(slices.Values(names)), ", ")+": "+reason)
 	}
 	slices.Sort(lines)
 	return lines

@@ -23,11 +23,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxBundlePart bounds one file of a master.
-const maxBundlePart = 64 << 20
+// maxBundleFileBytes bounds one file of a master.
+const maxBundleFileBytes = 64 << 20
 
-// masterParts are the files that each master serves over HTTP, besides its CPU profile.
-var masterParts = map[string]string{
+// masterFilePaths are the files that each master serves over HTTP, besides its CPU profile.
+var masterFilePaths = map[string]string{
 	"settings.json":  "/debug/settings",
 	"log.jsonl":      "/debug/log",
 	"metrics.txt":    "/metrics",
@@ -44,7 +44,7 @@ func collectBundle(ctx context.Context, a *app.App, c *client.Client, cpu time.D
 		}
 		return nil, exit.With(exit.NoLeader, "taskraft cluster status\nread the masters' logs on their machines", "no master responds")
 	}
-	scheme, caller, err := a.HTTPClient(false)
+	scheme, httpClient, err := a.HTTPClient(false)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func collectBundle(ctx context.Context, a *app.App, c *client.Client, cpu time.D
 	if seconds > 0 {
 		a.Info("profiling for %ds", seconds)
 	}
-	var masters sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, m := range view.Masters {
 		dir := "master-" + url.PathEscape(cmp.Or(m.Name, m.Address)) + "/"
 		i := slices.IndexFunc(members, func(member *taskraftv1.Member) bool { return member.GetName() == m.Name })
@@ -64,11 +64,11 @@ func collectBundle(ctx context.Context, a *app.App, c *client.Client, cpu time.D
 		case i < 0 || members[i].GetHttp() == "":
 			b.add(dir, nil, errors.New("the list of members has no HTTP address for it"))
 		default:
-			from := masterSource{caller, scheme + "://" + members[i].GetHttp(), a.Config.CallTimeout}
-			masters.Go(func() { from.collect(ctx, b, dir, seconds*time.Second) })
+			source := masterSource{httpClient, scheme + "://" + members[i].GetHttp(), a.Config.CallTimeout}
+			wg.Go(func() { source.collect(ctx, b, dir, seconds*time.Second) })
 		}
 	}
-	masters.Wait()
+	wg.Wait()
 	return b, ctx.Err()
 }
 
@@ -87,7 +87,7 @@ func collectCluster(ctx context.Context, a *app.App, c *client.Client, view *sur
 		workers, err = c.Workers(ctx, false)
 	}
 	addMessages(b, "workers.json", workers, err)
-	health := healthOf(view, view.Examine(ctx, c), workers, new(app.DeniedReads))
+	health := checkHealth(view, view.Examine(ctx, c), workers, new(app.DeniedReads))
 	health.CheckQueues(queues)
 	b.addJSON("health.json", health, nil)
 	return members
@@ -118,24 +118,24 @@ type masterSource struct {
 
 // collect fetches all parts concurrently, so that a master that hangs costs only one timeout.
 func (s masterSource) collect(ctx context.Context, b *bundle, dir string, cpu time.Duration) {
-	var parts sync.WaitGroup
-	fetch := func(name, path string, within time.Duration) {
-		parts.Go(func() {
-			data, err := s.get(ctx, path, within)
+	var wg sync.WaitGroup
+	fetch := func(name, path string, timeout time.Duration) {
+		wg.Go(func() {
+			data, err := s.get(ctx, path, timeout)
 			b.add(dir+name, data, err)
 		})
 	}
-	for name, path := range masterParts {
+	for name, path := range masterFilePaths {
 		fetch(name, path, s.timeout)
 	}
 	if cpu > 0 {
 		fetch("cpu.pprof", fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", cpu.Seconds()), cpu+s.timeout)
 	}
-	parts.Wait()
+	wg.Wait()
 }
 
-func (s masterSource) get(ctx context.Context, path string, within time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
+func (s masterSource) get(ctx context.Context, path string, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
 	if err != nil {
@@ -148,11 +148,11 @@ func (s masterSource) get(ctx context.Context, path string, within time.Duration
 		return nil, err
 	}
 	defer resp.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxBundlePart+1))
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxBundleFileBytes+1))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", s.base, err)
-	case len(data) > maxBundlePart:
+	case len(data) > maxBundleFileBytes:
 		return nil, errors.New("larger than 64 MiB")
 	case resp.StatusCode == http.StatusNotFound:
 		return nil, errors.New("this master's version does not provide it")

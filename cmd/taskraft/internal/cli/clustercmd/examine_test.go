@@ -13,22 +13,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// partlyConnected is a master that reaches all members but one.
-type partlyConnected struct {
+// partlyConnectedMaster is a master that reaches all members but one.
+type partlyConnectedMaster struct {
 	taskraftv1.UnimplementedClusterServiceServer
-	misses string
+	unreachable string
 }
 
-func (p partlyConnected) ListMembers(context.Context, *taskraftv1.ListMembersRequest) (*taskraftv1.ListMembersResponse, error) {
+func (p partlyConnectedMaster) ListMembers(context.Context, *taskraftv1.ListMembersRequest) (*taskraftv1.ListMembersResponse, error) {
 	out := new(taskraftv1.ListMembersResponse)
 	for _, name := range []string{"n1", "n2", "n3"} {
-		out.Members = append(out.Members, &taskraftv1.Member{Name: name, Voter: true, Reachable: name != p.misses})
+		out.Members = append(out.Members, &taskraftv1.Member{Name: name, Voter: true, Reachable: name != p.unreachable})
 	}
 	return out, nil
 }
 
 // Only one master knows of a link that is broken in one direction.
-func TestHealthAsksEveryMaster(t *testing.T) {
+func TestHealthQueriesEveryMaster(t *testing.T) {
 	for from, want := range map[string]string{"n1": "quorum n3", "n2": "network n2"} {
 		v := &survey.Cluster{Leader: "n1"}
 		for _, name := range []string{"n1", "n2", "n3"} {
@@ -36,9 +36,9 @@ func TestHealthAsksEveryMaster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			server, master := grpc.NewServer(), partlyConnected{}
+			server, master := grpc.NewServer(), partlyConnectedMaster{}
 			if name == from {
-				master.misses = "n3"
+				master.unreachable = "n3"
 			}
 			taskraftv1.RegisterClusterServiceServer(server, master)
 			go server.Serve(l)
@@ -51,7 +51,7 @@ func TestHealthAsksEveryMaster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found := healthOf(v, v.Examine(t.Context(), c), nil, new(app.DeniedReads)).Findings
+		found := checkHealth(v, v.Examine(t.Context(), c), nil, new(app.DeniedReads)).Findings
 		c.Close()
 		if len(found) != 1 || found[0].Check+" "+found[0].Who != want {
 			t.Errorf("%s misses n3: got %+v, want %s", from, found, want)

@@ -22,7 +22,7 @@ const maxLevel = 1<<16 - 1
 
 func clusterFinalizeCommand(a *app.App) *cobra.Command {
 	var level uint32
-	var given bool
+	var levelSet bool
 	return a.Command(app.Spec{
 		Use: "finalize [flags]", Short: "Finalize an upgrade by raising the cluster's feature level",
 		Long: `Without --level, show the cluster's feature level, the level that each master supports, and
@@ -34,11 +34,11 @@ and cannot start until it is upgraded. The request is rejected unless every mast
 and supports the level.`,
 		Example: "  taskraft cluster finalize\n  taskraft cluster finalize --level 4",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
-			{Flag: "level", Arg: "N", Value: settings.Int(&level, 1, maxLevel, &given), Doc: "permanently raise the cluster's feature level to N"},
+			{Flag: "level", Arg: "N", Value: settings.Int(&level, 1, maxLevel, &levelSet), Doc: "permanently raise the cluster's feature level to N"},
 		}),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
-				if given {
+				if levelSet {
 					return finalize(ctx, a, c, level)
 				}
 				return printLevels(ctx, a, c)
@@ -63,13 +63,13 @@ type masterLevel struct {
 }
 
 func finalize(ctx context.Context, a *app.App, c *client.Client, level uint32) error {
-	now, err := c.Finalize(ctx, level, false)
+	current, err := c.Finalize(ctx, level, false)
 	if err != nil {
 		return err
 	}
-	v := &levelsView{Level: now, Possible: now}
-	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(now), 10), func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "the cluster is at feature level %d\n", now)
+	v := &levelsView{Level: current, Possible: current}
+	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(current), 10), func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "the cluster is at feature level %d\n", current)
 		return err
 	})
 }
@@ -83,38 +83,38 @@ func printLevels(ctx context.Context, a *app.App, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	v := levelsOf(level, members)
+	v := newLevelsView(level, members)
 	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
 }
 
-// levelsOf finds what all members support, and what is to be done next.
-func levelsOf(table uint32, members []*taskraftv1.Member) *levelsView {
-	v := &levelsView{Level: table}
-	var least, most uint32
-	var silent, old []string
+// newLevelsView finds what all members support, and what is to be done next.
+func newLevelsView(clusterLevel uint32, members []*taskraftv1.Member) *levelsView {
+	v := &levelsView{Level: clusterLevel}
+	var minSupported, maxSupported uint32
+	var unreachable, outdated []string
 	for i, m := range members {
 		l := m.GetFeatureLevel()
 		if i == 0 {
-			least = l
+			minSupported = l
 		}
-		least, most = min(least, l), max(most, l)
+		minSupported, maxSupported = min(minSupported, l), max(maxSupported, l)
 		v.Masters = append(v.Masters, masterLevel{m.GetName(), m.GetVersion(), l, m.GetReachable()})
 	}
 	for _, m := range v.Masters {
 		switch {
 		case !m.Reachable:
-			silent = append(silent, m.Name)
-		case m.Level < most:
-			old = append(old, m.Name)
+			unreachable = append(unreachable, m.Name)
+		case m.Level < maxSupported:
+			outdated = append(outdated, m.Name)
 		}
 	}
-	v.Possible = max(least, table)
+	v.Possible = max(minSupported, clusterLevel)
 	switch {
-	case len(old) > 0:
-		v.Next = "upgrade " + strings.Join(old, ", ")
-	case len(silent) > 0:
-		v.Next = "start " + strings.Join(silent, ", ") + ", or remove it from the cluster"
-	case v.Possible > table:
+	case len(outdated) > 0:
+		v.Next = "upgrade " + strings.Join(outdated, ", ")
+	case len(unreachable) > 0:
+		v.Next = "start " + strings.Join(unreachable, ", ") + ", or remove it from the cluster"
+	case v.Possible > clusterLevel:
 		v.Next = fmt.Sprintf("taskraft cluster finalize --level %d (older versions can then no longer join)", v.Possible)
 	}
 	return v

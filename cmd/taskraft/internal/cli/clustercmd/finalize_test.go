@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestWhatToFinalize: the next step is the first that is still to be done.
-func TestWhatToFinalize(t *testing.T) {
+// TestFinalizeSuggestsNextStep: the next step is the first that is still to be done.
+func TestFinalizeSuggestsNextStep(t *testing.T) {
 	member := func(name string, level uint32, reachable bool) *taskraftv1.Member {
 		return &taskraftv1.Member{Name: name, Version: "v", FeatureLevel: level, Reachable: reachable}
 	}
@@ -24,7 +24,7 @@ func TestWhatToFinalize(t *testing.T) {
 		"never heard":   {1, []*taskraftv1.Member{member("n1", 1, true), member("n2", 0, false)}, 1, "start n2"},
 		"nothing to do": {2, []*taskraftv1.Member{member("n1", 2, true), member("n2", 2, true)}, 2, "nothing"},
 	} {
-		v := levelsOf(c.table, c.members)
+		v := newLevelsView(c.table, c.members)
 		var b strings.Builder
 		if err := v.describe(&b); err != nil || v.Possible != c.possible || !strings.Contains(b.String(), c.next) {
 			t.Errorf("%s: possible %d, want %d, and %q in:\n%s(%v)", name, v.Possible, c.possible, c.next, b.String(), err)

@@ -31,32 +31,32 @@ notes.`,
 		Example: "  taskraft cluster health && next-master",
 		Rows:    a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return health(ctx, a, c) })
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return runHealthChecks(ctx, a, c) })
 		},
 	})
 }
 
-func health(ctx context.Context, a *app.App, c *client.Client) error {
+func runHealthChecks(ctx context.Context, a *app.App, c *client.Client) error {
 	view := survey.Collect(ctx, a, c)
 	var members []*taskraftv1.Member
 	var workers []*taskraftv1.Worker
 	var queues []*taskraftv1.Queue
-	var unseen app.DeniedReads
+	var denied app.DeniedReads
 	if view.Leader != "" {
 		members = view.Examine(ctx, c)
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		var err error
 		workers, err = c.Workers(ctx, false)
-		if err := unseen.IgnoreDenied("workers", err); err != nil {
+		if err := denied.IgnoreDenied("workers", err); err != nil {
 			return err
 		}
 		queues, err = c.Queues(ctx)
-		if err := unseen.IgnoreDenied("queues", err); err != nil {
+		if err := denied.IgnoreDenied("queues", err); err != nil {
 			return err
 		}
 	}
-	found := healthOf(view, members, workers, &unseen)
+	found := checkHealth(view, members, workers, &denied)
 	found.CheckQueues(queues)
 	for i := range found.Findings { // programs get them without control characters, too
 		found.Findings[i].Text = show.Clean(found.Findings[i].Text)
@@ -71,8 +71,8 @@ func health(ctx context.Context, a *app.App, c *client.Client) error {
 	return err
 }
 
-// healthOf checks the masters' own status, the leader's view of them, and the workers.
-func healthOf(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskraftv1.Worker, unseen *app.DeniedReads) *findings.List {
+// checkHealth checks the masters' own status, the leader's view of them, and the workers.
+func checkHealth(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskraftv1.Worker, denied *app.DeniedReads) *findings.List {
 	c := &findings.Cluster{Leader: v.Leader, Members: members, Given: true}
 	for _, m := range v.Masters {
 		c.Masters = append(c.Masters, findings.Master{Name: m.Name, Address: m.Address, Error: m.Error, Lag: m.Lag, Status: m.Answer, Sees: m.Sees, Stalled: m.Stalled})
@@ -80,9 +80,9 @@ func healthOf(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskra
 	l := new(findings.List)
 	l.CheckMasters(c)
 	l.CheckWorkers(workers)
-	app.AddDeniedNote(l, unseen)
+	app.AddDeniedNote(l, denied)
 	l.Summary = fmt.Sprintf("%s, %s leads", phrase.Plural(len(v.Masters), "master"), v.Leader)
-	if !slices.Contains(unseen.What, "workers") {
+	if !slices.Contains(denied.What, "workers") {
 		l.Summary += ", " + phrase.Plural(len(workers), "worker")
 	}
 	return l

@@ -26,24 +26,24 @@ func TestHealthFindings(t *testing.T) {
 		healthy bool
 	}{
 		"nothing":     {func(*survey.Cluster, []*M, *taskraftv1.Worker) {}, "healthy: 3 masters, n1 leads, 1 worker", true},
-		"a dead one":  {func(v *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { kill(v, ms, 2) }, "problem  quorum: n3 does not answer the leader: the cluster cannot survive another failure", false},
+		"a dead one":  {func(v *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { markUnreachable(v, ms, 2) }, "problem  quorum: n3 does not answer the leader: the cluster cannot survive another failure", false},
 		"no leader":   {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Leader = "" }, "problem  quorum: there is no leader: 3 of 3 masters respond", false},
 		"lag":         {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Lag = 5000 }, "problem  lag: n2 is 5000 entries", false},
 		"closed port": {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { ms[2].Reachable = false }, "problem  quorum: n3 does not answer the leader: the cluster cannot survive another failure; check the firewall", false},
 		"bad link":    {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Sees = []*M{{Name: "n3"}} }, "problem  network: n2 cannot reach n3", false},
 		"stalled":     {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Stalled = true }, "problem  replication: n2 is behind", false},
 		"no contact":  {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Answer.Position = old }, "problem  replication: n2 has not heard from the leader for 1m", false},
-		"low disk":    {alarmed("DISK_LOW"), "problem  disk_space: n2 has 100MiB of 10GiB free", false},
-		"low memory":  {alarmed("MEMORY_LOW"), "problem  memory: n2", false},
-		"slow disk":   {alarmed("SLOW_DISK"), "note  disk_speed: n2 takes 2s", true},
-		"skew":        {alarmed("CLOCK_SKEW"), "problem  clock: n2", false},
-		"time":        {alarmed("CLUSTER_TIME"), "problem  time: the cluster's time is", false},
-		"damage":      {alarmed("DATA_DAMAGED"), "problem  damage: n2 has damaged data", false},
-		"diverged":    {alarmed("DIVERGED"), "problem  tables: n2 detects state divergence", false},
-		"at risk":     {alarmed("TASKS_AT_RISK"), "problem  tasks: n2 may be missing acknowledged tasks", false},
-		"broken cert": {alarmed("CERT_BROKEN"), "problem  certificate: n2 cannot use", false},
-		"old cert":    {alarmed("CERT_EXPIRING"), "problem  certificate: n2 has a TLS certificate that has expired", false},
-		"new alarm":   {alarmed("ON_FIRE"), "problem  alarm: n2 raises the alarm ON_FIRE", false},
+		"low disk":    {withAlarm("DISK_LOW"), "problem  disk_space: n2 has 100MiB of 10GiB free", false},
+		"low memory":  {withAlarm("MEMORY_LOW"), "problem  memory: n2", false},
+		"slow disk":   {withAlarm("SLOW_DISK"), "note  disk_speed: n2 takes 2s", true},
+		"skew":        {withAlarm("CLOCK_SKEW"), "problem  clock: n2", false},
+		"time":        {withAlarm("CLUSTER_TIME"), "problem  time: the cluster's time is", false},
+		"damage":      {withAlarm("DATA_DAMAGED"), "problem  damage: n2 has damaged data", false},
+		"diverged":    {withAlarm("DIVERGED"), "problem  tables: n2 detects state divergence", false},
+		"at risk":     {withAlarm("TASKS_AT_RISK"), "problem  tasks: n2 may be missing acknowledged tasks", false},
+		"broken cert": {withAlarm("CERT_BROKEN"), "problem  certificate: n2 cannot use", false},
+		"old cert":    {withAlarm("CERT_EXPIRING"), "problem  certificate: n2 has a TLS certificate that has expired", false},
+		"new alarm":   {withAlarm("ON_FIRE"), "problem  alarm: n2 raises the alarm ON_FIRE", false},
 		"isolated":    {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Answer.Role = "isolated" }, "problem  isolated: n2", false},
 		"unknown key": {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) {
 			v.Masters[1].Answer.Alarms, v.Masters[1].Answer.UnknownKeyIssuers = []string{"ISSUER_KEY_UNKNOWN"}, []string{"k8s"}
@@ -55,8 +55,8 @@ func TestHealthFindings(t *testing.T) {
 		"away":        {func(_ *survey.Cluster, _ []*M, w *taskraftv1.Worker) { w.State = taskraftv1.WorkerState_WORKER_AWAY }, "problem  workers: w1 is disconnected with 2 tasks", false},
 		"no vote":     {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { ms[2].Voter = false }, "problem  membership: n3 is not a voter", false},
 		"versions":    {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { ms[2].Version = "v2" }, "note  versions: masters run different versions: n1, n2 v1; n3 v2", true},
-		"not raised":  {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { level(ms, 2) }, "note  level: the cluster is at feature level 1, and every master supports level 2", true},
-		"half raised": {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { level(ms[:2], 2) }, "healthy", true},
+		"not raised":  {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { setFeatureLevel(ms, 2) }, "note  level: the cluster is at feature level 1, and every master supports level 2", true},
+		"half raised": {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) { setFeatureLevel(ms[:2], 2) }, "healthy", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := &survey.Cluster{Leader: "n1"}
@@ -73,7 +73,7 @@ func TestHealthFindings(t *testing.T) {
 			var out strings.Builder
 			a := &app.App{IO: app.IO{Out: &out}}
 			a.Config.Output = "table"
-			err := a.PrintFindings(healthOf(v, ms, []*taskraftv1.Worker{w}, new(app.DeniedReads)))
+			err := a.PrintFindings(checkHealth(v, ms, []*taskraftv1.Worker{w}, new(app.DeniedReads)))
 			if (err == nil) != c.healthy || !strings.HasPrefix(out.String(), c.want) {
 				t.Errorf("ended with %v, want %q first in:\n%s", err, c.want, out.String())
 			}
@@ -82,19 +82,19 @@ func TestHealthFindings(t *testing.T) {
 }
 
 // A token that may not see everything gets what it may see, and one line about the rest.
-func TestHealthOfWhatMayBeSeen(t *testing.T) {
+func TestHealthSkipsDeniedReads(t *testing.T) {
 	refused := &client.Error{Op: "list workers", Code: codes.PermissionDenied, Message: "ada may watch build, not all queues: taskraft token allow ada --may watch"}
-	var unseen app.DeniedReads
-	if err := errors.Join(unseen.IgnoreDenied("workers", refused), unseen.IgnoreDenied("queues", refused)); err != nil {
+	var denied app.DeniedReads
+	if err := errors.Join(denied.IgnoreDenied("workers", refused), denied.IgnoreDenied("queues", refused)); err != nil {
 		t.Fatal(err)
 	}
-	if err := unseen.IgnoreDenied("queues", client.ErrNoLeader); !errors.Is(err, client.ErrNoLeader) {
+	if err := denied.IgnoreDenied("queues", client.ErrNoLeader); !errors.Is(err, client.ErrNoLeader) {
 		t.Errorf("another error became %v", err)
 	}
 	var out strings.Builder
 	a := &app.App{IO: app.IO{Out: &out}}
 	a.Config.Output = "table"
-	if err := a.PrintFindings(healthOf(&survey.Cluster{Leader: "n1"}, nil, nil, &unseen)); err != nil {
+	if err := a.PrintFindings(checkHealth(&survey.Cluster{Leader: "n1"}, nil, nil, &denied)); err != nil {
 		t.Error(err)
 	}
 	want := "note  rights: workers and queues were not checked: ada may watch build, not all queues; taskraft token allow ada --may watch\n" +
@@ -104,18 +104,18 @@ func TestHealthOfWhatMayBeSeen(t *testing.T) {
 	}
 }
 
-func kill(v *survey.Cluster, ms []*taskraftv1.Member, i int) {
+func markUnreachable(v *survey.Cluster, ms []*taskraftv1.Member, i int) {
 	v.Masters[i].Answer, v.Masters[i].Reachable, v.Masters[i].Error = nil, false, "connection refused"
 	ms[i].Reachable = false
 }
 
-func level(ms []*taskraftv1.Member, n uint32) {
+func setFeatureLevel(ms []*taskraftv1.Member, n uint32) {
 	for _, m := range ms {
 		m.FeatureLevel = n
 	}
 }
 
-func alarmed(alarm string) func(*survey.Cluster, []*taskraftv1.Member, *taskraftv1.Worker) {
+func withAlarm(alarm string) func(*survey.Cluster, []*taskraftv1.Member, *taskraftv1.Worker) {
 	return func(v *survey.Cluster, _ []*taskraftv1.Member, _ *taskraftv1.Worker) {
 		v.Masters[1].Answer.Alarms = []string{alarm}
 	}

@@ -19,12 +19,12 @@ import (
 
 // lockView is what `cluster lock` prints.
 type lockView struct {
-	Locked bool          `json:"locked"`
-	Plain  []plainCaller `json:"plain_text"` // within the last day
+	Locked bool            `json:"locked"`
+	Plain  []plaintextPeer `json:"plain_text"` // within the last day
 }
 
-// plainCaller has spoken plain text with a master.
-type plainCaller struct {
+// plaintextPeer has spoken plain text with a master.
+type plaintextPeer struct {
 	Master string    `json:"master"`
 	Port   string    `json:"port"`
 	Host   string    `json:"host"`
@@ -49,10 +49,10 @@ then refuse to start without the key. taskraft cluster unlock reverses this.`,
 		}),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				v := &lockView{Plain: plainCallers(ctx, a, c)}
-				call, cancel := a.CallContext(ctx)
+				v := &lockView{Plain: listPlaintextPeers(ctx, a, c)}
+				callCtx, cancel := a.CallContext(ctx)
 				defer cancel()
-				if err := c.SetLock(call, true, !confirm); err != nil {
+				if err := c.SetLock(callCtx, true, !confirm); err != nil {
 					return err
 				}
 				v.Locked = confirm
@@ -71,9 +71,9 @@ Afterwards you can restart the masters without the key.`,
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				call, cancel := a.CallContext(ctx)
+				callCtx, cancel := a.CallContext(ctx)
 				defer cancel()
-				if err := c.SetLock(call, false, false); err != nil {
+				if err := c.SetLock(callCtx, false, false); err != nil {
 					return err
 				}
 				a.Info("the cluster is not locked: anyone who can reach a port has full access")
@@ -83,12 +83,12 @@ Afterwards you can restart the masters without the key.`,
 	})
 }
 
-// plainCallers asks every master who has spoken plain text with it.
-func plainCallers(ctx context.Context, a *app.App, c *client.Client) []plainCaller {
-	out := []plainCaller{}
+// listPlaintextPeers asks every master who has spoken plain text with it.
+func listPlaintextPeers(ctx context.Context, a *app.App, c *client.Client) []plaintextPeer {
+	out := []plaintextPeer{}
 	for _, m := range survey.Collect(ctx, a, c).Masters {
 		for _, p := range m.Answer.GetPlainCallers() {
-			out = append(out, plainCaller{m.Answer.GetName(), p.GetPort(), p.GetHost(), p.GetCalled(), p.GetLast().AsTime()})
+			out = append(out, plaintextPeer{m.Answer.GetName(), p.GetPort(), p.GetHost(), p.GetCalled(), p.GetLast().AsTime()})
 		}
 	}
 	return out

@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// voterEvery is how often it is asked whether a new member has its vote.
-const voterEvery = 100 * time.Millisecond
+// voterPollInterval is how often it is asked whether a new member has its vote.
+const voterPollInterval = 100 * time.Millisecond
 
 func clusterAddCommand(a *app.App) *cobra.Command {
 	var replace, noWait bool
@@ -51,7 +51,7 @@ automatically, so this command mainly tells you when it is done. It is safe to r
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
 				req := &taskraftv1.AddMemberRequest{Name: name, Raft: addr, Replace: replace}
 				resp, err := c.AddMember(ctx, req)
-				for !noWait && startsStill(err) && sleep.For(ctx, voterEvery) == nil {
+				for !noWait && isTransientAddError(err) && sleep.For(ctx, voterPollInterval) == nil {
 					resp, err = c.AddMember(ctx, req)
 				}
 				if err != nil {
@@ -59,7 +59,7 @@ automatically, so this command mainly tells you when it is done. It is safe to r
 				}
 				voter := false
 				for !noWait && !voter {
-					if voter, err = votes(ctx, c, resp.GetServerId()); err != nil {
+					if voter, err = pollVoter(ctx, c, resp.GetServerId()); err != nil {
 						return err
 					}
 				}
@@ -72,14 +72,14 @@ automatically, so this command mainly tells you when it is done. It is safe to r
 	})
 }
 
-// startsStill reports whether the new master may only need a moment, or its turn.
-func startsStill(err error) bool {
+// isTransientAddError reports whether the new master may only need a moment, or its turn.
+func isTransientAddError(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Reason == reason.MemberUnreachable || e.Reason == reason.ChangeUnderWay)
 }
 
-// votes reports whether a member has its vote, after a pause if it has not.
-func votes(ctx context.Context, c *client.Client, serverID string) (bool, error) {
+// pollVoter reports whether a member has its vote, after a pause if it has not.
+func pollVoter(ctx context.Context, c *client.Client, serverID string) (bool, error) {
 	members, err := c.Members(ctx)
 	if err != nil {
 		return false, err
@@ -87,7 +87,7 @@ func votes(ctx context.Context, c *client.Client, serverID string) (bool, error)
 	if slices.ContainsFunc(members, func(m *taskraftv1.Member) bool { return m.GetServerId() == serverID && m.GetVoter() }) {
 		return true, nil
 	}
-	if err := sleep.For(ctx, voterEvery); err != nil {
+	if err := sleep.For(ctx, voterPollInterval); err != nil {
 		return false, exit.With(exit.Deadline, "taskraft cluster members\ncheck the new master's log", "%s is a member but not yet a voter: %w", serverID, err)
 	}
 	return false, nil

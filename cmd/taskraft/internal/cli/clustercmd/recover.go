@@ -53,12 +53,12 @@ masters, because they would assign the same tasks.`,
 			}
 			return problems
 		},
-		Run: func(ctx context.Context, args []string) error { return recoverTable(ctx, a, dir, confirm, args[0]) },
+		Run: func(ctx context.Context, args []string) error { return recoverState(ctx, a, dir, confirm, args[0]) },
 	})
 }
 
-// recoverTable does it, or prints what could be done.
-func recoverTable(ctx context.Context, a *app.App, dir, confirm, file string) (err error) {
+// recoverState does it, or prints what could be done.
+func recoverState(ctx context.Context, a *app.App, dir, confirm, file string) (err error) {
 	s, err := restore.OpenRecovery(ctx, dir, a.Version, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err

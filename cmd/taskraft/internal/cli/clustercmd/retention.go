@@ -25,28 +25,28 @@ type retentionView struct {
 	Retain  uint64  `json:"retain_count"`
 	Archive int64   `json:"archive_seconds"` // 0: it is off
 
-	BlobLimit   uint64       `json:"blob_bytes,omitempty"` // 0 below feature level 5
-	BlobsUsed   uint64       `json:"blob_bytes_used"`
-	BlobHolders []blobHolder `json:"blob_holders,omitempty"`
+	BlobLimit   uint64      `json:"blob_bytes,omitempty"` // 0 below feature level 5
+	BlobsUsed   uint64      `json:"blob_bytes_used"`
+	BlobHolders []blobUsage `json:"blob_holders,omitempty"`
 }
 
 // retentionFlags are the changes that `cluster retention` makes.
 type retentionFlags struct {
-	count      uint64
-	countGiven bool
-	archive    archiveValue
-	blobBytes  int64 // 0: unchanged
+	count     uint64
+	countSet  bool
+	archive   archiveValue
+	blobBytes int64 // 0: unchanged
 	app.DeadLetterLossFlags
 }
 
 // archiveValue takes a duration, or off.
 type archiveValue struct {
 	retain time.Duration
-	given  bool
+	isSet  bool
 }
 
 func (v *archiveValue) Set(texts []string) error {
-	if v.given = true; texts[0] == "off" || texts[0] == "0" {
+	if v.isSet = true; texts[0] == "off" || texts[0] == "0" {
 		return nil
 	}
 	return settings.Duration(&v.retain, time.Minute, 10*365*24*time.Hour).Set(texts)
@@ -77,22 +77,22 @@ makes no room, its producers get BLOBS_FULL, and it starts fewer tasks. Results 
 accepted. The output lists the tasks that have the most, by queue and state.`,
 		Example: "  taskraft cluster retention\n  taskraft cluster retention --count 5000000\n  taskraft cluster retention --archive 90d",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
-			{Flag: "count", Arg: "N", Value: settings.Int(&f.count, 0, 1<<40, &f.countGiven), Doc: "keep at most N records; 0 for the default, which is 1,000,000 or the largest queue limit if that is higher"},
+			{Flag: "count", Arg: "N", Value: settings.Int(&f.count, 0, 1<<40, &f.countSet), Doc: "keep at most N records; 0 for the default, which is 1,000,000 or the largest queue limit if that is higher"},
 			{Flag: "archive", Arg: "DURATION|off", Value: &f.archive, Doc: "keep tasks in the archive for this long after they finish; a new cluster has 30d, and an upgraded one off", Example: "30d"},
 			{Flag: "blob-bytes", Arg: "SIZE", Value: settings.Size(&f.blobBytes, 32<<20, 1<<50), Doc: "size of the large values and files up to which a queue accepts more; a new cluster has 2GiB", Example: "8GiB"},
 		}, f.Rows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if f.DryRun && !f.countGiven {
+				if f.DryRun && !f.countSet {
 					return exit.With(exit.Usage, "add --count N", "--dry-run shows the effect of --count")
 				}
-				if f.countGiven {
+				if f.countSet {
 					preview := func(ctx context.Context) (uint64, error) { return c.PreviewRetention(ctx, f.count) }
 					if proceed, err := a.ConfirmDeadLetterLoss(ctx, f.DeadLetterLossFlags, "across all queues", preview); !proceed {
 						return err
 					}
 				}
-				v, err := retention(ctx, a, c, f)
+				v, err := applyRetention(ctx, a, c, f)
 				if err != nil {
 					return err
 				}
@@ -102,14 +102,14 @@ accepted. The output lists the tasks that have the most, by queue and state.`,
 	})
 }
 
-// retention makes the changes, and returns what holds now.
-func retention(ctx context.Context, a *app.App, c *client.Client, f *retentionFlags) (*retentionView, error) {
+// applyRetention makes the changes, and returns what holds now.
+func applyRetention(ctx context.Context, a *app.App, c *client.Client, f *retentionFlags) (*retentionView, error) {
 	status, err := leaderStatus(ctx, a, c)
 	if err != nil {
 		return nil, err
 	}
 	retain := status.GetArchive().GetRetain().AsDuration()
-	if f.archive.given && f.archive.retain < retain && !f.Sure && !a.Confirm("delete the archived tasks that are no longer within the retention period?") {
+	if f.archive.isSet && f.archive.retain < retain && !f.Sure && !a.Confirm("delete the archived tasks that are no longer within the retention period?") {
 		return nil, exit.With(exit.Error, "add --yes", "nothing was changed")
 	}
 	ctx, cancel := a.CallContext(ctx)
@@ -117,15 +117,15 @@ func retention(ctx context.Context, a *app.App, c *client.Client, f *retentionFl
 	v := &retentionView{Ended: new(status.GetEndedTasks()), Retain: status.GetRetainCount()}
 	v.BlobLimit, v.BlobsUsed = status.GetBlobs().GetLimit(), status.GetBlobs().GetUsed()
 	if v.BlobsUsed > 0 {
-		v.BlobHolders = blobHolders(ctx, a, c)
+		v.BlobHolders = topBlobUsage(ctx, a, c)
 	}
 	if f.blobBytes != 0 {
 		v.BlobLimit, err = c.SetBlobBytes(ctx, uint64(f.blobBytes))
 	}
-	if f.archive.given && err == nil {
+	if f.archive.isSet && err == nil {
 		retain, err = f.archive.retain, c.SetArchive(ctx, f.archive.retain)
 	}
-	if v.Archive = int64(retain / time.Second); f.countGiven && err == nil {
+	if v.Archive = int64(retain / time.Second); f.countSet && err == nil {
 		v.Ended = nil
 		v.Retain, err = c.SetRetention(ctx, f.count)
 	}
@@ -152,5 +152,5 @@ func (v *retentionView) describe(w io.Writer) error {
 	if err == nil && v.BlobLimit > 0 {
 		_, err = fmt.Fprintf(w, "large values use %s of %s\n", phrase.Mebibytes(int64(v.BlobsUsed)), settings.FormatSize(int64(v.BlobLimit)))
 	}
-	return errors.Join(err, describeBlobHolders(w, v.BlobHolders))
+	return errors.Join(err, describeBlobUsage(w, v.BlobHolders))
 }

@@ -13,31 +13,31 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-const maxBlobHolders = 10
+const maxBlobUsageRows = 10
 
-// blobHolder is the tasks of one queue and state, with the size of their large values.
-type blobHolder struct {
+// blobUsage is the tasks of one queue and state, with the size of their large values.
+type blobUsage struct {
 	Queue string `json:"queue"`
 	State string `json:"state"`
 	Bytes uint64 `json:"bytes"`
 }
 
-// blobHolders returns the largest holders that the caller may see.
-func blobHolders(ctx context.Context, a *app.App, c *client.Client) (all []blobHolder) {
+// topBlobUsage returns the largest holders that the caller may see.
+func topBlobUsage(ctx context.Context, a *app.App, c *client.Client) (all []blobUsage) {
 	queues, err := c.Queues(ctx)
 	if err != nil {
 		a.Warn("cannot list the queues with large values: %v", err)
 	}
 	for _, q := range queues {
 		for _, b := range q.GetBlobs() {
-			all = append(all, blobHolder{q.GetName(), b.GetState().String(), b.GetSize()})
+			all = append(all, blobUsage{q.GetName(), b.GetState().String(), b.GetSize()})
 		}
 	}
-	slices.SortStableFunc(all, func(x, y blobHolder) int { return cmp.Compare(y.Bytes, x.Bytes) })
-	return all[:min(len(all), maxBlobHolders)]
+	slices.SortStableFunc(all, func(x, y blobUsage) int { return cmp.Compare(y.Bytes, x.Bytes) })
+	return all[:min(len(all), maxBlobUsageRows)]
 }
 
-func describeBlobHolders(w io.Writer, all []blobHolder) error {
+func describeBlobUsage(w io.Writer, all []blobUsage) error {
 	if len(all) == 0 {
 		return nil
 	}

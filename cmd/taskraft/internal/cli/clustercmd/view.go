@@ -46,11 +46,11 @@ func masterColumns(now time.Time) []show.Column[*survey.Master] {
 	}
 	type S = *taskraftv1.GetStatusResponse
 	return []show.Column[M]{
-		{Head: "NAME", Cell: nameOf},
-		{Head: "ROLE", Cell: roleOf, Tint: roleTint},
+		{Head: "NAME", Cell: nameCell},
+		{Head: "ROLE", Cell: roleCell, Tint: roleTint},
 		number("TERM", 3, S.GetTerm),
 		number("APPLIED", 2, S.GetAppliedIndex),
-		{Head: "LAG", Right: true, Cell: lagOf},
+		{Head: "LAG", Right: true, Cell: lagCell},
 		column("FSYNC P50", 5, func(s S) string { return show.Duration(s.GetFsyncP50().AsDuration()) }),
 		column("P99", 4, func(s S) string { return show.Duration(s.GetFsyncP99().AsDuration()) }),
 		number("TASKS", 7, S.GetTasks),
@@ -58,15 +58,15 @@ func masterColumns(now time.Time) []show.Column[*survey.Master] {
 		column("UP", 8, func(s S) string { return phrase.Since(now, s.GetStartTime()) }),
 		{Head: "VERSION", Drop: 9, Cell: func(m M) string { return m.Answer.GetVersion() }},
 		{Head: "ADDRESS", Full: true, Drop: 1, Cell: func(m M) string { return m.Address }},
-		{Head: "ALARMS", Room: 24, Cell: alarmsOf, Tint: func(M) int { return show.Red }},
+		{Head: "ALARMS", Room: 24, Cell: alarmsCell, Tint: func(M) int { return show.Red }},
 	}
 }
 
-func nameOf(m *survey.Master) string {
+func nameCell(m *survey.Master) string {
 	return cmp.Or(m.Name, "?")
 }
 
-func roleOf(m *survey.Master) string {
+func roleCell(m *survey.Master) string {
 	switch {
 	case m.Answer == nil:
 		return "unreachable"
@@ -86,14 +86,14 @@ func roleTint(m *survey.Master) int {
 	return 0
 }
 
-func lagOf(m *survey.Master) string {
+func lagCell(m *survey.Master) string {
 	if m.Answer == nil {
 		return ""
 	}
 	return strconv.FormatUint(m.Lag, 10)
 }
 
-func alarmsOf(m *survey.Master) string {
+func alarmsCell(m *survey.Master) string {
 	if m.Answer == nil {
 		return m.Error
 	}

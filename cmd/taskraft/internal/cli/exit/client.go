@@ -22,44 +22,44 @@ const GRPCPort, HTTPPort = 7400, 7402
 // ClassifyClientError classifies what the SDK returns; nil if err is not from it.
 func ClassifyClientError(err error) *Failure {
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		return answerFailure(e, err)
+		return responseFailure(e, err)
 	}
 	if known, ok := ReasonExits[leaderconn.Reason(err)]; ok { // from a worker
-		return &Failure{known.Code, plain(err), known.Try}
+		return &Failure{known.Code, stripGRPCPrefix(err), known.Try}
 	}
 	switch code := status.Code(err); {
 	case errors.Is(err, client.ErrNotTrusted), code == codes.Unauthenticated:
-		return Untrusted(plain(err))
+		return Untrusted(stripGRPCPrefix(err))
 	case code == codes.PermissionDenied:
-		return NotAllowed(plain(err))
+		return NotAllowed(stripGRPCPrefix(err))
 	case errors.Is(err, client.ErrNoMaster):
-		return unreachable(err, "set --masters to the masters' --grpc-addr or --advertise-grpc addresses, or to the https:// URL of a proxy that passes WebSockets")
+		return unreachableFailure(err, "set --masters to the masters' --grpc-addr or --advertise-grpc addresses, or to the https:// URL of a proxy that passes WebSockets")
 	case errors.Is(err, client.ErrNoLeader):
-		return unreachable(err, "taskraft cluster status")
+		return unreachableFailure(err, "taskraft cluster status")
 	case errors.Is(err, client.ErrUncertain):
 		return &Failure{Deadline, err, "taskraft task list\ncheck whether the call took effect; --request-id makes a submit safe to retry"}
 	}
 	return nil
 }
 
-var answersHTTP = regexp.MustCompile(`([^ (]+):(\d+) answers HTTP, not gRPC`)
+var httpPortErrorPattern = regexp.MustCompile(`([^ (]+):(\d+) answers HTTP, not gRPC`)
 
-// unreachable is the failure to find a leader. If an address was a master's HTTP port, the hint is
+// unreachableFailure is the failure to find a leader. If an address was a master's HTTP port, the hint is
 // the same command with the gRPC port that usually belongs to it.
-func unreachable(err error, hint string) *Failure {
-	if found := answersHTTP.FindStringSubmatch(err.Error()); found != nil {
+func unreachableFailure(err error, hint string) *Failure {
+	if found := httpPortErrorPattern.FindStringSubmatch(err.Error()); found != nil {
 		port, _ := strconv.Atoi(found[2]) // it is digits
 		hint = fmt.Sprintf("{same} --masters %s:%d", found[1], port-(HTTPPort-GRPCPort))
 	}
 	return &Failure{NoLeader, err, hint}
 }
 
-// plain takes gRPC's own words out of an error.
-func plain(err error) error {
+// stripGRPCPrefix takes gRPC's own words out of an error.
+func stripGRPCPrefix(err error) error {
 	text := err.Error()
-	if at := strings.Index(text, "rpc error: "); at >= 0 {
-		if _, desc, ok := strings.Cut(text[at:], " desc = "); ok {
-			text = text[:at] + desc
+	if i := strings.Index(text, "rpc error: "); i >= 0 {
+		if _, desc, ok := strings.Cut(text[i:], " desc = "); ok {
+			text = text[:i] + desc
 		}
 	}
 	return errors.New(text)
@@ -137,7 +137,7 @@ var ReasonExits = map[string]struct {
 	reason.WorkerBusy:        {Conflict, "taskraft worker drain {arg} --wait\n{same} --force"},
 }
 
-func answerFailure(e *client.Error, err error) *Failure {
+func responseFailure(e *client.Error, err error) *Failure {
 	if e.Reason == reason.Forgotten { // a longer retention would help in neither case
 		switch e.Metadata[reason.MetaRecord] {
 		case reason.RecordArchived:
@@ -174,31 +174,31 @@ const LoginHint = "taskraft login\nlog in with a token, or set --cluster-key-fil
 // Untrusted is the failure of a command that the masters do not let in, or that does not
 // believe them.
 func Untrusted(err error) *Failure {
-	try := LoginHint
+	hint := LoginHint
 	if strings.Contains(err.Error(), trust.PlaintextPrefix) {
-		try = "start the masters with --cluster-key-file, or connect without a key or token"
+		hint = "start the masters with --cluster-key-file, or connect without a key or token"
 	}
 	if strings.Contains(err.Error(), "login --sso") {
-		try = "taskraft login --sso URL"
+		hint = "taskraft login --sso URL"
 	}
-	return ExtractHint(NotTrusted, err, try)
+	return ExtractHint(NotTrusted, err, hint)
 }
 
 // NotAllowed is the failure of a command to which the caller's token has no right.
 func NotAllowed(err error) *Failure {
-	try := "taskraft whoami\nan administrator can grant roles with taskraft token allow"
+	hint := "taskraft whoami\nan administrator can grant roles with taskraft token allow"
 	if strings.Contains(err.Error(), "it takes the cluster key itself") {
-		try = "set --cluster-key-file to the masters' key file"
+		hint = "set --cluster-key-file to the masters' key file"
 	}
-	return ExtractHint(Conflict, err, try)
+	return ExtractHint(Conflict, err, hint)
 }
 
 // ExtractHint is a failure with the command that the masters' message ends with, or else with try.
-func ExtractHint(code int, err error, try string) *Failure {
+func ExtractHint(code int, err error, hint string) *Failure {
 	if text, command, found := strings.Cut(err.Error(), ": taskraft "); found {
 		return &Failure{code, errors.New(text), "taskraft " + command}
 	}
-	return &Failure{code, err, try}
+	return &Failure{code, err, hint}
 }
 
 // NeedsUpgrade reports whether a call, or one of its fields, was rejected for the cluster's feature level.
@@ -207,7 +207,7 @@ func NeedsUpgrade(err error) bool {
 }
 
 // HasReason reports whether the masters rejected a call for a reason of rpc/reason.
-func HasReason(err error, why string) bool {
+func HasReason(err error, code string) bool {
 	e, ok := errors.AsType[*client.Error](err)
-	return ok && e.Reason == why
+	return ok && e.Reason == code
 }

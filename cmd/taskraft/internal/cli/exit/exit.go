@@ -59,14 +59,14 @@ func (f *Failure) Error() string { return f.Err.Error() }
 func (f *Failure) Unwrap() error { return f.Err }
 
 // With returns an error with an exit code and a hint, which may be empty.
-func With(code int, try, format string, args ...any) error {
-	return &Failure{Code: code, Err: fmt.Errorf(format, args...), Try: try}
+func With(code int, hint, format string, args ...any) error {
+	return &Failure{Code: code, Err: fmt.Errorf(format, args...), Try: hint}
 }
 
 // Silent ends a command with a code when everything was already printed.
 type Silent int
 
-func (q Silent) Error() string { return fmt.Sprintf("exit code %d", int(q)) }
+func (s Silent) Error() string { return fmt.Sprintf("exit code %d", int(s)) }
 
 // UsageError is everything wrong with how a command was called.
 type UsageError struct{ Problems []settings.Problem }
@@ -80,15 +80,15 @@ func (u *UsageError) Error() string {
 }
 
 // BadArguments returns a usage error with advice.
-func BadArguments(problem, do string) error {
-	return &UsageError{[]settings.Problem{{Where: "arguments", Problem: problem, Do: do}}}
+func BadArguments(problem, advice string) error {
+	return &UsageError{[]settings.Problem{{Where: "arguments", Problem: problem, Do: advice}}}
 }
 
 // WithDefaultHint gives an error that ends with a code the next command to try, if it has none.
-func WithDefaultHint(err error, code int, try string) error {
+func WithDefaultHint(err error, code int, hint string) error {
 	f := Classify(err)
 	if f.Code == code && f.Try == "" {
-		return &Failure{code, f.Err, try}
+		return &Failure{code, f.Err, hint}
 	}
 	return err
 }

@@ -35,8 +35,8 @@ func (m *masterConfig) accessRows() settings.Table {
 	}
 }
 
-// openAccess finds out whom the master answers, and opens the log of that. The caller calls end.
-func (m *masterConfig) openAccess(log *slog.Logger) (end func(), err error) {
+// setUpAccess finds out whom the master answers, and opens the log of that. The caller calls end.
+func (m *masterConfig) setUpAccess(log *slog.Logger) (closeAudit func(), err error) {
 	if m.sameUser {
 		if m.owner, err = localuser.Self(); err != nil {
 			return nil, exit.With(exit.Bind, "use a cluster key, or run the master without --same-user", "--same-user: %w", err)
@@ -58,23 +58,23 @@ func (m *masterConfig) openAccess(log *slog.Logger) (end func(), err error) {
 }
 
 // checkCertificate reports half a pair, and one without TLS.
-func (m *masterConfig) checkCertificate(add addProblem) {
+func (m *masterConfig) checkCertificate(add addProblemFunc) {
 	switch {
 	case m.certFile == "" && m.certKeyFile == "":
 	case m.certFile == "":
 		add(m.certRow, "missing, and --tls-key is given", "", "both files", "add --tls-cert FILE")
 	case m.certKeyFile == "":
 		add(m.certKeyRow, "missing, and --tls-cert is given", "", "both files", "add --tls-key FILE")
-	case !m.secured:
+	case !m.hasClusterKey:
 		add(m.certRow, "TLS requires a cluster key", phrase.Quoted(m.certFile), "a cluster key, too", "add --cluster-key-file FILE, or remove --tls-cert and --tls-key")
 	}
 }
 
 // checkSameUser reports addresses at which callers have no user, and a key, which tells them apart.
-func (m *masterConfig) checkSameUser(add addProblem) {
+func (m *masterConfig) checkSameUser(add addProblemFunc) {
 	switch {
 	case !m.sameUser:
-	case m.secured:
+	case m.hasClusterKey:
 		add(m.sameUserRow, "a master with a cluster key authenticates clients by key or token", "", "one of them", "remove either --same-user or --cluster-key-file")
 	case !settings.IsLoopback(m.grpcAddr) || !settings.IsLoopback(m.raftAddr) || !settings.IsLoopback(m.httpAddr) ||
 		m.fwpAddr != "" && !settings.IsLoopback(m.fwpAddr):
@@ -82,8 +82,8 @@ func (m *masterConfig) checkSameUser(add addProblem) {
 	}
 }
 
-// showCertificate has callers who do not know the cluster see the operator's own certificate, if there is one.
-func (m *masterConfig) showCertificate(g *trust.Negotiator) error {
+// installPublicCertificate has callers who do not know the cluster see the operator's own certificate, if there is one.
+func (m *masterConfig) installPublicCertificate(negotiator *trust.Negotiator) error {
 	if m.certFile == "" {
 		return nil
 	}
@@ -91,6 +91,6 @@ func (m *masterConfig) showCertificate(g *trust.Negotiator) error {
 	if err != nil {
 		return exit.With(exit.Usage, "provide the certificate chain and its matching private key, both in PEM format", "--tls-cert, --tls-key: %w", err)
 	}
-	g.SetPublicCert(public)
+	negotiator.SetPublicCert(public)
 	return nil
 }

@@ -7,17 +7,17 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// reachedAt returns where others reach what listens on an address: where the operator says,
+// advertisedAddr returns where others reach what listens on an address: where the operator says,
 // or there. A listener on every interface is reached at the host of the master's Raft
 // address, which the other masters dial; without one, the answer is every interface.
-func (m *masterConfig) reachedAt(advertised, listens string) string {
-	if advertised != "" || !settings.IsUnspecified(listens) {
-		return cmp.Or(advertised, listens)
+func (m *masterConfig) advertisedAddr(advertised, listenAddr string) string {
+	if advertised != "" || !settings.IsUnspecified(listenAddr) {
+		return cmp.Or(advertised, listenAddr)
 	}
-	host, _, err := net.SplitHostPort(cmp.Or(m.advertiseRaft, m.own()))
+	host, _, err := net.SplitHostPort(cmp.Or(m.advertiseRaft, m.ownPeerAddr()))
 	if err != nil {
-		return listens
+		return listenAddr
 	}
-	_, port, _ := net.SplitHostPort(listens)
+	_, port, _ := net.SplitHostPort(listenAddr)
 	return net.JoinHostPort(host, port)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-func TestReachedAt(t *testing.T) {
+func TestAdvertisedAddr(t *testing.T) {
 	pod := masterConfig{name: "n1", peers: []string{"n1=taskraft-0.taskraft:7401", "n2=taskraft-1.taskraft:7401"}}
 	joined := masterConfig{name: "n4", advertiseRaft: "n4.example:7401"}
 	for _, c := range []struct {
@@ -25,22 +25,22 @@ func TestReachedAt(t *testing.T) {
 		{"a master that joins", joined, "", ":7400", "n4.example:7400"},
 		{"nothing to go by", masterConfig{name: "n1"}, "", ":7400", ":7400"},
 	} {
-		if got := c.m.reachedAt(c.advertised, c.listens); got != c.want {
+		if got := c.m.advertisedAddr(c.advertised, c.listens); got != c.want {
 			t.Errorf("%s: reached at %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-// noNames is a name service that does not know the masters yet.
-type noNames struct{}
+// emptyResolver is a name service that does not know the masters yet.
+type emptyResolver struct{}
 
-func (noNames) LookupHost(context.Context, string) ([]string, error) {
+func (emptyResolver) LookupHost(context.Context, string) ([]string, error) {
 	return nil, errors.New("no such host")
 }
 
-// TestNamesMayComeLater: a master starts before the name service knows it and the others, as
+// TestOwnPeerNameNeedNotResolveYet: a master starts before the name service knows it and the others, as
 // the first pod does; a name that no other master was given is a mistake.
-func TestNamesMayComeLater(t *testing.T) {
+func TestOwnPeerNameNeedNotResolveYet(t *testing.T) {
 	for _, c := range []struct {
 		advertised string
 		problems   int
@@ -57,7 +57,7 @@ func TestNamesMayComeLater(t *testing.T) {
 		m.grpcAddr, m.raftAddr, m.httpAddr, m.advertiseGRPC = ":7400", ":7401", ":7402", c.advertised
 		var got []string
 		m.checkAdvertised(func(_ *settings.Row, problem, value, _, _ string) { got = append(got, problem+" "+value) })
-		for _, p := range m.unresolved(noNames{}) {
+		for _, p := range m.checkResolvable(emptyResolver{}) {
 			got = append(got, p.String())
 		}
 		if len(got) != c.problems {

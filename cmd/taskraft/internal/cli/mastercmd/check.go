@@ -12,15 +12,15 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// resolver looks names up; tests have their own.
-type resolver interface {
+// hostResolver looks names up; tests have their own.
+type hostResolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
 // checkMaster looks at the settings of a master together.
-func checkMaster(a *app.App, m *masterConfig, dns resolver) []settings.Problem {
-	if m.secured = a.Config.KeyFile != ""; m.secured {
-		m.followPeers()
+func checkMaster(a *app.App, m *masterConfig, dns hostResolver) []settings.Problem {
+	if m.hasClusterKey = a.Config.KeyFile != ""; m.hasClusterKey {
+		m.deriveListenAddrs()
 	}
 	var out []settings.Problem
 	add := func(r *settings.Row, problem, got, want, do string) {
@@ -33,15 +33,15 @@ func checkMaster(a *app.App, m *masterConfig, dns resolver) []settings.Problem {
 	m.checkJoin(add)
 	m.checkPeers(add)
 	m.checkAdvertised(add)
-	out = append(out, m.unresolved(dns)...)
+	out = append(out, m.checkResolvable(dns)...)
 	if n := len(m.peers); n == 2 && m.allowTwoNodes || n > 2 && n%2 == 0 {
 		a.Warn("%s: %d masters tolerate no more failures than %d: use an odd number", m.peersRow.Where(), n, n-1)
 	}
 	return out
 }
 
-// refuseToken reports a token in a master's environment: it would not be used.
-func refuseToken(a *app.App) []settings.Problem {
+// checkNoToken reports a token in a master's environment: it would not be used.
+func checkNoToken(a *app.App) []settings.Problem {
 	for _, name := range []string{app.TokenVariable, "TASKRAFT_TOKEN_FILE"} {
 		if a.Getenv(name) != "" {
 			return []settings.Problem{{Where: name, Problem: "a master needs the cluster key and cannot use a token", Do: "unset it, and use --cluster-key-file FILE"}}
@@ -50,14 +50,14 @@ func refuseToken(a *app.App) []settings.Problem {
 	return nil
 }
 
-type addProblem func(r *settings.Row, problem, got, want, do string)
+type addProblemFunc func(r *settings.Row, problem, got, want, do string)
 
-func (m *masterConfig) checkListen(add addProblem) {
+func (m *masterConfig) checkListen(add addProblemFunc) {
 	for _, l := range []struct {
 		row  *settings.Row
 		addr string
 	}{{m.grpcRow, m.grpcAddr}, {m.raftRow, m.raftAddr}, {m.httpRow, m.httpAddr}, {m.fwpRow, m.fwpAddr}} {
-		if l.addr == "" || m.insecure || m.secured || settings.IsLoopback(l.addr) {
+		if l.addr == "" || m.insecure || m.hasClusterKey || settings.IsLoopback(l.addr) {
 			continue
 		}
 		host, port, _ := net.SplitHostPort(l.addr)
@@ -79,14 +79,14 @@ func hasPortZero(addr string) bool {
 	return port == "0"
 }
 
-func (m *masterConfig) checkPeers(add addProblem) {
+func (m *masterConfig) checkPeers(add addProblemFunc) {
 	peers := m.peerList()
 	names, addrs := make(map[string]string), make(map[string]string)
 	for _, p := range peers {
-		if _, twice := names[p.Name]; twice {
+		if _, duplicate := names[p.Name]; duplicate {
 			add(m.peersRow, "name "+p.Name+" is listed twice", phrase.Quoted(p.Name+"="+p.Raft), "each name once", "give each master a unique name")
 		}
-		if other, twice := addrs[p.Raft]; twice && other != p.Name {
+		if other, duplicate := addrs[p.Raft]; duplicate && other != p.Name {
 			add(m.peersRow, "address "+p.Raft+" is listed twice", other+" and "+p.Name, "each address once", "give each master a unique address")
 		}
 		names[p.Name], addrs[p.Raft] = p.Raft, p.Name
@@ -94,21 +94,21 @@ func (m *masterConfig) checkPeers(add addProblem) {
 	if len(peers) == 2 && !m.allowTwoNodes {
 		add(m.peersRow, "a cluster of two masters cannot survive a failure", "2 masters", "1, 3 or 5", "list one or three masters, or add --allow-two-nodes")
 	}
-	own := m.own()
+	ownAddr := m.ownPeerAddr()
 	switch {
 	case len(peers) == 0 || m.name == "":
-	case own == "":
+	case ownAddr == "":
 		add(m.peersRow, "this master, "+m.name+", is not on the list", fmt.Sprintf("%q", app.SortedKeys(names)), m.name+"=HOST:PORT", "add it, or correct --name")
-	case m.advertiseRaft != "" && m.advertiseRaft != own:
-		add(m.peersRow, m.name+" is listed with a different address than it advertises", own+" and "+m.advertiseRaft, "the same", "make them equal, or remove --advertise-raft")
-	case m.advertiseRaft == "" && differentPlaces(own, m.raftAddr):
-		add(m.peersRow, m.name+" is listed with a different address than it listens on", own+" and "+m.raftAddr, "the same", "make them equal, or confirm with --advertise-raft "+own)
+	case m.advertiseRaft != "" && m.advertiseRaft != ownAddr:
+		add(m.peersRow, m.name+" is listed with a different address than it advertises", ownAddr+" and "+m.advertiseRaft, "the same", "make them equal, or remove --advertise-raft")
+	case m.advertiseRaft == "" && addressesConflict(ownAddr, m.raftAddr):
+		add(m.peersRow, m.name+" is listed with a different address than it listens on", ownAddr+" and "+m.raftAddr, "the same", "make them equal, or confirm with --advertise-raft "+ownAddr)
 	}
 }
 
-// differentPlaces reports whether two addresses cannot be the same one: hosts that
+// addressesConflict reports whether two addresses cannot be the same one: hosts that
 // are names may be anything, and so may the address of a listener on every interface.
-func differentPlaces(peer, listen string) bool {
+func addressesConflict(peer, listen string) bool {
 	h1, p1, err1 := net.SplitHostPort(peer)
 	h2, p2, err2 := net.SplitHostPort(listen)
 	if err1 != nil || err2 != nil || p2 == "0" {
@@ -121,7 +121,7 @@ func differentPlaces(peer, listen string) bool {
 	return ip1 != nil && ip2 != nil && !ip2.IsUnspecified() && (p1 != p2 || !ip1.Equal(ip2))
 }
 
-func (m *masterConfig) checkAdvertised(add addProblem) {
+func (m *masterConfig) checkAdvertised(add addProblemFunc) {
 	remote := ""
 	for _, p := range m.peerList() {
 		if p.Name != m.name && !settings.IsLoopback(p.Raft) {
@@ -136,19 +136,19 @@ func (m *masterConfig) checkAdvertised(add addProblem) {
 	for _, x := range []struct {
 		row, listens         *settings.Row
 		advertised, listened string
-	}{{m.adGRPCRow, m.grpcRow, m.advertiseGRPC, m.grpcAddr}, {m.adHTTPRow, m.httpRow, m.advertiseHTTP, m.httpAddr}} {
-		if x.listened != "" && settings.IsUnspecified(m.reachedAt(x.advertised, x.listened)) {
+	}{{m.advertiseGRPCRow, m.grpcRow, m.advertiseGRPC, m.grpcAddr}, {m.advertiseHTTPRow, m.httpRow, m.advertiseHTTP, m.httpAddr}} {
+		if x.listened != "" && settings.IsUnspecified(m.advertisedAddr(x.advertised, x.listened)) {
 			add(x.row, "missing, and --"+x.listens.Flag+" is a wildcard address", phrase.Quoted(x.listened), "an address that clients can reach", "add --"+x.row.Flag+" HOST:PORT")
 		}
 	}
-	grpc, raft, http := m.reachedAt(m.advertiseGRPC, m.grpcAddr), cmp.Or(m.advertiseRaft, m.own()), m.reachedAt(m.advertiseHTTP, m.httpAddr)
+	grpc, raft, http := m.advertisedAddr(m.advertiseGRPC, m.grpcAddr), cmp.Or(m.advertiseRaft, m.ownPeerAddr()), m.advertisedAddr(m.advertiseHTTP, m.httpAddr)
 	if raft == "" && len(m.join) > 0 {
 		raft = m.raftAddr
 	}
 	for _, ad := range []struct {
 		row  *settings.Row
 		addr string
-	}{{m.adGRPCRow, grpc}, {m.adRaftRow, raft}, {m.adHTTPRow, http}} {
+	}{{m.advertiseGRPCRow, grpc}, {m.advertiseRaftRow, raft}, {m.advertiseHTTPRow, http}} {
 		host, _, err := net.SplitHostPort(ad.addr)
 		if err != nil {
 			continue
@@ -159,13 +159,13 @@ func (m *masterConfig) checkAdvertised(add addProblem) {
 	}
 }
 
-// unresolved reports advertised host names that DNS does not know. A name that the other masters get from --peers
+// checkResolvable reports advertised host names that DNS does not know. A name that the other masters get from --peers
 // may be known only once this master runs, as that of a pod is: they ask again.
-func (m *masterConfig) unresolved(dns resolver) (problems []settings.Problem) {
-	peer, _, _ := net.SplitHostPort(m.own())
-	for _, row := range []*settings.Row{m.adGRPCRow, m.adRaftRow, m.adHTTPRow} {
+func (m *masterConfig) checkResolvable(dns hostResolver) (problems []settings.Problem) {
+	peer, _, _ := net.SplitHostPort(m.ownPeerAddr())
+	for _, row := range []*settings.Row{m.advertiseGRPCRow, m.advertiseRaftRow, m.advertiseHTTPRow} {
 		addr := row.Value.String()
-		if host, _, err := net.SplitHostPort(addr); err == nil && host != peer && !resolves(dns, host) {
+		if host, _, err := net.SplitHostPort(addr); err == nil && host != peer && !canResolve(dns, host) {
 			problems = append(problems, settings.Problem{
 				Where: row.Where(), Problem: "cannot resolve " + host, Got: phrase.Quoted(addr), Want: "a known host",
 				Do: "check the host name and your DNS configuration", Transient: true,
@@ -175,7 +175,7 @@ func (m *masterConfig) unresolved(dns resolver) (problems []settings.Problem) {
 	return problems
 }
 
-func resolves(dns resolver, host string) bool {
+func canResolve(dns hostResolver, host string) bool {
 	if net.ParseIP(host) != nil {
 		return true
 	}

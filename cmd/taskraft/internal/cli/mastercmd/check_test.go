@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-func TestEvenNumberOfMasters(t *testing.T) { // A14
+func TestEvenNumberOfMastersOnlyWarns(t *testing.T) { // A14
 	var errOut strings.Builder
 	a := &app.App{IO: app.IO{Err: &errOut}}
 	m := new(masterConfig)
@@ -28,7 +28,7 @@ func TestEvenNumberOfMasters(t *testing.T) { // A14
 	}
 }
 
-func TestTypedVariables(t *testing.T) {
+func TestEnvironmentValuesAreParsedLeniently(t *testing.T) {
 	c, m := new(app.Config), new(masterConfig)
 	if bad := settingstest.Resolve(c.MastersRows(), map[string]string{"TASKRAFT_MASTERS": "127.0.0.1:7400,"}); bad != "" || len(c.Masters) != 1 {
 		t.Errorf("got masters %q, %s", c.Masters, bad)

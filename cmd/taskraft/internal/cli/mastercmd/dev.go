@@ -24,12 +24,12 @@ import (
 
 // devFlags are the flags of `taskraft dev`.
 type devFlags struct {
-	masters string
-	workers int
-	slots   int
-	queues  []worker.Queue
-	keep    string
-	level   string
+	masters  string
+	workers  int
+	slots    int
+	queues   []worker.Queue
+	keepDir  string
+	logLevel string
 
 	fwpAddr, fwpPasswordFile string
 }
@@ -48,8 +48,8 @@ processes: the others continue, and the killed process is restarted.`,
 			{Flag: "workers", Arg: "N", Default: "2", Value: settings.Int(&f.workers, 0, 100, nil), Doc: "number of workers"},
 			{Flag: "slots", Arg: "N", Default: "8", Value: settings.Int(&f.slots, 1, 4096, nil), Doc: "concurrency of each worker"},
 			{Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeightsValue{P: &f.queues}, Doc: "queues that the workers serve", Example: "mail=3"},
-			{Flag: "log-level", Arg: "debug|info|warn|error", Default: "error", Value: settings.Text(&f.level, settings.OneOf("debug", "info", "warn", "error")), Doc: "minimum level of the processes' logs to show"},
-			{Flag: "keep", Arg: "DIR", Value: settings.Path(&f.keep), Doc: "keep the data in this directory, and reuse it on the next run", Example: "taskraft-dev"},
+			{Flag: "log-level", Arg: "debug|info|warn|error", Default: "error", Value: settings.Text(&f.logLevel, settings.OneOf("debug", "info", "warn", "error")), Doc: "minimum level of the processes' logs to show"},
+			{Flag: "keep", Arg: "DIR", Value: settings.Path(&f.keepDir), Doc: "keep the data in this directory, and reuse it on the next run", Example: "taskraft-dev"},
 			{Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&f.fwpAddr, settings.CheckListenAddr), Doc: "listen address for Faktory clients, on the first master (default disabled)", Example: "127.0.0.1:7419"},
 			{Flag: "fwp-password-file", Arg: "FILE", Value: settings.Path(&f.fwpPasswordFile), Doc: "file of passwords for Faktory clients, as for taskraft master", Example: "faktory.passwords"},
 		}, a.Config.KeyRows()),
@@ -59,10 +59,10 @@ processes: the others continue, and the killed process is restarted.`,
 }
 
 const (
-	FirstPort = 7400 // the gRPC port of the first master
-	portStep  = 100  // from one possible cluster to the next
-	nodeStep  = 10   // from one master to the next
-	portTries = 50
+	FirstPort       = 7400 // the gRPC port of the first master
+	clusterPortStep = 100  // from one possible cluster to the next
+	masterPortStep  = 10   // from one master to the next
+	maxPortTries    = 50
 )
 
 // devState is what a kept directory remembers: masters keep their addresses.
@@ -80,7 +80,7 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 	if err := f.checkFWP(a.Config.KeyFile != ""); err != nil {
 		return err
 	}
-	dir := f.keep
+	dir := f.keepDir
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "taskraft-dev-"); err != nil {
 			return exit.With(exit.Data, "set TMPDIR to a writable directory, or use --keep DIR", "create a data directory: %w", err)
@@ -89,11 +89,11 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 	} else if err = os.MkdirAll(dir, 0o700); err != nil {
 		return exit.With(exit.Data, "choose another --keep directory", "%w", err)
 	}
-	state, err := devPorts(dir, f.keep != "", masters)
+	state, err := chooseDevPorts(dir, f.keepDir != "", masters)
 	if err != nil {
 		return err
 	}
-	d := newDev(a, dir, state, f)
+	d := newDevCluster(a, dir, state, f)
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
 	return d.run(ctx)
@@ -101,7 +101,7 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 
 // checkFWP rejects a Faktory port with which the first master would not start. The others would, so
 // the cluster would come up without the port.
-func (f *devFlags) checkFWP(secured bool) error {
+func (f *devFlags) checkFWP(hasClusterKey bool) error {
 	switch {
 	case f.fwpAddr == "" && f.fwpPasswordFile != "":
 		return exit.With(exit.Usage, "add --fwp-addr 127.0.0.1:7419", "--fwp-password-file has no effect without --fwp-addr")
@@ -109,7 +109,7 @@ func (f *devFlags) checkFWP(secured bool) error {
 		return nil
 	case !settings.IsLoopback(f.fwpAddr) || hasPortZero(f.fwpAddr):
 		return exit.With(exit.Usage, "use --fwp-addr 127.0.0.1:7419", "--fwp-addr: got %s, want a loopback address with a port", f.fwpAddr)
-	case secured && f.fwpPasswordFile == "":
+	case hasClusterKey && f.fwpPasswordFile == "":
 		return exit.With(exit.Usage, "add --fwp-password-file FILE", "with a cluster key, Faktory clients must use a token as their password")
 	}
 	l, err := net.Listen("tcp", f.fwpAddr)
@@ -119,8 +119,8 @@ func (f *devFlags) checkFWP(secured bool) error {
 	return l.Close()
 }
 
-// devPorts finds ports for the masters, the remembered ones if there are any.
-func devPorts(dir string, keep bool, masters int) (devState, error) {
+// chooseDevPorts finds ports for the masters, the remembered ones if there are any.
+func chooseDevPorts(dir string, keep bool, masters int) (devState, error) {
 	name := filepath.Join(dir, "dev.json")
 	var s devState
 	data, err := os.ReadFile(name)
@@ -132,7 +132,7 @@ func devPorts(dir string, keep bool, masters int) (devState, error) {
 		if s.Masters != masters {
 			return s, exit.With(exit.Conflict, fmt.Sprintf("{same} --masters %d\nor choose another --keep directory", s.Masters), "%s holds a cluster of %d masters", dir, s.Masters)
 		}
-		if busy := busyPort(s.FirstPort, masters); busy != "" {
+		if busy := firstBusyAddr(s.FirstPort, masters); busy != "" {
 			return s, exit.With(exit.Bind, "stop the process that is using the address, or choose another --keep directory", "address in use %s: the masters in %s cannot change their addresses", busy, dir)
 		}
 		return s, nil
@@ -140,9 +140,9 @@ func devPorts(dir string, keep bool, masters int) (devState, error) {
 		return s, exit.With(exit.Data, "choose another --keep directory", "%w", err)
 	}
 	s = devState{Masters: masters, FirstPort: FirstPort}
-	for busyPort(s.FirstPort, masters) != "" {
-		if s.FirstPort += portStep; s.FirstPort > FirstPort+portTries*portStep {
-			return s, exit.With(exit.Bind, "stop other local clusters", "no free ports from %d in steps of %d", FirstPort, portStep)
+	for firstBusyAddr(s.FirstPort, masters) != "" {
+		if s.FirstPort += clusterPortStep; s.FirstPort > FirstPort+maxPortTries*clusterPortStep {
+			return s, exit.With(exit.Bind, "stop other local clusters", "no free ports from %d in steps of %d", FirstPort, clusterPortStep)
 		}
 	}
 	if !keep {
@@ -155,10 +155,10 @@ func devPorts(dir string, keep bool, masters int) (devState, error) {
 	return s, err
 }
 
-// busyPort returns the first address of a cluster that is in use, "" if none is.
-func busyPort(first, masters int) string {
+// firstBusyAddr returns the first address of a cluster that is in use, "" if none is.
+func firstBusyAddr(first, masters int) string {
 	for i := range masters {
-		for _, port := range []int{first + i*nodeStep, first + i*nodeStep + 1, first + i*nodeStep + 2} {
+		for _, port := range []int{first + i*masterPortStep, first + i*masterPortStep + 1, first + i*masterPortStep + 2} {
 			addr := loopbackAddr(port)
 			l, err := net.Listen("tcp", addr)
 			if err != nil {
@@ -172,22 +172,22 @@ func busyPort(first, masters int) string {
 
 func loopbackAddr(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
-// newDev lays out the processes; nothing is started yet.
-func newDev(a *app.App, dir string, state devState, f *devFlags) *dev {
-	d := &dev{app: a}
+// newDevCluster lays out the processes; nothing is started yet.
+func newDevCluster(a *app.App, dir string, state devState, f *devFlags) *devCluster {
+	d := &devCluster{app: a}
 	var peers []string
 	for i := range state.Masters {
 		name := fmt.Sprintf("n%d", i+1)
-		first := state.FirstPort + i*nodeStep
+		first := state.FirstPort + i*masterPortStep
 		grpc, raft, http := loopbackAddr(first), loopbackAddr(first+1), loopbackAddr(first+2)
 		peers = append(peers, name+"="+raft)
 		d.addrs = append(d.addrs, grpc)
-		d.masters = append(d.masters, &child{name: name, grpc: grpc, raft: raft, http: http})
+		d.masters = append(d.masters, &devProcess{name: name, grpc: grpc, raft: raft, http: http})
 	}
 	for _, m := range d.masters {
 		m.args = []string{
 			"master", "--name", m.name, "--data-dir", filepath.Join(dir, m.name), "--peers", strings.Join(peers, ","),
-			"--grpc-addr", m.grpc, "--raft-addr", m.raft, "--http-addr", m.http, "--log-level", f.level,
+			"--grpc-addr", m.grpc, "--raft-addr", m.raft, "--http-addr", m.http, "--log-level", f.logLevel,
 		}
 	}
 	d.fwpAddr = f.fwpAddr
@@ -198,9 +198,9 @@ func newDev(a *app.App, dir string, state devState, f *devFlags) *dev {
 	}
 	for i := range f.workers {
 		name := fmt.Sprintf("w%d", i+1)
-		d.workers = append(d.workers, &child{name: name, args: []string{
+		d.workers = append(d.workers, &devProcess{name: name, args: []string{
 			"worker", "run", "--id", name, "--masters", strings.Join(d.addrs, ","), "--slots", strconv.Itoa(f.slots),
-			"--allow-command", "*", "--drain-timeout", devStop.String(), "--log-level", f.level,
+			"--allow-command", "*", "--drain-timeout", devStopTimeout.String(), "--log-level", f.logLevel,
 			"--queue", app.QueueWeightsValue{P: &f.queues}.String(),
 		}})
 	}
@@ -209,9 +209,9 @@ func newDev(a *app.App, dir string, state devState, f *devFlags) *dev {
 			ch.args = append(ch.args, "--cluster-key-file", a.Config.KeyFile)
 		}
 	}
-	d.queues, d.slots, d.dir, d.kept = app.QueueWeightsValue{P: &f.queues}.String(), f.slots, dir, f.keep != ""
+	d.queues, d.slots, d.dir, d.keepData = app.QueueWeightsValue{P: &f.queues}.String(), f.slots, dir, f.keepDir != ""
 	return d
 }
 
-// devStop is how long a process of `taskraft dev` may take to end.
-const devStop = 5 * time.Second
+// devStopTimeout is how long a process of `taskraft dev` may take to end.
+const devStopTimeout = 5 * time.Second

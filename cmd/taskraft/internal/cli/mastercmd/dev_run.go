@@ -18,11 +18,11 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// leaderPoll is how often `taskraft dev` asks which master leads.
-const leaderPoll = 50 * time.Millisecond
+// leaderPollInterval is how often `taskraft dev` asks which master leads.
+const leaderPollInterval = 50 * time.Millisecond
 
-// child is one process of `taskraft dev`.
-type child struct {
+// devProcess is one process of `taskraft dev`.
+type devProcess struct {
 	name       string
 	grpc, raft string // of masters
 	http       string
@@ -30,20 +30,20 @@ type child struct {
 	proc       *supervisor.Child // nil until it is started
 }
 
-// dev is a cluster in one terminal.
-type dev struct {
-	app     *app.App
-	dir     string
-	kept    bool
-	slots   int
-	queues  string
-	fwpAddr string
-	masters []*child
-	workers []*child
-	addrs   []string
+// devCluster is a cluster in one terminal.
+type devCluster struct {
+	app      *app.App
+	dir      string
+	keepData bool
+	slots    int
+	queues   string
+	fwpAddr  string
+	masters  []*devProcess
+	workers  []*devProcess
+	addrs    []string
 }
 
-func (d *dev) run(ctx context.Context) error {
+func (d *devCluster) run(ctx context.Context) error {
 	c, err := client.New(client.Config{Masters: d.addrs, ClusterKeyFile: d.app.Config.KeyFile})
 	if err != nil {
 		return err
@@ -59,12 +59,12 @@ func (d *dev) run(ctx context.Context) error {
 	}
 	startup, failStartup := context.WithCancelCause(ctx)
 	defer failStartup(nil)
-	start := func(group []*child) error {
+	start := func(group []*devProcess) error {
 		for _, ch := range group {
 			gaveUp := func(status string) {
 				failStartup(exit.With(exit.Error, "the log lines above show why it exited", "%s exited during startup: %s", ch.name, status))
 			}
-			if ch.proc, err = s.Start(ctx, supervisor.Spec{Name: ch.name, Args: ch.args, StopTimeout: 2 * devStop, GaveUp: gaveUp}); err != nil {
+			if ch.proc, err = s.Start(ctx, supervisor.Spec{Name: ch.name, Args: ch.args, StopTimeout: 2 * devStopTimeout, GaveUp: gaveUp}); err != nil {
 				return err
 			}
 		}
@@ -75,7 +75,7 @@ func (d *dev) run(ctx context.Context) error {
 	if err := start(d.masters); err != nil {
 		return err
 	}
-	leader, err := firstLeader(startup, c)
+	leader, err := awaitFirstLeader(startup, c)
 	if err != nil {
 		return err
 	}
@@ -83,15 +83,15 @@ func (d *dev) run(ctx context.Context) error {
 	if err := start(d.workers); err != nil {
 		return err
 	}
-	d.summary(leader)
-	d.printLeaders(ctx, c, leader)
+	d.printSummary(leader)
+	d.printLeaderChanges(ctx, c, leader)
 	d.app.Info("\nstopping …")
 	return nil
 }
 
-// firstLeader waits for the first leader, however long the masters take to load their data.
-func firstLeader(ctx context.Context, c *client.Client) (client.Leader, error) {
-	for sleep.For(ctx, leaderPoll) == nil {
+// awaitFirstLeader waits for the first leader, however long the masters take to load their data.
+func awaitFirstLeader(ctx context.Context, c *client.Client) (client.Leader, error) {
+	for sleep.For(ctx, leaderPollInterval) == nil {
 		// A linearizable read succeeds once a leader serves.
 		_, err := c.Queues(ctx)
 		if err == nil {
@@ -108,7 +108,7 @@ func firstLeader(ctx context.Context, c *client.Client) (client.Leader, error) {
 }
 
 // masterAt returns the name of the master with a gRPC address.
-func (d *dev) masterAt(addr string) string {
+func (d *devCluster) masterAt(addr string) string {
 	for _, m := range d.masters {
 		if m.grpc == addr {
 			return m.name
@@ -117,19 +117,19 @@ func (d *dev) masterAt(addr string) string {
 	return ""
 }
 
-// summary prints where everything is and what to try.
-func (d *dev) summary(leader client.Leader) {
+// printSummary prints where everything is and what to try.
+func (d *devCluster) printSummary(leader client.Leader) {
 	out := d.app.Out
 	data := d.dir
-	if !d.kept {
+	if !d.keepData {
 		data += " (removed at the end; --keep DIR keeps it)"
 	}
 	fmt.Fprintf(out, "\n%s and %s are up, data in %s\n\n", phrase.Plural(len(d.masters), "master"), phrase.Plural(len(d.workers), "worker"), data)
 	printer := &show.Printer{Out: out, Format: show.Tabular, Color: d.app.UseColor(out)}
-	list := show.NewList(printer, "processes", nil, []show.Column[*child]{
-		{Head: "NAME", Cell: func(c *child) string { return c.name }},
-		{Head: "PID", Right: true, Drop: 2, Cell: func(c *child) string { return fmt.Sprint(c.proc.PID()) }},
-		{Head: "WHAT", Cell: func(c *child) string {
+	list := show.NewList(printer, "processes", nil, []show.Column[*devProcess]{
+		{Head: "NAME", Cell: func(c *devProcess) string { return c.name }},
+		{Head: "PID", Right: true, Drop: 2, Cell: func(c *devProcess) string { return fmt.Sprint(c.proc.PID()) }},
+		{Head: "WHAT", Cell: func(c *devProcess) string {
 			switch {
 			case c.grpc == "":
 				return "worker, " + phrase.Plural(d.slots, "slot") + ", queue " + d.queues
@@ -138,9 +138,9 @@ func (d *dev) summary(leader client.Leader) {
 			}
 			return "master"
 		}},
-		{Head: "GRPC", Full: true, Cell: func(c *child) string { return c.grpc }},
-		{Head: "RAFT", Full: true, Drop: 1, Cell: func(c *child) string { return c.raft }},
-		{Head: "HTTP", Full: true, Cell: func(c *child) string {
+		{Head: "GRPC", Full: true, Cell: func(c *devProcess) string { return c.grpc }},
+		{Head: "RAFT", Full: true, Drop: 1, Cell: func(c *devProcess) string { return c.raft }},
+		{Head: "HTTP", Full: true, Cell: func(c *devProcess) string {
 			if c.http == "" {
 				return ""
 			}
@@ -158,12 +158,12 @@ func (d *dev) summary(leader client.Leader) {
 	if d.fwpAddr != "" {
 		fmt.Fprintf(out, "\n%s accepts Faktory clients at %s\n", d.masters[0].name, d.fwpAddr)
 	}
-	flag, then := "", "the others continue"
+	flag, afterKill := "", "the others continue"
 	if len(d.masters) == 1 {
-		then = "it restarts with all its data"
+		afterKill = "it restarts with all its data"
 	}
-	context, _, _ := d.app.CurrentContext()
-	if context != "" || !slices.Contains(strings.Split(app.DefaultMasters, ","), d.addrs[0]) {
+	contextName, _, _ := d.app.CurrentContext()
+	if contextName != "" || !slices.Contains(strings.Split(app.DefaultMasters, ","), d.addrs[0]) {
 		flag = " --masters " + d.addrs[0]
 	}
 	fmt.Fprintf(out, `
@@ -173,21 +173,21 @@ Try in another terminal:
   kill -9 %d        # the leader: %s
 
 Ctrl-C stops everything.
-`, flag, flag, leaderPID, then)
+`, flag, flag, leaderPID, afterKill)
 }
 
-// printLeaders prints changes of the leader until ctx ends.
-func (d *dev) printLeaders(ctx context.Context, c *client.Client, leader client.Leader) {
-	for sleep.For(ctx, leaderPoll) == nil {
-		now, err := c.Leader(ctx)
-		if err == nil && now.Addr != "" && now.Term > leader.Term {
-			d.app.Info("%s is now the leader, in term %d", d.masterAt(now.Addr), now.Term)
-			leader = now
+// printLeaderChanges prints changes of the leader until ctx ends.
+func (d *devCluster) printLeaderChanges(ctx context.Context, c *client.Client, leader client.Leader) {
+	for sleep.For(ctx, leaderPollInterval) == nil {
+		current, err := c.Leader(ctx)
+		if err == nil && current.Addr != "" && current.Term > leader.Term {
+			d.app.Info("%s is now the leader, in term %d", d.masterAt(current.Addr), current.Term)
+			leader = current
 		}
 	}
 }
 
-func (d *dev) stop(group []*child) {
+func (d *devCluster) stop(group []*devProcess) {
 	var procs []*supervisor.Child
 	for _, ch := range group {
 		procs = append(procs, ch.proc)

@@ -24,12 +24,12 @@ import (
 )
 
 const (
-	// manyFiles is for some ten thousand workers and clients.
-	manyFiles = 65536
-	// slowShare and tooSlowShare are the parts of a heartbeat that the median durable
+	// recommendedOpenFiles is for some ten thousand workers and clients.
+	recommendedOpenFiles = 65536
+	// slowWriteDivisor and tooSlowWriteDivisor are the parts of a heartbeat that the median durable
 	// write may take: above the one elections get likely, above the other a master with
 	// --raft-timing lan does not start.
-	slowShare, tooSlowShare = 5, 2.5
+	slowWriteDivisor, tooSlowWriteDivisor = 5, 2.5
 )
 
 // DoctorCommand returns `taskraft doctor`.
@@ -45,7 +45,7 @@ files, which it removes. You can run it while a master is running and using its 
 The exit code is 1 if there is a problem, and 0 if there are only notes.`,
 		Example: "  taskraft doctor --data-dir /var/lib/taskraft\n  taskraft doctor --config /etc/taskraft.yaml",
 		Rows:    slices.Concat(a.Config.OutputRows(), doctorRows(m)),
-		Run:     func(ctx context.Context, _ []string) error { return a.PrintFindings(examine(ctx, a, m)) },
+		Run:     func(ctx context.Context, _ []string) error { return a.PrintFindings(diagnose(ctx, a, m)) },
 	})
 }
 
@@ -61,19 +61,19 @@ func doctorRows(m *masterConfig) settings.Table {
 	return rows
 }
 
-func examine(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
+func diagnose(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 	f := new(findings.List)
 	dir := "no --data-dir given"
 	if m.dataDir != "" {
-		dir = findInDirectory(f, m.dataDir, raftTimings[m.raftTiming])
+		dir = diagnoseDataDir(f, m.dataDir, raftTimings[m.raftTiming])
 	}
 	for _, x := range []struct{ flag, addr string }{{"grpc-addr", m.grpcAddr}, {"raft-addr", m.raftAddr}, {"http-addr", m.httpAddr}} {
-		findPort(f, ctx, x.flag, x.addr)
+		diagnosePort(f, ctx, x.flag, x.addr)
 	}
-	findInService(ctx, f, m, a.Config.File)
-	findFiles(f)
+	diagnoseService(ctx, f, m, a.Config.File)
+	diagnoseOpenFiles(f)
 	if m.backups.location != "" {
-		findInStore(ctx, a, m, f, m.backups.location)
+		diagnoseBackupStore(ctx, a, m, f, m.backups.location)
 	}
 	switch synchronized, known := clockSynchronized(); {
 	case !known:
@@ -85,14 +85,14 @@ func examine(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 	return f
 }
 
-// findInDirectory looks at the data directory, or where it would be made, and returns its description.
-func findInDirectory(f *findings.List, path string, heartbeat time.Duration) string {
+// diagnoseDataDir looks at the data directory, or where it would be made, and returns its description.
+func diagnoseDataDir(f *findings.List, path string, heartbeat time.Duration) string {
 	const check = "data_dir"
-	at := path
+	probeDir := path
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		at = filepath.Dir(filepath.Clean(path))
+		probeDir = filepath.Dir(filepath.Clean(path))
 		f.Add(findings.Note, check, path, "", "does not exist yet: the master creates it on first start")
 	case err != nil:
 		f.Add(findings.Problem, check, path, "run this as the user that the master runs as", "cannot be inspected: %v", err)
@@ -103,44 +103,44 @@ func findInDirectory(f *findings.List, path string, heartbeat time.Duration) str
 	case info.Mode().Perm()&0o002 != 0:
 		f.Add(findings.Problem, check, path, "chmod 700 "+path, "is writable by other users (mode %04o)", info.Mode().Perm())
 	}
-	if why := datadir.CondemnedReason(path); why != "" {
-		f.Add(findings.Problem, check, path, "", "must not be used: %s", why)
+	if reason := datadir.CondemnedReason(path); reason != "" {
+		f.Add(findings.Problem, check, path, "", "must not be used: %s", reason)
 	}
-	fs, p50, err := datadir.Probe(at)
+	fs, p50, err := datadir.Probe(probeDir)
 	if err != nil {
-		f.Add(findings.Problem, check, at, "create it, or make the master's user its owner", "is not writable: %v", err)
+		f.Add(findings.Problem, check, probeDir, "create it, or make the master's user its owner", "is not writable: %v", err)
 		return path
 	}
 	switch {
 	case datadir.IsVolatileFS(fs):
-		f.Add(findings.Note, "file_system", at, "use a real disk, except in tests", "is on %s, which loses all data at power-off", fs)
+		f.Add(findings.Note, "file_system", probeDir, "use a real disk, except in tests", "is on %s, which loses all data at power-off", fs)
 	case datadir.IsNetworkFS(fs):
-		f.Add(findings.Problem, "file_system", at, "use a local disk", "is on %s, where locks and fsync are unreliable", fs)
+		f.Add(findings.Problem, "file_system", probeDir, "use a local disk", "is on %s, where locks and fsync are unreliable", fs)
 	}
 	took := show.Duration(p50)
 	switch {
-	case float64(p50) > float64(heartbeat)/tooSlowShare:
-		f.Add(findings.Problem, "disk_speed", at, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
-	case p50 > heartbeat/slowShare:
-		f.Add(findings.Note, "disk_speed", at, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
+	case float64(p50) > float64(heartbeat)/tooSlowWriteDivisor:
+		f.Add(findings.Problem, "disk_speed", probeDir, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
+	case p50 > heartbeat/slowWriteDivisor:
+		f.Add(findings.Note, "disk_speed", probeDir, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
 	}
-	findRoom(f, at)
+	diagnoseDiskSpace(f, probeDir)
 	return fmt.Sprintf("%s on %s, durable write %s (median)", path, fs, took)
 }
 
-func findRoom(f *findings.List, at string) {
-	switch s, err := datadir.Measure(at); {
+func diagnoseDiskSpace(f *findings.List, dir string) {
+	switch s, err := datadir.Measure(dir); {
 	case err != nil:
-		f.Add(findings.Problem, "disk_space", at, "use a local disk", "does not report its free space: %v", err)
+		f.Add(findings.Problem, "disk_space", dir, "use a local disk", "does not report its free space: %v", err)
 	case s.Free < datadir.StartMinimum:
-		f.Add(findings.Problem, "disk_space", at, "free some disk space", "has %d MiB free: a master needs at least %d to start", s.Free>>20, datadir.StartMinimum>>20)
+		f.Add(findings.Problem, "disk_space", dir, "free some disk space", "has %d MiB free: a master needs at least %d to start", s.Free>>20, datadir.StartMinimum>>20)
 	case s.IsLow():
-		f.Add(findings.Problem, "disk_space", at, "free some disk space", "has %d MiB of %d free: submits would be rejected", s.Free>>20, s.Total>>20)
+		f.Add(findings.Problem, "disk_space", dir, "free some disk space", "has %d MiB of %d free: submits would be rejected", s.Free>>20, s.Total>>20)
 	}
 }
 
-// findPort looks whether an address can be listened on.
-func findPort(f *findings.List, ctx context.Context, flag, addr string) {
+// diagnosePort looks whether an address can be listened on.
+func diagnosePort(f *findings.List, ctx context.Context, flag, addr string) {
 	if addr == "" {
 		return
 	}
@@ -149,13 +149,13 @@ func findPort(f *findings.List, ctx context.Context, flag, addr string) {
 		_ = l.Close()
 		return
 	}
-	bad, _ := errors.AsType[*exit.Failure](bind.ListenFailure(flag, addr, err))
-	text := strings.TrimPrefix(bad.Error(), "--"+flag+": ")
+	failure, _ := errors.AsType[*exit.Failure](bind.ListenFailure(flag, addr, err))
+	text := strings.TrimPrefix(failure.Error(), "--"+flag+": ")
 	if _, holder := bind.PortOwner(portOf(addr)); holder == "taskraft" && errors.Is(err, syscall.EADDRINUSE) {
 		f.Add(findings.Note, "port", "--"+flag, "", "%s: a master is running here", text)
 		return
 	}
-	f.Add(findings.Problem, "port", "--"+flag, bad.Try, "%s", text)
+	f.Add(findings.Problem, "port", "--"+flag, failure.Try, "%s", text)
 }
 
 func portOf(addr string) string {
@@ -163,14 +163,14 @@ func portOf(addr string) string {
 	return port
 }
 
-func findFiles(f *findings.List) {
-	const do = "raise it with ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit"
-	switch files, err := openFiles(); {
+func diagnoseOpenFiles(f *findings.List) {
+	const advice = "raise it with ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit"
+	switch files, err := openFileLimit(); {
 	case err != nil:
-		f.Add(findings.Problem, "open_files", "", do, "the limit cannot be read: %v", err)
-	case files < leastFiles:
-		f.Add(findings.Problem, "open_files", "", do, "the limit is %d, a master needs %d", files, leastFiles)
-	case files < manyFiles:
-		f.Add(findings.Note, "open_files", "", do, "the limit is %d: enough for about %d workers and clients", files, files/2)
+		f.Add(findings.Problem, "open_files", "", advice, "the limit cannot be read: %v", err)
+	case files < minOpenFiles:
+		f.Add(findings.Problem, "open_files", "", advice, "the limit is %d, a master needs %d", files, minOpenFiles)
+	case files < recommendedOpenFiles:
+		f.Add(findings.Note, "open_files", "", advice, "the limit is %d: enough for about %d workers and clients", files, files/2)
 	}
 }

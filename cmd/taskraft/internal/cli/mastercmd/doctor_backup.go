@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// findInStore tries what a leader does with the backup store.
-func findInStore(ctx context.Context, a *app.App, m *masterConfig, f *findings.List, location string) {
+// diagnoseBackupStore tries what a leader does with the backup store.
+func diagnoseBackupStore(ctx context.Context, a *app.App, m *masterConfig, f *findings.List, location string) {
 	r, err := m.backups.Open(a, location)
 	if err == nil {
 		err = r.Probe(ctx)

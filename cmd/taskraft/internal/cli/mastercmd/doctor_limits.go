@@ -17,22 +17,22 @@ import (
 )
 
 const (
-	// leastFiles is the least number of open files that a master starts with: one
+	// minOpenFiles is the least number of open files that a master starts with: one
 	// per worker, client and master, and its stores.
-	leastFiles = 1024
-	// memoryShare of the control group's memory is where collection gets eager.
-	memoryShare = 0.9
+	minOpenFiles = 1024
+	// softMemoryLimitFraction of the control group's memory is where collection gets eager.
+	softMemoryLimitFraction = 0.9
 )
 
-// checkLimits refuses to start where the system's limits are too low. Go has
+// checkOpenFileLimit refuses to start where the system's limits are too low. Go has
 // raised the soft limit to the hard one before.
-func checkLimits() error {
-	files, err := openFiles()
+func checkOpenFileLimit() error {
+	files, err := openFileLimit()
 	if err != nil {
 		return exit.With(exit.Bind, "", "read the open-file limit: %w", err)
 	}
-	if files < leastFiles {
-		return exit.With(exit.Bind, "raise it with ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit", "open files: nofile %d < %d", files, leastFiles)
+	if files < minOpenFiles {
+		return exit.With(exit.Bind, "raise it with ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit", "open files: nofile %d < %d", files, minOpenFiles)
 	}
 	return nil
 }
@@ -57,8 +57,8 @@ func isFile(name string) bool {
 // tuneMemory sets the collector where the operator did not.
 func tuneMemory(env []string) {
 	if _, set := app.LookupEnv(env, "GOMEMLIMIT"); !set {
-		if most := tuning.MemoryLimit(); most > 0 {
-			debug.SetMemoryLimit(int64(float64(most) * memoryShare))
+		if cgroupLimit := tuning.MemoryLimit(); cgroupLimit > 0 {
+			debug.SetMemoryLimit(int64(float64(cgroupLimit) * softMemoryLimitFraction))
 		}
 	}
 	if _, set := app.LookupEnv(env, "GOGC"); !set {

@@ -2,5 +2,5 @@ package mastercmd
 
 import "math"
 
-// openFiles returns how many files this process may have open: the system has no limit.
-func openFiles() (uint64, error) { return math.MaxUint64, nil }
+// openFileLimit returns how many files this process may have open: the system has no limit.
+func openFileLimit() (uint64, error) { return math.MaxUint64, nil }

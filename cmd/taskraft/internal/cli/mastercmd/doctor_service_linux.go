@@ -19,56 +19,56 @@ const masterUnit = "taskraft-master"
 // unitProperties are the effective settings of a systemd unit, including its drop-ins.
 type unitProperties map[string]string
 
-// findInService reports the directories that the master could not write to under its systemd unit. That is only a
+// diagnoseService reports the directories that the master could not write to under its systemd unit. That is only a
 // note unless the unit uses configFile, because the master may be meant to run in another way.
-func findInService(ctx context.Context, f *findings.List, m *masterConfig, configFile string) {
-	shown, err := exec.CommandContext(ctx, "systemctl", "show", masterUnit).Output()
-	unit := parseProperties(string(shown))
+func diagnoseService(ctx context.Context, f *findings.List, m *masterConfig, configFile string) {
+	output, err := exec.CommandContext(ctx, "systemctl", "show", masterUnit).Output()
+	unit := parseProperties(string(output))
 	if err != nil || unit["LoadState"] != "loaded" {
 		return
 	}
 	severity := findings.Note
-	if configFile != "" && unit.uses(configFile) {
+	if configFile != "" && unit.usesFile(configFile) {
 		severity = findings.Problem
 	}
 	for _, dir := range []string{m.dataDir, m.backups.location} {
 		if !filepath.IsAbs(dir) {
 			continue
 		}
-		if cause, advice := unit.whyUnwritable(ctx, realPath(dir)); cause != "" {
+		if cause, advice := unit.explainUnwritable(ctx, realPath(dir)); cause != "" {
 			f.Add(severity, "service", dir, advice, "is not writable for the service %s: %s", masterUnit, cause)
 		}
 	}
 }
 
-func parseProperties(shown string) unitProperties {
+func parseProperties(output string) unitProperties {
 	unit := unitProperties{}
-	for line := range strings.Lines(shown) {
+	for line := range strings.Lines(output) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		unit[name] = value
 	}
 	return unit
 }
 
-// uses reports whether the unit's command line or environment names a file.
-func (u unitProperties) uses(file string) bool {
+// usesFile reports whether the unit's command line or environment names a file.
+func (u unitProperties) usesFile(file string) bool {
 	words := strings.FieldsFunc(u["ExecStart"]+" "+u["Environment"], func(r rune) bool { return r == ' ' || r == '=' })
 	return slices.ContainsFunc(words, func(word string) bool { return filepath.IsAbs(word) && realPath(word) == realPath(file) })
 }
 
-// whyUnwritable returns why the unit cannot write to dir and what to do, or two empty strings.
-func (u unitProperties) whyUnwritable(ctx context.Context, dir string) (cause, advice string) {
+// explainUnwritable returns why the unit cannot write to dir and what to do, or two empty strings.
+func (u unitProperties) explainUnwritable(ctx context.Context, dir string) (cause, advice string) {
 	const elsewhere = "use /var/lib/taskraft, or a directory under /srv or /mnt"
 	switch {
-	case u.lists("StateDirectory", "/var/lib", dir), u.lists("LogsDirectory", "/var/log", dir):
+	case u.covers("StateDirectory", "/var/lib", dir), u.covers("LogsDirectory", "/var/log", dir):
 		return "", "" // systemd creates it for the unit's user
-	case u.lists("BindPaths", "/", dir):
+	case u.covers("BindPaths", "/", dir):
 		return "", "" // the unit sees another directory there
 	case (u["ProtectHome"] == "yes" || u["ProtectHome"] == "tmpfs") && isUnder(dir, "/home", "/root", "/run/user"):
 		return "ProtectHome= hides it", elsewhere
 	case u["PrivateTmp"] == "yes" && isUnder(dir, "/tmp", "/var/tmp"):
 		return "PrivateTmp= replaces it with a directory that is deleted at every stop", elsewhere
-	case u["ProtectSystem"] == "strict" && !u.lists("ReadWritePaths", "/", dir):
+	case u["ProtectSystem"] == "strict" && !u.covers("ReadWritePaths", "/", dir):
 		quoted := shellquote.Join(dir)
 		return "ProtectSystem=strict makes it read-only",
 			"run systemctl edit " + masterUnit + ", and add RequiresMountsFor=" + quoted + " under [Unit] and ReadWritePaths=" + quoted + " under [Service]"
@@ -78,8 +78,8 @@ func (u unitProperties) whyUnwritable(ctx context.Context, dir string) (cause, a
 	return "", ""
 }
 
-// lists reports whether dir is under one of a property's paths, which are relative to base.
-func (u unitProperties) lists(property, base, dir string) bool {
+// covers reports whether dir is under one of a property's paths, which are relative to base.
+func (u unitProperties) covers(property, base, dir string) bool {
 	entries, _ := shellquote.Split(u[property]) // systemctl closes its quotes
 	for _, entry := range entries {
 		for path := range strings.SplitSeq(strings.TrimLeft(entry, "-+"), ":") {
@@ -108,12 +108,12 @@ func isUnder(dir string, roots ...string) bool {
 
 // realPath returns an absolute path with the links in its existing part resolved.
 func realPath(path string) string {
-	whole, err := filepath.Abs(path)
-	if err != nil || whole == "/" {
+	abs, err := filepath.Abs(path)
+	if err != nil || abs == "/" {
 		return path
 	}
-	if resolved, err := filepath.EvalSymlinks(whole); err == nil {
+	if resolved, err := filepath.EvalSymlinks(abs); err == nil {
 		return resolved
 	}
-	return filepath.Join(realPath(filepath.Dir(whole)), filepath.Base(whole))
+	return filepath.Join(realPath(filepath.Dir(abs)), filepath.Base(abs))
 }

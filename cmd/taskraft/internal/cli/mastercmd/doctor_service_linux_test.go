@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDirectoriesUnderTheUnit(t *testing.T) {
+func TestUnitSandboxMakesDirectoriesUnwritable(t *testing.T) {
 	unit := parseProperties(`ExecStart={ path=/usr/bin/taskraft ; argv[]=/usr/bin/taskraft master --config /etc/taskraft/master.yaml ; pid=0 }
 ProtectSystem=strict
 ProtectHome=yes
@@ -17,12 +17,12 @@ ReadWritePaths=-/srv/fast "/srv/two words" /run/user/7
 		"/var/lib/taskraft": "", "/var/lib/taskraft/n1": "", "/srv/fast/n1": "", "/srv/two words": "",
 		"/var/lib/taskraft2": "ProtectSystem", "/srv/faster": "ProtectSystem", "/run/user/7/n1": "ProtectHome", "/var/tmp/n1": "PrivateTmp",
 	} {
-		cause, _ := unit.whyUnwritable(t.Context(), realPath(dir))
+		cause, _ := unit.explainUnwritable(t.Context(), realPath(dir))
 		if got, _, _ := strings.Cut(cause, "="); got != want {
 			t.Errorf("%s: got %q, want %q", dir, cause, want)
 		}
 	}
-	if !unit.uses("/etc/taskraft/./master.yaml") || unit.uses("/etc/taskraft/other.yaml") {
+	if !unit.usesFile("/etc/taskraft/./master.yaml") || unit.usesFile("/etc/taskraft/other.yaml") {
 		t.Error("the unit's configuration file is not recognized")
 	}
 }

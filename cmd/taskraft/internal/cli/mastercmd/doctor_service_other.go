@@ -8,5 +8,5 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// findInService does nothing on a system without systemd.
-func findInService(context.Context, *findings.List, *masterConfig, string) {}
+// diagnoseService does nothing on a system without systemd.
+func diagnoseService(context.Context, *findings.List, *masterConfig, string) {}

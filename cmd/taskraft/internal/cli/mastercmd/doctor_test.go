@@ -52,7 +52,7 @@ func TestDoctorFindings(t *testing.T) {
 				t.Fatal(err)
 			}
 			var code int
-			if err := a.PrintFindings(examine(t.Context(), a, m)); err != nil {
+			if err := a.PrintFindings(diagnose(t.Context(), a, m)); err != nil {
 				code = (&app.App{Program: app.Program{Root: func(*app.App) *cobra.Command { return new(cobra.Command) }}, IO: app.IO{Err: &out}}).Report(err)
 			}
 			if code != c.code || !strings.Contains(out.String(), c.want) {

@@ -24,29 +24,29 @@ func (m *masterConfig) fwpRows() settings.Table {
 }
 
 // checkFWP reports passwords without a port, and a port at which nobody could be let in.
-func (m *masterConfig) checkFWP(add addProblem) {
+func (m *masterConfig) checkFWP(add addProblemFunc) {
 	switch {
 	case m.fwpAddr == "" && m.fwpPasswordFile != "":
 		add(m.fwpPasswordRow, "has no effect without --fwp-addr", phrase.Quoted(m.fwpPasswordFile), "both or neither", "add --fwp-addr HOST:PORT")
-	case m.fwpAddr != "" && m.fwpPasswordFile == "" && m.secured:
+	case m.fwpAddr != "" && m.fwpPasswordFile == "" && m.hasClusterKey:
 		add(m.fwpPasswordRow, "missing: with a cluster key, Faktory clients must use a token as their password", "", "a file with their tokens", "add --fwp-password-file FILE")
 	case m.fwpAddr != "" && !hasPortZero(m.fwpAddr) && (m.fwpAddr == m.grpcAddr || m.fwpAddr == m.raftAddr || m.fwpAddr == m.httpAddr):
 		add(m.fwpRow, "the same address as another port of this master", phrase.Quoted(m.fwpAddr), "a separate address", "choose another port")
 	}
 }
 
-// readPasswords reads what clients at --fwp-addr prove.
-func (m *masterConfig) readPasswords(log *slog.Logger) error {
+// loadFaktoryPasswords reads what clients at --fwp-addr prove.
+func (m *masterConfig) loadFaktoryPasswords(log *slog.Logger) error {
 	if m.fwpPasswordFile == "" {
 		return nil
 	}
-	want := "use a file that only this user can read, with one password per line"
-	if m.secured {
-		want = "use a file that only this user can read, with one token per line"
+	hint := "use a file that only this user can read, with one password per line"
+	if m.hasClusterKey {
+		hint = "use a file that only this user can read, with one token per line"
 	}
-	file, err := trust.OpenPasswords(m.fwpPasswordFile, m.secured, log)
+	file, err := trust.OpenPasswords(m.fwpPasswordFile, m.hasClusterKey, log)
 	if err != nil {
-		return exit.With(exit.Usage, want, "--fwp-password-file: %w", err)
+		return exit.With(exit.Usage, hint, "--fwp-password-file: %w", err)
 	}
 	m.fwpPasswords = file.Current
 	return nil

@@ -21,7 +21,7 @@ func (m *masterConfig) healingRows() settings.Table {
 			Doc: "if the data is damaged beyond repair and the other masters have a quorum, set it aside and rejoin as a new member",
 		}),
 		app.Setting("master.remove_replaced_after", settings.Row{
-			Flag: "remove-replaced-after", Arg: "DURATION", Default: settings.ShortDuration(defaults.RemoveReplacedAfter), Value: settings.Duration(&m.removeReplaced, 0, 30*24*time.Hour),
+			Flag: "remove-replaced-after", Arg: "DURATION", Default: settings.ShortDuration(defaults.RemoveReplacedAfter), Value: settings.Duration(&m.removeReplacedAfter, 0, 30*24*time.Hour),
 			Doc: "remove a member that has been down for this long if a new master has joined meanwhile; 0s never removes one",
 		}),
 		app.Setting("master.scrub_rate", settings.Row{
@@ -29,7 +29,7 @@ func (m *masterConfig) healingRows() settings.Table {
 			Doc: "amount of data per second to read back in the background, to find and repair damage; 0B disables scrubbing",
 		}),
 		app.Setting("master.scrub_interval", settings.Row{
-			Flag: "scrub-interval", Arg: "DURATION", Default: settings.ShortDuration(defaults.ScrubInterval), Value: settings.Duration(&m.scrubEvery, time.Second, 30*24*time.Hour),
+			Flag: "scrub-interval", Arg: "DURATION", Default: settings.ShortDuration(defaults.ScrubInterval), Value: settings.Duration(&m.scrubInterval, time.Second, 30*24*time.Hour),
 			Doc: "pause between two scrubs of the data directory",
 		}),
 	}

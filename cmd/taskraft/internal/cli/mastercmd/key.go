@@ -12,32 +12,32 @@ import (
 )
 
 // gate returns what decides about TLS at a master's ports, nil without a cluster key.
-func openGate(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
+func newNegotiator(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
 	if a.Config.KeyFile == "" {
 		return nil, nil
 	}
-	party, err := trust.MasterFromKeyFile(a.Config.KeyFile, m.name, m.reachedBy()...)
+	creds, err := trust.MasterFromKeyFile(a.Config.KeyFile, m.name, m.certificateHosts()...)
 	if err != nil {
 		return nil, app.KeyFileFailure(err)
 	}
-	g := trust.NewNegotiator(party, !m.plainAllowed())
-	if files, err := openFiles(); err == nil && files >= leastFiles { // checkLimits reports the other cases
+	negotiator := trust.NewNegotiator(creds, !m.allowsPlaintext())
+	if files, err := openFileLimit(); err == nil && files >= minOpenFiles { // checkOpenFileLimit reports the other cases
 		// A tunnel has two descriptors, so unauthenticated clients can take at most half of them.
-		g.SetBudget(preauth.NewBudget(preauth.MaxBytes, int(min(files/4, math.MaxInt32))))
+		negotiator.SetBudget(preauth.NewBudget(preauth.MaxBytes, int(min(files/4, math.MaxInt32))))
 	}
-	return g, m.showCertificate(g)
+	return negotiator, m.installPublicCertificate(negotiator)
 }
 
-// plainAllowed reports whether this master may speak plain text, in a cluster that is not
+// allowsPlaintext reports whether this master may speak plain text, in a cluster that is not
 // locked: on loopback, or if the operator says so.
-func (m *masterConfig) plainAllowed() bool {
+func (m *masterConfig) allowsPlaintext() bool {
 	return m.insecure || settings.IsLoopback(m.grpcAddr) && settings.IsLoopback(m.raftAddr) && settings.IsLoopback(m.httpAddr)
 }
 
-// followPeers has what listens by default follow this master's line of --peers: with a cluster
+// deriveListenAddrs has what listens by default follow this master's line of --peers: with a cluster
 // key other machines may reach it.
-func (m *masterConfig) followPeers() {
-	host, port, err := net.SplitHostPort(m.own())
+func (m *masterConfig) deriveListenAddrs() {
+	host, port, err := net.SplitHostPort(m.ownPeerAddr())
 	if err != nil {
 		return
 	}
@@ -61,10 +61,10 @@ func ListenHost(host string) string {
 	return host
 }
 
-// reachedBy are the names and addresses by which others reach this master.
-func (m *masterConfig) reachedBy() []string {
+// certificateHosts are the names and addresses by which others reach this master.
+func (m *masterConfig) certificateHosts() []string {
 	hosts := append([]string{"localhost", "127.0.0.1", "::1"}, m.httpHosts...)
-	for _, addr := range []string{m.advertiseGRPC, m.advertiseHTTP, m.advertiseRaft, m.own(), m.grpcAddr, m.httpAddr, m.fwpAddr} {
+	for _, addr := range []string{m.advertiseGRPC, m.advertiseHTTP, m.advertiseRaft, m.ownPeerAddr(), m.grpcAddr, m.httpAddr, m.fwpAddr} {
 		host, _, err := net.SplitHostPort(addr)
 		if err == nil && !settings.IsUnspecified(addr) && !slices.Contains(hosts, host) {
 			hosts = append(hosts, host)

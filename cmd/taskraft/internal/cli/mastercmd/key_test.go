@@ -11,7 +11,7 @@ import (
 )
 
 // With a key a master listens where the others are told to find it.
-func TestAddressesWithAKey(t *testing.T) {
+func TestListenAddressesFollowPeersWithClusterKey(t *testing.T) {
 	for _, c := range []struct{ own, grpc, raft, http string }{
 		{"10.0.0.1:7401", "10.0.0.1:7400", "10.0.0.1:7401", "10.0.0.1:7402"},
 		{"127.0.0.1:7411", "127.0.0.1:7400", "127.0.0.1:7411", "127.0.0.1:7402"},
@@ -29,7 +29,7 @@ func TestAddressesWithAKey(t *testing.T) {
 		if problems := rows.Resolve(settings.Input{Flags: flags, Args: args}); len(problems) > 0 {
 			t.Fatal(problems)
 		}
-		if problems := checkMaster(a, m, noNames{}); len(problems) > 0 {
+		if problems := checkMaster(a, m, emptyResolver{}); len(problems) > 0 {
 			t.Errorf("%s: %v", c.own, problems)
 		}
 		if m.grpcAddr != c.grpc || m.raftAddr != c.raft || m.httpAddr != c.http {

@@ -35,15 +35,15 @@ type masterConfig struct {
 	snapshotBytes, tailBytes, eventBytes, archiveBytes, outputBytes, payloadMemory int64
 	maxPayload, maxResult                                                          int64
 	insecure, allowTwoNodes                                                        bool
-	secured                                                                        bool // it has a cluster key
+	hasClusterKey                                                                  bool // it has a cluster key
 
 	certFile, certKeyFile string // what browsers see
 	auditFile             string
 	audit                 *slog.Logger // with auditFile
 
-	autoJoin, autoRejoin       bool
-	removeReplaced, scrubEvery time.Duration
-	scrubRate                  int64
+	autoJoin, autoRejoin               bool
+	removeReplacedAfter, scrubInterval time.Duration
+	scrubRate                          int64
 
 	fwpAddr, fwpPasswordFile string
 	fwpPasswords             func() []string // of that file
@@ -60,10 +60,10 @@ type masterConfig struct {
 
 // masterRows are those that problems of several settings name.
 type masterRows struct {
-	grpcRow, raftRow, httpRow, peersRow, joinRow *settings.Row
-	adGRPCRow, adRaftRow, adHTTPRow              *settings.Row
-	certRow, certKeyRow, sameUserRow             *settings.Row
-	fwpRow, fwpPasswordRow                       *settings.Row
+	grpcRow, raftRow, httpRow, peersRow, joinRow         *settings.Row
+	advertiseGRPCRow, advertiseRaftRow, advertiseHTTPRow *settings.Row
+	certRow, certKeyRow, sameUserRow                     *settings.Row
+	fwpRow, fwpPasswordRow                               *settings.Row
 }
 
 // raftTimings are the values of --raft-timing: HeartbeatTimeout, ElectionTimeout
@@ -78,11 +78,11 @@ var raftTimings = map[string]time.Duration{
 const NamePattern = `[a-z0-9][a-z0-9-]{0,62}`
 
 func (m *masterConfig) rows() settings.Table {
-	return slices.Concat(m.placeRows(), m.fwpRows(), m.accessRows(), m.ssoRows(), m.healingRows(), m.backups.rows(), m.tuningRows())
+	return slices.Concat(m.identityRows(), m.fwpRows(), m.accessRows(), m.ssoRows(), m.healingRows(), m.backups.rows(), m.tuningRows())
 }
 
-// placeRows are the master's name and addresses.
-func (m *masterConfig) placeRows() settings.Table {
+// identityRows are the master's name and addresses.
+func (m *masterConfig) identityRows() settings.Table {
 	m.peersRow = app.Setting("master.peers", settings.Row{
 		Flag: "peers", Arg: "NAME=HOST:PORT,...", List: true, Value: settings.List(&m.peers, CheckPeer),
 		Doc: "form a new cluster: the name and Raft address of every master; use the same list on all masters", Example: "n1=127.0.0.1:7401",
@@ -103,15 +103,15 @@ func (m *masterConfig) placeRows() settings.Table {
 		Flag: "http-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7402", Value: settings.Text(&m.httpAddr, settings.CheckListenAddr),
 		Doc: "listen address for the HTTP API, dashboard, health checks and metrics", Example: "127.0.0.1:7402",
 	})
-	m.adGRPCRow = app.Setting("master.advertise_grpc", settings.Row{
+	m.advertiseGRPCRow = app.Setting("master.advertise_grpc", settings.Row{
 		Flag: "advertise-grpc", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseGRPC, settings.CheckDialAddr),
 		Doc: "gRPC address to advertise (default --grpc-addr; if that is a wildcard address, the host of the Raft address is used)", Example: "n1.example:7400",
 	})
-	m.adRaftRow = app.Setting("master.advertise_raft", settings.Row{
+	m.advertiseRaftRow = app.Setting("master.advertise_raft", settings.Row{
 		Flag: "advertise-raft", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseRaft, settings.CheckDialAddr),
 		Doc: "Raft address to advertise (default this master's entry in --peers, or --raft-addr)", Example: "n1.example:7401",
 	})
-	m.adHTTPRow = app.Setting("master.advertise_http", settings.Row{
+	m.advertiseHTTPRow = app.Setting("master.advertise_http", settings.Row{
 		Flag: "advertise-http", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseHTTP, settings.CheckDialAddr),
 		Doc: "HTTP address to advertise (default --http-addr; a wildcard address is handled as for gRPC)", Example: "n1.example:7402",
 	})
@@ -134,7 +134,7 @@ func (m *masterConfig) placeRows() settings.Table {
 			Doc: "after losing the data directory: replace the former member of the same name",
 		}),
 		m.grpcRow, m.raftRow, m.httpRow,
-		m.adGRPCRow, m.adRaftRow, m.adHTTPRow,
+		m.advertiseGRPCRow, m.advertiseRaftRow, m.advertiseHTTPRow,
 		app.Setting("master.http_hosts", settings.Row{
 			Flag: "http-host", Arg: "NAME,...", List: true, Value: settings.List(&m.httpHosts, checkHost),
 			Doc: "additional host names that browsers use to reach the HTTP address, for example behind a proxy", Example: "tasks.example",
@@ -207,10 +207,10 @@ func (m *masterConfig) tuningRows() settings.Table {
 
 // CheckPeer validates NAME=HOST:PORT.
 func CheckPeer(s string) error {
-	bad := &settings.Invalid{Problem: "not a peer", Want: "NAME=HOST:PORT"}
+	invalid := &settings.Invalid{Problem: "not a peer", Want: "NAME=HOST:PORT"}
 	name, addr, found := strings.Cut(s, "=")
 	if !found {
-		return bad
+		return invalid
 	}
 	if err := settings.Match("a name", NamePattern)(name); err != nil {
 		return err
@@ -229,7 +229,7 @@ func checkHost(s string) error {
 func Command(a *app.App) *cobra.Command {
 	m := new(masterConfig)
 	rows := slices.Concat(m.rows(), a.Config.KeyRows(), a.Config.LogRows())
-	own := m.masterRows // others make rows of these settings, too
+	resolvedRows := m.masterRows // others make rows of these settings, too
 	return a.Command(app.Spec{
 		Use:   "master --name NAME --data-dir DIR --peers NAME=HOST:PORT,… | --join HOST:PORT [flags]",
 		Short: "Run a master (server node)",
@@ -246,8 +246,8 @@ a member whose disk was lost.`,
 		Rows: rows,
 		Init: tuning.RelaxTimers, StartsMasters: true,
 		Check: func() []settings.Problem {
-			m.masterRows = own
-			return append(refuseToken(a), checkMaster(a, m, net.DefaultResolver)...)
+			m.masterRows = resolvedRows
+			return append(checkNoToken(a), checkMaster(a, m, net.DefaultResolver)...)
 		},
 		Run: func(ctx context.Context, _ []string) error { return runMaster(ctx, a, m, rows) },
 	})
@@ -263,8 +263,8 @@ func (m *masterConfig) peerList() []cluster.Peer {
 	return peers
 }
 
-// own returns this master's Raft address in --peers, "" if it is not there.
-func (m *masterConfig) own() string {
+// ownPeerAddr returns this master's Raft address in --peers, "" if it is not there.
+func (m *masterConfig) ownPeerAddr() string {
 	for _, p := range m.peerList() {
 		if p.Name == m.name {
 			return p.Raft
@@ -279,15 +279,15 @@ func (m *masterConfig) clusterConfig(version string) cluster.Config {
 	cfg.Bind = m.raftAddr
 	cfg.Advertise = m.advertiseRaft
 	if cfg.Advertise == "" {
-		cfg.Advertise = m.own()
+		cfg.Advertise = m.ownPeerAddr()
 	}
 	cfg.Heartbeat = raftTimings[m.raftTiming]
 	cfg.LogStore = m.logStore
 	cfg.ObservedDeath = m.observedDeath
 	cfg.AllowTwo = m.allowTwoNodes
 	cfg.Rejoin, cfg.AwaitRestore = m.rejoin, m.awaitRestore
-	cfg.AutoJoin, cfg.AutoRejoin, cfg.RemoveReplacedAfter = m.autoJoin, m.autoRejoin, m.removeReplaced
-	cfg.ScrubRate, cfg.ScrubInterval = m.scrubRate, m.scrubEvery
+	cfg.AutoJoin, cfg.AutoRejoin, cfg.RemoveReplacedAfter = m.autoJoin, m.autoRejoin, m.removeReplacedAfter
+	cfg.ScrubRate, cfg.ScrubInterval = m.scrubRate, m.scrubInterval
 	cfg.Backups, cfg.Shared = m.backups.Config, m.sharedSettings()
 	cfg.SessionTTL = m.sessionTTL
 	cfg.SnapshotBytes, cfg.TailBytes, cfg.EventBytes = m.snapshotBytes, m.tailBytes, m.eventBytes

@@ -27,23 +27,23 @@ import (
 )
 
 const (
-	// handOver is how long a graceful shutdown may take to move leadership and stop the node.
-	handOver = 15 * time.Second
-	// lastCalls is how long running calls may then take to finish.
-	lastCalls = 2 * time.Second
+	// handoverTimeout is how long a graceful shutdown may take to move leadership and stop the node.
+	handoverTimeout = 15 * time.Second
+	// callDrainTimeout is how long running calls may then take to finish.
+	callDrainTimeout = 2 * time.Second
 )
 
 func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.Table) error {
 	sources, log := debugSources(a.ServiceLogger(), rows)
-	if err := checkLimits(); err != nil {
+	if err := checkOpenFileLimit(); err != nil {
 		return err
 	}
 	checkTimeZone(a, log)
-	gate, err := openGate(a, m)
+	negotiator, err := newNegotiator(a, m)
 	if err != nil {
 		return err
 	}
-	if err := m.readPasswords(log); err != nil {
+	if err := m.loadFaktoryPasswords(log); err != nil {
 		return err
 	}
 	if err := m.checkOIDCSecrets(); err != nil {
@@ -54,24 +54,24 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 			return err
 		}
 	}
-	endAudit, err := m.openAccess(log)
+	closeAudit, err := m.setUpAccess(log)
 	if err != nil {
 		return err
 	}
-	defer endAudit()
+	defer closeAudit()
 	if a.Process {
 		tuneMemory(a.Env)
 	}
 	gogc, limit := memorySettings()
-	planned, stop := context.WithCancel(ctx)
+	running, stop := context.WithCancel(ctx)
 	defer stop()
-	atOnce := make(chan struct{})
+	exitNow := make(chan struct{})
 	defer app.OnSignals(func(n int, _ os.Signal) {
 		switch n {
 		case 1:
 			stop()
 		case 2:
-			close(atOnce)
+			close(exitNow)
 		}
 	}, app.StopSignals...)()
 
@@ -91,20 +91,20 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 	if addrs.FWP != "" {
 		log.Info("listening for Faktory clients", "node", m.name, "addr", addrs.FWP)
 	}
-	s, err := server.Start(planned, serverConfig(a, m, addrs, gate, spans, sources, log), listeners)
+	s, err := server.Start(running, serverConfig(a, m, addrs, negotiator, spans, sources, log), listeners)
 	if err != nil {
 		return masterFailure(err)
 	}
-	_, chosen := app.LookupEnv(a.Env, "GOMAXPROCS")
+	_, gomaxprocsSet := app.LookupEnv(a.Env, "GOMAXPROCS")
 	if a.Process {
-		go tuning.PaceProcessors(planned, chosen)
+		go tuning.PaceProcessors(running, gomaxprocsSet)
 	}
 	notifySystemd(log, daemon.SdNotifyReady)
-	defer context.AfterFunc(planned, s.Shutdown)()
+	defer context.AfterFunc(running, s.Shutdown)()
 	select {
 	case <-s.Done():
 		return masterFailure(s.Err())
-	case <-atOnce:
+	case <-exitNow:
 		log.Warn("second signal: exiting immediately")
 		return exit.Silent(exit.Interrupted)
 	}
@@ -112,16 +112,16 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 
 // serverConfig translates the settings of a master that listens on addrs. Without a cluster key
 // gate is nil, and without tracing spans is.
-func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.Negotiator, spans *rpc.Tracing, sources debug.Sources, log *slog.Logger) server.Config {
+func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, negotiator *trust.Negotiator, spans *rpc.Tracing, sources debug.Sources, log *slog.Logger) server.Config {
 	api := rpc.DefaultConfig()
 	api.MaxPayload, api.MaxResult, api.Logger = int(m.maxPayload), int(m.maxResult), log
-	api.Tracing, api.Negotiator, api.Owner, api.Audit = spans, gate, m.owner, m.audit
+	api.Tracing, api.Negotiator, api.Owner, api.Audit = spans, negotiator, m.owner, m.audit
 	api.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, log) }
 
 	node := m.clusterConfig(a.Version)
-	node.Logger, node.Negotiator, node.Owner, node.PushDialer = log, gate, m.owner, rpc.NewPushDialer(api)
-	node.GRPC = m.reachedAt(m.advertiseGRPC, bind.WithBoundPort(m.grpcAddr, addrs.GRPC))
-	node.HTTP = m.reachedAt(m.advertiseHTTP, bind.WithBoundPort(m.httpAddr, addrs.HTTP))
+	node.Logger, node.Negotiator, node.Owner, node.PushDialer = log, negotiator, m.owner, rpc.NewPushDialer(api)
+	node.GRPC = m.advertisedAddr(m.advertiseGRPC, bind.WithBoundPort(m.grpcAddr, addrs.GRPC))
+	node.HTTP = m.advertisedAddr(m.advertiseHTTP, bind.WithBoundPort(m.httpAddr, addrs.HTTP))
 	node.DroppedLogLines = a.LogQueue.Dropped
 	node.Crash = func(f *fault.Error) {
 		log.Error("master is shutting down", "node", m.name, "err", f)
@@ -131,11 +131,11 @@ func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.N
 		node.TraceEvents = spans.TraceEvent
 	}
 	node.Admit = server.Join(nil, a.Config.KeyFile, log)
-	if m.joins() {
+	if m.joinsCluster() {
 		node.Join = server.Join(m.join, a.Config.KeyFile, log)
 	}
 	return server.Config{
-		Node: node, API: api, HandOver: handOver, LastCalls: lastCalls,
+		Node: node, API: api, HandOver: handoverTimeout, LastCalls: callDrainTimeout,
 		Frontends: frontend.Config{HTTPHosts: m.httpHosts, OIDCSecretFile: m.oidcSecretFile, FWP: m.fwpAddr != "", FWPPasswords: m.fwpPasswords, Debug: sources}.New,
 		Stopping:  func() { notifySystemd(log, daemon.SdNotifyStopping) },
 	}

@@ -16,7 +16,7 @@ func (m *masterConfig) ssoRows() settings.Table {
 
 // checkOIDCSecrets reports at startup what would otherwise fail only the sign-ins that reach this master.
 func (m *masterConfig) checkOIDCSecrets() error {
-	if m.oidcSecretFile != "" && !m.secured {
+	if m.oidcSecretFile != "" && !m.hasClusterKey {
 		return &exit.UsageError{Problems: []settings.Problem{{Where: "--oidc-secret-file", Problem: "single sign-on requires a cluster key", Do: "add --cluster-key-file FILE"}}}
 	}
 	if err := sso.CheckSecretFile(m.oidcSecretFile); err != nil {

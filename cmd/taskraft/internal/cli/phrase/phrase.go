@@ -35,11 +35,11 @@ func YesNo(b bool) string {
 }
 
 // Plural returns a count with its noun, as in "2 tasks".
-func Plural(n int, what string) string {
+func Plural(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // Quoted is a value for a Problem's Got.

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blockedOf lists the keys of an ordered queue whose first task has failed, as label and value.
-func blockedOf(q *taskraftv1.Queue) (out []string) {
+// blockedKeyFields lists the keys of an ordered queue whose first task has failed, as label and value.
+func blockedKeyFields(q *taskraftv1.Queue) (out []string) {
 	now := time.Now()
 	for _, k := range q.GetBlockedKeys() {
 		out = append(out, "blocked key", fmt.Sprintf("%s: task %d is %s after %s, with %d behind it (age %s)", show.Clean(k.GetKey()),

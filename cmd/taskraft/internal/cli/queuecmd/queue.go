@@ -25,8 +25,8 @@ import (
 func Command(a *app.App) *cobra.Command {
 	return a.Group("queue", "List, configure, pause, purge and delete queues",
 		queueListCommand(a), queueGetCommand(a), queueSetCommand(a),
-		queueSwitchCommand(a, "pause", "Pause queues; running tasks continue", (*client.Client).PauseQueue),
-		queueSwitchCommand(a, "resume", "Resume paused queues", (*client.Client).ResumeQueue),
+		queuePauseResumeCommand(a, "pause", "Pause queues; running tasks continue", (*client.Client).PauseQueue),
+		queuePauseResumeCommand(a, "resume", "Resume paused queues", (*client.Client).ResumeQueue),
 		taskcmd.QueuePurgeCommand(a), queueDeleteCommand(a))
 }
 
@@ -90,12 +90,12 @@ func printQueue(a *app.App, q *taskraftv1.Queue) error {
 		if err := list.Close(); err != nil {
 			return err
 		}
-		return show.Fields(w, slices.Concat(settingsOf(q), trimmedOf(q), unservedOf(q), blockedOf(q))...)
+		return show.Fields(w, slices.Concat(settingFields(q), trimmedFields(q), unservedFields(q), blockedKeyFields(q))...)
 	})
 }
 
-// settingsOf are the settings that were made on a queue, as label and value.
-func settingsOf(q *taskraftv1.Queue) []string {
+// settingFields are the settings that were made on a queue, as label and value.
+func settingFields(q *taskraftv1.Queue) []string {
 	s := q.GetSettings()
 	var out []string
 	add := func(set bool, name, value string) {
@@ -154,9 +154,9 @@ func weightsText(weights map[string]uint32) string {
 	return strings.Join(out, ", ")
 }
 
-// trimmedOf says how many records retention has removed, by what made them go.
-func trimmedOf(q *taskraftv1.Queue) []string {
-	var by []string
+// trimmedFields says how many records retention has removed, by what made them go.
+func trimmedFields(q *taskraftv1.Queue) []string {
+	var counts []string
 	for _, x := range []struct {
 		what string
 		n    uint64
@@ -167,16 +167,16 @@ func trimmedOf(q *taskraftv1.Queue) []string {
 		{"deleted", q.GetTrimmedByDeletion()},
 	} {
 		if x.n > 0 {
-			by = append(by, fmt.Sprintf("%d %s", x.n, x.what))
+			counts = append(counts, fmt.Sprintf("%d %s", x.n, x.what))
 		}
 	}
-	if by == nil {
+	if counts == nil {
 		return nil
 	}
-	return []string{"records removed", strings.Join(by, ", ")}
+	return []string{"records removed", strings.Join(counts, ", ")}
 }
 
-func queueSwitchCommand(a *app.App, verb, short string, do func(*client.Client, context.Context, string) (*taskraftv1.Queue, error)) *cobra.Command {
+func queuePauseResumeCommand(a *app.App, verb, short string, apply func(*client.Client, context.Context, string) (*taskraftv1.Queue, error)) *cobra.Command {
 	var loss app.DeadLetterLossFlags
 	rows, resumes := a.DataRows(), verb == "resume"
 	if resumes {
@@ -197,7 +197,7 @@ func queueSwitchCommand(a *app.App, verb, short string, do func(*client.Client, 
 						a.Warn("%s: creating it", note)
 					}
 					callCtx, cancel := a.CallContext(ctx)
-					q, err := do(c, callCtx, name)
+					q, err := apply(c, callCtx, name)
 					cancel()
 					if err != nil {
 						return err

@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-func TestTypedLimits(t *testing.T) {
+func TestSizeAndRateSpellings(t *testing.T) {
 	for _, tt := range []struct {
 		flag, typed string
 		want        any

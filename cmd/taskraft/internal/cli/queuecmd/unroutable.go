@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// unservedOf lists what of a queue waits for a worker, as label and value.
-func unservedOf(q *taskraftv1.Queue) (out []string) {
+// unservedFields lists what of a queue waits for a worker, as label and value.
+func unservedFields(q *taskraftv1.Queue) (out []string) {
 	for _, u := range q.GetUnserved() {
 		text := phrase.Plural(int(u.GetTasks()), "task")
 		if needs := show.Clean(findings.DescribeRequirements(u)); needs != "" {

@@ -25,9 +25,9 @@ import (
 
 // runTask is the command for one input.
 type runTask struct {
-	input      string              // "" if the run has no inputs
-	wholeInput string              // of which input is as much as fits into a label
-	typed      placeholder.Command // with its paths as the user gave them
+	inputLabel string              // "" if the run has no inputs
+	fullInput  string              // of which input is as much as fits into a label
+	expanded   placeholder.Command // with its paths as the user gave them
 	payload    []byte
 	// identity is the command before it was adapted to the caller's shell and file system. Every version must compute
 	// the same bytes, or it would not find the runs of the others.
@@ -39,29 +39,29 @@ type runTask struct {
 	sources  map[string]string // of the whole run: see fileLister
 }
 
-// template returns the command with its placeholders.
-func template(a *app.App, f *runFlags) (*placeholder.Template, error) {
+// parseTemplate returns the command with its placeholders.
+func parseTemplate(a *app.App, f *runFlags) (*placeholder.Template, error) {
 	c := placeholder.Command{Argv: f.command, Dir: f.dir, Env: make(map[string]string)}
 	if len(c.Argv) == 0 {
 		c.Argv = []string{"sh"} // each input is a script
 	}
 	for _, variable := range f.env {
-		name, value, given := strings.Cut(variable, "=")
-		if given {
+		name, value, hasValue := strings.Cut(variable, "=")
+		if hasValue {
 			c.Env[name] = value
 		} else if _, set := app.LookupEnv(a.Env, name); !set {
 			return nil, fmt.Errorf("--env %s: this environment variable is not set: export it, or write --env %[1]s=VALUE", name)
 		}
 	}
 	shell := len(f.command) > 0 && (f.shell || app.IsScript(f.command))
-	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.replace, OwnDir: f.files.given()}), nil
+	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.replace, OwnDir: f.files.hasFiles()}), nil
 }
 
-// inputsOf returns the inputs of a run. A command that runs once has one input without values.
-func inputsOf(a *app.App, s *sources, t *placeholder.Template) (argsource.Source, error) {
+// openInputs returns the inputs of a run. A command that runs once has one input without values.
+func openInputs(a *app.App, s *inputSources, t *placeholder.Template) (argsource.Source, error) {
 	f := &s.flags.inputs
-	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || s.flags.files.template(s.flags.replace).NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
-	case f.given():
+	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || s.flags.files.nameTemplate(s.flags.replace).NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
+	case f.hasSource():
 	case wanted && app.IsTerminal(a.In):
 		return nil, errors.New("there are no inputs: add ::: VALUE…, --each-line FILE, --each-row FILE or --range 1-N, or pipe them in")
 	case wanted:
@@ -88,34 +88,34 @@ func checkStdinUnused(a *app.App, f *runFlags) error {
 	return nil
 }
 
-// eachCommand calls do with the command for each input. Any problem with the inputs is a usage error.
-func eachCommand(a *app.App, f *runFlags, do func(runTask) error) error {
-	misuse := func(err error) error {
+// forEachCommand calls do with the command for each input. Any problem with the inputs is a usage error.
+func forEachCommand(a *app.App, f *runFlags, yield func(runTask) error) error {
+	usageError := func(err error) error {
 		if _, classified := errors.AsType[*exit.Failure](err); classified {
 			return err
 		}
 		return exit.With(exit.Usage, "", "%w", err)
 	}
-	t, err := template(a, f)
+	t, err := parseTemplate(a, f)
 	if err != nil {
-		return misuse(err)
+		return usageError(err)
 	}
-	s := &sources{app: a, flags: f, columns: append(t.Names(), f.files.template(f.replace).Names()...)}
+	s := &inputSources{app: a, flags: f, columns: append(t.Names(), f.files.nameTemplate(f.replace).Names()...)}
 	defer s.close()
 	typo := f.mistypedSeparator() // before standard input becomes a source
-	inputs, err := inputsOf(a, s, t)
+	inputs, err := openInputs(a, s, t)
 	if err != nil {
-		return misuse(err)
+		return usageError(err)
 	}
-	b := commandBuilder{app: a, flags: f, template: t, checked: make(map[string]bool)}
-	b.bash = b.prefersBash()
+	b := commandBuilder{app: a, flags: f, template: t, checkedPrograms: make(map[string]bool)}
+	b.useBash = b.prefersBash()
 	if b.stdin, err = submitcmd.ReadStdin(a, f.task.Stdin); err != nil {
 		return err
 	}
 	if b.cwd, err = os.Getwd(); err != nil {
 		return fmt.Errorf("find the current directory: %w", err)
 	}
-	if f.files.given() {
+	if f.files.hasFiles() {
 		b.files = newFileLister(f, b.cwd)
 	}
 	for in, err := range inputs {
@@ -124,9 +124,9 @@ func eachCommand(a *app.App, f *runFlags, do func(runTask) error) error {
 			task, err = b.build(in)
 		}
 		if err != nil {
-			return misuse(err)
+			return usageError(err)
 		}
-		if err := do(task); err != nil {
+		if err := yield(task); err != nil {
 			return err
 		}
 	}
@@ -138,16 +138,16 @@ func eachCommand(a *app.App, f *runFlags, do func(runTask) error) error {
 
 // commandBuilder makes the task for one input after another.
 type commandBuilder struct {
-	app        *app.App
-	flags      *runFlags
-	template   *placeholder.Template
-	files      *fileLister // nil: the run has none
-	cwd, stdin string
-	count      int
-	bash       bool
-	scanner    placeholder.Scanner
-	checked    map[string]bool // programs
-	warned     []string
+	app             *app.App
+	flags           *runFlags
+	template        *placeholder.Template
+	files           *fileLister // nil: the run has none
+	cwd, stdin      string
+	count           int
+	useBash         bool
+	scanner         placeholder.Scanner
+	checkedPrograms map[string]bool // programs
+	warned          []string
 }
 
 // warnOnce keeps a million inputs from causing as many warnings.
@@ -161,14 +161,14 @@ func (b *commandBuilder) warnOnce(format string, args ...any) {
 // bind fits the command to the first input.
 func (b *commandBuilder) bind(first argsource.Input) error {
 	warnings, err := b.template.Bind(first)
-	var joined []string
+	var groupWarnings []string
 	if err == nil && b.flags.inputs.maxArgs > 1 && len(first.Values) > 1 {
-		joined, err = b.template.CheckGroups()
+		groupWarnings, err = b.template.CheckGroups()
 	}
 	if err != nil {
 		return err
 	}
-	for _, w := range append(warnings, joined...) {
+	for _, w := range append(warnings, groupWarnings...) {
 		b.warnOnce("%s", w)
 	}
 	return nil
@@ -184,13 +184,13 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 		b.warnOnce("blank lines among the inputs are skipped")
 	}
 	text := strings.Join(in.Values, " ")
-	if t.typed, err = b.template.Expand(in, b.count); err == nil && b.files != nil {
+	if t.expanded, err = b.template.Expand(in, b.count); err == nil && b.files != nil {
 		t.files, t.returned, err = b.files.list(in, b.count)
 		t.sources = b.files.sources
 	}
 	if err == nil {
 		if len(b.flags.command) == 0 {
-			t.typed.Argv = []string{placeholder.ShellFor(text), "-c", text}
+			t.expanded.Argv = []string{placeholder.ShellFor(text), "-c", text}
 		}
 		err = b.encode(&t, strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", " "), "\ufffd"))
 	}
@@ -202,20 +202,20 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 
 // encode completes a task from its typed command.
 func (b *commandBuilder) encode(t *runTask, input string) (err error) {
-	t.wholeInput = input
-	t.input = cmdline.Shorten(input, batchcmd.MaxLabelBytes)
-	if t.typed.Env == nil {
-		t.typed.Env = make(map[string]string)
+	t.fullInput = input
+	t.inputLabel = cmdline.Shorten(input, batchcmd.MaxLabelBytes)
+	if t.expanded.Env == nil {
+		t.expanded.Env = make(map[string]string)
 	}
 	for _, variable := range b.flags.env {
 		if !strings.Contains(variable, "=") { // the user's own value has no placeholders
-			t.typed.Env[variable] = b.app.Getenv(variable)
+			t.expanded.Env[variable] = b.app.Getenv(variable)
 		}
 	}
-	if t.identity, err = b.payload(t, func(dir, path string) string { return filepath.Join(dir, path) }).Encode(); err != nil {
+	if t.identity, err = b.buildPayload(t, func(dir, path string) string { return filepath.Join(dir, path) }).Encode(); err != nil {
 		return err
 	}
-	p := b.payload(t, joinAsOpened)
+	p := b.buildPayload(t, joinPhysical)
 	if b.files != nil {
 		if err := checkTransferred(p); err != nil {
 			return err
@@ -226,7 +226,7 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	}
 	b.adapt(p, t)
 	switch t.payload, err = encodeWithInput(p, input); {
-	case len(t.payload) > maxCommand && b.stdin == "":
+	case len(t.payload) > maxCommandBytes && b.stdin == "":
 		return fmt.Errorf("the command is too long: it has %d bytes, and the limit is 1 MiB: lower -n, or pass the data in a file", len(t.payload))
 	case len(t.payload) > taskcmd.MaxPayload:
 		return fmt.Errorf("the command and its standard input have %d bytes as JSON, and the limit is 16 MiB", len(t.payload))
@@ -234,9 +234,9 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	return err
 }
 
-// payload returns a copy of a command with absolute paths, because others mean nothing on a worker.
-func (b *commandBuilder) payload(t *runTask, join func(dir, path string) string) *cmdpayload.Payload {
-	c := t.typed
+// buildPayload returns a copy of a command with absolute paths, because others mean nothing on a worker.
+func (b *commandBuilder) buildPayload(t *runTask, join func(dir, path string) string) *cmdpayload.Payload {
+	c := t.expanded
 	p := &cmdpayload.Payload{Argv: slices.Clone(c.Argv), Env: maps.Clone(c.Env), Dir: cmp.Or(c.Dir, b.cwd), Stdin: b.stdin}
 	if b.files != nil { // paths are relative to the task's own directory
 		p.Dir, p.Files, p.Return = "", t.files, t.returned
@@ -254,28 +254,28 @@ func (b *commandBuilder) payload(t *runTask, join func(dir, path string) string)
 	return p
 }
 
-// showCommands prints the commands of a run, as a shell would run them.
-func showCommands(a *app.App, f *runFlags) error {
+// printCommands prints the commands of a run, as a shell would run them.
+func printCommands(a *app.App, f *runFlags) error {
 	out := bufio.NewWriter(a.Out)
 	if p := a.Printer(); !p.IsHumanReadable() {
 		p.Out = out
 		list := show.NewList(p, "tasks", func(d submitcmd.Draft) string { return d.Spec.GetLabels()[batchcmd.InputLabel] }, nil)
 		base, err := baseTask(a, f)
 		if err == nil {
-			err = eachCommand(a, f, func(t runTask) error {
-				task := withCommand(base, t.input, t.payload)
+			err = forEachCommand(a, f, func(t runTask) error {
+				task := withCommand(base, t.inputLabel, t.payload)
 				return list.Add(submitcmd.Draft{Spec: task.Spec()})
 			})
 		}
 		return errors.Join(err, list.Close(), out.Flush())
 	}
-	err := eachCommand(a, f, func(t runTask) error {
+	err := forEachCommand(a, f, func(t runTask) error {
 		var line string
-		for _, name := range app.SortedKeys(t.typed.Env) {
-			line += name + "=" + cmdline.Join(t.typed.Env[name]) + " "
+		for _, name := range app.SortedKeys(t.expanded.Env) {
+			line += name + "=" + cmdline.Join(t.expanded.Env[name]) + " "
 		}
-		if line += cmdline.Join(t.typed.Argv...); t.typed.Dir != "" {
-			line = "(cd " + cmdline.Join(t.typed.Dir) + " && " + line + ")"
+		if line += cmdline.Join(t.expanded.Argv...); t.expanded.Dir != "" {
+			line = "(cd " + cmdline.Join(t.expanded.Dir) + " && " + line + ")"
 		}
 		_, err := fmt.Fprintln(out, line)
 		return err

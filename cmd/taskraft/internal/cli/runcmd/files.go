@@ -34,18 +34,18 @@ func (f *fileFlags) rows() settings.Table {
 	}
 }
 
-func (f *fileFlags) given() bool { return len(f.base)+len(f.transfer)+len(f.returned) > 0 }
+func (f *fileFlags) hasFiles() bool { return len(f.base)+len(f.transfer)+len(f.returned) > 0 }
 
-// template has the placeholders of the names.
-func (f *fileFlags) template(replace string) *placeholder.Template {
+// nameTemplate has the placeholders of the names.
+func (f *fileFlags) nameTemplate(replace string) *placeholder.Template {
 	return placeholder.Parse(placeholder.Command{Dir: strings.Join(slices.Concat(f.transfer, f.returned), " ")}, placeholder.Options{Replace: replace})
 }
 
 // fileLister checks the files of one input after another, and reads each file once.
 type fileLister struct {
-	flags *runFlags
-	sent  map[string]cmdpayload.File
-	cwd   string
+	flags     *runFlags
+	described map[string]cmdpayload.File
+	cwd       string
 
 	// These are by real path, because a link gives a file a second name.
 	sources  map[string]string // the name under which it is sent
@@ -53,7 +53,7 @@ type fileLister struct {
 }
 
 func newFileLister(f *runFlags, cwd string) *fileLister {
-	return &fileLister{flags: f, cwd: cwd, sent: make(map[string]cmdpayload.File), sources: make(map[string]string), returned: make(map[string]int)}
+	return &fileLister{flags: f, cwd: cwd, described: make(map[string]cmdpayload.File), sources: make(map[string]string), returned: make(map[string]int)}
 }
 
 // realPath returns an absolute path, without links if the file exists.
@@ -68,11 +68,11 @@ func (l *fileLister) realPath(name string) string {
 // list returns the files that go with an input, and the names of those that come back.
 func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.File, returned []string, err error) {
 	base, errBase := cleanNames("basefile", slices.Clone(l.flags.files.base))
-	own, errOwn := l.expand("transferfile", l.flags.files.transfer, in, number)
+	perTask, errPerTask := l.expand("transferfile", l.flags.files.transfer, in, number)
 	returned, err = l.expand("return", l.flags.files.returned, in, number)
 	withSlash := slices.DeleteFunc(slices.Clone(l.flags.files.returned), func(text string) bool { return !strings.HasSuffix(text, "/") })
 	directories, errDirectories := l.expand("return", withSlash, in, number)
-	if err := cmp.Or(errBase, errOwn, err, errDirectories); err != nil {
+	if err := cmp.Or(errBase, errPerTask, err, errDirectories); err != nil {
 		return nil, nil, err
 	}
 	for _, name := range returned {
@@ -84,11 +84,11 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}, or end it with / if it is a directory", other, name)
 		}
 		if l.returned[local] = number; l.sources[local] != "" {
-			return nil, nil, overwrites(l.sources[local])
+			return nil, nil, overwriteError(l.sources[local])
 		}
 	}
-	own = slices.DeleteFunc(own, func(name string) bool { return slices.Contains(base, name) })
-	for i, name := range append(base, own...) {
+	perTask = slices.DeleteFunc(perTask, func(name string) bool { return slices.Contains(base, name) })
+	for i, name := range append(base, perTask...) {
 		f, err := l.describe(name, i < len(base))
 		if err != nil {
 			return nil, nil, err
@@ -98,8 +98,8 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 	return files, returned, nil
 }
 
-// overwrites is an error because such a run could not be resumed: its inputs would have changed.
-func overwrites(name string) error {
+// overwriteError is an error because such a run could not be resumed: its inputs would have changed.
+func overwriteError(name string) error {
 	return fmt.Errorf("--return would overwrite the transferred file %s: choose another --return-dir", name)
 }
 
@@ -130,32 +130,32 @@ func cleanNames(flag string, names []string) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-func (l *fileLister) describe(name string, shared bool) (cmdpayload.File, error) {
-	f, known := l.sent[name]
+func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, error) {
+	f, known := l.described[name]
 	if known {
 		return f, nil
 	}
 	source := l.realPath(name)
 	if l.sources[source] = name; l.returned[source] != 0 {
-		return f, overwrites(name)
+		return f, overwriteError(name)
 	}
 	data, info, err := cmdpayload.ReadFile(os.OpenFile, name)
 	if err != nil {
 		return f, fmt.Errorf("transfer a file: %w", err)
 	}
-	f = cmdpayload.File{Name: name, Mode: info.Mode().Perm(), Blob: blobOf(data)}
+	f = cmdpayload.File{Name: name, Mode: info.Mode().Perm(), Blob: blobRef(data)}
 	if runtime.GOOS == "windows" && bytes.HasPrefix(data, []byte("#!")) { // it has no such bit
 		f.Mode |= 0o111
 	}
-	if shared {
+	if isBaseFile {
 		f.Cache = fmt.Sprintf("%.16x", sha512.Sum512(data))
 	}
-	l.sent[name] = f
+	l.described[name] = f
 	return f, nil
 }
 
-// blobOf returns the reference of a file's content, or "" if it is empty.
-func blobOf(data []byte) string {
+// blobRef returns the reference of a file's content, or "" if it is empty.
+func blobRef(data []byte) string {
 	if len(data) == 0 {
 		return ""
 	}
@@ -165,29 +165,29 @@ func blobOf(data []byte) string {
 // checkTransferred rejects a program with a relative path that the task's directory will not have.
 func checkTransferred(p *cmdpayload.Payload) error {
 	program := p.Argv[0]
-	at := slices.IndexFunc(p.Files, func(f cmdpayload.File) bool { return f.Name == path.Clean(program) })
+	i := slices.IndexFunc(p.Files, func(f cmdpayload.File) bool { return f.Name == path.Clean(program) })
 	switch {
 	case path.IsAbs(program) || filepath.IsAbs(program) || !strings.Contains(program, "/"):
-	case at < 0:
+	case i < 0:
 		return fmt.Errorf("%s is not among the transferred files: add --basefile %[1]s, or give its absolute path on the workers", program)
-	case p.Files[at].Mode&0o100 == 0 && runtime.GOOS != "windows":
+	case p.Files[i].Mode&0o100 == 0 && runtime.GOOS != "windows":
 		return fmt.Errorf("%s is not executable: run chmod +x %[1]s", program)
 	}
 	return nil
 }
 
-// filler is attached to a task that has no other attachment, because only then do older workers not get it.
-const filler = "\n"
+// fillerAttachment is attached to a task that has no other attachment, because only then do older workers not get it.
+const fillerAttachment = "\n"
 
-// attachmentsOf returns the references that a task with these files needs.
-func attachmentsOf(files []cmdpayload.File) (refs []string) {
+// attachmentRefs returns the references that a task with these files needs.
+func attachmentRefs(files []cmdpayload.File) (refs []string) {
 	for _, f := range files {
 		if f.Blob != "" && !slices.Contains(refs, f.Blob) {
 			refs = append(refs, f.Blob)
 		}
 	}
 	if refs == nil {
-		return []string{blobOf([]byte(filler))}
+		return []string{blobRef([]byte(fillerAttachment))}
 	}
 	return refs
 }

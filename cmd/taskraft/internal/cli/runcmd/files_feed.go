@@ -16,55 +16,55 @@ import (
 )
 
 const (
-	// watchedTasks is how many tasks of a run with files are unfinished or uncollected at a time.
-	watchedTasks = 5000
-	// settledTasks is how many finished tasks are collected together.
-	settledTasks = 64
+	// maxWatchedTasks is how many tasks of a run with files are unfinished or uncollected at a time.
+	maxWatchedTasks = 5000
+	// collectBatchSize is how many finished tasks are collected together.
+	collectBatchSize = 64
 )
 
 // feeder submits a run with files as the cluster drains. It collects and releases the files of each task when that
 // finishes, independently of the printing, which can wait for an earlier task or for a pipe.
 type feeder struct {
 	*runner
-	returnDir         *returnDir // nil without --return
-	limit, queueLimit int64      // --blob-bytes and --max-bytes
+	returnDir                *returnDir // nil without --return
+	clusterLimit, queueLimit int64      // --blob-bytes and --max-bytes
 
-	ahead     []fileTask // read from the plan, and not submitted
-	partTasks int        // at most, in the next part
-	explained bool       // that there is no room
+	pending       []fileTask // read from the plan, and not submitted
+	partTaskLimit int        // at most, in the next part
+	reportedFull  bool       // that there is no room
 
 	resumedAt time.Time      // by the masters' clock; zero: it was not
 	skipped   []client.Ended // by that retry
 
-	feed     *batchcmd.Feed
-	watched  map[uint64]fileTask
-	admitted int     // how many tasks have been watched
-	held     blobUse // by watched and failed tasks
-	dead     int
-	stopped  bool  // no more parts are submitted,
-	why      error // and the reason, unless the summary shows it
+	feed       *batchcmd.Feed
+	watched    map[uint64]fileTask
+	watchCount int       // how many tasks have been watched
+	usage      blobUsage // by watched and failed tasks
+	dead       int
+	stopped    bool  // no more parts are submitted,
+	stopErr    error // and the reason, unless the summary shows it
 }
 
 // collect prints the run while it is being fed.
-func (f *feeder) collect(ctx context.Context, how batchcmd.CollectFlags) (reported bool, err error) {
+func (f *feeder) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
 	f.feed, f.watched = batchcmd.NewFeed(f.batches, f.plan.total), make(map[uint64]fileTask)
 	ctx, stop := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
-	ids, ended := make(chan uint64, watchedTasks), make(chan client.Ended, settledTasks)
+	ids, ended := make(chan uint64, maxWatchedTasks), make(chan client.Ended, collectBatchSize)
 	wg.Go(func() { f.watch(ctx, ids, ended, stop) })
 	wg.Go(func() {
 		defer close(ids)
-		failure := f.drive(ctx, how, ids, ended)
+		failure := f.drive(ctx, collectFlags, ids, ended)
 		if failure != nil {
 			stop(failure)
 		}
-		f.feed.Close(cmp.Or(failure, f.why))
+		f.feed.Close(cmp.Or(failure, f.stopErr))
 	})
-	reported, err = batchcmd.CollectFeed(ctx, f.app, f.client, f.feed, how)
+	reported, err = batchcmd.CollectFeed(ctx, f.app, f.client, f.feed, collectFlags)
 	stop(err)
 	wg.Wait()
-	if left := f.plan.total - f.submitted(); left > 0 {
-		f.app.Info("taskraft: %s not submitted yet; run the same command with --resume to continue", phrase.Plural(left, "task"))
+	if unsubmitted := f.plan.total - f.submittedCount(); unsubmitted > 0 {
+		f.app.Info("taskraft: %s not submitted yet; run the same command with --resume to continue", phrase.Plural(unsubmitted, "task"))
 	}
 	if !reported {
 		err = context.Cause(ctx)
@@ -81,7 +81,7 @@ func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- clie
 			}
 		}
 	}
-	for e, err := range f.client.WaitAll(ctx, all, client.WithInFlight(watchedTasks)) {
+	for e, err := range f.client.WaitAll(ctx, all, client.WithInFlight(maxWatchedTasks)) {
 		if e.Task == nil && !exit.HasReason(err, reason.Forgotten) {
 			fail(err)
 			return
@@ -94,27 +94,27 @@ func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- clie
 }
 
 // drive alternates between submitting a part and collecting tasks, until nothing is left of either.
-func (f *feeder) drive(ctx context.Context, how batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
+func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
 	records := bufio.NewReader(f.plan.spool.Reader())
 	var retry <-chan time.Time // nil: no part was rejected lately
 	for ctx.Err() == nil {
-		if err := f.admit(records, ids); err != nil {
+		if err := f.watchSubmitted(records, ids); err != nil {
 			return err
 		}
 		if f.stopped && len(f.skipped) > 0 {
-			if err := f.settle(ctx, f.skipped); err != nil {
+			if err := f.fetchAndRelease(ctx, f.skipped); err != nil {
 				return err
 			}
 			f.skipped = nil
 			continue
 		}
-		more := !f.stopped && f.submitted() < f.plan.total
+		more := !f.stopped && f.submittedCount() < f.plan.total
 		if !more && len(f.watched) == 0 {
 			return nil
 		}
-		if old := len(f.skipped) > 0; retry == nil && (old || more && f.hasRoom()) {
-			if old && !f.retrySkipped(ctx, ids) || !old && !f.addPart(ctx) {
-				retry = time.After(feedRetry)
+		if hasSkipped := len(f.skipped) > 0; retry == nil && (hasSkipped || more && f.hasCapacity()) {
+			if hasSkipped && !f.retrySkipped(ctx, ids) || !hasSkipped && !f.addPart(ctx) {
+				retry = time.After(feedRetryDelay)
 			}
 			if len(ended) == 0 {
 				continue
@@ -130,10 +130,10 @@ func (f *feeder) drive(ctx context.Context, how batchcmd.CollectFlags, ids chan<
 				group = append(group, <-ended)
 			}
 			group = f.setAsideSkipped(group)
-			if err := f.settle(ctx, group); err != nil {
+			if err := f.fetchAndRelease(ctx, group); err != nil {
 				return err
 			}
-			if err := f.checkStop(ctx, how, group); err != nil {
+			if err := f.stopIfFailedOrCancelled(ctx, collectFlags, group); err != nil {
 				return err
 			}
 		}
@@ -141,73 +141,73 @@ func (f *feeder) drive(ctx context.Context, how batchcmd.CollectFlags, ids chan<
 	return context.Cause(ctx)
 }
 
-// admit begins to watch submitted tasks.
-func (f *feeder) admit(records *bufio.Reader, ids chan<- uint64) error {
-	for n := f.submitted(); f.admitted < n && len(f.watched) < watchedTasks; f.admitted++ {
+// watchSubmitted begins to watch submitted tasks.
+func (f *feeder) watchSubmitted(records *bufio.Reader, ids chan<- uint64) error {
+	for n := f.submittedCount(); f.watchCount < n && len(f.watched) < maxWatchedTasks; f.watchCount++ {
 		t, err := f.plan.readFileTask(records)
 		if err != nil {
 			return err
 		}
-		id := f.batches.TaskAt(uint64(f.admitted))
+		id := f.batches.TaskAt(uint64(f.watchCount))
 		t.Payload, t.files = nil, nil
 		f.watched[id] = t
-		f.held.add(t.Attachments, 1)
+		f.usage.add(t.Attachments, 1)
 		ids <- id
 	}
 	return nil
 }
 
-// hasRoom reports whether the next part stays within the window. Without unfinished tasks, waiting would not help.
-func (f *feeder) hasRoom() bool {
-	if len(f.watched)+fedTasks > watchedTasks {
+// hasCapacity reports whether the next part stays within the window. Without unfinished tasks, waiting would not help.
+func (f *feeder) hasCapacity() bool {
+	if len(f.watched)+maxFilePartTasks > maxWatchedTasks {
 		return false
 	}
 	part, _ := f.nextPart() // offer reports it
-	before := f.held.stored
+	before := f.usage.clusterBytes
 	for i := range part {
-		f.held.add(part[i].Attachments, 1)
-		defer f.held.add(part[i].Attachments, -1)
+		f.usage.add(part[i].Attachments, 1)
+		defer f.usage.add(part[i].Attachments, -1)
 	}
-	return len(f.watched) == 0 || f.held.stored <= max(f.window(), before)
+	return len(f.watched) == 0 || f.usage.clusterBytes <= max(f.inputBudget(), before)
 }
 
 // addPart submits the next part, or stops the feeding. It returns false if it should be called again later.
 func (f *feeder) addPart(ctx context.Context) bool {
-	if f.stopped = len(f.watched) == 0 && f.held.stored > f.window(); f.stopped {
+	if f.stopped = len(f.watched) == 0 && f.usage.clusterBytes > f.inputBudget(); f.stopped {
 		f.app.Warn("the files of failed tasks fill half of the cluster's --blob-bytes: fix the failures, delete those tasks, or raise the limit")
 		return true
 	}
-	switch b, _, err := f.offer(ctx, true); {
+	switch b, _, err := f.submitNextPart(ctx, true); {
 	case err == nil:
 		f.batches = append(f.batches, b)
 		f.feed.Add(b)
-	case mayPass(err):
+	case isRetryable(err):
 		return false
 	default:
-		f.stopped, f.why = true, err
+		f.stopped, f.stopErr = true, err
 	}
 	return true
 }
 
-// checkStop stops the feeding after too many failures, or if the run was cancelled. It cancels again, because a part may
+// stopIfFailedOrCancelled stops the feeding after too many failures, or if the run was cancelled. It cancels again, because a part may
 // have been added meanwhile.
-func (f *feeder) checkStop(ctx context.Context, how batchcmd.CollectFlags, group []client.Ended) error {
-	var cancelled uint64 // a batch
+func (f *feeder) stopIfFailedOrCancelled(ctx context.Context, collectFlags batchcmd.CollectFlags, group []client.Ended) error {
+	var cancelledBatch uint64 // a batch
 	for _, e := range group {
 		switch e.Task.GetState() {
 		case taskraftv1.TaskState_DEAD:
 			f.dead++
 		case taskraftv1.TaskState_CANCELLED:
-			cancelled = e.Task.GetBatch()
+			cancelledBatch = e.Task.GetBatch()
 		}
 	}
 	switch {
 	case f.stopped:
-	case how.MaxFailures > 0 && f.dead >= how.MaxFailures:
+	case collectFlags.MaxFailures > 0 && f.dead >= collectFlags.MaxFailures:
 		f.stopped = true
-		return batchcmd.Halt(ctx, f.app, f.client, f.batches, how)
-	case cancelled != 0:
-		b, err := f.client.Batch(ctx, cancelled)
+		return batchcmd.Halt(ctx, f.app, f.client, f.batches, collectFlags)
+	case cancelledBatch != 0:
+		b, err := f.client.Batch(ctx, cancelledBatch)
 		if f.stopped = batchcmd.WasCancelled(b); f.stopped {
 			_, err = batchcmd.CancelParts(ctx, f.app, f.client, f.batches, b.GetReason())
 		}

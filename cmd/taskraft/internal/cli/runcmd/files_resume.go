@@ -31,10 +31,10 @@ func (f *feeder) retrySkipped(ctx context.Context, ids chan<- uint64) bool {
 	case err == nil || exit.HasReason(err, reason.NotTerminal):
 		ids <- f.skipped[0].ID
 		f.skipped = f.skipped[1:]
-	case mayPass(err):
+	case isRetryable(err):
 		return false
 	default:
-		f.stopped, f.why = true, err
+		f.stopped, f.stopErr = true, err
 	}
 	return true
 }

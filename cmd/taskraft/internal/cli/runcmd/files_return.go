@@ -13,10 +13,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// settle collects the files of finished tasks, and then frees their room. A failed task keeps its files for a retry.
-func (f *feeder) settle(ctx context.Context, group []client.Ended) error {
+// fetchAndRelease collects the files of finished tasks, and then frees their room. A failed task keeps its files for a retry.
+func (f *feeder) fetchAndRelease(ctx context.Context, group []client.Ended) error {
 	err := blobcall.ForEachConcurrently(group, func(e client.Ended) error {
-		err := f.fetch(ctx, e.Task, f.watched[e.ID].returned)
+		err := f.fetchFiles(ctx, e.Task, f.watched[e.ID].returned)
 		if err != nil && !errors.Is(err, client.ErrOutputIncomplete) {
 			return err
 		}
@@ -30,15 +30,15 @@ func (f *feeder) settle(ctx context.Context, group []client.Ended) error {
 	for _, e := range group {
 		if e.Task == nil || e.Task.GetState() == taskraftv1.TaskState_SUCCEEDED {
 			release = append(release, e.ID)
-			f.held.add(f.watched[e.ID].Attachments, -1)
+			f.usage.add(f.watched[e.ID].Attachments, -1)
 		}
 		delete(f.watched, e.ID)
 	}
 	return f.client.ReleaseAttachments(ctx, release...)
 }
 
-// fetch saves the files of a task that has succeeded or failed.
-func (f *feeder) fetch(ctx context.Context, t *taskraftv1.Task, names []string) error {
+// fetchFiles saves the files of a task that has succeeded or failed.
+func (f *feeder) fetchFiles(ctx context.Context, t *taskraftv1.Task, names []string) error {
 	if len(names) == 0 || t == nil || t.GetState() == taskraftv1.TaskState_CANCELLED {
 		return nil
 	}
@@ -49,10 +49,10 @@ func (f *feeder) fetch(ctx context.Context, t *taskraftv1.Task, names []string) 
 		return err
 	}
 	return f.returnDir.save(returnedFiles{
-		task:     t.GetId(),
-		failed:   t.GetState() != taskraftv1.TaskState_SUCCEEDED,
-		asked:    names,
-		listed:   commandresult.ParseFiles(t.GetResult()).Returned,
-		download: func(ref string) ([]byte, error) { return f.client.Download(ctx, t.GetId(), ref) },
+		task:      t.GetId(),
+		failed:    t.GetState() != taskraftv1.TaskState_SUCCEEDED,
+		requested: names,
+		listed:    commandresult.ParseFiles(t.GetResult()).Returned,
+		download:  func(ref string) ([]byte, error) { return f.client.Download(ctx, t.GetId(), ref) },
 	})
 }

@@ -13,26 +13,26 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// blobUse is the room that the attachments of some tasks take.
-type blobUse struct {
-	tasks  map[string]int // by reference
-	stored int64          // in the cluster, which has equal bytes once
-	queued int64          // in their queue, which counts them for each task
+// blobUsage is the room that the attachments of some tasks take.
+type blobUsage struct {
+	refCounts    map[string]int // by reference
+	clusterBytes int64          // in the cluster, which has equal bytes once
+	queueBytes   int64          // in their queue, which counts them for each task
 }
 
 // add adds a task, or removes it if n is -1.
-func (u *blobUse) add(refs []string, n int) {
-	const leastRoom = 16 << 10
-	if u.tasks == nil {
-		u.tasks = make(map[string]int)
+func (u *blobUsage) add(refs []string, delta int) {
+	const minBlobCharge = 16 << 10
+	if u.refCounts == nil {
+		u.refCounts = make(map[string]int)
 	}
 	for _, ref := range refs {
-		size, before := blobref.Size(ref), u.tasks[ref]
-		if u.tasks[ref] += n; before+n == 0 {
-			delete(u.tasks, ref)
+		size, before := blobref.Size(ref), u.refCounts[ref]
+		if u.refCounts[ref] += delta; before+delta == 0 {
+			delete(u.refCounts, ref)
 		}
-		if u.queued += int64(n * size); before == 0 || before+n == 0 {
-			u.stored += int64(n * max(size, leastRoom))
+		if u.queueBytes += int64(delta * size); before == 0 || before+delta == 0 {
+			u.clusterBytes += int64(delta * max(size, minBlobCharge))
 		}
 	}
 }
@@ -48,27 +48,27 @@ func (f *feeder) readLimits(ctx context.Context) error {
 		return exit.With(exit.Conflict, "taskraft cluster finalize", "transferring files needs a cluster at feature level %d", feature.Blobs)
 	}
 	q, _ := f.client.Queue(ctx, f.plan.queue(), client.WithLinearizable()) // without the permission, rejections show its limit
-	f.limit, f.queueLimit = int64(status.GetLimit()), cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
+	f.clusterLimit, f.queueLimit = int64(status.GetLimit()), cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
 	switch p := f.plan; {
-	case p.largest > f.limit:
-		return exit.With(exit.Usage, "taskraft cluster retention --blob-bytes SIZE", "a task with its files has %d bytes, and the cluster's --blob-bytes is %d", p.largest, f.limit)
-	case p.largest > f.queueLimit:
-		return exit.With(exit.Usage, "taskraft queue set "+p.queue()+" --max-bytes SIZE", "a task with its files has %d bytes, and the queue's --max-bytes is %d", p.largest, f.queueLimit)
-	case f.flags.detach && (p.files.stored > f.window() || p.files.queued > f.queueLimit):
+	case p.largestTaskBytes > f.clusterLimit:
+		return exit.With(exit.Usage, "taskraft cluster retention --blob-bytes SIZE", "a task with its files has %d bytes, and the cluster's --blob-bytes is %d", p.largestTaskBytes, f.clusterLimit)
+	case p.largestTaskBytes > f.queueLimit:
+		return exit.With(exit.Usage, "taskraft queue set "+p.queue()+" --max-bytes SIZE", "a task with its files has %d bytes, and the queue's --max-bytes is %d", p.largestTaskBytes, f.queueLimit)
+	case f.flags.detach && (p.fileUsage.clusterBytes > f.inputBudget() || p.fileUsage.queueBytes > f.queueLimit):
 		return exit.With(exit.Usage, "omit --detach: run then sends the files as tasks finish", "--detach: the files exceed half of the cluster's --blob-bytes, or the queue's --max-bytes")
 	}
 	return nil
 }
 
-// window is the room for the run's inputs. The rest is for its outputs, without which it could not drain.
-func (f *feeder) window() int64 { return f.limit / 2 }
+// inputBudget is the room for the run's inputs. The rest is for its outputs, without which it could not drain.
+func (f *feeder) inputBudget() int64 { return f.clusterLimit / 2 }
 
-func isFull(err error) bool {
+func isOutOfSpace(err error) bool {
 	return exit.HasReason(err, reason.BlobsFull) || exit.HasReason(err, reason.QueueFull) || exit.HasReason(err, reason.DiskLow)
 }
 
-// mayPass reports whether a submit is worth retrying later.
-func mayPass(err error) bool {
-	return isFull(err) || exit.HasReason(err, reason.NoBlob) ||
+// isRetryable reports whether a submit is worth retrying later.
+func isRetryable(err error) bool {
+	return isOutOfSpace(err) || exit.HasReason(err, reason.NoBlob) ||
 		errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrUncertain) || errors.Is(err, context.DeadlineExceeded)
 }

@@ -32,11 +32,11 @@ type returnDir struct {
 
 // returnedFiles is what one task has returned.
 type returnedFiles struct {
-	task     uint64
-	failed   bool
-	asked    []string             // the names of --return
-	listed   []commandresult.File // by the worker
-	download func(ref string) ([]byte, error)
+	task      uint64
+	failed    bool
+	requested []string             // the names of --return
+	listed    []commandresult.File // by the worker
+	download  func(ref string) ([]byte, error)
 }
 
 // openReturnDir creates the directory for returned files, so that a wrong one is found before any task runs.
@@ -57,12 +57,12 @@ func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
 
 // save writes a task's files. The worker decides their content, and only the names below those that were asked for. If
 // some are not in their places afterwards, it writes the others and returns a client.ErrOutputIncomplete.
-func (d *returnDir) save(r returnedFiles) (missing error) {
+func (d *returnDir) save(r returnedFiles) (missingErr error) {
 	var found []string
 	var created []commandresult.File // directories
 	for _, file := range r.listed {
 		name := strings.TrimSuffix(file.Name, "/")
-		if !slices.ContainsFunc(r.asked, func(asked string) bool { return strings.HasPrefix(name+"/", asked+"/") }) {
+		if !slices.ContainsFunc(r.requested, func(requested string) bool { return strings.HasPrefix(name+"/", requested+"/") }) {
 			continue
 		}
 		found = append(found, name)
@@ -72,12 +72,12 @@ func (d *returnDir) save(r returnedFiles) (missing error) {
 			err = fmt.Errorf("%w: the worker has returned the invalid file %.200q", client.ErrOutputIncomplete, name)
 		case !file.IsDir():
 			err = d.saveFile(r, file)
-		case !d.has(name):
+		case !d.exists(name):
 			created = append(created, file)
 			err = d.root.MkdirAll(name, file.Mode.Perm()|0o700)
 		}
 		if errors.Is(err, client.ErrOutputIncomplete) {
-			missing = errors.Join(missing, err)
+			missingErr = errors.Join(missingErr, err)
 		} else if err != nil {
 			return fmt.Errorf("save the returned file %.200q: %w", name, withoutPaths(err))
 		}
@@ -85,12 +85,12 @@ func (d *returnDir) save(r returnedFiles) (missing error) {
 	for _, dir := range created {
 		_ = d.root.Chtimes(path.Clean(dir.Name), time.Time{}, dir.Modified) // not every file system can
 	}
-	for _, name := range r.asked {
+	for _, name := range r.requested {
 		if !r.failed && !slices.Contains(found, name) {
-			missing = errors.Join(missing, fmt.Errorf("%w: the worker did not return %s", client.ErrOutputIncomplete, name))
+			missingErr = errors.Join(missingErr, fmt.Errorf("%w: the worker did not return %s", client.ErrOutputIncomplete, name))
 		}
 	}
-	return missing
+	return missingErr
 }
 
 // withoutPaths strips the file names from an error, because a worker's names can have control characters.
@@ -108,30 +108,30 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 	if file.Blob != "" {
 		file.Data, err = r.download(file.Blob)
 	}
-	collected := exit.HasReason(err, reason.BlobGone) || exit.HasReason(err, reason.Forgotten) // by an earlier client
+	alreadyCollected := exit.HasReason(err, reason.BlobGone) || exit.HasReason(err, reason.Forgotten) // by an earlier client
 	switch {
-	case collected && !d.holds(file.Name, file.Blob):
+	case alreadyCollected && !d.hasContent(file.Name, file.Blob):
 		return fmt.Errorf("%w: %q is no longer in the cluster, and the local file is missing or differs", client.ErrOutputIncomplete, file.Name)
-	case err != nil && !collected:
+	case err != nil && !alreadyCollected:
 		return err
 	}
 	if r.failed {
 		return d.saveFailed(r.task, file)
 	}
-	var suffix, why string
+	var suffix, cause string
 	switch {
 	case d.isInput(file.Name):
-		suffix, why = fmt.Sprint(".task", r.task), "it would overwrite a transferred file"
+		suffix, cause = fmt.Sprint(".task", r.task), "it would overwrite a transferred file"
 	case !d.claim(file):
-		suffix, why = fmt.Sprint(".task", r.task), "another task has returned that name"
+		suffix, cause = fmt.Sprint(".task", r.task), "another task has returned that name"
 	}
-	if collected {
+	if alreadyCollected {
 		return nil
 	}
 	if err := replaceFile(d.root, file.Name+suffix, file); err != nil || suffix == "" {
 		return err
 	}
-	return fmt.Errorf("%w: %q is saved as %q, because %s", client.ErrOutputIncomplete, file.Name, file.Name+suffix, why)
+	return fmt.Errorf("%w: %q is saved as %q, because %s", client.ErrOutputIncomplete, file.Name, file.Name+suffix, cause)
 }
 
 // saveFailed writes a failed task's file without replacing another, and always reports it, because it may be truncated.
@@ -140,7 +140,7 @@ func (d *returnDir) saveFailed(task uint64, file commandresult.File) error {
 	defer d.mu.Unlock()
 	name := file.Name
 	switch {
-	case !d.has(name) || d.holds(name, blobOf(file.Data)):
+	case !d.exists(name) || d.hasContent(name, blobRef(file.Data)):
 	case d.failed[name]:
 		name += fmt.Sprint(".task", task)
 	default:
@@ -153,15 +153,15 @@ func (d *returnDir) saveFailed(task uint64, file commandresult.File) error {
 	return fmt.Errorf("%w: %q comes from a failed task", client.ErrOutputIncomplete, name)
 }
 
-func (d *returnDir) has(name string) bool {
+func (d *returnDir) exists(name string) bool {
 	_, err := d.root.Lstat(name)
 	return err == nil
 }
 
-// holds reports whether a local file has the content with this reference.
-func (d *returnDir) holds(name, ref string) bool {
+// hasContent reports whether a local file has the content with this reference.
+func (d *returnDir) hasContent(name, ref string) bool {
 	data, _, err := cmdpayload.ReadFile(d.root.OpenFile, name)
-	return err == nil && blobOf(data) == ref
+	return err == nil && blobRef(data) == ref
 }
 
 func (d *returnDir) isInput(name string) bool {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/internal/command/commandresult"
 )
 
-func TestSaveReturnedTrustsNoName(t *testing.T) {
+func TestSaveRejectsUnrequestedAndUnsafeNames(t *testing.T) {
 	top := t.TempDir()
 	dir, err := openReturnDir(filepath.Join(top, "chosen"), nil)
 	if err != nil {
@@ -24,10 +24,10 @@ func TestSaveReturnedTrustsNoName(t *testing.T) {
 	}
 	var files []commandresult.File
 	for _, name := range []string{"../up", filepath.Join(top, "absolute"), "unasked", "broken", "d/asked", "d/asked2", "tree/../beside", "link/\x1b[2J"} {
-		files = append(files, commandresult.File{Name: name, Mode: fs.ModeSetuid | 0o700, Blob: blobOf([]byte(name))})
+		files = append(files, commandresult.File{Name: name, Mode: fs.ModeSetuid | 0o700, Blob: blobRef([]byte(name))})
 	}
 	for name, want := range map[string]string{"d/asked": "<nil>", "absent": "did not return", "link": "save the returned file", "broken": "unexpected EOF", "tree": "invalid file"} {
-		err := dir.save(returnedFiles{asked: []string{name}, listed: files, download: func(string) ([]byte, error) {
+		err := dir.save(returnedFiles{requested: []string{name}, listed: files, download: func(string) ([]byte, error) {
 			if name == "broken" {
 				return []byte("half"), io.ErrUnexpectedEOF
 			}

@@ -26,11 +26,11 @@ import (
 
 const (
 	// A part fits into one message, so that it is accepted or rejected before any upload.
-	fedTasks, fedMessageBytes = 500, 256 << 10
-	// fedFileBytes lets the uploads of a part finish before the first one expires.
-	fedFileBytes = 32 << 20
-	// feedRetry is the delay after a part has found no room.
-	feedRetry = 250 * time.Millisecond
+	maxFilePartTasks, maxFilePartSpecBytes = 500, 256 << 10
+	// maxFilePartUploadBytes lets the uploads of a part finish before the first one expires.
+	maxFilePartUploadBytes = 32 << 20
+	// feedRetryDelay is the delay after a part has found no room.
+	feedRetryDelay = 250 * time.Millisecond
 )
 
 // fileTask is a task of a run with files.
@@ -50,39 +50,39 @@ func (p *runPlan) readFileTask(from *bufio.Reader) (t fileTask, _ error) {
 		return t, err
 	}
 	t = fileTask{withCommand(p.base, input, payload), command.Files, command.Return}
-	t.Attachments = attachmentsOf(t.files)
+	t.Attachments = attachmentRefs(t.files)
 	return t, nil
 }
 
 // readAhead reads the tasks that come next, until it has n of them.
 func (f *feeder) readAhead(n int) error {
-	for len(f.ahead) < n {
-		t, err := f.plan.readFileTask(f.plan.next)
+	for len(f.pending) < n {
+		t, err := f.plan.readFileTask(f.plan.reader)
 		if err != nil {
 			return err
 		}
 		if f.locksInputs {
 			f.lockInput(&t.Task)
 		}
-		f.ahead = append(f.ahead, t)
+		f.pending = append(f.pending, t)
 	}
 	return nil
 }
 
 // nextPart returns at least one task, and few enough that several parts have room.
 func (f *feeder) nextPart() (part []client.Task, _ error) {
-	var use blobUse
-	var first int64 // the room of the first task, with the base files
-	for size := 0; len(part) < min(f.partTasks, f.plan.total-f.submitted()); {
+	var usage blobUsage
+	var firstBytes int64 // the room of the first task, with the base files
+	for size := 0; len(part) < min(f.partTaskLimit, f.plan.total-f.submittedCount()); {
 		if err := f.readAhead(len(part) + 1); err != nil {
 			return nil, err
 		}
-		t := f.ahead[len(part)].Task
-		use.add(t.Attachments, 1)
+		t := f.pending[len(part)].Task
+		usage.add(t.Attachments, 1)
 		size += proto.Size(t.Spec())
 		if len(part) == 0 {
-			first = use.stored
-		} else if size > fedMessageBytes || use.stored-first > min((f.window()-first)/4, fedFileBytes) || use.queued+int64(size) > f.queueLimit/4 {
+			firstBytes = usage.clusterBytes
+		} else if size > maxFilePartSpecBytes || usage.clusterBytes-firstBytes > min((f.inputBudget()-firstBytes)/4, maxFilePartUploadBytes) || usage.queueBytes+int64(size) > f.queueLimit/4 {
 			break
 		}
 		part = append(part, t)
@@ -90,22 +90,22 @@ func (f *feeder) nextPart() (part []client.Task, _ error) {
 	return part, nil
 }
 
-// offer creates or finds the next batch. If the masters lack its files and upload is false, it fails with NO_BLOB.
-func (f *feeder) offer(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
+// submitNextPart creates or finds the next batch. If the masters lack its files and upload is false, it fails with NO_BLOB.
+func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
 	part, err := f.nextPart()
 	if err != nil {
 		return nil, 0, err
 	}
 	suffix := fmt.Sprintf(batchcmd.FilesPartSuffix, len(f.batches)+1, f.plan.total)
-	b, found, err := f.submitBatch(ctx, suffix, part)
+	b, origin, err := f.submitBatch(ctx, suffix, part)
 	if upload && exit.HasReason(err, reason.NoBlob) {
-		if err = f.upload(ctx, f.ahead[:len(part)]); err == nil {
-			b, found, err = f.submitBatch(ctx, suffix, part)
+		if err = f.upload(ctx, f.pending[:len(part)]); err == nil {
+			b, origin, err = f.submitBatch(ctx, suffix, part)
 		}
 	}
-	if isFull(err) && upload && len(f.watched) == 0 { // no task of this run will make room
-		if f.partTasks = max(len(part)/2, 1); len(part) == 1 && !f.explained && !f.flags.detach {
-			f.explained = true
+	if isOutOfSpace(err) && upload && len(f.watched) == 0 { // no task of this run will make room
+		if f.partTaskLimit = max(len(part)/2, 1); len(part) == 1 && !f.reportedFull && !f.flags.detach {
+			f.reportedFull = true
 			f.app.Info("taskraft: waiting for room: %v", err)
 		}
 	}
@@ -117,26 +117,26 @@ func (f *feeder) offer(ctx context.Context, upload bool) (*taskraftv1.Batch, par
 		return nil, 0, err
 	}
 	if n != len(part) { // it was only cut differently
-		found = partExisted
+		origin = partExisted
 	}
-	f.ahead, f.partTasks = slices.Delete(f.ahead, 0, n), min(f.partTasks+1, fedTasks)
-	return b, found, nil
+	f.pending, f.partTaskLimit = slices.Delete(f.pending, 0, n), min(f.partTaskLimit+1, maxFilePartTasks)
+	return b, origin, nil
 }
 
-// firstParts is submitPart for the parts that come before the wait: the first one and those that exist, or all with
+// nextInitialPart is submitPart for the parts that come before the wait: the first one and those that exist, or all with
 // --detach. After them it returns no batch.
-func (f *feeder) firstParts(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
+func (f *feeder) nextInitialPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	needed := len(f.batches) == 0 || f.flags.detach
-	for needed || f.attached && f.existing == len(f.batches) {
-		alone := f.partTasks == 1
-		b, found, err := f.offer(ctx, needed)
-		switch later := isFull(err) || exit.HasReason(err, reason.NoBlob); {
-		case !later, f.flags.detach && alone:
-			return b, found, err
+	for needed || f.attached && f.existingParts == len(f.batches) {
+		singleTask := f.partTaskLimit == 1
+		b, origin, err := f.submitNextPart(ctx, needed)
+		switch tryLater := isOutOfSpace(err) || exit.HasReason(err, reason.NoBlob); {
+		case !tryLater, f.flags.detach && singleTask:
+			return b, origin, err
 		case !needed:
 			return nil, 0, nil
 		}
-		if err := sleep.For(ctx, feedRetry); err != nil {
+		if err := sleep.For(ctx, feedRetryDelay); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -147,8 +147,8 @@ func (f *feeder) upload(ctx context.Context, part []fileTask) error {
 	names := make(map[string]string) // by reference; "" for the filler
 	for _, t := range part {
 		for _, ref := range t.Attachments {
-			if at := slices.IndexFunc(t.files, func(file cmdpayload.File) bool { return file.Blob == ref }); at >= 0 {
-				names[ref] = t.files[at].Name
+			if i := slices.IndexFunc(t.files, func(file cmdpayload.File) bool { return file.Blob == ref }); i >= 0 {
+				names[ref] = t.files[i].Name
 			} else {
 				names[ref] = ""
 			}
@@ -156,9 +156,9 @@ func (f *feeder) upload(ctx context.Context, part []fileTask) error {
 	}
 	// In a fixed order, so that a retry finds its earlier uploads instead of taking more room.
 	return blobcall.ForEachConcurrently(slices.Sorted(maps.Keys(names)), func(ref string) (err error) {
-		data := []byte(filler)
+		data := []byte(fillerAttachment)
 		if name := names[ref]; name != "" {
-			if data, _, err = cmdpayload.ReadFile(os.OpenFile, name); err == nil && blobOf(data) != ref {
+			if data, _, err = cmdpayload.ReadFile(os.OpenFile, name); err == nil && blobRef(data) != ref {
 				err = fmt.Errorf("%s has changed since the run began", name)
 			}
 		}

@@ -69,11 +69,13 @@ func cutLimit(text string) (list string, limit int) {
 	return text, 0
 }
 
-// given reports whether the command line names a source.
-func (f *inputFlags) given() bool { return len(f.lines)+len(f.tables)+len(f.ranges)+len(f.words) > 0 }
+// hasSource reports whether the command line names a source.
+func (f *inputFlags) hasSource() bool {
+	return len(f.lines)+len(f.tables)+len(f.ranges)+len(f.words) > 0
+}
 
-// sources opens the files of a run and combines their inputs.
-type sources struct {
+// inputSources opens the files of a run and combines their inputs.
+type inputSources struct {
 	app       *app.App
 	flags     *runFlags
 	columns   []string // that the command may name
@@ -82,28 +84,28 @@ type sources struct {
 	usesStdin bool
 }
 
-func (s *sources) close() {
+func (s *inputSources) close() {
 	for _, f := range s.files {
 		_ = f.Close() // it was only read
 	}
 }
 
 // open returns the inputs. The sources are numbered in the order of the command line.
-func (s *sources) open() (argsource.Source, error) {
+func (s *inputSources) open() (argsource.Source, error) {
 	f := &s.flags.inputs
-	left := map[string][]string{"--each-line": f.lines, "--each-row": f.tables, "--range": f.ranges}
+	remaining := map[string][]string{"--each-line": f.lines, "--each-row": f.tables, "--range": f.ranges}
 	var flags []string
 	for _, o := range s.app.CommandLine().Options {
 		flags = append(flags, o.Name)
 	}
 	for _, flag := range append(flags, slices.Repeat([]string{"--each-line"}, len(f.lines))...) { // -aFILE has no name of its own
-		if len(left[flag]) == 0 {
+		if len(remaining[flag]) == 0 {
 			continue
 		}
-		if err := s.add(flag, left[flag][0], false); err != nil {
+		if err := s.add(flag, remaining[flag][0], false); err != nil {
 			return nil, err
 		}
-		left[flag] = left[flag][1:]
+		remaining[flag] = remaining[flag][1:]
 	}
 	for words := f.words; len(words) > 0; {
 		separator, paired := strings.CutSuffix(words[0], "+")
@@ -131,7 +133,7 @@ func (s *sources) open() (argsource.Source, error) {
 	return inputs, nil
 }
 
-func (s *sources) push(source argsource.Source, paired bool) {
+func (s *inputSources) push(source argsource.Source, paired bool) {
 	if last := len(s.all) - 1; paired && last >= 0 {
 		s.all[last] = argsource.Pair(s.all[last], source)
 	} else {
@@ -140,7 +142,7 @@ func (s *sources) push(source argsource.Source, paired bool) {
 }
 
 // add adds the source that a flag names.
-func (s *sources) add(flag, value string, paired bool) error {
+func (s *inputSources) add(flag, value string, paired bool) error {
 	if flag == "--range" {
 		list, limit := cutLimit(value)
 		s.flags.jobs = cmp.Or(s.flags.jobs, limit)
@@ -162,7 +164,7 @@ func (s *sources) add(flag, value string, paired bool) error {
 	columns := s.flags.inputs.separator()
 	switch name := submitcmd.InputName(value); {
 	case flag == "--each-row":
-		s.push(argsource.Table(in, name, s.columns, func(doubt string) { s.app.Warn("%s", doubt) }), paired)
+		s.push(argsource.Table(in, name, s.columns, func(warning string) { s.app.Warn("%s", warning) }), paired)
 	case s.flags.inputs.null:
 		s.push(argsource.NulSeparated(in, name, columns), paired)
 	default:

@@ -9,23 +9,23 @@ import (
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
-// maxCommand is about as much as operating systems accept as arguments.
-const maxCommand = 1 << 20
+// maxCommandBytes is about as much as operating systems accept as arguments.
+const maxCommandBytes = 1 << 20
 
 // encodeWithInput encodes a payload, with a long input unless that makes it too large.
 func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
-	plain, err := p.Encode()
+	withoutInput, err := p.Encode()
 	if err != nil || len(input) <= batchcmd.MaxLabelBytes {
-		return plain, err
+		return withoutInput, err
 	}
-	room := blobcall.AlwaysInlineBytes
-	if at := strings.Index(strings.Join(p.Argv, " "), input); at < 0 {
+	limit := blobcall.AlwaysInlineBytes
+	if offset := strings.Index(strings.Join(p.Argv, " "), input); offset < 0 {
 		p.Env[batchcmd.InputVariable] = input
-	} else if p.Env[batchcmd.InputRangeVariable] = fmt.Sprint(at, len(input)); len(plain) > room {
-		room = maxCommand
+	} else if p.Env[batchcmd.InputRangeVariable] = fmt.Sprint(offset, len(input)); len(withoutInput) > limit {
+		limit = maxCommandBytes
 	}
-	if data, err := p.Encode(); err != nil || len(data) <= room {
+	if data, err := p.Encode(); err != nil || len(data) <= limit {
 		return data, err
 	}
-	return plain, nil
+	return withoutInput, nil
 }

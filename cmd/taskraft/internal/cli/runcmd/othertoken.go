@@ -12,17 +12,17 @@ import (
 // another token's run would not be safe: it may be another person's, whose output this call would collect and release,
 // and whose tasks Ctrl-C would cancel. The new run therefore starts, with a warning.
 
-// findTwinOfOneCommand sets r.twin for a command without inputs. It only serves a warning, so it ignores errors.
-func (r *runner) findTwinOfOneCommand(ctx context.Context) {
+// findSameKeyRunWithoutInputs sets r.twin for a command without inputs. It only serves a warning, so it ignores errors.
+func (r *runner) findSameKeyRunWithoutInputs(ctx context.Context) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
-	for t, err := range r.tasksOfLine(ctx) {
+	for t, err := range r.earlierTasks(ctx) {
 		if err != nil || t.GetFinishTime() != nil { // a cron job can have thousands of finished runs
 			return
 		}
 		b, err := r.client.Batch(ctx, t.GetBatch())
-		if err == nil && b.GetRequestId() == batchcmd.RunKeyPrefix+r.plan.id {
-			r.twin = batchcmd.Parts{b}
+		if err == nil && b.GetRequestId() == batchcmd.RunKeyPrefix+r.plan.digest {
+			r.sameKeyRun = batchcmd.Parts{b}
 			return
 		}
 	}
@@ -30,21 +30,21 @@ func (r *runner) findTwinOfOneCommand(ctx context.Context) {
 
 // warnOfOtherToken reports that the submit has created the batch first, although r.twin has the same key.
 func (r *runner) warnOfOtherToken(ctx context.Context, first *taskraftv1.Batch, now time.Time) {
-	if r.twin == nil || r.isOver(r.twin.Sum(), now) {
+	if r.sameKeyRun == nil || r.isObsolete(r.sameKeyRun.Sum(), now) {
 		return
 	}
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	// This token's own run releases its key when it is collected or replaced, also since it was found.
-	twin, err := r.client.Batch(ctx, r.twin[0].GetId())
-	if err != nil || twin.GetId() == first.GetId() || twin.GetRequestId() != first.GetRequestId() {
+	other, err := r.client.Batch(ctx, r.sameKeyRun[0].GetId())
+	if err != nil || other.GetId() == first.GetId() || other.GetRequestId() != first.GetRequestId() {
 		return
 	}
 	state := "is unfinished"
-	if r.twin.Sum().GetState() == taskraftv1.BatchState_BATCH_FINISHED {
+	if r.sameKeyRun.Sum().GetState() == taskraftv1.BatchState_BATCH_FINISHED {
 		state = "has not been collected"
 	}
 	r.app.Warn("batch %d has the same commands and %s, but another token started it, so batch %d runs them again\n"+
 		"to keep only the first: taskraft batch cancel %[3]d; taskraft batch results %[1]d\n"+
-		"to attach from any machine, use the same token on each", twin.GetId(), state, first.GetId())
+		"to attach from any machine, use the same token on each", other.GetId(), state, first.GetId())
 }

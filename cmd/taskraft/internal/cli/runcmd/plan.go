@@ -30,31 +30,31 @@ import (
 
 const (
 	// A run is cut into batches of this size, which bounds the memory of the client and of the masters' staging.
-	partTasks = 20_000
-	partBytes = 16 << 20
+	maxPartTasks = 20_000
+	maxPartBytes = 16 << 20
 )
 
 // runPlan is the tasks of a run, ready to be submitted.
 type runPlan struct {
-	base   client.Task
-	name   string
-	id     string    // the digest
-	line   string    // the digest of the command line without its inputs
-	inputs []uint64  // the hashes of their labels, or of the words of groups, sorted
-	listed time.Time // when the reading of the inputs began
-	total  int
-	parts  []int // the number of tasks in each batch, unless the run has files
-	once   bool  // the command has no inputs
+	base        client.Task
+	name        string
+	digest      string    // the digest
+	lineDigest  string    // the digest of the command line without its inputs
+	inputHashes []uint64  // the hashes of their labels, or of the words of groups, sorted
+	listTime    time.Time // when the reading of the inputs began
+	total       int
+	partSizes   []int // the number of tasks in each batch, unless the run has files
+	noInputs    bool  // the command has no inputs
 
 	background bool // a script may leave processes running
 
-	files   blobUse           // of all tasks
-	sources map[string]string // see fileLister
-	largest int64             // the size of a task with its files
+	fileUsage        blobUsage         // of all tasks
+	sources          map[string]string // see fileLister
+	largestTaskBytes int64             // the size of a task with its files
 
-	spool batchcmd.Spool
-	next  *bufio.Reader
-	part  []client.Task // the last one that was read, whose memory is reused
+	spool   batchcmd.Spool
+	reader  *bufio.Reader
+	partBuf []client.Task // the last one that was read, whose memory is reused
 }
 
 // baseTask returns the options that all tasks of a run have.
@@ -75,7 +75,7 @@ func withCommand(t client.Task, input string, payload []byte) client.Task {
 	return t
 }
 
-// size is what a task counts towards partBytes. The little that adapting adds is left out, so that every version cuts a run
+// size is what a task counts towards maxPartBytes. The little that adapting adds is left out, so that every version cuts a run
 // at the same places.
 func (t runTask) size() int { return max(len(t.identity), len(t.payload)/4) }
 
@@ -85,46 +85,46 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &runPlan{base: base, listed: time.Now()}
+	p := &runPlan{base: base, listTime: time.Now()}
 	// Options that only tune a run, such as --jobs, are no part of its identity. fmt sorts the maps.
 	digest := sha256.New()
 	options := fmt.Sprintf("%q %q %q %q %v\n", f.name, p.queue(), base.Require, base.Labels, base.Needs)
-	if f.files.given() { // collected files are released, so a run belongs to one directory
-		dir, _ := filepath.Abs(f.files.returnDir) // eachCommand reports it
+	if f.files.hasFiles() { // collected files are released, so a run belongs to one directory
+		dir, _ := filepath.Abs(f.files.returnDir) // forEachCommand reports it
 		options += dir
 	}
 	digest.Write([]byte(options))
-	p.line = lineDigest(a, f, options)
+	p.lineDigest = commandLineDigest(a, f, options)
 	if len(base.Labels)+2 <= batchcmd.MaxLabels {
-		p.base.Labels = map[string]string{batchcmd.LineLabel: p.line}
+		p.base.Labels = map[string]string{batchcmd.LineLabel: p.lineDigest}
 		maps.Copy(p.base.Labels, base.Labels)
 	}
-	slow := time.AfterFunc(taskcmd.ExplainTransientDelay, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
-	defer slow.Stop()
+	slowNotice := time.AfterFunc(taskcmd.ExplainTransientDelay, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
+	defer slowNotice.Stop()
 	var record []byte
 	size := 0
-	err = eachCommand(a, f, func(t runTask) error {
-		if size += t.size(); len(p.parts) == 0 || p.parts[len(p.parts)-1] == partTasks || size > partBytes {
-			p.parts, size = append(p.parts, 0), t.size()
+	err = forEachCommand(a, f, func(t runTask) error {
+		if size += t.size(); len(p.partSizes) == 0 || p.partSizes[len(p.partSizes)-1] == maxPartTasks || size > maxPartBytes {
+			p.partSizes, size = append(p.partSizes, 0), t.size()
 		}
-		p.parts[len(p.parts)-1]++
-		if p.total++; f.files.given() {
+		p.partSizes[len(p.partSizes)-1]++
+		if p.total++; f.files.hasFiles() {
 			p.sources = t.sources
-			before := p.files.queued
-			p.files.add(attachmentsOf(t.files), 1)
-			p.files.queued += int64(len(t.payload))
-			p.largest = max(p.largest, p.files.queued-before)
+			before := p.fileUsage.queueBytes
+			p.fileUsage.add(attachmentRefs(t.files), 1)
+			p.fileUsage.queueBytes += int64(len(t.payload))
+			p.largestTaskBytes = max(p.largestTaskBytes, p.fileUsage.queueBytes-before)
 		}
 		p.background = p.background || t.background
-		record = append(binary.AppendUvarint(record[:0], uint64(len(t.input))), t.input...)
+		record = append(binary.AppendUvarint(record[:0], uint64(len(t.inputLabel))), t.inputLabel...)
 		digest.Write(append(binary.AppendUvarint(record, uint64(len(t.identity))), t.identity...))
 		record = append(binary.AppendUvarint(record, uint64(len(t.payload))), t.payload...)
 		if f.inputs.maxArgs > 1 {
-			for word := range strings.FieldsSeq(t.wholeInput) {
-				p.inputs = append(p.inputs, hashInput(word))
+			for word := range strings.FieldsSeq(t.fullInput) {
+				p.inputHashes = append(p.inputHashes, hashInput(word))
 			}
 		} else {
-			p.inputs = append(p.inputs, hashInput(t.input))
+			p.inputHashes = append(p.inputHashes, hashInput(t.inputLabel))
 		}
 		return p.spool.Add(record)
 	})
@@ -132,23 +132,23 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 		p.close()
 		return nil, err
 	}
-	p.id, p.once = hex.EncodeToString(digest.Sum(nil)[:16]), !f.inputs.given()
+	p.digest, p.noInputs = hex.EncodeToString(digest.Sum(nil)[:16]), !f.inputs.hasSource()
 	p.name = cmdline.Shorten(show.Clean(cmp.Or(f.name, strings.Join(f.command, " "), "shell commands")), 100)
-	if !f.resume && !p.once && len(base.Labels)+3 <= batchcmd.MaxLabels {
+	if !f.resume && !p.noInputs && len(base.Labels)+3 <= batchcmd.MaxLabels {
 		p.base.Labels[batchcmd.DigestLabel] = p.digestLabel()
 	}
 	if f.jobs > 0 {
-		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.id[:8], f.jobs)
+		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.digest[:8], f.jobs)
 	}
-	p.files.tasks = nil // only the sums are needed
-	slices.Sort(p.inputs)
+	p.fileUsage.refCounts = nil // only the sums are needed
+	slices.Sort(p.inputHashes)
 	p.rewind()
 	return p, nil
 }
 
 func (p *runPlan) queue() string { return cmp.Or(p.base.Queue, "default") }
 
-func (p *runPlan) digestLabel() string { return p.id[:16] }
+func (p *runPlan) digestLabel() string { return p.digest[:16] }
 
 func hashInput(label string) uint64 {
 	h := fnv.New64a()
@@ -157,19 +157,19 @@ func hashInput(label string) uint64 {
 }
 
 func (p *runPlan) hasInput(label string) bool {
-	_, found := slices.BinarySearch(p.inputs, hashInput(label))
+	_, found := slices.BinarySearch(p.inputHashes, hashInput(label))
 	return found
 }
 
 // rewind makes readPart begin again with the first part.
-func (p *runPlan) rewind() { p.next = bufio.NewReaderSize(p.spool.Reader(), 64<<10) }
+func (p *runPlan) rewind() { p.reader = bufio.NewReaderSize(p.spool.Reader(), 64<<10) }
 
 // readPart returns the next n tasks, which are valid until the next call.
 func (p *runPlan) readPart(n int) ([]client.Task, error) {
-	p.part = slices.Grow(p.part[:0], n)
-	tasks := p.part[:n]
+	p.partBuf = slices.Grow(p.partBuf[:0], n)
+	tasks := p.partBuf[:n]
 	for i := range tasks {
-		input, payload, err := readRecord(p.next)
+		input, payload, err := readRecord(p.reader)
 		if err != nil {
 			return nil, err
 		}

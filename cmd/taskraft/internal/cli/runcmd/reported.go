@@ -16,19 +16,19 @@ import (
 // A run whose end has been reported has released its idempotency key, so the same command line starts a new run. --resume
 // finds it by its labels instead.
 
-// checkReported decides what an earlier run of the same line, which has no key, means for the new run. It sets r.adopted if
+// checkReportedRun decides what an earlier run of the same line, which has no key, means for the new run. It sets r.adopted if
 // that run is to continue.
-func (r *runner) checkReported(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
+func (r *runner) checkReportedRun(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	if finished && r.sawSame && batchcmd.IsPartlyDone(all) { // older runs have been repeated since, and a cron job can have thousands
+	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) { // older runs have been repeated since, and a cron job can have thousands
 		return nil
 	}
 	digest := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
-	same := digest == r.plan.digestLabel()
-	r.sawSame = r.sawSame || (same && batchcmd.IsPartlyDone(all))
+	sameCommands := digest == r.plan.digestLabel()
+	r.sawIdenticalRun = r.sawIdenticalRun || (sameCommands && batchcmd.IsPartlyDone(all))
 	if finished {
-		if digest == "" || (!same && !r.flags.resumes()) {
+		if digest == "" || (!sameCommands && !r.flags.resumes()) {
 			return nil
 		}
 		if resumable, err := r.isResumable(ctx, earlier, now); err != nil || !resumable {
@@ -36,10 +36,10 @@ func (r *runner) checkReported(ctx context.Context, earlier batchcmd.Parts, now 
 		}
 	}
 	switch {
-	case same && r.wantsRest(ctx, all):
+	case sameCommands && r.shouldResume(ctx, all):
 		r.adopted = earlier
 		return nil
-	case same && finished:
+	case sameCommands && finished:
 		return r.startOver(ctx, earlier)
 	}
 	return r.checkOverlap(ctx, earlier, now)
@@ -48,15 +48,15 @@ func (r *runner) checkReported(ctx context.Context, earlier batchcmd.Parts, now 
 // isResumable reports whether a finished run without a key has work or output left, and no later run has repeated it.
 func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now time.Time) (bool, error) {
 	all := earlier.Sum()
-	if hasExpired(all, now) || all.GetReason() == outputClosed || all.GetReason() == startedAgain {
+	if hasExpired(all, now) || all.GetReason() == reasonOutputClosed || all.GetReason() == reasonStartedAgain {
 		return false, nil
 	}
 	// Without failures, it can only be a run that was resumed, and has succeeded while nobody was attached.
 	partlyDone := batchcmd.IsPartlyDone(all)
-	if !partlyDone && !(all.GetHoldsResults() && (r.flags.resumes() || r.mayAsk())) {
+	if !partlyDone && !(all.GetHoldsResults() && (r.flags.resumes() || r.canPrompt())) {
 		return false, nil
 	}
-	for t, err := range r.tasksOf(ctx, earlier, "SUCCEEDED") {
+	for t, err := range r.listRunTasks(ctx, earlier, "SUCCEEDED") {
 		if err != nil {
 			return false, err
 		}
@@ -69,7 +69,7 @@ func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now ti
 
 // isLatest reports whether a run is the last one of the line that had the input of its task t.
 func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskraftv1.Task) (bool, error) {
-	filter := client.TaskFilter{Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.line}, Archived: new(false)}
+	filter := client.TaskFilter{Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.lineDigest}, Archived: new(false)}
 	for other, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) { // newest first
 		if err != nil {
 			return false, err
@@ -84,15 +84,15 @@ func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskra
 	return false, nil
 }
 
-// mayAsk reports whether a person is there to choose between resuming and starting over, and has not chosen yet.
-func (r *runner) mayAsk() bool {
+// canPrompt reports whether a person is there to choose between resuming and starting over, and has not chosen yet.
+func (r *runner) canPrompt() bool {
 	chosen := r.flags.again || r.flags.detach || r.flags.resumeRow.Origin().Kind != "default"
 	return !chosen && app.IsTerminal(r.app.In) && app.IsTerminal(r.app.Err)
 }
 
-// wantsRest reports whether a run whose end has been reported is to continue.
-func (r *runner) wantsRest(ctx context.Context, all *taskraftv1.Batch) bool {
-	if r.flags.resume || !r.mayAsk() {
+// shouldResume reports whether a run whose end has been reported is to continue.
+func (r *runner) shouldResume(ctx context.Context, all *taskraftv1.Batch) bool {
+	if r.flags.resume || !r.canPrompt() {
 		return r.flags.resumes()
 	}
 	question := fmt.Sprintf("In batch %d from %s, %d of %s succeeded. Run only the rest (--resume), instead of all inputs?",

@@ -35,14 +35,14 @@ type runFlags struct {
 	resumeRow *settings.Row // knows whether the flag or the variable has set it
 }
 
-// forgets reports whether this call leaves a run that it may never collect. It must not find the run of the night before,
+// isFireAndForget reports whether this call leaves a run that it may never collect. It must not find the run of the night before,
 // unless its own command line asks for that.
-func (f *runFlags) forgets() bool {
+func (f *runFlags) isFireAndForget() bool {
 	return f.detach && len(f.files.returned) == 0 && !(f.resume && f.resumeRow.Origin().Kind == "flag")
 }
 
 // resumes reports whether a finished run that is partly done continues.
-func (f *runFlags) resumes() bool { return f.resume && !f.again && !f.forgets() }
+func (f *runFlags) resumes() bool { return f.resume && !f.again && !f.isFireAndForget() }
 
 // runTaskOptions are the flags of submit that mean the same for every task of a run.
 var runTaskOptions = []string{"queue", "needs", "require", "timeout", "max-attempts", "backoff", "priority", "at", "after", "expires-in", "label", "stdin"}
@@ -137,7 +137,7 @@ Exit codes: 0 if every task succeeded and all output was printed, 3 if any task 
 			}
 			warnOfTypos(a, f)
 			if f.dryRun {
-				return showCommands(a, f)
+				return printCommands(a, f)
 			}
 			p, err := planRun(a, f)
 			if err != nil {
@@ -170,8 +170,8 @@ func (f *runFlags) check() (out []settings.Problem) {
 	}{
 		{f.again && f.resume && f.resumeRow.Origin().Kind == "flag", "resume", "again"},
 		{f.workerDir && f.dir != "", "worker-dir", "dir"},
-		{f.files.given() && f.dir != "", "dir", "basefile, --transferfile or --return"},
-		{f.files.given() && f.workerDir, "worker-dir", "basefile, --transferfile or --return"},
+		{f.files.hasFiles() && f.dir != "", "dir", "basefile, --transferfile or --return"},
+		{f.files.hasFiles() && f.workerDir, "worker-dir", "basefile, --transferfile or --return"},
 		{f.detach && f.collect.MaxFailures > 0, "detach", "max-failures"},
 		{f.detach && f.collect.Results != "", "detach", "results"},
 		{f.task.Follow && (f.detach || f.collect.Results != ""), "follow", "detach or --results"},

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 )
 
-func TestRunPartsKeepNothingOfEarlierParts(t *testing.T) {
+func TestReusedPartBufferHasNoStaleData(t *testing.T) {
 	var p runPlan
 	p.base.Labels = map[string]string{"team": "x"}
 	p.spool.Tail = []byte("\x01a\x01A" + "\x01b\x01B" + "\x00\x00" + "\x01c\x01C")

@@ -27,79 +27,79 @@ import (
 // them twice.
 
 const (
-	// keepRunResults is how long a finished run waits to be collected.
-	keepRunResults = 7 * 24 * time.Hour
-	maxBatchName   = 128
+	// runResultRetention is how long a finished run waits to be collected.
+	runResultRetention = 7 * 24 * time.Hour
+	maxBatchNameBytes  = 128
 )
 
 // submit creates the batches of the run, or finds them. r.batches has those that exist, also after an error.
 func (r *runner) submit(ctx context.Context) error {
-	began, err := r.checkCluster(ctx)
+	startTime, err := r.checkCluster(ctx)
 	r.checkedAt = time.Now()
 	next := r.submitPart
 	if err == nil && r.feeder != nil {
-		next, err = r.feeder.firstParts, r.feeder.readLimits(ctx)
+		next, err = r.feeder.nextInitialPart, r.feeder.readLimits(ctx)
 	}
 	if err == nil {
-		err = r.checkEarlier(ctx, began)
+		err = r.checkEarlierRuns(ctx, startTime)
 	}
 	if err != nil {
 		return err
 	}
-	line := r.app.StatusLine()
-	defer line.Clear()
-	for r.submitted() < r.plan.total && ctx.Err() == nil {
-		b, found, err := next(ctx)
+	statusLine := r.app.StatusLine()
+	defer statusLine.Clear()
+	for r.submittedCount() < r.plan.total && ctx.Err() == nil {
+		b, origin, err := next(ctx)
 		if err != nil {
 			return err
 		} else if b == nil {
 			break
 		}
-		if len(r.batches) == 0 && found != partCreated {
-			if b.GetSubmitTime().AsTime().Before(began) { // else it may be this call's own, after a lost response
-				if over, err := r.dropEarlier(ctx, b, began); err != nil {
+		if len(r.batches) == 0 && origin != partCreated {
+			if b.GetSubmitTime().AsTime().Before(startTime) { // else it may be this call's own, after a lost response
+				if dropped, err := r.retireIfSuperseded(ctx, b, startTime); err != nil {
 					return err
-				} else if over {
+				} else if dropped {
 					r.rewind()
 					continue
 				}
 			}
 			r.attached = true
-			if r.hasOtherOptions(ctx, b, found) {
+			if r.hasDifferentOptions(ctx, b, origin) {
 				r.app.Warn("batch %d keeps the options that it was started with, such as --timeout; taskraft batch set %[1]d --jobs N changes its limit, and --again starts over", b.GetId())
 			}
 		}
-		if len(r.batches) == 0 && found == partCreated {
-			r.warnOfOtherToken(ctx, b, began)
+		if len(r.batches) == 0 && origin == partCreated {
+			r.warnOfOtherToken(ctx, b, startTime)
 		}
-		if r.batches = append(r.batches, b); found != partCreated {
-			r.existing = len(r.batches)
+		if r.batches = append(r.batches, b); origin != partCreated {
+			r.existingParts = len(r.batches)
 		}
-		if len(r.plan.parts) > 1 && !r.flags.collect.Quiet {
-			line.Set(fmt.Sprintf("submitted %d of %d tasks", r.batches.Sum().GetTotal(), r.plan.total))
+		if len(r.plan.partSizes) > 1 && !r.flags.collect.Quiet {
+			statusLine.Set(fmt.Sprintf("submitted %d of %d tasks", r.batches.Sum().GetTotal(), r.plan.total))
 		}
 	}
 	if r.attached && ctx.Err() == nil {
-		return r.resume(ctx)
+		return r.attachOrResume(ctx)
 	}
 	return ctx.Err()
 }
 
-// hasOtherOptions reports whether an existing run has other task options than this call gives.
-func (r *runner) hasOtherOptions(ctx context.Context, first *taskraftv1.Batch, found partOrigin) bool {
-	if found != partHadOtherOptions && r.adopted == nil {
+// hasDifferentOptions reports whether an existing run has other task options than this call gives.
+func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batch, origin partOrigin) bool {
+	if origin != partHadDifferentOptions && r.adopted == nil {
 		return false
 	}
-	old, given := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first), r.plan.base
-	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == given.Labels[batchcmd.DigestLabel] {
+	old, wanted := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first), r.plan.base
+	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
 		return true
 	}
 	// The masters have compared nothing, or have found a label that only --resume has changed.
-	return old.GetTimeout().AsDuration() != given.Timeout || int(old.GetMaxAttempts()) != given.MaxAttempts || old.GetConcurrencyKey() != given.ConcurrencyKey
+	return old.GetTimeout().AsDuration() != wanted.Timeout || int(old.GetMaxAttempts()) != wanted.MaxAttempts || old.GetConcurrencyKey() != wanted.ConcurrencyKey
 }
 
-// submitted returns the number of tasks that exist.
-func (r *runner) submitted() (n int) {
+// submittedCount returns the number of tasks that exist.
+func (r *runner) submittedCount() (n int) {
 	for _, b := range r.batches {
 		n += int(b.GetTotal())
 	}
@@ -109,8 +109,8 @@ func (r *runner) submitted() (n int) {
 // rewind makes the first part the next one again.
 func (r *runner) rewind() {
 	r.plan.rewind()
-	if r.locked = nil; r.feeder != nil {
-		r.feeder.ahead = nil
+	if r.lockedKeys = nil; r.feeder != nil {
+		r.feeder.pending = nil
 	}
 }
 
@@ -125,7 +125,7 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	} else if err != nil {
 		return time.Time{}, err
 	}
-	if err := r.chooseType(ctx); err != nil {
+	if err := r.chooseContentType(ctx); err != nil {
 		return time.Time{}, err
 	}
 	if r.flags.collect.Drain { // it takes a permission that other runs do not need
@@ -136,9 +136,9 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	return r.client.ForgetRequests(ctx)
 }
 
-// chooseType marks the tasks as those of a run, unless a master is too old. Such a master would not route them by their
+// chooseContentType marks the tasks as those of a run, unless a master is too old. Such a master would not route them by their
 // program, and one missing program would keep all of them from a worker.
-func (r *runner) chooseType(ctx context.Context) error {
+func (r *runner) chooseContentType(ctx context.Context) error {
 	members, err := r.client.Members(ctx)
 	isOld := func(m *taskraftv1.Member) bool {
 		return m.GetFeatureLevel() > 0 && m.GetFeatureLevel() < feature.Avoidance
@@ -157,16 +157,16 @@ type partOrigin int
 const (
 	partCreated partOrigin = iota
 	partExisted
-	partHadOtherOptions
+	partHadDifferentOptions
 )
 
 // submitPart creates or finds the next batch of a run without files.
 func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	index, suffix := len(r.batches), ""
-	if n := len(r.plan.parts); n > 1 {
+	if n := len(r.plan.partSizes); n > 1 {
 		suffix = fmt.Sprintf(batchcmd.PartSuffix, index+1, n)
 	}
-	tasks, err := r.plan.readPart(r.plan.parts[index])
+	tasks, err := r.plan.readPart(r.plan.partSizes[index])
 	if err != nil {
 		return nil, 0, err
 	}
@@ -177,8 +177,8 @@ func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin,
 }
 
 // submitBatch creates or finds the next batch. An interrupt does not stop it, so that no batch is left unknown.
-func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.Task) (b *taskraftv1.Batch, found partOrigin, err error) {
-	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchName-len(suffix)) + suffix, Tasks: tasks, RequestID: batchcmd.RunKeyPrefix + r.plan.id, KeepResults: keepRunResults}
+func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.Task) (b *taskraftv1.Batch, origin partOrigin, err error) {
+	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchNameBytes-len(suffix)) + suffix, Tasks: tasks, RequestID: batchcmd.RunKeyPrefix + r.plan.digest, KeepResults: runResultRetention}
 	if index := len(r.batches); index > 0 {
 		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
 	}
@@ -189,19 +189,19 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	defer cancel()
 	for {
 		receipt, err := r.client.SubmitBatch(ctx, batch)
-		id, found := receipt.ID, partCreated
+		id, origin := receipt.ID, partCreated
 		if receipt.Existing {
-			found = partExisted
+			origin = partExisted
 		}
 		if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.RequestIDConflict {
 			id, _ = strconv.ParseUint(e.Metadata["batch"], 10, 64) // 0 if it is not named
-			found = partHadOtherOptions
+			origin = partHadDifferentOptions
 		}
 		if id == 0 {
-			return nil, 0, r.explainLock(ctx, err)
+			return nil, 0, r.explainLockConflict(ctx, err)
 		}
 		if b, err = r.client.Batch(ctx, id); err != nil || b.GetState() != taskraftv1.BatchState_BATCH_STAGING {
-			return b, found, err
+			return b, origin, err
 		}
 		// An upload with other options was interrupted. It has no tasks yet.
 		if _, _, err := r.client.CancelBatch(ctx, id, "replaced"); err != nil {
@@ -210,8 +210,8 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	}
 }
 
-// dropEarlier gets an earlier run of the same commands out of the way, if a new one is to start instead.
-func (r *runner) dropEarlier(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
+// retireIfSuperseded gets an earlier run of the same commands out of the way, if a new one is to start instead.
+func (r *runner) retireIfSuperseded(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
 	if r.adopted != nil {
 		return false, nil
 	}
@@ -222,17 +222,17 @@ func (r *runner) dropEarlier(ctx context.Context, first *taskraftv1.Batch, now t
 		return false, err
 	}
 	all := earlier.Sum()
-	over := r.isOver(all, now) && all.GetTotal() == uint64(r.plan.total)
-	if r.flags.again || over || (r.hasFailedWithKey(ctx, all) && !r.wantsRest(ctx, all)) {
+	obsolete := r.isObsolete(all, now) && all.GetTotal() == uint64(r.plan.total)
+	if r.flags.again || obsolete || (r.failedAndKeptKey(ctx, all) && !r.shouldResume(ctx, all)) {
 		return true, r.startOver(ctx, earlier)
 	}
 	return false, nil
 }
 
-// resume says that the run is not new. If it was cancelled, or with --resume if it is partly done, all that has not
+// attachOrResume says that the run is not new. If it was cancelled, or with --resume if it is partly done, all that has not
 // succeeded is retried.
-func (r *runner) resume(ctx context.Context) error {
-	all := r.batches[:r.existing].Sum()
+func (r *runner) attachOrResume(ctx context.Context) error {
+	all := r.batches[:r.existingParts].Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
 	stopped := batchcmd.WasCancelled(all) || (r.flags.resume && finished && batchcmd.IsPartlyDone(all))
 	verb := "attaching to"

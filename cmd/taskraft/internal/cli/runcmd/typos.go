@@ -17,10 +17,10 @@ func warnOfTypos(a *app.App, f *runFlags) {
 	if word := f.mistypedSeparator(); word != "" {
 		a.Warn("%q is a part of the command: inputs follow :::, with a space on each side", word)
 	}
-	if len(f.command) > 0 && isOnlyHere(f.command[0]) {
+	if len(f.command) > 0 && isLocalFileNotInPath(f.command[0]) {
 		a.Warn("workers look for %s in their PATH: write ./%[1]s for the file in this directory", f.command[0])
 	}
-	warnOfOtherMeanings(a, f)
+	warnOfFlagDifferences(a, f)
 	rows := new(runFlags).rows()
 	for _, word := range f.inputs.words {
 		if resemblesSeparator(word) && !app.IsInputSeparator(word) {
@@ -38,8 +38,8 @@ func warnOfTypos(a *app.App, f *runFlags) {
 	}
 }
 
-// isOnlyHere reports whether a bare name is a file in the current directory, and no program in this machine's PATH.
-func isOnlyHere(program string) bool {
+// isLocalFileNotInPath reports whether a bare name is a file in the current directory, and no program in this machine's PATH.
+func isLocalFileNotInPath(program string) bool {
 	if info, err := os.Stat(program); err != nil || info.IsDir() || filepath.Base(program) != program {
 		return false
 	}
@@ -53,8 +53,8 @@ func resemblesSeparator(word string) bool {
 
 // mistypedSeparator returns a word of the command that was probably meant to begin the inputs, or "".
 func (f *runFlags) mistypedSeparator() string {
-	if at := slices.IndexFunc(f.command, resemblesSeparator); at >= 0 && !f.inputs.given() {
-		return f.command[at]
+	if i := slices.IndexFunc(f.command, resemblesSeparator); i >= 0 && !f.inputs.hasSource() {
+		return f.command[i]
 	}
 	return ""
 }

@@ -19,8 +19,8 @@ import (
 
 // The reasons for cancelling a run that is not to be resumed.
 const (
-	outputClosed = "output closed"
-	startedAgain = "started again"
+	reasonOutputClosed = "output closed"
+	reasonStartedAgain = "started again"
 )
 
 // runner is one call of `taskraft run`.
@@ -30,19 +30,19 @@ type runner struct {
 	flags  *runFlags
 	plan   *runPlan
 
-	batches  batchcmd.Parts
-	adopted  batchcmd.Parts // a run without a key that this call continues
-	twin     batchcmd.Parts // an earlier run with the same key, which may be another token's
-	attached bool           // the run existed before this call
-	existing int            // how many of its batches did
-	feeder   *feeder        // nil: the run has no files
+	batches       batchcmd.Parts
+	adopted       batchcmd.Parts // a run without a key that this call continues
+	sameKeyRun    batchcmd.Parts // an earlier run with the same key, which may be another token's
+	attached      bool           // the run existed before this call
+	existingParts int            // how many of its batches did
+	feeder        *feeder        // nil: the run has no files
 
-	sawSame   bool      // checkReported has met a run of the same commands that is partly done
-	checkedAt time.Time // by this machine's clock, when the masters' time was read
+	sawIdenticalRun bool      // checkReportedRun has met a run of the same commands that is partly done
+	checkedAt       time.Time // by this machine's clock, when the masters' time was read
 
-	locksInputs bool // see lockInput
-	locked      map[uint64]bool
-	groups      uint64 // that are not locked yet
+	locksInputs    bool // see lockInput
+	lockedKeys     map[uint64]bool
+	unlockedGroups uint64 // that are not locked yet
 }
 
 func (r *runner) run(ctx context.Context) error {
@@ -52,8 +52,8 @@ func (r *runner) run(ctx context.Context) error {
 	if err := batchcmd.PrepareResultsDir(r.app, r.flags.collect, uint64(r.plan.total)); err != nil {
 		return err
 	}
-	if r.flags.files.given() {
-		r.feeder = &feeder{runner: r, partTasks: fedTasks}
+	if r.flags.files.hasFiles() {
+		r.feeder = &feeder{runner: r, partTaskLimit: maxFilePartTasks}
 	}
 	if files := r.flags.files; len(files.returned) > 0 {
 		dir, err := openReturnDir(cmp.Or(files.returnDir, "."), r.plan.sources)
@@ -68,8 +68,8 @@ func (r *runner) run(ctx context.Context) error {
 	case len(r.batches) == 0:
 		return err
 	case ctx.Err() != nil:
-		return r.interrupted(ctx)
-	case err != nil && r.submitted() == r.plan.total: // resuming has failed
+		return r.handleInterrupt(ctx)
+	case err != nil && r.submittedCount() == r.plan.total: // resuming has failed
 		return err
 	case err != nil:
 		r.app.Info("taskraft: batch %d has %d of %d tasks; run the same command again to continue", r.batches[0].GetId(), r.batches.Sum().GetTotal(), r.plan.total)
@@ -84,17 +84,17 @@ func (r *runner) run(ctx context.Context) error {
 	case reported:
 		return errors.Join(err, batchcmd.CloseRun(context.WithoutCancel(ctx), r.app, r.client, r.batches, err == nil))
 	case ctx.Err() != nil:
-		return r.interrupted(ctx)
+		return r.handleInterrupt(ctx)
 	case errors.Is(err, syscall.EPIPE): // the reader has all that it wants
-		_, cancelled := batchcmd.CancelParts(ctx, r.app, r.client, r.batches, outputClosed)
+		_, cancelErr := batchcmd.CancelParts(ctx, r.app, r.client, r.batches, reasonOutputClosed)
 		batchcmd.ResetJobs(ctx, r.app, r.client, r.batches)
-		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelled, batchcmd.ReleaseRun(ctx, r.app, r.client, r.batches, true))
+		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelErr, batchcmd.ReleaseRun(ctx, r.app, r.client, r.batches, true))
 	}
-	r.app.Info("taskraft: detached: batch %d continues; attach again with %s", r.batches[0].GetId(), r.howToAttach())
+	r.app.Info("taskraft: detached: batch %d continues; attach again with %s", r.batches[0].GetId(), r.attachHint())
 	return err
 }
 
-func (r *runner) howToAttach() string {
+func (r *runner) attachHint() string {
 	if r.feeder != nil {
 		return "taskraft run and the same arguments, to transfer the remaining files"
 	}
@@ -103,10 +103,10 @@ func (r *runner) howToAttach() string {
 
 // wait prints the output. reported is true if the run has finished and the user has its outcome.
 func (r *runner) wait(ctx context.Context) (reported bool, err error) {
-	how := r.flags.collect
-	how.Live, how.Queue = how.Live || r.flags.task.Follow, r.plan.queue()
-	live := (how.Live || app.IsTerminal(r.app.Out)) && !how.Tag && how.Results == ""
-	if r.plan.once && live && r.feeder == nil && r.app.Printer().IsHumanReadable() {
+	collectFlags := r.flags.collect
+	collectFlags.Live, collectFlags.Queue = collectFlags.Live || r.flags.task.Follow, r.plan.queue()
+	live := (collectFlags.Live || app.IsTerminal(r.app.Out)) && !collectFlags.Tag && collectFlags.Results == ""
+	if r.plan.noInputs && live && r.feeder == nil && r.app.Printer().IsHumanReadable() {
 		err := taskcmd.FollowTask(ctx, r.app, r.client, r.batches[0].GetFirstTask())
 		if err != nil && ctx.Err() != nil {
 			return false, err
@@ -117,14 +117,14 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 		code := exit.Classify(err).Code
 		return code == exit.Dead || code == exit.Cancelled || errors.Is(err, client.ErrOutputIncomplete), err
 	}
-	if how.Quiet = how.Quiet || r.plan.once; !how.Quiet && !r.attached {
+	if collectFlags.Quiet = collectFlags.Quiet || r.plan.noInputs; !collectFlags.Quiet && !r.attached {
 		r.app.Info("batch %d: %s", r.batches[0].GetId(), phrase.Plural(r.plan.total, "task"))
 	}
 	if r.feeder != nil {
-		how.Live = how.Live || r.plan.once && live
-		return r.feeder.collect(ctx, how)
+		collectFlags.Live = collectFlags.Live || r.plan.noInputs && live
+		return r.feeder.collect(ctx, collectFlags)
 	}
-	return batchcmd.Collect(ctx, r.app, r.client, r.batches, how)
+	return batchcmd.Collect(ctx, r.app, r.client, r.batches, collectFlags)
 }
 
 func (r *runner) detach() error {
@@ -142,12 +142,12 @@ func (r *runner) detach() error {
 	return batchcmd.PrintBatch(r.app, r.batches.Sum())
 }
 
-// interrupted cancels the run after Ctrl-C, and leaves it running after any other signal, such as the SIGHUP of
+// handleInterrupt cancels the run after Ctrl-C, and leaves it running after any other signal, such as the SIGHUP of
 // a lost SSH session.
-func (r *runner) interrupted(ctx context.Context) error {
+func (r *runner) handleInterrupt(ctx context.Context) error {
 	id := r.batches[0].GetId()
 	if !errors.Is(context.Cause(ctx), app.InterruptedBy{Signal: os.Interrupt}) || r.flags.onInterrupt == "detach" {
-		return exit.With(exit.Interrupted, fmt.Sprintf("%s\ntaskraft batch cancel %d", r.howToAttach(), id), "detached: batch %d continues", id)
+		return exit.With(exit.Interrupted, fmt.Sprintf("%s\ntaskraft batch cancel %d", r.attachHint(), id), "detached: batch %d continues", id)
 	}
 	count, err := batchcmd.CancelParts(context.WithoutCancel(ctx), r.app, r.client, r.batches, "interrupted")
 	if err != nil {

@@ -25,10 +25,10 @@ import (
 
 // What has become of a schedule.
 const (
-	created   = "created"
-	updated   = "updated"
-	unchanged = "unchanged"
-	deleted   = "deleted"
+	resultCreated   = "created"
+	resultUpdated   = "updated"
+	resultUnchanged = "unchanged"
+	resultDeleted   = "deleted"
 )
 
 // appliedSchedule is a schedule that was applied, as -o json shows it.
@@ -103,11 +103,11 @@ A paused schedule stays paused until you run taskraft schedule resume.`,
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				change := scheduleChange{apply: all, specs: specs, dryRun: dryRun}
 				if prune {
-					have, err := schedules(ctx, a, c)
+					existing, err := listSchedules(ctx, a, c)
 					if err != nil {
 						return err
 					}
-					change.remove = slices.DeleteFunc(notAmong(have, all), func(s *taskraftv1.Schedule) bool { return !strings.HasPrefix(s.GetName(), prefix) })
+					change.remove = slices.DeleteFunc(schedulesNotIn(existing, all), func(s *taskraftv1.Schedule) bool { return !strings.HasPrefix(s.GetName(), prefix) })
 				}
 				return changeSchedules(ctx, a, c, change)
 			})
@@ -119,19 +119,19 @@ func dryRunRow(p *bool) *settings.Row {
 	return &settings.Row{Flag: "dry-run", Value: settings.Switch(p), Doc: "show what would be created, updated and deleted without changing anything"}
 }
 
-func schedules(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Schedule, error) {
+func listSchedules(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Schedule, error) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	return c.Schedules(ctx)
 }
 
-// notAmong returns the cluster's schedules whose names are not in the files.
-func notAmong(have []*taskraftv1.Schedule, files []fileSchedule) []*taskraftv1.Schedule {
+// schedulesNotIn returns the cluster's schedules whose names are not in the files.
+func schedulesNotIn(existing []*taskraftv1.Schedule, files []fileSchedule) []*taskraftv1.Schedule {
 	names := make(map[string]bool)
 	for _, s := range files {
 		names[s.Name] = true
 	}
-	return slices.DeleteFunc(slices.Clone(have), func(s *taskraftv1.Schedule) bool { return names[s.GetName()] })
+	return slices.DeleteFunc(slices.Clone(existing), func(s *taskraftv1.Schedule) bool { return names[s.GetName()] })
 }
 
 // scheduleChange is what a command does to the cluster's schedules.
@@ -152,12 +152,12 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 	defer w.PrintSummary()
 	list := newAppliedList(a, change.dryRun)
 	for i, s := range change.apply {
-		w.Add(s.at, s.doubts)
+		w.Add(s.location, s.warnings)
 		callCtx, cancel := a.CallContext(ctx)
 		var row appliedSchedule
 		var err error
 		if change.dryRun {
-			row, err = compareSchedule(callCtx, c, s, change.specs[i])
+			row, err = previewSchedule(callCtx, c, s, change.specs[i])
 		} else {
 			row, err = applySchedule(callCtx, a, c, s)
 		}
@@ -168,7 +168,7 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 		if err != nil {
 			if e, ok := errors.AsType[*client.Error](err); ok {
 				f := *exit.Classify(err)
-				f.Err = s.at.WrapError(e)
+				f.Err = s.location.WrapError(e)
 				err = &f
 			}
 			if i > 0 && !change.dryRun {
@@ -184,8 +184,8 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 			err = c.DeleteSchedule(callCtx, s.GetName())
 			cancel()
 		}
-		if err == nil || scheduleIsGone(err) {
-			row := appliedRow(s, deleted)
+		if err == nil || isScheduleNotFound(err) {
+			row := appliedRow(s, resultDeleted)
 			row.Next = ""
 			err = list.Add(row)
 		}
@@ -199,7 +199,7 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 	return list.Close()
 }
 
-func scheduleIsGone(err error) bool {
+func isScheduleNotFound(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && e.Reason == reason.ScheduleNotFound
 }
@@ -210,18 +210,18 @@ func checkSchedules(all []fileSchedule) ([]*taskraftv1.ScheduleSpec, error) {
 	names := make(map[string]submitcmd.Location)
 	for i, s := range all {
 		if s.Name == "" {
-			return nil, s.at.UsageError(errors.New("name: missing"), applyHelp)
+			return nil, s.location.UsageError(errors.New("name: missing"), applyHelp)
 		}
 		if s.Cron == "" {
-			return nil, s.at.UsageError(errors.New("cron: missing, want a cron expression like 30 2 * * *, or every with a duration"), applyHelp)
+			return nil, s.location.UsageError(errors.New("cron: missing, want a cron expression like 30 2 * * *, or every with a duration"), applyHelp)
 		}
-		if first, twice := names[s.Name]; twice {
-			return nil, s.at.UsageError(fmt.Errorf("name: %s is defined twice, first in %s", s.Name, first), applyHelp)
+		if first, duplicate := names[s.Name]; duplicate {
+			return nil, s.location.UsageError(fmt.Errorf("name: %s is defined twice, first in %s", s.Name, first), applyHelp)
 		}
-		names[s.Name] = s.at
+		names[s.Name] = s.location
 		var err error
 		if specs[i], err = rpc.CheckSchedule(s.Name, s.Spec()); err != nil {
-			return nil, s.at.UsageError(err, applyHelp)
+			return nil, s.location.UsageError(err, applyHelp)
 		}
 	}
 	return specs, nil
@@ -229,7 +229,7 @@ func checkSchedules(all []fileSchedule) ([]*taskraftv1.ScheduleSpec, error) {
 
 func newAppliedList(a *app.App, dryRun bool) *show.List[appliedSchedule] {
 	result := func(r appliedSchedule) string {
-		if dryRun && r.Result != unchanged {
+		if dryRun && r.Result != resultUnchanged {
 			return "would be " + r.Result
 		}
 		return r.Result
@@ -249,12 +249,12 @@ func applySchedule(ctx context.Context, a *app.App, c *client.Client, s fileSche
 	if err != nil {
 		return appliedSchedule{}, err
 	}
-	result := updated
+	result := resultUpdated
 	switch {
 	case r.Existing:
-		result = unchanged
+		result = resultUnchanged
 	case r.Schedule.GetCreateTime().AsTime().Equal(r.Schedule.GetUpdateTime().AsTime()):
-		result = created
+		result = resultCreated
 	}
 	return appliedRow(r.Schedule, result), nil
 }
@@ -267,19 +267,19 @@ func appliedRow(s *taskraftv1.Schedule, result string) appliedSchedule {
 	return row
 }
 
-// compareSchedule says what applySchedule would do.
-func compareSchedule(ctx context.Context, c *client.Client, s fileSchedule, spec *taskraftv1.ScheduleSpec) (appliedSchedule, error) {
+// previewSchedule says what applySchedule would do.
+func previewSchedule(ctx context.Context, c *client.Client, s fileSchedule, spec *taskraftv1.ScheduleSpec) (appliedSchedule, error) {
 	want := &taskraftv1.Schedule{Name: s.Name, Spec: spec, Paused: s.Paused}
-	have, err := c.Schedule(ctx, s.Name, 1)
-	if scheduleIsGone(err) {
-		return appliedRow(want, created), nil
+	existing, err := c.Schedule(ctx, s.Name, 1)
+	if isScheduleNotFound(err) {
+		return appliedRow(want, resultCreated), nil
 	}
 	if err != nil {
 		return appliedSchedule{}, err
 	}
-	if proto.Equal(have.GetSpec(), spec) && (have.GetPaused() || !s.Paused) && !have.GetOwnerRemoved() {
-		return appliedRow(have, unchanged), nil
+	if proto.Equal(existing.GetSpec(), spec) && (existing.GetPaused() || !s.Paused) && !existing.GetOwnerRemoved() {
+		return appliedRow(existing, resultUnchanged), nil
 	}
-	want.Paused = want.GetPaused() || have.GetPaused()
-	return appliedRow(want, updated), nil
+	want.Paused = want.GetPaused() || existing.GetPaused()
+	return appliedRow(want, resultUpdated), nil
 }

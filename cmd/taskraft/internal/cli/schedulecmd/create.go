@@ -32,7 +32,7 @@ func (f *scheduleFlags) rows() settings.Table {
 	rows := settings.Table{
 		{
 			Flag: "cron", Arg: "RULE", Whole: true, Doc: "cron expression: minute hour day-of-month month day-of-week; or @hourly, @daily, @every 90s", Example: "30 2 * * MON-FRI",
-			Value: settings.Text(&f.cron, func(s string) error { _, _, err := cron.Normalize(s, ""); return invalidRule(err) }),
+			Value: settings.Text(&f.cron, func(s string) error { _, _, err := cron.Normalize(s, ""); return toInvalidSetting(err) }),
 		},
 		{
 			Flag: "time-zone", Arg: "ZONE", Doc: "time zone of the cron expression (default UTC)", Example: "Europe/Berlin",
@@ -60,7 +60,7 @@ type zoneValue struct{ p *string }
 func (v zoneValue) Set(texts []string) error {
 	name, err := cron.NormalizeZone(texts[0])
 	if err != nil {
-		return invalidRule(err)
+		return toInvalidSetting(err)
 	}
 	*v.p = name
 	return nil
@@ -68,8 +68,8 @@ func (v zoneValue) Set(texts []string) error {
 
 func (v zoneValue) String() string { return *v.p }
 
-// invalidRule makes a problem of what package cron refuses.
-func invalidRule(err error) error {
+// toInvalidSetting makes a problem of what package cron refuses.
+func toInvalidSetting(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -21,8 +21,8 @@ import (
 // fileSchedule is a schedule of a file.
 type fileSchedule struct {
 	client.Schedule
-	at     submitcmd.Location
-	doubts []string // about values that can be read in two ways
+	location submitcmd.Location
+	warnings []string // about values that can be read in two ways
 }
 
 const applyHelp = "taskraft schedule apply"
@@ -30,8 +30,8 @@ const applyHelp = "taskraft schedule apply"
 // scheduleKeys are the keys of a schedule besides those of its task.
 var scheduleKeys = []string{"name", "cron", "every", "time_zone", "misfire", "max_misfires", "overlap", "jitter", "paused"}
 
-// counters are keys that masters add when they show a schedule: one that was printed can be applied again.
-var counters = []string{
+// statusKeys are keys that masters add when they show a schedule: one that was printed can be applied again.
+var statusKeys = []string{
 	"version", "next_times", "last_time", "last_task", "last_refusal", "create_time", "update_time", "owner", "owner_removed",
 	"fired_total", "misfires_total", "overlaps_total", "refused_total", "last_run", "history", "active_runs", "active_count",
 }
@@ -42,16 +42,16 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 	o.Name, o.Texts = file, append(o.Texts, "name")
 	var all []fileSchedule
 	for r, err := range records.Read(in, o) {
-		at := submitcmd.Location{File: file, Line: r.Line}
+		location := submitcmd.Location{File: file, Line: r.Line}
 		if errors.Is(err, records.ErrEmpty) {
 			err = errors.New("the input contains no schedule")
 		}
-		s := fileSchedule{at: at}
+		s := fileSchedule{location: location}
 		if err == nil {
-			s.Schedule, s.doubts, err = decodeSchedule(r.Data)
+			s.Schedule, s.warnings, err = decodeSchedule(r.Data)
 		}
 		if err != nil {
-			return nil, at.UsageError(err, applyHelp)
+			return nil, location.UsageError(err, applyHelp)
 		}
 		all = append(all, s)
 	}
@@ -59,7 +59,7 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 }
 
 // decodeSchedule reads a schedule whose task is under the key task, or has its keys beside those of the schedule.
-func decodeSchedule(data []byte) (s client.Schedule, doubts []string, err error) {
+func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err error) {
 	s.Replace = true
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(data, &keys); err != nil {
@@ -67,7 +67,7 @@ func decodeSchedule(data []byte) (s client.Schedule, doubts []string, err error)
 	}
 	if spec, ok := keys["spec"]; ok { // as masters show it
 		delete(keys, "spec")
-		for _, key := range counters {
+		for _, key := range statusKeys {
 			delete(keys, key)
 		}
 		if err := json.Unmarshal(spec, &keys); err != nil {
@@ -75,7 +75,7 @@ func decodeSchedule(data []byte) (s client.Schedule, doubts []string, err error)
 		}
 	}
 	for _, key := range app.SortedKeys(keys) {
-		name := scheduleKey(key)
+		name := canonicalScheduleKey(key)
 		if name == "" {
 			continue
 		}
@@ -84,24 +84,24 @@ func decodeSchedule(data []byte) (s client.Schedule, doubts []string, err error)
 		}
 		delete(keys, key)
 	}
-	task, apart := keys["task"]
+	task, nested := keys["task"]
 	delete(keys, "task")
-	if apart && len(keys) > 0 {
+	if nested && len(keys) > 0 {
 		return s, nil, fmt.Errorf("%s: given together with task, want it inside task", app.SortedKeys(keys)[0])
 	}
-	if !apart {
+	if !nested {
 		if task, err = json.Marshal(keys); err != nil {
 			return s, nil, fmt.Errorf("encode again: %w", err)
 		}
 	}
-	s.Task, doubts, err = taskjson.Decode(task, client.Task{})
-	return s, doubts, err
+	s.Task, warnings, err = taskjson.Decode(task, client.Task{})
+	return s, warnings, err
 }
 
-// scheduleKey returns the key of a schedule that is written like key, as in timeZone; "": there is none.
-func scheduleKey(key string) string {
-	plain := func(s string) string { return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(s)) }
-	if i := slices.IndexFunc(scheduleKeys, func(k string) bool { return plain(k) == plain(key) }); i >= 0 {
+// canonicalScheduleKey returns the key of a schedule that is written like key, as in timeZone; "": there is none.
+func canonicalScheduleKey(key string) string {
+	normalize := func(s string) string { return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(s)) }
+	if i := slices.IndexFunc(scheduleKeys, func(k string) bool { return normalize(k) == normalize(key) }); i >= 0 {
 		return scheduleKeys[i]
 	}
 	return ""
@@ -131,9 +131,9 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 	case "time_zone":
 		s.TimeZone = text
 	case "misfire":
-		s.Misfire, err = policy[taskraftv1.MisfirePolicy](text, "MISFIRE_", taskraftv1.MisfirePolicy_value, "last, skip or all")
+		s.Misfire, err = parsePolicy[taskraftv1.MisfirePolicy](text, "MISFIRE_", taskraftv1.MisfirePolicy_value, "last, skip or all")
 	case "overlap":
-		s.Overlap, err = policy[taskraftv1.OverlapPolicy](text, "OVERLAP_", taskraftv1.OverlapPolicy_value, "allow, skip, queue or cancel_old")
+		s.Overlap, err = parsePolicy[taskraftv1.OverlapPolicy](text, "OVERLAP_", taskraftv1.OverlapPolicy_value, "allow, skip, queue or cancel_old")
 	case "jitter":
 		if s.Jitter, err = quantity.ParseDuration(text); err != nil {
 			err = fmt.Errorf("got %q, want a duration such as 5m", text)
@@ -150,8 +150,8 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 	return err
 }
 
-// policy finds a word of the command line or of the API.
-func policy[T ~int32](text, prefix string, values map[string]int32, want string) (T, error) {
+// parsePolicy finds a word of the command line or of the API.
+func parsePolicy[T ~int32](text, prefix string, values map[string]int32, want string) (T, error) {
 	word := strings.TrimPrefix(strings.ToUpper(text), prefix)
 	if n, ok := values[prefix+word]; ok {
 		return T(n), nil

@@ -83,12 +83,12 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 	if err != nil {
 		return exit.With(exit.Usage, "", "%w", submitcmd.Location{File: submitcmd.InputName(file)}.WrapError(err))
 	}
-	system := cmp.Or(f.form, formOf(file)) == "system"
-	jobs, left, err := crontab.Read(text, system)
+	system := cmp.Or(f.form, formatForPath(file)) == "system"
+	jobs, skipped, err := crontab.Read(text, system)
 	if err != nil {
 		return exit.With(exit.Usage, "", "%w", submitcmd.Location{File: submitcmd.InputName(file)}.WrapError(err))
 	}
-	if f.form == "" && !system && usersFirst(jobs) {
+	if f.form == "" && !system && allStartWithUserName(jobs) {
 		return exit.With(exit.Usage, "{same} --form system\n{same} --form user",
 			"%s: every command starts with a user name: does the file have a user column, like /etc/crontab? If so, its form is system, otherwise user", submitcmd.InputName(file))
 	}
@@ -98,46 +98,46 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 			return exit.With(exit.Usage, "set --time-zone, for example to Europe/Berlin", "%w", err)
 		}
 	}
-	table := importedCrontab{crontabFlags: f, file: file, localZone: zone, jobs: jobs}
-	lost := 0
-	for _, l := range left {
+	imported := importedCrontab{crontabFlags: f, file: file, localZone: zone, jobs: jobs}
+	skippedJobs := 0
+	for _, l := range skipped {
 		a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: l.Line}, l.Why)
-		table.mistakes = table.mistakes || l.Mistake
+		imported.hasErrors = imported.hasErrors || l.Mistake
 		if l.Job {
-			lost++
+			skippedJobs++
 		}
 	}
 	for _, j := range jobs {
-		if doubt := j.Warning(); doubt != "" {
-			a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: j.Line}, doubt)
+		if warning := j.Warning(); warning != "" {
+			a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: j.Line}, warning)
 		}
 	}
 	if system && len(jobs) > 0 {
 		a.Warn("%s: the user column is ignored: commands run as the worker's user", submitcmd.InputName(file))
 	}
-	noteShells(a, jobs)
-	if err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return replaceCrontab(ctx, a, c, &table) }); err != nil {
+	reportRequiredShells(a, jobs)
+	if err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return replaceCrontab(ctx, a, c, &imported) }); err != nil {
 		return err
 	}
-	if lost > 0 {
-		return exit.With(exit.Error, "", "%s of %s cannot be imported", phrase.Plural(lost, "line"), submitcmd.InputName(file))
+	if skippedJobs > 0 {
+		return exit.With(exit.Error, "", "%s of %s cannot be imported", phrase.Plural(skippedJobs, "line"), submitcmd.InputName(file))
 	}
 	return nil
 }
 
-// noteShells names the shells that SHELL has chosen. A worker that allows sh does not run even /bin/sh.
-func noteShells(a *app.App, jobs []crontab.Job) {
-	noted := map[string]bool{"sh": true}
+// reportRequiredShells names the shells that SHELL has chosen. A worker that allows sh does not run even /bin/sh.
+func reportRequiredShells(a *app.App, jobs []crontab.Job) {
+	reported := map[string]bool{"sh": true}
 	for _, j := range jobs {
-		if !noted[j.Shell] {
-			noted[j.Shell] = true
+		if !reported[j.Shell] {
+			reported[j.Shell] = true
 			a.Info("the crontab sets SHELL, so its workers need --allow-command %q", j.Shell)
 		}
 	}
 }
 
-// formOf knows the files whose form cron prescribes.
-func formOf(file string) string {
+// formatForPath knows the files whose form cron prescribes.
+func formatForPath(file string) string {
 	path, err := filepath.Abs(file)
 	if err == nil && (path == "/etc/crontab" || filepath.Dir(path) == "/etc/cron.d") {
 		return "system"
@@ -145,8 +145,8 @@ func formOf(file string) string {
 	return ""
 }
 
-// usersFirst reports whether every command begins with the name of a user, so that it may be one of a column.
-func usersFirst(jobs []crontab.Job) bool {
+// allStartWithUserName reports whether every command begins with the name of a user, so that it may be one of a column.
+func allStartWithUserName(jobs []crontab.Job) bool {
 	return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j crontab.Job) bool {
 		words := strings.Fields(j.Command)
 		_, err := user.Lookup(words[0])

@@ -30,18 +30,18 @@ type importedCrontab struct {
 	*crontabFlags
 	file, localZone string
 	jobs            []crontab.Job
-	mistakes        bool // some lines cannot be read
+	hasErrors       bool // some lines cannot be read
 }
 
 // replaceCrontab makes the cluster's schedules those of a crontab.
 func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *importedCrontab) error {
-	have, err := schedules(ctx, a, c)
+	existing, err := listSchedules(ctx, a, c)
 	if err != nil {
 		return err
 	}
 	change := scheduleChange{dryRun: t.dryRun}
-	for i, name := range scheduleNames(a, t, have) {
-		s, err := t.schedule(t.jobs[i], name)
+	for i, name := range assignScheduleNames(a, t, existing) {
+		s, err := t.buildSchedule(t.jobs[i], name)
 		if err != nil {
 			return err
 		}
@@ -51,12 +51,12 @@ func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *import
 		return err
 	}
 	unlabelled := regexp.MustCompile(`^` + regexp.QuoteMeta(t.prefix) + `-[a-z0-9_.-]{0,16}-[0-9a-f]{8}(-\d+)?$`)
-	for _, s := range notAmong(have, change.apply) {
+	for _, s := range schedulesNotIn(existing, change.apply) {
 		switch name := s.GetName(); {
-		case sourceOf(s) == "" && unlabelled.MatchString(name):
+		case scheduleImportID(s) == "" && unlabelled.MatchString(name):
 			a.Warn("schedule %s was imported earlier and matches no line: if its line was edited or removed, run taskraft schedule delete %[1]s", name)
-		case sourceOf(s) != t.source() || t.keep:
-		case t.mistakes:
+		case scheduleImportID(s) != t.importID() || t.keep:
+		case t.hasErrors:
 			a.Warn("schedule %s matches no line, but is kept because some lines have errors", name)
 		case len(t.jobs) == 0: // as when crontab -l has failed
 			a.Warn("schedule %s is kept because the crontab is empty: to remove it, run taskraft schedule delete %[1]s", name)
@@ -70,19 +70,21 @@ func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *import
 	return changeSchedules(ctx, a, c, change)
 }
 
-// source identifies the import. The file's directory is left out, because deployments unpack into new ones.
-func (t *importedCrontab) source() string {
+// importID identifies the import. The file's directory is left out, because deployments unpack into new ones.
+func (t *importedCrontab) importID() string {
 	name := filepath.Base(t.file)
 	if t.file == "-" {
 		name = "stdin"
 	}
-	if plain := odd.ReplaceAllString(name, ""); plain != name || len(name) > 24 {
-		name = fmt.Sprintf("%.15s-%.4x", plain, sha256.Sum256([]byte(name)))
+	if sanitized := invalidNameChars.ReplaceAllString(name, ""); sanitized != name || len(name) > 24 {
+		name = fmt.Sprintf("%.15s-%.4x", sanitized, sha256.Sum256([]byte(name)))
 	}
 	return t.prefix + "/" + name
 }
 
-func sourceOf(s *taskraftv1.Schedule) string { return s.GetSpec().GetTask().GetLabels()[crontabLabel] }
+func scheduleImportID(s *taskraftv1.Schedule) string {
+	return s.GetSpec().GetTask().GetLabels()[crontabLabel]
+}
 
 // commandPayload is the payload of an imported schedule's task.
 type commandPayload struct {
@@ -92,17 +94,17 @@ type commandPayload struct {
 	Stdin string            `json:"stdin"`
 }
 
-func (t *importedCrontab) schedule(j crontab.Job, name string) (fileSchedule, error) {
+func (t *importedCrontab) buildSchedule(j crontab.Job, name string) (fileSchedule, error) {
 	script, env := j.Script()
 	payload, err := json.Marshal(commandPayload{[]string{j.Shell, "-c", script}, j.Dir, env, j.Stdin})
 	if err != nil {
 		return fileSchedule{}, fmt.Errorf("encode the command: %w", err)
 	}
-	return fileSchedule{at: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
+	return fileSchedule{location: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
 		Name: name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
 		Task: client.Task{
 			Queue: t.queue, Kind: taskcmd.ProgramKind, Payload: payload, ContentType: taskcmd.JSONType,
-			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: map[string]string{crontabLabel: t.source()},
+			MaxAttempts: 1, Timeout: tasklimit.MaxTimeout, Labels: map[string]string{crontabLabel: t.importID()},
 		},
 	}}, nil
 }
@@ -133,17 +135,17 @@ func (t *importedCrontab) sameSettings(s *taskraftv1.Schedule, j crontab.Job) bo
 		cmp.Or(task.GetQueue(), "default") == cmp.Or(t.queue, "default")
 }
 
-// ofOtherFile reports whether a schedule was imported with the same prefix, but from another file.
-func (t *importedCrontab) ofOtherFile(s *taskraftv1.Schedule) bool {
-	return sourceOf(s) != t.source() && strings.HasPrefix(sourceOf(s), t.prefix+"/")
+// isFromOtherFile reports whether a schedule was imported with the same prefix, but from another file.
+func (t *importedCrontab) isFromOtherFile(s *taskraftv1.Schedule) bool {
+	return scheduleImportID(s) != t.importID() && strings.HasPrefix(scheduleImportID(s), t.prefix+"/")
 }
 
-// match returns the schedule that each job has, with its history and its pause; nil for a new job. Jobs with
+// matchSchedules returns the schedule that each job has, with its history and its pause; nil for a new job. Jobs with
 // an unchanged command are matched first, wherever their lines have moved, and edited ones among the rest.
-func (t *importedCrontab) match(have []*taskraftv1.Schedule) []*taskraftv1.Schedule {
-	matches, taken := make([]*taskraftv1.Schedule, len(t.jobs)), make([]bool, len(have))
-	old := make([]crontab.Job, len(have))
-	for k, s := range have {
+func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*taskraftv1.Schedule {
+	matches, taken := make([]*taskraftv1.Schedule, len(t.jobs)), make([]bool, len(existing))
+	old := make([]crontab.Job, len(existing))
+	for k, s := range existing {
 		old[k] = importedJob(s)
 	}
 	for _, pass := range []struct{ sameRule, sameSettings, otherFile bool }{
@@ -154,46 +156,46 @@ func (t *importedCrontab) match(have []*taskraftv1.Schedule) []*taskraftv1.Sched
 		{sameRule: true, sameSettings: true, otherFile: true}, // a renamed file takes its schedules along
 	} {
 		for i, j := range t.jobs {
-			digest := t.digestName(j)
-			for k, s := range have {
+			digest := t.legacyName(j)
+			for k, s := range existing {
 				if matches[i] != nil || taken[k] || pass.sameRule && old[k].Rule != j.Rule {
 					continue
 				}
-				ours := sourceOf(s) == t.source() || sourceOf(s) == "" && strings.HasPrefix(s.GetName(), digest) ||
-					pass.otherFile && t.ofOtherFile(s)
-				if ours && sameCommand(old[k], j) && (!pass.sameSettings || t.sameSettings(s, j)) {
+				isCandidate := scheduleImportID(s) == t.importID() || scheduleImportID(s) == "" && strings.HasPrefix(s.GetName(), digest) ||
+					pass.otherFile && t.isFromOtherFile(s)
+				if isCandidate && sameCommand(old[k], j) && (!pass.sameSettings || t.sameSettings(s, j)) {
 					matches[i], taken[k] = s, true
 				}
 			}
 		}
 	}
 	var before, after []crontab.Job
-	var schedules, lines []int // the indexes of before in have, and of after in t.jobs
-	for k, s := range have {
-		if !taken[k] && sourceOf(s) == t.source() {
-			before, schedules = append(before, old[k]), append(schedules, k)
+	var scheduleIndexes, jobIndexes []int // the indexes of before in have, and of after in t.jobs
+	for k, s := range existing {
+		if !taken[k] && scheduleImportID(s) == t.importID() {
+			before, scheduleIndexes = append(before, old[k]), append(scheduleIndexes, k)
 		}
 	}
 	for i, j := range t.jobs {
 		if matches[i] == nil {
-			after, lines = append(after, j), append(lines, i)
+			after, jobIndexes = append(after, j), append(jobIndexes, i)
 		}
 	}
 	for to, from := range crontab.MatchEditedJobs(before, after) {
-		matches[lines[to]] = have[schedules[from]]
+		matches[jobIndexes[to]] = existing[scheduleIndexes[from]]
 	}
 	return matches
 }
 
-// scheduleNames returns the name of each job's schedule, and warns where an edit concerns a paused one, or a
+// assignScheduleNames returns the name of each job's schedule, and warns where an edit concerns a paused one, or a
 // line is also in another file. A new job never gets the name of an existing schedule, whose pause and
 // history it would inherit.
-func scheduleNames(a *app.App, t *importedCrontab, have []*taskraftv1.Schedule) []string {
+func assignScheduleNames(a *app.App, t *importedCrontab, existing []*taskraftv1.Schedule) []string {
 	names, taken := make([]string, len(t.jobs)), make(map[string]bool)
-	for _, s := range have {
+	for _, s := range existing {
 		taken[s.GetName()] = true
 	}
-	for i, s := range t.match(have) {
+	for i, s := range t.matchSchedules(existing) {
 		j, old := t.jobs[i], importedJob(s)
 		edited := s != nil && !sameCommand(old, j)
 		if s == nil || edited && t.keep { // it may be another job, and then the old one must stay
@@ -206,20 +208,20 @@ func scheduleNames(a *app.App, t *importedCrontab, have []*taskraftv1.Schedule) 
 		} else {
 			names[i] = s.GetName()
 		}
-		switch at := (submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}); {
+		switch location := (submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}); {
 		case s == nil:
-			if k := slices.IndexFunc(have, func(o *taskraftv1.Schedule) bool {
-				return t.ofOtherFile(o) && o.GetSpec().GetCron() == j.Rule && sameCommand(importedJob(o), j)
+			if k := slices.IndexFunc(existing, func(o *taskraftv1.Schedule) bool {
+				return t.isFromOtherFile(o) && o.GetSpec().GetCron() == j.Rule && sameCommand(importedJob(o), j)
 			}); k >= 0 {
-				a.Warn("%s: schedule %s of another file has the same line: if it is the same job, run taskraft schedule delete %[2]s", at, have[k].GetName())
+				a.Warn("%s: schedule %s of another file has the same line: if it is the same job, run taskraft schedule delete %[2]s", location, existing[k].GetName())
 			}
-		case t.ofOtherFile(s):
-			a.Warn("%s: schedule %s has the same line, and moves here from the import %q: to run both, use another --prefix", at, s.GetName(), sourceOf(s))
+		case t.isFromOtherFile(s):
+			a.Warn("%s: schedule %s has the same line, and moves here from the import %q: to run both, use another --prefix", location, s.GetName(), scheduleImportID(s))
 		case !edited || !s.GetPaused():
 		case t.keep:
-			a.Warn("%s: the line resembles paused schedule %s, but because of --keep it gets the active schedule %s", at, s.GetName(), names[i])
+			a.Warn("%s: the line resembles paused schedule %s, but because of --keep it gets the active schedule %s", location, s.GetName(), names[i])
 		default:
-			a.Warn("%s: paused schedule %s gets another command and stays paused: %q replaces %q", at, s.GetName(), commandText(j), commandText(old))
+			a.Warn("%s: paused schedule %s gets another command and stays paused: %q replaces %q", location, s.GetName(), commandText(j), commandText(old))
 		}
 	}
 	return names
@@ -233,12 +235,12 @@ func commandText(j crontab.Job) string {
 	return j.Command + "%" + j.Stdin
 }
 
-// odd is what a schedule's name cannot have.
-var odd = regexp.MustCompile(`[^a-z0-9_.-]+`)
+// invalidNameChars is what a schedule's name cannot have.
+var invalidNameChars = regexp.MustCompile(`[^a-z0-9_.-]+`)
 
-// digestName is the name that versions without crontabLabel gave to a job's schedule.
-func (t *importedCrontab) digestName(j crontab.Job) string {
+// legacyName is the name that versions without crontabLabel gave to a job's schedule.
+func (t *importedCrontab) legacyName(j crontab.Job) string {
 	sum := sha256.Sum256([]byte(j.User + "\x00" + j.Command + "\x00" + j.Stdin))
-	program := odd.ReplaceAllString(strings.ToLower(filepath.Base(strings.Fields(j.Command)[0])), "")
+	program := invalidNameChars.ReplaceAllString(strings.ToLower(filepath.Base(strings.Fields(j.Command)[0])), "")
 	return fmt.Sprintf("%s-%s-%x", t.prefix, program[:min(len(program), 16)], sum[:4])
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-// TestSchedulesPage: the file that the page shows can be applied.
-func TestSchedulesPage(t *testing.T) {
+// TestDocumentedScheduleFileIsValid: the file that the page shows can be applied.
+func TestDocumentedScheduleFileIsValid(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "..", "docs/guides/schedules.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestSchedulesPage(t *testing.T) {
 	}
 }
 
-func TestTypedRules(t *testing.T) {
+func TestCronAndZoneSpellings(t *testing.T) {
 	t.Setenv("TZ", "UTC")
 	for _, tt := range []struct{ cron, zone, wantRule, wantZone, refusal string }{
 		{"@daily", "utc", "@daily", "UTC", ""},

@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newestFinished returns the finished run that was created last, or nil. A schedule's last_run is the one
+// newestFinishedRun returns the finished run that was created last, or nil. A schedule's last_run is the one
 // that finished last, which after a retry or an overlap can be an older one.
-func newestFinished(s *taskraftv1.Schedule) *taskraftv1.ScheduleRun {
+func newestFinishedRun(s *taskraftv1.Schedule) *taskraftv1.ScheduleRun {
 	newest := s.GetLastRun()
 	for _, r := range s.GetHistory() {
 		if r.GetTask() > newest.GetTask() {
@@ -23,8 +23,8 @@ func newestFinished(s *taskraftv1.Schedule) *taskraftv1.ScheduleRun {
 // lastTaskOutcome returns the state of a listed schedule's last task. While that task is unfinished, a
 // failure of the run before it is added. If the state cannot be read, the rest of the list is still useful.
 func lastTaskOutcome(ctx context.Context, c *client.Client, listed *taskraftv1.Schedule) string {
-	if why := rejection(ctx, c, listed); why != "" {
-		return "rejected (" + why + ")"
+	if cause := lastRejectionReason(ctx, c, listed); cause != "" {
+		return "rejected (" + cause + ")"
 	}
 	id, last := listed.GetLastTask(), listed.GetLastRun()
 	if id == 0 {
@@ -48,26 +48,26 @@ func lastTaskOutcome(ctx context.Context, c *client.Client, listed *taskraftv1.S
 		}
 		state = t.GetState()
 	}
-	if previous := newestFinished(s); previous.GetTask() < id && previous.GetState() == taskraftv1.TaskState_DEAD && !isFinal(state) {
+	if previous := newestFinishedRun(s); previous.GetTask() < id && previous.GetState() == taskraftv1.TaskState_DEAD && !isTerminal(state) {
 		return state.String() + " (previous DEAD)"
 	}
 	return state.String()
 }
 
-// rejection returns why a listed schedule's latest fire time was rejected; "" if it was not.
-func rejection(ctx context.Context, c *client.Client, listed *taskraftv1.Schedule) string {
+// lastRejectionReason returns why a listed schedule's latest fire time was rejected; "" if it was not.
+func lastRejectionReason(ctx context.Context, c *client.Client, listed *taskraftv1.Schedule) string {
 	if listed.GetRefusedTotal() == 0 {
 		return ""
 	}
 	s, _ := c.Schedule(ctx, listed.GetName(), 1) // after an error it has no history
 	for _, r := range s.GetHistory() {
-		if why := r.GetSkipped(); why != "" && why == s.GetLastRefusal() && r.GetFireTime().AsTime().After(s.GetLastTime().AsTime()) {
-			return why
+		if cause := r.GetSkipped(); cause != "" && cause == s.GetLastRefusal() && r.GetFireTime().AsTime().After(s.GetLastTime().AsTime()) {
+			return cause
 		}
 	}
 	return ""
 }
 
-func isFinal(state taskraftv1.TaskState) bool {
+func isTerminal(state taskraftv1.TaskState) bool {
 	return state == taskraftv1.TaskState_SUCCEEDED || state == taskraftv1.TaskState_DEAD || state == taskraftv1.TaskState_CANCELLED
 }

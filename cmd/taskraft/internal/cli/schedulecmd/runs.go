@@ -30,7 +30,7 @@ type scheduleTime struct{ text string }
 
 func (v *scheduleTime) Set(texts []string) error {
 	v.text = strings.TrimSpace(texts[0])
-	if _, ok := wallTime(v.text, time.UTC); ok {
+	if _, ok := parseWallTime(v.text, time.UTC); ok {
 		return nil
 	}
 	return app.TimeOrAgoValue{P: new(time.Time)}.Set(texts)
@@ -38,19 +38,19 @@ func (v *scheduleTime) Set(texts []string) error {
 
 func (v *scheduleTime) String() string { return v.text }
 
-// in returns the time; now if the flag was not given.
-func (v *scheduleTime) in(s *taskraftv1.Schedule, now time.Time) (time.Time, error) {
+// resolve returns the time; now if the flag was not given.
+func (v *scheduleTime) resolve(s *taskraftv1.Schedule, now time.Time) (time.Time, error) {
 	if v.text == "" {
 		return now, nil
 	}
-	if at, ok := wallTime(v.text, zoneOf(s)); ok {
+	if at, ok := parseWallTime(v.text, scheduleZone(s)); ok {
 		return at, nil
 	}
 	return quantity.ParseTimeOrAgo(v.text, now, time.Local)
 }
 
-// wallTime reads a date, or a date and a time, that names no zone, as a schedule in zone would.
-func wallTime(text string, zone *time.Location) (time.Time, bool) {
+// parseWallTime reads a date, or a date and a time, that names no zone, as a schedule in zone would.
+func parseWallTime(text string, zone *time.Location) (time.Time, bool) {
 	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
 		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
 			return cron.ResolveLocalTime(at, zone), true
@@ -75,16 +75,16 @@ func scheduleTriggerCommand(a *app.App) *cobra.Command {
 	})
 }
 
-func triggerSchedule(ctx context.Context, a *app.App, c *client.Client, name string, given scheduleTime) error {
+func triggerSchedule(ctx context.Context, a *app.App, c *client.Client, name string, fireTimeFlag scheduleTime) error {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	var at time.Time
-	if given.text != "" {
+	if fireTimeFlag.text != "" {
 		s, err := c.Schedule(ctx, name, 1)
 		if err != nil {
 			return err
 		}
-		if at, err = given.in(s, time.Now()); err != nil {
+		if at, err = fireTimeFlag.resolve(s, time.Now()); err != nil {
 			return err
 		}
 	}
@@ -139,10 +139,10 @@ func backfillSchedule(ctx context.Context, a *app.App, c *client.Client, name st
 		return err
 	}
 	b, now := client.Backfill{DryRun: f.dryRun}, time.Now()
-	if b.Start, err = f.since.in(s, now); err != nil {
+	if b.Start, err = f.since.resolve(s, now); err != nil {
 		return err
 	}
-	if b.End, err = f.until.in(s, now); err != nil {
+	if b.End, err = f.until.resolve(s, now); err != nil {
 		return err
 	}
 	runs, err := c.BackfillSchedule(ctx, name, b)
@@ -157,7 +157,7 @@ func backfillSchedule(ctx context.Context, a *app.App, c *client.Client, name st
 		{Head: "TASK", Right: true, Cell: func(r backfilledRun) string { return r.Task }},
 	})
 	for _, run := range runs {
-		if err := list.Add(backfilledRun{fireTimeOf(s, run.FireTime), phrase.NonZero(run.Task)}); err != nil {
+		if err := list.Add(backfilledRun{newFireTime(s, run.FireTime), phrase.NonZero(run.Task)}); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func printHistory(a *app.App, s *taskraftv1.Schedule) error {
 			if r.GetFireTime() == nil {
 				return "manual"
 			}
-			return fireTimeOf(s, r.GetFireTime().AsTime()).Local
+			return newFireTime(s, r.GetFireTime().AsTime()).Local
 		}},
 		{Head: "TASK", Right: true, Cell: task},
 		{Head: "OUTCOME", Cell: runState},
@@ -241,7 +241,7 @@ func runReason(r *taskraftv1.ScheduleRun) string {
 	return cmp.Or(r.GetSkipped(), r.GetError())
 }
 
-func lastOutcome(r *taskraftv1.ScheduleRun) string {
+func describeRunOutcome(r *taskraftv1.ScheduleRun) string {
 	if r == nil {
 		return ""
 	}

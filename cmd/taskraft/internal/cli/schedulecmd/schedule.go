@@ -25,8 +25,8 @@ import (
 func Command(a *app.App) *cobra.Command {
 	return a.Group("schedule", "Manage cron schedules (periodic tasks)",
 		scheduleCreateCommand(a), scheduleApplyCommand(a), scheduleListCommand(a), scheduleGetCommand(a), scheduleNextCommand(a), scheduleHistoryCommand(a),
-		scheduleSwitchCommand(a, "pause", "Pause schedules; tasks already submitted continue", (*client.Client).PauseSchedule),
-		scheduleSwitchCommand(a, "resume", "Resume paused schedules from the current time", (*client.Client).ResumeSchedule),
+		schedulePauseResumeCommand(a, "pause", "Pause schedules; tasks already submitted continue", (*client.Client).PauseSchedule),
+		schedulePauseResumeCommand(a, "resume", "Resume paused schedules from the current time", (*client.Client).ResumeSchedule),
 		scheduleTriggerCommand(a), scheduleBackfillCommand(a), scheduleDeleteCommand(a))
 }
 
@@ -37,15 +37,15 @@ func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.Li
 	number := func(head string, get func(S) uint64) show.Column[S] {
 		return show.Column[S]{Head: head, Right: true, Wide: true, Cell: func(s S) string { return strconv.FormatUint(get(s), 10) }}
 	}
-	lookups := true // until one has timed out
+	lookupsEnabled := true // until one has timed out
 	outcome := func(s S) string {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
-		if !lookups {
+		if !lookupsEnabled {
 			cancel()
 		}
 		text := lastTaskOutcome(ctx, c, s)
-		lookups = ctx.Err() == nil
+		lookupsEnabled = ctx.Err() == nil
 		return text
 	}
 	return show.NewList(a.Printer(), "schedules", S.GetName, []show.Column[S]{
@@ -53,18 +53,18 @@ func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.Li
 		{Head: "CRON", Cell: func(s S) string { return s.GetSpec().GetCron() }},
 		{Head: "ZONE", Drop: 2, Cell: func(s S) string { return orUTC(s.GetSpec().GetTimeZone()) }},
 		{Head: "PAUSED", Drop: 1, Cell: func(s S) string { return phrase.YesNo(s.GetPaused()) }, Tint: func(S) int { return show.Yellow }},
-		{Head: "NEXT", Right: true, Cell: func(s S) string { return until(now, s) }},
+		{Head: "NEXT", Right: true, Cell: func(s S) string { return untilNextText(now, s) }},
 		{Head: "LAST", Drop: 4, Right: true, Cell: func(s S) string { return phrase.Since(now, s.GetLastTime()) }},
 		{Head: "LAST TASK", Drop: 5, Right: true, Cell: func(s S) string { return phrase.NonZero(s.GetLastTask()) }},
 		{Head: "OUTCOME", Drop: 3, Cell: outcome},
 		{Head: "FIRED", Drop: 3, Right: true, Cell: func(s S) string { return strconv.FormatUint(s.GetFiredTotal(), 10) }},
 		number("MISFIRES", S.GetMisfiresTotal), number("OVERLAPS", S.GetOverlapsTotal), number("REFUSED", S.GetRefusedTotal),
 		{Head: "QUEUE", Wide: true, Cell: func(s S) string { return s.GetSpec().GetTask().GetQueue() }},
-		{Head: "OWNER", Wide: true, Cell: ownerOf},
+		{Head: "OWNER", Wide: true, Cell: ownerText},
 	})
 }
 
-func ownerOf(s *taskraftv1.Schedule) string {
+func ownerText(s *taskraftv1.Schedule) string {
 	if s.GetOwnerRemoved() {
 		return "(removed)"
 	}
@@ -78,8 +78,8 @@ func orUTC(zone string) string {
 	return zone
 }
 
-// until is how long it is until a schedule fires.
-func until(now time.Time, s *taskraftv1.Schedule) string {
+// untilNextText is how long it is until a schedule fires.
+func untilNextText(now time.Time, s *taskraftv1.Schedule) string {
 	switch next := s.GetNextTimes(); {
 	case len(next) > 0:
 		if d := next[0].AsTime().Sub(now).Truncate(time.Second); d > 0 {
@@ -97,7 +97,7 @@ func scheduleListCommand(a *app.App) *cobra.Command {
 		Use: "list [flags]", Short: "List schedules with their next fire time", Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				schedules, err := schedules(ctx, a, c)
+				schedules, err := listSchedules(ctx, a, c)
 				if err != nil {
 					return err
 				}
@@ -148,21 +148,21 @@ type fireTime struct {
 	Local string `json:"local"`
 }
 
-// timesOf returns the times to come, also as the clocks of the schedule's zone
+// nextFireTimes returns the times to come, also as the clocks of the schedule's zone
 // show them.
-func timesOf(s *taskraftv1.Schedule) []fireTime {
+func nextFireTimes(s *taskraftv1.Schedule) []fireTime {
 	var out []fireTime
 	for _, at := range s.GetNextTimes() {
-		out = append(out, fireTimeOf(s, at.AsTime()))
+		out = append(out, newFireTime(s, at.AsTime()))
 	}
 	return out
 }
 
-func fireTimeOf(s *taskraftv1.Schedule, at time.Time) fireTime {
-	return fireTime{at.UTC().Format(time.RFC3339), at.In(zoneOf(s)).Format("Mon 2006-01-02 15:04:05 MST")}
+func newFireTime(s *taskraftv1.Schedule, at time.Time) fireTime {
+	return fireTime{at.UTC().Format(time.RFC3339), at.In(scheduleZone(s)).Format("Mon 2006-01-02 15:04:05 MST")}
 }
 
-func zoneOf(s *taskraftv1.Schedule) *time.Location {
+func scheduleZone(s *taskraftv1.Schedule) *time.Location {
 	zone, err := cron.LoadZone(s.GetSpec().GetTimeZone())
 	if err != nil {
 		return time.UTC
@@ -175,17 +175,17 @@ func printTimes(a *app.App, s *taskraftv1.Schedule) error {
 		{Head: "NEXT", Cell: func(t fireTime) string { return t.Local }},
 		{Head: "UTC", Cell: func(t fireTime) string { return t.Time }},
 	})
-	for _, t := range timesOf(s) {
+	for _, t := range nextFireTimes(s) {
 		if err := list.Add(t); err != nil {
 			return err
 		}
 	}
 	if list.Count() == 0 && a.Printer().IsHumanReadable() {
-		why := "its cron expression matches no future time"
+		cause := "its cron expression matches no future time"
 		if s.GetPaused() {
-			why = "it is paused"
+			cause = "it is paused"
 		}
-		a.Info("schedule %s does not fire: %s", s.GetName(), why)
+		a.Info("schedule %s does not fire: %s", s.GetName(), cause)
 	}
 	return list.Close()
 }
@@ -201,9 +201,9 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 	if n := spec.GetMaxMisfires(); n > 0 {
 		misfire += fmt.Sprintf(", at most %d", n)
 	}
-	newest, finishedLast := newestFinished(s), ""
+	newest, finishedLast := newestFinishedRun(s), ""
 	if newest != s.GetLastRun() {
-		finishedLast = lastOutcome(s.GetLastRun())
+		finishedLast = describeRunOutcome(s.GetLastRun())
 	}
 	pairs := []string{
 		"schedule", s.GetName(),
@@ -212,29 +212,29 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 		"misfires", misfire,
 		"overlap", strings.ToLower(strings.TrimPrefix(spec.GetOverlap().String(), "OVERLAP_")),
 		"jitter", taskcmd.FormatDuration(spec.GetJitter()),
-		"owner", ownerOf(s),
+		"owner", ownerText(s),
 		"created", phrase.Timestamp(s.GetCreateTime()),
 		"changed", fmt.Sprintf("%s, version %d", phrase.Timestamp(s.GetUpdateTime()), s.GetVersion()),
 		"fired", fmt.Sprintf("%d, %d skipped for overlap, %d rejected, %s with skipped misfires", s.GetFiredTotal(), s.GetOverlapsTotal(), s.GetRefusedTotal(), phrase.Plural(int(s.GetMisfiresTotal()), "outage")),
 		"last time", phrase.Timestamp(s.GetLastTime()),
 		"last task", phrase.NonZero(s.GetLastTask()),
-		"last outcome", lastOutcome(newest),
+		"last outcome", describeRunOutcome(newest),
 		"finished last", finishedLast,
 		"unfinished runs", phrase.NonZero(s.GetActiveCount()),
 		"last refusal", show.Clean(s.GetLastRefusal()),
 	}
-	for _, t := range timesOf(s) {
+	for _, t := range nextFireTimes(s) {
 		pairs = append(pairs, "next", t.Local)
 	}
 	return show.Fields(w, append(pairs, taskcmd.SpecFields(spec.GetTask())...)...)
 }
 
 // scheduleArgs checks the names of at most most schedules.
-func scheduleArgs(verb string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return app.ScheduleArgs("taskraft schedule "+verb+" nightly", most)
+func scheduleArgs(verb string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
+	return app.ScheduleArgs("taskraft schedule "+verb+" nightly", maxCount)
 }
 
-func scheduleSwitchCommand(a *app.App, verb, short string, do func(*client.Client, context.Context, string) (*taskraftv1.Schedule, error)) *cobra.Command {
+func schedulePauseResumeCommand(a *app.App, verb, short string, apply func(*client.Client, context.Context, string) (*taskraftv1.Schedule, error)) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: verb + " SCHEDULE… [flags]", Short: short, Rows: a.DataRows(), Args: scheduleArgs(verb, 1000),
 		Run: func(ctx context.Context, args []string) error {
@@ -242,7 +242,7 @@ func scheduleSwitchCommand(a *app.App, verb, short string, do func(*client.Clien
 				list := newScheduleList(ctx, a, c)
 				for i, name := range args {
 					callCtx, cancel := a.CallContext(ctx)
-					s, err := do(c, callCtx, name)
+					s, err := apply(c, callCtx, name)
 					cancel()
 					if err != nil {
 						if i > 0 {

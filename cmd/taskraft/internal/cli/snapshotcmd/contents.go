@@ -24,7 +24,7 @@ type backupQueue struct {
 
 func stateKey(s fsm.State) string { return strings.ToLower(s.String()) }
 
-func contentsOf(m *fsm.Machine) *backupContents {
+func listContents(m *fsm.Machine) *backupContents {
 	c := &backupContents{Queues: []backupQueue{}, Schedules: []string{}, Tokens: m.Tokens().Len()}
 	for q := range m.QueuesAfter("") {
 		tasks := make(map[string]int64)

@@ -23,40 +23,40 @@ func publish(f *os.File, name string, link func(from, to string) error) error {
 	return os.Rename(f.Name(), name)
 }
 
-// masterHeadroom is how far above its limit for a low disk a master stays when a backup is written beside it.
-const masterHeadroom = 256 << 20
+// masterHeadroomBytes is how far above its limit for a low disk a master stays when a backup is written beside it.
+const masterHeadroomBytes = 256 << 20
 
-// leavingRoom returns a writer to f that fails before the disk of a master's data directory becomes low. It has no limit
+// guardDiskSpace returns a writer to f that fails before the disk of a master's data directory becomes low. It has no limit
 // if dataDir is empty, or if f is on another file system.
-func leavingRoom(f *os.File, dataDir string) (io.Writer, error) {
+func guardDiskSpace(f *os.File, dataDir string) (io.Writer, error) {
 	if dataDir == "" {
 		return f, nil
 	}
-	master, err := datadir.Measure(dataDir)
+	masterDisk, err := datadir.Measure(dataDir)
 	if err != nil {
 		return nil, err
 	}
-	own, err := datadir.Measure(f.Name())
-	if err != nil || own.Total != master.Total { // unlike a device number, the size is the same for all subvolumes
+	fileDisk, err := datadir.Measure(f.Name())
+	if err != nil || fileDisk.Total != masterDisk.Total { // unlike a device number, the size is the same for all subvolumes
 		return f, err
 	}
-	return sparingWriter{f, func() (datadir.Space, error) { return datadir.Measure(dataDir) }}, nil
+	return spaceGuardWriter{f, func() (datadir.Space, error) { return datadir.Measure(dataDir) }}, nil
 }
 
-// sparingWriter measures the free space before each write.
-type sparingWriter struct {
+// spaceGuardWriter measures the free space before each write.
+type spaceGuardWriter struct {
 	to      io.Writer
 	measure func() (datadir.Space, error)
 }
 
-func (w sparingWriter) Write(b []byte) (int, error) {
+func (w spaceGuardWriter) Write(b []byte) (int, error) {
 	space, err := w.measure()
 	if err != nil {
 		return 0, err
 	}
-	if space.AboveWatermark()-int64(len(b)) < masterHeadroom {
+	if space.AboveWatermark()-int64(len(b)) < masterHeadroomBytes {
 		return 0, exit.With(exit.Data, "delete old backups, or save to another disk",
-			"the backup would bring the master within %d MiB of a low disk (%d MiB are free)", masterHeadroom>>20, space.Free>>20)
+			"the backup would bring the master within %d MiB of a low disk (%d MiB are free)", masterHeadroomBytes>>20, space.Free>>20)
 	}
 	return w.to.Write(b)
 }

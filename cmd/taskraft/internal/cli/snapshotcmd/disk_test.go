@@ -30,10 +30,10 @@ func TestPublishReplacesNoFile(t *testing.T) {
 	}
 }
 
-func TestABackupLeavesTheMasterRoom(t *testing.T) {
+func TestBackupStopsBeforeMasterDiskIsLow(t *testing.T) {
 	var file bytes.Buffer
-	w := sparingWriter{&file, func() (datadir.Space, error) {
-		return datadir.Space{Total: 1 << 30, Free: uint64(datadir.Watermark + masterHeadroom + 10 - file.Len())}, nil
+	w := spaceGuardWriter{&file, func() (datadir.Space, error) {
+		return datadir.Space{Total: 1 << 30, Free: uint64(datadir.Watermark + masterHeadroomBytes + 10 - file.Len())}, nil
 	}}
 	for i := range 3 {
 		if _, err := w.Write([]byte("four")); (err == nil) != (i < 2) {

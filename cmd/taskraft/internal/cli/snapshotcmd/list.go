@@ -37,7 +37,7 @@ var chainColumns = []show.Column[chainView]{
 }
 
 func snapshotListCommand(a *app.App) *cobra.Command {
-	var from storeChoice
+	var from storeFlags
 	rows := slices.Concat(storeRows(&from), a.Config.OutputRows())
 	rows.Find("store").Required = true
 	return a.Command(app.Spec{

@@ -17,41 +17,41 @@ import (
 // StdioName is the FILE that stands for standard input or output.
 const StdioName = "-"
 
-// savePiped writes a backup to standard output. What it holds goes to standard error.
-func savePiped(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64) error {
+// saveToStdout writes a backup to standard output. What it holds goes to standard error.
+func saveToStdout(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64) error {
 	if app.IsTerminal(a.Out) {
 		return exit.With(exit.Usage, "taskraft snapshot save monday.backup\nor redirect the output to a file or a pipe", "refusing to write a backup to a terminal")
 	}
-	passing := backup.NewStreamVerifier()
-	shown := &counted{to: io.MultiWriter(a.Out, passing), line: a.StatusLine()}
-	defer shown.line.Clear()
-	if err := c.SaveSnapshot(ctx, from, minIndex, shown); err != nil {
+	verifier := backup.NewStreamVerifier()
+	progress := &progressWriter{to: io.MultiWriter(a.Out, verifier), line: a.StatusLine()}
+	defer progress.line.Clear()
+	if err := c.SaveSnapshot(ctx, from, minIndex, progress); err != nil {
 		return fmt.Errorf("the output is not a valid backup: %w", err)
 	}
-	info, size, err := passing.Finish()
+	info, size, err := verifier.Finish()
 	if err != nil {
 		return backupFailure("standard output", err)
 	}
-	shown.line.Clear()
+	progress.line.Clear()
 	v := &BackupView{File: StdioName, Size: size, Info: info}
 	p := a.Printer()
 	p.Out, p.Color = a.Err, a.UseColor(a.Err)
 	return p.PrintObject(v, v.File, v.describe)
 }
 
-// counted shows how much was written.
-type counted struct {
+// progressWriter shows how much was written.
+type progressWriter struct {
 	to   io.Writer
 	line *app.StatusLine
 	n    int64
 }
 
-func (c *counted) Write(p []byte) (int, error) {
-	n, err := c.to.Write(p)
-	if before := c.n; before>>20 != (before+int64(n))>>20 { // a line for each MiB is enough
-		c.line.Set(fmt.Sprintf("%s written", settings.FormatSize((before+int64(n))>>20<<20)))
+func (w *progressWriter) Write(p []byte) (int, error) {
+	n, err := w.to.Write(p)
+	if before := w.n; before>>20 != (before+int64(n))>>20 { // a line for each MiB is enough
+		w.line.Set(fmt.Sprintf("%s written", settings.FormatSize((before+int64(n))>>20<<20)))
 	}
-	c.n += int64(n)
+	w.n += int64(n)
 	return n, err
 }
 
@@ -61,20 +61,20 @@ type backupFile interface {
 	io.Closer
 }
 
-// spooled is a file that goes when it is closed.
-type spooled struct{ *os.File }
+// tempFile is a file that goes when it is closed.
+type tempFile struct{ *os.File }
 
-func (f spooled) Close() error {
+func (f tempFile) Close() error {
 	err := f.File.Close()
-	if gone := os.Remove(f.Name()); !errors.Is(gone, os.ErrNotExist) {
-		err = errors.Join(err, gone)
+	if removeErr := os.Remove(f.Name()); !errors.Is(removeErr, os.ErrNotExist) {
+		err = errors.Join(err, removeErr)
 	}
 	return err
 }
 
-// openPiped reads a backup from standard input to its end, into a file of its own, so that all
+// spoolStdin reads a backup from standard input to its end, into a file of its own, so that all
 // of it is checked before anything is made of it.
-func openPiped(a *app.App) (backupFile, error) {
+func spoolStdin(a *app.App) (backupFile, error) {
 	if app.IsTerminal(a.In) {
 		return nil, exit.With(exit.Usage, "specify a file, or redirect standard input", "cannot read a backup from a terminal")
 	}
@@ -84,7 +84,7 @@ func openPiped(a *app.App) (backupFile, error) {
 	}
 	_ = os.Remove(f.Name()) // so that nothing can leave it behind; where an open file cannot go, Close removes it
 	if _, err := io.Copy(f, a.In); err != nil {
-		return nil, errors.Join(exit.With(exit.Data, "set TMPDIR to a directory with enough free space", "read the backup: %w", err), spooled{f}.Close())
+		return nil, errors.Join(exit.With(exit.Data, "set TMPDIR to a directory with enough free space", "read the backup: %w", err), tempFile{f}.Close())
 	}
-	return spooled{f}, nil
+	return tempFile{f}, nil
 }

@@ -19,7 +19,7 @@ import (
 
 func snapshotRestoreCommand(a *app.App) *cobra.Command {
 	var o client.RestoreOptions
-	var from storeChoice
+	var from storeFlags
 	return a.Command(app.Spec{
 		Use: "restore FILE|- [flags]", Short: "Restore a backup into a new cluster",
 		Long: `Restore a backup into a new cluster, in which nothing has ever been submitted or
@@ -40,7 +40,7 @@ for point-in-time recovery.`,
 			{Flag: "paused", Value: settings.Switch(&o.Paused), Doc: "pause every queue and schedule of the backup, so that no task starts and no record expires before you resume them"},
 			{Flag: "keep-tokens", Value: settings.Switch(&o.KeepTokens), Doc: "also restore the backup's tokens, including any that were revoked later; both clusters must have the same key"},
 		}, replayRows(&from)),
-		Args: fileOrStore,
+		Args: checkFileOrStore,
 		Run: func(ctx context.Context, args []string) error {
 			var f backupFile
 			var at time.Time

@@ -80,9 +80,9 @@ applied the most.`,
 					return err
 				}
 				if args[0] == StdioName {
-					return savePiped(ctx, a, c, source.addr, source.minIndex)
+					return saveToStdout(ctx, a, c, source.addr, source.minIndex)
 				}
-				v, err := save(ctx, a, c, source.addr, source.minIndex, args[0], dataDir)
+				v, err := saveToFile(ctx, a, c, source.addr, source.minIndex, args[0], dataDir)
 				if err != nil {
 					return err
 				}
@@ -92,10 +92,10 @@ applied the most.`,
 	})
 }
 
-// save has a master write its table to a file.
-func save(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name, dataDir string) (*BackupView, error) {
+// saveToFile has a master write its table to a file.
+func saveToFile(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name, dataDir string) (*BackupView, error) {
 	return CreateBackupFile(name, func(f *os.File) error {
-		w, err := leavingRoom(f, dataDir)
+		w, err := guardDiskSpace(f, dataDir)
 		if err != nil {
 			return exit.With(exit.Data, "check --leave-room-for", "measure the free space of %s: %w", dataDir, err)
 		}
@@ -161,7 +161,7 @@ func (v *BackupView) describe(w io.Writer) error {
 }
 
 func snapshotInspectCommand(a *app.App, name, short string, verify bool) *cobra.Command {
-	var from storeChoice
+	var from storeFlags
 	rows, long := a.Config.OutputRows(), `Show where and when a backup was taken, its queues with their tasks by state, and its
 schedules. This reads the whole backup, and needs no running cluster.`
 	if verify {
@@ -173,7 +173,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 	}
 	return a.Command(app.Spec{
 		Use: name + " FILE|- [flags]", Short: short, Example: "  taskraft snapshot " + name + " monday.backup",
-		Long: long, Rows: rows, Args: fileOrStore,
+		Long: long, Rows: rows, Args: checkFileOrStore,
 		Run: func(ctx context.Context, args []string) error {
 			if from.location != "" {
 				return verifyStore(ctx, a, from)
@@ -192,7 +192,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 				v.Counts = new(BackupCounts)
 				v.Counts.Tasks, v.Counts.Sessions, v.Counts.Queues = m.Counts()
 				if !verify {
-					v.Contents = contentsOf(m)
+					v.Contents = listContents(m)
 				}
 			case verify || ctx.Err() != nil:
 				return cmp.Or(ctx.Err(), backupFailure(args[0], err))
@@ -209,7 +209,7 @@ func openBackup(a *app.App, name string) (backupFile, *backup.Archive, error) {
 	var f backupFile
 	var err error
 	if name == StdioName {
-		f, err = openPiped(a)
+		f, err = spoolStdin(a)
 	} else if f, err = os.Open(name); err != nil {
 		err = exit.With(exit.Data, "specify a file written by taskraft snapshot save", "%w", err)
 	}

@@ -21,9 +21,9 @@ type backupSource struct {
 // currentSource returns a source that has every acknowledged change: the leader, or the master at from
 // when it has caught up.
 func currentSource(ctx context.Context, a *app.App, c *client.Client, from string) (backupSource, error) {
-	asked, cancel := a.CallContext(ctx)
+	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
-	leader, err := c.Leader(asked)
+	leader, err := c.Leader(callCtx)
 	if err != nil && !errors.Is(err, client.ErrNoLeader) || ctx.Err() != nil {
 		return backupSource{}, cmp.Or(ctx.Err(), err)
 	}
@@ -31,21 +31,21 @@ func currentSource(ctx context.Context, a *app.App, c *client.Client, from strin
 		return backupSource{}, err
 	}
 	if leader.Addr == "" {
-		return backupSource{}, noLeaderForBackup()
+		return backupSource{}, noLeaderForBackupError()
 	}
-	s, err := c.Status(asked, leader.Addr)
+	s, err := c.Status(callCtx, leader.Addr)
 	switch {
 	case err == nil && from == "":
 		return backupSource{addr: leader.Addr}, nil
 	case err == nil:
 		return backupSource{from, s.GetAppliedIndex()}, nil
 	case survey.Collect(ctx, a, c).Leader == "": // the masters still name the leader that they have just lost
-		return backupSource{}, noLeaderForBackup()
+		return backupSource{}, noLeaderForBackupError()
 	}
 	return backupSource{}, err
 }
 
-func noLeaderForBackup() error {
+func noLeaderForBackupError() error {
 	return exit.With(exit.NoLeader, "{same} --stale\nif a majority of the masters is permanently lost, see taskraft cluster recover --help",
 		"the cluster has no leader, so no master can confirm that its state is current")
 }

@@ -22,28 +22,28 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// storeChoice selects a state in a backup store.
-type storeChoice struct {
+// storeFlags selects a state in a backup store.
+type storeFlags struct {
 	location, cluster string
 	until             time.Time
 	access            mastercmd.BackupConfig
 }
 
-func storeRows(from *storeChoice) settings.Table {
+func storeRows(from *storeFlags) settings.Table {
 	return slices.Concat(settings.Table{
 		{Flag: "store", Arg: "STORE", Value: settings.Text(&from.location, mastercmd.CheckStore), Doc: "backup store to read: s3://BUCKET/PREFIX or a directory", Example: "/mnt/backups"},
 		{Flag: "cluster-id", Arg: "ID", Value: settings.Text(&from.cluster, settings.Match("a cluster id", `[0-9a-f]+`)), Doc: "cluster whose backups to read, if the store has several"},
 	}.MarkAsFilters(), from.access.AccessRows())
 }
 
-func replayRows(from *storeChoice) settings.Table {
+func replayRows(from *storeFlags) settings.Table {
 	return append(storeRows(from), &settings.Row{
 		Flag: "until", Arg: "TIME", Narrows: true, Value: app.TimeOrAgoValue{P: &from.until}, Doc: "with --store, stop at this time; 1h or 2d means that long ago (default the latest state)",
 	})
 }
 
-// fileOrStore checks that a command got either one file or --store.
-func fileOrStore(cmd *cobra.Command, args []string) []settings.Problem {
+// checkFileOrStore checks that a command got either one file or --store.
+func checkFileOrStore(cmd *cobra.Command, args []string) []settings.Problem {
 	if cmd.Flags().Changed("store") {
 		if len(args) > 0 {
 			return []settings.Problem{{Where: "--store", Problem: "cannot be combined with a file", Do: "remove one of them"}}
@@ -58,7 +58,7 @@ func fileOrStore(cmd *cobra.Command, args []string) []settings.Problem {
 	return CheckOneFileArg(cmd, args)
 }
 
-func listStore(ctx context.Context, a *app.App, from storeChoice) (chain.Repository, []chain.File, error) {
+func listStore(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
 	r, err := from.access.Open(a, from.location)
 	if err != nil {
 		return r, nil, err
@@ -70,8 +70,8 @@ func listStore(ctx context.Context, a *app.App, from storeChoice) (chain.Reposit
 	return r, files, nil
 }
 
-// clusterFiles is listStore for exactly one cluster.
-func clusterFiles(ctx context.Context, a *app.App, from storeChoice) (chain.Repository, []chain.File, error) {
+// listClusterFiles is listStore for exactly one cluster.
+func listClusterFiles(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
 	r, files, err := listStore(ctx, a, from)
 	clusters := make(map[string]bool)
 	for _, f := range files {
@@ -83,9 +83,9 @@ func clusterFiles(ctx context.Context, a *app.App, from storeChoice) (chain.Repo
 	return r, files, err
 }
 
-// filesWithHistory is clusterFiles, followed by the files of that cluster's history.
-func filesWithHistory(ctx context.Context, a *app.App, from storeChoice) (chain.Repository, []chain.File, error) {
-	r, files, err := clusterFiles(ctx, a, from)
+// listFilesWithHistory is listClusterFiles, followed by the files of that cluster's history.
+func listFilesWithHistory(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
+	r, files, err := listClusterFiles(ctx, a, from)
 	if err != nil || len(files) == 0 {
 		return r, files, err
 	}
@@ -95,7 +95,7 @@ func filesWithHistory(ctx context.Context, a *app.App, from storeChoice) (chain.
 }
 
 // replay passes the chosen state to use, and then discards it.
-func replay(ctx context.Context, a *app.App, r chain.Repository, files []chain.File, from storeChoice, use func(*chain.State) error) error {
+func replay(ctx context.Context, a *app.App, r chain.Repository, files []chain.File, from storeFlags, use func(*chain.State) error) error {
 	scratch := spill.NewTemp()
 	defer scratch.Close()
 	s, err := r.Replay(ctx, files, from.until, scratch)
@@ -109,14 +109,14 @@ func replay(ctx context.Context, a *app.App, r chain.Repository, files []chain.F
 	if s.Skipped != nil {
 		a.Warn("the replay started from an older full backup: %v", s.Skipped)
 	}
-	if last := lastStored(files); from.until.After(last) {
+	if last := lastChangeTime(files); from.until.After(last) {
 		a.Warn("--until is after the last change in the store, at %s: any later changes were not backed up", last.UTC().Format(time.RFC3339))
 	}
 	return use(s)
 }
 
-// lastStored returns the time of the newest change in some files.
-func lastStored(files []chain.File) (last time.Time) {
+// lastChangeTime returns the time of the newest change in some files.
+func lastChangeTime(files []chain.File) (last time.Time) {
 	for _, f := range files {
 		if f.Time.After(last) {
 			last = f.Time
@@ -126,8 +126,8 @@ func lastStored(files []chain.File) (last time.Time) {
 }
 
 // verifyStore checks every file of a cluster, and replays the chosen state.
-func verifyStore(ctx context.Context, a *app.App, from storeChoice) error {
-	r, files, err := filesWithHistory(ctx, a, from)
+func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
+	r, files, err := listFilesWithHistory(ctx, a, from)
 	if err != nil {
 		return err
 	}
@@ -139,18 +139,18 @@ func verifyStore(ctx context.Context, a *app.App, from storeChoice) error {
 			failures[f.Name()] = err
 		}
 	}
-	if r, files, err = filesWithHistory(ctx, a, from); err != nil || ctx.Err() != nil { // some may have expired meanwhile
+	if r, files, err = listFilesWithHistory(ctx, a, from); err != nil || ctx.Err() != nil { // some may have expired meanwhile
 		return cmp.Or(ctx.Err(), err)
 	}
-	bad := 0
+	failed := 0
 	for _, f := range files {
 		if err := failures[f.Name()]; err != nil {
 			a.Warn("%v", err)
-			bad++
+			failed++
 		}
 	}
-	if bad > 0 {
-		return exit.With(exit.Data, "check the store, and save a backup now with taskraft snapshot save", "%s: %s failed verification", from.location, phrase.Plural(bad, "file"))
+	if failed > 0 {
+		return exit.With(exit.Data, "check the store, and save a backup now with taskraft snapshot save", "%s: %s failed verification", from.location, phrase.Plural(failed, "file"))
 	}
 	files = slices.DeleteFunc(files, func(f chain.File) bool { return f.Kind == chain.History })
 	return replay(ctx, a, r, files, from, func(s *chain.State) error {
@@ -180,9 +180,9 @@ func verifyHistory(ctx context.Context, a *app.App, r chain.Repository, location
 }
 
 // replayToFile writes the chosen state to a temporary backup file, and returns the time of that state.
-func replayToFile(ctx context.Context, a *app.App, from storeChoice) (backupFile, time.Time, error) {
+func replayToFile(ctx context.Context, a *app.App, from storeFlags) (backupFile, time.Time, error) {
 	var at time.Time
-	r, files, err := clusterFiles(ctx, a, from)
+	r, files, err := listClusterFiles(ctx, a, from)
 	if err != nil {
 		return nil, at, err
 	}

@@ -23,28 +23,28 @@ import (
 
 // The token files in a clusterHome.
 const (
-	workersToken = "workers.token"
-	adminToken   = "admin.token"
+	workersTokenFile = "workers.token"
+	adminTokenFile   = "admin.token"
 )
 
 // clusterAccess is how others reach a cluster of `taskraft cluster start`.
 type clusterAccess struct {
-	masters string // separated by commas
-	token   string // of workers
-	login   string // the name of the user's context
-	issued  bool   // the token is new
+	masters     string // separated by commas
+	workerToken string // of workers
+	contextName string // the name of the user's context
+	tokenIsNew  bool   // the token is new
 }
 
 // grantAccess waits until the master at addr serves. It then makes sure of the tokens, and logs the user in.
 func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string) (access clusterAccess, err error) {
 	a.Caller = app.Caller{KeyFile: home.keyFile()}
 	a.Config.CallTimeout = app.NoCallTimeout
-	party, err := a.Caller.Credentials("client")
+	creds, err := a.Caller.Credentials("client")
 	if err != nil {
 		return access, err
 	}
-	err = a.WithTokenClientFor(ctx, []string{addr}, party, func(ctx context.Context, t *app.TokenClient) error {
-		masters, err := awaitMember(ctx, a, t, addr)
+	err = a.WithTokenClientFor(ctx, []string{addr}, creds, func(ctx context.Context, t *app.TokenClient) error {
+		masters, err := awaitVoter(ctx, a, t, addr)
 		if err != nil {
 			return err
 		}
@@ -52,24 +52,24 @@ func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string
 			return err
 		}
 		access.masters = strings.Join(masters, ",")
-		if err := home.write(mastersFile, access.masters); err != nil {
+		if err := home.writeFile(mastersFile, access.masters); err != nil {
 			return err
 		}
-		if access.token, access.issued, err = ensureToken(ctx, a, t, home, workersToken, "work", masters); err != nil {
+		if access.workerToken, access.tokenIsNew, err = ensureToken(ctx, a, t, home, workersTokenFile, "work", masters); err != nil {
 			return err
 		}
-		admin, _, err := ensureToken(ctx, a, t, home, adminToken, "admin", masters)
+		admin, _, err := ensureToken(ctx, a, t, home, adminTokenFile, "admin", masters)
 		if err != nil {
 			return err
 		}
-		access.login = "cluster-" + party.Pin().Short()
-		return saveLogin(a, access.login, contexts.Context{Masters: masters, Token: admin})
+		access.contextName = "cluster-" + creds.Pin().Short()
+		return saveLogin(a, access.contextName, contexts.Context{Masters: masters, Token: admin})
 	})
 	return access, err
 }
 
-// awaitMember waits until the cluster has a leader, and the master at addr is a voter. It returns all masters' addresses.
-func awaitMember(ctx context.Context, a *app.App, t *app.TokenClient, addr string) ([]string, error) {
+// awaitVoter waits until the cluster has a leader, and the master at addr is a voter. It returns all masters' addresses.
+func awaitVoter(ctx context.Context, a *app.App, t *app.TokenClient, addr string) ([]string, error) {
 	notice := time.AfterFunc(5*time.Second, func() {
 		a.Info("waiting for a majority of the masters; if their addresses have changed, start again with --peers NAME=HOST:7401,… listing all of them")
 	})
@@ -117,7 +117,7 @@ func ensureToken(ctx context.Context, a *app.App, t *app.TokenClient, home *clus
 	name := home.Name + "-" + strings.TrimSuffix(file, ".token")
 	_, err = app.CallLeader(ctx, t, "create token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {
 		_, err := c.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: name, May: []string{role}, NewSecret: secret})
-		if status.Code(err) == codes.AlreadyExists && file == adminToken {
+		if status.Code(err) == codes.AlreadyExists && file == adminTokenFile {
 			return c.RenewToken(ctx, &taskraftv1.RenewTokenRequest{Name: name, NewSecret: secret})
 		}
 		// Rotating the workers' token would lock out the other machines that use it.
@@ -129,7 +129,7 @@ func ensureToken(ctx context.Context, a *app.App, t *app.TokenClient, home *clus
 	if err != nil {
 		return "", false, err
 	}
-	return line, true, home.write(file, line)
+	return line, true, home.writeFile(file, line)
 }
 
 // saveLogin saves a context. A new one becomes the current one.
@@ -154,14 +154,14 @@ func saveLogin(a *app.App, name string, c contexts.Context) error {
 	return nil
 }
 
-// updateLogin keeps the members in the user's context until ctx ends, so that commands work without this machine's master.
-func updateLogin(ctx context.Context, a *app.App, home *clusterHome, access clusterAccess) error {
-	party, err := a.Caller.Credentials("client")
+// keepLoginUpdated keeps the members in the user's context until ctx ends, so that commands work without this machine's master.
+func keepLoginUpdated(ctx context.Context, a *app.App, home *clusterHome, access clusterAccess) error {
+	creds, err := a.Caller.Credentials("client")
 	if err != nil {
 		return err
 	}
 	known := strings.Split(access.masters, ",")
-	return a.WithTokenClientFor(ctx, known, party, func(ctx context.Context, t *app.TokenClient) error {
+	return a.WithTokenClientFor(ctx, known, creds, func(ctx context.Context, t *app.TokenClient) error {
 		for sleep.For(ctx, 2*time.Second) == nil {
 			list, _ := t.Members(ctx) // the next round asks again
 			current := grpcAddresses(list)
@@ -169,16 +169,16 @@ func updateLogin(ctx context.Context, a *app.App, home *clusterHome, access clus
 				continue
 			}
 			known = current
-			if err := home.write(mastersFile, strings.Join(known, ",")); err != nil {
+			if err := home.writeFile(mastersFile, strings.Join(known, ",")); err != nil {
 				return err
 			}
 			file, err := a.ReadContexts()
 			if err != nil {
 				return err
 			}
-			if c, loggedIn := file.Contexts[access.login]; loggedIn {
+			if c, loggedIn := file.Contexts[access.contextName]; loggedIn {
 				c.Masters = known
-				file.Contexts[access.login] = c
+				file.Contexts[access.contextName] = c
 				if err := file.Save(); err != nil {
 					return err
 				}
@@ -190,8 +190,8 @@ func updateLogin(ctx context.Context, a *app.App, home *clusterHome, access clus
 
 // printAccess prints what to type next. Where the output may be a log, the token appears only when it is new.
 func printAccess(a *app.App, home *clusterHome, access clusterAccess) {
-	if !access.issued && !app.IsTerminal(a.Out) {
-		access.token = "<the content of " + home.path(workersToken) + ">"
+	if !access.tokenIsNew && !app.IsTerminal(a.Out) {
+		access.workerToken = "<the content of " + home.path(workersTokenFile) + ">"
 	}
 	fmt.Fprintf(a.Out, `
 %s is up, with its data in %s. Ctrl-C stops it.
@@ -201,7 +201,7 @@ Try in another terminal:
 
 To make another machine a worker, run this there. The token is a secret.
   %s=%s taskraft worker run --masters %s --allow-command '*'
-`, home.Name, home.dir, app.TokenVariable, access.token, access.masters)
+`, home.Name, home.dir, app.TokenVariable, access.workerToken, access.masters)
 	if missing := 2 - strings.Count(access.masters, ","); missing > 0 {
 		fmt.Fprintf(a.Out, `
 For high availability, copy %s to %s, and run there:

@@ -17,8 +17,8 @@ type hostAddress struct {
 	ipv4   bool
 }
 
-// offline stands in while the machine has no address.
-var offline = hostAddress{host: "127.0.0.1", device: "none"}
+// offlineAddress stands in while the machine has no address.
+var offlineAddress = hostAddress{host: "127.0.0.1", device: "none"}
 
 // machineAddresses returns the addresses of the connected interfaces, IPv4 first. Bridges of containers and VPNs
 // are created after the hardware's interfaces, so they come later.
@@ -40,8 +40,8 @@ func machineAddresses() []hostAddress {
 	return append(v4, v6...)
 }
 
-// firstAddress returns the address to start with. A master that has joined another machine waits for the network.
-func firstAddress(ctx context.Context, a *app.App, home *clusterHome) hostAddress {
+// initialAddress returns the address to start with. A master that has joined another machine waits for the network.
+func initialAddress(ctx context.Context, a *app.App, home *clusterHome) hostAddress {
 	if home.Host != "" {
 		return hostAddress{host: home.Host}
 	}
@@ -49,23 +49,23 @@ func firstAddress(ctx context.Context, a *app.App, home *clusterHome) hostAddres
 	switch {
 	case len(found) == 0 && home.joinsRemotely():
 		a.Info("waiting for a network address")
-		return offline.awaitSuccessor(ctx)
+		return offlineAddress.awaitReplacement(ctx)
 	case len(found) == 0:
 		a.Warn("found no network address, so other machines cannot join until there is one")
-		return offline
+		return offlineAddress
 	case len(found) > 1 && found[1].ipv4 == found[0].ipv4:
 		a.Info("using the address %s; --host selects another, such as %s", found[0].host, found[1].host)
 	}
 	return found[0]
 }
 
-// successor returns the address that has replaced h on its interface, or h. An interface that is merely down, or has
+// replacement returns the address that has replaced h on its interface, or h. An interface that is merely down, or has
 // only IPv6 left, will probably get its address back.
-func (h hostAddress) successor(found []hostAddress) hostAddress {
+func (h hostAddress) replacement(found []hostAddress) hostAddress {
 	gone := !slices.Contains(found, h)
 	for _, next := range found {
 		switch {
-		case h == offline:
+		case h == offlineAddress:
 			return next
 		case next.device != h.device:
 		case gone && next.ipv4 == h.ipv4, next.ipv4 && !h.ipv4:
@@ -75,10 +75,10 @@ func (h hostAddress) successor(found []hostAddress) hostAddress {
 	return h
 }
 
-// awaitSuccessor returns the address that replaces h, or h when ctx ends.
-func (h hostAddress) awaitSuccessor(ctx context.Context) hostAddress {
+// awaitReplacement returns the address that replaces h, or h when ctx ends.
+func (h hostAddress) awaitReplacement(ctx context.Context) hostAddress {
 	for sleep.For(ctx, time.Second) == nil {
-		if next := h.successor(machineAddresses()); next != h {
+		if next := h.replacement(machineAddresses()); next != h {
 			return next
 		}
 	}

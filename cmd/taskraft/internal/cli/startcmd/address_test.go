@@ -2,7 +2,7 @@ package startcmd
 
 import "testing"
 
-func TestSuccessor(t *testing.T) {
+func TestAddressReplacement(t *testing.T) {
 	var (
 		leased  = hostAddress{"10.0.0.1", "eth0", true}
 		renewed = hostAddress{"10.0.0.9", "eth0", true}
@@ -20,10 +20,10 @@ func TestSuccessor(t *testing.T) {
 		"the interface is down":  {leased, []hostAddress{bridge}, leased},
 		"only IPv6 is left":      {leased, []hostAddress{v6}, leased},
 		"IPv4 comes after IPv6":  {v6, []hostAddress{leased, v6}, leased},
-		"the network comes late": {offline, []hostAddress{leased}, leased},
+		"the network comes late": {offlineAddress, []hostAddress{leased}, leased},
 		"--host":                 {chosen, []hostAddress{renewed}, chosen},
 	} {
-		if got := test.from.successor(test.found); got != test.want {
+		if got := test.from.replacement(test.found); got != test.want {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
 	}

@@ -32,8 +32,8 @@ func workerSettings() settings.Table {
 
 func (v flagValues) get(flag string) string { return strings.Join(v[flag], ",") }
 
-// only returns a copy with the flags that a command has.
-func (v flagValues) only(rows settings.Table) flagValues {
+// filter returns a copy with the flags that a command has.
+func (v flagValues) filter(rows settings.Table) flagValues {
 	out := flagValues{}
 	for flag, texts := range v {
 		if rows.Find(flag) != nil {
@@ -62,7 +62,7 @@ func (v flagValues) args(command ...string) []string {
 
 // masterFlags returns the flags of a master that is reached at host.
 func (h *clusterHome) masterFlags(host string) flagValues {
-	v := h.Flags.only(masterSettings())
+	v := h.Flags.filter(masterSettings())
 	maps.Copy(v, h.oneTime)
 	v.setDefault("name", h.Name)
 	v.setDefault("data-dir", h.path("data"))
@@ -83,9 +83,9 @@ func (h *clusterHome) masterFlags(host string) flagValues {
 
 // workerFlags returns the flags of a worker for these masters.
 func (h *clusterHome) workerFlags(masters string) flagValues {
-	v := h.Flags.only(workerSettings())
+	v := h.Flags.filter(workerSettings())
 	v.setDefault("masters", masters)
-	v.setDefault("token-file", h.path(workersToken))
+	v.setDefault("token-file", h.path(workersTokenFile))
 	v.setDefault("allow-command", "*")
 	v.setDefault("slots", strconv.Itoa(cmp.Or(h.Slots, runtime.NumCPU())))
 	return v

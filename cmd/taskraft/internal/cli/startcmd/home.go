@@ -34,37 +34,37 @@ type clusterHome struct {
 	NoWorker bool       `json:"no_worker,omitempty"`
 	Flags    flagValues `json:"flags,omitempty"` // of the master and the worker
 
-	dir     string
-	fresh   bool       // it has not been created yet
-	proven  bool       // the master has come up with these settings before
-	oneTime flagValues // see oneTimeFlags
+	dir       string
+	isNew     bool       // it has not been created yet
+	knownGood bool       // the master has come up with these settings before
+	oneTime   flagValues // see oneTimeFlags
 }
 
 const (
-	homeFile    = "start.json"
-	mastersFile = "masters" // the addresses of all masters, as last seen
+	settingsFile = "start.json"
+	mastersFile  = "masters" // the addresses of all masters, as last seen
 )
 
 func (h *clusterHome) path(name string) string { return filepath.Join(h.dir, name) }
 
 func (h *clusterHome) keyFile() string { return cmp.Or(h.KeyFile, h.path("cluster.key")) }
 
-// readHome reads what earlier starts have saved, and applies the flags to it.
-func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
+// loadHome reads what earlier starts have saved, and applies the flags to it.
+func loadHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	h := &clusterHome{dir: cmp.Or(f.dir, a.UserDir("XDG_DATA_HOME", ".local/share")), Flags: flagValues{}, oneTime: flagValues{}}
 	if h.dir == "" {
 		return nil, exit.With(exit.Usage, "add --data-dir DIR", "cannot locate the data directory: HOME is not set")
 	}
-	saved, err := os.ReadFile(h.path(homeFile))
-	h.fresh = errors.Is(err, fs.ErrNotExist)
+	saved, err := os.ReadFile(h.path(settingsFile))
+	h.isNew = errors.Is(err, fs.ErrNotExist)
 	if err == nil {
 		err = json.Unmarshal(saved, h)
 	}
 	switch {
-	case err != nil && !h.fresh:
-		return nil, exit.With(exit.Data, "choose another --data-dir", "read %s: %w", h.path(homeFile), err)
+	case err != nil && !h.isNew:
+		return nil, exit.With(exit.Data, "choose another --data-dir", "read %s: %w", h.path(settingsFile), err)
 	case len(f.join) == 0:
-	case !h.fresh && len(h.Join) == 0 && h.hasData():
+	case !h.isNew && len(h.Join) == 0 && h.hasData():
 		return nil, exit.With(exit.Conflict, "leave out --join, or use --peers if the masters' addresses have changed; to join another cluster, move that directory away or choose another --data-dir", "%s belongs to %s, the first master of a cluster", h.dir, h.Name)
 	case cmp.Or(a.Config.KeyFile, h.KeyFile) == "":
 		return nil, exit.With(exit.Usage, "copy cluster.key from the first machine, and add --cluster-key-file cluster.key", "--join needs the cluster's key")
@@ -92,7 +92,7 @@ func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
 		a.Info("using %s", shellquote.Join(h.Flags.args()...))
 	}
 	current, err := json.Marshal(h)
-	h.proven = h.hasBeenUp() && bytes.Equal(current, bytes.TrimSpace(saved))
+	h.knownGood = h.hasBeenUp() && bytes.Equal(current, bytes.TrimSpace(saved))
 	return h, err
 }
 
@@ -127,7 +127,7 @@ func (h *clusterHome) checkLostData() error {
 }
 
 func (h *clusterHome) hasBeenUp() bool {
-	_, err := os.Stat(h.path(adminToken))
+	_, err := os.Stat(h.path(adminTokenFile))
 	return err == nil
 }
 
@@ -135,8 +135,8 @@ func (h *clusterHome) joinsRemotely() bool {
 	return slices.ContainsFunc(h.Join, func(addr string) bool { return !settings.IsLoopback(addr) })
 }
 
-// exitAdvice is for a master that has exited. Its data keeps the name of even a failed first start.
-func (h *clusterHome) exitAdvice() string {
+// masterExitHint is for a master that has exited. Its data keeps the name of even a failed first start.
+func (h *clusterHome) masterExitHint() string {
 	if !h.hasBeenUp() && len(h.Join) > 0 {
 		return "the log lines above show why; to start with another --name or without --join, also choose another --data-dir"
 	}
@@ -144,7 +144,7 @@ func (h *clusterHome) exitAdvice() string {
 }
 
 func (h *clusterHome) create() error {
-	if !h.fresh {
+	if !h.isNew {
 		return nil
 	}
 	if err := os.MkdirAll(h.dir, 0o700); err != nil {
@@ -163,11 +163,11 @@ func (h *clusterHome) save() error {
 	if err != nil {
 		return err
 	}
-	return h.write(homeFile, string(text))
+	return h.writeFile(settingsFile, string(text))
 }
 
-// write atomically replaces a file with one line that only the user can read.
-func (h *clusterHome) write(name, line string) error {
+// writeFile atomically replaces a file with one line that only the user can read.
+func (h *clusterHome) writeFile(name, line string) error {
 	next := h.path(name + ".new")
 	_ = os.Remove(next) // left by a crash, or absent
 	if err := trust.WriteSecret(next, line+"\n"); err != nil {

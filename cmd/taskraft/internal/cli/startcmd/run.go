@@ -25,17 +25,17 @@ type localNode struct {
 
 func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
 	app.SurviveBrokenPipe()
-	home, err := readHome(a, f)
+	home, err := loadHome(a, f)
 	if err != nil {
 		return err
 	}
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
-	at := firstAddress(ctx, a, home)
+	address := initialAddress(ctx, a, home)
 	if ctx.Err() != nil {
 		return nil
 	}
-	if err := checkPort(home, at); err != nil {
+	if err := checkPort(home, address); err != nil {
 		return err
 	}
 	if err := home.create(); err != nil {
@@ -45,12 +45,12 @@ func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
 	if n.supervisor, err = supervisor.New(a.Err); err != nil {
 		return err
 	}
-	if home.proven {
+	if home.knownGood {
 		n.supervisor.EnableRestarts()
 	}
 	ctx, n.fail = context.WithCancelCause(ctx)
 	for ctx.Err() == nil {
-		if at, err = n.runAt(ctx, at); err != nil {
+		if address, err = n.runAt(ctx, address); err != nil {
 			n.fail(err)
 		}
 	}
@@ -68,32 +68,32 @@ func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
 
 // checkPort fails if the master could not listen, because another master might then answer in its place. An address
 // that has worked before may merely be late.
-func checkPort(home *clusterHome, at hostAddress) error {
-	l, err := net.Listen("tcp", home.masterFlags(at.host).get("grpc-addr"))
+func checkPort(home *clusterHome, address hostAddress) error {
+	l, err := net.Listen("tcp", home.masterFlags(address.host).get("grpc-addr"))
 	switch {
 	case err == nil:
 		return l.Close()
-	case home.proven && errors.Is(err, syscall.EADDRNOTAVAIL):
+	case home.knownGood && errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil
 	}
 	return exit.With(exit.Bind, "if the cluster is not running already, choose another --port or --host", "%w", err)
 }
 
 // runAt runs the master at an address until ctx ends, or until the machine has another address, which it returns.
-func (n *localNode) runAt(ctx context.Context, at hostAddress) (next hostAddress, err error) {
-	flags := n.home.masterFlags(at.host)
+func (n *localNode) runAt(ctx context.Context, address hostAddress) (next hostAddress, err error) {
+	flags := n.home.masterFlags(address.host)
 	if err := n.relayTo(flags.get("advertise-grpc")); err != nil {
-		return at, err
+		return address, err
 	}
-	n.master, err = n.start(ctx, flags, n.masterExited, "master")
+	n.master, err = n.startChild(ctx, flags, n.masterExited, "master")
 	if err != nil {
-		return at, err
+		return address, err
 	}
-	atAddress, leave := context.WithCancel(ctx)
+	addressCtx, cancelAddress := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		access, err := grantAccess(atAddress, n.app, n.home, flags.get("advertise-grpc"))
-		if atAddress.Err() != nil {
+		access, err := grantAccess(addressCtx, n.app, n.home, flags.get("advertise-grpc"))
+		if addressCtx.Err() != nil {
 			return
 		}
 		if err == nil {
@@ -105,17 +105,17 @@ func (n *localNode) runAt(ctx context.Context, at hostAddress) (next hostAddress
 			return
 		}
 		printAccess(n.app, n.home, access)
-		if err := updateLogin(atAddress, n.app, n.home, access); err != nil && atAddress.Err() == nil {
+		if err := keepLoginUpdated(addressCtx, n.app, n.home, access); err != nil && addressCtx.Err() == nil {
 			n.app.Warn("your login will not learn of new masters: %v", err)
 		}
 	})
-	next = at.awaitSuccessor(ctx)
-	leave()
+	next = address.awaitReplacement(ctx)
+	cancelAddress()
 	wg.Wait()
-	if next == at {
-		return at, nil
+	if next == address {
+		return address, nil
 	}
-	n.app.Info("this machine's address has changed from %s to %s; restarting the master", at.host, next.host)
+	n.app.Info("this machine's address has changed from %s to %s; restarting the master", address.host, next.host)
 	delete(n.home.oneTime, "peers") // it has the old address
 	if err := supervisor.Stop(n.master); err != nil {
 		n.app.Warn("%v", err)
@@ -140,18 +140,18 @@ func (n *localNode) startWorker(ctx context.Context, masters string) (err error)
 	if n.home.NoWorker || n.worker != nil {
 		return nil
 	}
-	n.worker, err = n.start(ctx, n.home.workerFlags(masters+","+n.relay.Addr()), nil, "worker", "run")
+	n.worker, err = n.startChild(ctx, n.home.workerFlags(masters+","+n.relay.Addr()), nil, "worker", "run")
 	return err
 }
 
-func (n *localNode) start(ctx context.Context, flags flagValues, gaveUp func(string), command ...string) (*supervisor.Child, error) {
+func (n *localNode) startChild(ctx context.Context, flags flagValues, onGiveUp func(string), command ...string) (*supervisor.Child, error) {
 	flags.setDefault("config", n.app.Config.File)
 	if n.app.Getenv("TASKRAFT_LOG_LEVEL") == "" {
 		flags.setDefault("log-level", "warn")
 	}
-	return n.supervisor.Start(ctx, supervisor.Spec{Name: command[0], Args: flags.args(command...), StopTimeout: flags.stopTimeout(), GaveUp: gaveUp})
+	return n.supervisor.Start(ctx, supervisor.Spec{Name: command[0], Args: flags.args(command...), StopTimeout: flags.stopTimeout(), GaveUp: onGiveUp})
 }
 
 func (n *localNode) masterExited(status string) {
-	n.fail(exit.With(exit.Error, n.home.exitAdvice(), "the master exited: %s", status))
+	n.fail(exit.With(exit.Error, n.home.masterExitHint(), "the master exited: %s", status))
 }

@@ -26,7 +26,7 @@ type startFlags struct {
 func Command(a *app.App) *cobra.Command {
 	f := &startFlags{forwarded: flagValues{}}
 	rows := slices.Concat(settings.Table{
-		{Flag: "host", Arg: "HOST", Value: settings.Text(&f.host, hostOnly), Doc: "IP address or name by which other machines reach this one (default its first IP address)", Example: "10.0.0.1"},
+		{Flag: "host", Arg: "HOST", Value: settings.Text(&f.host, checkHost), Doc: "IP address or name by which other machines reach this one (default its first IP address)", Example: "10.0.0.1"},
 		{Flag: "port", Arg: "N", Value: settings.Int(&f.port, 1, 65533, nil), Doc: "first of three ports, for gRPC, Raft and HTTP (default 7400)", Example: "8400"},
 		{Flag: "join", Arg: "HOST:PORT,...", List: true, Value: settings.Addresses(&f.join, mastercmd.FirstPort, mastercmd.FirstPort+2), Doc: "become a master of the cluster at this address", Example: "10.0.0.1:7400"},
 		{Flag: "name", Arg: "NAME", Value: settings.Text(&f.name, settings.Match("a name", mastercmd.NamePattern)), Doc: "name of this master (default the host name at the first start)", Example: "n1"},
@@ -34,7 +34,7 @@ func Command(a *app.App) *cobra.Command {
 		{Flag: "slots", Arg: "N", Value: settings.Int(&f.slots, 1, 4096, nil), Doc: "worker concurrency (default the number of CPUs)", Example: "4"},
 		{Flag: "no-worker", Value: settings.Switch(&f.noWorker), Doc: "run no tasks on this machine, until a later start has --slots"},
 	}, a.Config.KeyRows())
-	own := len(rows)
+	numOwnRows := len(rows)
 	for _, r := range slices.Concat(masterSettings(), workerSettings()).Forward(f.forwarded) {
 		if rows.Find(r.Flag) == nil {
 			rows = append(rows, r)
@@ -56,13 +56,13 @@ For high availability, run it with --join and a copy of the cluster key on two m
 		StartsMasters: true,
 		Run:           func(ctx context.Context, _ []string) error { return startCluster(ctx, a, f) },
 	})
-	for _, r := range rows[own:] {
+	for _, r := range rows[numOwnRows:] {
 		cmd.Flags().Lookup(r.Flag).Hidden = true
 	}
 	return cmd
 }
 
-func hostOnly(host string) error {
+func checkHost(host string) error {
 	if net.ParseIP(host) == nil && strings.Contains(host, ":") {
 		return &settings.Invalid{Problem: "not a host", Want: "an IP address or a name", Do: "set the port with --port"}
 	}

@@ -34,7 +34,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 	if f.keepResults == 0 && f.retain == 0 {
 		b.KeepResults = time.Hour
 	}
-	tasks, places, err := readBatch(a, f)
+	tasks, locations, err := readBatch(a, f)
 	if err != nil {
 		return err
 	}
@@ -47,10 +47,10 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 	}
 	cancel()
 	if err != nil {
-		return nameItems(err, places)
+		return addLocationsToError(err, locations)
 	}
 	if f.wait {
-		ctx, cancel := app.WithWaitLimit(ctx, f.most)
+		ctx, cancel := app.WithWaitLimit(ctx, f.waitTimeout)
 		defer cancel()
 		return batchcmd.WaitBatch(ctx, a, c, r.ID)
 	}
@@ -77,7 +77,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 }
 
 // readBatch returns all tasks that the flags or files describe, and the places of those from files.
-func readBatch(a *app.App, f *Flags) (tasks []client.Task, places []Location, err error) {
+func readBatch(a *app.App, f *Flags) (tasks []client.Task, locations []Location, err error) {
 	if len(f.files) == 0 {
 		base, err := BuildTask(a, f)
 		if err != nil {
@@ -88,7 +88,7 @@ func readBatch(a *app.App, f *Flags) (tasks []client.Task, places []Location, er
 		}
 		return slices.Repeat([]client.Task{base}, f.count), nil, nil
 	}
-	files, closeAll, err := openTasks(a, f)
+	files, closeAll, err := openTaskFiles(a, f)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -99,21 +99,21 @@ func readBatch(a *app.App, f *Flags) (tasks []client.Task, places []Location, er
 		if err != nil {
 			return nil, nil, err
 		}
-		w.Add(t.at, t.doubts)
+		w.Add(t.location, t.warnings)
 		if len(tasks) == maxBatchTasks {
-			return nil, nil, exit.BadArguments(t.at.File+" has more tasks than the maximum batch size", fmt.Sprintf("use at most %d, or remove --batch", maxBatchTasks))
+			return nil, nil, exit.BadArguments(t.location.File+" has more tasks than the maximum batch size", fmt.Sprintf("use at most %d, or remove --batch", maxBatchTasks))
 		}
-		tasks, places = append(tasks, t.Task), append(places, t.at)
+		tasks, locations = append(tasks, t.Task), append(locations, t.location)
 	}
-	return tasks, places, nil
+	return tasks, locations, nil
 }
 
-// idList is a setting of task ids.
-type idList struct{ p *[]uint64 }
+// idListValue is a setting of task ids.
+type idListValue struct{ p *[]uint64 }
 
-func idsValue(p *[]uint64) settings.Value { return idList{p} }
+func newIDListValue(p *[]uint64) settings.Value { return idListValue{p} }
 
-func (v idList) Set(texts []string) error {
+func (v idListValue) Set(texts []string) error {
 	ids, bad := app.ParseIDs(texts)
 	if len(bad) > 0 {
 		return &settings.Invalid{Problem: bad[0].Problem, Want: "task ids like 1042,1043"}
@@ -122,7 +122,7 @@ func (v idList) Set(texts []string) error {
 	return nil
 }
 
-func (v idList) String() string {
+func (v idListValue) String() string {
 	words := make([]string, len(*v.p))
 	for i, id := range *v.p {
 		words[i] = strconv.FormatUint(id, 10)

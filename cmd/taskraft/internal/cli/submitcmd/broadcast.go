@@ -25,29 +25,29 @@ import (
 
 // broadcastFlags are the flags of `taskraft submit` about broadcasts.
 type broadcastFlags struct {
-	selector selectorValue
-	require  requireValue
-	late     bool
+	selector    selectorValue
+	acks        acksValue
+	lateJoiners bool
 }
 
 func (f *broadcastFlags) rows() settings.Table {
 	return settings.Table{
 		{Flag: "broadcast", Arg: "LABEL=VALUE,…|all", List: true, Value: &f.selector, Doc: "run the task once on every worker that has these labels, or on all workers", Example: "role=web"},
-		{Flag: "acks", Arg: "all|any|N", Default: "all", Value: &f.require, Doc: "broadcast: number of acknowledgements required to succeed"},
-		{Flag: "late-joiners", Value: settings.Switch(&f.late), Doc: "broadcast: include workers that join before the deadline"},
+		{Flag: "acks", Arg: "all|any|N", Default: "all", Value: &f.acks, Doc: "broadcast: number of acknowledgements required to succeed"},
+		{Flag: "late-joiners", Value: settings.Switch(&f.lateJoiners), Doc: "broadcast: include workers that join before the deadline"},
 	}
 }
 
 // check refuses flags that need --broadcast.
 func (f *broadcastFlags) check() []settings.Problem {
-	if f.selector.given {
+	if f.selector.isSet {
 		return nil
 	}
 	var out []settings.Problem
 	for _, x := range []struct {
 		flag  string
 		given bool
-	}{{"acks", f.require.n > 0}, {"late-joiners", f.late}} {
+	}{{"acks", f.acks.n > 0}, {"late-joiners", f.lateJoiners}} {
 		if x.given {
 			out = append(out, settings.Problem{Where: "--" + x.flag, Problem: "given without --broadcast", Want: "--broadcast too", Do: "add --broadcast role=web, or all"})
 		}
@@ -56,20 +56,20 @@ func (f *broadcastFlags) check() []settings.Problem {
 }
 
 func (f *broadcastFlags) broadcast(deadline time.Duration) *client.Broadcast {
-	if !f.selector.given {
+	if !f.selector.isSet {
 		return nil
 	}
-	return &client.Broadcast{Selector: f.selector.labels, Require: f.require.n, Deadline: deadline, LateJoiners: f.late}
+	return &client.Broadcast{Selector: f.selector.labels, Require: f.acks.n, Deadline: deadline, LateJoiners: f.lateJoiners}
 }
 
 // selectorValue takes LABEL=VALUE texts, or "all".
 type selectorValue struct {
 	labels map[string]string
-	given  bool
+	isSet  bool
 }
 
 func (v *selectorValue) Set(texts []string) error {
-	v.given = true
+	v.isSet = true
 	if len(texts) == 1 && texts[0] == "all" {
 		return nil
 	}
@@ -77,16 +77,16 @@ func (v *selectorValue) Set(texts []string) error {
 }
 
 func (v *selectorValue) String() string {
-	if v.given && len(v.labels) == 0 {
+	if v.isSet && len(v.labels) == 0 {
 		return "all"
 	}
 	return phrase.LabelText(v.labels)
 }
 
-// requireValue takes all, any or a number.
-type requireValue struct{ n int }
+// acksValue takes all, any or a number.
+type acksValue struct{ n int }
 
-func (v *requireValue) Set(texts []string) error {
+func (v *acksValue) Set(texts []string) error {
 	switch texts[0] {
 	case "all":
 		v.n = 0
@@ -102,7 +102,7 @@ func (v *requireValue) Set(texts []string) error {
 	return nil
 }
 
-func (v *requireValue) String() string {
+func (v *acksValue) String() string {
 	switch v.n {
 	case 0:
 		return "all"
@@ -134,14 +134,14 @@ func BroadcastCommand(a *app.App) *cobra.Command {
 					if err != nil {
 						return err
 					}
-					return errors.Join(loadTargets(ctx, a, c, targets), printBroadcast(a, t, targets))
+					return errors.Join(loadTargetResults(ctx, a, c, targets), printBroadcast(a, t, targets))
 				})
 			},
 		}))
 }
 
-// loadTargets downloads large results, unless the output is for people.
-func loadTargets(ctx context.Context, a *app.App, c *client.Client, targets []*taskraftv1.Target) error {
+// loadTargetResults downloads large results, unless the output is for people.
+func loadTargetResults(ctx context.Context, a *app.App, c *client.Client, targets []*taskraftv1.Target) error {
 	for _, x := range targets {
 		if x.GetResultBlob() == "" || a.Printer().IsHumanReadable() {
 			continue
@@ -174,7 +174,7 @@ func printBroadcast(a *app.App, t *taskraftv1.Task, targets []*taskraftv1.Target
 			"reason", show.Clean(t.GetReason()),
 			"error", show.Clean(t.GetError()),
 			"to", to,
-			"required", (&requireValue{int(spec.GetRequire())}).String(),
+			"required", (&acksValue{int(spec.GetRequire())}).String(),
 			"late joiners", late,
 			"submitted", phrase.Timestamp(t.GetSubmitTime()),
 			"deadline", phrase.Timestamp(b.GetDeadline()),
@@ -202,7 +202,7 @@ func newTargetList(a *app.App, t *taskraftv1.Task) *show.List[*taskraftv1.Target
 	type T = *taskraftv1.Target
 	return show.NewList(a.Printer(), "targets", T.GetWorkerId, []show.Column[T]{
 		{Head: "WORKER", Cell: T.GetWorkerId, Full: true},
-		{Head: "STATE", Cell: targetState, Tint: targetTint},
+		{Head: "STATE", Cell: targetState, Tint: targetColor},
 		{Head: "TASK", Drop: 1, Right: true, Cell: func(x T) string { return phrase.NonZero(x.GetTask()) }},
 		{Head: "ATTEMPT", Drop: 2, Right: true, Cell: func(x T) string { return fmt.Sprintf("%d/%d", x.GetAttempts(), t.GetSpec().GetMaxAttempts()) }},
 		{Head: "FENCE", Right: true, Wide: true, Cell: func(x T) string { return phrase.NonZero(x.GetFence()) }},
@@ -212,7 +212,7 @@ func newTargetList(a *app.App, t *taskraftv1.Task) *show.List[*taskraftv1.Target
 			}
 			return show.Duration(x.GetFinishTime().AsTime().Sub(t.GetSubmitTime().AsTime()))
 		}},
-		{Head: "SAYS", Room: 30, Cell: targetAnswer},
+		{Head: "SAYS", Room: 30, Cell: targetResultText},
 	})
 }
 
@@ -221,7 +221,7 @@ func targetState(x *taskraftv1.Target) string {
 	return strings.ToLower(strings.TrimPrefix(x.GetState().String(), "TARGET_"))
 }
 
-func targetTint(x *taskraftv1.Target) int {
+func targetColor(x *taskraftv1.Target) int {
 	switch x.GetState() {
 	case taskraftv1.TargetState_TARGET_ACKED:
 		return show.Green
@@ -233,8 +233,8 @@ func targetTint(x *taskraftv1.Target) int {
 	return show.Faint
 }
 
-// targetAnswer is what the worker answered: its error, or what its program printed.
-func targetAnswer(x *taskraftv1.Target) string {
+// targetResultText is what the worker answered: its error, or what its program printed.
+func targetResultText(x *taskraftv1.Target) string {
 	if x.GetError() != "" {
 		return x.GetError()
 	}
@@ -250,53 +250,53 @@ func targetAnswer(x *taskraftv1.Target) string {
 
 // follow intervals: short while much happens, longer when it gets quiet.
 const (
-	soonestLook = 50 * time.Millisecond
-	latestLook  = time.Second
+	minPollInterval = 50 * time.Millisecond
+	maxPollInterval = time.Second
 )
 
 // waitBroadcast shows each worker's answer as it comes, until the broadcast has
 // ended: a table that is kept up to date on a terminal, lines elsewhere.
 func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	board := &board{app: a, live: app.IsTerminal(a.Out) && a.Printer().IsHumanReadable(), printed: make(map[string]taskraftv1.TargetState)}
-	pause := soonestLook
+	display := &broadcastDisplay{app: a, liveTable: app.IsTerminal(a.Out) && a.Printer().IsHumanReadable(), printed: make(map[string]taskraftv1.TargetState)}
+	interval := minPollInterval
 	for {
 		callCtx, cancel := a.CallContext(ctx)
 		t, targets, err := c.Targets(callCtx, id)
-		late := callCtx.Err() != nil && ctx.Err() == nil
+		timedOut := callCtx.Err() != nil && ctx.Err() == nil
 		cancel()
 		switch {
-		case err != nil && !late:
+		case err != nil && !timedOut:
 			return taskcmd.WaitError(ctx, err, id)
 		case err != nil && errors.Is(err, client.ErrNoLeader):
 			a.Info("no leader for %s; still waiting for broadcast %d", a.Config.CallTimeout, id)
 		case err == nil:
-			changed, err := board.show(t, targets)
+			changed, err := display.update(t, targets)
 			if err != nil {
 				return err
 			}
 			if t.GetFinishTime() != nil {
-				return cmp.Or(loadTargets(ctx, a, c, targets), board.end(t, targets))
+				return cmp.Or(loadTargetResults(ctx, a, c, targets), display.printOutcome(t, targets))
 			}
-			if pause = min(2*pause, latestLook); changed {
-				pause = soonestLook
+			if interval = min(2*interval, maxPollInterval); changed {
+				interval = minPollInterval
 			}
 		}
-		if err := sleep.For(ctx, pause); err != nil {
+		if err := sleep.For(ctx, interval); err != nil {
 			return taskcmd.WaitError(ctx, err, id)
 		}
 	}
 }
 
-// board is what waitBroadcast shows.
-type board struct {
-	app     *app.App
-	live    bool
-	printed map[string]taskraftv1.TargetState // by worker
-	rows    int                               // of the table on the terminal
+// broadcastDisplay is what waitBroadcast shows.
+type broadcastDisplay struct {
+	app       *app.App
+	liveTable bool
+	printed   map[string]taskraftv1.TargetState // by worker
+	drawnRows int                               // of the table on the terminal
 }
 
-// show prints what is new and reports whether anything is.
-func (b *board) show(t *taskraftv1.Task, targets []*taskraftv1.Target) (bool, error) {
+// update prints what is new and reports whether anything is.
+func (b *broadcastDisplay) update(t *taskraftv1.Task, targets []*taskraftv1.Target) (bool, error) {
 	changed := false
 	for _, x := range targets {
 		if b.printed[x.GetWorkerId()] == x.GetState() {
@@ -304,34 +304,34 @@ func (b *board) show(t *taskraftv1.Task, targets []*taskraftv1.Target) (bool, er
 		}
 		b.printed[x.GetWorkerId()] = x.GetState()
 		changed = true
-		if !b.live && b.app.Printer().IsHumanReadable() && x.GetFinishTime() != nil {
-			if _, err := fmt.Fprintf(b.app.Out, "%s  %s  %s\n", x.GetWorkerId(), targetState(x), show.Clean(targetAnswer(x))); err != nil {
+		if !b.liveTable && b.app.Printer().IsHumanReadable() && x.GetFinishTime() != nil {
+			if _, err := fmt.Fprintf(b.app.Out, "%s  %s  %s\n", x.GetWorkerId(), targetState(x), show.Clean(targetResultText(x))); err != nil {
 				return true, err
 			}
 		}
 	}
-	if changed && b.live {
-		return true, b.draw(t, targets)
+	if changed && b.liveTable {
+		return true, b.redraw(t, targets)
 	}
 	return changed, nil
 }
 
-// draw replaces the table on the terminal.
-func (b *board) draw(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
-	if b.rows > 0 {
-		fmt.Fprintf(app.RawTerminal(b.app.Out), "\x1b[%dA\x1b[J", b.rows)
+// redraw replaces the table on the terminal.
+func (b *broadcastDisplay) redraw(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
+	if b.drawnRows > 0 {
+		fmt.Fprintf(app.RawTerminal(b.app.Out), "\x1b[%dA\x1b[J", b.drawnRows)
 	}
-	b.rows = len(targets) + 1
+	b.drawnRows = len(targets) + 1
 	return listTargets(b.app, t, targets)
 }
 
-// end prints the outcome. Workers without an answer yet are printed, too.
-func (b *board) end(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
+// printOutcome prints the outcome. Workers without an answer yet are printed, too.
+func (b *broadcastDisplay) printOutcome(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	if !b.app.Printer().IsHumanReadable() {
 		return errors.Join(printBroadcast(b.app, t, targets), taskcmd.StateError(t))
 	}
 	for _, x := range targets {
-		if !b.live && x.GetFinishTime() == nil {
+		if !b.liveTable && x.GetFinishTime() == nil {
 			fmt.Fprintf(b.app.Out, "%s  %s\n", x.GetWorkerId(), targetState(x))
 		}
 	}

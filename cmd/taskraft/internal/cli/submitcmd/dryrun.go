@@ -23,12 +23,12 @@ type Draft struct{ Spec *taskraftv1.TaskSpec }
 func (d Draft) MarshalJSON() ([]byte, error) {
 	spec := proto.CloneOf(d.Spec)
 	payload := spec.GetPayload()
-	plain := spec.GetContentType() == taskcmd.JSONType && json.Valid(payload) && payload[0] != '"'
-	if plain {
+	inline := spec.GetContentType() == taskcmd.JSONType && json.Valid(payload) && payload[0] != '"'
+	if inline {
 		spec.Payload, spec.ContentType = nil, ""
 	}
 	data, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(spec)
-	if err != nil || !plain {
+	if err != nil || !inline {
 		return data, err
 	}
 	var keys map[string]json.RawMessage
@@ -39,8 +39,8 @@ func (d Draft) MarshalJSON() ([]byte, error) {
 	return json.Marshal(keys)
 }
 
-// showTasks prints what would be submitted.
-func showTasks(a *app.App, f *Flags) error {
+// printDryRun prints what would be submitted.
+func printDryRun(a *app.App, f *Flags) error {
 	list := show.NewList(a.Printer(), "tasks", func(d Draft) string { return d.Spec.GetKind() }, []show.Column[Draft]{
 		{Head: "QUEUE", Cell: func(d Draft) string { return cmp.Or(d.Spec.GetQueue(), "default") }},
 		{Head: "KIND", Cell: func(d Draft) string { return d.Spec.GetKind() }},
@@ -57,7 +57,7 @@ func showTasks(a *app.App, f *Flags) error {
 		}
 		return errors.Join(err, list.Close())
 	}
-	files, closeAll, err := openTasks(a, f)
+	files, closeAll, err := openTaskFiles(a, f)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func showTasks(a *app.App, f *Flags) error {
 	w := Warnings{App: a}
 	defer w.PrintSummary()
 	for t, err := range files.tasks() {
-		w.Add(t.at, t.doubts)
+		w.Add(t.location, t.warnings)
 		if err == nil {
 			err = add(t.Task)
 		}

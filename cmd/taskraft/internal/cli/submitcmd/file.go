@@ -22,14 +22,14 @@ const parsingGCPercent = 300
 
 // taskFiles are the files of one submit.
 type taskFiles struct {
-	inputs []*input
-	base   client.Task // what the flags say: tasks take from it what they leave open
-	batch  bool        // tasks may name each other, and there may be none
-	keep   int         // bytes of checked tasks that stay in memory
+	inputs        []*inputFile
+	base          client.Task // what the flags say: tasks take from it what they leave open
+	isBatch       bool        // tasks may name each other, and there may be none
+	maxCacheBytes int         // bytes of checked tasks that stay in memory
 }
 
-// openTasks opens the files that the flags name, each once.
-func openTasks(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err error) {
+// openTaskFiles opens the files that the flags name, each once.
+func openTaskFiles(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err error) {
 	base, err := BuildTask(a, f)
 	if err != nil {
 		return nil, nil, err
@@ -41,15 +41,15 @@ func openTasks(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err err
 		}
 	}
 	inputs, closeAll, err := OpenInputs(a, names)
-	return &taskFiles{inputs: inputs, base: base, batch: f.batch != "", keep: maxCheckedBytes}, closeAll, err
+	return &taskFiles{inputs: inputs, base: base, isBatch: f.batch != "", maxCacheBytes: maxCheckedBytes}, closeAll, err
 }
 
 // check reads the files to their end, so that nothing is submitted of files with a mistake. The tasks of a long pipe are
 // checked as they are submitted.
 func (files *taskFiles) check() error {
-	room := files.keep
+	remaining := files.maxCacheBytes
 	for _, in := range files.inputs {
-		if !in.checkable() {
+		if !in.canCheckFirst() {
 			continue
 		}
 		checked := new(checkedTasks)
@@ -57,12 +57,12 @@ func (files *taskFiles) check() error {
 			if err != nil {
 				return err
 			}
-			if checked != nil && !checked.add(t, room) {
+			if checked != nil && !checked.add(t, remaining) {
 				checked = nil
 			}
 		}
 		if in.checked = checked; checked != nil {
-			room -= checked.bytes
+			remaining -= checked.bytes
 		}
 	}
 	return nil
@@ -86,7 +86,7 @@ func (files *taskFiles) tasks() iter.Seq2[fileTask, error] {
 }
 
 // parse reads and validates the tasks of one file, and ends after the first error.
-func (files *taskFiles) parse(in *input) iter.Seq2[fileTask, error] {
+func (files *taskFiles) parse(in *inputFile) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		r, err := in.Read()
 		if err != nil {
@@ -94,15 +94,15 @@ func (files *taskFiles) parse(in *input) iter.Seq2[fileTask, error] {
 			return
 		}
 		for t, err := range readTasks(r, in.Name, files.base) {
-			if errors.Is(err, errNoTask) && files.batch {
+			if errors.Is(err, errNoTask) && files.isBatch {
 				return
 			}
-			if err == nil && len(t.AfterItems) > 0 && !files.batch {
-				err = t.at.UsageError(errors.New("after_items: tasks in a file can depend on each other only with --batch"), submitHelp)
+			if err == nil && len(t.AfterItems) > 0 && !files.isBatch {
+				err = t.location.UsageError(errors.New("after_items: tasks in a file can depend on each other only with --batch"), submitHelp)
 			}
 			if err == nil {
 				if bad := checkTask(t.Spec()); bad != nil {
-					err = t.at.UsageError(bad, submitHelp)
+					err = t.location.UsageError(bad, submitHelp)
 				}
 			}
 			if !yield(t, err) || err != nil {
@@ -125,7 +125,7 @@ func checkTask(spec *taskraftv1.TaskSpec) error {
 
 // submitFiles submits what files describe, after all of it was checked.
 func submitFiles(ctx context.Context, a *app.App, f *Flags) error {
-	files, closeAll, err := openTasks(a, f)
+	files, closeAll, err := openTaskFiles(a, f)
 	if err != nil {
 		return err
 	}
@@ -142,17 +142,17 @@ func submitFiles(ctx context.Context, a *app.App, f *Flags) error {
 		w := Warnings{App: a}
 		defer w.PrintSummary()
 		for t, err := range files.tasks() {
-			w.Add(t.at, t.doubts)
+			w.Add(t.location, t.warnings)
 			if err == nil {
-				err = s.addFrom(ctx, t)
-			} else if flushed := s.flush(ctx); flushed != nil { // what was read before a task that cannot be read
-				err = errors.Join(err, flushed)
+				err = s.addFromFile(ctx, t)
+			} else if flushErr := s.flush(ctx); flushErr != nil { // what was read before a task that cannot be read
+				err = errors.Join(err, flushErr)
 			}
 			if err != nil {
-				return s.cutShort(err)
+				return s.abort(err)
 			}
 		}
-		if err := s.files.reached(); err != nil {
+		if err := s.progress.checkStartReached(); err != nil {
 			return err
 		}
 		return s.finish(ctx, f)

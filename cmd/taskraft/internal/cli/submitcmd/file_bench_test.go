@@ -19,7 +19,7 @@ func BenchmarkCheckTaskFile(b *testing.B) {
 			for i := range 1000 {
 				fmt.Fprintf(&text, f.line+"\n", i)
 			}
-			files := taskFiles{inputs: []*input{{Name: "tasks", held: []byte(text.String())}}, keep: maxCheckedBytes}
+			files := taskFiles{inputs: []*inputFile{{Name: "tasks", buffered: []byte(text.String())}}, maxCacheBytes: maxCheckedBytes}
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := files.check(); err != nil {

@@ -14,35 +14,35 @@ import (
 const (
 	// maxCheckedBytes bounds the memory for checked tasks. A file that does not fit is parsed again.
 	maxCheckedBytes = 64 << 20
-	// checkedGroup is how many tasks are encoded together.
-	checkedGroup = 32
+	// checkedGroupSize is how many tasks are encoded together.
+	checkedGroupSize = 32
 )
 
 // checkedTasks are the tasks of one input that have passed the check. Parsing takes most of the CPU time
 // of `submit -f`, so its result is kept. It is encoded, because a client.Task takes hundreds of bytes.
 type checkedTasks struct {
-	groups  [][]byte // each a SubmitTasksRequest, which has a fast codec
-	pending taskraftv1.SubmitTasksRequest
-	lines   []int
-	doubts  map[int][]string // by the task's position
-	bytes   int
+	groups   [][]byte // each a SubmitTasksRequest, which has a fast codec
+	pending  taskraftv1.SubmitTasksRequest
+	lines    []int
+	warnings map[int][]string // by the task's position
+	bytes    int
 }
 
 // add keeps a task, and reports whether all tasks together are still within limit. The tasks of the last
 // group stay as they are until it is full.
 func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
-	const perTask = 16
-	if len(t.doubts) > 0 {
-		if c.doubts == nil {
-			c.doubts = map[int][]string{}
+	const overheadPerTask = 16
+	if len(t.warnings) > 0 {
+		if c.warnings == nil {
+			c.warnings = map[int][]string{}
 		}
-		c.doubts[len(c.lines)] = t.doubts
+		c.warnings[len(c.lines)] = t.warnings
 	}
-	for _, doubt := range t.doubts {
-		c.bytes += len(doubt)
+	for _, warning := range t.warnings {
+		c.bytes += len(warning)
 	}
-	c.lines, c.bytes = append(c.lines, t.at.Line), c.bytes+perTask
-	if c.pending.Tasks = append(c.pending.Tasks, t.spec); len(c.pending.Tasks) == checkedGroup {
+	c.lines, c.bytes = append(c.lines, t.location.Line), c.bytes+overheadPerTask
+	if c.pending.Tasks = append(c.pending.Tasks, t.spec); len(c.pending.Tasks) == checkedGroupSize {
 		encoded, err := grpccodec.Proto{}.Marshal(&c.pending)
 		if err != nil {
 			return false
@@ -58,9 +58,9 @@ func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		n := 0
-		each := func(group *taskraftv1.SubmitTasksRequest) bool {
+		yieldGroup := func(group *taskraftv1.SubmitTasksRequest) bool {
 			for _, spec := range group.GetTasks() {
-				if !yield(fileTask{taskjson.Overlay(base, spec), spec, Location{file, c.lines[n]}, c.doubts[n]}, nil) {
+				if !yield(fileTask{taskjson.Overlay(base, spec), spec, Location{file, c.lines[n]}, c.warnings[n]}, nil) {
 					return false
 				}
 				n++
@@ -73,10 +73,10 @@ func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, er
 				yield(fileTask{}, err)
 				return
 			}
-			if !each(group) {
+			if !yieldGroup(group) {
 				return
 			}
 		}
-		each(&c.pending)
+		yieldGroup(&c.pending)
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-func TestKeptTasksEqualThoseThatAreParsedAgain(t *testing.T) {
+func TestCachedTasksEqualReparsedTasks(t *testing.T) {
 	texts := []string{
 		strings.Repeat(`{"cmd": "echo 1", "priority": 0, "delay": "0s", "on_dead": [{"kind": "alert"}], "backoff": {"base": "1s"}}`+"\n\n"+
-			`{"kind": "k", "payload": "test", "labels": {"a": ""}, "run_at": "2001-01-01T00:00:00Z"}`, checkedGroup+1),
+			`{"kind": "k", "payload": "test", "labels": {"a": ""}, "run_at": "2001-01-01T00:00:00Z"}`, checkedGroupSize+1),
 		"queue,text\nmail,hi\n",
 	}
 	var want []fileTask
@@ -23,9 +23,9 @@ func TestKeptTasksEqualThoseThatAreParsedAgain(t *testing.T) {
 		keep int
 		kept []bool
 	}{{0, []bool{false, false}}, {100, []bool{false, true}}, {maxCheckedBytes, []bool{true, true}}} {
-		files := taskFiles{keep: tt.keep, base: client.Task{Queue: "base", Priority: new(int32(3)), Delay: time.Hour}}
+		files := taskFiles{maxCacheBytes: tt.keep, base: client.Task{Queue: "base", Priority: new(int32(3)), Delay: time.Hour}}
 		for _, text := range texts {
-			files.inputs = append(files.inputs, &input{Name: text[:3], held: []byte(text)})
+			files.inputs = append(files.inputs, &inputFile{Name: text[:3], buffered: []byte(text)})
 		}
 		if err := files.check(); err != nil {
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func TestKeptTasksEqualThoseThatAreParsedAgain(t *testing.T) {
 		if want == nil {
 			want = got
 		}
-		if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileTask{}, Location{}), protocmp.Transform()); diff != "" || len(got) != 2*checkedGroup+3 {
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileTask{}, Location{}), protocmp.Transform()); diff != "" || len(got) != 2*checkedGroupSize+3 {
 			t.Errorf("with %d bytes, %d tasks (-parsed again +got):\n%s", tt.keep, len(got), diff)
 		}
 	}

@@ -44,7 +44,7 @@ func (p Location) WrapError(err error) error {
 // UsageError ends the command because of what is wrong there. help is the command that tells the keys.
 func (p Location) UsageError(err error, help string) error {
 	try := help + " --help"
-	if _, unread := errors.AsType[*records.Error](err); unread || errors.Is(err, records.ErrEmpty) {
+	if _, isSyntaxError := errors.AsType[*records.Error](err); isSyntaxError || errors.Is(err, records.ErrEmpty) {
 		try = "" // no key is wrong
 	}
 	return exit.With(exit.Usage, try, "%w", p.WrapError(err))
@@ -53,13 +53,13 @@ func (p Location) UsageError(err error, help string) error {
 // fileTask is a task of a file.
 type fileTask struct {
 	client.Task
-	spec   *taskraftv1.TaskSpec // as in the file, without the flags
-	at     Location
-	doubts []string // about values that can be read in two ways
+	spec     *taskraftv1.TaskSpec // as in the file, without the flags
+	location Location
+	warnings []string // about values that can be read in two ways
 }
 
-// taskRecords say how tasks are written in tables, besides the keys that every form has.
-var taskRecords = RecordOptions("tasks")
+// taskRecordOptions say how tasks are written in tables, besides the keys that every form has.
+var taskRecordOptions = RecordOptions("tasks")
 
 // RecordOptions are those for tasks in a list under a key, with more keys of their own.
 func RecordOptions(list string, more ...string) records.Options {
@@ -75,8 +75,8 @@ func RecordOptions(list string, more ...string) records.Options {
 		if f.Kind() == protoreflect.StringKind || f.IsMap() && f.MapValue().Kind() == protoreflect.StringKind {
 			o.Texts = append(o.Texts, string(f.Name()), f.JSONName())
 		}
-		plain := f.Kind() != protoreflect.MessageKind || f.Message().ParentFile().Package() == "google.protobuf" // a duration, a time
-		if f.IsList() || f.IsMap() || !plain {
+		scalar := f.Kind() != protoreflect.MessageKind || f.Message().ParentFile().Package() == "google.protobuf" // a duration, a time
+		if f.IsList() || f.IsMap() || !scalar {
 			o.Objects = append(o.Objects, string(f.Name()))
 		}
 	}
@@ -87,20 +87,20 @@ func RecordOptions(list string, more ...string) records.Options {
 // after the first error, which names the place.
 func readTasks(in io.Reader, file string, base client.Task) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
-		o := taskRecords
+		o := taskRecordOptions
 		o.Name = file
 		for r, err := range records.Read(in, o) {
-			t := fileTask{at: Location{file, r.Line}}
+			t := fileTask{location: Location{file, r.Line}}
 			switch {
 			case errors.Is(err, records.ErrEmpty):
 				err = errNoTask
 			case err == nil:
-				if t.spec, t.doubts, err = taskjson.Parse(r.Data); err == nil {
-					t.Task, t.doubts = taskjson.Overlay(base, t.spec), append(t.doubts, r.Doubts...)
+				if t.spec, t.warnings, err = taskjson.Parse(r.Data); err == nil {
+					t.Task, t.warnings = taskjson.Overlay(base, t.spec), append(t.warnings, r.Doubts...)
 				}
 			}
 			if err != nil {
-				err = t.at.UsageError(err, submitHelp)
+				err = t.location.UsageError(err, submitHelp)
 			}
 			if !yield(t, err) || err != nil {
 				return

@@ -82,8 +82,8 @@ func TestReadTasks(t *testing.T) {
 	}
 }
 
-// TestBlanksInTables: blanks around a cell are meant only in what a handler gets.
-func TestBlanksInTables(t *testing.T) {
+// TestTableCellsAreTrimmedExceptPayload: blanks around a cell are meant only in what a handler gets.
+func TestTableCellsAreTrimmedExceptPayload(t *testing.T) {
 	const table = "kind ,label.day,text\nsend , 7 ,\" hi \"\n"
 	want := client.Task{Kind: "send", Labels: map[string]string{"day": "7"}, Payload: []byte(" hi ")}
 	for task, err := range readTasks(strings.NewReader(table), "x.csv", client.Task{}) {

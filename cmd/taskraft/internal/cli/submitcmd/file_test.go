@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// TestRefusalNamesTheLine: masters know a task by its place in the call.
-func TestRefusalNamesTheLine(t *testing.T) {
-	places := []Location{{"a.csv", 2}, {"a.csv", 9}}
+// TestRejectionReportsFileAndLine: masters know a task by its place in the call.
+func TestRejectionReportsFileAndLine(t *testing.T) {
+	locations := []Location{{"a.csv", 2}, {"a.csv", 9}}
 	tests := []struct{ name, message, item, want string }{
 		{"field", "tasks[1].queue: the queue is full", "1", "a.csv:9: queue: the queue is full"},
 		{"several fields", "tasks[0].kind: too long; tasks[1].kind: too long", "", "a.csv:2: kind: too long; a.csv:9: kind: too long"},
@@ -21,7 +21,7 @@ func TestRefusalNamesTheLine(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			err := nameItems(&client.Error{Op: "submit", Message: tt.message, Reason: reason.QueueFull, Metadata: map[string]string{"item": tt.item}}, places)
+			err := addLocationsToError(&client.Error{Op: "submit", Message: tt.message, Reason: reason.QueueFull, Metadata: map[string]string{"item": tt.item}}, locations)
 			if err.Error() != tt.want {
 				t.Errorf("got %q, want %q", err, tt.want)
 			}

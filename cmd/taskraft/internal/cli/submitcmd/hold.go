@@ -7,31 +7,31 @@ import (
 )
 
 const (
-	// maxHeld is how much of a pipe is held in memory, to check all of it before anything is submitted.
-	maxHeld = 64 << 20
-	// maxHeldFor is how long the end of a pipe is waited for: some programs write tasks for ever.
-	maxHeldFor = 10 * time.Second
+	// maxPipeBufferBytes is how much of a pipe is held in memory, to check all of it before anything is submitted.
+	maxPipeBufferBytes = 64 << 20
+	// pipeBufferTimeout is how long the end of a pipe is waited for: some programs write tasks for ever.
+	pipeBufferTimeout = 10 * time.Second
 )
 
-// pipe is read by a goroutine of its own, so that its reader can stop waiting. The goroutine ends with the pipe, with
+// pipeReader is read by a goroutine of its own, so that its reader can stop waiting. The goroutine ends with the pipe, with
 // close, or, if the pipe says nothing, with the process.
-type pipe struct {
-	parts  chan []byte // closed at the end
+type pipeReader struct {
+	chunks chan []byte // closed at the end
 	err    error       // why it ended; set before parts is closed
 	closed chan struct{}
-	part   []byte // that is being read
+	unread []byte // that is being read
 }
 
-func newPipe(r io.Reader) *pipe {
-	p := &pipe{parts: make(chan []byte), closed: make(chan struct{})}
+func newPipeReader(r io.Reader) *pipeReader {
+	p := &pipeReader{chunks: make(chan []byte), closed: make(chan struct{})}
 	go func() {
-		defer close(p.parts)
+		defer close(p.chunks)
 		for {
-			part := make([]byte, 64<<10)
-			n, err := r.Read(part)
+			chunk := make([]byte, 64<<10)
+			n, err := r.Read(chunk)
 			if n > 0 {
 				select {
-				case p.parts <- part[:n]:
+				case p.chunks <- chunk[:n]:
 				case <-p.closed:
 					return
 				}
@@ -45,39 +45,39 @@ func newPipe(r io.Reader) *pipe {
 	return p
 }
 
-// hold returns what comes before the limits are reached, and whether that is all.
-func (p *pipe) hold() (held []byte, all bool, err error) {
-	late := time.NewTimer(maxHeldFor)
-	defer late.Stop()
-	for len(held) < maxHeld {
+// buffer returns what comes before the limits are reached, and whether that is all.
+func (p *pipeReader) buffer() (buffered []byte, complete bool, err error) {
+	timeout := time.NewTimer(pipeBufferTimeout)
+	defer timeout.Stop()
+	for len(buffered) < maxPipeBufferBytes {
 		select {
-		case part, more := <-p.parts:
+		case chunk, more := <-p.chunks:
 			if !more && errors.Is(p.err, io.EOF) {
-				return held, true, nil
+				return buffered, true, nil
 			}
 			if !more {
-				return held, true, p.err
+				return buffered, true, p.err
 			}
-			held = append(held, part...)
-		case <-late.C:
-			return held, false, nil
+			buffered = append(buffered, chunk...)
+		case <-timeout.C:
+			return buffered, false, nil
 		}
 	}
-	return held, false, nil
+	return buffered, false, nil
 }
 
 // Read returns what hold has not.
-func (p *pipe) Read(b []byte) (int, error) {
-	if len(p.part) == 0 {
-		part, more := <-p.parts
+func (p *pipeReader) Read(b []byte) (int, error) {
+	if len(p.unread) == 0 {
+		chunk, more := <-p.chunks
 		if !more {
 			return 0, p.err
 		}
-		p.part = part
+		p.unread = chunk
 	}
-	n := copy(b, p.part)
-	p.part = p.part[n:]
+	n := copy(b, p.unread)
+	p.unread = p.unread[n:]
 	return n, nil
 }
 
-func (p *pipe) close() { close(p.closed) }
+func (p *pipeReader) close() { close(p.closed) }

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 )
 
-// TestHold: what ends soon is held as a whole, what is long or lasts is read on.
-func TestHold(t *testing.T) {
+// TestPipeBuffering: what ends soon is held as a whole, what is long or lasts is read on.
+func TestPipeBuffering(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -19,7 +19,7 @@ func TestHold(t *testing.T) {
 		whole     bool
 	}{
 		{"short", func() (io.Reader, func()) { return strings.NewReader("abc"), func() {} }, 3, 3, true},
-		{"long", func() (io.Reader, func()) { return io.LimitReader(endless{}, maxHeld+1000), func() {} }, maxHeld, maxHeld + 1000, false},
+		{"long", func() (io.Reader, func()) { return io.LimitReader(endlessReader{}, maxPipeBufferBytes+1000), func() {} }, maxPipeBufferBytes, maxPipeBufferBytes + 1000, false},
 		{"lasting", func() (io.Reader, func()) {
 			r, w := io.Pipe()
 			go func() { _, _ = w.Write([]byte("abc")) }()
@@ -33,9 +33,9 @@ func TestHold(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				in, later := tt.in()
-				p := newPipe(in)
+				p := newPipeReader(in)
 				defer p.close()
-				held, whole, err := p.hold()
+				held, whole, err := p.buffer()
 				if int64(len(held)) != tt.held || whole != tt.whole || err != nil {
 					t.Fatalf("held %d bytes, all: %t, error %v", len(held), whole, err)
 				}
@@ -51,6 +51,6 @@ func TestHold(t *testing.T) {
 	}
 }
 
-type endless struct{}
+type endlessReader struct{}
 
-func (endless) Read(p []byte) (int, error) { return len(p), nil }
+func (endlessReader) Read(p []byte) (int, error) { return len(p), nil }

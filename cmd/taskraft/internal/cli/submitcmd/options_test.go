@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-// TestTypedValues: what people type, or paste from date, has the right result.
-func TestTypedValues(t *testing.T) {
+// TestDurationAndTimeFormats: what people type, or paste from date, has the right result.
+func TestDurationAndTimeFormats(t *testing.T) {
 	t.Setenv("TZ", "UTC")
 	christmas := time.Date(2026, 12, 24, 18, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {

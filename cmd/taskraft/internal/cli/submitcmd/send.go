@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	batchTasks = 500
-	batchBytes = 512 << 10
+	maxGroupTasks = 500
+	maxGroupBytes = 512 << 10
 )
 
 // Receipt is one accepted task, as -o json shows it.
@@ -29,18 +29,18 @@ type Receipt struct {
 
 // submitter sends tasks in batches and prints the ids as they are acknowledged.
 type submitter struct {
-	app       *app.App
-	client    *client.Client
-	ids       []uint64 // kept only as long as --wait may need them
-	accepted  int
-	list      *show.List[Receipt]
-	out       *bufio.Writer // below list; flushed by took
-	silent    bool          // --wait prints results instead of ids
-	batch     []client.Task
-	bytes     int
-	places    []Location // of the batch, if it is from files
-	files     submittedFiles
-	printedAt time.Time
+	app              *app.App
+	client           *client.Client
+	ids              []uint64 // kept only as long as --wait may need them
+	accepted         int
+	list             *show.List[Receipt]
+	out              *bufio.Writer // below list; flushed by took
+	silent           bool          // --wait prints results instead of ids
+	group            []client.Task
+	groupBytes       int
+	locations        []Location // of the batch, if it is from files
+	progress         fileProgress
+	lastProgressTime time.Time
 }
 
 func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
@@ -53,63 +53,63 @@ func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
 	if p.Format == show.Name { // one write for each call instead of each id
 		p.Out = out
 	}
-	return &submitter{app: a, client: c, out: out, printedAt: time.Now(), silent: f.wait || f.Follow, list: show.NewList(p, "receipts", name, []show.Column[Receipt]{
+	return &submitter{app: a, client: c, out: out, lastProgressTime: time.Now(), silent: f.wait || f.Follow, list: show.NewList(p, "receipts", name, []show.Column[Receipt]{
 		{Head: "ID", Right: true, Cell: name},
 		{Head: "EXISTING", Cell: func(r Receipt) string { return phrase.YesNo(r.Existing) }},
 		{Head: "REPLACED", Wide: true, Cell: func(r Receipt) string { return phrase.YesNo(r.Replaced) }},
 	})}
 }
 
-// one submits a single task by itself.
-func (s *submitter) one(ctx context.Context, t client.Task) error {
+// submitOne submits a single task by itself.
+func (s *submitter) submitOne(ctx context.Context, t client.Task) error {
 	ctx, cancel := s.app.SubmitContext(ctx, t)
 	defer cancel()
 	r, err := s.client.Submit(ctx, t)
 	if err != nil {
 		return err
 	}
-	return s.took([]client.Receipt{r})
+	return s.recordReceipts([]client.Receipt{r})
 }
 
 // add puts a task into the batch, with its place if it is from a file, and sends the batch when it is full.
-func (s *submitter) add(ctx context.Context, t client.Task, at ...Location) error {
+func (s *submitter) add(ctx context.Context, t client.Task, location ...Location) error {
 	size := len(t.Payload) + 128
-	if len(s.batch) > 0 && s.bytes+size > batchBytes {
+	if len(s.group) > 0 && s.groupBytes+size > maxGroupBytes {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
 	}
-	s.batch, s.places = append(s.batch, t), append(s.places, at...)
-	s.bytes += size
-	if len(s.batch) >= batchTasks {
+	s.group, s.locations = append(s.group, t), append(s.locations, location...)
+	s.groupBytes += size
+	if len(s.group) >= maxGroupTasks {
 		return s.flush(ctx)
 	}
 	return nil
 }
 
 func (s *submitter) flush(ctx context.Context) error {
-	if len(s.batch) == 0 {
+	if len(s.group) == 0 {
 		return nil
 	}
-	ctx, cancel := s.app.SubmitContext(ctx, s.batch...)
+	ctx, cancel := s.app.SubmitContext(ctx, s.group...)
 	defer cancel()
-	batch, places := s.batch, s.places
-	s.batch, s.bytes, s.places = s.batch[:0], 0, s.places[:0]
-	receipts, err := s.send(ctx, batch, places, rand.Text())
+	group, locations := s.group, s.locations
+	s.group, s.groupBytes, s.locations = s.group[:0], 0, s.locations[:0]
+	receipts, err := s.sendGroup(ctx, group, locations, rand.Text())
 	if err != nil {
-		return nameItems(err, places)
+		return addLocationsToError(err, locations)
 	}
-	if err := s.took(receipts); err != nil {
+	if err := s.recordReceipts(receipts); err != nil {
 		return err
 	}
-	if time.Since(s.printedAt) > app.ProgressInterval {
-		s.printedAt = time.Now()
+	if time.Since(s.lastProgressTime) > app.ProgressInterval {
+		s.lastProgressTime = time.Now()
 		s.app.Info("%d submitted …", s.accepted)
 	}
 	return nil
 }
 
-func (s *submitter) took(receipts []client.Receipt) error {
+func (s *submitter) recordReceipts(receipts []client.Receipt) error {
 	for _, r := range receipts {
 		s.accepted++
 		s.ids = append(s.ids, r.ID)
@@ -117,7 +117,7 @@ func (s *submitter) took(receipts []client.Receipt) error {
 			if err := s.out.Flush(); err != nil { // the note follows the ids before it
 				return err
 			}
-			s.app.Info("task %d already exists: %s", r.ID, existedAs(r))
+			s.app.Info("task %d already exists: %s", r.ID, describeExisting(r))
 		}
 		if s.silent {
 			continue
@@ -129,20 +129,20 @@ func (s *submitter) took(receipts []client.Receipt) error {
 	return s.out.Flush()
 }
 
-// existedAs says what became of a task that was there before.
-func existedAs(r client.Receipt) string {
+// describeExisting says what became of a task that was there before.
+func describeExisting(r client.Receipt) string {
 	if r.Replaced {
 		return "it had not started, and this submit has replaced it"
 	}
 	return "it has the same request id or unique key"
 }
 
-// cutShort adds to an error how much was accepted before it, and how to go on.
-func (s *submitter) cutShort(err error) error {
+// abort adds to an error how much was accepted before it, and how to go on.
+func (s *submitter) abort(err error) error {
 	if s.accepted > 0 {
 		s.app.Info("%s accepted before the error", phrase.Plural(s.accepted, "task"))
 	}
-	s.files.explain(s.app)
+	s.progress.printResumeHint(s.app)
 	return errors.Join(err, s.close())
 }
 
@@ -157,12 +157,12 @@ func (s *submitter) close() error {
 // finish sends the rest, and waits if it should.
 func (s *submitter) finish(ctx context.Context, f *Flags) error {
 	if err := s.flush(ctx); err != nil {
-		return s.cutShort(err)
+		return s.abort(err)
 	}
 	if !f.wait && !f.Follow || len(s.ids) == 0 { // an earlier submit has done all
 		return s.close()
 	}
-	ctx, cancel := app.WithWaitLimit(ctx, f.most)
+	ctx, cancel := app.WithWaitLimit(ctx, f.waitTimeout)
 	defer cancel()
 	if f.Follow {
 		s.app.Info("task %d", s.ids[0])
@@ -171,7 +171,7 @@ func (s *submitter) finish(ctx context.Context, f *Flags) error {
 	if app.IsTerminal(s.app.Err) && s.app.Printer().IsHumanReadable() {
 		s.app.Info("waiting for %s, starting at id %d", phrase.Plural(len(s.ids), "task"), s.ids[0])
 	}
-	if len(s.ids) == 1 && f.broadcast.selector.given {
+	if len(s.ids) == 1 && f.broadcast.selector.isSet {
 		return waitBroadcast(ctx, s.app, s.client, s.ids[0])
 	}
 	if len(s.ids) == 1 {

@@ -17,25 +17,25 @@ import (
 // the loop.
 
 // ReadStdin returns standard input for a command's payload, if it is asked for.
-func ReadStdin(a *app.App, asked bool) (string, error) {
-	if !asked {
+func ReadStdin(a *app.App, requested bool) (string, error) {
+	if !requested {
 		return "", nil
 	}
-	const instead = "store the data where the workers can read it, and pass its name"
+	const hint = "store the data where the workers can read it, and pass its name"
 	data, err := io.ReadAll(io.LimitReader(a.Stdin(), taskcmd.MaxPayload+1))
 	switch {
 	case err != nil:
 		return "", exit.With(exit.Usage, "", "--stdin: %w", err)
 	case len(data) > taskcmd.MaxPayload:
-		return "", exit.With(exit.Usage, instead, "--stdin: the input is larger than %s", settings.FormatSize(taskcmd.MaxPayload))
+		return "", exit.With(exit.Usage, hint, "--stdin: the input is larger than %s", settings.FormatSize(taskcmd.MaxPayload))
 	case !utf8.Valid(data):
-		return "", exit.With(exit.Usage, instead, "--stdin: the input is not text in UTF-8")
+		return "", exit.With(exit.Usage, hint, "--stdin: the input is not text in UTF-8")
 	}
 	return string(data), nil
 }
 
-// pipePatience is how long the writer of a pipe may take to start.
-const pipePatience = 200 * time.Millisecond
+// pipeStartTimeout is how long the writer of a pipe may take to start.
+const pipeStartTimeout = 200 * time.Millisecond
 
 // HasUnreadStdin reports whether standard input holds data, without reading any. inherited reports that the parent
 // process has the same standard input, as a shell has in a loop.
@@ -48,18 +48,18 @@ func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 	if err != nil {
 		return false, false
 	}
-	parents, err := os.Stat("/proc/" + strconv.Itoa(os.Getppid()) + "/fd/0")
-	inherited = err == nil && os.SameFile(info, parents)
+	parentStdin, err := os.Stat("/proc/" + strconv.Itoa(os.Getppid()) + "/fd/0")
+	inherited = err == nil && os.SameFile(info, parentStdin)
 	switch {
 	case info.Mode().IsRegular(): // a loop has read its first line
-		at, err := f.Seek(0, io.SeekCurrent)
-		return err == nil && at == 0 && info.Size() > 0, inherited
+		offset, err := f.Seek(0, io.SeekCurrent)
+		return err == nil && offset == 0 && info.Size() > 0, inherited
 	case info.Mode()&os.ModeNamedPipe == 0:
 		return false, inherited
 	case inherited:
 		return pipeHasData(f, 0), true
 	}
-	return pipeHasData(f, pipePatience), false
+	return pipeHasData(f, pipeStartTimeout), false
 }
 
 // warnAboutStdin warns of input that a submit does not pass on. A loop that only submits gets no warnings.

@@ -12,11 +12,11 @@ import (
 )
 
 // pipeHasData waits up to a time for data in a pipe, and leaves the data there.
-func pipeHasData(f *os.File, within time.Duration) bool {
+func pipeHasData(f *os.File, timeout time.Duration) bool {
 	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}
-	_, err := unix.Poll(fds, int(within.Milliseconds()))
+	_, err := unix.Poll(fds, int(timeout.Milliseconds()))
 	for errors.Is(err, unix.EINTR) {
-		_, err = unix.Poll(fds, int(within.Milliseconds()))
+		_, err = unix.Poll(fds, int(timeout.Milliseconds()))
 	}
 	if err != nil || fds[0].Revents&unix.POLLIN == 0 {
 		return false

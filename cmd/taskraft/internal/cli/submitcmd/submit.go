@@ -24,9 +24,9 @@ type Flags struct {
 	payload, payloadFile     string
 	files                    []string
 	dryRun, Stdin            bool
-	resume                   progress
+	resume                   resumePosition
 	priority                 int32
-	priorityGiven            bool
+	prioritySet              bool
 	delay                    time.Duration
 	at                       time.Time
 	timeout                  time.Duration
@@ -48,7 +48,7 @@ type Flags struct {
 	wait, Follow             bool
 	completeOutput           bool
 	keepResults              time.Duration
-	most                     time.Duration
+	waitTimeout              time.Duration
 	argv                     []string
 	broadcast                broadcastFlags
 }
@@ -69,7 +69,7 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "file", Short: "f", Arg: "FILE|-", List: true, Whole: true, Value: settings.Paths(&f.files), Doc: "submit the tasks in a JSON, YAML, CSV or TSV file, or from stdin with -; may be repeated"},
 		{Flag: "continue", Arg: "PLACE", Value: &f.resume, Doc: "with -f: resume an interrupted submit from the position that it printed"},
 		{Flag: "dry-run", Value: settings.Switch(&f.dryRun), Doc: "print the tasks without submitting them"},
-		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.priorityGiven), Doc: "priority from -100 to 100; higher runs first", Example: "10"},
+		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.prioritySet), Doc: "priority from -100 to 100; higher runs first", Example: "10"},
 		{Flag: "delay", Arg: "DURATION", Value: app.DelayValue{P: &f.delay}, Doc: "wait this long before starting; 0s or less means now", Example: "10m"},
 		{Flag: "at", Arg: "TIME", Value: settings.Time(&f.at), Doc: "do not start before this time", Example: "2026-01-31T09:00:00Z"},
 		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "timeout for each attempt (default the queue's, or 5m)", Example: "5m"},
@@ -87,7 +87,7 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "expires-in", Arg: "DURATION", Value: settings.Duration(&f.expiresIn, tasklimit.MinExpiresIn, tasklimit.MaxExpiresIn), Doc: "cancel the task if it has not started within this time", Example: "1h"},
 		{Flag: "deadline", Arg: "DURATION", Value: settings.Duration(&f.deadline, tasklimit.MinDeadline, tasklimit.MaxDeadline), Doc: "time limit of the whole task, with all attempts and waits; for a broadcast, when to give up on the remaining workers (default twice the timeout, at least 10m)", Example: "3d"},
 		{Flag: "retain", Arg: "DURATION", Value: settings.Duration(&f.retain, tasklimit.MinRetain, tasklimit.MaxRetain), Doc: "how long to keep the finished task's record (default the queue's, or 24h); the queue's count and size limits also apply", Example: "24h"},
-		{Flag: "after", Arg: "ID,…", List: true, Value: idsValue(&f.after), Doc: "dependencies: run after these tasks succeed; the task is cancelled if any of them does not", Example: "1042,1043"},
+		{Flag: "after", Arg: "ID,…", List: true, Value: newIDListValue(&f.after), Doc: "dependencies: run after these tasks succeed; the task is cancelled if any of them does not", Example: "1042,1043"},
 		{Flag: "after-run", Value: settings.Switch(&f.afterRun), Doc: "with --after: run even if a dependency does not succeed"},
 		{Flag: "batch", Arg: "NAME", Value: settings.Text(&f.batch, nil), Doc: "submit all tasks atomically as one named batch; --request-id then applies to the batch"},
 		{Flag: "keep-results", Arg: "DURATION", Value: settings.Duration(&f.keepResults, time.Second, month), Doc: "with --batch: keep every result until this long after the batch has finished, whatever the queue's retention limits (default 1h, or none with --retain)", Example: "3d"},
@@ -95,7 +95,7 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "count", Arg: "N", Default: "1", Value: settings.Int(&f.count, 1, 10_000_000, nil), Doc: "submit this many identical tasks"},
 		{Flag: "wait", Value: settings.Switch(&f.wait), Doc: "wait for the task, print its result, and exit with its status"},
 		{Flag: "follow", Value: settings.Switch(&f.Follow), Doc: "stream the task's output, and exit with its status"},
-		app.WaitRow(&f.most),
+		app.WaitRow(&f.waitTimeout),
 	}
 }
 
@@ -156,7 +156,7 @@ succeeded but a part of its output is missing.`,
 				a.Warn("--at: %s is in the past: the task can start immediately", f.at.Format(time.RFC3339))
 			}
 			if f.dryRun {
-				return showTasks(a, f)
+				return printDryRun(a, f)
 			}
 			warnAboutStdin(a, f)
 			if len(f.files) > 0 && f.batch == "" {
@@ -169,7 +169,7 @@ succeeded but a part of its output is missing.`,
 				if f.batch != "" {
 					return submitBatch(ctx, a, c, f)
 				}
-				return submitSame(ctx, a, c, f)
+				return submitFromFlags(ctx, a, c, f)
 			})
 		},
 	})
@@ -185,7 +185,7 @@ func (f *Flags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem 
 		f.files = append(f.files, args...)
 		return nil
 	}
-	if loose := args[:max(dash, 0)]; dash < 0 && len(args) > 0 || len(loose) > 0 {
+	if beforeDash := args[:max(dash, 0)]; dash < 0 && len(args) > 0 || len(beforeDash) > 0 {
 		return []settings.Problem{{
 			Where: "arguments", Problem: "not a flag", Got: fmt.Sprintf("%q", args), Want: "-- PROGRAM ARG…",
 			Do: "put -- before the command",
@@ -204,8 +204,8 @@ func (f *Flags) SetProgram(args []string) []settings.Problem {
 		return app.MissingArg("PROGRAM", "taskraft submit -- echo hello")
 	}
 	out := taskcmd.CheckArgv(args)
-	exclude := func(flag, why string) {
-		out = append(out, settings.Problem{Where: "--" + flag, Problem: why, Want: "one of them", Do: "choose one"})
+	exclude := func(flag, problem string) {
+		out = append(out, settings.Problem{Where: "--" + flag, Problem: problem, Want: "one of them", Do: "choose one"})
 	}
 	for flag, given := range map[string]bool{"payload": f.payload != "", "payload-file": f.payloadFile != "", "file": len(f.files) > 0} {
 		if given {
@@ -221,42 +221,42 @@ func (f *Flags) SetProgram(args []string) []settings.Problem {
 // Check reports flags that do not go together.
 func (f *Flags) Check() []settings.Problem {
 	var out []settings.Problem
-	both := func(flag, other string) {
+	conflict := func(flag, other string) {
 		out = append(out, settings.Problem{Where: "--" + flag, Problem: "given together with --" + other, Want: "one of them", Do: "choose one"})
 	}
 	if f.payload != "" && f.payloadFile != "" {
-		both("payload", "payload-file")
+		conflict("payload", "payload-file")
 	}
 	if len(f.files) > 0 && (f.payload != "" || f.payloadFile != "") {
-		both("file", "payload")
+		conflict("file", "payload")
 	}
 	if f.delay != 0 && !f.at.IsZero() {
-		both("delay", "at")
+		conflict("delay", "at")
 	}
 	if f.uniqueUntil != "" && f.unique == "" {
 		out = append(out, settings.Problem{Where: "--unique-until", Problem: "given without --unique", Want: "both", Do: "add --unique KEY"})
 	}
 	out = append(out, f.checkReplace()...)
 	if f.unique != "" && f.count > 1 {
-		both("unique", "count")
+		conflict("unique", "count")
 	}
 	if f.unique != "" && len(f.files) > 0 {
 		out = append(out, settings.Problem{Where: "--unique", Problem: "given together with --file", Want: "unique_key in each task", Do: "move it into the file"})
 	}
 	if f.requestID != "" && f.count > 1 && f.batch == "" {
-		both("request-id", "count")
+		conflict("request-id", "count")
 	}
 	if len(f.files) > 0 && f.count > 1 {
-		both("file", "count")
+		conflict("file", "count")
 	}
 	if f.Follow && f.wait {
-		both("follow", "wait")
+		conflict("follow", "wait")
 	}
 	if f.Follow && f.count > 1 {
-		both("follow", "count")
+		conflict("follow", "count")
 	}
 	if f.Follow && len(f.files) > 0 {
-		both("follow", "file")
+		conflict("follow", "file")
 	}
 	if f.keepResults != 0 && f.batch == "" {
 		out = append(out, settings.Problem{Where: "--keep-results", Problem: "given without --batch", Want: "both", Do: "add --batch NAME, or use --retain"})
@@ -267,7 +267,7 @@ func (f *Flags) Check() []settings.Problem {
 	if len(f.files) > 0 && f.requestID != "" && f.batch == "" {
 		out = append(out, settings.Problem{Where: "--request-id", Problem: "given together with --file", Want: "request_id in each task", Do: "move it into the file"})
 	}
-	if f.resume != (progress{}) && (len(f.files) == 0 || f.batch != "") {
+	if f.resume != (resumePosition{}) && (len(f.files) == 0 || f.batch != "") {
 		out = append(out, settings.Problem{Where: "--continue", Problem: "only for --file without --batch", Do: "remove it: a batch is submitted atomically"})
 	}
 	return append(out, f.broadcast.check()...)
@@ -286,7 +286,7 @@ func checkFollow(a *app.App, f *Flags) []settings.Problem {
 
 // printsOutput reports whether the submit goes on to print the output of its task.
 func (f *Flags) printsOutput() bool {
-	single := f.count == 1 && f.batch == "" && len(f.files) == 0 && !f.broadcast.selector.given
+	single := f.count == 1 && f.batch == "" && len(f.files) == 0 && !f.broadcast.selector.isSet
 	return f.Follow && f.batch == "" || f.wait && single && (len(f.argv) > 0 || f.kind == taskcmd.ProgramKind)
 }
 
@@ -309,7 +309,7 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	if f.batch != "" {
 		t.RequestID = ""
 	}
-	if f.priorityGiven {
+	if f.prioritySet {
 		t.Priority = &f.priority
 	}
 	if len(f.backoff) > 0 {
@@ -332,18 +332,18 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	return t, err
 }
 
-// submitSame submits --count equal tasks.
-func submitSame(ctx context.Context, a *app.App, c *client.Client, f *Flags) error {
+// submitFromFlags submits --count equal tasks.
+func submitFromFlags(ctx context.Context, a *app.App, c *client.Client, f *Flags) error {
 	t, err := BuildTask(a, f)
 	if err != nil {
 		return err
 	}
 	s := newSubmitter(a, c, f)
 	if f.count == 1 {
-		err := s.one(ctx, t)
+		err := s.submitOne(ctx, t)
 		if t.CompleteOutput && !f.completeOutput && exit.NeedsUpgrade(err) { // --wait must also work before an upgrade is finalized
 			t.CompleteOutput = false
-			err = s.one(ctx, t)
+			err = s.submitOne(ctx, t)
 		}
 		if err != nil {
 			return err
@@ -352,7 +352,7 @@ func submitSame(ctx context.Context, a *app.App, c *client.Client, f *Flags) err
 	}
 	for range f.count {
 		if err := s.add(ctx, t); err != nil {
-			return s.cutShort(err)
+			return s.abort(err)
 		}
 	}
 	return s.finish(ctx, f)

@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// firstPause before a restart is long enough to watch the other masters take over. It doubles, up to
-	// longestPause, while a process exits within shortLife.
-	firstPause   = 3 * time.Second
-	longestPause = 24 * time.Second
-	shortLife    = 2 * time.Second
+	// initialRestartDelay before a restart is long enough to watch the other masters take over. It doubles, up to
+	// maxRestartDelay, while a process exits within minStableUptime.
+	initialRestartDelay = 3 * time.Second
+	maxRestartDelay     = 24 * time.Second
+	minStableUptime     = 2 * time.Second
 )
 
 // Supervisor runs commands of this executable as child processes.
 type Supervisor struct {
-	binary   string
-	env      []string
-	log      *sharedLog
-	pause    time.Duration
-	restarts atomic.Bool
+	binary          string
+	env             []string
+	log             *sharedLog
+	initialDelay    time.Duration
+	restartsEnabled atomic.Bool
 }
 
 // New returns a supervisor that adds env to its children's environment, and writes their output and its own
@@ -41,11 +41,11 @@ func New(out io.Writer, env ...string) (*Supervisor, error) {
 		return nil, fmt.Errorf("locate the taskraft executable: %w", err)
 	}
 	env = append(slices.Clone(env), exit.SupervisedVariable+"=true")
-	return &Supervisor{binary: binary, env: env, log: &sharedLog{out: out}, pause: firstPause}, nil
+	return &Supervisor{binary: binary, env: env, log: &sharedLog{out: out}, initialDelay: initialRestartDelay}, nil
 }
 
 // EnableRestarts is called once the children's settings are known to work. Until then every exit is final.
-func (s *Supervisor) EnableRestarts() { s.restarts.Store(true) }
+func (s *Supervisor) EnableRestarts() { s.restartsEnabled.Store(true) }
 
 // Spec describes a child.
 type Spec struct {
@@ -90,31 +90,31 @@ func (s *Supervisor) launch(c *Child) error {
 
 func (s *Supervisor) keepRunning(ctx context.Context, c *Child) {
 	defer close(c.done)
-	for pause := s.pause; ; pause = min(2*pause, longestPause) {
+	for delay := s.initialDelay; ; delay = min(2*delay, maxRestartDelay) {
 		p := c.process.Load()
 		started := time.Now()
 		_ = p.Wait(ctx) // any exit counts
 		if ctx.Err() != nil {
 			return
 		}
-		if !s.restarts.Load() || exit.PreventsRestart(p.ExitCode()) {
+		if !s.restartsEnabled.Load() || exit.PreventsRestart(p.ExitCode()) {
 			s.log.printf("%s (pid %d) exited: %s; it will not be restarted", p.Name(), p.PID(), p.Exit())
 			if c.spec.GaveUp != nil {
 				c.spec.GaveUp(p.Exit())
 			}
 			return
 		}
-		if time.Since(started) > shortLife {
-			pause = s.pause
+		if time.Since(started) > minStableUptime {
+			delay = s.initialDelay
 		}
-		s.log.printf("%s (pid %d) exited: %s; restarting it in %s", p.Name(), p.PID(), p.Exit(), pause)
-		s.relaunch(ctx, c, pause)
+		s.log.printf("%s (pid %d) exited: %s; restarting it in %s", p.Name(), p.PID(), p.Exit(), delay)
+		s.relaunch(ctx, c, delay)
 	}
 }
 
 // relaunch tries to start a child after each pause, until that succeeds or ctx ends.
-func (s *Supervisor) relaunch(ctx context.Context, c *Child, pause time.Duration) {
-	for sleep.For(ctx, pause) == nil {
+func (s *Supervisor) relaunch(ctx context.Context, c *Child, delay time.Duration) {
+	for sleep.For(ctx, delay) == nil {
 		err := s.launch(c)
 		if err == nil {
 			s.log.printf("%s restarted, pid %d", c.spec.Name, c.PID())

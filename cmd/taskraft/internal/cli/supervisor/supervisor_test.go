@@ -28,7 +28,7 @@ func TestRestartRule(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.binary = "sh"
-			s.pause = time.Millisecond
+			s.initialDelay = time.Millisecond
 			if !test.starting {
 				s.EnableRestarts()
 			}

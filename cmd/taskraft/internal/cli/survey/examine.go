@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// stalledAfter is how long a follower that lacks entries may apply none.
-	stalledAfter = 3 * time.Second
-	// examineEvery is the pause between two looks at such a follower.
-	examineEvery = 50 * time.Millisecond
+	// stallTimeout is how long a follower that lacks entries may apply none.
+	stallTimeout = 3 * time.Second
+	// stallPollInterval is the pause between two looks at such a follower.
+	stallPollInterval = 50 * time.Millisecond
 )
 
 // Examine finds the faults that a master's status does not show: it asks each master which others it
@@ -35,25 +35,25 @@ func (v *Cluster) Examine(ctx context.Context, c *client.Client) (members []*tas
 }
 
 func (m *Master) examine(ctx context.Context, c *client.Client) {
-	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	var err error
-	if m.Sees, err = c.MembersSeenBy(asking, m.Address); err != nil {
-		m.Answer, m.Error = nil, ShortError(err, askTimeout)
+	if m.Sees, err = c.MembersSeenBy(callCtx, m.Address); err != nil {
+		m.Answer, m.Error = nil, ShortError(err, queryTimeout)
 		return
 	}
-	m.Stalled = m.Lag > 0 && !advances(ctx, m.Answer.GetAppliedIndex(), func(ctx context.Context) uint64 {
+	m.Stalled = m.Lag > 0 && !indexAdvances(ctx, m.Answer.GetAppliedIndex(), func(ctx context.Context) uint64 {
 		return QueryMaster(ctx, c, m.Address).Answer.GetAppliedIndex()
 	})
 }
 
-// advances reports whether an index grows beyond from within stalledAfter.
-func advances(ctx context.Context, from uint64, index func(context.Context) uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, stalledAfter)
+// indexAdvances reports whether an index grows beyond from within stallTimeout.
+func indexAdvances(ctx context.Context, from uint64, index func(context.Context) uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	for index(ctx) <= from {
 		select {
-		case <-time.After(examineEvery):
+		case <-time.After(stallPollInterval):
 		case <-ctx.Done():
 			return false
 		}

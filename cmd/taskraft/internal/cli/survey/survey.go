@@ -42,7 +42,7 @@ type Cluster struct {
 // Collect asks the given masters, then those that they list.
 func Collect(ctx context.Context, a *app.App, c *client.Client) *Cluster {
 	v := new(Cluster)
-	var asked []string
+	var queried []string
 	for todo := slices.Clone(a.Config.Masters); len(todo) > 0; {
 		found := make([]*Master, len(todo))
 		var wg sync.WaitGroup
@@ -50,36 +50,36 @@ func Collect(ctx context.Context, a *app.App, c *client.Client) *Cluster {
 			wg.Go(func() { found[i] = QueryMaster(ctx, c, addr) })
 		}
 		wg.Wait()
-		asked = append(asked, todo...)
+		queried = append(queried, todo...)
 		todo = nil
 		for _, m := range found {
-			if m.sameAs(v.Masters) {
+			if m.isDuplicate(v.Masters) {
 				continue
 			}
 			v.Masters = append(v.Masters, m)
 			for _, addr := range m.Answer.GetLeader().GetMasters() {
-				if !slices.Contains(asked, addr) && !slices.Contains(todo, addr) {
+				if !slices.Contains(queried, addr) && !slices.Contains(todo, addr) {
 					todo = append(todo, addr)
 				}
 			}
 		}
 	}
-	v.finish()
+	v.computeLag()
 	if slices.ContainsFunc(v.Masters, func(m *Master) bool { return !m.Reachable }) {
-		v.nameSilent(ctx, c)
+		v.nameUnreachable(ctx, c)
 	}
 	if strings.Join(a.Config.Masters, ",") == app.DefaultMasters {
-		v.onlyNamed()
+		v.dropUnusedAddresses()
 	}
 	return v
 }
 
-// nameSilent names the masters that do not answer, as the others know them.
-func (v *Cluster) nameSilent(ctx context.Context, c *client.Client) {
+// nameUnreachable names the masters that do not answer, as the others know them.
+func (v *Cluster) nameUnreachable(ctx context.Context, c *client.Client) {
 	if !slices.ContainsFunc(v.Masters, func(m *Master) bool { return m.Reachable }) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
@@ -103,29 +103,29 @@ func (v *Cluster) MergeMembers(members []*taskraftv1.Member) {
 	v.sort()
 }
 
-// onlyNamed leaves out addresses that were not given and that no master lists: a cluster
+// dropUnusedAddresses leaves out addresses that were not given and that no master lists: a cluster
 // of one has none of the other default addresses.
-func (v *Cluster) onlyNamed() {
-	var named []string
+func (v *Cluster) dropUnusedAddresses() {
+	var listed []string
 	for _, m := range v.Masters {
-		named = append(named, m.Answer.GetLeader().GetMasters()...)
+		listed = append(listed, m.Answer.GetLeader().GetMasters()...)
 	}
-	if len(named) == 0 {
+	if len(listed) == 0 {
 		return
 	}
 	v.Masters = slices.DeleteFunc(v.Masters, func(m *Master) bool {
-		return !m.Reachable && m.Name == "" && !slices.Contains(named, m.Address)
+		return !m.Reachable && m.Name == "" && !slices.Contains(listed, m.Address)
 	})
 }
 
 // QueryMaster fetches one master's status. A failure is part of the result.
 func QueryMaster(ctx context.Context, c *client.Client, addr string) *Master {
 	m := &Master{Address: addr}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	s, err := c.Status(ctx, addr)
 	if err != nil {
-		m.Error = ShortError(err, askTimeout)
+		m.Error = ShortError(err, queryTimeout)
 		return m
 	}
 	m.Name, m.Reachable, m.Answer = s.GetName(), true, s
@@ -137,8 +137,8 @@ func ShortError(err error, timeout time.Duration) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "no answer within " + timeout.String()
 	}
-	if _, why, ok := strings.Cut(err.Error(), "authentication handshake failed: "); ok {
-		return strings.TrimSuffix(why, "\"")
+	if _, reason, ok := strings.Cut(err.Error(), "authentication handshake failed: "); ok {
+		return strings.TrimSuffix(reason, "\"")
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.Message
@@ -146,15 +146,15 @@ func ShortError(err error, timeout time.Duration) string {
 	return err.Error()
 }
 
-// sameAs reports whether the same master was already asked by another address.
-func (m *Master) sameAs(others []*Master) bool {
+// isDuplicate reports whether the same master was already asked by another address.
+func (m *Master) isDuplicate(others []*Master) bool {
 	return m.Reachable && slices.ContainsFunc(others, func(o *Master) bool {
 		return o.Reachable && o.Answer.GetName() == m.Answer.GetName() && o.Answer.GetClusterId() == m.Answer.GetClusterId()
 	})
 }
 
-// finish finds the leader of the highest term and how far the others are behind it.
-func (v *Cluster) finish() {
+// computeLag finds the leader of the highest term and how far the others are behind it.
+func (v *Cluster) computeLag() {
 	var leader *taskraftv1.GetStatusResponse
 	for _, m := range v.Masters {
 		if m.Answer.GetServing() && m.Answer.GetTerm() >= leader.GetTerm() {
@@ -189,8 +189,8 @@ func compareNames(a, b string) int {
 	return 1
 }
 
-// askTimeout bounds how long one master may take to answer.
-const askTimeout = 2 * time.Second
+// queryTimeout bounds how long one master may take to answer.
+const queryTimeout = 2 * time.Second
 
 // FeatureLevel asks the leader for the cluster's feature level.
 func FeatureLevel(ctx context.Context, c *client.Client) (uint32, error) {
@@ -205,7 +205,7 @@ func FeatureLevel(ctx context.Context, c *client.Client) (uint32, error) {
 // CheckTrust returns why the masters and this program do not trust each other, nil if that is
 // not what keeps a command from finding a leader.
 func CheckTrust(ctx context.Context, c *client.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if _, err := c.Leader(ctx); err != nil && exit.Classify(err).Code == exit.NotTrusted {
 		return err

@@ -14,8 +14,8 @@ import (
 func TestSlowFollowerIsNotStalled(t *testing.T) {
 	for perEntry, want := range map[time.Duration]bool{2 * time.Second: true, time.Hour: false} {
 		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			if got := advances(t.Context(), 0, func(context.Context) uint64 { return uint64(time.Since(began) / perEntry) }); got != want {
+			start := time.Now()
+			if got := indexAdvances(t.Context(), 0, func(context.Context) uint64 { return uint64(time.Since(start) / perEntry) }); got != want {
 				t.Errorf("with %v for an entry: advances is %t", perEntry, got)
 			}
 		})
@@ -23,7 +23,7 @@ func TestSlowFollowerIsNotStalled(t *testing.T) {
 }
 
 // Why a master does not answer is said without the layers that the error came through.
-func TestUnreachableInPlainWords(t *testing.T) {
+func TestUnreachableMasterHasShortError(t *testing.T) {
 	c, err := client.New(client.Config{Masters: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestUnreachableInPlainWords(t *testing.T) {
 	if m := QueryMaster(t.Context(), c, "127.0.0.1:1"); m.Error != "connection refused" {
 		t.Errorf("got %q", m.Error)
 	}
-	if got := ShortError(errors.New("no colon in this"), askTimeout); got != "no colon in this" {
+	if got := ShortError(errors.New("no colon in this"), queryTimeout); got != "no colon in this" {
 		t.Errorf("got %q", got)
 	}
 }

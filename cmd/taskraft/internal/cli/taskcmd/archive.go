@@ -99,15 +99,15 @@ func archiveColumns() []show.Column[*archiveView] {
 		{Head: "SINCE", Cell: func(v V) string { return minute(v.status.GetOldestSucceeded()) }},
 		{Head: "FAILED", Right: true, Cell: count((*taskraftv1.ArchiveStatus).GetFailed)},
 		{Head: "SINCE", Drop: 1, Cell: func(v V) string { return minute(v.status.GetOldestFailed()) }},
-		{Head: "SIZE", Right: true, Cell: cell(func(s *taskraftv1.ArchiveStatus) string { return roughSize(s.GetBytes()) })},
-		{Head: "LIMIT", Drop: 2, Right: true, Cell: cell(func(s *taskraftv1.ArchiveStatus) string { return roughSize(s.GetLimit()) })},
+		{Head: "SIZE", Right: true, Cell: cell(func(s *taskraftv1.ArchiveStatus) string { return formatRoundedSize(s.GetBytes()) })},
+		{Head: "LIMIT", Drop: 2, Right: true, Cell: cell(func(s *taskraftv1.ArchiveStatus) string { return formatRoundedSize(s.GetLimit()) })},
 		{Head: "MISSING", Right: true, Cell: count((*taskraftv1.ArchiveStatus).GetMissing)},
 		{Head: "ERROR", Room: 24, Cell: func(v V) string { return v.Error + v.status.GetError() }},
 	}
 }
 
-// roughSize rounds a size up to whole KiB or MiB.
-func roughSize(n uint64) string {
+// formatRoundedSize rounds a size up to whole KiB or MiB.
+func formatRoundedSize(n uint64) string {
 	unit := uint64(1 << 10)
 	if n > 10<<20 {
 		unit = 1 << 20

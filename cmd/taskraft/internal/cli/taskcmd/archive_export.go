@@ -58,10 +58,10 @@ with status 1.`,
 				return errors.Join(exportDir(ctx, dir, f.String(), write), out.Flush())
 			}
 			return a.WithRead(ctx, func(ctx context.Context, c *client.Client) error {
-				bare := make(map[string]bool) // queues with a task that has no payload
+				queuesWithoutPayload := make(map[string]bool) // queues with a task that has no payload
 				_, incomplete, err := searchTasks(ctx, a, c, client.Search{Filter: f.String(), Full: true}, 0, func(t *taskraftv1.Task) error {
 					if len(t.GetSpec().GetPayload()) == 0 && t.GetSpec().GetPayloadBlob() == "" {
-						bare[t.GetSpec().GetQueue()] = true
+						queuesWithoutPayload[t.GetSpec().GetQueue()] = true
 					}
 					t, err := LoadBlobs(ctx, a, c, t)
 					if err != nil {
@@ -75,24 +75,24 @@ with status 1.`,
 				if incomplete {
 					return exit.With(exit.Error, "taskraft archive status", "the export may lack tasks")
 				}
-				return warnOfUnreadable(ctx, a, slices.Sorted(maps.Keys(bare)))
+				return warnAboutUnreadableQueues(ctx, a, slices.Sorted(maps.Keys(queuesWithoutPayload)))
 			})
 		},
 	})
 }
 
-// warnOfUnreadable names the queues in which the caller lacks the read role. The masters list their tasks
+// warnAboutUnreadableQueues names the queues in which the caller lacks the read role. The masters list their tasks
 // without payloads, so the export would look complete.
-func warnOfUnreadable(ctx context.Context, a *app.App, queues []string) error {
+func warnAboutUnreadableQueues(ctx context.Context, a *app.App, queues []string) error {
 	if len(queues) == 0 || !a.Caller.UsesTLS() {
 		return nil
 	}
 	return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
-		who, err := t.WhoAmI(ctx)
+		caller, err := t.WhoAmI(ctx)
 		if err != nil {
 			return err
 		}
-		granted, err := rights.Parse(who.GetMay())
+		granted, err := rights.Parse(caller.GetMay())
 		if err != nil {
 			return fmt.Errorf("read the token's roles: %w", err)
 		}

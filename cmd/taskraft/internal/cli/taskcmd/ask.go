@@ -20,7 +20,7 @@ import (
 func taskAskCommand(a *app.App) *cobra.Command {
 	var signal client.Signal
 	var payload string
-	var most time.Duration
+	var waitTimeout time.Duration
 	const example = "taskraft task ask 1042 total"
 	return a.Command(app.Spec{
 		Use: "ask ID NAME [flags]", Short: "Send a request to a workflow, and print its answer",
@@ -28,17 +28,17 @@ func taskAskCommand(a *app.App) *cobra.Command {
 --request-id gets the same answer. The exit code is 6 if the handler rejects the request, or if
 the task finishes without answering it.`,
 		Example: "  " + example + "\n  taskraft task ask --unique ada add --payload 17 --start '{\"kind\": \"cart\"}'",
-		Rows:    slices.Concat(signalRows(&signal, &payload), settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
-		Args:    taskAndName(&signal.Task, &signal.Name, example),
+		Rows:    slices.Concat(signalRows(&signal, &payload), settings.Table{app.WaitRow(&waitTimeout), a.RawRow()}, a.DataRows()),
+		Args:    idAndNameArgs(&signal.Task, &signal.Name, example),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.WithWaitLimit(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
 			signal.Value = app.JSONOrText(payload)
 			signal.RequestID = cmp.Or(signal.RequestID, rand.Text())
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				answer, err := c.Ask(ctx, signal)
 				if err != nil {
-					return askFailure(ctx, err, signal.RequestID)
+					return askError(ctx, err, signal.RequestID)
 				}
 				return printValue(a, taskraftv1.StepKind_STEP_ANSWER, signal.Name, answer)
 			})
@@ -46,8 +46,8 @@ the task finishes without answering it.`,
 	})
 }
 
-// askFailure tells how to get the answer to a request that may still be with its task.
-func askFailure(ctx context.Context, err error, requestID string) error {
+// askError tells how to get the answer to a request that may still be with its task.
+func askError(ctx context.Context, err error, requestID string) error {
 	const try = "repeat the command with that --request-id to get the answer"
 	switch {
 	case ctx.Err() == nil || (errors.Is(err, client.ErrNoLeader) && !errors.Is(err, client.ErrUncertain)):

@@ -17,18 +17,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// liveStates are those in which a task can be cancelled.
-var liveStates = taskStates[:4]
+// unfinishedStates are those in which a task can be cancelled.
+var unfinishedStates = taskStates[:4]
 
 func taskCancelCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var reason string
-	var all, sure bool
+	var all, skipConfirm bool
 	f := new(filterFlags)
 	rows := settings.Table{
 		{Flag: "reason", Arg: "TEXT", Whole: true, Value: settings.Text(&reason, nil), Doc: "reason to record on the task"},
 		{Flag: "all", Value: settings.Switch(&all), Doc: "all unfinished tasks in the cluster"},
-		{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"},
+		{Flag: "yes", Short: "y", Value: settings.Switch(&skipConfirm), Doc: "do not ask for confirmation"},
 	}
 	return a.Command(app.Spec{
 		Use: "cancel ID… | FLAGS", Short: "Cancel tasks by id or by filter, including running ones",
@@ -37,9 +37,9 @@ tasks are asked to stop. The number of matches is shown first, and on a terminal
 asked to confirm. Only the tasks that match at that moment are cancelled, and none of them
 starts afterwards. The number of cancelled tasks is printed.`,
 		Example: "  taskraft task cancel 1042 --reason 'wrong input'\n  taskraft task cancel --queue mail --label tenant=7 \\\n    --state scheduled,ready --yes",
-		Rows:    slices.Concat(f.rows(liveStates), rows, a.DataRows()),
+		Rows:    slices.Concat(f.rows(unfinishedStates), rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) (bad []settings.Problem) {
-			ids, bad = idsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft task cancel 1042 (or select tasks with --queue, --label, … or --all)")
+			ids, bad = parseIDsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft task cancel 1042 (or select tasks with --queue, --label, … or --all)")
 			return bad
 		},
 		Check: f.check,
@@ -52,10 +52,10 @@ starts afterwards. The number of cancelled tasks is printed.`,
 				filter = "id>=1"
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return sweep(ctx, a, c, sweeping{
-					what: "matching task", verb: "cancel", done: "cancelled", sure: sure,
+				return runBulkOperation(ctx, a, c, bulkOperation{
+					noun: "matching task", verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm,
 					count: func(ctx context.Context) (uint64, error) { return c.CountLive(ctx, filter) },
-					begin: func(ctx context.Context) (uint64, uint64, error) { return c.CancelAll(ctx, filter, reason) },
+					start: func(ctx context.Context) (uint64, uint64, error) { return c.CancelAll(ctx, filter, reason) },
 				})
 			})
 		},
@@ -64,7 +64,7 @@ starts afterwards. The number of cancelled tasks is printed.`,
 
 // cancelEach cancels tasks by their ids and shows them.
 func cancelEach(ctx context.Context, a *app.App, ids []uint64, reason string) error {
-	return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		outcome, t, err := c.Cancel(ctx, id, reason)
@@ -78,10 +78,10 @@ func cancelEach(ctx context.Context, a *app.App, ids []uint64, reason string) er
 // QueuePurgeCommand returns `taskraft queue purge`.
 func QueuePurgeCommand(a *app.App) *cobra.Command {
 	var name string
-	var running, sure bool
+	var running, skipConfirm bool
 	rows := settings.Table{
 		{Flag: "running", Value: settings.Switch(&running), Doc: "also cancel running tasks"},
-		{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"},
+		{Flag: "yes", Short: "y", Value: settings.Switch(&skipConfirm), Doc: "do not ask for confirmation"},
 	}
 	return a.Command(app.Spec{
 		Use: "purge QUEUE [flags]", Short: "Cancel all waiting tasks in a queue",
@@ -97,77 +97,77 @@ affected. The number of cancelled tasks is printed.`,
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return sweep(ctx, a, c, sweeping{
-					what: "task of " + name, plural: "tasks of " + name, verb: "cancel", done: "cancelled", sure: sure,
+				return runBulkOperation(ctx, a, c, bulkOperation{
+					noun: "task of " + name, plural: "tasks of " + name, verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm,
 					count: func(ctx context.Context) (uint64, error) { return c.CountPurge(ctx, name, running) },
-					begin: func(ctx context.Context) (uint64, uint64, error) { return c.PurgeQueue(ctx, name, running) },
+					start: func(ctx context.Context) (uint64, uint64, error) { return c.PurgeQueue(ctx, name, running) },
 				})
 			})
 		},
 	})
 }
 
-// sweeping is a bulk operation that has not begun.
-type sweeping struct {
-	what, plural string // plural when an s does not make it
-	verb, done   string // as in "retry" and "retried"
-	unless       string // when a match is skipped, for a dry run
-	sure         bool
-	count        func(context.Context) (uint64, error)
-	begin        func(context.Context) (sweep, count uint64, err error)
+// bulkOperation is a bulk operation that has not begun.
+type bulkOperation struct {
+	noun, plural   string // plural when an s does not make it
+	verb, pastVerb string // as in "retry" and "retried"
+	skipCondition  string // when a match is skipped, for a dry run
+	skipConfirm    bool
+	count          func(context.Context) (uint64, error)
+	start          func(context.Context) (sweep, count uint64, err error)
 }
 
-func (s *sweeping) tasks(n uint64) string {
+func (s *bulkOperation) formatCount(n uint64) string {
 	if n != 1 && s.plural != "" {
 		return fmt.Sprintf("%d %s", n, s.plural)
 	}
-	return phrase.Plural(int(n), s.what)
+	return phrase.Plural(int(n), s.noun)
 }
 
-// sweep shows how many tasks are meant, asks for confirmation on a terminal, handles
+// runBulkOperation shows how many tasks are meant, asks for confirmation on a terminal, handles
 // them and prints how many it were.
-func sweep(ctx context.Context, a *app.App, c *client.Client, s sweeping) error {
+func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkOperation) error {
 	callCtx, cancel := a.CallContext(ctx)
 	n, err := s.count(callCtx)
 	cancel()
 	if err != nil {
 		return err
 	}
-	if n > 0 && !s.sure && !a.Confirm(fmt.Sprintf("%s %s?", s.verb, s.tasks(n))) {
-		return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.done)
+	if n > 0 && !s.skipConfirm && !a.Confirm(fmt.Sprintf("%s %s?", s.verb, s.formatCount(n))) {
+		return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.pastVerb)
 	}
 	var sweep *taskraftv1.Sweep
 	if n > 0 {
 		callCtx, cancel = a.CallContext(ctx)
-		id, _, err := s.begin(callCtx)
+		id, _, err := s.start(callCtx)
 		cancel()
 		if err != nil {
 			return err
 		}
-		if sweep, err = followSweep(ctx, a, c, id, s); err != nil {
+		if sweep, err = awaitSweep(ctx, a, c, id, s); err != nil {
 			return err
 		}
 	}
 	handled := sweep.GetCancelled() + sweep.GetChanged()
 	err = printCount(a, handled)
-	a.Info("%s %s", s.tasks(handled), s.done)
+	a.Info("%s %s", s.formatCount(handled), s.pastVerb)
 	switch {
 	case sweep.GetEnded() == 0:
 	case s.verb == "cancel":
-		a.Info("%s had already finished", s.tasks(sweep.GetEnded()))
+		a.Info("%s had already finished", s.formatCount(sweep.GetEnded()))
 	case s.verb == "update": // by its id, a task could be moved out of order
-		a.Info("%s skipped: a match is updated unless %s", s.tasks(sweep.GetEnded()), s.unless)
+		a.Info("%s skipped: a match is updated unless %s", s.formatCount(sweep.GetEnded()), s.skipCondition)
 	default:
-		a.Info("%s skipped: for the reason, %s one by its id", s.tasks(sweep.GetEnded()), s.verb)
+		a.Info("%s skipped: for the reason, %s one by its id", s.formatCount(sweep.GetEnded()), s.verb)
 	}
 	return err
 }
 
-// followSweep waits for the end of a sweep and prints its progress.
-func followSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, of sweeping) (*taskraftv1.Sweep, error) {
-	const look, tell = 50 * time.Millisecond, 2 * time.Second
-	again := time.NewTicker(look)
-	defer again.Stop()
+// awaitSweep waits for the end of a sweep and prints its progress.
+func awaitSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, op bulkOperation) (*taskraftv1.Sweep, error) {
+	const pollInterval, progressInterval = 50 * time.Millisecond, 2 * time.Second
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
 	for printedAt := time.Now(); ; {
 		callCtx, cancel := a.CallContext(ctx)
 		s, err := c.Sweep(callCtx, id)
@@ -175,27 +175,27 @@ func followSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, o
 		if err != nil || s.GetFinishTime() != nil {
 			return s, err
 		}
-		if time.Since(printedAt) >= tell {
+		if time.Since(printedAt) >= progressInterval {
 			printedAt = time.Now()
-			a.Info("%d of %d %s", s.GetCancelled()+s.GetChanged(), s.GetMatched(), of.done)
+			a.Info("%d of %d %s", s.GetCancelled()+s.GetChanged(), s.GetMatched(), op.pastVerb)
 		}
 		select {
-		case <-again.C:
+		case <-ticker.C:
 		case <-ctx.Done():
-			a.Info("the cluster continues to %s the remaining tasks", of.verb)
+			a.Info("the cluster continues to %s the remaining tasks", op.verb)
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// idsOrFlags reads the ids of a command that takes either these or flags that choose
+// parseIDsOrFlags reads the ids of a command that takes either these or flags that choose
 // tasks; try is what to type when there is neither.
-func idsOrFlags(args []string, flags bool, try string) ([]uint64, []settings.Problem) {
+func parseIDsOrFlags(args []string, hasFilterFlags bool, example string) ([]uint64, []settings.Problem) {
 	switch {
-	case len(args) > 0 && flags:
+	case len(args) > 0 && hasFilterFlags:
 		return nil, []settings.Problem{{Where: "argument ID", Problem: "given together with filter flags", Want: "one of them", Do: "choose one"}}
-	case len(args) == 0 && !flags:
-		return nil, app.MissingArg("ID", try)
+	case len(args) == 0 && !hasFilterFlags:
+		return nil, app.MissingArg("ID", example)
 	}
 	return app.ParseIDs(args)
 }

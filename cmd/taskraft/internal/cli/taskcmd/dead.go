@@ -38,13 +38,13 @@ func (f *deadFlags) rows() settings.Table {
 	f.table = settings.Table{
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.filter.Queue, app.CheckQueue), Doc: "only tasks in this queue"},
 		{Flag: "kind", Arg: "KIND", Value: settings.Text(&f.kind, nil), Doc: "only tasks of this kind"},
-		{Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Group, groupID), Doc: "only tasks in this error group, as listed by taskraft dead groups"},
+		{Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Group, checkGroupID), Doc: "only tasks in this error group, as listed by taskraft dead groups"},
 	}.MarkAsFilters()
 	return f.table
 }
 
-// chosen returns the filter.
-func (f *deadFlags) chosen() client.DeadFilter {
+// deadFilter returns the filter.
+func (f *deadFlags) deadFilter() client.DeadFilter {
 	if f.kind != "" {
 		f.filter.Kind = &f.kind
 	}
@@ -60,7 +60,7 @@ func deadListCommand(a *app.App) *cobra.Command {
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
 				list := newTaskList(a)
-				for t, err := range c.Dead(ctx, f.chosen()) {
+				for t, err := range c.Dead(ctx, f.deadFilter()) {
 					if err == nil {
 						err = list.Add(t)
 					}
@@ -117,7 +117,7 @@ group also shows the id and the error of the task that failed most recently.`,
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
 				var groups []*taskraftv1.DeadGroup
-				for g, err := range c.DeadGroups(ctx, f.chosen()) {
+				for g, err := range c.DeadGroups(ctx, f.deadFilter()) {
 					if err != nil {
 						return err
 					}
@@ -167,11 +167,11 @@ func newGroupList(a *app.App) *show.List[*taskraftv1.DeadGroup] {
 func deadRetryCommand(a *app.App) *cobra.Command {
 	f := new(deadFlags)
 	var ids []uint64
-	var all, sure bool
+	var all, skipConfirm bool
 	retry := new(retryFlags)
 	rows := settings.Table{
 		{Flag: "all", Value: settings.Switch(&all), Doc: "all DEAD tasks in the cluster"},
-		{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"},
+		{Flag: "yes", Short: "y", Value: settings.Switch(&skipConfirm), Doc: "do not ask for confirmation"},
 		retry.aloneRow(),
 	}
 	return a.Command(app.Spec{
@@ -187,19 +187,19 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 		Rows:    slices.Concat(f.rows(), rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			var bad []settings.Problem
-			ids, bad = idsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft dead retry 1042 (or select tasks with --queue, --kind, --group or --all)")
+			ids, bad = parseIDsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft dead retry 1042 (or select tasks with --queue, --kind, --group or --all)")
 			return bad
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			if len(ids) > 0 {
-				return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+				return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
 					return c.RetryWith(ctx, id, retry.options())
 				})
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return retryDead(ctx, a, c, f.chosen(), retry.options(), sure)
+				return retryDead(ctx, a, c, f.deadFilter(), retry.options(), skipConfirm)
 			})
 		},
 	})
@@ -207,7 +207,7 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 
 // retryDead shows how many tasks are meant, asks for confirmation on a terminal, and
 // retries them.
-func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadFilter, o client.RetryOptions, sure bool) error {
+func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadFilter, o client.RetryOptions, skipConfirm bool) error {
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	n, err := c.CountDead(callCtx, f)
@@ -231,7 +231,7 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 	if n == 0 {
 		return printRetried(a, 0)
 	}
-	if !sure && !a.Confirm(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
+	if !skipConfirm && !a.Confirm(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
 		return exit.With(exit.Error, "{same} --yes", "nothing was retried")
 	}
 	callCtx, cancel = a.CallContext(ctx)

@@ -28,7 +28,7 @@ func EventsCommand(a *app.App) *cobra.Command {
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&q.Queue, app.CheckQueue), Doc: "only events for this queue"},
 		{Flag: "worker", Arg: "ID", Value: settings.Text(&q.Worker, nil), Doc: "only events for this worker"},
 		{Flag: "batch", Arg: "ID", Value: settings.Int(&q.Batch, 1, math.MaxInt64, nil), Doc: "only events for this batch"},
-		{Flag: "type", Arg: "TYPE,…", List: true, Among: events.TypeNames(), Value: settings.List(&q.Types, checkType), Doc: "only these event types: " + strings.Join(events.TypeNames(), ", ")},
+		{Flag: "type", Arg: "TYPE,…", List: true, Among: events.TypeNames(), Value: settings.List(&q.Types, checkEventType), Doc: "only these event types: " + strings.Join(events.TypeNames(), ", ")},
 		{Flag: "limit", Arg: "N", Default: "0", Value: settings.Int(&q.Limit, 0, 1<<40, nil), Doc: "maximum number of events to show; 0 for all"},
 	}.MarkAsFilters()
 	return a.Command(app.Spec{
@@ -70,7 +70,7 @@ cluster that includes the events from before the restore.`,
 }
 
 // showEvents prints events as they come. With inherited it begins with those from before a restore, if there was one.
-func showEvents(ctx context.Context, a *app.App, q client.EventQuery, inherited bool) error {
+func showEvents(ctx context.Context, a *app.App, q client.EventQuery, includePreRestore bool) error {
 	connect := a.WithReadCall
 	if q.Follow { // a stream gets the newest events anyway, and has no time limit
 		connect = a.WithClient
@@ -78,19 +78,19 @@ func showEvents(ctx context.Context, a *app.App, q client.EventQuery, inherited 
 	return connect(ctx, func(ctx context.Context, c *client.Client) error {
 		out := newEventList(a, q.Follow)
 		starts := []string{q.Since}
-		if inherited {
+		if includePreRestore {
 			starts = []string{client.BeforeRestore, q.Since}
 		}
 		for _, q.Since = range starts {
 			for e, err := range c.Events(ctx, q) {
-				if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.InvalidField && inherited && q.Since == client.BeforeRestore {
+				if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.InvalidField && includePreRestore && q.Since == client.BeforeRestore {
 					break
 				}
 				if err == nil {
 					err = out.Add(e)
 				}
 				if err != nil {
-					return errors.Join(out.Close(), eventsFailure(err))
+					return errors.Join(out.Close(), addEventsHint(err))
 				}
 			}
 		}
@@ -101,16 +101,16 @@ func showEvents(ctx context.Context, a *app.App, q client.EventQuery, inherited 
 	})
 }
 
-// eventsFailure adds how to go on when the events are not kept any more.
-func eventsFailure(err error) error {
-	gone, ok := errors.AsType[*client.CompactedError](err)
+// addEventsHint adds how to go on when the events are not kept any more.
+func addEventsHint(err error) error {
+	compacted, ok := errors.AsType[*client.CompactedError](err)
 	if !ok {
 		return err
 	}
-	if gone.Restored {
-		return exit.With(exit.Conflict, "taskraft events --since oldest\ntaskraft task list", "%w", gone)
+	if compacted.Restored {
+		return exit.With(exit.Conflict, "taskraft events --since oldest\ntaskraft task list", "%w", compacted)
 	}
-	return exit.With(exit.Conflict, fmt.Sprintf("taskraft events --since %d\ntaskraft task list", gone.Oldest), "%w", gone)
+	return exit.With(exit.Conflict, fmt.Sprintf("taskraft events --since %d\ntaskraft task list", compacted.Oldest), "%w", compacted)
 }
 
 func checkSince(s string) error {
@@ -123,7 +123,7 @@ func checkSince(s string) error {
 	return nil
 }
 
-func checkType(name string) error {
+func checkEventType(name string) error {
 	if events.ParseType(name) != 0 {
 		return nil
 	}

@@ -23,15 +23,15 @@ func newEventList(a *app.App, follow bool) *show.List[*taskraftv1.Event] {
 	return show.NewStream(p, "events", E.GetCursor, []show.Column[E]{
 		{Head: "TIME", Least: 19, Full: true, Cell: func(e E) string { return e.GetTime().AsTime().Local().Format("Jan _2 15:04:05.000") }},
 		{Head: "CURSOR", Least: 8, Full: true, Drop: 3, Cell: E.GetCursor},
-		{Head: "EVENT", Least: 14, Cell: E.GetType, Tint: eventTint},
-		{Head: "WHAT", Least: 10, Cell: subject},
+		{Head: "EVENT", Least: 14, Cell: E.GetType, Tint: eventColor},
+		{Head: "WHAT", Least: 10, Cell: eventSubject},
 		{Head: "QUEUE", Least: 7, Drop: 2, Cell: E.GetQueue},
 		{Head: "BY", Least: 15, Drop: 1, Cell: E.GetPrincipal},
-		{Head: "HOW", Least: 14, Cell: func(e E) string { return how(e, p.Format == show.Wide) }},
+		{Head: "HOW", Least: 14, Cell: func(e E) string { return eventDetails(e, p.Format == show.Wide) }},
 	})
 }
 
-func eventTint(e *taskraftv1.Event) int {
+func eventColor(e *taskraftv1.Event) int {
 	switch events.ParseType(e.GetType()) {
 	case events.Completed, events.BatchFinished:
 		return show.Green
@@ -45,9 +45,9 @@ func eventTint(e *taskraftv1.Event) int {
 	return 0
 }
 
-// subject is what an event is about.
-func subject(e *taskraftv1.Event) string {
-	id := func(what string, n uint64) string { return what + " " + strconv.FormatUint(n, 10) }
+// eventSubject is what an event is about.
+func eventSubject(e *taskraftv1.Event) string {
+	id := func(noun string, n uint64) string { return noun + " " + strconv.FormatUint(n, 10) }
 	switch t := events.ParseType(e.GetType()); {
 	case e.GetTask() != 0:
 		return id("task", e.GetTask())
@@ -77,54 +77,54 @@ func subject(e *taskraftv1.Event) string {
 	return "queue"
 }
 
-// how is the rest of an event, the most important first.
-func how(e *taskraftv1.Event, wide bool) string {
-	var words []string
-	say := func(format string, args ...any) { words = append(words, fmt.Sprintf(format, args...)) }
+// eventDetails is the rest of an event, the most important first.
+func eventDetails(e *taskraftv1.Event, wide bool) string {
+	var details []string
+	add := func(format string, args ...any) { details = append(details, fmt.Sprintf(format, args...)) }
 	if e.GetOutcome() != "" {
-		say("%s", e.GetOutcome())
+		add("%s", e.GetOutcome())
 	}
 	if t := events.ParseType(e.GetType()); e.GetKind() != "" && (t == events.Created || wide) {
-		say("kind %s", e.GetKind())
+		add("kind %s", e.GetKind())
 	}
 	if e.GetTask() != 0 && e.GetWorkerId() != "" {
-		say("worker %s", e.GetWorkerId())
+		add("worker %s", e.GetWorkerId())
 	}
 	if e.GetAttempt() > 0 && e.GetFence() != 0 {
-		say("attempt %d", e.GetAttempt())
+		add("attempt %d", e.GetAttempt())
 	}
 	if e.GetGeneration() > 1 {
-		say("generation %d", e.GetGeneration())
+		add("generation %d", e.GetGeneration())
 	}
 	if c := e.GetCause(); c != "" && c != e.GetType() {
-		say("%s", strings.ReplaceAll(c, "_", " "))
+		add("%s", strings.ReplaceAll(c, "_", " "))
 	}
 	if e.GetReason() != "" && e.GetReason() != e.GetType() {
-		say("reason %s", e.GetReason())
+		add("reason %s", e.GetReason())
 	}
 	if e.GetTask() != 0 && e.GetSchedule() != "" {
-		say("schedule %s", e.GetSchedule())
+		add("schedule %s", e.GetSchedule())
 	}
 	if e.GetTask() != 0 && e.GetBatch() != 0 {
-		say("batch %d", e.GetBatch())
+		add("batch %d", e.GetBatch())
 	}
 	if e.GetBroadcast() != 0 {
-		say("of broadcast %d", e.GetBroadcast())
+		add("of broadcast %d", e.GetBroadcast())
 	}
 	if e.GetCount() > 0 {
-		say("%s", phrase.Plural(int(e.GetCount()), "task"))
+		add("%s", phrase.Plural(int(e.GetCount()), "task"))
 	}
 	if e.GetStep() != "" {
-		say("step %s", e.GetStep())
+		add("step %s", e.GetStep())
 	}
 	if e.GetDetail() != "" {
-		say("%s", e.GetDetail())
+		add("%s", e.GetDetail())
 	}
 	if e.GetError() != "" {
-		say("%s", e.GetError())
+		add("%s", e.GetError())
 	}
 	if wide {
-		say("fence %d, session %d, term %d", e.GetFence(), e.GetSession(), e.GetTerm())
+		add("fence %d, session %d, term %d", e.GetFence(), e.GetSession(), e.GetTerm())
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(details, ", ")
 }

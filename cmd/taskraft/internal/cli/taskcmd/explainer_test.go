@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// refusedTask returns a task whose program some workers have not found.
-func refusedTask(id uint64, state taskraftv1.TaskState, program string, workers ...string) *taskraftv1.Task {
+// newRejectedTask returns a task whose program some workers have not found.
+func newRejectedTask(id uint64, state taskraftv1.TaskState, program string, workers ...string) *taskraftv1.Task {
 	t := &taskraftv1.Task{Id: id, State: state, Attempts: uint32(len(workers)), Spec: &taskraftv1.TaskSpec{MaxAttempts: new(int32(1))}}
 	for _, w := range workers {
 		t.Ended = append(t.Ended, &taskraftv1.EndedAttempt{WorkerId: w, Cause: "cannot_run", Error: program + " not found"})
@@ -22,41 +22,41 @@ func refusedTask(id uint64, state taskraftv1.TaskState, program string, workers 
 
 func TestWaitReasons(t *testing.T) {
 	const ready, running = taskraftv1.TaskState_READY, taskraftv1.TaskState_RUNNING
-	type look = []*taskraftv1.Task
+	type poll = []*taskraftv1.Task
 	unserved := func(id uint64, program string, workers ...string) *taskraftv1.Task {
-		task := refusedTask(id, ready, program, workers...)
+		task := newRejectedTask(id, ready, program, workers...)
 		task.WaitsForWorker = "program " + program
 		return task
 	}
 	for name, c := range map[string]struct {
-		looks []look
+		looks []poll
 		want  []string // at the last look
 	}{
 		"the other workers are busy": {
-			[]look{{refusedTask(1, ready, "a", "w1")}},
+			[]poll{{newRejectedTask(1, ready, "a", "w1")}},
 			[]string{"no worker has been able to run it so far; w1 reports: a not found"},
 		},
 		"each look finds it on another worker": {
-			[]look{{refusedTask(1, running, "a", "w1")}, {refusedTask(1, running, "a", "w1", "w2")}},
+			[]poll{{newRejectedTask(1, running, "a", "w1")}, {newRejectedTask(1, running, "a", "w1", "w2")}},
 			[]string{"no worker has been able to run it so far; w2 reports: a not found"},
 		},
-		"the second worker runs it": {[]look{{refusedTask(1, running, "a", "w1")}, {refusedTask(1, running, "a", "w1")}}, nil},
+		"the second worker runs it": {[]poll{{newRejectedTask(1, running, "a", "w1")}, {newRejectedTask(1, running, "a", "w1")}}, nil},
 		"several programs": {
-			[]look{{refusedTask(4, ready, "c"), unserved(3, "a"), unserved(2, "b", "w1"), unserved(1, "a", "w1")}},
+			[]poll{{newRejectedTask(4, ready, "c"), unserved(3, "a"), unserved(2, "b", "w1"), unserved(1, "a", "w1")}},
 			[]string{"no connected worker can run it (program a); w1 reports: a not found", "no connected worker can run it (program b); w1 reports: b not found"},
 		},
 		"the worker is unhealthy": {
-			[]look{{{Id: 1, State: ready, WaitsForWorker: "queue q", Ended: []*taskraftv1.EndedAttempt{{WorkerId: "w1", Cause: "unwell", Error: "no space"}}}}},
+			[]poll{{{Id: 1, State: ready, WaitsForWorker: "queue q", Ended: []*taskraftv1.EndedAttempt{{WorkerId: "w1", Cause: "unwell", Error: "no space"}}}}},
 			[]string{"no connected worker can run it (queue q); w1 reports: no space"},
 		},
-		"its result has no room": {[]look{{{Id: 1, State: running, UploadHeldBy: "BLOBS_FULL"}}}, []string{"waits for room to upload a large value (BLOBS_FULL)"}},
-		"no problem":             {[]look{{nil, refusedTask(1, ready, "a"), refusedTask(2, ready, "b")}}, []string{"waits for a free worker"}},
+		"its result has no room": {[]poll{{{Id: 1, State: running, UploadHeldBy: "BLOBS_FULL"}}}, []string{"waits for room to upload a large value (BLOBS_FULL)"}},
+		"no problem":             {[]poll{{nil, newRejectedTask(1, ready, "a"), newRejectedTask(2, ready, "b")}}, []string{"waits for a free worker"}},
 	} {
 		var e WaitExplainer
 		var got []string
 		for _, tasks := range c.looks {
 			got = nil
-			for _, r := range e.reasons(tasks, true) {
+			for _, r := range e.selectReasons(tasks, true) {
 				got = append(got, r.text)
 			}
 		}

@@ -17,14 +17,14 @@ type filterFlags struct {
 	terms  string
 	table  settings.Table
 
-	archived, archivedGiven bool
+	archived, archivedSet bool
 }
 
 // rows are the flags; states are those that make sense.
 func (f *filterFlags) rows(states []string) settings.Table {
 	state := func(s string) error { return settings.OneOf(states...)(strings.ToUpper(s)) }
 	rows := settings.Table{
-		{Flag: "state", Arg: "STATE,…", List: true, Among: lowered(states), Value: settings.List(&f.filter.States, state), Doc: "only tasks in these states: " + strings.Join(states, ", ")},
+		{Flag: "state", Arg: "STATE,…", List: true, Among: lowercaseAll(states), Value: settings.List(&f.filter.States, state), Doc: "only tasks in these states: " + strings.Join(states, ", ")},
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.filter.Queue, app.CheckQueue), Doc: "only tasks in this queue"},
 		{Flag: "kind", Arg: "KIND", Value: settings.Text(&f.filter.Kind, nil), Doc: "only tasks of this kind"},
 		{Flag: "label", Arg: "KEY=VALUE", List: true, Value: settings.Pairs(&f.filter.Labels, 16), Doc: "only tasks with this label; may be repeated", Example: "tenant=7"},
@@ -33,23 +33,23 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		{Flag: "waits-for", Arg: "NAME", Value: settings.Text(&f.filter.WaitsFor, nil), Doc: "only tasks suspended on this signal, sleep or call"},
 		{Flag: "since", Arg: "TIME", Value: app.TimeOrAgoValue{P: &f.filter.Since}, Doc: "only tasks submitted at or after this time; 1h or 2d means that long ago", Example: "2026-01-31T09:00:00Z"},
 		{Flag: "until", Arg: "TIME", Value: app.TimeOrAgoValue{P: &f.filter.Until}, Doc: "only tasks submitted before this time; 1h or 2d means that long ago"},
-		{Flag: "text", Arg: "TEXT", Whole: true, Value: settings.Text(&f.filter.Text, checkTerms), Doc: "only tasks with this text in their payload, result, errors or keys, in any case", Example: "ada@example.org"},
-		{Flag: "unique", Arg: "KEY", Whole: true, Value: settings.Text(&f.filter.UniqueKey, checkTerms), Doc: "only tasks that were submitted with this unique key"},
-		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.terms, checkTerms), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
+		{Flag: "text", Arg: "TEXT", Whole: true, Value: settings.Text(&f.filter.Text, checkNotBlank), Doc: "only tasks with this text in their payload, result, errors or keys, in any case", Example: "ada@example.org"},
+		{Flag: "unique", Arg: "KEY", Whole: true, Value: settings.Text(&f.filter.UniqueKey, checkNotBlank), Doc: "only tasks that were submitted with this unique key"},
+		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.terms, checkNotBlank), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
 	}
 	if slices.Contains(states, "DEAD") {
 		rows = append(rows, &settings.Row{
-			Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, groupID), Doc: "only DEAD tasks in this error group, as listed by taskraft dead groups", Example: "9a3f01c2d4e5b687",
+			Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, checkGroupID), Doc: "only DEAD tasks in this error group, as listed by taskraft dead groups", Example: "9a3f01c2d4e5b687",
 		})
 	}
 	if slices.Contains(states, "SUCCEEDED") { // bulk operations never touch the archive
-		rows = append(rows, &settings.Row{Flag: "archived", Value: settings.OptionalSwitch(&f.archived, &f.archivedGiven), Doc: "only archived tasks; with =false, none of them"})
+		rows = append(rows, &settings.Row{Flag: "archived", Value: settings.OptionalSwitch(&f.archived, &f.archivedSet), Doc: "only archived tasks; with =false, none of them"})
 	}
 	f.table = rows.MarkAsFilters()
 	return rows
 }
 
-func lowered(words []string) []string {
+func lowercaseAll(words []string) []string {
 	out := make([]string, len(words))
 	for i, word := range words {
 		out[i] = strings.ToLower(word)
@@ -69,26 +69,26 @@ func (f *filterFlags) check() []settings.Problem {
 	return nil
 }
 
-// checkTerms accepts any terms, which the masters read, but not none.
-func checkTerms(terms string) error {
+// checkNotBlank accepts any terms, which the masters read, but not none.
+func checkNotBlank(terms string) error {
 	if strings.TrimSpace(terms) == "" {
 		return &settings.Invalid{Problem: "given, but empty", Want: "TERMS", Do: "remove it or give it a value, and check for an unset shell variable"}
 	}
 	return nil
 }
 
-// groupID checks the id of a group of dead tasks.
-var groupID = settings.Match("an error group id", "[0-9a-f]{16}")
+// checkGroupID checks the id of a group of dead tasks.
+var checkGroupID = settings.Match("an error group id", "[0-9a-f]{16}")
 
 // String is the whole filter, empty when nothing was chosen.
 func (f *filterFlags) String() string {
-	chosen := f.filter
-	chosen.States = nil
-	if f.archivedGiven {
-		chosen.Archived = &f.archived
+	filter := f.filter
+	filter.States = nil
+	if f.archivedSet {
+		filter.Archived = &f.archived
 	}
 	for _, s := range f.filter.States {
-		chosen.States = append(chosen.States, strings.ToUpper(s))
+		filter.States = append(filter.States, strings.ToUpper(s))
 	}
-	return strings.TrimSpace(chosen.String() + " " + strings.TrimSpace(f.terms))
+	return strings.TrimSpace(filter.String() + " " + strings.TrimSpace(f.terms))
 }

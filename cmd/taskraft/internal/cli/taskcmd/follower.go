@@ -17,224 +17,224 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// follower shows one task's output, and keeps track of what is missing.
-type follower struct {
-	app     *app.App
-	line    *app.StatusLine
-	task    *taskraftv1.Task
-	earlier []shownAttempt
-	last    shownAttempt
-	shown   bool   // some output
-	open    bool   // its last line has no end
-	missing uint64 // bytes that were reported as lost
-	cutOff  bool   // the end of an attempt's output was reported as lost
-	crashed bool   // the worker of such an attempt never reported
-	// history makes an attempt count whose worker never reported. For a caller who waits for the task's
+// outputPrinter shows one task's output, and keeps track of what is missing.
+type outputPrinter struct {
+	app             *app.App
+	statusLine      *app.StatusLine
+	task            *taskraftv1.Task
+	earlierAttempts []printedAttempt
+	current         printedAttempt
+	printedAny      bool   // some output
+	lineOpen        bool   // its last line has no end
+	lostBytes       uint64 // bytes that were reported as lost
+	endLost         bool   // the end of an attempt's output was reported as lost
+	workerCrashed   bool   // the worker of such an attempt never reported
+	// checkUnreportedAttempts makes an attempt count whose worker never reported. For a caller who waits for the task's
 	// outcome, the retry has replaced such an attempt.
-	history bool
+	checkUnreportedAttempts bool
 }
 
-// shownAttempt is what was shown of one attempt.
-type shownAttempt struct {
-	fence          uint64
-	number         int
-	size           uint64 // offset after the last chunk
-	stdout, stderr int
-	holes          bool   // bytes are missing before some that were shown
-	cut            uint64 // bytes that are missing after all that were shown
-	ended          bool
+// printedAttempt is what was shown of one attempt.
+type printedAttempt struct {
+	fence                    uint64
+	number                   int
+	size                     uint64 // offset after the last chunk
+	stdoutBytes, stderrBytes int
+	hasGaps                  bool   // bytes are missing before some that were shown
+	pendingDropped           uint64 // bytes that are missing after all that were shown
+	hasEndMark               bool
 }
 
-// say writes a line of its own between what the task writes.
-func (f *follower) say(format string, args ...any) {
-	if f.open && !app.IsTerminal(f.app.Out) { // stdout must stay as the task wrote it
-		f.app.Info("")
+// printNotice writes a line of its own between what the task writes.
+func (p *outputPrinter) printNotice(format string, args ...any) {
+	if p.lineOpen && !app.IsTerminal(p.app.Out) { // stdout must stay as the task wrote it
+		p.app.Info("")
 	}
-	f.endLine()
-	f.app.Info("taskraft: "+format, args...)
+	p.endLine()
+	p.app.Info("taskraft: "+format, args...)
 }
 
 // endLine ends an open line on a terminal.
-func (f *follower) endLine() {
-	if f.open && app.IsTerminal(f.app.Out) {
-		fmt.Fprintln(f.app.Out)
+func (p *outputPrinter) endLine() {
+	if p.lineOpen && app.IsTerminal(p.app.Out) {
+		fmt.Fprintln(p.app.Out)
 	}
-	f.open = false
+	p.lineOpen = false
 }
 
-func (f *follower) show(u client.Update) error {
+func (p *outputPrinter) printUpdate(u client.Update) error {
 	if u.Task != nil {
-		f.task = u.Task
+		p.task = u.Task
 	}
 	for _, o := range u.Output {
-		f.line.Clear()
-		if err := f.write(o); err != nil {
+		p.statusLine.Clear()
+		if err := p.printChunk(o); err != nil {
 			return err
 		}
 	}
-	if u.Progress != nil && !f.open {
-		f.line.Set(describeProgress(u.Progress))
+	if u.Progress != nil && !p.lineOpen {
+		p.statusLine.Set(describeProgress(u.Progress))
 	}
 	return nil
 }
 
-func (f *follower) write(o client.Output) error {
-	f.enter(o.Fence, o.Attempt)
-	f.last.cut, f.last.ended = f.last.cut+o.Dropped, f.last.ended || o.End
-	f.last.size += o.Dropped + uint64(len(o.Data))
+func (p *outputPrinter) printChunk(o client.Output) error {
+	p.switchAttempt(o.Fence, o.Attempt)
+	p.current.pendingDropped, p.current.hasEndMark = p.current.pendingDropped+o.Dropped, p.current.hasEndMark || o.End
+	p.current.size += o.Dropped + uint64(len(o.Data))
 	if len(o.Data) == 0 {
 		return nil
 	}
-	f.reportCut()
-	f.shown, f.open = true, o.Data[len(o.Data)-1] != '\n'
-	to, errOut := ProgramStreams(f.app)
-	count := &f.last.stdout
+	p.reportDropped()
+	p.printedAny, p.lineOpen = true, o.Data[len(o.Data)-1] != '\n'
+	to, errOut := ProgramStreams(p.app)
+	count := &p.current.stdoutBytes
 	if o.Stderr {
-		to, count = errOut, &f.last.stderr
+		to, count = errOut, &p.current.stderrBytes
 	}
 	*count += len(o.Data)
 	_, err := to.Write(o.Data)
 	return err
 }
 
-// enter makes an attempt the one whose output is shown.
-func (f *follower) enter(fence uint64, number int) {
-	if fence == f.last.fence {
+// switchAttempt makes an attempt the one whose output is shown.
+func (p *outputPrinter) switchAttempt(fence uint64, number int) {
+	if fence == p.current.fence {
 		return
 	}
-	if f.reportCut(); f.last.fence != 0 {
-		f.say("attempt %d", number)
-		f.earlier = append(f.earlier, f.last)
+	if p.reportDropped(); p.current.fence != 0 {
+		p.printNotice("attempt %d", number)
+		p.earlierAttempts = append(p.earlierAttempts, p.current)
 	}
-	f.last = shownAttempt{fence: fence, number: number}
+	p.current = printedAttempt{fence: fence, number: number}
 }
 
-func (f *follower) reportCut() {
-	if n := f.last.cut; n > 0 {
-		f.say("%d bytes before this are lost", n)
-		f.missing, f.last.cut, f.last.holes = f.missing+n, 0, true
+func (p *outputPrinter) reportDropped() {
+	if n := p.current.pendingDropped; n > 0 {
+		p.printNotice("%d bytes before this are lost", n)
+		p.lostBytes, p.current.pendingDropped, p.current.hasGaps = p.lostBytes+n, 0, true
 	}
 }
 
-// read shows stored output, and returns the selected attempts. The call timeout applies to each page.
-func (f *follower) read(ctx context.Context, c *client.Client, sel client.OutputSelector, opts ...client.ReadOption) (attempts []*taskraftv1.AttemptOutput, _ error) {
-	err := eachInTime(ctx, f.app, func(ctx context.Context) iter.Seq2[client.OutputPage, error] {
-		return c.ReadOutput(ctx, f.task.GetId(), sel, opts...)
+// printStored shows stored output, and returns the selected attempts. The call timeout applies to each page.
+func (p *outputPrinter) printStored(ctx context.Context, c *client.Client, sel client.OutputSelector, opts ...client.ReadOption) (attempts []*taskraftv1.AttemptOutput, _ error) {
+	err := forEachWithTimeout(ctx, p.app, func(ctx context.Context) iter.Seq2[client.OutputPage, error] {
+		return c.ReadOutput(ctx, p.task.GetId(), sel, opts...)
 	}, func(page client.OutputPage) error {
 		attempts = page.Attempts
-		return f.show(client.Update{Output: page.Output})
+		return p.printUpdate(client.Update{Output: page.Output})
 	})
 	return attempts, err
 }
 
-// eachInTime visits the items of a long read. The call timeout applies to the wait for each of them.
-func eachInTime[T any](ctx context.Context, a *app.App, items func(context.Context) iter.Seq2[T, error], visit func(T) error) error {
-	limited, cancel := context.WithCancelCause(ctx)
+// forEachWithTimeout visits the items of a long read. The call timeout applies to the wait for each of them.
+func forEachWithTimeout[T any](ctx context.Context, a *app.App, items func(context.Context) iter.Seq2[T, error], visit func(T) error) error {
+	readCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(a.Config.CallTimeout, func() { cancel(context.DeadlineExceeded) })
-	defer late.Stop()
-	for item, err := range items(limited) {
-		if late.Stop(); err == nil {
+	timer := time.AfterFunc(a.Config.CallTimeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	for item, err := range items(readCtx) {
+		if timer.Stop(); err == nil {
 			err = visit(item)
 		}
 		if err != nil {
 			return err
 		}
-		late.Reset(a.Config.CallTimeout)
+		timer.Reset(a.Config.CallTimeout)
 	}
 	return nil
 }
 
 // finish prints what the task's record adds to the output that was shown: the rest of a command's output,
 // or a handler's result. It fails if output is missing.
-func (f *follower) finish(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
-	defer f.endLine()
-	if err := f.checkEnds(ctx, c, opts...); err != nil {
+func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
+	defer p.endLine()
+	if err := p.checkEndMarks(ctx, c, opts...); err != nil {
 		return err
 	}
-	t, err := LoadResult(ctx, f.app, c, f.task)
+	t, err := LoadResult(ctx, p.app, c, p.task)
 	if err != nil {
 		return err
 	}
-	if f.task = t; t.GetSpec().GetKind() == ProgramKind {
-		return f.finishCommand()
+	if p.task = t; t.GetSpec().GetKind() == ProgramKind {
+		return p.finishCommand()
 	}
-	f.reportCut()
-	whole := f.last.fence == LastFence(t) && f.last.ended || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
-	if !whole && f.last.fence != LastFence(t) { // only the masters know whether it wrote nothing
-		last, err := LastAttemptOutput(ctx, f.app, c, t, opts...)
-		if err != nil && !storesNoOutput(err) {
+	p.reportDropped()
+	complete := p.current.fence == LastFence(t) && p.current.hasEndMark || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
+	if !complete && p.current.fence != LastFence(t) { // only the masters know whether it wrote nothing
+		last, err := LastAttemptOutput(ctx, p.app, c, t, opts...)
+		if err != nil && !isOutputUnavailable(err) {
 			return err
 		}
-		whole = err != nil || last.GetComplete() && last.GetSize() == 0
+		complete = err != nil || last.GetComplete() && last.GetSize() == 0
 	}
-	return cmp.Or(printLeft(f.app, t), f.verdict(whole || LastFence(t) == 0))
+	return cmp.Or(printRecordedResult(p.app, t), p.checkComplete(complete || LastFence(t) == 0))
 }
 
-func (f *follower) finishCommand() error {
-	t, kept := f.task, RecordedOutput(f.task)
+func (p *outputPrinter) finishCommand() error {
+	t, recorded := p.task, RecordedOutput(p.task)
 	ended := t.GetEnded()
-	reported := kept != nil && t.GetAttempt() == nil && len(ended) > 0 && commandresult.HasResult(ended[len(ended)-1])
+	reported := recorded != nil && t.GetAttempt() == nil && len(ended) > 0 && commandresult.HasResult(ended[len(ended)-1])
 	if reported {
-		f.enter(LastFence(t), int(t.GetAttempts()))
+		p.switchAttempt(LastFence(t), int(t.GetAttempts()))
 	}
-	last := f.last
-	if stdout, stderr, whole := commandresult.LastAttemptOutput(t); whole && !last.holes && last.stdout <= len(stdout) && last.stderr <= len(stderr) {
-		f.last.cut = 0
-		rest := []client.Output{{Fence: last.fence, Data: stdout[last.stdout:]}, {Fence: last.fence, Data: stderr[last.stderr:], Stderr: true}}
-		return cmp.Or(f.show(client.Update{Output: rest}), f.verdict(true))
+	last := p.current
+	if stdout, stderr, complete := commandresult.LastAttemptOutput(t); complete && !last.hasGaps && last.stdoutBytes <= len(stdout) && last.stderrBytes <= len(stderr) {
+		p.current.pendingDropped = 0
+		rest := []client.Output{{Fence: last.fence, Data: stdout[last.stdoutBytes:]}, {Fence: last.fence, Data: stderr[last.stderrBytes:], Stderr: true}}
+		return cmp.Or(p.printUpdate(client.Update{Output: rest}), p.checkComplete(true))
 	}
-	if !f.shown || reported && last.stdout+last.stderr == 0 {
-		if kept == nil {
-			f.reportCut()
-			return cmp.Or(printLeft(f.app, t), f.verdict(true))
+	if !p.printedAny || reported && last.stdoutBytes+last.stderrBytes == 0 {
+		if recorded == nil {
+			p.reportDropped()
+			return cmp.Or(printRecordedResult(p.app, t), p.checkComplete(true))
 		}
-		f.missing += uint64(kept.StdoutDropped + kept.StderrDropped)
-		return cmp.Or(printOutput(f.app, kept), f.verdict(kept.whole()))
+		p.lostBytes += uint64(recorded.StdoutDropped + recorded.StderrDropped)
+		return cmp.Or(printRecordedOutput(p.app, recorded), p.checkComplete(recorded.isComplete()))
 	}
-	f.reportCut()
-	if reported && (last.cut > 0 || !last.ended && !last.holes && last.stdout+last.stderr < kept.leastSize()) {
-		f.say("the end of the output, from the task's result:")
-		return cmp.Or(printOutput(f.app, kept), f.verdict(false))
+	p.reportDropped()
+	if reported && (last.pendingDropped > 0 || !last.hasEndMark && !last.hasGaps && last.stdoutBytes+last.stderrBytes < recorded.minSize()) {
+		p.printNotice("the end of the output, from the task's result:")
+		return cmp.Or(printRecordedOutput(p.app, recorded), p.checkComplete(false))
 	}
-	return f.verdict(true)
+	return p.checkComplete(true)
 }
 
 // finishAttempt is finish for the output of one attempt.
-func (f *follower) finishAttempt(ctx context.Context, c *client.Client, number int, found []*taskraftv1.AttemptOutput, opts ...client.ReadOption) error {
-	defer f.endLine()
+func (p *outputPrinter) finishAttempt(ctx context.Context, c *client.Client, number int, found []*taskraftv1.AttemptOutput, opts ...client.ReadOption) error {
+	defer p.endLine()
 	if len(found) == 0 {
-		return exit.With(exit.NotFound, fmt.Sprintf("taskraft task get %d", f.task.GetId()), "task %d has no attempt %d", f.task.GetId(), number)
+		return exit.With(exit.NotFound, fmt.Sprintf("taskraft task get %d", p.task.GetId()), "task %d has no attempt %d", p.task.GetId(), number)
 	}
-	if err := f.checkEnds(ctx, c, opts...); err != nil {
+	if err := p.checkEndMarks(ctx, c, opts...); err != nil {
 		return err
 	}
 	a := found[0]
-	if a.GetFence() == LastFence(f.task) && f.task.GetAttempt() == nil && f.task.GetSpec().GetKind() == ProgramKind {
-		return f.finishCommand()
+	if a.GetFence() == LastFence(p.task) && p.task.GetAttempt() == nil && p.task.GetSpec().GetKind() == ProgramKind {
+		return p.finishCommand()
 	}
-	f.reportCut()
+	p.reportDropped()
 	if a.GetSize() == 0 {
-		f.say("attempt %d has no stored output", number)
+		p.printNotice("attempt %d has no stored output", number)
 	}
-	maybeSilent := a.GetSize() == 0 && (!f.task.GetSpec().GetCompleteOutput() || f.task.GetSpec().GetKind() == ProgramKind)
-	return f.verdict(a.GetComplete() || maybeSilent || a.GetFence() == f.task.GetAttempt().GetFence())
+	mayBeEmpty := a.GetSize() == 0 && (!p.task.GetSpec().GetCompleteOutput() || p.task.GetSpec().GetKind() == ProgramKind)
+	return p.checkComplete(a.GetComplete() || mayBeEmpty || a.GetFence() == p.task.GetAttempt().GetFence())
 }
 
-// verdict fails if bytes were reported as lost, or if the output is not whole for another reason.
-func (f *follower) verdict(whole bool) error {
-	try := "submit the task with --complete-output"
-	if f.task.GetSpec().GetCompleteOutput() {
-		try = "check that the worker is up to date, that the output is below 1GiB, and that the masters have room for it (--output-bytes)"
+// checkComplete fails if bytes were reported as lost, or if the output is not whole for another reason.
+func (p *outputPrinter) checkComplete(complete bool) error {
+	hint := "submit the task with --complete-output"
+	if p.task.GetSpec().GetCompleteOutput() {
+		hint = "check that the worker is up to date, that the output is below 1GiB, and that the masters have room for it (--output-bytes)"
 	}
-	if f.crashed && f.missing == 0 && whole {
-		try = "the attempt ended without a report from its worker; --attempt N shows another attempt alone"
+	if p.workerCrashed && p.lostBytes == 0 && complete {
+		hint = "the attempt ended without a report from its worker; --attempt N shows another attempt alone"
 	}
 	switch {
-	case f.missing > 0:
-		return exit.With(exit.Error, try, "task %d: %w: %d bytes are missing", f.task.GetId(), client.ErrOutputIncomplete, f.missing)
-	case !whole, f.cutOff:
-		return exit.With(exit.Error, try, "task %d: %w", f.task.GetId(), client.ErrOutputIncomplete)
+	case p.lostBytes > 0:
+		return exit.With(exit.Error, hint, "task %d: %w: %d bytes are missing", p.task.GetId(), client.ErrOutputIncomplete, p.lostBytes)
+	case !complete, p.endLost:
+		return exit.With(exit.Error, hint, "task %d: %w", p.task.GetId(), client.ErrOutputIncomplete)
 	}
 	return nil
 }
@@ -249,11 +249,11 @@ func LastFence(t *taskraftv1.Task) uint64 {
 
 // LastAttemptOutput describes the output of a task's last attempt; nil if it never ran.
 func LastAttemptOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
-	return attemptOutput(ctx, a, c, t.GetId(), LastFence(t), opts...)
+	return getAttemptOutput(ctx, a, c, t.GetId(), LastFence(t), opts...)
 }
 
-// attemptOutput describes the output of one attempt; nil if there is no such attempt.
-func attemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fence uint64, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
+// getAttemptOutput describes the output of one attempt; nil if there is no such attempt.
+func getAttemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fence uint64, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	for page, err := range c.ReadOutput(ctx, id, client.OutputSelector{Fence: fence}, opts...) {
@@ -267,8 +267,8 @@ func attemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fence 
 	return nil, nil
 }
 
-// storesNoOutput reports whether a read failed because the masters are too old, or the task's record is gone.
-func storesNoOutput(err error) bool {
+// isOutputUnavailable reports whether a read failed because the masters are too old, or the task's record is gone.
+func isOutputUnavailable(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Code == codes.Unimplemented || e.Code == codes.NotFound)
 }
@@ -276,22 +276,22 @@ func storesNoOutput(err error) bool {
 // printCommandOutput prints the output of a finished command's last attempt, and fails if a part is missing.
 // It makes no call if the result has all of it.
 func printCommandOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
-	f := follower{app: a, task: t}
-	if _, _, whole := commandresult.LastAttemptOutput(t); !whole && LastFence(t) != 0 {
-		if _, err := f.read(ctx, c, client.OutputSelector{Fence: LastFence(t)}); err != nil && !storesNoOutput(err) {
+	p := outputPrinter{app: a, task: t}
+	if _, _, complete := commandresult.LastAttemptOutput(t); !complete && LastFence(t) != 0 {
+		if _, err := p.printStored(ctx, c, client.OutputSelector{Fence: LastFence(t)}); err != nil && !isOutputUnavailable(err) {
 			return err
 		}
 	}
-	return f.finish(ctx, c)
+	return p.finish(ctx, c)
 }
 
-// outcomeOf returns how a command exits that has printed a finished task's output. The task's own failure
+// combineOutcome returns how a command exits that has printed a finished task's output. The task's own failure
 // decides the exit code, also if output is missing.
-func outcomeOf(a *app.App, t *taskraftv1.Task, printed error) error {
-	failed := StateError(t)
-	if failed != nil && errors.Is(printed, client.ErrOutputIncomplete) {
-		a.Warn("%v", printed)
-		return failed
+func combineOutcome(a *app.App, t *taskraftv1.Task, printErr error) error {
+	taskErr := StateError(t)
+	if taskErr != nil && errors.Is(printErr, client.ErrOutputIncomplete) {
+		a.Warn("%v", printErr)
+		return taskErr
 	}
-	return cmp.Or(printed, failed)
+	return cmp.Or(printErr, taskErr)
 }

@@ -29,7 +29,7 @@ it.`,
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args:    IDArgs(&ids, "taskraft task kill 1042"),
 		Run: func(ctx context.Context, _ []string) error {
-			return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+			return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 				ctx, cancel := a.CallContext(ctx)
 				defer cancel()
 				outcome, t, err := c.Kill(ctx, id, reason)

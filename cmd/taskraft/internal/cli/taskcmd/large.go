@@ -37,8 +37,8 @@ func LoadBlobs(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	return t, err
 }
 
-// loadForScripts is Load for the output formats that have whole values.
-func loadForScripts(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+// loadBlobsForScripts is Load for the output formats that have whole values.
+func loadBlobsForScripts(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if p := a.Printer(); p.IsHumanReadable() || p.Format == show.Name {
 		return t, nil
 	}

@@ -37,7 +37,7 @@ func (f *logsFlags) rows() settings.Table {
 	return settings.Table{
 		{Flag: "follow", Short: "f", Value: settings.Switch(&f.follow), Doc: "stream the output until the task finishes, then exit with its status"},
 		{Flag: "attempt", Arg: "N", Value: settings.Int(&f.attempt, 1, 1<<30, nil), Doc: "only the output of this attempt, counted from 1"},
-		{Flag: "grep", Arg: "TEXT", Whole: true, Value: settings.Text(&f.grep, checkTerms), Doc: "only lines of stored output that contain this plain text, as TASK:ATTEMPT:LINE", Example: "timeout"},
+		{Flag: "grep", Arg: "TEXT", Whole: true, Value: settings.Text(&f.grep, checkNotBlank), Doc: "only lines of stored output that contain this plain text, as TASK:ATTEMPT:LINE", Example: "timeout"},
 		{Flag: "ignore-case", Short: "i", Value: settings.Switch(&f.ignoreCase), Doc: "with --grep, match in any case"},
 		{Flag: "limit", Arg: "N", Default: "100", Value: settings.Int(&f.limit, 0, 1<<40, nil), Doc: "maximum number of lines with --grep, or else of tasks; 0 for all"},
 		{Flag: "stale", Value: settings.Switch(&f.stale), Doc: "read the stored output from any master, even without a leader"},
@@ -96,59 +96,59 @@ byte.`,
 
 // showLogs prints what there is of a task's output.
 func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flags *logsFlags) (err error) {
-	f := follower{app: a, history: true}
+	p := outputPrinter{app: a, checkUnreportedAttempts: true}
 	if flags.attempt == 0 && !flags.stale { // masters of every version answer this
-		err = eachInTime(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
+		err = forEachWithTimeout(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
 			return c.Follow(ctx, id, client.WithoutWaiting())
-		}, f.show)
+		}, p.printUpdate)
 	} else {
-		limited, cancel := a.CallContext(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		defer cancel()
-		if f.task, err = c.Get(limited, id, flags.consistency()); err != nil {
+		if p.task, err = c.Get(callCtx, id, flags.consistency()); err != nil {
 			return err
 		}
 		var attempts []*taskraftv1.AttemptOutput
-		attempts, err = f.read(ctx, c, client.OutputSelector{Attempt: flags.attempt}, flags.consistency())
+		attempts, err = p.printStored(ctx, c, client.OutputSelector{Attempt: flags.attempt}, flags.consistency())
 		if err == nil && flags.attempt != 0 {
-			return f.finishAttempt(ctx, c, flags.attempt, attempts, flags.consistency())
+			return p.finishAttempt(ctx, c, flags.attempt, attempts, flags.consistency())
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if !f.shown && RecordedOutput(f.task) == nil && len(f.task.GetResult()) == 0 && f.task.GetResultBlob() == "" {
-		a.Info("taskraft: task %d has no output; it is %s", id, f.task.GetState())
-		if e := f.task.GetError(); e != "" {
+	if !p.printedAny && RecordedOutput(p.task) == nil && len(p.task.GetResult()) == 0 && p.task.GetResultBlob() == "" {
+		a.Info("taskraft: task %d has no output; it is %s", id, p.task.GetState())
+		if e := p.task.GetError(); e != "" {
 			a.Info("  error: %s", show.Clean(e))
 		}
-		if f.task.GetSpec().GetKind() != ProgramKind && LastFence(f.task) != 0 {
+		if p.task.GetSpec().GetKind() != ProgramKind && LastFence(p.task) != 0 {
 			a.Info("  hint: what a handler prints goes to its worker's log; to store output, use write (Python, TypeScript) or worker.Output (Go)")
 		}
-	} else if !f.shown && RecordedOutput(f.task) == nil {
+	} else if !p.printedAny && RecordedOutput(p.task) == nil {
 		a.Info("taskraft: task %d has no stored output; this is its result. What a handler prints goes to its worker's log", id)
 	}
-	return f.finish(ctx, c, flags.consistency())
+	return p.finish(ctx, c, flags.consistency())
 }
 
 // FollowTask shows what a task writes until it has ended, and ends with its code.
 func FollowTask(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	f := follower{app: a, line: a.StatusLine()}
-	defer f.line.Clear()
-	defer explainWait(ctx, a, c, id)()
+	p := outputPrinter{app: a, statusLine: a.StatusLine()}
+	defer p.statusLine.Clear()
+	defer startExplainer(ctx, a, c, id)()
 	for u, err := range c.Follow(ctx, id) {
 		if err == nil {
-			err = f.show(u)
+			err = p.printUpdate(u)
 		}
 		if err != nil {
-			return followFailure(ctx, err, id)
+			return followError(ctx, err, id)
 		}
 	}
-	f.line.Clear()
-	return outcomeOf(a, f.task, f.finish(ctx, c))
+	p.statusLine.Clear()
+	return combineOutcome(a, p.task, p.finish(ctx, c))
 }
 
-// followFailure is WaitError after some output was shown.
-func followFailure(ctx context.Context, err error, id uint64) error {
+// followError is WaitError after some output was shown.
+func followError(ctx context.Context, err error, id uint64) error {
 	err = WaitError(ctx, err, id)
 	if f, ok := errors.AsType[*exit.Failure](err); ok && ctx.Err() != nil {
 		f.Try = fmt.Sprintf("taskraft task logs -f %d", id)
@@ -171,9 +171,9 @@ func describeProgress(p *taskraftv1.Progress) string {
 	return text
 }
 
-// waitShown is one round of waiting for a task on a terminal: its progress is
+// waitWithProgress is one round of waiting for a task on a terminal: its progress is
 // shown meanwhile.
-func waitShown(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+func waitWithProgress(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 	line := a.StatusLine()
 	defer line.Clear()
 	for u, err := range c.Follow(ctx, id, client.WithoutOutput()) {

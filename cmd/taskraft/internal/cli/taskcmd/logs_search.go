@@ -21,9 +21,9 @@ func grepLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlags) e
 	search := client.OutputSearch{Text: f.grep, IgnoreCase: f.ignoreCase, Filter: f.filter.String(), PageTimeout: a.Config.CallTimeout}
 	search.Warn = func(warning string) { a.Warn("%s", warning) }
 	if len(f.ids) > 0 {
-		limited, cancel := a.CallContext(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		defer cancel()
-		if _, err := c.Get(limited, f.ids[0], f.consistency()); err != nil {
+		if _, err := c.Get(callCtx, f.ids[0], f.consistency()); err != nil {
 			return err
 		}
 		search.Filter = fmt.Sprintf("id>=%d id<=%[1]d", f.ids[0])
@@ -56,20 +56,20 @@ func grepLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlags) e
 func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlags) error {
 	shown, incomplete := 0, 0
 	var denied error
-	errEnough := errors.New("enough")
+	errLimitReached := errors.New("enough")
 	tasks := func(ctx context.Context) iter.Seq2[*taskraftv1.Task, error] {
 		return c.List(ctx, f.filter.String(), f.consistency())
 	}
-	err := eachInTime(ctx, a, tasks, func(t *taskraftv1.Task) error {
+	err := forEachWithTimeout(ctx, a, tasks, func(t *taskraftv1.Task) error {
 		switch {
 		case int(t.GetAttempts()) < f.attempt, LastFence(t) == 0 && t.GetAttempts() == 0: // a manual retry resets the count
 			return nil
 		case shown == f.limit && f.limit > 0:
-			return errEnough
+			return errLimitReached
 		}
 		shown++
 		a.Info("taskraft: task %d", t.GetId())
-		err := inWholeLines(a, func() error { return showLogs(ctx, a, c, t.GetId(), f) })
+		err := withFinalNewline(a, func() error { return showLogs(ctx, a, c, t.GetId(), f) })
 		if exit.HasReason(err, reason.NoRight) {
 			a.Warn("%v", err)
 			denied = err
@@ -83,7 +83,7 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 		return nil
 	})
 	switch {
-	case errors.Is(err, errEnough):
+	case errors.Is(err, errLimitReached):
 		a.Info("taskraft: more tasks match; --limit 0 shows all")
 	case err != nil:
 		return err
@@ -93,30 +93,30 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 	return cmp.Or(denied, IncompleteOutputError(incomplete))
 }
 
-// inWholeLines ends the last line that write leaves open on stdout, so that the next task does not continue it.
-func inWholeLines(a *app.App, write func() error) error {
+// withFinalNewline ends the last line that write leaves open on stdout, so that the next task does not continue it.
+func withFinalNewline(a *app.App, write func() error) error {
 	if app.IsTerminal(a.Out) { // where lines are always ended
 		return write()
 	}
-	out := &lineWatcher{to: a.Out}
+	out := &lineTracker{to: a.Out}
 	a.Out = out
 	err := write()
-	if a.Out = out.to; out.open {
-		_, ended := fmt.Fprintln(a.Out)
-		return cmp.Or(ended, err)
+	if a.Out = out.to; out.lineOpen {
+		_, newlineErr := fmt.Fprintln(a.Out)
+		return cmp.Or(newlineErr, err)
 	}
 	return err
 }
 
-// lineWatcher notes whether the last line that was written lacks its end.
-type lineWatcher struct {
-	to   io.Writer
-	open bool
+// lineTracker notes whether the last line that was written lacks its end.
+type lineTracker struct {
+	to       io.Writer
+	lineOpen bool
 }
 
-func (w *lineWatcher) Write(b []byte) (int, error) {
+func (w *lineTracker) Write(b []byte) (int, error) {
 	if len(b) > 0 {
-		w.open = b[len(b)-1] != '\n'
+		w.lineOpen = b[len(b)-1] != '\n'
 	}
 	return w.to.Write(b)
 }

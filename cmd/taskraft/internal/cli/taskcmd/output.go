@@ -26,22 +26,22 @@ type ProgramResult struct {
 	StdoutBytes     []byte `json:"stdout_bytes"` // what is not UTF-8, as it was
 	StderrBytes     []byte `json:"stderr_bytes"`
 
-	beginning bool // the table keeps only the beginning of the result
+	isPrefix bool // the table keeps only the beginning of the result
 }
 
-// replacement stands in the text of a result for one or more bytes that are not UTF-8.
-const replacement = string(utf8.RuneError)
+// replacementChar stands in the text of a result for one or more bytes that are not UTF-8.
+const replacementChar = string(utf8.RuneError)
 
-// whole reports whether the result has every byte of the output.
-func (r *ProgramResult) whole() bool {
-	return !r.beginning && !r.StdoutTruncated && !r.StderrTruncated &&
-		(len(r.StdoutBytes) > 0 || !strings.Contains(r.Stdout, replacement)) && (len(r.StderrBytes) > 0 || !strings.Contains(r.Stderr, replacement))
+// isComplete reports whether the result has every byte of the output.
+func (r *ProgramResult) isComplete() bool {
+	return !r.isPrefix && !r.StdoutTruncated && !r.StderrTruncated &&
+		(len(r.StdoutBytes) > 0 || !strings.Contains(r.Stdout, replacementChar)) && (len(r.StderrBytes) > 0 || !strings.Contains(r.Stderr, replacementChar))
 }
 
-// leastSize returns how many bytes the program has written at least. It is exact for text.
-func (r *ProgramResult) leastSize() int {
+// minSize returns how many bytes the program has written at least. It is exact for text.
+func (r *ProgramResult) minSize() int {
 	size := func(text string, raw []byte) int {
-		return max(len(raw), len(strings.ReplaceAll(text, replacement, "?")))
+		return max(len(raw), len(strings.ReplaceAll(text, replacementChar, "?")))
 	}
 	return int(r.StdoutDropped+r.StderrDropped) + size(r.Stdout, r.StdoutBytes) + size(r.Stderr, r.StderrBytes)
 }
@@ -53,49 +53,49 @@ func RecordedOutput(t *taskraftv1.Task) *ProgramResult {
 	if t.GetSpec().GetKind() != ProgramKind {
 		return nil
 	}
-	reported := uint64(0) // the attempt that the result is of
+	resultFence := uint64(0) // the attempt that the result is of
 	for _, e := range t.GetEnded() {
 		if e.GetCause() == "completed" || e.GetCause() == "failed" {
-			reported = e.GetFence()
+			resultFence = e.GetFence()
 		}
 	}
 	var last *taskraftv1.Superseded
 	for _, s := range t.GetSuperseded() {
-		if s.GetFence() > reported && s.GetFence() > last.GetFence() && len(s.GetResult()) > 0 {
+		if s.GetFence() > resultFence && s.GetFence() > last.GetFence() && len(s.GetResult()) > 0 {
 			last = s
 		}
 	}
-	if r := readProgramResult(last.GetResult()); r != nil {
+	if r := parseProgramResult(last.GetResult()); r != nil {
 		return r
 	}
-	return readProgramResult(t.GetResult())
+	return parseProgramResult(t.GetResult())
 }
 
-// readProgramResult reads a result, or the beginning of one.
-func readProgramResult(data []byte) *ProgramResult {
+// parseProgramResult reads a result, or the beginning of one.
+func parseProgramResult(data []byte) *ProgramResult {
 	r := new(ProgramResult)
 	if json.Unmarshal(data, r) == nil {
 		return r
 	}
-	data = wholeCharacters(data)
+	data = trimPartialRune(data)
 	const longestEscape = len(`\u2028`)
 	for end := len(data); end > 0 && end >= len(data)-longestEscape; end-- { // in a text
 		if r := new(ProgramResult); json.Unmarshal(append(bytes.Clone(data[:end]), `"}`...), r) == nil {
-			r.beginning = true
+			r.isPrefix = true
 			return r
 		}
 	}
 	if end := bytes.LastIndex(data, []byte(`,"`)); end > 0 { // behind it
 		if r := new(ProgramResult); json.Unmarshal(append(bytes.Clone(data[:end]), '}'), r) == nil {
-			r.beginning = true
+			r.isPrefix = true
 			return r
 		}
 	}
 	return nil
 }
 
-// wholeCharacters leaves out the beginning of a character at the end.
-func wholeCharacters(data []byte) []byte {
+// trimPartialRune leaves out the beginning of a character at the end.
+func trimPartialRune(data []byte) []byte {
 	for i := len(data) - 1; i >= 0 && len(data)-i < utf8.UTFMax; i-- {
 		if utf8.RuneStart(data[i]) {
 			if !utf8.FullRune(data[i:]) {
@@ -107,12 +107,12 @@ func wholeCharacters(data []byte) []byte {
 	return data
 }
 
-// printOutput prints what is kept of a program's output where the program would have written it,
+// printRecordedOutput prints what is kept of a program's output where the program would have written it,
 // and how much is missing.
-func printOutput(a *app.App, r *ProgramResult) error {
+func printRecordedOutput(a *app.App, r *ProgramResult) error {
 	out, err := ProgramStreams(a)
-	var failed error
-	open := false // the last line has no end
+	var writeErr error
+	lineOpen := false // the last line has no end
 	for _, s := range []struct {
 		to      io.Writer
 		text    string
@@ -130,21 +130,21 @@ func printOutput(a *app.App, r *ProgramResult) error {
 			s.raw = []byte(s.text)
 		}
 		_, err := s.to.Write(s.raw)
-		failed = errors.Join(failed, err)
+		writeErr = errors.Join(writeErr, err)
 		if n := len(s.raw); n > 0 {
-			open = s.raw[n-1] != '\n'
+			lineOpen = s.raw[n-1] != '\n'
 		}
 	}
 	switch {
-	case open && app.IsTerminal(a.Out):
+	case lineOpen && app.IsTerminal(a.Out):
 		fmt.Fprintln(a.Out)
-	case open && r.beginning:
+	case lineOpen && r.isPrefix:
 		a.Info("")
 	}
-	if r.beginning {
+	if r.isPrefix {
 		a.Info("taskraft: the output after this is lost")
 	}
-	return failed
+	return writeErr
 }
 
 // ProgramStreams are where the output of programs goes.

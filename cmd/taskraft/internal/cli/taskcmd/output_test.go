@@ -13,7 +13,7 @@ import (
 
 // Whatever the table has of a program's output is printed as text, with what is missing, and
 // never as the record around it.
-func TestPrintsWhatIsKept(t *testing.T) {
+func TestPrintRecordedResult(t *testing.T) {
 	result := func(fields string) []byte {
 		return []byte(`{"exit_code":1,"signal":"",` + fields + `,"duration_ms":12}`)
 	}
@@ -67,7 +67,7 @@ func TestPrintsWhatIsKept(t *testing.T) {
 			var out, errOut bytes.Buffer
 			a := &app.App{IO: app.IO{Out: &out, Err: &errOut}}
 			tt.task.Spec = &taskraftv1.TaskSpec{Kind: ProgramKind}
-			if err := printLeft(a, tt.task); err != nil {
+			if err := printRecordedResult(a, tt.task); err != nil {
 				t.Fatal(err)
 			}
 			if out.String() != tt.out || errOut.String() != tt.err {
@@ -78,15 +78,15 @@ func TestPrintsWhatIsKept(t *testing.T) {
 }
 
 // The beginning of a result can be read wherever it was cut, as long as the output had begun.
-func TestReadsEveryBeginning(t *testing.T) {
-	whole, err := json.Marshal(map[string]any{"exit_code": 1, "stderr": "é\u2028\"\\ \x1b", "stdout": "日本\n", "truncated": false})
+func TestParseTruncatedProgramResult(t *testing.T) {
+	complete, err := json.Marshal(map[string]any{"exit_code": 1, "stderr": "é\u2028\"\\ \x1b", "stdout": "日本\n", "truncated": false})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for n := bytes.Index(whole, []byte(`"stderr":"`)) + len(`"stderr":"`); n <= len(whole); n++ {
-		r := readProgramResult(whole[:n])
+	for n := bytes.Index(complete, []byte(`"stderr":"`)) + len(`"stderr":"`); n <= len(complete); n++ {
+		r := parseProgramResult(complete[:n])
 		if r == nil || !strings.HasPrefix("é\u2028\"\\ \x1b", strings.TrimRight(r.Stderr, "\ufffd")) {
-			t.Errorf("cut at %d: %q gives %+v", n, whole[:n], r)
+			t.Errorf("cut at %d: %q gives %+v", n, complete[:n], r)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestBinaryResults(t *testing.T) {
 		if tt.screen {
 			a.Out = show.NewScreen(&out, func() int { return 80 })
 		}
-		if err := printLeft(a, task); err != nil || out.String() != tt.want || (tt.want == "") != strings.Contains(errOut.String(), "8 bytes image/png") {
+		if err := printRecordedResult(a, task); err != nil || out.String() != tt.want || (tt.want == "") != strings.Contains(errOut.String(), "8 bytes image/png") {
 			t.Errorf("%s: got %q and %q, %v", name, out.String(), errOut.String(), err)
 		}
 	}

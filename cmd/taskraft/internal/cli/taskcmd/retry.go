@@ -21,17 +21,17 @@ import (
 
 // retryFlags say what a retry includes.
 type retryFlags struct {
-	alone, atOnce bool
-	from          string
+	skipDependents, atOnce bool
+	fromStep               string
 }
 
 func (f *retryFlags) options() client.RetryOptions {
-	return client.RetryOptions{Dependents: !f.alone, AtOnce: f.atOnce, FromStep: f.from}
+	return client.RetryOptions{Dependents: !f.skipDependents, AtOnce: f.atOnce, FromStep: f.fromStep}
 }
 
 // aloneRow is the flag that leaves dependents out.
 func (f *retryFlags) aloneRow() *settings.Row {
-	return &settings.Row{Flag: "alone", Value: settings.Switch(&f.alone), Doc: "do not retry dependent tasks that were cancelled because these tasks did not succeed"}
+	return &settings.Row{Flag: "alone", Value: settings.Switch(&f.skipDependents), Doc: "do not retry dependent tasks that were cancelled because these tasks did not succeed"}
 }
 
 // payloadFlags give a retried task another payload.
@@ -49,7 +49,7 @@ func (f *payloadFlags) rows() settings.Table {
 	return append(slices.Clip(f.sources), &settings.Row{Flag: "content-type", Arg: "TYPE", Value: settings.Text(&f.contentType, nil), Doc: "content type of the new payload (default the task's)"})
 }
 
-func (f *payloadFlags) given() bool { return f.sources.AnySetByFlag() || len(f.argv) > 0 }
+func (f *payloadFlags) isSet() bool { return f.sources.AnySetByFlag() || len(f.argv) > 0 }
 
 func (f *payloadFlags) check(ids []uint64) []settings.Problem {
 	switch {
@@ -57,15 +57,15 @@ func (f *payloadFlags) check(ids []uint64) []settings.Problem {
 		return []settings.Problem{{Where: "--payload", Problem: "more than one new payload", Want: "one of --payload, --payload-file and a command", Do: "choose one"}}
 	case f.contentType != "" && !f.sources.AnySetByFlag():
 		return []settings.Problem{{Where: "--content-type", Problem: "given without a payload", Do: "add --payload or --payload-file"}}
-	case f.given() && len(ids) != 1:
+	case f.isSet() && len(ids) != 1:
 		return []settings.Problem{{Where: "argument ID", Problem: "a new payload is for a single task", Want: "one id", Do: "retry the tasks one by one"}}
 	}
 	return nil
 }
 
-// newPayload returns what the flags give a task; nil: nothing.
-func newPayload(ctx context.Context, a *app.App, c *client.Client, id uint64, f *payloadFlags) (*client.Payload, error) {
-	if !f.given() {
+// buildRetryPayload returns what the flags give a task; nil: nothing.
+func buildRetryPayload(ctx context.Context, a *app.App, c *client.Client, id uint64, f *payloadFlags) (*client.Payload, error) {
+	if !f.isSet() {
 		return nil, nil
 	}
 	if len(f.argv) == 0 {
@@ -101,7 +101,7 @@ func taskRetryCommand(a *app.App) *cobra.Command {
 	f, changes, payload, bulk := new(retryFlags), new(changeFlags), new(payloadFlags), new(bulkFlags)
 	single := settings.Table{
 		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps"},
-		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.from, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},
+		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.fromStep, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},
 	}
 	return a.Command(app.Spec{
 		Use: "retry ID… | FLAGS [-- COMMAND]", Short: "Retry DEAD or CANCELLED tasks, optionally with changes",
@@ -125,10 +125,10 @@ An archived task is retried by its id only, without its archived dependents.`,
   taskraft task retry --label tenant=7 --since 2h --to-queue slow --yes`,
 		Rows: slices.Concat(settings.Table{f.aloneRow()}, single, changes.rows(), settings.Table{changes.keepStartRow()}, payload.rows(), bulk.rows(taskStates[5:], "all DEAD tasks in the cluster"), a.DataRows()),
 		Args: func(cmd *cobra.Command, args []string) (bad []settings.Problem) {
-			if at := cmd.ArgsLenAtDash(); at > 0 {
-				args, payload.argv = args[:at], args[at:]
+			if dash := cmd.ArgsLenAtDash(); dash > 0 {
+				args, payload.argv = args[:dash], args[dash:]
 			}
-			if ids, bad = bulk.ids(args, "taskraft task retry 1042"); bad != nil {
+			if ids, bad = bulk.parseIDs(args, "taskraft task retry 1042"); bad != nil {
 				return bad
 			}
 			if len(ids) == 0 && single.AnySetByFlag() {
@@ -139,18 +139,18 @@ An archived task is retried by its id only, without its archived dependents.`,
 		Check: func() []settings.Problem { return append(changes.check(), bulk.check()...) },
 		Run: func(ctx context.Context, _ []string) error {
 			o := f.options()
-			o.Changes = changes.chosen()
+			o.Changes = changes.toChanges()
 			if len(ids) > 0 {
 				return retryEach(ctx, a, ids, o, payload)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				ReportSkippedArchived(ctx, a, c, bulk.terms())
-				warnOfMatches(ctx, a, c, bulk.terms(), taskStates[5:6], o.Changes)
-				return changeAll(ctx, a, c, bulk, taskStates[5:6], sweeping{
-					what: "matching task", verb: "retry", done: "retried",
-					unless: "a newer version has replaced it, its unique key is taken, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
-					count:  func(ctx context.Context) (uint64, error) { return c.CountRetry(ctx, bulk.terms(), o) },
-					begin:  func(ctx context.Context) (uint64, uint64, error) { return c.RetryAll(ctx, bulk.terms(), o) },
+				ReportSkippedArchived(ctx, a, c, bulk.filterExpr())
+				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[5:6], o.Changes)
+				return runOrPreview(ctx, a, c, bulk, taskStates[5:6], bulkOperation{
+					noun: "matching task", verb: "retry", pastVerb: "retried",
+					skipCondition: "a newer version has replaced it, its unique key is taken, its queue is full, it cannot take the changes, or its dependencies or workflow prevent it",
+					count:         func(ctx context.Context) (uint64, error) { return c.CountRetry(ctx, bulk.filterExpr(), o) },
+					start:         func(ctx context.Context) (uint64, uint64, error) { return c.RetryAll(ctx, bulk.filterExpr(), o) },
 				})
 			})
 		},
@@ -161,20 +161,20 @@ An archived task is retried by its id only, without its archived dependents.`,
 func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
 	slices.Sort(ids) // parents first, which may bring back the others
 	retried, checked := false, make(map[string]bool)
-	return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
-		if o.Payload, err = newPayload(ctx, a, c, id, payload); err != nil {
+	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
+		if o.Payload, err = buildRetryPayload(ctx, a, c, id, payload); err != nil {
 			return nil, err
 		}
 		ctx, cancel := a.TransferContext(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
 		defer cancel()
-		warnOfMove(ctx, a, c, id, o.Changes.Queue, checked)
+		warnAboutMove(ctx, a, c, id, o.Changes.Queue, checked)
 		t, err = c.RetryWith(ctx, id, o)
-		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Reason == reason.NotTerminal && retried {
-			if again, e := c.Get(ctx, id); e == nil && again.GetGeneration() > 1 { // it came back with its parent
+		if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.NotTerminal && retried {
+			if current, e := c.Get(ctx, id); e == nil && current.GetGeneration() > 1 { // it came back with its parent
 				update := o.Changes
 				update.KeepStart = false // an update keeps the start time anyway
 				if update == (client.Changes{}) {
-					return again, nil
+					return current, nil
 				}
 				return c.Update(ctx, id, update)
 			}

@@ -25,7 +25,7 @@ receives the signals of one name in the order in which they were sent. To make s
 to repeat, use --request-id.`,
 		Example: "  " + example + " --payload '{\"by\": \"ada\"}'\n  taskraft task signal --unique order-17 approve\n  taskraft task list --waits-for approve",
 		Rows:    slices.Concat(signalRows(&signal, &payload), a.DataRows()),
-		Args:    taskAndName(&signal.Task, &signal.Name, example),
+		Args:    idAndNameArgs(&signal.Task, &signal.Name, example),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithCall(ctx, func(ctx context.Context, c *client.Client) error {
 				signal.Value = app.JSONOrText(payload)
@@ -55,8 +55,8 @@ func signalRows(signal *client.Signal, payload *string) settings.Table {
 	}
 }
 
-// taskAndName parses the arguments ID and NAME, or with --unique only NAME.
-func taskAndName(id *uint64, name *string, example string) func(*cobra.Command, []string) []settings.Problem {
+// idAndNameArgs parses the arguments ID and NAME, or with --unique only NAME.
+func idAndNameArgs(id *uint64, name *string, example string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
 		want := []string{"ID", "NAME"}
 		if cmd.Flags().Changed("unique") {

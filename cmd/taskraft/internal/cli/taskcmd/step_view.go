@@ -17,16 +17,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// stepWord is a kind of step for people: sleep, signal or call.
-func stepWord(k taskraftv1.StepKind) string {
+// stepKindName is a kind of step for people: sleep, signal or call.
+func stepKindName(k taskraftv1.StepKind) string {
 	if k == taskraftv1.StepKind_STEP_REPEATED_SIGNAL {
 		k = taskraftv1.StepKind_STEP_SIGNAL
 	}
 	return strings.ToLower(strings.TrimPrefix(k.String(), "STEP_"))
 }
 
-// shownWaits is how many waits of a task are listed.
-const shownWaits = 10
+// maxShownWaits is how many waits of a task are listed.
+const maxShownWaits = 10
 
 // waitFields are the names and values of the lines that say what an unfinished task waits for.
 func waitFields(t *taskraftv1.Task) (fields []string) {
@@ -44,7 +44,7 @@ func waitFields(t *taskraftv1.Task) (fields []string) {
 		name = "a retry resumes"
 	}
 	for i, w := range waits {
-		if i == shownWaits {
+		if i == maxShownWaits {
 			return append(fields, name, fmt.Sprintf("%d more", len(waits)-i))
 		}
 		fields = append(fields, name, describeWait(w))
@@ -54,7 +54,7 @@ func waitFields(t *taskraftv1.Task) (fields []string) {
 
 // describeWait says what a task waits for, and until when.
 func describeWait(w *taskraftv1.StepWait) string {
-	text := stepWord(w.GetKind()) + " " + show.Clean(w.GetName()) + ordinal(w.GetIndex())
+	text := stepKindName(w.GetKind()) + " " + show.Clean(w.GetName()) + ordinalSuffix(w.GetIndex())
 	if w.GetTask() != 0 {
 		text += fmt.Sprintf(" (task %d)", w.GetTask())
 	}
@@ -65,8 +65,8 @@ func describeWait(w *taskraftv1.StepWait) string {
 	return text
 }
 
-// runningFields are the names and values of the lines that say which steps a task is running.
-func runningFields(t *taskraftv1.Task) (fields []string) {
+// runningStepFields are the names and values of the lines that say which steps a task is running.
+func runningStepFields(t *taskraftv1.Task) (fields []string) {
 	for _, s := range t.GetRunningSteps() {
 		took := show.Duration(max(time.Since(s.GetStartTime().AsTime()), 0))
 		fields = append(fields, "running step", fmt.Sprintf("%s for %s, since %s", show.Clean(s.GetName()), took, phrase.Timestamp(s.GetStartTime())))
@@ -89,10 +89,10 @@ func describeWorkflow(w io.Writer, flow *tasklife.Workflow) error {
 	if _, err := fmt.Fprintln(w, "timeline:"); err != nil {
 		return err
 	}
-	return describeEntries(w, flow.Entries, "", &errorPrinter{})
+	return describeEntries(w, flow.Entries, "", &tracePrinter{})
 }
 
-func describeEntries(w io.Writer, entries []tasklife.Entry, indent string, traces *errorPrinter) error {
+func describeEntries(w io.Writer, entries []tasklife.Entry, indent string, traces *tracePrinter) error {
 	for i := range entries {
 		e := &entries[i]
 		if err := show.Line(w, 4, "  %s  %s%s", phrase.Timestamp(timestamppb.New(e.From)), indent, describeEntry(e)); err != nil {
@@ -151,8 +151,8 @@ func describeValue(s *taskraftv1.Step) string {
 	return text
 }
 
-// ordinal tells the later signals, or tries, of a name from the first.
-func ordinal(index uint32) string {
+// ordinalSuffix tells the later signals, or tries, of a name from the first.
+func ordinalSuffix(index uint32) string {
 	if index == 0 {
 		return ""
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestGetTellsAWorkflow(t *testing.T) {
+func TestGetShowsWorkflowTimeline(t *testing.T) {
 	at := func(second int64) *timestamppb.Timestamp { return timestamppb.New(time.Unix(1e9+second, 0)) }
 	const trace = "KeyError: 'sku'\n\n  File \"shop.py\", line 3\x1b[2J\n    stock[sku]"
 	task := &taskraftv1.Task{

@@ -109,12 +109,12 @@ func taskGetCommand(a *app.App) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
-				return loadForScripts(ctx, a, c, t)
+				return loadBlobsForScripts(ctx, a, c, t)
 			}
 			if len(ids) == 1 && a.Printer().IsHumanReadable() {
 				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return printWithEvents(ctx, a, c, ids[0], get) })
 			}
-			return eachTask(ctx, a, ids, get)
+			return forEachTask(ctx, a, ids, get)
 		},
 	})
 }
@@ -149,9 +149,9 @@ func SingleIDArg(ids *[]uint64, example string) func(*cobra.Command, []string) [
 // taskCall reads or changes a task, and returns its record.
 type taskCall func(context.Context, *client.Client, uint64) (*taskraftv1.Task, error)
 
-// eachTask calls do for each id, goes on past errors, and prints what it got:
+// forEachTask calls do for each id, goes on past errors, and prints what it got:
 // one task in full, several as a list.
-func eachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error {
+func forEachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if len(ids) == 1 {
 			t, err := do(ctx, c, ids[0])
@@ -205,8 +205,8 @@ func WorseExitCode(a, b int) int {
 
 func taskWaitCommand(a *app.App) *cobra.Command {
 	var ids []uint64
-	var most time.Duration
-	rows := settings.Table{app.WaitRow(&most)}
+	var waitTimeout time.Duration
+	rows := settings.Table{app.WaitRow(&waitTimeout)}
 	return a.Command(app.Spec{
 		Use: "wait ID… [flags]", Short: "Wait for tasks to finish, and exit with their status",
 		Long: `Wait for all of the tasks to finish. The exit code is 0 if all SUCCEEDED, 3 if any is DEAD,
@@ -215,10 +215,10 @@ and otherwise 4 if any is CANCELLED.`,
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args:    IDArgs(&ids, "taskraft task wait 1042"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.WithWaitLimit(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
-			return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				t, err := await(ctx, a, c, id)
+			return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+				t, err := awaitTask(ctx, a, c, id)
 				if err != nil {
 					return nil, WaitError(ctx, err, id)
 				}
@@ -244,20 +244,20 @@ func WaitError(ctx context.Context, err error, id uint64) error {
 
 // StateError is nil for a task that SUCCEEDED, and its exit code otherwise.
 func StateError(t *taskraftv1.Task) error {
-	why := t.GetError()
-	if why == "" {
-		why = t.GetReason()
+	detail := t.GetError()
+	if detail == "" {
+		detail = t.GetReason()
 	}
-	if why != "" {
-		why = ": " + show.Clean(why)
+	if detail != "" {
+		detail = ": " + show.Clean(detail)
 	}
 	switch t.GetState() {
 	case taskraftv1.TaskState_SUCCEEDED:
 		return nil
 	case taskraftv1.TaskState_DEAD:
-		return exit.With(exit.Dead, fmt.Sprintf("taskraft task get %d\ntaskraft task retry %d", t.GetId(), t.GetId()), "task %d is DEAD%s", t.GetId(), why)
+		return exit.With(exit.Dead, fmt.Sprintf("taskraft task get %d\ntaskraft task retry %d", t.GetId(), t.GetId()), "task %d is DEAD%s", t.GetId(), detail)
 	case taskraftv1.TaskState_CANCELLED:
-		return exit.With(exit.Cancelled, fmt.Sprintf("taskraft task retry %d", t.GetId()), "task %d is CANCELLED%s", t.GetId(), why)
+		return exit.With(exit.Cancelled, fmt.Sprintf("taskraft task retry %d", t.GetId()), "task %d is CANCELLED%s", t.GetId(), detail)
 	}
 	return exit.With(exit.Error, "", "task %d is %s", t.GetId(), t.GetState())
 }

@@ -17,9 +17,9 @@ import (
 
 // changeFlags are new options for existing tasks.
 type changeFlags struct {
-	changes       client.Changes
-	priority      int32
-	priorityGiven bool
+	changes     client.Changes
+	priority    int32
+	prioritySet bool
 }
 
 func (f *changeFlags) rows() settings.Table {
@@ -28,7 +28,7 @@ func (f *changeFlags) rows() settings.Table {
 		{Flag: "now", Value: settings.Switch(&c.RunNow), Doc: "run now: end the delay or the retry backoff"},
 		{Flag: "delay", Arg: "DURATION", Value: app.DelayValue{P: &c.Delay, Now: &c.RunNow}, Doc: "start this long from now; 0s or less means now", Example: "10m"},
 		{Flag: "at", Arg: "TIME", Value: settings.Time(&c.RunAt), Doc: "start at this time", Example: "2026-01-31T09:00:00Z"},
-		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.priorityGiven), Doc: "new priority from -100 to 100; higher runs first", Example: "10"},
+		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.prioritySet), Doc: "new priority from -100 to 100; higher runs first", Example: "10"},
 		{Flag: "to-queue", Arg: "QUEUE", Narrows: true, Value: settings.Text(&c.Queue, app.CheckQueue), Doc: "move to this queue"},
 		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&c.Timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "new timeout for each attempt", Example: "5m"},
 		{Flag: "max-attempts", Arg: "N", Value: settings.Int(&c.MaxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts, nil), Doc: "new number of attempts, including those that have failed"},
@@ -40,9 +40,9 @@ func (f *changeFlags) keepStartRow() *settings.Row {
 	return &settings.Row{Flag: "keep-start", Value: settings.Switch(&f.changes.KeepStart), Doc: "a task that has never started keeps a start time that is still ahead, instead of running now"}
 }
 
-func (f *changeFlags) chosen() client.Changes {
+func (f *changeFlags) toChanges() client.Changes {
 	c := f.changes
-	if f.priorityGiven {
+	if f.prioritySet {
 		c.Priority = &f.priority
 	}
 	return c
@@ -62,38 +62,38 @@ func (f *changeFlags) check() []settings.Problem {
 // bulkFlags choose the tasks of a command that takes either ids or a filter.
 type bulkFlags struct {
 	filterFlags
-	all, sure, dryRun bool
+	all, skipConfirm, dryRun bool
 }
 
-func (f *bulkFlags) rows(states []string, all string) settings.Table {
+func (f *bulkFlags) rows(states []string, allDoc string) settings.Table {
 	return slices.Concat(f.filterFlags.rows(states), settings.Table{
-		{Flag: "all", Value: settings.Switch(&f.all), Doc: all},
+		{Flag: "all", Value: settings.Switch(&f.all), Doc: allDoc},
 		{Flag: "dry-run", Value: settings.Switch(&f.dryRun), Doc: "with a filter: list the newest matches and count all of them, and change nothing"},
-		{Flag: "yes", Short: "y", Value: settings.Switch(&f.sure), Doc: "do not ask for confirmation"},
+		{Flag: "yes", Short: "y", Value: settings.Switch(&f.skipConfirm), Doc: "do not ask for confirmation"},
 	})
 }
 
-// ids reads the ids; there are none with a filter.
-func (f *bulkFlags) ids(args []string, try string) ([]uint64, []settings.Problem) {
+// parseIDs reads the ids; there are none with a filter.
+func (f *bulkFlags) parseIDs(args []string, example string) ([]uint64, []settings.Problem) {
 	switch {
 	case len(args) > 0 && f.filter.Queue != "":
 		return nil, []settings.Problem{{Where: "--queue", Problem: "selects tasks, and is given together with ids", Do: "use --to-queue to move a task"}}
 	case len(args) > 0 && f.dryRun:
 		return nil, []settings.Problem{{Where: "--dry-run", Problem: "given together with ids", Want: "filter flags", Do: "use taskraft task get to look at a task"}}
 	}
-	return idsOrFlags(args, f.all || f.table.AnySetByFlag(), try+" (or select tasks with --queue, --label, … or --all)")
+	return parseIDsOrFlags(args, f.all || f.table.AnySetByFlag(), example+" (or select tasks with --queue, --label, … or --all)")
 }
 
-func (f *bulkFlags) terms() string { return cmp.Or(f.String(), "id>=1") }
+func (f *bulkFlags) filterExpr() string { return cmp.Or(f.String(), "id>=1") }
 
-// previewed is how many tasks a dry run lists.
-const previewed = 20
+// maxPreviewTasks is how many tasks a dry run lists.
+const maxPreviewTasks = 20
 
-// changeAll carries out a bulk update or retry, or previews it. Without a state in the filter, it is about
+// runOrPreview carries out a bulk update or retry, or previews it. Without a state in the filter, it is about
 // the usual ones.
-func changeAll(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, usual []string, s sweeping) error {
-	if s.sure = f.sure; !f.dryRun {
-		return sweep(ctx, a, c, s)
+func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, defaultStates []string, s bulkOperation) error {
+	if s.skipConfirm = f.skipConfirm; !f.dryRun {
+		return runBulkOperation(ctx, a, c, s)
 	}
 	flushWarnings := a.DeferWarnings()
 	defer flushWarnings()
@@ -104,20 +104,20 @@ func changeAll(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, 
 		return err
 	}
 	if len(f.filter.States) == 0 && !strings.Contains(" "+f.filterFlags.terms, " state=") {
-		f.filter.States = usual
+		f.filter.States = defaultStates
 	}
-	if f.archivedGiven = !strings.Contains(f.filterFlags.terms, "archived="); n > 0 {
-		err = listTasks(ctx, a, c, &f.filterFlags, previewed)
+	if f.archivedSet = !strings.Contains(f.filterFlags.terms, "archived="); n > 0 {
+		err = listTasks(ctx, a, c, &f.filterFlags, maxPreviewTasks)
 	}
-	a.Info("%s, nothing was %s", s.tasks(n), s.done)
+	a.Info("%s, nothing was %s", s.formatCount(n), s.pastVerb)
 	if n > 0 {
-		a.Info("without --dry-run, a match is %s unless %s", s.done, s.unless)
+		a.Info("without --dry-run, a match is %s unless %s", s.pastVerb, s.skipCondition)
 	}
 	return err
 }
 
-// typed reports whether a flag is on the command line, even with an invalid value.
-func typed(a *app.App, row *settings.Row) bool {
+// isOnCommandLine reports whether a flag is on the command line, even with an invalid value.
+func isOnCommandLine(a *app.App, row *settings.Row) bool {
 	return slices.ContainsFunc(a.Args, func(arg string) bool { return arg == "--"+row.Flag || strings.HasPrefix(arg, "--"+row.Flag+"=") })
 }
 
@@ -138,32 +138,34 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
   taskraft task update --queue mail --state scheduled --now --yes`,
 		Rows: slices.Concat(options, bulk.rows(taskStates[:2], "all waiting tasks in the cluster"), a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) (bad []settings.Problem) {
-			ids, bad = bulk.ids(args, "taskraft task update 1042 --now")
+			ids, bad = bulk.parseIDs(args, "taskraft task update 1042 --now")
 			return bad
 		},
 		Check: func() []settings.Problem {
-			if changes.chosen() == (client.Changes{}) && !slices.ContainsFunc(options[1:], func(r *settings.Row) bool { return typed(a, r) }) { // but for --now, a typed flag changes something or is invalid
+			if changes.toChanges() == (client.Changes{}) && !slices.ContainsFunc(options[1:], func(r *settings.Row) bool { return isOnCommandLine(a, r) }) { // but for --now, a typed flag changes something or is invalid
 				return []settings.Problem{{Where: "task update", Problem: "nothing is changed", Want: "at least one new option", Do: "for example --now, --priority 10 or --to-queue NAME"}}
 			}
 			return append(changes.check(), bulk.check()...)
 		},
 		Run: func(ctx context.Context, _ []string) error {
-			chosen, checked := changes.chosen(), make(map[string]bool)
+			requested, checked := changes.toChanges(), make(map[string]bool)
 			if len(ids) > 0 {
-				return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+				return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
-					warnOfMove(ctx, a, c, id, chosen.Queue, checked)
-					return c.Update(ctx, id, chosen)
+					warnAboutMove(ctx, a, c, id, requested.Queue, checked)
+					return c.Update(ctx, id, requested)
 				})
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				warnOfMatches(ctx, a, c, bulk.terms(), taskStates[:2], chosen)
-				return changeAll(ctx, a, c, bulk, taskStates[:2], sweeping{
-					what: "matching task", verb: "update", done: "updated",
-					unless: "it has started, it cannot take the changes, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
-					count:  func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.terms(), chosen) },
-					begin:  func(ctx context.Context) (uint64, uint64, error) { return c.UpdateAll(ctx, bulk.terms(), chosen) },
+				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[:2], requested)
+				return runOrPreview(ctx, a, c, bulk, taskStates[:2], bulkOperation{
+					noun: "matching task", verb: "update", pastVerb: "updated",
+					skipCondition: "it has started, it cannot take the changes, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
+					count:         func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.filterExpr(), requested) },
+					start: func(ctx context.Context) (uint64, uint64, error) {
+						return c.UpdateAll(ctx, bulk.filterExpr(), requested)
+					},
 				})
 			})
 		},

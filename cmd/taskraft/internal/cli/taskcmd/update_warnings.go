@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// expiresBy reports whether a task that is updated or retried would expire, or reach its deadline, before a start time.
-func expiresBy(t *taskraftv1.Task, start time.Time) bool {
+// expiresBefore reports whether a task that is updated or retried would expire, or reach its deadline, before a start time.
+func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
 	if t.GetFinishTime() != nil { // a retry drops the expiry, and restarts the deadline
 		limit := t.GetSpec().GetDeadline().AsDuration()
 		return limit > 0 && time.Until(start).Round(time.Second) >= limit
@@ -20,9 +20,9 @@ func expiresBy(t *taskraftv1.Task, start time.Time) bool {
 	return expires || t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime())
 }
 
-// warnOfOrder warns if t is about to leave an ordered queue that is active.
+// warnIfLeavingOrderedQueue warns if t is about to leave an ordered queue that is active.
 // It skips the queues in checked, and adds to them.
-func warnOfOrder(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, to string, checked map[string]bool) {
+func warnIfLeavingOrderedQueue(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, to string, checked map[string]bool) {
 	from := t.GetSpec().GetQueue()
 	if to == "" || to == from || t.GetSpec().GetConcurrencyKey() == "" || checked[from] {
 		return
@@ -33,22 +33,22 @@ func warnOfOrder(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	}
 }
 
-// warnOfMove is warnOfOrder for a task that is given by its id.
-func warnOfMove(ctx context.Context, a *app.App, c *client.Client, id uint64, to string, checked map[string]bool) {
+// warnAboutMove is warnIfLeavingOrderedQueue for a task that is given by its id.
+func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, id uint64, to string, checked map[string]bool) {
 	if to == "" {
 		return
 	}
 	if t, err := c.Get(ctx, id); err == nil {
-		warnOfOrder(ctx, a, c, t, to, checked)
+		warnIfLeavingOrderedQueue(ctx, a, c, t, to, checked)
 	}
 }
 
-// sampled is how many of the newest matches are checked.
-const sampled = 1000
+// maxSampledTasks is how many of the newest matches are checked.
+const maxSampledTasks = 1000
 
-// warnOfMatches gives these warnings for a bulk update or retry that has yet to begin, and that reports
+// warnAboutMatches gives these warnings for a bulk update or retry that has yet to begin, and that reports
 // any error. A filter without a state is about the usual ones.
-func warnOfMatches(ctx context.Context, a *app.App, c *client.Client, filter string, usual []string, changes client.Changes) {
+func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter string, defaultStates []string, changes client.Changes) {
 	start := changes.RunAt
 	if changes.Delay > 0 {
 		start = time.Now().Add(changes.Delay)
@@ -57,18 +57,18 @@ func warnOfMatches(ctx context.Context, a *app.App, c *client.Client, filter str
 		return
 	}
 	if !strings.Contains(" "+filter, " state=") {
-		filter += " " + client.TaskFilter{States: usual}.String()
+		filter += " " + client.TaskFilter{States: defaultStates}.String()
 	}
 	a.CatchUp(ctx, c) // without a leader, the change itself fails
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	seen, checked, checkStart := 0, make(map[string]bool), !start.IsZero()
 	for t, err := range c.List(ctx, filter) {
-		if seen++; err != nil || seen > sampled {
+		if seen++; err != nil || seen > maxSampledTasks {
 			return
 		}
-		warnOfOrder(ctx, a, c, t, changes.Queue, checked)
-		if checkStart && expiresBy(t, start) {
+		warnIfLeavingOrderedQueue(ctx, a, c, t, changes.Queue, checked)
+		if checkStart && expiresBefore(t, start) {
 			a.Warn("some matching tasks, such as %d, will not run if they start then, because that is past their expiry or deadline", t.GetId())
 			checkStart = false
 		}

@@ -22,14 +22,14 @@ import (
 func taskValueCommand(a *app.App) *cobra.Command {
 	var q client.ValueQuery
 	var wait, follow bool
-	var most time.Duration
+	var waitTimeout time.Duration
 	unique := uniqueKeyRow(&q.UniqueKey)
 	unique.Doc = "instead of an ID: the task that holds this unique key, or else the newest one that has finished with it"
 	rows := settings.Table{
 		unique,
 		{Flag: "wait", Value: settings.Switch(&wait), Doc: "wait until the task has published the value, or has finished"},
 		{Flag: "follow", Short: "f", Value: settings.Switch(&follow), Doc: "print each newer value too, until the task has finished"},
-		app.WaitRow(&most), a.RawRow(),
+		app.WaitRow(&waitTimeout), a.RawRow(),
 	}
 	const example = "taskraft task value 1042 status"
 	return a.Command(app.Spec{
@@ -39,22 +39,22 @@ also works after the task has finished. The exit code is 5 if there is no such v
 waits for the value, and not for a task with the unique key to be submitted.`,
 		Example: "  " + example + "\n  taskraft task value --unique order-17 status --follow",
 		Rows:    slices.Concat(rows, a.DataRows()),
-		Args:    taskAndName(&q.Task, &q.Name, example),
+		Args:    idAndNameArgs(&q.Task, &q.Name, example),
 		Run: func(ctx context.Context, _ []string) error {
-			limit := most
-			if !wait && !follow && most == 0 {
+			limit := waitTimeout
+			if !wait && !follow && waitTimeout == 0 {
 				limit = a.Config.CallTimeout
 			}
 			ctx, cancel := app.WithWaitLimit(ctx, limit)
 			defer cancel()
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				read := c.Value
-				if wait || follow || most > 0 {
+				if wait || follow || waitTimeout > 0 {
 					read = c.AwaitValue
 				}
 				v, err := read(ctx, q)
 				if err != nil {
-					return valueFailure(ctx, err)
+					return valueError(ctx, err)
 				}
 				if err := printValue(a, taskraftv1.StepKind_STEP_VALUE, q.Name, v); err != nil || !follow {
 					return err
@@ -68,7 +68,7 @@ waits for the value, and not for a task with the unique key to be submitted.`,
 func followValue(ctx context.Context, a *app.App, c *client.Client, q client.ValueQuery) error {
 	for v, err := range c.WatchValue(ctx, q) {
 		if err != nil {
-			return valueFailure(ctx, err)
+			return valueError(ctx, err)
 		}
 		if err := printValue(a, taskraftv1.StepKind_STEP_VALUE, q.Name, v); err != nil {
 			return err
@@ -77,7 +77,7 @@ func followValue(ctx context.Context, a *app.App, c *client.Client, q client.Val
 	return nil
 }
 
-func valueFailure(ctx context.Context, err error) error {
+func valueError(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, client.ErrNoValue):
 		return &exit.Failure{Code: exit.NotFound, Err: err, Try: "taskraft task get {arg}\ntask get lists the published values, and --wait waits for one"}

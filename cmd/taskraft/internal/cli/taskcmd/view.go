@@ -19,10 +19,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// shownBytes of a payload or result are printed for people.
-const shownBytes = 2 << 10
+// maxShownBytes of a payload or result are printed for people.
+const maxShownBytes = 2 << 10
 
-func stateTint(s taskraftv1.TaskState) int {
+func stateColor(s taskraftv1.TaskState) int {
 	switch s {
 	case taskraftv1.TaskState_SUCCEEDED:
 		return show.Green
@@ -41,26 +41,26 @@ func newTaskList(a *app.App) *show.List[*taskraftv1.Task] {
 	type T = *taskraftv1.Task
 	return show.NewList(a.Printer(), "tasks", FormatID, []show.Column[T]{
 		{Head: "ID", Right: true, Cell: FormatID},
-		{Head: "STATE", Cell: func(t T) string { return t.GetState().String() }, Tint: func(t T) int { return stateTint(t.GetState()) }},
+		{Head: "STATE", Cell: func(t T) string { return t.GetState().String() }, Tint: func(t T) int { return stateColor(t.GetState()) }},
 		{Head: "QUEUE", Cell: func(t T) string { return t.GetSpec().GetQueue() }},
 		{Head: "KIND", Drop: 1, Cell: func(t T) string { return t.GetSpec().GetKind() }},
 		{Head: "PRI", Drop: 6, Right: true, Cell: func(t T) string { return strconv.Itoa(int(t.GetSpec().GetPriority())) }},
-		{Head: "ATTEMPT", Drop: 3, Right: true, Cell: attempts},
+		{Head: "ATTEMPT", Drop: 3, Right: true, Cell: attemptsCell},
 		{Head: "AGE", Drop: 2, Right: true, Cell: func(t T) string { return phrase.Since(now, t.GetSubmitTime()) }},
-		{Head: "RAN", Drop: 5, Right: true, Cell: func(t T) string { return ranFor(t, now) }},
-		{Head: "TOOK", Wide: true, Right: true, Cell: func(t T) string { return took(t) }},
+		{Head: "RAN", Drop: 5, Right: true, Cell: func(t T) string { return runTimeCell(t, now) }},
+		{Head: "TOOK", Wide: true, Right: true, Cell: func(t T) string { return totalTimeCell(t) }},
 		{Head: "FENCE", Right: true, Wide: true, Cell: func(t T) string { return phrase.NonZero(t.GetAttempt().GetFence()) }},
 		{Head: "PROGRESS", Room: 24, Wide: true, Cell: func(t T) string { return describeProgress(t.GetProgress()) }},
 		{Head: "WORKER", Drop: 4, Cell: func(t T) string { return LastWorker(t) }},
-		{Head: "TASK", Room: 24, Cell: func(t T) string { return summary(a, t) }},
-		{Head: "WHY", Room: 24, Cell: why},
+		{Head: "TASK", Room: 24, Cell: func(t T) string { return summaryCell(a, t) }},
+		{Head: "WHY", Room: 24, Cell: reasonCell},
 	})
 }
 
 // FormatID returns a task's id as text.
 func FormatID(t *taskraftv1.Task) string { return strconv.FormatUint(t.GetId(), 10) }
 
-func attempts(t *taskraftv1.Task) string {
+func attemptsCell(t *taskraftv1.Task) string {
 	return fmt.Sprintf("%d/%d", tasklife.UsedAttempts(t), t.GetSpec().GetMaxAttempts())
 }
 
@@ -74,7 +74,7 @@ func describeAttempts(t *taskraftv1.Task) string {
 	return text
 }
 
-func why(t *taskraftv1.Task) string {
+func reasonCell(t *taskraftv1.Task) string {
 	if t.GetState() == taskraftv1.TaskState_DEAD && t.GetReplacedBy() != 0 { // first, because no retry can run it
 		return "replaced by task " + phrase.NonZero(t.GetReplacedBy()) + ": " + cmp.Or(t.GetError(), t.GetReason())
 	}
@@ -82,8 +82,8 @@ func why(t *taskraftv1.Task) string {
 	return cmp.Or(waiting, t.GetError(), t.GetReason())
 }
 
-// summary returns a task's command line or payload, cut to the width of a column unless the list is wide.
-func summary(a *app.App, t *taskraftv1.Task) string {
+// summaryCell returns a task's command line or payload, cut to the width of a column unless the list is wide.
+func summaryCell(a *app.App, t *taskraftv1.Task) string {
 	text := cmp.Or(t.GetSummary(), cmdline.Summary(t.GetSpec().GetKind(), t.GetSpec().GetPayload()))
 	if a.Config.Output == string(show.Wide) {
 		return text
@@ -104,7 +104,7 @@ func RunTime(t *taskraftv1.Task, now time.Time) (time.Duration, bool) {
 	return last.GetEndTime().AsTime().Sub(last.GetStartTime().AsTime()), true
 }
 
-func ranFor(t *taskraftv1.Task, now time.Time) string {
+func runTimeCell(t *taskraftv1.Task, now time.Time) string {
 	if d, ok := RunTime(t, now); ok {
 		return show.Duration(d)
 	}
@@ -122,8 +122,8 @@ func LastWorker(t *taskraftv1.Task) string {
 	return ""
 }
 
-// took is from submit to end.
-func took(t *taskraftv1.Task) string {
+// totalTimeCell is from submit to end.
+func totalTimeCell(t *taskraftv1.Task) string {
 	if t.GetFinishTime() == nil {
 		return ""
 	}
@@ -152,13 +152,13 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 		"task", FormatID(t) + generation,
 		"state", t.GetState().String(),
 		"archived", archivedText(t),
-		"waits behind", waitsBehind(t),
-		"replaced by", replacedBy(t),
+		"waits behind", describeWaitsBehind(t),
+		"replaced by", describeReplacement(t),
 		"waits for a worker", show.Clean(t.GetWaitsForWorker()),
 		"held by", t.GetHeldBy(),
 		"upload held by", t.GetUploadHeldBy(),
 		"full queue", t.GetFullQueue(),
-	}, runningFields(t), waitFields(t), []string{
+	}, runningStepFields(t), waitFields(t), []string{
 		"reason", show.Clean(t.GetReason()),
 		"error", show.Clean(traceback.Headline(t.GetError())),
 		"attempts", describeAttempts(t),
@@ -172,11 +172,11 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 		"nominal time", phrase.Timestamp(t.GetFireTime()),
 		"gpus", strings.Trim(fmt.Sprint(t.GetAttempt().GetGpus()), "[]"),
 		"batch", phrase.NonZero(t.GetBatch()),
-		"follows", follows(t),
+		"follows", describeFollows(t),
 		"called by", phrase.NonZero(t.GetCaller()),
 		"workers", DescribeTargets(t.GetBroadcast()),
-		"part of", partOf(t.GetTargetOf()),
-	}, attemptFields(t), ownFields(t), []string{
+		"part of", describeBroadcastTarget(t.GetTargetOf()),
+	}, attemptFields(t), taskSpecFields(t), []string{
 		"result type", show.Clean(t.GetResultContentType()),
 		"result", describeResult(t),
 	})...); err != nil {
@@ -185,7 +185,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 	if err := describeError(w, t.GetError()); err != nil {
 		return err
 	}
-	describePast := describeEnded
+	describePast := describeEndedAttempts
 	if flow := tasklife.BuildWorkflow(t, facts, time.Now()); flow != nil {
 		describePast = func(w io.Writer, _ *taskraftv1.Task) error { return describeWorkflow(w, flow) }
 	}
@@ -218,10 +218,10 @@ func printIndented(w io.Writer, indent int, text string) error {
 	return nil
 }
 
-// errorPrinter prints the further lines of errors, unless it has just printed the same ones.
-type errorPrinter struct{ last string }
+// tracePrinter prints the further lines of errors, unless it has just printed the same ones.
+type tracePrinter struct{ last string }
 
-func (p *errorPrinter) printRest(w io.Writer, indent int, message string) error {
+func (p *tracePrinter) printRest(w io.Writer, indent int, message string) error {
 	if message == "" || message == p.last {
 		return nil
 	}
@@ -238,11 +238,11 @@ func describeResult(t *taskraftv1.Task) string {
 	return text
 }
 
-// ownFields is the task's spec, with what has become of it.
-func ownFields(t *taskraftv1.Task) []string {
-	fields := without(SpecFields(t.GetSpec()), "max attempts") // attempts has them
+// taskSpecFields is the task's spec, with what has become of it.
+func taskSpecFields(t *taskraftv1.Task) []string {
+	fields := removeField(SpecFields(t.GetSpec()), "max attempts") // attempts has them
 	if t.GetKeptUntil() != nil || t.GetState() == taskraftv1.TaskState_DEAD {
-		fields = without(fields, "kept for") // a dead letter can be kept longer
+		fields = removeField(fields, "kept for") // a dead letter can be kept longer
 	}
 	if i := slices.Index(fields, "after"); i >= 0 && t.GetWaitsFor() > 0 {
 		fields[i+1] += fmt.Sprintf(" (%d unfinished)", t.GetWaitsFor())
@@ -256,27 +256,27 @@ func attemptFields(t *taskraftv1.Task) []string {
 	if a == nil {
 		return nil
 	}
-	counted := "attempt"
+	label := "attempt"
 	if tasklife.IsWorkflow(t) { // the number also grows with each suspension
-		counted = "run"
+		label = "run"
 	}
 	return []string{
 		"running at", fmt.Sprintf("%s since %s", show.Clean(a.GetWorkerId()), phrase.Timestamp(a.GetStartTime())),
-		counted, strconv.Itoa(int(a.GetNumber())),
+		label, strconv.Itoa(int(a.GetNumber())),
 		"fence", phrase.NonZero(a.GetFence()),
 		"progress", describeProgress(t.GetProgress()),
 		"deadline", phrase.Timestamp(a.GetDeadline()),
 	}
 }
 
-// describeEnded prints the attempts that have ended.
-func describeEnded(w io.Writer, t *taskraftv1.Task) error {
+// describeEndedAttempts prints the attempts that have ended.
+func describeEndedAttempts(w io.Writer, t *taskraftv1.Task) error {
 	if len(t.GetEnded()) > 0 {
 		if _, err := fmt.Fprintln(w, "past attempts, oldest first:"); err != nil {
 			return err
 		}
 	}
-	traces := errorPrinter{last: t.GetError()}
+	traces := tracePrinter{last: t.GetError()}
 	for _, e := range t.GetEnded() {
 		ran := ""
 		if e.GetStartTime() != nil {
@@ -333,8 +333,8 @@ func DescribeBytes(data []byte, contentType string) string {
 		return ""
 	case !utf8.Valid(data):
 		return fmt.Sprintf("%d bytes %s", len(data), show.Clean(contentType))
-	case len(data) > shownBytes:
-		return show.Clean(string(data[:shownBytes])) + fmt.Sprintf("… (%d bytes)", len(data))
+	case len(data) > maxShownBytes:
+		return show.Clean(string(data[:maxShownBytes])) + fmt.Sprintf("… (%d bytes)", len(data))
 	}
 	return show.Clean(string(data))
 }

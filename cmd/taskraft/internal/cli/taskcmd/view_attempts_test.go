@@ -6,15 +6,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestRefusalsAreNotAttempts(t *testing.T) {
-	waiting := refusedTask(1, taskraftv1.TaskState_READY, "a", "w1", "w2")
+func TestRejectedAssignmentsDoNotCountAsAttempts(t *testing.T) {
+	waiting := newRejectedTask(1, taskraftv1.TaskState_READY, "a", "w1", "w2")
 	waiting.Attempts = 152
-	dead := refusedTask(2, taskraftv1.TaskState_DEAD, "a", "w1", "w2")
+	dead := newRejectedTask(2, taskraftv1.TaskState_DEAD, "a", "w1", "w2")
 	dead.Ended[1].Cause, dead.Failures = "failed", 1
 	for task, want := range map[*taskraftv1.Task]string{
-		waiting: "0/1", dead: "1/1", refusedTask(3, taskraftv1.TaskState_RUNNING, "a", "w1"): "1/1",
+		waiting: "0/1", dead: "1/1", newRejectedTask(3, taskraftv1.TaskState_RUNNING, "a", "w1"): "1/1",
 	} {
-		if got := attempts(task); got != want {
+		if got := attemptsCell(task); got != want {
 			t.Errorf("a task that is %s: got %s, want %s", task.GetState(), got, want)
 		}
 	}

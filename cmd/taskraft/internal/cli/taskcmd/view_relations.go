@@ -9,16 +9,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// shownParents are named one by one, more by their number.
-const shownParents = 8
+// maxShownParents are named one by one, more by their number.
+const maxShownParents = 8
 
-// parents lists the tasks that one waits for, or waited for.
-func parents(spec *taskraftv1.TaskSpec) string {
+// describeParents lists the tasks that one waits for, or waited for.
+func describeParents(spec *taskraftv1.TaskSpec) string {
 	if len(spec.GetAfter()) == 0 {
 		return ""
 	}
 	out := phrase.Plural(len(spec.GetAfter()), "task")
-	if len(spec.GetAfter()) <= shownParents {
+	if len(spec.GetAfter()) <= maxShownParents {
 		out = strings.Trim(strings.Join(strings.Fields(fmt.Sprint(spec.GetAfter())), ", "), "[]")
 	}
 	if spec.GetAfterPolicy() == taskraftv1.AfterPolicy_AFTER_RUN {
@@ -27,8 +27,8 @@ func parents(spec *taskraftv1.TaskSpec) string {
 	return out
 }
 
-// follows names the task or batch with whose end a task was submitted.
-func follows(t *taskraftv1.Task) string {
+// describeFollows names the task or batch with whose end a task was submitted.
+func describeFollows(t *taskraftv1.Task) string {
 	switch {
 	case t.GetCaller() != 0:
 	case t.GetFollows() != 0:
@@ -51,16 +51,16 @@ func DescribeTargets(b *taskraftv1.BroadcastState) string {
 	return out
 }
 
-// partOf names the broadcast that a task carries out on one worker.
-func partOf(x *taskraftv1.TargetOf) string {
+// describeBroadcastTarget names the broadcast that a task carries out on one worker.
+func describeBroadcastTarget(x *taskraftv1.TargetOf) string {
 	if x == nil {
 		return ""
 	}
 	return fmt.Sprintf("broadcast %d, for worker %s until %s", x.GetBroadcast(), show.Clean(x.GetWorkerId()), phrase.Timestamp(x.GetDeadline()))
 }
 
-// replacedBy names the newer version of a debounced task.
-func replacedBy(t *taskraftv1.Task) string {
+// describeReplacement names the newer version of a debounced task.
+func describeReplacement(t *taskraftv1.Task) string {
 	if t.GetReplacedBy() == 0 {
 		return ""
 	}

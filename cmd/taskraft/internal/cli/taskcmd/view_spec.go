@@ -55,10 +55,10 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 		"labels", show.Clean(LabelsText(spec.GetLabels())),
 		"requires", show.Clean(LabelsText(spec.GetRequire())),
 		"needs", show.Clean(strings.Join(quantity.FormatAmounts(spec.GetNeeds()), ",")),
-		"unique key", uniqueKey(spec),
+		"unique key", describeUniqueKey(spec),
 		"concurrency key", show.Clean(spec.GetConcurrencyKey()),
-		"after", parents(spec),
-		"for every worker", broadcastTo(spec.GetBroadcast()),
+		"after", describeParents(spec),
+		"for every worker", describeBroadcastSpec(spec.GetBroadcast()),
 		"trace", show.Clean(traceID(spec.GetTraceparent())),
 		"trace state", show.Clean(spec.GetTracestate()),
 	}
@@ -67,7 +67,7 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 		specs []*taskraftv1.TaskSpec
 	}{{"succeeded", spec.GetOnSuccess()}, {"dead", spec.GetOnDead()}} {
 		for _, s := range end.specs {
-			fields = append(fields, "then", "when "+end.when+": "+followUp(s))
+			fields = append(fields, "then", "when "+end.when+": "+describeFollowUp(s))
 		}
 	}
 	return append(fields,
@@ -85,7 +85,7 @@ func FormatDuration(d *durationpb.Duration) string {
 	return d.AsDuration().String()
 }
 
-func uniqueKey(spec *taskraftv1.TaskSpec) string {
+func describeUniqueKey(spec *taskraftv1.TaskSpec) string {
 	key := show.Clean(spec.GetUniqueKey())
 	if key != "" && spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START {
 		key += " (until it starts)"
@@ -99,8 +99,8 @@ func uniqueKey(spec *taskraftv1.TaskSpec) string {
 	return key
 }
 
-// broadcastTo says which workers a broadcast is for, and what they must do.
-func broadcastTo(b *taskraftv1.BroadcastSpec) string {
+// describeBroadcastSpec says which workers a broadcast is for, and what they must do.
+func describeBroadcastSpec(b *taskraftv1.BroadcastSpec) string {
 	if b == nil {
 		return ""
 	}
@@ -120,18 +120,18 @@ func broadcastTo(b *taskraftv1.BroadcastSpec) string {
 	return out
 }
 
-// without leaves a field out.
-func without(fields []string, label string) []string {
+// removeField leaves a field out.
+func removeField(fields []string, label string) []string {
 	if i := slices.Index(fields, label); i >= 0 {
 		return slices.Delete(fields, i, i+2)
 	}
 	return fields
 }
 
-// followUp is a task that is submitted with the end of another, in one line.
-func followUp(spec *taskraftv1.TaskSpec) string {
+// describeFollowUp is a task that is submitted with the end of another, in one line.
+func describeFollowUp(spec *taskraftv1.TaskSpec) string {
 	out := []string{strings.TrimRight(spec.GetQueue()+" "+show.Clean(spec.GetKind()), " ")}
-	fields := without(without(SpecFields(spec), "queue"), "kind")
+	fields := removeField(removeField(SpecFields(spec), "queue"), "kind")
 	for i := 0; i+1 < len(fields); i += 2 {
 		if fields[i+1] != "" {
 			out = append(out, fields[i]+" "+fields[i+1])

@@ -12,19 +12,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// await waits until the task has ended, across any outage, which it reports.
-func await(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-	defer explainWait(ctx, a, c, id)()
+// awaitTask waits until the task has ended, across any outage, which it reports.
+func awaitTask(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
+	defer startExplainer(ctx, a, c, id)()
 	for {
-		round, cancel := a.CallContext(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		wait := c.Wait
 		if a.CanAnimate() && a.Printer().IsHumanReadable() {
-			wait = func(ctx context.Context, id uint64) (*taskraftv1.Task, error) { return waitShown(ctx, a, c, id) }
+			wait = func(ctx context.Context, id uint64) (*taskraftv1.Task, error) { return waitWithProgress(ctx, a, c, id) }
 		}
-		t, err := wait(round, id)
-		late := round.Err() != nil && ctx.Err() == nil
+		t, err := wait(callCtx, id)
+		timedOut := callCtx.Err() != nil && ctx.Err() == nil
 		cancel()
-		if err == nil || !late {
+		if err == nil || !timedOut {
 			return t, err
 		}
 		if errors.Is(err, client.ErrNoLeader) {
@@ -36,18 +36,18 @@ func await(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskr
 // WaitOne waits for a task and prints its result: a program's output goes where
 // the program would have written it.
 func WaitOne(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	t, err := await(ctx, a, c, id)
+	t, err := awaitTask(ctx, a, c, id)
 	if err != nil {
 		return WaitError(ctx, err, id)
 	}
-	return outcomeOf(a, t, printResult(ctx, a, c, t))
+	return combineOutcome(a, t, printResult(ctx, a, c, t))
 }
 
 // printResult prints what a task has left: its program's output, or the result of its handler.
 func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
 	t, err := LoadResult(ctx, a, c, t)
 	if err == nil {
-		t, err = loadForScripts(ctx, a, c, t)
+		t, err = loadBlobsForScripts(ctx, a, c, t)
 	}
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	if t.GetSpec().GetKind() == ProgramKind {
 		return printCommandOutput(ctx, a, c, t)
 	}
-	return printLeft(a, t)
+	return printRecordedResult(a, t)
 }
 
 // RestrictedResultError is the error for a result that the token may not read.
@@ -73,9 +73,9 @@ func RestrictedResultError(t *taskraftv1.Task) error {
 	return exit.With(exit.Conflict, "use a token with read:"+t.GetSpec().GetQueue(), "task %d has succeeded, but this token may not read its result", t.GetId())
 }
 
-func printLeft(a *app.App, t *taskraftv1.Task) error {
+func printRecordedResult(a *app.App, t *taskraftv1.Task) error {
 	if r := RecordedOutput(t); r != nil {
-		return printOutput(a, r)
+		return printRecordedOutput(a, r)
 	}
 	result := t.GetResult()
 	out, _ := ProgramStreams(a)
@@ -95,9 +95,9 @@ func WaitMany(ctx context.Context, a *app.App, c *client.Client, ids []uint64) e
 	list := newTaskList(a)
 	code := exit.OK
 	for i, id := range ids {
-		t, err := await(ctx, a, c, id)
+		t, err := awaitTask(ctx, a, c, id)
 		if err == nil {
-			t, err = loadForScripts(ctx, a, c, t)
+			t, err = loadBlobsForScripts(ctx, a, c, t)
 		}
 		if err != nil {
 			a.Info("%d of %s finished", i, phrase.Plural(len(ids), "task"))

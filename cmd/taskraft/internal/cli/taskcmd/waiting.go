@@ -27,7 +27,7 @@ const (
 
 // ExplainWaiting returns why a task does not proceed, or "" if it is not waiting. routine reports that the reason is
 // expected to pass without anyone's help.
-func ExplainWaiting(t *taskraftv1.Task) (why string, routine bool) {
+func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 	queue, key := t.GetSpec().GetQueue(), t.GetSpec().GetConcurrencyKey()
 	switch state := t.GetState(); {
 	case t.GetUploadHeldBy() != "":
@@ -35,7 +35,7 @@ func ExplainWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	case state != taskraftv1.TaskState_READY && state != taskraftv1.TaskState_SCHEDULED:
 		return "", false
 	case t.GetWaitsForWorker() != "":
-		return "no connected worker can run it (" + t.GetWaitsForWorker() + ")" + lastRefusal(t), false
+		return "no connected worker can run it (" + t.GetWaitsForWorker() + ")" + rejectionSuffix(t), false
 	case t.GetHeldBy() == "paused":
 		return "the queue " + queue + " is paused", false
 	case state == taskraftv1.TaskState_READY && tasklife.DeferralReason(t) != "":
@@ -57,7 +57,7 @@ func ExplainWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	case t.GetParkedFor().GetKind() == taskraftv1.StepKind_STEP_BACKOFF:
 		return "waits to retry step " + t.GetParkedFor().GetName(), true
 	case t.GetParkedFor() != nil:
-		return "waits for " + stepWord(t.GetParkedFor().GetKind()) + " " + t.GetParkedFor().GetName(), true
+		return "waits for " + stepKindName(t.GetParkedFor().GetKind()) + " " + t.GetParkedFor().GetName(), true
 	case t.GetHeld() && t.GetSchedule() != "":
 		return "waits for the earlier runs of schedule " + t.GetSchedule(), true
 	case t.GetHeld():
@@ -65,15 +65,15 @@ func ExplainWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	case t.GetEligibleTime().AsTime().Before(time.Now()) && t.GetWaitsFor()+uint32(len(t.GetSpec().GetAfter())) > 0:
 		return "waits for its dependencies", true
 	}
-	at := t.GetEligibleTime().AsTime().Local().Format(time.DateTime)
+	startTime := t.GetEligibleTime().AsTime().Local().Format(time.DateTime)
 	if t.GetError() != "" {
-		return t.GetError() + "; the next attempt starts at " + at, true
+		return t.GetError() + "; the next attempt starts at " + startTime, true
 	}
-	return "starts at " + at, true
+	return "starts at " + startTime, true
 }
 
-// lastRefusal returns what the last worker that could not run a task has said, as the end of a sentence.
-func lastRefusal(t *taskraftv1.Task) string {
+// rejectionSuffix returns what the last worker that could not run a task has said, as the end of a sentence.
+func rejectionSuffix(t *taskraftv1.Task) string {
 	for _, e := range slices.Backward(t.GetEnded()) {
 		if tasklife.WasDeclined(e) && e.GetError() != "" {
 			return "; " + e.GetWorkerId() + " reports: " + e.GetError()
@@ -82,8 +82,8 @@ func lastRefusal(t *taskraftv1.Task) string {
 	return ""
 }
 
-// explainWait reports on stderr why a task does not start, until the function that it returns is called.
-func explainWait(ctx context.Context, a *app.App, c *client.Client, id uint64) (stop func()) {
+// startExplainer reports on stderr why a task does not start, until the function that it returns is called.
+func startExplainer(ctx context.Context, a *app.App, c *client.Client, id uint64) (stop func()) {
 	e := WaitExplainer{App: a, Began: time.Now()}
 	return RunPeriodically(ctx, ExplainInterval, func(ctx context.Context) {
 		if t, err := c.Get(ctx, id); err == nil {
@@ -93,11 +93,11 @@ func explainWait(ctx context.Context, a *app.App, c *client.Client, id uint64) (
 }
 
 // RunPeriodically calls f periodically in a goroutine, until the function that it returns is called.
-func RunPeriodically(ctx context.Context, period time.Duration, f func(context.Context)) (stop func()) {
+func RunPeriodically(ctx context.Context, interval time.Duration, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		tick := time.NewTicker(period)
+		tick := time.NewTicker(interval)
 		defer tick.Stop()
 		for {
 			select {
@@ -114,17 +114,17 @@ func RunPeriodically(ctx context.Context, period time.Duration, f func(context.C
 	}
 }
 
-// waitsBehind names the task that must finish before this one of an ordered queue starts.
-func waitsBehind(t *taskraftv1.Task) string {
+// describeWaitsBehind names the task that must finish before this one of an ordered queue starts.
+func describeWaitsBehind(t *taskraftv1.Task) string {
 	if t.GetWaitsBehind() == 0 {
 		return ""
 	}
 	return fmt.Sprintf("task %d of key %s", t.GetWaitsBehind(), show.Clean(t.GetSpec().GetConcurrencyKey()))
 }
 
-// nearestKind returns the most similar kind that a worker handles. It returns "" if there is none,
+// suggestKind returns the most similar kind that a worker handles. It returns "" if there is none,
 // or if a worker handles the kind itself.
-func nearestKind(ctx context.Context, c *client.Client, kind string) string {
+func suggestKind(ctx context.Context, c *client.Client, kind string) string {
 	workers, _ := c.Workers(ctx, false, client.WithStale()) // without them there is just no suggestion
 	var kinds []string
 	for _, w := range workers {

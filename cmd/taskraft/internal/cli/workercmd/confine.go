@@ -17,25 +17,25 @@ type confineConfig struct {
 }
 
 func (c *confineConfig) rows() settings.Table {
-	c.readRow = inWorker("allow_read", settings.Row{
+	c.readRow = workerSetting("allow_read", settings.Row{
 		Flag: "allow-read", Arg: "PATH", List: true, Value: settings.Paths(&c.read),
 		Doc: "file or directory that sandboxed commands can read and execute; may be repeated", Example: "/srv/sources",
 	})
-	c.writeRow = inWorker("allow_write", settings.Row{
+	c.writeRow = workerSetting("allow_write", settings.Row{
 		Flag: "allow-write", Arg: "PATH", List: true, Value: settings.Paths(&c.write),
 		Doc: "file or directory that sandboxed commands can also write to; may be repeated", Example: "/srv/results",
 	})
 	return settings.Table{
-		inWorker("confine", settings.Row{
+		workerSetting("confine", settings.Row{
 			Flag: "confine", Value: settings.Switch(&c.confine),
 			Doc: "sandbox each command to its own directory and the system's programs (Linux 6.2 or later)",
 		}),
 		c.readRow, c.writeRow,
-		inWorker("run_as", settings.Row{
+		workerSetting("run_as", settings.Row{
 			Flag: "run-as", Arg: "USER[:GROUP]", Value: settings.Text(&c.runAs, nil),
 			Doc: "user to run commands as; the worker must be started as root (Linux)", Example: "builder",
 		}),
-		inWorker("cgroup", settings.Row{
+		workerSetting("cgroup", settings.Row{
 			Flag: "cgroup", Value: settings.Switch(&c.cgroup),
 			Doc: "run each command in its own cgroup, so that all of its child processes are killed with it (Linux)",
 		}),
@@ -43,7 +43,7 @@ func (c *confineConfig) rows() settings.Table {
 }
 
 // check looks at what is given together.
-func (c *confineConfig) check(processes *settings.Row, limited bool) []settings.Problem {
+func (c *confineConfig) check(processLimitRow *settings.Row, hasProcessLimit bool) []settings.Problem {
 	var out []settings.Problem
 	for _, paths := range []struct {
 		row *settings.Row
@@ -56,8 +56,8 @@ func (c *confineConfig) check(processes *settings.Row, limited bool) []settings.
 			})
 		}
 	}
-	if limited && !c.cgroup {
-		out = append(out, settings.Problem{Where: processes.Where(), Problem: "given without --cgroup, which enforces it", Want: "--cgroup too", Do: "add --cgroup"})
+	if hasProcessLimit && !c.cgroup {
+		out = append(out, settings.Problem{Where: processLimitRow.Where(), Problem: "given without --cgroup, which enforces it", Want: "--cgroup too", Do: "add --cgroup"})
 	}
 	return out
 }
@@ -70,11 +70,11 @@ func (c *confineConfig) apply(cfg *command.Config) error {
 		to   *[]string
 	}{{c.read, &cfg.AllowRead}, {c.write, &cfg.AllowWrite}} {
 		for _, path := range paths.from {
-			whole, err := filepath.Abs(path)
+			abs, err := filepath.Abs(path)
 			if err != nil {
 				return err
 			}
-			*paths.to = append(*paths.to, whole)
+			*paths.to = append(*paths.to, abs)
 		}
 	}
 	return nil

@@ -14,10 +14,10 @@ func (c *confineConfig) checkTokenFiles(cfg *worker.Config) error {
 		return nil
 	}
 	files := []string{cfg.TokenFile}
-	if places, err := clustermap.Read(cfg.Clusters); err == nil { // the worker reports a bad map
+	if clusters, err := clustermap.Read(cfg.Clusters); err == nil { // the worker reports a bad map
 		for _, q := range cfg.Queues {
-			for _, name := range places.ClustersFor(q.Name) {
-				files = append(files, places.Cluster(name).TokenFile)
+			for _, name := range clusters.ClustersFor(q.Name) {
+				files = append(files, clusters.Cluster(name).TokenFile)
 			}
 		}
 	}

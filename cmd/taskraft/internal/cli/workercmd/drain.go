@@ -16,16 +16,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// drainLook is how often a draining worker is looked at.
-const drainLook = 200 * time.Millisecond
+// drainPollInterval is how often a draining worker is looked at.
+const drainPollInterval = 200 * time.Millisecond
 
 func workerDrainCommand(a *app.App) *cobra.Command {
 	var undo, wait bool
-	var most time.Duration
+	var waitTimeout time.Duration
 	rows := settings.Table{
 		{Flag: "undo", Value: settings.Switch(&undo), Doc: "resume assigning tasks to the workers"},
 		{Flag: "wait", Value: settings.Switch(&wait), Doc: "wait until the workers have no running tasks"},
-		app.WaitRow(&most),
+		app.WaitRow(&waitTimeout),
 	}
 	return a.Command(app.Spec{
 		Use: "drain WORKER… [flags]", Short: "Stop assigning tasks to workers, and let running tasks finish",
@@ -46,14 +46,14 @@ until you use --undo. A drained worker still receives broadcasts.`,
 				do = (*client.Client).UndrainWorker
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return drainWorkers(ctx, a, c, args, do, wait, most)
+				return drainWorkers(ctx, a, c, args, do, wait, waitTimeout)
 			})
 		},
 	})
 }
 
 // drainWorkers drains all of them first and then waits for one after the other.
-func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []string, do func(*client.Client, context.Context, string) (*taskraftv1.Worker, error), wait bool, most time.Duration) error {
+func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []string, do func(*client.Client, context.Context, string) (*taskraftv1.Worker, error), wait bool, waitTimeout time.Duration) error {
 	workers := make([]*taskraftv1.Worker, len(ids))
 	for i, id := range ids {
 		callCtx, cancel := a.CallContext(ctx)
@@ -64,7 +64,7 @@ func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []strin
 		}
 		workers[i] = w
 	}
-	ctx, cancel := app.WithWaitLimit(ctx, most)
+	ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 	defer cancel()
 	list := newWorkerList(a)
 	for _, w := range workers {
@@ -83,12 +83,12 @@ func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []strin
 
 // awaitDrained waits until the worker holds nothing. A lost session holds nothing.
 func awaitDrained(ctx context.Context, a *app.App, c *client.Client, w *taskraftv1.Worker) (*taskraftv1.Worker, error) {
-	look := time.NewTicker(drainLook)
-	defer look.Stop()
+	ticker := time.NewTicker(drainPollInterval)
+	defer ticker.Stop()
 	id := w.GetWorkerId()
 	for w.GetHeld() > 0 {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			try := "taskraft worker get " + id
 			if errors.Is(context.Cause(ctx), app.ErrInterrupted) {
@@ -97,11 +97,11 @@ func awaitDrained(ctx context.Context, a *app.App, c *client.Client, w *taskraft
 			return nil, exit.With(exit.Deadline, try, "worker %s still holds %s", id, phrase.Plural(int(w.GetHeld()), "task"))
 		}
 		callCtx, cancel := a.CallContext(ctx)
-		now, err := c.Worker(callCtx, id)
+		current, err := c.Worker(callCtx, id)
 		cancel()
 		switch {
 		case err == nil:
-			w = now
+			w = current
 		case ctx.Err() == nil:
 			return nil, err
 		}

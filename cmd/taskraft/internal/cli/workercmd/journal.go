@@ -14,9 +14,9 @@ import (
 // journal is a worker's own log of what the masters confirmed: one JSON line per
 // outcome, each written at once, so that a killed worker leaves whole lines.
 type journal struct {
-	name   string
-	f      *os.File
-	opened os.FileInfo // of f
+	path     string
+	f        *os.File
+	fileInfo os.FileInfo // of f
 }
 
 type journalLine struct {
@@ -29,7 +29,7 @@ type journalLine struct {
 }
 
 func openJournal(name string) (*journal, error) {
-	j := &journal{name: name}
+	j := &journal{path: name}
 	if err := j.open(); err != nil {
 		return nil, exit.With(exit.Usage, "use a writable file in an existing directory", "--journal: %w", err)
 	}
@@ -38,7 +38,7 @@ func openJournal(name string) (*journal, error) {
 
 // open switches to the file that has the journal's name now. If that fails, the previous file stays open.
 func (j *journal) open() error {
-	f, err := os.OpenFile(j.name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(j.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -49,16 +49,16 @@ func (j *journal) open() error {
 	if j.f != nil {
 		j.close()
 	}
-	j.f, j.opened = f, info
+	j.f, j.fileInfo = f, info
 	return nil
 }
 
-// followRotation reopens the journal if its file was renamed or deleted. A pipe or a terminal stays open.
-func (j *journal) followRotation() error {
-	if !j.opened.Mode().IsRegular() {
+// reopenIfRotated reopens the journal if its file was renamed or deleted. A pipe or a terminal stays open.
+func (j *journal) reopenIfRotated() error {
+	if !j.fileInfo.Mode().IsRegular() {
 		return nil
 	}
-	if now, err := os.Stat(j.name); err == nil && os.SameFile(now, j.opened) {
+	if current, err := os.Stat(j.path); err == nil && os.SameFile(current, j.fileInfo) {
 		return nil
 	}
 	return j.open()
@@ -68,7 +68,7 @@ func (j *journal) followRotation() error {
 func (j *journal) add(s worker.Settled) {
 	line, err := json.Marshal(journalLine{time.Now(), s.Task, s.Fence, s.Attempt, s.Verb, s.Outcome.String()})
 	if err == nil {
-		reopenErr := j.followRotation()
+		reopenErr := j.reopenIfRotated()
 		_, err = j.f.Write(append(line, '\n'))
 		err = errors.Join(reopenErr, err)
 	}

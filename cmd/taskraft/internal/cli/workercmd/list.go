@@ -26,15 +26,15 @@ func newWorkerList(a *app.App) *show.List[*taskraftv1.Worker] {
 	type W = *taskraftv1.Worker
 	return show.NewList(a.Printer(), "workers", W.GetWorkerId, []show.Column[W]{
 		{Head: "WORKER", Cell: W.GetWorkerId, Full: true},
-		{Head: "STATE", Cell: workerState, Tint: workerTint},
+		{Head: "STATE", Cell: workerState, Tint: workerColor},
 		{Head: "MODE", Drop: 5, Cell: W.GetMode},
 		{Head: "QUEUES", Cell: workerQueues},
 		{Head: "LABELS", Drop: 4, Cell: func(w W) string { return phrase.LabelText(w.GetLabels()) }},
 		{Head: "HAS", Wide: true, Cell: func(w W) string { return strings.Join(quantity.FormatAmounts(w.GetHas()), ",") }},
-		{Head: "HELD", Right: true, Cell: heldText},
-		{Head: "DONE", Drop: 1, Right: true, Cell: func(w W) string { return inSession(w, strconv.FormatUint(w.GetCompletedTotal(), 10)) }},
-		{Head: "FAILED", Drop: 2, Right: true, Cell: func(w W) string { return inSession(w, strconv.FormatUint(w.GetFailedTotal(), 10)) }},
-		{Head: "HEARD", Drop: 3, Right: true, Cell: func(w W) string { return heardText(now, w) }},
+		{Head: "HELD", Right: true, Cell: slotUsageText},
+		{Head: "DONE", Drop: 1, Right: true, Cell: func(w W) string { return ifInSession(w, strconv.FormatUint(w.GetCompletedTotal(), 10)) }},
+		{Head: "FAILED", Drop: 2, Right: true, Cell: func(w W) string { return ifInSession(w, strconv.FormatUint(w.GetFailedTotal(), 10)) }},
+		{Head: "HEARD", Drop: 3, Right: true, Cell: func(w W) string { return lastContactText(now, w) }},
 		{Head: "UP", Drop: 6, Right: true, Cell: func(w W) string { return phrase.Since(now, w.GetOpenTime()) }},
 		{Head: "SESSION", Right: true, Wide: true, Cell: func(w W) string { return phrase.NonZero(w.GetSession()) }},
 		{Head: "PUSH", Wide: true, Cell: W.GetPush},
@@ -52,7 +52,7 @@ func workerState(w *taskraftv1.Worker) string {
 	return strings.ToLower(strings.TrimPrefix(w.GetState().String(), "WORKER_"))
 }
 
-func workerTint(w *taskraftv1.Worker) int {
+func workerColor(w *taskraftv1.Worker) int {
 	switch w.GetState() {
 	case taskraftv1.WorkerState_WORKER_ONLINE:
 		return show.Green
@@ -76,29 +76,29 @@ func workerQueues(w *taskraftv1.Worker) string {
 	return strings.Join(out, ",")
 }
 
-// sharedTexts says how much is in use of what the worker's tasks share.
-func sharedTexts(w *taskraftv1.Worker) (out []string) {
+// describeResources says how much is in use of what the worker's tasks share.
+func describeResources(w *taskraftv1.Worker) (out []string) {
 	for _, name := range slices.Sorted(maps.Keys(w.GetHas())) {
 		out = append(out, fmt.Sprintf("%s of %s %s in use", quantity.FormatAmount(w.GetTaken()[name]), quantity.FormatAmount(w.GetHas()[name]), name))
 	}
 	return out
 }
 
-func heldText(w *taskraftv1.Worker) string {
-	return inSession(w, fmt.Sprintf("%d/%d", w.GetHeld(), w.GetSlots()))
+func slotUsageText(w *taskraftv1.Worker) string {
+	return ifInSession(w, fmt.Sprintf("%d/%d", w.GetHeld(), w.GetSlots()))
 }
 
-// inSession is empty for a worker without a session.
-func inSession(w *taskraftv1.Worker, text string) string {
+// ifInSession is empty for a worker without a session.
+func ifInSession(w *taskraftv1.Worker, text string) string {
 	if w.GetSession() == 0 {
 		return ""
 	}
 	return text
 }
 
-// heardText is how long ago the worker last called; of one without a session, when
+// lastContactText is how long ago the worker last called; of one without a session, when
 // that ended.
-func heardText(now time.Time, w *taskraftv1.Worker) string {
+func lastContactText(now time.Time, w *taskraftv1.Worker) string {
 	switch {
 	case w.GetSession() == 0:
 		return phrase.Since(now, w.GetSeenTime())
@@ -144,8 +144,8 @@ func workerGetCommand(a *app.App) *cobra.Command {
 }
 
 // workerArgs checks the ids of at most most workers.
-func workerArgs(verb string, most int) func(*cobra.Command, []string) []settings.Problem {
-	form := settings.Match("a worker's id", workerIDForm)
+func workerArgs(verb string, maxWorkers int) func(*cobra.Command, []string) []settings.Problem {
+	form := settings.Match("a worker's id", workerIDPattern)
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
 			return app.MissingArg("WORKER", "taskraft worker "+verb+" w1")
@@ -153,10 +153,10 @@ func workerArgs(verb string, most int) func(*cobra.Command, []string) []settings
 		var bad []settings.Problem
 		for i, id := range args {
 			switch {
-			case i >= most:
-				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "too many", Got: phrase.Quoted(id), Want: phrase.Plural(most, "worker"), Do: "remove it"})
+			case i >= maxWorkers:
+				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "too many", Got: phrase.Quoted(id), Want: phrase.Plural(maxWorkers, "worker"), Do: "remove it"})
 			case form(id) != nil && !(strings.HasPrefix(id, "[") && settings.CheckDialAddr(id) == nil): // a push worker may be listed by its address
-				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "not a valid worker id", Got: phrase.Quoted(id), Want: workerIDForm, Do: "see taskraft worker list"})
+				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "not a valid worker id", Got: phrase.Quoted(id), Want: workerIDPattern, Do: "see taskraft worker list"})
 			}
 		}
 		return bad
@@ -190,17 +190,17 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"host", show.Clean(w.GetHost()),
 		"pid", phrase.NonZero(uint64(w.GetPid())),
 		"labels", show.Clean(phrase.LabelText(w.GetLabels())),
-		"has", show.Clean(strings.Join(sharedTexts(w), ", ")),
+		"has", show.Clean(strings.Join(describeResources(w), ", ")),
 		"queues", workerQueues(w),
-		"kinds", inSession(w, orAll(w.GetKinds())),
-		"programs", inSession(w, orAll(w.GetPrograms())),
+		"kinds", ifInSession(w, joinOrAll(w.GetKinds())),
+		"programs", ifInSession(w, joinOrAll(w.GetPrograms())),
 		"refused", show.Clean(strings.Join(w.GetRefused(), ", ")),
 		"ttl", ttl,
-		"last heard", ago(heardText(now, w)),
+		"last heard", appendAgo(lastContactText(now, w)),
 		"session since", phrase.Timestamp(w.GetOpenTime()),
-		"slots", inSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld(), w.GetSlots())),
+		"slots", ifInSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld(), w.GetSlots())),
 		"stuck slots", phrase.NonZero(uint64(w.GetStuck())),
-		"tasks", inSession(w, fmt.Sprintf("%d assigned, %d completed, %d failed in this session", w.GetAssignedTotal(), w.GetCompletedTotal(), w.GetFailedTotal())),
+		"tasks", ifInSession(w, fmt.Sprintf("%d assigned, %d completed, %d failed in this session", w.GetAssignedTotal(), w.GetCompletedTotal(), w.GetFailedTotal())),
 	)
 	if err != nil {
 		return err
@@ -215,15 +215,15 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 	return nil
 }
 
-// orAll lists what a worker runs; nothing stands for everything.
-func orAll(names []string) string {
+// joinOrAll lists what a worker runs; nothing stands for everything.
+func joinOrAll(names []string) string {
 	if len(names) == 0 {
 		return "all"
 	}
 	return show.Clean(strings.Join(names, ", "))
 }
 
-func ago(text string) string {
+func appendAgo(text string) string {
 	if text == "" {
 		return ""
 	}

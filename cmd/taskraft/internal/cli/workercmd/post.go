@@ -18,17 +18,17 @@ type postConfig struct {
 }
 
 func (p *postConfig) rows() settings.Table {
-	p.keyRow = inWorker("sign_key", settings.Row{
+	p.keyRow = workerSetting("sign_key", settings.Row{
 		Flag: "sign-key", Arg: "FILE", Value: settings.Path(&p.keyFile),
 		Doc: "sign webhook requests with the key in this file; create one with taskraft key signing", Example: "sign.key",
 	})
-	return settings.Table{inWorker("post", settings.Row{
-		Flag: "post", Arg: "URL", Value: settings.Text(&p.url, checkTarget),
+	return settings.Table{workerSetting("post", settings.Row{
+		Flag: "post", Arg: "URL", Value: settings.Text(&p.url, checkPostURL),
 		Doc: "deliver tasks that are not commands to this URL (webhook)", Example: "http://127.0.0.1:3000/task",
 	}), p.keyRow}
 }
 
-func checkTarget(s string) error {
+func checkPostURL(s string) error {
 	if _, err := post.ParseURL(s); err != nil {
 		return &settings.Invalid{Problem: "not an HTTP URL", Want: "http://HOST:PORT/PATH or https://…"}
 	}

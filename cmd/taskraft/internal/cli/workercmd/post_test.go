@@ -9,9 +9,9 @@ import (
 )
 
 // A worker that only posts leaves programs to others: an application would take them for payloads.
-func TestPostNoPrograms(t *testing.T) {
+func TestWebhookOnlyWorkerRejectsCommands(t *testing.T) {
 	w, cfg := &workerConfig{post: postConfig{url: "http://127.0.0.1:1/"}}, worker.DefaultConfig()
-	if err := w.handlers(&cfg, command.Config{}); err != nil {
+	if err := w.setHandlers(&cfg, command.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	h := cfg.Handlers[taskcmd.ProgramKind]

@@ -19,19 +19,19 @@ type pushConfig struct {
 	addr, advertise string
 	insecure        bool
 
-	row, adRow *settings.Row
+	addrRow, advertiseRow *settings.Row
 }
 
 func (p *pushConfig) rows() settings.Table {
-	p.row = inWorker("push", settings.Row{
+	p.addrRow = workerSetting("push", settings.Row{
 		Flag: "push", Arg: "HOST:PORT", Value: settings.Text(&p.addr, settings.CheckListenAddr),
 		Doc: "listen at this address for connections from the leader, instead of connecting to it", Example: "127.0.0.1:7500",
 	})
-	p.adRow = inWorker("advertise_push", settings.Row{
+	p.advertiseRow = workerSetting("advertise_push", settings.Row{
 		Flag: "advertise-push", Arg: "HOST:PORT", Value: settings.Text(&p.advertise, settings.CheckDialAddr),
 		Doc: "address to advertise to the masters (default --push)", Example: "w1.example:7500",
 	})
-	return settings.Table{p.row, p.adRow, inWorker("insecure_push", settings.Row{
+	return settings.Table{p.addrRow, p.advertiseRow, workerSetting("insecure_push", settings.Row{
 		Flag: "insecure-push", Value: settings.Switch(&p.insecure),
 		Doc: "allow plaintext on an address that other machines can reach",
 	})}
@@ -45,23 +45,23 @@ func (p *pushConfig) check(exitWhenDone, secured bool) []settings.Problem {
 	host, port, _ := net.SplitHostPort(p.addr)
 	switch {
 	case p.addr == "" && p.advertise != "":
-		add(p.adRow, "given without --push", phrase.Quoted(p.advertise), "--push too", "add --push HOST:PORT")
+		add(p.advertiseRow, "given without --push", phrase.Quoted(p.advertise), "--push too", "add --push HOST:PORT")
 	case p.addr == "":
 	case exitWhenDone:
-		add(p.row, "given together with --exit-when-done", phrase.Quoted(p.addr), "one of them", "choose one")
+		add(p.addrRow, "given together with --exit-when-done", phrase.Quoted(p.addr), "one of them", "choose one")
 	case !p.insecure && !secured && !settings.IsLoopback(p.addr):
 		if host == "" {
 			host = "0.0.0.0"
 		}
-		add(p.row, "refusing plaintext on "+host, phrase.Quoted(p.addr), "a loopback address", "use --cluster-key-file FILE, listen on 127.0.0.1:"+port+", or add --insecure-push")
+		add(p.addrRow, "refusing plaintext on "+host, phrase.Quoted(p.addr), "a loopback address", "use --cluster-key-file FILE, listen on 127.0.0.1:"+port+", or add --insecure-push")
 	case p.advertise == "" && settings.IsUnspecified(p.addr):
-		add(p.adRow, "missing, and --push is a wildcard address", phrase.Quoted(p.addr), "an address that the masters can reach", "add --advertise-push HOST:PORT")
+		add(p.advertiseRow, "missing, and --push is a wildcard address", phrase.Quoted(p.addr), "an address that the masters can reach", "add --advertise-push HOST:PORT")
 	}
 	return out
 }
 
-// advertised is the address that the masters dial.
-func (p *pushConfig) advertised(l net.Listener) string {
+// advertisedAddr is the address that the masters dial.
+func (p *pushConfig) advertisedAddr(l net.Listener) string {
 	if p.advertise != "" {
 		return p.advertise
 	}

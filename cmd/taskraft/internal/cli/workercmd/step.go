@@ -46,12 +46,12 @@ Use --no-output if you do not need the output.`,
 			return nil
 		},
 		Rows: settings.Table{{Flag: "no-output", Value: settings.Switch(&noOutput), Doc: "do not save the command's output; later attempts print nothing"}},
-		Run:  func(_ context.Context, args []string) error { return step(a, args[0], args[1:], noOutput) },
+		Run:  func(_ context.Context, args []string) error { return runStep(a, args[0], args[1:], noOutput) },
 	})
 }
 
-// step does a step of the task that runs this program, or repeats what it had written.
-func step(a *app.App, name string, argv []string, noOutput bool) error {
+// runStep does a step of the task that runs this program, or repeats what it had written.
+func runStep(a *app.App, name string, argv []string, noOutput bool) error {
 	socket := os.Getenv(stepport.SocketVariable)
 	if socket == "" {
 		return exit.With(exit.Usage, "taskraft submit -- sh script.sh", "not running inside a task, or the worker does not support steps")
@@ -61,53 +61,53 @@ func step(a *app.App, name string, argv []string, noOutput bool) error {
 		return err
 	}
 	defer call.Close()
-	if left := call.Left; left != nil {
-		if left.Dropped > 0 {
-			return exit.With(exit.Data, "use --no-output if the output is not needed", "step %s already ran, and its output of %d bytes was too large to save", name, left.Dropped)
+	if saved := call.Left; saved != nil {
+		if saved.Dropped > 0 {
+			return exit.With(exit.Data, "use --no-output if the output is not needed", "step %s already ran, and its output of %d bytes was too large to save", name, saved.Dropped)
 		}
-		_, err := a.Out.Write(left.Output)
+		_, err := a.Out.Write(saved.Output)
 		return err
 	}
 	// Who asks the task to stop asks the command, too, which may finish what it does.
 	signal.Notify(make(chan os.Signal, 1), app.StopSignals...)
-	out := &keptStart{to: a.Out, most: call.MaxOutput}
+	out := &outputRecorder{to: a.Out, maxBytes: call.MaxOutput}
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.In, out, a.Err
 	cmd.Env = append(os.Environ(), stepport.KeyVariable+"="+call.Key)
 	if err := cmd.Run(); err != nil {
-		if ended, ok := errors.AsType[*exec.ExitError](err); ok && ended.ExitCode() > 0 {
-			return exit.Silent(ended.ExitCode())
+		if exitErr, ok := errors.AsType[*exec.ExitError](err); ok && exitErr.ExitCode() > 0 {
+			return exit.Silent(exitErr.ExitCode())
 		}
 		return fmt.Errorf("run %s: %w", argv[0], err)
 	}
-	left := out.left()
+	saved := out.result()
 	if noOutput {
-		left = stepport.Left{}
+		saved = stepport.Left{}
 	}
-	if left.Dropped > 0 {
-		a.Warn("step %s: its output of %d bytes is too large to save, so the step would fail in a later attempt: use --no-output if the output is not needed", name, left.Dropped)
+	if saved.Dropped > 0 {
+		a.Warn("step %s: its output of %d bytes is too large to save, so the step would fail in a later attempt: use --no-output if the output is not needed", name, saved.Dropped)
 	}
-	return call.Record(left)
+	return call.Record(saved)
 }
 
-// keptStart passes output on, and keeps as much as a step can have.
-type keptStart struct {
-	to      io.Writer
-	kept    []byte
-	n, most int64
+// outputRecorder passes output on, and keeps as much as a step can have.
+type outputRecorder struct {
+	to                   io.Writer
+	buf                  []byte
+	totalBytes, maxBytes int64
 }
 
-func (k *keptStart) Write(b []byte) (int, error) {
-	if k.n += int64(len(b)); k.n <= k.most {
-		k.kept = append(k.kept, b...)
+func (r *outputRecorder) Write(b []byte) (int, error) {
+	if r.totalBytes += int64(len(b)); r.totalBytes <= r.maxBytes {
+		r.buf = append(r.buf, b...)
 	}
-	return k.to.Write(b)
+	return r.to.Write(b)
 }
 
-// left is all of the output, or how much there was.
-func (k *keptStart) left() stepport.Left {
-	if k.n > k.most {
-		return stepport.Left{Dropped: k.n}
+// result is all of the output, or how much there was.
+func (r *outputRecorder) result() stepport.Left {
+	if r.totalBytes > r.maxBytes {
+		return stepport.Left{Dropped: r.totalBytes}
 	}
-	return stepport.Left{Output: k.kept}
+	return stepport.Left{Output: r.buf}
 }

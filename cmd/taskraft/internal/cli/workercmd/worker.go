@@ -25,63 +25,63 @@ import (
 
 // workerConfig is the settings of `taskraft worker run`.
 type workerConfig struct {
-	id           string
-	queues       []worker.Queue
-	slots        int
-	labels       map[string]string
-	has          map[string]uint64
-	allow        []string
-	passEnv      []string
-	exitWhenDone bool
-	drainTimeout time.Duration
-	ttl          time.Duration
-	journal      string
-	push         pushConfig
-	post         postConfig
-	limits       command.Limits
-	confined     confineConfig
+	id              string
+	queues          []worker.Queue
+	slots           int
+	labels          map[string]string
+	has             map[string]uint64
+	allowedPrograms []string
+	passEnv         []string
+	exitWhenDone    bool
+	drainTimeout    time.Duration
+	ttl             time.Duration
+	journal         string
+	push            pushConfig
+	post            postConfig
+	limits          command.Limits
+	sandbox         confineConfig
 
 	processesRow *settings.Row
 }
 
-const workerIDForm = `[A-Za-z0-9][A-Za-z0-9_.:@-]{0,127}`
+const workerIDPattern = `[A-Za-z0-9][A-Za-z0-9_.:@-]{0,127}`
 
-// inWorker is a setting whose variable has the worker's prefix.
-func inWorker(path string, r settings.Row) *settings.Row {
+// workerSetting is a setting whose variable has the worker's prefix.
+func workerSetting(path string, r settings.Row) *settings.Row {
 	r.Env = "TASKRAFT_WORKER_" + strings.ToUpper(strings.ReplaceAll(r.Flag, "-", "_"))
 	return app.Setting("worker."+path, r)
 }
 
 func (w *workerConfig) rows() settings.Table {
-	return slices.Concat(w.runRows(), w.post.rows(), w.limitRows(), w.confined.rows(), w.endRows(), w.push.rows())
+	return slices.Concat(w.runRows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.push.rows())
 }
 
 func (w *workerConfig) runRows() settings.Table {
 	return settings.Table{
-		inWorker("id", settings.Row{
-			Flag: "id", Arg: "ID", Value: settings.Text(&w.id, settings.Match("a worker's id", workerIDForm)),
+		workerSetting("id", settings.Row{
+			Flag: "id", Arg: "ID", Value: settings.Text(&w.id, settings.Match("a worker's id", workerIDPattern)),
 			Doc: "worker id (default generated from the host name, pid and a random number)", Example: "w1",
 		}),
-		inWorker("queues", settings.Row{
+		workerSetting("queues", settings.Row{
 			Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeightsValue{P: &w.queues},
 			Doc: "queue to take tasks from, with an optional weight; may be repeated", Example: "mail=3",
 		}),
-		inWorker("slots", settings.Row{
+		workerSetting("slots", settings.Row{
 			Flag: "slots", Arg: "N", Default: "8", Value: settings.Int(&w.slots, 1, 4096, nil), Doc: "worker concurrency: number of tasks to run at the same time",
 		}),
-		inWorker("labels", settings.Row{
+		workerSetting("labels", settings.Row{
 			Flag: "label", Arg: "KEY=VALUE", List: true, Value: settings.JoinedPairs(&w.labels, 16), Doc: "worker label, for routing; may be repeated", Example: "zone=a",
 		}),
-		inWorker("has", settings.Row{
+		workerSetting("has", settings.Row{
 			Flag: "has", Arg: "NAME=AMOUNT", List: true, Value: settings.Amounts(&w.has, 8),
 			Doc: "resources that this worker offers; a task waits until enough are free; may be repeated", Example: "gpu=2,mem=64GiB",
 		}),
-		inWorker("allow_commands", settings.Row{
-			Flag: "allow-command", Arg: "PROGRAM", List: true, Value: programList{settings.List(&w.allow, checkProgram), &w.allow},
+		workerSetting("allow_commands", settings.Row{
+			Flag: "allow-command", Arg: "PROGRAM", List: true, Value: programList{settings.List(&w.allowedPrograms, checkProgram), &w.allowedPrograms},
 			Doc: "program that tasks are allowed to run; may be repeated; '*' allows all", Example: "/usr/bin/gzip",
 		}),
-		inWorker("pass_env", settings.Row{
-			Flag: "pass-env", Arg: "NAME", List: true, Value: settings.List(&w.passEnv, checkVariable),
+		workerSetting("pass_env", settings.Row{
+			Flag: "pass-env", Arg: "NAME", List: true, Value: settings.List(&w.passEnv, checkEnvPattern),
 			Doc: "environment variable to pass to commands, or PREFIX_* for several; may be repeated", Example: "DATABASE_URL",
 		}),
 	}
@@ -89,42 +89,42 @@ func (w *workerConfig) runRows() settings.Table {
 
 // limitRows are what programs may use.
 func (w *workerConfig) limitRows() settings.Table {
-	w.processesRow = inWorker("limit_processes", settings.Row{
+	w.processesRow = workerSetting("limit_processes", settings.Row{
 		Flag: "limit-processes", Arg: "N", Value: settings.Int(&w.limits.Processes, 1, 1<<22, nil),
 		Doc: "maximum processes and threads per command, including its children (Linux, with --cgroup)", Example: "100",
 	})
 	return settings.Table{
-		inWorker("limit_memory", settings.Row{
+		workerSetting("limit_memory", settings.Row{
 			Flag: "limit-memory", Arg: "SIZE", Value: settings.Size(&w.limits.Memory, 1<<20, 1<<50), Doc: "maximum address space per command (Linux)", Example: "2GiB",
 		}),
-		inWorker("limit_cpu", settings.Row{
+		workerSetting("limit_cpu", settings.Row{
 			Flag: "limit-cpu", Arg: "DURATION", Value: settings.Duration(&w.limits.CPU, time.Second, 30*24*time.Hour), Doc: "maximum CPU time per command, in whole seconds (Linux)", Example: "10m",
 		}),
-		inWorker("limit_file_size", settings.Row{
+		workerSetting("limit_file_size", settings.Row{
 			Flag: "limit-file-size", Arg: "SIZE", Value: settings.Size(&w.limits.FileSize, 1, 1<<50), Doc: "maximum size of a file that a command writes (Linux)", Example: "1GiB",
 		}),
-		inWorker("limit_files", settings.Row{
+		workerSetting("limit_files", settings.Row{
 			Flag: "limit-files", Arg: "N", Value: settings.Int(&w.limits.Files, 8, 1<<20, nil), Doc: "maximum open files per command (Linux)", Example: "256",
 		}),
 		w.processesRow,
 	}
 }
 
-// endRows are when and how a worker ends.
-func (w *workerConfig) endRows() settings.Table {
+// lifecycleRows are when and how a worker ends.
+func (w *workerConfig) lifecycleRows() settings.Table {
 	return settings.Table{
-		inWorker("exit_when_done", settings.Row{
+		workerSetting("exit_when_done", settings.Row{
 			Flag: "exit-when-done", Value: settings.Switch(&w.exitWhenDone), Doc: "exit when the queues have no unfinished tasks, after running at least one task",
 		}),
-		inWorker("drain_timeout", settings.Row{
+		workerSetting("drain_timeout", settings.Row{
 			Flag: "drain-timeout", Arg: "DURATION", Default: "30s", Value: settings.Duration(&w.drainTimeout, time.Millisecond, 24*time.Hour),
 			Doc: "graceful shutdown: how long running tasks have to finish after SIGTERM",
 		}),
-		inWorker("ttl", settings.Row{
+		workerSetting("ttl", settings.Row{
 			Flag: "ttl", Arg: "DURATION", Value: settings.Duration(&w.ttl, time.Second, 24*time.Hour),
 			Doc: "how long the masters wait for a heartbeat before requeuing this worker's tasks (default the masters' --session-ttl, 10s)", Example: "10s",
 		}),
-		inWorker("journal", settings.Row{
+		workerSetting("journal", settings.Row{
 			Flag: "journal", Arg: "FILE", Value: settings.Path(&w.journal), Doc: "append a JSON line to this file for every outcome that a master confirms; the file can be rotated at any time",
 		}),
 	}
@@ -157,8 +157,8 @@ func (l programList) Set(texts []string) error {
 	return nil
 }
 
-// checkVariable accepts the name of a variable, with a * at its end for all that begin so.
-func checkVariable(s string) error {
+// checkEnvPattern accepts the name of a variable, with a * at its end for all that begin so.
+func checkEnvPattern(s string) error {
 	if s == "" || strings.ContainsAny(strings.TrimSuffix(s, "*"), "=*\x00") {
 		return &settings.Invalid{Problem: "not an environment variable name", Want: "NAME or PREFIX_*; the value comes from the worker's environment"}
 	}
@@ -199,8 +199,8 @@ leader connects to the worker.`,
 		Example: "  taskraft worker run --allow-command gzip,sha256sum --slots 16 \\\n    --queue mail=3 --queue default\n  taskraft worker run --queue mail --post http://127.0.0.1:3000/task \\\n    --sign-key sign.key",
 		Rows:    slices.Concat(rows, masters, settings.Table{a.Config.ClustersRow()}, a.Config.LogRows()), RunsTasks: true,
 		Check: func() []settings.Problem {
-			out := slices.Concat(w.push.check(w.exitWhenDone, a.Caller.UsesTLS()), w.confined.check(w.processesRow, w.limits.Processes > 0), w.post.check())
-			if len(w.allow) > 0 || w.post.url != "" {
+			out := slices.Concat(w.push.check(w.exitWhenDone, a.Caller.UsesTLS()), w.sandbox.check(w.processesRow, w.limits.Processes > 0), w.post.check())
+			if len(w.allowedPrograms) > 0 || w.post.url != "" {
 				return out
 			}
 			return append(out, settings.Problem{
@@ -215,22 +215,22 @@ leader connects to the worker.`,
 }
 
 // runWorker runs a worker until it is told to end. With masters of its own it is in their cluster alone.
-func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool) error {
+func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag bool) error {
 	log := a.ServiceLogger()
-	drain, now, stop := app.Drainable(ctx)
+	drain, stopNow, stop := app.Drainable(ctx)
 	defer stop()
 	cfg := worker.DefaultConfig()
-	if err := w.handlers(&cfg, command.Config{Logger: log, Stop: drain.Done(), StopNow: now}); err != nil {
+	if err := w.setHandlers(&cfg, command.Config{Logger: log, Stop: drain.Done(), StopNow: stopNow}); err != nil {
 		return err
 	}
 	if err := a.Caller.ConfigureWorker(&cfg); err != nil {
 		return err
 	}
-	if !ownMasters {
+	if !mastersFromFlag {
 		cfg.Clusters = a.Config.Clusters
 	}
 	cfg.Masters, cfg.ID, cfg.Queues, cfg.Slots, cfg.Labels = a.Config.Masters, w.id, w.queues, w.slots, w.labels
-	if err := w.confined.checkTokenFiles(&cfg); err != nil {
+	if err := w.sandbox.checkTokenFiles(&cfg); err != nil {
 		return err
 	}
 	cfg.Has = w.has
@@ -255,7 +255,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 		if err != nil {
 			return err
 		}
-		cfg.Push = &worker.Push{Listener: l, Advertise: w.push.advertised(l)}
+		cfg.Push = &worker.Push{Listener: l, Advertise: w.push.advertisedAddr(l)}
 	}
 	err := worker.Run(drain, cfg)
 	if err == nil && drain.Err() == nil && a.IsSupervised() {
@@ -267,25 +267,25 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 	return err
 }
 
-// handlers sets what the worker does with tasks: it runs the programs, and posts the rest.
-func (w *workerConfig) handlers(cfg *worker.Config, programs command.Config) (err error) {
+// setHandlers sets what the worker does with tasks: it runs the programs, and posts the rest.
+func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) (err error) {
 	if w.post.url != "" {
 		if cfg.Default, err = w.post.handler(programs.Logger); err != nil {
 			return err
 		}
 	}
-	if len(w.allow) == 0 { // to the application a program would be a payload like any other, and seem done
-		cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: runsNoPrograms}
+	if len(w.allowedPrograms) == 0 { // to the application a program would be a payload like any other, and seem done
+		cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: rejectProgram}
 		return nil
 	}
-	programs.Allow, programs.PassEnv, programs.Limits = w.allow, w.passEnv, w.limits
+	programs.Allow, programs.PassEnv, programs.Limits = w.allowedPrograms, w.passEnv, w.limits
 	programs.GPUs = int(min(w.has["gpu"], math.MaxInt32))
-	if err := w.confined.apply(&programs); err != nil {
+	if err := w.sandbox.apply(&programs); err != nil {
 		return err
 	}
 	handler, err := command.New(programs)
 	if err == nil {
-		cfg.Programs, err = command.Programs(w.allow)
+		cfg.Programs, err = command.Programs(w.allowedPrograms)
 	}
 	if err != nil {
 		return exit.With(exit.Usage, "taskraft worker run --help", "--allow-command, --limit-…, --confine, --run-as: %w", err)
@@ -294,8 +294,8 @@ func (w *workerConfig) handlers(cfg *worker.Config, programs command.Config) (er
 	return nil
 }
 
-// runsNoPrograms leaves programs to other workers.
-func runsNoPrograms(context.Context, *worker.Task) (worker.Result, error) {
+// rejectProgram leaves programs to other workers.
+func rejectProgram(context.Context, *worker.Task) (worker.Result, error) {
 	return worker.Result{}, worker.CannotRun(errors.New("this worker runs no programs: it has no --allow-command"))
 }
 

@@ -27,8 +27,8 @@ func Resolve(rows settings.Table, env map[string]string, args ...string) string 
 // Check compares the value of a flag. A string in want also matches a part of the problems.
 func Check(t *testing.T, flag, typed, problems string, got, want any) {
 	t.Helper()
-	switch text, refusal := want.(string); {
-	case refusal && problems != "" && strings.Contains(problems, text):
+	switch text, isString := want.(string); {
+	case isString && problems != "" && strings.Contains(problems, text):
 	case problems != "" || got != want:
 		t.Errorf("--%s=%q: got %v, %q, want %v", flag, typed, got, problems, want)
 	}
