@@ -1,7 +1,8 @@
-// Command taskraft is everything of Taskraft in one binary: the master, the
-// worker that runs programs, the client, a local cluster and a load generator.
+// Command taskraft contains all of Taskraft in one binary: the master, a worker that runs programs,
+// the client, a local cluster and a load generator.
 //
-// This folder only wires: internal/cli has the commands, internal/settings the
-// table behind flags, environment and file, internal/show the output formats,
-// lab/loadgen what `taskraft bench` does. Nothing here decides about tasks.
+// This package only wires the parts together and contains no task logic. The commands are in
+// internal/cli. Package internal/settings resolves flags, environment variables and the
+// configuration file, internal/show implements the output formats, and lab/loadgen implements
+// `taskraft bench`.
 package main

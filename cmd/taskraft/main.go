@@ -9,11 +9,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 )
 
-// version is set by make build; without it the binary says what the go command knows.
+// version is set by make build. If it is empty, the binary reports the version from its Go build
+// information.
 var version string
 
-// Until a command runs, main stays on the process's first thread: the kernel ends a program together
-// with its parent only as long as it is executed from there (see tuning.RelaxTimers).
+// init pins main to the process's first thread until a command runs. The parent-death signal, with
+// which the kernel kills a process when its parent exits, survives an exec only if the first thread
+// makes that exec (see tuning.RelaxTimers).
 func init() { runtime.LockOSThread() }
 
 func main() {

@@ -24,17 +24,18 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"taskraft": main})
 }
 
-// TestScripts runs the program itself, as a user would: see testdata/script.
+// TestScripts runs the scripts in testdata/script, which invoke the real binary as a user would.
 func TestScripts(t *testing.T) {
-	// Under nohup, programs would inherit that SIGHUP is ignored. A handler is not inherited.
+	// Under nohup, SIGHUP is ignored and child processes would inherit that. Install a handler
+	// instead, because handlers are not inherited.
 	if signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Setup: func(env *testscript.Env) error {
-			// Not of those that the kernel gives to outgoing connections: any process
-			// of the machine may have got one before the master listens.
+			// Use ports outside the kernel's ephemeral range. Any process on the machine could take
+			// an ephemeral port before the master listens on it.
 			ports, err := localcluster.FreePorts(3)
 			for err == nil && ports[2] != ports[0]+2 { // a hint derives the gRPC port from the HTTP port
 				ports, err = localcluster.FreePorts(3)
@@ -55,7 +56,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// scriptExits CODE PROGRAM ARG… runs a program and wants that exit code.
+// scriptExits implements `exits CODE PROGRAM ARG…`, which runs a program and checks its exit code.
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE PROGRAM ARG…")
@@ -78,7 +79,8 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptPaste CODE gives the first command that the last one suggested to a shell, and wants that exit code.
+// scriptPaste implements `paste CODE`. It takes the first command that the previous command
+// suggested, runs it in a shell and checks the exit code.
 func scriptPaste(ts *testscript.TestScript, neg bool, args []string) {
 	_, command, found := strings.Cut(ts.ReadFile("stderr"), "  try: ")
 	if !found {
@@ -88,12 +90,14 @@ func scriptPaste(ts *testscript.TestScript, neg bool, args []string) {
 	scriptExits(ts, neg, append(args, "sh", "-c", command))
 }
 
-// scriptTerm COMMAND sends SIGTERM to the background processes of `taskraft COMMAND`.
+// scriptTerm implements `term COMMAND`, which sends SIGTERM to the background processes of
+// `taskraft COMMAND`.
 func scriptTerm(ts *testscript.TestScript, neg bool, args []string) {
 	scriptSend(ts, neg, []string{"TERM", args[0]})
 }
 
-// scriptSend SIGNAL COMMAND sends another signal to them.
+// scriptSend implements `send SIGNAL COMMAND`, which sends a signal to the background processes of
+// `taskraft COMMAND`.
 func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 	signals := map[string]syscall.Signal{"TERM": syscall.SIGTERM, "HUP": syscall.SIGHUP, "QUIT": syscall.SIGQUIT}
 	for _, cmd := range ts.BackgroundCmds() {
@@ -103,8 +107,8 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// devmasters DIR waits until `taskraft dev --keep DIR` has chosen its ports, and
-// has client commands use them.
+// scriptDevMasters implements `devmasters DIR`. It waits until `taskraft dev --keep DIR` has chosen
+// its ports, and points later client commands at that cluster.
 func scriptDevMasters(ts *testscript.TestScript, _ bool, args []string) {
 	var state struct {
 		FirstPort int `json:"first_port"`
@@ -119,12 +123,13 @@ func scriptDevMasters(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("TASKRAFT_MASTERS", net.JoinHostPort("127.0.0.1", strconv.Itoa(state.FirstPort)))
 }
 
-// scriptServing waits until a leader serves.
+// scriptServing implements `serving`, which waits until a leader serves requests.
 func scriptServing(ts *testscript.TestScript, _ bool, _ []string) {
 	poll(ts, "a leader serves", func() error { return ts.Exec("taskraft", "cluster", "status") })
 }
 
-// scriptUntil TEXT PROGRAM ARG… runs a program until its output is TEXT.
+// scriptUntil implements `until TEXT PROGRAM ARG…`, which reruns a program until its output is
+// TEXT.
 func scriptUntil(ts *testscript.TestScript, _ bool, args []string) {
 	poll(ts, args[0], func() error {
 		if err := ts.Exec(args[1], args[2:]...); err != nil {

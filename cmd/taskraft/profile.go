@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// A build with this tag is for scripts/profile.sh: each of its processes leaves a CPU profile of some
-// seconds under load beside the binary. PROFILE_AFTER says when that begins.
+// scripts/profile.sh builds the binary with the profile tag. Each process of that build records a
+// CPU profile for 15 seconds under load, and writes it next to the binary. PROFILE_AFTER sets the
+// delay before profiling starts.
 func init() {
 	const duration = 15 * time.Second
 	warmup, err := time.ParseDuration(cmp.Or(os.Getenv("PROFILE_AFTER"), "8s"))

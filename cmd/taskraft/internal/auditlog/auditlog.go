@@ -12,21 +12,23 @@ import (
 )
 
 const (
-	// maxQueuedLines is how many lines wait to be written; more are lost.
+	// maxQueuedLines is the capacity of the write queue. Further lines are dropped.
 	maxQueuedLines = 4096
-	// maxBatchBytes is how many bytes of lines are written at a time.
+	// maxBatchBytes is the size at which a batch of lines is full and is written.
 	maxBatchBytes = 64 << 10
 	// closeTimeout bounds how long Close waits for the disk.
 	closeTimeout = 2 * time.Second
 )
 
-// retryInterval is how long after a failure the file is tried again; tests have less patience.
+// retryInterval is the delay before a failed write is retried. It is a variable so that tests can
+// shorten it.
 var retryInterval = time.Second
 
-// Log takes lines. Its methods may be called from any goroutine.
+// Log is an [io.Writer] that appends lines to a file in the background. It is safe for concurrent
+// use.
 type Log struct {
 	path     string
-	log      *slog.Logger // hears when the file cannot be written
+	log      *slog.Logger // receives reports of write failures
 	lines    chan []byte
 	dropped  atomic.Int64
 	stop     chan struct{}
@@ -34,8 +36,8 @@ type Log struct {
 	done     chan struct{}
 }
 
-// Open returns a log that appends to a file, once it has seen that it can. The file is made if there
-// is none, and only this user may read it.
+// Open checks that the file at path is writable, and returns a Log that appends to it. The file is
+// created if necessary, and only the current user may read it.
 func Open(path string, log *slog.Logger) (*Log, error) {
 	l := &Log{path: path, log: log, lines: make(chan []byte, maxQueuedLines), stop: make(chan struct{}), done: make(chan struct{})}
 	if _, err := l.appendToFile(nil); err != nil {
@@ -45,7 +47,7 @@ func Open(path string, log *slog.Logger) (*Log, error) {
 	return l, nil
 }
 
-// Write takes one line, and never fails.
+// Write queues one line, or drops it if the queue is full. It never blocks or fails.
 func (l *Log) Write(line []byte) (int, error) {
 	select {
 	case l.lines <- append([]byte(nil), line...):
@@ -55,7 +57,8 @@ func (l *Log) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Close writes what waits, unless the disk hangs.
+// Close flushes the queued lines. It returns an error if that takes longer than closeTimeout. If
+// the file cannot be written, Close discards the lines and returns nil.
 func (l *Log) Close() error {
 	l.stopOnce.Do(func() { close(l.stop) })
 	select {
@@ -66,7 +69,8 @@ func (l *Log) Close() error {
 	}
 }
 
-// run writes lines until Close.
+// run writes the queued lines until Close is called. It retries a failed write, and logs only the
+// first failure of a series and the recovery.
 func (l *Log) run() {
 	defer close(l.done)
 	var batch []byte
@@ -106,7 +110,8 @@ func (l *Log) run() {
 	}
 }
 
-// fillBatch adds lines that wait, and how many were lost before them.
+// fillBatch appends queued lines to batch until the batch is full or the queue is empty. If lines
+// were dropped, it also appends a line with their count.
 func (l *Log) fillBatch(batch []byte) []byte {
 	for len(batch) < maxBatchBytes {
 		select {
@@ -123,16 +128,17 @@ func (l *Log) fillBatch(batch []byte) []byte {
 	return batch
 }
 
-// appendToFile returns how much of b the file has then.
+// appendToFile opens the file, appends b and closes the file. It returns the number of bytes
+// written.
 func (l *Log) appendToFile(b []byte) (int, error) {
 	info, err := os.Stat(l.path)
-	if err == nil && !info.Mode().IsRegular() { // to open a pipe could take for ever
+	if err == nil && !info.Mode().IsRegular() { // opening a pipe could block forever
 		return 0, fmt.Errorf("open %s: not a regular file", l.path)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}
-	if info != nil && info.Mode().Perm()&0o077 != 0 { // somebody, or a rotation, has made it for others, too
+	if info != nil && info.Mode().Perm()&0o077 != 0 { // a user or a rotation tool has given others access
 		if err := os.Chmod(l.path, 0o600); err != nil {
 			return 0, err
 		}

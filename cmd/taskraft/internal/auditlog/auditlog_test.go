@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// testTimeout is how long a busy machine may take.
+// testTimeout bounds each wait. It is long enough for a busy machine.
 const testTimeout = time.Minute
 
 func openLog(t *testing.T, path string) *Log {
@@ -48,7 +48,7 @@ func waitUntil(t *testing.T, what string, ready func() bool) {
 	}
 }
 
-// Whatever a rotation does with the file, the next line is in a file of that name.
+// However the file is rotated, the next line is written to a file at the original path.
 func TestRotation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
 	if err := os.WriteFile(path, []byte("before\n"), 0o644); err != nil {
@@ -65,7 +65,7 @@ func TestRotation(t *testing.T) {
 	logLine("two")
 	wantFile(t, path, "two\n")
 	wantFile(t, path+".1", "before\none\n")
-	if err := os.Truncate(path, 0); err != nil { // copytruncate
+	if err := os.Truncate(path, 0); err != nil { // logrotate's copytruncate mode
 		t.Fatal(err)
 	}
 	logLine("three")
@@ -73,7 +73,7 @@ func TestRotation(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, nil, 0o640); err != nil { // create
+	if err := os.WriteFile(path, nil, 0o640); err != nil { // logrotate's create mode
 		t.Fatal(err)
 	}
 	logLine("four")
@@ -94,8 +94,8 @@ func TestCloseFlushesQueuedLines(t *testing.T) {
 	wantFile(t, path, want.String())
 }
 
-// While the file cannot be written nobody waits. Then come the lines that were kept, and how many
-// were not.
+// Writers do not block while the file cannot be written. Once it is writable again, it receives the
+// buffered lines and the count of the dropped lines.
 func TestWriteFailureDropsAndCountsLines(t *testing.T) {
 	defer func(was time.Duration) { retryInterval = was }(retryInterval)
 	retryInterval = time.Millisecond
@@ -151,7 +151,7 @@ func TestWriteFailureDropsAndCountsLines(t *testing.T) {
 	}
 }
 
-// logBuffer is a log that may be read meanwhile.
+// logBuffer collects log output, and can be read while it is being written.
 type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder

@@ -1,9 +1,10 @@
-// Package auditlog is a file of JSON lines that others rotate, ship and delete.
+// Package auditlog appends JSON lines to a file that external tools rotate, ship and delete.
 //
 //	l, err := auditlog.Open(path, log)
 //	slog.New(slog.NewJSONHandler(l, nil)).Info("call refused", …)
 //
-// Who logs never waits for the disk: one goroutine writes, and what it cannot keep up with is
-// counted. It opens the file for each write, so that it may be renamed, cut or removed at any time,
-// without a signal. When the disk is full, the lines that wait are written as soon as there is room.
+// Callers never wait for the disk. One goroutine writes the lines, and if it falls behind, excess
+// lines are dropped and counted. The file is reopened for each write, so it can be renamed,
+// truncated or removed at any time without signalling the process. If the disk is full, the
+// buffered lines are written as soon as there is space again.
 package auditlog

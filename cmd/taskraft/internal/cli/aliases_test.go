@@ -71,7 +71,7 @@ func TestExpandAliases(t *testing.T) {
 	}
 }
 
-// An alias whose target is renamed, or that a new command hides, would silently stop working.
+// An alias would silently stop working if its target were renamed, or if a new command hid it.
 func TestEveryAliasIsInUse(t *testing.T) {
 	var listed []app.Alias
 	forEachCommand(t, func(cmd *cobra.Command) { listed = append(listed, app.Aliases(cmd)...) })

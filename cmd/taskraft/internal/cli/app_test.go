@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/tuning"
 )
 
-// The tests build thousands of command trees. If those stay reachable, each garbage collection takes seconds.
+// The tests build thousands of command trees. If the trees stay reachable, each garbage collection
+// takes seconds.
 func TestCommandTreeIsCollected(t *testing.T) {
 	a := &app.App{Program: newProgram(), IO: app.IO{Out: io.Discard, Err: io.Discard}}
 	if err := a.Execute(t.Context(), []string{"version"}); err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// startArchiveMaster has three dead tasks in its archive, with JSON, text and binary payloads.
+// startArchiveMaster starts a master that has three dead tasks in its archive, with a JSON, a text
+// and a binary payload. The returned function runs a command line against that master.
 func startArchiveMaster(t *testing.T, dir string) (m *tasktest.Master, do func(line string) runResult) {
 	t.Helper()
 	m, err := tasktest.Open(tasktest.Config{Dir: dir})

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// validMasterArgs are flags of a master that would start.
+// validMasterArgs returns the arguments of a master that would start, followed by more.
 func validMasterArgs(t *testing.T, more ...string) []string {
 	t.Helper()
 	return append([]string{
@@ -25,7 +25,8 @@ func validMasterArgs(t *testing.T, more ...string) []string {
 	}, more...)
 }
 
-// masterArgsWith replaces the value of flags in a good master's arguments.
+// masterArgsWith returns valid master arguments in which the given flags are replaced or added. The
+// pairs alternate between a flag and its value.
 func masterArgsWith(t *testing.T, pairs ...string) []string {
 	t.Helper()
 	args := validMasterArgs(t)
@@ -43,8 +44,7 @@ func masterArgsWith(t *testing.T, pairs ...string) []string {
 	return args
 }
 
-// TestBadFlags holds the rows of settings given as flags: each is refused with
-// exit code 2 before anything is opened, bound or written.
+// Each invalid flag is rejected with exit code 2, before anything is opened, bound or written.
 func TestBadFlags(t *testing.T) {
 	const peers3 = "n1=127.0.0.1:7401,n2=127.0.0.1:7411,n3=127.0.0.1:7421"
 	tests := []struct {
@@ -151,7 +151,7 @@ var (
 	wantSizeError     = []string{"--snapshot-bytes", "64KiB to 64GiB"}
 )
 
-// TestAllProblemsAreReportedInOneRun: one line for each, in one run, and nothing was made.
+// One run reports each problem on its own line, and does not create the data directory.
 func TestAllProblemsAreReportedInOneRun(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	r := run(t, "master", "--data-dir", dir, "--dta-dir", "x", "--grpc-addr", "foo", "--log-level", "loud", "--peers", "n1=127.0.0.1:7401")
@@ -209,7 +209,7 @@ func TestConfigFiles(t *testing.T) {
 	}
 }
 
-func TestConfigFileCannotBeRead(t *testing.T) { // A05
+func TestConfigFileCannotBeRead(t *testing.T) {
 	dir := t.TempDir()
 	loop := filepath.Join(dir, "loop")
 	if err := os.Symlink(loop, loop); err != nil {
@@ -225,7 +225,7 @@ func TestConfigFileCannotBeRead(t *testing.T) { // A05
 	}
 }
 
-func TestSettingPrecedence(t *testing.T) { // A03
+func TestSettingPrecedence(t *testing.T) {
 	file := writeTempFile(t, "taskraft.yaml", "master:\n  name: from-file\n  data_dir: /file\nlog:\n  level: warn\n")
 	env := []string{"TASKRAFT_NAME=from-env", "TASKRAFT_DATA_DIR=/env", "TASKRAFT_CONFIG=" + file}
 	r := runIn(t, env, "", "config", "show", "--origin", "--name", "from-flag")
@@ -290,7 +290,7 @@ func TestEnvironmentVariables(t *testing.T) {
 	})
 }
 
-func TestPortInUse(t *testing.T) { // A09
+func TestPortInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -323,7 +323,7 @@ func TestBindFailures(t *testing.T) {
 	}
 }
 
-func TestNoArguments(t *testing.T) { // A31
+func TestNoArguments(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		code int

@@ -14,14 +14,14 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// runResult is what one run of the program left.
+// runResult is the exit code and output of one run of the CLI.
 type runResult struct {
 	code        int
 	out, errOut string
 }
 
-// syncBuffer stands in for a file, which several goroutines may write to. Commands rely on that: a timer
-// prints what they are waiting for, for example.
+// syncBuffer stands in for a file, to which several goroutines may write concurrently. Commands
+// rely on that. For example, a timer prints what a command is waiting for.
 type syncBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -39,7 +39,8 @@ func (l *syncBuffer) String() string {
 	return l.text.String()
 }
 
-// completions returns what a shell is offered after line. It waits for the master, however busy the machine is.
+// completions returns the shell completions for line. It uses a long timeout, so that the master
+// responds in time even on a busy machine.
 func completions(t *testing.T, env []string, line string) string {
 	t.Helper()
 	var out bytes.Buffer
@@ -47,7 +48,7 @@ func completions(t *testing.T, env []string, line string) string {
 	return strings.Join(strings.Fields(out.String()), " ")
 }
 
-// runIn runs the real command tree with a clean environment.
+// runIn runs the real command tree with the given stdin, and with env as its whole environment.
 func runIn(t *testing.T, env []string, stdin string, args ...string) runResult {
 	t.Helper()
 	var out, errOut syncBuffer
@@ -61,7 +62,8 @@ func run(t *testing.T, args ...string) runResult {
 	return runIn(t, nil, "", args...)
 }
 
-// wantCode fails unless the run ended with the code and all of want is on stderr.
+// wantCode checks that the run exited with code and that stderr contains every string in want. It
+// also checks that stderr shows no stack trace and no invalid suggested command.
 func (r runResult) wantCode(t *testing.T, code int, want ...string) {
 	t.Helper()
 	if r.code != code {

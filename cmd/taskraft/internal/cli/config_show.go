@@ -28,8 +28,9 @@ type settingView struct {
 	Doc    string `json:"doc"`
 }
 
-// optionalFileSettings are all settings that a file may hold; none is required, so that a
-// file for one command need not hold another's.
+// optionalFileSettings returns all settings that a configuration file may contain, with none of
+// them marked as required. A file for one command thus need not contain the settings that another
+// command requires.
 func optionalFileSettings(c *app.Config) settings.Table {
 	var rows settings.Table
 	for _, r := range allSettings(c) {
@@ -96,7 +97,7 @@ values are checked when a master starts.`,
 			rows := optionalFileSettings(new(app.Config))
 			file, bad := settings.ReadFile(name, rows)
 			if len(args) == 0 {
-				bad = nil // every command has reported the faults of --config itself
+				bad = nil // every command has already reported the problems of the --config file
 			} else if file != nil {
 				for _, w := range file.Warnings {
 					a.Warn("%s", w)
@@ -111,7 +112,8 @@ values are checked when a master starts.`,
 	})
 }
 
-// tokenSettingView is a token that no file has, without its secret.
+// tokenSettingView describes the caller's token as a setting, without its secret. A token cannot be
+// set in the configuration file.
 func tokenSettingView(c *app.Caller) settingView {
 	v := settingView{Path: "token", Value: "damaged", Origin: c.Origin.String(), Env: app.TokenVariable, Doc: "an access token; only its id is shown"}
 	if t, err := trust.ParseToken(c.Token); err == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/testport"
 )
 
-// A command that no master answers says on stderr what it waits for, once; what can never
-// answer ends it early. Standard output stays empty.
+// If no master responds, a command reports once on stderr what it is waiting for. It fails early if
+// the address cannot belong to a master. Stdout stays empty.
 func TestWaitingForAMaster(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
@@ -24,7 +24,8 @@ func TestWaitingForAMaster(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := run(t, "queue", "list", "--masters", tt.addr, "--call-timeout", tt.timeout)
-			// On a busy machine the notice can come before the reason is known. The error always has it.
+			// On a busy machine, the notice can be printed before the reason is known. The error
+			// always includes the reason.
 			waits := "taskraft: waiting for a master, up to " + tt.timeout + " for each call (--call-timeout): " + tt.addr + " "
 			r.wantCode(t, exit.NoLeader, waits, tt.end+" ("+tt.addr+" "+tt.why)
 			if n := strings.Count(r.errOut, "waiting for"); n != 1 || r.out != "" {

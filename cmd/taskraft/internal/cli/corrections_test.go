@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// suggestedCommands returns the arguments of each command that follows "try:".
+// suggestedCommands returns the arguments of each command that follows "try:" in stderr.
 func suggestedCommands(t *testing.T, stderr string) (out [][]string) {
 	t.Helper()
 	for line := range strings.Lines(stderr) {
@@ -97,12 +97,13 @@ func TestGuessesExplainTheRealMistake(t *testing.T) {
 	if want := "taskraft: unexpected argument \"ls\": put -- before the command\n  try: taskraft submit --wait -- ls -la\n"; r.errOut != want {
 		t.Errorf("got\n%swant\n%s", r.errOut, want)
 	}
-	// It may be a handler, or a program that only the workers have.
+	// The argument may name a handler, or a program that only the workers have.
 	run(t, "submit", "send_invoice").wantCode(t, exit.Usage, "try: taskraft submit --kind send_invoice\n  try: taskraft submit -- send_invoice\n")
 	run(t, "worker", "run", "app/billing.py").wantCode(t, exit.Usage, "python3 -m taskraft app.billing\n")
 }
 
-// These mean something today, so they keep that meaning and get a warning.
+// These arguments are probably mistakes, but they are valid. They keep their meaning, and cause a
+// warning.
 func TestLikelyMistakes(t *testing.T) {
 	chdirToTempWith(t, "data.json")
 	for _, tt := range []struct{ typed, warning, want string }{

@@ -33,7 +33,7 @@ func forEachCommand(t *testing.T, f func(cmd *cobra.Command)) {
 	}
 }
 
-// No line of any command's help is wider than a terminal, and no word is broken for it.
+// No line of any command's help is wider than a terminal, and wrapping does not split any word.
 func TestHelpFitsTheTerminal(t *testing.T) {
 	forEachCommand(t, func(cmd *cobra.Command) {
 		var out bytes.Buffer

@@ -19,6 +19,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
+// renderHint returns the output for a hint after the command line typed has failed.
 func renderHint(t *testing.T, typed, hint, arg string) string {
 	t.Helper()
 	var out bytes.Buffer
@@ -63,7 +64,7 @@ func TestExamplesAreValid(t *testing.T) {
 		examples := inner.ReplaceAllString(strings.ReplaceAll(cmd.Example, "\\\n", ""), "$1 7\n$2")
 		for _, m := range exampleCommand.FindAllStringSubmatch(examples, -1) {
 			words := shellWords(t, m[1])
-			if slices.Contains(words, "--config") || cmd.Name() == "validate" { // checking reads the file
+			if slices.Contains(words, "--config") || cmd.Name() == "validate" { // validating the command would read the file
 				continue
 			}
 			a := &app.App{Program: newProgram(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
@@ -74,7 +75,7 @@ func TestExamplesAreValid(t *testing.T) {
 	})
 }
 
-// A command that lacks its argument shows an example, which has to be complete.
+// A command whose argument is missing shows an example, which must itself be a valid command.
 func TestExamplesInErrorsAreValid(t *testing.T) {
 	example := regexp.MustCompile(`for example taskraft ([^(\n]*)`)
 	forEachCommand(t, func(cmd *cobra.Command) {
@@ -118,7 +119,7 @@ func TestMentionedCommandsExist(t *testing.T) {
 	}
 }
 
-// forEachStringLiteral visits the string literals of the Go files below dir, apart from tests.
+// forEachStringLiteral calls visit for each string literal in the non-test Go files below dir.
 func forEachStringLiteral(t *testing.T, dir string, visit func(file, text string)) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {

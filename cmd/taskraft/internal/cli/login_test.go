@@ -10,9 +10,11 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// emptyHomeEnv is the environment of a user who has nothing but a home.
+// emptyHomeEnv returns an environment that sets only HOME, to an empty directory.
 func emptyHomeEnv(t *testing.T) []string { return []string{"HOME=" + t.TempDir()} }
 
+// wantQueue checks the output of `queue list -o name` from a tokenMaster, which names its only
+// queue after the caller's credentials.
 func wantQueue(t *testing.T, r runResult, name string) {
 	t.Helper()
 	r.wantCode(t, exit.OK)
@@ -87,7 +89,8 @@ func TestLoginRejectsInvalidCredentials(t *testing.T) {
 	}
 }
 
-// TestCredentialPrecedence: of a cluster key and tokens the nearest counts.
+// If several cluster keys or tokens are configured, a flag overrides a variable, a variable
+// overrides the configuration file, and that file overrides the context.
 func TestCredentialPrecedence(t *testing.T) {
 	m := startTokenMaster(t)
 	env := emptyHomeEnv(t)
@@ -100,7 +103,7 @@ func TestCredentialPrecedence(t *testing.T) {
 		name string
 		env  []string
 		args string
-		want string // the queue, or what is refused
+		want string // the queue name that identifies the caller, or the error
 	}{
 		{"the context", nil, "", "of-context"},
 		{"its master", nil, "--masters " + m.addr, "of-context"},
@@ -133,7 +136,7 @@ func TestCredentialPrecedence(t *testing.T) {
 	}
 }
 
-// TestUnreadableContextFailsOnlyWhenUsed matters only where it would be used.
+// A contexts file that cannot be read fails only the commands that would use it.
 func TestUnreadableContextFailsOnlyWhenUsed(t *testing.T) {
 	m := startTokenMaster(t)
 	env := emptyHomeEnv(t)

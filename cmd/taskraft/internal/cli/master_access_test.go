@@ -29,13 +29,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// soloMaster is a whole master in this process, alone in its cluster.
+// soloMaster is a real single-node cluster that runs in this process.
 type soloMaster struct {
 	grpc, raft, http string
 	log              syncBuffer
 }
 
-// startSoloMaster returns when the master leads.
+// startSoloMaster starts a soloMaster, and returns once it is the leader.
 func startSoloMaster(t *testing.T, args ...string) *soloMaster {
 	t.Helper()
 	ports, err := localcluster.FreePorts(3)
@@ -73,7 +73,7 @@ func TestCustomTLSCertificate(t *testing.T) {
 	dir := t.TempDir()
 	key, cert := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "web.pem")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
-	run(t, "key", "cert", cert, "--cluster-key-file", key, "--for", "1h").wantCode(t, exit.OK) // any pair will do
+	run(t, "key", "cert", cert, "--cluster-key-file", key, "--for", "1h").wantCode(t, exit.OK) // any certificate and key will do
 	m := startSoloMaster(t, "--cluster-key-file", key, "--tls-cert", cert, "--tls-key", cert)
 
 	conn, err := tls.Dial("tcp", m.http, &tls.Config{InsecureSkipVerify: true, ServerName: "tasks.example"})
@@ -117,7 +117,7 @@ func TestMasterRejectsUnusableCertificates(t *testing.T) {
 	}
 }
 
-// Each port tells another user whose master it is, and answers its own.
+// With --same-user, each port serves the master's owner, and tells any other user who the owner is.
 func TestSameUserRejectsOtherUsers(t *testing.T) {
 	owner, err := localuser.Self()
 	if err != nil {
@@ -191,7 +191,8 @@ func TestSameUserIsRejectedWithKeyOrRemoteClients(t *testing.T) {
 	run(t, append(masterArgsWith(t, "--http-addr", "0.0.0.0:7402"), "--same-user", "--insecure")...).wantCode(t, exit.Usage, "cannot identify the users of clients on other machines")
 }
 
-// The log says who was refused as JSON, also after its file was renamed.
+// The audit log records the creation of a token and its caller as JSON, even after the file has
+// been renamed.
 func TestAuditLog(t *testing.T) {
 	dir := t.TempDir()
 	key, path := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "audit.log")

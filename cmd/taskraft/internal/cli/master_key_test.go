@@ -59,8 +59,8 @@ func TestUnusableKeyFileIsRejected(t *testing.T) {
 	}
 }
 
-// TestMasterListensOnItsPeersAddress: the command as it is typed listens where --peers says; here that is no
-// address of this machine.
+// Without address flags, a master listens on the address that --peers lists for it. Here that
+// address does not belong to this machine, so the bind fails.
 func TestMasterListensOnItsPeersAddress(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	run(t, "key", "new", key).wantCode(t, exit.OK)

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestServiceManagerIsNotified runs a master as systemd would: it reports when it is up
-// and when it stops.
+// A master that runs under systemd sends a notification when it is ready, and another when it
+// stops.
 func TestServiceManagerIsNotified(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -52,7 +52,7 @@ func TestServiceManagerIsNotified(t *testing.T) {
 	runResult{code: <-code, errOut: errOut.String()}.wantCode(t, exit.OK, "version=v0-test", "stopped")
 }
 
-// A master whose log is never read starts, leads and stops.
+// A master whose log output is never read still starts, becomes the leader and stops.
 func TestMasterWithBlockedLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -16,7 +16,8 @@ import (
 
 const staleWarning = "may be stale"
 
-// newLaggingCluster has three masters. Only the leader has applied the entry that submits task 2 to the queue new.
+// newLaggingCluster returns a fake cluster of three masters. Only the leader has applied the entry
+// that adds task 2 and the queue "new".
 func newLaggingCluster(t *testing.T) *leaderconntest.Cluster {
 	t.Helper()
 	c := leaderconntest.New(t, 3)
@@ -52,7 +53,8 @@ func newLaggingCluster(t *testing.T) *leaderconntest.Cluster {
 	return c
 }
 
-// Each master leads in turn, so the master that a client asks first is a follower at least twice.
+// Each master is the leader in turn, so the master that a client contacts first is a follower at
+// least twice.
 func TestReadsAreFreshWithALeader(t *testing.T) {
 	c := newLaggingCluster(t)
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}
@@ -72,7 +74,7 @@ func TestReadsAreFreshWithALeader(t *testing.T) {
 
 func TestReadsWithoutALeader(t *testing.T) {
 	c := newLaggingCluster(t)
-	c.Lead(c.Masters[0]) // the followers still name it
+	c.Lead(c.Masters[0]) // the followers still report it as the leader
 	c.Masters[0].Kill()
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}
 	for _, tt := range []struct {

@@ -25,8 +25,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// Run runs the program with args and returns its exit code. Without a version it says what the
-// go command has noted in the binary.
+// Run runs the CLI with args and returns its exit code. If version is empty, the version is taken
+// from the binary's Go build information.
 func Run(ctx context.Context, args []string, std app.IO, version string) int {
 	if info, ok := debug.ReadBuildInfo(); version == "" && ok {
 		version = versionFromBuildInfo(info)
@@ -36,7 +36,7 @@ func Run(ctx context.Context, args []string, std app.IO, version string) int {
 
 func newProgram() app.Program { return app.Program{Root: rootCommand, Settings: Settings} }
 
-// Commands returns the tree of commands, for its manual.
+// Commands returns the command tree, from which the manual is generated.
 func Commands(version string) *cobra.Command {
 	return rootCommand((&app.App{Program: newProgram(), Version: version}))
 }
@@ -96,8 +96,8 @@ Get started:
 	return root
 }
 
-// allSettings are the settings of every command: what a file may contain and which
-// variables there are.
+// allSettings returns the settings of all commands. They define the valid keys of a configuration
+// file and the valid environment variables.
 func allSettings(c *app.Config) settings.Table {
 	return slices.Concat(c.FileRows(), c.OutputRows(), c.ClientRows(), c.LogRows(), mastercmd.Settings(), workercmd.Settings())
 }

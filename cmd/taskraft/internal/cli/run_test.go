@@ -55,7 +55,7 @@ func TestRunMakesPathsAbsolute(t *testing.T) {
 	}
 }
 
-// None of these reaches a master: there is none.
+// No master is running, so each of these errors must be detected before the command connects.
 func TestRunRejectsBeforeSubmitting(t *testing.T) {
 	table := writeTempFile(t, "t.csv", "name,n\na,1\nTotal,1\n")
 	for args, want := range map[string]string{

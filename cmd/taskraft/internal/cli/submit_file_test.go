@@ -28,7 +28,7 @@ func TestSubmitFiles(t *testing.T) {
 		stdin string
 		args  []string
 		code  int
-		kinds string // that are submitted
+		kinds string // the kinds of the submitted tasks
 		want  string
 	}{
 		{"one", "", []string{"-f", "a.jsonl"}, exit.OK, "a1 a2", ""},

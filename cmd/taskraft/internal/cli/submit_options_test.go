@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestSubmitHasEveryOption compares submit with TaskSpec in task.proto, the one description of a
-// task's options: each option has a flag that reaches the task.
+// TaskSpec in task.proto is the single definition of a task's options. For each option, submit must
+// have a flag that sets it in the task.
 func TestSubmitHasEveryOption(t *testing.T) {
 	// Options whose flag has another name, takes a special value, or needs other flags.
 	flags := map[string]string{

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// TestDocumentedTaskFilesAreEquivalent: the files that the page shows describe the same tasks, as it says.
+// The example files in docs/guides/files.md all describe the same tasks, as that page claims.
 func TestDocumentedTaskFilesAreEquivalent(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs/guides/files.md"))
 	if err != nil {

@@ -19,19 +19,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// fakeSubmitServer is a fake table of tasks that remembers request ids, and one of whose answers is lost. Its tasks end at
-// once, so that their unique keys are free again.
+// fakeSubmitServer is a fake master that accepts tasks, deduplicates them by request id, and can
+// lose the response to a call. Its tasks finish immediately, so their unique keys are free again.
 type fakeSubmitServer struct {
 	cluster *leaderconntest.Cluster
 
 	mu               sync.Mutex
-	kinds            []string // of the tasks, in the order of their ids
+	kinds            []string // the kinds of the accepted tasks, in id order
 	idsByRequestID   map[string]uint64
 	takenUniqueKey   string // a unique key that another task holds
-	requestIDsFull   bool   // there is no room for request ids
-	rejectKind       string // the kind of a task that is refused
-	loseResponseKind string // the kind of a task whose call has no answer; "": none
-	applyLostCall    bool   // that call takes effect all the same
+	requestIDsFull   bool   // no new request id can be stored
+	rejectKind       string // a task of this kind is rejected
+	loseResponseKind string // a call with a task of this kind loses its response; "" for none
+	applyLostCall    bool   // the call with the lost response still takes effect
 }
 
 func newFakeSubmitServer(t *testing.T) *fakeSubmitServer {
@@ -48,7 +48,8 @@ func (srv *fakeSubmitServer) call(_ context.Context, _ *leaderconntest.Master, r
 	}
 	resp, lost, err := srv.submit(many.GetTasks())
 	if lost {
-		return nil, leaderconntest.Status(codes.Internal, reason.Internal, nil) // leaves open what has happened
+		// the client cannot tell whether the call took effect
+		return nil, leaderconntest.Status(codes.Internal, reason.Internal, nil)
 	}
 	if err != nil {
 		return nil, err
@@ -57,7 +58,7 @@ func (srv *fakeSubmitServer) call(_ context.Context, _ *leaderconntest.Master, r
 	return resp, nil
 }
 
-// submit adds all tasks or none, and reports whether the answer is lost.
+// submit adds all tasks or none, and reports whether the response is lost.
 func (srv *fakeSubmitServer) submit(tasks []*taskraftv1.TaskSpec) (resp *taskraftv1.SubmitTasksResponse, lost bool, err error) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
@@ -83,7 +84,7 @@ func (srv *fakeSubmitServer) submit(tasks []*taskraftv1.TaskSpec) (resp *taskraf
 	return resp, lost, nil
 }
 
-// check refuses tasks as masters do.
+// check returns the error with which a real master would reject the tasks, or nil.
 func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
 	kindsInCall := make(map[string]string) // request id → kind
 	full := false
@@ -113,14 +114,15 @@ func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// update changes the table between two calls.
+// update calls change with the server's lock held. Tests use it between two calls.
 func (srv *fakeSubmitServer) update(change func()) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	change()
 }
 
-// taskLines is a file of tasks of the kinds k1, k2 …, which are also their lines. more returns further keys for a line.
+// taskLines returns a JSON Lines file of n tasks, and their kinds. The task on line 1 has the kind
+// k1, and so on. more returns additional JSON keys for a line.
 func taskLines(n int, more func(line int) string) (file string, kinds []string) {
 	var b strings.Builder
 	for line := 1; line <= n; line++ {
@@ -132,13 +134,14 @@ func taskLines(n int, more func(line int) string) (file string, kinds []string) 
 
 var continueFlagPattern = regexp.MustCompile(`--continue (\S+)`)
 
-// TestSubmitResumesAfterLostResponse: when the answer for some tasks of a file is lost, the command that the error names submits what is
-// missing, and nothing twice. So does the next one, if the answer for the same tasks is lost again.
+// If the response for a group of a file's tasks is lost, the command that the error suggests
+// submits the missing tasks, and none twice. That still holds if the response for the same group is
+// lost again.
 func TestSubmitResumesAfterLostResponse(t *testing.T) {
 	const group = 500
 	own := func(line int) string { return fmt.Sprintf(`,"request_id":"own-%d"`, line) }
 	unique := func(line int) string { return fmt.Sprintf(`,"unique_key":"key-%d"`, line) }
-	first := func(n int, key func(int) string) func(int) string { // of each group
+	first := func(n int, key func(int) string) func(int) string { // adds the key to the first n lines of each group
 		return func(line int) string {
 			if (line-1)%group < n {
 				return key(line)
@@ -151,10 +154,10 @@ func TestSubmitResumesAfterLostResponse(t *testing.T) {
 		name     string
 		more     func(line int) string
 		tasks    int
-		lose     int    // the answer for the group of this line
-		held     string // a unique key
-		done     int    // tasks before that group
-		position string // what the error names
+		lose     int    // the response for the group that contains this line is lost
+		held     string // a unique key that another task holds
+		done     int    // the number of tasks before that group
+		position string // the start of the resume position in the error
 	}{
 		{"plain", first(0, own), 1100, 701, "", 500, "500+500@"},
 		{"some with a request id", first(3, own), 1100, 701, "", 500, "500+500@"},
@@ -194,7 +197,7 @@ func TestSubmitResumesAfterLostResponse(t *testing.T) {
 	}
 }
 
-// TestSubmitResumeRejectsChangedFile: a file that was changed meanwhile is refused.
+// Resuming is rejected if the file has changed since the first submit.
 func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 	srv := newFakeSubmitServer(t)
 	id := strings.Repeat("A", 26)
@@ -207,7 +210,8 @@ func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 	}
 }
 
-// TestSubmitResumeWhenRequestIDsAreFull: an id that no master has is not offered as a way to go on.
+// If the masters could not store a request id, the error does not offer that id in its resume
+// position.
 func TestSubmitResumeWhenRequestIDsAreFull(t *testing.T) {
 	srv := newFakeSubmitServer(t)
 	srv.requestIDsFull, srv.loseResponseKind, srv.applyLostCall = true, "k501", true
@@ -220,7 +224,8 @@ func TestSubmitResumeWhenRequestIDsAreFull(t *testing.T) {
 	}
 }
 
-// TestSubmitReportsLineOfRejectedTask: also when groups are full by bytes, and in a last one of one task.
+// The error names the line of a rejected task, even if groups are limited by bytes, or the last
+// group has a single task.
 func TestSubmitReportsLineOfRejectedTask(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

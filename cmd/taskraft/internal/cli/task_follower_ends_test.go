@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// Output without its end mark is what a new leader has after the old one has crashed with the last chunks.
+// A new leader has output without an end mark if the old leader crashed before it replicated the
+// last chunks.
 func TestLogsReportAMissingEndMark(t *testing.T) {
 	m := tasktest.Start(t)
 	conn, err := grpc.NewClient(m.Addrs()[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -35,8 +36,8 @@ func TestLogsReportAMissingEndMark(t *testing.T) {
 	var polls uint64
 	for i, tt := range []struct {
 		queue string
-		ends  []bool // of each attempt
-		lost  int    // the attempt that is reported
+		ends  []bool // whether each attempt's output has an end mark
+		lost  int    // the attempt whose missing mark is reported; 0 for none
 	}{
 		{"q", []bool{true}, 0},
 		{"q", []bool{false}, 1},
@@ -64,7 +65,7 @@ func TestLogsReportAMissingEndMark(t *testing.T) {
 				chunks = append(chunks, &v1.OutputChunk{Task: id, Fence: fence, Offset: 5, End: true})
 			}
 			must(workers.WriteOutput(t.Context(), &v1.WriteOutputRequest{WorkerId: "w", BootId: "b", Output: chunks}))
-			if n == 0 { // a running attempt has no end yet
+			if n == 0 { // a running attempt has no end mark yet
 				do(fmt.Sprint("task logs ", id)).wantCode(t, exit.OK)
 			}
 			if n+1 < len(tt.ends) {

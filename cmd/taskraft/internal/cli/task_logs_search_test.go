@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// startPrintingMaster has a worker that writes each payload as output, and then fails.
+// startPrintingMaster starts a master and a worker that writes each payload as output and then
+// fails the attempt. The returned function runs a command line against that master.
 func startPrintingMaster(t *testing.T) (do func(line string) runResult) {
 	t.Helper()
 	m := tasktest.Start(t)

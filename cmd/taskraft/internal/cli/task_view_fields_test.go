@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// messageFiller gives every field of a message a value of its own.
+// messageFiller sets every field of a message, with distinct values where the type allows.
 type messageFiller struct{ n int }
 
 func (f *messageFiller) fill(m protoreflect.Message, depth int) {
@@ -27,7 +27,7 @@ func (f *messageFiller) fill(m protoreflect.Message, depth int) {
 		f.n++
 		switch {
 		case field.Message() != nil && field.Message().FullName() == "taskraft.v1.TaskSpec" && depth == 0:
-			// the follow-ups of a follow-up: there are none
+			// a follow-up has no follow-ups of its own
 		case field.IsMap():
 			m.Mutable(field).Map().Set(protoreflect.ValueOf(fmt.Sprint("k", f.n)).MapKey(), f.scalar(field.MapValue()))
 		case field.IsList() && field.Message() != nil:
@@ -71,7 +71,8 @@ func (f *messageFiller) scalar(field protoreflect.FieldDescriptor) protoreflect.
 	return protoreflect.ValueOfUint64(uint64(f.n))
 }
 
-// unprintedFields returns the paths of the fields whose value makes no difference to what print returns.
+// unprintedFields returns the paths of the fields of root that have no effect on the result of
+// print.
 func unprintedFields(root proto.Message, print func(proto.Message) string) []string {
 	fullOutput := print(root)
 	var out []string
@@ -100,8 +101,8 @@ func unprintedFields(root proto.Message, print func(proto.Message) string) []str
 	return out
 }
 
-// Whatever a task or a schedule has, its get command shows. A new field of the API fails here
-// until it does, or until it is named with the reason why not.
+// The get commands show every field of a task or a schedule. A new API field fails this test until
+// it is shown, or is listed below with the reason why it is not.
 func TestGetShowsEveryField(t *testing.T) {
 	elsewhere := map[string]string{
 		"input_digest":   "only assignments have it",
@@ -123,7 +124,8 @@ func TestGetShowsEveryField(t *testing.T) {
 		"progress.task":  "the task itself",
 		"progress.fence": "its attempt",
 		"progress.time":  "a moment ago",
-		// A workflow's timeline shows these where they apply: see TestGetShowsWorkflowTimeline in taskcmd.
+		// A workflow's timeline shows these fields where they apply. See the tests in
+		// taskcmd/step_view_test.go.
 		"ended.fence":      "of an attempt that went wrong",
 		"ended.worker_id":  "of an attempt that went wrong",
 		"steps.time":       "as a duration",
@@ -161,7 +163,7 @@ func TestGetShowsEveryField(t *testing.T) {
 	}
 }
 
-// What the table above leaves out is shown where there is nothing else.
+// Fields that TestGetShowsEveryField exempts are shown when no other field takes their place.
 func TestGetShowsTheOtherFields(t *testing.T) {
 	for want, task := range map[string]*taskraftv1.Task{
 		"not before  2026-01-31": {State: taskraftv1.TaskState_SCHEDULED, EligibleTime: timestamppb.New(time.Date(2026, 1, 31, 12, 0, 0, 0, time.Local))},

@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// tokenMaster is a fake master with a cluster key that keeps tokens. It leads, and lets in the holders
-// of the key and of its tokens.
+// tokenMaster is a fake leader that has a cluster key and stores tokens. It accepts clients that
+// authenticate with the key or with one of its tokens.
 type tokenMaster struct {
 	taskraftv1.UnimplementedTokenServiceServer
 	taskraftv1.UnimplementedClusterServiceServer
@@ -34,11 +34,11 @@ type tokenMaster struct {
 
 	mu     sync.Mutex
 	tokens []*taskraftv1.Token
-	sums   map[string][][]byte // of each token's secrets, the newest last
-	paused []string            // whose schedules were
+	sums   map[string][][]byte // checksums of each token's secrets, newest last
+	paused []string            // tokens whose schedules were paused
 }
 
-// startTokenMaster serves on loopback until the test ends.
+// startTokenMaster starts a tokenMaster that serves on loopback until the test ends.
 func startTokenMaster(t *testing.T) *tokenMaster {
 	t.Helper()
 	m := &tokenMaster{keyFile: filepath.Join(t.TempDir(), "cluster.key"), sums: map[string][][]byte{}}
@@ -57,7 +57,7 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 	}
 	m.addr = l.Addr().String()
 	gate := trust.NewNegotiator(creds, true)
-	gate.SetTokenLookup(func(trust.Pin) bool { return true }) // calls of others are refused
+	gate.SetTokenLookup(func(trust.Pin) bool { return true }) // accept any token here; caller rejects unknown tokens
 	s := grpc.NewServer(grpc.Creds(gateCredentials{insecure.NewCredentials(), gate}))
 	taskraftv1.RegisterTokenServiceServer(s, m)
 	taskraftv1.RegisterClusterServiceServer(s, m)
@@ -65,13 +65,14 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = s.Serve(l) // ends with Stop
+		_ = s.Serve(l) // returns after Stop
 	}()
 	t.Cleanup(func() { s.Stop(); <-served })
 	return m
 }
 
-// gateCredentials has a gate find out who connects.
+// gateCredentials is gRPC transport credentials that use a trust.Negotiator to identify each
+// client.
 type gateCredentials struct {
 	credentials.TransportCredentials
 	gate *trust.Negotiator
@@ -92,12 +93,12 @@ type identityAuthInfo struct {
 
 func (identityAuthInfo) AuthType() string { return "taskraft" }
 
-// env are the variables of who has the cluster key.
+// env returns the environment of a client that has the cluster key.
 func (m *tokenMaster) env() []string {
 	return []string{"TASKRAFT_CLUSTER_KEY_FILE=" + m.keyFile, "TASKRAFT_MASTERS=" + m.addr}
 }
 
-// caller returns the token of who calls, nil for the cluster key.
+// caller returns the token that the client authenticated with, or nil for the cluster key.
 func (m *tokenMaster) caller(ctx context.Context) (*taskraftv1.Token, error) {
 	p, _ := peer.FromContext(ctx)
 	identity := p.AuthInfo.(identityAuthInfo).identity
@@ -234,7 +235,8 @@ func (m *tokenMaster) WatchLeader(_ *taskraftv1.WatchLeaderRequest, s grpc.Serve
 	return nil
 }
 
-// ListQueues stands for all that the SDK calls: its one queue has the caller's name.
+// ListQueues stands in for any call that goes through the SDK. It returns one queue, which is named
+// after the caller.
 func (m *tokenMaster) ListQueues(ctx context.Context, _ *taskraftv1.ListQueuesRequest) (*taskraftv1.ListQueuesResponse, error) {
 	t, err := m.caller(ctx)
 	if err != nil {
@@ -247,7 +249,7 @@ func (m *tokenMaster) ListQueues(ctx context.Context, _ *taskraftv1.ListQueuesRe
 	return &taskraftv1.ListQueuesResponse{Queues: []*taskraftv1.Queue{{Name: name}}}, nil
 }
 
-// createToken makes a token as a user does, and returns its line.
+// createToken runs `token create`, and returns the token in its printed form.
 func (m *tokenMaster) createToken(t *testing.T, name, may string) string {
 	t.Helper()
 	r := runIn(t, m.env(), "", "token", "create", name, "--may", may, "-o", "name")

@@ -112,7 +112,8 @@ func TestTokenListAllowRenewRemove(t *testing.T) {
 	runIn(t, m.env(), "", "token", "list").wantCode(t, exit.OK, "no tokens: see taskraft token create --help")
 }
 
-// TestTokenInAFile: a secret that nobody sees, and its successor in the same file.
+// With --out, the secret is written to a file and never printed. Renewing the token replaces the
+// secret in that file.
 func TestTokenInAFile(t *testing.T) {
 	m, file := startTokenMaster(t), filepath.Join(t.TempDir(), "w1.token")
 	create := []string{"token", "create", "w1", "--may", "work", "--out", file}
@@ -143,8 +144,7 @@ func TestTokenInAFile(t *testing.T) {
 	runIn(t, m.env(), "", "queue", "list", "--token-file", file).wantCode(t, exit.Usage, "all users can read the token", "chmod 600")
 }
 
-// TestTokenCreateExplainsMistypedArguments: what people write in place of a right, an end or an address is answered with
-// what they mean.
+// A mistyped role, expiry time, address range or rate gets an error that shows the intended form.
 func TestTokenCreateExplainsMistypedArguments(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// TestAmbiguousArgumentsAreRejectedWithoutEffect runs commands against a master: each does what it says, or is
-// refused before anything was done.
+// Against a real master, each command line either does what it appears to do, or is rejected before
+// it has any effect.
 func TestAmbiguousArgumentsAreRejectedWithoutEffect(t *testing.T) {
 	m := tasktest.Start(t)
 	env := []string{"TASKRAFT_MASTERS=" + strings.Join(m.Addrs(), ",") + ","}
@@ -101,7 +101,7 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// listenSilently returns an address at which connections open and nobody answers.
+// listenSilently returns an address that accepts connections but never responds.
 func listenSilently(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

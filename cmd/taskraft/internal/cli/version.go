@@ -27,8 +27,9 @@ func versionCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// versionFromBuildInfo returns what the go command has noted in a binary: the version of its module, as
-// after go install, or the commit. Masters that run different binaries can so be told apart.
+// versionFromBuildInfo returns the module version if the binary has one, as it does after go
+// install. Otherwise it returns the commit, or "dev" if that is unknown too. Masters that run
+// different binaries can thus be told apart.
 func versionFromBuildInfo(info *debug.BuildInfo) string {
 	if v := info.Main.Version; v != "" && v != "(devel)" {
 		return v
@@ -44,7 +45,7 @@ func versionFromBuildInfo(info *debug.BuildInfo) string {
 	return revision
 }
 
-// buildSetting returns a setting that a binary was built with, "" if there is none.
+// buildSetting returns the value of a build setting, or "" if it is not set.
 func buildSetting(info *debug.BuildInfo, key string) string {
 	for _, s := range info.Settings {
 		if s.Key == key {

@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// What would leave programs freer than the settings sound is refused before the worker starts.
+// A worker does not start with settings that would confine programs less than they appear to.
 func TestConfineSettings(t *testing.T) {
 	for _, tt := range []struct {
 		args []string

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// A worker without an application, or with a key that is none, does not start.
+// A worker does not start without a valid --post URL, or with an invalid signing key.
 func TestPostSettings(t *testing.T) {
 	dir := t.TempDir()
 	key := filepath.Join(dir, "sign.key")

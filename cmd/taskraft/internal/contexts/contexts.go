@@ -13,23 +13,23 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Context is one cluster, and who the user is there.
+// Context holds the addresses of one cluster, and the user's credentials for it.
 type Context struct {
 	Masters []string `yaml:"masters"` // gRPC addresses
-	Token   string   `yaml:"token"`   // the line itself
+	Token   string   `yaml:"token"`   // the token, including its secret
 }
 
-// File is all contexts of a user.
+// File holds all contexts of a user.
 type File struct {
-	// Current names the context that commands use; "": none.
+	// Current names the context that commands use. It is empty if there is none.
 	Current  string             `yaml:"current,omitempty"`
 	Contexts map[string]Context `yaml:"contexts"`
 
 	path string
 }
 
-// Open reads the contexts in a file. One that does not exist has none. A file that others may
-// read is refused.
+// Open reads the contexts in the file at path. A missing file has no contexts. A file that other
+// users can access is rejected.
 func Open(path string) (*File, error) {
 	f := &File{path: path, Contexts: map[string]Context{}}
 	info, err := os.Stat(path)
@@ -39,7 +39,7 @@ func Open(path string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Windows has no such bits, and says that everybody may read everything.
+	// Windows has no such permission bits, and reports every file as world-readable.
 	if mode := info.Mode().Perm(); mode&0o077 != 0 && runtime.GOOS != "windows" {
 		return nil, fmt.Errorf("%s: its tokens are readable by other users (mode %04o): chmod 600 %s", path, mode, path)
 	}
@@ -56,13 +56,13 @@ func Open(path string) (*File, error) {
 	return f, nil
 }
 
-// Path returns where the file lies.
+// Path returns the path of the file.
 func (f *File) Path() string { return f.path }
 
 // Names returns the names of all contexts, sorted.
 func (f *File) Names() []string { return slices.Sorted(maps.Keys(f.Contexts)) }
 
-// Save replaces the file, all or nothing.
+// Save replaces the file atomically.
 func (f *File) Save() error {
 	text, err := yaml.Marshal(f)
 	if err != nil {
@@ -72,7 +72,7 @@ func (f *File) Save() error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	temporary, err := os.CreateTemp(dir, ".contexts-") // which makes it 0600
+	temporary, err := os.CreateTemp(dir, ".contexts-") // creates the file with mode 0600
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func TestSavedContextsAreReadAgain(t *testing.T) {
 	f.Current = "prod"
 	f.Contexts["prod"] = Context{Masters: []string{"10.0.0.1:7400"}, Token: "tktok1_a"}
 	f.Contexts["012"] = Context{Masters: []string{"n1:7400", "n2:7400"}, Token: "tktok1_b"}
-	for range 2 { // the second one replaces a file
+	for range 2 { // the second Save replaces an existing file
 		if err := f.Save(); err != nil {
 			t.Fatal(err)
 		}

@@ -1,3 +1,3 @@
-// Package contexts keeps the clusters that a user has logged in to: for each the masters and a
-// token, in one file that nobody else may read.
+// Package contexts stores the clusters that a user has logged in to. It keeps the master addresses
+// and a token for each cluster, in one file that only the user may read.
 package contexts

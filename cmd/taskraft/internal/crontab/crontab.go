@@ -15,38 +15,41 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 )
 
-// Job is a line that runs a command.
+// Job is a crontab line that runs a command.
 type Job struct {
-	Line    int // from 1
+	Line    int // starts at 1
 	Rule    string
-	Zone    string // of CRON_TZ; empty: the machine's
-	User    string // of a table with a column for it
+	Zone    string // from CRON_TZ; empty for the machine's zone
+	User    string // set only in a system crontab, which has a user column
 	Shell   string // runs Command with -c
-	Dir     string // of HOME; empty: not said
+	Dir     string // from HOME; empty if that is not set
 	Env     map[string]string
 	Command string
 	Stdin   string
-	Jitter  time.Duration // of RANDOM_DELAY
+	Jitter  time.Duration // from RANDOM_DELAY
 }
 
-// Skipped is something that was not taken over, and why.
+// Skipped describes a crontab line that was not imported, and the reason.
 type Skipped struct {
 	Line int
-	Job  bool // a command that will not run
+	Job  bool // the line is a job, which will not run
 	Why  string
-	// Mistake is set for a line that may have run before it was edited.
+	// Mistake is set if the line is invalid, as opposed to unsupported. Such a line may have run
+	// before it was edited.
 	Mistake bool
 }
 
 func (l Skipped) String() string { return fmt.Sprintf("line %d: %s", l.Line, l.Why) }
 
-// variablePattern is a line like NAME = value. Quotes keep white space around either.
+// variablePattern matches a line of the form NAME = value. Quotes around the name or the value
+// preserve white space.
 var variablePattern = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s="'][^\s=]*))\s*=\s*(?:"([^"]*)"|'([^']*)'|([^"'].*|))\s*$`)
 
-// variableStartPattern matches the start of a line that was meant to be a setting.
+// variableStartPattern matches the start of a line that was meant to set a variable.
 var variableStartPattern = regexp.MustCompile(`^(\w+)\s*=`)
 
-// ignoredVariables are variables of cron itself, and what becomes of their purpose.
+// ignoredVariables maps the variables that configure cron itself to an explanation of why they have
+// no effect.
 var ignoredVariables = map[string]string{
 	"MAILTO":                    "output is not mailed: it is in the task's result",
 	"MAILFROM":                  "nothing is mailed",
@@ -55,7 +58,8 @@ var ignoredVariables = map[string]string{
 	"START_HOURS_RANGE":         "tasks start according to their cron expression only",
 }
 
-// Read reads a table. With system the sixth field is the user, as in /etc/crontab.
+// Read parses a crontab, and returns its jobs and the lines that it skipped. If system is set, the
+// sixth field is the user, as in /etc/crontab.
 func Read(in io.Reader, system bool) (jobs []Job, skipped []Skipped, err error) {
 	env := make(map[string]string)
 	lines := bufio.NewScanner(in)
@@ -99,7 +103,7 @@ func Read(in io.Reader, system bool) (jobs []Job, skipped []Skipped, err error) 
 	return jobs, skipped, nil
 }
 
-// applyEnv gives a job what the lines above it have set.
+// applyEnv configures a job with the variables that the lines above it have set.
 func (j *Job) applyEnv(env map[string]string) error {
 	j.Env = maps.Clone(env)
 	j.Zone, j.Dir, j.Shell = env["CRON_TZ"], env["HOME"], "sh"
@@ -123,9 +127,9 @@ func (j *Job) applyEnv(env map[string]string) error {
 
 var errReboot = errors.New("@reboot is not supported: run the command from the machine's service manager")
 
-// parseJob reads a line with a rule, perhaps a user, and a command.
+// parseJob parses a line that has a cron expression, a user if system is set, and a command.
 func parseJob(line string, system bool) (Job, error) {
-	line = strings.TrimPrefix(line, "-") // cron would not log it
+	line = strings.TrimPrefix(line, "-") // in cron, a leading "-" only suppresses logging
 	if m := variableStartPattern.FindStringSubmatch(line); m != nil {
 		return Job{}, fmt.Errorf("the value of %s must end with its closing quote: not even a comment can follow it", m[1])
 	}
@@ -154,10 +158,10 @@ func parseJob(line string, system bool) (Job, error) {
 		user, rest = cutFields(rest, 1)
 		job.User = strings.Join(user, "")
 	}
-	if trimmed := strings.TrimRight(rest, " \t"); !strings.HasSuffix(trimmed, `\`) { // which may escape a blank
+	if trimmed := strings.TrimRight(rest, " \t"); !strings.HasSuffix(trimmed, `\`) { // a trailing backslash may escape a space
 		rest = trimmed
 	}
-	if option, command := cutFields(rest, 1); len(option) > 0 && option[0] == "-n" { // cron would mail only failures
+	if option, command := cutFields(rest, 1); len(option) > 0 && option[0] == "-n" { // in cron, -n means to mail only failures
 		rest = command
 	}
 	job.Command, job.Stdin = splitStdin(rest)
@@ -167,7 +171,7 @@ func parseJob(line string, system bool) (Job, error) {
 	return job, nil
 }
 
-// cutFields takes the first n fields of a line.
+// cutFields splits off the first n fields of a line.
 func cutFields(line string, n int) (fields []string, rest string) {
 	for range n {
 		line = strings.TrimLeft(line, " \t")
@@ -183,8 +187,9 @@ func cutFields(line string, n int) (fields []string, rest string) {
 	return fields, strings.TrimLeft(line, " \t")
 }
 
-// splitStdin ends the command at its first percent sign. What follows is its input, in which each percent sign ends a line.
-// A backslash before a percent sign makes it one.
+// splitStdin splits text at its first percent sign into the command and its standard input, as cron
+// does. In the input, each further percent sign becomes a newline. A percent sign after a backslash
+// is literal.
 func splitStdin(text string) (command, stdin string) {
 	var parts [2]strings.Builder
 	part, escaped := 0, false
@@ -194,7 +199,7 @@ func splitStdin(text string) (command, stdin string) {
 			escaped = false
 		case escaped:
 			parts[part].WriteRune('\\')
-			if c == '\\' && part == 1 { // in the input, this one may escape, too
+			if c == '\\' && part == 1 { // in the input, the second backslash may itself start an escape
 				continue
 			}
 			escaped = false

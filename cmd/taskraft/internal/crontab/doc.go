@@ -1,2 +1,3 @@
-// Package crontab reads the tables of cron: what runs when, with which shell, environment and input.
+// Package crontab parses crontab files. For each job it returns the cron expression, command,
+// shell, environment and standard input.
 package crontab

@@ -7,15 +7,17 @@ import (
 )
 
 var (
-	// truncatedDatePattern matches a command that ends where a format of date begins.
+	// truncatedDatePattern matches a command that ends where the format argument of date(1) starts.
 	truncatedDatePattern = regexp.MustCompile(`\bdate\b[^;|&)]*\s["']?\+["']?[\w-]*$`)
-	// commandAsUserPattern matches the start of a command in the user column.
+	// commandAsUserPattern matches a user column that looks like the start of a command.
 	commandAsUserPattern = regexp.MustCompile(`[/=]|^(cd|test|sh|bash|\[|\.)$`)
-	// userAsCommandPattern matches a command that starts with a common user, for whom no program is named.
+	// userAsCommandPattern matches a command that starts with a common user name that is not also a
+	// program.
 	userAsCommandPattern = regexp.MustCompile(`^(root|www-data|nobody)\s+[^\s-]`)
 )
 
-// Warning says why a job probably fails, although cron reads its line the same way; "" if there is no doubt.
+// Warning explains why the job will probably fail, even though cron would parse its line in the
+// same way. It returns "" if the job looks fine.
 func (j *Job) Warning() string {
 	switch {
 	case j.Stdin != "" && truncatedDatePattern.MatchString(j.Command):

@@ -7,18 +7,19 @@ import (
 	"unicode"
 )
 
-// minSimilarity is how similar the commands of two different programs must be for one to be an edit of the
-// other, as when a script was renamed.
+// minSimilarity is how similar two commands with different programs must be for one to count as an
+// edit of the other, as when a script was renamed.
 const minSimilarity = 0.5
 
-// MatchEditedJobs finds the jobs of after that are edited jobs of before, and maps their indexes to those in before. An
-// edit keeps the program, or else the rule and most of the command. The most similar commands are paired
-// first. The rule only breaks ties, because people move jobs to each other's times.
+// MatchEditedJobs finds the jobs in after that are edited versions of jobs in before, and maps each
+// index in after to the index in before. An edit keeps either the program, or the cron rule and
+// most of the command. The most similar commands are paired first. The rule only breaks ties,
+// because users sometimes swap the times of their jobs.
 func MatchEditedJobs(before, after []Job) map[int]int {
 	type pair struct {
 		from, to   int
 		similarity float64
-		otherRule  int // 0 or 1
+		otherRule  int // 1 if the rules differ, otherwise 0
 	}
 	old := make([]commandFeatures, len(before))
 	for i := range before {
@@ -52,7 +53,8 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 	return edits
 }
 
-// commandFeatures are what commands are compared by. Bigrams recognise a word that was itself edited.
+// commandFeatures are the properties by which commands are compared. Bigrams recognise a word that
+// was itself edited.
 type commandFeatures struct {
 	program        string
 	words, bigrams []string // sorted
@@ -73,7 +75,8 @@ func extractFeatures(j *Job) commandFeatures {
 	return f
 }
 
-// diceCoefficient returns the Dice coefficient of two sorted lists: 0 if they share nothing, 1 if they are equal.
+// diceCoefficient returns the similarity of two sorted lists: 0 if they share nothing, and 1 if
+// they are equal.
 func diceCoefficient(a, b []string) float64 {
 	total, shared := len(a)+len(b), 0
 	for len(a) > 0 && len(b) > 0 {

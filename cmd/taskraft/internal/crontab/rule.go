@@ -10,14 +10,16 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 )
 
-// sixthTimeFieldPattern matches a day of the week, as the last of six fields has it, or a year.
+// sixthTimeFieldPattern matches a day of the week or a year, which is the last field of a six-field
+// cron expression.
 var sixthTimeFieldPattern = regexp.MustCompile(`(?i)^(?:(?:[*?~]|(?-i:L)|\d+|sun(?:day)?|mon(?:day)?|tue(?:s|sday)?|wed(?:nesday)?|thu(?:rs?|rsday)?|fri(?:day)?|sat(?:urday)?)L?[-,/#~]?)+$`)
 
-// fieldBounds are the lowest and highest value of each field.
+// fieldBounds holds the lowest and highest value of each field.
 var fieldBounds = [5][2]int{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}}
 
-// convertRule returns a schedule's rule that fires when cron runs a line with these fields. seed decides
-// random values, so that they stay the same when the line is imported again.
+// convertRule returns a schedule's rule that fires at the same times as a cron line with these
+// fields. seed determines the values of random ranges, so that they stay the same when the line is
+// imported again.
 func convertRule(fields []string, seed string) (string, error) {
 	if len(fields) == len(fieldBounds) {
 		for i, field := range fields {
@@ -36,7 +38,8 @@ func convertRule(fields []string, seed string) (string, error) {
 	return rule, err
 }
 
-// resolveRandomRange replaces a random range, such as 0~30, by one of its values. Either end may be left out.
+// resolveRandomRange replaces a random range, such as 0~30, with one of its values. Either end of
+// the range may be omitted.
 func resolveRandomRange(item string, field int, seed string) (string, error) {
 	from, to, random := strings.Cut(item, "~")
 	if !random {
@@ -58,8 +61,9 @@ func resolveRandomRange(item string, field int, seed string) (string, error) {
 	return strconv.Itoa(limits[0] + int(sum.Sum32()%uint32(limits[1]-limits[0]+1))), nil
 }
 
-// clampStep rewrites a step that is larger than its field, such as */60 for minutes. Cron then takes
-// only the first value. A day field keeps its star, which decides how the two day fields combine.
+// clampStep rewrites a step that exceeds the highest value of its field, such as */60 for minutes.
+// Cron uses only the first value of such a range. A day field keeps its star, because the star
+// determines how the two day fields are combined.
 func clampStep(item string, field int) string {
 	span, text, _ := strings.Cut(item, "/")
 	step, err := strconv.Atoi(text)
@@ -72,7 +76,7 @@ func clampStep(item string, field int) string {
 		return span + "/" + strconv.Itoa(high)
 	}
 	if _, err := cron.Parse([]string{span + " * * * *", "* " + span + " * * *"}[field], ""); err != nil {
-		return span // which is rejected for what is wrong with it
+		return span // the caller's parser reports why the span is invalid
 	}
 	first, _, _ := strings.Cut(span, "-")
 	return first

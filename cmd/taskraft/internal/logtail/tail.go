@@ -17,7 +17,8 @@ type Tail struct {
 // New returns a Tail of at most limit bytes.
 func New(limit int) *Tail { return &Tail{limit: limit} }
 
-// Write adds one record, as slog's handlers write them. A record above the limit is dropped.
+// Write adds one record, and evicts the oldest records as needed. Each call must pass a whole
+// record, as slog's handlers do. A record that is larger than the limit is dropped.
 func (t *Tail) Write(record []byte) (int, error) {
 	if len(record) > t.limit {
 		return len(record), nil

@@ -1,5 +1,5 @@
 // Command man writes the manual pages of taskraft and all its commands into a directory, in the
-// format of man(7). SOURCE_DATE_EPOCH says their date.
+// format of man(7). SOURCE_DATE_EPOCH sets their date.
 package main
 
 import (

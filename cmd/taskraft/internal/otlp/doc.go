@@ -1,3 +1,3 @@
-// Package otlp sends the spans of masters, workers and clients to an OpenTelemetry
-// collector, when the standard variables name one.
+// Package otlp exports the spans of masters, workers and clients to an OpenTelemetry collector, if
+// the standard OTEL_ environment variables configure one.
 package otlp

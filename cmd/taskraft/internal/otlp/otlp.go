@@ -17,19 +17,19 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// flushTimeout is how long the end of a process waits for its last spans to leave.
+// flushTimeout is how long an exiting process waits for its last spans to be exported.
 const flushTimeout = time.Second
 
-// Service names the service that makes the spans. OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES
-// take precedence.
+// Service identifies the service that creates the spans. OTEL_SERVICE_NAME and
+// OTEL_RESOURCE_ATTRIBUTES take precedence.
 type Service struct{ Name, Instance, Version string }
 
-// Provider is a tracer provider that exports, or, when nil, none.
+// Provider is a tracer provider that exports spans. A nil *Provider is valid, and exports nothing.
 type Provider struct{ sdk *sdktrace.TracerProvider }
 
-// Start returns a provider when env asks for the export of spans, and nil otherwise, or
-// when it cannot be followed, which is logged. The collector need not answer yet. Close
-// it after use.
+// Start returns a Provider if the environment enables the export of spans. It returns nil
+// otherwise, and also if the configuration is invalid, which it logs. The collector need not be
+// reachable yet. The caller must close the Provider.
 func Start(ctx context.Context, env func(string) string, s Service, log *slog.Logger) *Provider {
 	t := targetFromEnv(env, log)
 	if t == nil {
@@ -68,7 +68,7 @@ func newExporter(ctx context.Context, t *exportTarget) (sdktrace.SpanExporter, e
 	return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(t.url), otlptracehttp.WithEncoding(encoding))
 }
 
-// Tracer is the provider for OpenTelemetry's API, a nil interface if there is none.
+// Tracer returns the provider for OpenTelemetry's API, or a nil interface if p is nil.
 func (p *Provider) Tracer() trace.TracerProvider {
 	if p == nil {
 		return nil
@@ -76,8 +76,8 @@ func (p *Provider) Tracer() trace.TracerProvider {
 	return p.sdk
 }
 
-// Close sends what was not sent yet, for at most a second. What fails is logged
-// as ever.
+// Close flushes the remaining spans, for at most flushTimeout. A failure is logged like any other
+// export error.
 func (p *Provider) Close() {
 	if p == nil {
 		return
@@ -89,8 +89,7 @@ func (p *Provider) Close() {
 	}
 }
 
-// errorLogger logs what goes wrong with the export, at most once a minute: work does
-// not depend on it.
+// errorLogger logs export errors at most once a minute, because no work depends on the export.
 type errorLogger struct {
 	log        *slog.Logger
 	lastLogged atomic.Int64 // Unix seconds

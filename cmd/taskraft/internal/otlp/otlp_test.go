@@ -14,7 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// fakeEnv is variables, as NAME=VALUE without their common beginning.
+// fakeEnv returns a lookup function for variables, which lists NAME=VALUE pairs without their OTEL_
+// prefix.
 func fakeEnv(variables string) func(string) string {
 	all := make(map[string]string)
 	for v := range strings.FieldsSeq(variables) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// The variables that say whether, where to and how spans are exported. The exporters
-// and the SDK read the rest of OpenTelemetry's variables themselves: headers,
-// certificates, sampler, batches.
+// These variables determine whether spans are exported, to where, and with which protocol. The
+// exporters and the SDK read OpenTelemetry's other variables themselves, such as those for headers,
+// certificates, sampling and batching.
 const (
 	endpointVar       = "OTEL_EXPORTER_OTLP_ENDPOINT"
 	tracesEndpointVar = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
@@ -22,18 +22,18 @@ const (
 	exporterVar       = "OTEL_TRACES_EXPORTER"
 )
 
-// The protocols.
+// The supported values of protocolVar.
 const (
 	protocolGRPC     = "grpc"
 	protocolHTTP     = "http/protobuf"
 	protocolHTTPJSON = "http/json"
 )
 
-// exportTarget is where spans go.
+// exportTarget is the collector that spans are sent to.
 type exportTarget struct{ protocol, url string }
 
-// targetFromEnv reads the variables. It returns nil if nothing is to be exported, also
-// because a variable cannot be followed, which is logged: no work depends on spans.
+// targetFromEnv returns the collector that the environment specifies, or nil if export is disabled.
+// An invalid endpoint is logged and disables the export, because no work depends on spans.
 func targetFromEnv(env func(string) string, log *slog.Logger) *exportTarget {
 	get := func(name string) string { return strings.TrimSpace(env(name)) }
 	if strings.EqualFold(get(disabledVar), "true") || !isExportEnabled(get, log) {
@@ -49,7 +49,7 @@ func targetFromEnv(env func(string) string, log *slog.Logger) *exportTarget {
 		t.url = cmp.Or(t.url, "http://localhost:4318/v1/traces")
 		return t
 	}
-	if !strings.Contains(text, "://") { // HOST:PORT, as some write for gRPC
+	if !strings.Contains(text, "://") { // HOST:PORT, which is common for gRPC
 		scheme := "https://"
 		if strings.EqualFold(cmp.Or(get(tracesInsecureVar), get(insecureVar)), "true") {
 			scheme = "http://"
@@ -61,15 +61,15 @@ func targetFromEnv(env func(string) string, log *slog.Logger) *exportTarget {
 		log.Warn("no spans are exported: the endpoint is not an http or https URL", "variable", name)
 		return nil
 	}
-	if t.protocol != protocolGRPC && name == endpointVar { // the other one is complete
+	if t.protocol != protocolGRPC && name == endpointVar { // tracesEndpointVar already includes the path
 		u = u.JoinPath("v1", "traces")
 	}
 	t.url = u.String()
 	return t
 }
 
-// isExportEnabled reports whether spans are to be exported: if there is an endpoint, or if the
-// exporter is asked for by name.
+// isExportEnabled reports whether spans are to be exported. That is the case if exporterVar lists
+// "otlp", or if it is unset and an endpoint is set.
 func isExportEnabled(get func(string) string, log *slog.Logger) bool {
 	hasEndpoint := cmp.Or(get(tracesEndpointVar), get(endpointVar)) != ""
 	names := strings.FieldsFunc(get(exporterVar), func(r rune) bool { return r == ',' || r == ' ' })
@@ -81,7 +81,8 @@ func isExportEnabled(get func(string) string, log *slog.Logger) bool {
 	return slices.Contains(names, "otlp") || hasEndpoint && len(names) == 0
 }
 
-// protocolFromEnv is the protocol of spans, or of everything.
+// protocolFromEnv returns the protocol that is configured for traces, or else the general protocol.
+// The default is gRPC.
 func protocolFromEnv(get func(string) string, log *slog.Logger) string {
 	for _, name := range []string{tracesProtocolVar, protocolVar} {
 		switch p := strings.ToLower(get(name)); p {

@@ -15,11 +15,11 @@ import (
 
 const (
 	protoRoot  = "proto"
-	protoDir   = "taskraft/v1" // below protoRoot, as imports have it
+	protoDir   = "taskraft/v1" // relative to protoRoot, as in import statements
 	routesFile = "web/routes.yaml"
 )
 
-// route is a rule of routesFile.
+// route is an HTTP rule in routesFile.
 type route struct {
 	Selector                 string
 	Get, Post, Patch, Delete string
@@ -30,7 +30,7 @@ type route struct {
 
 func (r route) String() string {
 	for method, path := range map[string]string{"GET": r.Get, "POST": r.Post, "PATCH": r.Patch, "DELETE": r.Delete} {
-		if path != "" { // a rule has one
+		if path != "" { // a rule has exactly one method
 			return code(method + " " + path)
 		}
 	}
@@ -42,10 +42,11 @@ type apiPage struct {
 	routes   []route
 	index    *markdownTable
 	services []string
-	types    []protoreflect.Descriptor // those that are not shown with their method
+	types    []protoreflect.Descriptor // the types that are not shown with a method
 }
 
-// renderAPI is an index of the methods, a section for each service, and the shared types.
+// renderAPI returns the API reference: an index of the methods, a section for each service, and the
+// shared types.
 func renderAPI() (string, error) {
 	var config struct{ HTTP struct{ Rules []route } }
 	text, err := os.ReadFile(routesFile)
@@ -81,7 +82,8 @@ func renderAPI() (string, error) {
 	return strings.Join(slices.DeleteFunc(blocks, func(b string) bool { return b == "" }), "\n\n"), nil
 }
 
-// compileProtos returns the API's files with their comments, tasks first.
+// compileProtos returns the descriptors of the API's files with their comments. task.proto and
+// queue.proto come first.
 func compileProtos() ([]protoreflect.FileDescriptor, error) {
 	paths, err := filepath.Glob(filepath.Join(protoRoot, protoDir, "*.proto"))
 	if err != nil {
@@ -172,7 +174,7 @@ func (p *apiPage) addMessage(role string, m protoreflect.MessageDescriptor, stre
 	}
 }
 
-// memberTable is the table of a message's fields or an enum's values.
+// memberTable returns a table of a message's fields or an enum's values.
 func memberTable(d protoreflect.Descriptor) string {
 	if enum, ok := d.(protoreflect.EnumDescriptor); ok {
 		t := newTable("Value", "Description")

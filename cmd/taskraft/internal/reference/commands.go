@@ -46,7 +46,7 @@ func commandTable(commands []*cobra.Command) string {
 	return t.String()
 }
 
-// renderCommands is a section for each command.
+// renderCommands returns a section for each command.
 func renderCommands() string {
 	var blocks []string
 	for _, cmd := range allCommands() {
@@ -69,7 +69,8 @@ func renderCommands() string {
 	return strings.Join(blocks, "\n\n")
 }
 
-// commandFlags describes a command's own flags, and only names those that many commands share.
+// commandFlags describes a command's own flags in a table. The flags that many commands share are
+// listed by name only.
 func commandFlags(cmd *cobra.Command) (blocks []string) {
 	var own []*pflag.Flag
 	var shared []string
@@ -89,7 +90,8 @@ func commandFlags(cmd *cobra.Command) (blocks []string) {
 	return blocks
 }
 
-// sharedFlags are the flags of a command that calls the cluster and has no flags of its own.
+// sharedFlags returns the flags that all client commands share. It takes them from `queue list`,
+// which has no flags of its own.
 func sharedFlags(root *cobra.Command) []*pflag.Flag {
 	cmd, _, _ := root.Find([]string{"queue", "list"})
 	return visibleFlags(cmd.LocalFlags())
@@ -108,7 +110,8 @@ func visibleFlags(flags *pflag.FlagSet) (out []*pflag.Flag) {
 	return out
 }
 
-// flagTable lists flags, and then their aliases. scripts/compat.sh reads it to find spellings that a release has.
+// flagTable lists flags, and then their aliases. scripts/compat.sh reads the table to find the
+// spellings that a release supports.
 func flagTable(flags []*pflag.Flag, aliases ...app.Alias) string {
 	t := newTable("Flag", "Description")
 	for _, f := range flags {
@@ -150,8 +153,8 @@ func aliasTarget(alias app.Alias) string {
 	return code(target)
 }
 
-// settingsTable lists the settings under a top-level key of the configuration file. Any other
-// section lists those that belong to neither master nor worker.
+// settingsTable lists the settings of one section: "master" or "worker", which are top-level keys
+// of the configuration file, or "general" for all other settings.
 func settingsTable(section string) string {
 	t := newTable("Key", "Flag", "Environment variable", "Default", "Description")
 	for _, r := range cli.Settings() {

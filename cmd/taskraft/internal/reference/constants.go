@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// constantCache holds the constants of packages, by directory and name. Pages name a constant as
-// "dir.name". It is read from the source, because most limits are not exported.
+// constantCache holds the constants of packages, by directory and name. A page refers to a constant
+// as "dir.name". The constants are parsed from the source, because most limits are not exported.
 type constantCache map[string]map[string]ast.Expr
 
 var timeUnits = map[string]time.Duration{"Millisecond": time.Millisecond, "Second": time.Second, "Minute": time.Minute, "Hour": time.Hour}
@@ -115,7 +115,7 @@ func (c constantCache) integer(ref string) (int64, error) {
 	return n, nil
 }
 
-// count formats a constant as 100,000.
+// count formats a constant with thousands separators, such as 100,000.
 func (c constantCache) count(ref string) (string, error) {
 	n, err := c.integer(ref)
 	text := strconv.FormatInt(n, 10)
@@ -125,7 +125,7 @@ func (c constantCache) count(ref string) (string, error) {
 	return text, err
 }
 
-// size formats a number of bytes as 3.5 MiB.
+// size formats a constant as a number of bytes, such as 3.5 MiB.
 func (c constantCache) size(ref string) (string, error) {
 	n, err := c.integer(ref)
 	switch {
@@ -137,7 +137,7 @@ func (c constantCache) size(ref string) (string, error) {
 	return fmt.Sprintf("%d bytes", n), err
 }
 
-// duration formats nanoseconds as 10m, or as 30 days.
+// duration formats a constant as a duration, such as 10m or 30 days.
 func (c constantCache) duration(ref string) (string, error) {
 	const day = 24 * time.Hour
 	n, err := c.integer(ref)

@@ -46,12 +46,13 @@ func exitCodeTable() (string, error) {
 
 var (
 	reasonPattern = regexp.MustCompile(`^[A-Z_]+$`)
-	// reasonCommentPattern is "Name: GRPC_CODE. Text", or "Name: 404. Text" for a reason of HTTP only.
+	// reasonCommentPattern matches "Name: GRPC_CODE. Text", or "Name: 404. Text" for a reason that
+	// only the HTTP API uses.
 	reasonCommentPattern = regexp.MustCompile(`(?s)^\w+: ([A-Z_]+|\d+)\.\s(.+)`)
 )
 
-// renderReasons is a section for each block of reasons. The first sentence of the block's comment is the
-// heading.
+// renderReasons returns a section for each const block of reasons. The first sentence of the
+// block's comment is the heading.
 func renderReasons() (string, error) {
 	blocks, err := constBlocks(reasonsFile)
 	if err != nil {
@@ -76,7 +77,8 @@ func renderReasons() (string, error) {
 	return strings.Join(sections, "\n\n"), nil
 }
 
-// reasonRow asks the HTTP API and the CLI what they make of a reason.
+// reasonRow returns the table row for a reason. It derives the HTTP status and the exit code by
+// calling the code of the HTTP API and the CLI.
 func reasonRow(spec *ast.ValueSpec) ([]string, error) {
 	name, comment := literalValue(spec), reasonCommentPattern.FindStringSubmatch(spec.Doc.Text())
 	if comment == nil {

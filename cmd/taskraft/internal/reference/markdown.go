@@ -15,7 +15,7 @@ func newTable(heads ...string) *markdownTable {
 	return t
 }
 
-// addRow adds cells that are already Markdown.
+// addRow appends a row of cells that are already Markdown.
 func (t *markdownTable) addRow(cells ...string) {
 	t.WriteString("| " + strings.Join(cells, " | ") + " |\n")
 }
@@ -32,8 +32,8 @@ func code(text string) string {
 }
 
 var (
-	// codeSpanPattern are the parts of plain text that are shown as code: spans that already are, flags,
-	// and names with an underscore.
+	// codeSpanPattern matches the parts of plain text that are shown as code: existing code spans,
+	// flags, and names with an underscore.
 	codeSpanPattern = regexp.MustCompile("`[^`]*`|\\B--[a-z][a-z0-9-]*|\\$?\\b[A-Za-z][A-Za-z0-9.]*_[A-Za-z0-9_]*")
 	markdownEscaper = strings.NewReplacer("*", `\*`, "|", `\|`, "<", "&lt;", "[", `\[`, "]", `\]`)
 )
@@ -50,7 +50,7 @@ func prose(text string) string {
 	return b.String() + markdownEscaper.Replace(text[offset:])
 }
 
-// sentence is prose with a capital letter and a full stop.
+// sentence is like prose, but also capitalizes the first word and ends the text with a full stop.
 func sentence(text string) string {
 	text = prose(text)
 	if text == "" {
@@ -75,12 +75,12 @@ func paragraphs(text string) string {
 	return strings.Join(blocks, "\n\n")
 }
 
-// fenced is a block of code, without the two spaces by which help texts indent it.
+// fenced returns a fenced code block, without the two spaces by which help texts indent code.
 func fenced(language, text string) string {
 	return "```" + language + strings.ReplaceAll("\n"+text, "\n  ", "\n") + "\n```"
 }
 
-// link refers to a heading on the same page.
+// link returns a link to a heading on the same page.
 func link(text, heading string) string {
 	return "[" + text + "](#" + strings.ToLower(strings.ReplaceAll(heading, " ", "-")) + ")"
 }

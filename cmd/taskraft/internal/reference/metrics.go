@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/web/metrics"
 )
 
-// metricsTable lists the metrics of one scope, which their help texts end with in parentheses.
+// metricsTable lists the metrics of one scope. Each metric's help text ends with its scope in
+// parentheses.
 func metricsTable(scope string) (string, error) {
 	families, err := metrics.Families()
 	if err != nil {

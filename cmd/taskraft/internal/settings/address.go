@@ -12,14 +12,15 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tunnel"
 )
 
-// CheckListenAddr checks an address to listen on: host:port, where an empty host means
-// every interface. Port 0 lets the system choose.
+// CheckListenAddr validates a host:port to listen on. An empty host means every interface, and port
+// 0 lets the system choose a port.
 func CheckListenAddr(s string) error {
 	_, _, err := parseHostPort(s, 0)
 	return err
 }
 
-// CheckDialAddr checks an address that others connect to: host:port with both present.
+// CheckDialAddr validates a host:port that others connect to. It requires a specific host and a
+// nonzero port.
 func CheckDialAddr(s string) error {
 	host, _, err := parseHostPort(s, 1)
 	if err != nil {
@@ -37,18 +38,20 @@ type addressesValue struct {
 	allowURLs      bool
 }
 
-// Addresses is a list of gRPC addresses to connect to. A host without a port gets port. A URL is
-// rejected with the address that it probably stands for, given that httpPort belongs to port.
+// Addresses returns a Value for a list of gRPC addresses to connect to. port is the default for a
+// host without a port. A URL is rejected with a suggestion of the gRPC address, which assumes that
+// an HTTP port relates to its gRPC port as httpPort does to port.
 func Addresses(p *[]string, port, httpPort int) Value {
 	return addressesValue{List(p, CheckDialAddr), port, httpPort, false}
 }
 
-// AddressesOrURLs is Addresses that also takes the URLs of HTTP ports, or of a proxy in front of them.
+// AddressesOrURLs is like Addresses, but also accepts the URL of a master's HTTP port, or of a
+// proxy in front of it.
 func AddressesOrURLs(p *[]string, port, httpPort int) Value {
 	return addressesValue{List(p, CheckDialAddrOrURL), port, httpPort, true}
 }
 
-// CheckDialAddrOrURL is Dial that also accepts an http or https URL.
+// CheckDialAddrOrURL is like CheckDialAddr, but also accepts an http or https URL.
 func CheckDialAddrOrURL(s string) error {
 	if !tunnel.IsURL(s) {
 		return CheckDialAddr(s)
@@ -59,7 +62,7 @@ func CheckDialAddrOrURL(s string) error {
 	return nil
 }
 
-// bareHostPattern matches a host name, but not a port that lacks its host.
+// bareHostPattern matches a host name, but not a port number without a host.
 var bareHostPattern = regexp.MustCompile(`^[\w.-]*[A-Za-z][\w.-]*$`)
 
 func (v addressesValue) Set(texts []string) error {
@@ -108,7 +111,7 @@ func parseHostPort(s string, minPort int) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// IsLoopback reports whether a checked host:port stays on this machine.
+// IsLoopback reports whether a validated host:port is a loopback address.
 func IsLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -121,7 +124,8 @@ func IsLoopback(addr string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// IsUnspecified reports whether a checked host:port means every interface.
+// IsUnspecified reports whether a validated host:port is a wildcard address, which means every
+// interface.
 func IsUnspecified(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

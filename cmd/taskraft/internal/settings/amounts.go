@@ -13,7 +13,7 @@ type amountsValue struct {
 	maxItems int
 }
 
-// Amounts is up to most texts like gpu=2 or mem=64GiB.
+// Amounts returns a Value for up to maxItems resource amounts, such as gpu=2 or mem=64GiB.
 func Amounts(p *map[string]uint64, maxItems int) Value { return &amountsValue{p, maxItems} }
 
 func (v *amountsValue) Set(texts []string) error {

@@ -19,11 +19,11 @@ import (
 
 const maxFileBytes = 1 << 20
 
-// File is a configuration file that was read, with known keys only.
+// File is a parsed configuration file. It holds only the values of known keys.
 type File struct {
 	name   string
 	values map[string]fileValue
-	// Warnings are messages for the user that are no errors.
+	// Warnings are messages for the user that are not errors.
 	Warnings []string
 }
 
@@ -34,8 +34,8 @@ type fileValue struct {
 
 func (f *File) location(line int) string { return fmt.Sprintf("%s:%d", f.name, line) }
 
-// ReadFile reads the YAML file name. Its keys must be those of the table's
-// paths, each at most once.
+// ReadFile reads the YAML file name. Each key in the file must be the Path of a row in all, and may
+// appear only once.
 func ReadFile(name string, all Table) (*File, []Problem) {
 	data, err := readLimited(name)
 	if err != nil {
@@ -60,7 +60,8 @@ func readLimited(name string) ([]byte, error) {
 	return data, err
 }
 
-// errnoText is the system's own words, without Go's operation and path.
+// errnoText returns the operating system's message for err, without the operation and path that Go
+// adds.
 func errnoText(err error) string {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno.Error()
@@ -120,9 +121,11 @@ func firstInvalidUTF8(data []byte) int {
 	return -1
 }
 
+// fileParser walks the YAML document of a configuration file, and collects its values and problems.
 type fileParser struct {
-	file     *File
-	rows     map[string]*Row
+	file *File
+	rows map[string]*Row
+	// groups holds the paths that have keys below them, such as "master".
 	groups   map[string]bool
 	problems []Problem
 }
@@ -180,8 +183,8 @@ func (r *fileParser) reportUnknownKey(key *yaml.Node, path string) {
 	r.addProblem(key, path, p)
 }
 
-// suggestMisplacedKey looks for a key that stands in the wrong place: its last part is
-// known elsewhere.
+// suggestMisplacedKey returns the known key whose last segment is most similar to that of path, or
+// "". It finds keys that are in the wrong section.
 func suggestMisplacedKey(path string, names []string) string {
 	byLastSegment := make(map[string]string)
 	for _, name := range names {
@@ -190,7 +193,8 @@ func suggestMisplacedKey(path string, names []string) string {
 	return byLastSegment[Nearest(path[strings.LastIndexByte(path, '.')+1:], maps.Keys(byLastSegment))]
 }
 
-// valueTexts turns a node into what Value.Set takes.
+// valueTexts converts a YAML node into the texts for Value.Set. If the node has the wrong shape, it
+// records a problem and returns false.
 func (r *fileParser) valueTexts(row *Row, path string, n *yaml.Node) ([]string, bool) {
 	reject := func(want string) ([]string, bool) {
 		r.addProblem(n, path, Problem{Problem: "wrong kind of value", Want: want, Do: row.advice()})

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// rawFlag is a row as a flag. It keeps the texts for Resolve and refuses nothing,
-// so that one run reports everything that is wrong.
+// rawFlag is the pflag.Value of a row. It only collects the texts for Resolve and rejects nothing,
+// so that one run can report all problems.
 type rawFlag struct {
 	row   *Row
 	texts []string
@@ -24,7 +24,7 @@ func (f *rawFlag) Set(s string) error {
 
 func (f *rawFlag) String() string { return "" }
 
-// Type is the word for the argument in usage texts.
+// Type returns the placeholder for the flag's argument in usage texts.
 func (f *rawFlag) Type() string {
 	if f.row.IsSwitch() {
 		return "bool"
@@ -32,7 +32,7 @@ func (f *rawFlag) Type() string {
 	return f.row.Arg
 }
 
-// Bind adds a flag for every row that flags does not have yet.
+// Bind adds a flag to flags for each row, unless flags already has one of that name.
 func (t Table) Bind(flags *pflag.FlagSet) {
 	for _, r := range t {
 		if flags.Lookup(r.Flag) != nil {
@@ -45,7 +45,7 @@ func (t Table) Bind(flags *pflag.FlagSet) {
 	}
 }
 
-// usage is the row's text in --help.
+// usage returns the row's description for --help.
 func (r *Row) usage() string {
 	text := r.Doc
 	if r.Default != "" && !r.IsSwitch() || r.Default == "true" {
@@ -57,7 +57,7 @@ func (r *Row) usage() string {
 	return text
 }
 
-// flagTexts returns what the command line gave for the row.
+// flagTexts returns the values that the command line gave for the row's flag.
 func (r *Row) flagTexts(flags *pflag.FlagSet) []string {
 	f := flags.Lookup(r.Flag)
 	if f == nil {
@@ -69,8 +69,8 @@ func (r *Row) flagTexts(flags *pflag.FlagSet) []string {
 	return nil
 }
 
-// UnknownFlags returns a problem for each flag in args that flags does not have,
-// following the same rules as pflag for where values stand.
+// UnknownFlags returns a problem for each flag in args that flags does not define. It uses pflag's
+// rules to tell flags from their values. It also reports a boolean word that follows a switch.
 func UnknownFlags(flags *pflag.FlagSet, args []string) []Problem {
 	var out []Problem
 	for i := 0; i < len(args); i++ {
@@ -103,8 +103,8 @@ func UnknownFlags(flags *pflag.FlagSet, args []string) []Problem {
 	return out
 }
 
-// checkWordAfterSwitch refuses a word behind a switch that looks like its value: the switch is on
-// without one, and the word would be an argument.
+// checkWordAfterSwitch rejects a word such as "false" that follows a switch and looks like its
+// value. The switch would be turned on, and the word would become a positional argument.
 func checkWordAfterSwitch(flag, word string) []Problem {
 	switch strings.ToLower(word) {
 	case "true", "false", "yes", "no", "on", "off":
@@ -116,7 +116,7 @@ func checkWordAfterSwitch(flag, word string) []Problem {
 	return nil
 }
 
-// splitFlag takes --name, --name=value or -short apart; all empty if arg is no flag.
+// splitFlag parses --name, --name=value or -short. All results are empty if arg is not a flag.
 func splitFlag(arg string) (name, short string, hasValue bool) {
 	if rest, long := strings.CutPrefix(arg, "--"); long {
 		name, _, hasValue = strings.Cut(rest, "=")
@@ -128,8 +128,8 @@ func splitFlag(arg string) (name, short string, hasValue bool) {
 	return "", "", false
 }
 
-// parseShorthands walks a cluster like -qo: it reports whether the last letter takes the
-// next argument as its value, and the first letter that is no flag.
+// parseShorthands parses a group of one-letter flags, such as -qo. It reports whether the last
+// letter takes the next argument as its value, and returns the first letter that is not a flag.
 func parseShorthands(flags *pflag.FlagSet, letters string) (takesNext bool, bad string) {
 	for i, c := range letters {
 		if c > 0x7e {
@@ -165,7 +165,7 @@ func flagNames(flags *pflag.FlagSet) iter.Seq[string] {
 	return slices.Values(names)
 }
 
-// argPositions returns where in args a flag is, counting from 1.
+// argPositions lists the positions of the row's flag in args, counting from 1, such as "2 and 14".
 func (r *Row) argPositions(args []string) string {
 	var positions []string
 	for i, arg := range args {

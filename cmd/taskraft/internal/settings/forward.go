@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// Forward returns the table's flags for a command that passes them on to another process. Each flag that is given
-// is validated, and its texts are stored in given, with paths made absolute. An empty text stores nil.
+// Forward returns the table's flags for a command that passes them on to another process. Each flag
+// that is set is validated, and its texts are stored in values under its name, with paths made
+// absolute. An empty text stores nil.
 func (t Table) Forward(values map[string][]string) Table {
 	var out Table
 	for _, r := range t {

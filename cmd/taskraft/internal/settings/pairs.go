@@ -10,13 +10,14 @@ import (
 type pairsValue struct {
 	p        *map[string]string
 	maxItems int
-	joined   bool // one flag may give several
+	joined   bool // one flag may contain several comma-separated pairs
 }
 
-// Pairs is up to most key=value texts, each from a flag of its own: a comma belongs to the value.
+// Pairs returns a Value for up to maxItems key=value pairs. Each pair needs its own flag, so a
+// comma in a flag is part of the value.
 func Pairs(p *map[string]string, maxItems int) Value { return &pairsValue{p, maxItems, false} }
 
-// JoinedPairs is the same where commas separate pairs, in flags, too.
+// JoinedPairs is like Pairs, but commas separate pairs even within one flag.
 func JoinedPairs(p *map[string]string, maxItems int) Value { return &pairsValue{p, maxItems, true} }
 
 func (v *pairsValue) Set(texts []string) error {
@@ -51,9 +52,9 @@ func (v *pairsValue) String() string {
 	return strings.Join(out, ",")
 }
 
-// parseSinglePair takes the text of a flag that is given once for each pair: a comma belongs to
-// the value. If another pair could begin behind it, or an unset variable has left the
-// place of one empty, it is refused unless a backslash stands before the comma.
+// parseSinglePair parses the text of a flag that holds exactly one pair, in which a comma is part
+// of the value. An unescaped comma is rejected as ambiguous if it is followed by something that
+// looks like another pair, or by nothing, as when a shell variable is unset.
 func parseSinglePair(flag, s string) (string, error) {
 	parts := splitCommas(s)
 	for _, part := range parts[1:] {
@@ -72,8 +73,8 @@ func parseSinglePair(flag, s string) (string, error) {
 	return strings.Join(parts, ","), nil
 }
 
-// splitCommas splits at the commas that have no backslash before them; of those that
-// have one it takes the backslash away.
+// splitCommas splits s at each comma that is not escaped with a backslash, and unescapes the other
+// commas.
 func splitCommas(s string) []string {
 	var parts []string
 	part := ""

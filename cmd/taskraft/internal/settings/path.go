@@ -12,9 +12,9 @@ import (
 
 type pathValue struct{ p *string }
 
-// Path is the name of a file or directory, as the system has it: in any encoding. A ~
-// at its beginning is the home directory, since shells replace it only where a word
-// begins, not in --flag=~/x, a variable or a file.
+// Path returns a Value for the name of a file or directory, in any encoding. A leading ~ is
+// expanded to the home directory, because shells expand it only at the start of a word, and not in
+// --flag=~/x, a variable or a file.
 func Path(p *string) Value { return pathValue{p} }
 
 func (v pathValue) Set(texts []string) error {
@@ -34,12 +34,14 @@ func (v pathValue) Set(texts []string) error {
 
 func (v pathValue) String() string { return *v.p }
 
-// unexpandedVariablePattern matches a path up to the end of the first element that has $NAME, ${NAME}, $(NAME) or %NAME%.
-// Within an element, $ followed by a lower-case letter is more likely part of a name.
+// unexpandedVariablePattern matches a path up to the end of the first element that contains $NAME,
+// ${NAME}, $(NAME) or %NAME%. In the middle of an element, $ followed by a lower-case letter is
+// more likely part of a name.
 var unexpandedVariablePattern = regexp.MustCompile(`^.*?(\$[A-Z_]\w*|\B\$[a-z]\w*|\$\{[^}]+\}|\$\([^)]+\)|%[A-Za-z_]\w{2,}%)[^/\\]*`)
 
-// checkLiteral rejects a path that was meant to be expanded or unquoted, unless a file of that very name
-// exists. Expanding it would move a master that already has its data there to an empty directory.
+// checkLiteral rejects a path that was meant to be expanded or unquoted, unless a file with exactly
+// that name exists. The path is not expanded, because that would move a master that already has its
+// data there to an empty directory.
 func checkLiteral(name string) error {
 	missing := func(name string) bool {
 		_, err := os.Lstat(name)
@@ -59,7 +61,7 @@ func checkLiteral(name string) error {
 
 type pathsValue struct{ p *[]string }
 
-// Paths is any number of paths.
+// Paths returns a Value for any number of paths.
 func Paths(p *[]string) Value { return pathsValue{p} }
 
 func (v pathsValue) Set(texts []string) error {
@@ -75,7 +77,7 @@ func (v pathsValue) Set(texts []string) error {
 
 func (v pathsValue) String() string { return strings.Join(*v.p, ",") }
 
-// ExpandHome puts the home directory in place of a ~ at the beginning of a path.
+// ExpandHome replaces a leading ~ in a path with the home directory.
 func ExpandHome(name string) (string, error) {
 	rest, ok := strings.CutPrefix(name, "~")
 	if !ok {

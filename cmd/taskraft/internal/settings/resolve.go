@@ -14,23 +14,23 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-// Input is everything that values are resolved from.
+// Input holds all sources from which values are resolved.
 type Input struct {
 	Flags *pflag.FlagSet
-	Args  []string // the command line, for positions
+	Args  []string // the command line, to report the positions of flags
 	Env   map[string]string
-	File  *File // nil: none
-	// Context has values that count less than the file's.
+	File  *File // nil if there is no file
+	// Context supplies values with a lower precedence than those of File.
 	Context Context
 }
 
-// Context is what a user has chosen to work with.
+// Context holds the values from the login context that the user has selected.
 type Context struct {
 	Name   string
-	Values map[string][]string // by the keys that the file has for them
+	Values map[string][]string // keyed by Row.Path
 }
 
-// Environ turns os.Environ's form into a map.
+// Environ returns the TASKRAFT_ variables of a list in the format of os.Environ, as a map.
 func Environ(environ []string) map[string]string {
 	m := make(map[string]string)
 	for _, kv := range environ {
@@ -41,8 +41,8 @@ func Environ(environ []string) map[string]string {
 	return m
 }
 
-// Resolve sets every row from the strongest place that has it and returns all
-// that is wrong.
+// Resolve sets each row's value from the source with the highest precedence, and returns all
+// problems.
 func (t Table) Resolve(in Input) []Problem {
 	var out []Problem
 	for _, r := range t {
@@ -82,7 +82,7 @@ func (r *Row) resolve(in Input) []Problem {
 	inEnv = inEnv && r.Env != ""
 	if inEnv && env == "" {
 		inEnv = false
-		isSet = true // and refused: no second line for it being missing
+		isSet = true // already rejected, so do not also report it as missing
 		out = append(out, Problem{
 			Where: r.Where(), Problem: "set but empty", Got: r.Env + `=""`, Want: r.want(),
 			Do: "unset " + r.Env + " or give it a value",
@@ -103,9 +103,10 @@ func (r *Row) resolve(in Input) []Problem {
 	return out
 }
 
-// checkTexts refuses what no setting can mean: no condition where one was given, as an unset variable
-// leaves it in --kind "$KIND", text in an encoding that the masters do not take, and what stands
-// around a word that was pasted or read from a file.
+// checkTexts rejects mistakes that are common to all kinds of value:
+//   - an empty filter condition, which an unset variable produces in --kind "$KIND"
+//   - text that is not UTF-8, which the masters do not accept
+//   - white space or typographic quotes around a text that was pasted or read from a file
 func (r *Row) checkTexts(texts []string) error {
 	_, onePath := r.Value.(pathValue)
 	_, paths := r.Value.(pathsValue)
@@ -124,7 +125,7 @@ func (r *Row) checkTexts(texts []string) error {
 	return nil
 }
 
-// trimTypographicQuotes returns text without the printed quotes that stand around all of it.
+// trimTypographicQuotes returns s without the typographic quotes that enclose all of it.
 func trimTypographicQuotes(s string) string {
 	if bare := strings.TrimRight(strings.TrimLeft(s, "“„«"), "”“»"); bare != "" && len(s) > len(bare)+len("«") && !strings.ContainsAny(bare, "“„«") {
 		return bare
@@ -138,7 +139,8 @@ func (r *Row) emptyError() error {
 	return &Invalid{Problem: "given, but empty", Want: r.want(), Do: "remove it or give it a value, and check for an unset shell variable"}
 }
 
-// mergeFlagTexts joins a repeated flag's texts, or refuses a second, different one.
+// mergeFlagTexts combines the values of a repeated flag. For a row that is not a list, it returns
+// the first value, and adds a problem to out if another value differs.
 func (r *Row) mergeFlagTexts(texts, args []string, out *[]Problem) []string {
 	if r.List {
 		return r.mergeListFlagTexts(texts, out)
@@ -152,7 +154,8 @@ func (r *Row) mergeFlagTexts(texts, args []string, out *[]Problem) []string {
 	return texts[:1]
 }
 
-// mergeListFlagTexts joins the texts of a flag that may be repeated.
+// mergeListFlagTexts splits and concatenates the values of a list flag, and adds any problems to
+// out.
 func (r *Row) mergeListFlagTexts(texts []string, out *[]Problem) []string {
 	labels, pairs := r.Value.(*pairsValue)
 	pairs = pairs && !labels.joined
@@ -235,8 +238,8 @@ func quoteAll(texts []string) string {
 	return strings.Join(q, " and ")
 }
 
-// UnknownEnv returns a problem for each TASKRAFT_ variable that no row of the
-// tables knows and that is not among others, unless Kubernetes has set it.
+// UnknownEnv returns a problem for each TASKRAFT_ variable that belongs to no row of all and is not
+// listed in others, unless Kubernetes has set it.
 func UnknownEnv(env map[string]string, all Table, others []string) []Problem {
 	known := slices.Clone(others)
 	for _, r := range all {

@@ -36,7 +36,8 @@ func (s *settingsUnderTest) table() Table {
 	}
 }
 
-// resolveInputs reads a command line, variables and a file.
+// resolveInputs resolves a command line, environment variables and a file. It returns the settings,
+// and the problems one per line.
 func resolveInputs(t *testing.T, args []string, env map[string]string, file string) (*settingsUnderTest, string) {
 	t.Helper()
 	s := new(settingsUnderTest)
@@ -56,7 +57,7 @@ func resolveInputs(t *testing.T, args []string, env map[string]string, file stri
 	return s, strings.Join(lines, "\n")
 }
 
-// TestCommonInputFormsAreNormalized: an ordinary value is what the clean one would be.
+// The forms in which users commonly type a value resolve to the same result as the canonical form.
 func TestCommonInputFormsAreNormalized(t *testing.T) {
 	home, err := os.UserHomeDir()
 	if err != nil {
@@ -105,7 +106,7 @@ func TestCommonInputFormsAreNormalized(t *testing.T) {
 	}
 }
 
-// TestEmptyOrAmbiguousValuesAreRejected: what can mean nothing, or two things, is refused with the right form.
+// A value that is meaningless or ambiguous is rejected, and the error shows the correct form.
 func TestEmptyOrAmbiguousValuesAreRejected(t *testing.T) {
 	tests := []struct {
 		name string

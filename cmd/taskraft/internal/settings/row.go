@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Value is where a setting's text ends up. Set gets one text, or for a List
-// every text given; its error is an *Invalid.
+// Value parses and stores the value of a setting. Set receives one text, or all texts for a List
+// row. Its error is an *Invalid.
 type Value interface {
 	Set(texts []string) error
-	// String is the present value in the form that Set takes.
+	// String returns the current value in the form that Set accepts.
 	String() string
 }
 
@@ -17,37 +17,39 @@ type Value interface {
 type Row struct {
 	// Flag is the flag's name and Short its one-letter form, if any.
 	Flag, Short string
-	// Env and Path name the environment variable and the key in the file (dots
-	// between levels). Both are empty for what belongs to one call only.
+	// Env names the environment variable, and Path the dot-separated key in the configuration file.
+	// Both are empty for a setting that applies to only one invocation.
 	Env, Path string
-	// Arg stands for the value in usage texts; "" for a switch.
+	// Arg is the placeholder for the value in usage texts. It is empty for a switch.
 	Arg     string
 	Doc     string
 	Default string
 	Value   Value
-	// List rows may be repeated; a text may hold several values between commas.
+	// List allows the flag to be repeated, and each text to hold several comma-separated values.
 	List bool
-	// Whole rows take a text as it is: empty is a value and commas are not split.
+	// Whole takes each text verbatim: an empty text is a valid value, and commas do not separate
+	// values.
 	Whole bool
-	// Narrows rows are conditions: one that is given and empty is refused, since without it a
-	// command would be about more than was meant. Elsewhere an empty text is as good as none.
+	// Narrows marks a filter condition. An empty value is rejected, because the command would
+	// otherwise affect more than was intended. For other rows, an empty text is the same as no
+	// value.
 	Narrows bool
-	// Bytes rows take a text that is not UTF-8, too, as paths do.
+	// Bytes also accepts text that is not UTF-8, as paths do.
 	Bytes bool
-	// Required rows have no default and must be given.
+	// Required marks a setting that has no default and must be specified.
 	Required bool
-	// Among are the values to choose from, for shells to complete.
+	// Among lists the valid values, for shell completion.
 	Among []string
-	// Example is a value to suggest when the given one is wrong.
+	// Example is a value to suggest if the specified value is invalid.
 	Example string
 
 	origin Origin
 }
 
-// Table is the settings of one command, in the order of its usage text.
+// Table lists the settings of one command, in the order of its usage text.
 type Table []*Row
 
-// MarkAsFilters makes the settings conditions.
+// MarkAsFilters sets Narrows on every row, and returns t.
 func (t Table) MarkAsFilters() Table {
 	for _, r := range t {
 		r.Narrows = true
@@ -55,13 +57,13 @@ func (t Table) MarkAsFilters() Table {
 	return t
 }
 
-// AnySetByFlag reports whether the command line gives one of the settings. It is known
-// once they are resolved.
+// AnySetByFlag reports whether any of the settings was specified on the command line. It is valid
+// only after Resolve.
 func (t Table) AnySetByFlag() bool {
 	return slices.ContainsFunc(t, func(r *Row) bool { return r.origin.Kind == "flag" })
 }
 
-// Find returns the row with that flag, nil if there is none.
+// Find returns the row for a flag, or nil if there is none.
 func (t Table) Find(flag string) *Row {
 	for _, r := range t {
 		if r.Flag == flag {
@@ -71,7 +73,8 @@ func (t Table) Find(flag string) *Row {
 	return nil
 }
 
-// Where names the places in which the setting can be given.
+// Where names the flag, and the file key and environment variable if the setting has them, for use
+// in messages.
 func (r *Row) Where() string {
 	where := "--" + r.Flag
 	if r.Path != "" {
@@ -80,8 +83,9 @@ func (r *Row) Where() string {
 	return where
 }
 
-// Choices are the values to choose from: Among, or those that Arg lists, as in "text|json";
-// nil if there is no such choice. Capitals in Arg stand for something else.
+// Choices returns the valid values of the setting: Among, or else the values that Arg lists, as in
+// "text|json". Upper-case words in Arg are placeholders and are omitted. It returns nil if there is
+// no fixed set of values.
 func (r *Row) Choices() []string {
 	if r.Among != nil || !strings.Contains(r.Arg, "|") || strings.Contains(r.Arg, "FILE") {
 		return r.Among
@@ -100,7 +104,7 @@ func (r *Row) IsSwitch() bool {
 	return false
 }
 
-// Origin is where a value came from.
+// Origin identifies the source of a value.
 type Origin struct {
 	// Kind is "flag", "env", "file", "context" or "default".
 	Kind string
@@ -118,21 +122,22 @@ func (o Origin) String() string {
 // Origin returns where Resolve took the row's value from.
 func (r *Row) Origin() Origin { return r.origin }
 
-// Problem is one thing wrong with what was given, as one line for the user.
+// Problem describes one mistake in the user's input. It is printed as one line.
 type Problem struct {
-	Where   string // the setting, with all its names, or file:line: key
+	Where   string // the setting with all its names, or "file:line: key"
 	Problem string
-	Got     string // as quoted or described; "" when there is nothing to show
+	Got     string // the offending value, quoted or described; may be empty
 	Want    string
 	Do      string
 	Fix     Fix
-	// Transient: it can pass without a change of settings, as when a mount or DNS is late at boot.
+	// Transient is set if the problem can go away without a change of settings, as when a mount or
+	// DNS is late at boot.
 	Transient bool
 }
 
 // Fix is a replacement on the command line that would probably solve a problem.
 type Fix struct {
-	Flag         string // whose value to change; empty to replace a whole word
+	Flag         string // the flag whose value to change; empty to replace a whole argument
 	Wrong, Right string // Right is empty if there is no suggestion
 }
 
@@ -156,12 +161,12 @@ func (p Problem) String() string {
 	return b.String()
 }
 
-// Invalid is why a Value refuses a text.
+// Invalid is the error with which a Value rejects a text.
 type Invalid struct {
-	Problem string // "not a duration"
-	Want    string // the range
-	Do      string // what to do; "" for the row's example
-	// Right is what was probably meant in place of the text Wrong, if there is a good guess.
+	Problem string // such as "not a duration"
+	Want    string // the valid range or form
+	Do      string // what to do; if empty, the row's example is suggested
+	// Right is the probable correction for the text Wrong. It is empty if there is no good guess.
 	Wrong, Right string
 }
 

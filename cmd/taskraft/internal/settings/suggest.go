@@ -9,11 +9,12 @@ import (
 	"github.com/taskraft/taskraft/internal/input/nearest"
 )
 
-// Nearest returns the known name that is most like the given one, "" if none is
-// close enough to be meant.
+// Nearest returns the known name that is most similar to given, or "" if none is close enough to be
+// a likely typo.
 func Nearest(given string, known iter.Seq[string]) string { return nearest.Closest(given, known) }
 
-// withSuggestion adds a guess at the intended value to an *Invalid. The guess need not be valid.
+// withSuggestion adds a guess at the intended value to err, if err is an *Invalid. The guess need
+// not be valid.
 func withSuggestion(err error, wrong, right string) error {
 	if bad, ok := errors.AsType[*Invalid](err); ok {
 		bad.Wrong, bad.Right = wrong, right

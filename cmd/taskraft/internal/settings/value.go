@@ -15,12 +15,12 @@ import (
 
 type switchValue struct{ p, isSet *bool }
 
-// Switch is true or false, in the words that people have for them, or a flag without a
-// value.
+// Switch returns a Value for a boolean. It accepts the usual words for true and false, and a flag
+// without a value means true.
 func Switch(p *bool) Value { return &switchValue{p, nil} }
 
-// OptionalSwitch is a Switch whose absence means something else than false: given becomes
-// true once it is there.
+// OptionalSwitch is like Switch, for a setting whose absence differs from false. It sets *isSet to
+// true when a value is specified.
 func OptionalSwitch(p, isSet *bool) Value { return &switchValue{p, isSet} }
 
 func (v *switchValue) Set(texts []string) error {
@@ -42,7 +42,8 @@ type modeValue struct {
 	mode string
 }
 
-// SwitchOrMode is a switch with a third position, as in --ordered=strict. It sets "on", "off" or that mode.
+// SwitchOrMode returns a Value for a switch with a third state, as in --ordered=strict. It sets *p
+// to "on", "off" or mode.
 func SwitchOrMode(p *string, mode string) Value { return &modeValue{p, mode} }
 
 func (v *modeValue) Set(texts []string) error {
@@ -61,7 +62,8 @@ func (v *modeValue) Set(texts []string) error {
 
 func (v *modeValue) String() string { return *v.p }
 
-// FromQuantityError is why package quantity could not read a value, as a setting says it.
+// FromQuantityError converts a parse error of package quantity into an *Invalid. It returns other
+// errors unchanged.
 func FromQuantityError(err error) error {
 	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {
@@ -70,7 +72,8 @@ func FromQuantityError(err error) error {
 	return &Invalid{Problem: bad.Problem, Want: bad.Want}
 }
 
-// fromQuantityErrorInRange is why package quantity could not read a value that has to be in a range.
+// fromQuantityErrorInRange is like FromQuantityError, for a value that must be in the range that
+// want describes. The expected syntax becomes the advice.
 func fromQuantityErrorInRange(err error, want string) error {
 	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {
@@ -84,7 +87,7 @@ type textValue struct {
 	check func(string) error
 }
 
-// Text is any text that check accepts; nil accepts all.
+// Text returns a Value for any text that check accepts. A nil check accepts every text.
 func Text(p *string, check func(string) error) Value { return &textValue{p, check} }
 
 func (v *textValue) Set(texts []string) error {
@@ -99,9 +102,11 @@ func (v *textValue) Set(texts []string) error {
 
 func (v *textValue) String() string { return *v.p }
 
-// Match returns a check for text that must match the whole expression.
+// Match returns a check that requires the whole text to match the regular expression expr. what
+// describes a valid text in the error, such as "a name".
 func Match(what, expr string) func(string) error {
-	// Every process declares the flags of all commands, and checks few of them.
+	// Compile lazily, because every process declares the flags of all commands but checks few of
+	// them.
 	re := sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^(?:" + expr + ")$") })
 	return func(s string) error {
 		if !re().MatchString(s) || strings.HasSuffix(s, "\n") {
@@ -111,7 +116,7 @@ func Match(what, expr string) func(string) error {
 	}
 }
 
-// OneOf returns a check for one of the listed words.
+// OneOf returns a check that accepts only the listed words.
 func OneOf(words ...string) func(string) error {
 	return func(s string) error {
 		if slices.Contains(words, s) {
@@ -135,8 +140,8 @@ type intValue[T ~int | ~int32 | ~int64 | ~uint32 | ~uint64] struct {
 	isSet     *bool
 }
 
-// Int is a whole number from low to high. set, if not nil, becomes true once the
-// number is given, for options whose absence means something.
+// Int returns a Value for an integer from low to high. If isSet is not nil, *isSet becomes true
+// when a number is specified, for options whose absence has a meaning.
 func Int[T ~int | ~int32 | ~int64 | ~uint32 | ~uint64](p *T, low, high int64, isSet *bool) Value {
 	return &intValue[T]{p, low, high, isSet}
 }
@@ -169,7 +174,7 @@ type durationValue struct {
 	low, high time.Duration
 }
 
-// Duration is a duration with its unit, from low to high.
+// Duration returns a Value for a duration with a unit, from low to high.
 func Duration(p *time.Duration, low, high time.Duration) Value {
 	return &durationValue{p, low, high}
 }
@@ -194,7 +199,8 @@ func (v *durationValue) String() string {
 	return ShortDuration(*v.p)
 }
 
-// ShortDuration is d without the zero parts that time.Duration prints: 10m, not 10m0s.
+// ShortDuration formats d without the zero components that time.Duration prints: 10m instead of
+// 10m0s.
 func ShortDuration(d time.Duration) string { return quantity.FormatDuration(d) }
 
 type sizeValue struct {
@@ -202,7 +208,7 @@ type sizeValue struct {
 	low, high int64
 }
 
-// Size is a number of bytes from low to high, with or without a unit.
+// Size returns a Value for a number of bytes from low to high, with or without a unit.
 func Size(p *int64, low, high int64) Value { return &sizeValue{p, low, high} }
 
 func (v *sizeValue) Set(texts []string) error {
@@ -220,7 +226,7 @@ func (v *sizeValue) Set(texts []string) error {
 
 func (v *sizeValue) String() string { return FormatSize(*v.p) }
 
-// FormatSize prints bytes in the largest binary unit that divides them.
+// FormatSize formats n bytes in the largest binary unit that divides n.
 func FormatSize(n int64) string { return quantity.FormatSize(n) }
 
 type listValue struct {
@@ -228,7 +234,7 @@ type listValue struct {
 	check func(string) error
 }
 
-// List is any number of texts that check accepts.
+// List returns a Value for any number of texts that check accepts.
 func List(p *[]string, check func(string) error) Value { return &listValue{p, check} }
 
 func (v *listValue) Set(texts []string) error {
@@ -245,8 +251,9 @@ func (v *listValue) Set(texts []string) error {
 	return nil
 }
 
-// TrimTrailingEmpty leaves out the nothing behind a last comma, as in a:1,b:1, where it adds
-// nothing. It is not for lists of conditions: without one of them more would match.
+// TrimTrailingEmpty drops the empty item that a trailing comma produces, as in "a:1,b:1,". Use it
+// only for lists of alternatives. In a list of filter conditions, a missing item would make the
+// filter match more.
 func TrimTrailingEmpty(texts []string) []string {
 	if n := len(texts) - 1; n > 0 && texts[n] == "" {
 		return texts[:n]
@@ -258,7 +265,7 @@ func (v *listValue) String() string { return strings.Join(*v.p, ",") }
 
 type timeValue struct{ p *time.Time }
 
-// Time is a moment: RFC 3339, or what date prints.
+// Time returns a Value for a point in time, in RFC 3339 format or as date(1) prints it.
 func Time(p *time.Time) Value { return &timeValue{p} }
 
 func (v *timeValue) Set(texts []string) error {

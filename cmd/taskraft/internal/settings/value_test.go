@@ -22,7 +22,7 @@ func TestValues(t *testing.T) {
 		value Value
 		texts []string
 		ok    bool
-		want  string // String afterwards
+		want  string // the result of String after Set
 	}{
 		{"duration", Duration(&d, time.Second, time.Hour), []string{"1m30s"}, true, "1m30s"},
 		{"whole hour", Duration(&d, time.Second, time.Hour), []string{"60m"}, true, "1h"},
@@ -81,7 +81,7 @@ func TestValues(t *testing.T) {
 }
 
 func TestAddresses(t *testing.T) {
-	for addr, want := range map[string][2]bool{ // listen, dial
+	for addr, want := range map[string][2]bool{ // valid to listen on, valid to dial
 		"127.0.0.1:7400": {true, true},
 		"[::1]:7400":     {true, true},
 		"n1.example:1":   {true, true},

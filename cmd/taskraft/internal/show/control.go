@@ -7,13 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// isControl reports whether a character does something to a terminal instead of being shown:
-// control characters of both sets, and those that change the writing direction.
+// isControl reports whether a character controls a terminal instead of being displayed. That
+// includes the C0 and C1 control characters, and those that change the writing direction.
 func isControl(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 }
 
-// Clean makes text one line that shows its control characters instead of sending them.
+// Clean returns s as one line that is safe to print. Newlines and tabs become spaces, and other
+// control characters are escaped.
 func Clean(s string) string {
 	if strings.IndexFunc(s, isControl) < 0 && utf8.ValidString(s) {
 		return s
@@ -34,31 +35,31 @@ func Clean(s string) string {
 	return b.String()
 }
 
-// maxStyleBytes is how long a sequence for colours may be.
+// maxStyleBytes is the maximum length of the parameters of a colour sequence.
 const maxStyleBytes = 64
 
-// controlFilter takes out of a stream what would act on a terminal. Colours, tabs and line
-// ends stay. Sequences may be cut anywhere between two pieces of the stream.
+// controlFilter removes control characters and escape sequences from a stream, except for colours,
+// tabs and line breaks. A sequence may be split anywhere between two chunks of the stream.
 type controlFilter struct {
 	state       filterState
-	csiParams   []byte // of a CSI sequence, what may be a colour's
-	styled      bool   // the last colour was not a reset
-	afterCR     bool   // the last character was a carriage return, which was shown as a line end
-	partialRune []byte // the beginning of a character
+	csiParams   []byte // the parameters of the current CSI sequence
+	styled      bool   // the last colour sequence was not a reset
+	afterCR     bool   // the last character was a carriage return, which was printed as a newline
+	partialRune []byte // an incomplete UTF-8 sequence from the previous chunk
 }
 
-// filterState is what the next character belongs to.
+// filterState is the kind of sequence that the next character belongs to.
 type filterState uint8
 
 const (
 	inText         filterState = iota
-	inEscape                   // behind ESC
-	inCSI                      // behind ESC [: parameters, then one letter
-	inString                   // a title, the clipboard, …: up to its terminator
-	inStringEscape             // behind ESC in a string
+	inEscape                   // after ESC
+	inCSI                      // after ESC [, which takes parameters and then one letter
+	inString                   // in a string such as a title or clipboard content, up to its terminator
+	inStringEscape             // after ESC within a string
 )
 
-// appendFiltered appends what of p is shown to out.
+// appendFiltered appends the parts of p that are safe to display to out.
 func (f *controlFilter) appendFiltered(out, p []byte) []byte {
 	if len(f.partialRune) > 0 {
 		p = append(f.partialRune, p...)
@@ -89,11 +90,11 @@ func (f *controlFilter) handleRune(out []byte, r rune) []byte {
 		return f.handleEscape(out, r)
 	case inString:
 		switch r {
-		case '\a', 0x9c, 0x18, 0x1a: // BEL and ST end it, CAN and SUB break it off
+		case '\a', 0x9c, 0x18, 0x1a: // BEL and ST terminate the string, and CAN and SUB abort it
 			f.state = inText
 		case 0x1b:
 			f.state = inStringEscape
-		case '\n': // it was none, or has no end: what follows must not vanish
+		case '\n': // an unterminated string must not hide the rest of the output
 			f.state = inText
 			return f.handleText(out, r)
 		}
@@ -106,7 +107,7 @@ func (f *controlFilter) handleText(out []byte, r rune) []byte {
 	afterCR := f.afterCR
 	f.afterCR = false
 	switch r {
-	case '\r': // alone it would let a line write over itself
+	case '\r': // a lone carriage return would let a line overwrite itself
 		f.afterCR = true
 		if afterCR {
 			return out
@@ -133,14 +134,14 @@ func (f *controlFilter) handleText(out []byte, r rune) []byte {
 	return out
 }
 
-// handleEscape follows an ESC.
+// handleEscape handles the character after an ESC.
 func (f *controlFilter) handleEscape(out []byte, r rune) []byte {
 	switch {
 	case r == '[':
 		f.state, f.csiParams = inCSI, f.csiParams[:0]
 	case strings.ContainsRune("]PX^_", r):
 		f.state = inString
-	case r >= ' ' && r <= '/': // goes on
+	case r >= ' ' && r <= '/': // an intermediate byte, so the sequence continues
 		f.state = inEscape
 	case r < ' ' || r >= 0x7f:
 		f.state = inText
@@ -151,7 +152,7 @@ func (f *controlFilter) handleEscape(out []byte, r rune) []byte {
 	return out
 }
 
-// handleCSI follows ESC [. Of these sequences only colours pass.
+// handleCSI handles a character after ESC [. Of these sequences, only colours pass the filter.
 func (f *controlFilter) handleCSI(out []byte, r rune) []byte {
 	switch {
 	case r >= ' ' && r <= '?':
@@ -159,7 +160,7 @@ func (f *controlFilter) handleCSI(out []byte, r rune) []byte {
 			f.csiParams = append(f.csiParams, byte(r))
 		}
 		return out
-	case r < ' ' || r >= 0x7f: // broken off
+	case r < ' ' || r >= 0x7f: // the sequence is aborted
 		f.state = inText
 		return f.handleText(out, r)
 	}

@@ -1,10 +1,12 @@
-// Package show prints data on stdout in the form that -o asks for: table and
-// wide for people, json, jsonl, yaml and name for programs. Keys of the
-// structured forms are those of the API, in snake_case.
+// Package show prints data on stdout in the format that -o selects: table and wide for humans, and
+// json, jsonl, yaml and name for programs. The structured formats use the API's field names, in
+// snake_case.
 //
-//	printer.go   formats, single objects
-//	list.go      lists, streamed where the form allows it
-//	table.go     columns, widths, colour; fit.go which of them a terminal has room for
-//	yaml.go      YAML in which texts stay texts
-//	screen.go    a terminal on which no text can act; control.go decides what may pass
+//	printer.go   formats, and single objects
+//	list.go      lists, which are streamed if the format allows it
+//	table.go     columns, widths and colours
+//	fit.go       choosing the columns that fit into a terminal
+//	yaml.go      YAML output in which strings stay strings
+//	screen.go    a writer that keeps untrusted text from controlling the terminal
+//	control.go   the filter for control characters and escape sequences
 package show

@@ -9,27 +9,30 @@ import (
 )
 
 const (
-	// defaultFlexWidth is what is left of a flexible column that asks for no more.
+	// defaultFlexWidth is the width that a flexible column keeps before other columns are dropped,
+	// unless its Room is larger.
 	defaultFlexWidth = 14
-	// minFlexWidth is what is left of it where nothing else can go.
+	// minFlexWidth is the width that a flexible column keeps when no other column can be dropped.
 	minFlexWidth = 8
 )
 
-// ColumnGap is the blanks between two columns.
+// ColumnGap is the number of spaces between two columns.
 const ColumnGap = 2
 
-// ColumnLayout is how a column gives way where a table is too wide.
+// ColumnLayout describes how a column is narrowed or dropped if a table is too wide.
 type ColumnLayout struct {
-	Flex bool // its cells are cut
-	Room int  // it keeps so much before others are left out; 0: a little
-	Drop int  // it is left out, the highest first; 0: never
-	Void bool // nothing stands in it: it is left out before anything is cut
+	Flex bool // the cells may be truncated
+	Room int  // the width to keep before other columns are dropped; raised to defaultFlexWidth if it is smaller
+	Drop int  // columns are dropped from the highest value down; 0 means never
+	Void bool // the column is empty, and is dropped before anything is truncated
 }
 
-// preferredMinWidth is how far the column is cut before others are left out.
+// preferredMinWidth returns the width to which the column is truncated before other columns are
+// dropped.
 func (l *ColumnLayout) preferredMinWidth() int { return max(l.Room, defaultFlexWidth) }
 
-// dropPriority is the higher the sooner the column goes; 0: it stays.
+// dropPriority returns a higher value for a column that is dropped earlier, and 0 for a column that
+// is never dropped.
 func (l *ColumnLayout) dropPriority() int {
 	if l.Void {
 		return math.MaxInt
@@ -37,8 +40,8 @@ func (l *ColumnLayout) dropPriority() int {
 	return l.Drop
 }
 
-// FitColumns returns which columns of a table have room in so many columns of a terminal, and how wide
-// they are then. Flexible ones are cut before others are left out.
+// FitColumns returns the indexes of the columns that fit into totalWidth terminal cells, and the
+// width of each. Flexible columns are truncated before any column with content is dropped.
 func FitColumns(layouts []ColumnLayout, widths []int, totalWidth int) (kept, narrowed []int) {
 	for i := range layouts {
 		kept = append(kept, i)
@@ -64,8 +67,9 @@ func FitColumns(layouts []ColumnLayout, widths []int, totalWidth int) (kept, nar
 	}
 }
 
-// shrink takes what is too much from the flexible columns, the widest first: down to what they
-// ask for, and further only if that is still too much.
+// shrink returns the widths of the kept columns after removing excess cells from the flexible
+// columns, the widest first. It narrows them to their preferred minimum, and further only if the
+// table is still too wide.
 func shrink(layouts []ColumnLayout, widths, kept []int, excess int) []int {
 	out := make([]int, len(kept))
 	for pos, i := range kept {
@@ -96,14 +100,14 @@ func shrink(layouts []ColumnLayout, widths, kept []int, excess int) []int {
 	return out
 }
 
-// Width is how many columns of a terminal a text takes: two for most characters of East Asia
-// and for emoji.
+// Width returns the number of terminal cells that s occupies. Most East Asian characters and emoji
+// occupy two.
 func Width(s string) int { return ansi.StringWidth(s) }
 
-// Truncate shortens a text to so many columns of a terminal.
+// Truncate shortens s to at most width terminal cells, and marks the cut with an ellipsis.
 func Truncate(s string, width int) string { return ansi.Truncate(s, max(width, 0), "…") }
 
-// Pad brings a text to so many columns of a terminal.
+// Pad adds spaces to s until it occupies width terminal cells.
 func Pad(s string, width int, alignRight bool) string {
 	padding := strings.Repeat(" ", max(width-Width(s), 0))
 	if alignRight {
@@ -112,8 +116,8 @@ func Pad(s string, width int, alignRight bool) string {
 	return s + padding
 }
 
-// Wrap breaks a line between words, so that it takes at most so many columns of a terminal.
-// Later lines begin with indent blanks. 0: it is not broken.
+// Wrap breaks a line between words, so that each line occupies at most width terminal cells where
+// possible. Continuation lines start with indent spaces. A width of 0 disables wrapping.
 func Wrap(line string, width, indent int) string {
 	if width <= 0 || Width(line) <= width {
 		return line
@@ -138,7 +142,7 @@ func Wrap(line string, width, indent int) string {
 			put(word, before)
 			continue
 		}
-		for part := range strings.SplitAfterSeq(word, ",") { // as JSON has them
+		for part := range strings.SplitAfterSeq(word, ",") { // break a long word, such as compact JSON, after its commas
 			put(part, before)
 			before = ""
 		}

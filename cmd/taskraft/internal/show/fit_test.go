@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// person is a row of the tables here.
+// person is a row of the tables in these tests.
 type person struct{ name, city, says, age string }
 
 func renderPeople(format Format, width int, stream bool, rows ...person) string {
@@ -38,7 +38,7 @@ func renderPeople(format Format, width int, stream bool, rows ...person) string 
 	return out.String()
 }
 
-// Columns go where they do not fit, the least important first; files and pipes get them all.
+// Columns that do not fit are dropped, the least important first. Files and pipes get all columns.
 func TestTablesFitTheTerminal(t *testing.T) {
 	rows := []person{
 		{"Ada", "London", "the engine has no pretensions whatever", "36"},
@@ -81,7 +81,6 @@ Yukihiro 松本  短い
 	}
 }
 
-// Columns in which nothing stands are the first to go.
 func TestEmptyColumnsAreDroppedFirst(t *testing.T) {
 	got := renderPeople(Tabular, 40, false, person{"Ada", "", "the engine has no pretensions whatever", "36"})
 	want := "NAME  AGE  SAYS\nAda    36  the engine has no pretension…\n"
@@ -90,7 +89,7 @@ func TestEmptyColumnsAreDroppedFirst(t *testing.T) {
 	}
 }
 
-// The columns of rows that come one by one grow as long as there is room.
+// The columns of a stream widen for later rows, as long as the terminal has space.
 func TestStreamColumnsWiden(t *testing.T) {
 	rows := []person{{"Ada", "Rome", "hi", "1"}, {"Bo", "Llanfair", "good morning to everybody", "2"}, {"Cy", strings.Repeat("x", 40), "bye", "3"}}
 	want := `NAME  AGE  CITY  SAYS

@@ -7,11 +7,11 @@ import (
 	"io"
 )
 
-// flushRows is after how many rows a table is printed, so that a long list costs
-// bounded memory and its first rows appear at once.
+// flushRows is the number of buffered rows at which a table is printed. It bounds the memory of a
+// long list, and lets the first rows appear early.
 const flushRows = 1000
 
-// List prints things one after the other; Close ends it.
+// List prints a sequence of items in a Printer's format. Call Close after the last item.
 type List[T any] struct {
 	p            *Printer
 	key          string
@@ -19,12 +19,13 @@ type List[T any] struct {
 	columns      []Column[T]
 	grid         grid
 	rows         [][]cell
-	rowsPerFlush int // so many rows are printed together
+	rowsPerFlush int // the number of rows that are printed together
 	count        int
 	printed      bool
 }
 
-// NewList starts a list. key is its name in the API's answer ("tasks").
+// NewList starts a list. key is the list's field name in the API's response, such as "tasks". name
+// returns an item's text for -o name.
 func NewList[T any](p *Printer, key string, name func(T) string, columns []Column[T]) *List[T] {
 	l := &List[T]{p: p, key: key, name: name, rowsPerFlush: flushRows}
 	head := []cell{}
@@ -42,14 +43,15 @@ func NewList[T any](p *Printer, key string, name func(T) string, columns []Colum
 	return l
 }
 
-// NewStream starts a list whose rows are printed at once: its columns only grow.
+// NewStream starts a list that prints each row immediately. Its columns widen as needed, and never
+// shrink.
 func NewStream[T any](p *Printer, key string, name func(T) string, columns []Column[T]) *List[T] {
 	l := NewList(p, key, name, columns)
 	l.rowsPerFlush, l.grid.stream = 1, true
 	return l
 }
 
-// Add prints v, at the latest at Close.
+// Add appends v to the list. A table row may be buffered until Close.
 func (l *List[T]) Add(v T) error {
 	l.count++
 	switch l.p.Format {
@@ -115,7 +117,8 @@ func (l *List[T]) formatRow(v T) []cell {
 	return row
 }
 
-// flush prints the rows. The first of them decide which columns a terminal has room for.
+// flush prints the buffered rows. The rows of the first flush determine which columns fit into the
+// terminal.
 func (l *List[T]) flush() error {
 	termWidth := TerminalWidth(l.p.Out)
 	if l.p.Format == Wide {
@@ -138,10 +141,10 @@ func (l *List[T]) flush() error {
 	return err
 }
 
-// Count returns how many things were added.
+// Count returns the number of items that were added.
 func (l *List[T]) Count() int { return l.count }
 
-// Close prints what is left.
+// Close prints the buffered rows, or the end of the JSON or YAML list.
 func (l *List[T]) Close() error {
 	switch {
 	case l.p.IsHumanReadable() && l.count > 0 && len(l.rows) > 0:

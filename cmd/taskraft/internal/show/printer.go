@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Format is a value of -o.
+// Format is an output format, as selected with -o.
 type Format string
 
 // The formats.
@@ -23,7 +23,7 @@ const (
 	Name    Format = "name"
 )
 
-// Formats are all formats as texts, for checks and completion.
+// Formats lists the names of all formats, for validation and shell completion.
 var Formats = []string{string(Tabular), string(Wide), string(JSON), string(JSONL), string(YAML), string(Name)}
 
 // Printer prints to one writer in one format.
@@ -33,11 +33,11 @@ type Printer struct {
 	Color  bool
 }
 
-// IsHumanReadable reports whether a person reads the output.
+// IsHumanReadable reports whether the format is meant for humans, which is true of table and wide.
 func (p *Printer) IsHumanReadable() bool { return p.Format == Tabular || p.Format == Wide }
 
-// PrintObject prints one thing: by name for -o name, by people for table and wide,
-// and its JSON form otherwise.
+// PrintObject prints a single object. It prints name for -o name, calls describe for table and
+// wide, and otherwise encodes v as JSON or YAML.
 func (p *Printer) PrintObject(v any, name string, describe func(io.Writer) error) error {
 	switch p.Format {
 	case Tabular, Wide:
@@ -75,8 +75,8 @@ func (p *Printer) printStructured(data []byte) error {
 	return err
 }
 
-// Marshal returns v as compact JSON with the API's keys. Messages show their
-// zero values too, so that a program finds every counter.
+// Marshal returns v as compact JSON with the API's field names. Protobuf messages include their
+// zero values, so that a program finds every counter.
 func Marshal(v any) ([]byte, error) {
 	m, ok := v.(proto.Message)
 	if !ok {
@@ -86,7 +86,7 @@ func Marshal(v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode json: %w", err)
 	}
-	var b bytes.Buffer // protojson varies its blanks on purpose
+	var b bytes.Buffer // protojson deliberately varies its white space
 	if err := json.Compact(&b, data); err != nil {
 		return nil, fmt.Errorf("compact json: %w", err)
 	}

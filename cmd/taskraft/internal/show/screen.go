@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// Screen is a terminal that shows text and lets none of it act: what it is given may come
-// from users and their programs. It is safe for concurrent use.
+// Screen is a writer for a terminal that filters out control characters and escape sequences other
+// than colours. The text may come from users and their programs, and must not control the terminal.
+// A Screen is safe for concurrent use.
 type Screen struct {
 	terminal io.Writer
 	width    func() int
@@ -16,10 +17,11 @@ type Screen struct {
 	buffer []byte
 }
 
-// NewScreen returns a screen that writes to a terminal of so many columns.
+// NewScreen returns a Screen that writes to a terminal. width returns the terminal's current number
+// of columns.
 func NewScreen(to io.Writer, width func() int) *Screen { return &Screen{terminal: to, width: width} }
 
-// Write shows p.
+// Write filters p and writes the result to the terminal.
 func (s *Screen) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,20 +34,21 @@ func (s *Screen) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Terminal is for what this program itself draws: nothing is taken out of it.
+// Terminal returns the unfiltered writer, for output that this program draws itself.
 func (s *Screen) Terminal() io.Writer { return s.terminal }
 
-// Reset ends a colour that a text has left on.
+// Reset turns off any colour that the written text has left active.
 func (s *Screen) Reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.filter.styled {
 		s.filter.styled = false
-		_, _ = io.WriteString(s.terminal, "\x1b[0m") // the terminal may be gone: nobody sees it then
+		_, _ = io.WriteString(s.terminal, "\x1b[0m") // a failure means that the terminal is gone, and its colour with it
 	}
 }
 
-// TerminalWidth returns the columns of the terminal that w shows text on, 0 for a file or a pipe.
+// TerminalWidth returns the number of columns if w is a Screen, and 0 for any other writer, such as
+// a file or a pipe.
 func TerminalWidth(w io.Writer) int {
 	if s, ok := w.(*Screen); ok {
 		return s.width()

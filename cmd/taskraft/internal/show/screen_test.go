@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What a program prints reaches a terminal as text with colours, wherever it is cut in two.
+// A program's output reaches the terminal as text with colours, wherever it is split between two
+// writes.
 func TestScreenShowsTextOnly(t *testing.T) {
 	for name, tt := range map[string]struct{ in, want string }{
 		"text":                     {"naïve 日本 😀\tx\n", "naïve 日本 😀\tx\n"},
@@ -55,7 +56,7 @@ func TestScreenShowsTextOnly(t *testing.T) {
 	}
 }
 
-// Whatever is written, only colours are left of all that could act.
+// For random input, colours, tabs and newlines are the only controls that pass the filter.
 func TestScreenPassesNoControlsExceptColours(t *testing.T) {
 	alphabet := []rune("\x1b\x1b\x1b[[]PX^_\\\a\b\r\n\t\x18\u009b\u009d\u0090\u009c\u202e;:?0123mHJabc é日")
 	rapid.Check(t, func(t *rapid.T) {

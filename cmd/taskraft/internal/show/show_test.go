@@ -47,7 +47,7 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-// TestStructuredFormats: every form is well-formed and has the API's keys.
+// Each structured format is well-formed, and uses the API's field names.
 func TestStructuredFormats(t *testing.T) {
 	type list struct {
 		Queues []struct {

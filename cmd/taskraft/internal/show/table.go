@@ -14,12 +14,12 @@ import (
 // Column is one column of a table of T.
 type Column[T any] struct {
 	Head  string
-	Right bool // for numbers
-	Wide  bool // only with -o wide
-	Full  bool // never cut
-	Drop  int  // left out on a narrow terminal, the highest first; 0: never
-	Room  int  // of a text: what it keeps there before others are left out
-	Least int  // its width to begin with
+	Right bool // right-aligned, for numbers
+	Wide  bool // shown only with -o wide
+	Full  bool // never truncated
+	Drop  int  // on a narrow terminal, columns are dropped from the highest value down; 0 means never
+	Room  int  // the width that a text column keeps before other columns are dropped
+	Least int  // the initial width
 	Cell  func(T) string
 	// Tint chooses an ANSI colour for a cell, 0 for none.
 	Tint func(T) int
@@ -38,15 +38,16 @@ type cell struct {
 	color int
 }
 
-// grid is the columns of a table as they are printed.
+// grid holds the layout of a table's printed columns.
 type grid struct {
 	layouts    []ColumnLayout
 	alignRight []bool
-	widths     []int // of the widest cells so far
-	stream     bool  // rows come one by one: on a terminal no column gets narrower
+	widths     []int // the width of each column's widest cell so far
+	stream     bool  // rows arrive one at a time, so columns never shrink on a terminal
 }
 
-// print prints rows below each other. Where there is only so much room, cells are cut; 0: nothing is.
+// print writes rows, and truncates cells to fit into termWidth. A termWidth of 0 disables
+// truncation.
 func (g *grid) print(w io.Writer, rows [][]cell, termWidth int) error {
 	widths := g.widths
 	if termWidth > 0 && g.stream {
@@ -87,7 +88,8 @@ func (g *grid) measure(rows [][]cell) {
 	}
 }
 
-// grow widens columns for the cells of rows as long as there is room; the last one has the rest.
+// grow widens columns to fit the cells of rows, as far as termWidth allows. The last column gets
+// the remaining width.
 func (g *grid) grow(rows [][]cell, termWidth int) {
 	last := len(g.widths) - 1
 	spare := termWidth - defaultFlexWidth - last*ColumnGap
@@ -105,14 +107,14 @@ func (g *grid) grow(rows [][]cell, termWidth int) {
 	g.widths[last] = spare + defaultFlexWidth
 }
 
-// markEmptyColumns notes the columns that have nothing in any row.
+// markEmptyColumns sets Void on the columns that are empty in every row.
 func (g *grid) markEmptyColumns(rows [][]cell) {
 	for i := range g.layouts {
 		g.layouts[i].Void = !slices.ContainsFunc(rows, func(row []cell) bool { return row[i].text != "" })
 	}
 }
 
-// keepColumns leaves all columns but these out.
+// keepColumns drops all other columns, and prevents the remaining columns from being dropped later.
 func (g *grid) keepColumns(columns []int) {
 	g.layouts, g.alignRight, g.widths = selectIndexes(g.layouts, columns), selectIndexes(g.alignRight, columns), selectIndexes(g.widths, columns)
 	for i := range g.layouts {
@@ -128,11 +130,11 @@ func selectIndexes[T any](all []T, indexes []int) []T {
 	return out
 }
 
-// Duration prints d with two significant units at most, "-" for zero.
+// Duration formats d with at most two units. It returns "-" for zero.
 func Duration(d time.Duration) string { return quantity.FormatApproxDuration(d) }
 
-// Fields prints label and value pairs below each other, leaving out empty values. A terminal gets
-// long values in several lines.
+// Fields prints pairs of a label and a value, one on each line, and skips empty values. Long values
+// are wrapped on a terminal.
 func Fields(w io.Writer, pairs ...string) error {
 	width := 0
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -151,7 +153,8 @@ func Fields(w io.Writer, pairs ...string) error {
 	return nil
 }
 
-// Line prints a line. On a terminal it is broken between words, and goes on behind indent blanks.
+// Line prints a formatted line. On a terminal the line is wrapped between words, and continuation
+// lines start with indent spaces.
 func Line(w io.Writer, indent int, format string, args ...any) error {
 	_, err := fmt.Fprintln(w, Wrap(fmt.Sprintf(format, args...), TerminalWidth(w), indent))
 	return err

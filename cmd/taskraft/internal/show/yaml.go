@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// toYAML writes JSON as YAML. It keeps the order of the keys, and texts stay texts for readers
-// of YAML 1.1, too.
+// toYAML converts JSON to YAML. It keeps the order of the keys, and quotes strings so that even
+// YAML 1.1 parsers read them as strings.
 func toYAML(data []byte) ([]byte, error) {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.UseNumber()
@@ -31,10 +31,10 @@ func toYAML(data []byte) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// errEndOfContainer is the end of a list or an object.
+// errEndOfContainer signals the end of a JSON array or object.
 var errEndOfContainer = errors.New("unexpected end")
 
-// decodeYAMLNode reads the next value.
+// decodeYAMLNode reads the next JSON value as a YAML node.
 func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	token, err := dec.Token()
 	if err != nil {
@@ -69,13 +69,13 @@ func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}, nil
 }
 
-// nonStringWords are words that some reader of YAML takes for no text, in small letters.
+// nonStringWords lists, in lower case, the words that some YAML parsers do not read as strings.
 var nonStringWords = []string{"", "~", "null", "true", "false", "yes", "no", "on", "off", "y", "n", "=", "<<", ".inf", "-.inf", "+.inf", ".nan"}
 
-// numberLikePattern begins like a number, a date or a time, and has nothing that these have not.
+// numberLikePattern matches text that could be read as a number, a date or a time.
 var numberLikePattern = regexp.MustCompile(`^[-+]?\.?[0-9][0-9a-fA-FxXoObB_.,:+\-TtZz ]*$`)
 
-// stringStyle says how a text is written so that every reader takes it as the same text.
+// stringStyle returns the style in which every YAML parser reads s as the same string.
 func stringStyle(s string) yaml.Style {
 	special := strings.ContainsFunc(s, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
 	bare := strings.TrimSpace(s)
@@ -85,5 +85,5 @@ func stringStyle(s string) yaml.Style {
 	case slices.Contains(nonStringWords, strings.ToLower(s)), numberLikePattern.MatchString(s):
 		return yaml.DoubleQuotedStyle
 	}
-	return 0 // quoted where YAML needs it
+	return 0 // the encoder adds quotes where YAML needs them
 }

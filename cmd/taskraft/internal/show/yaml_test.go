@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Some readers of YAML take these for numbers, dates, truth or nothing unless they are quoted.
+// Unless these strings are quoted, some YAML parsers read them as numbers, dates, booleans or null.
 func TestYAMLQuotesAmbiguousStrings(t *testing.T) {
 	for _, text := range []string{
 		"no", "No", "yes", "on", "OFF", "y", "N", "true", "null", "~", "=", "<<", "", ".inf", "-.INF", ".nan",
@@ -60,7 +60,6 @@ none: {}
 	}
 }
 
-// Every text comes back as it was.
 func TestYAMLStringsRoundTrip(t *testing.T) {
 	alphabet := []rune("0123abefnoxyzENOT-+.:_~=<>!&*?|%@'\"#,[]{}\\ \t\n\r\x00\x1b\x7f\u0085\u00a0\u2028\ufeffé日😀")
 	rapid.Check(t, func(t *rapid.T) {

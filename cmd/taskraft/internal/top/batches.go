@@ -48,7 +48,7 @@ func (m *Model) sortedBatches() []Batch {
 	return sortRows(m, m.snapshot.Batches, batchOrders, func(a, b Batch) int { return cmp.Compare(b.ID, a.ID) })
 }
 
-// progressBar is a bar with a percentage, which is 100 only when every task has finished.
+// progressBar draws a bar with a percentage, which reaches 100 only when every task has finished.
 func (b Batch) progressBar() string {
 	percent := 100
 	if b.Finished < b.Total {

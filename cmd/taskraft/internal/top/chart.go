@@ -2,10 +2,11 @@ package top
 
 import "strings"
 
+// barGlyphs holds the characters that fill 0 to 8 eighths of a cell.
 var barGlyphs = []rune(" ▁▂▃▄▅▆▇█")
 
-// drawChart draws the newest values as bars, height lines high, the newest rightmost. A
-// value above zero always shows.
+// drawChart draws the last width values as bars that are up to height lines high, with the newest
+// on the right. A value above zero is always visible.
 func drawChart(values []float64, width, height int) []string {
 	values = values[max(len(values)-width, 0):]
 	peak := 0.0
@@ -14,7 +15,7 @@ func drawChart(values []float64, width, height int) []string {
 	}
 	lines := make([]string, height)
 	for row := range lines {
-		floor := (height - 1 - row) * 8 // eighths below this row
+		floor := (height - 1 - row) * 8 // the height below this row, in eighths of a line
 		var b strings.Builder
 		b.WriteString(strings.Repeat(" ", width-len(values)))
 		for _, v := range values {
@@ -29,7 +30,7 @@ func drawChart(values []float64, width, height int) []string {
 	return lines
 }
 
-// series picks one value of every sample.
+// series returns the value that pick selects from each sample.
 func (h *history) series(pick func(sample) float64) []float64 {
 	out := make([]float64, len(h.samples))
 	for i, s := range h.samples {
@@ -38,7 +39,7 @@ func (h *history) series(pick func(sample) float64) []float64 {
 	return out
 }
 
-// newest is the last sample.
+// newest returns the latest sample, or a zero sample if there is none.
 func (h *history) newest() sample {
 	if len(h.samples) == 0 {
 		return sample{}

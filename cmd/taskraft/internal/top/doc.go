@@ -1,11 +1,10 @@
-// Package top is the full-screen view of a cluster for terminals.
+// Package top implements the full-screen terminal view of a cluster.
 //
-//	Reader ──► Look (what one refresh saw) ──► history (rates, sparklines, news)
-//	                                              │
-//	            keys, size ──► Model ◄────────────┘ ──► view: header, page, footer
+//	Reader ──► Snapshot (one refresh) ──► history (rates, sparklines, notices)
+//	                                         │
+//	       keys, size ──► Model ◄────────────┘ ──► view: header, page, footer
 //
-// A Look holds plain values, and all drawing is a function of the Model, so tests draw
-// a fixed one and compare. Any master answers the reads, after the client has caught up with
-// the leader. A refresh that takes long makes the next one wait longer, so that looking
-// never becomes load.
+// A Snapshot holds plain values, and all drawing is a function of the Model, so tests draw a fixed
+// Model and compare the result. Any master serves the reads, once the client has caught up with the
+// leader. A slow refresh delays the next refresh, so that monitoring does not add significant load.
 package top

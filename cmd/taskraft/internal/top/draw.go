@@ -14,11 +14,11 @@ import (
 const (
 	headerLines = 5
 	footerLines = 1
-	// minChartBodyLines is from how many lines of body on the overview has a chart.
+	// minChartBodyLines is the smallest body height at which the overview includes a chart.
 	minChartBodyLines = 26
 )
 
-// draw is the whole screen.
+// draw renders the whole screen.
 func (m *Model) draw() string {
 	if m.width < 40 || m.height < 10 {
 		return show.Truncate(fmt.Sprintf("taskraft top: %d × %d is too small; it needs 80 × 24", m.width, m.height), max(m.width, 1))
@@ -45,7 +45,7 @@ func (m *Model) draw() string {
 	return strings.Join(lines, "\n")
 }
 
-// loadingText is what there is before the first answer.
+// loadingText returns the message that is shown before the first refresh has finished.
 func (m *Model) loadingText() string {
 	if m.refreshErr != nil {
 		return badStyle.Render(show.Truncate("no answer yet: "+m.refreshErr.Error(), m.width-2))
@@ -53,7 +53,7 @@ func (m *Model) loadingText() string {
 	return faintStyle.Render("asking the masters …")
 }
 
-// drawHeader is the state of the cluster in five lines, the last of them the tabs.
+// drawHeader renders the state of the cluster in five lines. The last line holds the tabs.
 func (m *Model) drawHeader() []string {
 	snap := m.snapshot
 	if snap == nil {
@@ -84,7 +84,7 @@ func (m *Model) drawHeader() []string {
 	return append(lines, m.drawTabs())
 }
 
-// leaderText is the line about the leader.
+// leaderText names the leader and its term, or says that there is no leader.
 func (m *Model) leaderText(snap *Snapshot) string {
 	if leader := snap.leader(); leader != nil {
 		return goodStyle.Render("● "+leader.Name+" leads") + faintStyle.Render(fmt.Sprintf("  term %d", leader.Term))
@@ -112,7 +112,7 @@ func (m *Model) drawCounters(s totals) string {
 	return " " + strings.Join(parts, "   ")
 }
 
-// drawRates are the two sparklines and how long a commit takes.
+// drawRates renders the sparklines of submitted and finished tasks, and the commit latency.
 func (m *Model) drawRates() string {
 	now := m.history.newest()
 	labels := []string{"in " + show.Pad(formatRateWithUnit(now.in), 9, true), "done " + show.Pad(formatRateWithUnit(now.done), 9, true)}
@@ -123,7 +123,8 @@ func (m *Model) drawRates() string {
 		"  " + labels[1] + " " + goodStyle.Render(spark(func(s sample) float64 { return s.done })) + "  " + end
 }
 
-// drawTabs names the pages. Where the names do not fit, the other pages show only their keys.
+// drawTabs renders the names of the pages. If the names do not fit, the inactive pages show only
+// their keys.
 func (m *Model) drawTabs() string {
 	state := ""
 	switch {
@@ -150,7 +151,7 @@ func (m *Model) drawTabs() string {
 	return justify(tabs(ansi.StringWidth(tabs(true)+state) < m.width), state, m.width)
 }
 
-// drawPage is the page.
+// drawPage renders the current page.
 func (m *Model) drawPage(height int) []string {
 	snap, offset, order := m.snapshot, m.offset[m.page], m.sortColumn()
 	switch m.page {
@@ -170,7 +171,8 @@ func (m *Model) drawPage(height int) []string {
 	return m.drawOverview(height)
 }
 
-// withEmptyMessage draws a table; an empty one has a sentence on what that means.
+// withEmptyMessage returns the lines of a table. If the table has no rows, it appends the text in
+// empty, which explains why.
 func (m *Model) withEmptyMessage(lines []string, empty string) []string {
 	if len(lines) > 1 {
 		return lines
@@ -186,7 +188,8 @@ func (m *Model) highlightSelection(lines []string, height int) []string {
 	return lines
 }
 
-// drawOverview is masters, queues, what happened and, where there is room, a chart.
+// drawOverview renders the masters, the queues, recent notices and, if there is enough space, a
+// chart.
 func (m *Model) drawOverview(height int) []string {
 	snap := m.snapshot
 	lines := drawTable(m.history.masterColumns(snap.At, false), snap.Masters, 0, m.width, height, "")
@@ -212,7 +215,7 @@ func (m *Model) drawOverview(height int) []string {
 	return lines
 }
 
-// drawNotices are the newest news, the last one lowest.
+// drawNotices renders up to limit of the latest notices, the newest last.
 func (m *Model) drawNotices(limit int) []string {
 	all := m.history.notices
 	var lines []string
@@ -226,7 +229,7 @@ func (m *Model) drawNotices(limit int) []string {
 	return lines
 }
 
-// drawThroughput is the chart of what was done, with its scale.
+// drawThroughput renders the chart of finished tasks per second, with its scale.
 func (m *Model) drawThroughput(height int) []string {
 	values := m.history.series(func(s sample) float64 { return s.done })
 	width := m.width - 14
@@ -258,7 +261,7 @@ func (m *Model) drawFooter() string {
 		keys = append(keys, [2]string{"s", "sort: " + strings.ToLower(m.sortColumn())}, [2]string{"r", "reverse"})
 	}
 	if m.page == tasksPage || m.page == failuresPage {
-		keys[2][1] = "next" // there is more to say
+		keys[2][1] = "next" // shortened to make space for the next key
 		keys = append(keys, [2]string{"enter", "open"})
 	}
 	if m.paused {
@@ -273,7 +276,8 @@ func (m *Model) drawFooter() string {
 	return justify(" "+strings.Join(parts, "  "), faintStyle.Render(m.positionText())+" ", m.width)
 }
 
-// positionText is which rows are shown when not all are.
+// positionText returns the scroll position, such as "3 of 200+". The plus means that not all tasks
+// were fetched.
 func (m *Model) positionText() string {
 	n := m.rowCount()
 	if m.snapshot == nil || m.page == overviewPage || n == 0 {

@@ -7,43 +7,44 @@ import (
 )
 
 const (
-	maxSamples = 600 // seconds of samples
+	maxSamples = 600 // about one sample per second
 	maxNotices = 50
-	// bannerDuration is how long a change of the leader stands in the header.
+	// bannerDuration is how long a notice, such as a change of leader, stays in the header.
 	bannerDuration = 10 * time.Second
 )
 
-// sample is one refresh's point of the charts.
+// sample holds the rates of one refresh, in tasks per second. It is one point in the charts.
 type sample struct{ in, done, dead float64 }
 
-// notice is something that happened while we looked.
+// notice describes a change of a master or of the leadership that top has observed.
 type notice struct {
 	at   time.Time
 	text string
 	bad  bool
 }
 
-// history turns Looks into rates, charts and news.
+// history derives rates, chart samples and notices from successive Snapshots.
 type history struct {
 	last          *Snapshot
 	samples       []sample
 	notices       []notice
-	leader        string // the last one that was seen
+	leader        string // the name of the last known leader
 	term          uint64
-	leaderless    bool              // there is no leader
-	unreachable   map[string]bool   // by address
-	names         map[string]string // the same; of those that have answered once
-	commitLatency time.Duration     // the mean of the entries since the last look; 0: none
+	leaderless    bool              // the loss of the leader has been reported
+	unreachable   map[string]bool   // keyed by address
+	names         map[string]string // the names of the masters that have responded before, by address
+	commitLatency time.Duration     // the mean since the previous refresh; 0 if there were no commits
 }
 
-// add takes the next Look in and fills its rates.
+// add records the next Snapshot, and fills in its rates.
 func (h *history) add(snap *Snapshot) {
 	h.computeRates(snap)
 	h.detectChanges(snap)
 	h.last = snap
 }
 
-// computeRates works out rates against the Look before.
+// computeRates compares snap with the previous Snapshot. It fills in the rates of snap, and records
+// a sample and the commit latency.
 func (h *history) computeRates(snap *Snapshot) {
 	if h.last == nil {
 		return
@@ -57,7 +58,7 @@ func (h *history) computeRates(snap *Snapshot) {
 		queues[h.last.Queues[i].Name] = &h.last.Queues[i]
 	}
 	s := sample{dead: rate(h.last.totals().dead, snap.totals().dead, elapsed)}
-	for i := range snap.Queues { // queues come and go, so the rates are added up, not the counters
+	for i := range snap.Queues { // queues can be created and deleted, so sum their rates and not their counters
 		q, old := &snap.Queues[i], queues[snap.Queues[i].Name]
 		if old == nil {
 			old = new(Queue)
@@ -85,7 +86,8 @@ func (h *history) computeRates(snap *Snapshot) {
 	}
 }
 
-// rate is never negative: counters begin anew when a record set is replaced.
+// rate returns a counter's increase per second. It is never negative, because counters restart when
+// the state is replaced.
 func rate(before, now uint64, seconds float64) float64 {
 	if now <= before {
 		return 0
@@ -93,7 +95,8 @@ func rate(before, now uint64, seconds float64) float64 {
 	return float64(now-before) / seconds
 }
 
-// detectChanges notes changes of masters and leadership as news.
+// detectChanges adds a notice for each master that has become unreachable or has returned, and for
+// each change of leadership.
 func (h *history) detectChanges(snap *Snapshot) {
 	unreachable := make(map[string]bool, len(snap.Masters))
 	if h.names == nil {
@@ -136,7 +139,8 @@ func (h *history) detectChanges(snap *Snapshot) {
 	}
 }
 
-// masterName is what a silent master was called when it answered.
+// masterName returns a master's name. For an unreachable master it falls back to the last known
+// name, and then to the address.
 func (h *history) masterName(m *Master) string { return cmp.Or(m.Name, h.names[m.Address], m.Address) }
 
 func (h *history) addNotice(at time.Time, bad bool, format string, args ...any) {
@@ -146,7 +150,7 @@ func (h *history) addNotice(at time.Time, bad bool, format string, args ...any) 
 	}
 }
 
-// banner is the newest news while it is fresh.
+// banner returns the newest notice, or nil if there is none within bannerDuration.
 func (h *history) banner(now time.Time) *notice {
 	if n := len(h.notices); n > 0 && now.Sub(h.notices[n-1].at) < bannerDuration {
 		return &h.notices[n-1]

@@ -12,10 +12,11 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/tasklife"
 )
 
-// ShowTask shows the life of a task until somebody goes back to the lists.
+// ShowTask shows the timeline of a task until the user returns to the lists.
 func (m *Model) ShowTask(id uint64) { m.timelineTask, m.timelineOffset = id, 0 }
 
-// handleTimelineKey does what a key is for while a life is shown, or opens one.
+// handleTimelineKey handles a key while a timeline is shown, and Enter on a list, which opens a
+// timeline. If handled is false, the caller processes the key.
 func (m *Model) handleTimelineKey(k string) (handled bool, cmd tea.Cmd) {
 	if m.timelineTask == 0 {
 		if k != "enter" || m.rowCount() == 0 || m.showHelp {
@@ -50,7 +51,7 @@ func (m *Model) handleTimelineKey(k string) (handled bool, cmd tea.Cmd) {
 	case "home", "g":
 		m.timelineOffset = 0
 	case "end", "G":
-		m.timelineOffset = 1 << 20 // drawing stops at the end
+		m.timelineOffset = 1 << 20 // drawTimeline clamps this to the last row
 	default:
 		return false, nil
 	}
@@ -58,7 +59,8 @@ func (m *Model) handleTimelineKey(k string) (handled bool, cmd tea.Cmd) {
 	return true, nil
 }
 
-// drawTimeline is the task in a line, its life in another, and the parts of it.
+// drawTimeline renders a line that describes the task, a bar for its whole timeline, and a row for
+// each part of the timeline.
 func (m *Model) drawTimeline(height int) []string {
 	tl := m.snapshot.Life
 	switch {
@@ -84,7 +86,7 @@ func (m *Model) drawTimeline(height int) []string {
 	return append(lines, rows[m.timelineOffset:]...)
 }
 
-// drawTimelineBar draws the whole life in one line.
+// drawTimelineBar renders the whole timeline as one line.
 func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 	width := max(m.width-2, 1)
 	parts := tl.Folded(width / 3)
@@ -119,7 +121,8 @@ func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 	return b.String()
 }
 
-// partStyle is the colour of a part: of what went wrong, of what went well, and of what goes on.
+// partStyle returns the colour of a part, which shows whether the part is running, went wrong or
+// succeeded.
 func partStyle(p *tasklife.Part) lipgloss.Style {
 	switch {
 	case p.Open && p.Kind == tasklife.Run:
@@ -134,7 +137,8 @@ func partStyle(p *tasklife.Part) lipgloss.Style {
 	return plainStyle
 }
 
-// drawTimelineRows are the parts, each with a second line for why it was if all of them have room.
+// drawTimelineRows renders one row for each part. The details of each part go on a second line if
+// the result still fits into height.
 func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 	const timeWidth = 25
 	zone, textWidth, day := m.now().Location(), max(m.width-timeWidth-9, 10), ""
@@ -164,7 +168,7 @@ func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 	return short
 }
 
-// partText is a part in words, and what is behind it.
+// partText returns a title for a part of a timeline, and details such as its cause.
 func partText(p *tasklife.Part, zone *time.Location) (title, detail string) {
 	words := []string{p.What, show.Clean(p.Name)}
 	if p.Task != 0 {
@@ -190,7 +194,7 @@ func partText(p *tasklife.Part, zone *time.Location) (title, detail string) {
 	return joinNonEmpty(words), joinNonEmpty(more)
 }
 
-// joinNonEmpty joins the words that there are.
+// joinNonEmpty joins the non-empty words with spaces.
 func joinNonEmpty(words []string) string {
 	var out []string
 	for _, w := range words {

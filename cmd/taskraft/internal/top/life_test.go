@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// snapshotWithTimeline is a task that has waited for two days and runs for the second time.
+// snapshotWithTimeline returns a Snapshot with the timeline of a task that has waited for two days
+// and is in its second attempt.
 func snapshotWithTimeline() *Snapshot {
 	snap := snapshotAt(30)
 	since := func(d time.Duration) *timestamppb.Timestamp {
@@ -33,7 +34,7 @@ func snapshotWithTimeline() *Snapshot {
 	return snap
 }
 
-// TestOpenAndCloseTimeline: it is opened from the list of running tasks, and esc leads back there.
+// Enter opens a timeline from the list of running tasks, and Esc returns to that list.
 func TestOpenAndCloseTimeline(t *testing.T) {
 	m := modelAfter(80, 24, 30)
 	press(m, "4", "down", "enter")

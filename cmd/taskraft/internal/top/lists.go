@@ -10,7 +10,7 @@ import (
 	"charm.land/lipgloss/v2"
 )
 
-// sortColumns are the columns that a page can be sorted by; the first is where it begins.
+// sortColumns lists the columns by which each page can be sorted. The first is the default.
 var sortColumns = [numPages][]string{
 	overviewPage: {"READY", "RUNNING", "DONE/S", "IN/S", "OLDEST", "QUEUE"},
 	queuesPage:   {"READY", "RUNNING", "DONE/S", "IN/S", "OLDEST", "DEAD", "QUEUE"},
@@ -21,7 +21,8 @@ var sortColumns = [numPages][]string{
 	batchesPage:  {"BATCH", "LEFT", "DEAD"},
 }
 
-// sortColumn is the page's present one.
+// sortColumn returns the column by which the current page is sorted, or "" if the page cannot be
+// sorted.
 func (m *Model) sortColumn() string {
 	if all := sortColumns[m.page]; len(all) > 0 {
 		return all[m.sortIndex[m.page]]
@@ -29,8 +30,9 @@ func (m *Model) sortColumn() string {
 	return ""
 }
 
-// sortRows returns rows in the page's order: numbers fall, names rise, and equal rows
-// stand by name.
+// sortRows returns a copy of rows in the current page's order. Numbers sort in descending order and
+// names in ascending order, unless the user has reversed the order. defaultOrder breaks ties, and
+// is used for a column without a comparator.
 func sortRows[T any](m *Model, rows []T, comparators map[string]func(a, b T) int, defaultOrder func(a, b T) int) []T {
 	out := slices.Clone(rows)
 	order := comparators[m.sortColumn()]
@@ -58,7 +60,8 @@ var queueOrders = map[string]func(a, b Queue) int{
 	"OLDEST":  compareOldestReady,
 }
 
-// compareOldestReady compares by the task that has waited longest; none is younger than any.
+// compareOldestReady compares queues by the age of their oldest ready task. A queue without ready
+// tasks is the smallest.
 func compareOldestReady(a, b Queue) int {
 	switch {
 	case a.Oldest.Equal(b.Oldest):
@@ -90,7 +93,7 @@ func queueColumns(now time.Time) []column[Queue] {
 	}
 }
 
-// styleIf is a style for what is remarkable.
+// styleIf returns s if on is set, and the plain style otherwise.
 func styleIf(on bool, s lipgloss.Style) lipgloss.Style {
 	if on {
 		return s
@@ -98,7 +101,7 @@ func styleIf(on bool, s lipgloss.Style) lipgloss.Style {
 	return plainStyle
 }
 
-// ageStyle is how bad it is that a task has waited so long.
+// ageStyle returns the style that indicates how serious a task's waiting time is.
 func ageStyle(d time.Duration) lipgloss.Style {
 	switch {
 	case d >= 5*time.Minute:

@@ -2,48 +2,49 @@ package top
 
 import "time"
 
-// Snapshot is what one refresh saw.
+// Snapshot is the state of the cluster as read by one refresh.
 type Snapshot struct {
 	At      time.Time
-	Cluster string // id
-	Stale   bool   // no leader has confirmed that the lists are fresh
+	Cluster string // the cluster's id
+	Stale   bool   // no leader has confirmed that the lists are up to date
 	Masters []Master
 	Queues  []Queue
 	Workers []Worker
-	Tasks   []Task        // that run, longest first; only when asked for
-	More    bool          // there are more tasks than these
-	Life    *TaskTimeline // of the task that was asked for; nil: none was
+	Tasks   []Task        // running and stopping tasks; read only on request
+	More    bool          // there are more such tasks than were read
+	Life    *TaskTimeline // the timeline of the requested task; nil if none was requested
 
-	Failures []Failure // only when asked for
-	Batches  []Batch   // the newest; only when asked for
+	Failures []Failure // read only on request
+	Batches  []Batch   // the newest batches; read only on request
 
-	// Why the caller's token does not show these lists; "": it does.
+	// Each of these fields holds the reason why the caller's token may not see the list, or "" if
+	// it may.
 	NoQueues, NoWorkers, NoTasks, NoFailures, NoBatches string
 }
 
-// Master is one master, or why it does not answer.
+// Master is the status of one master, or the reason why it does not respond.
 type Master struct {
 	Address, Name, Role  string
-	Leads                bool // and serves
+	Leads                bool // it is the leader, and is serving
 	Term, Applied, Lag   uint64
 	FsyncP50, FsyncP99   time.Duration
-	Commits, CommitNanos uint64 // entries proposed by it, and how long they took in all
+	Commits, CommitNanos uint64 // the number of entries that it proposed, and their total latency
 	Records              uint64
 	Started              time.Time
 	Version              string
 	Alarms               []string
-	Fault                string // why it does not answer
+	Fault                string // why it does not respond; "" if it does
 }
 
 // Queue is one queue with its counters.
 type Queue struct {
 	Name                                     string
-	Held                                     string // why nothing starts
+	Held                                     string // why no task starts
 	Scheduled, Ready, Running, Dead, Records uint64
-	Submitted, Ended                         uint64    // ever; a manual retry takes one back
-	Oldest                                   time.Time // ready since; zero: none is
+	Submitted, Ended                         uint64    // cumulative; a manual retry decrements Ended
+	Oldest                                   time.Time // when the oldest ready task became ready; zero if there is none
 
-	In, Done float64 // each second, by history
+	In, Done float64 // tasks submitted and finished per second; set by history
 }
 
 // Worker is one worker with a session.
@@ -53,10 +54,10 @@ type Worker struct {
 	Completed, Failed                      uint64
 	Silent                                 time.Duration
 
-	Rate float64 // completed each second, by history
+	Rate float64 // tasks completed per second; set by history
 }
 
-// Task is one that runs.
+// Task is a running or stopping task.
 type Task struct {
 	ID                         uint64
 	State, Queue, Kind, Worker string
@@ -65,7 +66,7 @@ type Task struct {
 	Progress                   string
 }
 
-// leader returns the master that leads and serves, nil if none does.
+// leader returns the serving leader, or nil if there is none.
 func (snap *Snapshot) leader() *Master {
 	for i := range snap.Masters {
 		if snap.Masters[i].Leads {
@@ -75,7 +76,7 @@ func (snap *Snapshot) leader() *Master {
 	return nil
 }
 
-// totals are a Look's totals.
+// totals holds the sums over a Snapshot's queues and workers.
 type totals struct {
 	scheduled, ready, running, dead uint64
 	slots, held                     uint64
@@ -98,7 +99,7 @@ func (snap *Snapshot) totals() (t totals) {
 	return t
 }
 
-// oldestReadyAge is how long the oldest ready task has waited.
+// oldestReadyAge returns how long the oldest ready task has waited.
 func (q *Queue) oldestReadyAge(now time.Time) time.Duration {
 	if q.Oldest.IsZero() {
 		return 0

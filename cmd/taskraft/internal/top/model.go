@@ -7,8 +7,8 @@ import (
 	tea "charm.land/bubbletea/v2"
 )
 
-// refreshInterval is how often the cluster is looked at; a look that took longer than a quarter
-// of it makes the next one wait four times as long as it took.
+// refreshInterval is the time between refreshes. After a slow refresh, the next one instead waits
+// four times as long as the slow one took.
 const refreshInterval = time.Second
 
 type page int
@@ -26,7 +26,8 @@ const (
 
 var pageNames = [numPages]string{"overview", "queues", "workers", "tasks", "masters", "failures", "batches"}
 
-// Model is everything that is drawn, and what keys change.
+// Model holds everything that is drawn, including the state that keys change. It implements
+// tea.Model.
 type Model struct {
 	read Reader
 	ctx  context.Context
@@ -34,39 +35,39 @@ type Model struct {
 
 	width, height    int
 	page             page
-	sortIndex        [numPages]int  // which of the page's orders
-	reverse          [numPages]bool // against that order's own direction
-	offset           [numPages]int  // rows scrolled away
+	sortIndex        [numPages]int  // an index into the page's sortColumns
+	reverse          [numPages]bool // the sort order is reversed
+	offset           [numPages]int  // the number of rows scrolled past
 	paused, showHelp bool
-	timelineTask     uint64 // whose life is shown instead of the page; 0: none
-	timelineOffset   int    // lines of it
+	timelineTask     uint64 // the task whose timeline replaces the page; 0 for none
+	timelineOffset   int    // the number of timeline lines scrolled past
 	refreshing       bool
-	ticks            int // of which the newest leads to a refresh
+	ticks            int // counts the ticks; only the newest one triggers a refresh
 
 	history    history
-	snapshot   *Snapshot // shown; nil before the first
-	refreshErr error     // of the last refresh
+	snapshot   *Snapshot // the snapshot on display; nil before the first refresh
+	refreshErr error     // the error of the last refresh
 }
 
-// New returns the model of a cluster that read reads.
+// New returns a Model that gets its data from read.
 func New(ctx context.Context, read Reader) *Model {
 	return &Model{read: read, ctx: ctx, now: time.Now, width: 80, height: 24}
 }
 
-// refreshDoneMsg is a refresh that is over.
+// refreshDoneMsg is the result of a refresh.
 type refreshDoneMsg struct {
 	snapshot *Snapshot
 	err      error
 	elapsed  time.Duration
 }
 
-// tickMsg is a tick, by its number.
+// tickMsg triggers a refresh, unless a tick with a higher number has been scheduled.
 type tickMsg struct{ tick int }
 
 // Init implements tea.Model.
 func (m *Model) Init() tea.Cmd { return m.startRefresh() }
 
-// startRefresh reads in the background.
+// startRefresh returns a command that reads a Snapshot in the background.
 func (m *Model) startRefresh() tea.Cmd {
 	m.refreshing = true
 	want := ReadOptions{Tasks: m.page == tasksPage && m.timelineTask == 0, Life: m.timelineTask}
@@ -90,7 +91,7 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		next := tickMsg{m.ticks}
 		return m, tea.Tick(max(refreshInterval-msg.elapsed, 4*msg.elapsed), func(time.Time) tea.Msg { return next })
 	case tickMsg:
-		if m.refreshing || msg.tick != m.ticks { // a key asked for one meanwhile, whose tick counts
+		if m.refreshing || msg.tick != m.ticks { // a key has started another refresh, which schedules its own tick
 			return m, nil
 		}
 		return m, m.startRefresh()
@@ -101,7 +102,8 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	return m, nil
 }
 
-// applyRefresh takes the result of a refresh. What could not be read keeps its last value.
+// applyRefresh records the result of a refresh. If the refresh failed, the previous queues and
+// workers stay on display.
 func (m *Model) applyRefresh(r refreshDoneMsg) {
 	if m.refreshErr = r.err; r.err != nil && m.snapshot != nil {
 		old := m.history.last
@@ -113,7 +115,7 @@ func (m *Model) applyRefresh(r refreshDoneMsg) {
 	}
 }
 
-// handleKey does what a key is for.
+// handleKey handles a key press.
 func (m *Model) handleKey(k string) tea.Cmd {
 	if handled, cmd := m.handleTimelineKey(k); handled {
 		return cmd
@@ -161,7 +163,8 @@ func (m *Model) handleKey(k string) tea.Cmd {
 	return nil
 }
 
-// switchPage shows another page, and reads at once what only that one needs.
+// switchPage shows page p, and refreshes immediately if that page needs data that the other pages
+// do not read.
 func (m *Model) switchPage(p page) tea.Cmd {
 	m.page, m.showHelp = p, false
 	if (p == tasksPage || p >= failuresPage) && !m.refreshing && !m.paused {
@@ -174,7 +177,7 @@ func (m *Model) scroll(by int) {
 	m.offset[m.page] = max(min(m.offset[m.page]+by, m.rowCount()-1), 0)
 }
 
-// rowCount is how many rows the page's list has.
+// rowCount returns the number of rows in the current page's list.
 func (m *Model) rowCount() int {
 	if m.snapshot == nil {
 		return 0

@@ -18,24 +18,24 @@ import (
 )
 
 const (
-	masterTimeout    = 800 * time.Millisecond // for a master to answer
-	refreshTimeout   = 3 * time.Second        // for the lists
+	masterTimeout    = 800 * time.Millisecond // bounds one master's response
+	refreshTimeout   = 3 * time.Second        // bounds a whole refresh
 	maxTasksPerState = 200
 )
 
-// ReadOptions is what a Look needs beyond the cluster.
+// ReadOptions selects the data to read in addition to the masters, queues and workers.
 type ReadOptions struct {
-	Tasks bool   // those that run
-	Life  uint64 // of this task; 0: none
+	Tasks bool   // the running tasks
+	Life  uint64 // the task whose timeline to read; 0 for none
 
 	Failures, Batches bool
 }
 
-// Reader reads a Look.
+// Reader reads a Snapshot of the cluster.
 type Reader func(context.Context, ReadOptions) (*Snapshot, error)
 
-// NewReader returns a Reader of the cluster that c is a client of. known are the addresses
-// that were given.
+// NewReader returns a Reader for the cluster of c. known lists the master addresses that the user
+// has specified.
 func NewReader(c *client.Client, known []string) Reader {
 	var timelines timelineReader
 	return func(ctx context.Context, want ReadOptions) (*Snapshot, error) {
@@ -67,19 +67,22 @@ func NewReader(c *client.Client, known []string) Reader {
 				errs[i] = nil
 			}
 		}
-		snap.Stale = snap.Stale && snap.NoQueues == "" // a token that may not list queues cannot catch up, and sees no list
+		// a token that may not list queues cannot catch up, but also sees no list that could be
+		// stale
+		snap.Stale = snap.Stale && snap.NoQueues == ""
 		return snap, errors.Join(errs[:]...)
 	}
 }
 
-// catchUp makes the lists fresh, unless no leader answers in time.
+// catchUp makes later reads as fresh as the leader's state. It returns false if no leader responds
+// in time.
 func catchUp(ctx context.Context, c *client.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	return c.CatchUp(ctx)
 }
 
-// deniedMessage is what a master says to a token that may not see something; "": it may.
+// deniedMessage returns the master's message if err is a permission error, and "" otherwise.
 func deniedMessage(err error) string {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Code != codes.PermissionDenied {
@@ -88,7 +91,8 @@ func deniedMessage(err error) string {
 	return show.Clean(e.Message)
 }
 
-// readMasters asks every master at once: a dead one does not delay the rest for long.
+// readMasters queries all masters concurrently, so that a dead master does not delay the others for
+// long.
 func (snap *Snapshot) readMasters(ctx context.Context, c *client.Client, known []string) {
 	addrs := c.Masters()
 	for _, addr := range known {
@@ -118,7 +122,7 @@ func (snap *Snapshot) readMasters(ctx context.Context, c *client.Client, known [
 	snap.computeLag()
 }
 
-// nameUnreachable names masters that do not answer, as the others know them.
+// nameUnreachable fills in the names of unreachable masters from the cluster's member list.
 func nameUnreachable(ctx context.Context, c *client.Client, found []Master) {
 	if !slices.ContainsFunc(found, func(m Master) bool { return m.Fault != "" }) || !slices.ContainsFunc(found, func(m Master) bool { return m.Fault == "" }) {
 		return
@@ -127,7 +131,7 @@ func nameUnreachable(ctx context.Context, c *client.Client, found []Master) {
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
-		return // their addresses say it, too
+		return // the addresses still identify the masters
 	}
 	for _, member := range members {
 		for i := range found {
@@ -150,8 +154,8 @@ func toMaster(addr string, s *taskraftv1.GetStatusResponse, err error) Master {
 	}
 }
 
-// dedupMasters leaves out a master's second address, and silent addresses that no master
-// names: a cluster of one has none of the other default addresses.
+// dedupMasters removes a master's second address. It also removes unreachable addresses that no
+// master lists, because a single-node cluster does not use all of the default addresses.
 func dedupMasters(found []Master, listed []string) []Master {
 	var out []Master
 	for _, m := range found {
@@ -166,7 +170,8 @@ func dedupMasters(found []Master, listed []string) []Master {
 	return out
 }
 
-// computeLag finds the leader of the highest term and how far the others are behind it.
+// computeLag finds the leader with the highest term, and computes how far the other masters are
+// behind it.
 func (snap *Snapshot) computeLag() {
 	var leader *Master
 	for i := range snap.Masters {
@@ -183,7 +188,7 @@ func (snap *Snapshot) computeLag() {
 	}
 }
 
-// shortError is why a master did not answer, in few words.
+// shortError returns a brief description of why a call to a master failed.
 func shortError(err error) string {
 	text := err.Error()
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -17,20 +17,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TaskTimeline is one task and what became of it.
+// TaskTimeline is one task with its timeline.
 type TaskTimeline struct {
 	*tasklife.Life
 	Task  *taskraftv1.Task
-	Fault string // why there is none
+	Fault string // why the timeline could not be read
 }
 
-// timelineReader reads the life of one task, each time what is new.
+// timelineReader reads the timeline of one task. Each read fetches only the new events.
 type timelineReader struct {
 	task  uint64
 	trail tasklife.EventReader
 }
 
-// read returns the life of a task as the masters tell it now.
+// read returns the current timeline of a task.
 func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) *TaskTimeline {
 	if r.task != id {
 		*r = timelineReader{task: id}
@@ -53,26 +53,26 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 	if err := r.trail.Read(ctx, list, t); err != nil {
 		return &TaskTimeline{Fault: shortError(err)}
 	}
-	if removed { // events may still tell of it
+	if removed { // the task's events may still be retained
 		facts := r.trail.Facts()
 		if t = tasklife.TaskFromEvents(id, facts.Events); t == nil {
 			return &TaskTimeline{Fault: shortError(e)}
 		}
 		return &TaskTimeline{Life: tasklife.Build(t, tasklife.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
 	}
-	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // again: it must not be older than the events
+	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // read the record again, because it must not be older than the events
 		return &TaskTimeline{Fault: shortError(err)}
 	}
 	facts := r.trail.Facts()
 	if t.GetState() == taskraftv1.TaskState_READY {
-		if q, err := c.Queue(ctx, t.GetSpec().GetQueue(), client.WithStale()); err == nil { // else it is told without
+		if q, err := c.Queue(ctx, t.GetSpec().GetQueue(), client.WithStale()); err == nil { // the timeline also works without the queue
 			facts.Queue = q
 		}
 	}
 	return &TaskTimeline{Life: tasklife.Build(t, facts, time.Now()), Task: t}
 }
 
-// displayName is what people know the task by.
+// displayName returns the task's command line, or else its kind.
 func (tl *TaskTimeline) displayName() string {
 	s := tl.Task.GetSpec()
 	return show.Clean(cmp.Or(cmdline.FromPayload(s.GetKind(), s.GetPayload()), s.GetKind()))

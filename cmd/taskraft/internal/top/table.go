@@ -12,13 +12,14 @@ import (
 type column[T any] struct {
 	head       string
 	alignRight bool
-	flex       bool // gives way first, and takes no more than it needs
-	drop       int  // left out when the screen is too narrow, the highest first; 0: never
+	flex       bool // may be truncated if the screen is too narrow
+	drop       int  // on a narrow screen, columns are dropped from the highest value down; 0 means never
 	cell       func(T) string
-	style      func(T) lipgloss.Style // nil: plain
+	style      func(T) lipgloss.Style // nil for the plain style
 }
 
-// drawTable draws a head and the rows from offset on, in at most height lines.
+// drawTable renders a header and the rows from offset on, in at most height lines. The header of
+// sortColumn is highlighted.
 func drawTable[T any](columns []column[T], rows []T, offset, width, height int, sortColumn string) []string {
 	if height < 1 {
 		return nil
@@ -59,7 +60,7 @@ func writeCell(b *strings.Builder, i int, text string, width int, right bool) {
 	b.WriteString(show.Pad(text, width, right))
 }
 
-// layoutColumns decides which columns have room, and how wide they are.
+// layoutColumns returns the columns that fit into width, and the width of each.
 func layoutColumns[T any](columns []column[T], rows []T, width int) ([]column[T], []int) {
 	widths := make([]int, len(columns))
 	for i, c := range columns {
@@ -72,7 +73,7 @@ func layoutColumns[T any](columns []column[T], rows []T, width int) ([]column[T]
 	for i, c := range columns {
 		layouts[i] = show.ColumnLayout{Flex: c.flex, Drop: c.drop}
 	}
-	kept, widths := show.FitColumns(layouts, widths, width-2) // a blank on either side
+	kept, widths := show.FitColumns(layouts, widths, width-2) // leave a space on either side
 	out := make([]column[T], len(kept))
 	for i, index := range kept {
 		out[i] = columns[index]

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// The styles, in the terminal's own colours: they suit dark and light ones.
+// The styles use the terminal's own palette, so that they suit both dark and light themes.
 var (
 	boldStyle     = lipgloss.NewStyle().Bold(true)
 	faintStyle    = lipgloss.NewStyle().Faint(true)
@@ -24,7 +24,7 @@ var (
 	plainStyle    = lipgloss.NewStyle()
 )
 
-// formatCount is a number with its thousands apart.
+// formatCount formats n with thousands separators.
 func formatCount(n uint64) string {
 	s := strconv.FormatUint(n, 10)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -33,7 +33,8 @@ func formatCount(n uint64) string {
 	return s
 }
 
-// formatCountOrDot is count, and a dot for nothing: eyes find what there is.
+// formatCountOrDot is like formatCount, but returns a dot for zero, so that the other values stand
+// out.
 func formatCountOrDot(n uint64) string {
 	if n == 0 {
 		return "·"
@@ -41,7 +42,8 @@ func formatCountOrDot(n uint64) string {
 	return formatCount(n)
 }
 
-// formatRate is a rate, with a decimal while it is small.
+// formatRate formats a rate per second, with one decimal if it is below 10. It returns a dot for
+// zero.
 func formatRate(r float64) string {
 	switch {
 	case r <= 0:
@@ -52,7 +54,7 @@ func formatRate(r float64) string {
 	return formatCount(uint64(math.Round(r)))
 }
 
-// formatRateWithUnit is formatRate for running text.
+// formatRateWithUnit is like formatRate, but appends "/s" and prints zero as a number.
 func formatRateWithUnit(r float64) string {
 	if r <= 0 {
 		return "0/s"
@@ -60,7 +62,7 @@ func formatRateWithUnit(r float64) string {
 	return formatRate(r) + "/s"
 }
 
-// formatDuration is a duration for people, empty for none.
+// formatDuration formats a rounded duration. It returns a dot unless d is positive.
 func formatDuration(d time.Duration) string {
 	switch {
 	case d <= 0:
@@ -75,13 +77,14 @@ func formatDuration(d time.Duration) string {
 	return show.Duration(d)
 }
 
-// justify puts two texts at the ends of a line; the left one gives way.
+// justify places two texts at the ends of a line. The left text is truncated if they do not both
+// fit.
 func justify(left, right string, width int) string {
 	left = clip(left, max(width-lipgloss.Width(right)-1, 0))
 	return left + strings.Repeat(" ", max(width-lipgloss.Width(left)-lipgloss.Width(right), 0)) + right
 }
 
-// clip cuts a text that may have styles.
+// clip truncates a text that may contain styles.
 func clip(s string, width int) string {
 	if lipgloss.Width(s) <= width {
 		return s

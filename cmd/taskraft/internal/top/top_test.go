@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "rewrite the golden screens from what th
 
 var startTime = time.Date(2026, 11, 26, 14, 3, 0, 0, time.UTC)
 
-// snapshotAt is a Look of a busy cluster so many seconds after the beginning.
+// snapshotAt returns a Snapshot of a busy cluster, s seconds after startTime.
 func snapshotAt(s int) *Snapshot {
 	now := startTime.Add(time.Duration(s) * time.Second)
 	n := uint64(s)
@@ -63,7 +63,8 @@ func snapshotAt(s int) *Snapshot {
 	}
 }
 
-// modelAfter is a model that has looked for so many seconds.
+// modelAfter returns a Model that has received one Snapshot per second for the given number of
+// seconds.
 func modelAfter(width, height, seconds int) *Model {
 	m := New(context.Background(), nil)
 	m.Update(tea.WindowSizeMsg{Width: width, Height: height})
@@ -86,7 +87,7 @@ func press(m *Model, keys ...string) {
 
 var stylePattern = regexp.MustCompile("\x1b\\[[0-9;]*m")
 
-// renderScreen is what is drawn, without styles, and that it fits.
+// renderScreen returns the drawn screen without styles, and checks that it fits the Model's size.
 func renderScreen(t *testing.T, m *Model) string {
 	t.Helper()
 	lines := strings.Split(m.draw(), "\n")
@@ -171,7 +172,7 @@ func checkGolden(t *testing.T, name, got string) {
 	}
 }
 
-// Every page fits every size, with nothing, with little and with much in it.
+// Every page fits every screen size, with no data, a little data and a lot of data.
 func TestEverySizeFits(t *testing.T) {
 	for width := 40; width <= 200; width += 7 {
 		for _, height := range []int{10, 11, 24, 25, 60} {
@@ -211,7 +212,8 @@ func TestLeadershipNotices(t *testing.T) {
 	}
 }
 
-// A refresh that fails keeps what was seen; a slow one makes the next one wait.
+// Only one refresh runs at a time. A failed refresh keeps the previous data, and a pause freezes
+// the screen.
 func TestRefreshes(t *testing.T) {
 	reads := 0
 	m := New(context.Background(), func(_ context.Context, _ ReadOptions) (*Snapshot, error) {
@@ -246,8 +248,8 @@ func TestRefreshes(t *testing.T) {
 	}
 }
 
-// A token that may see its own queue alone gets that, without a word of failure, and where its right
-// ends it is told so.
+// A token that may see only its own queue gets that queue without an error. A page that the token
+// may not see explains why.
 func TestForbiddenListsAreExplained(t *testing.T) {
 	if got := deniedMessage(&client.Error{Code: codes.PermissionDenied, Message: "ada may watch build"}); got != "ada may watch build" {
 		t.Errorf("a refusal is %q", got)
@@ -286,8 +288,8 @@ func TestCharts(t *testing.T) {
 	}
 }
 
-// TestTicksDoNotMultiply: a page that is read at once has a tick of its own; the one
-// that was under way leads to nothing any more.
+// A page switch that refreshes immediately schedules its own tick. The tick that was already
+// pending no longer triggers a refresh.
 func TestTicksDoNotMultiply(t *testing.T) {
 	m := New(t.Context(), func(context.Context, ReadOptions) (*Snapshot, error) { return snapshotAt(2), nil })
 	m.Update(refreshDoneMsg{snapshot: snapshotAt(0)})

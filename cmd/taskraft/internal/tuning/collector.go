@@ -8,61 +8,67 @@ import (
 )
 
 const (
-	// maxGCPercent lets a small heap grow further before it is collected than Go's 100:
-	// most of a master's garbage is younger than one entry.
+	// maxGCPercent is the GOGC for a small heap. It exceeds Go's default of 100, because most of a
+	// master's garbage lives no longer than one log entry.
 	maxGCPercent = 200
-	// A larger heap may grow by minHeadroomBytes to maxHeadroomBytes. Packed tasks are never garbage and have no
-	// pointers: in proportion to them, the collector would let a master take three times their
-	// memory. What a collection costs depends on the part with pointers, so the room does, too.
+	// A larger heap may grow by minHeadroomBytes to maxHeadroomBytes between collections. Packed
+	// tasks are long-lived and contain no pointers, so headroom in proportion to them would let a
+	// master use three times their memory. The cost of a collection depends on the part of the heap
+	// that has pointers, so the headroom depends on that part too.
 	minHeadroomBytes = 80 << 20
 	maxHeadroomBytes = 192 << 20
-	// minScannedPercent bounds what collecting may cost where a large heap has pointers throughout, and
-	// minGCPercent where it has few.
+	// minScannedPercent and minGCPercent bound the cost of collecting a large heap, and can raise
+	// the headroom above maxHeadroomBytes. The headroom is at least minScannedPercent of the bytes
+	// with pointers, and at least minGCPercent of all live bytes.
 	minScannedPercent = 25
 	minGCPercent      = 10
-	// hugePageStepBytes is how much address space the heap gets at a time for huge pages
-	// (reserveHugePages). Under a memory limit of less than minLimitForHugePages it gets none: there
-	// collecting early matters more.
+	// hugePageStepBytes is how much address space reserveHugePages adds to the heap at a time.
+	// Under a memory limit below minLimitForHugePages, none is added, because collecting early
+	// matters more there.
 	hugePageStepBytes    = 256 << 20
 	minLimitForHugePages = 4 * hugePageStepBytes
-	// gcPollInterval is how often growAddressSpace looks whether its block is gone.
+	// gcPollInterval is how often growAddressSpace checks whether a collection has finished.
 	gcPollInterval = 2 * time.Millisecond
 
 	gcCyclesMetric = "/gc/cycles/total:gc-cycles"
 )
 
-// gcPercentFor is the GOGC for a heap of which live bytes were no garbage, and scanned had pointers.
+// gcPercentFor returns the GOGC for a heap with live bytes in use, of which scanned bytes contain
+// pointers.
 func gcPercentFor(live, scanned uint64) int {
 	headroom := max(min(3*scanned, maxHeadroomBytes), minHeadroomBytes, scanned/100*minScannedPercent)
 	return int(min(max(headroom*100/max(live, 1), minGCPercent), maxGCPercent))
 }
 
-// currentTargetGCPercent is gcPercentFor after the last collection. The runtime counts what was allocated since as
-// scanned, too.
+// currentTargetGCPercent applies gcPercentFor to the heap as of the last collection. It caps the
+// scanned heap at the live bytes, because the runtime also counts later allocations as scannable.
 func currentTargetGCPercent() int {
 	live := readMetric("/gc/heap/live:bytes")
 	return gcPercentFor(live, min(readMetric("/gc/scan/heap:bytes"), live)+readMetric("/gc/scan/stack:bytes"))
 }
 
-// PaceCollector sets GOGC now and after every collection, for the next one, and
-// sees that the heap has address space for what it may grow by.
+// PaceCollector sets GOGC immediately, and adjusts it after every collection from then on. It also
+// reserves address space with huge pages for the heap to grow into.
 func PaceCollector() {
 	debug.SetGCPercent(maxGCPercent)
 	if needsAddressSpace(0) {
 		reserveHugePages()
-		runtime.GC() // gives the block back
+		runtime.GC() // frees the block, whose addresses the heap keeps
 	}
 	paceAfterNextGC()
 }
 
-// growAddressSpace gets the heap more address space, and leaves behind the GOGC for what is in use.
+// growAddressSpace reserves more address space for the heap, and then sets GOGC for the memory that
+// is really in use.
 //
-// The block counts as allocated until a collection gives it back. It must not take the
-// heap past its goal: the first goroutine that allocates there has to do all that is
-// left of a collection, half a second with ten thousand workers. So GOGC allows for it, which may
-// be fifty times as much as usual, and only until the next collection ends: the one
-// after that would come when all memory is full of garbage. collect is runtime.GC, which in a busy
-// process returns seconds after its collection has ended, so lowering GOGC must not wait for it.
+// The reserved block counts as allocated until a collection frees it. It must not push the heap
+// past its goal, because the first goroutine that allocates then has to do all the remaining work
+// of a collection, which takes half a second with ten thousand workers. So GOGC is raised to allow
+// for the block, possibly to fifty times its usual value. It must be lowered as soon as the next
+// collection ends, or the following collection would start only when memory is full of garbage.
+//
+// collect is runtime.GC. In a busy process that function returns seconds after its collection has
+// ended, so lowering GOGC must not wait for it.
 func growAddressSpace(collect func()) {
 	cycles, live := readMetric(gcCyclesMetric), readMetric("/gc/heap/live:bytes")
 	scanned := live + readMetric("/gc/scan/stack:bytes") + readMetric("/gc/scan/globals:bytes")
@@ -70,20 +76,21 @@ func growAddressSpace(collect func()) {
 	block := reserveHugePages()
 	poll := time.NewTicker(gcPollInterval)
 	defer poll.Stop()
-	overdue := time.AfterFunc(time.Second, collect) // little is allocated
+	overdue := time.AfterFunc(time.Second, collect) // force a collection if too little is allocated to trigger one
 	for readMetric(gcCyclesMetric) == cycles {
 		<-poll.C
 	}
 	overdue.Stop()
 	debug.SetGCPercent(currentTargetGCPercent())
-	if block.Value() != nil { // that collection had begun before
+	if block.Value() != nil { // that collection had started before the block was allocated
 		collect()
 		debug.SetGCPercent(currentTargetGCPercent())
 	}
 }
 
-// needsAddressSpace reports whether the heap may need more address space than it has before
-// the collection after the one that begins at goal bytes.
+// needsAddressSpace reports whether the heap should get more address space. goal is the heap size
+// at which the next collection starts, and the heap must be able to grow until the collection after
+// that. The result is false without huge page support, or if the memory limit is too low.
 func needsAddressSpace(goal uint64) bool {
 	var mapped uint64
 	for _, class := range []string{"objects", "unused", "free", "released"} {
@@ -93,9 +100,10 @@ func needsAddressSpace(goal uint64) bool {
 	return supportsHugePages && mapped < goal+maxHeadroomBytes && limit >= max(minLimitForHugePages, goal+hugePageStepBytes)
 }
 
-// paceAfterNextGC waits for the next collection, by an object that it finds to be garbage.
+// paceAfterNextGC arranges for GOGC to be adjusted after the next collection, and then rearms
+// itself. It detects the collection through the cleanup of an unreachable object.
 func paceAfterNextGC() {
-	object := new([16]byte) // its own block: tiny objects share one
+	object := new([16]byte) // large enough to avoid the tiny allocator, whose objects share a block
 	runtime.AddCleanup(object, func(struct{}) {
 		live := readMetric("/gc/heap/live:bytes")
 		percent := currentTargetGCPercent()
@@ -111,10 +119,11 @@ func paceAfterNextGC() {
 	}, struct{}{})
 }
 
-// GCPercent is the GOGC in effect, -1 when it is off.
+// GCPercent returns the current GOGC, or -1 if collection is off.
 func GCPercent() int { return int(int64(readMetric("/gc/gogc:percent"))) }
 
-// readMetric is one of the runtime's, 0 if it has none of that name.
+// readMetric returns the value of a runtime metric, or 0 if there is no integer metric with that
+// name.
 func readMetric(name string) uint64 {
 	sample := []metrics.Sample{{Name: name}}
 	metrics.Read(sample)

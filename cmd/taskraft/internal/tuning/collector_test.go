@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// ranInChild runs the test in a process of its own. It returns false in that process. PaceCollector
-// never stops, so in a shared process it would set the next test's GOGC from this test's heap.
+// ranInChild reruns the test in a child process and returns true. In that child it returns false.
+// PaceCollector never stops, so in a shared process it would set the next test's GOGC from this
+// test's heap.
 func ranInChild(t *testing.T) bool {
 	t.Helper()
 	const variable = "TUNING_TEST_CHILD"
@@ -27,8 +28,8 @@ func ranInChild(t *testing.T) bool {
 	return true
 }
 
-// TestGarbageIsBounded: GOGC allows for fifty times as much as usual when the heap gets more
-// address space, and must come down after one collection, however busy the machine is.
+// GOGC is up to fifty times its usual value while the heap gets more address space. It must come
+// down after one collection, however busy the machine is.
 func TestGarbageIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -111,7 +112,7 @@ func TestGCPercentFor(t *testing.T) {
 	}
 }
 
-// TestGCPercentFollowsHeapSize fills the heap and looks at what is set.
+// GOGC falls when the live heap is large, and rises again when the heap is freed.
 func TestGCPercentFollowsHeapSize(t *testing.T) {
 	if ranInChild(t) {
 		return
@@ -136,9 +137,8 @@ func TestGCPercentFollowsHeapSize(t *testing.T) {
 	await("little live", maxGCPercent, maxGCPercent)
 }
 
-// TestGrowingHeapForcesFewCollections fills the heap far beyond the address space
-// that it began with: at most once for each step of it a collection is forced, when the
-// next one has left the block.
+// The heap grows far beyond its initial address space. Each step of new address space forces at
+// most one collection, which is needed if the next automatic collection did not free the block.
 func TestGrowingHeapForcesFewCollections(t *testing.T) {
 	if ranInChild(t) {
 		return

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// CPUTime is what this process has used.
+// CPUTime returns the user and kernel CPU time that this process has used.
 func CPUTime() time.Duration {
 	self, err := syscall.GetCurrentProcess()
 	var created, exited, kernel, user syscall.Filetime
@@ -15,7 +15,7 @@ func CPUTime() time.Duration {
 	return filetimeToDuration(kernel) + filetimeToDuration(user)
 }
 
-// filetimeToDuration are 100 ns each.
+// filetimeToDuration converts a Filetime, which counts units of 100 ns.
 func filetimeToDuration(t syscall.Filetime) time.Duration {
 	return time.Duration(int64(t.HighDateTime)<<32|int64(t.LowDateTime)) * 100
 }

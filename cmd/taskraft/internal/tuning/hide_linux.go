@@ -7,9 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HideProcessMemory keeps the memory and the environment of this process, where tokens and keys are, from other
-// processes of its user: of /proc they then see what every user may see, and no debugger attaches.
-// It leaves no core dump either, so who asks the runtime for one (GOTRACEBACK=crash) is not hidden.
+// HideProcessMemory protects this process's memory and environment, which hold tokens and keys,
+// from other processes of the same user. Those processes then see in /proc only what any user can
+// see, and cannot attach a debugger. The setting also disables core dumps, so it is skipped if
+// GOTRACEBACK=crash requests one.
 func HideProcessMemory() error {
 	if os.Getenv("GOTRACEBACK") == "crash" {
 		return nil

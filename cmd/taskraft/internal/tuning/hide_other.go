@@ -2,5 +2,5 @@
 
 package tuning
 
-// HideProcessMemory does nothing: other systems have no such setting.
+// HideProcessMemory does nothing, because only Linux has this setting.
 func HideProcessMemory() error { return nil }

@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// TestReserveHugePages looks at the kernel's account of the process's memory: huge pages may
-// be made of a block's worth, and it is not in use.
+// According to /proc/self/smaps, the reserved block is eligible for huge pages, and is not
+// resident.
 func TestReserveHugePages(t *testing.T) {
 	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
 		t.Skip("a kernel without transparent huge pages")
 	}
-	if ranInChild(t) { // a heap that has freed as much would give it, used, once more
+	if ranInChild(t) { // a heap with enough freed memory would reuse pages that are already resident
 		return
 	}
 	_, before := hugePageRegions(t)
@@ -28,8 +28,8 @@ func TestReserveHugePages(t *testing.T) {
 	}
 }
 
-// hugePageRegions sums up what of the process's memory is advised to be of huge pages, and
-// how much of that is resident, in bytes.
+// hugePageRegions returns the total size of the process's memory that is advised to use huge pages,
+// and how much of it is resident, in bytes.
 func hugePageRegions(t *testing.T) (size, resident int64) {
 	t.Helper()
 	f, err := os.Open("/proc/self/smaps")

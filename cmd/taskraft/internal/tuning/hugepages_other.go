@@ -6,5 +6,5 @@ import "weak"
 
 const supportsHugePages = false
 
-// reserveHugePages is for Linux.
+// reserveHugePages does nothing on systems other than Linux.
 func reserveHugePages() (none weak.Pointer[byte]) { return none }

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// MachineCPU is what all processes of this machine have used since it started; 0: not known.
+// MachineCPU returns the CPU time that all processes of this machine have used since it booted, or
+// 0 if that is unknown.
 func MachineCPU() time.Duration {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -19,8 +20,9 @@ func MachineCPU() time.Duration {
 // clockTick is the unit of /proc/stat on every architecture that Go runs on.
 const clockTick = 10 * time.Millisecond
 
-// parseBusyTime adds up the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq. What
-// follows is other machines' time, or is counted in user already.
+// parseBusyTime sums the busy time in the first line of /proc/stat, whose fields are user, nice,
+// system, idle, iowait, irq and softirq. Later fields are time stolen by other virtual machines, or
+// are already included in user.
 func parseBusyTime(stat []byte) (sum time.Duration) {
 	line, _, _ := bytes.Cut(stat, []byte("\n"))
 	fields := bytes.Fields(line)

@@ -4,5 +4,5 @@ package tuning
 
 import "time"
 
-// MachineCPU is what all processes of this machine have used since it started; 0: not known.
+// MachineCPU returns 0, because the machine's total CPU time is known only on Linux.
 func MachineCPU() time.Duration { return 0 }

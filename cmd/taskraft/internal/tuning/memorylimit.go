@@ -9,26 +9,27 @@ import (
 	"strings"
 )
 
-// MemoryLimit returns the memory in bytes that this process may use by the control groups
-// that it is in, 0 without a limit. A limit of any group above its own counts too, as that
-// of a slice or a pod.
+// MemoryLimit returns the memory limit in bytes that this process's cgroups impose, or 0 if there
+// is none. The limits of ancestor cgroups, such as a slice or a pod, count too.
 func MemoryLimit() int64 { return memoryLimit("/") }
 
-// unlimitedThreshold is less than what version 1 says without a limit, and more than any memory.
+// unlimitedThreshold is less than the value with which cgroup v1 means "no limit", and more than
+// any real memory size.
 const unlimitedThreshold = 1 << 60
 
-// cgroupHierarchy is a tree of control groups, as it is mounted, that limits memory.
+// cgroupHierarchy is a mounted cgroup tree that can limit memory.
 type cgroupHierarchy struct {
-	mount      string // where it is mounted
-	root       string // the group that is seen there
+	mount      string // the mount point
+	root       string // the cgroup that is visible at the mount point
 	limitFiles []string
 }
 
-// memoryLimit looks in a file tree that has /proc and the control groups.
+// memoryLimit implements MemoryLimit for a file tree that has /proc and the cgroup mounts below
+// fsRoot.
 func memoryLimit(fsRoot string) (lowest int64) {
 	mounts, err := os.ReadFile(filepath.Join(fsRoot, "proc/self/mountinfo"))
 	if err != nil {
-		return 0 // no Linux
+		return 0 // not Linux
 	}
 	groups, err := os.ReadFile(filepath.Join(fsRoot, "proc/self/cgroup"))
 	if err != nil {
@@ -55,8 +56,8 @@ func memoryLimit(fsRoot string) (lowest int64) {
 	return lowest
 }
 
-// parseOwnCgroups returns this process's groups from /proc/self/cgroup: that of version 1 that has
-// the memory controller, and that of version 2. A system can have both.
+// parseOwnCgroups parses /proc/self/cgroup. It returns this process's v1 cgroup for the memory
+// controller, and its v2 cgroup. A system can have both.
 func parseOwnCgroups(lines string) (v1, v2 string) {
 	for line := range strings.Lines(lines) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
@@ -71,9 +72,9 @@ func parseOwnCgroups(lines string) (v1, v2 string) {
 	return v1, v2
 }
 
-// parseMount reads a line of /proc/self/mountinfo; not ok if it is no hierarchy that limits
-// memory. The fields are: id, parent, device, root, mount point, options, more options,
-// a dash, type, source, options of the file system.
+// parseMount parses a line of /proc/self/mountinfo. ok is false unless the line describes a
+// hierarchy that can limit memory. The fields are id, parent, device, root, mount point, options,
+// optional fields, a dash, type, source, and the file system's options.
 func parseMount(line string) (h cgroupHierarchy, isV2, ok bool) {
 	left, right, _ := strings.Cut(line, " - ")
 	mountFields, fsFields := strings.Fields(left), strings.Fields(right)
@@ -92,10 +93,10 @@ func parseMount(line string) (h cgroupHierarchy, isV2, ok bool) {
 	return h, false, false
 }
 
-// ancestorDirs returns the directories of a group and of all above it that are seen.
+// ancestorDirs returns the directories of a cgroup and of all its visible ancestors.
 func (h cgroupHierarchy) ancestorDirs(group string) []string {
 	rel, inside := strings.CutPrefix(group, strings.TrimSuffix(h.root, "/"))
-	if !inside || strings.HasPrefix(rel, "/..") { // a container may see its own group alone
+	if !inside || strings.HasPrefix(rel, "/..") { // a container may see only its own cgroup
 		rel = "/"
 	}
 	var dirs []string
@@ -107,14 +108,14 @@ func (h cgroupHierarchy) ancestorDirs(group string) []string {
 	}
 }
 
-// readLimit returns the limit in a file, 0 if it says none.
+// readLimit returns the limit in a file, or 0 if the file is unreadable or sets no limit.
 func readLimit(name string) int64 {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return 0
 	}
 	n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
-	if err != nil || n >= unlimitedThreshold { // "max", or what version 1 says
+	if err != nil || n >= unlimitedThreshold { // "max" in v2, or a huge number in v1
 		return 0
 	}
 	return n

@@ -16,7 +16,7 @@ func TestMemoryLimit(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		mounts, groups string
-		limits         map[string]string // below /sys/fs/cgroup
+		limits         map[string]string // file contents, by path below /sys/fs/cgroup
 		want           int64
 	}{
 		{"a service of systemd", v2, "0::/system.slice/taskraft.service\n", map[string]string{

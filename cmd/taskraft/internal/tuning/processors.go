@@ -10,16 +10,16 @@ import (
 
 const (
 	cpuPollInterval = 250 * time.Millisecond
-	idleCPUFraction = 0.06 // of a core: more than an idle master uses, less than one client in a loop costs it
-	busyCPUFraction = 0.5  // of a core: no doubt that there is work
+	idleCPUFraction = 0.06 // of one core: more than an idle master uses, and less than one busy client causes
+	busyCPUFraction = 0.5  // of one core: usage above this is certainly real work
 	idleDelay       = 5 * time.Second
 )
 
-// PaceProcessors lets a master that has next to nothing to do run on one processor,
-// and on all again within two looks of having more. For each thing that happens
-// Go wakes up a second thread, in case there is work for it, which is a quarter of
-// what an idle master costs. A lone submit takes as long on one.
-// With chosen the operator has set GOMAXPROCS, and it stays.
+// PaceProcessors sets GOMAXPROCS to 1 while a master is almost idle, and restores it within two
+// polls once there is more work. It runs until ctx is done. With several processors, Go wakes a
+// second thread for every event in case there is work for it, which accounts for a quarter of an
+// idle master's CPU time. A single submit is just as fast on one processor. If setByOperator is
+// true, the operator has set GOMAXPROCS, and PaceProcessors leaves it alone.
 func PaceProcessors(ctx context.Context, setByOperator bool) {
 	if setByOperator || runtime.GOMAXPROCS(0) == 1 {
 		return
@@ -46,15 +46,16 @@ func PaceProcessors(ctx context.Context, setByOperator bool) {
 	}
 }
 
-// idleDetector is for how long a process has used little. One look at which it used more is
-// forgiven: on a shared machine a process is charged for what the host took from it.
+// idleDetector tracks how long a process has used little CPU time. It tolerates a single poll with
+// moderately higher usage, because on a shared machine a process is also charged for the time that
+// the host took from it.
 type idleDetector struct {
 	idleTime time.Duration
-	sawSpike bool // the last look
+	sawSpike bool // the last poll had higher usage, which was tolerated
 }
 
-// observe takes in what was used since the last look, and reports whether one processor
-// is enough.
+// observe records the CPU time used since the last poll, and reports whether one processor is
+// enough.
 func (d *idleDetector) observe(used time.Duration) bool {
 	fraction := used.Seconds() / cpuPollInterval.Seconds()
 	switch {

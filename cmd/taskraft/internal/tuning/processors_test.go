@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestProcessorsFollowTheLoad lets the process idle, and then work.
+// GOMAXPROCS drops to 1 while the process is idle, and is restored when the process is busy.
 func TestProcessorsFollowTheLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -36,7 +36,7 @@ func TestProcessorsFollowTheLoad(t *testing.T) {
 	defer ticker.Stop()
 	wait(1, func() { <-ticker.C })
 	wait(all, func() {
-		for began := time.Now(); time.Since(began) < time.Millisecond; { // without a pause
+		for began := time.Now(); time.Since(began) < time.Millisecond; { // spin
 		}
 	})
 }
@@ -51,11 +51,11 @@ func TestIdleDetector(t *testing.T) {
 		want  bool
 	}{
 		{polls - 1, idle, false},
-		{1, busy, false}, // forgiven, but not quiet either
+		{1, busy, false}, // tolerated, but not counted as idle time
 		{1, idle, true},
 		{1, busy, true},
 		{1, idle, true},
-		{1, busy, true}, // each by itself
+		{1, busy, true}, // each isolated spike is tolerated
 		{1, busy, false},
 		{polls - 1, idle, false},
 		{1, idle, true},
@@ -70,5 +70,5 @@ func TestIdleDetector(t *testing.T) {
 }
 
 func TestOperatorGOMAXPROCSIsKept(t *testing.T) {
-	PaceProcessors(t.Context(), true) // returns at once
+	PaceProcessors(t.Context(), true) // returns immediately
 }

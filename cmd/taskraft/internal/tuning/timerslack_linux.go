@@ -9,28 +9,32 @@ import (
 )
 
 const (
-	// timerSlackNanos is how late the kernel may let a sleeping thread go on, in ns, so
-	// that one wake-up serves several.
+	// timerSlackNanos is how late the kernel may wake a sleeping thread, so that it can coalesce
+	// several wake-ups.
 	timerSlackNanos = 2_000_000
-	// defaultSlackNanos is what a process has by default.
+	// defaultSlackNanos is the timer slack that a process has by default.
 	defaultSlackNanos = 50_000
 )
 
-// RelaxTimers gives every thread of the process timerSlackNanos, unless another was
-// chosen (TimerSlackNSec= of systemd). The runtime's monitor sleeps 20 µs at a time
-// while anything runs, on a thread that is there before main and that only a new
-// program can inherit the setting to: so the process executes itself again, with the same id.
-// With that a master does a quarter more with the same CPU. With
-// one processor it is better off without: the monitor is what takes the
-// processor back from a write that waits for the disk. (An idle master has one, too, but little to take back.)
+// RelaxTimers sets the timer slack of every thread to timerSlackNanos, unless a different slack was
+// configured (systemd's TimerSlackNSec=). The larger slack lets a master do a quarter more work
+// with the same CPU time.
 //
-// Call it on the first thread: Exec on another one would forget that the process is to end with its
-// parent, as the masters of taskraft dev are.
+// The runtime's monitor thread (sysmon) sleeps for 20 µs at a time while anything runs. That thread
+// starts before main, and can get the setting only by inheriting it across an exec. So the process
+// executes itself again, and keeps its pid.
+//
+// With a single processor, RelaxTimers does nothing, because sysmon must promptly take the
+// processor back from a write that waits for the disk. PaceProcessors also reduces an idle master
+// to one processor, but an idle master has few such writes.
+//
+// Call RelaxTimers on the process's first thread. An exec from another thread would clear the
+// parent-death signal, which makes the masters of taskraft dev exit with their parent.
 func RelaxTimers() {
 	if runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
-	runtime.LockOSThread() // the setting of this thread is the one that Exec keeps
+	runtime.LockOSThread() // Exec keeps the calling thread's setting
 	defer runtime.UnlockOSThread()
 	if current, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || current != defaultSlackNanos {
 		return
@@ -41,8 +45,8 @@ func RelaxTimers() {
 	}
 	var fileLimit syscall.Rlimit
 	rlimitErr := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &fileLimit)
-	_ = syscall.Exec(path, os.Args, os.Environ()) // where that is forbidden a master costs more
+	_ = syscall.Exec(path, os.Args, os.Environ()) // if exec is forbidden, the master just uses more CPU
 	if rlimitErr == nil {
-		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &fileLimit) // Exec has lowered it to what the process was given
+		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &fileLimit) // Exec has lowered the limit to its value at process start
 	}
 }

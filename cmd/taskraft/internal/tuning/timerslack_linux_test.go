@@ -9,10 +9,9 @@ import (
 	"testing"
 )
 
-// TestRelaxTimers asks the kernel for the setting of every thread, those of the
-// runtime that came before main among them.
+// Every thread gets the new timer slack, including the runtime's threads that start before main.
 func TestRelaxTimers(t *testing.T) {
-	if os.Getenv("RELAX_TIMERS") == "" { // in a process of its own, since it begins anew
+	if os.Getenv("RELAX_TIMERS") == "" { // use a child process, because RelaxTimers re-executes the binary
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestRelaxTimers$")
 		cmd.Env = append(os.Environ(), "RELAX_TIMERS=here")
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -28,7 +27,7 @@ func TestRelaxTimers(t *testing.T) {
 	for _, thread := range threads {
 		b, err := os.ReadFile(filepath.Join("/proc", filepath.Base(thread), "timerslack_ns"))
 		if err != nil {
-			continue // it has ended
+			continue // the thread has exited
 		}
 		if got := strings.TrimSpace(string(b)); got != strconv.Itoa(timerSlackNanos) {
 			t.Errorf("timer slack of %s: %s ns, want %d", thread, got, timerSlackNanos)

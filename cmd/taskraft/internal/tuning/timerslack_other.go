@@ -2,5 +2,5 @@
 
 package tuning
 
-// RelaxTimers does nothing: other systems have no such setting.
+// RelaxTimers does nothing, because only Linux has this setting.
 func RelaxTimers() {}

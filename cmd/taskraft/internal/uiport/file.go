@@ -8,18 +8,18 @@ import (
 	"path/filepath"
 )
 
-// browserVisibleDir returns where browsers see files: those from Ubuntu's snaps have a /tmp of their own, and see
-// what is in the home directory and not hidden.
+// browserVisibleDir returns a directory whose files a browser can open. Browsers from Ubuntu's
+// snaps have a private /tmp, but can see the files in the home directory that are not hidden.
 func browserVisibleDir() string {
 	home, err := os.UserHomeDir()
 	if _, snapErr := os.Stat("/snap/bin"); err != nil || snapErr != nil {
-		return "" // the system's for temporary files
+		return "" // the system's temporary directory
 	}
 	return home
 }
 
-// WriteRedirectFile writes a page that leads a browser to an address, in a folder that only this user may
-// enter. The caller calls remove.
+// WriteRedirectFile writes an HTML page that redirects a browser to address, in a new directory
+// that only this user can access. The caller must call remove.
 func WriteRedirectFile(address string) (name string, remove func() error, err error) {
 	dir, err := os.MkdirTemp(browserVisibleDir(), "taskraft-ui-")
 	if err != nil {

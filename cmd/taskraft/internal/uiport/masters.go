@@ -15,21 +15,23 @@ import (
 
 const (
 	handshakeTimeout = 3 * time.Second
-	responseTimeout  = 15 * time.Second // more than a master waits for a leader
+	responseTimeout  = 15 * time.Second // longer than a master waits for a leader
 )
 
-// MasterTransport sends requests to one master, and to another one when that is lost. Close it after use.
+// MasterTransport is an http.RoundTripper that sends requests to one master, and fails over to
+// another master if that one is lost. Close it after use.
 type MasterTransport struct {
 	creds     *trust.Credentials
 	dialRaw   func(ctx context.Context, addr string) (net.Conn, error)
 	transport *http.Transport
 
 	mu    sync.Mutex
-	addrs []string // the one that answers first
+	addrs []string // the last master that accepted a connection comes first
 }
 
-// NewMasterTransport returns the way to masters with these HTTP addresses, for who is a party of their cluster. open
-// connects to an address, within a few seconds.
+// NewMasterTransport returns a transport for the masters with these HTTP addresses, which
+// authenticates with creds. dialRaw opens a plain connection to an address, and must return within
+// a few seconds.
 func NewMasterTransport(creds *trust.Credentials, addrs []string, dialRaw func(ctx context.Context, addr string) (net.Conn, error)) *MasterTransport {
 	m := &MasterTransport{creds: creds, dialRaw: dialRaw, addrs: slices.Clone(addrs)}
 	m.transport = &http.Transport{
@@ -39,10 +41,10 @@ func NewMasterTransport(creds *trust.Credentials, addrs []string, dialRaw func(c
 	return m
 }
 
-// Close closes the connections that wait for the next request.
+// Close closes the idle connections.
 func (m *MasterTransport) Close() { m.transport.CloseIdleConnections() }
 
-// Set says where the masters are now.
+// Set replaces the masters' addresses. The addresses that remain keep their order of preference.
 func (m *MasterTransport) Set(addrs []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,8 +57,8 @@ func (m *MasterTransport) Set(addrs []string) {
 	m.addrs = kept
 }
 
-// RoundTrip implements http.RoundTripper. What only reads is asked of another master if one is lost
-// on the way.
+// RoundTrip implements http.RoundTripper. It retries a failed GET or HEAD request, which fails over
+// to another master if the current one is lost.
 func (m *MasterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	m.mu.Lock()
 	tries := len(m.addrs)
@@ -70,7 +72,7 @@ func (m *MasterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// dial connects to the first master that answers.
+// dial connects to the first master that responds.
 func (m *MasterTransport) dial(ctx context.Context) (net.Conn, error) {
 	m.mu.Lock()
 	addrs := slices.Clone(m.addrs)
@@ -97,13 +99,13 @@ func (m *MasterTransport) connect(ctx context.Context, addr string, verification
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	conn, err := m.creds.SecureBy(ctx, verification, trust.HTTP, addr, raw)
-	if err != nil { // a nil *Conn is no nil net.Conn
+	if err != nil { // a nil *Conn would become a non-nil net.Conn
 		return nil, err
 	}
 	return conn, nil
 }
 
-// prefer has the next connection tried there first.
+// prefer moves addr to the front, so that the next connection tries it first.
 func (m *MasterTransport) prefer(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

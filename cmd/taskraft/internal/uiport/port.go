@@ -22,21 +22,22 @@ import (
 
 const cookieName = "taskraft-ui"
 
-// Port is the loopback port. Serve serves it.
+// Port is a loopback HTTP proxy to the dashboard, for a single browser. Create it with Listen, and
+// then call Serve.
 type Port struct {
 	listener   net.Listener
 	masters    *MasterTransport
 	proxy      *httputil.ReverseProxy
-	pathPrefix string // the path of everything, between slashes
+	pathPrefix string // the random prefix of all paths, with a slash at each end
 	cookie     string
 	loggedOut  chan struct{} // closed when the browser logs out
 	logOut     func()
 
 	mu   sync.Mutex
-	code string // "": it was used
+	code string // the one-time login code; "" once it has been used
 }
 
-// Listen opens a port to some masters on loopback.
+// Listen opens a loopback port that proxies to masters.
 func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	var c net.ListenConfig
 	l, err := c.Listen(ctx, "tcp", "127.0.0.1:0")
@@ -48,10 +49,11 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	p.proxy = &httputil.ReverseProxy{
 		Transport: masters, FlushInterval: -1, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", "masters", "localhost" // a name that each of them has
-			r.SetXForwarded()                                                             // so the page leaves it to us to find another master
+			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", "masters", "localhost" // a host name that every master accepts
+			r.SetXForwarded()                                                             // tells the dashboard to leave failover to this proxy
 			r.Out.Header.Set(auth.UIHeader, "1")
-			// Whether the page may ask was decided here, and who it is the connection proves.
+			// ServeHTTP has already checked the cookie and the origin, and the connection to the
+			// master proves the user's identity.
 			for _, h := range []string{"Authorization", "Cookie", "Origin", "Referer", "Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest"} {
 				r.Out.Header.Del(h)
 			}
@@ -61,14 +63,15 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	return p, nil
 }
 
-// LoginURL is what lets a browser in, once.
+// LoginURL returns the URL that lets one browser in. It works only once.
 func (p *Port) LoginURL() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return "http://" + p.listener.Addr().String() + p.pathPrefix + "?code=" + p.code
 }
 
-// Serve answers until ctx ends or the browser logs out, and closes the port. It then returns nil.
+// Serve handles requests until ctx is done or the browser logs out. It then closes the port and
+// returns nil.
 func (p *Port) Serve(ctx context.Context) error {
 	s := &http.Server{
 		Handler: p, ReadHeaderTimeout: 5 * time.Second, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0),
@@ -81,7 +84,9 @@ func (p *Port) Serve(ctx context.Context) error {
 	case <-p.loggedOut:
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = s.Shutdown(ctx) // the last answer may get there; open pages do not end by themselves
+		// let the last response arrive; the timeout is needed because open pages keep their
+		// requests open
+		_ = s.Shutdown(ctx)
 	case <-ctx.Done():
 	}
 	err := s.Close()
@@ -100,7 +105,8 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeMessage(w, http.StatusNotFound, "Page not found.")
 	case path == "" && p.redeemCode(r.URL.Query().Get("code")):
 		http.SetCookie(w, &http.Cookie{Name: cookieName, Value: p.cookie, Path: p.pathPrefix, HttpOnly: true, SameSite: http.SameSiteStrictMode})
-		// A redirect would still count as coming from the file, and have no cookie.
+		// An HTTP redirect would still count as coming from the file, so the browser would not send
+		// the SameSite cookie.
 		w.Header().Set("Refresh", "0; url="+p.pathPrefix+"ui/")
 		writeMessage(w, http.StatusOK, "The dashboard opens.")
 	case !p.hasValidCookie(r):
@@ -114,14 +120,15 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeMessage(w, http.StatusOK, "You are logged out, and taskraft ui has exited.")
 		p.logOut()
 	default:
-		// The server closes the body when the response starts. The transport may read it once more after that, to
-		// see its end, and an error would cut the response short. This reader remembers the end.
+		// The server closes the body when the response starts. The transport may read the body once
+		// more after that, to see its EOF, and an error would cut the response short.
+		// MaxBytesReader remembers the EOF.
 		r.Body = http.MaxBytesReader(w, r.Body, math.MaxInt64)
 		http.StripPrefix(strings.TrimSuffix(p.pathPrefix, "/"), p.proxy).ServeHTTP(w, r)
 	}
 }
 
-// redeemCode takes the code, once.
+// redeemCode reports whether code is the login code, and if so invalidates that code.
 func (p *Port) redeemCode(code string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -137,7 +144,7 @@ func (p *Port) hasValidCookie(r *http.Request) bool {
 	return err == nil && subtle.ConstantTimeCompare([]byte(c.Value), []byte(p.cookie)) == 1
 }
 
-// handleProxyError answers when no master does. Pages try again by themselves.
+// handleProxyError responds when no master does. The Refresh header makes the browser retry.
 func handleProxyError(w http.ResponseWriter, _ *http.Request, err error) {
 	w.Header().Set("Refresh", "2")
 	writeMessage(w, http.StatusBadGateway, "No master is responding: "+err.Error())
@@ -150,10 +157,10 @@ func writeMessage(w http.ResponseWriter, status int, text string) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "no-referrer")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, messagePage(text, "")) // the browser is gone: the error is of no use
+	_, _ = io.WriteString(w, messagePage(text, "")) // an error means that the browser has disconnected
 }
 
-// messagePage is a sentence for people.
+// messagePage returns an HTML page that shows text. head is additional markup for the page's head.
 func messagePage(text, head string) string {
 	return fmt.Sprintf(`<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">%s

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// startFakeMaster serves what a master would with TLS, and says its name and what it was asked.
+// startFakeMaster starts an HTTP server with a master's TLS. Each response contains the master's
+// name and the details of the request.
 func startFakeMaster(t *testing.T, key *trust.Key, name string) (addr string, stop func()) {
 	t.Helper()
 	creds, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name)
@@ -40,7 +41,7 @@ func startFakeMaster(t *testing.T, key *trust.Key, name string) (addr string, st
 	return l.Addr().String(), stop
 }
 
-// browser keeps cookies and follows links, also those that a page follows by itself.
+// browser is an HTTP client that keeps cookies and follows redirects.
 type browser struct {
 	t *testing.T
 	*http.Client
@@ -131,7 +132,7 @@ func TestPort(t *testing.T) {
 	if status, body := own.request("GET", pages+"ui/"); status != http.StatusOK || !strings.HasPrefix(body, "n2 ") {
 		t.Errorf("when the first master is lost: %d %s", status, body)
 	}
-	masters.Set([]string{first}) // the other one was removed
+	masters.Set([]string{first}) // the other master was removed
 	masters.Close()
 	if status, body := own.request("GET", pages+"ui/"); status != http.StatusBadGateway || !strings.Contains(body, first) {
 		t.Errorf("without a master: %d %s", status, body)
@@ -144,7 +145,7 @@ func TestPort(t *testing.T) {
 	}
 }
 
-// closingBody is a request's body that the server closes right after its last byte has been read.
+// closingBody is a request body that the server closes right after its last byte has been read.
 type closingBody struct{ rest string }
 
 func (b *closingBody) Read(p []byte) (int, error) {
@@ -158,7 +159,7 @@ func (b *closingBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// A master can answer a form before the proxy has checked that its body has ended.
+// A master can respond to a form before the proxy has read the EOF of the request's body.
 func TestBodyClosedAfterItsLastByte(t *testing.T) {
 	port, err := Listen(t.Context(), nil)
 	if err != nil {
@@ -178,7 +179,7 @@ func TestBodyClosedAfterItsLastByte(t *testing.T) {
 	}
 }
 
-// wireTransport writes a request as http.Transport does, and answers with those bytes.
+// wireTransport serializes a request as http.Transport does, and responds with those bytes.
 type wireTransport struct{}
 
 func (wireTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -189,7 +190,7 @@ func (wireTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: io.NopCloser(&wire)}, nil
 }
 
-// The file leads to the address, and nobody else may read it.
+// The file redirects to the address, and no other user can read it.
 func TestWriteRedirectFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	name, remove, err := WriteRedirectFile("http://127.0.0.1:1/x/?code=a")

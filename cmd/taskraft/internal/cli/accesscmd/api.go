@@ -22,7 +22,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// apiRequest is a request to the JSON API as the command line gives it.
+// apiRequest holds the flags of `taskraft api`.
 type apiRequest struct {
 	httpAddr       string
 	data           string
@@ -88,7 +88,8 @@ func runAPI(ctx context.Context, a *app.App, req *apiRequest, method, path strin
 	})
 }
 
-// readAPIBody reads what -d names.
+// readAPIBody returns the request body that --data specifies: standard input for "-", the contents
+// of a file for "@FILE", and otherwise the value itself.
 func readAPIBody(a *app.App, data string) ([]byte, error) {
 	switch name, isFile := strings.CutPrefix(data, "@"); {
 	case data == "-":
@@ -107,6 +108,8 @@ func readAPIBody(a *app.App, data string) ([]byte, error) {
 	return []byte(data), nil
 }
 
+// sendAPIRequest sends the request to req.httpAddr and prints the response. userChoseMaster is set
+// if that address comes from --http instead of from leader discovery.
 func sendAPIRequest(ctx context.Context, a *app.App, req *apiRequest, userChoseMaster bool, method, path string, body []byte) error {
 	scheme, httpClient, err := a.HTTPClient(userChoseMaster)
 	if err != nil {
@@ -136,7 +139,7 @@ func sendAPIRequest(ctx context.Context, a *app.App, req *apiRequest, userChoseM
 	defer resp.Body.Close()
 	if req.includeHeaders {
 		fmt.Fprintf(a.Out, "%s %s\n", resp.Proto, resp.Status)
-		_ = resp.Header.Write(a.Out) // the terminal is gone: the error is of no use
+		_ = resp.Header.Write(a.Out) // a write error could not be shown either
 		fmt.Fprintln(a.Out)
 	}
 	if text := resp.Header.Get("Taskraft-Warning"); text != "" {
@@ -150,7 +153,8 @@ func sendAPIRequest(ctx context.Context, a *app.App, req *apiRequest, userChoseM
 	return reportAPIError(a, resp)
 }
 
-// reportAPIError prints a refusal and finds its exit code.
+// reportAPIError prints the body of an error response, and returns an error with the exit code for
+// the response's reason, or else for its HTTP status.
 func reportAPIError(a *app.App, resp *http.Response) error {
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	if err != nil {
@@ -158,7 +162,7 @@ func reportAPIError(a *app.App, resp *http.Response) error {
 	}
 	fmt.Fprintln(a.Out, strings.TrimSpace(string(text)))
 	var problem struct{ Reason, Detail string }
-	_ = json.Unmarshal(text, &problem) // an outcome has neither
+	_ = json.Unmarshal(text, &problem) // a body that is a task's outcome has neither field
 	code := exit.Error
 	if known, ok := exit.ReasonExits[problem.Reason]; ok {
 		code = known.Code

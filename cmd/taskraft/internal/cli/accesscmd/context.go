@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// contextArgs checks the name of a context, which may be left out.
+// contextArgs returns the argument check for a command that takes an optional context name. The
+// check warns a user who has passed a token by mistake.
 func contextArgs(verb string) func(*cobra.Command, []string) []settings.Problem {
 	check := app.NameArgs("NAME", "context", "taskraft "+verb+" prod", "taskraft context", 1)
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
@@ -37,7 +38,7 @@ type contextView struct {
 	Name    string   `json:"name"`
 	Current bool     `json:"current"`
 	Masters []string `json:"masters"`
-	Token   string   `json:"token"` // its id, no secret
+	Token   string   `json:"token"` // the token's id, not its secret
 }
 
 // ContextCommand returns `taskraft context`.

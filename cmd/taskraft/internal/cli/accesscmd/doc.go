@@ -1,3 +1,3 @@
-// Package accesscmd has the commands for keys and tokens, and those that use them directly: key, token, login,
-// logout, context, whoami, ui and api.
+// Package accesscmd implements the commands that manage credentials or use them directly: key,
+// token, issuer, login, logout, context, whoami, ui and api.
 package accesscmd

@@ -48,7 +48,8 @@ func listIssuers(ctx context.Context, t *app.TokenClient) ([]*taskraftv1.Issuer,
 	return resp.GetIssuers(), err
 }
 
-// withIssuer runs a command on an existing issuer.
+// withIssuer returns a Run function that looks up the issuer named by the first argument and passes
+// it to f.
 func withIssuer(a *app.App, f func(context.Context, *app.TokenClient, *taskraftv1.Issuer) error) func(context.Context, []string) error {
 	return func(ctx context.Context, args []string) error {
 		return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
@@ -148,7 +149,7 @@ does. Their tasks and schedules continue.`,
 			}
 			_, err = app.CallLeader(ctx, t, "remove issuer", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {
 				_, err := c.RemoveIssuer(ctx, &taskraftv1.RemoveIssuerRequest{Name: i.GetName()})
-				if status.Code(err) == codes.NotFound { // an earlier try has removed it
+				if status.Code(err) == codes.NotFound { // an earlier try of this call has removed the issuer
 					return nil, nil
 				}
 				return nil, err

@@ -18,10 +18,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxIssuerFileBytes bounds the files of --keys and --provider-ca.
+// maxIssuerFileBytes limits the size of the files for --keys and --provider-ca.
 const maxIssuerFileBytes = 1 << 20
 
-// issuerFlags are the flags of issuer set. Empty ones leave their setting unchanged.
+// issuerFlags holds the flags of `taskraft issuer set`. An empty flag leaves its setting unchanged.
 type issuerFlags struct {
 	url, clientID, redirectURL, audience, keys, ca string
 	scopes, unset                                  []string
@@ -131,7 +131,7 @@ func readIssuerFile(a *app.App, name string) (string, error) {
 		return "", err
 	case len(data) > maxIssuerFileBytes:
 		return "", errors.New("the input is larger than 1 MiB")
-	case text == "": // the command before a pipe has failed, and must not clear the setting
+	case text == "": // a failed command in a pipeline must not clear the setting
 		return "", errors.New("the input is empty")
 	}
 	return text, nil

@@ -49,7 +49,7 @@ cluster.`,
 	})
 }
 
-// ReadKeys reads the cluster keys that a command is given.
+// ReadKeys reads the cluster keys from the configured key file. It fails if none is configured.
 func ReadKeys(a *app.App) ([]*trust.Key, error) {
 	if a.Config.KeyFile == "" {
 		return nil, exit.With(exit.Usage, "set --cluster-key-file or TASKRAFT_CLUSTER_KEY_FILE", "no cluster key is configured")

@@ -20,10 +20,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// defaultContextName is the name of a context that got none.
+// defaultContextName is used if `taskraft login` is run without a name.
 const defaultContextName = "default"
 
-// maxLoginInputBytes bounds what is read for a token and addresses.
+// maxLoginInputBytes limits the piped input that holds the token and the masters' addresses.
 const maxLoginInputBytes = 64 << 10
 
 // LoginCommand returns `taskraft login`.
@@ -60,7 +60,8 @@ clusters. Commands use the most recent login until you switch with taskraft cont
 	})
 }
 
-// login saves a token. public is the URL at which it was obtained, or "".
+// login reads a token, verifies it with the masters, and saves it in the named context, which
+// becomes the current one. dashboard is the URL at which single sign-on issued the token, or "".
 func login(ctx context.Context, a *app.App, name string, masters *settings.Row, dashboard string) error {
 	file, err := a.ReadContexts()
 	if err != nil {
@@ -107,7 +108,8 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row, 
 	return nil
 }
 
-// WarnOfEnvOverrides names the environment variables that keep a context from having an effect.
+// WarnOfEnvOverrides prints a warning for each environment variable that takes precedence over a
+// saved context.
 func WarnOfEnvOverrides(a *app.App) {
 	for _, variable := range []string{app.TokenVariable, "TASKRAFT_TOKEN_FILE", "TASKRAFT_CLUSTER_KEY_FILE", "TASKRAFT_MASTERS"} {
 		if a.Getenv(variable) != "" {
@@ -116,7 +118,7 @@ func WarnOfEnvOverrides(a *app.App) {
 	}
 }
 
-// VerifyToken asks the masters what a token is for.
+// VerifyToken authenticates to the masters with a token, and returns its identity and roles.
 func VerifyToken(ctx context.Context, a *app.App, masters []string, token *trust.Token) (identity *taskraftv1.WhoAmIResponse, err error) {
 	creds, err := trust.FromToken(token)
 	if err != nil {
@@ -131,8 +133,9 @@ func VerifyToken(ctx context.Context, a *app.App, masters []string, token *trust
 	return identity, err
 }
 
-// readLoginInput reads a token, and the masters if they stand below it. fixed: those that are known stay.
-// On a terminal it asks for both, unless the masters are known.
+// readLoginInput reads a token into c from standard input, along with the masters' addresses if
+// they follow it. If keepMasters is set, it ignores those addresses. On a terminal it prompts for
+// the token, and then for the addresses if haveMasters is false or a second pasted line is likely.
 func readLoginInput(a *app.App, c *contexts.Context, keepMasters, haveMasters bool) error {
 	apply := func(text string) error {
 		token, masters, err := parseLoginInput(text)
@@ -159,7 +162,7 @@ func readLoginInput(a *app.App, c *contexts.Context, keepMasters, haveMasters bo
 	if err == nil {
 		err = apply(line)
 	}
-	// The second of two pasted lines would go to the shell.
+	// If two lines were pasted, read the second one too. Otherwise the shell would run it.
 	if err == nil && (!haveMasters || strings.Contains(line, app.TokenVariable+"=")) {
 		if line, err = promptHidden(a, f, "masters, or Enter: "); err == nil && strings.TrimSpace(line) != "" {
 			if !strings.Contains(line, "=") {
@@ -171,7 +174,7 @@ func readLoginInput(a *app.App, c *contexts.Context, keepMasters, haveMasters bo
 	return err
 }
 
-// parseLoginInput takes apart what taskraft token create prints, or a token alone.
+// parseLoginInput parses the output of `taskraft token create`, or a bare token.
 func parseLoginInput(text string) (token string, masters []string, err error) {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -194,7 +197,7 @@ func parseLoginInput(text string) (token string, masters []string, err error) {
 	return token, masters, nil
 }
 
-// promptHidden asks for a line on a terminal, and does not show what is typed.
+// promptHidden prints a prompt and reads a line from the terminal without echoing it.
 func promptHidden(a *app.App, f *os.File, prompt string) (string, error) {
 	fd := int(f.Fd())
 	savedState, err := term.GetState(fd)
@@ -202,7 +205,7 @@ func promptHidden(a *app.App, f *os.File, prompt string) (string, error) {
 		return "", err
 	}
 	defer app.OnSignals(func(int, os.Signal) {
-		_ = term.Restore(fd, savedState) // else the shell would show nothing either
+		_ = term.Restore(fd, savedState) // otherwise echo would stay off in the shell
 		a.Info("")
 		os.Exit(exit.Interrupted)
 	}, app.StopSignals...)()

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// signInPage returns the CLI's sign-in page, or "" if dashboardURL does.
+// signInPage returns the URL of the dashboard's sign-in page for the CLI, or "" if dashboardURL
+// rejects the address.
 func signInPage(dashboard string) string {
 	if base := dashboardURL(dashboard); base != "" {
 		return base + "/ui/login/cli"
@@ -22,8 +23,8 @@ func signInPage(dashboard string) string {
 	return ""
 }
 
-// dashboardURL returns the URL of the masters, from a host name or the address of any dashboard page. It returns ""
-// for anything else.
+// dashboardURL derives the masters' base URL from a host name or from the HTTPS address of any
+// dashboard page. It returns "" for any other input.
 func dashboardURL(dashboard string) string {
 	if !strings.Contains(dashboard, "://") {
 		dashboard = "https://" + dashboard
@@ -36,11 +37,12 @@ func dashboardURL(dashboard string) string {
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: strings.TrimRight(prefix, "/")}).String()
 }
 
-// canOpenTunnel reports whether commands can reach the masters through a URL, and warns if not.
+// canOpenTunnel reports whether commands can reach the masters through a tunnel at the dashboard's
+// URL. It prints a warning if the dial fails.
 func canOpenTunnel(ctx context.Context, a *app.App, dashboard string, token *trust.Token) bool {
 	creds, err := trust.FromToken(token)
 	if err != nil {
-		return false // the next use reports it
+		return false // VerifyToken reports the same error later
 	}
 	conn, err := leaderconn.DialMember(ctx, leaderconn.Config{Masters: []string{dashboard}, Credentials: creds}, "")
 	if err != nil {
@@ -62,6 +64,6 @@ func openSignIn(a *app.App, dashboard string) {
 	page := signInPage(dashboard)
 	a.Info("sign in at %s and paste the lines that it shows", page)
 	if f, ok := a.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		_ = openBrowser(a.Env, page) // over SSH there is none, and the address is above
+		_ = openBrowser(a.Env, page) // there is no browser over SSH, and the URL has been printed
 	}
 }

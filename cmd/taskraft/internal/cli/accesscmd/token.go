@@ -28,7 +28,8 @@ func TokenCommand(a *app.App) *cobra.Command {
 		tokenCreateCommand(a), tokenListCommand(a), tokenGetCommand(a), tokenAllowCommand(a), tokenRenewCommand(a), tokenRemoveCommand(a))
 }
 
-// tokenArgs checks the name of one token.
+// tokenArgs returns the argument check for a subcommand that takes one token name. get and remove
+// also accept a person's email address.
 func tokenArgs(verb string, flags ...string) func(*cobra.Command, []string) []settings.Problem {
 	check := app.NameArgs("NAME", "token", app.ShellCommand(append([]string{"token", verb, "builder"}, flags...)), "taskraft token list", 1)
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
@@ -44,7 +45,7 @@ func tokenArgs(verb string, flags ...string) func(*cobra.Command, []string) []se
 	}
 }
 
-// completeNothing completes the name of what does not exist yet.
+// completeNothing is the shell completion for the name of a new token. It offers no candidates.
 func completeNothing(context.Context, *client.Client) ([]string, error) { return nil, nil }
 
 func newTokenList(a *app.App, keyInUse string, all []*taskraftv1.Token) *show.List[*taskraftv1.Token] {
@@ -72,7 +73,7 @@ func newTokenList(a *app.App, keyInUse string, all []*taskraftv1.Token) *show.Li
 	})
 }
 
-// markLiteral marks a subject or a rule in which a * is no wildcard.
+// markLiteral appends "(literal *)" to a subject or claim that contains a * but is not a pattern.
 func markLiteral(text string, isPattern bool) string {
 	if wildcard.IsPattern(text) && !isPattern {
 		return text + " (literal *)"
@@ -80,7 +81,8 @@ func markLiteral(text string, isPattern bool) string {
 	return text
 }
 
-// tokenExpiry returns when a token or a person's last login expires, and the text for having no such time.
+// tokenExpiry returns the expiry time of a token or, for a person, of the last login. If that time
+// is nil, the caller shows fallback instead.
 func tokenExpiry(t *taskraftv1.Token) (expireTime *timestamppb.Timestamp, fallback string) {
 	if t.GetLoginTime() != nil {
 		return t.GetLoginExpireTime(), "signed out"
@@ -88,7 +90,7 @@ func tokenExpiry(t *taskraftv1.Token) (expireTime *timestamppb.Timestamp, fallba
 	return t.GetExpireTime(), "never"
 }
 
-// expiryText is how long a token goes on.
+// expiryText describes the remaining lifetime of a token, for the EXPIRES column.
 func expiryText(now time.Time, t *taskraftv1.Token) string {
 	expireTime, fallback := tokenExpiry(t)
 	if expireTime == nil {
@@ -100,8 +102,9 @@ func expiryText(now time.Time, t *taskraftv1.Token) string {
 	return "expired"
 }
 
-// oldKeyNote marks a token that ends with a cluster key which is being replaced. The newest of its
-// secrets is the last.
+// oldKeyNote returns a note for a token with a secret that depends on a cluster key other than
+// inUse, and will stop working when that key is rotated out. It returns "" for other tokens. A
+// token lists one key for each of its secrets, with the newest last.
 func oldKeyNote(inUse string, t *taskraftv1.Token) string {
 	keys := t.GetClusterKeys()
 	switch {
@@ -157,7 +160,8 @@ func tokenGetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// findOneToken returns the token with a name, or else that of the only person with this address.
+// findOneToken returns the token with the given name, or else the token of the only person who has
+// that name as an email address.
 func findOneToken(ctx context.Context, t *app.TokenClient, name string) (*taskraftv1.Token, error) {
 	all, err := t.List(ctx)
 	if err != nil {
@@ -177,7 +181,8 @@ func findOneToken(ctx context.Context, t *app.TokenClient, name string) (*taskra
 	return found.Tokens[0], nil
 }
 
-// findTokens returns at least one token: the one with a name, and unless exact is set, the people with this address.
+// findTokens returns the token with the given name and, unless exact is set, the tokens of all
+// people who have that name as an email address. It fails if it finds no token.
 func findTokens(all []*taskraftv1.Token, name string, exact bool) (people.Found, error) {
 	if exact {
 		all = slices.DeleteFunc(slices.Clone(all), func(t *taskraftv1.Token) bool { return t.GetName() != name })

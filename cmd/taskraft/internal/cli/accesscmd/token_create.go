@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// tokenFlags are what a token allows, and until when and from where.
+// tokenFlags holds the flags that set a token's roles, expiry, allowed IP addresses and rate limit.
 type tokenFlags struct {
 	may     []string
 	expires expiry
@@ -38,7 +38,8 @@ func (f *tokenFlags) rows() settings.Table {
 	}
 }
 
-// args checks the name of a token. A word behind it is often a queue.
+// args returns the check for the token name argument. An extra argument is often a queue that was
+// meant for --may, so the check suggests that.
 func (f *tokenFlags) args(verb string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
 		problems := tokenArgs(verb, "--may", "work")(cmd, args)

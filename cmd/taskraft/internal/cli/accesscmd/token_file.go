@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// checkPrivate refuses a file that every user of the machine may read. Windows has no such bits.
+// checkPrivate rejects a regular file that all users of the machine can read or write. It accepts
+// any file on Windows, which has no such permission bits.
 func checkPrivate(name string, info fs.FileInfo) error {
 	if mode := info.Mode(); mode.IsRegular() && mode.Perm()&0o006 != 0 && runtime.GOOS != "windows" {
 		return fmt.Errorf("%s: all users can read the token (mode %04o): chmod 600 %s", name, mode.Perm(), name)
@@ -19,10 +20,11 @@ func checkPrivate(name string, info fs.FileInfo) error {
 	return nil
 }
 
-// tokenFile is the file that gets a secret in place of the terminal. It is opened before the masters are
-// asked for anything: what they have been told must not be lost.
+// tokenFile is the --out file, which receives a secret instead of the terminal. It is opened before
+// the first request to the masters, so that a bad path cannot lose a secret that they have already
+// accepted.
 type tokenFile struct {
-	name    string // "": there is none
+	name    string // empty without --out
 	file    *os.File
 	created bool
 }
@@ -31,8 +33,9 @@ func (f *tokenFile) row(doc string) *settings.Row {
 	return &settings.Row{Flag: "out", Arg: "FILE", Value: settings.Path(&f.name), Doc: doc, Example: "builder.token"}
 }
 
-// open makes the file. One that exists is written to only if it may be replaced: then it keeps its
-// owner, and those who follow it change to the new token.
+// open creates the file. If the file exists, open fails unless replace is set. An existing file is
+// overwritten in place, so that it keeps its owner and the clients that watch it switch to the new
+// token.
 func (f *tokenFile) open(replace bool) (err error) {
 	if f.name == "" {
 		return nil
@@ -56,7 +59,7 @@ func (f *tokenFile) open(replace bool) (err error) {
 	return nil
 }
 
-// write puts the line into the file.
+// write replaces the file's contents with line, and syncs the file.
 func (f *tokenFile) write(line string) error {
 	_, err := f.file.WriteAt([]byte(line+"\n"), 0)
 	if err == nil {
@@ -71,7 +74,7 @@ func (f *tokenFile) write(line string) error {
 	return nil
 }
 
-// close closes the file, and removes what open has made but nothing was written to.
+// close closes the file, and removes it if open created it and nothing was written.
 func (f *tokenFile) close() error {
 	if f.file == nil {
 		return nil

@@ -9,16 +9,17 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// submitRate is how many tasks a token's holders may submit in a second.
+// submitRate is the value of --rate: the number of tasks per second that a token's clients may
+// submit.
 type submitRate struct {
 	isSet     bool
-	perSecond uint32 // 0: any number
+	perSecond uint32 // 0 means unlimited
 }
 
-// submitRateValue takes N/s, or none.
+// submitRateValue parses --rate, which is "N/s" or "none".
 type submitRateValue struct{ p *submitRate }
 
-// maxSubmitRate is what the masters accept.
+// maxSubmitRate is the highest rate that the masters accept, in tasks per second.
 const maxSubmitRate = 1_000_000
 
 func (v submitRateValue) Set(texts []string) error {

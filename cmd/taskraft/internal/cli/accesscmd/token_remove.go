@@ -67,7 +67,8 @@ func revokeQuestion(names []string) string {
 	return "revoke the tokens " + strings.Join(names, ", ") + "? their clients lose access immediately"
 }
 
-// revokeTokens removes the tokens by name, so that it removes exactly those that the user has agreed to.
+// revokeTokens removes the found tokens by name, so that it removes exactly the ones that the user
+// has confirmed. The caller's own token is removed last.
 func revokeTokens(ctx context.Context, a *app.App, t *app.TokenClient, found people.Found, pauseSchedules bool) error {
 	if len(found.Tokens) > 1 {
 		me, err := t.WhoAmI(ctx)
@@ -88,7 +89,8 @@ func revokeTokens(ctx context.Context, a *app.App, t *app.TokenClient, found peo
 	return nil
 }
 
-// warnOfPatterns names the tokens whose patterns also match the subject of a workload's token.
+// warnOfPatterns warns about each other token whose subject pattern also matches the workload token
+// that is being removed, because the workload keeps its access through that token.
 func warnOfPatterns(a *app.App, all []*taskraftv1.Token, removed *taskraftv1.Token) {
 	for _, t := range all {
 		isOtherPattern := t != removed && t.GetSubjectIsPattern() && t.GetIssuer() == removed.GetIssuer()
@@ -98,7 +100,8 @@ func warnOfPatterns(a *app.App, all []*taskraftv1.Token, removed *taskraftv1.Tok
 	}
 }
 
-// warnOfSchedules names the active schedules of tokens before their removal, after which the owners have no names.
+// warnOfSchedules warns about the active schedules that the given tokens own. It must run before
+// the tokens are removed, because their schedules have no owner name afterwards.
 func warnOfSchedules(ctx context.Context, a *app.App, owners ...*taskraftv1.Token) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a revocation may be urgent
 	defer cancel()

@@ -12,13 +12,13 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// roles are the words that --may begins with.
+// roles lists the role names that --may accepts.
 var roles = []string{
 	string(rights.Watch), string(rights.Read), string(rights.Operate), string(rights.Submit),
 	string(rights.Command), string(rights.Work), string(rights.Signal), string(rights.Backup), string(rights.Admin),
 }
 
-// mayValue is what a token allows: ROLE or ROLE:QUEUE,… of each flag.
+// mayValue parses the --may flags, each of which is ROLE or ROLE:QUEUE,….
 type mayValue struct{ p *[]string }
 
 func (v mayValue) Set(texts []string) error {
@@ -37,7 +37,7 @@ func (v mayValue) Set(texts []string) error {
 
 func (v mayValue) String() string { return strings.Join(*v.p, " ") }
 
-// checkRole has words for what people write in place of a role.
+// checkRole validates the role in a --may value, and suggests a correction for common mistakes.
 func checkRole(s string) error {
 	role, queues, hasQueues := strings.Cut(s, ":")
 	if slices.Contains(roles, role) {
@@ -65,13 +65,13 @@ func checkRole(s string) error {
 	return invalid
 }
 
-// expiry is when a token ends.
+// expiry is the value of --expires.
 type expiry struct {
 	isSet bool
-	at    time.Time // zero: never
+	at    time.Time // zero means never
 }
 
-// expiryValue takes how long from now, a moment, or never.
+// expiryValue parses --expires, which is a duration from now, a time, or "never".
 type expiryValue struct{ p *expiry }
 
 func (v expiryValue) Set(texts []string) error {
@@ -82,7 +82,7 @@ func (v expiryValue) Set(texts []string) error {
 	}
 	d, err := quantity.ParseDuration(s)
 	v.p.at = time.Now().Add(d)
-	if err != nil && strings.ContainsAny(s, "-:") { // as moments have
+	if err != nil && strings.ContainsAny(s, "-:") { // the text looks like a date or time
 		v.p.at, err = quantity.ParseTime(s, time.Local)
 	}
 	if err != nil {
@@ -101,7 +101,7 @@ func (v expiryValue) String() string {
 	return v.p.at.Format(time.RFC3339)
 }
 
-// networksValue takes IP addresses, alone or as prefixes.
+// networksValue parses --from, which lists IP addresses and CIDR prefixes.
 type networksValue struct{ p *[]string }
 
 func (v networksValue) Set(texts []string) error {

@@ -16,9 +16,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// GenerateSecret makes a token's line for the cluster key that is in use, so that a repeated request asks
-// for the same one. Who cannot name that key, because a token names another one, has the leader
-// make the line: then both are empty.
+// GenerateSecret generates a token secret for the cluster key that is in use. It returns the
+// secret's text, and the message that registers it. The secret is generated locally so that a
+// retried request carries the same one.
+//
+// If the caller does not know the current key's pin, because its own token refers to another key,
+// both results are empty and the leader generates the secret.
 func GenerateSecret(ctx context.Context, a *app.App, t *app.TokenClient) (line string, s *taskraftv1.NewSecret, err error) {
 	if t.Credentials == nil {
 		return "", nil, exit.With(exit.Usage, exit.LoginHint, "tokens require a cluster key, and none is configured")
@@ -50,17 +53,18 @@ func GenerateSecret(ctx context.Context, a *app.App, t *app.TokenClient) (line s
 	return line, &taskraftv1.NewSecret{Id: id[:], Sum: sum[:], ClusterKey: pins[i][:]}, nil
 }
 
-// issuedTokenView is a token with its secret, as -o json shows it once.
+// issuedTokenView is the JSON output for a token with a new secret, which is shown only once.
 type issuedTokenView struct {
 	Token   json.RawMessage `json:"token"`
-	Secret  string          `json:"secret,omitempty"` // not if a file has it
+	Secret  string          `json:"secret,omitempty"` // omitted with --out
 	Masters []string        `json:"masters"`
 }
 
-// printSecret prints what the holder of a token needs.
+// printSecret prints the environment variables that a client needs to use a token. With --out it
+// writes the secret to that file instead of printing it.
 func printSecret(ctx context.Context, a *app.App, t *app.TokenClient, token *taskraftv1.Token, line string, out *tokenFile) error {
 	masters, err := t.Addresses(ctx)
-	if err != nil || len(masters) == 0 || publicURL(a) != "" { // the secret is there, and must not be lost for that
+	if err != nil || len(masters) == 0 || publicURL(a) != "" { // The secret has already been issued, so a failed lookup must not prevent printing it.
 		masters = a.Config.Masters
 	}
 	text, err := show.Marshal(token)

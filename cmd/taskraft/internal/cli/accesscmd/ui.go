@@ -22,14 +22,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// masterRefreshInterval is how often taskraft ui asks where the masters are.
+// masterRefreshInterval is how often `taskraft ui` refreshes the masters' addresses.
 const masterRefreshInterval = 10 * time.Second
 
-// uiFlags is how somebody wants to see the dashboard.
+// uiFlags holds the flags of `taskraft ui`.
 type uiFlags struct {
 	printOnly bool
 	code      bool
-	httpAddr  string // the master that a code is for; "": the leader
+	httpAddr  string // the master that issues the login code, or "" for the leader
 }
 
 // UICommand returns `taskraft ui`.
@@ -90,7 +90,8 @@ func publicURL(a *app.App) string {
 	return strings.TrimRight(a.Config.Masters[0], "/")
 }
 
-// dashboardAddresses returns the HTTP addresses of the masters: the leader's first, then those that answer.
+// dashboardAddresses returns the HTTP addresses of the masters: first the leader, then the
+// reachable masters, then the rest.
 func dashboardAddresses(ctx context.Context, a *app.App, c *client.Client) ([]string, error) {
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -120,7 +121,8 @@ func dashboardAddresses(ctx context.Context, a *app.App, c *client.Client) ([]st
 	return addrs, nil
 }
 
-// serveUI serves the dashboard to one browser until ctx ends or it logs out.
+// serveUI serves the dashboard to one browser on a loopback port, until ctx is canceled or the user
+// logs out.
 func serveUI(ctx context.Context, a *app.App, c *client.Client, creds *trust.Credentials, addrs []string, u *uiFlags) error {
 	masters := uiport.NewMasterTransport(creds, addrs, a.MemberDialer(creds))
 	defer masters.Close()
@@ -157,7 +159,8 @@ func serveUI(ctx context.Context, a *app.App, c *client.Client, creds *trust.Cre
 	return errors.Join(err, remove())
 }
 
-// refreshMasters learns of masters that come and go.
+// refreshMasters periodically updates masters with the cluster's current members, until ctx is
+// canceled.
 func refreshMasters(ctx context.Context, a *app.App, c *client.Client, masters *uiport.MasterTransport) {
 	ticker := time.NewTicker(masterRefreshInterval)
 	defer ticker.Stop()
@@ -166,14 +169,15 @@ func refreshMasters(ctx context.Context, a *app.App, c *client.Client, masters *
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			if addrs, err := dashboardAddresses(ctx, a, c); err == nil { // else those that are known stay
+			if addrs, err := dashboardAddresses(ctx, a, c); err == nil { // on an error, keep the known addresses
 				masters.Set(addrs)
 			}
 		}
 	}
 }
 
-// openPage prints an address, and has a browser open it, or the file that leads there.
+// openPage prints an address and opens it in a browser, unless --no-browser is set. If file is not
+// empty, the browser opens that file instead, which redirects to the address.
 func openPage(a *app.App, address, file string, u *uiFlags) {
 	fmt.Fprintln(a.Out, address)
 	if u.printOnly {

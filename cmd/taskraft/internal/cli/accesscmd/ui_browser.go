@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// browserCommands open what stands behind them in the user's browser; the first that is there.
+// browserCommands returns the commands that open their last argument in the user's browser, in
+// order of preference.
 func browserCommands() [][]string {
 	switch runtime.GOOS {
 	case "darwin":
@@ -19,8 +20,9 @@ func browserCommands() [][]string {
 	return [][]string{{"xdg-open"}, {"wslview"}, {"x-www-browser"}}
 }
 
-// openBrowser opens a file or an address, and does not wait. Libraries for it start the browser as a
-// part of this command: Ctrl-C would end it, too, and it would have the token in its environment.
+// openBrowser opens a file or URL without waiting for the browser. It avoids the usual libraries
+// because they start the browser as an ordinary child process, which Ctrl-C would kill and which
+// would inherit the token in its environment.
 func openBrowser(env []string, target string) error {
 	for _, command := range browserCommands() {
 		path, err := exec.LookPath(command[0])

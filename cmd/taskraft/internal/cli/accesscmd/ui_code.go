@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// printLoginCode has a master make a code by which a browser logs in there.
+// printLoginCode requests and prints a one-time code with which a browser can log in at a master's
+// dashboard. If master is "", it uses the leader.
 func printLoginCode(ctx context.Context, a *app.App, c *client.Client, master string) error {
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()

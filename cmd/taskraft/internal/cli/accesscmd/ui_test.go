@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// What answers in place of a master is told from one, and a master's refusal keeps its words.
+// A server that is not a master is recognized as such, and a master's rejection keeps its message.
 func TestRequestLoginCode(t *testing.T) {
 	for _, tt := range []struct {
 		status     int

@@ -12,10 +12,11 @@ import (
 // names. A real command or flag always wins over an alias. A spelling that is ambiguous, or that
 // already means something else, is not an alias: corrections.go answers it with the command to use.
 
-// anyGroup as a commandAlias's group stands for every group that has the target command.
+// anyGroup, as the group of a commandAlias, matches every group that has the target command.
 const anyGroup = "*"
 
-// commandAlias makes each of names, typed after a group, stand for the target command.
+// commandAlias declares aliases for the target command within a group. names is separated by
+// spaces.
 type commandAlias struct{ group, names, target string }
 
 var commandAliases = []commandAlias{
@@ -45,10 +46,12 @@ var commandAliases = []commandAlias{
 	{anyGroup, "rm delete", "remove"},
 }
 
-// flagAlias makes each of names stand for the target flag, in every command that has the target.
+// flagAlias declares aliases for the target flag, in every command that has that flag. names is
+// separated by spaces.
 type flagAlias struct {
 	names, target string
-	// convert translates the value, and note explains how. Both are unset if the value stays.
+	// convert translates the flag's value, and note explains the translation in the help. Both are
+	// unset if the value is passed on unchanged.
 	convert func(string) string
 	note    string
 }
@@ -85,7 +88,8 @@ var flagAliases = []flagAlias{
 	{names: "-v", target: "--version"},
 }
 
-// valueAlias makes each of names, in any case, stand for the target in a flag's list of values.
+// valueAlias declares case-insensitive aliases for the target, as an element of a flag's
+// comma-separated value. names is separated by spaces.
 type valueAlias struct{ flag, names, target string }
 
 var valueAliases = []valueAlias{
@@ -96,7 +100,7 @@ var valueAliases = []valueAlias{
 	{"--state", "canceled", "cancelled"},
 }
 
-// plusOne leaves anything but a count unchanged, or makes it invalid, for the flag to reject.
+// plusOne increments a decimal count. It returns any other text unchanged, for the flag to reject.
 func plusOne(s string) string {
 	if n, err := strconv.ParseUint(s, 10, 31); err == nil {
 		return strconv.FormatUint(n+1, 10)
@@ -104,7 +108,7 @@ func plusOne(s string) string {
 	return s
 }
 
-// HasWord reports whether a list that is separated by spaces contains a word.
+// HasWord reports whether a space-separated list contains word.
 func HasWord(names, word string) bool { return slices.Contains(strings.Fields(names), word) }
 
 // subcommand follows path down from cmd. It returns nil if there is no such command.
@@ -154,7 +158,7 @@ func ExpandAliases(root *cobra.Command, args []string) []string {
 		return slices.Concat(args[:1], expandFlags(expandCommand(root, args[1:last])), args[last:])
 	}
 	if len(args) > 0 && subcommand(root, args[0]) == nil && (len(args) == 1 || IsFlag(args[1]) && !HasWord("-h --help", args[1])) {
-		// Without a verb, an alias of a group lists its members: taskraft queues.
+		// A group's alias without a verb implies "list", as in `taskraft queues`.
 		if group := subcommand(root, resolveCommand(root, args[0])...); group != root && subcommand(group, "list") != nil {
 			if cmd, _ := expandCommand(root, args); cmd == group {
 				args = slices.Insert(slices.Clone(args), 1, "list")
@@ -168,7 +172,9 @@ func ExpandAliases(root *cobra.Command, args []string) []string {
 	return expandFlags(cmd, args)
 }
 
-// expandCommand finds the command as cobra does: before it, an unknown flag is taken to have a value.
+// expandCommand finds the command that args select, and returns it with a copy of args in which
+// command aliases are expanded. Like cobra, it assumes that an unknown flag before the command
+// takes a value.
 func expandCommand(cmd *cobra.Command, args []string) (*cobra.Command, []string) {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && args[i] != "--" && cmd.HasSubCommands(); i++ {
@@ -255,7 +261,8 @@ func Aliases(cmd *cobra.Command) []Alias {
 	return out
 }
 
-// FlagAliases lists the aliases of a command's flags. Typed has all names for one flag, separated by ", ".
+// FlagAliases lists the aliases of a command's flags. Each Alias.Typed holds all aliases of one
+// flag, separated by ", ".
 func FlagAliases(cmd *cobra.Command) []Alias {
 	var out []Alias
 	for i, alias := range flagAliases {

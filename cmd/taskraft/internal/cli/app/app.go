@@ -16,43 +16,43 @@ import (
 	"github.com/taskraft/taskraft/internal/logqueue"
 )
 
-// IO is what a run of the program gets from outside.
+// IO holds the streams and the environment of one invocation.
 type IO struct {
 	In       io.Reader
 	Out, Err io.Writer // must be safe for concurrent use, as files are
 	Env      []string
-	Process  bool // this run has the process to itself, and may set it up
+	Process  bool // Process is set if the invocation owns the process, and may change process-wide settings.
 
-	CompletionTimeout time.Duration // 0: defaultCompletionTimeout
+	CompletionTimeout time.Duration // 0 means defaultCompletionTimeout
 }
 
-// Program is the whole CLI, which is built on this package.
+// Program gives this package access to the complete CLI, which it cannot import.
 type Program struct {
-	Root     func(*App) *cobra.Command // builds the command tree for a run
-	Settings func() settings.Table     // of all commands
+	Root     func(*App) *cobra.Command // builds the command tree for an App
+	Settings func() settings.Table     // returns the settings of all commands
 }
 
-// commandTree returns a command tree that is only inspected.
+// commandTree builds a command tree for inspection. Its commands must not be run.
 func (p Program) commandTree() *cobra.Command { return p.Root(&App{Program: p}) }
 
-// App is one run of the program.
+// App is one invocation of the CLI.
 type App struct {
 	IO
 	Program Program
 	Version string
 	Args    []string // with aliases expanded
-	RawArgs []string // args before aliases were expanded
+	RawArgs []string // as typed, before aliases were expanded
 	Config  Config
-	Caller  Caller // as whom a command calls the masters
-	Cluster string // of the file of clusters; empty: the command does not go by it
-	Raw     bool   // programs' output reaches the terminal as it is
+	Caller  Caller // the credentials for calls to the masters
+	Cluster string // the name of the cluster chosen from the --clusters file, or ""
+	Raw     bool   // pass the output of tasks to the terminal unfiltered
 
-	LogQueue *logqueue.Writer // in front of stderr; only a master or worker has one
+	LogQueue *logqueue.Writer // buffers stderr; nil except in a master or worker
 
-	CheckOnly  bool // validate the command line, and run nothing
-	completing bool // a shell asks for completions
+	CheckOnly  bool // validate the command line without running the command
+	completing bool // the invocation is a shell completion request
 
-	deferredWarnings *[]string // nil: warnings are written immediately
+	deferredWarnings *[]string // nil unless DeferWarnings is in effect
 }
 
 // Run runs a command line, reports its error and returns the exit code.
@@ -60,7 +60,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	a.Out, a.Err = sanitizeTerminal(a.Out), sanitizeTerminal(a.Err)
 	err := a.Execute(ctx, args)
 	a.resetScreens()
-	defer a.resetScreens() // an error can quote a user's text too
+	defer a.resetScreens() // the error message can quote user-supplied text too
 	return a.Finish(err)
 }
 
@@ -91,8 +91,8 @@ func (a *App) Warn(format string, args ...any) {
 	a.Info("%s", text)
 }
 
-// DeferWarnings holds back warnings until flush is called, so that they do not scroll away above a list. Meanwhile,
-// only the calling goroutine may warn.
+// DeferWarnings holds back warnings until flush is called, so that a long list does not scroll them
+// off the screen. Until then, only the calling goroutine may call Warn.
 func (a *App) DeferWarnings() (flush func()) {
 	var warnings []string
 	a.deferredWarnings = &warnings
@@ -104,17 +104,18 @@ func (a *App) DeferWarnings() (flush func()) {
 	}
 }
 
-// Printer prints data in the format of -o.
+// Printer returns a printer for stdout in the format that -o selects.
 func (a *App) Printer() *show.Printer {
 	return &show.Printer{Out: a.Out, Format: show.Format(a.Config.Output), Color: a.UseColor(a.Out)}
 }
 
-// UseColor reports whether w is a terminal that may be coloured.
+// UseColor reports whether w is a terminal and the environment allows colored output.
 func (a *App) UseColor(w io.Writer) bool {
 	return a.Getenv("NO_COLOR") == "" && a.Getenv("TERM") != "dumb" && IsTerminal(w)
 }
 
-// Getenv returns a variable of the environment, the last one of that name.
+// Getenv returns the value of an environment variable. If the name occurs more than once, the last
+// value wins.
 func (a *App) Getenv(name string) (value string) {
 	for _, kv := range a.Env {
 		if v, ok := strings.CutPrefix(kv, name+"="); ok {

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// ParseIDs parses task ids as the table prints them.
+// ParseIDs parses task ids, each with an optional leading #. It returns a problem for each invalid
+// argument.
 func ParseIDs(args []string) ([]uint64, []settings.Problem) {
 	var ids []uint64
 	var problems []settings.Problem
@@ -27,28 +28,29 @@ func ParseIDs(args []string) ([]uint64, []settings.Problem) {
 	return ids, problems
 }
 
-// MissingArg is the problem of a command that needs arguments and got none.
+// MissingArg returns the usage problem for a required argument that is missing.
 func MissingArg(arg, example string) []settings.Problem {
 	return []settings.Problem{{Where: "argument " + arg, Problem: "missing", Want: arg, Do: "for example " + example}}
 }
 
-// QueueArgs checks the names of at most most queues.
+// QueueArgs returns an argument check that accepts 1 to maxCount queue names.
 func QueueArgs(verb string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
 	return NameArgs("QUEUE", "queue", "taskraft queue "+verb+" mail", "taskraft queue list", maxCount)
 }
 
-// NameArgs checks the names of at most most things of a kind, which have the form
-// of queues' names.
+// NameArgs returns an argument check that accepts 1 to maxCount names with the syntax of a queue
+// name. The other parameters appear in its messages: arg is the placeholder in the usage line, kind
+// is the noun for the named object, and listCommand lists the existing names.
 func NameArgs(arg, kind, example, listCommand string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
 	return patternArgs(arg, kind, queueNamePattern, example, listCommand, maxCount)
 }
 
-// ScheduleArgs checks the names of at most most schedules.
+// ScheduleArgs returns an argument check that accepts 1 to maxCount schedule names.
 func ScheduleArgs(example string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
 	return patternArgs("SCHEDULE", "schedule", ScheduleNamePattern, example, "taskraft schedule list", maxCount)
 }
 
-// patternArgs checks at most most names against the regular expression form.
+// patternArgs is like NameArgs, for names that must match a regular expression.
 func patternArgs(arg, kind, pattern, example, listCommand string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
@@ -73,7 +75,7 @@ const (
 	ScheduleNamePattern = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
 )
 
-// CheckQueue accepts what a queue can be called.
+// CheckQueue validates a queue name. It suggests the lower-case spelling if that would be valid.
 func CheckQueue(name string) error {
 	match := settings.Match("a queue's name", queueNamePattern)
 	err := match(name)

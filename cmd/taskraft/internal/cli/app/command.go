@@ -16,13 +16,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/tuning"
 )
 
-// Group is a command that only has subcommands.
+// Group returns a command that only has subcommands.
 func (a *App) Group(name, short string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name, Short: short, Args: cobra.ArbitraryArgs,
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 { // its flags would be unknown, too
+			if len(args) > 0 { // Report only the unknown subcommand, because its flags would be unknown too.
 				return unknownCommand(cmd, args[0])
 			}
 			if problems := settings.UnknownFlags(cmd.Flags(), a.Args); len(problems) > 0 {
@@ -59,25 +59,30 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return &exit.UsageError{Problems: []settings.Problem{p}}
 }
 
-// Spec is one command that does something.
+// Spec describes a runnable command, for [App.Command].
 type Spec struct {
 	Use, Short, Long, Example string
 	Rows                      settings.Table
-	// Init is called before anything is read; nil: nothing is.
+	// Init, if set, runs before any setting is read. It is skipped unless the App owns the process.
 	Init func()
-	// StartsMasters: it starts masters, which do not run on every system.
+	// StartsMasters is set if the command starts masters, which not every operating system
+	// supports.
 	StartsMasters bool
-	// RunsTasks: it runs those of tasks, which must not see what this process knows.
+	// RunsTasks is set if the command runs the subprocesses of tasks, which must not be able to
+	// read this process's secrets.
 	RunsTasks bool
-	// WantsUsage reports whether the call names nothing to do, and only wants to know how; nil: never.
+	// WantsUsage, if set, reports whether the command line specifies nothing to do. The command
+	// then prints its usage instead of running.
 	WantsUsage func(cmd *cobra.Command, args []string) bool
-	// Args checks the arguments; nil allows none.
+	// Args validates the positional arguments. If it is nil, the command accepts none.
 	Args func(cmd *cobra.Command, args []string) []settings.Problem
-	// Names completes the first argument; nil: the word for it in use decides.
+	// Names lists the shell completions of the first argument. If it is nil, they follow from the
+	// argument's placeholder in Use.
 	Names func(context.Context, *client.Client) ([]string, error)
-	// Queue is where the command submits tasks, and so in which of several clusters; nil: it submits none.
+	// Queue points to the name of the queue to which the command submits tasks, which selects a
+	// cluster from the --clusters file. It is nil if the command submits no tasks.
 	Queue *string
-	// Check looks at values together, after each was checked alone.
+	// Check validates combinations of settings, after each setting has been validated individually.
 	Check func() []settings.Problem
 	Run   func(ctx context.Context, args []string) error
 }
@@ -96,7 +101,7 @@ func (a *App) Command(c Spec) *cobra.Command {
 				c.Init()
 			}
 			if a.Process {
-				runtime.UnlockOSThread() // main has locked it
+				runtime.UnlockOSThread() // main has locked this goroutine to its thread
 			}
 			if a.Process && (c.StartsMasters || c.RunsTasks) {
 				if err := tuning.HideProcessMemory(); err != nil {
@@ -124,8 +129,8 @@ func (a *App) Command(c Spec) *cobra.Command {
 	return cmd
 }
 
-// prepare resolves every setting and reports everything that is wrong at once,
-// before the command opens, binds or writes anything.
+// prepare resolves all settings and validates them and the arguments. It reports all problems
+// together, before the command opens, binds or writes anything.
 func (a *App) prepare(cmd *cobra.Command, args []string, c Spec) error {
 	in, problems := a.readSettingsInput(cmd)
 	problems = append(problems, a.resolveSettings(c.Rows, in)...)
@@ -149,8 +154,8 @@ func (a *App) prepare(cmd *cobra.Command, args []string, c Spec) error {
 	return nil
 }
 
-// mergeProblems adds problems of settings that have none yet: a wrong value alone is
-// not reported twice.
+// mergeProblems appends the problems in more to have, but skips settings that already have a
+// problem, so that an invalid value is not reported twice.
 func mergeProblems(have, more []settings.Problem) []settings.Problem {
 	for _, p := range more {
 		if !slices.ContainsFunc(have, func(h settings.Problem) bool { return h.Where == p.Where }) {
@@ -160,7 +165,8 @@ func mergeProblems(have, more []settings.Problem) []settings.Problem {
 	return have
 }
 
-// readSettingsInput reads the file and the environment for a command.
+// readSettingsInput collects the sources of a command's settings: its flags, the environment and
+// the configuration file. It also checks for unknown flags and variables.
 func (a *App) readSettingsInput(cmd *cobra.Command) (settings.Input, []settings.Problem) {
 	in := settings.Input{Flags: cmd.Flags(), Args: a.Args, Env: settings.Environ(a.Env)}
 	problems := settings.UnknownFlags(cmd.Flags(), a.Args)
@@ -187,7 +193,7 @@ func (a *App) readSettingsInput(cmd *cobra.Command) (settings.Input, []settings.
 	return in, append(problems, fileProblems...)
 }
 
-// CheckMasterOS refuses to start masters where none run.
+// CheckMasterOS returns an error if masters cannot run on this operating system.
 func CheckMasterOS() error {
 	if runtime.GOOS == "windows" {
 		return exit.With(exit.Usage, "run the masters on Linux or macOS, and connect to them with --masters HOST:PORT", "masters run on Linux and macOS, not on Windows")

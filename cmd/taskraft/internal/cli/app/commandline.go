@@ -52,7 +52,7 @@ func splitCommandLine(root *cobra.Command, words []string) CommandLine {
 	return l
 }
 
-// IsFlag reports whether a word of the command line is a flag. A single dash is not.
+// IsFlag reports whether a command-line argument is a flag. A single dash is not.
 func IsFlag(word string) bool { return len(word) > 1 && word[0] == '-' }
 
 // FindFlag looks up --name or -n among a command's own and inherited flags.
@@ -66,10 +66,10 @@ func FindFlag(cmd *cobra.Command, name string) *pflag.Flag {
 	return cmd.Flags().ShorthandLookup(name[1:])
 }
 
-// CommandWords are the words that select cmd, without the program's name.
+// CommandWords returns the words that select cmd, without the program's name.
 func CommandWords(cmd *cobra.Command) []string { return strings.Fields(cmd.CommandPath())[1:] }
 
-// words joins the parts again, without the program's name.
+// words converts the command line back to a list of arguments, without the program's name.
 func (l CommandLine) words() []string {
 	out := slices.Concat(CommandWords(l.cmd), l.args)
 	for _, o := range l.Options {
@@ -103,7 +103,7 @@ func (l CommandLine) without(name string) CommandLine {
 	return l
 }
 
-// with sets a flag, with at most one value, in place of any earlier occurrence.
+// with sets a flag, which may have one value, and removes its earlier occurrences.
 func (l CommandLine) with(name string, value ...string) CommandLine {
 	l = l.without(name)
 	l.Options = append(l.Options, Option{name, strings.Join(value, ""), len(value) > 0})

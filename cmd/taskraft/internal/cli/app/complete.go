@@ -14,17 +14,17 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// defaultCompletionTimeout is how long a shell waits for names from the cluster.
+// defaultCompletionTimeout limits how long shell completion waits for names from the cluster.
 const defaultCompletionTimeout = 500 * time.Millisecond
 
-// completionSource is where the words for an argument or a flag come from.
+// completionSource describes the shell completions of an argument or a flag.
 type completionSource struct {
-	fetch      func(context.Context, *client.Client) ([]string, error) // from the cluster
-	static     []string                                                // known without it
-	isList     bool                                                    // several between commas
-	allowUpper bool                                                    // words also in capitals
-	isPrefix   bool                                                    // more of the word is to come
-	variadic   bool                                                    // any number of arguments
+	fetch      func(context.Context, *client.Client) ([]string, error) // fetches candidates from the cluster
+	static     []string                                                // candidates that need no request
+	isList     bool                                                    // the value is a comma-separated list
+	allowUpper bool                                                    // candidates also match in upper case
+	isPrefix   bool                                                    // a candidate is a prefix, so no space follows it
+	variadic   bool                                                    // the argument may be repeated
 }
 
 // isCompletionRequest reports whether arg is the hidden command that a shell's completion script calls.
@@ -32,7 +32,7 @@ func isCompletionRequest(arg string) bool {
 	return arg == cobra.ShellCompRequestCmd || arg == cobra.ShellCompNoDescRequestCmd
 }
 
-// registerCompletions has the shell complete a command's arguments and flags.
+// registerCompletions sets up shell completion for a command's arguments and flags.
 func (a *App) registerCompletions(cmd *cobra.Command, c Spec) {
 	source, known := argumentCompletion(c.Use)
 	if c.Names != nil {
@@ -42,7 +42,7 @@ func (a *App) registerCompletions(cmd *cobra.Command, c Spec) {
 	case known:
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			switch {
-			case slices.Contains(a.Args, "--"): // a program and its arguments
+			case slices.Contains(a.Args, "--"): // the words after -- belong to another program
 				return nil, cobra.ShellCompDirectiveDefault
 			case len(args) > 0 && !source.variadic:
 				return nil, cobra.ShellCompDirectiveNoFileComp
@@ -54,22 +54,22 @@ func (a *App) registerCompletions(cmd *cobra.Command, c Spec) {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	if !a.completing {
-		return // cobra keeps the flags' functions in a global map, and with them the whole command tree
+		return // cobra stores flag completion functions in a global map, which would retain the command tree
 	}
 	for _, r := range c.Rows {
 		if r.IsSwitch() || strings.Contains(r.Arg, "FILE") || strings.Contains(r.Arg, "DIR") || strings.Contains(r.Arg, "PROGRAM") {
 			continue
 		}
 		source := flagCompletion(r)
-		// An error only means that another row has completed the flag already.
+		// An error only means that another row has already registered this flag.
 		_ = cmd.RegisterFlagCompletionFunc(r.Flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 			return a.completeWord(cmd, source, typed)
 		})
 	}
 }
 
-// argumentCompletion are the names that the first argument of a command can have, by the word
-// for it in its usage.
+// argumentCompletion returns the completions of a command's first argument, based on its
+// placeholder in the usage line. It returns false if it does not know the placeholder.
 func argumentCompletion(use string) (completionSource, bool) {
 	words := strings.Fields(use)
 	if len(words) < 2 {
@@ -82,7 +82,7 @@ func argumentCompletion(use string) (completionSource, bool) {
 	return completionSource{fetch: names, variadic: variadic}, ok
 }
 
-// flagCompletion are the words for a flag.
+// flagCompletion returns the completions of a flag's value.
 func flagCompletion(r *settings.Row) completionSource {
 	c := completionSource{static: r.Choices(), isList: r.List}
 	if strings.Contains(r.Arg, "|") && r.Flag != "broadcast" {
@@ -105,15 +105,15 @@ func flagCompletion(r *settings.Row) completionSource {
 		c.fetch, c.isPrefix = resourceNames, true
 	case "label":
 		c.fetch, c.isPrefix = labelKeys, true
-		if r.Path != "" { // a worker's
+		if r.Path != "" { // this is the --label of a worker, not of a task
 			c.fetch, c.isPrefix = workerLabels, false
 		}
 	}
 	return c
 }
 
-// completeWord returns the words that begin like what is typed. It says nothing when no
-// master answers in time: the shell shows the command line again.
+// completeWord returns the candidates that start with the typed text. If no master responds in
+// time, it prints no error, so the shell just shows the command line again.
 func (a *App) completeWord(cmd *cobra.Command, source completionSource, typed string) ([]string, cobra.ShellCompDirective) {
 	found := source.static
 	if source.fetch != nil {
@@ -140,9 +140,10 @@ func (a *App) completeWord(cmd *cobra.Command, source completionSource, typed st
 	return slices.Compact(out), directive
 }
 
-// fetchCompletions asks the masters that the command line, the environment or the file names.
+// fetchCompletions connects to the masters that the flags, the environment or the configuration
+// file specify, and calls fetch. It returns nil on any error.
 func (a *App) fetchCompletions(cmd *cobra.Command, fetch func(context.Context, *client.Client) ([]string, error)) []string {
-	a.Err = io.Discard // a warning would stand in the middle of what is typed
+	a.Err = io.Discard // a warning would appear in the middle of the user's command line
 	in, _ := a.readSettingsInput(cmd)
 	if problems := a.resolveSettings(a.Config.ClientRows(), in); len(problems) > 0 {
 		return nil
@@ -165,7 +166,8 @@ func (a *App) fetchCompletions(cmd *cobra.Command, fetch func(context.Context, *
 	return found
 }
 
-// CollectStrings are what get returns of each item.
+// CollectStrings returns the non-empty results of get for the items. It passes err through, so that
+// a caller can return the outcome of a list call in one statement.
 func CollectStrings[T any](items []T, err error, get func(T) string) ([]string, error) {
 	var out []string
 	for _, item := range items {

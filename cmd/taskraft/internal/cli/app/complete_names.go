@@ -8,11 +8,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// completionSampleTasks is how many of the newest tasks are looked at for kinds and labels.
+// completionSampleTasks is how many of the newest tasks supply the completions of kinds and labels.
 const completionSampleTasks = 200
 
-// catchUpForCompletion returns the option for a read that is fresh if a leader answers within half of the shell's time.
-// A completion has no place for a warning.
+// catchUpForCompletion spends up to half of the remaining time on catching up with the leader, and
+// returns the option for a stale read. The read is up to date if the leader responded. Otherwise
+// there is no warning, because shell completion cannot show one.
 func catchUpForCompletion(ctx context.Context, c *client.Client) client.ReadOption {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
@@ -49,7 +50,7 @@ func masterAddresses(ctx context.Context, c *client.Client) ([]string, error) {
 	return CollectStrings(members, err, (*taskraftv1.Member).GetGrpc)
 }
 
-// workerLabels are the labels that a task can require of a worker.
+// workerLabels completes the KEY=VALUE labels of workers, which a task can require.
 func workerLabels(ctx context.Context, c *client.Client) ([]string, error) {
 	workers, err := c.Workers(ctx, false, catchUpForCompletion(ctx, c))
 	var out []string
@@ -61,7 +62,7 @@ func workerLabels(ctx context.Context, c *client.Client) ([]string, error) {
 	return out, err
 }
 
-// resourceNames are the names of what workers have.
+// resourceNames completes the names of the resources that workers offer, each followed by "=".
 func resourceNames(ctx context.Context, c *client.Client) ([]string, error) {
 	workers, err := c.Workers(ctx, false, catchUpForCompletion(ctx, c))
 	var out []string

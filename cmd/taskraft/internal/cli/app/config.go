@@ -11,11 +11,12 @@ import (
 	"github.com/taskraft/taskraft/internal/command/stepport"
 )
 
-// DefaultMasters are the gRPC addresses of a cluster on one host.
+// DefaultMasters lists the gRPC addresses of a three-master cluster on the local host.
 const DefaultMasters = "127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420"
 
-// Config is the values of all settings that have a variable and a key in the
-// file. A command reads those of its own tables.
+// Config holds the values of the settings that several commands share, most of which have an
+// environment variable and a key in the configuration file. A command resolves only the settings in
+// its own rows.
 type Config struct {
 	File      string
 	strictEnv bool
@@ -32,7 +33,8 @@ type Config struct {
 	logFormat   string
 }
 
-// Setting is a row with the variable and the key that follow from its path.
+// Setting returns r with path as its key in the configuration file. Unless r names an environment
+// variable, Setting derives one from the flag.
 func Setting(path string, r settings.Row) *settings.Row {
 	r.Path = path
 	if r.Env == "" {
@@ -41,7 +43,8 @@ func Setting(path string, r settings.Row) *settings.Row {
 	return &r
 }
 
-// FileRows are where the other settings may come from.
+// FileRows returns the settings that control how the other settings are read: --config and
+// --strict-env.
 func (c *Config) FileRows() settings.Table {
 	return settings.Table{
 		{
@@ -55,7 +58,7 @@ func (c *Config) FileRows() settings.Table {
 	}
 }
 
-// OutputRows has the flag -o.
+// OutputRows returns the -o setting.
 func (c *Config) OutputRows() settings.Table {
 	return settings.Table{Setting("output", settings.Row{
 		Flag: "output", Short: "o", Arg: strings.Join(show.Formats, "|"), Default: string(show.Tabular),
@@ -63,7 +66,8 @@ func (c *Config) OutputRows() settings.Table {
 	})}
 }
 
-// MastersRows are for every command that calls a cluster.
+// MastersRows returns the masters' addresses and the credentials, which every command that calls a
+// cluster needs.
 func (c *Config) MastersRows() settings.Table {
 	return append(settings.Table{Setting("masters", settings.Row{
 		Flag: "masters", Arg: "HOST:PORT,...", List: true, Default: DefaultMasters,
@@ -72,7 +76,7 @@ func (c *Config) MastersRows() settings.Table {
 	})}, slices.Concat(c.KeyRows(), c.tokenRows())...)
 }
 
-// ClientRows are MastersRows with the call timeout and the choice of a cluster.
+// ClientRows returns MastersRows plus the call timeout and the choice of a cluster.
 func (c *Config) ClientRows() settings.Table {
 	return append(c.MastersRows(), Setting("call_timeout", settings.Row{
 		Flag: "call-timeout", Arg: "DURATION", Default: "30s",
@@ -81,7 +85,7 @@ func (c *Config) ClientRows() settings.Table {
 	}), c.ClustersRow(), c.clusterRow())
 }
 
-// LogRows configure the log of a master or worker.
+// LogRows returns the log settings of a master or worker.
 func (c *Config) LogRows() settings.Table {
 	return settings.Table{
 		Setting("log.level", settings.Row{
@@ -95,11 +99,12 @@ func (c *Config) LogRows() settings.Table {
 	}
 }
 
-// ResumeVariable is the default of run --resume.
+// ResumeVariable is the environment variable that sets the default of `taskraft run --resume`.
 const ResumeVariable = "TASKRAFT_RESUME"
 
-// NonSettingVariables are TASKRAFT_ variables that are no settings: a token, those that only the
-// SDKs read, and what a program gets from the worker that runs it.
+// NonSettingVariables lists the valid TASKRAFT_ environment variables that are not settings: the
+// token, variables that only the SDKs read, and variables that a worker passes to a task's
+// subprocess.
 var NonSettingVariables = []string{
 	TokenVariable, ResumeVariable, exit.SupervisedVariable,
 	"TASKRAFT_HTTP", "TASKRAFT_CERT_FILE", "TASKRAFT_TRUST_PROXY", "TASKRAFT_BINARY", "TASKRAFT_TEST_PORT",
@@ -118,7 +123,7 @@ func LookupEnv(env []string, name string) (string, bool) {
 	return "", false
 }
 
-// KeyRows are for everything that talks to a master, masters among it.
+// KeyRows returns the --cluster-key-file setting, which both clients and masters use.
 func (c *Config) KeyRows() settings.Table {
 	return settings.Table{Setting("cluster_key_file", settings.Row{
 		Flag: "cluster-key-file", Arg: "FILE", Value: settings.Path(&c.KeyFile),
@@ -126,7 +131,7 @@ func (c *Config) KeyRows() settings.Table {
 	})}
 }
 
-// DataRows are the settings of commands that ask the masters and print data.
+// DataRows returns the settings of a command that queries the masters and prints data.
 func (a *App) DataRows() settings.Table {
 	return slices.Concat(a.Config.OutputRows(), a.Config.ClientRows())
 }

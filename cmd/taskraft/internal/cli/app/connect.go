@@ -11,11 +11,11 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
-// waitNoticeDelay is when a command that no master answers says that it waits.
+// waitNoticeDelay is how long a command waits for a master before it prints a notice.
 const waitNoticeDelay = time.Second
 
-// WithClient is connected for commands that do not draw on the whole terminal: they say
-// what they wait for.
+// WithClient is like WithQuietClient, but prints a notice if no master is reachable. A full-screen
+// command must use WithQuietClient instead.
 func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	return a.WithQuietClient(ctx, func(ctx context.Context, c *client.Client) error {
 		defer a.startWaitNotice(c.Unreachable)()
@@ -23,8 +23,9 @@ func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Cl
 	})
 }
 
-// startWaitNotice says once on stderr why no master answers, unless one does in time or
-// the function that it returns is called first.
+// startWaitNotice starts a timer of waitNoticeDelay. If unreachable returns an error when the timer
+// fires, it prints that error once on stderr, unless the call timeout is NoCallTimeout. stop
+// cancels the timer, or waits until the notice has been printed.
 func (a *App) startWaitNotice(unreachable func() error) (stop func()) {
 	done := make(chan struct{})
 	timer := time.AfterFunc(waitNoticeDelay, func() {
@@ -40,8 +41,8 @@ func (a *App) startWaitNotice(unreachable func() error) (stop func()) {
 	}
 }
 
-// WithQuietClient connects to the masters, runs f until it ends or the user interrupts it, and
-// disconnects.
+// WithQuietClient creates a client for the masters, calls f with it, and closes it. The context
+// that f receives is canceled if the user interrupts the command.
 func (a *App) WithQuietClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	traces := a.startClientTracing(ctx)
 	defer traces.Close()
@@ -66,7 +67,7 @@ func (a *App) WithQuietClient(ctx context.Context, f func(context.Context, *clie
 	return err
 }
 
-// WithCall is WithClient for a command that the call timeout bounds as a whole.
+// WithCall is like WithClient, but applies the call timeout to the whole of f.
 func (a *App) WithCall(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.CallContext(ctx)
@@ -75,23 +76,25 @@ func (a *App) WithCall(ctx context.Context, f func(context.Context, *client.Clie
 	})
 }
 
-// CallContext bounds one call by --call-timeout.
+// CallContext returns a context for one call, which expires after --call-timeout.
 func (a *App) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, a.Config.CallTimeout)
 }
 
-// TransferContext is Call with additional time for so many bytes on a slow link.
+// TransferContext is like CallContext, but adds the time to transfer the given number of bytes over
+// a slow link.
 func (a *App) TransferContext(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
 	const bytesPerSecond = 128 << 10
 	return context.WithTimeout(ctx, a.Config.CallTimeout+time.Duration(bytes/bytesPerSecond)*time.Second)
 }
 
-// SubmitContext is Transfer for a call that submits tasks.
+// SubmitContext returns the TransferContext for a call that submits the given tasks.
 func (a *App) SubmitContext(ctx context.Context, tasks ...client.Task) (context.Context, context.CancelFunc) {
 	return a.TransferContext(ctx, LargePayloadBytes(tasks))
 }
 
-// LargePayloadBytes returns the size of the payloads that may need an upload.
+// LargePayloadBytes returns the total size of the payloads that are large enough that they may need
+// an upload.
 func LargePayloadBytes(tasks []client.Task) (bytes int) {
 	for i := range tasks {
 		if size := len(tasks[i].Payload); size > blobcall.AlwaysInlineBytes {
@@ -101,5 +104,6 @@ func LargePayloadBytes(tasks []client.Task) (bytes int) {
 	return bytes
 }
 
-// NoCallTimeout is the CallTimeout of a command that waits indefinitely, and explains that itself.
+// NoCallTimeout is the CallTimeout of a command that waits indefinitely. Such a command prints its
+// own notice while it waits.
 const NoCallTimeout = 10 * 365 * 24 * time.Hour

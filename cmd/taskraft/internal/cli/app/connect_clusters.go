@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/clustermap"
 )
 
-// ClustersRow is the file that says in which cluster a queue is.
+// ClustersRow returns the --clusters setting, which names a file that maps queues to clusters.
 func (c *Config) ClustersRow() *settings.Row {
 	return Setting("clusters", settings.Row{
 		Flag: "clusters", Arg: "FILE", Value: settings.Path(&c.Clusters),
@@ -18,12 +18,15 @@ func (c *Config) ClustersRow() *settings.Row {
 	})
 }
 
-// clusterRow has a command call one of these clusters, whatever queue it is about.
+// clusterRow returns the --cluster setting, which selects a cluster from that file regardless of
+// the queue.
 func (c *Config) clusterRow() *settings.Row {
 	return &settings.Row{Flag: "cluster", Arg: "NAME", Value: settings.Text(&c.cluster, nil), Doc: "name of the cluster to use from the --clusters file", Example: "media"}
 }
 
-// chooseCluster has a command call the cluster that --cluster names, or to which its queue belongs.
+// chooseCluster selects the cluster that --cluster names, or else the cluster of the command's
+// queue, from the --clusters file. It replaces the masters' addresses and the credentials with that
+// cluster's.
 func (a *App) chooseCluster(c Spec) []settings.Problem {
 	a.Cluster = ""
 	file, name := c.Rows.Find("clusters"), a.Config.cluster
@@ -58,9 +61,10 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 	return nil
 }
 
-// newClient connects to the masters. One of several clusters refuses tasks that belong to another.
+// newClient creates a client that prints each distinct warning once. If the cluster comes from a
+// --clusters file, the client rejects tasks whose queues belong to another cluster.
 func (a *App) newClient(cfg client.Config) (*client.Client, error) {
-	var shown sync.Map // a change repeats the warnings of its preview
+	var shown sync.Map // applying a change repeats the warnings of its preview
 	cfg.OnWarning = func(text string) {
 		if _, repeated := shown.LoadOrStore(text, true); !repeated {
 			a.Warn("%s", text)

@@ -16,23 +16,24 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TokenVariable has a token itself. No flag has: ps shows flags to everybody.
+// TokenVariable is the environment variable that holds a token's secret. There is no such flag,
+// because ps shows flags to all users.
 const TokenVariable = "TASKRAFT_TOKEN"
 
 const caVariable = "TASKRAFT_CA_FILE"
 
-// Caller is how a command proves to the masters who calls: by a cluster key, by a token, or, where
-// nobody wants to know, not at all.
+// Caller specifies how a command authenticates to the masters: with a cluster key, with a token, or
+// not at all if the cluster has no key.
 type Caller struct {
 	KeyFile   string
-	Token     string // the line
+	Token     string // the secret itself
 	tokenFile string
-	caFile    string // for a JWT
+	caFile    string // verifies the masters if the token is a JWT
 
-	Origin settings.Origin // of what is set
+	Origin settings.Origin // where the key or token was configured
 }
 
-// tokenRows are for what calls masters, and may do so without the cluster key.
+// tokenRows returns the settings with which a client authenticates without the cluster key.
 func (c *Config) tokenRows() settings.Table {
 	return settings.Table{Setting("token_file", settings.Row{
 		Flag: "token-file", Arg: "FILE", Value: settings.Path(&c.tokenFile),
@@ -43,11 +44,11 @@ func (c *Config) tokenRows() settings.Table {
 	})}
 }
 
-// UsesTLS reports whether TLS is spoken.
+// UsesTLS reports whether the caller has a cluster key or a token, and therefore connects with TLS.
 func (c *Caller) UsesTLS() bool { return c.KeyFile != "" || c.Token != "" || c.tokenFile != "" }
 
-// Credentials returns what speaks TLS for the caller; nil: plain text is spoken. name is for the masters'
-// logs.
+// Credentials loads the caller's TLS credentials. It returns nil if the caller uses plaintext. name
+// identifies the caller in the masters' logs.
 func (c *Caller) Credentials(name string) (*trust.Credentials, error) {
 	p, err := leaderconn.CredentialSource{Token: c.Token, TokenFile: c.tokenFile, ClusterKeyFile: c.KeyFile, CAFile: c.caFile}.LoadCredentials(name)
 	switch {
@@ -59,7 +60,7 @@ func (c *Caller) Credentials(name string) (*trust.Credentials, error) {
 	return nil, tokenFailure(fmt.Errorf("%s: %w", c.Origin, err))
 }
 
-// tokenFailure is what is wrong with the token that a command was given.
+// tokenFailure converts an error from loading a token into a usage error with a hint.
 func tokenFailure(err error) error {
 	text, command, found := strings.Cut(err.Error(), ": chmod ")
 	switch {
@@ -73,20 +74,22 @@ func tokenFailure(err error) error {
 	return exit.With(exit.Usage, "taskraft login", "%w", err)
 }
 
-// ClientConfig returns how a Client of package client calls these masters.
+// ClientConfig returns the configuration of a client that calls the given masters as this caller.
 func (c *Caller) ClientConfig(masters []string) (client.Config, error) {
-	_, err := c.Credentials("") // says better what is wrong
+	_, err := c.Credentials("") // gives a better error message than the client would
 	return client.Config{Masters: masters, ClusterKeyFile: c.KeyFile, Token: c.Token, TokenFile: c.tokenFile, CAFile: c.caFile}, err
 }
 
-// ConfigureWorker has a worker call the masters as this caller.
+// ConfigureWorker copies the caller's credentials into cfg, and returns an error if they cannot be
+// loaded.
 func (c *Caller) ConfigureWorker(cfg *worker.Config) error {
 	_, err := c.Credentials("")
 	cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile, cfg.CAFile = c.KeyFile, c.Token, c.tokenFile, c.caFile
 	return err
 }
 
-// KeyFileFailure explains a cluster key file that cannot be used.
+// KeyFileFailure converts an error from reading the cluster key file into a usage error with a
+// hint.
 func KeyFileFailure(err error) error {
 	return exit.With(exit.Usage, "use the masters' key file, or create a key with taskraft key new FILE", "--cluster-key-file: %w", err)
 }
@@ -94,14 +97,16 @@ func KeyFileFailure(err error) error {
 // Dialer opens a connection to a master's address.
 type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 
-// MemberDialer returns the way to the addresses that the masters have named: through --masters if that is the only one.
+// MemberDialer returns a dialer for addresses that the masters advertise. It tunnels through the
+// addresses in --masters if all of them are URLs, or if a direct dial fails.
 func (a *App) MemberDialer(creds *trust.Credentials) Dialer {
 	cfg := leaderconn.Config{Masters: a.Config.Masters, Credentials: creds, CAFile: a.Caller.caFile}
 	return func(ctx context.Context, addr string) (net.Conn, error) { return leaderconn.DialMember(ctx, cfg, addr) }
 }
 
-// HTTPClient calls the HTTP port of masters: with the cluster key or a token, if there is one. named says that the
-// user has named the address, which is then called directly.
+// HTTPClient returns a client and the URL scheme for the masters' HTTP ports. The client
+// authenticates with the cluster key or token, if there is one. Set direct if the user specified
+// the address, which is then dialed without a tunnel.
 func (a *App) HTTPClient(direct bool) (scheme string, c *http.Client, err error) {
 	creds, err := a.Caller.Credentials("taskraft api")
 	if err != nil {
@@ -112,7 +117,7 @@ func (a *App) HTTPClient(direct bool) (scheme string, c *http.Client, err error)
 		dial := a.MemberDialer(creds)
 		base.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }
 		if leaderconn.OnlyURLs(a.Config.Masters) {
-			base.Proxy = nil // the tunnel uses it
+			base.Proxy = nil // the tunnel already goes through the proxy
 		}
 	}
 	if creds == nil {

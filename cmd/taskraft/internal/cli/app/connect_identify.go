@@ -8,13 +8,14 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// resolveSettings gives a command's settings their values, and finds out as whom it calls the masters.
+// resolveSettings resolves a command's settings, with the current context as the last source before
+// the defaults, and sets a.Caller.
 func (a *App) resolveSettings(rows settings.Table, in settings.Input) []settings.Problem {
-	if in.Env[caVariable] == "" { // it is shared with the SDKs, for which empty means unset
+	if in.Env[caVariable] == "" { // the SDKs share this variable, and treat empty as unset
 		delete(in.Env, caVariable)
 	}
 	masters := rows.Find("masters")
-	if masters == nil || masters.Path == "" { // it calls none that run already
+	if masters == nil || masters.Path == "" { // the command calls no existing cluster
 		problems := rows.Resolve(in)
 		a.Caller = Caller{KeyFile: a.Config.KeyFile}
 		return problems
@@ -30,17 +31,19 @@ func (a *App) resolveSettings(rows settings.Table, in settings.Input) []settings
 	return append(problems, a.chooseCredentials(rows, in, name, current)...)
 }
 
-// credentialSource is one way to be let in, and where it was given.
+// credentialSource is a configured cluster key or token. Its name identifies the source in error
+// messages.
 type credentialSource struct {
 	name string
 	Caller
 }
 
-// originPrecedence is the order in which settings count.
+// originPrecedence lists the kinds of origin of a setting, with the highest precedence first.
 var originPrecedence = []string{"flag", "env", "file", "context"}
 
-// chooseCredentials chooses among the cluster key and the tokens that are given the one that counts. A
-// context's token is for its own masters.
+// chooseCredentials sets a.Caller to the cluster key or token whose origin has the highest
+// precedence. Two with the same precedence are a problem. A context's token is a candidate only if
+// all configured masters belong to that context.
 func (a *App) chooseCredentials(rows settings.Table, in settings.Input, contextName string, current contexts.Context) []settings.Problem {
 	var sources []credentialSource
 	for _, flag := range []string{"cluster-key-file", "token-file"} {

@@ -6,11 +6,13 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-// Any master answers a list from its own state, so that lists work without a leader, and long searches
-// spare the leader. That master can lag behind the user's previous command, unless the client catches up first.
+// Any master serves a list from its own state, so that lists work without a leader and long
+// searches do not load the leader. That master may not have applied the user's previous command
+// yet, unless the client catches up first.
 
-// WithRead is WithClient for a command whose reads any master may answer. The answers include everything that was
-// acknowledged before the command began. If no leader confirms that, the command still runs, and ends with a warning.
+// WithRead is like WithClient, for a command whose reads any master may serve. The responses
+// include everything that was acknowledged before the command started. If no leader confirms that,
+// the command still runs, and prints a warning at the end.
 func (a *App) WithRead(ctx context.Context, read func(context.Context, *client.Client) error) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		fresh := a.CatchUp(ctx, c)
@@ -22,7 +24,7 @@ func (a *App) WithRead(ctx context.Context, read func(context.Context, *client.C
 	})
 }
 
-// WithReadCall is WithRead for a command that the call timeout bounds as a whole.
+// WithReadCall is like WithRead, but applies the call timeout to the whole of read.
 func (a *App) WithReadCall(ctx context.Context, read func(context.Context, *client.Client) error) error {
 	return a.WithRead(ctx, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.CallContext(ctx)
@@ -38,7 +40,7 @@ func (a *App) CatchUp(ctx context.Context, c *client.Client) bool {
 	return c.CatchUp(ctx)
 }
 
-// WarnOfStaleRead reports that no leader has confirmed the command's output.
+// WarnOfStaleRead warns that the command's output may be stale, because no leader has confirmed it.
 func (a *App) WarnOfStaleRead() {
 	a.Warn("no leader has answered, so this may be stale: see taskraft cluster status")
 }

@@ -18,14 +18,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TokenClient are calls about tokens, which no SDK has: programs are given tokens, they make none.
+// TokenClient is a client for the token API. The SDKs do not cover that API, because applications
+// use tokens but do not create them.
 type TokenClient struct {
 	Masters     *leaderconn.Tracker
-	Credentials *trust.Credentials // nil: plain text is spoken
-	timeout     time.Duration      // of each call
+	Credentials *trust.Credentials // nil for plaintext connections
+	timeout     time.Duration      // for each call
 }
 
-// WithTokenClient connects to the masters for calls about tokens.
+// WithTokenClient calls f with a TokenClient for the configured masters and credentials. The
+// context that f receives is canceled if the user interrupts the command.
 func (a *App) WithTokenClient(ctx context.Context, f func(context.Context, *TokenClient) error) error {
 	creds, err := a.Caller.Credentials("client")
 	if err != nil {
@@ -36,7 +38,7 @@ func (a *App) WithTokenClient(ctx context.Context, f func(context.Context, *Toke
 	return a.WithTokenClientFor(ctx, a.Config.Masters, creds, f)
 }
 
-// WithTokenClientFor is WithTokenClient for the given masters and credentials.
+// WithTokenClientFor calls f with a TokenClient for the given masters and credentials.
 func (a *App) WithTokenClientFor(ctx context.Context, masters []string, creds *trust.Credentials, f func(context.Context, *TokenClient) error) error {
 	follower, err := leaderconn.New(leaderconn.Config{Masters: masters, Credentials: creds, CAFile: a.Caller.caFile, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -51,7 +53,8 @@ func (a *App) WithTokenClientFor(ctx context.Context, masters []string, creds *t
 	return err
 }
 
-// CallLeader has the leader answer a call, which may be repeated.
+// CallLeader runs a call of the token API on the leader, within the call timeout. The call may be
+// retried. op names the operation in errors.
 func CallLeader[Resp any](ctx context.Context, t *TokenClient, op string, call func(context.Context, taskraftv1.TokenServiceClient) (Resp, error)) (Resp, error) {
 	var out Resp
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
@@ -63,7 +66,7 @@ func CallLeader[Resp any](ctx context.Context, t *TokenClient, op string, call f
 	return out, toClientError(op, err)
 }
 
-// callAnyMaster has any master answer a call about the cluster.
+// callAnyMaster is like CallLeader, for a call of the cluster API that any master can serve.
 func callAnyMaster[Resp any](ctx context.Context, t *TokenClient, op string, call func(context.Context, taskraftv1.ClusterServiceClient) (Resp, error)) (Resp, error) {
 	var out Resp
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
@@ -75,7 +78,7 @@ func callAnyMaster[Resp any](ctx context.Context, t *TokenClient, op string, cal
 	return out, toClientError(op, err)
 }
 
-// toClientError gives an error the form that those of package client have.
+// toClientError converts an RPC error to the form that package client returns.
 func toClientError(op string, err error) error {
 	if gaveUp, ok := errors.AsType[*leaderconn.GaveUpError](err); ok {
 		switch {
@@ -92,7 +95,7 @@ func toClientError(op string, err error) error {
 	return err
 }
 
-// List returns all tokens by name.
+// List returns all tokens, sorted by name.
 func (t *TokenClient) List(ctx context.Context) ([]*taskraftv1.Token, error) {
 	resp, err := CallLeader(ctx, t, "list tokens", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.ListTokensResponse, error) {
 		return c.ListTokens(ctx, &taskraftv1.ListTokensRequest{})
@@ -100,7 +103,7 @@ func (t *TokenClient) List(ctx context.Context) ([]*taskraftv1.Token, error) {
 	return resp.GetTokens(), err
 }
 
-// Get returns one token.
+// Get returns the token with the given name.
 func (t *TokenClient) Get(ctx context.Context, name string) (*taskraftv1.Token, error) {
 	all, err := t.List(ctx)
 	if err != nil {
@@ -114,7 +117,7 @@ func (t *TokenClient) Get(ctx context.Context, name string) (*taskraftv1.Token, 
 	return nil, exit.With(exit.NotFound, "taskraft token list", "there is no token %s", name)
 }
 
-// ClusterKey returns the beginning of the name of the cluster key that is in use.
+// ClusterKey returns the short form of the pin of the cluster key that is in use.
 func (t *TokenClient) ClusterKey(ctx context.Context) (string, error) {
 	resp, err := callAnyMaster(ctx, t, "get status", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
 		return c.GetStatus(ctx, &taskraftv1.GetStatusRequest{})
@@ -122,7 +125,7 @@ func (t *TokenClient) ClusterKey(ctx context.Context) (string, error) {
 	return resp.GetClusterKey(), err
 }
 
-// Addresses returns where the masters' holders of tokens find them.
+// Addresses returns the gRPC addresses at which clients reach the masters.
 func (t *TokenClient) Addresses(ctx context.Context) ([]string, error) {
 	resp, err := t.Members(ctx)
 	return CollectStrings(resp.GetMembers(), err, (*taskraftv1.Member).GetGrpc)
@@ -142,7 +145,8 @@ func (t *TokenClient) WhoAmI(ctx context.Context) (*taskraftv1.WhoAmIResponse, e
 	})
 }
 
-// Remove ends a token. That it is gone when the call is repeated means that it was carried out.
+// Remove revokes a token. If an earlier try may have been applied, "not found" on a retry counts as
+// success.
 func (t *TokenClient) Remove(ctx context.Context, name string, pauseSchedules bool) error {
 	maybeApplied := false
 	_, err := CallLeader(ctx, t, "remove token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.RemoveTokenResponse, error) {

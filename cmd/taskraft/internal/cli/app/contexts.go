@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/contexts"
 )
 
-// contextsPath returns where the user's contexts lie, "" if there is no such place.
+// contextsPath returns the path of the user's contexts file, or "" if the user has no configuration
+// directory.
 func (a *App) contextsPath() string {
 	if dir := a.UserDir("XDG_CONFIG_HOME", ".config"); dir != "" {
 		return filepath.Join(dir, "contexts.yaml")
@@ -17,8 +18,9 @@ func (a *App) contextsPath() string {
 	return ""
 }
 
-// UserDir returns our directory below an XDG variable, or below its default in the home directory.
-// It returns "" if neither is set.
+// UserDir returns the taskraft directory below the value of an XDG variable, or else below
+// homeSubdir in the home directory. It returns "" if neither the variable nor the home directory is
+// set.
 func (a *App) UserDir(variable, homeSubdir string) string {
 	if dir := a.Getenv(variable); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "taskraft")
@@ -44,14 +46,15 @@ func (a *App) ReadContexts() (*contexts.File, error) {
 	return f, nil
 }
 
-// CurrentContext returns the context that commands use; none has no masters.
+// CurrentContext returns the context that commands use. If there is none, it returns an empty
+// context and no error.
 func (a *App) CurrentContext() (name string, c contexts.Context, err error) {
 	path := a.contextsPath()
 	if path == "" {
 		return "", c, nil
 	}
 	f, err := contexts.Open(path)
-	if _, inaccessible := errors.AsType[*fs.PathError](err); inaccessible { // HOME is another user's, or nothing
+	if _, inaccessible := errors.AsType[*fs.PathError](err); inaccessible { // HOME belongs to another user, or is not a directory
 		return "", c, nil
 	}
 	if err != nil {

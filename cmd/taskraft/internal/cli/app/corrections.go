@@ -17,11 +17,12 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// guess is what the user may have meant by an invalid command line. Guesses can be loose, because
-// only valid commands are shown.
+// guess holds the commands that the user may have meant by an invalid command line. Guesses can be
+// loose, because only valid commands are shown.
 type guess struct {
 	commands [][]string // alternatives, the likeliest first
-	// reason replaces the problems, if they would only describe the consequences of the real mistake.
+	// reason, if set, is printed instead of the usage problems, which would only describe
+	// consequences of the real mistake.
 	reason string
 }
 
@@ -63,7 +64,8 @@ func (a *App) reportUsage(problems []settings.Problem) {
 	a.PrintHint(sdkWorkerHint(l), "")
 }
 
-// sdkWorkerHint is for those who expect taskraft worker run to load their handlers.
+// sdkWorkerHint returns a hint for users who expect `taskraft worker run` to load their handlers.
+// It returns "" for other command lines.
 func sdkWorkerHint(l CommandLine) string {
 	_, allowsCommands := l.get("--allow-command")
 	_, hasWebhook := l.get("--post")
@@ -77,7 +79,8 @@ func sdkWorkerHint(l CommandLine) string {
 	return "handlers written in Go, Python or TypeScript run in their SDK's own worker, as in: python3 -m taskraft " + module
 }
 
-// applyFixes applies the replacements that the problems suggest. It returns nil if there are none.
+// applyFixes returns the command line with the replacements that the problems suggest, or nil if
+// nothing changes.
 func (a *App) applyFixes(problems []settings.Problem) []string {
 	words := slices.Clone(a.Args)
 	cmd := a.CommandLine().cmd
@@ -117,7 +120,8 @@ func replaceValue(list string, fix settings.Fix) string {
 	return strings.Join(values, ",")
 }
 
-// verbGuesses are words that may mean one of our commands, but not so surely that they are aliases.
+// verbGuesses maps commands that do not exist to the commands that were probably meant. They are
+// too uncertain to be aliases.
 var verbGuesses = map[string]string{
 	"exec": "run", "parallel": "run", "xargs": "run",
 	"backup": "snapshot save", "restore": "snapshot restore", "task stop": "task cancel", "worker stop": "worker drain",
@@ -125,7 +129,7 @@ var verbGuesses = map[string]string{
 	"task uncancel": "task retry --keep-start", "task reschedule": "task update",
 }
 
-// guessCommand covers a missing group, a missing verb and a made-up verb.
+// guessCommand corrects a missing group, a missing verb or a verb that does not exist.
 func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 	if len(l.args) == 0 {
 		return nil
@@ -137,7 +141,7 @@ func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 	switch target := strings.Fields(verbGuesses[path]); {
 	case len(target) > 0:
 		words := slices.Concat(before, target[len(CommandWords(l.cmd)):], rest)
-		withSetting := slices.Concat(words, []string{"--priority", "0"}) // queue set needs one
+		withSetting := slices.Concat(words, []string{"--priority", "0"}) // queue set requires at least one setting
 		return []guess{singleGuess(words), singleGuess(withSetting), singleGuess(append(target, "--help"))}
 	case !l.cmd.HasParent():
 		for _, group := range slices.Concat([]string{"task", "queue"}, slices.Collect(commandNames(l.cmd))) {
@@ -147,13 +151,13 @@ func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 		}
 		return guesses
 	case settings.Nearest(name, commandNames(l.cmd)) != "":
-		return nil // a typo, which as an argument of get would be valid, too
+		return nil // probably a typo, although it would also be a valid argument of get
 	}
 	return []guess{singleGuess(slices.Concat(before, []string{"get", name}, rest))}
 }
 
-// guessSubmit covers a submit with bare arguments: files without -f, a task kind without --kind, or
-// a command without --.
+// guessSubmit corrects a submit with positional arguments: files without -f, a task kind without
+// --kind, or a command without --.
 func guessSubmit(root *cobra.Command, typed []string) guess {
 	l := splitCommandLine(root, typed)
 	if l.cmd.Name() != "submit" || len(l.args) == 0 || l.program != nil {
@@ -178,7 +182,7 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 		g.commands, g.reason = append(g.commands, handler.words()), g.reason+"select a handler with --kind, or "
 	}
 	g.reason += "put -- before the command"
-	for i := range typed { // the flags after the program's name are the program's
+	for i := range typed { // the flags after the program's name belong to the program
 		if command := splitCommandLine(root, typed[:i+1]); len(command.args) > 0 && command.cmd == l.cmd {
 			command.args, command.program = nil, typed[i:]
 			later := l.Options[len(command.Options):]
@@ -192,7 +196,7 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 	return g
 }
 
-// guessGlob covers an unquoted --allow-command *, which the shell replaces with file names.
+// guessGlob corrects an unquoted --allow-command *, which the shell has replaced with file names.
 func guessGlob(l CommandLine) []string {
 	first, ok := l.get("--allow-command")
 	if !ok || len(l.args) == 0 || !AllExist(append([]string{first}, l.args...)) {
@@ -210,8 +214,9 @@ func AllExist(files []string) bool {
 	})
 }
 
-// guessCron covers a cron expression with a leading seconds field, an expression written as in a
-// crontab line, and an unquoted one, in which the shell has replaced each * with the same file names.
+// guessCron corrects a cron expression with a leading seconds field, an expression written as in a
+// crontab line, and an unquoted expression in which the shell has replaced each * with the same
+// file names.
 func guessCron(l CommandLine) guess {
 	first, ok := l.get("--cron")
 	if fields := strings.Fields(first); len(fields) == 6 && fields[0] == "0" {
@@ -237,7 +242,8 @@ func guessCron(l CommandLine) guess {
 	return guess{[][]string{l.with("--cron", strings.Join(strings.Fields(expression), " ")).words()}, "--cron: put the cron expression in quotes"}
 }
 
-// guessDev covers a master without any settings, which usually means "give me a local server".
+// guessDev suggests `taskraft dev` for a master without any settings, because the user usually
+// wants a local server.
 func guessDev(l CommandLine) []string {
 	if l.cmd.Name() != "master" || len(l.Options)+len(l.args) > 0 {
 		return nil
@@ -247,7 +253,7 @@ func guessDev(l CommandLine) []string {
 
 var idRange = regexp.MustCompile(`^(\d+)(?:-|\.\.)(\d+)$`)
 
-// guessTaskIDs covers a range of task ids, and words for the newest task.
+// guessTaskIDs corrects a range of task ids, and "last" or "latest" for the newest task.
 func guessTaskIDs(l CommandLine) []string {
 	if len(l.args) != 1 || l.cmd.Parent().Name() != "task" {
 		return nil

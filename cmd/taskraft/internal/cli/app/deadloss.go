@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// DeadLetterLossFlags are the flags of a command that can make retention delete dead letters.
+// DeadLetterLossFlags holds --yes and --dry-run, for a command that can cause retention to delete
+// dead letters.
 type DeadLetterLossFlags struct{ Sure, DryRun bool }
 
 // Rows binds the flags.
@@ -24,8 +25,9 @@ func (f *DeadLetterLossFlags) Rows() settings.Table {
 	}
 }
 
-// ConfirmDeadLetterLoss reports how many dead letters a change deletes, and returns whether to make it. It asks only
-// on a terminal, so that scripts keep working. where completes the message, as in "in queue mail".
+// ConfirmDeadLetterLoss tells the user how many dead letters a change would delete, as counted by
+// preview, and reports whether to proceed. It prompts only on a terminal, so that scripts keep
+// working. where completes the message, as in "in queue mail".
 func (a *App) ConfirmDeadLetterLoss(ctx context.Context, f DeadLetterLossFlags, where string, preview func(context.Context) (uint64, error)) (proceed bool, err error) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -49,7 +51,8 @@ func (a *App) ConfirmDeadLetterLoss(ctx context.Context, f DeadLetterLossFlags, 
 	return true, nil
 }
 
-// ConfirmResume is ConfirmDeadLetterLoss for queues whose retention a restore may have paused.
+// ConfirmResume calls ConfirmDeadLetterLoss before queues are resumed. A restore may have paused
+// their retention, which resuming restarts.
 func (a *App) ConfirmResume(ctx context.Context, c *client.Client, f DeadLetterLossFlags, queues []string) (proceed bool, err error) {
 	where := "in queue " + queues[0]
 	if len(queues) > 1 {

@@ -1,7 +1,8 @@
-// Package app is what all commands share: one run of the program with its streams, settings and connection.
+// Package app is the framework that all commands share. An [App] is one invocation of the CLI, with
+// its streams, settings and connection to the masters.
 //
-// aliases.go expands other spellings before a command line is parsed. After an error,
-// corrections.go guesses the command that was meant and hints.go prints what to do
-// next. Both edit a commandline.go, and suggest only commands that are valid.
-// mistakes.go warns about valid command lines that rarely do what was meant.
+// aliases.go expands alternative spellings before a command line is parsed. After an error,
+// corrections.go guesses the intended command and hints.go prints what to do next. Both edit a
+// [CommandLine], and suggest only valid commands. mistakes.go warns about valid command lines that
+// rarely do what the user intended.
 package app

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// HelpWidth is how wide help is at most: longer lines are hard to read.
+	// HelpWidth is the maximum width of help text, because longer lines are hard to read.
 	HelpWidth = 80
-	// maxNameWidth is what the names of flags and commands take at most. The text about a
-	// longer one begins below it.
+	// maxNameWidth is the maximum width of the column for the names of flags and commands. The
+	// description of a longer name starts on the next line.
 	maxNameWidth = 28
 )
 
-// InstallHelp has the commands below root print their help in this form.
+// InstallHelp replaces cobra's help and usage output for root and all commands below it.
 func InstallHelp(root *cobra.Command) {
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		_, err := fmt.Fprint(cmd.OutOrStderr(), usageText(cmd, helpColumns(cmd.OutOrStderr())))
@@ -35,7 +35,7 @@ func InstallHelp(root *cobra.Command) {
 	})
 }
 
-// helpColumns is as many as the terminal has, up to HelpWidth.
+// helpColumns returns the width of the terminal, up to HelpWidth.
 func helpColumns(w io.Writer) int {
 	if columns := show.TerminalWidth(w); columns > 0 {
 		return min(columns, HelpWidth)
@@ -43,8 +43,9 @@ func helpColumns(w io.Writer) int {
 	return HelpWidth
 }
 
-// showUsage ends a command that was called without saying what to do. Where the flags would fill
-// more than a screen, it shows examples only.
+// showUsage prints the usage of a command that was run with nothing to do, and returns a silent
+// usage error. For a command without subcommands it omits the flags, which could fill more than a
+// screen.
 func (a *App) showUsage(cmd *cobra.Command) error {
 	text := usageText(cmd, helpColumns(a.Err))
 	if !cmd.HasSubCommands() {
@@ -55,7 +56,7 @@ func (a *App) showUsage(cmd *cobra.Command) error {
 	return exit.Silent(exit.Usage)
 }
 
-// usageText is how a command is called, with examples, subcommands and flags.
+// usageText formats a command's usage line, examples, subcommands, flags and aliases.
 func usageText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
 	b.WriteString("Usage:\n")
@@ -124,7 +125,7 @@ func formatFlags(flags *pflag.FlagSet, width int) string {
 	return formatTwoColumns(names, texts, width)
 }
 
-// formatTwoColumns puts texts beside names, or below those that are too long.
+// formatTwoColumns puts each text to the right of its name, or below the name if that is too long.
 func formatTwoColumns(names, texts []string, width int) string {
 	column := 0
 	for _, name := range names {
@@ -145,7 +146,7 @@ func formatTwoColumns(names, texts []string, width int) string {
 	return b.String()
 }
 
-// reflow fills the lines of paragraphs. Lines that begin with a blank stay as they are.
+// reflow wraps paragraphs to the given width. Indented lines stay as they are.
 func reflow(text string, width int) string {
 	var b strings.Builder
 	var paragraph []string

@@ -22,7 +22,7 @@ import (
 // connectionFlags select the cluster and the credentials.
 var connectionFlags = []string{"--config", "--masters", "--clusters", "--cluster", "--cluster-key-file", "--token-file", "--ca-file"}
 
-// maxCommandLength is the longest command line that is repeated in a hint.
+// maxCommandLength is the length of the longest command line that a hint may contain, in bytes.
 const maxCommandLength = 500
 
 // PrintHint prints a hint about an error that concerns the argument arg, which may be empty.
@@ -35,7 +35,7 @@ func (a *App) PrintHint(hint, arg string) {
 		case "{same}":
 			a.suggestRerun(strings.Fields(rest))
 		case "taskraft":
-			if strings.HasPrefix(rest, "token allow ") { // pasted, it would run with the token that was just denied
+			if strings.HasPrefix(rest, "token allow ") { // if pasted, this command would run with the token that was just denied
 				a.Info("  hint: ask an administrator to run: %s", line)
 				continue
 			}
@@ -51,10 +51,10 @@ func (a *App) PrintHint(hint, arg string) {
 	}
 }
 
-// suggestRerun suggests the same command with another flag.
+// suggestRerun suggests running the same command again with an additional flag.
 func (a *App) suggestRerun(flag []string) {
 	words := a.CommandLine().with(flag[0], flag[1:]...).words()
-	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength { // pasted, "-" would lack its pipe
+	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength { // a pasted "-" would be missing its piped input
 		if a.IsValidCommand(words) {
 			a.Info("  hint: run the command again with %s", shellquote.Join(flag...))
 		}
@@ -63,7 +63,8 @@ func (a *App) suggestRerun(flag []string) {
 	a.suggestCommand(words)
 }
 
-// suggestCommand suggests a command if it is valid, and reports whether it did.
+// suggestCommand prints a "try:" line with a command if the command is valid and not too long, and
+// reports whether it did.
 func (a *App) suggestCommand(words []string) bool {
 	ok := len(ShellCommand(words)) <= maxCommandLength && a.IsValidCommand(words)
 	if ok {
@@ -72,17 +73,18 @@ func (a *App) suggestCommand(words []string) bool {
 	return ok
 }
 
-// CommandLine is the command line of this run.
+// CommandLine parses the command line of this invocation.
 func (a *App) CommandLine() CommandLine { return splitCommandLine(a.Program.commandTree(), a.Args) }
 
-// withConnectionFlags adds this run's connection flags to another command.
+// withConnectionFlags adds this invocation's connection flags to a suggested command, so that it
+// calls the same cluster.
 func (a *App) withConnectionFlags(words []string) []string {
 	current, suggested := a.CommandLine(), splitCommandLine(a.Program.commandTree(), words)
 	inherited := slices.DeleteFunc(current.Options, func(o Option) bool {
 		_, set := suggested.get(o.Name)
 		return set || !slices.Contains(connectionFlags, o.Name) || FindFlag(suggested.cmd, o.Name) == nil
 	})
-	if len(inherited) == 0 || slices.Contains(words, "--help") || current.cmd.Name() == "dev" { // its --masters is a number
+	if len(inherited) == 0 || slices.Contains(words, "--help") || current.cmd.Name() == "dev" { // the --masters of dev is a count, not a list of addresses
 		return words
 	}
 	suggested.Options = append(suggested.Options, inherited...)

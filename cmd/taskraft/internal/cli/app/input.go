@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// Confirm asks a question on a terminal; elsewhere the answer is no.
+// Confirm asks a yes-or-no question and reports whether the user answered yes. If stdin is not a
+// terminal, it prints the question and returns false.
 func (a *App) Confirm(question string) bool {
 	if !IsTerminal(a.In) {
 		a.Info("%s", question)

@@ -2,7 +2,8 @@ package app
 
 import "encoding/json"
 
-// JSONOrText returns a typed value for json.Marshal: JSON as it is, any other text as a string, and no text as null.
+// JSONOrText converts text that the user typed to a value for json.Marshal. Valid JSON is passed
+// through, empty text becomes null, and any other text becomes a string.
 func JSONOrText(text string) any {
 	switch {
 	case text == "":

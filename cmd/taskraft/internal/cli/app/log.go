@@ -13,18 +13,19 @@ import (
 	"github.com/taskraft/taskraft/internal/logqueue"
 )
 
-// logger returns what --log-level and --log-format ask for, on stderr.
+// logger returns a logger for stderr, configured by --log-level and --log-format.
 func (a *App) logger() *slog.Logger { return a.loggerTo(a.Err) }
 
-// ServiceLogger is logger for a master or worker, which must keep running whatever happens to the
-// reader of its log. From now on, nothing that is written to stderr waits for that reader.
+// ServiceLogger returns the logger of a master or worker, which must keep running even if the
+// reader of its log stalls or exits. It puts a queue in front of stderr, so that later writes to
+// a.Err never block.
 func (a *App) ServiceLogger() *slog.Logger {
 	SurviveBrokenPipe()
 	a.LogQueue = logqueue.New(a.Err)
 	logger := a.loggerTo(a.LogQueue)
 	a.LogQueue.ReportTo(logger)
 	a.Err = a.LogQueue
-	if a.Process { // libraries have loggers of their own
+	if a.Process { // redirect the global loggers that libraries use
 		log.SetOutput(a.LogQueue)
 		if a.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
 			grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, a.LogQueue))
@@ -49,7 +50,7 @@ func (a *App) Finish(err error) int {
 func (a *App) loggerTo(w io.Writer) *slog.Logger {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.Config.logLevel)); err != nil {
-		level = slog.LevelInfo // checked before
+		level = slog.LevelInfo // the setting has already been validated
 	}
 	if a.Config.logFormat == "json" {
 		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level}))

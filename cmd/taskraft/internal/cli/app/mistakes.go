@@ -12,10 +12,12 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-// mistakeChecks each return a warning about a valid command line, and a better one if they know it.
+// mistakeChecks lists the checks for valid command lines that are probably mistakes. Each returns a
+// warning or "", and a better command line if it knows one.
 var mistakeChecks = []func(CommandLine) (warning string, suggestion []string){payloadMistake, misplacedFlag, shellMistake}
 
-// withoutMistakes improves a suggested command until pasting it would cause no further suggestion.
+// withoutMistakes applies the suggestions of mistakeChecks to a suggested command, so that pasting
+// it does not lead to another suggestion.
 func withoutMistakes(root *cobra.Command, words []string) []string {
 	for _, check := range mistakeChecks {
 		if _, suggestion := check(splitCommandLine(root, words)); suggestion != nil {
@@ -52,10 +54,11 @@ func payloadMistake(l CommandLine) (warning string, suggestion []string) {
 
 const shellOperators = "| || && > >> < 2>&1"
 
-// ShellAssignmentPattern matches a word that a shell takes for the assignment of a variable.
+// ShellAssignmentPattern matches a word that a shell treats as a variable assignment.
 var ShellAssignmentPattern = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 
-// shellMistake finds a command that only a shell could run.
+// shellMistake detects a task's command that uses shell syntax, although it will run without a
+// shell.
 func shellMistake(l CommandLine) (warning string, suggestion []string) {
 	if len(l.program) == 0 || l.cmd.Name() == "step" {
 		return "", nil
@@ -100,7 +103,8 @@ func shellMistake(l CommandLine) (warning string, suggestion []string) {
 	return warning, l.words()
 }
 
-// misplacedFlag finds --wait or --follow at the very end, where it belongs to the task's command.
+// misplacedFlag detects --wait or --follow as the last word after --, where it is passed to the
+// task's command.
 func misplacedFlag(l CommandLine) (warning string, suggestion []string) {
 	last := len(l.program) - 1
 	_, waits := l.get("--wait")

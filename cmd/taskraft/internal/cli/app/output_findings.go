@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// PrintFindings prints one line for each finding, those that matter first, and ends with code
-// 1 when there is a problem.
+// PrintFindings prints one line for each finding, the most severe first. It returns a silent error
+// with exit code 1 if the findings include a problem.
 func (a *App) PrintFindings(l *findings.List) error {
 	l.Finish()
 	name := "healthy"

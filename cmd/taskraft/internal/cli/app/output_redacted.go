@@ -11,14 +11,15 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// DeniedReads is what a command leaves out because the caller's token does not allow to see it.
+// DeniedReads records the subjects that a command omits from its output because the caller's token
+// may not read them.
 type DeniedReads struct {
 	What []string
-	Why  error // the masters' first refusal
+	Why  error // the first "permission denied" error
 }
 
-// IgnoreDenied returns the error of a list, unless the list was refused for want of a right: then it counts as
-// hidden, and the command goes on with the others.
+// IgnoreDenied returns err, unless it is "permission denied". In that case it records subject and
+// returns nil, so that the command continues with its other reads.
 func (d *DeniedReads) IgnoreDenied(subject string, err error) error {
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != codes.PermissionDenied {
 		return err
@@ -30,7 +31,8 @@ func (d *DeniedReads) IgnoreDenied(subject string, err error) error {
 	return nil
 }
 
-// AddDeniedNote notes what was not looked at.
+// AddDeniedNote adds a note to l that lists the subjects that could not be checked, if there are
+// any.
 func AddDeniedNote(l *findings.List, d *DeniedReads) {
 	if d.Why == nil {
 		return

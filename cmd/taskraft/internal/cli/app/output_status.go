@@ -8,11 +8,11 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// ProgressInterval is how often a long submit prints how far it is.
+// ProgressInterval is how often a long submit prints its progress.
 const ProgressInterval = 2 * time.Second
 
-// StatusLine is a line on stderr that is overwritten on a terminal; elsewhere it
-// is written at most every few seconds. Nil shows nothing.
+// StatusLine shows progress on stderr. On a terminal it overwrites one line in place. Otherwise it
+// prints at most one line per ProgressInterval. A nil StatusLine shows nothing.
 type StatusLine struct {
 	w         io.Writer
 	terminal  bool
@@ -21,7 +21,7 @@ type StatusLine struct {
 	printedAt time.Time
 }
 
-// StatusLine returns a line for progress; nil when it would not be read.
+// StatusLine returns a new status line, or nil if the output format is meant for programs.
 func (a *App) StatusLine() *StatusLine {
 	if !a.Printer().IsHumanReadable() {
 		return nil
@@ -29,7 +29,7 @@ func (a *App) StatusLine() *StatusLine {
 	return &StatusLine{w: a.Err, terminal: a.CanAnimate(), Width: show.TerminalWidth(a.Err)}
 }
 
-// CanAnimate reports whether a line on stderr may be overwritten.
+// CanAnimate reports whether stderr is a terminal on which a line can be overwritten.
 func (a *App) CanAnimate() bool {
 	return IsTerminal(a.Err) && a.Getenv("TERM") != "dumb"
 }

@@ -10,11 +10,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// defaultTerminalWidth is the columns of a terminal that does not say how many it has.
+// defaultTerminalWidth is the number of columns assumed for a terminal that does not report its
+// size.
 const defaultTerminalWidth = 80
 
-// sanitizeTerminal returns w itself, or for a terminal a screen on which no text can act: whatever a
-// command prints may come from a user. Files and pipes get every byte.
+// sanitizeTerminal wraps a terminal in a [show.Screen], which neutralizes control sequences,
+// because anything that a command prints may come from another user. It returns files and pipes
+// unchanged.
 func sanitizeTerminal(w io.Writer) io.Writer {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
@@ -28,7 +30,8 @@ func sanitizeTerminal(w io.Writer) io.Writer {
 	})
 }
 
-// RawTerminal is w for what this program draws itself: moves of the cursor reach it.
+// RawTerminal undoes sanitizeTerminal, for output that the CLI draws itself and that moves the
+// cursor.
 func RawTerminal(w io.Writer) io.Writer {
 	if s, ok := w.(*show.Screen); ok {
 		return s.Terminal()
@@ -45,7 +48,8 @@ func IsTerminal(w any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// Stdin is for commands that were told to read standard input. On a terminal they say so.
+// Stdin returns standard input, for a command that the user has told to read it. On a terminal it
+// first prints a notice, so that the command does not appear to hang.
 func (a *App) Stdin() io.Reader {
 	if IsTerminal(a.In) {
 		a.Info("taskraft: reading from the terminal; press Ctrl-D to finish")
@@ -53,7 +57,7 @@ func (a *App) Stdin() io.Reader {
 	return a.In
 }
 
-// resetScreens ends colours that a program's output has left on.
+// resetScreens resets any colors that a task's output has left switched on.
 func (a *App) resetScreens() {
 	for _, w := range []io.Writer{a.Out, a.Err} {
 		if s, ok := w.(*show.Screen); ok {
@@ -62,18 +66,19 @@ func (a *App) resetScreens() {
 	}
 }
 
-// RawRow is for commands that print what programs write.
+// RawRow returns the --raw flag, for commands that print the output of tasks.
 func (a *App) RawRow() *settings.Row {
 	return &settings.Row{Flag: "raw", Value: settings.Switch(&a.Raw), Doc: "pass control sequences through to the terminal; files and pipes always receive them"}
 }
 
-// Wide is a column that only -o wide shows.
+// Wide marks a column as shown only with -o wide.
 func Wide[T any](c show.Column[T]) show.Column[T] {
 	c.Wide = true
 	return c
 }
 
-// PrintList prints all items, or tells a person why there are none.
+// PrintList prints all items and closes the list. If there are none and the output is meant for
+// people, it prints emptyMessage on stderr.
 func PrintList[T any](a *App, list *show.List[T], items []T, emptyMessage string) error {
 	for _, item := range items {
 		if err := list.Add(item); err != nil {

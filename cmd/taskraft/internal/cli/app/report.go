@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// Report prints err for the user, if there is something left to print, and
-// returns the exit code.
+// Report prints err with its hints, unless it is nil or an [exit.Silent], and returns the exit
+// code.
 func (a *App) Report(err error) int {
 	if err == nil {
 		return exit.OK
@@ -16,7 +16,7 @@ func (a *App) Report(err error) int {
 	return a.ReportForArg(append(a.CommandLine().args, "")[0], err)
 }
 
-// ReportForArg is report for an error that concerns one of several arguments.
+// ReportForArg is like Report, for an error that concerns one of several arguments.
 func (a *App) ReportForArg(arg string, err error) int {
 	if silent, ok := errors.AsType[exit.Silent](err); ok {
 		return int(silent)
@@ -31,7 +31,8 @@ func (a *App) ReportForArg(arg string, err error) int {
 	return f.Code
 }
 
-// IsSupervised reports whether a supervisor decides by this process's exit status whether to restart it.
+// IsSupervised reports whether a supervisor uses this process's exit status to decide whether to
+// restart it.
 func (a *App) IsSupervised() bool {
 	var on bool
 	err := settings.Switch(&on).Set([]string{a.Getenv(exit.SupervisedVariable)})

@@ -12,8 +12,9 @@ import (
 
 func isRun(cmd *cobra.Command) bool { return cmd.CommandPath() == "taskraft run" }
 
-// separateCommand puts -- before the first word that is neither a flag of run nor its value, so that the flags
-// of the command are not taken for ours. It also splits xargs's -P4, because an alias needs a word of its own.
+// separateCommand inserts -- before the first argument of `taskraft run` that is neither a flag nor
+// a flag's value, so that the flags of the task's command are not parsed as flags of run. It also
+// rewrites xargs's -P4 as -P=4, the form in which expandFlags recognizes the alias.
 func separateCommand(cmd *cobra.Command, args []string) []string {
 	takesValue := func(name string) bool {
 		if alias := resolveFlag(cmd, name); alias != nil {
@@ -22,7 +23,7 @@ func separateCommand(cmd *cobra.Command, args []string) []string {
 		f := FindFlag(cmd, name)
 		return f != nil && f.NoOptDefVal == ""
 	}
-	sawRun := false // the word "run" has passed
+	sawRun := false // whether the word "run" has been seen
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
 		switch word := args[i]; {
 		case !IsFlag(word) && sawRun:
@@ -35,7 +36,7 @@ func separateCommand(cmd *cobra.Command, args []string) []string {
 			}
 		case len(word) > 2 && word[2] != '=' && resolveFlag(cmd, word[:2]) != nil:
 			args[i] = word[:2] + "=" + word[2:]
-		case slices.IndexFunc([]byte(word[1:]), func(c byte) bool { return takesValue("-" + string(c)) }) == len(word)-2: // as in -kj 4
+		case slices.IndexFunc([]byte(word[1:]), func(c byte) bool { return takesValue("-" + string(c)) }) == len(word)-2: // only the last of the combined flags takes a value, as in -kj 4
 			i++
 		}
 	}
@@ -70,7 +71,7 @@ var foreignRunFlags = map[string]string{
 	"--cpus --gres --mem --resource":     "use --needs NAME=AMOUNT",
 }
 
-// QuoteAdvice explains that -q has another meaning than in GNU parallel.
+// QuoteAdvice explains that -q does not mean what it means in GNU parallel.
 const QuoteAdvice = "-q selects a queue; omit GNU parallel's -q, because a command of several words runs without a shell"
 
 // explainForeignFlags replaces the spelling suggestions for other tools' flags with what to do instead.
@@ -82,7 +83,7 @@ func explainForeignFlags(l CommandLine, problems []settings.Problem) {
 	for i, p := range problems {
 		if p.Where == "--max-args" && strings.Trim(p.Got, `"`) == "0" {
 			problems[i].Do = "use --env N={} to run the command for each input without appending it"
-		} else if queueIsProgram && (p.Where == "--queue" || len(p.Where) == 2) { // an option of that program
+		} else if queueIsProgram && (p.Where == "--queue" || len(p.Where) == 2) { // a short flag that was meant for the program named after -q
 			problems[i].Do = QuoteAdvice
 		}
 		for names, advice := range foreignRunFlags {
@@ -96,7 +97,7 @@ func explainForeignFlags(l CommandLine, problems []settings.Problem) {
 // IsInputSeparator reports whether a word begins a source of inputs for run.
 func IsInputSeparator(word string) bool { return HasWord("::: :::+ :::: ::::+", word) }
 
-// CutInputs splits the arguments of run at the first ::: or its like.
+// CutInputs splits the arguments of run at the first input separator, such as :::.
 func CutInputs(args []string) (command, inputs []string) {
 	if i := slices.IndexFunc(args, IsInputSeparator); i >= 0 {
 		return args[:i:i], args[i:]

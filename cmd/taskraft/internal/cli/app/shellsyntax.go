@@ -10,8 +10,9 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-// GNU parallel joins the words of a command for a shell, so its users quote or escape single operators. These patterns
-// find such words, but hardly a regular expression or a program of awk, sed or jq.
+// GNU parallel joins the words of a command and passes them to a shell, so its users quote or
+// escape individual operators. These patterns match such words, but rarely match a regular
+// expression or an awk, sed or jq program.
 var (
 	shellSyntax = regexp.MustCompile(strings.Join([]string{
 		`^[\d&]?[<>|]`,                  // >{}.out
@@ -24,7 +25,8 @@ var (
 	endOfCommand = regexp.MustCompile(`^[\w./-]*\{[\d./]*\}[\w./-]*;$`)
 )
 
-// runsOtherCommand reports whether a command hands some of its arguments to a shell or to another program.
+// runsOtherCommand reports whether a command passes some of its arguments to a shell or to another
+// program.
 func runsOtherCommand(command []string) bool {
 	return slices.ContainsFunc(command, func(word string) bool { return HasWord("sh bash ssh tmux -exec -execdir", word) })
 }
@@ -37,7 +39,9 @@ func indexOfShellSyntax(command []string) int {
 	return slices.IndexFunc(command, shellSyntax.MatchString)
 }
 
-// CheckOneCommand rejects `rm {}.tmp\; gzip {}`, which would remove the input. Printing such a line is harmless.
+// CheckOneCommand rejects two commands separated by an escaped semicolon, such as `rm {}.tmp\; gzip
+// {}`. Without a shell, rm would get all the words and remove the input. It accepts echo and
+// printf, which are harmless.
 func CheckOneCommand(command []string) error {
 	i := slices.IndexFunc(command[:len(command)-1], endOfCommand.MatchString)
 	if i < 0 || runsOtherCommand(command) || HasWord("echo printf", command[0]) {

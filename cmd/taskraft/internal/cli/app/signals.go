@@ -13,21 +13,21 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// signalDebounceWindow is how soon after a signal another one does not count: timeout(1),
-// make and shells send one to a program and again to its whole group.
+// signalDebounceWindow is how long after a signal further signals are ignored. timeout(1), make and
+// shells signal a process, and then its whole process group.
 const signalDebounceWindow = 500 * time.Millisecond
 
-// ErrInterrupted is the cause of a context that a signal ended.
+// ErrInterrupted is the cause of a context that was canceled by a signal.
 var ErrInterrupted = errors.New("interrupted")
 
-// InterruptedBy is ErrInterrupted with its signal.
+// InterruptedBy wraps ErrInterrupted with the signal that was received.
 type InterruptedBy struct{ Signal os.Signal }
 
 func (InterruptedBy) Error() string { return ErrInterrupted.Error() }
 func (InterruptedBy) Unwrap() error { return ErrInterrupted }
 
-// OnSignals calls act for each of the signals, with its number from 1 on, until stop
-// is called. A SIGHUP that is ignored stays so: that is what nohup(1) asks for.
+// OnSignals calls handle whenever one of the signals arrives, until stop is called. n counts the
+// received signals from 1. If SIGHUP is being ignored, as under nohup(1), it stays ignored.
 func OnSignals(handle func(n int, s os.Signal), signals ...os.Signal) (stop func()) {
 	received := make(chan os.Signal, 2)
 	if signal.Ignored(syscall.SIGHUP) {
@@ -56,11 +56,12 @@ func OnSignals(handle func(n int, s os.Signal), signals ...os.Signal) (stop func
 	})
 }
 
-// StopSignals ask a process to end: a service manager's, Ctrl-C, a closed terminal.
+// StopSignals are the signals that ask a process to exit: from Ctrl-C, a service manager, or a
+// closed terminal.
 var StopSignals = []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP}
 
-// Interruptible returns a context that ends with ErrInterrupted at one of
-// StopSignals. A second one ends the program.
+// Interruptible returns a context that the first of StopSignals cancels with the cause
+// ErrInterrupted. A second signal exits the process.
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := OnSignals(func(n int, s os.Signal) {
@@ -75,9 +76,9 @@ func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// Drainable returns a context that ends at the first of StopSignals, and a channel
-// that is closed at the second, for a worker that then does not wait for its
-// programs. A third one ends the program, and so does a second Ctrl-C.
+// Drainable implements a worker's staged shutdown. The first of StopSignals cancels drain. The
+// second closes force, which tells the worker not to wait for its running tasks. A third signal
+// exits the process, as does Ctrl-C as the second signal.
 func Drainable(ctx context.Context) (drain context.Context, force <-chan struct{}, stop func()) {
 	drain, cancel := context.WithCancelCause(ctx)
 	forceCh := make(chan struct{})
@@ -97,8 +98,9 @@ func Drainable(ctx context.Context) (drain context.Context, force <-chan struct{
 	}
 }
 
-// SurviveBrokenPipe keeps a process alive whose stdout or stderr is a pipe without a reader:
-// writes then fail, and nothing else. Programs that it starts get the signal as ever.
+// SurviveBrokenPipe keeps the process alive if stdout or stderr is a pipe without a reader, so that
+// writes merely fail. It catches SIGPIPE instead of ignoring it, so that child processes still
+// receive the signal.
 func SurviveBrokenPipe() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 }

@@ -12,18 +12,18 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// StartTracing starts the export of spans, if the environment asks for it; nil: not.
+// StartTracing starts exporting spans if the environment enables it. Otherwise it returns nil.
 func (a *App) StartTracing(ctx context.Context, role, instance string, log *slog.Logger) *otlp.Provider {
 	return otlp.Start(ctx, a.Getenv, otlp.Service{Name: "taskraft-" + role, Instance: instance, Version: a.Version}, log)
 }
 
-// startClientTracing is tracing for a command that makes calls.
+// startClientTracing calls StartTracing for a command that is a client of the masters.
 func (a *App) startClientTracing(ctx context.Context) *otlp.Provider {
 	return a.StartTracing(ctx, "client", strconv.Itoa(os.Getpid()), a.logger())
 }
 
-// withParentTrace is ctx with the trace that this process was started in: a program
-// that a task runs, and submits from, goes on with the task's.
+// withParentTrace adds the trace from TRACEPARENT and TRACESTATE to ctx. A CLI that a task runs
+// thereby continues that task's trace.
 func (a *App) withParentTrace(ctx context.Context) context.Context {
 	sc := tracing.Parse(a.Getenv("TRACEPARENT"), a.Getenv("TRACESTATE"))
 	if !sc.IsValid() {

@@ -16,10 +16,10 @@ import (
 // ArchiveChoices are the values of --archive, in the order of client.Archiving.
 var ArchiveChoices = []string{"all", "failed", "none"}
 
-// backoffValue takes BASE or BASE,MAX.
+// backoffValue parses BASE or BASE,MAX.
 type backoffValue struct{ p *[]time.Duration }
 
-// BackoffValue reads BASE or BASE,MAX.
+// BackoffValue returns a flag value that parses BASE or BASE,MAX into p.
 func BackoffValue(p *[]time.Duration) settings.Value { return backoffValue{p} }
 
 func (b backoffValue) Set(texts []string) error {
@@ -47,11 +47,11 @@ func (b backoffValue) String() string {
 	return strings.Join(out, ",")
 }
 
-// DelayValue is the time until a task starts. A delay of zero or less means now, as a start time in the past does.
-// Scripts compute such delays for reminders that are overdue.
+// DelayValue parses the delay until a task starts. A delay of zero or less means now, just like a
+// start time in the past, because scripts compute such delays for overdue reminders.
 type DelayValue struct {
 	P   *time.Duration
-	Now *bool // set by a delay that means now; may be nil
+	Now *bool // optional; set to true if the delay means now
 }
 
 // Set implements settings.Value.
@@ -70,7 +70,7 @@ func (v DelayValue) Set(texts []string) error {
 
 func (v DelayValue) String() string { return settings.Duration(v.P, 0, tasklimit.MaxDelay).String() }
 
-// WaitRow is the flag that limits how long a command waits.
+// WaitRow returns the --for flag, which limits how long a command waits.
 func WaitRow(p *time.Duration) *settings.Row {
 	return &settings.Row{
 		Flag: "for", Arg: "DURATION", Value: settings.Duration(p, time.Millisecond, 1000*time.Hour),
@@ -78,7 +78,8 @@ func WaitRow(p *time.Duration) *settings.Row {
 	}
 }
 
-// WithWaitLimit applies the limit of WaitRow, if there is one.
+// WithWaitLimit returns a context that expires after d, the value of [WaitRow]. Zero means no
+// limit.
 func WithWaitLimit(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if d == 0 {
 		return context.WithCancel(ctx)
@@ -86,7 +87,7 @@ func WithWaitLimit(ctx context.Context, d time.Duration) (context.Context, conte
 	return context.WithTimeout(ctx, d)
 }
 
-// TimeOrAgoValue is a time, or a duration before now.
+// TimeOrAgoValue parses a time, or a duration that counts back from now.
 type TimeOrAgoValue struct{ P *time.Time }
 
 // Set implements settings.Value.
@@ -106,7 +107,7 @@ func (v TimeOrAgoValue) String() string {
 	return v.P.Format(time.RFC3339Nano)
 }
 
-// QueueWeightsValue takes NAME or NAME=WEIGHT texts.
+// QueueWeightsValue parses a list of queues, each as NAME or NAME=WEIGHT.
 type QueueWeightsValue struct{ P *[]worker.Queue }
 
 // Set implements settings.Value.

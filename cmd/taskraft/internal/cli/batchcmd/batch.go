@@ -53,7 +53,7 @@ func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 	})
 }
 
-// batchState is the state without its prefix.
+// batchState returns the name of a batch's state without the BATCH_ prefix.
 func batchState(b *taskraftv1.Batch) string { return b.GetState().String()[len("BATCH_"):] }
 
 func batchListCommand(a *app.App) *cobra.Command {
@@ -98,7 +98,7 @@ func batchGetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// batchIDArg takes one id.
+// batchIDArg returns an argument check that accepts exactly one batch id, and stores it in ids.
 func batchIDArg(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
@@ -120,7 +120,7 @@ func batchIDArg(ids *[]uint64, verb string) func(*cobra.Command, []string) []set
 func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
 	return a.Printer().PrintObject(b, FormatBatchID(b), func(w io.Writer) error {
 		tasks := ""
-		if hasParts(b) { // other tasks may lie between its parts
+		if hasParts(b) { // the ids of other tasks may lie between the parts
 			tasks = fmt.Sprintf("%d in all parts, from id %d", b.GetTotal(), b.GetFirstTask())
 		} else if b.GetFirstTask() != 0 {
 			tasks = fmt.Sprintf("%d, ids %d to %d", b.GetTotal(), b.GetFirstTask(), b.GetFirstTask()+b.GetTotal()-1)
@@ -159,9 +159,10 @@ tasks SUCCEEDED, 3 if any is DEAD, and otherwise 4 if any is CANCELLED.`,
 	})
 }
 
-// WaitBatch waits for a batch, shows it, and returns its code.
+// WaitBatch waits for a batch and its further parts to finish, and prints their counters. The
+// returned error carries the batch's exit code.
 func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	first, err := c.Batch(ctx, id) // like the wait, it outlasts an outage
+	first, err := c.Batch(ctx, id) // no call timeout: like the wait itself, this call must outlast an outage
 	var parts Parts
 	if err == nil {
 		parts, err = LoadParts(ctx, a, c, first)
@@ -188,7 +189,8 @@ func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) err
 	return cmp.Or(batchFailure(all), parts.checkComplete())
 }
 
-// sampleDeadTasks returns enough DEAD tasks for a summary, or none if the caller is not allowed to list them.
+// sampleDeadTasks returns up to maxListedFailures DEAD tasks for a summary, or none if the caller
+// is not allowed to list them.
 func sampleDeadTasks(ctx context.Context, a *app.App, c *client.Client, parts Parts) (dead []*taskraftv1.Task) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -201,7 +203,8 @@ func sampleDeadTasks(ctx context.Context, a *app.App, c *client.Client, parts Pa
 	return dead
 }
 
-// batchWaitFailure is the error of a wait that was cut short, with how to go on.
+// batchWaitFailure converts the error of an interrupted or timed-out wait into a failure that
+// suggests how to resume waiting. It returns other errors unchanged.
 func batchWaitFailure(ctx context.Context, err error, id uint64) error {
 	try := fmt.Sprintf("taskraft batch wait %d", id)
 	switch {
@@ -215,7 +218,8 @@ func batchWaitFailure(ctx context.Context, err error, id uint64) error {
 	return err
 }
 
-// batchFailure is nil when all tasks SUCCEEDED, and the batch's exit code otherwise.
+// batchFailure returns an error with the batch's exit code if any task is DEAD or CANCELLED, and
+// otherwise nil.
 func batchFailure(b *taskraftv1.Batch) error {
 	switch {
 	case b.GetDead() > 0:
@@ -242,7 +246,7 @@ func batchCancelCommand(a *app.App) *cobra.Command {
 				if err == nil {
 					cancelledInLaterParts, err = CancelParts(ctx, a, c, parts[1:], cancelReason)
 				}
-				if err != nil && !errors.Is(err, client.ErrNotAllowed) { // the cancel itself names the missing role
+				if err != nil && !errors.Is(err, client.ErrNotAllowed) { // CancelBatch below reports the missing role
 					return err
 				}
 				callCtx, cancel := a.CallContext(ctx)
@@ -257,7 +261,7 @@ func batchCancelCommand(a *app.App) *cobra.Command {
 				a.Info("batch %d: %s cancelled; running tasks are being stopped", ids[0], phrase.Plural(int(count+cancelledInLaterParts), "task"))
 				parts, err = findParts(ctx, a, c, ids[0])
 				if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.BatchNotFound {
-					return nil // it was not committed, and is gone
+					return nil // the batch was not committed yet, so cancelling it has deleted it
 				}
 				if err != nil {
 					return err

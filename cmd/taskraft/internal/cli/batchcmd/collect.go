@@ -31,15 +31,15 @@ const (
 	maxListedFailures = 20
 )
 
-// CollectFlags say how the output of a batch is collected.
+// CollectFlags controls how the output of a batch is collected.
 type CollectFlags struct {
 	Ordered, Tag, Quiet bool
 	Results             string
 	MaxFailures         int
-	Drain               bool   // MaxFailures spares the running tasks
-	Queue               string // of the tasks, for drain
+	Drain               bool   // at MaxFailures, let the running tasks finish
+	Queue               string // the tasks' queue, which Drain needs
 	Live                bool   // print lines while the tasks run
-	logs                bool   // print what handlers have written instead of their results
+	logs                bool   // print the handlers' output instead of their results
 }
 
 // Rows binds the flags.
@@ -51,8 +51,9 @@ func (f *CollectFlags) Rows() settings.Table {
 	}
 }
 
-// PrepareResultsDir creates the directory for the results of so many tasks, so that a wrong one is found before any
-// task runs. It warns of results that they will not replace, which may be the only copy and are therefore kept.
+// PrepareResultsDir creates the --results directory for a run with the given number of tasks, so
+// that a bad path is detected before any task runs. It warns about results of an earlier run that
+// will not be overwritten. It does not delete them, because they may be the only copy.
 func PrepareResultsDir(a *app.App, f CollectFlags, tasks uint64) error {
 	if f.Results == "" {
 		return nil
@@ -60,7 +61,7 @@ func PrepareResultsDir(a *app.App, f CollectFlags, tasks uint64) error {
 	if err := os.MkdirAll(f.Results, 0o777); err != nil {
 		return exit.With(exit.Usage, "", "--results: %w", err)
 	}
-	entries, _ := os.ReadDir(f.Results) // the results can be written without the permission to list
+	entries, _ := os.ReadDir(f.Results) // writing results needs no permission to list the directory
 	var stale []uint64
 	for _, entry := range entries {
 		if n, err := strconv.ParseUint(entry.Name(), 10, 64); err == nil && n > tasks && app.AllExist([]string{filepath.Join(f.Results, entry.Name(), "input")}) {
@@ -74,8 +75,8 @@ func PrepareResultsDir(a *app.App, f CollectFlags, tasks uint64) error {
 	return nil
 }
 
-// Collect waits for the tasks of a batch, prints the output of each, and then a summary. reported is true if it
-// got that far. The error then has the batch's exit code.
+// Collect waits for the tasks of a batch, and prints each task's output and then a summary.
+// reported is true if it reached the summary, in which case err carries the batch's exit code.
 func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, flags CollectFlags) (reported bool, err error) {
 	return CollectFeed(ctx, a, c, closedFeed(parts), flags)
 }
@@ -94,7 +95,7 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 	var halted atomic.Bool
 	halt := func(failed uint64) {
 		if flags.MaxFailures > 0 && failed >= uint64(flags.MaxFailures) && !halted.Swap(true) {
-			halted.Store(Halt(ctx, a, c, feed.currentParts(), flags) == nil) // the next poll tries again
+			halted.Store(Halt(ctx, a, c, feed.currentParts(), flags) == nil) // after a failure, the next poll tries again
 		}
 	}
 	progress, stop := showProgress(ctx, a, c, feed, flags.Quiet, func(all *taskraftv1.Batch) { halt(all.GetDead()) })
@@ -135,7 +136,7 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 				progress.printAbove(func() { a.Info("taskraft: input %d: %v", ended.Place+1, err) })
 			}
 		} else if err != nil {
-			abort(err) // WaitAll waits for feed.tasks
+			abort(err) // stops feed.taskIDs, for which WaitAll waits
 			return false, cmp.Or(aborted(), err)
 		}
 	}
@@ -153,7 +154,8 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 	return true, sum.report(a)
 }
 
-// withCommandResult returns a task with its command's result, which the list of its files can make a large value.
+// withCommandResult returns t with its result loaded, if it is a command task. The list of files in
+// such a result can make it a large value, which needs a separate download.
 func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) *taskraftv1.Task {
 	if t.GetSpec().GetKind() != taskcmd.ProgramKind {
 		return t
@@ -166,7 +168,7 @@ func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *tas
 	return loaded
 }
 
-// TooManyFailuresReason is the reason with which Halt cancels.
+// TooManyFailuresReason is the cancellation reason that Halt records.
 const TooManyFailuresReason = "too many failures"
 
 // Halt cancels the remaining tasks after too many failures.
@@ -184,16 +186,17 @@ func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, flags 
 	return nil
 }
 
-// runSummary counts how the tasks of a batch have finished.
+// runSummary counts the outcomes of a run's tasks.
 type runSummary struct {
 	batch, total                           uint64
 	succeeded, dead, cancelled, incomplete uint64
-	hasFiles                               bool               // the run has some
-	failed                                 []*taskraftv1.Task // some of the dead
-	reportedWorkers                        []string           // workers
+	hasFiles                               bool               // the run transfers files
+	failed                                 []*taskraftv1.Task // up to maxListedFailures DEAD tasks
+	reportedWorkers                        []string           // the workers that warnOfBrokenWorkers has reported
 }
 
-// warnOfBrokenWorkers reports, once each, the workers that could not do a task which another one then did.
+// warnOfBrokenWorkers warns, once for each worker, about workers that failed a task or released it
+// with an error before another worker took it over.
 func (s *runSummary) warnOfBrokenWorkers(a *app.App, t *taskraftv1.Task) {
 	for _, e := range t.GetEnded() {
 		worker, verb := e.GetWorkerId(), "handed on"
@@ -227,7 +230,7 @@ func (s *runSummary) report(a *app.App) error {
 	id, total := s.batch, phrase.Plural(int(s.total), "task")
 	listFailures(a, s.failed, s.dead)
 	retry := fmt.Sprintf("taskraft batch retry %d", id)
-	if s.hasFiles { // only run moves them
+	if s.hasFiles { // only `taskraft run` transfers the files
 		retry = "the same taskraft run command with --resume runs what has not succeeded"
 	}
 	switch {
@@ -250,7 +253,8 @@ func (s *runSummary) report(a *app.App) error {
 	return nil
 }
 
-// listFailures names some of so many failed tasks by their inputs.
+// listFailures prints a sample of the failed tasks, identified by their inputs, and how many of the
+// total it omits.
 func listFailures(a *app.App, sample []*taskraftv1.Task, total uint64) {
 	slices.SortFunc(sample, func(x, y *taskraftv1.Task) int { return cmp.Compare(x.GetId(), y.GetId()) })
 	for _, t := range sample {

@@ -12,14 +12,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// discardReport names the files that commands have left in their private directories, and that have not come back.
+// discardReport warns about files that commands left in their private directories, and that were
+// discarded instead of returned.
 type discardReport struct {
-	tasks      int    // that have left some
-	unreported int    // failed tasks whose last attempt has no result, as after a timeout
-	oldWorker  string // one that does not list them
+	tasks      int    // the number of tasks with discarded files
+	unreported int    // the number of failed tasks whose last attempt has no result, as after a timeout
+	oldWorker  string // a worker that is too old to list discarded files
 }
 
-// add warns of a task's discarded files. hasFiles is true in a run with files.
+// add warns about a task's discarded files. hasFiles is true if the run transfers files.
 func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
 	if ended := t.GetEnded(); hasFiles && t.GetState() == taskraftv1.TaskState_DEAD && len(ended) > 0 && !commandresult.HasResult(ended[len(ended)-1]) {
 		r.unreported++
@@ -46,7 +47,7 @@ func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
 	a.Warn("task %d: discarded %.2500s", t.GetId(), show.Clean(names))
 }
 
-// finish prints the total.
+// finish prints the totals.
 func (r *discardReport) finish(a *app.App) {
 	if r.tasks > 0 {
 		a.Warn("%s created or changed files that did not come back: fetch results with --return, and write scratch files to $TMPDIR", phrase.Plural(r.tasks, "task"))

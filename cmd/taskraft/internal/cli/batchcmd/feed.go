@@ -10,25 +10,28 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Feed is the batches of a run that may still grow. One goroutine adds parts and fetches the files of their tasks, while
-// [CollectFeed] prints them.
+// Feed holds the parts of a run that may still be growing. One goroutine adds parts and fetches the
+// files of their tasks, while [CollectFeed] prints the tasks.
 type Feed struct {
-	total uint64 // tasks, with those that are not submitted yet
+	total uint64 // the number of tasks, including those not submitted yet
 
 	mu      sync.Mutex
 	parts   Parts
-	fetched map[uint64]fetchedTask // tasks that have not been printed yet
+	fetched map[uint64]fetchedTask // tasks whose files have been fetched, until they are printed
 	closed  bool
 	err     error
-	changed chan struct{} // closed at the next change
+	changed chan struct{} // closed and replaced at each update
 }
 
+// fetchedTask is the outcome of fetching a finished task's files.
 type fetchedTask struct {
-	record     *taskraftv1.Task // only if a retry can make two readers see different outcomes
-	missingErr error            // why a file is
+	// record is the task as the fetcher saw it. It is set only if a retry could make the printer
+	// see a different outcome.
+	record     *taskraftv1.Task
+	missingErr error // the reason why a file is missing, or nil
 }
 
-// NewFeed returns an open Feed with the first parts of so many tasks.
+// NewFeed returns an open Feed with the initial parts of a run that will have total tasks.
 func NewFeed(parts Parts, total int) *Feed {
 	return &Feed{parts: slices.Clone(parts), total: uint64(total), fetched: make(map[uint64]fetchedTask), changed: make(chan struct{})}
 }
@@ -41,7 +44,8 @@ func closedFeed(parts Parts) *Feed {
 // Add appends a part.
 func (f *Feed) Add(b *taskraftv1.Batch) { f.update(func() { f.parts = append(f.parts, b) }) }
 
-// MarkFetched lets a task be printed with this outcome. missing is reported with it.
+// MarkFetched records that a finished task's files have been fetched, which allows the task to be
+// printed with the outcome in e. missingErr, if not nil, is reported along with it.
 func (f *Feed) MarkFetched(e client.Ended, missingErr error) {
 	t := fetchedTask{missingErr: missingErr}
 	if e.Task.GetGeneration() > 1 || e.Task.GetState() != taskraftv1.TaskState_SUCCEEDED {
@@ -50,9 +54,10 @@ func (f *Feed) MarkFetched(e client.Ended, missingErr error) {
 	f.update(func() { f.fetched[e.ID] = t })
 }
 
-// Close ends the Feed, with the error that has stopped it, if any.
+// Close marks the Feed as complete. err is the error that stopped the submission, or nil.
 func (f *Feed) Close(err error) { f.update(func() { f.closed, f.err = true, err }) }
 
+// update calls apply with mu held, and wakes all waiters.
 func (f *Feed) update(apply func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -61,14 +66,15 @@ func (f *Feed) update(apply func()) {
 	f.changed = make(chan struct{})
 }
 
-// currentParts returns the parts so far, which the caller must not change.
+// currentParts returns the parts added so far. The caller must not modify them.
 func (f *Feed) currentParts() Parts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.parts
 }
 
-// await waits until ready, which is called with mu held, is true. If the Feed closes first, it returns false and its error.
+// await blocks until ready returns true. It calls ready with mu held. If the Feed is closed first,
+// await returns false and the Feed's error.
 func (f *Feed) await(ctx context.Context, ready func() bool) (bool, error) {
 	for {
 		f.mu.Lock()
@@ -86,11 +92,12 @@ func (f *Feed) await(ctx context.Context, ready func() bool) (bool, error) {
 	}
 }
 
-// taskIDs yields the ids of all tasks, and waits for those of later parts.
+// taskIDs yields the ids of all tasks in order, and waits for further parts until the Feed is
+// closed.
 func (f *Feed) taskIDs(ctx context.Context) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		for i := 0; ; i++ {
-			if more, _ := f.await(ctx, func() bool { return i < len(f.parts) }); !more { // end has the error
+			if more, _ := f.await(ctx, func() bool { return i < len(f.parts) }); !more { // awaitClose reports the error
 				return
 			}
 			b := f.currentParts()[i]
@@ -103,7 +110,7 @@ func (f *Feed) taskIDs(ctx context.Context) iter.Seq[uint64] {
 	}
 }
 
-// awaitFiles waits until the files of a finished task are in their places, or missing.
+// awaitFiles waits until the files of a finished task have been saved, or have been found missing.
 func (f *Feed) awaitFiles(ctx context.Context, id uint64) (t fetchedTask, err error) {
 	_, err = f.await(ctx, func() (ok bool) {
 		t, ok = f.fetched[id]

@@ -18,19 +18,21 @@ const InputLabel = "input"
 // MaxLabelBytes is the masters' limit for the value of a label.
 const MaxLabelBytes = 256
 
-// An input that is too long for its label is kept in one of these variables of the payload, to which no field can be added.
+// An input that is too long for its label is stored in one of these environment variables of the
+// command, because no field can be added to the payload's format.
 const (
 	InputVariable      = "RUN_INPUT"
-	InputRangeVariable = "RUN_INPUT_AT" // its offset and length in the joined arguments
+	InputRangeVariable = "RUN_INPUT_AT" // the input's offset and length within the space-joined arguments
 )
 
-// FullInput returns the input of a task. If whole is false, only its beginning is known.
+// FullInput returns the input of a task. If its label is truncated, it recovers the input from the
+// payload. If that fails, it returns the label, and complete is false.
 func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (input string, complete bool) {
 	label := t.GetSpec().GetLabels()[InputLabel]
 	if len(label) < MaxLabelBytes-3 || !strings.HasSuffix(label, "…") {
 		return label, true
 	}
-	t, _ = c.Get(ctx, t.GetId()) // without its payload, the label is all
+	t, _ = c.Get(ctx, t.GetId()) // if the payload cannot be read, fall back to the label
 	t, _ = taskcmd.LoadBlobs(ctx, a, c, t)
 	if command, err := cmdpayload.Parse(t.GetSpec().GetPayload()); err == nil {
 		var offset, size uint32
@@ -45,7 +47,7 @@ func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	return label, false
 }
 
-// loadInput returns the whole input of a task, or warns that only its beginning is known.
+// loadInput returns the input of a task, and warns if only a truncated input is available.
 func (p *taskPrinter) loadInput(ctx context.Context, t *taskraftv1.Task) string {
 	input, complete := FullInput(ctx, p.app, p.client, t)
 	if !complete {

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// jobsKeyPattern matches the concurrency key of a run with --jobs. The queue's limit for that key changes --jobs.
+// jobsKeyPattern matches the concurrency key of a run with --jobs. Setting the queue's limit for
+// that key overrides --jobs.
 var jobsKeyPattern = regexp.MustCompile(`\d:run-[0-9a-f]{8}$`)
 
 func batchSetCommand(a *app.App) *cobra.Command {
@@ -48,7 +49,8 @@ func batchSetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// lookupJobsKey returns the queue of a run, and the key that limits it or "".
+// lookupJobsKey returns the queue of a run, and the concurrency key that enforces its --jobs. key
+// is "" if the run has no such limit.
 func lookupJobsKey(ctx context.Context, c *client.Client, parts Parts) (queue, key string, err error) {
 	t, err := c.Get(ctx, parts[len(parts)-1].GetFirstTask())
 	if jobsKeyPattern.MatchString(t.GetSpec().GetConcurrencyKey()) {
@@ -73,7 +75,8 @@ func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, job
 	return nil
 }
 
-// ResetJobs undoes setJobs, because a queue has room for only so many limits.
+// ResetJobs removes the key limit that setJobs has added, because a queue can hold only a limited
+// number of them.
 func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -89,7 +92,9 @@ func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	}
 }
 
-// WarnOfMissingSlots reports that the workers of a queue cannot run so many tasks at a time, if the token may see them.
+// WarnOfMissingSlots prints a notice if a queue's workers have fewer slots than jobs. It also warns
+// if no worker serves a queue that is named like a program, which suggests GNU parallel's -q. It
+// prints nothing if the token may not list workers.
 func WarnOfMissingSlots(ctx context.Context, a *app.App, c *client.Client, queue string, jobs int) {
 	_, lookPathErr := exec.LookPath(queue)
 	if jobs < 2 && lookPathErr != nil {

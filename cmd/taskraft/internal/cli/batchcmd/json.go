@@ -17,9 +17,10 @@ import (
 type outputSplicer struct {
 	to      io.Writer
 	enabled bool
-	splices []splice // for the next write
+	splices []splice // applied by the next Write
 }
 
+// splice is a marker in the JSON, with the function that writes its replacement.
 type splice struct {
 	marker string
 	write  func(io.Writer) error
@@ -27,7 +28,8 @@ type splice struct {
 
 var errNotText = errors.New("not UTF-8")
 
-// fields returns output as text, or as base64 if it is not UTF-8. Either can be a marker.
+// fields returns a task's output as text, or as base64 if it is not UTF-8. For output that has
+// spilled to a file, it may return a marker instead, which the next Write replaces.
 func (w *outputSplicer) fields(output *Spool) (text, encoded string, err error) {
 	if output.file == nil || !w.enabled {
 		data, err := io.ReadAll(output.Reader())
@@ -72,7 +74,7 @@ func copyBase64(to io.Writer, from io.Reader) error {
 	return cmp.Or(err, encoder.Close(), buffered.Flush())
 }
 
-// copyEscaped copies text as the inside of a JSON string.
+// copyEscaped copies text with JSON string escaping, but without the surrounding quotes.
 func copyEscaped(to io.Writer, from io.Reader) error {
 	return forEachTextChunk(from, func(text []byte) error {
 		quoted, err := json.Marshal(string(text))
@@ -83,7 +85,8 @@ func copyEscaped(to io.Writer, from io.Reader) error {
 	})
 }
 
-// forEachTextChunk calls do with pieces of whole characters, or returns errNotText.
+// forEachTextChunk reads from in chunks that end at character boundaries, and calls f for each. It
+// returns errNotText at the first chunk that is not valid UTF-8.
 func forEachTextChunk(from io.Reader, f func([]byte) error) error {
 	in := bufio.NewReaderSize(from, 64<<10)
 	for {
@@ -103,6 +106,6 @@ func forEachTextChunk(from io.Reader, f func([]byte) error) error {
 		if callErr := f(text); callErr != nil || err != nil {
 			return callErr
 		}
-		_, _ = in.Discard(len(text)) // they are buffered
+		_, _ = in.Discard(len(text)) // cannot fail, because the bytes are buffered
 	}
 }

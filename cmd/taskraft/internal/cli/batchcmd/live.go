@@ -11,39 +11,43 @@ import (
 )
 
 const (
-	// maxFollowedTasks is how many unfinished tasks are followed. They are the first ones, because tasks start in their order.
+	// maxFollowedTasks is how many unfinished tasks are followed at a time. The earliest ones are
+	// chosen, because tasks start in order.
 	maxFollowedTasks = 200
-	// maxLiveLineBytes bounds the memory for an open line. From a longer one on, a task's output waits for its end.
+	// maxLiveLineBytes limits the buffer for an incomplete line. If a line is longer, the rest of
+	// that task's output is printed when the task finishes.
 	maxLiveLineBytes = 1 << 20
 )
 
-// liveOutput prints whole lines of tasks while they run. What it has not printed when a task finishes is printed from the
-// stored output, so a stream that breaks loses nothing.
+// liveOutput prints the complete lines of tasks' output while the tasks run. When a task finishes,
+// the rest is printed from its stored output, so a broken stream loses nothing.
 type liveOutput struct {
 	printer       *taskPrinter
 	aboveProgress func(print func())
 	fail          func(error)
-	stop          func() // ends the search for new parts
+	stop          func() // stops polling for new parts
 
 	mu        sync.Mutex
-	nextIndex uint64               // the place of the next task to follow, from 0
-	capacity  int                  // how many more can be followed
-	tasks     map[uint64]*liveTask // nil for a task that has finished before its turn
+	nextIndex uint64               // the zero-based index in the run of the next task to follow
+	capacity  int                  // how many more tasks can be followed
+	tasks     map[uint64]*liveTask // a nil value marks a task that finished before it was followed
 }
 
-// liveTask is a task that is followed.
+// liveTask is a task whose output is being followed.
 type liveTask struct {
 	stop    func()
 	printed printedOutput
 }
 
-// printedOutput is how many bytes of an attempt's standard output and standard error have been printed.
+// printedOutput counts the bytes of an attempt's standard output and standard error that have been
+// printed.
 type printedOutput struct {
 	fence uint64
 	bytes [2]int
 }
 
-// followLive begins to follow the tasks. fail gets the error of a write.
+// followLive starts following the output of the run's tasks. Output is printed through
+// aboveProgress, and write errors are passed to fail.
 func (p *taskPrinter) followLive(ctx context.Context, aboveProgress func(func()), fail func(error)) *liveOutput {
 	l := &liveOutput{printer: p, aboveProgress: aboveProgress, fail: fail, tasks: make(map[uint64]*liveTask)}
 	if l.capacity = maxFollowedTasks; p.flags.Ordered {
@@ -58,7 +62,7 @@ func (p *taskPrinter) followLive(ctx context.Context, aboveProgress func(func())
 	return l
 }
 
-// followMore is called with mu held.
+// followMore starts following the next tasks, as far as capacity allows. The caller must hold mu.
 func (l *liveOutput) followMore(ctx context.Context) {
 	for parts := l.printer.feed.currentParts(); l.capacity > 0; l.nextIndex++ {
 		id := parts.TaskAt(l.nextIndex)
@@ -84,7 +88,7 @@ func (l *liveOutput) followMore(ctx context.Context) {
 func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutput) {
 	var task *taskraftv1.Task
 	var partial [2][]byte
-	var minFence uint64 // the attempts before this one had ended when the stream began
+	var minFence uint64 // attempts with lower fencing tokens had finished before the stream started
 	for u, err := range l.printer.client.Follow(ctx, id) {
 		if err != nil {
 			return
@@ -122,7 +126,8 @@ func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutp
 	}
 }
 
-// finish stops following a task, calls print for the rest of its output, and then follows another one. l may be nil.
+// finish stops following a task, calls print for the rest of its output, and then follows the next
+// task. l may be nil.
 func (l *liveOutput) finish(ctx context.Context, id uint64, print func(printedOutput)) {
 	if l == nil {
 		print(printedOutput{})
@@ -152,7 +157,7 @@ func (l *liveOutput) close() {
 	}
 }
 
-// skipWriter drops the first bytes.
+// skipWriter discards the first skip bytes that are written to it.
 type skipWriter struct {
 	to   io.Writer
 	skip int

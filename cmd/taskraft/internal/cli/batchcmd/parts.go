@@ -18,27 +18,32 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Parts is a batch, or all the batches of a large run in their order. The id of the first stands for all.
+// Parts is a single batch, or all batches of a large run in order. The id of the first batch
+// identifies the whole run.
 type Parts []*taskraftv1.Batch
 
-// PartSuffix ends the names of a large run's batches.
+// PartSuffix is the format of the suffix that the names of a large run's batches have.
 const PartSuffix = " (part %d of %d)"
 
-// FilesPartSuffix takes its place in a run with files, whose parts depend on the room in the cluster.
+// FilesPartSuffix replaces PartSuffix in a run that transfers files. It holds the number of tasks,
+// because the number of parts depends on the cluster's free space and is not known in advance.
 const FilesPartSuffix = " (part %d; tasks with files: %d)"
 
-// fileRunTotal returns the number of tasks in the run with files that begins with this batch, or 0.
+// fileRunTotal returns the total number of tasks if b is the first part of a run that transfers
+// files, and otherwise 0.
 func fileRunTotal(b *taskraftv1.Batch) uint64 { return uint64(parseSuffixCount(b, FilesPartSuffix)) }
 
-// HasFiles reports whether a run with files begins with this batch.
+// HasFiles reports whether b is the first part of a run that transfers files.
 func HasFiles(b *taskraftv1.Batch) bool { return fileRunTotal(b) > 0 }
 
 func hasParts(b *taskraftv1.Batch) bool { return partCount(b) > 1 || fileRunTotal(b) > b.GetTotal() }
 
-// partCount returns how many batches begin with this one.
+// partCount returns the number of parts that the name of a first part announces, or 1 for any other
+// batch.
 func partCount(b *taskraftv1.Batch) int { return max(parseSuffixCount(b, PartSuffix), 1) }
 
-// parseSuffixCount returns the second number in the suffix of a first part, or 0.
+// parseSuffixCount parses the end of a batch's name with the format suffix, and returns the second
+// number. It returns 0 if the name does not match or the batch is not part 1.
 func parseSuffixCount(b *taskraftv1.Batch, suffix string) int {
 	var number, count int
 	start := max(strings.LastIndex(b.GetName(), " (part "), 0)
@@ -59,7 +64,7 @@ func findParts(ctx context.Context, a *app.App, c *client.Client, id uint64) (Pa
 	return LoadParts(ctx, a, c, first)
 }
 
-// LoadParts returns a batch with those of its further parts that exist.
+// LoadParts returns first, followed by those of its further parts that have been submitted.
 func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) (Parts, error) {
 	parts := Parts{first}
 	if !hasParts(first) {
@@ -83,7 +88,7 @@ func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraf
 	return parts, nil
 }
 
-// checkComplete is the error for a run of which some batches do not exist, or nil.
+// checkComplete returns an error if some of a run's parts have not been submitted.
 func (p Parts) checkComplete() error {
 	if got, want := p.Sum().GetTotal(), fileRunTotal(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
 		return exit.With(exit.Error, "the same taskraft run command submits the rest while it is attached", "only %d of the %d tasks of batch %d were submitted", got, want, p[0].GetId())
@@ -94,7 +99,7 @@ func (p Parts) checkComplete() error {
 	return nil
 }
 
-// Sum returns the first batch with the counters of all.
+// Sum returns a copy of the first batch with the combined counters and state of all parts.
 func (p Parts) Sum() *taskraftv1.Batch {
 	all := proto.CloneOf(p[0])
 	for _, b := range p[1:] {
@@ -119,7 +124,7 @@ func finishedCount(b *taskraftv1.Batch) uint64 {
 	return b.GetSucceeded() + b.GetDead() + b.GetCancelled()
 }
 
-// TaskAt returns the id of the task at a place, from 0, or 0 if there is none.
+// TaskAt returns the id of the task at a zero-based index in the run, or 0 if there is none.
 func (p Parts) TaskAt(index uint64) uint64 {
 	for _, b := range p {
 		if index < b.GetTotal() {
@@ -130,7 +135,7 @@ func (p Parts) TaskAt(index uint64) uint64 {
 	return 0
 }
 
-// taskNumber returns the place of a task among all tasks, from 1.
+// taskNumber returns the one-based position of a task in the run, or 0 if the task is not in it.
 func (p Parts) taskNumber(id uint64) (n uint64) {
 	for _, b := range p {
 		if id >= b.GetFirstTask() && id < b.GetFirstTask()+b.GetTotal() {
@@ -141,7 +146,7 @@ func (p Parts) taskNumber(id uint64) (n uint64) {
 	return 0
 }
 
-// RefreshParts reads the counters of the batches that had not finished again.
+// RefreshParts reloads the unfinished batches in parts, in place.
 func RefreshParts(ctx context.Context, a *app.App, c *client.Client, parts Parts) error {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -158,8 +163,8 @@ func RefreshParts(ctx context.Context, a *app.App, c *client.Client, parts Parts
 	return nil
 }
 
-// CancelParts cancels the unfinished tasks, and returns their number. It begins with the last batch, so that its
-// tasks do not start in the slots that the first one frees.
+// CancelParts cancels the unfinished tasks, and returns their number. It starts with the last
+// batch, so that later tasks do not start in the slots that cancelling earlier batches frees.
 func CancelParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, cancelReason string) (count uint64, err error) {
 	for _, b := range slices.Backward(parts) {
 		ctx, cancel := a.CallContext(ctx)
@@ -213,8 +218,8 @@ func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1
 	return sweep, filter.Queue, err
 }
 
-// ReleaseRun lets the same command line start a new run. With results, the tasks' records are also left to the
-// retention of their queue.
+// ReleaseRun releases a run's idempotency key, so that the same command line starts a new run. If
+// releaseResults is set, it also leaves the tasks' records to their queue's retention.
 func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, releaseResults bool) error {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -237,10 +242,11 @@ func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 // RunTimeout is the longest timeout that a task can have.
 const RunTimeout = tasklimit.MaxTimeout
 
-// RunKeyPrefix begins the idempotency keys of the batches that run creates.
+// RunKeyPrefix is the prefix of the idempotency keys of the batches that `taskraft run` creates.
 const RunKeyPrefix = "run:"
 
-// PartKey returns the idempotency key of a later part of the run that begins with the batch first.
+// PartKey returns the idempotency key of a later part of the run whose first batch has the id
+// first.
 func PartKey(first uint64, number int) string {
 	return fmt.Sprintf("%s%d:%d", RunKeyPrefix, first, number)
 }

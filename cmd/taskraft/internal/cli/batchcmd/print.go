@@ -21,17 +21,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// taskPrinter prints what the tasks of a batch have left, one task at a time.
+// taskPrinter prints the output or results of a run's tasks, one task at a time.
 type taskPrinter struct {
 	app     *app.App
 	client  *client.Client
 	feed    *Feed
 	flags   CollectFlags
-	splicer outputSplicer           // through which list prints
-	list    *show.List[*taskResult] // nil: the format is for people
+	splicer outputSplicer           // the writer behind list
+	list    *show.List[*taskResult] // nil unless the output format is for programs
 }
 
-// taskResult is a finished task as -o json shows it. Output that is not UTF-8 is in the fields for base64.
+// taskResult is the JSON output for a finished task. Output that is not UTF-8 is in the base64
+// fields.
 type taskResult struct {
 	Number       uint64  `json:"number"`
 	Input        string  `json:"input"`
@@ -64,7 +65,8 @@ func (p *taskPrinter) close() error {
 	return p.list.Close()
 }
 
-// print prints a task, in the form that the flags ask for.
+// print outputs a finished task as the flags specify: to the --results directory, as a record, or
+// as plain output. printed is the part that live output has already shown.
 func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed printedOutput) error {
 	var stdout, stderr Spool
 	defer stdout.Close()
@@ -95,7 +97,8 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 	return cmp.Or(p.list.Add(r), err)
 }
 
-// commandExitCode returns the exit status of a task's command, or nil if it did not exit by itself.
+// commandExitCode returns the exit status of a task's command, or nil if the command did not exit
+// by itself.
 func commandExitCode(t *taskraftv1.Task) *int {
 	if r := taskcmd.RecordedOutput(t); r != nil && r.Signal == "" && t.GetState() != taskraftv1.TaskState_CANCELLED {
 		return &r.ExitCode
@@ -107,7 +110,7 @@ func commandExitCode(t *taskraftv1.Task) *int {
 func (p *taskPrinter) copyOutput(ctx context.Context, t *taskraftv1.Task, stdout, stderr io.Writer) error {
 	switch {
 	case p.flags.logs:
-	case t.GetState() == taskraftv1.TaskState_CANCELLED: // it was cut off at any point
+	case t.GetState() == taskraftv1.TaskState_CANCELLED: // its output may stop at an arbitrary point
 		return nil
 	case t.GetResultRestricted() && t.GetState() == taskraftv1.TaskState_SUCCEEDED:
 		return taskcmd.RestrictedResultError(t)
@@ -122,7 +125,7 @@ func (p *taskPrinter) copyOutput(ctx context.Context, t *taskraftv1.Task, stdout
 	}
 	err := p.client.CopyOutput(ctx, t, stdout, stderr)
 	if errors.Is(err, client.ErrOutputIncomplete) && t.GetState() != taskraftv1.TaskState_SUCCEEDED && len(t.GetResult()) == 0 {
-		return nil // it never started or was killed, and is reported as failed
+		return nil // the command never started or was killed, and the summary reports the failure
 	}
 	return err
 }
@@ -141,7 +144,8 @@ func (p *taskPrinter) warnOfRestart(id uint64) {
 	p.app.Warn("input %d has started again, so its output begins again", p.feed.currentParts().taskNumber(id))
 }
 
-// printRemaining prints the rest of a task's output where the command would have written it.
+// printRemaining prints the part of a task's output that live output has not shown, each stream to
+// the CLI's corresponding stream.
 func (p *taskPrinter) printRemaining(ctx context.Context, t *taskraftv1.Task, printed printedOutput) error {
 	if printed.fence != taskcmd.LastFence(t) && printed.bytes != [2]int{} {
 		p.warnOfRestart(t.GetId())
@@ -153,20 +157,22 @@ func (p *taskPrinter) printRemaining(ctx context.Context, t *taskraftv1.Task, pr
 	if p.flags.logs && errors.Is(err, client.ErrOutputIncomplete) && probablyHadNoOutput(ctx, p.app, p.client, t) {
 		err = nil
 	}
-	// Files and pipes get the exact bytes. A progress bar or the next tag would spoil an open line.
+	// Files and pipes get the exact bytes. Otherwise, finish an incomplete line, which the progress
+	// bar or the next tag would garble.
 	if p.flags.Tag || app.IsTerminal(p.app.Out) || t.GetSpec().GetKind() != taskcmd.ProgramKind {
 		err = cmp.Or(stdout.endLine(), err)
 	}
 	return cmp.Or(stderr.endLine(), err)
 }
 
-// saveResults writes the files of a task. status comes last, so a directory that has it is complete.
+// saveResults writes a task's files in the --results directory. It writes "status" last, so a
+// directory with that file is complete.
 func (p *taskPrinter) saveResults(ctx context.Context, t *taskraftv1.Task) error {
 	dir := filepath.Join(p.flags.Results, strconv.FormatUint(p.feed.currentParts().taskNumber(t.GetId()), 10))
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}
-	_ = os.Remove(filepath.Join(dir, "status")) // of an earlier run, if there was one
+	_ = os.Remove(filepath.Join(dir, "status")) // an earlier run may have left one
 	stdout, err := os.Create(filepath.Join(dir, "stdout"))
 	if err != nil {
 		return err
@@ -187,11 +193,11 @@ func (p *taskPrinter) saveResults(ctx context.Context, t *taskraftv1.Task) error
 	return os.WriteFile(filepath.Join(dir, "status"), fmt.Appendln(nil, status), 0o666)
 }
 
-// lineWriter begins each line with a tag, which may be empty.
+// lineWriter prefixes each line with a tag, which may be empty.
 type lineWriter struct {
 	to      io.Writer
 	tag     string
-	midLine bool // the last line has no end
+	midLine bool // the last write did not end with a newline
 }
 
 func (w *lineWriter) Write(data []byte) (int, error) {

@@ -18,36 +18,39 @@ import (
 
 const (
 	progressPollInterval = 500 * time.Millisecond
-	// plainProgressInterval is the time between two lines of progress where there is no terminal.
+	// plainProgressInterval is the time between two progress lines if stderr is not a terminal.
 	plainProgressInterval = 10 * time.Second
-	// maxExplainedTasks is how many unfinished tasks of a batch are searched for reasons to wait.
+	// maxExplainedTasks is how many unfinished tasks of a batch are examined to find out why they
+	// are waiting.
 	maxExplainedTasks = 100
 )
 
-// batchProgress shows how far a batch is, and why its tasks do not start, while a command waits for it.
+// batchProgress shows a batch's progress while a command waits for it, and explains why its tasks
+// do not start.
 type batchProgress struct {
 	app    *app.App
 	client *client.Client
 	feed   *Feed
-	parts  Parts // its own
-	quiet  bool  // only problems are shown
+	parts  Parts // a private copy of the feed's parts
+	quiet  bool  // show only problems
 	onPoll func(all *taskraftv1.Batch)
 
 	explainer         taskcmd.WaitExplainer
-	lastExplainTime   time.Time // why nothing starts
-	finishedAtExplain uint64    // were finished then
-	rateStart         time.Time // when the tasks began to run
-	finishedAtStart   uint64    // were finished then
+	lastExplainTime   time.Time // when explain last ran
+	finishedAtExplain uint64    // the number of finished tasks when explain last ran
+	rateStart         time.Time // when tasks started running, which is the start of the rate measurement
+	finishedAtStart   uint64    // the number of tasks that had finished before progress was shown
 	noLeader          bool      // the last poll found no leader
 
-	mu        sync.Mutex // of the terminal
+	mu        sync.Mutex // serializes writes to the terminal
 	line      *app.StatusLine
 	text      string
 	drawnAt   time.Time
 	printedAt time.Time
 }
 
-// showProgress begins to show the progress. seen, which may be nil, gets the counters of each poll.
+// showProgress starts polling and showing the progress of a run. onPoll, if not nil, receives the
+// combined counters after each poll.
 func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed, quiet bool, onPoll func(*taskraftv1.Batch)) (p *batchProgress, stop func()) {
 	now, parts := time.Now(), feed.currentParts()
 	p = &batchProgress{
@@ -64,13 +67,13 @@ func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed,
 	})
 }
 
-// printAbove calls print while the progress bar is out of the way.
+// printAbove clears the progress bar, calls print, and draws the bar again below the output.
 func (p *batchProgress) printAbove(print func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.line.Clear()
 	print()
-	if p.text != "" && time.Since(p.drawnAt) > progressPollInterval/10 { // else the next poll draws it
+	if p.text != "" && time.Since(p.drawnAt) > progressPollInterval/10 { // otherwise the next poll draws the bar
 		p.drawnAt = time.Now()
 		p.line.Set(p.text)
 	}
@@ -86,7 +89,7 @@ func (p *batchProgress) poll(ctx context.Context) {
 		})
 	}
 	if err != nil {
-		return // whatever lasts also ends the wait
+		return // a persistent error also fails the wait, which reports it
 	}
 	all, now := p.parts.Sum(), time.Now()
 	if all.Total = max(all.GetTotal(), p.feed.total); p.onPoll != nil {
@@ -112,12 +115,13 @@ func (p *batchProgress) poll(ctx context.Context) {
 	}
 }
 
-// explain reports why tasks do not start. While others run, only a task that no worker can run is news.
+// explain reports why tasks do not start. While some tasks are running, it reports only tasks that
+// no worker can run.
 func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 	stalled := finishedCount(all) == p.finishedAtExplain
 	p.finishedAtExplain = finishedCount(all)
 	i := slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetReady()+b.GetScheduled() > 0 })
-	if i < 0 { // a task may be passing from one worker that cannot run it to the next
+	if i < 0 { // a running task may be bouncing between workers that cannot run it
 		i = slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetRunning() > 0 })
 	}
 	if i < 0 {
@@ -126,10 +130,11 @@ func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 	b := p.parts[i]
 	ctx, cancel := p.app.CallContext(ctx)
 	defer cancel()
-	// Tasks mostly start in their order, and this one can be read without the permission to list.
+	// Tasks mostly start in order, so this is probably the next one. Getting it by id needs no
+	// permission to list tasks.
 	next, _ := p.client.Get(ctx, b.GetFirstTask()+b.GetTotal()-max(b.GetReady()+b.GetScheduled(), 1))
 	tasks := []*taskraftv1.Task{next}
-	if _, routine := taskcmd.ExplainWaiting(next); b.GetTotal() > 1 && (stalled || !routine) { // the others may have other programs
+	if _, routine := taskcmd.ExplainWaiting(next); b.GetTotal() > 1 && (stalled || !routine) { // the other tasks may run different programs
 		filter := client.TaskFilter{Batch: b.GetId(), States: []string{"READY", "SCHEDULED", "RUNNING"}}
 		others, _, _ := p.client.ListPage(ctx, filter.String(), maxExplainedTasks, "")
 		tasks = append(tasks, others...)
@@ -139,13 +144,14 @@ func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 	})
 }
 
-// describeBatchProgress returns the counters, with the rate at which recent tasks have finished within a time.
+// describeBatchProgress formats a batch's counters, with a rate and an ETA if it can compute them.
+// recent is the number of tasks that have finished during elapsed.
 func describeBatchProgress(b *taskraftv1.Batch, recent uint64, elapsed time.Duration) string {
 	text := fmt.Sprintf("%d/%d done, %d running", finishedCount(b), b.GetTotal(), b.GetRunning())
 	if b.GetDead() > 0 {
 		text += fmt.Sprintf(", %d failed", b.GetDead())
 	}
-	if recent == 0 || recent > b.GetTotal() || elapsed <= 0 { // a retry makes the count go back
+	if recent == 0 || recent > b.GetTotal() || elapsed <= 0 { // recent can underflow, because a retry lowers the count
 		return text
 	}
 	rate := float64(recent) / elapsed.Seconds()
@@ -161,7 +167,7 @@ func describeBatchProgress(b *taskraftv1.Batch, recent uint64, elapsed time.Dura
 	return text + ", ETA " + show.Duration(max(remaining.Round(time.Second), time.Second))
 }
 
-// progressBar returns a bar with a space after it, or "" if there is no room for one.
+// progressBar returns a bar followed by a space, or "" if maxWidth is too small.
 func progressBar(done, total uint64, maxWidth int) string {
 	width := min(maxWidth, 30)
 	if width < 10 || total == 0 {

@@ -74,19 +74,20 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 	})
 }
 
-// mayHaveUncollectedFiles reports whether a run may have files that its own command line has yet to collect.
+// mayHaveUncollectedFiles reports whether a run may have --return files that its `taskraft run`
+// command has not fetched yet.
 func mayHaveUncollectedFiles(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
 	if !HasFiles(first) || (first.GetRequestId() == "" && !first.GetHoldsResults()) {
 		return false
 	}
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
-	t, _ := c.Get(ctx, first.GetFirstTask()) // without a payload, it may
+	t, _ := c.Get(ctx, first.GetFirstTask()) // if the payload cannot be read, assume that there are such files
 	p, err := cmdpayload.Parse(t.GetSpec().GetPayload())
 	return err != nil || len(p.Return) > 0
 }
 
-// checkCommitted is the error for a batch that is still being uploaded, or nil.
+// checkCommitted returns an error if the batch is still being uploaded.
 func checkCommitted(parts Parts) error {
 	if b := parts[0]; b.GetSubmitTime() == nil {
 		return exit.With(exit.Conflict, "", "batch %d is still being uploaded, and has no tasks yet", b.GetId())
@@ -160,8 +161,9 @@ func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Part
 	return taskcmd.IncompleteOutputError(incomplete)
 }
 
-// probablyHadNoOutput reports whether a task's handler has left no trace of output, as most handlers do. Only complete
-// output tells silence from loss.
+// probablyHadNoOutput reports whether no output is recorded for a handler's task. Most handlers
+// write none, but the output could also have been lost. The two cases can be told apart only if the
+// task's spec sets CompleteOutput, so the result is false for such a task.
 func probablyHadNoOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) bool {
 	if t == nil || t.GetSpec().GetKind() == taskcmd.ProgramKind || t.GetSpec().GetCompleteOutput() {
 		return false

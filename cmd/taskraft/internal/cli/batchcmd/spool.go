@@ -9,12 +9,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// spoolMemoryBytes is the size from which the commands of a run wait in a temporary file.
+// spoolMemoryBytes is the size at which a Spool moves its buffer to its temporary file.
 const spoolMemoryBytes = 4 << 20
 
-// Spool holds bytes in a temporary file, except for the last few.
+// Spool is an append-only byte buffer that spills to a temporary file. The most recent bytes stay
+// in memory, in Tail.
 type Spool struct {
-	file      *os.File // nil: all are in memory
+	file      *os.File // nil until the first spill
 	fileBytes int64
 	Tail      []byte
 }
@@ -26,7 +27,9 @@ func (s *Spool) Add(data []byte) (err error) {
 	}
 	if s.file == nil {
 		if s.file, err = os.CreateTemp("", "taskraft-run-"); err == nil {
-			_ = os.Remove(s.file.Name()) // so that a kill leaves nothing; where an open file cannot go, close removes it
+			// Unlink the file now, so that a killed process leaves nothing behind. On systems that
+			// cannot remove an open file, Close removes it.
+			_ = os.Remove(s.file.Name())
 		}
 	}
 	if err == nil {
@@ -47,7 +50,7 @@ func (s *Spool) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// Reader returns everything that was added.
+// Reader returns a reader of all bytes that have been added.
 func (s *Spool) Reader() io.Reader {
 	if s.file == nil {
 		return bytes.NewReader(s.Tail)
@@ -58,6 +61,6 @@ func (s *Spool) Reader() io.Reader {
 // Close releases the temporary file.
 func (s *Spool) Close() {
 	if s.file != nil {
-		_ = errors.Join(s.file.Close(), os.Remove(s.file.Name())) // nothing in it is needed any more
+		_ = errors.Join(s.file.Close(), os.Remove(s.file.Name())) // the contents are no longer needed
 	}
 }

@@ -20,8 +20,9 @@ import (
 // queuesPerWorker is how many queues a worker can serve.
 const queuesPerWorker = 64
 
-// maxRetainCount is what a cluster retains by default. A queue that may keep more raises that limit, and the benchmark's
-// queues stay behind in a running cluster.
+// maxRetainCount limits --retain-count to the number of tasks that a cluster retains by default. A
+// queue with a higher count would raise the cluster's limit, and the benchmark's queues remain in a
+// running cluster afterwards.
 const maxRetainCount = 1_000_000
 
 // benchFlags are the flags of `taskraft bench`.
@@ -108,7 +109,8 @@ the end, every acknowledged task is checked against the confirmed completions.
 	})
 }
 
-// shapeProblems protects a running cluster from the shapes that would burden it after the benchmark.
+// shapeProblems rejects task shapes that would leave state behind in a running cluster, or that do
+// not work with --kill-leader.
 func (f *benchFlags) shapeProblems() []settings.Problem {
 	problem := settings.Problem{Where: "--shape", Got: f.shape, Want: "bare, kinds or ordinary", Do: "use --start 3 instead of --masters"}
 	switch s := shape.Shape(f.shape); {
@@ -125,7 +127,7 @@ func (f *benchFlags) shapeProblems() []settings.Problem {
 	return []settings.Problem{problem}
 }
 
-// queueSettings returns the settings for the benchmark's queues, and whether any flag has given one.
+// queueSettings returns the settings for the benchmark's queues, and whether any flag has set one.
 func (f *benchFlags) queueSettings() (set client.QueueSettings, anySet bool) {
 	set.Archive = client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1)
 	set.IdempotencyWindow = f.idempotencyWindow

@@ -1,2 +1,2 @@
-// Package benchcmd has the commands that put a cluster under load: bench and drill.
+// Package benchcmd implements the commands that put a cluster under load: bench and drill.
 package benchcmd

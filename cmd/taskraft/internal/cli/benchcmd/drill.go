@@ -26,18 +26,19 @@ const (
 	drillMasters = "3"
 	drillWarmup  = 2 * time.Second
 	drillWorkers = 4
-	// maxDrillHistories bounds the memory that the history takes here.
+	// maxDrillHistories limits the number of tasks whose history a drill records, to bound its
+	// memory.
 	maxDrillHistories = 1 << 18
 )
 
 // drillFlags are the flags of `taskraft drill kill-leader` and `freeze-leader`.
 type drillFlags struct {
 	count            int
-	faultCommand     string // the command that kills or freezes the leader of a running cluster
+	faultCommand     string // the shell command that kills or freezes the leader of a running cluster
 	thawCommand      string
 	freeze           bool
 	producers, slots int
-	bench            benchFlags // of the cluster that is started
+	bench            benchFlags // configures the cluster that the drill starts
 }
 
 // DrillCommand returns `taskraft drill`.
@@ -45,7 +46,7 @@ func DrillCommand(a *app.App) *cobra.Command {
 	return a.Group("drill", "Test failover by injecting faults into a cluster", drillKillLeaderCommand(a), drillFreezeLeaderCommand(a))
 }
 
-// drillRows returns the flags of a drill: those that all drills have, and its own.
+// drillRows returns the flags that all drills share, together with the extra flags of one drill.
 func drillRows(a *app.App, f *drillFlags, verb string, extra settings.Table) settings.Table {
 	masters := a.Config.MastersRows()
 	masters[0].Default, masters[0].Doc = "", "gRPC addresses of a running cluster to test (default three temporary masters)"
@@ -144,7 +145,7 @@ func runDrill(ctx context.Context, a *app.App, f *drillFlags) error {
 	return err
 }
 
-// violationError is an error when something does not hold.
+// violationError returns an error if the checker found any violation.
 func (v *drillView) violationError() error {
 	n := len(v.Violations)
 	if n == 0 {
@@ -171,10 +172,10 @@ type drillView struct {
 	FileSystem           string    `json:"file_system,omitempty"`
 	Gaps                 []float64 `json:"gaps_ms"`
 	Checked              int       `json:"checked"`    // acknowledged tasks whose history was checked
-	Violations           []string  `json:"violations"` // of an invariant of docs/internals/invariants.md
+	Violations           []string  `json:"violations"` // violations of the invariants in docs/internals/invariants.md
 }
 
-// checkHistory has the checker look at the history.
+// checkHistory runs the history checker, and stores its results in v.
 func (v *drillView) checkHistory(faults []checker.Fault, h *checker.History) {
 	h.Faults = faults
 	r := checker.Check(h, checker.Floor{"acknowledged": 1, "confirmed": 1, "answer with an index": 1, "fault": v.Kills})
@@ -197,8 +198,8 @@ func (b *benchRun) drillView(r *loadgen.Report) *drillView {
 	return v
 }
 
-// percentile returns the nearest-rank percentile: the least duration that at least p of a
-// hundred do not exceed.
+// percentile returns the nearest-rank percentile: the smallest duration that at least p percent of
+// the values do not exceed.
 func percentile(all []time.Duration, p int) time.Duration {
 	if len(all) == 0 {
 		return 0

@@ -19,12 +19,13 @@ import (
 type faultTarget struct {
 	name   string
 	inject func(context.Context) error
-	thaw   func(context.Context) error // nil unless kill only freezes it
-	// awaitRejoin returns when it has been started again and has caught up.
+	thaw   func(context.Context) error // nil unless inject freezes the leader
+	// awaitRejoin returns when the master is running again and has caught up. It restarts a killed
+	// master of the local cluster.
 	awaitRejoin func(context.Context) error
 }
 
-// localTarget is the leader of the cluster that was started here.
+// localTarget returns the leader of the cluster that this command has started.
 func (b *benchRun) localTarget(ctx context.Context) (*faultTarget, error) {
 	leader, err := b.cluster.Leader(ctx)
 	if err != nil {
@@ -51,13 +52,14 @@ func (b *benchRun) localTarget(ctx context.Context) (*faultTarget, error) {
 }
 
 const (
-	// rejoinTimeout is how long a supervisor may take to start a killed master again.
+	// rejoinTimeout is how long a killed master may take to be restarted by its supervisor and to
+	// catch up.
 	rejoinTimeout      = 2 * time.Minute
 	rejoinPollInterval = 100 * time.Millisecond
 )
 
-// remoteTarget is the leader of a cluster that runs elsewhere: a command kills it, and
-// its supervisor starts it again, or one command freezes it and another thaws it.
+// remoteTarget returns the leader of an existing cluster. Either a shell command kills it and its
+// supervisor restarts it, or one shell command freezes it and another thaws it.
 func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFlags) (*faultTarget, error) {
 	cfg, err := a.Caller.ClientConfig(masters)
 	if err != nil {
@@ -106,7 +108,8 @@ func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFla
 	}, nil
 }
 
-// hasCaughtUp reports whether the master at an address follows a leader closely again.
+// hasCaughtUp reports whether the master at addr is reachable and lags less than maxCaughtUpLag
+// behind a leader.
 func hasCaughtUp(ctx context.Context, a *app.App, c *client.Client, addr string) bool {
 	v := survey.Collect(ctx, a, c)
 	for _, m := range v.Masters {
@@ -117,5 +120,5 @@ func hasCaughtUp(ctx context.Context, a *app.App, c *client.Client, addr string)
 	return false
 }
 
-// maxCaughtUpLag entries is no distance under load.
+// maxCaughtUpLag is the lag, in log entries, below which a master under load counts as caught up.
 const maxCaughtUpLag = 1000

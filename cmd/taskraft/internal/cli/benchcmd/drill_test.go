@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// TestDrillReportsViolations: what the checker finds is in the output, and is an error.
+// The violations that the checker finds appear in the output, and cause an error.
 func TestDrillReportsViolations(t *testing.T) {
 	for name, c := range map[string]struct {
 		corrupt func(*checker.History)

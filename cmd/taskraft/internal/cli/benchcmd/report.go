@@ -13,19 +13,19 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-// benchView is `bench -o json`.
+// benchView is the JSON output of `taskraft bench`.
 type benchView struct {
 	LifecyclesPerSecond  float64 `json:"lifecycles_per_second"`
 	SubmitPerSecond      float64 `json:"submit_per_second"`
 	SubmitP50            float64 `json:"submit_p50_ms"`
 	SubmitP99            float64 `json:"submit_p99_ms"`
-	StartP50             float64 `json:"start_p50_ms"` // begin of the submit call to start of the handler
+	StartP50             float64 `json:"start_p50_ms"` // from the start of the submit call to the start of the handler
 	StartP99             float64 `json:"start_p99_ms"`
 	Lost                 int     `json:"lost"`
 	DuplicateCompletions uint64  `json:"duplicate_completions"`
 
 	Acknowledged uint64  `json:"acknowledged"`
-	Completed    uint64  `json:"completed"` // in the measurement
+	Completed    uint64  `json:"completed"` // during the measured period
 	Uncertain    uint64  `json:"uncertain"`
 	Refused      uint64  `json:"refused_reports"`
 	Errors       uint64  `json:"submit_errors"`
@@ -45,7 +45,7 @@ type benchView struct {
 	FsyncP50      float64  `json:"fsync_p50_ms,omitempty"`
 	MasterCPU     *float64 `json:"masters_cpu_seconds,omitempty"`
 	BenchCPU      float64  `json:"bench_cpu_seconds"`
-	OtherCPU      *float64 `json:"other_cpu_seconds,omitempty"` // of other processes on this machine, where it tells
+	OtherCPU      *float64 `json:"other_cpu_seconds,omitempty"` // used by other processes on this machine, if the OS reports it
 	ObservedDeath *bool    `json:"observed_death,omitempty"`
 
 	LeaderKills int       `json:"leader_kills,omitempty"`
@@ -54,7 +54,7 @@ type benchView struct {
 	Gaps        []float64 `json:"gaps_ms,omitempty"`
 }
 
-// millis is d in milliseconds to the microsecond.
+// millis converts d to milliseconds, rounded to a microsecond.
 func millis(d time.Duration) float64 { return math.Round(float64(d)/1e3) / 1e3 }
 
 func perSecond(n uint64, d time.Duration) float64 {
@@ -76,7 +76,7 @@ func (b *benchRun) view(r *loadgen.Report) *benchView {
 	if b.cluster != nil {
 		v.Masters, v.FileSystem, v.FsyncP50 = len(b.cluster.Masters()), b.fs, millis(b.fsync)
 		v.ObservedDeath = &f.observedDeath
-		if f.killLeader == 0 { // a killed process takes its account with it
+		if f.killLeader == 0 { // the CPU time of a killed process is lost
 			cpu := seconds(b.cpu.masters)
 			v.MasterCPU = &cpu
 			if b.cpu.machine > 0 {
@@ -95,7 +95,7 @@ func (b *benchRun) view(r *loadgen.Report) *benchView {
 
 func seconds(d time.Duration) float64 { return math.Round(d.Seconds()*100) / 100 }
 
-// printReport prints the report and judges it.
+// printReport prints the benchmark's results, and returns the error of checkReport.
 func (b *benchRun) printReport(r *loadgen.Report) error {
 	v := b.view(r)
 	if err := b.app.Printer().PrintObject(v, fmt.Sprint(v.LifecyclesPerSecond), v.describe); err != nil {
@@ -104,7 +104,8 @@ func (b *benchRun) printReport(r *loadgen.Report) error {
 	return b.checkReport(r)
 }
 
-// checkReport makes a run fail that lost a task or doubled one.
+// checkReport returns an error if a task was lost or completed twice. It also prints the last
+// submit error.
 func (b *benchRun) checkReport(r *loadgen.Report) error {
 	if r.LastError != nil {
 		b.app.Info("%d submit calls failed; last error: %s", r.Errors, r.LastError)
@@ -115,7 +116,7 @@ func (b *benchRun) checkReport(r *loadgen.Report) error {
 	return nil
 }
 
-// describeLoad describes what was submitted.
+// describeLoad describes the generated load in one line.
 func (v *benchView) describeLoad() string {
 	s := fmt.Sprintf("%d producers × %d per call, %d workers, %d slots, payload %d B", v.Producers, v.Batch, v.Workers, v.Slots, v.Payload)
 	if shape.Shape(v.Shape) != shape.Bare {

@@ -23,35 +23,37 @@ import (
 )
 
 const (
-	// killInterval is how far kills are apart: observed death acts at most once in 5 s.
+	// killInterval is the minimum time between two kills. Followers start an election on observing
+	// the leader's death at most once every 5 s.
 	killInterval = 6 * time.Second
-	// minGapWindow is how long after a kill completions must flow for the gap to be over.
+	// minGapWindow is the minimum time for which the gap in completions is measured after a kill.
 	minGapWindow = 2 * time.Second
-	// maxFlowingGap is the silence below which completions flow.
+	// maxFlowingGap is the longest time since the last completion at which completions count as
+	// flowing again.
 	maxFlowingGap = 100 * time.Millisecond
-	// reachTimeout is how long a running cluster may take to answer.
+	// reachTimeout is how long an existing cluster may take to respond.
 	reachTimeout = 5 * time.Second
-	// firstLeaderTimeout is how long the started cluster may take to have a leader.
+	// firstLeaderTimeout is how long a cluster that was started here may take to elect a leader.
 	firstLeaderTimeout = 30 * time.Second
 )
 
-// benchRun is one run of `taskraft bench`.
+// benchRun is one run of `taskraft bench` or of a drill.
 type benchRun struct {
 	app     *app.App
 	flags   *benchFlags
 	masters []string
-	freeze  bool // the leader is frozen instead of killed
+	freeze  bool // freeze the leader instead of killing it
 
-	cluster    *localcluster.Cluster // nil unless started here
+	cluster    *localcluster.Cluster // nil unless this command has started the cluster
 	dir, fs    string
 	fsync      time.Duration
 	gaps       []time.Duration
 	faults     []checker.Fault                             // one for each gap
-	findTarget func(context.Context) (*faultTarget, error) // nil: the started cluster's leader
-	cpu        cpuTimes                                    // of the measurement
+	findTarget func(context.Context) (*faultTarget, error) // nil means localTarget
+	cpu        cpuTimes                                    // used during the measured period
 }
 
-// startCluster starts a cluster on a real disk.
+// startCluster starts a local cluster on a real disk, and waits until it has a leader.
 func (b *benchRun) startCluster(ctx context.Context) error {
 	if err := app.CheckMasterOS(); err != nil {
 		return err
@@ -98,7 +100,7 @@ func (b *benchRun) startCluster(ctx context.Context) error {
 	return nil
 }
 
-// checkReachable makes sure that the given cluster has a leader.
+// checkReachable verifies that the existing cluster has a leader.
 func (b *benchRun) checkReachable(ctx context.Context) error {
 	cfg, err := b.app.Caller.ClientConfig(b.masters)
 	if err != nil {
@@ -118,7 +120,8 @@ func (b *benchRun) checkReachable(ctx context.Context) error {
 	return err
 }
 
-// printMasterLogs adds the started masters' last words to an error.
+// printMasterLogs prints the logs of the masters that were started here, to help diagnose err. It
+// returns err unchanged.
 func (b *benchRun) printMasterLogs(err error) error {
 	if b.cluster != nil && b.app.IO.Err != nil {
 		b.app.Info("%s", b.cluster.Logs())
@@ -126,7 +129,8 @@ func (b *benchRun) printMasterLogs(err error) error {
 	return err
 }
 
-// measure is the measured part of the run.
+// measure is the measured period of the run. It either waits for --duration, or injects the
+// requested number of faults.
 func (b *benchRun) measure(ctx context.Context, gaps *loadgen.Gaps) error {
 	before := b.readCPUTimes()
 	defer func() { b.cpu = b.readCPUTimes().since(before) }()
@@ -141,7 +145,7 @@ func (b *benchRun) measure(ctx context.Context, gaps *loadgen.Gaps) error {
 	return nil
 }
 
-// faultName names the fault.
+// faultName returns "kill" or "freeze".
 func (b *benchRun) faultName() string {
 	if b.freeze {
 		return "freeze"
@@ -149,10 +153,11 @@ func (b *benchRun) faultName() string {
 	return "kill"
 }
 
-// thawTimeout bounds the thawing of a leader, which also happens after an interrupt.
+// thawTimeout limits the thawing of a leader, which also happens after an interrupt.
 const thawTimeout = time.Minute
 
-// injectFault kills or freezes the leader under load, measures the gap, and brings it back.
+// injectFault kills or freezes the leader under load, measures the gap in completions, and waits
+// for that master to rejoin. i is the number of the fault, from 1.
 func (b *benchRun) injectFault(ctx context.Context, gaps *loadgen.Gaps, i int) error {
 	find := b.findTarget
 	if find == nil {
@@ -195,7 +200,7 @@ func (b *benchRun) printProgress(p loadgen.Progress) {
 		p.Phase, p.Elapsed.Seconds(), p.PerSecond, p.SubmitP99.Round(10*time.Microsecond), p.Unfinished)
 }
 
-// keepData leaves the started cluster's data where it is.
+// keepData prevents close from removing the local cluster's data.
 func (b *benchRun) keepData() {
 	if b.dir != "" {
 		b.app.Info("the masters' data is kept in %s", b.dir)
@@ -203,7 +208,7 @@ func (b *benchRun) keepData() {
 	}
 }
 
-// close ends the started cluster and removes its data.
+// close stops the local cluster and removes its data.
 func (b *benchRun) close() {
 	var errs []error
 	if b.cluster != nil {
@@ -217,7 +222,7 @@ func (b *benchRun) close() {
 	}
 }
 
-// gapStats returns the middle and the longest gap.
+// gapStats returns the median and the longest gap.
 func (b *benchRun) gapStats() (p50, longest time.Duration) {
 	if len(b.gaps) == 0 {
 		return 0, 0
@@ -226,17 +231,19 @@ func (b *benchRun) gapStats() (p50, longest time.Duration) {
 	return sorted[len(sorted)/2], sorted[len(sorted)-1]
 }
 
-// cpuTimes is processor time used, user and system together.
+// cpuTimes holds CPU times, each the sum of user and system time.
 type cpuTimes struct{ own, masters, machine time.Duration }
 
 func (c cpuTimes) since(before cpuTimes) cpuTimes {
 	return cpuTimes{c.own - before.own, c.masters - before.masters, c.machine - before.machine}
 }
 
-// others is what other processes of this machine have used: a figure is worth little if that is much.
+// others returns the CPU time of the machine's other processes. A high value makes the results
+// unreliable.
 func (c cpuTimes) others() time.Duration { return max(c.machine-c.own-c.masters, 0) }
 
-// readCPUTimes asks for this process and the started masters.
+// readCPUTimes returns the CPU time used so far by this process, the local masters and the whole
+// machine.
 func (b *benchRun) readCPUTimes() cpuTimes {
 	c := cpuTimes{own: tuning.CPUTime(), machine: tuning.MachineCPU()}
 	if b.cluster == nil {

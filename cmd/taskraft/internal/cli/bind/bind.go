@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// Listen binds a TCP address, or fails with exit code 12 and what to do.
+// Listen binds a TCP address. flag names the setting that the address comes from. On failure it
+// returns the error of [ListenFailure].
 func Listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if err != nil {
@@ -19,7 +20,8 @@ func Listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// ListenFailure is why addr cannot be bound, and the process that has it.
+// ListenFailure converts an error from binding addr into a failure with exit code [exit.Bind] and a
+// hint. If the address is in use, it tries to name the process that uses it.
 func ListenFailure(flag, addr string, err error) error {
 	host, port, _ := net.SplitHostPort(addr)
 	if host == "" {
@@ -45,7 +47,8 @@ func ListenFailure(flag, addr string, err error) error {
 	return exit.With(exit.Bind, "choose another address with --"+flag, "--%s: bind %s: %w", flag, addr, err)
 }
 
-// WithBoundPort is the configured address with the port that was really bound.
+// WithBoundPort returns the configured address with the port of the address that was actually
+// bound.
 func WithBoundPort(configured, bound string) string {
 	host, _, err := net.SplitHostPort(configured)
 	if err != nil {

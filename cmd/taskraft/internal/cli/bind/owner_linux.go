@@ -12,9 +12,10 @@ import (
 // stateListen is TCP_LISTEN in /proc/net/tcp.
 const stateListen = "0A"
 
-// PortOwner returns pid and name of the process that listens on a TCP port, as
-// far as this user may see it; 0 and "" if not. Masters and workers do not show their
-// files: where several may be the one, there is only the name.
+// PortOwner returns the pid and name of the process that listens on a TCP port, or 0 and "" if this
+// user cannot see it. Masters and workers hide their file descriptors, so if no visible process has
+// the socket, PortOwner guesses among the taskraft processes. If several of them could be the
+// listener, it returns only the name.
 func PortOwner(port string) (pid int, name string) {
 	n, err := strconv.Atoi(port)
 	if err != nil {
@@ -41,7 +42,8 @@ func PortOwner(port string) (pid int, name string) {
 	return 0, ""
 }
 
-// guessTaskraftOwner looks for the listener among the processes of this program that a user runs.
+// guessTaskraftOwner looks for the listener among the taskraft processes of a user. It prefers a
+// process whose command line mentions the port.
 func guessTaskraftOwner(uid, port string) (pid int, name string) {
 	const programName = "taskraft"
 	var found []int
@@ -68,8 +70,8 @@ func guessTaskraftOwner(uid, port string) (pid int, name string) {
 	return 0, programName
 }
 
-// addListeningSockets adds the sockets of a /proc/net table that listen on the port, as
-// their links in /proc/PID/fd read, with the ids of their users.
+// addListeningSockets reads a /proc/net table, and adds the sockets that listen on a port to
+// inodes. Each key has the form of a link target in /proc/PID/fd, and its value is the owner's uid.
 func addListeningSockets(table, portSuffix string, inodes map[string]string) {
 	f, err := os.Open(table)
 	if err != nil {

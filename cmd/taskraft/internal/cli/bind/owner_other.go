@@ -2,5 +2,5 @@
 
 package bind
 
-// PortOwner cannot find the process that listens on a port here.
+// PortOwner always returns 0 and "", because finding a port's process is supported only on Linux.
 func PortOwner(string) (pid int, name string) { return 0, "" }

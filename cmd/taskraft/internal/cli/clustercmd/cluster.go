@@ -86,8 +86,9 @@ func clusterMembersCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// membersSeenByLeader returns the members as the leader sees them, or else with a warning as any master does.
-// It cannot use App.WithRead, because a token needs no role to list the members.
+// membersSeenByLeader returns the members as the leader sees them. If the leader does not respond,
+// it prints a warning and returns another master's view. It cannot use App.WithRead, because
+// listing the members must work for a token without any role.
 func membersSeenByLeader(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Member, error) {
 	const leaderTimeout = 2 * time.Second
 	members, err := c.Members(ctx)
@@ -137,7 +138,8 @@ func clusterTransferCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// checkMember returns an error for a mistyped name, before a transfer fails for it.
+// checkMember returns an error if no master has the given name, which is clearer than a failed
+// transfer.
 func checkMember(ctx context.Context, c *client.Client, name string) error {
 	members, err := c.Members(ctx)
 	if err != nil || slices.ContainsFunc(members, func(m *taskraftv1.Member) bool { return m.GetName() == name }) {

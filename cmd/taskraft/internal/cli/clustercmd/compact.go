@@ -61,7 +61,8 @@ Masters compact automatically after a large purge, so you rarely need this comma
 	})
 }
 
-// compactMasters compacts every master, and returns the first error.
+// compactMasters compacts the masters one after another, prints the results, and returns the first
+// error.
 func compactMasters(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) (firstErr error) {
 	size := func(n uint64) string {
 		if n == 0 {

@@ -39,7 +39,8 @@ that it could not compare.`,
 	})
 }
 
-// compareDigests falls back on the state hashes if the digests are of different indexes.
+// compareDigests compares the masters' state digests. If the digests are from different log
+// indexes, it compares the state hashes at one index instead.
 func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) error {
 	digests, err := compareStates(ctx, a, masters, "SHA256", func(ctx context.Context, m *survey.Master) (stateSumView, error) {
 		got, err := c.Digest(ctx, m.Address)
@@ -52,7 +53,7 @@ func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters [
 		warnOfUncompared(a, digests)
 		return nil
 	}
-	// A digest can take longer than a master keeps a hash, so this needs a fresh index.
+	// Computing a digest can take longer than a master retains a hash, so get a fresh index first.
 	hashes, _ := queryStateSums(ctx, a, masters, hashQuery(c, 0))
 	if indexes := distinctIndexes(hashes); len(indexes) > 0 {
 		a.Info("the digests are of different log indexes: comparing the state hashes at index %d instead", indexes[0])
@@ -101,8 +102,8 @@ automatically once a second, and this command lets you see the result.`,
 	})
 }
 
-// appliedIndexRange returns the last entry that all masters have applied that can be asked, and
-// the last one that any has; 0 when none can.
+// appliedIndexRange returns the lowest and the highest applied index among the masters that
+// responded. Both are 0 if none did.
 func appliedIndexRange(masters []*survey.Master) (lowest, highest uint64) {
 	for _, m := range masters {
 		i := m.Answer.GetAppliedIndex()
@@ -114,7 +115,8 @@ func appliedIndexRange(masters []*survey.Master) (lowest, highest uint64) {
 	return lowest, highest
 }
 
-// stateSumView is one master's answer to `cluster digest` and `debug hash`.
+// stateSumView is one master's digest or state hash, in the output of `cluster digest` or `debug
+// hash`.
 type stateSumView struct {
 	Address string `json:"address"`
 	Name    string `json:"name,omitempty"`
@@ -123,15 +125,15 @@ type stateSumView struct {
 	Hash    string `json:"hash,omitempty"`
 	Error   string `json:"error,omitempty"`
 
-	version string // of the master, if another may count otherwise
+	version string // set for a hash, which other versions may compute differently
 }
 
 func (v stateSumView) sum() string { return v.SHA256 + v.Hash }
 
-// stateSumQuery asks one master about its table.
+// stateSumQuery fetches the digest or the state hash of one master.
 type stateSumQuery func(context.Context, *survey.Master) (stateSumView, error)
 
-// hashQuery asks for the state hash at an index; 0 is the master's latest.
+// hashQuery returns a query for the state hash at an index. Index 0 means the master's latest.
 func hashQuery(c *client.Client, index uint64) stateSumQuery {
 	return func(ctx context.Context, m *survey.Master) (stateSumView, error) {
 		got, err := c.StateHash(ctx, m.Address, index)
@@ -139,7 +141,8 @@ func hashQuery(c *client.Client, index uint64) stateSumQuery {
 	}
 }
 
-// queryStateSums returns an answer or an error for each master.
+// queryStateSums returns a result or an error for each master. denied records the masters that
+// denied permission.
 func queryStateSums(ctx context.Context, a *app.App, masters []*survey.Master, query stateSumQuery) (all []stateSumView, denied *app.DeniedReads) {
 	denied = new(app.DeniedReads)
 	for _, m := range masters {
@@ -149,7 +152,7 @@ func queryStateSums(ctx context.Context, a *app.App, masters []*survey.Master, q
 			var err error
 			if v, err = query(callCtx, m); err != nil {
 				v = stateSumView{Error: survey.ShortError(err, a.Config.CallTimeout)}
-				_ = denied.IgnoreDenied(m.Name, err) // the others are asked, too
+				_ = denied.IgnoreDenied(m.Name, err) // the error is recorded in v, and the other masters are still queried
 			}
 			cancel()
 		}
@@ -159,8 +162,8 @@ func queryStateSums(ctx context.Context, a *app.App, masters []*survey.Master, q
 	return all, denied
 }
 
-// compareStates prints and returns what each master answers about its table, and fails when two differ
-// that must not, or none answers.
+// compareStates queries all masters, and prints and returns their results. It fails if no master
+// responds, or if two comparable results differ.
 func compareStates(ctx context.Context, a *app.App, masters []*survey.Master, head string, query stateSumQuery) ([]stateSumView, error) {
 	list := show.NewList(a.Printer(), "tables", stateSumView.sum, []show.Column[stateSumView]{
 		{Head: "NAME", Cell: func(v stateSumView) string { return v.Name }},
@@ -192,7 +195,7 @@ func divergenceError() error {
 	return exit.With(exit.Error, "keep the data directories and report this as a bug", "state divergence: the masters have different state at the same log index")
 }
 
-// distinctIndexes returns the distinct indexes of the answers, in ascending order.
+// distinctIndexes returns the distinct log indexes of the successful results, in ascending order.
 func distinctIndexes(all []stateSumView) (indexes []uint64) {
 	for _, v := range all {
 		if v.Error == "" {
@@ -203,7 +206,8 @@ func distinctIndexes(all []stateSumView) (indexes []uint64) {
 	return slices.Compact(indexes)
 }
 
-// warnOfUncompared names the gaps in answers of one index that show no divergence.
+// warnOfUncompared warns about masters that could not be compared, because they returned an error
+// or run different versions. The results must be from one index, and must not show a divergence.
 func warnOfUncompared(a *app.App, all []stateSumView) (warned bool) {
 	sums := make(map[string]bool)
 	for _, v := range all {
@@ -221,8 +225,8 @@ func warnOfUncompared(a *app.App, all []stateSumView) (warned bool) {
 	return warned
 }
 
-// detectDivergence reports whether any master answered, and whether two differ that are
-// for the same index and count alike.
+// detectDivergence reports whether any master responded, and whether two results with the same
+// index and version differ.
 func detectDivergence(all []stateSumView) (answered, differ bool) {
 	type sumKey struct {
 		index   uint64

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// hashingMaster has applied the log up to index. Without a state, it knows no hashes.
+// hashingMaster is a fake master that has applied the log up to index. If state is empty, its
+// GetStateHash fails.
 type hashingMaster struct {
 	taskraftv1.UnimplementedClusterServiceServer
 	index          uint64

@@ -52,7 +52,7 @@ error and in the bundle's missing.txt. The default file name is taskraft-debug-T
 	})
 }
 
-// bundleView is what `debug bundle` prints.
+// bundleView is the output of `debug bundle`.
 type bundleView struct {
 	File    string   `json:"file"`
 	Files   int      `json:"files"`
@@ -108,7 +108,7 @@ func createPrivate(name string, write func(io.Writer) error) error {
 		err = exit.With(exit.Data, "choose another directory", "%w", closeErr)
 	}
 	if err != nil {
-		_ = os.Remove(name) // err is the one to report
+		_ = os.Remove(name) // the earlier error is the one to report
 	}
 	return err
 }

@@ -23,10 +23,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxBundleFileBytes bounds one file of a master.
+// maxBundleFileBytes limits the size of each file that is fetched from a master.
 const maxBundleFileBytes = 64 << 20
 
-// masterFilePaths are the files that each master serves over HTTP, besides its CPU profile.
+// masterFilePaths maps the files that are fetched from each master to their HTTP paths. The CPU
+// profile is fetched separately.
 var masterFilePaths = map[string]string{
 	"settings.json":  "/debug/settings",
 	"log.jsonl":      "/debug/log",
@@ -35,7 +36,8 @@ var masterFilePaths = map[string]string{
 	"heap.pprof":     "/debug/pprof/heap",
 }
 
-// collectBundle fails only if no master responds: a bundle is needed most when parts of a cluster do not.
+// collectBundle gathers the diagnostics of the cluster and of each master. It tolerates failures as
+// long as one master responds, because a bundle is needed most when parts of the cluster are down.
 func collectBundle(ctx context.Context, a *app.App, c *client.Client, cpu time.Duration) (*bundle, error) {
 	view := survey.Collect(ctx, a, c)
 	if !slices.ContainsFunc(view.Masters, func(m *survey.Master) bool { return m.Reachable }) {
@@ -104,7 +106,7 @@ func (b *bundle) addJSON(name string, v any, err error) {
 func addMessages[M proto.Message](b *bundle, name string, messages []M, err error) {
 	list := make([]json.RawMessage, len(messages))
 	for i, m := range messages {
-		list[i], _ = show.Marshal(m) // messages of this program always marshal
+		list[i], _ = show.Marshal(m) // the API's messages always marshal
 	}
 	b.addJSON(name, list, err)
 }
@@ -116,7 +118,7 @@ type masterSource struct {
 	timeout time.Duration
 }
 
-// collect fetches all parts concurrently, so that a master that hangs costs only one timeout.
+// collect fetches all files concurrently, so that a master that hangs costs only one timeout.
 func (s masterSource) collect(ctx context.Context, b *bundle, dir string, cpu time.Duration) {
 	var wg sync.WaitGroup
 	fetch := func(name, path string, timeout time.Duration) {

@@ -1,2 +1,2 @@
-// Package clustercmd has the cluster and debug commands.
+// Package clustercmd implements the cluster and debug commands.
 package clustercmd

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// partlyConnectedMaster is a master that reaches all members but one.
+// partlyConnectedMaster is a fake master that reaches all members but one.
 type partlyConnectedMaster struct {
 	taskraftv1.UnimplementedClusterServiceServer
 	unreachable string
@@ -27,7 +27,8 @@ func (p partlyConnectedMaster) ListMembers(context.Context, *taskraftv1.ListMemb
 	return out, nil
 }
 
-// Only one master knows of a link that is broken in one direction.
+// The health check must query every master, because only one of them knows about a link that is
+// broken in one direction.
 func TestHealthQueriesEveryMaster(t *testing.T) {
 	for from, want := range map[string]string{"n1": "quorum n3", "n2": "network n2"} {
 		v := &survey.Cluster{Leader: "n1"}

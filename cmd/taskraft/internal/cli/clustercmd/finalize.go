@@ -47,10 +47,10 @@ and supports the level.`,
 	})
 }
 
-// levelsView is what `cluster finalize` prints.
+// levelsView is the output of `cluster finalize`.
 type levelsView struct {
-	Level    uint32        `json:"feature_level"` // of the table
-	Possible uint32        `json:"possible"`      // what all members support
+	Level    uint32        `json:"feature_level"` // the cluster's current level
+	Possible uint32        `json:"possible"`      // the highest level that all members support
 	Masters  []masterLevel `json:"masters"`
 	Next     string        `json:"next,omitempty"`
 }
@@ -87,7 +87,8 @@ func printLevels(ctx context.Context, a *app.App, c *client.Client) error {
 	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
 }
 
-// newLevelsView finds what all members support, and what is to be done next.
+// newLevelsView determines the highest level that all members support, and the next step of the
+// upgrade.
 func newLevelsView(clusterLevel uint32, members []*taskraftv1.Member) *levelsView {
 	v := &levelsView{Level: clusterLevel}
 	var minSupported, maxSupported uint32

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestFinalizeSuggestsNextStep: the next step is the first that is still to be done.
+// `cluster finalize` suggests the first step of the upgrade that has not been done yet.
 func TestFinalizeSuggestsNextStep(t *testing.T) {
 	member := func(name string, level uint32, reachable bool) *taskraftv1.Member {
 		return &taskraftv1.Member{Name: name, Version: "v", FeatureLevel: level, Reachable: reachable}

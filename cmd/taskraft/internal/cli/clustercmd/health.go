@@ -58,7 +58,7 @@ func runHealthChecks(ctx context.Context, a *app.App, c *client.Client) error {
 	}
 	found := checkHealth(view, members, workers, &denied)
 	found.CheckQueues(queues)
-	for i := range found.Findings { // programs get them without control characters, too
+	for i := range found.Findings { // strip control characters from the JSON output too
 		found.Findings[i].Text = show.Clean(found.Findings[i].Text)
 	}
 	err := a.PrintFindings(found)

@@ -15,14 +15,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestHealthFindings has one fault at a time in a healthy cluster of three.
+// TestHealthFindings injects one fault at a time into a healthy cluster of three.
 func TestHealthFindings(t *testing.T) {
 	type S = taskraftv1.GetStatusResponse
 	type M = taskraftv1.Member
 	old := &taskraftv1.Position{Age: durationpb.New(time.Minute)}
 	for name, c := range map[string]struct {
 		damage  func(v *survey.Cluster, ms []*M, w *taskraftv1.Worker)
-		want    string // of the first line
+		want    string // a prefix of the output
 		healthy bool
 	}{
 		"nothing":     {func(*survey.Cluster, []*M, *taskraftv1.Worker) {}, "healthy: 3 masters, n1 leads, 1 worker", true},
@@ -81,7 +81,7 @@ func TestHealthFindings(t *testing.T) {
 	}
 }
 
-// A token that may not see everything gets what it may see, and one line about the rest.
+// A token with limited roles gets the checks that it may see, and one note about the rest.
 func TestHealthSkipsDeniedReads(t *testing.T) {
 	refused := &client.Error{Op: "list workers", Code: codes.PermissionDenied, Message: "ada may watch build, not all queues: taskraft token allow ada --may watch"}
 	var denied app.DeniedReads

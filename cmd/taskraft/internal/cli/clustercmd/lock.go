@@ -17,18 +17,18 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// lockView is what `cluster lock` prints.
+// lockView is the output of `cluster lock`.
 type lockView struct {
 	Locked bool            `json:"locked"`
 	Plain  []plaintextPeer `json:"plain_text"` // within the last day
 }
 
-// plaintextPeer has spoken plain text with a master.
+// plaintextPeer is a host that has had a plaintext connection with a master.
 type plaintextPeer struct {
 	Master string    `json:"master"`
 	Port   string    `json:"port"`
 	Host   string    `json:"host"`
-	Called bool      `json:"called"` // the master called
+	Called bool      `json:"called"` // the master opened the connection
 	Last   time.Time `json:"last"`
 }
 
@@ -83,7 +83,7 @@ Afterwards you can restart the masters without the key.`,
 	})
 }
 
-// listPlaintextPeers asks every master who has spoken plain text with it.
+// listPlaintextPeers collects the plaintext peers that each master reports.
 func listPlaintextPeers(ctx context.Context, a *app.App, c *client.Client) []plaintextPeer {
 	out := []plaintextPeer{}
 	for _, m := range survey.Collect(ctx, a, c).Masters {

@@ -22,7 +22,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// voterPollInterval is how often it is asked whether a new member has its vote.
+// voterPollInterval is how often `cluster add` retries its request, and then checks whether the new
+// member is a voter.
 const voterPollInterval = 100 * time.Millisecond
 
 func clusterAddCommand(a *app.App) *cobra.Command {
@@ -72,13 +73,15 @@ automatically, so this command mainly tells you when it is done. It is safe to r
 	})
 }
 
-// isTransientAddError reports whether the new master may only need a moment, or its turn.
+// isTransientAddError reports whether adding a member failed because the new master is not
+// reachable yet, or because another membership change is in progress.
 func isTransientAddError(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Reason == reason.MemberUnreachable || e.Reason == reason.ChangeUnderWay)
 }
 
-// pollVoter reports whether a member has its vote, after a pause if it has not.
+// pollVoter reports whether a member is a voter. If it is not, pollVoter sleeps for
+// voterPollInterval before it returns.
 func pollVoter(ctx context.Context, c *client.Client, serverID string) (bool, error) {
 	members, err := c.Members(ctx)
 	if err != nil {

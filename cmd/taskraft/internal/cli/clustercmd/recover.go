@@ -57,7 +57,8 @@ masters, because they would assign the same tasks.`,
 	})
 }
 
-// recoverState does it, or prints what could be done.
+// recoverState exports the state in a data directory to a backup file, and retires the directory.
+// If confirm is empty, it only describes the state.
 func recoverState(ctx context.Context, a *app.App, dir, confirm, file string) (err error) {
 	s, err := restore.OpenRecovery(ctx, dir, a.Version, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -85,7 +86,7 @@ func recoverState(ctx context.Context, a *app.App, dir, confirm, file string) (e
 	return a.Printer().PrintObject(v, file, v.describe)
 }
 
-// recoverView is what `cluster recover` prints.
+// recoverView is the output of `cluster recover`.
 type recoverView struct {
 	Dir string `json:"dir"`
 	snapshotcmd.BackupView

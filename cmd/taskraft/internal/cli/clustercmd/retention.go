@@ -19,27 +19,27 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// retentionView is what `cluster retention` prints.
+// retentionView is the output of `cluster retention`.
 type retentionView struct {
-	Ended   *uint64 `json:"ended_tasks,omitempty"` // records; nil: the limit has just changed
+	Ended   *uint64 `json:"ended_tasks,omitempty"` // the number of finished task records; nil if the limit has just changed
 	Retain  uint64  `json:"retain_count"`
-	Archive int64   `json:"archive_seconds"` // 0: it is off
+	Archive int64   `json:"archive_seconds"` // 0 means that the archive is off
 
 	BlobLimit   uint64      `json:"blob_bytes,omitempty"` // 0 below feature level 5
 	BlobsUsed   uint64      `json:"blob_bytes_used"`
 	BlobHolders []blobUsage `json:"blob_holders,omitempty"`
 }
 
-// retentionFlags are the changes that `cluster retention` makes.
+// retentionFlags holds the changes that `cluster retention` is asked to make.
 type retentionFlags struct {
 	count     uint64
 	countSet  bool
 	archive   archiveValue
-	blobBytes int64 // 0: unchanged
+	blobBytes int64 // 0 means unchanged
 	app.DeadLetterLossFlags
 }
 
-// archiveValue takes a duration, or off.
+// archiveValue parses --archive, which is a duration or "off".
 type archiveValue struct {
 	retain time.Duration
 	isSet  bool
@@ -102,7 +102,7 @@ accepted. The output lists the tasks that have the most, by queue and state.`,
 	})
 }
 
-// applyRetention makes the changes, and returns what holds now.
+// applyRetention makes the requested changes, and returns the resulting settings.
 func applyRetention(ctx context.Context, a *app.App, c *client.Client, f *retentionFlags) (*retentionView, error) {
 	status, err := leaderStatus(ctx, a, c)
 	if err != nil {

@@ -15,14 +15,15 @@ import (
 
 const maxBlobUsageRows = 10
 
-// blobUsage is the tasks of one queue and state, with the size of their large values.
+// blobUsage is the total size of the large values of the tasks in one queue and state.
 type blobUsage struct {
 	Queue string `json:"queue"`
 	State string `json:"state"`
 	Bytes uint64 `json:"bytes"`
 }
 
-// topBlobUsage returns the largest holders that the caller may see.
+// topBlobUsage returns the largest usages in the queues that the caller may see, in descending
+// order.
 func topBlobUsage(ctx context.Context, a *app.App, c *client.Client) (all []blobUsage) {
 	queues, err := c.Queues(ctx)
 	if err != nil {

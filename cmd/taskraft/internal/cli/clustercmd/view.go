@@ -32,7 +32,7 @@ func printCluster(a *app.App, v *survey.Cluster) error {
 
 func masterColumns(now time.Time) []show.Column[*survey.Master] {
 	type M = *survey.Master
-	// column is empty for a master that does not answer.
+	// column returns a column whose cell is empty for an unreachable master.
 	column := func(head string, drop int, cell func(*taskraftv1.GetStatusResponse) string) show.Column[M] {
 		return show.Column[M]{Head: head, Right: true, Drop: drop, Cell: func(m M) string {
 			if m.Answer == nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A dead master has its name from the others, whether its gRPC address is known or not.
+// An unreachable master's name comes from the other masters' member lists, whether or not its gRPC
+// address is known.
 func TestDeadMastersAreNamed(t *testing.T) {
 	up := func(name, address string) *survey.Master {
 		return &survey.Master{Name: name, Address: address, Reachable: true, Answer: &taskraftv1.GetStatusResponse{Name: name, Role: "follower"}}

@@ -19,12 +19,13 @@ import (
 // The default ports of a master.
 const GRPCPort, HTTPPort = 7400, 7402
 
-// ClassifyClientError classifies what the SDK returns; nil if err is not from it.
+// ClassifyClientError returns the exit code and hint for an error from the SDK, or nil if err is
+// not from the SDK.
 func ClassifyClientError(err error) *Failure {
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		return responseFailure(e, err)
 	}
-	if known, ok := ReasonExits[leaderconn.Reason(err)]; ok { // from a worker
+	if known, ok := ReasonExits[leaderconn.Reason(err)]; ok { // a worker returns plain gRPC errors
 		return &Failure{known.Code, stripGRPCPrefix(err), known.Try}
 	}
 	switch code := status.Code(err); {
@@ -44,17 +45,18 @@ func ClassifyClientError(err error) *Failure {
 
 var httpPortErrorPattern = regexp.MustCompile(`([^ (]+):(\d+) answers HTTP, not gRPC`)
 
-// unreachableFailure is the failure to find a leader. If an address was a master's HTTP port, the hint is
-// the same command with the gRPC port that usually belongs to it.
+// unreachableFailure returns the failure for not finding a leader. If an address turned out to be a
+// master's HTTP port, it replaces hint with the same command at the gRPC port that usually goes
+// with that port.
 func unreachableFailure(err error, hint string) *Failure {
 	if found := httpPortErrorPattern.FindStringSubmatch(err.Error()); found != nil {
-		port, _ := strconv.Atoi(found[2]) // it is digits
+		port, _ := strconv.Atoi(found[2]) // the pattern matches only digits
 		hint = fmt.Sprintf("{same} --masters %s:%d", found[1], port-(HTTPPort-GRPCPort))
 	}
 	return &Failure{NoLeader, err, hint}
 }
 
-// stripGRPCPrefix takes gRPC's own words out of an error.
+// stripGRPCPrefix removes "rpc error: code = … desc = " from an error's text.
 func stripGRPCPrefix(err error) error {
 	text := err.Error()
 	if i := strings.Index(text, "rpc error: "); i >= 0 {
@@ -65,7 +67,7 @@ func stripGRPCPrefix(err error) error {
 	return errors.New(text)
 }
 
-// ReasonExits are the exit codes and next commands of the masters' reasons.
+// ReasonExits maps the reason codes of the masters' errors to exit codes and hints.
 var ReasonExits = map[string]struct {
 	Code int
 	Try  string
@@ -137,8 +139,10 @@ var ReasonExits = map[string]struct {
 	reason.WorkerBusy:        {Conflict, "taskraft worker drain {arg} --wait\n{same} --force"},
 }
 
+// responseFailure classifies a master's error response e, which err wraps, by its reason or else by
+// its gRPC code.
 func responseFailure(e *client.Error, err error) *Failure {
-	if e.Reason == reason.Forgotten { // a longer retention would help in neither case
+	if e.Reason == reason.Forgotten { // a longer retention would not help an archived or deleted task
 		switch e.Metadata[reason.MetaRecord] {
 		case reason.RecordArchived:
 			return &Failure{NotFound, err, "taskraft task get " + e.Metadata["id"]}
@@ -168,11 +172,11 @@ func responseFailure(e *client.Error, err error) *Failure {
 	return &Failure{Error, err, ""}
 }
 
-// LoginHint is for who is not let in.
+// LoginHint is the hint for a caller that has not authenticated.
 const LoginHint = "taskraft login\nlog in with a token, or set --cluster-key-file to the masters' key file"
 
-// Untrusted is the failure of a command that the masters do not let in, or that does not
-// believe them.
+// Untrusted returns the failure for an authentication error: either the masters rejected the
+// caller, or the caller could not verify the masters.
 func Untrusted(err error) *Failure {
 	hint := LoginHint
 	if strings.Contains(err.Error(), trust.PlaintextPrefix) {
@@ -184,7 +188,7 @@ func Untrusted(err error) *Failure {
 	return ExtractHint(NotTrusted, err, hint)
 }
 
-// NotAllowed is the failure of a command to which the caller's token has no right.
+// NotAllowed returns the failure for a call that the caller's token does not permit.
 func NotAllowed(err error) *Failure {
 	hint := "taskraft whoami\nan administrator can grant roles with taskraft token allow"
 	if strings.Contains(err.Error(), "it takes the cluster key itself") {
@@ -193,7 +197,8 @@ func NotAllowed(err error) *Failure {
 	return ExtractHint(Conflict, err, hint)
 }
 
-// ExtractHint is a failure with the command that the masters' message ends with, or else with try.
+// ExtractHint returns a failure with the given code. If the error's text ends with a suggested
+// taskraft command, that command becomes the hint. Otherwise the hint parameter is used.
 func ExtractHint(code int, err error, hint string) *Failure {
 	if text, command, found := strings.Cut(err.Error(), ": taskraft "); found {
 		return &Failure{code, errors.New(text), "taskraft " + command}

@@ -1,2 +1,2 @@
-// Package exit gives each error its exit code and a hint about what to do next.
+// Package exit maps errors to exit codes, and to hints about what to do next.
 package exit

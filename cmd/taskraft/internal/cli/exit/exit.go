@@ -63,12 +63,13 @@ func With(code int, hint, format string, args ...any) error {
 	return &Failure{Code: code, Err: fmt.Errorf(format, args...), Try: hint}
 }
 
-// Silent ends a command with a code when everything was already printed.
+// Silent is an error that only sets the exit code, for a command that has already printed
+// everything.
 type Silent int
 
 func (s Silent) Error() string { return fmt.Sprintf("exit code %d", int(s)) }
 
-// UsageError is everything wrong with how a command was called.
+// UsageError lists all problems with a command's flags, settings and arguments.
 type UsageError struct{ Problems []settings.Problem }
 
 func (u *UsageError) Error() string {
@@ -84,7 +85,8 @@ func BadArguments(problem, advice string) error {
 	return &UsageError{[]settings.Problem{{Where: "arguments", Problem: problem, Do: advice}}}
 }
 
-// WithDefaultHint gives an error that ends with a code the next command to try, if it has none.
+// WithDefaultHint adds a hint to err if it has the given exit code and no hint yet. It returns
+// other errors unchanged.
 func WithDefaultHint(err error, code int, hint string) error {
 	f := Classify(err)
 	if f.Code == code && f.Try == "" {
@@ -93,7 +95,7 @@ func WithDefaultHint(err error, code int, hint string) error {
 	return err
 }
 
-// Classify finds the exit code and the next command for any error.
+// Classify returns the exit code and the hint for any error.
 func Classify(err error) *Failure {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return f

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// SupervisedVariable is set by a supervisor, which needs to know from the exit status whether a restart can help.
-// Usage does not tell: it is also the status of a crash in Go, and of a file that is not mounted yet.
+// SupervisedVariable is set by a supervisor that needs the exit status to tell whether a restart
+// can help. Usage does not tell that, because it is also the status after a Go panic, and after a
+// missing file that has not been mounted yet.
 const SupervisedVariable = "TASKRAFT_SUPERVISED"
 
 // PreventsRestart reports whether a supervisor should leave a process down. The systemd units list the same statuses.
@@ -17,9 +18,10 @@ func PreventsRestart(status int) bool {
 	return status == WrongSetting || status == Identity || status == WorkDone
 }
 
-// SupervisedStatus returns the status with which a supervised process exits after err, whose usual status is code.
+// SupervisedStatus returns the exit status of a supervised process that fails with err. code is the
+// status that it would have without a supervisor.
 func SupervisedStatus(err error, code int) int {
-	if errors.Is(err, fault.ErrUnreachable) && code == Identity { // a joining master's name or route may come later
+	if errors.Is(err, fault.ErrUnreachable) && code == Identity { // a joining master's DNS name or route may appear later
 		return NoLeader
 	}
 	if f, ok := errors.AsType[*fault.Error](err); ok && f.Kind == fault.Config {

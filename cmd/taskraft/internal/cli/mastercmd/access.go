@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// accessRows are how a master deals with who reaches its ports.
+// accessRows returns the settings for the public TLS certificate, --same-user and the audit log.
 func (m *masterConfig) accessRows() settings.Table {
 	m.certRow = app.Setting("master.tls_cert", settings.Row{
 		Flag: "tls-cert", Arg: "FILE", Value: settings.Path(&m.certFile),
@@ -35,7 +35,8 @@ func (m *masterConfig) accessRows() settings.Table {
 	}
 }
 
-// setUpAccess finds out whom the master answers, and opens the log of that. The caller calls end.
+// setUpAccess looks up the process's user for --same-user, and opens the audit log. The caller must
+// call closeAudit when the master stops.
 func (m *masterConfig) setUpAccess(log *slog.Logger) (closeAudit func(), err error) {
 	if m.sameUser {
 		if m.owner, err = localuser.Self(); err != nil {
@@ -57,7 +58,8 @@ func (m *masterConfig) setUpAccess(log *slog.Logger) (closeAudit func(), err err
 	}, nil
 }
 
-// checkCertificate reports half a pair, and one without TLS.
+// checkCertificate reports a certificate without its key, a key without its certificate, and either
+// of them without a cluster key.
 func (m *masterConfig) checkCertificate(add addProblemFunc) {
 	switch {
 	case m.certFile == "" && m.certKeyFile == "":
@@ -70,7 +72,8 @@ func (m *masterConfig) checkCertificate(add addProblemFunc) {
 	}
 }
 
-// checkSameUser reports addresses at which callers have no user, and a key, which tells them apart.
+// checkSameUser reports --same-user combined with a cluster key, which identifies callers by
+// itself, or with a non-loopback address, where a caller's user cannot be determined.
 func (m *masterConfig) checkSameUser(add addProblemFunc) {
 	switch {
 	case !m.sameUser:
@@ -82,7 +85,8 @@ func (m *masterConfig) checkSameUser(add addProblemFunc) {
 	}
 }
 
-// installPublicCertificate has callers who do not know the cluster see the operator's own certificate, if there is one.
+// installPublicCertificate loads the operator's --tls-cert, if any, for negotiator to present to
+// clients that do not use the cluster's own CA.
 func (m *masterConfig) installPublicCertificate(negotiator *trust.Negotiator) error {
 	if m.certFile == "" {
 		return nil

@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// advertisedAddr returns where others reach what listens on an address: where the operator says,
-// or there. A listener on every interface is reached at the host of the master's Raft
-// address, which the other masters dial; without one, the answer is every interface.
+// advertisedAddr returns the address at which others reach a listener: advertised if it is set, and
+// otherwise listenAddr. In a wildcard listenAddr, it substitutes the host of the master's Raft
+// address, which the other masters dial. If that host is unknown, it returns the wildcard address.
 func (m *masterConfig) advertisedAddr(advertised, listenAddr string) string {
 	if advertised != "" || !settings.IsUnspecified(listenAddr) {
 		return cmp.Or(advertised, listenAddr)

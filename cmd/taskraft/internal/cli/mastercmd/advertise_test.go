@@ -31,15 +31,15 @@ func TestAdvertisedAddr(t *testing.T) {
 	}
 }
 
-// emptyResolver is a name service that does not know the masters yet.
+// emptyResolver is a DNS resolver that knows no names yet.
 type emptyResolver struct{}
 
 func (emptyResolver) LookupHost(context.Context, string) ([]string, error) {
 	return nil, errors.New("no such host")
 }
 
-// TestOwnPeerNameNeedNotResolveYet: a master starts before the name service knows it and the others, as
-// the first pod does; a name that no other master was given is a mistake.
+// A master starts before DNS knows its own name or those of its peers, as the first pod does. Any
+// other advertised name must resolve.
 func TestOwnPeerNameNeedNotResolveYet(t *testing.T) {
 	for _, c := range []struct {
 		advertised string

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// BackupConfig is the settings of continuous backups.
+// BackupConfig holds the settings of continuous backups.
 type BackupConfig struct {
 	chain.Config
 	location, keyFile string
@@ -48,7 +48,8 @@ func (b *BackupConfig) rows() settings.Table {
 	}, b.AccessRows())
 }
 
-// AccessRows are shared by masters and the commands that read a store.
+// AccessRows returns the settings for accessing a backup store, which masters share with the
+// commands that read a store.
 func (b *BackupConfig) AccessRows() settings.Table {
 	return settings.Table{
 		app.Setting("master.backup_endpoint", settings.Row{
@@ -82,8 +83,8 @@ func CheckStore(s string) error {
 	return nil
 }
 
-// Open reads keys and credentials. It does not contact the store, whose outage must not keep a
-// master from starting.
+// Open reads the keys and credentials of the backup store at location, and returns its repository.
+// It does not contact the store, because an outage must not keep a master from starting.
 func (b *BackupConfig) Open(a *app.App, location string) (r chain.Repository, err error) {
 	if b.keyFile != "" {
 		text, err := os.ReadFile(b.keyFile)

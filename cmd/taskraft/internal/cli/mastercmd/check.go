@@ -12,12 +12,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// hostResolver looks names up; tests have their own.
+// hostResolver resolves host names. Tests substitute a fake.
 type hostResolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
-// checkMaster looks at the settings of a master together.
+// checkMaster validates the combination of a master's settings. With a cluster key, it first
+// derives the default listen addresses from --peers.
 func checkMaster(a *app.App, m *masterConfig, dns hostResolver) []settings.Problem {
 	if m.hasClusterKey = a.Config.KeyFile != ""; m.hasClusterKey {
 		m.deriveListenAddrs()
@@ -40,7 +41,7 @@ func checkMaster(a *app.App, m *masterConfig, dns hostResolver) []settings.Probl
 	return out
 }
 
-// checkNoToken reports a token in a master's environment: it would not be used.
+// checkNoToken reports a token in a master's environment, because a master would ignore it.
 func checkNoToken(a *app.App) []settings.Problem {
 	for _, name := range []string{app.TokenVariable, "TASKRAFT_TOKEN_FILE"} {
 		if a.Getenv(name) != "" {
@@ -50,6 +51,7 @@ func checkNoToken(a *app.App) []settings.Problem {
 	return nil
 }
 
+// addProblemFunc records a problem with the setting r.
 type addProblemFunc func(r *settings.Row, problem, got, want, do string)
 
 func (m *masterConfig) checkListen(add addProblemFunc) {
@@ -106,8 +108,9 @@ func (m *masterConfig) checkPeers(add addProblemFunc) {
 	}
 }
 
-// addressesConflict reports whether two addresses cannot be the same one: hosts that
-// are names may be anything, and so may the address of a listener on every interface.
+// addressesConflict reports whether a master's address in --peers certainly differs from its listen
+// address. A host name may resolve to any address, and a wildcard listener accepts any host, so
+// neither conflicts with another host.
 func addressesConflict(peer, listen string) bool {
 	h1, p1, err1 := net.SplitHostPort(peer)
 	h2, p2, err2 := net.SplitHostPort(listen)
@@ -159,8 +162,9 @@ func (m *masterConfig) checkAdvertised(add addProblemFunc) {
 	}
 }
 
-// checkResolvable reports advertised host names that DNS does not know. A name that the other masters get from --peers
-// may be known only once this master runs, as that of a pod is: they ask again.
+// checkResolvable reports advertised host names that DNS cannot resolve. It skips the master's own
+// host in --peers, which may resolve only once the master is running, as a pod's name does. The
+// other masters retry that lookup.
 func (m *masterConfig) checkResolvable(dns hostResolver) (problems []settings.Problem) {
 	peer, _, _ := net.SplitHostPort(m.ownPeerAddr())
 	for _, row := range []*settings.Row{m.advertiseGRPCRow, m.advertiseRaftRow, m.advertiseHTTPRow} {

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-func TestEvenNumberOfMastersOnlyWarns(t *testing.T) { // A14
+func TestEvenNumberOfMastersOnlyWarns(t *testing.T) {
 	var errOut strings.Builder
 	a := &app.App{IO: app.IO{Err: &errOut}}
 	m := new(masterConfig)

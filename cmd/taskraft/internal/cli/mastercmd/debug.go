@@ -13,8 +13,9 @@ import (
 // recentLogBytes is how much of its log a master keeps for `taskraft debug bundle`.
 const recentLogBytes = 1 << 20
 
-// debugSources returns what a master provides for a debug bundle, and a logger that also writes to it.
-// No setting holds a secret: keys and passwords are in files, and the settings name only their paths.
+// debugSources returns the data that a master provides for a debug bundle, and a logger that also
+// writes to the bundle's recent log. The settings are safe to include, because they hold only the
+// paths of keys and passwords.
 func debugSources(log *slog.Logger, rows settings.Table) (debug.Sources, *slog.Logger) {
 	type setting struct {
 		Path   string `json:"path"`
@@ -26,7 +27,7 @@ func debugSources(log *slog.Logger, rows settings.Table) (debug.Sources, *slog.L
 		all = append(all, setting{r.Path, r.Value.String(), r.Origin().String()})
 	}
 	text, _ := json.MarshalIndent(all, "", "  ") // strings always marshal
-	level := slog.LevelInfo                      // even if --log-level hides it from stderr
+	level := slog.LevelInfo                      // record info messages even if --log-level hides them from stderr
 	if log.Enabled(context.Background(), slog.LevelDebug) {
 		level = slog.LevelDebug
 	}

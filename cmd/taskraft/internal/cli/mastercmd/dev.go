@@ -60,12 +60,12 @@ processes: the others continue, and the killed process is restarted.`,
 
 const (
 	FirstPort       = 7400 // the gRPC port of the first master
-	clusterPortStep = 100  // from one possible cluster to the next
-	masterPortStep  = 10   // from one master to the next
+	clusterPortStep = 100  // between the port ranges of two local clusters
+	masterPortStep  = 10   // between the ports of two masters
 	maxPortTries    = 50
 )
 
-// devState is what a kept directory remembers: masters keep their addresses.
+// devState is stored in a --keep directory, so that the masters keep their addresses in later runs.
 type devState struct {
 	Masters   int `json:"masters"`
 	FirstPort int `json:"first_port"`
@@ -99,8 +99,8 @@ func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
 	return d.run(ctx)
 }
 
-// checkFWP rejects a Faktory port with which the first master would not start. The others would, so
-// the cluster would come up without the port.
+// checkFWP rejects Faktory settings that would keep the first master from starting. The other
+// masters would still start, so the cluster would come up without the Faktory port.
 func (f *devFlags) checkFWP(hasClusterKey bool) error {
 	switch {
 	case f.fwpAddr == "" && f.fwpPasswordFile != "":
@@ -119,7 +119,8 @@ func (f *devFlags) checkFWP(hasClusterKey bool) error {
 	return l.Close()
 }
 
-// chooseDevPorts finds ports for the masters, the remembered ones if there are any.
+// chooseDevPorts returns the ports that are stored in dir, or else finds free ones. It stores new
+// ports if keep is set.
 func chooseDevPorts(dir string, keep bool, masters int) (devState, error) {
 	name := filepath.Join(dir, "dev.json")
 	var s devState
@@ -155,7 +156,8 @@ func chooseDevPorts(dir string, keep bool, masters int) (devState, error) {
 	return s, err
 }
 
-// firstBusyAddr returns the first address of a cluster that is in use, "" if none is.
+// firstBusyAddr returns the first address of a local cluster that is already in use, or "" if all
+// are free.
 func firstBusyAddr(first, masters int) string {
 	for i := range masters {
 		for _, port := range []int{first + i*masterPortStep, first + i*masterPortStep + 1, first + i*masterPortStep + 2} {
@@ -172,7 +174,7 @@ func firstBusyAddr(first, masters int) string {
 
 func loopbackAddr(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
-// newDevCluster lays out the processes; nothing is started yet.
+// newDevCluster prepares the command lines of the cluster's processes, without starting them.
 func newDevCluster(a *app.App, dir string, state devState, f *devFlags) *devCluster {
 	d := &devCluster{app: a}
 	var peers []string
@@ -213,5 +215,5 @@ func newDevCluster(a *app.App, dir string, state devState, f *devFlags) *devClus
 	return d
 }
 
-// devStopTimeout is how long a process of `taskraft dev` may take to end.
+// devStopTimeout is how long a process of `taskraft dev` may take to exit.
 const devStopTimeout = 5 * time.Second

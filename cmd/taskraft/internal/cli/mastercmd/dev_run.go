@@ -18,19 +18,19 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// leaderPollInterval is how often `taskraft dev` asks which master leads.
+// leaderPollInterval is how often `taskraft dev` checks which master is the leader.
 const leaderPollInterval = 50 * time.Millisecond
 
-// devProcess is one process of `taskraft dev`.
+// devProcess is a master or worker that `taskraft dev` runs.
 type devProcess struct {
 	name       string
-	grpc, raft string // of masters
+	grpc, raft string // empty for a worker
 	http       string
 	args       []string
 	proc       *supervisor.Child // nil until it is started
 }
 
-// devCluster is a cluster in one terminal.
+// devCluster is the local cluster that `taskraft dev` runs.
 type devCluster struct {
 	app      *app.App
 	dir      string
@@ -53,7 +53,8 @@ func (d *devCluster) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s, err := supervisor.New(d.app.Err, "XDG_CONFIG_HOME="+home) // a context's token is not for this cluster
+	// hide the user's contexts, whose tokens belong to other clusters
+	s, err := supervisor.New(d.app.Err, "XDG_CONFIG_HOME="+home)
 	if err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (d *devCluster) masterAt(addr string) string {
 	return ""
 }
 
-// printSummary prints where everything is and what to try.
+// printSummary prints the processes, their addresses, and some commands to try.
 func (d *devCluster) printSummary(leader client.Leader) {
 	out := d.app.Out
 	data := d.dir
@@ -149,7 +150,7 @@ func (d *devCluster) printSummary(leader client.Leader) {
 	})
 	leaderPID := 0
 	for _, ch := range slices.Concat(d.masters, d.workers) {
-		_ = list.Add(ch) // the terminal is gone: the error is of no use
+		_ = list.Add(ch) // a write error could not be shown either
 		if ch.grpc != "" && ch.grpc == leader.Addr {
 			leaderPID = ch.proc.PID()
 		}
@@ -176,7 +177,7 @@ Ctrl-C stops everything.
 `, flag, flag, leaderPID, afterKill)
 }
 
-// printLeaderChanges prints changes of the leader until ctx ends.
+// printLeaderChanges prints each change of leader until ctx is canceled.
 func (d *devCluster) printLeaderChanges(ctx context.Context, c *client.Client, leader client.Leader) {
 	for sleep.For(ctx, leaderPollInterval) == nil {
 		current, err := c.Leader(ctx)

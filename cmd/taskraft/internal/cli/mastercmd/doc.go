@@ -1,2 +1,3 @@
-// Package mastercmd has the commands that configure and start masters: master, dev and doctor.
+// Package mastercmd implements the commands that configure and start masters: master, dev and
+// doctor.
 package mastercmd

@@ -24,11 +24,12 @@ import (
 )
 
 const (
-	// recommendedOpenFiles is for some ten thousand workers and clients.
+	// recommendedOpenFiles is an open-file limit that suffices for tens of thousands of workers and
+	// clients.
 	recommendedOpenFiles = 65536
-	// slowWriteDivisor and tooSlowWriteDivisor are the parts of a heartbeat that the median durable
-	// write may take: above the one elections get likely, above the other a master with
-	// --raft-timing lan does not start.
+	// The median durable write is slow if it exceeds the heartbeat interval divided by
+	// slowWriteDivisor, which makes spurious elections likely. Beyond the interval divided by
+	// tooSlowWriteDivisor, a master with --raft-timing lan refuses to start.
 	slowWriteDivisor, tooSlowWriteDivisor = 5, 2.5
 )
 
@@ -49,7 +50,8 @@ The exit code is 1 if there is a problem, and 0 if there are only notes.`,
 	})
 }
 
-// doctorRows are the settings of a master that the machine must suit; none is required.
+// doctorRows returns the master's settings that `taskraft doctor` checks the machine against, with
+// none of them required.
 func doctorRows(m *masterConfig) settings.Table {
 	var rows settings.Table
 	for _, r := range m.rows() {
@@ -61,6 +63,7 @@ func doctorRows(m *masterConfig) settings.Table {
 	return rows
 }
 
+// diagnose runs all checks of `taskraft doctor`.
 func diagnose(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 	f := new(findings.List)
 	dir := "no --data-dir given"
@@ -85,7 +88,8 @@ func diagnose(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 	return f
 }
 
-// diagnoseDataDir looks at the data directory, or where it would be made, and returns its description.
+// diagnoseDataDir checks the data directory, or its parent if it does not exist yet. It returns a
+// description for the summary line.
 func diagnoseDataDir(f *findings.List, path string, heartbeat time.Duration) string {
 	const check = "data_dir"
 	probeDir := path
@@ -139,7 +143,7 @@ func diagnoseDiskSpace(f *findings.List, dir string) {
 	}
 }
 
-// diagnosePort looks whether an address can be listened on.
+// diagnosePort checks that a master could listen on addr.
 func diagnosePort(f *findings.List, ctx context.Context, flag, addr string) {
 	if addr == "" {
 		return

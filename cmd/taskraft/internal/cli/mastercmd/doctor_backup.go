@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// diagnoseBackupStore tries what a leader does with the backup store.
+// diagnoseBackupStore tries the operations that a leader performs on the backup store.
 func diagnoseBackupStore(ctx context.Context, a *app.App, m *masterConfig, f *findings.List, location string) {
 	r, err := m.backups.Open(a, location)
 	if err == nil {
@@ -25,8 +25,8 @@ func diagnoseBackupStore(ctx context.Context, a *app.App, m *masterConfig, f *fi
 	}
 }
 
-// checkClusterDirs checks the directories of a cluster, or of all that have backups if id is empty. Another user may
-// have created them.
+// checkClusterDirs checks that a cluster's directories in the store are writable, because another
+// user may have created them. If id is empty, it checks all clusters that have backups.
 func checkClusterDirs(ctx context.Context, store chain.Dir, id string) error {
 	files, err := chain.Repository{Store: store}.List(ctx, id)
 	clusters := map[string]bool{id: true}

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// minOpenFiles is the least number of open files that a master starts with: one
-	// per worker, client and master, and its stores.
+	// minOpenFiles is the lowest open-file limit with which a master starts. It needs one
+	// descriptor for each worker, client and master, and some for its stores.
 	minOpenFiles = 1024
-	// softMemoryLimitFraction of the control group's memory is where collection gets eager.
+	// softMemoryLimitFraction is the fraction of the cgroup's memory limit that becomes the default
+	// GOMEMLIMIT.
 	softMemoryLimitFraction = 0.9
 )
 
-// checkOpenFileLimit refuses to start where the system's limits are too low. Go has
-// raised the soft limit to the hard one before.
+// checkOpenFileLimit returns an error if the open-file limit is too low for a master. The Go
+// runtime has already raised the soft limit to the hard limit.
 func checkOpenFileLimit() error {
 	files, err := openFileLimit()
 	if err != nil {
@@ -37,7 +38,7 @@ func checkOpenFileLimit() error {
 	return nil
 }
 
-// checkTimeZone warns of a TZ that Go replaces by UTC without a word.
+// checkTimeZone warns about an invalid TZ, which Go silently replaces with UTC.
 func checkTimeZone(a *app.App, log *slog.Logger) {
 	name, ok := app.LookupEnv(a.Env, "TZ")
 	if !ok || name == "" {
@@ -54,7 +55,8 @@ func isFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// tuneMemory sets the collector where the operator did not.
+// tuneMemory configures the garbage collector, except where the operator has set GOMEMLIMIT or
+// GOGC.
 func tuneMemory(env []string) {
 	if _, set := app.LookupEnv(env, "GOMEMLIMIT"); !set {
 		if cgroupLimit := tuning.MemoryLimit(); cgroupLimit > 0 {

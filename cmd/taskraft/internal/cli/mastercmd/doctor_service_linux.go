@@ -19,8 +19,9 @@ const masterUnit = "taskraft-master"
 // unitProperties are the effective settings of a systemd unit, including its drop-ins.
 type unitProperties map[string]string
 
-// diagnoseService reports the directories that the master could not write to under its systemd unit. That is only a
-// note unless the unit uses configFile, because the master may be meant to run in another way.
+// diagnoseService reports the directories that the master could not write to under its systemd
+// unit. The finding is only a note unless the unit uses configFile, because the master may be meant
+// to run in another way.
 func diagnoseService(ctx context.Context, f *findings.List, m *masterConfig, configFile string) {
 	output, err := exec.CommandContext(ctx, "systemctl", "show", masterUnit).Output()
 	unit := parseProperties(string(output))
@@ -80,7 +81,7 @@ func (u unitProperties) explainUnwritable(ctx context.Context, dir string) (caus
 
 // covers reports whether dir is under one of a property's paths, which are relative to base.
 func (u unitProperties) covers(property, base, dir string) bool {
-	entries, _ := shellquote.Split(u[property]) // systemctl closes its quotes
+	entries, _ := shellquote.Split(u[property]) // systemctl's output has balanced quotes
 	for _, entry := range entries {
 		for path := range strings.SplitSeq(strings.TrimLeft(entry, "-+"), ":") {
 			if path != "" && isUnder(dir, filepath.Join(base, path)) {
@@ -91,7 +92,8 @@ func (u unitProperties) covers(property, base, dir string) bool {
 	return false
 }
 
-// deniesUser reports whether the unit's user can neither write to dir nor create it. Only root can find that out.
+// deniesUser reports whether the unit's user can neither write to dir nor create it. The check
+// needs root, and returns false for other users.
 func (u unitProperties) deniesUser(ctx context.Context, dir string) bool {
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		dir = filepath.Dir(dir)

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 )
 
-// TestDoctorFindings spoils one thing at a time.
+// TestDoctorFindings introduces one fault at a time.
 func TestDoctorFindings(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -2,7 +2,8 @@ package mastercmd
 
 import "golang.org/x/sys/unix"
 
-// clockSynchronized asks the kernel whether something keeps its clock in time.
+// clockSynchronized reports whether the kernel considers its clock synchronized, as by NTP. known
+// is false if the query fails.
 func clockSynchronized() (synchronized, known bool) {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)

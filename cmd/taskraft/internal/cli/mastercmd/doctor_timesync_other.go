@@ -2,5 +2,5 @@
 
 package mastercmd
 
-// clockSynchronized is unknown on this system.
+// clockSynchronized returns known == false, because the query is implemented only on Linux.
 func clockSynchronized() (synchronized, known bool) { return false, false }

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// fwpRows are the port for libraries of Faktory.
+// fwpRows returns the settings of the port for the Faktory Work Protocol (FWP).
 func (m *masterConfig) fwpRows() settings.Table {
 	m.fwpRow = app.Setting("master.fwp_addr", settings.Row{
 		Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&m.fwpAddr, settings.CheckListenAddr),
@@ -23,7 +23,8 @@ func (m *masterConfig) fwpRows() settings.Table {
 	return settings.Table{m.fwpRow, m.fwpPasswordRow}
 }
 
-// checkFWP reports passwords without a port, and a port at which nobody could be let in.
+// checkFWP reports a password file without a Faktory port, a port at which no client could
+// authenticate, and an address that another port uses.
 func (m *masterConfig) checkFWP(add addProblemFunc) {
 	switch {
 	case m.fwpAddr == "" && m.fwpPasswordFile != "":
@@ -35,7 +36,8 @@ func (m *masterConfig) checkFWP(add addProblemFunc) {
 	}
 }
 
-// loadFaktoryPasswords reads what clients at --fwp-addr prove.
+// loadFaktoryPasswords opens --fwp-password-file, which holds the passwords of the clients at
+// --fwp-addr.
 func (m *masterConfig) loadFaktoryPasswords(log *slog.Logger) error {
 	if m.fwpPasswordFile == "" {
 		return nil

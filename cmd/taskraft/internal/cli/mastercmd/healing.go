@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// healingRows are the settings of the repairs that a master makes without an operator.
+// healingRows returns the settings of the repairs that a master makes without an operator.
 func (m *masterConfig) healingRows() settings.Table {
 	defaults := cluster.DefaultConfig()
 	return settings.Table{

@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// gate returns what decides about TLS at a master's ports, nil without a cluster key.
+// newNegotiator returns the [trust.Negotiator] that negotiates TLS at a master's ports, or nil if
+// there is no cluster key.
 func newNegotiator(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
 	if a.Config.KeyFile == "" {
 		return nil, nil
@@ -22,20 +23,22 @@ func newNegotiator(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
 	}
 	negotiator := trust.NewNegotiator(creds, !m.allowsPlaintext())
 	if files, err := openFileLimit(); err == nil && files >= minOpenFiles { // checkOpenFileLimit reports the other cases
-		// A tunnel has two descriptors, so unauthenticated clients can take at most half of them.
+		// A tunnel uses two descriptors, so unauthenticated clients can take at most half of the
+		// limit.
 		negotiator.SetBudget(preauth.NewBudget(preauth.MaxBytes, int(min(files/4, math.MaxInt32))))
 	}
 	return negotiator, m.installPublicCertificate(negotiator)
 }
 
-// allowsPlaintext reports whether this master may speak plain text, in a cluster that is not
-// locked: on loopback, or if the operator says so.
+// allowsPlaintext reports whether this master may use plaintext while the cluster is not locked.
+// That requires loopback addresses or --insecure.
 func (m *masterConfig) allowsPlaintext() bool {
 	return m.insecure || settings.IsLoopback(m.grpcAddr) && settings.IsLoopback(m.raftAddr) && settings.IsLoopback(m.httpAddr)
 }
 
-// deriveListenAddrs has what listens by default follow this master's line of --peers: with a cluster
-// key other machines may reach it.
+// deriveListenAddrs changes the listen addresses that were left at their defaults to the host of
+// this master's entry in --peers. It is used with a cluster key, which makes it safe for other
+// machines to reach the master.
 func (m *masterConfig) deriveListenAddrs() {
 	host, port, err := net.SplitHostPort(m.ownPeerAddr())
 	if err != nil {
@@ -52,8 +55,8 @@ func (m *masterConfig) deriveListenAddrs() {
 	}
 }
 
-// ListenHost returns where to listen in order to be reached at host. A name may not resolve yet, so
-// it stands for every address.
+// ListenHost returns the host to listen on in order to be reachable at host. For a name other than
+// localhost it returns "", the wildcard, because the name may not resolve yet.
 func ListenHost(host string) string {
 	if net.ParseIP(host) == nil && host != "localhost" {
 		return ""
@@ -61,7 +64,8 @@ func ListenHost(host string) string {
 	return host
 }
 
-// certificateHosts are the names and addresses by which others reach this master.
+// certificateHosts returns the host names and IP addresses by which others reach this master, for
+// its TLS certificate.
 func (m *masterConfig) certificateHosts() []string {
 	hosts := append([]string{"localhost", "127.0.0.1", "::1"}, m.httpHosts...)
 	for _, addr := range []string{m.advertiseGRPC, m.advertiseHTTP, m.advertiseRaft, m.ownPeerAddr(), m.grpcAddr, m.httpAddr, m.fwpAddr} {

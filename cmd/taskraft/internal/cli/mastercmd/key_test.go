@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// With a key a master listens where the others are told to find it.
+// With a cluster key, a master listens by default on the host of its own entry in --peers.
 func TestListenAddressesFollowPeersWithClusterKey(t *testing.T) {
 	for _, c := range []struct{ own, grpc, raft, http string }{
 		{"10.0.0.1:7401", "10.0.0.1:7400", "10.0.0.1:7401", "10.0.0.1:7402"},

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/localuser"
 )
 
-// masterConfig is the settings of `taskraft master`.
+// masterConfig holds the settings of `taskraft master`.
 type masterConfig struct {
 	name, dataDir                                                                  string
 	peers, join                                                                    []string
@@ -35,30 +35,31 @@ type masterConfig struct {
 	snapshotBytes, tailBytes, eventBytes, archiveBytes, outputBytes, payloadMemory int64
 	maxPayload, maxResult                                                          int64
 	insecure, allowTwoNodes                                                        bool
-	hasClusterKey                                                                  bool // it has a cluster key
+	hasClusterKey                                                                  bool
 
-	certFile, certKeyFile string // what browsers see
+	certFile, certKeyFile string // the public certificate, for browsers
 	auditFile             string
-	audit                 *slog.Logger // with auditFile
+	audit                 *slog.Logger // nil without auditFile
 
 	autoJoin, autoRejoin               bool
 	removeReplacedAfter, scrubInterval time.Duration
 	scrubRate                          int64
 
 	fwpAddr, fwpPasswordFile string
-	fwpPasswords             func() []string // of that file
+	fwpPasswords             func() []string // returns the current contents of fwpPasswordFile
 
 	oidcSecretFile string
 
 	backups BackupConfig
 
 	sameUser bool
-	owner    *localuser.Owner // with sameUser
+	owner    *localuser.Owner // nil without sameUser
 
 	masterRows
 }
 
-// masterRows are those that problems of several settings name.
+// masterRows holds the rows that checks of several settings need, to name the settings and their
+// origins in problems.
 type masterRows struct {
 	grpcRow, raftRow, httpRow, peersRow, joinRow         *settings.Row
 	advertiseGRPCRow, advertiseRaftRow, advertiseHTTPRow *settings.Row
@@ -66,8 +67,8 @@ type masterRows struct {
 	fwpRow, fwpPasswordRow                               *settings.Row
 }
 
-// raftTimings are the values of --raft-timing: HeartbeatTimeout, ElectionTimeout
-// and LeaderLeaseTimeout alike.
+// raftTimings maps each value of --raft-timing to the duration that is used for all of
+// HeartbeatTimeout, ElectionTimeout and LeaderLeaseTimeout.
 var raftTimings = map[string]time.Duration{
 	"default": 500 * time.Millisecond,
 	"lan":     250 * time.Millisecond,
@@ -81,7 +82,8 @@ func (m *masterConfig) rows() settings.Table {
 	return slices.Concat(m.identityRows(), m.fwpRows(), m.accessRows(), m.ssoRows(), m.healingRows(), m.backups.rows(), m.tuningRows())
 }
 
-// identityRows are the master's name and addresses.
+// identityRows returns the settings for the master's name, data directory, membership and
+// addresses.
 func (m *masterConfig) identityRows() settings.Table {
 	m.peersRow = app.Setting("master.peers", settings.Row{
 		Flag: "peers", Arg: "NAME=HOST:PORT,...", List: true, Value: settings.List(&m.peers, CheckPeer),
@@ -142,7 +144,7 @@ func (m *masterConfig) identityRows() settings.Table {
 	}
 }
 
-// tuningRows are how it behaves.
+// tuningRows returns the settings for timing, storage, size limits and safety overrides.
 func (m *masterConfig) tuningRows() settings.Table {
 	defaults := cluster.DefaultConfig()
 	return settings.Table{
@@ -229,7 +231,7 @@ func checkHost(s string) error {
 func Command(a *app.App) *cobra.Command {
 	m := new(masterConfig)
 	rows := slices.Concat(m.rows(), a.Config.KeyRows(), a.Config.LogRows())
-	resolvedRows := m.masterRows // others make rows of these settings, too
+	resolvedRows := m.masterRows // saved for Check, because another call of m.rows would replace them
 	return a.Command(app.Spec{
 		Use:   "master --name NAME --data-dir DIR --peers NAME=HOST:PORT,… | --join HOST:PORT [flags]",
 		Short: "Run a master (server node)",
@@ -253,7 +255,7 @@ a member whose disk was lost.`,
 	})
 }
 
-// peerList parses what CheckPeer accepted.
+// peerList parses --peers, which CheckPeer has validated.
 func (m *masterConfig) peerList() []cluster.Peer {
 	var peers []cluster.Peer
 	for _, s := range m.peers {
@@ -263,7 +265,7 @@ func (m *masterConfig) peerList() []cluster.Peer {
 	return peers
 }
 
-// ownPeerAddr returns this master's Raft address in --peers, "" if it is not there.
+// ownPeerAddr returns this master's Raft address in --peers, or "" if it is not listed.
 func (m *masterConfig) ownPeerAddr() string {
 	for _, p := range m.peerList() {
 		if p.Name == m.name {

@@ -27,9 +27,10 @@ import (
 )
 
 const (
-	// handoverTimeout is how long a graceful shutdown may take to move leadership and stop the node.
+	// handoverTimeout is how long a graceful shutdown may take to transfer leadership and stop the
+	// node.
 	handoverTimeout = 15 * time.Second
-	// callDrainTimeout is how long running calls may then take to finish.
+	// callDrainTimeout is how long the calls in flight may then take to finish.
 	callDrainTimeout = 2 * time.Second
 )
 
@@ -110,8 +111,8 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 	}
 }
 
-// serverConfig translates the settings of a master that listens on addrs. Without a cluster key
-// gate is nil, and without tracing spans is.
+// serverConfig converts the settings of a master that listens on addrs. negotiator is nil without a
+// cluster key, and spans is nil without tracing.
 func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, negotiator *trust.Negotiator, spans *rpc.Tracing, sources debug.Sources, log *slog.Logger) server.Config {
 	api := rpc.DefaultConfig()
 	api.MaxPayload, api.MaxResult, api.Logger = int(m.maxPayload), int(m.maxResult), log
@@ -141,12 +142,13 @@ func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, negotiator *t
 	}
 }
 
-// masterFailure adds an exit status and advice to the errors of a server that have one.
+// masterFailure adds an exit code and a hint to the server errors that it recognizes. It returns
+// other errors unchanged.
 func masterFailure(err error) error {
 	if e, ok := errors.AsType[*server.BindError](err); ok {
 		return bind.ListenFailure(e.Port+"-addr", e.Addr, e.Err)
 	}
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.OtherUser { // from a join
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.OtherUser { // returned by the cluster that this master tried to join
 		return exit.ClassifyClientError(e)
 	}
 	return err

@@ -5,7 +5,7 @@ import (
 	"path"
 )
 
-// sharedSettings returns the settings that must be the same on every master, by their flags.
+// sharedSettings returns the settings that must be the same on every master, keyed by flag name.
 func (m *masterConfig) sharedSettings() map[string]string {
 	values := map[string]any{"raft-timing": m.raftTiming, "max-payload": m.maxPayload, "max-result": m.maxResult, "session-ttl": m.sessionTTL, "backup-store": ""}
 	if b := &m.backups; b.location != "" {

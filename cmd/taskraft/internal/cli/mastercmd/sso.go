@@ -14,7 +14,8 @@ func (m *masterConfig) ssoRows() settings.Table {
 	})}
 }
 
-// checkOIDCSecrets reports at startup what would otherwise fail only the sign-ins that reach this master.
+// checkOIDCSecrets validates --oidc-secret-file at startup. Otherwise a mistake would show only in
+// the sign-ins that happen to reach this master.
 func (m *masterConfig) checkOIDCSecrets() error {
 	if m.oidcSecretFile != "" && !m.hasClusterKey {
 		return &exit.UsageError{Problems: []settings.Problem{{Where: "--oidc-secret-file", Problem: "single sign-on requires a cluster key", Do: "add --cluster-key-file FILE"}}}

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// ArchiveRetention describes the archive's setting.
+// ArchiveRetention describes the archive's retention period in a sentence. Zero means that the
+// archive is off.
 func ArchiveRetention(retain time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
@@ -26,7 +27,7 @@ func ArchiveRetention(retain time.Duration) string {
 	return "the archive keeps tasks for " + settings.ShortDuration(retain) + " after they finish"
 }
 
-// YesNo formats a boolean for a table.
+// YesNo formats a boolean as "yes" or "no".
 func YesNo(b bool) string {
 	if b {
 		return "yes"
@@ -42,7 +43,8 @@ func Plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Quoted is a value for a Problem's Got.
+// Quoted returns s in double quotes with Go's escapes, for messages and for the Got of a
+// settings.Problem.
 func Quoted(s string) string { return fmt.Sprintf("%q", s) }
 
 // Since formats the time that has passed since at.
@@ -65,7 +67,7 @@ func NonZero(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// Timestamp formats a point in time.
+// Timestamp formats a time in the local time zone, or returns "" if at is nil.
 func Timestamp(at *timestamppb.Timestamp) string {
 	if at == nil {
 		return ""
@@ -73,7 +75,7 @@ func Timestamp(at *timestamppb.Timestamp) string {
 	return at.AsTime().Local().Format("2006-01-02 15:04:05.000 MST")
 }
 
-// LabelText prints labels as k=v,… by key.
+// LabelText formats labels as k=v,…, sorted by key.
 func LabelText(labels map[string]string) string {
 	var out []string
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
@@ -82,5 +84,5 @@ func LabelText(labels map[string]string) string {
 	return strings.Join(out, ",")
 }
 
-// Mebibytes returns a size with one decimal place.
+// Mebibytes formats a size in MiB, with one decimal place.
 func Mebibytes(bytes int64) string { return fmt.Sprintf("%.1fMiB", float64(bytes)/(1<<20)) }

@@ -1,2 +1,2 @@
-// Package queuecmd has the queue commands, and top.
+// Package queuecmd implements the queue commands and `taskraft top`.
 package queuecmd

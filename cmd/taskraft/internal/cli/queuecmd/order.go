@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blockedKeyFields lists the keys of an ordered queue whose first task has failed, as label and value.
+// blockedKeyFields lists the keys of an ordered queue whose first task has failed, as label-value
+// pairs for show.Fields.
 func blockedKeyFields(q *taskraftv1.Queue) (out []string) {
 	now := time.Now()
 	for _, k := range q.GetBlockedKeys() {

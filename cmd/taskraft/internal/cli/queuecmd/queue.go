@@ -94,7 +94,7 @@ func printQueue(a *app.App, q *taskraftv1.Queue) error {
 	})
 }
 
-// settingFields are the settings that were made on a queue, as label and value.
+// settingFields lists a queue's explicit settings, as label-value pairs for show.Fields.
 func settingFields(q *taskraftv1.Queue) []string {
 	s := q.GetSettings()
 	var out []string
@@ -141,7 +141,7 @@ func settingFields(q *taskraftv1.Queue) []string {
 	return out
 }
 
-// weightsText lists the weights of concurrency keys, the greatest first.
+// weightsText formats the weights or limits of concurrency keys, the largest first.
 func weightsText(weights map[string]uint32) string {
 	keys, more := quantity.Heaviest(weights)
 	var out []string
@@ -154,7 +154,8 @@ func weightsText(weights map[string]uint32) string {
 	return strings.Join(out, ", ")
 }
 
-// trimmedFields says how many records retention has removed, by what made them go.
+// trimmedFields lists how many records retention has removed for each cause, as a label-value pair
+// for show.Fields.
 func trimmedFields(q *taskraftv1.Queue) []string {
 	var counts []string
 	for _, x := range []struct {

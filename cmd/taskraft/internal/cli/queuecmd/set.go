@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 )
 
-// queueFlags are the flags of `queue set`.
+// queueFlags holds the flags of `queue set`. Each hasX field records that a flag was set, because
+// its zero value is a valid setting.
 type queueFlags struct {
 	loss app.DeadLetterLossFlags
 
@@ -50,7 +51,7 @@ type queueFlags struct {
 	unset                                       []string
 }
 
-// settingNames are what --unset takes: the flags' names.
+// settingNames lists the values that --unset accepts.
 var settingNames = []string{
 	"priority", "timeout", "max-attempts", "backoff", "retain", "retain-count", "retain-bytes",
 	"retain-dead", "retain-dead-count", "retain-dead-bytes", "keep-output", "archive", "archive-payloads",
@@ -95,7 +96,7 @@ func (f *queueFlags) rows() settings.Table {
 	}
 }
 
-// trackedValue notes that a size was given.
+// trackedValue wraps a flag's value, and records whether the flag was set.
 type trackedValue struct {
 	settings.Value
 	isSet *bool
@@ -160,7 +161,7 @@ func (f *queueFlags) check() (problems []settings.Problem) {
 	f.set.KeyLimits = make(map[string]uint32, len(f.keyLimits))
 	for _, text := range f.keyLimits {
 		var n uint32
-		i := strings.LastIndexByte(text, '=') // a key can have one too
+		i := strings.LastIndexByte(text, '=') // the key itself may contain "="
 		if i < 1 || settings.Int(&n, 0, 1<<30, nil).Set([]string{text[i+1:]}) != nil {
 			problems = append(problems, settings.Problem{Where: "--key-limit", Problem: "not a limit", Got: phrase.Quoted(text), Want: "KEY=N with N from 0"})
 			continue
@@ -178,7 +179,7 @@ func (f *queueFlags) check() (problems []settings.Problem) {
 	return problems
 }
 
-// settings are those that the flags set.
+// settings converts the flags to the queue settings that they change.
 func (f *queueFlags) settings() client.QueueSettings {
 	s := f.set
 	if f.hasPriority {
@@ -234,7 +235,7 @@ func (f *queueFlags) settings() client.QueueSettings {
 	return s
 }
 
-// rateValue takes N/PERIOD: 100/s, 10/m, 5/10s.
+// rateValue parses N/PERIOD, as in 100/s, 10/m or 5/10s.
 type rateValue struct{ p *client.RateLimit }
 
 func (v rateValue) Set(texts []string) error {
@@ -254,7 +255,7 @@ func (v rateValue) String() string {
 	return rateText(v.p.Tokens, v.p.Period)
 }
 
-// rateText is a rate as rateValue takes it.
+// rateText formats a rate in the syntax of rateValue.
 func rateText(tokens uint32, period time.Duration) string {
 	text := settings.ShortDuration(period)
 	if unit, ok := strings.CutPrefix(text, "1"); ok && (unit == "s" || unit == "m" || unit == "h" || unit == "ms") {

@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// unservedFields lists what of a queue waits for a worker, as label and value.
+// unservedFields lists the groups of a queue's tasks that no worker can run, as label-value pairs
+// for show.Fields.
 func unservedFields(q *taskraftv1.Queue) (out []string) {
 	for _, u := range q.GetUnserved() {
 		text := phrase.Plural(int(u.GetTasks()), "task")

@@ -25,21 +25,22 @@ import (
 
 // runTask is the command for one input.
 type runTask struct {
-	inputLabel string              // "" if the run has no inputs
-	fullInput  string              // of which input is as much as fits into a label
-	expanded   placeholder.Command // with its paths as the user gave them
+	inputLabel string // inputLabel is fullInput, truncated to fit into a label. It is empty if the run has no inputs.
+	fullInput  string
+	expanded   placeholder.Command // the command with its placeholders expanded, and its paths as the user typed them
 	payload    []byte
-	// identity is the command before it was adapted to the caller's shell and file system. Every version must compute
-	// the same bytes, or it would not find the runs of the others.
+	// identity is the encoded command before it was adapted to the caller's shell and file system.
+	// Every version of the CLI must compute the same bytes, or it would not find the runs that
+	// other versions have started.
 	identity   []byte
-	background bool // its script may leave processes running
+	background bool // the script may leave processes running
 
 	files    []cmdpayload.File
 	returned []string
-	sources  map[string]string // of the whole run: see fileLister
+	sources  map[string]string // shared by the whole run; see fileLister.sources
 }
 
-// parseTemplate returns the command with its placeholders.
+// parseTemplate parses the command and its placeholders.
 func parseTemplate(a *app.App, f *runFlags) (*placeholder.Template, error) {
 	c := placeholder.Command{Argv: f.command, Dir: f.dir, Env: make(map[string]string)}
 	if len(c.Argv) == 0 {
@@ -57,7 +58,8 @@ func parseTemplate(a *app.App, f *runFlags) (*placeholder.Template, error) {
 	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.replace, OwnDir: f.files.hasFiles()}), nil
 }
 
-// openInputs returns the inputs of a run. A command that runs once has one input without values.
+// openInputs returns the inputs of a run. A command that runs only once has one input without
+// values.
 func openInputs(a *app.App, s *inputSources, t *placeholder.Template) (argsource.Source, error) {
 	f := &s.flags.inputs
 	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || s.flags.files.nameTemplate(s.flags.replace).NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
@@ -72,8 +74,8 @@ func openInputs(a *app.App, s *inputSources, t *placeholder.Template) (argsource
 	return s.open()
 }
 
-// checkStdinUnused rejects data that is piped into a run without a word on what it is for. In a shell loop, it
-// only warns.
+// checkStdinUnused rejects data that is piped into a run if no flag or placeholder uses it. It only
+// warns if standard input is inherited, as in a shell loop.
 func checkStdinUnused(a *app.App, f *runFlags) error {
 	if f.task.Stdin {
 		return nil
@@ -88,7 +90,8 @@ func checkStdinUnused(a *app.App, f *runFlags) error {
 	return nil
 }
 
-// forEachCommand calls do with the command for each input. Any problem with the inputs is a usage error.
+// forEachCommand builds the command for each input and passes it to yield. Any problem with the
+// inputs is a usage error.
 func forEachCommand(a *app.App, f *runFlags, yield func(runTask) error) error {
 	usageError := func(err error) error {
 		if _, classified := errors.AsType[*exit.Failure](err); classified {
@@ -102,7 +105,7 @@ func forEachCommand(a *app.App, f *runFlags, yield func(runTask) error) error {
 	}
 	s := &inputSources{app: a, flags: f, columns: append(t.Names(), f.files.nameTemplate(f.replace).Names()...)}
 	defer s.close()
-	typo := f.mistypedSeparator() // before standard input becomes a source
+	typo := f.mistypedSeparator() // must precede openInputs, which may add standard input as a source
 	inputs, err := openInputs(a, s, t)
 	if err != nil {
 		return usageError(err)
@@ -136,21 +139,22 @@ func forEachCommand(a *app.App, f *runFlags, yield func(runTask) error) error {
 	return nil
 }
 
-// commandBuilder makes the task for one input after another.
+// commandBuilder builds the runTask for each input in turn.
 type commandBuilder struct {
 	app             *app.App
 	flags           *runFlags
 	template        *placeholder.Template
-	files           *fileLister // nil: the run has none
+	files           *fileLister // nil if the run transfers no files
 	cwd, stdin      string
 	count           int
 	useBash         bool
 	scanner         placeholder.Scanner
-	checkedPrograms map[string]bool // programs
+	checkedPrograms map[string]bool // the programs that checkLookup has already checked
 	warned          []string
 }
 
-// warnOnce keeps a million inputs from causing as many warnings.
+// warnOnce prints each distinct warning once, and at most 100 in all, so that a million inputs do
+// not cause a million warnings.
 func (b *commandBuilder) warnOnce(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); len(b.warned) < 100 && !slices.Contains(b.warned, text) {
 		b.warned = append(b.warned, text)
@@ -158,7 +162,7 @@ func (b *commandBuilder) warnOnce(format string, args ...any) {
 	}
 }
 
-// bind fits the command to the first input.
+// bind checks the template's placeholders against the first input, and prints any warnings.
 func (b *commandBuilder) bind(first argsource.Input) error {
 	warnings, err := b.template.Bind(first)
 	var groupWarnings []string
@@ -200,7 +204,7 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 	return t, err
 }
 
-// encode completes a task from its typed command.
+// encode computes the input label, identity and payload of t from its expanded command.
 func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	t.fullInput = input
 	t.inputLabel = cmdline.Shorten(input, batchcmd.MaxLabelBytes)
@@ -208,7 +212,7 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 		t.expanded.Env = make(map[string]string)
 	}
 	for _, variable := range b.flags.env {
-		if !strings.Contains(variable, "=") { // the user's own value has no placeholders
+		if !strings.Contains(variable, "=") { // added after expansion, because a value from the caller's environment has no placeholders
 			t.expanded.Env[variable] = b.app.Getenv(variable)
 		}
 	}
@@ -234,16 +238,18 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	return err
 }
 
-// buildPayload returns a copy of a command with absolute paths, because others mean nothing on a worker.
+// buildPayload converts the expanded command to a payload. It makes relative paths absolute,
+// because they would mean nothing on a worker. join combines the working directory with the
+// program's path.
 func (b *commandBuilder) buildPayload(t *runTask, join func(dir, path string) string) *cmdpayload.Payload {
 	c := t.expanded
 	p := &cmdpayload.Payload{Argv: slices.Clone(c.Argv), Env: maps.Clone(c.Env), Dir: cmp.Or(c.Dir, b.cwd), Stdin: b.stdin}
-	if b.files != nil { // paths are relative to the task's own directory
+	if b.files != nil { // paths stay relative to the task's private directory
 		p.Dir, p.Files, p.Return = "", t.files, t.returned
 		return p
 	}
 	if !filepath.IsAbs(p.Dir) {
-		p.Dir = filepath.Join(b.cwd, p.Dir) // as cd does
+		p.Dir = filepath.Join(b.cwd, p.Dir) // resolves .. lexically, as cd does
 	}
 	if len(p.Argv) > 0 && !filepath.IsAbs(p.Argv[0]) && strings.ContainsAny(p.Argv[0], "/"+string(filepath.Separator)) {
 		p.Argv[0] = join(p.Dir, p.Argv[0])
@@ -254,7 +260,8 @@ func (b *commandBuilder) buildPayload(t *runTask, join func(dir, path string) st
 	return p
 }
 
-// printCommands prints the commands of a run, as a shell would run them.
+// printCommands implements --dry-run. It prints each command in shell syntax, or as a task spec if
+// the output format is for programs.
 func printCommands(a *app.App, f *runFlags) error {
 	out := bufio.NewWriter(a.Out)
 	if p := a.Printer(); !p.IsHumanReadable() {

@@ -23,10 +23,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The same command line can have other inputs each time, because its run changes the files that *.log matches. Its tasks
-// therefore carry the digest of the line without the inputs, by which a new run finds the work that it would repeat.
+// The same command line can have different inputs each time, for example because its run changes
+// the files that *.log matches. Its tasks therefore carry the digest of the command line without
+// the inputs. A new run uses that label to find earlier work that it would repeat.
 
-// commandLineDigest identifies a command and its place. It leaves out what a new terminal is likely to change.
+// commandLineDigest identifies a command line without its inputs, together with its working
+// directory. It omits environment variables that are likely to differ in a new terminal.
 func commandLineDigest(a *app.App, f *runFlags, options string) string {
 	env := make(map[string]string)
 	for _, variable := range f.env {
@@ -36,14 +38,17 @@ func commandLineDigest(a *app.App, f *runFlags, options string) string {
 			env[name] = a.Getenv(name)
 		}
 	}
-	cwd, _ := os.Getwd() // forEachCommand reports it
+	cwd, _ := os.Getwd() // forEachCommand reports this error
 	if target, err := filepath.EvalSymlinks(cwd); err == nil {
 		cwd = target
 	}
 	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %q %q %q %q", options, f.command, cwd, f.dir, env)))
 }
 
-// checkEarlierRuns keeps a new run from repeating the inputs of a run of the same line that is not over.
+// checkEarlierRuns looks for earlier runs of the same command line, so that the new run does not
+// repeat the inputs of one that is still relevant. It may reject the new run, retire the earlier
+// one, or set r.adopted or r.sameKeyRun. If the token may not list tasks, it sets r.locksInputs
+// instead.
 func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 	if r.plan.noInputs {
 		r.findSameKeyRunWithoutInputs(ctx)
@@ -66,13 +71,13 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 		seen[t.GetBatch()] = true
 		earlier, err := r.loadRun(ctx, t.GetBatch())
 		switch {
-		case errors.Is(err, client.ErrNotAllowed) || exit.HasReason(err, reason.BatchNotFound): // another user's, or long over
+		case errors.Is(err, client.ErrNotAllowed) || exit.HasReason(err, reason.BatchNotFound): // the run belongs to another user, or finished long ago
 			continue
 		case err != nil:
 			return err
 		case earlier[0].GetRequestId() == batchcmd.RunKeyPrefix+r.plan.digest:
 			r.sameKeyRun = earlier
-			return nil // the submit attaches to it, if it is this token's
+			return nil // the submit attaches to that run if it belongs to this token
 		}
 		for _, b := range earlier {
 			seen[b.GetId()] = true
@@ -88,8 +93,9 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// earlierTasks yields the line's tasks that have not succeeded. The newest one that has follows, because its run may have
-// finished after the inputs were listed.
+// earlierTasks yields the tasks of the same command line that have not succeeded. It then yields
+// the newest task that has succeeded, because its run may have finished after the inputs were
+// listed.
 func (r *runner) earlierTasks(ctx context.Context) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		filter := client.TaskFilter{
@@ -108,7 +114,8 @@ func (r *runner) earlierTasks(ctx context.Context) iter.Seq2[*taskraftv1.Task, e
 	}
 }
 
-// loadRun returns the run of which a batch is any part. A token that may not list batches gets that part and the first.
+// loadRun returns all parts of the run that contains the batch id. If the token may not list
+// batches, it returns only that batch and the run's first part.
 func (r *runner) loadRun(ctx context.Context, id uint64) (batchcmd.Parts, error) {
 	b, err := r.client.Batch(ctx, id)
 	if err != nil {
@@ -128,7 +135,8 @@ func (r *runner) loadRun(ctx context.Context, id uint64) (batchcmd.Parts, error)
 	return known, nil
 }
 
-// checkOverlap rejects the new run if it shares inputs with an earlier one, unless it is to replace that.
+// checkOverlap rejects the new run if it shares inputs with an earlier run, unless it may replace
+// that run. In that case it retires the earlier run.
 func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
@@ -157,20 +165,21 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	return stillRunningError(all.GetId())
 }
 
-// mayRepeat reports whether a run with other inputs may repeat the work of a finished run that was not collected. Otherwise
-// one interruption would stop a cron job for a week.
+// mayRepeat reports whether a run with different inputs may repeat the work of a finished run that
+// was never collected. Without this exception, one interruption would block a cron job for a week.
 func (r *runner) mayRepeat(ctx context.Context, all *taskraftv1.Batch, now time.Time) bool {
 	if r.flags.resumes() || r.canPrompt() {
 		return false
 	}
-	if batchcmd.HasFiles(all) { // the cluster may have the only copies
+	if batchcmd.HasFiles(all) { // the cluster may have the only copies of the returned files
 		return r.failedAndKeptKey(ctx, all)
 	}
 	// A run that has finished since the inputs were listed may have removed some of them.
 	return now.Sub(all.GetFinishTime().AsTime()) > r.checkedAt.Sub(r.plan.listTime)
 }
 
-// failedAndKeptKey reports whether a run has ended in failures, and has kept its key even if that was reported.
+// failedAndKeptKey reports whether a run has finished partly done without being interrupted, and
+// keeps its idempotency key even after that outcome has been reported.
 func (r *runner) failedAndKeptKey(ctx context.Context, all *taskraftv1.Batch) bool {
 	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailuresReason
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
@@ -182,7 +191,8 @@ func stillRunningError(id uint64) error {
 		"batch %d is still running this command for some of these inputs", id)
 }
 
-// sharesInput reports whether the new run may have the input of any task of a run, or of any that has succeeded.
+// sharesInput reports whether the new run may have an input in common with a task of an earlier
+// run. With onlySucceeded, it considers only the tasks that have succeeded.
 func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, onlySucceeded bool) (bool, error) {
 	var states []string
 	if onlySucceeded {
@@ -192,7 +202,7 @@ func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, onlySu
 		if err != nil || r.plan.hasInput(t.GetSpec().GetLabels()[batchcmd.InputLabel]) {
 			return true, err
 		}
-		if r.flags.inputs.maxArgs > 1 { // one input fewer changes all groups, so their words are compared
+		if r.flags.inputs.maxArgs > 1 { // removing one input shifts all groups, so compare individual words
 			group, complete := batchcmd.FullInput(ctx, r.app, r.client, t)
 			if !complete || slices.ContainsFunc(strings.Fields(group), r.plan.hasInput) {
 				return true, nil
@@ -202,7 +212,8 @@ func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, onlySu
 	return false, nil
 }
 
-// listRunTasks yields the tasks of a run that are not archived, in any of these states, or all.
+// listRunTasks yields the unarchived tasks of a run that are in one of the given states, or in any
+// state if none is given.
 func (r *runner) listRunTasks(ctx context.Context, run batchcmd.Parts, states ...string) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		for _, b := range run {
@@ -216,8 +227,10 @@ func (r *runner) listRunTasks(ctx context.Context, run batchcmd.Parts, states ..
 	}
 }
 
-// lockInput stands in for checkEarlierRuns if the token may not list tasks. It gives the next task a unique key,
-// so that the masters reject an input which is unfinished in another run. Groups are counted from the last one.
+// lockInput is the fallback for checkEarlierRuns if the token may not list tasks. It gives the next
+// task a unique key that is derived from its input, so that the masters reject an input that is
+// unfinished in another run. With --max-args, the key is the position of the task's group, counted
+// from the last group.
 func (r *runner) lockInput(t *client.Task) {
 	if r.lockedKeys == nil {
 		r.lockedKeys, r.unlockedGroups = make(map[uint64]bool), uint64(r.plan.total)
@@ -231,7 +244,8 @@ func (r *runner) lockInput(t *client.Task) {
 	}
 }
 
-// explainLockConflict names the run that holds a key of lockInput. It returns any other error as it is.
+// explainLockConflict converts a conflict on a key from lockInput into an error that names the run
+// holding the key. It returns other errors unchanged.
 func (r *runner) explainLockConflict(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Reason != reason.UniqueKeyTaken {
@@ -246,19 +260,23 @@ func (r *runner) explainLockConflict(ctx context.Context, err error) error {
 	return stillRunningError(earlier[0].GetId())
 }
 
+// hasExpired reports whether a run finished more than runResultRetention ago.
 func hasExpired(all *taskraftv1.Batch, now time.Time) bool {
 	return all.GetFinishTime() != nil && now.Sub(all.GetFinishTime().AsTime()) > runResultRetention
 }
 
-// isObsolete reports whether an earlier run no longer counts, although it has its key.
+// isObsolete reports whether an earlier run should be disregarded, although it still has its
+// idempotency key.
 func (r *runner) isObsolete(all *taskraftv1.Batch, now time.Time) bool {
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
 	return hasExpired(all, now) || (r.flags.isFireAndForget() && finished && !batchcmd.WasCancelled(all))
 }
 
-// startOver replaces an earlier run of the same commands, and names the alternative.
+// startOver retires an earlier run of the same commands. If that run is partly done, and the user
+// has neither passed --again nor been prompted, it mentions that --resume would have run fewer
+// tasks.
 func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
-	if err := ctx.Err(); err != nil { // at the question
+	if err := ctx.Err(); err != nil { // the user pressed Ctrl-C at the prompt
 		return err
 	}
 	if all := earlier.Sum(); !r.flags.again && !r.canPrompt() && batchcmd.IsPartlyDone(all) {
@@ -267,7 +285,8 @@ func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
 	return r.retireRun(ctx, earlier)
 }
 
-// retireRun gets an earlier run out of the way. Its commands have exited when the new ones start.
+// retireRun cancels an earlier run and releases its idempotency key. It waits for the run's
+// commands to stop, so that they do not overlap with the new ones.
 func (r *runner) retireRun(ctx context.Context, earlier batchcmd.Parts) error {
 	if _, err := batchcmd.CancelParts(ctx, r.app, r.client, earlier, reasonStartedAgain); err != nil {
 		return err
@@ -276,7 +295,8 @@ func (r *runner) retireRun(ctx context.Context, earlier batchcmd.Parts) error {
 		return err
 	}
 	batchcmd.ResetJobs(ctx, r.app, r.client, earlier)
-	// The records of a reported run must not outlast those of its successor, or --resume would take it for the latest.
+	// The records of a reported run must not outlast those of its successor, or --resume would
+	// mistake it for the latest run.
 	reported := earlier[0].GetRequestId() == ""
 	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, reported || r.flags.again || batchcmd.HasFiles(earlier[0]))
 }

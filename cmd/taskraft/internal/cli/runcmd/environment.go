@@ -15,25 +15,29 @@ import (
 	"github.com/taskraft/taskraft/internal/input/placeholder"
 )
 
-// No value leaves the caller's environment without --env, because any of them can be a secret.
+// The caller's environment variables are sent to the workers only with --env, because any of them
+// can be a secret.
 
-// workerSetVariables are set by the worker or by the shell.
+// workerSetVariables lists the variables that the worker or the shell sets.
 const workerSetVariables = "PATH HOME USER LOGNAME SHELL PWD OLDPWD CUDA_VISIBLE_DEVICES _ IFS PPID LINENO OPTARG OPTIND REPLY MAPFILE " +
 	"RANDOM SRANDOM SECONDS EPOCHSECONDS EPOCHREALTIME HOSTNAME HOSTTYPE OSTYPE MACHTYPE UID EUID GROUPS SHLVL PIPESTATUS FUNCNAME"
 
-// sessionVariablePattern matches what a login exports by itself, and what scripts also do without.
+// sessionVariablePattern matches the variables that a login session exports by itself, and that
+// scripts work without.
 var sessionVariablePattern = regexp.MustCompile(`^(TERM|COLORTERM|COLUMNS|LINES|DISPLAY|LANG|LANGUAGE|TZ|PS1|(LC|SSH)_.*)$`)
 
-// prefersBash reports whether the scripts for which the caller has named no shell are for Bash.
+// prefersBash reports whether the run consists of scripts, and should use Bash for those that name
+// no shell. That is the case unless the caller's SHELL is sh, dash or ash.
 func (b *commandBuilder) prefersBash() bool {
 	f := b.flags
 	return (len(f.command) == 0 || f.shell || app.IsScript(f.command)) && !app.HasWord("sh dash ash", filepath.Base(b.app.Getenv("SHELL")))
 }
 
-// adapt makes a command behave as it would for the caller, or reports the difference.
+// adapt changes a payload so that the command behaves on a worker as it would for the caller, and
+// warns about the differences that remain.
 func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	dir := p.Dir
-	if b.files != nil { // its files come from here
+	if b.files != nil { // the transferred files come from the current directory
 		dir = b.cwd
 	}
 	needs := b.scanner.Scan(t.expanded.Argv, dir)
@@ -46,7 +50,8 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	}
 	required := b.checkVariables(needs.Variables, p.Env)
 	p.Argv[needs.Script] = b.umaskPrefix(needs.Script > 0) + variableGuard(needs.Script > 0, required) + p.Argv[needs.Script]
-	// The worker can check too, and hand the task on, unless something may set variables before the script starts.
+	// Let the worker check the variables too, so that it can pass the task to another worker. That
+	// is not possible if a wrapper may set variables before the script starts.
 	direct := needs.Script == 0 || (app.HasWord("sh bash", p.Argv[0]) && p.Argv[1] == "-c")
 	if direct && len(required) > 0 {
 		p.Env[cmdpayload.RequiredEnvVariable] = strings.Join(required, " ")
@@ -57,7 +62,8 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	}
 }
 
-// umaskPrefix returns code that gives a script the caller's umask, if that hides files from other users.
+// umaskPrefix returns shell code that gives a script the caller's umask, if that umask hides files
+// from other users. For a command that is not a script, it only warns.
 func (b *commandBuilder) umaskPrefix(isScript bool) (code string) {
 	if !b.app.Process || umask&0o004 == 0 {
 		return ""
@@ -69,7 +75,8 @@ func (b *commandBuilder) umaskPrefix(isScript bool) (code string) {
 	return ""
 }
 
-// variableGuard returns code that stops a script before its first command if it lacks a variable.
+// variableGuard returns shell code that stops a script before its first command if a required
+// variable is unset or empty.
 func variableGuard(isScript bool, required []string) (code string) {
 	if !isScript {
 		return ""
@@ -80,8 +87,8 @@ func variableGuard(isScript bool, required []string) (code string) {
 	return code
 }
 
-// checkVariables reports the variables that a script will not get from the caller. It returns those that the caller has, and
-// without which the script must not start.
+// checkVariables warns about the variables that a script uses but does not get from the caller. It
+// returns the ones that are set for the caller, and that the script must not start without.
 func (b *commandBuilder) checkVariables(variables []placeholder.Variable, passed cmdpayload.Env) (required []string) {
 	for _, v := range variables {
 		_, isPassed := passed[v.Name]
@@ -99,7 +106,8 @@ func (b *commandBuilder) checkVariables(variables []placeholder.Variable, passed
 	return required
 }
 
-// checkLookup reports that a name may mean another program on a worker than it does for the caller.
+// checkLookup warns if a program's name may resolve differently on a worker than it does for the
+// caller.
 func (b *commandBuilder) checkLookup(program string, passed cmdpayload.Env) {
 	if b.app.Getenv("BASH_FUNC_"+program+"%%") != "" {
 		b.warnOnce("your shell function %s is not passed to the workers: define it in the script, or save it as a program", program)
@@ -107,7 +115,7 @@ func (b *commandBuilder) checkLookup(program string, passed cmdpayload.Env) {
 	if _, isPassed := passed["PATH"]; isPassed || program == "" {
 		return
 	}
-	if active := cmp.Or(b.app.Getenv("VIRTUAL_ENV"), b.app.Getenv("CONDA_PREFIX")); active != "" { // any program may start its Python
+	if active := cmp.Or(b.app.Getenv("VIRTUAL_ENV"), b.app.Getenv("CONDA_PREFIX")); active != "" { // any program may start the environment's Python
 		b.warnOnce("the environment %s is not active on the workers, which use their own PATH: add --env PATH", active)
 		return
 	}
@@ -133,8 +141,9 @@ func isSameFile(a, b string) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// joinPhysical is filepath.Join, except that .. after a symbolic link is the parent of the link's target, as it is for the
-// operating system. Other links stay, because the workers may resolve them differently.
+// joinPhysical is like filepath.Join, except that .. after a symbolic link refers to the parent of
+// the link's target, as it does for the operating system. Other links are not resolved, because the
+// workers may resolve them differently.
 func joinPhysical(dir, path string) string {
 	for name := range strings.SplitSeq(filepath.ToSlash(path), "/") {
 		if name == ".." && !isSameFile(dir+"/..", filepath.Dir(dir)) {

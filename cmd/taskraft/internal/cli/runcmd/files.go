@@ -19,7 +19,7 @@ import (
 	"github.com/taskraft/taskraft/internal/input/placeholder"
 )
 
-// fileFlags name the files that travel with a run.
+// fileFlags holds the flags that name the files which a run sends to the workers and fetches back.
 type fileFlags struct {
 	base, transfer, returned []string
 	returnDir                string
@@ -36,27 +36,29 @@ func (f *fileFlags) rows() settings.Table {
 
 func (f *fileFlags) hasFiles() bool { return len(f.base)+len(f.transfer)+len(f.returned) > 0 }
 
-// nameTemplate has the placeholders of the names.
+// nameTemplate returns a template with all placeholders in the names of --transferfile and
+// --return.
 func (f *fileFlags) nameTemplate(replace string) *placeholder.Template {
 	return placeholder.Parse(placeholder.Command{Dir: strings.Join(slices.Concat(f.transfer, f.returned), " ")}, placeholder.Options{Replace: replace})
 }
 
-// fileLister checks the files of one input after another, and reads each file once.
+// fileLister determines and validates the files of each input in turn. It reads each file only
+// once.
 type fileLister struct {
 	flags     *runFlags
 	described map[string]cmdpayload.File
 	cwd       string
 
-	// These are by real path, because a link gives a file a second name.
-	sources  map[string]string // the name under which it is sent
-	returned map[string]int    // the number of its input
+	// The keys of these maps are real paths, because a symbolic link gives a file a second name.
+	sources  map[string]string // the name under which a file is transferred
+	returned map[string]int    // the number of the input that returns a file
 }
 
 func newFileLister(f *runFlags, cwd string) *fileLister {
 	return &fileLister{flags: f, cwd: cwd, described: make(map[string]cmdpayload.File), sources: make(map[string]string), returned: make(map[string]int)}
 }
 
-// realPath returns an absolute path, without links if the file exists.
+// realPath returns an absolute path. It resolves symbolic links if the file exists.
 func (l *fileLister) realPath(name string) string {
 	if !filepath.IsAbs(name) {
 		name = filepath.Join(l.cwd, name)
@@ -65,7 +67,8 @@ func (l *fileLister) realPath(name string) string {
 	return cmp.Or(resolved, name)
 }
 
-// list returns the files that go with an input, and the names of those that come back.
+// list returns the files to transfer for an input, and the names of the files to fetch back. number
+// is the input's position, from 1.
 func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.File, returned []string, err error) {
 	base, errBase := cleanNames("basefile", slices.Clone(l.flags.files.base))
 	perTask, errPerTask := l.expand("transferfile", l.flags.files.transfer, in, number)
@@ -78,7 +81,7 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 	for _, name := range returned {
 		local := l.realPath(filepath.Join(l.flags.files.returnDir, name))
 		if info, err := os.Stat(local); (err == nil && info.IsDir()) || slices.Contains(directories, name) {
-			continue // the tasks' files are merged
+			continue // several tasks may return a directory, and their files are merged
 		}
 		if other := l.returned[local]; other != 0 {
 			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}, or end it with / if it is a directory", other, name)
@@ -98,7 +101,8 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 	return files, returned, nil
 }
 
-// overwriteError is an error because such a run could not be resumed: its inputs would have changed.
+// overwriteError returns the error for a returned file that would overwrite a transferred one. Such
+// a run could not be resumed, because its inputs would have changed.
 func overwriteError(name string) error {
 	return fmt.Errorf("--return would overwrite the transferred file %s: choose another --return-dir", name)
 }
@@ -119,7 +123,7 @@ func (l *fileLister) expand(flag string, texts []string, in argsource.Input, num
 
 func cleanNames(flag string, names []string) ([]string, error) {
 	for i, name := range names {
-		if name = filepath.ToSlash(name); !slices.Contains(strings.Split(name, "/"), "..") { // after a link, it cannot be cleaned away
+		if name = filepath.ToSlash(name); !slices.Contains(strings.Split(name, "/"), "..") { // path.Clean would misinterpret .. after a symbolic link
 			names[i] = path.Clean(name)
 		}
 		if err := cmdpayload.CheckName(names[i]); err != nil {
@@ -130,6 +134,8 @@ func cleanNames(flag string, names []string) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
+// describe reads a file to transfer and returns its entry for the payload. A base file also gets a
+// key under which workers cache it.
 func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, error) {
 	f, known := l.described[name]
 	if known {
@@ -144,7 +150,7 @@ func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, er
 		return f, fmt.Errorf("transfer a file: %w", err)
 	}
 	f = cmdpayload.File{Name: name, Mode: info.Mode().Perm(), Blob: blobRef(data)}
-	if runtime.GOOS == "windows" && bytes.HasPrefix(data, []byte("#!")) { // it has no such bit
+	if runtime.GOOS == "windows" && bytes.HasPrefix(data, []byte("#!")) { // Windows has no executable bit
 		f.Mode |= 0o111
 	}
 	if isBaseFile {
@@ -154,7 +160,7 @@ func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, er
 	return f, nil
 }
 
-// blobRef returns the reference of a file's content, or "" if it is empty.
+// blobRef returns the blob reference of a file's content, or "" if the file is empty.
 func blobRef(data []byte) string {
 	if len(data) == 0 {
 		return ""
@@ -162,7 +168,8 @@ func blobRef(data []byte) string {
 	return blobref.Of(data)
 }
 
-// checkTransferred rejects a program with a relative path that the task's directory will not have.
+// checkTransferred rejects a program with a relative path that is not among the transferred files,
+// or is not executable.
 func checkTransferred(p *cmdpayload.Payload) error {
 	program := p.Argv[0]
 	i := slices.IndexFunc(p.Files, func(f cmdpayload.File) bool { return f.Name == path.Clean(program) })
@@ -176,10 +183,11 @@ func checkTransferred(p *cmdpayload.Payload) error {
 	return nil
 }
 
-// fillerAttachment is attached to a task that has no other attachment, because only then do older workers not get it.
+// fillerAttachment is attached to a task that would have no attachment otherwise. Only tasks with
+// an attachment are withheld from workers that are too old to transfer files.
 const fillerAttachment = "\n"
 
-// attachmentRefs returns the references that a task with these files needs.
+// attachmentRefs returns the distinct blob references that a task with these files must attach.
 func attachmentRefs(files []cmdpayload.File) (refs []string) {
 	for _, f := range files {
 		if f.Blob != "" && !slices.Contains(refs, f.Blob) {

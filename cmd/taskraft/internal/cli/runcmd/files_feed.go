@@ -16,36 +16,38 @@ import (
 )
 
 const (
-	// maxWatchedTasks is how many tasks of a run with files are unfinished or uncollected at a time.
+	// maxWatchedTasks limits how many tasks of a run with files are unfinished or uncollected at a
+	// time.
 	maxWatchedTasks = 5000
-	// collectBatchSize is how many finished tasks are collected together.
+	// collectBatchSize is how many finished tasks can queue up to be collected together.
 	collectBatchSize = 64
 )
 
-// feeder submits a run with files as the cluster drains. It collects and releases the files of each task when that
-// finishes, independently of the printing, which can wait for an earlier task or for a pipe.
+// feeder submits a run with files part by part, as space becomes free in the cluster. When a task
+// finishes, the feeder fetches its files and releases their space. It does so independently of the
+// printing, which can block on an earlier task or on a pipe.
 type feeder struct {
 	*runner
 	returnDir                *returnDir // nil without --return
-	clusterLimit, queueLimit int64      // --blob-bytes and --max-bytes
+	clusterLimit, queueLimit int64      // the cluster's --blob-bytes and the queue's --max-bytes
 
-	pending       []fileTask // read from the plan, and not submitted
-	partTaskLimit int        // at most, in the next part
-	reportedFull  bool       // that there is no room
+	pending       []fileTask // tasks that have been read from the plan, but not submitted
+	partTaskLimit int        // the maximum number of tasks in the next part
+	reportedFull  bool       // the user has been told that the run is waiting for space
 
-	resumedAt time.Time      // by the masters' clock; zero: it was not
-	skipped   []client.Ended // by that retry
+	resumedAt time.Time      // when the run was resumed, by the masters' clock, or zero
+	skipped   []client.Ended // failed tasks that the bulk retry skipped when the run was resumed
 
 	feed       *batchcmd.Feed
 	watched    map[uint64]fileTask
-	watchCount int       // how many tasks have been watched
-	usage      blobUsage // by watched and failed tasks
+	watchCount int       // how many tasks have been added to watched so far
+	usage      blobUsage // the space used by watched and failed tasks
 	dead       int
-	stopped    bool  // no more parts are submitted,
-	stopErr    error // and the reason, unless the summary shows it
+	stopped    bool  // no more parts will be submitted
+	stopErr    error // the reason for stopping, or nil if the summary shows it
 }
 
-// collect prints the run while it is being fed.
+// collect prints the run's output while it submits the remaining parts and fetches the files.
 func (f *feeder) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
 	f.feed, f.watched = batchcmd.NewFeed(f.batches, f.plan.total), make(map[uint64]fileTask)
 	ctx, stop := context.WithCancelCause(ctx)
@@ -72,7 +74,7 @@ func (f *feeder) collect(ctx context.Context, collectFlags batchcmd.CollectFlags
 	return reported, err
 }
 
-// watch passes tasks on as they finish.
+// watch waits for the tasks in ids, and sends each to ended when it finishes.
 func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- client.Ended, fail func(error)) {
 	all := func(yield func(uint64) bool) {
 		for id := range ids {
@@ -93,10 +95,11 @@ func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- clie
 	}
 }
 
-// drive alternates between submitting a part and collecting tasks, until nothing is left of either.
+// drive alternates between submitting a part and collecting finished tasks, until neither is left
+// to do.
 func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
 	records := bufio.NewReader(f.plan.spool.Reader())
-	var retry <-chan time.Time // nil: no part was rejected lately
+	var retry <-chan time.Time // the backoff timer after a rejection, or nil
 	for ctx.Err() == nil {
 		if err := f.watchSubmitted(records, ids); err != nil {
 			return err
@@ -141,7 +144,8 @@ func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, 
 	return context.Cause(ctx)
 }
 
-// watchSubmitted begins to watch submitted tasks.
+// watchSubmitted starts watching the submitted tasks that are not watched yet, up to
+// maxWatchedTasks.
 func (f *feeder) watchSubmitted(records *bufio.Reader, ids chan<- uint64) error {
 	for n := f.submittedCount(); f.watchCount < n && len(f.watched) < maxWatchedTasks; f.watchCount++ {
 		t, err := f.plan.readFileTask(records)
@@ -157,12 +161,13 @@ func (f *feeder) watchSubmitted(records *bufio.Reader, ids chan<- uint64) error 
 	return nil
 }
 
-// hasCapacity reports whether the next part stays within the window. Without unfinished tasks, waiting would not help.
+// hasCapacity reports whether the next part fits within maxWatchedTasks and the input budget. It is
+// true if no task is watched, because waiting would then free nothing.
 func (f *feeder) hasCapacity() bool {
 	if len(f.watched)+maxFilePartTasks > maxWatchedTasks {
 		return false
 	}
-	part, _ := f.nextPart() // offer reports it
+	part, _ := f.nextPart() // submitNextPart reports this error
 	before := f.usage.clusterBytes
 	for i := range part {
 		f.usage.add(part[i].Attachments, 1)
@@ -171,7 +176,8 @@ func (f *feeder) hasCapacity() bool {
 	return len(f.watched) == 0 || f.usage.clusterBytes <= max(f.inputBudget(), before)
 }
 
-// addPart submits the next part, or stops the feeding. It returns false if it should be called again later.
+// addPart submits the next part, or stops the feeder. It returns false if it should be called again
+// after a delay.
 func (f *feeder) addPart(ctx context.Context) bool {
 	if f.stopped = len(f.watched) == 0 && f.usage.clusterBytes > f.inputBudget(); f.stopped {
 		f.app.Warn("the files of failed tasks fill half of the cluster's --blob-bytes: fix the failures, delete those tasks, or raise the limit")
@@ -189,10 +195,10 @@ func (f *feeder) addPart(ctx context.Context) bool {
 	return true
 }
 
-// stopIfFailedOrCancelled stops the feeding after too many failures, or if the run was cancelled. It cancels again, because a part may
-// have been added meanwhile.
+// stopIfFailedOrCancelled stops the feeder after too many failures, or if the run was cancelled. It
+// then cancels all parts again, because one may have been added concurrently.
 func (f *feeder) stopIfFailedOrCancelled(ctx context.Context, collectFlags batchcmd.CollectFlags, group []client.Ended) error {
-	var cancelledBatch uint64 // a batch
+	var cancelledBatch uint64 // the batch of a cancelled task, or 0
 	for _, e := range group {
 		switch e.Task.GetState() {
 		case taskraftv1.TaskState_DEAD:

@@ -9,10 +9,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// The bulk retry that resumes a run skips the tasks for which their queue has no room. The feeder retries them as the
-// queue drains, before it submits anything new.
+// The bulk retry that resumes a run skips the tasks that do not fit into their queue. The feeder
+// retries them as the queue drains, before it submits anything new.
 
-// setAsideSkipped returns a group without the tasks that have not run again since the run was resumed.
+// setAsideSkipped moves the unsuccessful tasks that have not run again since the run was resumed
+// from group to f.skipped. It returns the rest.
 func (f *feeder) setAsideSkipped(group []client.Ended) []client.Ended {
 	return slices.DeleteFunc(group, func(e client.Ended) bool {
 		skipped := e.Task != nil && client.Success(e.Task) != nil && !e.Task.GetFinishTime().AsTime().After(f.resumedAt)
@@ -23,9 +24,11 @@ func (f *feeder) setAsideSkipped(group []client.Ended) []client.Ended {
 	})
 }
 
-// retrySkipped retries one such task, and watches it again. Its result is like that of addPart.
+// retrySkipped retries the first task in f.skipped, and watches it again. Like addPart, it returns
+// false if it should be called again after a delay.
 func (f *feeder) retrySkipped(ctx context.Context, ids chan<- uint64) bool {
-	ctx, cancel := f.app.CallContext(context.WithoutCancel(ctx)) // it must not overtake the cancellation of Ctrl-C
+	// finish the call on Ctrl-C, so that the retry cannot arrive after the run's cancellation
+	ctx, cancel := f.app.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
 	switch _, err := f.client.Retry(ctx, f.skipped[0].ID); {
 	case err == nil || exit.HasReason(err, reason.NotTerminal):

@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// fetchAndRelease collects the files of finished tasks, and then frees their room. A failed task keeps its files for a retry.
+// fetchAndRelease fetches the files of finished tasks, and then releases their attachments. A
+// failed task keeps its attachments for a retry.
 func (f *feeder) fetchAndRelease(ctx context.Context, group []client.Ended) error {
 	err := blobcall.ForEachConcurrently(group, func(e client.Ended) error {
 		err := f.fetchFiles(ctx, e.Task, f.watched[e.ID].returned)
@@ -37,7 +38,7 @@ func (f *feeder) fetchAndRelease(ctx context.Context, group []client.Ended) erro
 	return f.client.ReleaseAttachments(ctx, release...)
 }
 
-// fetchFiles saves the files of a task that has succeeded or failed.
+// fetchFiles saves the returned files of a task that has succeeded or failed.
 func (f *feeder) fetchFiles(ctx context.Context, t *taskraftv1.Task, names []string) error {
 	if len(names) == 0 || t == nil || t.GetState() == taskraftv1.TaskState_CANCELLED {
 		return nil

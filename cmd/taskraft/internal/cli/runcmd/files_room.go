@@ -13,14 +13,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// blobUsage is the room that the attachments of some tasks take.
+// blobUsage tracks the space that the attachments of a set of tasks use.
 type blobUsage struct {
-	refCounts    map[string]int // by reference
-	clusterBytes int64          // in the cluster, which has equal bytes once
-	queueBytes   int64          // in their queue, which counts them for each task
+	refCounts    map[string]int // the number of tasks for each blob reference
+	clusterBytes int64          // as the cluster counts it, which stores each distinct blob once
+	queueBytes   int64          // as the queue counts it, once for each task
 }
 
-// add adds a task, or removes it if n is -1.
+// add adds a task's attachments if delta is 1, and removes them if it is -1.
 func (u *blobUsage) add(refs []string, delta int) {
 	const minBlobCharge = 16 << 10
 	if u.refCounts == nil {
@@ -37,7 +37,8 @@ func (u *blobUsage) add(refs []string, delta int) {
 	}
 }
 
-// readLimits finds out how much room the run has.
+// readLimits reads the space limits of the cluster and the queue, and rejects a run that cannot
+// fit.
 func (f *feeder) readLimits(ctx context.Context) error {
 	ctx, cancel := f.app.CallContext(ctx)
 	defer cancel()
@@ -47,7 +48,8 @@ func (f *feeder) readLimits(ctx context.Context) error {
 	} else if status == nil {
 		return exit.With(exit.Conflict, "taskraft cluster finalize", "transferring files needs a cluster at feature level %d", feature.Blobs)
 	}
-	q, _ := f.client.Queue(ctx, f.plan.queue(), client.WithLinearizable()) // without the permission, rejections show its limit
+	// if the token may not read the queue, rejected submits enforce its limit
+	q, _ := f.client.Queue(ctx, f.plan.queue(), client.WithLinearizable())
 	f.clusterLimit, f.queueLimit = int64(status.GetLimit()), cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
 	switch p := f.plan; {
 	case p.largestTaskBytes > f.clusterLimit:
@@ -60,14 +62,15 @@ func (f *feeder) readLimits(ctx context.Context) error {
 	return nil
 }
 
-// inputBudget is the room for the run's inputs. The rest is for its outputs, without which it could not drain.
+// inputBudget returns the space that the run's input files may use. The other half of the limit is
+// left for returned files, without which the run could not drain.
 func (f *feeder) inputBudget() int64 { return f.clusterLimit / 2 }
 
 func isOutOfSpace(err error) bool {
 	return exit.HasReason(err, reason.BlobsFull) || exit.HasReason(err, reason.QueueFull) || exit.HasReason(err, reason.DiskLow)
 }
 
-// isRetryable reports whether a submit is worth retrying later.
+// isRetryable reports whether a submit that failed with err is worth retrying later.
 func isRetryable(err error) bool {
 	return isOutOfSpace(err) || exit.HasReason(err, reason.NoBlob) ||
 		errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrUncertain) || errors.Is(err, context.DeadlineExceeded)

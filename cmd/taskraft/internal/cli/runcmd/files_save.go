@@ -23,23 +23,24 @@ import (
 // returnDir is the directory that receives the returned files. Several goroutines can use it.
 type returnDir struct {
 	root    *os.Root
-	sources map[string]string // see fileLister
+	sources map[string]string // see fileLister.sources
 
 	mu     sync.Mutex
-	saved  map[string]string // the content that tasks which have succeeded gave each name, as a reference
+	saved  map[string]string // maps each name that a successful task has returned to the blob reference of its content
 	failed map[string]bool   // the names that failed tasks have returned
 }
 
-// returnedFiles is what one task has returned.
+// returnedFiles describes the files that one task has returned.
 type returnedFiles struct {
 	task      uint64
 	failed    bool
-	requested []string             // the names of --return
-	listed    []commandresult.File // by the worker
+	requested []string             // the names from --return
+	listed    []commandresult.File // the files that the worker lists in the result
 	download  func(ref string) ([]byte, error)
 }
 
-// openReturnDir creates the directory for returned files, so that a wrong one is found before any task runs.
+// openReturnDir creates and opens the directory for returned files, so that a bad path is detected
+// before any task runs.
 func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
 	d := &returnDir{sources: sources, saved: make(map[string]string), failed: make(map[string]bool)}
 	dir, err := filepath.Abs(dir)
@@ -55,11 +56,12 @@ func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
 	return d, nil
 }
 
-// save writes a task's files. The worker decides their content, and only the names below those that were asked for. If
-// some are not in their places afterwards, it writes the others and returns a client.ErrOutputIncomplete.
+// save writes a task's files. The worker is not trusted: it determines their content, but only
+// names at or below the requested ones are accepted. If some files cannot be stored under their
+// names, save writes the others and returns an error that wraps client.ErrOutputIncomplete.
 func (d *returnDir) save(r returnedFiles) (missingErr error) {
 	var found []string
-	var created []commandresult.File // directories
+	var created []commandresult.File // the directories that this call has created
 	for _, file := range r.listed {
 		name := strings.TrimSuffix(file.Name, "/")
 		if !slices.ContainsFunc(r.requested, func(requested string) bool { return strings.HasPrefix(name+"/", requested+"/") }) {
@@ -83,7 +85,7 @@ func (d *returnDir) save(r returnedFiles) (missingErr error) {
 		}
 	}
 	for _, dir := range created {
-		_ = d.root.Chtimes(path.Clean(dir.Name), time.Time{}, dir.Modified) // not every file system can
+		_ = d.root.Chtimes(path.Clean(dir.Name), time.Time{}, dir.Modified) // not every file system supports this
 	}
 	for _, name := range r.requested {
 		if !r.failed && !slices.Contains(found, name) {
@@ -108,7 +110,8 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 	if file.Blob != "" {
 		file.Data, err = r.download(file.Blob)
 	}
-	alreadyCollected := exit.HasReason(err, reason.BlobGone) || exit.HasReason(err, reason.Forgotten) // by an earlier client
+	// an earlier invocation has fetched and released the file
+	alreadyCollected := exit.HasReason(err, reason.BlobGone) || exit.HasReason(err, reason.Forgotten)
 	switch {
 	case alreadyCollected && !d.hasContent(file.Name, file.Blob):
 		return fmt.Errorf("%w: %q is no longer in the cluster, and the local file is missing or differs", client.ErrOutputIncomplete, file.Name)
@@ -134,7 +137,8 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 	return fmt.Errorf("%w: %q is saved as %q, because %s", client.ErrOutputIncomplete, file.Name, file.Name+suffix, cause)
 }
 
-// saveFailed writes a failed task's file without replacing another, and always reports it, because it may be truncated.
+// saveFailed writes a failed task's file, with a suffix if it would replace a different file. It
+// returns client.ErrOutputIncomplete even on success, because the file may be truncated.
 func (d *returnDir) saveFailed(task uint64, file commandresult.File) error {
 	d.mu.Lock() // no other task's file may arrive between the check and the write
 	defer d.mu.Unlock()
@@ -158,7 +162,7 @@ func (d *returnDir) exists(name string) bool {
 	return err == nil
 }
 
-// hasContent reports whether a local file has the content with this reference.
+// hasContent reports whether a local file has the content with the given blob reference.
 func (d *returnDir) hasContent(name, ref string) bool {
 	data, _, err := cmdpayload.ReadFile(d.root.OpenFile, name)
 	return err == nil && blobRef(data) == ref
@@ -169,7 +173,8 @@ func (d *returnDir) isInput(name string) bool {
 	return err == nil && d.sources[local] != ""
 }
 
-// claim reserves a file's name, and reports false if another task has returned other content under it.
+// claim reserves a file's name. It returns false if another task has returned different content
+// under that name.
 func (d *returnDir) claim(file commandresult.File) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -192,7 +197,7 @@ func replaceFile(root *os.Root, name string, file commandresult.File) error {
 	}
 	_, err = f.Write(file.Data)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		_ = root.Chtimes(temporary, time.Time{}, file.Modified) // not every file system can
+		_ = root.Chtimes(temporary, time.Time{}, file.Modified) // not every file system supports this
 		err = root.Rename(temporary, name)
 	}
 	if err != nil {

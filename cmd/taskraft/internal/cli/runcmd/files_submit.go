@@ -21,15 +21,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A run with files is cut into parts as it goes. A client that attaches need not cut at the same places: the idempotency
-// key of a part finds its batch, whose size says where the next part begins.
+// A run with files is split into parts while it is submitted. A client that attaches later need not
+// split it at the same positions: the idempotency key of a part finds its batch, whose size
+// determines where the next part starts.
 
 const (
-	// A part fits into one message, so that it is accepted or rejected before any upload.
+	// These limits make a part fit into one message, so that it is accepted or rejected before any
+	// upload.
 	maxFilePartTasks, maxFilePartSpecBytes = 500, 256 << 10
-	// maxFilePartUploadBytes lets the uploads of a part finish before the first one expires.
+	// maxFilePartUploadBytes limits the files of a part, so that all uploads finish before the
+	// first one expires.
 	maxFilePartUploadBytes = 32 << 20
-	// feedRetryDelay is the delay after a part has found no room.
+	// feedRetryDelay is the backoff after a part has been rejected for lack of space.
 	feedRetryDelay = 250 * time.Millisecond
 )
 
@@ -54,7 +57,7 @@ func (p *runPlan) readFileTask(from *bufio.Reader) (t fileTask, _ error) {
 	return t, nil
 }
 
-// readAhead reads the tasks that come next, until it has n of them.
+// readAhead reads tasks from the plan until f.pending has at least n of them.
 func (f *feeder) readAhead(n int) error {
 	for len(f.pending) < n {
 		t, err := f.plan.readFileTask(f.plan.reader)
@@ -69,10 +72,11 @@ func (f *feeder) readAhead(n int) error {
 	return nil
 }
 
-// nextPart returns at least one task, and few enough that several parts have room.
+// nextPart returns the tasks for the next part: at least one, and few enough that several parts fit
+// into the available space.
 func (f *feeder) nextPart() (part []client.Task, _ error) {
 	var usage blobUsage
-	var firstBytes int64 // the room of the first task, with the base files
+	var firstBytes int64 // the space of the first task, which includes the base files
 	for size := 0; len(part) < min(f.partTaskLimit, f.plan.total-f.submittedCount()); {
 		if err := f.readAhead(len(part) + 1); err != nil {
 			return nil, err
@@ -90,7 +94,8 @@ func (f *feeder) nextPart() (part []client.Task, _ error) {
 	return part, nil
 }
 
-// submitNextPart creates or finds the next batch. If the masters lack its files and upload is false, it fails with NO_BLOB.
+// submitNextPart creates or finds the next batch. If the masters do not have its files and upload
+// is false, it fails with NO_BLOB.
 func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
 	part, err := f.nextPart()
 	if err != nil {
@@ -103,7 +108,7 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 			b, origin, err = f.submitBatch(ctx, suffix, part)
 		}
 	}
-	if isOutOfSpace(err) && upload && len(f.watched) == 0 { // no task of this run will make room
+	if isOutOfSpace(err) && upload && len(f.watched) == 0 { // no task of this run will free any space
 		if f.partTaskLimit = max(len(part)/2, 1); len(part) == 1 && !f.reportedFull && !f.flags.detach {
 			f.reportedFull = true
 			f.app.Info("taskraft: waiting for room: %v", err)
@@ -116,15 +121,16 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 	if err := f.readAhead(n); err != nil {
 		return nil, 0, err
 	}
-	if n != len(part) { // it was only cut differently
+	if n != len(part) { // an earlier client split the run differently, which is not a change of options
 		origin = partExisted
 	}
 	f.pending, f.partTaskLimit = slices.Delete(f.pending, 0, n), min(f.partTaskLimit+1, maxFilePartTasks)
 	return b, origin, nil
 }
 
-// nextInitialPart is submitPart for the parts that come before the wait: the first one and those that exist, or all with
-// --detach. After them it returns no batch.
+// nextInitialPart is the counterpart of submitPart for a run with files. It creates or finds the
+// parts that are needed before the wait starts: the first part and those that already exist, or all
+// parts with --detach. After those it returns a nil batch.
 func (f *feeder) nextInitialPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	needed := len(f.batches) == 0 || f.flags.detach
 	for needed || f.attached && f.existingParts == len(f.batches) {
@@ -144,7 +150,7 @@ func (f *feeder) nextInitialPart(ctx context.Context) (*taskraftv1.Batch, partOr
 }
 
 func (f *feeder) upload(ctx context.Context, part []fileTask) error {
-	names := make(map[string]string) // by reference; "" for the filler
+	names := make(map[string]string) // maps blob references to file names, or to "" for fillerAttachment
 	for _, t := range part {
 		for _, ref := range t.Attachments {
 			if i := slices.IndexFunc(t.files, func(file cmdpayload.File) bool { return file.Blob == ref }); i >= 0 {
@@ -154,7 +160,8 @@ func (f *feeder) upload(ctx context.Context, part []fileTask) error {
 			}
 		}
 	}
-	// In a fixed order, so that a retry finds its earlier uploads instead of taking more room.
+	// Upload in a fixed order, so that a retry finds its earlier uploads instead of using more
+	// space.
 	return blobcall.ForEachConcurrently(slices.Sorted(maps.Keys(names)), func(ref string) (err error) {
 		data := []byte(fillerAttachment)
 		if name := names[ref]; name != "" {

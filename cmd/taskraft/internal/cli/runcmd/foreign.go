@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 )
 
-// warnOfFlagDifferences reports valid flags whose effect differs from that in GNU parallel or Slurm.
+// warnOfFlagDifferences warns about valid flags whose effect differs from that in GNU parallel or
+// Slurm.
 func warnOfFlagDifferences(a *app.App, f *runFlags) {
 	addsJobs := func(o app.Option) bool {
 		return strings.HasPrefix(o.Name+o.Value, "--jobs+") || strings.HasPrefix(o.Name, "-j+")

@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/internal/input/argsource"
 )
 
-// inputFlags say where the inputs of a run come from.
+// inputFlags holds the flags and arguments that specify the inputs of a run.
 type inputFlags struct {
 	lines, tables, ranges []string
-	words                 []string // from the first ::: on
+	words                 []string // the arguments from the first ::: on
 	null                  bool
 	colsep                string
 	maxArgs               int
@@ -52,12 +52,12 @@ func (f *inputFlags) rows() settings.Table {
 	}
 }
 
-// separator returns --colsep, or nil.
+// separator returns the compiled --colsep, or nil if it is not set.
 func (f *inputFlags) separator() *regexp.Regexp {
 	if f.colsep == "" {
 		return nil
 	}
-	return regexp.MustCompile(f.colsep) // the flag has checked it
+	return regexp.MustCompile(f.colsep) // the flag's validation has already compiled it
 }
 
 // cutLimit splits Slurm's 1-100%4 into the range and its concurrency limit, which is 0 if there is none.
@@ -69,16 +69,16 @@ func cutLimit(text string) (list string, limit int) {
 	return text, 0
 }
 
-// hasSource reports whether the command line names a source.
+// hasSource reports whether the command line names a source of inputs.
 func (f *inputFlags) hasSource() bool {
 	return len(f.lines)+len(f.tables)+len(f.ranges)+len(f.words) > 0
 }
 
-// inputSources opens the files of a run and combines their inputs.
+// inputSources opens the sources of a run's inputs, and combines them.
 type inputSources struct {
 	app       *app.App
 	flags     *runFlags
-	columns   []string // that the command may name
+	columns   []string // the column names that the command's placeholders use
 	all       []argsource.Source
 	files     []io.Closer
 	usesStdin bool
@@ -86,11 +86,11 @@ type inputSources struct {
 
 func (s *inputSources) close() {
 	for _, f := range s.files {
-		_ = f.Close() // it was only read
+		_ = f.Close() // the file was only read
 	}
 }
 
-// open returns the inputs. The sources are numbered in the order of the command line.
+// open returns the combined inputs. The sources are numbered in the order of the command line.
 func (s *inputSources) open() (argsource.Source, error) {
 	f := &s.flags.inputs
 	remaining := map[string][]string{"--each-line": f.lines, "--each-row": f.tables, "--range": f.ranges}
@@ -98,7 +98,7 @@ func (s *inputSources) open() (argsource.Source, error) {
 	for _, o := range s.app.CommandLine().Options {
 		flags = append(flags, o.Name)
 	}
-	for _, flag := range append(flags, slices.Repeat([]string{"--each-line"}, len(f.lines))...) { // -aFILE has no name of its own
+	for _, flag := range append(flags, slices.Repeat([]string{"--each-line"}, len(f.lines))...) { // Options does not recognize the form -aFILE, so add any remaining files at the end
 		if len(remaining[flag]) == 0 {
 			continue
 		}
@@ -141,7 +141,8 @@ func (s *inputSources) push(source argsource.Source, paired bool) {
 	}
 }
 
-// add adds the source that a flag names.
+// add opens the source that a flag specifies. If paired is set, it is paired with the previous
+// source.
 func (s *inputSources) add(flag, value string, paired bool) error {
 	if flag == "--range" {
 		list, limit := cutLimit(value)

@@ -8,11 +8,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Each token has its own idempotency keys, so a command line attaches only to a run of the same token. Attaching to
-// another token's run would not be safe: it may be another person's, whose output this call would collect and release,
-// and whose tasks Ctrl-C would cancel. The new run therefore starts, with a warning.
+// Each token has its own idempotency keys, so a command line attaches only to a run of the same
+// token. Attaching to another token's run would not be safe. It may belong to another person, whose
+// output this invocation would collect and release, and whose tasks Ctrl-C would cancel. A new run
+// therefore starts, with a warning.
 
-// findSameKeyRunWithoutInputs sets r.twin for a command without inputs. It only serves a warning, so it ignores errors.
+// findSameKeyRunWithoutInputs sets r.sameKeyRun for a command without inputs. The result is used
+// only for a warning, so errors are ignored.
 func (r *runner) findSameKeyRunWithoutInputs(ctx context.Context) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
@@ -28,14 +30,16 @@ func (r *runner) findSameKeyRunWithoutInputs(ctx context.Context) {
 	}
 }
 
-// warnOfOtherToken reports that the submit has created the batch first, although r.twin has the same key.
+// warnOfOtherToken warns if first, the batch that the submit has just created, has the same
+// idempotency key as r.sameKeyRun. That means that another token started r.sameKeyRun.
 func (r *runner) warnOfOtherToken(ctx context.Context, first *taskraftv1.Batch, now time.Time) {
 	if r.sameKeyRun == nil || r.isObsolete(r.sameKeyRun.Sum(), now) {
 		return
 	}
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
-	// This token's own run releases its key when it is collected or replaced, also since it was found.
+	// Read the batch again. If it is this token's own run, it may have been collected or replaced
+	// since it was found, which released its key.
 	other, err := r.client.Batch(ctx, r.sameKeyRun[0].GetId())
 	if err != nil || other.GetId() == first.GetId() || other.GetRequestId() != first.GetRequestId() {
 		return

@@ -25,39 +25,41 @@ import (
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 )
 
-// A run reads all of its inputs before it submits any. A mistake on the last line then runs nothing, and the
-// run has an identity, the digest of its commands, by which the same command line finds it again.
+// A run reads all of its inputs before it submits any. A mistake on the last line therefore runs
+// nothing. It also gives the run an identity, the digest of its commands, by which the same command
+// line finds it again.
 
 const (
-	// A run is cut into batches of this size, which bounds the memory of the client and of the masters' staging.
+	// A run is split into batches of at most this size, which bounds the memory of the client and
+	// of the masters' staging area.
 	maxPartTasks = 20_000
 	maxPartBytes = 16 << 20
 )
 
-// runPlan is the tasks of a run, ready to be submitted.
+// runPlan holds the tasks of a run, ready to be submitted.
 type runPlan struct {
 	base        client.Task
 	name        string
-	digest      string    // the digest
+	digest      string    // identifies the run by its options and all of its commands
 	lineDigest  string    // the digest of the command line without its inputs
-	inputHashes []uint64  // the hashes of their labels, or of the words of groups, sorted
-	listTime    time.Time // when the reading of the inputs began
+	inputHashes []uint64  // sorted hashes of the input labels or, with --max-args, of the individual words
+	listTime    time.Time // when reading the inputs started
 	total       int
 	partSizes   []int // the number of tasks in each batch, unless the run has files
-	noInputs    bool  // the command has no inputs
+	noInputs    bool  // the command runs once, without inputs
 
 	background bool // a script may leave processes running
 
-	fileUsage        blobUsage         // of all tasks
-	sources          map[string]string // see fileLister
-	largestTaskBytes int64             // the size of a task with its files
+	fileUsage        blobUsage         // the space that the files of all tasks need
+	sources          map[string]string // see fileLister.sources
+	largestTaskBytes int64             // the size of the largest task, including its files
 
 	spool   batchcmd.Spool
 	reader  *bufio.Reader
-	partBuf []client.Task // the last one that was read, whose memory is reused
+	partBuf []client.Task // the part that was read last, whose memory is reused
 }
 
-// baseTask returns the options that all tasks of a run have.
+// baseTask returns a task with the options that all tasks of a run share.
 func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 	t, err := submitcmd.BuildTask(a, &f.task)
 	t.Kind, t.ContentType, t.CompleteOutput = taskcmd.ProgramKind, taskcmd.JSONType, true
@@ -65,7 +67,7 @@ func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 	return t, err
 }
 
-// withCommand returns the task for one input.
+// withCommand returns a copy of t with the input label and the payload for one input.
 func withCommand(t client.Task, input string, payload []byte) client.Task {
 	if t.Payload = payload; input != "" {
 		labels := map[string]string{batchcmd.InputLabel: input}
@@ -75,22 +77,24 @@ func withCommand(t client.Task, input string, payload []byte) client.Task {
 	return t
 }
 
-// size is what a task counts towards maxPartBytes. The little that adapting adds is left out, so that every version cuts a run
-// at the same places.
+// size returns the bytes that a task counts towards maxPartBytes. It ignores the small amount that
+// adapting the command adds, so that every version splits a run at the same positions.
 func (t runTask) size() int { return max(len(t.identity), len(t.payload)/4) }
 
-// planRun reads and checks the inputs.
+// planRun reads and validates all inputs, and spools their commands. The caller must close the
+// plan.
 func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	base, err := baseTask(a, f)
 	if err != nil {
 		return nil, err
 	}
 	p := &runPlan{base: base, listTime: time.Now()}
-	// Options that only tune a run, such as --jobs, are no part of its identity. fmt sorts the maps.
+	// Options that only tune a run, such as --jobs, are not part of its identity. fmt prints maps
+	// in sorted order.
 	digest := sha256.New()
 	options := fmt.Sprintf("%q %q %q %q %v\n", f.name, p.queue(), base.Require, base.Labels, base.Needs)
-	if f.files.hasFiles() { // collected files are released, so a run belongs to one directory
-		dir, _ := filepath.Abs(f.files.returnDir) // forEachCommand reports it
+	if f.files.hasFiles() { // files are released once collected, so a run belongs to one --return-dir
+		dir, _ := filepath.Abs(f.files.returnDir) // forEachCommand reports this error
 		options += dir
 	}
 	digest.Write([]byte(options))
@@ -140,7 +144,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	if f.jobs > 0 {
 		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.digest[:8], f.jobs)
 	}
-	p.fileUsage.refCounts = nil // only the sums are needed
+	p.fileUsage.refCounts = nil // only the totals are needed
 	slices.Sort(p.inputHashes)
 	p.rewind()
 	return p, nil
@@ -161,7 +165,7 @@ func (p *runPlan) hasInput(label string) bool {
 	return found
 }
 
-// rewind makes readPart begin again with the first part.
+// rewind makes readPart start again at the first part.
 func (p *runPlan) rewind() { p.reader = bufio.NewReaderSize(p.spool.Reader(), 64<<10) }
 
 // readPart returns the next n tasks, which are valid until the next call.

@@ -13,15 +13,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A run whose end has been reported has released its idempotency key, so the same command line starts a new run. --resume
-// finds it by its labels instead.
+// Once a run's outcome has been reported to the user, the run releases its idempotency key, so the
+// same command line starts a new run. --resume finds the earlier run by its labels instead.
 
-// checkReportedRun decides what an earlier run of the same line, which has no key, means for the new run. It sets r.adopted if
-// that run is to continue.
+// checkReportedRun handles an earlier run of the same command line that has released its
+// idempotency key. It sets r.adopted if the new invocation should continue that run.
 func (r *runner) checkReportedRun(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) { // older runs have been repeated since, and a cron job can have thousands
+	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) { // a newer run has already repeated this one, and a cron job can have thousands
 		return nil
 	}
 	digest := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
@@ -45,13 +45,15 @@ func (r *runner) checkReportedRun(ctx context.Context, earlier batchcmd.Parts, n
 	return r.checkOverlap(ctx, earlier, now)
 }
 
-// isResumable reports whether a finished run without a key has work or output left, and no later run has repeated it.
+// isResumable reports whether a finished run without an idempotency key has work or output left,
+// and no later run has repeated it.
 func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now time.Time) (bool, error) {
 	all := earlier.Sum()
 	if hasExpired(all, now) || all.GetReason() == reasonOutputClosed || all.GetReason() == reasonStartedAgain {
 		return false, nil
 	}
-	// Without failures, it can only be a run that was resumed, and has succeeded while nobody was attached.
+	// A run without failures qualifies only if it was resumed, and then succeeded while no client
+	// was attached.
 	partlyDone := batchcmd.IsPartlyDone(all)
 	if !partlyDone && !(all.GetHoldsResults() && (r.flags.resumes() || r.canPrompt())) {
 		return false, nil
@@ -67,7 +69,8 @@ func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now ti
 	return false, nil
 }
 
-// isLatest reports whether a run is the last one of the line that had the input of its task t.
+// isLatest reports whether earlier is the most recent run of the command line that had the input of
+// its task t.
 func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskraftv1.Task) (bool, error) {
 	filter := client.TaskFilter{Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.lineDigest}, Archived: new(false)}
 	for other, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) { // newest first
@@ -84,13 +87,15 @@ func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskra
 	return false, nil
 }
 
-// canPrompt reports whether a person is there to choose between resuming and starting over, and has not chosen yet.
+// canPrompt reports whether a user at a terminal can choose between resuming and starting over, and
+// has not already chosen with a flag or variable.
 func (r *runner) canPrompt() bool {
 	chosen := r.flags.again || r.flags.detach || r.flags.resumeRow.Origin().Kind != "default"
 	return !chosen && app.IsTerminal(r.app.In) && app.IsTerminal(r.app.Err)
 }
 
-// shouldResume reports whether a run whose end has been reported is to continue.
+// shouldResume reports whether to continue a run whose outcome has been reported. If it can, it
+// asks the user, and stores the answer in r.flags.resume.
 func (r *runner) shouldResume(ctx context.Context, all *taskraftv1.Batch) bool {
 	if r.flags.resume || !r.canPrompt() {
 		return r.flags.resumes()
@@ -101,7 +106,7 @@ func (r *runner) shouldResume(ctx context.Context, all *taskraftv1.Batch) bool {
 		question = fmt.Sprintf("Batch %d from %s has succeeded after a retry. Collect its output (--resume), instead of running all inputs?", all.GetId(), submitTime(all))
 	}
 	answer := make(chan bool, 1)
-	go func() { answer <- r.app.Confirm(question) }() // after Ctrl-C, the read ends with the process
+	go func() { answer <- r.app.Confirm(question) }() // after Ctrl-C, this read stays blocked until the process exits
 	select {
 	case r.flags.resume = <-answer:
 	case <-ctx.Done():
@@ -109,7 +114,8 @@ func (r *runner) shouldResume(ctx context.Context, all *taskraftv1.Batch) bool {
 	return r.flags.resume
 }
 
-// adoptedPart returns the next batch of the run if the adopted run has it, or nil.
+// adoptedPart returns the adopted run's batch for the next part, which has the given idempotency
+// key unless it is the first. It returns nil if there is none.
 func (r *runner) adoptedPart(key string) *taskraftv1.Batch {
 	for _, b := range r.adopted {
 		if len(r.batches) == 0 || b.GetRequestId() == key {

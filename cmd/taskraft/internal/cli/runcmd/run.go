@@ -18,7 +18,7 @@ import (
 
 // runFlags are the flags of `taskraft run`.
 type runFlags struct {
-	task    submitcmd.Flags // the options that submit has, too
+	task    submitcmd.Flags // the options that run shares with submit
 	inputs  inputFlags
 	files   fileFlags
 	collect batchcmd.CollectFlags
@@ -32,16 +32,17 @@ type runFlags struct {
 	onInterrupt           string
 
 	resume    bool
-	resumeRow *settings.Row // knows whether the flag or the variable has set it
+	resumeRow *settings.Row // its origin tells whether the flag or the environment variable has set resume
 }
 
-// isFireAndForget reports whether this call leaves a run that it may never collect. It must not find the run of the night before,
-// unless its own command line asks for that.
+// isFireAndForget reports whether this invocation starts a run that may never be collected: it has
+// --detach and no --return, and --resume is not on its command line. Such an invocation must start
+// a new run instead of attaching to a finished one, such as that of the night before.
 func (f *runFlags) isFireAndForget() bool {
 	return f.detach && len(f.files.returned) == 0 && !(f.resume && f.resumeRow.Origin().Kind == "flag")
 }
 
-// resumes reports whether a finished run that is partly done continues.
+// resumes reports whether a finished run that is partly done should be continued.
 func (f *runFlags) resumes() bool { return f.resume && !f.again && !f.isFireAndForget() }
 
 // runTaskOptions are the flags of submit that mean the same for every task of a run.
@@ -157,7 +158,7 @@ Exit codes: 0 if every task succeeded and all output was printed, 3 if any task 
 
 func (f *runFlags) checkArgs(_ *cobra.Command, args []string) []settings.Problem {
 	f.command, f.inputs.words = app.CutInputs(args)
-	if slices.Contains(f.inputs.words, "--dry-run") || slices.Contains(f.inputs.words, "--dryrun") { // as an input, it would run everything
+	if slices.Contains(f.inputs.words, "--dry-run") || slices.Contains(f.inputs.words, "--dryrun") { // as an input, it would let all commands really run
 		return []settings.Problem{{Where: "--dry-run", Problem: "comes after :::, where it would be an input", Do: "put it before the command"}}
 	}
 	return taskcmd.CheckArgv(args)

@@ -21,18 +21,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The first batch of a run has the run's digest as its idempotency key, so submitting it again attaches. The key
-// is released when the run has been reported to its end (see batchcmd.CloseRun). The keys of further batches derive
-// from the id of the first, so they belong to this run alone, and a client that is still attaching cannot create
-// them twice.
+// The first batch of a run has the run's digest as its idempotency key, so submitting it again
+// attaches to the run. The key is released once the run's outcome has been reported (see
+// batchcmd.CloseRun). The keys of further batches derive from the id of the first. They therefore
+// belong to this run only, and a client that is still attaching cannot create them twice.
 
 const (
-	// runResultRetention is how long a finished run waits to be collected.
+	// runResultRetention is how long the masters keep the results of a finished run that has not
+	// been collected.
 	runResultRetention = 7 * 24 * time.Hour
 	maxBatchNameBytes  = 128
 )
 
-// submit creates the batches of the run, or finds them. r.batches has those that exist, also after an error.
+// submit creates or finds the batches of the run. r.batches lists those that exist, even after an
+// error.
 func (r *runner) submit(ctx context.Context) error {
 	startTime, err := r.checkCluster(ctx)
 	r.checkedAt = time.Now()
@@ -56,7 +58,7 @@ func (r *runner) submit(ctx context.Context) error {
 			break
 		}
 		if len(r.batches) == 0 && origin != partCreated {
-			if b.GetSubmitTime().AsTime().Before(startTime) { // else it may be this call's own, after a lost response
+			if b.GetSubmitTime().AsTime().Before(startTime) { // a newer batch may be this invocation's own, found again after a lost response
 				if dropped, err := r.retireIfSuperseded(ctx, b, startTime); err != nil {
 					return err
 				} else if dropped {
@@ -85,7 +87,8 @@ func (r *runner) submit(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// hasDifferentOptions reports whether an existing run has other task options than this call gives.
+// hasDifferentOptions reports whether an existing run has different task options than this
+// invocation specifies.
 func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batch, origin partOrigin) bool {
 	if origin != partHadDifferentOptions && r.adopted == nil {
 		return false
@@ -94,11 +97,12 @@ func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batc
 	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
 		return true
 	}
-	// The masters have compared nothing, or have found a label that only --resume has changed.
+	// Either the run was adopted and the masters have compared nothing, or they found a difference
+	// in DigestLabel, which --resume alone causes. Compare the main options here.
 	return old.GetTimeout().AsDuration() != wanted.Timeout || int(old.GetMaxAttempts()) != wanted.MaxAttempts || old.GetConcurrencyKey() != wanted.ConcurrencyKey
 }
 
-// submittedCount returns the number of tasks that exist.
+// submittedCount returns the number of tasks in r.batches.
 func (r *runner) submittedCount() (n int) {
 	for _, b := range r.batches {
 		n += int(b.GetTotal())
@@ -106,7 +110,7 @@ func (r *runner) submittedCount() (n int) {
 	return n
 }
 
-// rewind makes the first part the next one again.
+// rewind restarts the submission at the first part.
 func (r *runner) rewind() {
 	r.plan.rewind()
 	if r.lockedKeys = nil; r.feeder != nil {
@@ -114,12 +118,14 @@ func (r *runner) rewind() {
 	}
 }
 
-// checkCluster makes sure that the masters can do what a run needs, and returns their time.
+// checkCluster verifies that the cluster's feature level and the token's permissions allow the run,
+// and returns the masters' current time.
 func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	tooOld := exit.With(exit.Conflict, "taskraft cluster finalize\nuntil all masters are upgraded, use taskraft submit", "taskraft run needs a cluster at feature level %d", feature.Output)
-	err := r.client.ReleaseBatches(ctx, []uint64{0}, nil) // there is no such batch
+	// probes the feature level, and has no effect because batch 0 does not exist
+	err := r.client.ReleaseBatches(ctx, []uint64{0}, nil)
 	if exit.HasReason(err, reason.LevelRefused) {
 		return time.Time{}, tooOld
 	} else if err != nil {
@@ -128,7 +134,7 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	if err := r.chooseContentType(ctx); err != nil {
 		return time.Time{}, err
 	}
-	if r.flags.collect.Drain { // it takes a permission that other runs do not need
+	if r.flags.collect.Drain { // --drain needs a permission that other runs do not need
 		if _, err := r.client.CountLive(ctx, client.TaskFilter{Queue: r.plan.queue(), States: []string{"READY"}}.String()); errors.Is(err, client.ErrNotAllowed) {
 			return time.Time{}, err
 		}
@@ -136,8 +142,9 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	return r.client.ForgetRequests(ctx)
 }
 
-// chooseContentType marks the tasks as those of a run, unless a master is too old. Such a master would not route them by their
-// program, and one missing program would keep all of them from a worker.
+// chooseContentType gives the tasks the content type of a run, unless a master is too old for it.
+// Such a master would not route the tasks by their program, so one missing program would keep all
+// of them from a worker.
 func (r *runner) chooseContentType(ctx context.Context) error {
 	members, err := r.client.Members(ctx)
 	isOld := func(m *taskraftv1.Member) bool {
@@ -151,7 +158,7 @@ func (r *runner) chooseContentType(ctx context.Context) error {
 	return err
 }
 
-// partOrigin says whether a submit has created a batch.
+// partOrigin tells whether a submit has created a batch or found an existing one.
 type partOrigin int
 
 const (
@@ -176,7 +183,8 @@ func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin,
 	return r.submitBatch(ctx, suffix, tasks)
 }
 
-// submitBatch creates or finds the next batch. An interrupt does not stop it, so that no batch is left unknown.
+// submitBatch creates or finds the next batch. It ignores the cancellation of ctx, so that an
+// interrupt cannot leave a batch that the client does not know about.
 func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.Task) (b *taskraftv1.Batch, origin partOrigin, err error) {
 	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchNameBytes-len(suffix)) + suffix, Tasks: tasks, RequestID: batchcmd.RunKeyPrefix + r.plan.digest, KeepResults: runResultRetention}
 	if index := len(r.batches); index > 0 {
@@ -194,7 +202,7 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 			origin = partExisted
 		}
 		if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.RequestIDConflict {
-			id, _ = strconv.ParseUint(e.Metadata["batch"], 10, 64) // 0 if it is not named
+			id, _ = strconv.ParseUint(e.Metadata["batch"], 10, 64) // 0 if the error does not name the batch
 			origin = partHadDifferentOptions
 		}
 		if id == 0 {
@@ -203,21 +211,23 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 		if b, err = r.client.Batch(ctx, id); err != nil || b.GetState() != taskraftv1.BatchState_BATCH_STAGING {
 			return b, origin, err
 		}
-		// An upload with other options was interrupted. It has no tasks yet.
+		// The upload of a batch with different options was interrupted. It has no tasks yet, so
+		// replace it.
 		if _, _, err := r.client.CancelBatch(ctx, id, "replaced"); err != nil {
 			return nil, 0, err
 		}
 	}
 }
 
-// retireIfSuperseded gets an earlier run of the same commands out of the way, if a new one is to start instead.
+// retireIfSuperseded retires an earlier run of the same commands if a new run should start instead,
+// and reports whether it did.
 func (r *runner) retireIfSuperseded(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
 	if r.adopted != nil {
 		return false, nil
 	}
 	earlier, err := batchcmd.LoadParts(ctx, r.app, r.client, first)
 	if errors.Is(err, client.ErrNotAllowed) && !r.flags.again && !r.flags.detach && !hasExpired(first, now) {
-		return false, nil // attaching needs no list of the parts
+		return false, nil // attaching works without listing the parts
 	} else if err != nil {
 		return false, err
 	}
@@ -229,8 +239,8 @@ func (r *runner) retireIfSuperseded(ctx context.Context, first *taskraftv1.Batch
 	return false, nil
 }
 
-// attachOrResume says that the run is not new. If it was cancelled, or with --resume if it is partly done, all that has not
-// succeeded is retried.
+// attachOrResume tells the user that the run already exists. It retries all tasks that have not
+// succeeded if the run was cancelled or, with --resume, if it has finished partly done.
 func (r *runner) attachOrResume(ctx context.Context) error {
 	all := r.batches[:r.existingParts].Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
@@ -244,7 +254,7 @@ func (r *runner) attachOrResume(ctx context.Context) error {
 	if !stopped {
 		return nil
 	}
-	if err := r.awaitStopped(ctx, r.batches); err != nil { // only then can a task be retried
+	if err := r.awaitStopped(ctx, r.batches); err != nil { // a task cannot be retried while it is stopping
 		return err
 	}
 	if r.feeder != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-// warnOfTypos points out words that are valid where they stand, but were probably meant for run itself.
+// warnOfTypos warns about words in the command or the inputs that are valid there, but were
+// probably meant for run itself.
 func warnOfTypos(a *app.App, f *runFlags) {
 	if word := f.mistypedSeparator(); word != "" {
 		a.Warn("%q is a part of the command: inputs follow :::, with a space on each side", word)
@@ -38,7 +39,8 @@ func warnOfTypos(a *app.App, f *runFlags) {
 	}
 }
 
-// isLocalFileNotInPath reports whether a bare name is a file in the current directory, and no program in this machine's PATH.
+// isLocalFileNotInPath reports whether a bare name is a file in the current directory, but not a
+// program in this machine's PATH.
 func isLocalFileNotInPath(program string) bool {
 	if info, err := os.Stat(program); err != nil || info.IsDir() || filepath.Base(program) != program {
 		return false
@@ -59,8 +61,8 @@ func (f *runFlags) mistypedSeparator() string {
 	return ""
 }
 
-// checkProgram rejects shell syntax in the place of the program, because the run would wait forever for a worker
-// that has such a program. shellMistake has already printed the corrected command.
+// checkProgram rejects shell syntax in place of the program, because the run would wait forever for
+// a worker that has such a program. Package app has already printed the corrected command.
 func (f *runFlags) checkProgram() error {
 	if len(f.command) == 0 || f.shell || app.IsScript(f.command) {
 		return nil

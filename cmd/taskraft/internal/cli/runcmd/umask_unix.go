@@ -4,7 +4,8 @@ package runcmd
 
 import "syscall"
 
-// umask is read at the start, because reading it changes it for a moment.
+// umask is the process's umask. It is read during initialization, because reading it changes it for
+// a moment.
 var umask = func() int {
 	mask := syscall.Umask(0o077)
 	syscall.Umask(mask)

@@ -17,13 +17,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 )
 
-// The reasons for cancelling a run that is not to be resumed.
+// Cancellation reasons that mark a run as not resumable.
 const (
 	reasonOutputClosed = "output closed"
 	reasonStartedAgain = "started again"
 )
 
-// runner is one call of `taskraft run`.
+// runner is one invocation of `taskraft run`.
 type runner struct {
 	app    *app.App
 	client *client.Client
@@ -31,23 +31,23 @@ type runner struct {
 	plan   *runPlan
 
 	batches       batchcmd.Parts
-	adopted       batchcmd.Parts // a run without a key that this call continues
-	sameKeyRun    batchcmd.Parts // an earlier run with the same key, which may be another token's
-	attached      bool           // the run existed before this call
-	existingParts int            // how many of its batches did
-	feeder        *feeder        // nil: the run has no files
+	adopted       batchcmd.Parts // an earlier run without an idempotency key that this invocation continues
+	sameKeyRun    batchcmd.Parts // an earlier run with the same idempotency key, which may belong to another token
+	attached      bool           // the run existed before this invocation
+	existingParts int            // how many of its batches already existed
+	feeder        *feeder        // nil if the run transfers no files
 
-	sawIdenticalRun bool      // checkReportedRun has met a run of the same commands that is partly done
-	checkedAt       time.Time // by this machine's clock, when the masters' time was read
+	sawIdenticalRun bool      // checkReportedRun has seen a partly done run of the same commands
+	checkedAt       time.Time // the local time at which the masters' time was read
 
 	locksInputs    bool // see lockInput
 	lockedKeys     map[uint64]bool
-	unlockedGroups uint64 // that are not locked yet
+	unlockedGroups uint64 // the number of input groups that lockInput has not handled yet
 }
 
 func (r *runner) run(ctx context.Context) error {
 	if r.app.Process {
-		app.SurviveBrokenPipe() // so that "| head" can cancel the run
+		app.SurviveBrokenPipe() // so that a closed pipe, as with "| head", can cancel the run
 	}
 	if err := batchcmd.PrepareResultsDir(r.app, r.flags.collect, uint64(r.plan.total)); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (r *runner) run(ctx context.Context) error {
 		return err
 	case ctx.Err() != nil:
 		return r.handleInterrupt(ctx)
-	case err != nil && r.submittedCount() == r.plan.total: // resuming has failed
+	case err != nil && r.submittedCount() == r.plan.total: // all parts exist, so resuming has failed
 		return err
 	case err != nil:
 		r.app.Info("taskraft: batch %d has %d of %d tasks; run the same command again to continue", r.batches[0].GetId(), r.batches.Sum().GetTotal(), r.plan.total)
@@ -85,7 +85,7 @@ func (r *runner) run(ctx context.Context) error {
 		return errors.Join(err, batchcmd.CloseRun(context.WithoutCancel(ctx), r.app, r.client, r.batches, err == nil))
 	case ctx.Err() != nil:
 		return r.handleInterrupt(ctx)
-	case errors.Is(err, syscall.EPIPE): // the reader has all that it wants
+	case errors.Is(err, syscall.EPIPE): // the reader of the output has exited
 		_, cancelErr := batchcmd.CancelParts(ctx, r.app, r.client, r.batches, reasonOutputClosed)
 		batchcmd.ResetJobs(ctx, r.app, r.client, r.batches)
 		return errors.Join(fmt.Errorf("the output was closed: batch %d is cancelled", r.batches[0].GetId()), cancelErr, batchcmd.ReleaseRun(ctx, r.app, r.client, r.batches, true))
@@ -101,7 +101,8 @@ func (r *runner) attachHint() string {
 	return fmt.Sprintf("taskraft batch results %d", r.batches[0].GetId())
 }
 
-// wait prints the output. reported is true if the run has finished and the user has its outcome.
+// wait waits for the run and prints its output. reported is true if the run has finished and the
+// user has been shown its outcome.
 func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	collectFlags := r.flags.collect
 	collectFlags.Live, collectFlags.Queue = collectFlags.Live || r.flags.task.Follow, r.plan.queue()
@@ -142,8 +143,8 @@ func (r *runner) detach() error {
 	return batchcmd.PrintBatch(r.app, r.batches.Sum())
 }
 
-// handleInterrupt cancels the run after Ctrl-C, and leaves it running after any other signal, such as the SIGHUP of
-// a lost SSH session.
+// handleInterrupt cancels the run after Ctrl-C, unless --on-interrupt is detach. It leaves the run
+// going after any other signal, such as the SIGHUP of a lost SSH session.
 func (r *runner) handleInterrupt(ctx context.Context) error {
 	id := r.batches[0].GetId()
 	if !errors.Is(context.Cause(ctx), app.InterruptedBy{Signal: os.Interrupt}) || r.flags.onInterrupt == "detach" {

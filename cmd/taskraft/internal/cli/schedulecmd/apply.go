@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What has become of a schedule.
+// The results of applying a schedule.
 const (
 	resultCreated   = "created"
 	resultUpdated   = "updated"
@@ -31,7 +31,7 @@ const (
 	resultDeleted   = "deleted"
 )
 
-// appliedSchedule is a schedule that was applied, as -o json shows it.
+// appliedSchedule is the output row for a schedule that was applied or deleted.
 type appliedSchedule struct {
 	Schedule string `json:"schedule"`
 	Result   string `json:"result"`
@@ -125,7 +125,7 @@ func listSchedules(ctx context.Context, a *app.App, c *client.Client) ([]*taskra
 	return c.Schedules(ctx)
 }
 
-// schedulesNotIn returns the cluster's schedules whose names are not in the files.
+// schedulesNotIn returns the existing schedules whose names are not in the files.
 func schedulesNotIn(existing []*taskraftv1.Schedule, files []fileSchedule) []*taskraftv1.Schedule {
 	names := make(map[string]bool)
 	for _, s := range files {
@@ -134,16 +134,16 @@ func schedulesNotIn(existing []*taskraftv1.Schedule, files []fileSchedule) []*ta
 	return slices.DeleteFunc(slices.Clone(existing), func(s *taskraftv1.Schedule) bool { return names[s.GetName()] })
 }
 
-// scheduleChange is what a command does to the cluster's schedules.
+// scheduleChange describes the changes that a command makes to the cluster's schedules.
 type scheduleChange struct {
 	apply  []fileSchedule
-	specs  []*taskraftv1.ScheduleSpec // of apply, from checkSchedules
+	specs  []*taskraftv1.ScheduleSpec // parallel to apply, as returned by checkSchedules
 	remove []*taskraftv1.Schedule
 	dryRun bool
 }
 
-// changeSchedules applies one schedule after the other and prints what has become of each. It deletes
-// schedules only when all others are applied.
+// changeSchedules applies the schedules one after another, and prints the result of each. It
+// deletes schedules only after all others have been applied.
 func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change scheduleChange) error {
 	if err := checkPermissions(ctx, a, c, change); err != nil {
 		return err
@@ -204,7 +204,8 @@ func isScheduleNotFound(err error) bool {
 	return ok && e.Reason == reason.ScheduleNotFound
 }
 
-// checkSchedules returns the schedules as masters will show them, or the first mistake.
+// checkSchedules validates the schedules, and returns their specs in the normalized form that the
+// masters store. It stops at the first error.
 func checkSchedules(all []fileSchedule) ([]*taskraftv1.ScheduleSpec, error) {
 	specs := make([]*taskraftv1.ScheduleSpec, len(all))
 	names := make(map[string]submitcmd.Location)
@@ -267,7 +268,7 @@ func appliedRow(s *taskraftv1.Schedule, result string) appliedSchedule {
 	return row
 }
 
-// previewSchedule says what applySchedule would do.
+// previewSchedule returns the result that applySchedule would have, without changing anything.
 func previewSchedule(ctx context.Context, c *client.Client, s fileSchedule, spec *taskraftv1.ScheduleSpec) (appliedSchedule, error) {
 	want := &taskraftv1.Schedule{Name: s.Name, Spec: spec, Paused: s.Paused}
 	existing, err := c.Schedule(ctx, s.Name, 1)

@@ -54,7 +54,7 @@ func (f *scheduleFlags) rows() settings.Table {
 	return append(rows, f.ScheduleRows()...)
 }
 
-// zoneValue is the name of a time zone.
+// zoneValue parses the name of a time zone.
 type zoneValue struct{ p *string }
 
 func (v zoneValue) Set(texts []string) error {
@@ -68,7 +68,8 @@ func (v zoneValue) Set(texts []string) error {
 
 func (v zoneValue) String() string { return *v.p }
 
-// toInvalidSetting makes a problem of what package cron refuses.
+// toInvalidSetting converts an error from package cron to a *settings.Invalid. It returns nil for
+// nil.
 func toInvalidSetting(err error) error {
 	if err == nil {
 		return nil
@@ -102,7 +103,7 @@ environment variables TASKRAFT_SCHEDULE and TASKRAFT_FIRE_TIME.`,
 	})
 }
 
-// checkArgs takes the name, and the program to run from behind --.
+// checkArgs validates and stores the schedule's name, and the program that follows --.
 func (f *scheduleFlags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem {
 	dash := cmd.ArgsLenAtDash()
 	names := args

@@ -1,2 +1,2 @@
-// Package schedulecmd has the schedule commands, and the import of crontabs.
+// Package schedulecmd implements the schedule commands, including the import of crontabs.
 package schedulecmd

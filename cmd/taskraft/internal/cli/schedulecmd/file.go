@@ -18,11 +18,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// fileSchedule is a schedule of a file.
+// fileSchedule is a schedule that was read from a file.
 type fileSchedule struct {
 	client.Schedule
 	location submitcmd.Location
-	warnings []string // about values that can be read in two ways
+	warnings []string // about ambiguous values
 }
 
 const applyHelp = "taskraft schedule apply"
@@ -30,13 +30,14 @@ const applyHelp = "taskraft schedule apply"
 // scheduleKeys are the keys of a schedule besides those of its task.
 var scheduleKeys = []string{"name", "cron", "every", "time_zone", "misfire", "max_misfires", "overlap", "jitter", "paused"}
 
-// statusKeys are keys that masters add when they show a schedule: one that was printed can be applied again.
+// statusKeys are the keys that the masters add when they show a schedule. They are ignored, so that
+// a printed schedule can be applied again.
 var statusKeys = []string{
 	"version", "next_times", "last_time", "last_task", "last_refusal", "create_time", "update_time", "owner", "owner_removed",
 	"fired_total", "misfires_total", "overlaps_total", "refused_total", "last_run", "history", "active_runs", "active_count",
 }
 
-// readSchedules reads all schedules of a file. Errors name the place.
+// readSchedules reads all schedules in a file. Its errors name the file and the line.
 func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 	o := submitcmd.RecordOptions("schedules", append(scheduleKeys, "task", "spec")...)
 	o.Name, o.Texts = file, append(o.Texts, "name")
@@ -58,14 +59,15 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 	return all, nil
 }
 
-// decodeSchedule reads a schedule whose task is under the key task, or has its keys beside those of the schedule.
+// decodeSchedule decodes a schedule from JSON. The task's keys are either nested under "task", or
+// at the same level as the schedule's keys.
 func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err error) {
 	s.Replace = true
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(data, &keys); err != nil {
 		return s, nil, errors.New("not an object with the keys of a schedule")
 	}
-	if spec, ok := keys["spec"]; ok { // as masters show it
+	if spec, ok := keys["spec"]; ok { // the form in which the masters show a schedule
 		delete(keys, "spec")
 		for _, key := range statusKeys {
 			delete(keys, key)
@@ -98,7 +100,8 @@ func decodeSchedule(data []byte) (s client.Schedule, warnings []string, err erro
 	return s, warnings, err
 }
 
-// canonicalScheduleKey returns the key of a schedule that is written like key, as in timeZone; "": there is none.
+// canonicalScheduleKey returns the entry of scheduleKeys that matches key apart from case,
+// underscores and dashes, as time_zone matches timeZone. It returns "" if there is none.
 func canonicalScheduleKey(key string) string {
 	normalize := func(s string) string { return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(s)) }
 	if i := slices.IndexFunc(scheduleKeys, func(k string) bool { return normalize(k) == normalize(key) }); i >= 0 {
@@ -150,7 +153,8 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 	return err
 }
 
-// parsePolicy finds a word of the command line or of the API.
+// parsePolicy parses an enum value in the spelling of either the command line or the API, as in
+// "skip" or "OVERLAP_SKIP".
 func parsePolicy[T ~int32](text, prefix string, values map[string]int32, want string) (T, error) {
 	word := strings.TrimPrefix(strings.ToUpper(text), prefix)
 	if n, ok := values[prefix+word]; ok {

@@ -125,7 +125,8 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 	return nil
 }
 
-// reportRequiredShells names the shells that SHELL has chosen. A worker that allows sh does not run even /bin/sh.
+// reportRequiredShells prints each shell that the crontab's SHELL selects, because workers must
+// allow it by that exact name. A worker that allows sh does not even run /bin/sh.
 func reportRequiredShells(a *app.App, jobs []crontab.Job) {
 	reported := map[string]bool{"sh": true}
 	for _, j := range jobs {
@@ -136,7 +137,8 @@ func reportRequiredShells(a *app.App, jobs []crontab.Job) {
 	}
 }
 
-// formatForPath knows the files whose form cron prescribes.
+// formatForPath returns "system" for the paths at which cron requires the system format, and
+// otherwise "".
 func formatForPath(file string) string {
 	path, err := filepath.Abs(file)
 	if err == nil && (path == "/etc/crontab" || filepath.Dir(path) == "/etc/cron.d") {
@@ -145,7 +147,8 @@ func formatForPath(file string) string {
 	return ""
 }
 
-// allStartWithUserName reports whether every command begins with the name of a user, so that it may be one of a column.
+// allStartWithUserName reports whether every command starts with the name of a local user, which
+// suggests that the file has a user column.
 func allStartWithUserName(jobs []crontab.Job) bool {
 	return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j crontab.Job) bool {
 		words := strings.Fields(j.Command)
@@ -154,7 +157,8 @@ func allStartWithUserName(jobs []crontab.Job) bool {
 	})
 }
 
-// localZone is the name of the machine's time zone, from the link that says it.
+// localZone returns the name of the machine's time zone, from the target of a symbolic link such as
+// /etc/localtime.
 func localZone(link string) (string, error) {
 	target, err := os.Readlink(link)
 	if errors.Is(err, fs.ErrNotExist) && runtime.GOOS != "windows" {

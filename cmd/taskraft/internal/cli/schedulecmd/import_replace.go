@@ -21,8 +21,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// crontabLabel is the label of an imported schedule's task that names the import. A later import changes
-// and deletes only the schedules with its own value.
+// crontabLabel is the task label that holds the import id of an imported schedule. A later import
+// changes and deletes only the schedules with its own id.
 const crontabLabel = "crontab"
 
 // importedCrontab is a crontab that is being imported.
@@ -30,10 +30,10 @@ type importedCrontab struct {
 	*crontabFlags
 	file, localZone string
 	jobs            []crontab.Job
-	hasErrors       bool // some lines cannot be read
+	hasErrors       bool // some lines could not be parsed
 }
 
-// replaceCrontab makes the cluster's schedules those of a crontab.
+// replaceCrontab creates, updates and deletes schedules so that they match a crontab.
 func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *importedCrontab) error {
 	existing, err := listSchedules(ctx, a, c)
 	if err != nil {
@@ -58,7 +58,7 @@ func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *import
 		case scheduleImportID(s) != t.importID() || t.keep:
 		case t.hasErrors:
 			a.Warn("schedule %s matches no line, but is kept because some lines have errors", name)
-		case len(t.jobs) == 0: // as when crontab -l has failed
+		case len(t.jobs) == 0: // for example, crontab -l has failed
 			a.Warn("schedule %s is kept because the crontab is empty: to remove it, run taskraft schedule delete %[1]s", name)
 		default:
 			if s.GetPaused() {
@@ -70,7 +70,8 @@ func replaceCrontab(ctx context.Context, a *app.App, c *client.Client, t *import
 	return changeSchedules(ctx, a, c, change)
 }
 
-// importID identifies the import. The file's directory is left out, because deployments unpack into new ones.
+// importID identifies the import by its prefix and file name. It omits the file's directory,
+// because deployments unpack into new directories.
 func (t *importedCrontab) importID() string {
 	name := filepath.Base(t.file)
 	if t.file == "-" {
@@ -109,7 +110,8 @@ func (t *importedCrontab) buildSchedule(j crontab.Job, name string) (fileSchedul
 	}}, nil
 }
 
-// importedJob returns the job that a schedule runs. Its command is empty if the payload is not a shell's.
+// importedJob reconstructs the crontab job that a schedule runs. The job's command is empty if the
+// payload is not a shell command.
 func importedJob(s *taskraftv1.Schedule) crontab.Job {
 	j := crontab.Job{Rule: s.GetSpec().GetCron()}
 	var p commandPayload
@@ -135,13 +137,15 @@ func (t *importedCrontab) sameSettings(s *taskraftv1.Schedule, j crontab.Job) bo
 		cmp.Or(task.GetQueue(), "default") == cmp.Or(t.queue, "default")
 }
 
-// isFromOtherFile reports whether a schedule was imported with the same prefix, but from another file.
+// isFromOtherFile reports whether a schedule was imported with the same prefix, but from another
+// file.
 func (t *importedCrontab) isFromOtherFile(s *taskraftv1.Schedule) bool {
 	return scheduleImportID(s) != t.importID() && strings.HasPrefix(scheduleImportID(s), t.prefix+"/")
 }
 
-// matchSchedules returns the schedule that each job has, with its history and its pause; nil for a new job. Jobs with
-// an unchanged command are matched first, wherever their lines have moved, and edited ones among the rest.
+// matchSchedules returns the existing schedule of each job, or nil for a new job. A matched job
+// keeps its schedule's history and paused state. Jobs with an unchanged command are matched first,
+// even if their lines have moved. Edited jobs are then matched with the remaining schedules.
 func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*taskraftv1.Schedule {
 	matches, taken := make([]*taskraftv1.Schedule, len(t.jobs)), make([]bool, len(existing))
 	old := make([]crontab.Job, len(existing))
@@ -153,7 +157,7 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 		{sameSettings: true},
 		{sameRule: true},
 		{},
-		{sameRule: true, sameSettings: true, otherFile: true}, // a renamed file takes its schedules along
+		{sameRule: true, sameSettings: true, otherFile: true}, // a renamed file keeps its schedules
 	} {
 		for i, j := range t.jobs {
 			digest := t.legacyName(j)
@@ -170,7 +174,7 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 		}
 	}
 	var before, after []crontab.Job
-	var scheduleIndexes, jobIndexes []int // the indexes of before in have, and of after in t.jobs
+	var scheduleIndexes, jobIndexes []int // the indexes of before in existing, and of after in t.jobs
 	for k, s := range existing {
 		if !taken[k] && scheduleImportID(s) == t.importID() {
 			before, scheduleIndexes = append(before, old[k]), append(scheduleIndexes, k)
@@ -187,9 +191,9 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 	return matches
 }
 
-// assignScheduleNames returns the name of each job's schedule, and warns where an edit concerns a paused one, or a
-// line is also in another file. A new job never gets the name of an existing schedule, whose pause and
-// history it would inherit.
+// assignScheduleNames returns the name of each job's schedule. It warns if an edit affects a paused
+// schedule, or if a line is also in another file. A new job never gets the name of an existing
+// schedule, whose paused state and history it would inherit.
 func assignScheduleNames(a *app.App, t *importedCrontab, existing []*taskraftv1.Schedule) []string {
 	names, taken := make([]string, len(t.jobs)), make(map[string]bool)
 	for _, s := range existing {
@@ -198,7 +202,7 @@ func assignScheduleNames(a *app.App, t *importedCrontab, existing []*taskraftv1.
 	for i, s := range t.matchSchedules(existing) {
 		j, old := t.jobs[i], importedJob(s)
 		edited := s != nil && !sameCommand(old, j)
-		if s == nil || edited && t.keep { // it may be another job, and then the old one must stay
+		if s == nil || edited && t.keep { // with --keep, an edited line may be a different job, so the old schedule must stay
 			base := t.prefix + "-" + j.Title()
 			names[i] = base
 			for n := 2; taken[names[i]]; n++ {
@@ -235,10 +239,11 @@ func commandText(j crontab.Job) string {
 	return j.Command + "%" + j.Stdin
 }
 
-// invalidNameChars is what a schedule's name cannot have.
+// invalidNameChars matches the characters that are removed when a name is derived from a file or
+// program.
 var invalidNameChars = regexp.MustCompile(`[^a-z0-9_.-]+`)
 
-// legacyName is the name that versions without crontabLabel gave to a job's schedule.
+// legacyName returns the name that versions without crontabLabel gave to a job's schedule.
 func (t *importedCrontab) legacyName(j crontab.Job) string {
 	sum := sha256.Sum256([]byte(j.User + "\x00" + j.Command + "\x00" + j.Stdin))
 	program := invalidNameChars.ReplaceAllString(strings.ToLower(filepath.Base(strings.Fields(j.Command)[0])), "")

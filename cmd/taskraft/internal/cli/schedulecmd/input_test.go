@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-// TestDocumentedScheduleFileIsValid: the file that the page shows can be applied.
+// The example file in the schedules guide passes validation.
 func TestDocumentedScheduleFileIsValid(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "..", "docs/guides/schedules.md"))
 	if err != nil {

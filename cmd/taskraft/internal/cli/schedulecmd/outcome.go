@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newestFinishedRun returns the finished run that was created last, or nil. A schedule's last_run is the one
-// that finished last, which after a retry or an overlap can be an older one.
+// newestFinishedRun returns the most recently created run that has finished, or nil. A schedule's
+// last_run is the run that finished last, which can be an older run after a retry or an overlap.
 func newestFinishedRun(s *taskraftv1.Schedule) *taskraftv1.ScheduleRun {
 	newest := s.GetLastRun()
 	for _, r := range s.GetHistory() {
@@ -20,8 +20,9 @@ func newestFinishedRun(s *taskraftv1.Schedule) *taskraftv1.ScheduleRun {
 	return newest
 }
 
-// lastTaskOutcome returns the state of a listed schedule's last task. While that task is unfinished, a
-// failure of the run before it is added. If the state cannot be read, the rest of the list is still useful.
+// lastTaskOutcome describes the state of a listed schedule's last task. If that task is unfinished
+// and the previous run failed, it mentions that too. It returns "unknown" instead of an error,
+// because the rest of the list is still useful.
 func lastTaskOutcome(ctx context.Context, c *client.Client, listed *taskraftv1.Schedule) string {
 	if cause := lastRejectionReason(ctx, c, listed); cause != "" {
 		return "rejected (" + cause + ")"
@@ -41,7 +42,7 @@ func lastTaskOutcome(ctx context.Context, c *client.Client, listed *taskraftv1.S
 	runs := slices.Concat(s.GetActiveRuns(), []*taskraftv1.ScheduleRun{s.GetLastRun()}, s.GetHistory())
 	if i := slices.IndexFunc(runs, func(r *taskraftv1.ScheduleRun) bool { return r.GetTask() == id }); i >= 0 {
 		state = runs[i].GetState()
-	} else { // the lists of runs are limited
+	} else { // the schedule's lists of runs are truncated
 		t, err := c.Get(ctx, id)
 		if err != nil {
 			return "unknown"
@@ -54,12 +55,13 @@ func lastTaskOutcome(ctx context.Context, c *client.Client, listed *taskraftv1.S
 	return state.String()
 }
 
-// lastRejectionReason returns why a listed schedule's latest fire time was rejected; "" if it was not.
+// lastRejectionReason returns why a listed schedule's latest fire time was rejected, or "" if it
+// was not.
 func lastRejectionReason(ctx context.Context, c *client.Client, listed *taskraftv1.Schedule) string {
 	if listed.GetRefusedTotal() == 0 {
 		return ""
 	}
-	s, _ := c.Schedule(ctx, listed.GetName(), 1) // after an error it has no history
+	s, _ := c.Schedule(ctx, listed.GetName(), 1) // after an error, s is nil and has no history
 	for _, r := range s.GetHistory() {
 		if cause := r.GetSkipped(); cause != "" && cause == s.GetLastRefusal() && r.GetFireTime().AsTime().After(s.GetLastTime().AsTime()) {
 			return cause

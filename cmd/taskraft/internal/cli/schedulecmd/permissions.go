@@ -18,24 +18,25 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// callerPermissions is the caller's token. The masters check it for one schedule at a time, so a command that
-// changes several checks all of them first.
+// callerPermissions holds the roles of the caller's token. The masters check permissions for one
+// schedule at a time, so a command that changes several schedules checks all of them here first.
 type callerPermissions struct {
 	tokenName string
 	roles     rights.Rights
 }
 
-// loadCallerPermissions returns nil if the caller may do everything.
+// loadCallerPermissions fetches the caller's roles. It returns nil if the caller may do everything,
+// or if its roles cannot be checked locally.
 func loadCallerPermissions(ctx context.Context, a *app.App) (perms *callerPermissions, err error) {
 	if !a.Caller.UsesTLS() {
 		return nil, nil
 	}
 	err = a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 		identity, err := t.WhoAmI(ctx)
-		if hasCode(err, codes.Unimplemented) { // a master without tokens
+		if hasCode(err, codes.Unimplemented) { // the master is too old to support tokens
 			return nil
 		}
-		// Roles of a later version cannot be parsed, and are left to the masters.
+		// Roles from a newer version cannot be parsed, so the masters must check them.
 		if may, parseErr := rights.Parse(identity.GetMay()); parseErr == nil && !may.Everywhere(rights.Admin) {
 			perms = &callerPermissions{identity.GetToken(), may}
 		}
@@ -98,7 +99,7 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 	return nil
 }
 
-// checkSubmit checks a schedule's task and its callbacks.
+// checkSubmit returns an error unless the token may submit a schedule's task and its callbacks.
 func (p *callerPermissions) checkSubmit(schedule string, task *taskraftv1.TaskSpec) error {
 	role := rights.Submit
 	if task.GetKind() == taskcmd.ProgramKind {
@@ -115,8 +116,9 @@ func (p *callerPermissions) checkSubmit(schedule string, task *taskraftv1.TaskSp
 	return nil
 }
 
-// belongsToOtherToken reports whether a schedule is known to be another token's. The masters do not name its creator, but
-// they hide the payload from all others who cannot read the queue, and a command always has one.
+// belongsToOtherToken reports whether a schedule is known to have been created by another token.
+// The masters do not name the creator, but they hide the payload from every other token that cannot
+// read the queue, and a command task always has a payload.
 func (p *callerPermissions) belongsToOtherToken(s *taskraftv1.Schedule) bool {
 	task := s.GetSpec().GetTask()
 	return task.GetKind() == taskcmd.ProgramKind && len(task.GetPayload()) == 0 && !p.roles.May(rights.Read, taskQueue(task))

@@ -25,7 +25,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// scheduleTime is a flag's time. It is read in the schedule's time zone, which is known only later.
+// scheduleTime is the value of a time flag. It keeps the text, because a time without a zone is in
+// the schedule's time zone, which is known only later.
 type scheduleTime struct{ text string }
 
 func (v *scheduleTime) Set(texts []string) error {
@@ -38,7 +39,7 @@ func (v *scheduleTime) Set(texts []string) error {
 
 func (v *scheduleTime) String() string { return v.text }
 
-// resolve returns the time; now if the flag was not given.
+// resolve parses the time for the schedule s. It returns now if the flag was not set.
 func (v *scheduleTime) resolve(s *taskraftv1.Schedule, now time.Time) (time.Time, error) {
 	if v.text == "" {
 		return now, nil
@@ -49,7 +50,8 @@ func (v *scheduleTime) resolve(s *taskraftv1.Schedule, now time.Time) (time.Time
 	return quantity.ParseTimeOrAgo(v.text, now, time.Local)
 }
 
-// parseWallTime reads a date, or a date and a time, that names no zone, as a schedule in zone would.
+// parseWallTime parses a date, or a date and a time, without a zone. It interprets them as a
+// schedule in zone would.
 func parseWallTime(text string, zone *time.Location) (time.Time, bool) {
 	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
 		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
@@ -105,7 +107,7 @@ type backfillFlags struct {
 	dryRun       bool
 }
 
-// backfilledRun is a task of a backfill, as -o json shows it.
+// backfilledRun is the output row for one task of a backfill.
 type backfilledRun struct {
 	fireTime
 	Task string `json:"task,omitempty"`

@@ -30,14 +30,15 @@ func Command(a *app.App) *cobra.Command {
 		scheduleTriggerCommand(a), scheduleBackfillCommand(a), scheduleDeleteCommand(a))
 }
 
-// newScheduleList returns a table of schedules. It asks the masters for the outcomes that they lack.
+// newScheduleList returns a table of schedules. Its OUTCOME column queries the masters for outcomes
+// that the listed schedules do not include.
 func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.List[*taskraftv1.Schedule] {
 	now := time.Now()
 	type S = *taskraftv1.Schedule
 	number := func(head string, get func(S) uint64) show.Column[S] {
 		return show.Column[S]{Head: head, Right: true, Wide: true, Cell: func(s S) string { return strconv.FormatUint(get(s), 10) }}
 	}
-	lookupsEnabled := true // until one has timed out
+	lookupsEnabled := true // false once a lookup has timed out
 	outcome := func(s S) string {
 		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
@@ -78,7 +79,7 @@ func orUTC(zone string) string {
 	return zone
 }
 
-// untilNextText is how long it is until a schedule fires.
+// untilNextText describes the time until a schedule fires next.
 func untilNextText(now time.Time, s *taskraftv1.Schedule) string {
 	switch next := s.GetNextTimes(); {
 	case len(next) > 0:
@@ -142,14 +143,13 @@ func scheduleNextCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// fireTime is one time to come, as -o json shows it.
+// fireTime is a fire time for output, in UTC and in the schedule's time zone.
 type fireTime struct {
 	Time  string `json:"time"`
 	Local string `json:"local"`
 }
 
-// nextFireTimes returns the times to come, also as the clocks of the schedule's zone
-// show them.
+// nextFireTimes returns the upcoming fire times of a schedule.
 func nextFireTimes(s *taskraftv1.Schedule) []fireTime {
 	var out []fireTime
 	for _, at := range s.GetNextTimes() {
@@ -229,7 +229,7 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 	return show.Fields(w, append(pairs, taskcmd.SpecFields(spec.GetTask())...)...)
 }
 
-// scheduleArgs checks the names of at most most schedules.
+// scheduleArgs returns an argument check that accepts 1 to maxCount schedule names.
 func scheduleArgs(verb string, maxCount int) func(*cobra.Command, []string) []settings.Problem {
 	return app.ScheduleArgs("taskraft schedule "+verb+" nightly", maxCount)
 }
@@ -246,7 +246,7 @@ func schedulePauseResumeCommand(a *app.App, verb, short string, apply func(*clie
 					cancel()
 					if err != nil {
 						if i > 0 {
-							_ = list.Close() // shows the schedules that have changed
+							_ = list.Close() // print the schedules that have already changed
 						}
 						return err
 					}

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// backupContents is what `snapshot inspect` lists.
+// backupContents is the list of queues, schedules and tokens that `snapshot inspect` prints.
 type backupContents struct {
 	Queues    []backupQueue `json:"queues"`
 	Schedules []string      `json:"schedules"`
@@ -19,7 +19,7 @@ type backupContents struct {
 type backupQueue struct {
 	Name   string           `json:"name"`
 	Paused bool             `json:"paused"`
-	Tasks  map[string]int64 `json:"tasks"` // by state
+	Tasks  map[string]int64 `json:"tasks"` // task counts by state
 }
 
 func stateKey(s fsm.State) string { return strings.ToLower(s.String()) }

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// publish syncs and closes a temporary file, and gives it its final name without replacing another file. On a file system
-// without hard links, that check is not atomic.
+// publish syncs and closes a temporary file, and gives it its final name without replacing another
+// file. On a file system without hard links, the check for an existing file is not atomic.
 func publish(f *os.File, name string, link func(from, to string) error) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
@@ -23,11 +23,12 @@ func publish(f *os.File, name string, link func(from, to string) error) error {
 	return os.Rename(f.Name(), name)
 }
 
-// masterHeadroomBytes is how far above its limit for a low disk a master stays when a backup is written beside it.
+// masterHeadroomBytes is the free space above a master's low-disk watermark that a backup on the
+// same disk must leave.
 const masterHeadroomBytes = 256 << 20
 
-// guardDiskSpace returns a writer to f that fails before the disk of a master's data directory becomes low. It has no limit
-// if dataDir is empty, or if f is on another file system.
+// guardDiskSpace returns a writer to f that fails before the disk of a master's data directory
+// becomes low. It returns f itself if dataDir is empty, or if f is on another file system.
 func guardDiskSpace(f *os.File, dataDir string) (io.Writer, error) {
 	if dataDir == "" {
 		return f, nil
@@ -37,13 +38,14 @@ func guardDiskSpace(f *os.File, dataDir string) (io.Writer, error) {
 		return nil, err
 	}
 	fileDisk, err := datadir.Measure(f.Name())
-	if err != nil || fileDisk.Total != masterDisk.Total { // unlike a device number, the size is the same for all subvolumes
+	if err != nil || fileDisk.Total != masterDisk.Total { // compare sizes instead of device numbers, which differ between subvolumes of one file system
 		return f, err
 	}
 	return spaceGuardWriter{f, func() (datadir.Space, error) { return datadir.Measure(dataDir) }}, nil
 }
 
-// spaceGuardWriter measures the free space before each write.
+// spaceGuardWriter measures the free space before each write, and fails if the write would leave
+// less than masterHeadroomBytes above the watermark.
 type spaceGuardWriter struct {
 	to      io.Writer
 	measure func() (datadir.Space, error)

@@ -1,2 +1,2 @@
-// Package snapshotcmd has the snapshot commands, which save, verify and restore backups.
+// Package snapshotcmd implements the snapshot commands, which save, verify and restore backups.
 package snapshotcmd

@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// StdioName is the FILE that stands for standard input or output.
+// StdioName is the FILE argument that means standard input or standard output.
 const StdioName = "-"
 
-// saveToStdout writes a backup to standard output. What it holds goes to standard error.
+// saveToStdout writes a backup to standard output, and its description to standard error.
 func saveToStdout(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64) error {
 	if app.IsTerminal(a.Out) {
 		return exit.With(exit.Usage, "taskraft snapshot save monday.backup\nor redirect the output to a file or a pipe", "refusing to write a backup to a terminal")
@@ -39,7 +39,7 @@ func saveToStdout(ctx context.Context, a *app.App, c *client.Client, from string
 	return p.PrintObject(v, v.File, v.describe)
 }
 
-// progressWriter shows how much was written.
+// progressWriter shows the number of bytes written on a status line.
 type progressWriter struct {
 	to   io.Writer
 	line *app.StatusLine
@@ -48,7 +48,7 @@ type progressWriter struct {
 
 func (w *progressWriter) Write(p []byte) (int, error) {
 	n, err := w.to.Write(p)
-	if before := w.n; before>>20 != (before+int64(n))>>20 { // a line for each MiB is enough
+	if before := w.n; before>>20 != (before+int64(n))>>20 { // update the line once per MiB
 		w.line.Set(fmt.Sprintf("%s written", settings.FormatSize((before+int64(n))>>20<<20)))
 	}
 	w.n += int64(n)
@@ -61,7 +61,7 @@ type backupFile interface {
 	io.Closer
 }
 
-// tempFile is a file that goes when it is closed.
+// tempFile is a file that is removed when it is closed.
 type tempFile struct{ *os.File }
 
 func (f tempFile) Close() error {
@@ -72,8 +72,8 @@ func (f tempFile) Close() error {
 	return err
 }
 
-// spoolStdin reads a backup from standard input to its end, into a file of its own, so that all
-// of it is checked before anything is made of it.
+// spoolStdin copies a backup from standard input to a temporary file, so that it can be verified
+// completely before it is used.
 func spoolStdin(a *app.App) (backupFile, error) {
 	if app.IsTerminal(a.In) {
 		return nil, exit.With(exit.Usage, "specify a file, or redirect standard input", "cannot read a backup from a terminal")
@@ -82,7 +82,9 @@ func spoolStdin(a *app.App) (backupFile, error) {
 	if err != nil {
 		return nil, exit.With(exit.Data, "set TMPDIR to a writable directory", "%w", err)
 	}
-	_ = os.Remove(f.Name()) // so that nothing can leave it behind; where an open file cannot go, Close removes it
+	// Unlink the file now, so that a killed process leaves nothing behind. On systems that cannot
+	// remove an open file, Close removes it.
+	_ = os.Remove(f.Name())
 	if _, err := io.Copy(f, a.In); err != nil {
 		return nil, errors.Join(exit.With(exit.Data, "set TMPDIR to a directory with enough free space", "read the backup: %w", err), tempFile{f}.Close())
 	}

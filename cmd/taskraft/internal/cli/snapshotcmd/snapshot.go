@@ -32,7 +32,7 @@ func Command(a *app.App) *cobra.Command {
 		snapshotRestoreCommand(a), snapshotListCommand(a))
 }
 
-// CheckOneFileArg checks that a command got one file.
+// CheckOneFileArg is an argument check that accepts exactly one non-empty file name.
 func CheckOneFileArg(_ *cobra.Command, args []string) []settings.Problem {
 	if len(args) == 0 {
 		return app.MissingArg("FILE", "monday.backup")
@@ -92,7 +92,7 @@ applied the most.`,
 	})
 }
 
-// saveToFile has a master write its table to a file.
+// saveToFile streams a snapshot from the master at from into a new backup file.
 func saveToFile(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name, dataDir string) (*BackupView, error) {
 	return CreateBackupFile(name, func(f *os.File) error {
 		w, err := guardDiskSpace(f, dataDir)
@@ -103,7 +103,8 @@ func saveToFile(ctx context.Context, a *app.App, c *client.Client, from string, 
 	})
 }
 
-// CreateBackupFile has a backup written to a temporary name, checks it, and gives it its name.
+// CreateBackupFile calls write with a temporary file, verifies the backup in it, and then renames
+// it to name. It fails if that file already exists.
 func CreateBackupFile(name string, write func(*os.File) error) (*BackupView, error) {
 	if _, err := os.Lstat(name); err == nil {
 		return nil, exit.With(exit.Conflict, "choose another file name", "%s already exists", name)
@@ -129,7 +130,7 @@ func CreateBackupFile(name string, write func(*os.File) error) (*BackupView, err
 	return &BackupView{File: name, Size: archive.Size, Info: archive.Info}, nil
 }
 
-// BackupView is what the commands of `snapshot` print.
+// BackupView describes a backup in the output of the snapshot commands.
 type BackupView struct {
 	File string `json:"file"`
 	Size int64  `json:"size"`
@@ -196,7 +197,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 				}
 			case verify || ctx.Err() != nil:
 				return cmp.Or(ctx.Err(), backupFailure(args[0], err))
-			default: // the header still says which version can read it
+			default: // the header is still worth printing, because it names the version that can read the backup
 				a.Warn("cannot list the backup's contents: %v", err)
 			}
 			return a.Printer().PrintObject(v, v.File, v.describe)
@@ -204,7 +205,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 	})
 }
 
-// openBackup opens a backup and checks all of it.
+// openBackup opens a backup file, or standard input, and verifies its checksum.
 func openBackup(a *app.App, name string) (backupFile, *backup.Archive, error) {
 	var f backupFile
 	var err error

@@ -12,10 +12,11 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/survey"
 )
 
-// backupSource is the master that writes a backup, once it has applied an entry.
+// backupSource identifies the master that writes a backup, and the log index that it must have
+// applied first.
 type backupSource struct {
 	addr     string
-	minIndex uint64 // 0: it must confirm that it is the leader
+	minIndex uint64 // 0 means that the master must confirm that it is the leader
 }
 
 // currentSource returns a source that has every acknowledged change: the leader, or the master at from
@@ -39,7 +40,7 @@ func currentSource(ctx context.Context, a *app.App, c *client.Client, from strin
 		return backupSource{addr: leader.Addr}, nil
 	case err == nil:
 		return backupSource{from, s.GetAppliedIndex()}, nil
-	case survey.Collect(ctx, a, c).Leader == "": // the masters still name the leader that they have just lost
+	case survey.Collect(ctx, a, c).Leader == "": // the masters still report the leader that they have just lost
 		return backupSource{}, noLeaderForBackupError()
 	}
 	return backupSource{}, err
@@ -51,7 +52,7 @@ func noLeaderForBackupError() error {
 }
 
 // staleSource returns the master at from, or else the responding master that has applied the most
-// entries. It warns about what the backup can lack.
+// entries. It warns that the backup may be missing recent changes.
 func staleSource(ctx context.Context, a *app.App, c *client.Client, from string) (backupSource, error) {
 	var masters []*survey.Master
 	if from == "" {

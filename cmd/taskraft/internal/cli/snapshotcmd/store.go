@@ -22,7 +22,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// storeFlags selects a state in a backup store.
+// storeFlags selects a backup store, a cluster in it, and a point in time.
 type storeFlags struct {
 	location, cluster string
 	until             time.Time
@@ -42,7 +42,7 @@ func replayRows(from *storeFlags) settings.Table {
 	})
 }
 
-// checkFileOrStore checks that a command got either one file or --store.
+// checkFileOrStore is an argument check that accepts either one file or --store.
 func checkFileOrStore(cmd *cobra.Command, args []string) []settings.Problem {
 	if cmd.Flags().Changed("store") {
 		if len(args) > 0 {
@@ -70,7 +70,7 @@ func listStore(ctx context.Context, a *app.App, from storeFlags) (chain.Reposito
 	return r, files, nil
 }
 
-// listClusterFiles is listStore for exactly one cluster.
+// listClusterFiles is like listStore, but fails if the files belong to more than one cluster.
 func listClusterFiles(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
 	r, files, err := listStore(ctx, a, from)
 	clusters := make(map[string]bool)
@@ -83,7 +83,8 @@ func listClusterFiles(ctx context.Context, a *app.App, from storeFlags) (chain.R
 	return r, files, err
 }
 
-// listFilesWithHistory is listClusterFiles, followed by the files of that cluster's history.
+// listFilesWithHistory returns the result of listClusterFiles, followed by the files of that
+// cluster's history.
 func listFilesWithHistory(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
 	r, files, err := listClusterFiles(ctx, a, from)
 	if err != nil || len(files) == 0 {
@@ -94,7 +95,7 @@ func listFilesWithHistory(ctx context.Context, a *app.App, from storeFlags) (cha
 	return r, append(files, more...), err
 }
 
-// replay passes the chosen state to use, and then discards it.
+// replay rebuilds the state that from selects, passes it to use, and then discards it.
 func replay(ctx context.Context, a *app.App, r chain.Repository, files []chain.File, from storeFlags, use func(*chain.State) error) error {
 	scratch := spill.NewTemp()
 	defer scratch.Close()
@@ -115,7 +116,7 @@ func replay(ctx context.Context, a *app.App, r chain.Repository, files []chain.F
 	return use(s)
 }
 
-// lastChangeTime returns the time of the newest change in some files.
+// lastChangeTime returns the time of the newest change in the given files.
 func lastChangeTime(files []chain.File) (last time.Time) {
 	for _, f := range files {
 		if f.Time.After(last) {
@@ -139,7 +140,7 @@ func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
 			failures[f.Name()] = err
 		}
 	}
-	if r, files, err = listFilesWithHistory(ctx, a, from); err != nil || ctx.Err() != nil { // some may have expired meanwhile
+	if r, files, err = listFilesWithHistory(ctx, a, from); err != nil || ctx.Err() != nil { // list again, because some files may have expired during the checks
 		return cmp.Or(ctx.Err(), err)
 	}
 	failed := 0
@@ -163,7 +164,8 @@ func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
 	})
 }
 
-// verifyHistory fails if the store has lost files. It only warns of gaps that the cluster itself may have.
+// verifyHistory fails if the store has lost files of the history. It only warns about gaps, which
+// the cluster itself may have too.
 func verifyHistory(ctx context.Context, a *app.App, r chain.Repository, location, cluster string) error {
 	switch report, err := mirror.Verify(ctx, r, cluster); {
 	case err != nil:

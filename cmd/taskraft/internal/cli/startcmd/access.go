@@ -21,21 +21,24 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The token files in a clusterHome.
+// The names of the token files in a clusterHome.
 const (
 	workersTokenFile = "workers.token"
 	adminTokenFile   = "admin.token"
 )
 
-// clusterAccess is how others reach a cluster of `taskraft cluster start`.
+// clusterAccess holds the addresses and credentials that clients and workers need to reach a
+// cluster of `taskraft cluster start`.
 type clusterAccess struct {
-	masters     string // separated by commas
-	workerToken string // of workers
-	contextName string // the name of the user's context
-	tokenIsNew  bool   // the token is new
+	masters     string // comma-separated gRPC addresses
+	workerToken string
+	contextName string // the user's login context
+	tokenIsNew  bool   // workerToken was issued during this start
 }
 
-// grantAccess waits until the master at addr serves. It then makes sure of the tokens, and logs the user in.
+// grantAccess waits until the master at addr is a voter in a cluster that has a leader. It then
+// saves the settings, makes sure that valid worker and admin tokens exist, and logs the user in
+// with the admin token.
 func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string) (access clusterAccess, err error) {
 	a.Caller = app.Caller{KeyFile: home.keyFile()}
 	a.Config.CallTimeout = app.NoCallTimeout
@@ -48,7 +51,7 @@ func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string
 		if err != nil {
 			return err
 		}
-		if err := home.save(); err != nil { // the flags have proved right
+		if err := home.save(); err != nil { // the master is up, so the flags are known to work
 			return err
 		}
 		access.masters = strings.Join(masters, ",")
@@ -68,7 +71,8 @@ func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string
 	return access, err
 }
 
-// awaitVoter waits until the cluster has a leader, and the master at addr is a voter. It returns all masters' addresses.
+// awaitVoter waits until the cluster has a leader and the master at addr is a voter. It returns the
+// gRPC addresses of all masters.
 func awaitVoter(ctx context.Context, a *app.App, t *app.TokenClient, addr string) ([]string, error) {
 	notice := time.AfterFunc(5*time.Second, func() {
 		a.Info("waiting for a majority of the masters; if their addresses have changed, start again with --peers NAME=HOST:7401,… listing all of them")
@@ -76,7 +80,7 @@ func awaitVoter(ctx context.Context, a *app.App, t *app.TokenClient, addr string
 	defer notice.Stop()
 	for {
 		var list *taskraftv1.ListMembersResponse
-		_, err := t.List(ctx) // only a leader answers this
+		_, err := t.List(ctx) // only a leader responds to this call
 		if err == nil {
 			list, err = t.Members(ctx)
 		}
@@ -101,7 +105,8 @@ func grpcAddresses(list *taskraftv1.ListMembersResponse) (addrs []string) {
 	return addrs
 }
 
-// ensureToken returns the token in a file of home. If that is missing or revoked, it issues a new secret.
+// ensureToken returns the token that is saved in a file of home. If the token is missing or
+// revoked, ensureToken issues a new secret with the given role, and saves it.
 func ensureToken(ctx context.Context, a *app.App, t *app.TokenClient, home *clusterHome, file, role string, masters []string) (line string, issued bool, err error) {
 	saved, _ := os.ReadFile(home.path(file)) // an unreadable token is replaced
 	line = strings.TrimSpace(string(saved))
@@ -132,7 +137,8 @@ func ensureToken(ctx context.Context, a *app.App, t *app.TokenClient, home *clus
 	return line, true, home.writeFile(file, line)
 }
 
-// saveLogin saves a context. A new one becomes the current one.
+// saveLogin saves a context under name. If the name is new, the context becomes the current
+// context.
 func saveLogin(a *app.App, name string, c contexts.Context) error {
 	file, err := a.ReadContexts()
 	if err != nil {
@@ -154,7 +160,9 @@ func saveLogin(a *app.App, name string, c contexts.Context) error {
 	return nil
 }
 
-// keepLoginUpdated keeps the members in the user's context until ctx ends, so that commands work without this machine's master.
+// keepLoginUpdated polls the cluster's members until ctx is done, and saves their addresses in the
+// masters file and the user's context. Commands thus keep working while this machine's master is
+// down.
 func keepLoginUpdated(ctx context.Context, a *app.App, home *clusterHome, access clusterAccess) error {
 	creds, err := a.Caller.Credentials("client")
 	if err != nil {
@@ -163,7 +171,7 @@ func keepLoginUpdated(ctx context.Context, a *app.App, home *clusterHome, access
 	known := strings.Split(access.masters, ",")
 	return a.WithTokenClientFor(ctx, known, creds, func(ctx context.Context, t *app.TokenClient) error {
 		for sleep.For(ctx, 2*time.Second) == nil {
-			list, _ := t.Members(ctx) // the next round asks again
+			list, _ := t.Members(ctx) // the next iteration retries
 			current := grpcAddresses(list)
 			if len(current) == 0 || len(current) < len(list.GetMembers()) || slices.Equal(known, current) {
 				continue
@@ -188,7 +196,8 @@ func keepLoginUpdated(ctx context.Context, a *app.App, home *clusterHome, access
 	})
 }
 
-// printAccess prints what to type next. Where the output may be a log, the token appears only when it is new.
+// printAccess prints the commands to run next. If stdout is not a terminal it may be a log, so the
+// workers' token is then printed only if it is new.
 func printAccess(a *app.App, home *clusterHome, access clusterAccess) {
 	if !access.tokenIsNew && !app.IsTerminal(a.Out) {
 		access.workerToken = "<the content of " + home.path(workersTokenFile) + ">"

@@ -10,21 +10,21 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// hostAddress is how other machines reach this one.
+// hostAddress is an address at which other machines can reach this machine.
 type hostAddress struct {
 	host   string
-	device string // its network interface; "" if the user has chosen the host
+	device string // the network interface; "" if the user has chosen the host
 	ipv4   bool
 }
 
-// offlineAddress stands in while the machine has no address.
+// offlineAddress is used while the machine has no network address.
 var offlineAddress = hostAddress{host: "127.0.0.1", device: "none"}
 
-// machineAddresses returns the addresses of the connected interfaces, IPv4 first. Bridges of containers and VPNs
-// are created after the hardware's interfaces, so they come later.
+// machineAddresses returns the addresses of the connected interfaces, IPv4 first. Container bridges
+// and VPNs are created after the hardware interfaces, so they come later in the list.
 func machineAddresses() []hostAddress {
 	var v4, v6 []hostAddress
-	interfaces, _ := net.Interfaces() // an error is reported as no address
+	interfaces, _ := net.Interfaces() // an error is treated as having no address
 	for _, i := range interfaces {
 		addrs, _ := i.Addrs()
 		for _, addr := range addrs {
@@ -40,7 +40,8 @@ func machineAddresses() []hostAddress {
 	return append(v4, v6...)
 }
 
-// initialAddress returns the address to start with. A master that has joined another machine waits for the network.
+// initialAddress returns the address to start the master at. If the machine has no address and the
+// master joins another machine, initialAddress waits for the network.
 func initialAddress(ctx context.Context, a *app.App, home *clusterHome) hostAddress {
 	if home.Host != "" {
 		return hostAddress{host: home.Host}
@@ -59,8 +60,10 @@ func initialAddress(ctx context.Context, a *app.App, home *clusterHome) hostAddr
 	return found[0]
 }
 
-// replacement returns the address that has replaced h on its interface, or h. An interface that is merely down, or has
-// only IPv6 left, will probably get its address back.
+// replacement returns the address in found that has replaced h on its interface, or h if there is
+// none. An IPv4 address also replaces an IPv6 address, and any address replaces offlineAddress. An
+// interface that is merely down, or has only IPv6 left, keeps h because it will probably get that
+// address back.
 func (h hostAddress) replacement(found []hostAddress) hostAddress {
 	gone := !slices.Contains(found, h)
 	for _, next := range found {
@@ -75,7 +78,8 @@ func (h hostAddress) replacement(found []hostAddress) hostAddress {
 	return h
 }
 
-// awaitReplacement returns the address that replaces h, or h when ctx ends.
+// awaitReplacement polls until another address replaces h, and returns that address. It returns h
+// once ctx is done.
 func (h hostAddress) awaitReplacement(ctx context.Context) hostAddress {
 	for sleep.For(ctx, time.Second) == nil {
 		if next := h.replacement(machineAddresses()); next != h {

@@ -16,10 +16,10 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// flagValues are the texts of flags, by name.
+// flagValues maps the name of a flag to its unparsed values.
 type flagValues map[string][]string
 
-// oneTimeFlags are not remembered for later starts. The master itself remembers where it has found its peers.
+// oneTimeFlags are not saved for later starts. The master itself stores the addresses of its peers.
 var oneTimeFlags = []string{"rejoin", "peers"}
 
 func masterSettings() settings.Table {
@@ -32,7 +32,7 @@ func workerSettings() settings.Table {
 
 func (v flagValues) get(flag string) string { return strings.Join(v[flag], ",") }
 
-// filter returns a copy with the flags that a command has.
+// filter returns a copy of v with only the flags that rows defines.
 func (v flagValues) filter(rows settings.Table) flagValues {
 	out := flagValues{}
 	for flag, texts := range v {
@@ -60,7 +60,7 @@ func (v flagValues) args(command ...string) []string {
 	return command
 }
 
-// masterFlags returns the flags of a master that is reached at host.
+// masterFlags returns the flags for a master that other machines reach at host.
 func (h *clusterHome) masterFlags(host string) flagValues {
 	v := h.Flags.filter(masterSettings())
 	maps.Copy(v, h.oneTime)
@@ -70,7 +70,7 @@ func (h *clusterHome) masterFlags(host string) flagValues {
 	for n, service := range []string{"grpc", "raft", "http"} {
 		port := strconv.Itoa(cmp.Or(h.Port, mastercmd.FirstPort) + n)
 		v.setDefault(service+"-addr", net.JoinHostPort(mastercmd.ListenHost(host), port))
-		_, port, _ = net.SplitHostPort(v.get(service + "-addr")) // validated
+		_, port, _ = net.SplitHostPort(v.get(service + "-addr")) // the address has been validated
 		v.setDefault("advertise-"+service, net.JoinHostPort(host, port))
 	}
 	if len(h.Join) > 0 && v.get("peers") == "" {
@@ -81,7 +81,7 @@ func (h *clusterHome) masterFlags(host string) flagValues {
 	return v
 }
 
-// workerFlags returns the flags of a worker for these masters.
+// workerFlags returns the flags for a worker that connects to masters.
 func (h *clusterHome) workerFlags(masters string) flagValues {
 	v := h.Flags.filter(workerSettings())
 	v.setDefault("masters", masters)
@@ -94,6 +94,7 @@ func (h *clusterHome) workerFlags(masters string) flagValues {
 // stopTimeout returns how long a process with these flags may take to shut down.
 func (v flagValues) stopTimeout() time.Duration {
 	var drain time.Duration
-	_ = settings.Duration(&drain, 0, 24*time.Hour).Set([]string{v.get("drain-timeout")}) // a minute covers the default
+	// if the flag is unset, the extra minute covers its default
+	_ = settings.Duration(&drain, 0, 24*time.Hour).Set([]string{v.get("drain-timeout")})
 	return time.Minute + drain
 }

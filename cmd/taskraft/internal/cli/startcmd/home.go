@@ -23,33 +23,34 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// clusterHome is the directory of `taskraft cluster start`. Its exported fields are saved there.
+// clusterHome is the directory in which `taskraft cluster start` keeps its data, key, tokens and
+// settings. The exported fields are the settings, which are saved in settingsFile.
 type clusterHome struct {
 	Name     string     `json:"name"`
 	Join     []string   `json:"join,omitempty"`
-	KeyFile  string     `json:"key_file,omitempty"` // if the user has provided the key
+	KeyFile  string     `json:"key_file,omitempty"` // set if the user has provided the key
 	Host     string     `json:"host,omitempty"`
 	Port     int        `json:"port,omitempty"`
 	Slots    int        `json:"slots,omitempty"`
 	NoWorker bool       `json:"no_worker,omitempty"`
-	Flags    flagValues `json:"flags,omitempty"` // of the master and the worker
+	Flags    flagValues `json:"flags,omitempty"` // forwarded to the master and the worker
 
 	dir       string
-	isNew     bool       // it has not been created yet
-	knownGood bool       // the master has come up with these settings before
+	isNew     bool       // settingsFile does not exist yet
+	knownGood bool       // the master has started successfully with these settings before
 	oneTime   flagValues // see oneTimeFlags
 }
 
 const (
 	settingsFile = "start.json"
-	mastersFile  = "masters" // the addresses of all masters, as last seen
+	mastersFile  = "masters" // the last known addresses of all masters
 )
 
 func (h *clusterHome) path(name string) string { return filepath.Join(h.dir, name) }
 
 func (h *clusterHome) keyFile() string { return cmp.Or(h.KeyFile, h.path("cluster.key")) }
 
-// loadHome reads what earlier starts have saved, and applies the flags to it.
+// loadHome reads the settings that earlier starts have saved, and applies the flags on top of them.
 func loadHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	h := &clusterHome{dir: cmp.Or(f.dir, a.UserDir("XDG_DATA_HOME", ".local/share")), Flags: flagValues{}, oneTime: flagValues{}}
 	if h.dir == "" {
@@ -96,6 +97,8 @@ func loadHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	return h, err
 }
 
+// mergeFlags adds forwarded flags to the saved flags. A flag with a nil value is removed, and
+// one-time flags are kept separately.
 func (h *clusterHome) mergeFlags(given flagValues) {
 	for flag, texts := range given {
 		switch {
@@ -114,7 +117,8 @@ func (h *clusterHome) hasData() bool {
 	return len(files) > 0
 }
 
-// checkLostData keeps the first master of several from founding a second cluster after it has lost its data.
+// checkLostData returns an error if the founding master of a cluster with several masters has lost
+// its data. Starting that master would found a second cluster.
 func (h *clusterHome) checkLostData() error {
 	saved, _ := os.ReadFile(h.path(mastersFile)) // absent before the first start
 	masters := strings.TrimSpace(string(saved))
@@ -126,6 +130,7 @@ func (h *clusterHome) checkLostData() error {
 	return exit.With(exit.Data, hint, "%s has lost its data, and its cluster has other masters", h.Name)
 }
 
+// hasBeenUp reports whether an earlier start got far enough to issue the admin token.
 func (h *clusterHome) hasBeenUp() bool {
 	_, err := os.Stat(h.path(adminTokenFile))
 	return err == nil
@@ -135,7 +140,8 @@ func (h *clusterHome) joinsRemotely() bool {
 	return slices.ContainsFunc(h.Join, func(addr string) bool { return !settings.IsLoopback(addr) })
 }
 
-// masterExitHint is for a master that has exited. Its data keeps the name of even a failed first start.
+// masterExitHint returns the hint to print when the master has exited. Even a failed first start
+// records the master's name in its data directory.
 func (h *clusterHome) masterExitHint() string {
 	if !h.hasBeenUp() && len(h.Join) > 0 {
 		return "the log lines above show why; to start with another --name or without --join, also choose another --data-dir"
@@ -166,10 +172,11 @@ func (h *clusterHome) save() error {
 	return h.writeFile(settingsFile, string(text))
 }
 
-// writeFile atomically replaces a file with one line that only the user can read.
+// writeFile atomically replaces a file in the directory with one line. Only the current user can
+// read the file.
 func (h *clusterHome) writeFile(name, line string) error {
 	next := h.path(name + ".new")
-	_ = os.Remove(next) // left by a crash, or absent
+	_ = os.Remove(next) // a crash may have left the file behind
 	if err := trust.WriteSecret(next, line+"\n"); err != nil {
 		return err
 	}

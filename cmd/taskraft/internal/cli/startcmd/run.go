@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/lab/faultproxy"
 )
 
-// localNode is this machine's master and worker.
+// localNode runs this machine's master and worker as child processes.
 type localNode struct {
 	app            *app.App
 	home           *clusterHome
@@ -59,15 +59,16 @@ func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
 		a.Info("\nstopping …")
 		err = nil
 	}
-	workerErr := supervisor.Stop(n.worker) // first, so that it can report
+	workerErr := supervisor.Stop(n.worker) // stop the worker first, so that it can still report to the master
 	if n.relay != nil {
 		n.relay.Close()
 	}
 	return errors.Join(err, workerErr, supervisor.Stop(n.master))
 }
 
-// checkPort fails if the master could not listen, because another master might then answer in its place. An address
-// that has worked before may merely be late.
+// checkPort returns an error if the master would be unable to listen on its gRPC address, because
+// another master might then respond in its place. An address that is unavailable but has worked
+// before is accepted, because it may only be assigned late.
 func checkPort(home *clusterHome, address hostAddress) error {
 	l, err := net.Listen("tcp", home.masterFlags(address.host).get("grpc-addr"))
 	switch {
@@ -79,7 +80,8 @@ func checkPort(home *clusterHome, address hostAddress) error {
 	return exit.With(exit.Bind, "if the cluster is not running already, choose another --port or --host", "%w", err)
 }
 
-// runAt runs the master at an address until ctx ends, or until the machine has another address, which it returns.
+// runAt runs the master at an address until ctx is done or the machine's address changes. In the
+// latter case it stops the master and returns the new address.
 func (n *localNode) runAt(ctx context.Context, address hostAddress) (next hostAddress, err error) {
 	flags := n.home.masterFlags(address.host)
 	if err := n.relayTo(flags.get("advertise-grpc")); err != nil {
@@ -116,15 +118,15 @@ func (n *localNode) runAt(ctx context.Context, address hostAddress) (next hostAd
 		return address, nil
 	}
 	n.app.Info("this machine's address has changed from %s to %s; restarting the master", address.host, next.host)
-	delete(n.home.oneTime, "peers") // it has the old address
+	delete(n.home.oneTime, "peers") // the flag contains the old address
 	if err := supervisor.Stop(n.master); err != nil {
 		n.app.Warn("%v", err)
 	}
 	return next, nil
 }
 
-// relayTo has a loopback address, which never changes, lead to the master. It lets the worker keep its tasks when the
-// only master moves. TLS passes through it.
+// relayTo points a TCP proxy at the master. The proxy's loopback address never changes, so the
+// worker keeps its tasks when the only master changes its address. TLS passes through the proxy.
 func (n *localNode) relayTo(master string) (err error) {
 	addr := "127.0.0.1:0"
 	if n.relay != nil {
@@ -135,7 +137,7 @@ func (n *localNode) relayTo(master string) (err error) {
 	return err
 }
 
-// startWorker starts the worker, unless it is running.
+// startWorker starts the worker, unless it has already been started or --no-worker is in effect.
 func (n *localNode) startWorker(ctx context.Context, masters string) (err error) {
 	if n.home.NoWorker || n.worker != nil {
 		return nil

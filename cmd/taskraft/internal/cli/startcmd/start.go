@@ -19,7 +19,7 @@ type startFlags struct {
 	port, slots     int
 	join            []string
 	noWorker        bool
-	forwarded       flagValues // to the master and the worker
+	forwarded       flagValues // passed on to the master and the worker
 }
 
 // Command returns `taskraft cluster start`.

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// maxBatchTasks is what one batch may have.
+// maxBatchTasks is the maximum number of tasks in one batch.
 const maxBatchTasks = 100_000
 
 // batchReceipt is an accepted batch, as -o json shows it.
@@ -28,7 +28,7 @@ type batchReceipt struct {
 	Existing  bool   `json:"existing"`
 }
 
-// submitBatch submits what the flags or a file describe as one batch.
+// submitBatch submits the tasks that the flags or files describe as one batch.
 func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) error {
 	b := client.Batch{Name: f.batch, RequestID: f.requestID, KeepResults: f.keepResults}
 	if f.keepResults == 0 && f.retain == 0 {
@@ -56,7 +56,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 	}
 	out := batchReceipt{strconv.FormatUint(r.ID, 10), strconv.FormatUint(r.First, 10), r.Total, r.Existing}
 	p := a.Printer()
-	if p.Format == show.Tabular { // the id alone, for scripts
+	if p.Format == show.Tabular { // print only the id, for scripts
 		p.Format = show.Name
 		if r.Total == 0 {
 			a.Info("batch %d is empty and has succeeded", r.ID)
@@ -76,7 +76,8 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 	return list.Close()
 }
 
-// readBatch returns all tasks that the flags or files describe, and the places of those from files.
+// readBatch returns all tasks that the flags or files describe. For tasks from files, it also
+// returns their locations.
 func readBatch(a *app.App, f *Flags) (tasks []client.Task, locations []Location, err error) {
 	if len(f.files) == 0 {
 		base, err := BuildTask(a, f)
@@ -108,7 +109,7 @@ func readBatch(a *app.App, f *Flags) (tasks []client.Task, locations []Location,
 	return tasks, locations, nil
 }
 
-// idListValue is a setting of task ids.
+// idListValue is a settings.Value that holds a list of task ids.
 type idListValue struct{ p *[]uint64 }
 
 func newIDListValue(p *[]uint64) settings.Value { return idListValue{p} }

@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// broadcastFlags are the flags of `taskraft submit` about broadcasts.
+// broadcastFlags are the flags of `taskraft submit` that configure a broadcast.
 type broadcastFlags struct {
 	selector    selectorValue
 	acks        acksValue
@@ -38,7 +38,7 @@ func (f *broadcastFlags) rows() settings.Table {
 	}
 }
 
-// check refuses flags that need --broadcast.
+// check reports flags that require --broadcast but were given without it.
 func (f *broadcastFlags) check() []settings.Problem {
 	if f.selector.isSet {
 		return nil
@@ -62,7 +62,7 @@ func (f *broadcastFlags) broadcast(deadline time.Duration) *client.Broadcast {
 	return &client.Broadcast{Selector: f.selector.labels, Require: f.acks.n, Deadline: deadline, LateJoiners: f.lateJoiners}
 }
 
-// selectorValue takes LABEL=VALUE texts, or "all".
+// selectorValue is the value of --broadcast: LABEL=VALUE pairs, or "all".
 type selectorValue struct {
 	labels map[string]string
 	isSet  bool
@@ -83,7 +83,7 @@ func (v *selectorValue) String() string {
 	return phrase.LabelText(v.labels)
 }
 
-// acksValue takes all, any or a number.
+// acksValue is the value of --acks: "all" (stored as 0), "any" or a number.
 type acksValue struct{ n int }
 
 func (v *acksValue) Set(texts []string) error {
@@ -140,7 +140,8 @@ func BroadcastCommand(a *app.App) *cobra.Command {
 		}))
 }
 
-// loadTargetResults downloads large results, unless the output is for people.
+// loadTargetResults downloads the targets' large results, unless the output format is meant for
+// humans.
 func loadTargetResults(ctx context.Context, a *app.App, c *client.Client, targets []*taskraftv1.Target) error {
 	for _, x := range targets {
 		if x.GetResultBlob() == "" || a.Printer().IsHumanReadable() {
@@ -216,7 +217,7 @@ func newTargetList(a *app.App, t *taskraftv1.Task) *show.List[*taskraftv1.Target
 	})
 }
 
-// targetState is the state's word, as in "acked".
+// targetState returns the target's state in lower case, such as "acked".
 func targetState(x *taskraftv1.Target) string {
 	return strings.ToLower(strings.TrimPrefix(x.GetState().String(), "TARGET_"))
 }
@@ -233,7 +234,8 @@ func targetColor(x *taskraftv1.Target) int {
 	return show.Faint
 }
 
-// targetResultText is what the worker answered: its error, or what its program printed.
+// targetResultText summarizes a worker's response: its error, the stdout of its program, or a
+// description of its result.
 func targetResultText(x *taskraftv1.Target) string {
 	if x.GetError() != "" {
 		return x.GetError()
@@ -248,14 +250,16 @@ func targetResultText(x *taskraftv1.Target) string {
 	return strings.TrimSpace(taskcmd.DescribeBytes(x.GetResult(), x.GetResultContentType()))
 }
 
-// follow intervals: short while much happens, longer when it gets quiet.
+// waitBroadcast polls at minPollInterval after a change, and doubles the interval up to
+// maxPollInterval while nothing changes.
 const (
 	minPollInterval = 50 * time.Millisecond
 	maxPollInterval = time.Second
 )
 
-// waitBroadcast shows each worker's answer as it comes, until the broadcast has
-// ended: a table that is kept up to date on a terminal, lines elsewhere.
+// waitBroadcast prints each worker's response as it arrives, until the broadcast has finished. On a
+// terminal it keeps a table up to date, and elsewhere it prints one line for each worker. In a
+// machine-readable format it prints only the finished broadcast.
 func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
 	display := &broadcastDisplay{app: a, liveTable: app.IsTerminal(a.Out) && a.Printer().IsHumanReadable(), printed: make(map[string]taskraftv1.TargetState)}
 	interval := minPollInterval
@@ -287,15 +291,16 @@ func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64)
 	}
 }
 
-// broadcastDisplay is what waitBroadcast shows.
+// broadcastDisplay prints the progress of a broadcast for waitBroadcast.
 type broadcastDisplay struct {
-	app       *app.App
+	app *app.App
+	// liveTable is set if the output is a table that is redrawn on a terminal.
 	liveTable bool
-	printed   map[string]taskraftv1.TargetState // by worker
-	drawnRows int                               // of the table on the terminal
+	printed   map[string]taskraftv1.TargetState // the last state seen, by worker id
+	drawnRows int                               // the height of the table on the terminal
 }
 
-// update prints what is new and reports whether anything is.
+// update prints the changes since the last call, and reports whether any target has changed.
 func (b *broadcastDisplay) update(t *taskraftv1.Task, targets []*taskraftv1.Target) (bool, error) {
 	changed := false
 	for _, x := range targets {
@@ -325,7 +330,8 @@ func (b *broadcastDisplay) redraw(t *taskraftv1.Task, targets []*taskraftv1.Targ
 	return listTargets(b.app, t, targets)
 }
 
-// printOutcome prints the outcome. Workers without an answer yet are printed, too.
+// printOutcome prints the outcome of a finished broadcast, including the workers that have not
+// responded. It returns an error unless the broadcast succeeded.
 func (b *broadcastDisplay) printOutcome(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	if !b.app.Printer().IsHumanReadable() {
 		return errors.Join(printBroadcast(b.app, t, targets), taskcmd.StateError(t))

@@ -1,2 +1,3 @@
-// Package submitcmd has submit and broadcast, and the flags of task options that run and schedule share.
+// Package submitcmd implements the submit and broadcast commands. It also defines the flags for
+// task options, which the run and schedule commands share.
 package submitcmd

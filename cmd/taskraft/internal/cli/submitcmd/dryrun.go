@@ -16,10 +16,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Draft is a task that is not submitted. Its JSON has what it says and nothing else, and submit -f takes it.
+// Draft is a task that a dry run prints instead of submitting it. Its JSON contains only the fields
+// that are set, and is valid input for `submit -f`.
 type Draft struct{ Spec *taskraftv1.TaskSpec }
 
-// MarshalJSON shows a payload of JSON as it is.
+// MarshalJSON embeds a JSON payload directly, instead of encoding it as base64.
 func (d Draft) MarshalJSON() ([]byte, error) {
 	spec := proto.CloneOf(d.Spec)
 	payload := spec.GetPayload()
@@ -39,7 +40,7 @@ func (d Draft) MarshalJSON() ([]byte, error) {
 	return json.Marshal(keys)
 }
 
-// printDryRun prints what would be submitted.
+// printDryRun prints the tasks that would be submitted.
 func printDryRun(a *app.App, f *Flags) error {
 	list := show.NewList(a.Printer(), "tasks", func(d Draft) string { return d.Spec.GetKind() }, []show.Column[Draft]{
 		{Head: "QUEUE", Cell: func(d Draft) string { return cmp.Or(d.Spec.GetQueue(), "default") }},

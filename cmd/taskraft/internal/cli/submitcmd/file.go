@@ -16,19 +16,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// parsingGCPercent is the GOGC of `submit -f`. Parsing makes kilobytes of garbage for each task and keeps
-// little, so with Go's default the collector would run every few hundred tasks.
+// parsingGCPercent is the GOGC of `submit -f`. Parsing creates kilobytes of garbage for each task
+// and retains little, so with Go's default the garbage collector would run every few hundred tasks.
 const parsingGCPercent = 300
 
-// taskFiles are the files of one submit.
+// taskFiles are the input files of one submit command.
 type taskFiles struct {
 	inputs        []*inputFile
-	base          client.Task // what the flags say: tasks take from it what they leave open
-	isBatch       bool        // tasks may name each other, and there may be none
-	maxCacheBytes int         // bytes of checked tasks that stay in memory
+	base          client.Task // the options from the flags, which are the defaults for each task
+	isBatch       bool        // tasks may depend on each other, and a file may be empty
+	maxCacheBytes int         // bounds the memory for caching checked tasks
 }
 
-// openTaskFiles opens the files that the flags name, each once.
+// openTaskFiles opens the files that the flags name, skipping duplicates. The caller must call
+// closeAll unless there is an error.
 func openTaskFiles(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err error) {
 	base, err := BuildTask(a, f)
 	if err != nil {
@@ -44,8 +45,9 @@ func openTaskFiles(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err
 	return &taskFiles{inputs: inputs, base: base, isBatch: f.batch != "", maxCacheBytes: maxCheckedBytes}, closeAll, err
 }
 
-// check reads the files to their end, so that nothing is submitted of files with a mistake. The tasks of a long pipe are
-// checked as they are submitted.
+// check validates all files, so that nothing is submitted if any of them contains a mistake. It
+// caches the parsed tasks of each file that fits into memory. A pipe that is too long to buffer is
+// skipped, and its tasks are checked as they are submitted.
 func (files *taskFiles) check() error {
 	remaining := files.maxCacheBytes
 	for _, in := range files.inputs {
@@ -68,7 +70,7 @@ func (files *taskFiles) check() error {
 	return nil
 }
 
-// tasks returns the tasks of all files, and ends after the first error.
+// tasks iterates over the tasks of all files, and stops after the first error.
 func (files *taskFiles) tasks() iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		for _, in := range files.inputs {
@@ -85,7 +87,7 @@ func (files *taskFiles) tasks() iter.Seq2[fileTask, error] {
 	}
 }
 
-// parse reads and validates the tasks of one file, and ends after the first error.
+// parse reads and validates the tasks of one file, and stops after the first error.
 func (files *taskFiles) parse(in *inputFile) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		r, err := in.Read()
@@ -112,7 +114,8 @@ func (files *taskFiles) parse(in *inputFile) iter.Seq2[fileTask, error] {
 	}
 }
 
-// checkTask returns what every master rejects in a task, whose payload may become a blob.
+// checkTask returns the error with which any master would reject the task, or nil. If the payload
+// would be uploaded as a blob, checkTask replaces it in spec with a blob reference.
 func checkTask(spec *taskraftv1.TaskSpec) error {
 	if len(spec.GetPayload()) > blobcall.MaxInlineBytes && spec.GetBroadcast() == nil {
 		if err := blobcall.CheckSize(spec.GetPayload(), spec.GetContentType()); err != nil {
@@ -123,7 +126,7 @@ func checkTask(spec *taskraftv1.TaskSpec) error {
 	return rpc.CheckTask(spec)
 }
 
-// submitFiles submits what files describe, after all of it was checked.
+// submitFiles checks the files, and then submits their tasks.
 func submitFiles(ctx context.Context, a *app.App, f *Flags) error {
 	files, closeAll, err := openTaskFiles(a, f)
 	if err != nil {
@@ -145,7 +148,7 @@ func submitFiles(ctx context.Context, a *app.App, f *Flags) error {
 			w.Add(t.location, t.warnings)
 			if err == nil {
 				err = s.addFromFile(ctx, t)
-			} else if flushErr := s.flush(ctx); flushErr != nil { // what was read before a task that cannot be read
+			} else if flushErr := s.flush(ctx); flushErr != nil { // submit the tasks that precede the invalid one
 				err = errors.Join(err, flushErr)
 			}
 			if err != nil {

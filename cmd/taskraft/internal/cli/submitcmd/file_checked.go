@@ -14,22 +14,23 @@ import (
 const (
 	// maxCheckedBytes bounds the memory for checked tasks. A file that does not fit is parsed again.
 	maxCheckedBytes = 64 << 20
-	// checkedGroupSize is how many tasks are encoded together.
+	// checkedGroupSize is the number of tasks that are encoded together.
 	checkedGroupSize = 32
 )
 
-// checkedTasks are the tasks of one input that have passed the check. Parsing takes most of the CPU time
-// of `submit -f`, so its result is kept. It is encoded, because a client.Task takes hundreds of bytes.
+// checkedTasks caches the tasks of one input that have passed the check, because parsing takes most
+// of the CPU time of `submit -f`. The tasks are stored encoded, because a client.Task takes
+// hundreds of bytes.
 type checkedTasks struct {
-	groups   [][]byte // each a SubmitTasksRequest, which has a fast codec
+	groups   [][]byte // encoded SubmitTasksRequests, a message that has a fast codec
 	pending  taskraftv1.SubmitTasksRequest
 	lines    []int
-	warnings map[int][]string // by the task's position
+	warnings map[int][]string // keyed by the task's index
 	bytes    int
 }
 
-// add keeps a task, and reports whether all tasks together are still within limit. The tasks of the last
-// group stay as they are until it is full.
+// add caches a task, and reports whether the cache is still within limit bytes. The tasks of the
+// last group are not encoded until that group is full.
 func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 	const overheadPerTask = 16
 	if len(t.warnings) > 0 {
@@ -54,7 +55,7 @@ func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 	return c.bytes <= limit
 }
 
-// all returns the tasks as readTasks did.
+// all iterates over the cached tasks, with the same results as readTasks.
 func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		n := 0

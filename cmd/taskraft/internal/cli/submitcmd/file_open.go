@@ -11,23 +11,24 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// inputFile is a file that is checked before its tasks are submitted. A large file is read twice for that.
+// inputFile is a file or pipe whose tasks are checked before they are submitted. A large file is
+// therefore read twice.
 type inputFile struct {
-	Name        string        // as messages say it
-	file        io.ReadSeeker // nil: a pipe
-	startOffset int64         // where file begins: a shell may have read some of it
-	buffered    []byte        // of a pipe
-	rest        io.Reader     // what of a pipe is not held; nil: nothing
+	Name        string        // the name to use in messages
+	file        io.ReadSeeker // nil for a pipe
+	startOffset int64         // the initial offset in file, of which a shell may have read a part
+	buffered    []byte        // the buffered start of a pipe
+	rest        io.Reader     // the remainder of a pipe; nil if all of it is buffered
 	close       func() error
 
-	checked *checkedTasks // nil: they were not kept
+	checked *checkedTasks // nil if the tasks are not cached
 }
 
-// OpenInputs opens the files that -f names, all or none.
+// OpenInputs opens the files that -f names. If any of them cannot be opened, it closes the others.
 func OpenInputs(a *app.App, names []string) (inputs []*inputFile, closeAll func(), err error) {
 	closeAll = func() {
 		for _, in := range inputs {
-			_ = in.close() // it was only read
+			_ = in.close() // the input was only read, so no data can be lost
 		}
 	}
 	for _, name := range names {
@@ -76,10 +77,11 @@ func isRegularFile(f *os.File) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// canCheckFirst reports whether the input can be read to its end before anything is submitted.
+// canCheckFirst reports whether the whole input can be read before anything is submitted.
 func (in *inputFile) canCheckFirst() bool { return in.rest == nil }
 
-// Read returns the input from its beginning.
+// Read returns a reader that starts at the beginning of the input. A pipe that is not completely
+// buffered can be read only once.
 func (in *inputFile) Read() (io.Reader, error) {
 	switch {
 	case in.file == nil && in.rest == nil:
@@ -93,7 +95,7 @@ func (in *inputFile) Read() (io.Reader, error) {
 	return in.file, nil
 }
 
-// InputName names a file, or standard input, in messages.
+// InputName returns the name of a file for use in messages. "-" becomes "stdin".
 func InputName(file string) string {
 	if file == "-" {
 		return "stdin"

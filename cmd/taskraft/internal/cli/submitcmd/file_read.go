@@ -17,13 +17,13 @@ import (
 
 const submitHelp = "taskraft submit"
 
-// errNoTask: the input is empty. A batch may be.
+// errNoTask is returned for an empty input. It is ignored for a batch, which may be empty.
 var errNoTask = errors.New("the input contains no task")
 
-// Location is where a file describes something.
+// Location is a line in an input file.
 type Location struct {
 	File string
-	Line int // 0: not known
+	Line int // 0 if unknown
 }
 
 func (p Location) String() string {
@@ -33,7 +33,8 @@ func (p Location) String() string {
 	return fmt.Sprintf("%s:%d", p.File, p.Line)
 }
 
-// WrapError adds the place to what is wrong there. Package records may know a better line.
+// WrapError prefixes err with the location. If err is a records.Error, its more precise line number
+// is used.
 func (p Location) WrapError(err error) error {
 	if bad, ok := errors.AsType[*records.Error](err); ok {
 		p.Line, err = bad.Line, bad.Err
@@ -41,27 +42,32 @@ func (p Location) WrapError(err error) error {
 	return fmt.Errorf("%s: %w", p, err)
 }
 
-// UsageError ends the command because of what is wrong there. help is the command that tells the keys.
+// UsageError wraps err with the location, and makes it a usage error. help is the command whose
+// --help lists the valid keys. The error suggests that help, unless err is a records.Error or
+// records.ErrEmpty.
 func (p Location) UsageError(err error, help string) error {
 	try := help + " --help"
 	if _, isSyntaxError := errors.AsType[*records.Error](err); isSyntaxError || errors.Is(err, records.ErrEmpty) {
-		try = "" // no key is wrong
+		try = "" // the problem is not an invalid key
 	}
 	return exit.With(exit.Usage, try, "%w", p.WrapError(err))
 }
 
-// fileTask is a task of a file.
+// fileTask is a task that was read from a file.
 type fileTask struct {
 	client.Task
-	spec     *taskraftv1.TaskSpec // as in the file, without the flags
+	spec     *taskraftv1.TaskSpec // as written in the file, without the defaults from the flags
 	location Location
-	warnings []string // about values that can be read in two ways
+	warnings []string // about ambiguous values
 }
 
-// taskRecordOptions say how tasks are written in tables, besides the keys that every form has.
+// taskRecordOptions tells package records which keys a task has, and how to interpret their values
+// in tabular formats.
 var taskRecordOptions = RecordOptions("tasks")
 
-// RecordOptions are those for tasks in a list under a key, with more keys of their own.
+// RecordOptions returns the options for reading records that describe tasks. list is the key under
+// which a file may list the records, and more are the keys that a record has in addition to those
+// of a task.
 func RecordOptions(list string, more ...string) records.Options {
 	o := records.Options{List: list, Keys: append(more, "argv", "text", "json"), Objects: []string{"payload", "argv", "json", "task"}}
 	for _, key := range []string{"payload", "text", "json", "cmd", "argv"} {
@@ -75,7 +81,7 @@ func RecordOptions(list string, more ...string) records.Options {
 		if f.Kind() == protoreflect.StringKind || f.IsMap() && f.MapValue().Kind() == protoreflect.StringKind {
 			o.Texts = append(o.Texts, string(f.Name()), f.JSONName())
 		}
-		scalar := f.Kind() != protoreflect.MessageKind || f.Message().ParentFile().Package() == "google.protobuf" // a duration, a time
+		scalar := f.Kind() != protoreflect.MessageKind || f.Message().ParentFile().Package() == "google.protobuf" // durations and times count as scalars
 		if f.IsList() || f.IsMap() || !scalar {
 			o.Objects = append(o.Objects, string(f.Name()))
 		}
@@ -83,8 +89,8 @@ func RecordOptions(list string, more ...string) records.Options {
 	return o
 }
 
-// readTasks reads the tasks of a file one by one. What a task leaves open it takes from base. It ends
-// after the first error, which names the place.
+// readTasks iterates over the tasks of a file. Options that a task does not set are taken from
+// base. The iteration stops after the first error, which includes the location.
 func readTasks(in io.Reader, file string, base client.Task) iter.Seq2[fileTask, error] {
 	return func(yield func(fileTask, error) bool) {
 		o := taskRecordOptions

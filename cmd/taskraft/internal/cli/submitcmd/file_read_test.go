@@ -82,7 +82,7 @@ func TestReadTasks(t *testing.T) {
 	}
 }
 
-// TestTableCellsAreTrimmedExceptPayload: blanks around a cell are meant only in what a handler gets.
+// Spaces around a cell are significant only in the payload that a handler receives.
 func TestTableCellsAreTrimmedExceptPayload(t *testing.T) {
 	const table = "kind ,label.day,text\nsend , 7 ,\" hi \"\n"
 	want := client.Task{Kind: "send", Labels: map[string]string{"day": "7"}, Payload: []byte(" hi ")}

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// TestRejectionReportsFileAndLine: masters know a task by its place in the call.
+// A master identifies a task by its index in the call. The CLI replaces that index with the file
+// and line.
 func TestRejectionReportsFileAndLine(t *testing.T) {
 	locations := []Location{{"a.csv", 2}, {"a.csv", 9}}
 	tests := []struct{ name, message, item, want string }{

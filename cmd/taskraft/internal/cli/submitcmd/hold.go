@@ -7,19 +7,22 @@ import (
 )
 
 const (
-	// maxPipeBufferBytes is how much of a pipe is held in memory, to check all of it before anything is submitted.
+	// maxPipeBufferBytes is how much of a pipe is buffered in memory, so that all of it can be
+	// checked before anything is submitted.
 	maxPipeBufferBytes = 64 << 20
-	// pipeBufferTimeout is how long the end of a pipe is waited for: some programs write tasks for ever.
+	// pipeBufferTimeout bounds the wait for the end of a pipe, because some programs write tasks
+	// forever.
 	pipeBufferTimeout = 10 * time.Second
 )
 
-// pipeReader is read by a goroutine of its own, so that its reader can stop waiting. The goroutine ends with the pipe, with
-// close, or, if the pipe says nothing, with the process.
+// pipeReader reads a pipe in a separate goroutine, so that its user can stop waiting for data. The
+// goroutine exits at the end of the pipe, or at its next chunk after close. If the pipe stays
+// silent, the goroutine lives as long as the process.
 type pipeReader struct {
-	chunks chan []byte // closed at the end
-	err    error       // why it ended; set before parts is closed
+	chunks chan []byte // closed when the goroutine exits
+	err    error       // the read error, such as io.EOF; set before chunks is closed
 	closed chan struct{}
-	unread []byte // that is being read
+	unread []byte // the rest of the chunk that Read is consuming
 }
 
 func newPipeReader(r io.Reader) *pipeReader {
@@ -45,7 +48,8 @@ func newPipeReader(r io.Reader) *pipeReader {
 	return p
 }
 
-// buffer returns what comes before the limits are reached, and whether that is all.
+// buffer reads until the pipe ends, or until maxPipeBufferBytes or pipeBufferTimeout is reached.
+// complete reports whether the pipe has ended.
 func (p *pipeReader) buffer() (buffered []byte, complete bool, err error) {
 	timeout := time.NewTimer(pipeBufferTimeout)
 	defer timeout.Stop()
@@ -66,7 +70,7 @@ func (p *pipeReader) buffer() (buffered []byte, complete bool, err error) {
 	return buffered, false, nil
 }
 
-// Read returns what hold has not.
+// Read returns the data that follows the bytes returned by buffer.
 func (p *pipeReader) Read(b []byte) (int, error) {
 	if len(p.unread) == 0 {
 		chunk, more := <-p.chunks

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-// TestPipeBuffering: what ends soon is held as a whole, what is long or lasts is read on.
+// A pipe that ends soon is buffered completely. The rest of a long or slow pipe is read afterwards.
 func TestPipeBuffering(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -7,13 +7,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
-// TestDurationAndTimeFormats: what people type, or paste from date, has the right result.
+// Durations and times are parsed correctly in the forms that users type, or paste from date(1).
 func TestDurationAndTimeFormats(t *testing.T) {
 	t.Setenv("TZ", "UTC")
 	christmas := time.Date(2026, 12, 24, 18, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		flag, typed string
-		want        any // a text is in the refusal
+		want        any // a string is a part of the expected error
 	}{
 		{"timeout", "2h", 2 * time.Hour},
 		{"delay", "1d", 24 * time.Hour},

@@ -17,8 +17,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// resumePosition is how far a submit of files came: that many tasks are done. Of that many more it is not known, but
-// they were sent in one call, marked with this id; "": without one.
+// resumePosition records how far a submit of files got. It is the value of --continue.
+//
+// done is the number of tasks that were accepted. uncertain is the number of tasks after those that
+// were sent in one call whose outcome is unknown. groupID is the request id that marked that call,
+// or "" if it had none.
 type resumePosition struct {
 	done, uncertain int
 	groupID         string
@@ -26,7 +29,7 @@ type resumePosition struct {
 
 var resumePositionPattern = regexp.MustCompile(`^(\d{1,12})(?:\+(\d{1,3})@([A-Z2-7]{26}))?$`)
 
-// Set reads what String has written.
+// Set parses the format that String returns.
 func (p *resumePosition) Set(texts []string) error {
 	m := resumePositionPattern.FindStringSubmatch(texts[0])
 	if m == nil {
@@ -48,19 +51,20 @@ func (p *resumePosition) String() string {
 	return fmt.Sprintf("%d+%d@%s", p.done, p.uncertain, p.groupID)
 }
 
-// fileProgress is what a submitter knows of the files that its tasks are from.
+// fileProgress tracks a submitter's position in its input files.
 type fileProgress struct {
-	start          resumePosition // where this submit goes on
+	start          resumePosition // the position at which this submit resumes
 	current        resumePosition
-	lastSubmitted  Location   // of the task that was submitted last
-	tasksRead      int        // tasks, also those that earlier submits have done
-	uncertainGroup []fileTask // the group whose answer an earlier submit has lost, as far as it is read
+	lastSubmitted  Location   // the location of the last submitted task
+	tasksRead      int        // includes the tasks that earlier submits have sent
+	uncertainGroup []fileTask // the tasks read so far of the group whose response an earlier submit lost
 }
 
-// resume leaves out what an earlier submit of the same files has done.
+// resume makes the submitter skip the tasks that an earlier submit of the same files has sent.
 func (s *submitter) resume(from resumePosition) { s.progress.start, s.progress.current = from, from }
 
-// addFromFile adds a task of a file.
+// addFromFile adds the next task of the files. It skips tasks that an earlier submit has sent, and
+// collects the tasks of the uncertain group until it can resolve that group.
 func (s *submitter) addFromFile(ctx context.Context, t fileTask) error {
 	f := &s.progress
 	f.tasksRead++
@@ -79,8 +83,10 @@ func (s *submitter) addFromFile(ctx context.Context, t fileTask) error {
 	return s.resolveUncertainGroup(ctx)
 }
 
-// sendGroup submits a group of tasks. One from files gets an id, so that a later submit can find out whether the group was
-// accepted if this one does not learn it.
+// sendGroup submits a group of tasks in one call. A group from files is marked with id, so that a
+// later submit can find out whether the group was accepted if the response is lost. If the masters
+// cannot store more request ids, the group is sent again without the mark, unless they may already
+// have accepted it from an earlier submit.
 func (s *submitter) sendGroup(ctx context.Context, group []client.Task, locations []Location, id string) ([]client.Receipt, error) {
 	if len(locations) == 0 {
 		return s.client.SubmitMany(ctx, group)
@@ -101,15 +107,18 @@ func (s *submitter) sendGroup(ctx context.Context, group []client.Task, location
 	return receipts, err
 }
 
-// witnessIndex is the place of the first task that is there, with its request id, if and only if its group was accepted;
-// -1: there is none. A task with a unique key is not created while another one holds the key, and masters do not
-// remember its request id then.
+// witnessIndex returns the index of the group's witness, or -1 if there is none. The witness is the
+// first task that has neither a request id nor a unique key. Once it is given a request id, the
+// masters know that id if and only if they have accepted the group. A task with a unique key cannot
+// serve, because it is not created while another task holds the key, and the masters then do not
+// store its request id.
 func witnessIndex(group []client.Task) int {
 	return slices.IndexFunc(group, func(t client.Task) bool { return t.RequestID == "" && t.UniqueKey == "" })
 }
 
-// assignGroupID gives the id to the witness of a group. Without one, each task gets an id of its own: a unique key is free again
-// when its task has ended, and does not keep a repeat from running it once more.
+// assignGroupID sets id as the request id of the group's witness. If there is no witness, each task
+// without a request id gets one that is derived from id. A unique key alone would not stop a retry
+// from running the task again, because the key is released when its task finishes.
 func assignGroupID(group []client.Task, id string) {
 	if i := witnessIndex(group); i >= 0 {
 		group[i].RequestID = id
@@ -122,7 +131,7 @@ func assignGroupID(group []client.Task, id string) {
 	}
 }
 
-// removeGroupID takes back what mark has done, and reports whether that was anything.
+// removeGroupID undoes assignGroupID, and reports whether any task has changed.
 func removeGroupID(group []client.Task, id string) (changed bool) {
 	for i := range group {
 		if strings.HasPrefix(group[i].RequestID, id) {
@@ -132,8 +141,9 @@ func removeGroupID(group []client.Task, id string) (changed bool) {
 	return changed
 }
 
-// resolveUncertainGroup finds out whether the group is there that an earlier submit has sent last, and else submits it. It has the same
-// id again, so that this can be repeated, too.
+// resolveUncertainGroup finds out whether the last group of an earlier submit was accepted, and
+// submits the group if it was not. It reuses the group's id, so that this step can itself be
+// repeated.
 func (s *submitter) resolveUncertainGroup(ctx context.Context) error {
 	f := &s.progress
 	group, locations := make([]client.Task, len(f.uncertainGroup)), make([]Location, len(f.uncertainGroup))
@@ -162,8 +172,10 @@ func (s *submitter) resolveUncertainGroup(ctx context.Context) error {
 	return s.recordReceipts(receipts)
 }
 
-// isWitnessAccepted reports whether the witness of the group in question is there. The call that asks has the request id twice,
-// with different tasks. Masters refuse that in any case, so that it creates nothing, and say which task has the id.
+// isWitnessAccepted reports whether the masters have accepted t, the witness of the uncertain
+// group. It submits two different tasks that both have the group's request id. The masters always
+// reject such a call, so it creates nothing, and their error says which existing task has that
+// request id.
 func (s *submitter) isWitnessAccepted(ctx context.Context, t client.Task, location Location) (bool, error) {
 	ctx, cancel := s.app.CallContext(ctx)
 	defer cancel()
@@ -180,7 +192,7 @@ func (s *submitter) isWitnessAccepted(ctx context.Context, t client.Task, locati
 	return rejection.Metadata["id"] != "0", nil
 }
 
-// checkStartReached refuses files that end before the place where this submit should go on.
+// checkStartReached returns an error if the files ended before the resume position.
 func (f *fileProgress) checkStartReached() error {
 	if needed := f.start.done + f.start.uncertain; f.tasksRead < needed {
 		return exit.With(exit.Usage, "", "--continue %s: the files have %s: resume with the same files", &f.start, phrase.Plural(f.tasksRead, "task"))
@@ -188,7 +200,7 @@ func (f *fileProgress) checkStartReached() error {
 	return nil
 }
 
-// printResumeHint says how far the files are submitted, and how to go on.
+// printResumeHint prints how far the files have been submitted, and how to resume.
 func (f *fileProgress) printResumeHint(a *app.App) {
 	if f.current == (resumePosition{}) {
 		return
@@ -205,10 +217,11 @@ func (f *fileProgress) printResumeHint(a *app.App) {
 	a.Info("{same} --continue %s", &f.current)
 }
 
-// taskIndexPattern is how masters name a task of a call.
+// taskIndexPattern matches a reference to one task of a call in a master's error message.
 var taskIndexPattern = regexp.MustCompile(`tasks\[(\d+)\](\.?)`)
 
-// addLocationsToError names the places in files of the tasks that an error is about.
+// addLocationsToError replaces each task index in the message of err with that task's location in
+// the files.
 func addLocationsToError(err error, locations []Location) error {
 	if err == nil || len(locations) == 0 {
 		return err

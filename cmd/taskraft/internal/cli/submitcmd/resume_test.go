@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestResumePositionSurvivesEarlyInputError: if a pipe that is read as it is submitted has a mistake before the end of what was
-// submitted earlier, nothing is submitted, and the way to go on stays the same.
+// A long pipe is checked as it is submitted. If it has a mistake among the tasks that an earlier
+// submit has sent, nothing is submitted and the resume position stays the same.
 func TestResumePositionSurvivesEarlyInputError(t *testing.T) {
 	from := resumePosition{done: 2, uncertain: 2, groupID: strings.Repeat("A", 26)}
 	for read := range 4 {

@@ -16,6 +16,7 @@ import (
 )
 
 const (
+	// maxGroupTasks and maxGroupBytes limit the size of a group, which is submitted in one call.
 	maxGroupTasks = 500
 	maxGroupBytes = 512 << 10
 )
@@ -27,18 +28,18 @@ type Receipt struct {
 	Replaced bool   `json:"replaced"`
 }
 
-// submitter sends tasks in batches and prints the ids as they are acknowledged.
+// submitter sends tasks in groups, and prints their ids as they are acknowledged.
 type submitter struct {
 	app              *app.App
 	client           *client.Client
-	ids              []uint64 // kept only as long as --wait may need them
+	ids              []uint64 // the accepted tasks, for --wait and --follow
 	accepted         int
 	list             *show.List[Receipt]
-	out              *bufio.Writer // below list; flushed by took
+	out              *bufio.Writer // buffers the output of list; flushed by recordReceipts
 	silent           bool          // --wait prints results instead of ids
 	group            []client.Task
 	groupBytes       int
-	locations        []Location // of the batch, if it is from files
+	locations        []Location // one for each task in group, if the tasks come from files
 	progress         fileProgress
 	lastProgressTime time.Time
 }
@@ -46,11 +47,11 @@ type submitter struct {
 func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
 	name := func(r Receipt) string { return r.ID }
 	p := a.Printer()
-	if p.Format == show.Tabular { // ids alone, for scripts
+	if p.Format == show.Tabular { // print only the ids, for scripts
 		p.Format = show.Name
 	}
 	out := bufio.NewWriter(p.Out)
-	if p.Format == show.Name { // one write for each call instead of each id
+	if p.Format == show.Name { // write once for each call, instead of once for each id
 		p.Out = out
 	}
 	return &submitter{app: a, client: c, out: out, lastProgressTime: time.Now(), silent: f.wait || f.Follow, list: show.NewList(p, "receipts", name, []show.Column[Receipt]{
@@ -60,7 +61,7 @@ func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
 	})}
 }
 
-// submitOne submits a single task by itself.
+// submitOne submits a single task in its own call.
 func (s *submitter) submitOne(ctx context.Context, t client.Task) error {
 	ctx, cancel := s.app.SubmitContext(ctx, t)
 	defer cancel()
@@ -71,7 +72,8 @@ func (s *submitter) submitOne(ctx context.Context, t client.Task) error {
 	return s.recordReceipts([]client.Receipt{r})
 }
 
-// add puts a task into the batch, with its place if it is from a file, and sends the batch when it is full.
+// add appends a task to the current group, with its location if it comes from a file. It sends the
+// group when the group is full.
 func (s *submitter) add(ctx context.Context, t client.Task, location ...Location) error {
 	size := len(t.Payload) + 128
 	if len(s.group) > 0 && s.groupBytes+size > maxGroupBytes {
@@ -109,12 +111,13 @@ func (s *submitter) flush(ctx context.Context) error {
 	return nil
 }
 
+// recordReceipts records the ids of accepted tasks, and prints them unless the submitter is silent.
 func (s *submitter) recordReceipts(receipts []client.Receipt) error {
 	for _, r := range receipts {
 		s.accepted++
 		s.ids = append(s.ids, r.ID)
 		if r.Existing && s.app.Printer().IsHumanReadable() {
-			if err := s.out.Flush(); err != nil { // the note follows the ids before it
+			if err := s.out.Flush(); err != nil { // the notice must appear after the earlier ids
 				return err
 			}
 			s.app.Info("task %d already exists: %s", r.ID, describeExisting(r))
@@ -129,7 +132,7 @@ func (s *submitter) recordReceipts(receipts []client.Receipt) error {
 	return s.out.Flush()
 }
 
-// describeExisting says what became of a task that was there before.
+// describeExisting explains what happened to a task that already existed.
 func describeExisting(r client.Receipt) string {
 	if r.Replaced {
 		return "it had not started, and this submit has replaced it"
@@ -137,7 +140,8 @@ func describeExisting(r client.Receipt) string {
 	return "it has the same request id or unique key"
 }
 
-// abort adds to an error how much was accepted before it, and how to go on.
+// abort prints how many tasks were accepted before err and how to resume. It closes the output and
+// returns err.
 func (s *submitter) abort(err error) error {
 	if s.accepted > 0 {
 		s.app.Info("%s accepted before the error", phrase.Plural(s.accepted, "task"))
@@ -146,7 +150,7 @@ func (s *submitter) abort(err error) error {
 	return errors.Join(err, s.close())
 }
 
-// close ends the list of ids, if there is one.
+// close completes the printed list of ids, unless the submitter is silent.
 func (s *submitter) close() error {
 	if s.silent {
 		return nil
@@ -154,12 +158,12 @@ func (s *submitter) close() error {
 	return s.list.Close()
 }
 
-// finish sends the rest, and waits if it should.
+// finish sends the last group. With --wait or --follow, it then waits for the tasks.
 func (s *submitter) finish(ctx context.Context, f *Flags) error {
 	if err := s.flush(ctx); err != nil {
 		return s.abort(err)
 	}
-	if !f.wait && !f.Follow || len(s.ids) == 0 { // an earlier submit has done all
+	if !f.wait && !f.Follow || len(s.ids) == 0 { // there are no ids if an earlier submit has sent all tasks
 		return s.close()
 	}
 	ctx, cancel := app.WithWaitLimit(ctx, f.waitTimeout)

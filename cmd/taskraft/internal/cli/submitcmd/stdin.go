@@ -13,10 +13,11 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// Standard input is read only on request, because in "while read x; do taskraft submit …; done" it belongs to
-// the loop.
+// Standard input is read only on request, because in "while read x; do taskraft submit …; done" it
+// belongs to the loop.
 
-// ReadStdin returns standard input for a command's payload, if it is asked for.
+// ReadStdin reads standard input for a command's payload. If requested is false, it reads nothing
+// and returns "".
 func ReadStdin(a *app.App, requested bool) (string, error) {
 	if !requested {
 		return "", nil
@@ -34,11 +35,11 @@ func ReadStdin(a *app.App, requested bool) (string, error) {
 	return string(data), nil
 }
 
-// pipeStartTimeout is how long the writer of a pipe may take to start.
+// pipeStartTimeout is how long to wait for a pipe's writer to produce its first data.
 const pipeStartTimeout = 200 * time.Millisecond
 
-// HasUnreadStdin reports whether standard input holds data, without reading any. inherited reports that the parent
-// process has the same standard input, as a shell has in a loop.
+// HasUnreadStdin reports whether standard input has data, without consuming any. inherited reports
+// whether the parent process has the same standard input, as is the case in a shell loop.
 func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 	f, ok := a.In.(*os.File)
 	if !ok {
@@ -51,7 +52,7 @@ func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 	parentStdin, err := os.Stat("/proc/" + strconv.Itoa(os.Getppid()) + "/fd/0")
 	inherited = err == nil && os.SameFile(info, parentStdin)
 	switch {
-	case info.Mode().IsRegular(): // a loop has read its first line
+	case info.Mode().IsRegular(): // a nonzero offset means that a shell loop is reading the file
 		offset, err := f.Seek(0, io.SeekCurrent)
 		return err == nil && offset == 0 && info.Size() > 0, inherited
 	case info.Mode()&os.ModeNamedPipe == 0:
@@ -62,7 +63,8 @@ func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 	return pipeHasData(f, pipeStartTimeout), false
 }
 
-// warnAboutStdin warns of input that a submit does not pass on. A loop that only submits gets no warnings.
+// warnAboutStdin warns if standard input has data that the submit does not pass to the task. There
+// is no warning inside a shell loop, unless the submit waits for the task.
 func warnAboutStdin(a *app.App, f *Flags) {
 	if f.Stdin || f.payloadFile != "" || len(f.files) > 0 || len(f.argv) == 0 && f.payload != "" {
 		return

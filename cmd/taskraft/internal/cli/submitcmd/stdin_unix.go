@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipeHasData waits up to a time for data in a pipe, and leaves the data there.
+// pipeHasData waits up to timeout for data in a pipe, without consuming the data.
 func pipeHasData(f *os.File, timeout time.Duration) bool {
 	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}
 	_, err := unix.Poll(fds, int(timeout.Milliseconds()))
@@ -21,6 +21,6 @@ func pipeHasData(f *os.File, timeout time.Duration) bool {
 	if err != nil || fds[0].Revents&unix.POLLIN == 0 {
 		return false
 	}
-	info, err := f.Stat() // other systems also report the end of a pipe as data, but they tell its size
+	info, err := f.Stat() // systems other than Linux also report EOF as readable, but Stat gives the pipe's size
 	return runtime.GOOS == "linux" || err == nil && info.Size() > 0
 }

@@ -53,10 +53,10 @@ type Flags struct {
 	broadcast                broadcastFlags
 }
 
-// Rows binds all flags of submit.
+// Rows returns the settings for all flags of submit, bound to f.
 func (f *Flags) Rows() settings.Table { return slices.Concat(f.TaskRows(), f.broadcast.rows()) }
 
-// TaskRows binds the flags that do not concern broadcasts.
+// TaskRows returns the settings for the flags that do not concern broadcasts, bound to f.
 func (f *Flags) TaskRows() settings.Table {
 	const month = 30 * 24 * time.Hour
 	return settings.Table{
@@ -99,7 +99,7 @@ func (f *Flags) TaskRows() settings.Table {
 	}
 }
 
-// ScheduleFlags are the flags of submit that a schedule's task has, too.
+// ScheduleFlags lists the flags of submit that also apply to a schedule's task.
 var ScheduleFlags = []string{"queue", "kind", "payload", "payload-file", "content-type", "priority", "delay", "timeout", "max-attempts", "backoff", "require", "needs", "label", "unique", "unique-until", "concurrency-key", "expires-in", "deadline", "retain", "complete-output", "broadcast", "acks", "late-joiners"}
 
 // ScheduleRows returns the rows of ScheduleFlags.
@@ -175,7 +175,8 @@ succeeded but a part of its output is missing.`,
 	})
 }
 
-// checkArgs takes the program to run from behind --.
+// checkArgs validates the positional arguments. Those after -- are the program to run. With -f and
+// without --, they are further files.
 func (f *Flags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem {
 	dash := cmd.ArgsLenAtDash()
 	if f.Stdin && (len(args) == 0 || len(f.files) > 0) {
@@ -197,7 +198,8 @@ func (f *Flags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem 
 	return f.SetProgram(args)
 }
 
-// SetProgram takes the program to run, which stood behind --.
+// SetProgram records the command line that followed --, and reports the flags that conflict with
+// it.
 func (f *Flags) SetProgram(args []string) []settings.Problem {
 	f.argv = args
 	if len(args) == 0 {
@@ -218,7 +220,7 @@ func (f *Flags) SetProgram(args []string) []settings.Problem {
 	return out
 }
 
-// Check reports flags that do not go together.
+// Check reports conflicting flags, and flags that require another flag.
 func (f *Flags) Check() []settings.Problem {
 	var out []settings.Problem
 	conflict := func(flag, other string) {
@@ -273,7 +275,8 @@ func (f *Flags) Check() []settings.Problem {
 	return append(out, f.broadcast.check()...)
 }
 
-// checkFollow refuses a form that the output of a task does not have.
+// checkFollow rejects --follow together with a machine-readable output format, because a task's
+// output cannot be streamed in such a format.
 func checkFollow(a *app.App, f *Flags) []settings.Problem {
 	if !f.Follow || a.Printer().IsHumanReadable() {
 		return nil
@@ -284,13 +287,14 @@ func checkFollow(a *app.App, f *Flags) []settings.Problem {
 	}}
 }
 
-// printsOutput reports whether the submit goes on to print the output of its task.
+// printsOutput reports whether the command prints its task's output after submitting the task.
 func (f *Flags) printsOutput() bool {
 	single := f.count == 1 && f.batch == "" && len(f.files) == 0 && !f.broadcast.selector.isSet
 	return f.Follow && f.batch == "" || f.wait && single && (len(f.argv) > 0 || f.kind == taskcmd.ProgramKind)
 }
 
-// BuildTask is what the flags describe.
+// BuildTask returns the task that the flags describe. It reads the payload from a file or from
+// standard input if the flags specify that.
 func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	t := client.Task{
 		Queue: f.Queue, Kind: f.kind, Payload: []byte(f.payload), ContentType: f.contentType,
@@ -332,7 +336,7 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	return t, err
 }
 
-// submitFromFlags submits --count equal tasks.
+// submitFromFlags submits --count copies of the task that the flags describe.
 func submitFromFlags(ctx context.Context, a *app.App, c *client.Client, f *Flags) error {
 	t, err := BuildTask(a, f)
 	if err != nil {

@@ -5,13 +5,13 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-// Warnings shows the first warnings about what files say, and counts the others.
+// Warnings prints the first few warnings about the contents of input files, and counts the rest.
 type Warnings struct {
 	App   *app.App
 	count int
 }
 
-// maxShownWarnings are enough to see what is wrong with a file.
+// maxShownWarnings is enough to see what is wrong with a file.
 const maxShownWarnings = 5
 
 // Add reports the warnings about one record.
@@ -23,7 +23,7 @@ func (w *Warnings) Add(location Location, texts []string) {
 	}
 }
 
-// PrintSummary reports how many warnings were not shown.
+// PrintSummary prints how many warnings were not shown, if any.
 func (w *Warnings) PrintSummary() {
 	if more := w.count - maxShownWarnings; more > 0 {
 		w.App.Warn("%s more like these", phrase.Plural(more, "value"))

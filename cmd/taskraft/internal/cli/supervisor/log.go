@@ -13,7 +13,8 @@ type sharedLog struct {
 	out io.Writer
 }
 
-// printf writes a line. It ignores errors, because the children must outlive their log.
+// printf writes a line. It ignores errors, because the children must keep running even if their log
+// fails.
 func (l *sharedLog) printf(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -26,7 +27,7 @@ func (l *sharedLog) prefixed(name string) io.Writer { return &prefixWriter{log: 
 type prefixWriter struct {
 	log     *sharedLog
 	name    string
-	partial []byte // a line without its end
+	partial []byte // the incomplete last line
 }
 
 func (w *prefixWriter) Write(data []byte) (int, error) {

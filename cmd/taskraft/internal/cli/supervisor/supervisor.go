@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// initialRestartDelay before a restart is long enough to watch the other masters take over. It doubles, up to
-	// maxRestartDelay, while a process exits within minStableUptime.
+	// initialRestartDelay is long enough for a user to watch the other masters take over. The delay
+	// doubles, up to maxRestartDelay, as long as the process keeps exiting within minStableUptime.
 	initialRestartDelay = 3 * time.Second
 	maxRestartDelay     = 24 * time.Second
 	minStableUptime     = 2 * time.Second
@@ -44,31 +44,33 @@ func New(out io.Writer, env ...string) (*Supervisor, error) {
 	return &Supervisor{binary: binary, env: env, log: &sharedLog{out: out}, initialDelay: initialRestartDelay}, nil
 }
 
-// EnableRestarts is called once the children's settings are known to work. Until then every exit is final.
+// EnableRestarts allows the supervisor to restart children. Call it once their settings are known
+// to work. Until then, every exit is final.
 func (s *Supervisor) EnableRestarts() { s.restartsEnabled.Store(true) }
 
 // Spec describes a child.
 type Spec struct {
-	Name        string // in messages, and in front of its output
+	Name        string // used in messages, and as the prefix of its output
 	Args        []string
-	StopTimeout time.Duration // from SIGTERM until it is killed
+	StopTimeout time.Duration // the time between SIGTERM and SIGKILL
 	// GaveUp is called if the child has exited and will not be restarted, with a text such as "exit status 13".
 	// It may be nil.
 	GaveUp func(status string)
 }
 
-// Child is a supervised process, and its successors.
+// Child is a supervised process. It stays valid when the process is restarted.
 type Child struct {
 	spec    Spec
 	process atomic.Pointer[localcluster.Process]
 	cancel  context.CancelFunc
-	done    chan struct{} // closed when it will not be restarted any more
+	done    chan struct{} // closed once the child will not be restarted again
 }
 
-// PID returns the id of the child's newest process.
+// PID returns the id of the child's most recent process.
 func (c *Child) PID() int { return c.process.Load().PID() }
 
-// Start starts a child, and restarts it until ctx ends. The caller must Stop it.
+// Start starts a child, and restarts it after an exit until ctx is done. The caller must pass the
+// child to Stop.
 func (s *Supervisor) Start(ctx context.Context, spec Spec) (*Child, error) {
 	c := &Child{spec: spec, done: make(chan struct{})}
 	if err := s.launch(c); err != nil {
@@ -93,7 +95,7 @@ func (s *Supervisor) keepRunning(ctx context.Context, c *Child) {
 	for delay := s.initialDelay; ; delay = min(2*delay, maxRestartDelay) {
 		p := c.process.Load()
 		started := time.Now()
-		_ = p.Wait(ctx) // any exit counts
+		_ = p.Wait(ctx) // the exit code is examined below
 		if ctx.Err() != nil {
 			return
 		}
@@ -112,7 +114,8 @@ func (s *Supervisor) keepRunning(ctx context.Context, c *Child) {
 	}
 }
 
-// relaunch tries to start a child after each pause, until that succeeds or ctx ends.
+// relaunch waits for delay and starts the child. It repeats that until a start succeeds or ctx is
+// done.
 func (s *Supervisor) relaunch(ctx context.Context, c *Child, delay time.Duration) {
 	for sleep.For(ctx, delay) == nil {
 		err := s.launch(c)
@@ -124,7 +127,8 @@ func (s *Supervisor) relaunch(ctx context.Context, c *Child, delay time.Duration
 	}
 }
 
-// Stop shuts children down concurrently, and waits for them. It skips nil. The error names those that it had to kill.
+// Stop shuts children down concurrently, and waits for them to exit. It skips nil children. The
+// error names the children that had to be killed.
 func Stop(children ...*Child) error {
 	errs := make([]error, len(children))
 	var wg sync.WaitGroup

@@ -10,14 +10,16 @@ import (
 )
 
 const (
-	// stallTimeout is how long a follower that lacks entries may apply none.
+	// stallTimeout is how long a lagging follower may go without applying an entry before it counts
+	// as stalled.
 	stallTimeout = 3 * time.Second
-	// stallPollInterval is the pause between two looks at such a follower.
+	// stallPollInterval is how often the applied index of a lagging follower is polled.
 	stallPollInterval = 50 * time.Millisecond
 )
 
-// Examine finds the faults that a master's status does not show: it asks each master which others it
-// reaches, and watches followers that lag. It returns the members as the leader sees them.
+// Examine finds the faults that a master's status does not show. It asks each master which other
+// masters it can reach, and checks whether lagging followers make progress. It returns the members
+// as the leader sees them.
 func (v *Cluster) Examine(ctx context.Context, c *client.Client) (members []*taskraftv1.Member) {
 	var wg sync.WaitGroup
 	for _, m := range v.Masters {
@@ -47,7 +49,7 @@ func (m *Master) examine(ctx context.Context, c *client.Client) {
 	})
 }
 
-// indexAdvances reports whether an index grows beyond from within stallTimeout.
+// indexAdvances polls index, and reports whether it grows beyond from within stallTimeout.
 func indexAdvances(ctx context.Context, from uint64, index func(context.Context) uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()

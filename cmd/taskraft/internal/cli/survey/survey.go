@@ -17,9 +17,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Master is one master's own status, or why it does not answer.
+// Master holds the status that one master reports about itself, or the reason why it does not
+// respond.
 type Master struct {
-	Name      string          `json:"name"` // also of a silent one, if another master knows it
+	Name      string          `json:"name"` // also set for an unreachable master, if another master knows it
 	Address   string          `json:"address"`
 	Reachable bool            `json:"reachable"`
 	Error     string          `json:"error,omitempty"`
@@ -28,18 +29,19 @@ type Master struct {
 
 	Answer *taskraftv1.GetStatusResponse `json:"-"`
 
-	// Set by Examine; see findings.Master.
+	// Examine sets Sees and Stalled. See findings.Master.
 	Sees    []*taskraftv1.Member `json:"-"`
 	Stalled bool                 `json:"-"`
 }
 
-// Cluster is `cluster status -o json`.
+// Cluster is the status of all masters. It is the output of `cluster status -o json`.
 type Cluster struct {
-	Leader  string    `json:"leader"` // name; empty without a serving leader
+	Leader  string    `json:"leader"` // the leader's name; empty if no leader is serving
 	Masters []*Master `json:"masters"`
 }
 
-// Collect asks the given masters, then those that they list.
+// Collect queries the status of the configured masters, and then of the masters that their
+// responses list.
 func Collect(ctx context.Context, a *app.App, c *client.Client) *Cluster {
 	v := new(Cluster)
 	var queried []string
@@ -74,7 +76,7 @@ func Collect(ctx context.Context, a *app.App, c *client.Client) *Cluster {
 	return v
 }
 
-// nameUnreachable names the masters that do not answer, as the others know them.
+// nameUnreachable fills in the names of unreachable masters from the cluster's member list.
 func (v *Cluster) nameUnreachable(ctx context.Context, c *client.Client) {
 	if !slices.ContainsFunc(v.Masters, func(m *Master) bool { return m.Reachable }) {
 		return
@@ -83,12 +85,13 @@ func (v *Cluster) nameUnreachable(ctx context.Context, c *client.Client) {
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
-		return // the addresses say it, too
+		return // the addresses still identify the masters
 	}
 	v.MergeMembers(members)
 }
 
-// MergeMembers takes names from the list of members, and adds those whose addresses nobody gave.
+// MergeMembers copies the names from a member list, and adds the members that are not in v yet as
+// unreachable masters.
 func (v *Cluster) MergeMembers(members []*taskraftv1.Member) {
 	for _, member := range members {
 		i := slices.IndexFunc(v.Masters, func(m *Master) bool {
@@ -103,8 +106,8 @@ func (v *Cluster) MergeMembers(members []*taskraftv1.Member) {
 	v.sort()
 }
 
-// dropUnusedAddresses leaves out addresses that were not given and that no master lists: a cluster
-// of one has none of the other default addresses.
+// dropUnusedAddresses removes the unreachable addresses that no master lists. It is called when the
+// user gave no addresses, because a single-node cluster does not use all of the default addresses.
 func (v *Cluster) dropUnusedAddresses() {
 	var listed []string
 	for _, m := range v.Masters {
@@ -118,7 +121,7 @@ func (v *Cluster) dropUnusedAddresses() {
 	})
 }
 
-// QueryMaster fetches one master's status. A failure is part of the result.
+// QueryMaster fetches one master's status. A failure is recorded in the Error field of the result.
 func QueryMaster(ctx context.Context, c *client.Client, addr string) *Master {
 	m := &Master{Address: addr}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -132,7 +135,8 @@ func QueryMaster(ctx context.Context, c *client.Client, addr string) *Master {
 	return m
 }
 
-// ShortError is why a master did not answer, without the layers that it came through.
+// ShortError returns the reason why a master did not respond, without the prefixes that the layers
+// in between have added to err.
 func ShortError(err error, timeout time.Duration) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "no answer within " + timeout.String()
@@ -146,14 +150,15 @@ func ShortError(err error, timeout time.Duration) string {
 	return err.Error()
 }
 
-// isDuplicate reports whether the same master was already asked by another address.
+// isDuplicate reports whether others contains the same master, reached at another address.
 func (m *Master) isDuplicate(others []*Master) bool {
 	return m.Reachable && slices.ContainsFunc(others, func(o *Master) bool {
 		return o.Reachable && o.Answer.GetName() == m.Answer.GetName() && o.Answer.GetClusterId() == m.Answer.GetClusterId()
 	})
 }
 
-// computeLag finds the leader of the highest term and how far the others are behind it.
+// computeLag finds the serving leader with the highest term, and computes how far each master is
+// behind it. It also encodes each status as JSON, and sorts the masters.
 func (v *Cluster) computeLag() {
 	var leader *taskraftv1.GetStatusResponse
 	for _, m := range v.Masters {
@@ -169,7 +174,7 @@ func (v *Cluster) computeLag() {
 		if l, own := leader.GetAppliedIndex(), m.Answer.GetAppliedIndex(); l > own {
 			m.Lag = l - own
 		}
-		m.Status, _ = show.Marshal(m.Answer) // messages of this program always marshal
+		m.Status, _ = show.Marshal(m.Answer) // the API's own messages always marshal
 	}
 	v.sort()
 }
@@ -178,7 +183,7 @@ func (v *Cluster) sort() {
 	slices.SortStableFunc(v.Masters, func(a, b *Master) int { return compareNames(a.Name, b.Name) })
 }
 
-// compareNames sorts masters last whose names nobody knows.
+// compareNames orders names alphabetically, with unknown (empty) names last.
 func compareNames(a, b string) int {
 	switch {
 	case a == b:
@@ -189,7 +194,7 @@ func compareNames(a, b string) int {
 	return 1
 }
 
-// queryTimeout bounds how long one master may take to answer.
+// queryTimeout bounds how long one master may take to respond.
 const queryTimeout = 2 * time.Second
 
 // FeatureLevel asks the leader for the cluster's feature level.
@@ -202,8 +207,8 @@ func FeatureLevel(ctx context.Context, c *client.Client) (uint32, error) {
 	return status.GetFeatureLevel(), err
 }
 
-// CheckTrust returns why the masters and this program do not trust each other, nil if that is
-// not what keeps a command from finding a leader.
+// CheckTrust tries to find the leader, and returns the error if that fails because this client and
+// the masters do not trust each other. It returns nil on success and for any other failure.
 func CheckTrust(ctx context.Context, c *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()

@@ -22,7 +22,8 @@ func TestSlowFollowerIsNotStalled(t *testing.T) {
 	}
 }
 
-// Why a master does not answer is said without the layers that the error came through.
+// The reason why a master does not respond is reported without the prefixes of the layers in
+// between.
 func TestUnreachableMasterHasShortError(t *testing.T) {
 	c, err := client.New(client.Config{Masters: []string{"127.0.0.1:1"}})
 	if err != nil {
@@ -37,7 +38,7 @@ func TestUnreachableMasterHasShortError(t *testing.T) {
 	}
 }
 
-// Scripts read this from cluster status -o json.
+// Scripts depend on this format in the output of `cluster status -o json`.
 func TestMasterAsJSON(t *testing.T) {
 	got, err := json.Marshal(Master{Name: "n1"})
 	if want := `{"name":"n1","address":"","reachable":false,"lag":0}`; err != nil || string(got) != want {

@@ -24,10 +24,10 @@ func ArchiveCommand(a *app.App) *cobra.Command {
 	return a.Group("archive", "Inspect and export the history of finished tasks", archiveStatusCommand(a), archiveExportCommand(a))
 }
 
-// archiveView is one master's copy of the archive.
+// archiveView is the status of one master's copy of the archive.
 type archiveView struct {
 	Master  string          `json:"master"`
-	Error   string          `json:"error,omitempty"` // why the master does not answer
+	Error   string          `json:"error,omitempty"` // why the master does not respond
 	Archive json.RawMessage `json:"archive,omitempty"`
 
 	status *taskraftv1.ArchiveStatus
@@ -106,7 +106,7 @@ func archiveColumns() []show.Column[*archiveView] {
 	}
 }
 
-// formatRoundedSize rounds a size up to whole KiB or MiB.
+// formatRoundedSize formats n bytes, rounded up to whole KiB, or to whole MiB above 10 MiB.
 func formatRoundedSize(n uint64) string {
 	unit := uint64(1 << 10)
 	if n > 10<<20 {
@@ -115,7 +115,8 @@ func formatRoundedSize(n uint64) string {
 	return quantity.FormatSize(int64((n + unit - 1) / unit * unit))
 }
 
-// archivedText says of an archived task what is left of it.
+// archivedText describes whether a task is archived, and whether its data was dropped. It returns
+// "" for a task that is not archived.
 func archivedText(t *taskraftv1.Task) string {
 	switch {
 	case t.GetPayloadRemoved():

@@ -58,7 +58,7 @@ with status 1.`,
 				return errors.Join(exportDir(ctx, dir, f.String(), write), out.Flush())
 			}
 			return a.WithRead(ctx, func(ctx context.Context, c *client.Client) error {
-				queuesWithoutPayload := make(map[string]bool) // queues with a task that has no payload
+				queuesWithoutPayload := make(map[string]bool) // queues in which some task has no payload
 				_, incomplete, err := searchTasks(ctx, a, c, client.Search{Filter: f.String(), Full: true}, 0, func(t *taskraftv1.Task) error {
 					if len(t.GetSpec().GetPayload()) == 0 && t.GetSpec().GetPayloadBlob() == "" {
 						queuesWithoutPayload[t.GetSpec().GetQueue()] = true
@@ -81,8 +81,9 @@ with status 1.`,
 	})
 }
 
-// warnAboutUnreadableQueues names the queues in which the caller lacks the read role. The masters list their tasks
-// without payloads, so the export would look complete.
+// warnAboutUnreadableQueues prints a warning for each of the queues in which the caller lacks the
+// read role. The masters list the tasks of such a queue without payloads, so the export would
+// otherwise look complete.
 func warnAboutUnreadableQueues(ctx context.Context, a *app.App, queues []string) error {
 	if len(queues) == 0 || !a.Caller.UsesTLS() {
 		return nil
@@ -106,7 +107,7 @@ func warnAboutUnreadableQueues(ctx context.Context, a *app.App, queues []string)
 }
 
 func exportDir(ctx context.Context, dir, filter string, write func(*taskraftv1.Task) error) error {
-	if info, err := os.Stat(filepath.Join(dir, "archive")); err == nil && info.IsDir() { // a whole data directory
+	if info, err := os.Stat(filepath.Join(dir, "archive")); err == nil && info.IsDir() { // dir is a whole data directory
 		dir = filepath.Join(dir, "archive")
 	}
 	for t, err := range rpc.ReadArchive(ctx, dir, filter) {
@@ -122,7 +123,7 @@ func exportDir(ctx context.Context, dir, filter string, write func(*taskraftv1.T
 	return nil
 }
 
-// exportTask writes one line. It takes the payload and the result out of t.
+// exportTask writes t as one line of JSON. It clears the payload and the result in t.
 func exportTask(out *bufio.Writer, t *taskraftv1.Task) error {
 	payload, result := t.GetSpec().GetPayload(), t.GetResult()
 	t.Spec.Payload, t.Result = nil, nil
@@ -142,6 +143,8 @@ func exportTask(out *bufio.Writer, t *taskraftv1.Task) error {
 	return err
 }
 
+// exportData appends data to line as a member of a JSON object. Valid JSON is embedded, other text
+// becomes a string, and binary data is base64-encoded under name_base64. Empty data is omitted.
 func exportData(line *bytes.Buffer, name string, data []byte) {
 	var value any = string(data)
 	switch text := utf8.Valid(data); {

@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-// ReportSkippedArchived tells that a bulk retry leaves out the archived tasks that match a filter, if there are any.
-// A filter without a state is about DEAD tasks. This is only a hint, so an error is ignored.
+// ReportSkippedArchived tells the user that a bulk retry skips archived tasks, if any archived task
+// matches filter. A filter without a state selects DEAD tasks. The message is only a hint, so
+// errors are ignored.
 func ReportSkippedArchived(ctx context.Context, a *app.App, c *client.Client, filter string) {
 	if strings.Contains(" "+filter, " archived=") {
 		return

@@ -46,7 +46,8 @@ the task finishes without answering it.`,
 	})
 }
 
-// askError tells how to get the answer to a request that may still be with its task.
+// askError returns the error for a failed ask. If the wait was interrupted or timed out while the
+// task may still have the request, the error explains how to get the answer later.
 func askError(ctx context.Context, err error, requestID string) error {
 	const try = "repeat the command with that --request-id to get the answer"
 	switch {

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// unfinishedStates are those in which a task can be cancelled.
+// unfinishedStates are the states in which a task can be cancelled.
 var unfinishedStates = taskStates[:4]
 
 func taskCancelCommand(a *app.App) *cobra.Command {
@@ -62,7 +62,7 @@ starts afterwards. The number of cancelled tasks is printed.`,
 	})
 }
 
-// cancelEach cancels tasks by their ids and shows them.
+// cancelEach cancels tasks by id, and prints them.
 func cancelEach(ctx context.Context, a *app.App, ids []uint64, reason string) error {
 	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 		ctx, cancel := a.CallContext(ctx)
@@ -107,11 +107,12 @@ affected. The number of cancelled tasks is printed.`,
 	})
 }
 
-// bulkOperation is a bulk operation that has not begun.
+// bulkOperation describes a bulk cancel, retry or update, which the masters carry out as a sweep.
+// count returns the number of matching tasks, and start starts the sweep.
 type bulkOperation struct {
-	noun, plural   string // plural when an s does not make it
-	verb, pastVerb string // as in "retry" and "retried"
-	skipCondition  string // when a match is skipped, for a dry run
+	noun, plural   string // plural is needed only if adding an "s" is wrong
+	verb, pastVerb string // such as "retry" and "retried"
+	skipCondition  string // describes when a matching task is skipped, for messages such as a dry run's
 	skipConfirm    bool
 	count          func(context.Context) (uint64, error)
 	start          func(context.Context) (sweep, count uint64, err error)
@@ -124,8 +125,8 @@ func (s *bulkOperation) formatCount(n uint64) string {
 	return phrase.Plural(int(n), s.noun)
 }
 
-// runBulkOperation shows how many tasks are meant, asks for confirmation on a terminal, handles
-// them and prints how many it were.
+// runBulkOperation counts the matching tasks and asks for confirmation on a terminal. It then
+// starts the sweep, waits for it, and prints how many tasks were changed.
 func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkOperation) error {
 	callCtx, cancel := a.CallContext(ctx)
 	n, err := s.count(callCtx)
@@ -155,7 +156,7 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	case sweep.GetEnded() == 0:
 	case s.verb == "cancel":
 		a.Info("%s had already finished", s.formatCount(sweep.GetEnded()))
-	case s.verb == "update": // by its id, a task could be moved out of order
+	case s.verb == "update": // do not suggest an update by id, which could move a task out of order
 		a.Info("%s skipped: a match is updated unless %s", s.formatCount(sweep.GetEnded()), s.skipCondition)
 	default:
 		a.Info("%s skipped: for the reason, %s one by its id", s.formatCount(sweep.GetEnded()), s.verb)
@@ -163,7 +164,7 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	return err
 }
 
-// awaitSweep waits for the end of a sweep and prints its progress.
+// awaitSweep polls a sweep until it has finished, and prints its progress.
 func awaitSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, op bulkOperation) (*taskraftv1.Sweep, error) {
 	const pollInterval, progressInterval = 50 * time.Millisecond, 2 * time.Second
 	ticker := time.NewTicker(pollInterval)
@@ -188,8 +189,8 @@ func awaitSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, op
 	}
 }
 
-// parseIDsOrFlags reads the ids of a command that takes either these or flags that choose
-// tasks; try is what to type when there is neither.
+// parseIDsOrFlags parses the arguments of a command that takes either task ids or filter flags, but
+// not both. example is the command line to suggest if neither is given.
 func parseIDsOrFlags(args []string, hasFilterFlags bool, example string) ([]uint64, []settings.Problem) {
 	switch {
 	case len(args) > 0 && hasFilterFlags:

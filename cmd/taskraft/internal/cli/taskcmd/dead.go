@@ -27,7 +27,7 @@ func DeadCommand(a *app.App) *cobra.Command {
 		deadListCommand(a), deadGroupsCommand(a), deadRetryCommand(a))
 }
 
-// deadFlags choose DEAD tasks.
+// deadFlags are the flags that select DEAD tasks.
 type deadFlags struct {
 	filter client.DeadFilter
 	kind   string
@@ -43,7 +43,7 @@ func (f *deadFlags) rows() settings.Table {
 	return f.table
 }
 
-// deadFilter returns the filter.
+// deadFilter returns the filter that the flags describe.
 func (f *deadFlags) deadFilter() client.DeadFilter {
 	if f.kind != "" {
 		f.filter.Kind = &f.kind
@@ -80,7 +80,7 @@ func deadListCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// groupOrders are the values of dead groups --sort.
+// groupOrders maps each value of `dead groups --sort` to its comparison function.
 var groupOrders = map[string]func(a, b *taskraftv1.DeadGroup) int{
 	"count": func(a, b *taskraftv1.DeadGroup) int { return cmp.Compare(b.GetCount(), a.GetCount()) },
 	"new": func(a, b *taskraftv1.DeadGroup) int {
@@ -130,7 +130,7 @@ group also shows the id and the error of the task that failed most recently.`,
 	})
 }
 
-// printGroups prints the first groups, and reports how many it has left out.
+// printGroups prints up to limit groups, and reports how many it has omitted.
 func printGroups(a *app.App, groups []*taskraftv1.DeadGroup, limit int) error {
 	list := newGroupList(a)
 	for _, g := range groups[:min(limit, len(groups))] {
@@ -205,8 +205,7 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 	})
 }
 
-// retryDead shows how many tasks are meant, asks for confirmation on a terminal, and
-// retries them.
+// retryDead counts the matching DEAD tasks, asks for confirmation on a terminal, and retries them.
 func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadFilter, o client.RetryOptions, skipConfirm bool) error {
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -249,8 +248,8 @@ func printRetried(a *app.App, n uint64) error {
 	return err
 }
 
-// printCount prints a number for scripts. A person reads it in the message that follows, and would
-// take a bare number for an id.
+// printCount prints n on stdout for scripts. On a terminal it prints nothing, because the next
+// message contains the count and a user would mistake a bare number for an id.
 func printCount(a *app.App, n uint64) error {
 	if app.IsTerminal(a.Out) && app.IsTerminal(a.Err) && a.Printer().IsHumanReadable() {
 		return nil

@@ -1,2 +1,3 @@
-// Package taskcmd has the commands that show and change existing tasks: task, dead, archive and events.
+// Package taskcmd implements the commands that show and change existing tasks: task, dead, archive
+// and events.
 package taskcmd

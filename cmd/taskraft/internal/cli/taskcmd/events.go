@@ -69,10 +69,11 @@ cluster that includes the events from before the restore.`,
 	})
 }
 
-// showEvents prints events as they come. With inherited it begins with those from before a restore, if there was one.
+// showEvents prints events as they arrive. If includePreRestore is set and the cluster was
+// restored, it starts with the events from before the restore.
 func showEvents(ctx context.Context, a *app.App, q client.EventQuery, includePreRestore bool) error {
 	connect := a.WithReadCall
-	if q.Follow { // a stream gets the newest events anyway, and has no time limit
+	if q.Follow { // a stream receives the newest events anyway, and has no time limit
 		connect = a.WithClient
 	}
 	return connect(ctx, func(ctx context.Context, c *client.Client) error {
@@ -101,7 +102,8 @@ func showEvents(ctx context.Context, a *app.App, q client.EventQuery, includePre
 	})
 }
 
-// addEventsHint adds how to go on when the events are not kept any more.
+// addEventsHint adds the commands to run next if err means that the requested events are no longer
+// retained. It returns other errors unchanged.
 func addEventsHint(err error) error {
 	compacted, ok := errors.AsType[*client.CompactedError](err)
 	if !ok {

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newEventList returns a list that prints each event at once, in columns that only grow. A
-// followed stream is printed as JSON lines, since a list of it would have no end.
+// newEventList returns a list that prints each event immediately, in columns that widen as needed.
+// With follow, JSON output becomes JSON Lines, because a JSON array would never be closed.
 func newEventList(a *app.App, follow bool) *show.List[*taskraftv1.Event] {
 	type E = *taskraftv1.Event
 	p := a.Printer()
@@ -45,7 +45,7 @@ func eventColor(e *taskraftv1.Event) int {
 	return 0
 }
 
-// eventSubject is what an event is about.
+// eventSubject names the object that an event is about, such as "task 7".
 func eventSubject(e *taskraftv1.Event) string {
 	id := func(noun string, n uint64) string { return noun + " " + strconv.FormatUint(n, 10) }
 	switch t := events.ParseType(e.GetType()); {
@@ -77,7 +77,8 @@ func eventSubject(e *taskraftv1.Event) string {
 	return "queue"
 }
 
-// eventDetails is the rest of an event, the most important first.
+// eventDetails formats the fields of an event that have no column of their own, the most important
+// first.
 func eventDetails(e *taskraftv1.Event, wide bool) string {
 	var details []string
 	add := func(format string, args ...any) { details = append(details, fmt.Sprintf(format, args...)) }

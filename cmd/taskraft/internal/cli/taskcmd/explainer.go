@@ -18,23 +18,24 @@ import (
 // maxReasons is how many reasons are reported for the tasks of one batch at a time.
 const maxReasons = 5
 
-// WaitExplainer tells the user why something does not start, whenever that changes.
+// WaitExplainer tells the user why tasks do not start, each time the reason changes.
 type WaitExplainer struct {
 	App           *app.App
 	Began         time.Time
-	reportedKeys  []string          // the keys of the last reasons
-	attemptCounts map[uint64]uint32 // how often each task had been assigned at the last look
+	reportedKeys  []string          // the keys of the reasons that were last reported
+	attemptCounts map[uint64]uint32 // each task's number of attempts at the previous poll
 }
 
-// waitReason is why a task does not start.
+// waitReason is the reason why a task does not start.
 type waitReason struct {
 	task *taskraftv1.Task
 	text string
-	key  string // the same for reasons that differ only in the worker that reports them
+	key  string // equal for reasons that differ only in the worker that reports them
 }
 
-// Explain prints why some tasks are waiting. subject is the task or batch that the user waits for. Reasons that
-// pass by themselves are reported only if it is idle, and there is no other.
+// Explain prints why the tasks are waiting, except for the reasons that it reported last time.
+// subject names the task or batch that the user waits for. A transient reason is reported only if
+// idle is set, the wait has lasted for ExplainTransientDelay, and there is no other reason.
 func (e *WaitExplainer) Explain(ctx context.Context, c *client.Client, subject string, idle bool, tasks ...*taskraftv1.Task) {
 	reasons := e.selectReasons(tasks, idle && time.Since(e.Began) >= ExplainTransientDelay)
 	if len(reasons) == 0 {
@@ -49,7 +50,8 @@ func (e *WaitExplainer) Explain(ctx context.Context, c *client.Client, subject s
 	}
 }
 
-// selectReasons returns the different reasons that need the user's attention, or else perhaps the first routine one.
+// selectReasons returns up to maxReasons distinct reasons that need the user's attention. If there
+// are none and withTransient is set, it returns the first transient reason.
 func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bool) (reasons []waitReason) {
 	before := e.attemptCounts
 	e.attemptCounts = make(map[uint64]uint32, len(tasks))
@@ -59,8 +61,10 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 		r := waitReason{task: t}
 		var transient bool
 		r.text, transient = ExplainWaiting(t)
-		// Until every worker has released a task, it is either running or waiting for one that has not tried it.
-		// With many or busy workers that takes long, and it begins again whenever one of them attaches.
+		// Until every worker has released a task, the task is either running or waiting for a
+		// worker that has not tried it. That phase is long if there are many workers or busy
+		// workers, and it restarts whenever a worker attaches. So report the releases without
+		// waiting for the phase to end.
 		prevAttempts, seen := before[t.GetId()]
 		rejected := lastRejectedAttempt(t)
 		if rejected != nil && (transient && t.GetState() == taskraftv1.TaskState_READY || t.GetState() == taskraftv1.TaskState_RUNNING && seen && prevAttempts != t.GetAttempts()) {
@@ -79,7 +83,7 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 			transientReasons = append(transientReasons, r)
 		case i < 0:
 			reasons = append(reasons, r)
-		case lastRejectedAttempt(reasons[i].task) == nil: // only a task that a worker has tried has that worker's report
+		case lastRejectedAttempt(reasons[i].task) == nil: // prefer a task that a worker has tried, because it has that worker's error
 			reasons[i] = r
 		}
 	}
@@ -90,7 +94,8 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 	return reasons[:min(len(reasons), maxReasons)]
 }
 
-// lastRejectedAttempt returns a task's last finished attempt if its worker could not run the task, or nil.
+// lastRejectedAttempt returns a task's last finished attempt if the worker reported that it could
+// not run the task. Otherwise it returns nil.
 func lastRejectedAttempt(t *taskraftv1.Task) *taskraftv1.EndedAttempt {
 	if ended := t.GetEnded(); len(ended) > 0 && tasklife.WasDeclined(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
 		return ended[len(ended)-1]

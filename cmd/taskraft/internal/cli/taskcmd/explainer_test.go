@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newRejectedTask returns a task whose program some workers have not found.
+// newRejectedTask returns a task that each of the workers has rejected because it could not find
+// the program.
 func newRejectedTask(id uint64, state taskraftv1.TaskState, program string, workers ...string) *taskraftv1.Task {
 	t := &taskraftv1.Task{Id: id, State: state, Attempts: uint32(len(workers)), Spec: &taskraftv1.TaskSpec{MaxAttempts: new(int32(1))}}
 	for _, w := range workers {
@@ -30,7 +31,7 @@ func TestWaitReasons(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		looks []poll
-		want  []string // at the last look
+		want  []string // the reasons after the last poll
 	}{
 		"the other workers are busy": {
 			[]poll{{newRejectedTask(1, ready, "a", "w1")}},

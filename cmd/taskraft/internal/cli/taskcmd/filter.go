@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// filterFlags choose tasks.
+// filterFlags are the flags that select tasks.
 type filterFlags struct {
 	filter client.TaskFilter
 	terms  string
@@ -20,7 +20,8 @@ type filterFlags struct {
 	archived, archivedSet bool
 }
 
-// rows are the flags; states are those that make sense.
+// rows returns the settings for the flags. states lists the task states that the command can
+// select.
 func (f *filterFlags) rows(states []string) settings.Table {
 	state := func(s string) error { return settings.OneOf(states...)(strings.ToUpper(s)) }
 	rows := settings.Table{
@@ -57,11 +58,11 @@ func lowercaseAll(words []string) []string {
 	return out
 }
 
-// check looks at the flags together.
+// check validates the combination of --since and --until.
 func (f *filterFlags) check() []settings.Problem {
 	since, until := f.filter.Since, f.filter.Until
 	switch {
-	case time.Until(since) > time.Minute: // clocks differ a little
+	case time.Until(since) > time.Minute: // allow for clock skew
 		return []settings.Problem{{Where: "--since", Problem: "is in the future: no task could match", Got: phrase.Quoted(since.Format(time.RFC3339)), Want: "an earlier time", Do: "correct it"}}
 	case !since.IsZero() && !until.IsZero() && !since.Before(until):
 		return []settings.Problem{{Where: "--until", Problem: "not after --since: no task could match", Want: "a later time", Do: "swap the two values"}}
@@ -69,7 +70,7 @@ func (f *filterFlags) check() []settings.Problem {
 	return nil
 }
 
-// checkNotBlank accepts any terms, which the masters read, but not none.
+// checkNotBlank rejects a value that is empty or only white space. The masters validate the rest.
 func checkNotBlank(terms string) error {
 	if strings.TrimSpace(terms) == "" {
 		return &settings.Invalid{Problem: "given, but empty", Want: "TERMS", Do: "remove it or give it a value, and check for an unset shell variable"}
@@ -77,10 +78,10 @@ func checkNotBlank(terms string) error {
 	return nil
 }
 
-// checkGroupID checks the id of a group of dead tasks.
+// checkGroupID validates the id of an error group of dead tasks.
 var checkGroupID = settings.Match("an error group id", "[0-9a-f]{16}")
 
-// String is the whole filter, empty when nothing was chosen.
+// String returns the filter expression, or "" if no flag is set.
 func (f *filterFlags) String() string {
 	filter := f.filter
 	filter.States = nil

@@ -17,44 +17,45 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// outputPrinter shows one task's output, and keeps track of what is missing.
+// outputPrinter prints one task's output, and keeps track of the parts that are missing.
 type outputPrinter struct {
 	app             *app.App
 	statusLine      *app.StatusLine
 	task            *taskraftv1.Task
 	earlierAttempts []printedAttempt
 	current         printedAttempt
-	printedAny      bool   // some output
-	lineOpen        bool   // its last line has no end
-	lostBytes       uint64 // bytes that were reported as lost
-	endLost         bool   // the end of an attempt's output was reported as lost
-	workerCrashed   bool   // the worker of such an attempt never reported
-	// checkUnreportedAttempts makes an attempt count whose worker never reported. For a caller who waits for the task's
-	// outcome, the retry has replaced such an attempt.
+	printedAny      bool   // some output has been printed
+	lineOpen        bool   // the last printed line has no newline yet
+	lostBytes       uint64 // the number of bytes that were reported as lost
+	endLost         bool   // the end of some attempt's output was reported as lost
+	workerCrashed   bool   // the worker of an attempt with a lost end never reported
+	// checkUnreportedAttempts makes checkEndMarks also check attempts whose worker never reported
+	// an outcome. It is unset for a caller that waits for the task's outcome, because a retry has
+	// replaced such an attempt.
 	checkUnreportedAttempts bool
 }
 
-// printedAttempt is what was shown of one attempt.
+// printedAttempt records how much of one attempt's output has been printed.
 type printedAttempt struct {
 	fence                    uint64
 	number                   int
-	size                     uint64 // offset after the last chunk
+	size                     uint64 // the offset after the last chunk
 	stdoutBytes, stderrBytes int
-	hasGaps                  bool   // bytes are missing before some that were shown
-	pendingDropped           uint64 // bytes that are missing after all that were shown
+	hasGaps                  bool   // bytes are missing before some of the printed bytes
+	pendingDropped           uint64 // bytes missing after the printed bytes, not yet reported
 	hasEndMark               bool
 }
 
-// printNotice writes a line of its own between what the task writes.
+// printNotice prints a message on its own line of stderr, between the task's output.
 func (p *outputPrinter) printNotice(format string, args ...any) {
-	if p.lineOpen && !app.IsTerminal(p.app.Out) { // stdout must stay as the task wrote it
+	if p.lineOpen && !app.IsTerminal(p.app.Out) { // break the line on stderr, because stdout must stay as the task wrote it
 		p.app.Info("")
 	}
 	p.endLine()
 	p.app.Info("taskraft: "+format, args...)
 }
 
-// endLine ends an open line on a terminal.
+// endLine terminates an unfinished line if stdout is a terminal.
 func (p *outputPrinter) endLine() {
 	if p.lineOpen && app.IsTerminal(p.app.Out) {
 		fmt.Fprintln(p.app.Out)
@@ -97,7 +98,8 @@ func (p *outputPrinter) printChunk(o client.Output) error {
 	return err
 }
 
-// switchAttempt makes an attempt the one whose output is shown.
+// switchAttempt makes the attempt with this fence the current attempt. It prints a heading if
+// another attempt came before.
 func (p *outputPrinter) switchAttempt(fence uint64, number int) {
 	if fence == p.current.fence {
 		return
@@ -109,6 +111,8 @@ func (p *outputPrinter) switchAttempt(fence uint64, number int) {
 	p.current = printedAttempt{fence: fence, number: number}
 }
 
+// reportDropped prints a notice about the bytes that were dropped since the last printed chunk, and
+// counts them as lost.
 func (p *outputPrinter) reportDropped() {
 	if n := p.current.pendingDropped; n > 0 {
 		p.printNotice("%d bytes before this are lost", n)
@@ -116,7 +120,8 @@ func (p *outputPrinter) reportDropped() {
 	}
 }
 
-// printStored shows stored output, and returns the selected attempts. The call timeout applies to each page.
+// printStored prints the stored output that sel selects, and returns the selected attempts. The
+// call timeout applies to each page.
 func (p *outputPrinter) printStored(ctx context.Context, c *client.Client, sel client.OutputSelector, opts ...client.ReadOption) (attempts []*taskraftv1.AttemptOutput, _ error) {
 	err := forEachWithTimeout(ctx, p.app, func(ctx context.Context) iter.Seq2[client.OutputPage, error] {
 		return c.ReadOutput(ctx, p.task.GetId(), sel, opts...)
@@ -127,7 +132,8 @@ func (p *outputPrinter) printStored(ctx context.Context, c *client.Client, sel c
 	return attempts, err
 }
 
-// forEachWithTimeout visits the items of a long read. The call timeout applies to the wait for each of them.
+// forEachWithTimeout calls visit for each item of a long read. The call timeout applies to the wait
+// for each item, and not to the whole read.
 func forEachWithTimeout[T any](ctx context.Context, a *app.App, items func(context.Context) iter.Seq2[T, error], visit func(T) error) error {
 	readCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -145,8 +151,8 @@ func forEachWithTimeout[T any](ctx context.Context, a *app.App, items func(conte
 	return nil
 }
 
-// finish prints what the task's record adds to the output that was shown: the rest of a command's output,
-// or a handler's result. It fails if output is missing.
+// finish prints what the task's record adds to the printed output: the rest of a command's output,
+// or a handler's result. It returns an error if output is missing.
 func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
 	defer p.endLine()
 	if err := p.checkEndMarks(ctx, c, opts...); err != nil {
@@ -161,7 +167,7 @@ func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...cl
 	}
 	p.reportDropped()
 	complete := p.current.fence == LastFence(t) && p.current.hasEndMark || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
-	if !complete && p.current.fence != LastFence(t) { // only the masters know whether it wrote nothing
+	if !complete && p.current.fence != LastFence(t) { // only the masters know whether the last attempt wrote nothing
 		last, err := LastAttemptOutput(ctx, p.app, c, t, opts...)
 		if err != nil && !isOutputUnavailable(err) {
 			return err
@@ -171,6 +177,8 @@ func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...cl
 	return cmp.Or(printRecordedResult(p.app, t), p.checkComplete(complete || LastFence(t) == 0))
 }
 
+// finishCommand is finish for a command task, whose result contains all or a part of its output. It
+// prints from the result what the streamed output lacked.
 func (p *outputPrinter) finishCommand() error {
 	t, recorded := p.task, RecordedOutput(p.task)
 	ended := t.GetEnded()
@@ -200,7 +208,7 @@ func (p *outputPrinter) finishCommand() error {
 	return p.checkComplete(true)
 }
 
-// finishAttempt is finish for the output of one attempt.
+// finishAttempt is like finish, for the output of a single attempt.
 func (p *outputPrinter) finishAttempt(ctx context.Context, c *client.Client, number int, found []*taskraftv1.AttemptOutput, opts ...client.ReadOption) error {
 	defer p.endLine()
 	if len(found) == 0 {
@@ -221,7 +229,8 @@ func (p *outputPrinter) finishAttempt(ctx context.Context, c *client.Client, num
 	return p.checkComplete(a.GetComplete() || mayBeEmpty || a.GetFence() == p.task.GetAttempt().GetFence())
 }
 
-// checkComplete fails if bytes were reported as lost, or if the output is not whole for another reason.
+// checkComplete returns an error that wraps client.ErrOutputIncomplete if any output was reported
+// as lost, or if complete is false.
 func (p *outputPrinter) checkComplete(complete bool) error {
 	hint := "submit the task with --complete-output"
 	if p.task.GetSpec().GetCompleteOutput() {
@@ -239,7 +248,7 @@ func (p *outputPrinter) checkComplete(complete bool) error {
 	return nil
 }
 
-// LastFence returns the fence of a task's present or last attempt; 0 if it never ran.
+// LastFence returns the fence of a task's current or last attempt, or 0 if the task never ran.
 func LastFence(t *taskraftv1.Task) uint64 {
 	if ended := t.GetEnded(); t.GetAttempt() == nil && len(ended) > 0 {
 		return ended[len(ended)-1].GetFence()
@@ -247,12 +256,14 @@ func LastFence(t *taskraftv1.Task) uint64 {
 	return t.GetAttempt().GetFence()
 }
 
-// LastAttemptOutput describes the output of a task's last attempt; nil if it never ran.
+// LastAttemptOutput returns the metadata of the stored output of a task's last attempt, or nil if
+// the task never ran.
 func LastAttemptOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
 	return getAttemptOutput(ctx, a, c, t.GetId(), LastFence(t), opts...)
 }
 
-// getAttemptOutput describes the output of one attempt; nil if there is no such attempt.
+// getAttemptOutput returns the metadata of one attempt's stored output, or nil if there is no such
+// attempt.
 func getAttemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fence uint64, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -267,14 +278,16 @@ func getAttemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fen
 	return nil, nil
 }
 
-// isOutputUnavailable reports whether a read failed because the masters are too old, or the task's record is gone.
+// isOutputUnavailable reports whether reading stored output failed because the masters are too old
+// to store output, or because the task's record no longer exists.
 func isOutputUnavailable(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Code == codes.Unimplemented || e.Code == codes.NotFound)
 }
 
-// printCommandOutput prints the output of a finished command's last attempt, and fails if a part is missing.
-// It makes no call if the result has all of it.
+// printCommandOutput prints the output of a finished command's last attempt, and returns an error
+// if a part is missing. It does not read the stored output if the result contains all of the
+// output.
 func printCommandOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
 	p := outputPrinter{app: a, task: t}
 	if _, _, complete := commandresult.LastAttemptOutput(t); !complete && LastFence(t) != 0 {
@@ -285,8 +298,9 @@ func printCommandOutput(ctx context.Context, a *app.App, c *client.Client, t *ta
 	return p.finish(ctx, c)
 }
 
-// combineOutcome returns how a command exits that has printed a finished task's output. The task's own failure
-// decides the exit code, also if output is missing.
+// combineOutcome returns the final error of a command that has printed a finished task's output
+// with the error printErr. If the task failed, its failure determines the exit code, and missing
+// output is only a warning.
 func combineOutcome(a *app.App, t *taskraftv1.Task, printErr error) error {
 	taskErr := StateError(t)
 	if taskErr != nil && errors.Is(printErr, client.ErrOutputIncomplete) {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// checkEndMarks reports the finished attempts whose output was shown without its end mark. No later chunk shows
-// such a gap, and its size is unknown.
+// checkEndMarks reports each finished attempt whose printed output had no end mark. No later chunk
+// reveals such a gap, and its size is unknown.
 func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
 	t := p.task
 	for _, printed := range append(slices.Clip(p.earlierAttempts), p.current) {
@@ -20,19 +20,20 @@ func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opt
 		}
 		ended := findEndedAttempt(t, printed.fence)
 		reported := commandresult.HasResult(ended)
-		if reported && printed.fence == LastFence(t) && RecordedOutput(t) != nil { // finishCommand compares it with the result
+		if reported && printed.fence == LastFence(t) && RecordedOutput(t) != nil { // finishCommand compares this output with the result
 			continue
 		}
 		if !reported && !p.checkUnreportedAttempts {
 			continue
 		}
-		// The mark can have arrived since, and older masters do not keep it for every attempt.
+		// Ask the masters, because the mark may have arrived in the meantime, and older masters do
+		// not keep it for every attempt.
 		stored, err := getAttemptOutput(ctx, p.app, c, t.GetId(), printed.fence, opts...)
 		switch {
 		case isOutputUnavailable(err), stored.GetComplete() && stored.GetSize() == printed.size:
 		case err != nil:
 			return err
-		case ended.GetCause() == "timed_out", ended.GetCause() == "cancelled": // its worker can still be sending
+		case ended.GetCause() == "timed_out", ended.GetCause() == "cancelled": // the worker may still be sending output
 			p.printNotice("attempt %d was stopped, and may have written more", printed.number)
 		case t.GetSpec().GetKind() != ProgramKind && !t.GetSpec().GetCompleteOutput(): // older SDKs never send the mark
 			p.printNotice("attempt %d: its end is not marked, so output after the first %s may be lost", printed.number, phrase.Plural(int(printed.size), "byte"))
@@ -44,7 +45,8 @@ func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opt
 	return nil
 }
 
-// findEndedAttempt returns a task's finished attempt; nil if the record does not have it.
+// findEndedAttempt returns the task's finished attempt with this fence, or nil if the record does
+// not contain it.
 func findEndedAttempt(t *taskraftv1.Task, fence uint64) *taskraftv1.EndedAttempt {
 	for _, e := range t.GetEnded() {
 		if e.GetFence() == fence {

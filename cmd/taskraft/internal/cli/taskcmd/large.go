@@ -22,7 +22,7 @@ func LoadResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1
 	return c.LoadResult(ctx, t)
 }
 
-// LoadBlobs downloads all large values of a task, and warns of those that are gone.
+// LoadBlobs downloads all large values of a task, and warns if retention has removed any of them.
 func LoadBlobs(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	size := blobBytes(t)
 	if size == 0 {
@@ -37,7 +37,7 @@ func LoadBlobs(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	return t, err
 }
 
-// loadBlobsForScripts is Load for the output formats that have whole values.
+// loadBlobsForScripts calls LoadBlobs only if the output format prints complete values.
 func loadBlobsForScripts(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if p := a.Printer(); p.IsHumanReadable() || p.Format == show.Name {
 		return t, nil

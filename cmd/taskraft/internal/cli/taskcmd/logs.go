@@ -94,10 +94,10 @@ byte.`,
 	})
 }
 
-// showLogs prints what there is of a task's output.
+// showLogs prints the output that a task has produced so far.
 func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flags *logsFlags) (err error) {
 	p := outputPrinter{app: a, checkUnreportedAttempts: true}
-	if flags.attempt == 0 && !flags.stale { // masters of every version answer this
+	if flags.attempt == 0 && !flags.stale { // masters of every version support this call
 		err = forEachWithTimeout(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
 			return c.Follow(ctx, id, client.WithoutWaiting())
 		}, p.printUpdate)
@@ -130,7 +130,8 @@ func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flag
 	return p.finish(ctx, c, flags.consistency())
 }
 
-// FollowTask shows what a task writes until it has ended, and ends with its code.
+// FollowTask streams a task's output until the task finishes. The returned error carries the exit
+// code for the task's state.
 func FollowTask(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
 	p := outputPrinter{app: a, statusLine: a.StatusLine()}
 	defer p.statusLine.Clear()
@@ -147,7 +148,7 @@ func FollowTask(ctx context.Context, a *app.App, c *client.Client, id uint64) er
 	return combineOutcome(a, p.task, p.finish(ctx, c))
 }
 
-// followError is WaitError after some output was shown.
+// followError is like WaitError, but suggests following the output again.
 func followError(ctx context.Context, err error, id uint64) error {
 	err = WaitError(ctx, err, id)
 	if f, ok := errors.AsType[*exit.Failure](err); ok && ctx.Err() != nil {
@@ -156,7 +157,7 @@ func followError(ctx context.Context, err error, id uint64) error {
 	return err
 }
 
-// describeProgress is an attempt's progress in one line.
+// describeProgress formats an attempt's progress as one line.
 func describeProgress(p *taskraftv1.Progress) string {
 	if p == nil {
 		return ""
@@ -171,8 +172,8 @@ func describeProgress(p *taskraftv1.Progress) string {
 	return text
 }
 
-// waitWithProgress is one round of waiting for a task on a terminal: its progress is
-// shown meanwhile.
+// waitWithProgress is like client.Client.Wait, but shows the task's progress in the terminal's
+// status line while it waits.
 func waitWithProgress(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 	line := a.StatusLine()
 	defer line.Clear()
@@ -184,5 +185,5 @@ func waitWithProgress(ctx context.Context, a *app.App, c *client.Client, id uint
 			line.Set(fmt.Sprintf("task %d: %s", id, describeProgress(u.Progress)))
 		}
 	}
-	return c.Wait(ctx, id) // it has ended: the whole record
+	return c.Wait(ctx, id) // the task has finished; fetch its full record
 }

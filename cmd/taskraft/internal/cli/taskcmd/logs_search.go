@@ -93,9 +93,10 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 	return cmp.Or(denied, IncompleteOutputError(incomplete))
 }
 
-// withFinalNewline ends the last line that write leaves open on stdout, so that the next task does not continue it.
+// withFinalNewline calls write, and then adds a newline to stdout if the last line is unfinished,
+// so that the next task's output starts on a new line.
 func withFinalNewline(a *app.App, write func() error) error {
-	if app.IsTerminal(a.Out) { // where lines are always ended
+	if app.IsTerminal(a.Out) { // on a terminal, outputPrinter ends the line itself
 		return write()
 	}
 	out := &lineTracker{to: a.Out}
@@ -108,7 +109,7 @@ func withFinalNewline(a *app.App, write func() error) error {
 	return err
 }
 
-// lineTracker notes whether the last line that was written lacks its end.
+// lineTracker is a writer that records whether the last line written to it lacks a newline.
 type lineTracker struct {
 	to       io.Writer
 	lineOpen bool
@@ -121,7 +122,8 @@ func (w *lineTracker) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// IncompleteOutputError fails a command that has printed incomplete output for some tasks.
+// IncompleteOutputError returns the error for a command that has printed incomplete output for this
+// many tasks, or nil if tasks is 0.
 func IncompleteOutputError(tasks int) error {
 	if tasks == 0 {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ProgramResult is what a task's result says of the program that ran.
+// ProgramResult is the result of a command task: the program's exit status and output.
 type ProgramResult struct {
 	ExitCode        int    `json:"exit_code"`
 	Signal          string `json:"signal"`
@@ -21,24 +21,25 @@ type ProgramResult struct {
 	Stderr          string `json:"stderr"`
 	StdoutTruncated bool   `json:"stdout_truncated"`
 	StderrTruncated bool   `json:"stderr_truncated"`
-	StdoutDropped   int64  `json:"stdout_dropped"` // bytes before Stdout; 0 also from workers that do not count them
+	StdoutDropped   int64  `json:"stdout_dropped"` // bytes dropped before Stdout; always 0 from workers that do not count them
 	StderrDropped   int64  `json:"stderr_dropped"`
-	StdoutBytes     []byte `json:"stdout_bytes"` // what is not UTF-8, as it was
+	StdoutBytes     []byte `json:"stdout_bytes"` // the raw output, if it is not valid UTF-8
 	StderrBytes     []byte `json:"stderr_bytes"`
 
-	isPrefix bool // the table keeps only the beginning of the result
+	isPrefix bool // the task's record holds only the start of the result
 }
 
-// replacementChar stands in the text of a result for one or more bytes that are not UTF-8.
+// replacementChar stands for one or more invalid UTF-8 bytes in the text of a result.
 const replacementChar = string(utf8.RuneError)
 
-// isComplete reports whether the result has every byte of the output.
+// isComplete reports whether the result contains every byte of the output.
 func (r *ProgramResult) isComplete() bool {
 	return !r.isPrefix && !r.StdoutTruncated && !r.StderrTruncated &&
 		(len(r.StdoutBytes) > 0 || !strings.Contains(r.Stdout, replacementChar)) && (len(r.StderrBytes) > 0 || !strings.Contains(r.Stderr, replacementChar))
 }
 
-// minSize returns how many bytes the program has written at least. It is exact for text.
+// minSize returns a lower bound for the number of bytes that the program wrote. It is exact for
+// valid UTF-8.
 func (r *ProgramResult) minSize() int {
 	size := func(text string, raw []byte) int {
 		return max(len(raw), len(strings.ReplaceAll(text, replacementChar, "?")))
@@ -46,14 +47,14 @@ func (r *ProgramResult) minSize() int {
 	return int(r.StdoutDropped+r.StderrDropped) + size(r.Stdout, r.StdoutBytes) + size(r.Stderr, r.StderrBytes)
 }
 
-// RecordedOutput returns what the table has of the last output of a task's program: the result, or
-// the piece of a later one that did not count because the task had timed out or was cancelled.
-// It returns nil when there is none.
+// RecordedOutput returns the latest output of a command task that the task's record holds, or nil
+// if there is none. That is either the task's result, or the start of a later result that was not
+// accepted because the task had timed out or was cancelled.
 func RecordedOutput(t *taskraftv1.Task) *ProgramResult {
 	if t.GetSpec().GetKind() != ProgramKind {
 		return nil
 	}
-	resultFence := uint64(0) // the attempt that the result is of
+	resultFence := uint64(0) // the attempt that produced the task's result
 	for _, e := range t.GetEnded() {
 		if e.GetCause() == "completed" || e.GetCause() == "failed" {
 			resultFence = e.GetFence()
@@ -71,7 +72,8 @@ func RecordedOutput(t *taskraftv1.Task) *ProgramResult {
 	return parseProgramResult(t.GetResult())
 }
 
-// parseProgramResult reads a result, or the beginning of one.
+// parseProgramResult parses a result, which may be truncated. It returns nil if the data is not
+// valid.
 func parseProgramResult(data []byte) *ProgramResult {
 	r := new(ProgramResult)
 	if json.Unmarshal(data, r) == nil {
@@ -79,13 +81,13 @@ func parseProgramResult(data []byte) *ProgramResult {
 	}
 	data = trimPartialRune(data)
 	const longestEscape = len(`\u2028`)
-	for end := len(data); end > 0 && end >= len(data)-longestEscape; end-- { // in a text
+	for end := len(data); end > 0 && end >= len(data)-longestEscape; end-- { // the data was cut inside a string
 		if r := new(ProgramResult); json.Unmarshal(append(bytes.Clone(data[:end]), `"}`...), r) == nil {
 			r.isPrefix = true
 			return r
 		}
 	}
-	if end := bytes.LastIndex(data, []byte(`,"`)); end > 0 { // behind it
+	if end := bytes.LastIndex(data, []byte(`,"`)); end > 0 { // the data was cut elsewhere, so drop the last field
 		if r := new(ProgramResult); json.Unmarshal(append(bytes.Clone(data[:end]), '}'), r) == nil {
 			r.isPrefix = true
 			return r
@@ -94,7 +96,7 @@ func parseProgramResult(data []byte) *ProgramResult {
 	return nil
 }
 
-// trimPartialRune leaves out the beginning of a character at the end.
+// trimPartialRune removes an incomplete UTF-8 sequence from the end of data.
 func trimPartialRune(data []byte) []byte {
 	for i := len(data) - 1; i >= 0 && len(data)-i < utf8.UTFMax; i-- {
 		if utf8.RuneStart(data[i]) {
@@ -107,12 +109,12 @@ func trimPartialRune(data []byte) []byte {
 	return data
 }
 
-// printRecordedOutput prints what is kept of a program's output where the program would have written it,
-// and how much is missing.
+// printRecordedOutput prints the output in r to stdout and stderr, as the program wrote it, and
+// reports how much is missing.
 func printRecordedOutput(a *app.App, r *ProgramResult) error {
 	out, err := ProgramStreams(a)
 	var writeErr error
-	lineOpen := false // the last line has no end
+	lineOpen := false // the last line has no newline
 	for _, s := range []struct {
 		to      io.Writer
 		text    string
@@ -147,7 +149,7 @@ func printRecordedOutput(a *app.App, r *ProgramResult) error {
 	return writeErr
 }
 
-// ProgramStreams are where the output of programs goes.
+// ProgramStreams returns the writers for a program's stdout and stderr.
 func ProgramStreams(a *app.App) (out, err io.Writer) {
 	if a.Raw {
 		return app.RawTerminal(a.Out), app.RawTerminal(a.Err)

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Whatever the table has of a program's output is printed as text, with what is missing, and
-// never as the record around it.
+// The program output in a task's record is printed as text, with a notice about any missing part.
+// The JSON around it is not printed.
 func TestPrintRecordedResult(t *testing.T) {
 	result := func(fields string) []byte {
 		return []byte(`{"exit_code":1,"signal":"",` + fields + `,"duration_ms":12}`)
@@ -77,7 +77,7 @@ func TestPrintRecordedResult(t *testing.T) {
 	}
 }
 
-// The beginning of a result can be read wherever it was cut, as long as the output had begun.
+// A truncated result can be parsed wherever it was cut, provided that the output had started.
 func TestParseTruncatedProgramResult(t *testing.T) {
 	complete, err := json.Marshal(map[string]any{"exit_code": 1, "stderr": "é\u2028\"\\ \x1b", "stdout": "日本\n", "truncated": false})
 	if err != nil {
@@ -91,7 +91,7 @@ func TestParseTruncatedProgramResult(t *testing.T) {
 	}
 }
 
-// Binary results are named on a terminal, and written elsewhere.
+// A binary result is only described on a terminal. It is written to a file, or with --raw.
 func TestBinaryResults(t *testing.T) {
 	task := &taskraftv1.Task{Spec: &taskraftv1.TaskSpec{Kind: "render"}, Result: []byte("\x89PNG\r\n\x1a\n"), ResultContentType: "image/png"}
 	for name, tt := range map[string]struct {

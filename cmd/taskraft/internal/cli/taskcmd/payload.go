@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/worker/command"
 )
 
-// MaxPayload is the hard limit of every cluster.
+// MaxPayload is the size in bytes of the largest payload that any cluster accepts.
 const MaxPayload = blobref.MaxSize
 
-// ReadPayload returns the content of a file, or given if no file is named.
+// ReadPayload returns the contents of file, or given if file is "".
 func ReadPayload(a *app.App, given []byte, file string) ([]byte, error) {
 	if file == "" {
 		return given, nil
@@ -44,7 +44,8 @@ const ProgramKind = command.Kind
 // JSONType is the content type of a command's payload.
 const JSONType = "application/json"
 
-// CheckArgv refuses words that a task cannot carry: its payload is JSON, which has text only.
+// CheckArgv rejects arguments that are not valid UTF-8, because a command's payload is JSON and can
+// hold only text.
 func CheckArgv(argv []string) []settings.Problem {
 	var out []settings.Problem
 	for i, word := range argv {

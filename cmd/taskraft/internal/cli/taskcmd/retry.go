@@ -19,7 +19,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// retryFlags say what a retry includes.
+// retryFlags are the flags that control what a retry includes.
 type retryFlags struct {
 	skipDependents, atOnce bool
 	fromStep               string
@@ -29,12 +29,12 @@ func (f *retryFlags) options() client.RetryOptions {
 	return client.RetryOptions{Dependents: !f.skipDependents, AtOnce: f.atOnce, FromStep: f.fromStep}
 }
 
-// aloneRow is the flag that leaves dependents out.
+// aloneRow returns the setting for --alone, which excludes dependent tasks from the retry.
 func (f *retryFlags) aloneRow() *settings.Row {
 	return &settings.Row{Flag: "alone", Value: settings.Switch(&f.skipDependents), Doc: "do not retry dependent tasks that were cancelled because these tasks did not succeed"}
 }
 
-// payloadFlags give a retried task another payload.
+// payloadFlags are the flags that replace the payload of a retried task.
 type payloadFlags struct {
 	text, file, contentType string
 	argv                    []string
@@ -63,7 +63,8 @@ func (f *payloadFlags) check(ids []uint64) []settings.Problem {
 	return nil
 }
 
-// buildRetryPayload returns what the flags give a task; nil: nothing.
+// buildRetryPayload returns the new payload that the flags specify for a task, or nil if they
+// specify none.
 func buildRetryPayload(ctx context.Context, a *app.App, c *client.Client, id uint64, f *payloadFlags) (*client.Payload, error) {
 	if !f.isSet() {
 		return nil, nil
@@ -85,7 +86,7 @@ func buildRetryPayload(ctx context.Context, a *app.App, c *client.Client, id uin
 	if err := SetProgram(&fresh, &cmdpayload.Payload{Argv: f.argv}); err != nil {
 		return nil, err
 	}
-	var fields map[string]json.RawMessage // the command keeps all but its words
+	var fields map[string]json.RawMessage // keep every field of the old command except argv
 	if old.GetSpec().GetKind() != fresh.Kind || json.Unmarshal(old.GetSpec().GetPayload(), &fields) != nil {
 		return nil, exit.BadArguments(fmt.Sprintf("task %d does not run a command", id), "give its new payload with --payload or --payload-file")
 	}
@@ -157,9 +158,9 @@ An archived task is retried by its id only, without its archived dependents.`,
 	})
 }
 
-// retryEach retries tasks by their ids and shows them.
+// retryEach retries tasks by id, and prints them.
 func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOptions, payload *payloadFlags) error {
-	slices.Sort(ids) // parents first, which may bring back the others
+	slices.Sort(ids) // parents first, because retrying a parent may also retry its dependents
 	retried, checked := false, make(map[string]bool)
 	return forEachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (t *taskraftv1.Task, err error) {
 		if o.Payload, err = buildRetryPayload(ctx, a, c, id, payload); err != nil {
@@ -170,7 +171,7 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 		warnAboutMove(ctx, a, c, id, o.Changes.Queue, checked)
 		t, err = c.RetryWith(ctx, id, o)
 		if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.NotTerminal && retried {
-			if current, e := c.Get(ctx, id); e == nil && current.GetGeneration() > 1 { // it came back with its parent
+			if current, e := c.Get(ctx, id); e == nil && current.GetGeneration() > 1 { // the task was retried together with its parent
 				update := o.Changes
 				update.KeepStart = false // an update keeps the start time anyway
 				if update == (client.Changes{}) {

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// searchTasks visits up to limit tasks (0: all) page by page, each bounded by --call-timeout. It reports
-// whether there may be more. A long search shows its progress on a terminal.
+// searchTasks calls visit for up to limit tasks, or for all tasks if limit is 0. --call-timeout
+// applies to each page. more reports whether further tasks may match, and warned whether the
+// masters returned a warning, which is printed. A long search shows its progress on a terminal.
 func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Search, limit int, visit func(*taskraftv1.Task) error) (more, warned bool, err error) {
 	const pageSize = 500
 	found := 0

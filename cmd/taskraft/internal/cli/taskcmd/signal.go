@@ -40,7 +40,7 @@ to repeat, use --request-id.`,
 	})
 }
 
-// signalRows returns the flags of a signal.
+// signalRows returns the settings for the flags that describe a signal.
 func signalRows(signal *client.Signal, payload *string) settings.Table {
 	var start string
 	return settings.Table{
@@ -55,7 +55,8 @@ func signalRows(signal *client.Signal, payload *string) settings.Table {
 	}
 }
 
-// idAndNameArgs parses the arguments ID and NAME, or with --unique only NAME.
+// idAndNameArgs returns a parser for the arguments ID and NAME. With --unique, the only argument is
+// NAME.
 func idAndNameArgs(id *uint64, name *string, example string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
 		want := []string{"ID", "NAME"}

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// stepKindName is a kind of step for people: sleep, signal or call.
+// stepKindName returns the display name of a kind of step, such as "sleep", "signal" or "call".
 func stepKindName(k taskraftv1.StepKind) string {
 	if k == taskraftv1.StepKind_STEP_REPEATED_SIGNAL {
 		k = taskraftv1.StepKind_STEP_SIGNAL
@@ -25,13 +25,14 @@ func stepKindName(k taskraftv1.StepKind) string {
 	return strings.ToLower(strings.TrimPrefix(k.String(), "STEP_"))
 }
 
-// maxShownWaits is how many waits of a task are listed.
+// maxShownWaits is the maximum number of a task's waits that are listed.
 const maxShownWaits = 10
 
-// waitFields are the names and values of the lines that say what an unfinished task waits for.
+// waitFields returns alternating names and values for show.Fields that describe what a task waits
+// for. For a finished task, they describe the waits that a retry would resume.
 func waitFields(t *taskraftv1.Task) (fields []string) {
 	waits := t.GetWaits()
-	if len(waits) == 0 && t.GetParkedFor() != nil { // from an older master
+	if len(waits) == 0 && t.GetParkedFor() != nil { // an older master reports only one wait
 		waits = append(waits, t.GetParkedFor())
 	}
 	name := "waits for"
@@ -52,7 +53,7 @@ func waitFields(t *taskraftv1.Task) (fields []string) {
 	return fields
 }
 
-// describeWait says what a task waits for, and until when.
+// describeWait describes what a task waits for, since when, and until when.
 func describeWait(w *taskraftv1.StepWait) string {
 	text := stepKindName(w.GetKind()) + " " + show.Clean(w.GetName()) + ordinalSuffix(w.GetIndex())
 	if w.GetTask() != 0 {
@@ -65,7 +66,8 @@ func describeWait(w *taskraftv1.StepWait) string {
 	return text
 }
 
-// runningStepFields are the names and values of the lines that say which steps a task is running.
+// runningStepFields returns alternating names and values for show.Fields that describe the steps
+// that a task is running.
 func runningStepFields(t *taskraftv1.Task) (fields []string) {
 	for _, s := range t.GetRunningSteps() {
 		took := show.Duration(max(time.Since(s.GetStartTime().AsTime()), 0))
@@ -117,7 +119,7 @@ func describeEntry(e *tasklife.Entry) string {
 		}
 	}
 	name := show.Clean(e.Name)
-	if name == "" && e.Task != 0 { // What ends with the word task
+	if name == "" && e.Task != 0 { // e.What ends with the word "task", so the id can follow it
 		name = phrase.NonZero(e.Task)
 	}
 	note(e.Task != 0 && e.Name != "", fmt.Sprint("task ", e.Task))
@@ -142,7 +144,7 @@ func describeEntry(e *tasklife.Entry) string {
 	return strings.Join(parts, ": ")
 }
 
-// describeValue returns the value of a step, which may be nil.
+// describeValue formats the value of a step. s may be nil.
 func describeValue(s *taskraftv1.Step) string {
 	text := DescribeBytes(s.GetResult(), s.GetContentType()) + DescribeBlobs(s.GetResultBlob())
 	if kind := s.GetContentType(); text != "" && kind != "" && !strings.HasPrefix(kind, "application/json") && utf8.Valid(s.GetResult()) {
@@ -151,7 +153,8 @@ func describeValue(s *taskraftv1.Step) string {
 	return text
 }
 
-// ordinalSuffix tells the later signals, or tries, of a name from the first.
+// ordinalSuffix returns a suffix that distinguishes a later signal or try from the first one with
+// the same name. It returns "" for index 0.
 func ordinalSuffix(index uint32) string {
 	if index == 0 {
 		return ""

@@ -60,7 +60,7 @@ func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags
 	}
 	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		a.Info("no tasks")
-		if queue := f.filter.Queue; queue != "" && a.CatchUp(ctx, c) { // UnknownQueueWarning would wait for a leader
+		if queue := f.filter.Queue; queue != "" && a.CatchUp(ctx, c) { // without a leader, UnknownQueueWarning would block
 			if note := UnknownQueueWarning(ctx, a, c, queue); note != "" {
 				a.Warn("%s", note)
 			}
@@ -119,12 +119,13 @@ func taskGetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// uniqueKeyRow is the flag that names a task by its unique key.
+// uniqueKeyRow returns the setting for --unique, which selects a task by its unique key.
 func uniqueKeyRow(key *string) *settings.Row {
 	return &settings.Row{Flag: "unique", Arg: "KEY", Value: settings.Text(key, nil), Doc: "instead of an ID: the unfinished task that was submitted with this unique key", Example: "order-17"}
 }
 
-// IDArgs parses a command's arguments as ids.
+// IDArgs returns a parser that stores a command's arguments in ids. example is suggested if there
+// are no arguments.
 func IDArgs(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
@@ -136,7 +137,7 @@ func IDArgs(ids *[]uint64, example string) func(*cobra.Command, []string) []sett
 	}
 }
 
-// SingleIDArg is IDArgs for commands about a single task.
+// SingleIDArg is like IDArgs, but accepts exactly one id.
 func SingleIDArg(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
 		if len(args) > 1 {
@@ -149,8 +150,8 @@ func SingleIDArg(ids *[]uint64, example string) func(*cobra.Command, []string) [
 // taskCall reads or changes a task, and returns its record.
 type taskCall func(context.Context, *client.Client, uint64) (*taskraftv1.Task, error)
 
-// forEachTask calls do for each id, goes on past errors, and prints what it got:
-// one task in full, several as a list.
+// forEachTask calls do for each id, and continues after errors. It prints a single task in full,
+// and several tasks as a list.
 func forEachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if len(ids) == 1 {
@@ -183,8 +184,8 @@ func forEachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) err
 	})
 }
 
-// WorseExitCode is the more important exit code: DEAD before CANCELLED, any other error
-// before both.
+// WorseExitCode returns the more severe of two exit codes. From least to most severe, they are OK,
+// Cancelled, Dead and any other error.
 func WorseExitCode(a, b int) int {
 	rank := func(code int) int {
 		switch code {
@@ -228,7 +229,8 @@ and otherwise 4 if any is CANCELLED.`,
 	})
 }
 
-// WaitError is the error of a wait that was cut short, with how to go on.
+// WaitError converts the error of a wait that was interrupted or timed out into an error that
+// suggests how to resume waiting. It returns other errors unchanged.
 func WaitError(ctx context.Context, err error, id uint64) error {
 	try := fmt.Sprintf("taskraft task wait %d", id)
 	switch {
@@ -242,7 +244,8 @@ func WaitError(ctx context.Context, err error, id uint64) error {
 	return err
 }
 
-// StateError is nil for a task that SUCCEEDED, and its exit code otherwise.
+// StateError returns nil for a SUCCEEDED task. Otherwise it returns an error with the exit code for
+// the task's state.
 func StateError(t *taskraftv1.Task) error {
 	detail := t.GetError()
 	if detail == "" {

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// changeFlags are new options for existing tasks.
+// changeFlags are the flags that set new options for existing tasks.
 type changeFlags struct {
 	changes     client.Changes
 	priority    int32
@@ -35,7 +35,7 @@ func (f *changeFlags) rows() settings.Table {
 	}
 }
 
-// keepStartRow is the start time that only a retry can choose.
+// keepStartRow returns the setting for --keep-start, which only a retry accepts.
 func (f *changeFlags) keepStartRow() *settings.Row {
 	return &settings.Row{Flag: "keep-start", Value: settings.Switch(&f.changes.KeepStart), Doc: "a task that has never started keeps a start time that is still ahead, instead of running now"}
 }
@@ -59,7 +59,7 @@ func (f *changeFlags) check() []settings.Problem {
 	return nil
 }
 
-// bulkFlags choose the tasks of a command that takes either ids or a filter.
+// bulkFlags are the flags that select the tasks of a command that takes either ids or a filter.
 type bulkFlags struct {
 	filterFlags
 	all, skipConfirm, dryRun bool
@@ -73,7 +73,7 @@ func (f *bulkFlags) rows(states []string, allDoc string) settings.Table {
 	})
 }
 
-// parseIDs reads the ids; there are none with a filter.
+// parseIDs parses the task ids in args. It returns no ids if filter flags select the tasks.
 func (f *bulkFlags) parseIDs(args []string, example string) ([]uint64, []settings.Problem) {
 	switch {
 	case len(args) > 0 && f.filter.Queue != "":
@@ -84,13 +84,15 @@ func (f *bulkFlags) parseIDs(args []string, example string) ([]uint64, []setting
 	return parseIDsOrFlags(args, f.all || f.table.AnySetByFlag(), example+" (or select tasks with --queue, --label, … or --all)")
 }
 
+// filterExpr returns the filter expression. If no filter flag is set, the expression matches every
+// task.
 func (f *bulkFlags) filterExpr() string { return cmp.Or(f.String(), "id>=1") }
 
-// maxPreviewTasks is how many tasks a dry run lists.
+// maxPreviewTasks is the maximum number of tasks that a dry run lists.
 const maxPreviewTasks = 20
 
-// runOrPreview carries out a bulk update or retry, or previews it. Without a state in the filter, it is about
-// the usual ones.
+// runOrPreview carries out a bulk update or retry, or previews it with --dry-run. If the filter
+// names no state, the preview lists the tasks in defaultStates.
 func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, defaultStates []string, s bulkOperation) error {
 	if s.skipConfirm = f.skipConfirm; !f.dryRun {
 		return runBulkOperation(ctx, a, c, s)
@@ -116,7 +118,7 @@ func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlag
 	return err
 }
 
-// isOnCommandLine reports whether a flag is on the command line, even with an invalid value.
+// isOnCommandLine reports whether a flag appears on the command line, even with an invalid value.
 func isOnCommandLine(a *app.App, row *settings.Row) bool {
 	return slices.ContainsFunc(a.Args, func(arg string) bool { return arg == "--"+row.Flag || strings.HasPrefix(arg, "--"+row.Flag+"=") })
 }
@@ -142,7 +144,7 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			return bad
 		},
 		Check: func() []settings.Problem {
-			if changes.toChanges() == (client.Changes{}) && !slices.ContainsFunc(options[1:], func(r *settings.Row) bool { return isOnCommandLine(a, r) }) { // but for --now, a typed flag changes something or is invalid
+			if changes.toChanges() == (client.Changes{}) && !slices.ContainsFunc(options[1:], func(r *settings.Row) bool { return isOnCommandLine(a, r) }) { // any flag other than --now either changes something or is reported as invalid
 				return []settings.Problem{{Where: "task update", Problem: "nothing is changed", Want: "at least one new option", Do: "for example --now, --priority 10 or --to-queue NAME"}}
 			}
 			return append(changes.check(), bulk.check()...)

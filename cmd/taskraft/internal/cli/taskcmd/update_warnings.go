@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// expiresBefore reports whether a task that is updated or retried would expire, or reach its deadline, before a start time.
+// expiresBefore reports whether a task would expire or reach its deadline by the time start, if it
+// were updated or retried to start then.
 func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
 	if t.GetFinishTime() != nil { // a retry drops the expiry, and restarts the deadline
 		limit := t.GetSpec().GetDeadline().AsDuration()
@@ -20,8 +21,8 @@ func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
 	return expires || t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime())
 }
 
-// warnIfLeavingOrderedQueue warns if t is about to leave an ordered queue that is active.
-// It skips the queues in checked, and adds to them.
+// warnIfLeavingOrderedQueue warns if moving t to the queue to takes it out of an ordered queue that
+// is not paused. It skips the queues in checked, and adds each queue that it looks up.
 func warnIfLeavingOrderedQueue(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, to string, checked map[string]bool) {
 	from := t.GetSpec().GetQueue()
 	if to == "" || to == from || t.GetSpec().GetConcurrencyKey() == "" || checked[from] {
@@ -33,7 +34,7 @@ func warnIfLeavingOrderedQueue(ctx context.Context, a *app.App, c *client.Client
 	}
 }
 
-// warnAboutMove is warnIfLeavingOrderedQueue for a task that is given by its id.
+// warnAboutMove fetches a task by id and calls warnIfLeavingOrderedQueue.
 func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, id uint64, to string, checked map[string]bool) {
 	if to == "" {
 		return
@@ -43,11 +44,12 @@ func warnAboutMove(ctx context.Context, a *app.App, c *client.Client, id uint64,
 	}
 }
 
-// maxSampledTasks is how many of the newest matches are checked.
+// maxSampledTasks is how many of the newest matching tasks warnAboutMatches checks.
 const maxSampledTasks = 1000
 
-// warnAboutMatches gives these warnings for a bulk update or retry that has yet to begin, and that reports
-// any error. A filter without a state is about the usual ones.
+// warnAboutMatches is called before a bulk update or retry. It warns if matching tasks would leave
+// an ordered queue, or would expire before their new start time. It ignores errors, because the
+// operation itself reports them. A filter without a state selects the tasks in defaultStates.
 func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter string, defaultStates []string, changes client.Changes) {
 	start := changes.RunAt
 	if changes.Delay > 0 {

@@ -87,7 +87,8 @@ func valueError(ctx context.Context, err error) error {
 	return err
 }
 
-// printValue prints a published value or an answer. For people that is its bytes, and a line break after a text.
+// printValue prints a published value or an answer. In the format for humans, it prints just the
+// value's bytes, and adds a newline to text unless --raw is set.
 func printValue(a *app.App, kind taskraftv1.StepKind, name string, v client.Value) error {
 	step := &taskraftv1.Step{Kind: kind, Name: name, Index: v.Version, Time: timestamppb.New(v.Time), Result: v.Data, ContentType: v.ContentType}
 	record := &taskraftv1.GetValueResponse{Id: v.Task, State: v.State, Queue: v.Queue, Kind: v.Kind, Value: step}

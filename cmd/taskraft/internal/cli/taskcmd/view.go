@@ -19,7 +19,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxShownBytes of a payload or result are printed for people.
+// maxShownBytes is how much of a payload or result is printed in the format for humans.
 const maxShownBytes = 2 << 10
 
 func stateColor(s taskraftv1.TaskState) int {
@@ -60,6 +60,7 @@ func newTaskList(a *app.App) *show.List[*taskraftv1.Task] {
 // FormatID returns a task's id as text.
 func FormatID(t *taskraftv1.Task) string { return strconv.FormatUint(t.GetId(), 10) }
 
+// attemptsCell formats a task's used and allowed attempts for a list, such as "1/3".
 func attemptsCell(t *taskraftv1.Task) string {
 	return fmt.Sprintf("%d/%d", tasklife.UsedAttempts(t), t.GetSpec().GetMaxAttempts())
 }
@@ -74,15 +75,17 @@ func describeAttempts(t *taskraftv1.Task) string {
 	return text
 }
 
+// reasonCell explains a task's state for a list: why the task is waiting, or its error or reason.
 func reasonCell(t *taskraftv1.Task) string {
-	if t.GetState() == taskraftv1.TaskState_DEAD && t.GetReplacedBy() != 0 { // first, because no retry can run it
+	if t.GetState() == taskraftv1.TaskState_DEAD && t.GetReplacedBy() != 0 { // mention the replacement first, because no retry can run this task
 		return "replaced by task " + phrase.NonZero(t.GetReplacedBy()) + ": " + cmp.Or(t.GetError(), t.GetReason())
 	}
 	waiting, _ := ExplainWaiting(t)
 	return cmp.Or(waiting, t.GetError(), t.GetReason())
 }
 
-// summaryCell returns a task's command line or payload, cut to the width of a column unless the list is wide.
+// summaryCell returns a task's command line or payload, truncated to the width of a column unless
+// the output is wide.
 func summaryCell(a *app.App, t *taskraftv1.Task) string {
 	text := cmp.Or(t.GetSummary(), cmdline.Summary(t.GetSpec().GetKind(), t.GetSpec().GetPayload()))
 	if a.Config.Output == string(show.Wide) {
@@ -122,7 +125,8 @@ func LastWorker(t *taskraftv1.Task) string {
 	return ""
 }
 
-// totalTimeCell is from submit to end.
+// totalTimeCell formats the time from a task's submission to its finish, or returns "" if the task
+// is unfinished.
 func totalTimeCell(t *taskraftv1.Task) string {
 	if t.GetFinishTime() == nil {
 		return ""
@@ -135,7 +139,7 @@ func printTask(a *app.App, t *taskraftv1.Task) error {
 	return a.Printer().PrintObject(t, FormatID(t), func(w io.Writer) error { return DescribeTask(w, t) })
 }
 
-// DescribeTask writes the details that `task get` shows of a record.
+// DescribeTask writes the details that `task get` shows for a task.
 func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
 	return describeTask(w, t, tasklife.Facts{})
 }
@@ -195,7 +199,8 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 	return describeLateResults(w, t)
 }
 
-// describeError prints an error of several lines, such as one with a stack trace, in full.
+// describeError prints a multi-line error, such as a stack trace, in full. It prints nothing for a
+// single line.
 func describeError(w io.Writer, message string) error {
 	message = strings.TrimSpace(message)
 	if !strings.Contains(message, "\n") {
@@ -207,7 +212,8 @@ func describeError(w io.Writer, message string) error {
 	return printIndented(w, 2, message)
 }
 
-// printIndented prints a user's text line by line. It does not wrap them, because the columns of a stack trace matter.
+// printIndented prints a user's text line by line. It does not wrap the lines, because the columns
+// of a stack trace matter.
 func printIndented(w io.Writer, indent int, text string) error {
 	for line := range strings.Lines(text) {
 		line = strings.Repeat(" ", indent) + show.Clean(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    "))
@@ -218,7 +224,8 @@ func printIndented(w io.Writer, indent int, text string) error {
 	return nil
 }
 
-// tracePrinter prints the further lines of errors, unless it has just printed the same ones.
+// tracePrinter prints the lines of an error after the first line. It skips an error that equals the
+// previous one.
 type tracePrinter struct{ last string }
 
 func (p *tracePrinter) printRest(w io.Writer, indent int, message string) error {
@@ -238,9 +245,9 @@ func describeResult(t *taskraftv1.Task) string {
 	return text
 }
 
-// taskSpecFields is the task's spec, with what has become of it.
+// taskSpecFields returns the SpecFields of a task, adjusted for the task's current state.
 func taskSpecFields(t *taskraftv1.Task) []string {
-	fields := removeField(SpecFields(t.GetSpec()), "max attempts") // attempts has them
+	fields := removeField(SpecFields(t.GetSpec()), "max attempts") // already shown in the "attempts" field
 	if t.GetKeptUntil() != nil || t.GetState() == taskraftv1.TaskState_DEAD {
 		fields = removeField(fields, "kept for") // a dead letter can be kept longer
 	}
@@ -250,7 +257,8 @@ func taskSpecFields(t *taskraftv1.Task) []string {
 	return fields
 }
 
-// attemptFields is the attempt that holds the task.
+// attemptFields returns alternating labels and values that describe the task's current attempt, or
+// nil if there is none.
 func attemptFields(t *taskraftv1.Task) []string {
 	a := t.GetAttempt()
 	if a == nil {
@@ -269,7 +277,7 @@ func attemptFields(t *taskraftv1.Task) []string {
 	}
 }
 
-// describeEndedAttempts prints the attempts that have ended.
+// describeEndedAttempts prints a task's past attempts, oldest first.
 func describeEndedAttempts(w io.Writer, t *taskraftv1.Task) error {
 	if len(t.GetEnded()) > 0 {
 		if _, err := fmt.Fprintln(w, "past attempts, oldest first:"); err != nil {
@@ -293,7 +301,7 @@ func describeEndedAttempts(w io.Writer, t *taskraftv1.Task) error {
 	return nil
 }
 
-// describeLateResults prints the results that came too late.
+// describeLateResults prints the results that were not accepted because they arrived too late.
 func describeLateResults(w io.Writer, t *taskraftv1.Task) error {
 	for _, s := range t.GetSuperseded() {
 		cut := ""
@@ -308,7 +316,7 @@ func describeLateResults(w io.Writer, t *taskraftv1.Task) error {
 	return nil
 }
 
-// traceID is what people search a trace by.
+// traceID extracts the trace id, by which users search for a trace, from a W3C traceparent.
 func traceID(parent string) string {
 	parts := strings.Split(parent, "-")
 	if len(parts) < 2 {
@@ -326,7 +334,8 @@ func LabelsText(labels map[string]string) string {
 	return strings.Join(out, ", ")
 }
 
-// DescribeBytes shows text as text, cut, and anything else by its size.
+// DescribeBytes returns UTF-8 data as text, truncated to maxShownBytes. It describes any other data
+// by its size and content type.
 func DescribeBytes(data []byte, contentType string) string {
 	switch {
 	case len(data) == 0:

@@ -12,10 +12,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// eventsTimeout is how long `task get` looks for a task's events. Its record alone gives a less exact timeline.
+// eventsTimeout bounds how long `task get` reads a task's events. Without them, the timeline is
+// built from the task's record and is less exact.
 const eventsTimeout = time.Second
 
-// printWithEvents prints one task for people. Only events have the starts of steps, and the step that has failed an attempt.
+// printWithEvents prints one task in the format for humans. It also reads the task's events,
+// because only they record when a step started, and which step failed an attempt.
 func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint64, get taskCall) error {
 	t, err := get(ctx, c, id)
 	if err != nil {
@@ -33,13 +35,14 @@ func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint6
 	return a.Printer().PrintObject(t, FormatID(t), func(w io.Writer) error { return describeTask(w, t, facts) })
 }
 
-// mayHaveSteps also holds for a task whose first step has failed, because that records nothing.
+// mayHaveSteps reports whether a task may be a workflow. That includes any task with a failed or
+// timed-out attempt, because a failure of the first step leaves no step in the record.
 func mayHaveSteps(t *taskraftv1.Task) bool {
 	failed := func(a *taskraftv1.EndedAttempt) bool { return a.GetCause() == "failed" || a.GetCause() == "timed_out" }
 	return tasklife.IsWorkflow(t) || slices.ContainsFunc(t.GetEnded(), failed)
 }
 
-// readEvents returns the events of a task that can be read in time.
+// readEvents reads as many of a task's events as it can within eventsTimeout.
 func readEvents(ctx context.Context, c *client.Client, t *taskraftv1.Task) tasklife.Facts {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()

@@ -9,10 +9,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxShownParents are named one by one, more by their number.
+// maxShownParents is the maximum number of parents that are listed by id. For more, only their
+// count is shown.
 const maxShownParents = 8
 
-// describeParents lists the tasks that one waits for, or waited for.
+// describeParents lists the tasks that a task depends on.
 func describeParents(spec *taskraftv1.TaskSpec) string {
 	if len(spec.GetAfter()) == 0 {
 		return ""
@@ -27,7 +28,8 @@ func describeParents(spec *taskraftv1.TaskSpec) string {
 	return out
 }
 
-// describeFollows names the task or batch with whose end a task was submitted.
+// describeFollows names the task or batch of which t is a follow-up. It returns "" for a child
+// task.
 func describeFollows(t *taskraftv1.Task) string {
 	switch {
 	case t.GetCaller() != 0:
@@ -39,7 +41,8 @@ func describeFollows(t *taskraftv1.Task) string {
 	return ""
 }
 
-// DescribeTargets counts what became of a broadcast.
+// DescribeTargets summarizes how many of a broadcast's targets have acknowledged, have failed or
+// are still open.
 func DescribeTargets(b *taskraftv1.BroadcastState) string {
 	if b == nil {
 		return ""
@@ -59,7 +62,7 @@ func describeBroadcastTarget(x *taskraftv1.TargetOf) string {
 	return fmt.Sprintf("broadcast %d, for worker %s until %s", x.GetBroadcast(), show.Clean(x.GetWorkerId()), phrase.Timestamp(x.GetDeadline()))
 }
 
-// describeReplacement names the newer version of a debounced task.
+// describeReplacement names the newer task that has replaced a debounced task.
 func describeReplacement(t *taskraftv1.Task) string {
 	if t.GetReplacedBy() == 0 {
 		return ""

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// SpecFields is all that a submitter has decided about a task, as label and value. What is not
-// set has no value.
+// SpecFields returns alternating labels and values for all options of a task. An option that is not
+// set has an empty value.
 func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	if spec == nil {
 		return nil
@@ -77,7 +77,7 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	)
 }
 
-// FormatDuration is a duration, "" for none.
+// FormatDuration formats d, or returns "" if d is nil.
 func FormatDuration(d *durationpb.Duration) string {
 	if d == nil {
 		return ""
@@ -99,7 +99,8 @@ func describeUniqueKey(spec *taskraftv1.TaskSpec) string {
 	return key
 }
 
-// describeBroadcastSpec says which workers a broadcast is for, and what they must do.
+// describeBroadcastSpec describes which workers a broadcast is for, and how many of them must
+// acknowledge it.
 func describeBroadcastSpec(b *taskraftv1.BroadcastSpec) string {
 	if b == nil {
 		return ""
@@ -120,7 +121,7 @@ func describeBroadcastSpec(b *taskraftv1.BroadcastSpec) string {
 	return out
 }
 
-// removeField leaves a field out.
+// removeField removes a label and its value from a list of alternating labels and values.
 func removeField(fields []string, label string) []string {
 	if i := slices.Index(fields, label); i >= 0 {
 		return slices.Delete(fields, i, i+2)
@@ -128,7 +129,7 @@ func removeField(fields []string, label string) []string {
 	return fields
 }
 
-// describeFollowUp is a task that is submitted with the end of another, in one line.
+// describeFollowUp describes a follow-up task in one line.
 func describeFollowUp(spec *taskraftv1.TaskSpec) string {
 	out := []string{strings.TrimRight(spec.GetQueue()+" "+show.Clean(spec.GetKind()), " ")}
 	fields := removeField(removeField(SpecFields(spec), "queue"), "kind")

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// awaitTask waits until the task has ended, across any outage, which it reports.
+// awaitTask waits until the task has finished. It keeps waiting through an outage of the cluster,
+// and reports the outage on stderr.
 func awaitTask(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 	defer startExplainer(ctx, a, c, id)()
 	for {
@@ -33,8 +34,8 @@ func awaitTask(ctx context.Context, a *app.App, c *client.Client, id uint64) (*t
 	}
 }
 
-// WaitOne waits for a task and prints its result: a program's output goes where
-// the program would have written it.
+// WaitOne waits for a task and prints its result. A program's output goes to stdout and stderr, as
+// the program wrote it.
 func WaitOne(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
 	t, err := awaitTask(ctx, a, c, id)
 	if err != nil {
@@ -43,7 +44,8 @@ func WaitOne(ctx context.Context, a *app.App, c *client.Client, id uint64) error
 	return combineOutcome(a, t, printResult(ctx, a, c, t))
 }
 
-// printResult prints what a task has left: its program's output, or the result of its handler.
+// printResult prints a finished task's result: the output of its program, or the value that its
+// handler returned.
 func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
 	t, err := LoadResult(ctx, a, c, t)
 	if err == nil {
@@ -68,11 +70,13 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	return printRecordedResult(a, t)
 }
 
-// RestrictedResultError is the error for a result that the token may not read.
+// RestrictedResultError returns the error for a result that the token may not read.
 func RestrictedResultError(t *taskraftv1.Task) error {
 	return exit.With(exit.Conflict, "use a token with read:"+t.GetSpec().GetQueue(), "task %d has succeeded, but this token may not read its result", t.GetId())
 }
 
+// printRecordedResult prints the result in a task's record, without reading stored output. A binary
+// result is not written to a terminal unless --raw is set.
 func printRecordedResult(a *app.App, t *taskraftv1.Task) error {
 	if r := RecordedOutput(t); r != nil {
 		return printRecordedOutput(a, r)
@@ -90,7 +94,7 @@ func printRecordedResult(a *app.App, t *taskraftv1.Task) error {
 	return err
 }
 
-// WaitMany waits for all tasks and lists them as they end, in the order of their ids.
+// WaitMany waits for each task in the order of ids, and lists it once it has finished.
 func WaitMany(ctx context.Context, a *app.App, c *client.Client, ids []uint64) error {
 	list := newTaskList(a)
 	code := exit.OK

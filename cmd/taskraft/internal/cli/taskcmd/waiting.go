@@ -19,14 +19,15 @@ import (
 )
 
 const (
-	// ExplainInterval is how often a command that waits asks why its task has not started.
+	// ExplainInterval is how often a waiting command checks why its task has not started.
 	ExplainInterval = 2 * time.Second
-	// ExplainTransientDelay is when it also reports reasons that pass by themselves, such as busy workers.
+	// ExplainTransientDelay is how long a command waits before it also reports transient reasons,
+	// such as busy workers.
 	ExplainTransientDelay = 5 * time.Second
 )
 
-// ExplainWaiting returns why a task does not proceed, or "" if it is not waiting. routine reports that the reason is
-// expected to pass without anyone's help.
+// ExplainWaiting returns why a task makes no progress, or "" if it is not waiting. transient
+// reports whether the reason is expected to go away without the user's help.
 func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 	queue, key := t.GetSpec().GetQueue(), t.GetSpec().GetConcurrencyKey()
 	switch state := t.GetState(); {
@@ -72,7 +73,8 @@ func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 	return "starts at " + startTime, true
 }
 
-// rejectionSuffix returns what the last worker that could not run a task has said, as the end of a sentence.
+// rejectionSuffix returns the error from the last worker that could not run a task, formatted as
+// the end of a sentence. It returns "" if there is no such error.
 func rejectionSuffix(t *taskraftv1.Task) string {
 	for _, e := range slices.Backward(t.GetEnded()) {
 		if tasklife.WasDeclined(e) && e.GetError() != "" {
@@ -82,7 +84,7 @@ func rejectionSuffix(t *taskraftv1.Task) string {
 	return ""
 }
 
-// startExplainer reports on stderr why a task does not start, until the function that it returns is called.
+// startExplainer periodically reports on stderr why a task does not start, until stop is called.
 func startExplainer(ctx context.Context, a *app.App, c *client.Client, id uint64) (stop func()) {
 	e := WaitExplainer{App: a, Began: time.Now()}
 	return RunPeriodically(ctx, ExplainInterval, func(ctx context.Context) {
@@ -92,7 +94,8 @@ func startExplainer(ctx context.Context, a *app.App, c *client.Client, id uint64
 	})
 }
 
-// RunPeriodically calls f periodically in a goroutine, until the function that it returns is called.
+// RunPeriodically calls f at each interval in a new goroutine, until stop is called or ctx is done.
+// stop waits for the goroutine to exit.
 func RunPeriodically(ctx context.Context, interval time.Duration, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -114,7 +117,7 @@ func RunPeriodically(ctx context.Context, interval time.Duration, f func(context
 	}
 }
 
-// describeWaitsBehind names the task that must finish before this one of an ordered queue starts.
+// describeWaitsBehind names the task that must finish before t can start in its ordered queue.
 func describeWaitsBehind(t *taskraftv1.Task) string {
 	if t.GetWaitsBehind() == 0 {
 		return ""
@@ -122,10 +125,10 @@ func describeWaitsBehind(t *taskraftv1.Task) string {
 	return fmt.Sprintf("task %d of key %s", t.GetWaitsBehind(), show.Clean(t.GetSpec().GetConcurrencyKey()))
 }
 
-// suggestKind returns the most similar kind that a worker handles. It returns "" if there is none,
-// or if a worker handles the kind itself.
+// suggestKind returns the most similar kind that some worker handles. It returns "" if no kind is
+// similar, or if a worker handles kind itself.
 func suggestKind(ctx context.Context, c *client.Client, kind string) string {
-	workers, _ := c.Workers(ctx, false, client.WithStale()) // without them there is just no suggestion
+	workers, _ := c.Workers(ctx, false, client.WithStale()) // an error only means that there is no suggestion
 	var kinds []string
 	for _, w := range workers {
 		kinds = append(kinds, w.GetKinds()...)
@@ -136,8 +139,8 @@ func suggestKind(ctx context.Context, c *client.Client, kind string) string {
 	return settings.Nearest(kind, slices.Values(kinds))
 }
 
-// UnknownQueueWarning describes a queue that does not exist, which is usually a typo. It returns "" if the
-// queue exists or the caller cannot see it.
+// UnknownQueueWarning returns a warning if the queue does not exist, which usually means a typo. It
+// returns "" if the queue exists or the caller cannot see it.
 func UnknownQueueWarning(ctx context.Context, a *app.App, c *client.Client, name string) string {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -146,7 +149,7 @@ func UnknownQueueWarning(ctx context.Context, a *app.App, c *client.Client, name
 		return ""
 	}
 	text := "there is no queue " + name
-	names, _ := app.QueueNames(ctx, c) // without them there is just no suggestion
+	names, _ := app.QueueNames(ctx, c) // an error only means that there is no suggestion
 	if near := settings.Nearest(name, slices.Values(names)); near != "" {
 		text += " (did you mean " + near + "?)"
 	}

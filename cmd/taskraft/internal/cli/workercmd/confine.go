@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/worker/command"
 )
 
-// confineConfig is what the programs of a worker may do, and as whom.
+// confineConfig holds the settings that sandbox a worker's commands, and the user that the commands
+// run as.
 type confineConfig struct {
 	confine, cgroup bool
 	read, write     []string
@@ -42,7 +43,7 @@ func (c *confineConfig) rows() settings.Table {
 	}
 }
 
-// check looks at what is given together.
+// check reports settings that have no effect without --confine or --cgroup.
 func (c *confineConfig) check(processLimitRow *settings.Row, hasProcessLimit bool) []settings.Problem {
 	var out []settings.Problem
 	for _, paths := range []struct {
@@ -62,7 +63,7 @@ func (c *confineConfig) check(processLimitRow *settings.Row, hasProcessLimit boo
 	return out
 }
 
-// apply puts it into the configuration of programs.
+// apply copies the settings into cfg, with absolute paths.
 func (c *confineConfig) apply(cfg *command.Config) error {
 	cfg.Confine, cfg.RunAs, cfg.ControlGroup = c.confine, c.runAs, c.cgroup
 	for _, paths := range []struct {

@@ -8,13 +8,14 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// checkTokenFiles rejects a world-readable JWT if only --run-as keeps commands from the worker's credentials.
+// checkTokenFiles rejects a world-readable token file, such as a JWT, if --run-as is the only thing
+// that keeps commands from reading the worker's credentials.
 func (c *confineConfig) checkTokenFiles(cfg *worker.Config) error {
 	if c.runAs == "" || c.confine {
 		return nil
 	}
 	files := []string{cfg.TokenFile}
-	if clusters, err := clustermap.Read(cfg.Clusters); err == nil { // the worker reports a bad map
+	if clusters, err := clustermap.Read(cfg.Clusters); err == nil { // the worker reports an invalid cluster map later
 		for _, q := range cfg.Queues {
 			for _, name := range clusters.ClustersFor(q.Name) {
 				files = append(files, clusters.Cluster(name).TokenFile)

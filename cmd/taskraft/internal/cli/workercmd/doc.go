@@ -1,2 +1,3 @@
-// Package workercmd has the worker commands, and those that a task calls while it runs: step and inputs.
+// Package workercmd implements the worker commands, and the commands that a running task calls:
+// step, publish and inputs.
 package workercmd

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// drainPollInterval is how often a draining worker is looked at.
+// drainPollInterval is how often --wait polls a draining worker.
 const drainPollInterval = 200 * time.Millisecond
 
 func workerDrainCommand(a *app.App) *cobra.Command {
@@ -52,7 +52,8 @@ until you use --undo. A drained worker still receives broadcasts.`,
 	})
 }
 
-// drainWorkers drains all of them first and then waits for one after the other.
+// drainWorkers calls do, which drains or undrains, for every worker first. With wait, it then waits
+// for each worker in turn.
 func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []string, do func(*client.Client, context.Context, string) (*taskraftv1.Worker, error), wait bool, waitTimeout time.Duration) error {
 	workers := make([]*taskraftv1.Worker, len(ids))
 	for i, id := range ids {
@@ -81,7 +82,8 @@ func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []strin
 	return list.Close()
 }
 
-// awaitDrained waits until the worker holds nothing. A lost session holds nothing.
+// awaitDrained waits until the worker holds no tasks. A worker whose session has expired holds
+// none.
 func awaitDrained(ctx context.Context, a *app.App, c *client.Client, w *taskraftv1.Worker) (*taskraftv1.Worker, error) {
 	ticker := time.NewTicker(drainPollInterval)
 	defer ticker.Stop()

@@ -11,12 +11,13 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// journal is a worker's own log of what the masters confirmed: one JSON line per
-// outcome, each written at once, so that a killed worker leaves whole lines.
+// journal is a worker's own log of the outcomes that the masters have confirmed. Each outcome is
+// one JSON line, which is written immediately in a single write, so that a killed worker leaves
+// only complete lines.
 type journal struct {
 	path     string
 	f        *os.File
-	fileInfo os.FileInfo // of f
+	fileInfo os.FileInfo // identifies f, to detect a rotation
 }
 
 type journalLine struct {
@@ -36,7 +37,8 @@ func openJournal(name string) (*journal, error) {
 	return j, nil
 }
 
-// open switches to the file that has the journal's name now. If that fails, the previous file stays open.
+// open switches to the file that is currently at the journal's path. If that fails, the previous
+// file stays open.
 func (j *journal) open() error {
 	f, err := os.OpenFile(j.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {

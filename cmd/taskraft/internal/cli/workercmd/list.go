@@ -47,7 +47,7 @@ func newWorkerList(a *app.App) *show.List[*taskraftv1.Worker] {
 	})
 }
 
-// workerState is the state's word, as in "online".
+// workerState returns the worker's state in lower case, such as "online".
 func workerState(w *taskraftv1.Worker) string {
 	return strings.ToLower(strings.TrimPrefix(w.GetState().String(), "WORKER_"))
 }
@@ -76,7 +76,7 @@ func workerQueues(w *taskraftv1.Worker) string {
 	return strings.Join(out, ",")
 }
 
-// describeResources says how much is in use of what the worker's tasks share.
+// describeResources describes how much of each of the worker's resources is in use.
 func describeResources(w *taskraftv1.Worker) (out []string) {
 	for _, name := range slices.Sorted(maps.Keys(w.GetHas())) {
 		out = append(out, fmt.Sprintf("%s of %s %s in use", quantity.FormatAmount(w.GetTaken()[name]), quantity.FormatAmount(w.GetHas()[name]), name))
@@ -88,7 +88,7 @@ func slotUsageText(w *taskraftv1.Worker) string {
 	return ifInSession(w, fmt.Sprintf("%d/%d", w.GetHeld(), w.GetSlots()))
 }
 
-// ifInSession is empty for a worker without a session.
+// ifInSession returns text if the worker has a session, and "" otherwise.
 func ifInSession(w *taskraftv1.Worker, text string) string {
 	if w.GetSession() == 0 {
 		return ""
@@ -96,8 +96,8 @@ func ifInSession(w *taskraftv1.Worker, text string) string {
 	return text
 }
 
-// lastContactText is how long ago the worker last called; of one without a session, when
-// that ended.
+// lastContactText formats the time since the worker's last call. For a worker without a session, it
+// formats the time since the session closed.
 func lastContactText(now time.Time, w *taskraftv1.Worker) string {
 	switch {
 	case w.GetSession() == 0:
@@ -143,7 +143,7 @@ func workerGetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// workerArgs checks the ids of at most most workers.
+// workerArgs returns a validator for one to maxWorkers worker ids.
 func workerArgs(verb string, maxWorkers int) func(*cobra.Command, []string) []settings.Problem {
 	form := settings.Match("a worker's id", workerIDPattern)
 	return func(_ *cobra.Command, args []string) []settings.Problem {
@@ -215,7 +215,7 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 	return nil
 }
 
-// joinOrAll lists what a worker runs; nothing stands for everything.
+// joinOrAll joins the kinds or programs that a worker runs. An empty list means "all".
 func joinOrAll(names []string) string {
 	if len(names) == 0 {
 		return "all"

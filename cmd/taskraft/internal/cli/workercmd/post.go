@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// postConfig is the settings of a worker that calls a web application.
+// postConfig holds the settings of a worker that delivers tasks to a web application as webhooks.
 type postConfig struct {
 	url, keyFile string
 

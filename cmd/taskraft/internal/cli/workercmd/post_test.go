@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/worker/command"
 )
 
-// A worker that only posts leaves programs to others: an application would take them for payloads.
+// A worker that only calls a webhook leaves command tasks to other workers, because the application
+// would take them for ordinary payloads.
 func TestWebhookOnlyWorkerRejectsCommands(t *testing.T) {
 	w, cfg := &workerConfig{post: postConfig{url: "http://127.0.0.1:1/"}}, worker.DefaultConfig()
 	if err := w.setHandlers(&cfg, command.Config{}); err != nil {

@@ -38,7 +38,7 @@ not JSON is published as a JSON string.`,
 				return exit.With(exit.Usage, "taskraft submit -- sh script.sh", "not running inside a task, or the worker does not support steps")
 			}
 			given := app.JSONOrText(args[1])
-			if args[1] == "" { // a text like any other, since VALUE cannot be left out
+			if args[1] == "" { // VALUE is required, so an empty argument is an empty string and not a missing value
 				given = ""
 			}
 			value, err := json.Marshal(given)

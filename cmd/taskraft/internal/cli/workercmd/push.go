@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// pushConfig is the settings of a worker that is called.
+// pushConfig holds the settings of a push worker, which the leader connects to.
 type pushConfig struct {
 	addr, advertise string
 	insecure        bool
@@ -60,7 +60,7 @@ func (p *pushConfig) check(exitWhenDone, secured bool) []settings.Problem {
 	return out
 }
 
-// advertisedAddr is the address that the masters dial.
+// advertisedAddr returns the address that the masters dial.
 func (p *pushConfig) advertisedAddr(l net.Listener) string {
 	if p.advertise != "" {
 		return p.advertise

@@ -50,7 +50,8 @@ Use --no-output if you do not need the output.`,
 	})
 }
 
-// runStep does a step of the task that runs this program, or repeats what it had written.
+// runStep runs argv as a step of the task that this process belongs to. If the step has already
+// succeeded, runStep prints its saved output instead.
 func runStep(a *app.App, name string, argv []string, noOutput bool) error {
 	socket := os.Getenv(stepport.SocketVariable)
 	if socket == "" {
@@ -68,7 +69,8 @@ func runStep(a *app.App, name string, argv []string, noOutput bool) error {
 		_, err := a.Out.Write(saved.Output)
 		return err
 	}
-	// Who asks the task to stop asks the command, too, which may finish what it does.
+	// Catch the stop signals and keep running. The command receives the same signals, and may still
+	// finish its work.
 	signal.Notify(make(chan os.Signal, 1), app.StopSignals...)
 	out := &outputRecorder{to: a.Out, maxBytes: call.MaxOutput}
 	cmd := exec.Command(argv[0], argv[1:]...)
@@ -90,7 +92,7 @@ func runStep(a *app.App, name string, argv []string, noOutput bool) error {
 	return call.Record(saved)
 }
 
-// outputRecorder passes output on, and keeps as much as a step can have.
+// outputRecorder forwards a command's output, and keeps a copy as long as it fits into a step.
 type outputRecorder struct {
 	to                   io.Writer
 	buf                  []byte
@@ -104,7 +106,7 @@ func (r *outputRecorder) Write(b []byte) (int, error) {
 	return r.to.Write(b)
 }
 
-// result is all of the output, or how much there was.
+// result returns the complete output, or only its size if it was too large to keep.
 func (r *outputRecorder) result() stepport.Left {
 	if r.totalBytes > r.maxBytes {
 		return stepport.Left{Dropped: r.totalBytes}

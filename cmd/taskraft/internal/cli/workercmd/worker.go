@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/worker/command"
 )
 
-// workerConfig is the settings of `taskraft worker run`.
+// workerConfig holds the settings of `taskraft worker run`.
 type workerConfig struct {
 	id              string
 	queues          []worker.Queue
@@ -46,7 +46,8 @@ type workerConfig struct {
 
 const workerIDPattern = `[A-Za-z0-9][A-Za-z0-9_.:@-]{0,127}`
 
-// workerSetting is a setting whose variable has the worker's prefix.
+// workerSetting completes r with the key worker.PATH in the configuration file, and a
+// TASKRAFT_WORKER_ environment variable that is named after its flag.
 func workerSetting(path string, r settings.Row) *settings.Row {
 	r.Env = "TASKRAFT_WORKER_" + strings.ToUpper(strings.ReplaceAll(r.Flag, "-", "_"))
 	return app.Setting("worker."+path, r)
@@ -87,7 +88,7 @@ func (w *workerConfig) runRows() settings.Table {
 	}
 }
 
-// limitRows are what programs may use.
+// limitRows returns the settings that limit the resources of each command.
 func (w *workerConfig) limitRows() settings.Table {
 	w.processesRow = workerSetting("limit_processes", settings.Row{
 		Flag: "limit-processes", Arg: "N", Value: settings.Int(&w.limits.Processes, 1, 1<<22, nil),
@@ -110,7 +111,7 @@ func (w *workerConfig) limitRows() settings.Table {
 	}
 }
 
-// lifecycleRows are when and how a worker ends.
+// lifecycleRows returns the settings for the worker's shutdown, its session TTL and its journal.
 func (w *workerConfig) lifecycleRows() settings.Table {
 	return settings.Table{
 		workerSetting("exit_when_done", settings.Row{
@@ -137,7 +138,8 @@ func checkProgram(s string) error {
 	return nil
 }
 
-// programList is programs, of which some may be in the home directory.
+// programList is a settings.Value for a list of programs. It expands paths that start in the home
+// directory.
 type programList struct {
 	settings.Value
 	p *[]string
@@ -157,7 +159,7 @@ func (l programList) Set(texts []string) error {
 	return nil
 }
 
-// checkEnvPattern accepts the name of a variable, with a * at its end for all that begin so.
+// checkEnvPattern accepts the name of an environment variable, or a prefix followed by *.
 func checkEnvPattern(s string) error {
 	if s == "" || strings.ContainsAny(strings.TrimSuffix(s, "*"), "=*\x00") {
 		return &settings.Invalid{Problem: "not an environment variable name", Want: "NAME or PREFIX_*; the value comes from the worker's environment"}
@@ -214,7 +216,8 @@ leader connects to the worker.`,
 	})
 }
 
-// runWorker runs a worker until it is told to end. With masters of its own it is in their cluster alone.
+// runWorker runs a worker until it is told to stop. If mastersFromFlag is set, the worker ignores
+// the cluster map and connects only to the cluster of --masters.
 func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag bool) error {
 	log := a.ServiceLogger()
 	drain, stopNow, stop := app.Drainable(ctx)
@@ -267,14 +270,15 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 	return err
 }
 
-// setHandlers sets what the worker does with tasks: it runs the programs, and posts the rest.
+// setHandlers installs the worker's handlers in cfg. Command tasks run their program, and with
+// --post all other tasks go to the webhook.
 func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) (err error) {
 	if w.post.url != "" {
 		if cfg.Default, err = w.post.handler(programs.Logger); err != nil {
 			return err
 		}
 	}
-	if len(w.allowedPrograms) == 0 { // to the application a program would be a payload like any other, and seem done
+	if len(w.allowedPrograms) == 0 { // the webhook would take a command for an ordinary payload, and the task would appear to succeed
 		cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: rejectProgram}
 		return nil
 	}
@@ -294,12 +298,14 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 	return nil
 }
 
-// rejectProgram leaves programs to other workers.
+// rejectProgram is the handler for command tasks if no program is allowed. It leaves the task to
+// other workers.
 func rejectProgram(context.Context, *worker.Task) (worker.Result, error) {
 	return worker.Result{}, worker.CannotRun(errors.New("this worker runs no programs: it has no --allow-command"))
 }
 
-// defaultWorkerID is unique to this process on this host.
+// defaultWorkerID returns an id that is unique to this process. It consists of the host name, the
+// pid and a random suffix.
 func defaultWorkerID() string {
 	host, err := os.Hostname()
 	if err != nil {

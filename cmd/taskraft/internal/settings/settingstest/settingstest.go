@@ -1,4 +1,4 @@
-// Package settingstest feeds typed values to a table of settings.
+// Package settingstest helps to test how a table of settings parses the user's input.
 package settingstest
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// Resolve resolves flags and variables and returns what is wrong.
+// Resolve resolves rows from args and env, and returns the problems one per line.
 func Resolve(rows settings.Table, env map[string]string, args ...string) string {
 	flags := pflag.NewFlagSet("t", pflag.ContinueOnError)
 	rows.Bind(flags)
@@ -24,7 +24,8 @@ func Resolve(rows settings.Table, env map[string]string, args ...string) string 
 	return strings.Join(lines, "\n")
 }
 
-// Check compares the value of a flag. A string in want also matches a part of the problems.
+// Check fails the test unless the flag's value got equals want without problems. If want is a
+// string, the test also passes if the problems contain that string.
 func Check(t *testing.T, flag, typed, problems string, got, want any) {
 	t.Helper()
 	switch text, isString := want.(string); {
