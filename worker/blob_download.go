@@ -13,38 +13,38 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// download returns a blob of the running task, or of its input or child. It retries until the attempt ends.
-func download(ctx context.Context, input uint64, ref string) ([]byte, error) {
-	life := lifeOf(ctx)
-	data, err := recorderOf(ctx).w.blobs.Download(life, TaskOf(ctx).ID, input, ref)
+// downloadBlob returns a blob of the running task, or of its input or child. It retries until the attempt ends.
+func downloadBlob(ctx context.Context, input uint64, ref string) ([]byte, error) {
+	handlerCtx := handlerContext(ctx)
+	data, err := recorderFrom(ctx).w.blobs.Download(handlerCtx, TaskOf(ctx).ID, input, ref)
 	switch {
 	case err == nil:
 		return data, nil
-	case life.Err() != nil:
-		return nil, context.Cause(life)
+	case handlerCtx.Err() != nil:
+		return nil, context.Cause(handlerCtx)
 	case status.Code(err) == codes.NotFound:
 		return nil, Permanent(fmt.Errorf("download a large value: %s", status.Convert(err).Message()))
 	}
 	return nil, fmt.Errorf("download a large value: %w", leaderconn.WrapAuthError(err))
 }
 
-// valueOf returns a value that is either inline or a blob.
-func valueOf(ctx context.Context, input uint64, inline []byte, ref string) ([]byte, error) {
+// loadValue returns a value that is either inline or a blob.
+func loadValue(ctx context.Context, input uint64, inline []byte, ref string) ([]byte, error) {
 	if ref == "" {
 		return inline, nil
 	}
-	return download(ctx, input, ref)
+	return downloadBlob(ctx, input, ref)
 }
 
 func (a *attempt) payloadSize() int { return max(len(a.task.Payload), blobref.Size(a.payloadBlob)) }
 
-// load downloads the payload and the step results before the handler starts, so that the order of a replay does not
+// loadBlobs downloads the payload and the step results before the handler starts, so that the order of a replay does not
 // depend on downloads.
-func (a *attempt) load(ctx context.Context) (err error) {
+func (a *attempt) loadBlobs(ctx context.Context) (err error) {
 	if a.payloadBlob != "" && len(a.task.Payload) == 0 {
-		a.task.Payload, err = download(ctx, 0, a.payloadBlob)
+		a.task.Payload, err = downloadBlob(ctx, 0, a.payloadBlob)
 	}
-	h := usedHistory(ctx)
+	h := existingHistory(ctx)
 	if h == nil || err != nil {
 		return err
 	}
@@ -54,5 +54,5 @@ func (a *attempt) load(ctx context.Context) (err error) {
 			large = append(large, s)
 		}
 	}
-	return blobcall.FillSteps(large, func(ref string) ([]byte, error) { return download(ctx, 0, ref) })
+	return blobcall.FillSteps(large, func(ref string) ([]byte, error) { return downloadBlob(ctx, 0, ref) })
 }

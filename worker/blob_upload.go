@@ -25,45 +25,45 @@ type blobStore interface {
 	Download(ctx context.Context, task, input uint64, ref string) ([]byte, error)
 }
 
-var errNoRoom = errors.New("the cluster has no room for a large value")
+var errBlobStorageFull = errors.New("the cluster has no room for a large value")
 
 // HasLargeValues reports whether the handler of ctx can return results and step results of up to 16 MiB. That needs
 // feature level 5, and a push worker must be able to reach the masters.
 func HasLargeValues(ctx context.Context) bool {
-	if attemptOf(ctx) == nil {
+	if attemptFrom(ctx) == nil {
 		return false
 	}
 	limits, _ := blobLimits(ctx) // it fails when the attempt is over
 	return limits != nil
 }
 
-func (w *worker) reachesMasters() bool {
-	return w.cfg.Push == nil || w.follow.Leader().GetClusterId() != ""
+func (w *worker) canReachMasters() bool {
+	return w.cfg.Push == nil || w.leaderConn.Leader().GetClusterId() != ""
 }
 
 // blobLimits returns nil if the worker cannot use blobs.
 func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
-	w := recorderOf(ctx).w
-	if !w.reachesMasters() {
+	w := recorderFrom(ctx).w
+	if !w.canReachMasters() {
 		return nil, nil
 	}
-	life, stop := despiteDraining(ctx)
+	callCtx, stop := withoutDrainCancel(ctx)
 	defer stop()
-	limits, err := w.blobs.Limits(life)
+	limits, err := w.blobs.Limits(callCtx)
 	if err != nil {
-		return nil, cmp.Or(context.Cause(life), fmt.Errorf("read the limits for large values: %w", leaderconn.WrapAuthError(err)))
+		return nil, cmp.Or(context.Cause(callCtx), fmt.Errorf("read the limits for large values: %w", leaderconn.WrapAuthError(err)))
 	}
 	return limits, nil
 }
 
-// despiteDraining returns a context that ends with the attempt, except in a graceful shutdown: finished work is
+// withoutDrainCancel returns a context that ends with the attempt, except in a graceful shutdown: finished work is
 // delivered for as long as the worker runs.
-func despiteDraining(ctx context.Context) (context.Context, func()) {
-	attempt := lifeOf(ctx)
-	out, cancel := context.WithCancelCause(recorderOf(ctx).life)
-	stop := context.AfterFunc(attempt, func() {
-		if why := context.Cause(attempt); !errors.Is(why, ErrDraining) {
-			cancel(why)
+func withoutDrainCancel(ctx context.Context) (context.Context, func()) {
+	handlerCtx := handlerContext(ctx)
+	out, cancel := context.WithCancelCause(recorderFrom(ctx).workerCtx)
+	stop := context.AfterFunc(handlerCtx, func() {
+		if cause := context.Cause(handlerCtx); !errors.Is(cause, ErrDraining) {
+			cancel(cause)
 		}
 	})
 	return out, func() {
@@ -73,31 +73,31 @@ func despiteDraining(ctx context.Context) (context.Context, func()) {
 }
 
 // uploadBlob stores a value for the current attempt, which must also send the reference. It waits for room until the
-// masters end the attempt, or returns errNoRoom after a timeout that is not 0.
+// masters end the attempt, or returns errBlobStorageFull after a timeout that is not 0.
 func uploadBlob(ctx context.Context, data []byte, timeout time.Duration) (string, error) {
-	w, t, ref := recorderOf(ctx).w, TaskOf(ctx), blobref.Of(data)
-	life, stop := despiteDraining(ctx)
+	w, t, ref := recorderFrom(ctx).w, TaskOf(ctx), blobref.Of(data)
+	uploadCtx, stop := withoutDrainCancel(ctx)
 	defer stop()
-	timer := &attemptOf(ctx).ctx.timeout
-	var pause leaderconn.Backoff
-	for since := (time.Time{}); ; pause.Wait(life, nil) {
-		err := w.blobs.Upload(life, blobcall.Owner{Task: t.ID, Fence: t.Fence}, ref, data)
+	timer := &attemptFrom(ctx).ctx.timeout
+	var backoff leaderconn.Backoff
+	for waitStart := (time.Time{}); ; backoff.Wait(uploadCtx, nil) {
+		err := w.blobs.Upload(uploadCtx, blobcall.Owner{Task: t.ID, Fence: t.Fence}, ref, data)
 		switch code := status.Code(err); {
 		case err == nil:
 			return ref, nil
-		case life.Err() != nil:
-			return "", fmt.Errorf("upload a large value: %w", context.Cause(life))
+		case uploadCtx.Err() != nil:
+			return "", fmt.Errorf("upload a large value: %w", context.Cause(uploadCtx))
 		case leaderconn.Reason(err) == reason.AttemptEnded:
 			return "", fmt.Errorf("upload a large value: %w", ErrLost)
 		case code != codes.ResourceExhausted && code != codes.Unavailable && code != codes.Aborted && code != codes.Internal:
 			return "", fmt.Errorf("upload a large value: %w", leaderconn.WrapAuthError(err))
-		case since.IsZero():
-			since = time.Now()
+		case waitStart.IsZero():
+			waitStart = time.Now()
 			timer.pause()
 			defer timer.resume()
 			w.log.Warn("waiting to upload a large value", "worker", w.cfg.ID, "task", t.ID, "err", status.Convert(err).Message())
-		case timeout > 0 && time.Since(since) > timeout:
-			return "", errNoRoom
+		case timeout > 0 && time.Since(waitStart) > timeout:
+			return "", errBlobStorageFull
 		}
 	}
 }

@@ -15,22 +15,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Below feature level 6, whose masters bundle small results, step results above crowdedResult are blobs too once a history
-// has crowdedBytes inline.
-const crowdedBytes, crowdedResult = 1 << 20, 1 << 10
+// Below feature level 6, whose masters bundle small results, step results above largeHistoryMaxInlineBytes are blobs too once a history
+// has largeHistoryBytes inline.
+const largeHistoryBytes, largeHistoryMaxInlineBytes = 1 << 20, 1 << 10
 
 // reserveTimeout is how long ReserveResult retries a rejected upload.
 const reserveTimeout = 5 * time.Second
 
-// reportLarge is reportOf for a result that may have to be a blob.
-func (w *worker) reportLarge(ctx context.Context, a *attempt, res Result, failure error) report {
-	r := reportOf(a, res, failure, len(res.Data))
+// buildLargeReport is buildReport for a result that may have to be a blob.
+func (w *worker) buildLargeReport(ctx context.Context, a *attempt, res Result, failure error) report {
+	r := buildReport(a, res, failure, len(res.Data))
 	if len(r.complete.GetResult())+len(r.fail.GetResult()) == 0 {
 		return r
 	}
-	switch ref, err := w.storeResult(ctx, res); {
+	switch ref, err := w.uploadResultIfLarge(ctx, res); {
 	case err != nil:
-		return reportOf(a, Result{}, cmp.Or(failure, err), 0)
+		return buildReport(a, Result{}, cmp.Or(failure, err), 0)
 	case ref == "":
 	case r.complete != nil:
 		r.complete.Result, r.complete.ResultBlob = nil, ref
@@ -45,42 +45,42 @@ func (w *worker) reportLarge(ctx context.Context, a *attempt, res Result, failur
 // it is stored in any case, and may delay other tasks. So use it for a result that has a smaller substitute, such as the details
 // of a failure, which stay for as long as the DEAD task.
 func ReserveResult(ctx context.Context, res Result) bool {
-	if attemptOf(ctx) == nil {
+	if attemptFrom(ctx) == nil {
 		return false
 	}
-	w := recorderOf(ctx).w
+	w := recorderFrom(ctx).w
 	if len(res.Data) <= min(w.cfg.MaxResult, blobcall.AlwaysInlineBytes) {
 		return true
 	}
 	if len(res.Data) > blobref.MaxSize || !HasLargeValues(ctx) {
 		return false
 	}
-	w.reserving.Lock()
-	defer w.reserving.Unlock()
-	room, err := w.blobs.Status(ctx)
-	if err != nil || room.GetUsed()+uint64(len(res.Data)) > room.GetLimit()/4*3 {
+	w.reserveMu.Lock()
+	defer w.reserveMu.Unlock()
+	usage, err := w.blobs.Status(ctx)
+	if err != nil || usage.GetUsed()+uint64(len(res.Data)) > usage.GetLimit()/4*3 {
 		return false
 	}
 	_, err = uploadBlob(ctx, res.Data, reserveTimeout)
 	return err == nil
 }
 
-// storeResult returns the reference of a result, or "" if it is sent inline.
-func (w *worker) storeResult(ctx context.Context, res Result) (string, error) {
-	limits, err := checkValue(ctx, "result", res, w.cfg.MaxResult)
+// uploadResultIfLarge returns the reference of a result, or "" if it is sent inline.
+func (w *worker) uploadResultIfLarge(ctx context.Context, res Result) (string, error) {
+	limits, err := checkValueSize(ctx, "result", res, w.cfg.MaxResult)
 	if limits == nil || len(res.Data) <= int(limits.GetMaxResult()) {
 		return "", err
 	}
 	return uploadBlob(ctx, res.Data, 0)
 }
 
-// checkValue returns the cluster's limits if a value can be a blob. Otherwise it may have up to inline bytes.
-func checkValue(ctx context.Context, name string, v Result, inline int) (limits *taskraftv1.BlobStatus, err error) {
+// checkValueSize returns the cluster's limits if a value can be a blob. Otherwise it may have up to inline bytes.
+func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (limits *taskraftv1.BlobStatus, err error) {
 	if err = blobcall.CheckSize(v.Data, v.ContentType); err == nil {
 		if limits, err = blobLimits(ctx); limits != nil || err != nil {
 			return limits, err
 		}
-		err = blobcall.CheckInline(v.Data, inline)
+		err = blobcall.CheckInline(v.Data, maxInline)
 	}
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("%s: %w", name, err))
@@ -88,14 +88,14 @@ func checkValue(ctx context.Context, name string, v Result, inline int) (limits 
 	return nil, nil
 }
 
-// storeStep replaces a step's result with a reference if it is large.
-func (h *history) storeStep(ctx context.Context, step *taskraftv1.StepDone) error {
+// uploadStepIfLarge replaces a step's result with a reference if it is large.
+func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDone) error {
 	size := len(step.GetResult())
-	if size <= maxStepResult && (size <= crowdedResult || !h.isCrowded(ctx)) {
+	if size <= maxInlineStepBytes && (size <= largeHistoryMaxInlineBytes || !h.mustSaveInlineSpace(ctx)) {
 		return nil
 	}
 	name := fmt.Sprintf("result of step %q", step.GetName())
-	limits, err := checkValue(ctx, name, Result{Data: step.GetResult(), ContentType: step.GetContentType()}, maxStepResult)
+	limits, err := checkValueSize(ctx, name, Result{Data: step.GetResult(), ContentType: step.GetContentType()}, maxInlineStepBytes)
 	if limits != nil {
 		step.ResultBlob, err = uploadBlob(ctx, step.GetResult(), 0)
 		step.Result = nil
@@ -103,17 +103,17 @@ func (h *history) storeStep(ctx context.Context, step *taskraftv1.StepDone) erro
 	return err
 }
 
-func (h *history) isCrowded(ctx context.Context) bool {
+func (h *history) mustSaveInlineSpace(ctx context.Context) bool {
 	h.mu.Lock()
 	bytes := h.size.bytes
 	h.mu.Unlock()
-	return bytes > crowdedBytes && recorderOf(ctx).recentLevel() < feature.LongHistories
+	return bytes > largeHistoryBytes && recorderFrom(ctx).recentLevel() < feature.LongHistories
 }
 
 // checkCall checks a child task or a restart, and reports whether its payload has to be a blob.
 func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large bool, _ error) {
 	if size := len(t.GetPayload()); size > blobcall.AlwaysInlineBytes && t.GetBroadcast() == nil {
-		limits, err := checkValue(ctx, name+": payload", Result{Data: t.GetPayload(), ContentType: t.GetContentType()}, maxFollowUpBytes)
+		limits, err := checkValueSize(ctx, name+": payload", Result{Data: t.GetPayload(), ContentType: t.GetContentType()}, maxFollowUpBytes)
 		if err != nil {
 			return false, err
 		}
@@ -122,15 +122,15 @@ func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large 
 			t.Payload = nil
 		}
 	}
-	if err := checkFollowUp([]*taskraftv1.TaskSpec{t}); err != nil {
+	if err := checkFollowUps([]*taskraftv1.TaskSpec{t}); err != nil {
 		return false, Permanent(fmt.Errorf("%s: %w", name, err))
 	}
 	return large, nil
 }
 
-// storeCalls returns waits as the current attempt sends them, with references for large payloads. The originals keep
+// uploadLargePayloads returns waits as the current attempt sends them, with references for large payloads. The originals keep
 // their bytes, because a later attempt of a kept handler may have to send them.
-func storeCalls(ctx context.Context, parks []*taskraftv1.Park) ([]*taskraftv1.Park, error) {
+func uploadLargePayloads(ctx context.Context, parks []*taskraftv1.Park) ([]*taskraftv1.Park, error) {
 	parks = slices.Clone(parks)
 	for i, p := range parks {
 		if len(p.GetCall().GetPayload()) <= blobcall.AlwaysInlineBytes {

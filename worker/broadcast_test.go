@@ -10,8 +10,8 @@ import (
 )
 
 // What is broadcast runs beside the slots, in a worker that has none free.
-func TestBroadcastRunsBesideTheSlots(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestBroadcastRunsWhenAllSlotsAreBusy(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	release := make(chan struct{})
 	r := startWorker(t, ms, Config{Slots: 1, Default: func(ctx context.Context, task *Task) (Result, error) {
 		if task.Broadcast == 0 {
@@ -24,12 +24,12 @@ func TestBroadcastRunsBesideTheSlots(t *testing.T) {
 	sv.send(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{
 		Task: 2, Fence: 102, Queue: "q", Attempt: 1, Timeout: durationpb.New(testTimeout), Broadcast: 7,
 	}}})
-	if got := sv.reports(1); got[0].Task != 2 {
+	if got := sv.collectReports(1); got[0].Task != 2 {
 		t.Fatalf("reported %v first, want the broadcast", got)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 2)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 2)
 	close(release)
-	sv.reports(1)
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	r.finish(sv)
+	sv.collectReports(1)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	r.stopCleanly(sv)
 }

@@ -38,12 +38,12 @@ func StartTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) *Future
 // so wait for them with [All]. A replay may pass the tasks in another order: from feature level 6,
 // each kind and payload gets its own result. Definition.FanOut in package task is the typed form.
 func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, limit int) []*Future[Result] {
-	err := needWorkflows(ctx, "a fan-out")
+	err := requireWorkflows(ctx, "a fan-out")
 	if err == nil && limit < 0 {
 		err = Permanent(fmt.Errorf("the limit of fan-out %q is %d, want 0 or more", name, limit))
 	}
 	if err != nil {
-		return failedCalls(len(tasks), err)
+		return failedFutures(len(tasks), err)
 	}
 	parks := make([]*taskraftv1.Park, len(tasks))
 	for i, t := range tasks {
@@ -70,7 +70,7 @@ func WithCancelSignal(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, cancelSignalKey{}, name)
 }
 
-func failedCalls(n int, err error) []*Future[Result] {
+func failedFutures(n int, err error) []*Future[Result] {
 	futures := make([]*Future[Result], n)
 	for i := range futures {
 		futures[i] = FailedFuture[Result](err)
@@ -80,7 +80,7 @@ func failedCalls(n int, err error) []*Future[Result] {
 
 // startCalls starts all of the calls, or none.
 func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*Future[Result] {
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	inputs := make([][]byte, len(parks)) // before their encryption
 	for i := 0; i < len(parks) && err == nil; i++ {
 		inputs[i] = parks[i].GetCall().GetPayload()
@@ -93,15 +93,15 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 		err = h.checkClaimedCall(ctx, parks[i], inputs[i])
 	}
 	if err == nil {
-		err = h.start(ctx, name, parks...)
+		err = h.queueWaits(ctx, name, parks...)
 	}
 	if err != nil {
-		return failedCalls(len(parks), err)
+		return failedFutures(len(parks), err)
 	}
-	sealer := sealerOf(ctx)
+	sealer := sealerFrom(ctx)
 	futures := make([]*Future[Result], len(parks))
 	for i, p := range parks {
-		futures[i] = Then(h.future(p), func(ctx context.Context, done *taskraftv1.Step) (Result, error) {
+		futures[i] = Then(h.newFuture(p), func(ctx context.Context, done *taskraftv1.Step) (Result, error) {
 			res, err := h.childResult(ctx, done)
 			if err != nil {
 				return Result{}, err
@@ -116,7 +116,7 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	p.Kind, p.NoInherit = taskraftv1.StepKind_STEP_CALL, ctx.Value(noInheritKey{}) != nil
 	if p.CancelSignal, _ = ctx.Value(cancelSignalKey{}).(string); p.CancelSignal != "" {
-		if err := errors.Join(checkStepName(p.CancelSignal), needLevel(ctx, feature.PendingSignals, "a cancel signal")); err != nil {
+		if err := errors.Join(checkStepName(p.CancelSignal), requireLevel(ctx, feature.PendingSignals, "a cancel signal")); err != nil {
 			return err
 		}
 	}
@@ -124,7 +124,7 @@ func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 		p.Call = new(taskraftv1.TaskSpec)
 	}
 	name := "call " + strconv.Quote(p.GetName())
-	if p.Call, err = sealerOf(ctx).SealCall(p.GetCall()); err != nil {
+	if p.Call, err = sealerFrom(ctx).SealCall(p.GetCall()); err != nil {
 		return Permanent(fmt.Errorf("%s: %w", name, err))
 	}
 	if _, err := checkCall(ctx, name, p.GetCall()); err != nil {
@@ -140,12 +140,12 @@ func (h *history) checkClaimedCall(ctx context.Context, p *taskraftv1.Park, inpu
 		return err
 	}
 	h.mu.Lock()
-	done, _ := h.find(idOf(p))
+	done, _ := h.find(parkID(p))
 	h.mu.Unlock()
 	if done != nil {
 		return nil
 	}
-	return Permanent(recorderOf(ctx).w.home.checkFollowing(p.GetCall()))
+	return Permanent(recorderFrom(ctx).w.home.checkSameCluster(p.GetCall()))
 }
 
 // childResult returns the result of a finished child task, or its CallError.
@@ -163,13 +163,13 @@ func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Resul
 	case child.GetUnavailable() != "":
 		return Result{}, Permanent(fmt.Errorf("read the result of call %q: task %d is %s", done.GetName(), done.GetTask(), child.GetUnavailable()))
 	case child.GetState() != taskraftv1.TaskState_SUCCEEDED:
-		why := child.GetError()
-		if why == "" {
-			why = child.GetReason()
+		reason := child.GetError()
+		if reason == "" {
+			reason = child.GetReason()
 		}
-		return Result{}, &CallError{Task: done.GetTask(), Text: child.GetState().String() + ": " + why}
+		return Result{}, &CallError{Task: done.GetTask(), Text: child.GetState().String() + ": " + reason}
 	}
-	data, err := valueOf(ctx, child.GetId(), child.GetResult(), child.GetResultBlob())
+	data, err := loadValue(ctx, child.GetId(), child.GetResult(), child.GetResultBlob())
 	h.mu.Lock()
 	h.childBytes += len(data)
 	h.mu.Unlock()
@@ -179,14 +179,14 @@ func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Resul
 // fetchOmitted reads a child task whose result did not fit into the history, together with the next
 // ones, which the handler is about to need.
 func (h *history) fetchOmitted(ctx context.Context, done *taskraftv1.Step) (*taskraftv1.Input, error) {
-	h.fetching.Lock()
-	defer h.fetching.Unlock()
+	h.fetchMu.Lock()
+	defer h.fetchMu.Unlock()
 	if child := h.fetched[done.GetTask()]; child != nil {
 		return child, nil
 	}
 	ids := []uint64{done.GetTask()}
 	h.mu.Lock()
-	for ; len(h.omitted) > 0 && len(ids) < inputsPage; h.omitted = h.omitted[1:] {
+	for ; len(h.omitted) > 0 && len(ids) < inputsPageSize; h.omitted = h.omitted[1:] {
 		if id := h.omitted[0]; id != ids[0] && h.fetched[id] == nil {
 			ids = append(ids, id)
 		}
@@ -196,7 +196,7 @@ func (h *history) fetchOmitted(ctx context.Context, done *taskraftv1.Step) (*tas
 		if err != nil {
 			return nil, err
 		}
-		put(&h.fetched, child.GetId(), child)
+		mapPut(&h.fetched, child.GetId(), child)
 	}
 	if child := h.fetched[done.GetTask()]; child != nil {
 		return child, nil

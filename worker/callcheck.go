@@ -14,14 +14,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// namedCalls is how many calls a warning lists.
-const namedCalls = 5
+// maxCallsInWarning is how many calls a warning lists.
+const maxCallsInWarning = 5
 
 // callChecks is the part of a history that notices mixed-up and forgotten child tasks. It is guarded by history.mu.
 type callChecks struct {
-	digests   map[string]uint64 // by name: of the input with which a call was started
-	displaced map[displacedInput]changedCall
-	unawaited map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
+	inputDigests map[string]uint64 // by name: of the input with which a call was started
+	displaced    map[displacedInput]changedCall
+	unawaited    map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
 }
 
 // displacedInput is the recorded input of a call that this run has made with another input.
@@ -32,8 +32,8 @@ type displacedInput struct {
 
 // changedCall is a call that has got the result of its recorded input, although it has another input now.
 type changedCall struct {
-	name     string
-	contents uint64 // the unorderedDigest of the present input
+	name          string
+	contentDigest uint64 // the unorderedDigest of the present input
 }
 
 // inputDigest is for a child task as the masters get it. Package sealed encrypts deterministically, so its digests are
@@ -57,7 +57,7 @@ func unorderedDigest(input []byte) (digest uint64) {
 
 // checkInput compares a claimed call with the recorded call of its name. Inputs may differ, as timestamps do. But a
 // numbered loop must not start an item again in place of an item that it has skipped. The handler then gets ErrParked,
-// as from checkType.
+// as from checkStepType.
 func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	warn, err := h.compareInput(p, input)
 	if warn {
@@ -70,46 +70,46 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name, digest := p.GetName(), p.GetInputDigest()
-	recorded := h.digests[name]
+	recorded := h.inputDigests[name]
 	if recorded == digest || h.dropped { // a dropped handler may pass on the zero values of its waits
 		return false, nil
 	}
 	if recorded != 0 {
 		warn = len(h.displaced) == 0
-		put(&h.displaced, displacedInput{nameStem(name), recorded}, changedCall{name, unorderedDigest(input)})
+		mapPut(&h.displaced, displacedInput{nameStem(name), recorded}, changedCall{name, unorderedDigest(input)})
 		return warn, nil
 	}
-	done, _ := h.find(idOf(p))
-	if _, open := h.open[idOf(p)]; open || done != nil { // it was started without a digest
+	done, _ := h.find(parkID(p))
+	if _, open := h.openWaits[parkID(p)]; open || done != nil { // it was started without a digest
 		return false, nil
 	}
 	first, repeated := h.displaced[displacedInput{nameStem(name), digest}]
-	if repeated && first.contents != unorderedDigest(input) {
-		h.changed = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
+	if repeated && first.contentDigest != unorderedDigest(input) {
+		h.mismatchErr = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
 			"name calls after their items instead of their positions, or fix the order in a step", name, first.name))
 		return false, &parkError{name: name}
 	}
-	put(&h.digests, name, digest)
+	mapPut(&h.inputDigests, name, digest)
 	return false, nil
 }
 
-// noteAwaited is called with mu held.
-func (h *history) noteAwaited(id stepID) {
+// markCallAwaited is called with mu held.
+func (h *history) markCallAwaited(id stepID) {
 	if id.kind == taskraftv1.StepKind_STEP_CALL {
 		delete(h.unawaited, id.name)
 	}
 }
 
-// warnOfUnawaited names the child tasks that the success of their parent takes away.
-func (h *history) warnOfUnawaited(ctx context.Context) {
+// warnAboutUnawaitedCalls names the child tasks that the success of their parent takes away.
+func (h *history) warnAboutUnawaitedCalls(ctx context.Context) {
 	h.mu.Lock()
 	names := slices.Sorted(maps.Keys(h.unawaited))
 	h.mu.Unlock()
 	if len(names) == 0 {
 		return
 	}
-	t, first := TaskOf(ctx), names[:min(len(names), namedCalls)]
+	t, first := TaskOf(ctx), names[:min(len(names), maxCallsInWarning)]
 	fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without waiting for %d of its child tasks, which are cancelled or never start: %q; "+
 		"to start a task that outlives its parent, submit it inside a step\n", len(names), first)
-	recorderOf(ctx).w.log.WarnContext(ctx, "child tasks not awaited", "worker", t.Worker, "task", t.ID, "calls", first)
+	recorderFrom(ctx).w.log.WarnContext(ctx, "child tasks not awaited", "worker", t.Worker, "task", t.ID, "calls", first)
 }

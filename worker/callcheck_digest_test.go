@@ -2,7 +2,7 @@ package worker
 
 import "testing"
 
-func TestUnorderedDigestTellsItemsApart(t *testing.T) {
+func TestUnorderedDigestIgnoresOrderButNotContent(t *testing.T) {
 	digest := func(input string) uint64 { return unorderedDigest([]byte(input)) }
 	if digest(`{"to":["ada","bob"],"n":1}`) != digest(`{"n":1,"to":["bob","ada"]}`) {
 		t.Error("another order gives another digest")

@@ -21,9 +21,9 @@ type callMatches struct {
 
 // siblingKey selects the recorded calls that have one input, and were started together under one numbered name.
 type siblingKey struct {
-	stem   string
-	since  int64 // Unix time in nanoseconds; 0 if this attempt has started the calls
-	digest uint64
+	stem      string
+	startTime int64 // Unix time in nanoseconds; 0 if this attempt has started the calls
+	digest    uint64
 }
 
 func callID(name string) stepID { return stepID{kind: taskraftv1.StepKind_STEP_CALL, name: name} }
@@ -44,7 +44,7 @@ func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 	}
 	for _, p := range calls {
 		p.Name = h.recordedName(p.GetName())
-		if err := h.claim(idOf(p)); err != nil {
+		if err := h.claim(parkID(p)); err != nil {
 			return err
 		}
 	}
@@ -53,14 +53,14 @@ func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 
 func (h *history) recordedName(name string) string { return cmp.Or(h.recordedNames[name], name) }
 
-// exchangeNames gives the handler's call an unclaimed recorded name, whose owner gets the call's former name.
-func (h *history) exchangeNames(name, recorded string) {
+// swapNames gives the handler's call an unclaimed recorded name, whose owner gets the call's former name.
+func (h *history) swapNames(name, recorded string) {
 	owner := cmp.Or(h.handlerNames[recorded], recorded)
 	vacated := h.recordedName(name)
-	put(&h.recordedNames, owner, vacated)
-	put(&h.handlerNames, vacated, owner)
-	put(&h.recordedNames, name, recorded)
-	put(&h.handlerNames, recorded, name)
+	mapPut(&h.recordedNames, owner, vacated)
+	mapPut(&h.handlerNames, vacated, owner)
+	mapPut(&h.recordedNames, name, recorded)
+	mapPut(&h.handlerNames, recorded, name)
 }
 
 // matchFanOut finds the recorded call for each input that has moved. The other inputs get the remaining names.
@@ -69,11 +69,11 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	unmatched := make(map[uint64][]string) // recorded names by digest
 	for i := 0; ; i++ {
 		name := h.recordedName(fanOutName(calls[0].GetGroup(), i))
-		digest := h.digests[name]
+		digest := h.inputDigests[name]
 		if i >= len(calls) && digest == 0 { // the recorded fan-out may be longer
 			break
 		}
-		if h.used[callID(name)] {
+		if h.claimed[callID(name)] {
 			continue
 		}
 		if i < len(calls) {
@@ -88,7 +88,7 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	}
 	for _, p := range moved {
 		if names := unmatched[p.GetInputDigest()]; len(names) > 0 {
-			h.exchangeNames(p.GetName(), names[0])
+			h.swapNames(p.GetName(), names[0])
 			unmatched[p.GetInputDigest()] = names[1:]
 		}
 	}
@@ -98,18 +98,18 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 // another time: in a sequential loop, a timestamp in an input can have advanced to the timestamp of a later call.
 func (h *history) matchSibling(p *taskraftv1.Park) {
 	own := h.recordedName(p.GetName())
-	if digest := h.digests[own]; digest == 0 || digest == p.GetInputDigest() || h.used[callID(own)] {
+	if digest := h.inputDigests[own]; digest == 0 || digest == p.GetInputDigest() || h.claimed[callID(own)] {
 		return
 	}
 	if h.siblings == nil {
 		h.indexSiblings()
 	}
-	key := h.siblingKeyOf(own, p.GetInputDigest())
+	key := h.makeSiblingKey(own, p.GetInputDigest())
 	for len(h.siblings[key]) > 0 {
 		name := h.siblings[key][0]
 		h.siblings[key] = h.siblings[key][1:]
-		if !h.used[callID(name)] {
-			h.exchangeNames(p.GetName(), name)
+		if !h.claimed[callID(name)] {
+			h.swapNames(p.GetName(), name)
 			return
 		}
 	}
@@ -117,8 +117,8 @@ func (h *history) matchSibling(p *taskraftv1.Park) {
 
 func (h *history) indexSiblings() {
 	h.siblings = make(map[siblingKey][]string)
-	for name, digest := range h.digests {
-		key := h.siblingKeyOf(name, digest)
+	for name, digest := range h.inputDigests {
+		key := h.makeSiblingKey(name, digest)
 		h.siblings[key] = append(h.siblings[key], name)
 	}
 	for _, names := range h.siblings {
@@ -126,10 +126,10 @@ func (h *history) indexSiblings() {
 	}
 }
 
-func (h *history) siblingKeyOf(name string, digest uint64) siblingKey {
-	since := h.open[callID(name)].GetSince()
+func (h *history) makeSiblingKey(name string, digest uint64) siblingKey {
+	since := h.openWaits[callID(name)].GetSince()
 	if done, _ := h.find(callID(name)); done != nil {
 		since = done.GetSince()
 	}
-	return siblingKey{stem: nameStem(name), since: since.AsTime().UnixNano(), digest: digest}
+	return siblingKey{stem: nameStem(name), startTime: since.AsTime().UnixNano(), digest: digest}
 }

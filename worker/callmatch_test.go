@@ -17,14 +17,14 @@ import (
 
 var echoChild = task.Define[string, string]("echo")
 
-// callForm starts a child for each input, and returns their results.
-type callForm func(ctx context.Context, inputs []string) ([]string, error)
+// callPattern starts a child for each input, and returns their results.
+type callPattern func(ctx context.Context, inputs []string) ([]string, error)
 
 func callInFanOut(ctx context.Context, inputs []string) ([]string, error) {
 	return echoChild.FanOut(ctx, "echo", inputs, 2).Get(ctx)
 }
 
-func callTogether(ctx context.Context, inputs []string) ([]string, error) {
+func callConcurrently(ctx context.Context, inputs []string) ([]string, error) {
 	var calls []*worker.Future[string]
 	for i, in := range inputs {
 		calls = append(calls, echoChild.Start(ctx, fmt.Sprint("echo ", i), in))
@@ -32,7 +32,7 @@ func callTogether(ctx context.Context, inputs []string) ([]string, error) {
 	return worker.All(calls...).Get(ctx)
 }
 
-func callInTurn(names ...string) callForm {
+func callSequentially(names ...string) callPattern {
 	return func(ctx context.Context, inputs []string) (results []string, _ error) {
 		for i, in := range inputs {
 			result, err := echoChild.Call(ctx, names[i], in)
@@ -45,9 +45,9 @@ func callInTurn(names ...string) callForm {
 	}
 }
 
-func TestCallsWhoseInputsChange(t *testing.T) {
+func TestCallsMatchChangedInputs(t *testing.T) {
 	for name, tt := range map[string]struct {
-		form            callForm
+		form            callPattern
 		runs            []string // the inputs of each attempt; the last are for all later attempts
 		result, started string
 	}{
@@ -56,11 +56,11 @@ func TestCallsWhoseInputsChange(t *testing.T) {
 		"a fan-out with duplicates":        {callInFanOut, []string{"a a", "b a a", "a b a"}, "a b a", "a a b"},
 		"a shorter fan-out":                {callInFanOut, []string{"a b c", "c"}, "c", "a b c"},
 		"a fan-out with a changed input":   {callInFanOut, []string{"a b c", "c x a"}, "c b a", "a b c"},
-		"numbered calls in another order":  {callTogether, []string{"a b b c d", "d b c a b"}, "d b c a b", "a b b c d"},
-		"a timestamp in a loop":            {callInTurn("n1", "n2"), []string{"t1 t1", "t2 t2"}, "t1 t2", "t1 t2"},
-		"the order within an input":        {callInTurn("n1", "n2"), []string{"a,b a,b", "b,a a,b"}, "a,b a,b", "a,b a,b"},
-		"unrelated names":                  {callInTurn("start", "end"), []string{"a b", "b a"}, "a a", "a a"},
-		"nothing is left to start":         {callInTurn("n1", "n2"), []string{"a b", "a b", "b a"}, "a b", "a b"},
+		"numbered calls in another order":  {callConcurrently, []string{"a b b c d", "d b c a b"}, "d b c a b", "a b b c d"},
+		"a timestamp in a loop":            {callSequentially("n1", "n2"), []string{"t1 t1", "t2 t2"}, "t1 t2", "t1 t2"},
+		"the order within an input":        {callSequentially("n1", "n2"), []string{"a,b a,b", "b,a a,b"}, "a,b a,b", "a,b a,b"},
+		"unrelated names":                  {callSequentially("start", "end"), []string{"a b", "b a"}, "a a", "a a"},
+		"nothing is left to start":         {callSequentially("n1", "n2"), []string{"a b", "a b", "b a"}, "a b", "a b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var mu sync.Mutex
@@ -94,7 +94,7 @@ func TestCallsWhoseInputsChange(t *testing.T) {
 }
 
 // The inputs are large values, and one child fails until the workflow is retried manually.
-func TestARetriedFanOutInAnotherOrder(t *testing.T) {
+func TestRetriedFanOutMatchesReorderedInputs(t *testing.T) {
 	padding := strings.Repeat(" ", 300<<10)
 	var mu sync.Mutex
 	inputs := []string{"a" + padding, "b" + padding, "c" + padding}

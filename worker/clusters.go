@@ -12,59 +12,59 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// home is the cluster of a worker that follows a map.
-type home struct {
-	cluster string
-	places  *clustermap.Map
+// homeCluster is the cluster of a worker that follows a map.
+type homeCluster struct {
+	cluster    string
+	clusterMap *clustermap.Map
 }
 
 // runClusters runs one worker for each cluster that has queues of cfg. They share the slots. When one
 // of them cannot go on, the others drain, too: whoever starts the process again should learn of it.
-func runClusters(ctx context.Context, cfg Config, boot string) error {
-	places, err := clustermap.Read(cfg.Clusters)
+func runClusters(ctx context.Context, cfg Config, bootID string) error {
+	clusterMap, err := clustermap.Read(cfg.Clusters)
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
 	queues := make(map[string][]Queue)
 	for _, q := range cfg.Queues {
-		for _, cluster := range places.ClustersFor(q.Name) {
+		for _, cluster := range clusterMap.ClustersFor(q.Name) {
 			queues[cluster] = append(queues[cluster], q)
 		}
 	}
-	if err := cfg.checkShared(len(queues)); err != nil {
+	if err := cfg.prepareForClusters(len(queues)); err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var all sync.WaitGroup
-	errs := make([]error, len(places.Clusters))
-	var shared *shares
+	var wg sync.WaitGroup
+	errs := make([]error, len(clusterMap.Clusters))
+	var balancer *slotBalancer
 	if len(queues) > 1 {
-		shared = newShares(cfg.Slots, len(queues))
-		all.Go(func() { shared.run(ctx) })
+		balancer = newSlotBalancer(cfg.Slots, len(queues))
+		wg.Go(func() { balancer.run(ctx) })
 	}
-	for i, cluster := range places.Clusters {
+	for i, cluster := range clusterMap.Clusters {
 		if queues[cluster.Name] == nil {
 			continue
 		}
-		own := cfg
-		own.Queues, own.Masters = queues[cluster.Name], cluster.Masters
-		own.Token, own.TokenFile, own.ClusterKeyFile, own.CAFile = "", cluster.TokenFile, cluster.ClusterKeyFile, cluster.CAFile
-		own.Logger = cfg.Logger.With("cluster", cluster.Name)
-		w := &worker{cfg: own, boot: boot, home: &home{cluster.Name, places}, shares: shared}
-		all.Go(func() {
+		clusterCfg := cfg
+		clusterCfg.Queues, clusterCfg.Masters = queues[cluster.Name], cluster.Masters
+		clusterCfg.Token, clusterCfg.TokenFile, clusterCfg.ClusterKeyFile, clusterCfg.CAFile = "", cluster.TokenFile, cluster.ClusterKeyFile, cluster.CAFile
+		clusterCfg.Logger = cfg.Logger.With("cluster", cluster.Name)
+		w := &worker{cfg: clusterCfg, bootID: bootID, home: &homeCluster{cluster.Name, clusterMap}, balancer: balancer}
+		wg.Go(func() {
 			defer stop()
 			if err := w.run(ctx); err != nil {
 				errs[i] = fmt.Errorf("cluster %s: %w", cluster.Name, err)
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// checkShared prepares a worker for several clusters, and refuses what it can only have in one.
-func (c *Config) checkShared(clusters int) error {
+// prepareForClusters prepares a worker for several clusters, and refuses what it can only have in one.
+func (c *Config) prepareForClusters(clusters int) error {
 	switch {
 	case clusters < 2:
 		return nil
@@ -75,33 +75,33 @@ func (c *Config) checkShared(clusters int) error {
 	case len(c.Has) > 0:
 		return errors.New("a worker with resources (Has) can serve only one cluster, but its queues are in several")
 	}
-	if tell := c.OnOutcome; tell != nil {
-		var one sync.Mutex
+	if onOutcome := c.OnOutcome; onOutcome != nil {
+		var mu sync.Mutex
 		c.OnOutcome = func(s Settled) {
-			one.Lock()
-			defer one.Unlock()
-			tell(s)
+			mu.Lock()
+			defer mu.Unlock()
+			onOutcome(s)
 		}
 	}
 	return nil
 }
 
-func (h *home) name() string {
+func (h *homeCluster) name() string {
 	if h == nil {
 		return ""
 	}
 	return h.cluster
 }
 
-// checkFollowing refuses tasks that belong to another cluster: the masters submit them together with
+// checkSameCluster refuses tasks that belong to another cluster: the masters submit them together with
 // what this one does.
-func (h *home) checkFollowing(specs ...*taskraftv1.TaskSpec) error {
+func (h *homeCluster) checkSameCluster(specs ...*taskraftv1.TaskSpec) error {
 	if h == nil {
 		return nil
 	}
 	for _, s := range specs {
-		if at := h.places.ClustersFor(s.GetQueue()); !slices.Contains(at, h.cluster) {
-			return fmt.Errorf("queue %s is in cluster %s, but a follow-up must stay in its task's cluster, %s: submit it with a client", cmp.Or(s.GetQueue(), "default"), at[0], h.cluster)
+		if clusters := h.clusterMap.ClustersFor(s.GetQueue()); !slices.Contains(clusters, h.cluster) {
+			return fmt.Errorf("queue %s is in cluster %s, but a follow-up must stay in its task's cluster, %s: submit it with a client", cmp.Or(s.GetQueue(), "default"), clusters[0], h.cluster)
 		}
 	}
 	return nil

@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// twoClusters writes a map of the clusters a and b, each with a queue of its name.
-func twoClusters(t *testing.T, a, b []string) (file string) {
+// writeTwoClusterMap writes a map of the clusters a and b, each with a queue of its name.
+func writeTwoClusterMap(t *testing.T, a, b []string) (file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "clusters.json")
 	data, err := json.Marshal(map[string]any{
@@ -48,16 +48,16 @@ func startWorker(t *testing.T, cfg worker.Config) {
 	})
 }
 
-func TestAWorkerServesSeveralClusters(t *testing.T) {
+func TestWorkerServesSeveralClusters(t *testing.T) {
 	a, b := tasktest.Start(t), tasktest.Start(t)
-	var runs, running, most atomic.Int32
+	var runs, running, maxRunning atomic.Int32
 	startWorker(t, worker.Config{
-		Clusters: twoClusters(t, a.Addrs(), b.Addrs()), Slots: 3, Queues: []worker.Queue{{Name: "a"}, {Name: "b"}, {Name: "both"}},
+		Clusters: writeTwoClusterMap(t, a.Addrs(), b.Addrs()), Slots: 3, Queues: []worker.Queue{{Name: "a"}, {Name: "b"}, {Name: "both"}},
 		Default: func(_ context.Context, t *worker.Task) (worker.Result, error) {
 			runs.Add(1)
 			n := running.Add(1)
 			defer running.Add(-1)
-			for old := most.Load(); n > old && !most.CompareAndSwap(old, n); old = most.Load() {
+			for old := maxRunning.Load(); n > old && !maxRunning.CompareAndSwap(old, n); old = maxRunning.Load() {
 			}
 			time.Sleep(time.Millisecond) // simulates work
 			return worker.Result{Data: []byte(t.Cluster)}, nil
@@ -89,16 +89,16 @@ func TestAWorkerServesSeveralClusters(t *testing.T) {
 	if int(runs.Load()) != len(handles) {
 		t.Error(invariant.Violation("S7", "the handler ran %d times for %d tasks", runs.Load(), len(handles)))
 	}
-	if most.Load() > 3 {
-		t.Errorf("%d handlers ran at once in 3 slots", most.Load())
+	if maxRunning.Load() > 3 {
+		t.Errorf("%d handlers ran at once in 3 slots", maxRunning.Load())
 	}
 }
 
 // What follows a task is in the log entry of its completion, and so in its cluster.
-func TestWhatFollowsATaskStaysInItsCluster(t *testing.T) {
+func TestFollowUpsAndChildrenStayInTheirCluster(t *testing.T) {
 	a, b := tasktest.Start(t), tasktest.Start(t)
 	startWorker(t, worker.Config{
-		Clusters: twoClusters(t, a.Addrs(), b.Addrs()), Queues: []worker.Queue{{Name: "a"}, {Name: "b"}},
+		Clusters: writeTwoClusterMap(t, a.Addrs(), b.Addrs()), Queues: []worker.Queue{{Name: "a"}, {Name: "b"}},
 		Handlers: map[string]worker.Handler{
 			"follow": func(_ context.Context, t *worker.Task) (worker.Result, error) {
 				return worker.Result{FollowUp: []*taskraftv1.TaskSpec{{Queue: string(t.Payload)}}}, nil
@@ -119,8 +119,8 @@ func TestWhatFollowsATaskStaysInItsCluster(t *testing.T) {
 	}
 }
 
-func TestWhatAWorkerCannotShare(t *testing.T) {
-	file := twoClusters(t, []string{"127.0.0.1:1"}, []string{"127.0.0.1:1"})
+func TestInvalidMultiClusterConfigs(t *testing.T) {
+	file := writeTwoClusterMap(t, []string{"127.0.0.1:1"}, []string{"127.0.0.1:1"})
 	none := func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }
 	for want, cfg := range map[string]worker.Config{
 		"ExitWhenDone requires all queues to be in one cluster":    {Clusters: file, Queues: []worker.Queue{{Name: "both"}}, ExitWhenDone: true},

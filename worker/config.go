@@ -167,12 +167,12 @@ func (c Config) Format(s fmt.State, verb rune) {
 // LogValue implements slog.LogValuer. It logs the token's id in place of the token.
 func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
 
-// complete fills in what has a default and checks the rest. All problems are
+// setDefaultsAndValidate fills in what has a default and checks the rest. All problems are
 // returned at once.
-func (c *Config) complete(boot string) error {
+func (c *Config) setDefaultsAndValidate(bootID string) error {
 	d := DefaultConfig()
 	if c.ID == "" {
-		c.ID = hostID(boot)
+		c.ID = defaultWorkerID(bootID)
 	}
 	if len(c.Queues) == 0 {
 		c.Queues = d.Queues
@@ -211,7 +211,7 @@ func (c *Config) complete(boot string) error {
 		errs = append(errs, errors.New("a middleware is nil"))
 	}
 	if c.Push != nil {
-		errs = append(errs, c.Push.check(c))
+		errs = append(errs, c.Push.validate(c))
 	}
 	if c.Slots < 1 || c.Slots > maxSlots {
 		errs = append(errs, fmt.Errorf("slots: got %d, want 1 to %d", c.Slots, maxSlots))
@@ -243,8 +243,8 @@ func (c *Config) complete(boot string) error {
 	return errors.Join(errs...)
 }
 
-// warnOfUnservedQueues warns of typed handlers whose definitions submit to a queue that the worker does not serve.
-func (c *Config) warnOfUnservedQueues() {
+// warnAboutUnservedQueues warns of typed handlers whose definitions submit to a queue that the worker does not serve.
+func (c *Config) warnAboutUnservedQueues() {
 	for _, kind := range slices.Sorted(maps.Keys(c.Handlers)) {
 		queue := handlerinfo.RegisteredQueue(kind)
 		isServed := slices.ContainsFunc(c.Queues, func(q Queue) bool { return cmp.Or(q.Name, "default") == queue })
@@ -262,16 +262,16 @@ func (c *Config) applyMiddleware() {
 	}
 	handlers := make(map[string]Handler, len(c.Handlers))
 	for kind, h := range c.Handlers {
-		handlers[kind] = wrap(h, c.Middleware)
+		handlers[kind] = wrapHandler(h, c.Middleware)
 	}
 	c.Handlers = handlers
 	if c.Default != nil {
-		c.Default = wrap(c.Default, c.Middleware)
+		c.Default = wrapHandler(c.Default, c.Middleware)
 	}
 }
 
-// hostID makes a worker id from the host's name and the boot id.
-func hostID(boot string) string {
+// defaultWorkerID makes a worker id from the host's name and the boot id.
+func defaultWorkerID(bootID string) string {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "worker"
@@ -286,5 +286,5 @@ func hostID(boot string) string {
 	if host == "" {
 		host = "worker"
 	}
-	return host + "-" + boot[:8]
+	return host + "-" + bootID[:8]
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // A worker that was given the HTTP port ends and says so, instead of trying for ever.
-func TestNoAddressIsAMasters(t *testing.T) {
+func TestRunFailsIfNoAddressIsAMaster(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
 	addr := web.Listener.Addr().String()

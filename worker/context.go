@@ -12,34 +12,34 @@ import (
 // when the handler uses it: short handlers never pay for it.
 type taskContext struct {
 	base    context.Context
-	of      *attempt
+	attempt *attempt
 	timeout attemptTimer
 	watch   contextWatch
 
 	mu        sync.Mutex
-	real      context.Context
+	inner     context.Context
 	cancel    context.CancelCauseFunc
 	stopTimer func() // may be nil
 	cause     error  // why it ended, if it did before it was made
 }
 
-func (c *taskContext) get() context.Context {
+func (c *taskContext) materialize() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.real == nil {
+	if c.inner == nil {
 		var parent context.Context
 		parent, c.stopTimer = c.timeout.start(c.base)
-		c.real, c.cancel = context.WithCancelCause(parent)
+		c.inner, c.cancel = context.WithCancelCause(parent)
 		if c.cause != nil {
 			c.cancel(c.cause)
 		}
 	}
-	return c.real
+	return c.inner
 }
 
-// end cancels the context; the first cause stays. A nil cause is that its handler
+// cancelWith cancels the context; the first cause stays. A nil cause is that its handler
 // returned.
-func (c *taskContext) end(cause error) {
+func (c *taskContext) cancelWith(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cause == nil {
@@ -56,52 +56,52 @@ func (c *taskContext) end(cause error) {
 	}
 }
 
-// endCause returns the cause of end, nil while it was not called.
-func (c *taskContext) endCause() error {
+// cancelCause returns the cause of end, nil while it was not called.
+func (c *taskContext) cancelCause() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cause
 }
 
-func (c *taskContext) Deadline() (time.Time, bool) { return c.timeout.get() }
-func (c *taskContext) Err() error                  { return c.get().Err() }
+func (c *taskContext) Deadline() (time.Time, bool) { return c.timeout.currentDeadline() }
+func (c *taskContext) Err() error                  { return c.materialize().Err() }
 
 func (c *taskContext) Done() <-chan struct{} {
-	c.watch.noteUse(c)
-	return c.get().Done()
+	c.watch.observeUse(c)
+	return c.materialize().Done()
 }
 
 // Value is also called by every context that was derived from this one.
 func (c *taskContext) Value(key any) any {
 	switch key.(type) {
 	case attemptKey:
-		return c.of
+		return c.attempt
 	case keptKey, operationKey, sagaKey, timeoutKey:
 		return nil
 	}
-	c.watch.noteUse(c)
-	return c.get().Value(key)
+	c.watch.observeUse(c)
+	return c.materialize().Value(key)
 }
 
-// relayContext is the context of a kept handler. It has the deadline of the handler's latest attempt, and ends with
+// keptContext is the context of a kept handler. It has the deadline of the handler's latest attempt, and ends with
 // that attempt, unless that was suspended.
-type relayContext struct {
+type keptContext struct {
 	base    context.Context
 	handler *keptHandler
 	done    chan struct{}
 }
 
-func (c *relayContext) Deadline() (time.Time, bool) {
+func (c *keptContext) Deadline() (time.Time, bool) {
 	a := c.handler.attempt.Load()
-	if a.ctx.endCause() == context.Canceled { // between two attempts, a passed deadline would fail all network calls
+	if a.ctx.cancelCause() == context.Canceled { // between two attempts, a passed deadline would fail all network calls
 		return time.Time{}, false
 	}
 	return a.ctx.Deadline()
 }
 
-func (c *relayContext) Done() <-chan struct{} { return c.done }
+func (c *keptContext) Done() <-chan struct{} { return c.done }
 
-func (c *relayContext) Err() error {
+func (c *keptContext) Err() error {
 	select {
 	case <-c.done:
 		return c.handler.attempt.Load().ctx.Err()
@@ -110,7 +110,7 @@ func (c *relayContext) Err() error {
 	}
 }
 
-func (c *relayContext) Value(key any) any {
+func (c *keptContext) Value(key any) any {
 	if key == (keptKey{}) {
 		return c.handler
 	}
@@ -122,18 +122,18 @@ func (c *relayContext) Value(key any) any {
 
 type keptKey struct{}
 
-// keptOf returns nil unless the handler of ctx can outlive its attempt.
-func keptOf(ctx context.Context) *keptHandler {
+// keptHandlerFrom returns nil unless the handler of ctx can outlive its attempt.
+func keptHandlerFrom(ctx context.Context) *keptHandler {
 	k, _ := ctx.Value(keptKey{}).(*keptHandler)
 	return k
 }
 
-// lifeOf returns the context with which the worker has called the handler of ctx.
-func lifeOf(ctx context.Context) context.Context {
-	if k := keptOf(ctx); k != nil {
+// handlerContext returns the context with which the worker has called the handler of ctx.
+func handlerContext(ctx context.Context) context.Context {
+	if k := keptHandlerFrom(ctx); k != nil {
 		return k.ctx
 	}
-	return &attemptOf(ctx).ctx
+	return &attemptFrom(ctx).ctx
 }
 
 // attemptKey leads from a handler's context to its attempt.
@@ -144,7 +144,7 @@ func (a *attempt) IsOfTask(cluster string, id uint64) bool {
 	return a.task.ID == id && a.task.Cluster == cluster
 }
 
-func attemptOf(ctx context.Context) *attempt {
+func attemptFrom(ctx context.Context) *attempt {
 	a, _ := ctx.Value(attemptKey{}).(*attempt)
 	return a
 }
@@ -155,7 +155,7 @@ func attemptOf(ctx context.Context) *attempt {
 // The handler of a workflow can continue in a later attempt, so call TaskOf again after a wait for the current
 // fencing token and deadline.
 func TaskOf(ctx context.Context) *Task {
-	if a := attemptOf(ctx); a != nil {
+	if a := attemptFrom(ctx); a != nil {
 		return &a.task
 	}
 	return nil

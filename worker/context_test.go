@@ -12,20 +12,20 @@ func TestTaskContext(t *testing.T) {
 	type key struct{}
 	for name, check := range map[string]func(t *testing.T, c *taskContext){
 		"ended before it was looked at": func(t *testing.T, c *taskContext) {
-			c.end(ErrLost)
-			c.end(ErrDraining)
+			c.cancelWith(ErrLost)
+			c.cancelWith(ErrDraining)
 			<-c.Done()
-			if !errors.Is(c.Err(), context.Canceled) || context.Cause(c) != ErrLost || c.endCause() != ErrLost {
-				t.Fatalf("%v, %v, %v", c.Err(), context.Cause(c), c.endCause())
+			if !errors.Is(c.Err(), context.Canceled) || context.Cause(c) != ErrLost || c.cancelCause() != ErrLost {
+				t.Fatalf("%v, %v, %v", c.Err(), context.Cause(c), c.cancelCause())
 			}
 		},
 		"ended while it is watched": func(t *testing.T, c *taskContext) {
 			child, cancel := context.WithCancel(c)
 			defer cancel()
-			if c.Err() != nil || c.endCause() != nil || c.Value(key{}) != "v" {
+			if c.Err() != nil || c.cancelCause() != nil || c.Value(key{}) != "v" {
 				t.Fatal("not alive")
 			}
-			c.end(ErrCancelled)
+			c.cancelWith(ErrCancelled)
 			<-child.Done()
 			if context.Cause(child) != ErrCancelled {
 				t.Fatal(context.Cause(child))
@@ -38,7 +38,7 @@ func TestTaskContext(t *testing.T) {
 			}
 		},
 		"its handler has returned": func(t *testing.T, c *taskContext) {
-			c.end(nil)
+			c.cancelWith(nil)
 			if c.Err() == nil {
 				t.Fatal("alive after its end")
 			}
@@ -54,7 +54,7 @@ func TestTaskContext(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := &taskContext{base: context.WithValue(t.Context(), key{}, "v"), timeout: attemptTimer{deadline: time.Now().Add(time.Minute)}}
 				check(t, c)
-				c.end(nil)
+				c.cancelWith(nil)
 			})
 		})
 	}

@@ -20,28 +20,28 @@ var packagePrefix = reflect.TypeFor[Task]().PkgPath() + "."
 
 // contextWatch notices that a goroutine of a handler, other than the first, uses its context outside steps and waits.
 type contextWatch struct {
-	uses   atomic.Int32
-	shared atomic.Bool
+	uses                 atomic.Int32
+	usedByOtherGoroutine atomic.Bool
 }
 
-// noteUse is called directly by a method of ctx.
-func (w *contextWatch) noteUse(ctx context.Context) {
-	if w.shared.Load() || w.uses.Load() >= maxWatchedUses {
+// observeUse is called directly by a method of ctx.
+func (w *contextWatch) observeUse(ctx context.Context) {
+	if w.usedByOtherGoroutine.Load() || w.uses.Load() >= maxWatchedUses {
 		return
 	}
 	w.uses.Add(1)
-	if calledThroughPackage() {
+	if isPackageOnStack() {
 		return
 	}
-	w.shared.Store(true)
-	if h := usedHistory(ctx); h != nil {
-		h.noteLeftBehind()
+	w.usedByOtherGoroutine.Store(true)
+	if h := existingHistory(ctx); h != nil {
+		h.recordBackgroundWork()
 	}
 }
 
-// calledThroughPackage reports whether a function of this package has led to the call of the context's method.
-func calledThroughPackage() bool {
-	const ownFrames = 4 // runtime.Callers, this function, noteUse and the method
+// isPackageOnStack reports whether a function of this package has led to the call of the context's method.
+func isPackageOnStack() bool {
+	const ownFrames = 4 // runtime.Callers, this function, observeUse and the method
 	var callers [64]uintptr
 	for skip := ownFrames; ; skip += len(callers) {
 		n := runtime.Callers(skip, callers[:])
@@ -56,20 +56,20 @@ func calledThroughPackage() bool {
 	}
 }
 
-// watchOf returns the watch of the handler that has this context.
-func watchOf(ctx context.Context) *contextWatch {
-	if k := keptOf(ctx); k != nil {
+// contextWatchFrom returns the watch of the handler that has this context.
+func contextWatchFrom(ctx context.Context) *contextWatch {
+	if k := keptHandlerFrom(ctx); k != nil {
 		return &k.watch
 	}
-	return &attemptOf(ctx).ctx.watch
+	return &attemptFrom(ctx).ctx.watch
 }
 
-// watched makes a context that the worker has derived for a handler report its uses, as a taskContext does.
-func watched(ctx context.Context) context.Context {
-	if attemptOf(ctx) == nil {
+// withContextWatch makes a context that the worker has derived for a handler report its uses, as a taskContext does.
+func withContextWatch(ctx context.Context) context.Context {
+	if attemptFrom(ctx) == nil {
 		return ctx
 	}
-	return &watchedContext{Context: ctx, watch: watchOf(ctx)}
+	return &watchedContext{Context: ctx, watch: contextWatchFrom(ctx)}
 }
 
 type watchedContext struct {
@@ -78,7 +78,7 @@ type watchedContext struct {
 }
 
 func (c *watchedContext) Done() <-chan struct{} {
-	c.watch.noteUse(c)
+	c.watch.observeUse(c)
 	return c.Context.Done()
 }
 
@@ -86,7 +86,7 @@ func (c *watchedContext) Value(key any) any {
 	switch key.(type) {
 	case attemptKey, keptKey, operationKey, sagaKey, timeoutKey: // frequent, and never the handler's own
 	default:
-		c.watch.noteUse(c)
+		c.watch.observeUse(c)
 	}
 	return c.Context.Value(key)
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/internal/input/retryafter"
 )
 
-// defaultSnooze is how long a task snoozes if a provider's response has no readable delay.
-const defaultSnooze = 10 * time.Second
+// defaultSnoozeDelay is how long a task snoozes if a provider's response has no readable delay.
+const defaultSnoozeDelay = 10 * time.Second
 
 type retryError struct {
 	error
@@ -52,5 +52,5 @@ func SnoozeHeader(value string) error {
 	if d, ok := retryafter.Parse(value, time.Now()); ok {
 		return Snooze(d)
 	}
-	return Snooze(defaultSnooze)
+	return Snooze(defaultSnoozeDelay)
 }

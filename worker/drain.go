@@ -6,42 +6,42 @@ import (
 )
 
 // drain hands back what has not begun, now and from now on.
-func (t *table) drain() {
+func (t *attemptTable) drain() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.draining = true
-	t.handBackQueued()
-	t.announce()
+	t.releaseQueued()
+	t.announceSlotState()
 }
 
-// handBackQueued hands back what has not begun. Called with mu held.
-func (t *table) handBackQueued() {
-	for _, p := range []*pool{&t.pool, &t.reserved} {
+// releaseQueued hands back what has not begun. Called with mu held.
+func (t *attemptTable) releaseQueued() {
+	for _, p := range []*slotPool{&t.pool, &t.broadcastPool} {
 		for _, a := range p.queue {
-			t.finish(a, release(&a.task))
+			t.finish(a, releaseReport(&a.task))
 		}
 		p.queue = nil
 	}
 }
 
-// cancelAll ends the contexts of all running handlers.
-func (t *table) cancelAll(cause error) {
+// cancelRunning ends the contexts of all running handlers.
+func (t *attemptTable) cancelRunning(cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, a := range t.held {
-		if a.stage == running {
-			a.ctx.end(cause)
+		if a.stage == stageRunning {
+			a.ctx.cancelWith(cause)
 		}
 	}
 }
 
-// releaseAll hands back what still runs and returns how many there were.
-func (t *table) releaseAll() (n int) {
+// releaseRunning hands back what still runs and returns how many there were.
+func (t *attemptTable) releaseRunning() (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, a := range t.held {
-		if a.stage == running {
-			t.finish(a, release(&a.task))
+		if a.stage == stageRunning {
+			t.finish(a, releaseReport(&a.task))
 			n++
 		}
 	}
@@ -49,29 +49,29 @@ func (t *table) releaseAll() (n int) {
 }
 
 // stopTimers ends what would act on a closed table. Called with mu held.
-func (t *table) stopTimers() {
-	for _, timer := range []*time.Timer{t.late, t.resumeTimer, t.repairs.timer} {
+func (t *attemptTable) stopTimers() {
+	for _, timer := range []*time.Timer{t.slotWaitTimer, t.resumeTimer, t.repairs.timer} {
 		if timer != nil {
 			timer.Stop()
 		}
 	}
 }
 
-// leave closes a channel by which the worker leaves, and has all who wait look at it.
-func (t *table) leave(c chan struct{}) {
+// closeAndNotify closes a channel by which the worker leaves, and has all who wait look at it.
+func (t *attemptTable) closeAndNotify(c chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	close(c)
-	t.notify()
+	t.notifyWaiters()
 }
 
-// inactive, onlyStuck and settled are conditions for wait.
-func (t *table) inactive() bool  { return t.active == 0 }
-func (t *table) onlyStuck() bool { return t.active <= len(t.stuck) }
-func (t *table) settled() bool   { return len(t.held) == 0 }
+// isIdle, hasOnlyStuck and settled are conditions for wait.
+func (t *attemptTable) isIdle() bool       { return t.active == 0 }
+func (t *attemptTable) hasOnlyStuck() bool { return t.active <= len(t.stuck) }
+func (t *attemptTable) isEmpty() bool      { return len(t.held) == 0 }
 
-// wait waits until cond, which is called with mu held, is true, or ctx ends.
-func (t *table) wait(ctx context.Context, cond func() bool) bool {
+// waitUntil waits until cond, which is called with mu held, is true, or ctx ends.
+func (t *attemptTable) waitUntil(ctx context.Context, cond func() bool) bool {
 	for {
 		t.mu.Lock()
 		if cond() {
@@ -91,7 +91,7 @@ func (t *table) wait(ctx context.Context, cond func() bool) bool {
 	}
 }
 
-func (t *table) notify() {
+func (t *attemptTable) notifyWaiters() {
 	if t.changed != nil {
 		close(t.changed)
 		t.changed = nil

@@ -20,10 +20,10 @@ var ErrParked = errors.New("the task is suspended, and its handler will run agai
 
 // parkError is an ErrParked.
 type parkError struct {
-	name    string              // of a wait
-	dropped *history            // nil if only one branch ends
-	restart *taskraftv1.Restart // instead of waiting
-	large   bool                // the restart's payload has to be a blob
+	name         string              // of a wait
+	dropped      *history            // nil if only one branch ends
+	restart      *taskraftv1.Restart // instead of waiting
+	largePayload bool                // the restart's payload has to be a blob
 }
 
 func (e *parkError) Error() string { return ErrParked.Error() + ": " + e.name }
@@ -34,7 +34,7 @@ func (e *parkError) Is(target error) bool {
 	if h := e.dropped; h != nil && target == ErrParked {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.allow(currentGoroutine())
+		h.allowBranch(currentGoroutine())
 	}
 	return false
 }
@@ -49,9 +49,9 @@ func isParked(err error) bool {
 
 // isRecordedFailure reports whether err has a failure that every replay gets too.
 func isRecordedFailure(err error) bool {
-	_, ofCall := errors.AsType[*CallError](err)
-	_, ofStep := errors.AsType[*StepError](err)
-	return ofCall || ofStep || errors.Is(err, ErrNotInTime)
+	_, isCallError := errors.AsType[*CallError](err)
+	_, isStepError := errors.AsType[*StepError](err)
+	return isCallError || isStepError || errors.Is(err, ErrNotInTime)
 }
 
 // branchState is what a goroutine of a dropped handler knows.
@@ -63,21 +63,21 @@ const (
 	branchAllowed                    // it has tested for that error
 )
 
-// unwinding is the part of a history that concerns a dropped handler. It is guarded by history.mu.
-type unwinding struct {
-	dropped  bool
-	branches map[goroutineID]branchState
-	allowAll bool              // unknown branches may continue
-	contexts []context.Context // of the waits that have returned ErrParked
-	refused  string            // the first step that was not started
-	overdue  *time.Timer       // for warnIfOverdue
+// dropState is the part of a history that concerns a dropped handler. It is guarded by history.mu.
+type dropState struct {
+	dropped           bool
+	branches          map[goroutineID]branchState
+	allowAll          bool              // unknown branches may continue
+	parkedContexts    []context.Context // of the waits that have returned ErrParked
+	firstRejectedStep string            // the first step that was not started
+	overdueTimer      *time.Timer       // for warnIfOverdue
 
-	idleFor     time.Duration // before the drop
-	quietSince  time.Time     // the drop, or the end of a step that was running then
-	late        bool          // an unknown branch had more to do
-	lag         time.Duration // the longest time from quietSince until that showed
-	lateFailure bool          // such a branch has got a recorded failure
-	onLate      func()        // for a goroutine that outlives the handler
+	idleBeforeDrop time.Duration // before the drop
+	quietSince     time.Time     // the drop, or the end of a step that was running then
+	hasLateBranch  bool          // an unknown branch had more to do
+	maxLag         time.Duration // the longest time from quietSince until that showed
+	hasLateFailure bool          // such a branch has got a recorded failure
+	onLate         func()        // for a goroutine that outlives the handler
 }
 
 // drop makes all waits return ErrParked, from now on. Called with mu held.
@@ -87,30 +87,30 @@ func (h *history) drop() {
 	}
 	h.dropped = true
 	h.quietSince = time.Now()
-	if h.busy == 0 {
-		h.idleFor = time.Since(h.lastActive)
+	if h.busyCount == 0 {
+		h.idleBeforeDrop = time.Since(h.lastActive)
 	}
-	h.allowAll = len(h.hidden) > 0 || (h.plan.failing && h.sawFailure) // its error handling has a real error
+	h.allowAll = len(h.hiddenErrors) > 0 || (h.plan.failing && h.sawFailure) // its error handling has a real error
 	h.wakeAll()
 	if h.idleTimer != nil {
 		h.idleTimer.Stop()
 	}
 }
 
-// allow lets a goroutine of a dropped handler continue. The first goroutine speaks for all. Called with mu held.
-func (h *history) allow(caller goroutineID) {
+// allowBranch lets a goroutine of a dropped handler continue. The first goroutine speaks for all. Called with mu held.
+func (h *history) allowBranch(caller goroutineID) {
 	if h.dropped {
-		put(&h.branches, caller, branchAllowed)
+		mapPut(&h.branches, caller, branchAllowed)
 		h.allowAll = h.allowAll || caller == rootGoroutine
 	}
 }
 
-// park returns the error of a dropped handler's wait. Called with mu held.
-func (h *history) park(ctx context.Context, caller goroutineID, name string) error {
-	put(&h.branches, caller, branchParked)
-	h.contexts = append(h.contexts, ctx)
-	if h.concurrent && h.overdue == nil && h.onLate == nil {
-		h.overdue = time.AfterFunc(overdueAfter, func() { h.warnIfOverdue(ctx, name) })
+// parkBranch returns the error of a dropped handler's wait. Called with mu held.
+func (h *history) parkBranch(ctx context.Context, caller goroutineID, name string) error {
+	mapPut(&h.branches, caller, branchParked)
+	h.parkedContexts = append(h.parkedContexts, ctx)
+	if h.concurrent && h.overdueTimer == nil && h.onLate == nil {
+		h.overdueTimer = time.AfterFunc(overdueWarningDelay, func() { h.warnIfOverdue(ctx, name) })
 	}
 	return &parkError{name: name, dropped: h}
 }
@@ -123,56 +123,56 @@ func (h *history) admit(ctx context.Context, name string) error {
 	caller := currentGoroutine()
 	state := h.branches[caller]
 	if state == branchParked {
-		return h.park(ctx, caller, name)
+		return h.parkBranch(ctx, caller, name)
 	}
-	op := operationOf(ctx)
-	inRunningStep := op != nil && op.running && !op.waited
+	op := operationFrom(ctx)
+	inRunningStep := op != nil && op.running && !op.hasWaited
 	if (state == branchAllowed || h.allowAll || inRunningStep) && h.kept.hasAttempt() && h.onLate == nil {
 		return nil
 	}
-	h.noteLate()
-	return h.park(ctx, caller, name)
+	h.recordLateBranch()
+	return h.parkBranch(ctx, caller, name)
 }
 
 // admitStep is admit for the function of a step.
 func (h *history) admitStep(ctx context.Context, name string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	op := operationOf(ctx)
-	err := h.admit(op.outer.enter(ctx), name)
+	op := operationFrom(ctx)
+	err := h.admit(op.outer.innerContext(ctx), name)
 	op.running = err == nil
-	if err != nil && h.refused == "" {
-		h.refused = name
+	if err != nil && h.firstRejectedStep == "" {
+		h.firstRejectedStep = name
 	}
 	return err
 }
 
-// noteLate is called with mu held.
-func (h *history) noteLate() {
-	if h.onLate != nil && !h.late {
+// recordLateBranch is called with mu held.
+func (h *history) recordLateBranch() {
+	if h.onLate != nil && !h.hasLateBranch {
 		h.onLate()
 	}
-	h.late = true
-	h.lag = max(h.lag, time.Since(h.quietSince))
+	h.hasLateBranch = true
+	h.maxLag = max(h.maxLag, time.Since(h.quietSince))
 }
 
-// noteLeftBehind is for a goroutine that is busy outside steps. It is late if the handler has already returned.
-func (h *history) noteLeftBehind() {
+// recordBackgroundWork is for a goroutine that is busy outside steps. It is late if the handler has already returned.
+func (h *history) recordBackgroundWork() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.onLate != nil {
-		h.noteLate()
+		h.recordLateBranch()
 	}
 }
 
 // warnIfOverdue explains a slot that a dropped handler does not free.
 func (h *history) warnIfOverdue(ctx context.Context, wait string) {
 	h.mu.Lock()
-	overdue := h.busy == 0 && !h.allowAll && h.onLate == nil
+	overdue := h.busyCount == 0 && !h.allowAll && h.onLate == nil
 	h.mu.Unlock()
 	if overdue {
 		fmt.Fprintf(Output(ctx, Stderr), "the wait %q returned ErrParked %v ago, but the task cannot be suspended until its handler returns: "+
-			"every goroutine must end when another one returns an error, as with errgroup.WithContext\n", wait, overdueAfter)
+			"every goroutine must end when another one returns an error, as with errgroup.WithContext\n", wait, overdueWarningDelay)
 	}
 }
 
@@ -182,7 +182,7 @@ func (h *history) meansSuspension(err error) bool {
 	if h.branches[rootGoroutine] == branchParked && (!h.concurrent || err == nil) {
 		return true
 	}
-	if errors.Is(err, context.Canceled) && !isRecordedFailure(err) && h.parkingHasCancelled() {
+	if errors.Is(err, context.Canceled) && !isRecordedFailure(err) && h.wasCancelledByPark() {
 		return true
 	}
 	if permanent, ok := errors.AsType[permanentError](err); ok {
@@ -191,15 +191,15 @@ func (h *history) meansSuspension(err error) bool {
 	return isParked(err)
 }
 
-// parkingHasCancelled reports whether an errgroup has cancelled its other branches for an ErrParked. Called with mu held.
-func (h *history) parkingHasCancelled() bool {
-	return slices.ContainsFunc(h.contexts, func(ctx context.Context) bool { return isParked(context.Cause(ctx)) })
+// wasCancelledByPark reports whether an errgroup has cancelled its other branches for an ErrParked. Called with mu held.
+func (h *history) wasCancelledByPark() bool {
+	return slices.ContainsFunc(h.parkedContexts, func(ctx context.Context) bool { return isParked(context.Cause(ctx)) })
 }
 
-// logRefused names the first step that a suspension has not started.
-func (h *history) logRefused(ctx context.Context) {
+// warnAboutRejectedStep names the first step that a suspension has not started.
+func (h *history) warnAboutRejectedStep(ctx context.Context) {
 	h.mu.Lock()
-	name := h.refused
+	name := h.firstRejectedStep
 	h.mu.Unlock()
 	if name != "" {
 		fmt.Fprintf(Output(ctx, Stderr), "step %q was not started, because the task is being suspended (ErrParked)\n", name)

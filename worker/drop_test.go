@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// scene is one task of a hand-written workflow, with its effects.
-type scene struct {
+// dropScenario is one task of a hand-written workflow, with its effects.
+type dropScenario struct {
 	c    *client.Client
 	runs atomic.Int32
 
@@ -32,7 +32,7 @@ type scene struct {
 }
 
 // step has an effect, and sends the task a signal of the same name.
-func (s *scene) step(ctx context.Context, name string) error {
+func (s *dropScenario) step(ctx context.Context, name string) error {
 	_, err := worker.Step(ctx, name, func(ctx context.Context) (int, error) {
 		s.mu.Lock()
 		s.effects = append(s.effects, name)
@@ -43,7 +43,7 @@ func (s *scene) step(ctx context.Context, name string) error {
 }
 
 // askAfterIO uses its context as a network client does.
-func (s *scene) askAfterIO(ctx context.Context) {
+func (s *dropScenario) askAfterIO(ctx context.Context) {
 	_ = httptrace.ContextClientTrace(ctx)
 	select {
 	case <-time.After(100 * time.Millisecond):
@@ -52,38 +52,38 @@ func (s *scene) askAfterIO(ctx context.Context) {
 	}
 }
 
-func (s *scene) refundIf(ctx context.Context, err *error) {
+func (s *dropScenario) refundOnError(ctx context.Context, err *error) {
 	if *err != nil {
 		_ = s.step(ctx, "refund")
 	}
 }
 
-func await(ctx context.Context, signal string) error {
+func awaitSignal(ctx context.Context, signal string) error {
 	_, err := worker.WaitSignal[int](ctx, signal, 0)
 	return err
 }
 
-func nap(ctx context.Context, name string) error {
+func shortSleep(ctx context.Context, name string) error {
 	return worker.Sleep(ctx, name, 150*time.Millisecond)
 }
 
-func decline(ctx context.Context) error {
+func failingCharge(ctx context.Context) error {
 	_, err := worker.StepWith(ctx, "charge", worker.StepPolicy{MaxAttempts: 1}, func(context.Context) (int, error) { return 0, errors.New("declined") })
 	return err
 }
 
-var droppedHandlers = map[string]struct {
-	handler func(context.Context, *scene) error
+var droppedHandlerCases = map[string]struct {
+	handler func(context.Context, *dropScenario) error
 	effects string
 	failure string // a part of the task's error
 	level   uint32 // that it needs
 }{
-	"a deferred refund": {handler: func(ctx context.Context, s *scene) (err error) {
-		defer s.refundIf(ctx, &err)
-		return nap(ctx, "a")
+	"a deferred refund": {handler: func(ctx context.Context, s *dropScenario) (err error) {
+		defer s.refundOnError(ctx, &err)
+		return shortSleep(ctx, "a")
 	}},
-	"a deferred refund around a backoff": {handler: func(ctx context.Context, s *scene) (err error) {
-		defer s.refundIf(ctx, &err)
+	"a deferred refund around a backoff": {handler: func(ctx context.Context, s *dropScenario) (err error) {
+		defer s.refundOnError(ctx, &err)
 		_, err = worker.StepWith(ctx, "a", worker.StepPolicy{BackoffBase: time.Millisecond}, func(context.Context) (int, error) {
 			if s.runs.Add(1) == 1 {
 				return 0, errors.New("reset")
@@ -92,68 +92,68 @@ var droppedHandlers = map[string]struct {
 		})
 		return err
 	}},
-	"a deferred refund around an errgroup": {handler: func(ctx context.Context, s *scene) (err error) {
-		defer s.refundIf(ctx, &err)
+	"a deferred refund around an errgroup": {handler: func(ctx context.Context, s *dropScenario) (err error) {
+		defer s.refundOnError(ctx, &err)
 		var g errgroup.Group
-		g.Go(func() error { return nap(ctx, "a") })
+		g.Go(func() error { return shortSleep(ctx, "a") })
 		return g.Wait()
 	}},
-	"a refund for a failure beside a wait": {effects: "refund", failure: "declined", handler: func(ctx context.Context, s *scene) (err error) {
-		defer s.refundIf(ctx, &err)
+	"a refund for a failure beside a wait": {effects: "refund", failure: "declined", handler: func(ctx context.Context, s *dropScenario) (err error) {
+		defer s.refundOnError(ctx, &err)
 		var g errgroup.Group
-		g.Go(func() error { return decline(ctx) })
-		g.Go(func() error { return await(ctx, "never") })
+		g.Go(func() error { return failingCharge(ctx) })
+		g.Go(func() error { return awaitSignal(ctx, "never") })
 		return g.Wait()
 	}},
-	"a replaced error in a saga": {handler: func(ctx context.Context, s *scene) (err error) {
+	"a replaced error in a saga": {handler: func(ctx context.Context, s *dropScenario) (err error) {
 		ctx, saga := worker.NewSaga(ctx, "order")
 		defer func() { err = saga.Finish(err) }()
 		saga.OnFailure("undo", func(ctx context.Context) error { return s.step(ctx, "refund") })
-		if nap(ctx, "a") != nil {
+		if shortSleep(ctx, "a") != nil {
 			return worker.Permanent(errors.New("no answer"))
 		}
 		return nil
 	}},
-	"a panic": {handler: func(ctx context.Context, _ *scene) error {
-		if err := nap(ctx, "a"); err != nil {
+	"a panic": {handler: func(ctx context.Context, _ *dropScenario) error {
+		if err := shortSleep(ctx, "a"); err != nil {
 			panic("no answer")
 		}
 		return nil
 	}},
-	"a deferred Cancel": {handler: func(ctx context.Context, _ *scene) error {
+	"a deferred Cancel": {handler: func(ctx context.Context, _ *dropScenario) error {
 		f := child.Start(ctx, "a", 1)
 		defer f.Cancel()
 		_, err := f.Get(ctx)
 		return err
 	}},
-	"a limit": {effects: "a,a done,b,b done", handler: func(ctx context.Context, s *scene) error {
+	"a limit": {effects: "a,a done,b,b done", handler: func(ctx context.Context, s *dropScenario) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.SetLimit(1)
 		for _, name := range []string{"a", "b"} {
-			g.Go(func() error { return errors.Join(s.step(ctx, name), nap(ctx, name), s.step(ctx, name+" done")) })
+			g.Go(func() error { return errors.Join(s.step(ctx, name), shortSleep(ctx, name), s.step(ctx, name+" done")) })
 		}
 		return g.Wait()
 	}},
-	"a handler that knows ErrParked": {effects: "ask", handler: func(ctx context.Context, s *scene) error {
-		if err := await(ctx, "never"); !errors.Is(err, worker.ErrParked) {
+	"a handler that knows ErrParked": {effects: "ask", handler: func(ctx context.Context, s *dropScenario) error {
+		if err := awaitSignal(ctx, "never"); !errors.Is(err, worker.ErrParked) {
 			return err
 		}
 		return s.step(ctx, "ask")
 	}},
-	"a wait in the background": {effects: "work", handler: func(ctx context.Context, s *scene) error {
-		go func() { _ = await(ctx, "never") }()
+	"a wait in the background": {effects: "work", handler: func(ctx context.Context, s *dropScenario) error {
+		go func() { _ = awaitSignal(ctx, "never") }()
 		<-time.After(100 * time.Millisecond)
 		return s.step(ctx, "work")
 	}},
-	"slow work beside a wait": {effects: "ask", handler: func(ctx context.Context, s *scene) error {
+	"slow work beside a wait": {effects: "ask", handler: func(ctx context.Context, s *dropScenario) error {
 		var g errgroup.Group
-		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { return awaitSignal(ctx, "ask") })
 		g.Go(func() error { <-time.After(100 * time.Millisecond); return s.step(ctx, "ask") })
 		return g.Wait()
 	}},
-	"slow work that an errgroup cancels": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+	"slow work that an errgroup cancels": {effects: "ask", level: 6, handler: func(ctx context.Context, s *dropScenario) error {
 		g, ctx := errgroup.WithContext(ctx)
-		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { return awaitSignal(ctx, "ask") })
 		g.Go(func() error {
 			select {
 			case <-time.After(100 * time.Millisecond):
@@ -164,19 +164,19 @@ var droppedHandlers = map[string]struct {
 		})
 		return g.Wait()
 	}},
-	"slow work under a timeout": {effects: "ask", handler: func(ctx context.Context, s *scene) error {
+	"slow work under a timeout": {effects: "ask", handler: func(ctx context.Context, s *dropScenario) error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		var g errgroup.Group
-		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { return awaitSignal(ctx, "ask") })
 		g.Go(func() error { <-time.After(1200 * time.Millisecond); return s.step(context.WithoutCancel(ctx), "ask") })
 		return g.Wait()
 	}},
-	"a feeder that returns the error of its context": {handler: func(ctx context.Context, _ *scene) error {
+	"a feeder that returns the error of its context": {handler: func(ctx context.Context, _ *dropScenario) error {
 		g, ctx := errgroup.WithContext(ctx)
 		done := make(chan bool, 1)
 		g.Go(func() error {
-			err := nap(ctx, "a")
+			err := shortSleep(ctx, "a")
 			if err == nil {
 				done <- true
 			}
@@ -189,7 +189,7 @@ var droppedHandlers = map[string]struct {
 			return ctx.Err()
 		}
 	}},
-	"an errgroup that is left behind": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+	"an errgroup that is left behind": {effects: "ask", level: 6, handler: func(ctx context.Context, s *dropScenario) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.Go(func() error {
 			select {
@@ -199,32 +199,32 @@ var droppedHandlers = map[string]struct {
 				return ctx.Err()
 			}
 		})
-		if err := await(ctx, "ask"); err != nil {
+		if err := awaitSignal(ctx, "ask"); err != nil {
 			return err
 		}
 		return g.Wait()
 	}},
-	"I/O in a goroutine that is not joined": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+	"I/O in a goroutine that is not joined": {effects: "ask", level: 6, handler: func(ctx context.Context, s *dropScenario) error {
 		go s.askAfterIO(ctx)
-		return await(ctx, "ask")
+		return awaitSignal(ctx, "ask")
 	}},
-	"such I/O under a context of the handler's own": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+	"such I/O under a context of the handler's own": {effects: "ask", level: 6, handler: func(ctx context.Context, s *dropScenario) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		go s.askAfterIO(ctx)
-		return await(ctx, "ask")
+		return awaitSignal(ctx, "ask")
 	}},
-	"such I/O that begins after the suspension": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+	"such I/O that begins after the suspension": {effects: "ask", level: 6, handler: func(ctx context.Context, s *dropScenario) error {
 		time.AfterFunc(100*time.Millisecond, func() { s.askAfterIO(ctx) })
-		return await(ctx, "ask")
+		return awaitSignal(ctx, "ask")
 	}},
-	"slow work that outlives the handler": {effects: "ask", level: 6, handler: func(ctx context.Context, s *scene) error {
+	"slow work that outlives the handler": {effects: "ask", level: 6, handler: func(ctx context.Context, s *dropScenario) error {
 		time.AfterFunc(100*time.Millisecond, func() { _ = s.step(ctx, "ask") })
-		return await(ctx, "ask")
+		return awaitSignal(ctx, "ask")
 	}},
 }
 
-func pretendLevel(level uint32) []grpc.DialOption {
+func fakeFeatureLevel(level uint32) []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := call(ctx, method, req, reply, cc, opts...)
 		if status, ok := reply.(*taskraftv1.GetStatusResponse); ok {
@@ -237,7 +237,7 @@ func pretendLevel(level uint32) []grpc.DialOption {
 func TestDroppedHandlers(t *testing.T) {
 	t.Parallel()
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Handlers: task.Handlers(twice)})
+	m.Work(worker.Config{Handlers: task.Handlers(doubleChildRoute)})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var all sync.WaitGroup
@@ -247,17 +247,17 @@ func TestDroppedHandlers(t *testing.T) {
 		maxKept int
 		long    bool
 	}{{6, 10, false}, {6, 10, true}, {6, -1, false}, {5, 10, false}, {5, 10, true}, {4, 10, false}} {
-		for name, c := range droppedHandlers {
+		for name, c := range droppedHandlerCases {
 			if c.level > mode.level {
 				continue
 			}
 			workers++
-			s, queue := &scene{c: m.Client()}, fmt.Sprint("q", workers)
+			s, queue := &dropScenario{c: m.Client()}, fmt.Sprint("q", workers)
 			m.Work(worker.Config{
-				MaxKept: mode.maxKept, DialOptions: pretendLevel(mode.level), Queues: []worker.Queue{{Name: queue}},
+				MaxKept: mode.maxKept, DialOptions: fakeFeatureLevel(mode.level), Queues: []worker.Queue{{Name: queue}},
 				Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
 					if mode.long {
-						if err := lengthen(ctx); err != nil {
+						if err := lengthenHistory(ctx); err != nil {
 							return "", err
 						}
 					}
@@ -313,7 +313,7 @@ func TestNoSecondRunForTheGoroutinesOfAStep(t *testing.T) {
 	}
 }
 
-func TestARerunGetsAWholeTimeout(t *testing.T) {
+func TestRerunGetsFullTimeout(t *testing.T) {
 	t.Parallel()
 	for _, maxKept := range []int{10, -1} {
 		t.Run(fmt.Sprint(maxKept), func(t *testing.T) { testSlowRerun(t, maxKept) })
@@ -323,10 +323,10 @@ func TestARerunGetsAWholeTimeout(t *testing.T) {
 func testSlowRerun(t *testing.T, maxKept int) {
 	t.Parallel()
 	m := tasktest.Start(t)
-	s := &scene{c: m.Client()}
+	s := &dropScenario{c: m.Client()}
 	m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
 		var g errgroup.Group
-		g.Go(func() error { return await(ctx, "ask") })
+		g.Go(func() error { return awaitSignal(ctx, "ask") })
 		g.Go(func() error { <-time.After(1600 * time.Millisecond); return s.step(ctx, "ask") })
 		return "", g.Wait()
 	}))})
@@ -338,7 +338,7 @@ func testSlowRerun(t *testing.T, maxKept int) {
 }
 
 // A token that the handler has fetched before its waits must not get older without limit.
-func TestASecondRunIsReplayedInTheEnd(t *testing.T) {
+func TestSecondRunIsEventuallyReplayed(t *testing.T) {
 	worker.ShortenRerunLifetime(t)
 	m := tasktest.Start(t)
 	m.Work(worker.Config{MaxKept: 1, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
@@ -360,7 +360,7 @@ func TestASecondRunIsReplayedInTheEnd(t *testing.T) {
 // runFlow returns the result or error of a workflow, followed by its output.
 func runFlow(t *testing.T, handler func(context.Context, int) (string, error)) string {
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Handlers: task.Handlers(twice, task.Handle(flow, handler))})
+	m.Work(worker.Config{Handlers: task.Handlers(doubleChildRoute, task.Handle(flow, handler))})
 	r, err := flow.Submit(t.Context(), m.Client(), 0, func(t *client.Task) { t.CompleteOutput = true })
 	if err != nil {
 		t.Fatal(err)
@@ -379,7 +379,7 @@ func runFlow(t *testing.T, handler func(context.Context, int) (string, error)) s
 	return text.String()
 }
 
-func TestAReplayWaitsForEarlierResults(t *testing.T) {
+func TestReplayWaitsForEarlierResults(t *testing.T) {
 	got := runFlow(t, func(ctx context.Context, _ int) (string, error) {
 		var askedForFirst atomic.Bool
 		step := func(name string) { _, _ = worker.Step(ctx, name, func(context.Context) (int, error) { return 0, nil }) }
@@ -436,7 +436,7 @@ func TestWarningsAboutCalls(t *testing.T) {
 		`the deadline of a context does not end the wait "never"`: func(ctx context.Context, _ int) (string, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			return fmt.Sprint(errors.Is(await(ctx, "never"), worker.ErrParked)), nil
+			return fmt.Sprint(errors.Is(awaitSignal(ctx, "never"), worker.ErrParked)), nil
 		},
 	} {
 		if got := runFlow(t, handler); !strings.Contains(got, want) {

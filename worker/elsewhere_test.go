@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-func TestABrokenWorkerDoesNotUseUpAttempts(t *testing.T) {
+func TestElsewhereDoesNotUseUpAttempts(t *testing.T) {
 	for attempts, failure := range map[int]error{1: worker.Permanent(errors.New("no mount")), 2: worker.RetryAfter(errors.New("no mount"), time.Millisecond)} {
 		m, busy, failed, free := tasktest.Start(t), make(chan int, 1), make(chan int, 9), make(chan int)
 		submit := func() uint64 {

@@ -14,7 +14,7 @@ func (w *worker) execute(a *attempt) report {
 	for r.rerun != nil {
 		if !a.hasTimeForRerun() {
 			w.reruns.add(a.task.ID, r.rerun)
-			return release(&a.task)
+			return releaseReport(&a.task)
 		}
 		r = w.runKept(a, r.rerun)
 	}
@@ -26,7 +26,7 @@ func (w *worker) runOrResume(a *attempt) report {
 	if h := w.reruns.take(a); h != nil {
 		return w.runKept(a, h)
 	}
-	h := a.steps.Load()
+	h := a.history.Load()
 	if h == nil {
 		return w.runHandler(&a.ctx, a)
 	}
@@ -38,9 +38,9 @@ func (w *worker) runOrResume(a *attempt) report {
 		k.cancel(nil)
 	}
 	switch {
-	case h.resumes != 0: // its next assignment has the whole history
-		return release(&a.task)
-	case h.advice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may need its attempt while it unwinds
+	case h.resumedFence != 0: // its next assignment has the whole history
+		return releaseReport(&a.task)
+	case h.keepAdvice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may need its attempt while it unwinds
 		return w.runKept(a, h)
 	}
 	return w.runHandler(&a.ctx, a)
@@ -59,7 +59,7 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	t := &a.task
 	defer func() {
 		if p := recover(); p != nil {
-			r = w.reportReturn(ctx, Result{}, panicError(p))
+			r = w.reportAfterReturn(ctx, Result{}, panicError(p))
 		}
 	}()
 	h := w.cfg.Handlers[t.Kind]
@@ -68,74 +68,74 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	}
 	if h == nil { // masters of earlier versions do not know the worker's kinds
 		err := CannotRun(fmt.Errorf("no handler for kind %q at worker %s", t.Kind, w.cfg.ID))
-		return w.consider(a, reportOf(a, Result{}, err, w.cfg.MaxResult))
+		return w.updateHealth(a, buildReport(a, Result{}, err, w.cfg.MaxResult))
 	}
-	if err := a.load(ctx); err != nil {
-		return reportOf(a, Result{}, err, w.cfg.MaxResult)
+	if err := a.loadBlobs(ctx); err != nil {
+		return buildReport(a, Result{}, err, w.cfg.MaxResult)
 	}
 	res, err := h(ctx, t)
-	return w.reportReturn(ctx, res, err)
+	return w.reportAfterReturn(ctx, res, err)
 }
 
-// reportReturn returns the report of a handler that has returned.
-func (w *worker) reportReturn(ctx context.Context, res Result, err error) report {
-	h := usedHistory(ctx)
+// reportAfterReturn returns the report of a handler that has returned.
+func (w *worker) reportAfterReturn(ctx context.Context, res Result, err error) report {
+	h := existingHistory(ctx)
 	if h == nil {
 		return w.reportResult(ctx, res, err)
 	}
-	h.indexed.Do(h.index)
-	if rehearsal := recorderOf(ctx).rehearsal; rehearsal != nil {
-		rehearsal.noteUnused(h)
+	h.indexOnce.Do(h.buildIndex)
+	if replay := recorderFrom(ctx).replay; replay != nil {
+		replay.recordUnused(h)
 	}
-	verdict := h.verdict()
-	if verdict != nil && (IsPermanent(err) || !errors.Is(err, verdict)) {
-		res, err = Result{}, verdict
+	override := h.overridingError()
+	if override != nil && (IsPermanent(err) || !errors.Is(err, override)) {
+		res, err = Result{}, override
 	}
-	e := h.conclude(ctx, err)
-	a := attemptOf(ctx)
+	e := h.classifyExit(ctx, err)
+	a := attemptFrom(ctx)
 	switch {
 	case e.discarded:
-		h.kept.reportEnding(e)
-		return release(&a.task)
-	case !e.suspend || (verdict != nil && !isParked(verdict)):
+		h.kept.reportExit(e)
+		return releaseReport(&a.task)
+	case !e.suspend || (override != nil && !isParked(override)):
 		r := w.reportResult(ctx, res, err)
 		if r.complete != nil {
 			h.reportSignals(ctx, r.complete)
-			h.warnOfUnawaited(ctx)
+			h.warnAboutUnawaitedCalls(ctx)
 		}
 		if r.fail != nil {
-			h.nameFailedStep(r.fail, err)
+			h.setFailedStep(r.fail, err)
 		}
 		return r
 	case e.rerun != nil:
-		if next := h.forRerun(ctx, *e.rerun); next != nil {
+		if next := h.newRerunHistory(ctx, *e.rerun); next != nil {
 			return report{rerun: next}
 		}
-		return release(&a.task)
+		return releaseReport(&a.task)
 	}
-	failure, err := h.suspension(ctx, err, e.doubt)
+	failure, err := h.buildSuspension(ctx, err, e.maybeCutOff)
 	if err != nil {
 		return w.reportResult(ctx, res, err)
 	}
 	return report{fail: failure}
 }
 
-// reportResult is reportReturn for a success or a failure.
+// reportResult is reportAfterReturn for a success or a failure.
 func (w *worker) reportResult(ctx context.Context, res Result, err error) (r report) {
-	a := attemptOf(ctx)
+	a := attemptFrom(ctx)
 	if err == nil {
-		err = Permanent(w.home.checkFollowing(res.FollowUp...))
+		err = Permanent(w.home.checkSameCluster(res.FollowUp...))
 	}
 	if err != nil {
-		w.table.awaitRepair(a.task.Fence, err)
+		w.table.watchForRepair(a.task.Fence, err)
 	}
-	if a.trace || w.tracer != nil {
+	if a.traced || w.tracer != nil {
 		res.FollowUp = propagateTrace(ctx, res.FollowUp)
 	}
 	if len(res.Data) > min(w.cfg.MaxResult, blobcall.AlwaysInlineBytes) {
-		r = w.reportLarge(ctx, a, res, err)
+		r = w.buildLargeReport(ctx, a, res, err)
 	} else {
-		r = reportOf(a, res, err, w.cfg.MaxResult)
+		r = buildReport(a, res, err, w.cfg.MaxResult)
 	}
-	return w.consider(a, r)
+	return w.updateHealth(a, r)
 }

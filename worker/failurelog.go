@@ -8,26 +8,26 @@ import (
 )
 
 const (
-	// A task that snoozes for less than shortSnooze, snoozeWarningCount times in a row, gets a warning.
-	shortSnooze        = time.Second
-	snoozeWarningCount = 20
-	// maxCountedSnoozers bounds snoozeCounter. A task that continues on another worker leaves its count behind.
-	maxCountedSnoozers = 10_000
+	// A task that snoozes for less than shortSnoozeThreshold, snoozeWarningCount times in a row, gets a warning.
+	shortSnoozeThreshold = time.Second
+	snoozeWarningCount   = 20
+	// maxSnoozeCounts bounds snoozeCounter. A task that continues on another worker leaves its count behind.
+	maxSnoozeCounts = 10_000
 )
 
 // logFailure logs an attempt that has failed: as an error if that makes its task DEAD, and otherwise as a warning.
-func (t *table) logFailure(a *attempt, r report) {
+func (t *attemptTable) logFailure(a *attempt, r report) {
 	f := r.fail
 	if f.GetSnooze() {
-		t.warnOfSnoozeLoop(a, f.GetRetryAfter().AsDuration())
+		t.warnAboutSnoozeLoop(a, f.GetRetryAfter().AsDuration())
 		return
 	}
-	waits := f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
-	stopCause := a.ctx.endCause()
-	if waits || stopCause == ErrCancelled || errors.Is(stopCause, ErrLost) {
+	suspended := f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
+	stopCause := a.ctx.cancelCause()
+	if suspended || stopCause == ErrCancelled || errors.Is(stopCause, ErrLost) {
 		return
 	}
-	timedOut := a.timedOut()
+	timedOut := a.hasTimedOut()
 	permanent := f.GetPermanent() && !timedOut // the masters ignore a report after the timeout
 	level := slog.LevelError
 	var message string
@@ -53,15 +53,15 @@ func (t *table) logFailure(a *attempt, r report) {
 		"queue", a.task.Queue, "kind", a.task.Kind, "err", err)
 }
 
-// timedOut reports whether the attempt has run out of time, by the worker's clock or by that of the masters.
-func (a *attempt) timedOut() bool {
+// hasTimedOut reports whether the attempt has run out of time, by the worker's clock or by that of the masters.
+func (a *attempt) hasTimedOut() bool {
 	deadline, limited := a.ctx.Deadline()
-	return (limited && time.Until(deadline) <= 0) || errors.Is(a.ctx.endCause(), ErrTimedOut)
+	return (limited && time.Until(deadline) <= 0) || errors.Is(a.ctx.cancelCause(), ErrTimedOut)
 }
 
-// warnOfSnoozeLoop warns once of a task that keeps snoozing briefly. Snoozes use no attempt, so such a loop never ends.
-func (t *table) warnOfSnoozeLoop(a *attempt, delay time.Duration) {
-	if t.snoozes.count(a.task.ID, delay < shortSnooze) == snoozeWarningCount {
+// warnAboutSnoozeLoop warns once of a task that keeps snoozing briefly. Snoozes use no attempt, so such a loop never ends.
+func (t *attemptTable) warnAboutSnoozeLoop(a *attempt, delay time.Duration) {
+	if t.snoozes.record(a.task.ID, delay < shortSnoozeThreshold) == snoozeWarningCount {
 		t.log.Warn("task keeps snoozing for less than a second: pass Snooze a longer delay, or use SnoozeHeader",
 			"worker", t.worker, "task", a.task.ID, "kind", a.task.Kind, "count", snoozeWarningCount)
 	}
@@ -73,17 +73,17 @@ type snoozeCounter struct {
 	counts map[uint64]int
 }
 
-// count notes a snooze, and returns the task's new count.
-func (c *snoozeCounter) count(task uint64, short bool) int {
+// record notes a snooze, and returns the task's new count.
+func (c *snoozeCounter) record(task uint64, short bool) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !short {
 		delete(c.counts, task)
 		return 0
 	}
-	if len(c.counts) >= maxCountedSnoozers {
+	if len(c.counts) >= maxSnoozeCounts {
 		clear(c.counts)
 	}
-	put(&c.counts, task, c.counts[task]+1)
+	mapPut(&c.counts, task, c.counts[task]+1)
 	return c.counts[task]
 }

@@ -20,37 +20,37 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // testTimeout is a deadline that only a broken build meets.
 const testTimeout = 20 * time.Second
 
-// masters are fake masters whose side of the streams the test plays.
-type masters struct {
+// fakeMasters are fake masters whose side of the streams the test plays.
+type fakeMasters struct {
 	*leaderconntest.Cluster
 	t       *testing.T
-	streams chan *served
+	streams chan *masterStream
 }
 
-// served is the masters' end of one stream.
-type served struct {
+// masterStream is the masters' end of one stream.
+type masterStream struct {
 	t      *testing.T
 	master *leaderconntest.Master
 	s      leaderconntest.WorkStream
 	attach *taskraftv1.Attach
 	alive  chan struct{}                  // closed at the first message after the attach
 	in     chan *taskraftv1.WorkerMessage // closed at the end
-	gone   chan struct{}                  // closed after in
+	closed chan struct{}                  // closed after in
 	end    chan error
 }
 
-func newMasters(t *testing.T, n int) *masters {
+func newFakeMasters(t *testing.T, n int) *fakeMasters {
 	t.Helper()
-	ms := &masters{Cluster: leaderconntest.New(t, n), t: t, streams: make(chan *served, 16)}
+	ms := &fakeMasters{Cluster: leaderconntest.New(t, n), t: t, streams: make(chan *masterStream, 16)}
 	ms.Work = func(m *leaderconntest.Master, s leaderconntest.WorkStream) error {
 		first, err := s.Recv()
 		if err != nil {
 			return err
 		}
-		sv := &served{t: t, master: m, s: s, attach: first.GetAttach(), alive: make(chan struct{}), in: make(chan *taskraftv1.WorkerMessage, 1024), gone: make(chan struct{}), end: make(chan error, 1)}
+		sv := &masterStream{t: t, master: m, s: s, attach: first.GetAttach(), alive: make(chan struct{}), in: make(chan *taskraftv1.WorkerMessage, 1024), closed: make(chan struct{}), end: make(chan error, 1)}
 		ms.streams <- sv
 		go func() {
-			defer close(sv.gone)
+			defer close(sv.closed)
 			defer close(sv.in)
 			for n := 0; ; n++ {
 				m, err := s.Recv()
@@ -65,7 +65,7 @@ func newMasters(t *testing.T, n int) *masters {
 		}()
 		select {
 		case err = <-sv.end:
-		case <-sv.gone:
+		case <-sv.closed:
 		}
 		return err
 	}
@@ -73,8 +73,8 @@ func newMasters(t *testing.T, n int) *masters {
 	return ms
 }
 
-// next returns the next stream that a worker opened.
-func (ms *masters) next() *served {
+// nextStream returns the next stream that a worker opened.
+func (ms *fakeMasters) nextStream() *masterStream {
 	ms.t.Helper()
 	select {
 	case sv := <-ms.streams:
@@ -88,24 +88,24 @@ func (ms *masters) next() *served {
 // accept returns the next stream, attached and in use: a worker that tried a
 // master before it knew the leader has left that stream, and it may come late, when
 // that master leads.
-func (ms *masters) accept() *served {
+func (ms *fakeMasters) accept() *masterStream {
 	ms.t.Helper()
 	for {
-		sv := ms.next()
+		sv := ms.nextStream()
 		if sv.s.Send(attachedMessage(50*time.Millisecond)) != nil {
 			continue
 		}
 		select {
 		case <-sv.alive:
 			return sv
-		case <-sv.gone:
+		case <-sv.closed:
 		case <-time.After(testTimeout):
 			ms.t.Fatal("the worker is silent")
 		}
 	}
 }
 
-func (sv *served) attached(beat time.Duration) {
+func (sv *masterStream) sendAttached(beat time.Duration) {
 	sv.t.Helper()
 	sv.send(attachedMessage(beat))
 }
@@ -116,7 +116,7 @@ func attachedMessage(beat time.Duration) *taskraftv1.MasterMessage {
 	}}
 }
 
-func (sv *served) send(m *taskraftv1.MasterMessage) {
+func (sv *masterStream) send(m *taskraftv1.MasterMessage) {
 	sv.t.Helper()
 	if err := sv.s.Send(m); err != nil {
 		sv.t.Errorf("send: %v", err)
@@ -124,7 +124,7 @@ func (sv *served) send(m *taskraftv1.MasterMessage) {
 }
 
 // assign gives the worker tasks whose fences are 100 higher than their ids.
-func (sv *served) assign(kind string, ids ...uint64) {
+func (sv *masterStream) assign(kind string, ids ...uint64) {
 	sv.t.Helper()
 	m := &taskraftv1.MasterMessage{}
 	for _, id := range ids {
@@ -138,7 +138,7 @@ func (sv *served) assign(kind string, ids ...uint64) {
 
 // recv returns the next message that is about more than a heartbeat, and answers
 // heartbeats.
-func (sv *served) recv() *taskraftv1.WorkerMessage {
+func (sv *masterStream) recv() *taskraftv1.WorkerMessage {
 	sv.t.Helper()
 	limit := time.After(testTimeout)
 	for {
@@ -194,9 +194,9 @@ func reportsIn(m *taskraftv1.WorkerMessage) (all []sentReport) {
 	return all
 }
 
-// reports collects what the worker reports of n tasks, in order of their ids. It
+// collectReports collects what the worker reports of n tasks, in order of their ids. It
 // answers nothing.
-func (sv *served) reports(n int) (all []sentReport) {
+func (sv *masterStream) collectReports(n int) (all []sentReport) {
 	sv.t.Helper()
 	for len(all) < n {
 		all = append(all, reportsIn(sv.recv())...)
@@ -205,7 +205,7 @@ func (sv *served) reports(n int) (all []sentReport) {
 	return all
 }
 
-func (sv *served) outcome(o taskraftv1.Outcome, ids ...uint64) {
+func (sv *masterStream) sendOutcomes(o taskraftv1.Outcome, ids ...uint64) {
 	sv.t.Helper()
 	m := &taskraftv1.MasterMessage{}
 	for _, id := range ids {
@@ -214,8 +214,8 @@ func (sv *served) outcome(o taskraftv1.Outcome, ids ...uint64) {
 	sv.send(m)
 }
 
-// goodbye waits for the worker's last message and ends the stream.
-func (sv *served) goodbye() {
+// awaitGoodbye waits for the worker's last message and ends the stream.
+func (sv *masterStream) awaitGoodbye() {
 	sv.t.Helper()
 	for {
 		if m := sv.recv(); m.GetGoodbye() {
@@ -225,21 +225,21 @@ func (sv *served) goodbye() {
 	}
 }
 
-// breakOff ends the stream as a broken connection does.
-func (sv *served) breakOff(err error) { sv.end <- err }
+// breakStream ends the stream as a broken connection does.
+func (sv *masterStream) breakStream(err error) { sv.end <- err }
 
-// run is one worker.Run under test.
-type run struct {
+// runningWorker is one worker.Run under test.
+type runningWorker struct {
 	t       *testing.T
 	stop    context.CancelFunc
-	ended   chan error
+	runErr  chan error
 	settled chan Settled
 }
 
-func startWorker(t *testing.T, ms *masters, cfg Config) *run {
+func startWorker(t *testing.T, ms *fakeMasters, cfg Config) *runningWorker {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
-	r := &run{t: t, stop: stop, ended: make(chan error, 1), settled: make(chan Settled, 1024)}
+	r := &runningWorker{t: t, stop: stop, runErr: make(chan error, 1), settled: make(chan Settled, 1024)}
 	cfg.Masters = ms.Addrs()
 	cfg.ID = "w1"
 	if cfg.Logger == nil {
@@ -249,16 +249,16 @@ func startWorker(t *testing.T, ms *masters, cfg Config) *run {
 		cfg.Slots = 4
 	}
 	cfg.OnOutcome = func(s Settled) { r.settled <- s }
-	go func() { r.ended <- Run(ctx, cfg) }()
+	go func() { r.runErr <- Run(ctx, cfg) }()
 	t.Cleanup(stop)
 	return r
 }
 
-// wantEnd waits for Run to return.
-func (r *run) wantEnd() error {
+// awaitExit waits for Run to return.
+func (r *runningWorker) awaitExit() error {
 	r.t.Helper()
 	select {
-	case err := <-r.ended:
+	case err := <-r.runErr:
 		return err
 	case <-time.After(testTimeout):
 		r.t.Fatal("Run does not end")
@@ -266,17 +266,17 @@ func (r *run) wantEnd() error {
 	}
 }
 
-// finish drains an idle worker over sv and expects a clean end.
-func (r *run) finish(sv *served) {
+// stopCleanly drains an idle worker over sv and expects a clean end.
+func (r *runningWorker) stopCleanly(sv *masterStream) {
 	r.t.Helper()
 	r.stop()
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *run) wantSettled(want Settled) {
+func (r *runningWorker) wantSettled(want Settled) {
 	r.t.Helper()
 	select {
 	case got := <-r.settled:

@@ -13,7 +13,7 @@ import (
 // several. Start any number of them, and wait with [Future.Get] or [Select]. A Future is valid only
 // in the run of the handler that made it.
 type Future[T any] struct {
-	parts []*part
+	parts []*futurePart
 	err   error // why it could not be started
 	read  func(context.Context) (T, error)
 }
@@ -22,11 +22,11 @@ type Future[T any] struct {
 type Waitable interface {
 	// Cancel gives the wait up. See [Future.Cancel].
 	Cancel()
-	waitsFor() ([]*part, error)
+	waitParts() ([]*futurePart, error)
 }
 
-// part is one wait of a Future. It is guarded by history.mu.
-type part struct {
+// futurePart is one wait of a Future. It is guarded by history.mu.
+type futurePart struct {
 	history   *history
 	park      *taskraftv1.Park
 	signal    *signalWait      // nil for the other kinds
@@ -39,26 +39,26 @@ type part struct {
 // FailedFuture returns a Future that could not be started. Get and [Select] return err.
 func FailedFuture[T any](err error) *Future[T] { return &Future[T]{err: err} }
 
-// future returns the Future of the step that ends a wait.
-func (h *history) future(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
-	one := &part{history: h, park: p}
-	return &Future[*taskraftv1.Step]{parts: []*part{one}, read: func(context.Context) (*taskraftv1.Step, error) {
+// newFuture returns the Future of the step that ends a wait.
+func (h *history) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
+	part := &futurePart{history: h, park: p}
+	return &Future[*taskraftv1.Step]{parts: []*futurePart{part}, read: func(context.Context) (*taskraftv1.Step, error) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if one.done == nil {
+		if part.done == nil {
 			return nil, fmt.Errorf("wait for %q: %w", p.GetName(), context.Canceled)
 		}
-		return one.done, nil
+		return part.done, nil
 	}}
 }
 
-func (f *Future[T]) waitsFor() ([]*part, error) { return f.parts, f.err }
+func (f *Future[T]) waitParts() ([]*futurePart, error) { return f.parts, f.err }
 
 // Get returns the result. If the wait has not ended, it blocks or returns [ErrParked], which the handler
 // must return. Get can be called repeatedly.
 func (f *Future[T]) Get(ctx context.Context) (value T, err error) {
-	if _, failed := selectAndRead(ctx, []Waitable{f}, func(ctx context.Context) { value, err = f.read(ctx) }); failed != nil {
-		return value, failed
+	if _, waitErr := selectAndRead(ctx, []Waitable{f}, func(ctx context.Context) { value, err = f.read(ctx) }); waitErr != nil {
+		return value, waitErr
 	}
 	return value, err
 }

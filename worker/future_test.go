@@ -136,14 +136,14 @@ func TestSagaNeedsItsLevelBeforeAnyStep(t *testing.T) {
 // A worker that shuts down does not compensate, even if a step takes the shutdown for a permanent error.
 func TestSagaIgnoresShutdown(t *testing.T) {
 	m := tasktest.Start(t)
-	var did journal
+	var did effectCounter
 	began := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(began) })
 	trip := task.Define[string, string]("trip")
 	handlers := task.Handlers(task.Handle(trip, func(ctx context.Context, city string) (_ string, err error) {
 		ctx, saga := worker.NewSaga(ctx, "trip")
 		defer func() { err = saga.Finish(err) }()
-		saga.OnFailure("refund", func(context.Context) error { did.note("refund"); return nil })
+		saga.OnFailure("refund", func(context.Context) error { did.record("refund"); return nil })
 		return worker.StepWith(ctx, "book", worker.StepPolicy{MaxAttempts: 1}, func(ctx context.Context) (string, error) {
 			if worker.TaskOf(ctx).Worker == "second" {
 				return strings.ToUpper(city), nil
@@ -163,8 +163,8 @@ func TestSagaIgnoresShutdown(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Work(worker.Config{ID: "second", Handlers: handlers})
-	if got, err := trip.Wait(t.Context(), m.Client(), r.ID); err != nil || got != "LISBON" || len(did.done) > 0 {
-		t.Errorf("got %q, %v after %v", got, err, did.done)
+	if got, err := trip.Wait(t.Context(), m.Client(), r.ID); err != nil || got != "LISBON" || len(did.counts) > 0 {
+		t.Errorf("got %q, %v after %v", got, err, did.counts)
 	}
 }
 

@@ -22,47 +22,47 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// form is a generated part of a handler.
-type form struct {
+// handlerNode is a generated part of a handler.
+type handlerNode struct {
 	kind, name string
-	parts      []form
+	children   []handlerNode
 }
 
-func generate(r *rand.Rand, name string, depth int) form {
+func generateNode(r *rand.Rand, name string, depth int) handlerNode {
 	kinds := []string{"step", "child", "sleep", "signal", "race", "abandoned"}
 	if depth > 0 {
 		kinds = []string{"sequence", "errgroup", "limiter", "channel", "defer", "ignore", "wrap", "late"}
 	}
-	f := form{kind: kinds[r.IntN(len(kinds))], name: name}
+	f := handlerNode{kind: kinds[r.IntN(len(kinds))], name: name}
 	for i := 0; depth > 0 && i < 3; i++ {
-		f.parts = append(f.parts, generate(r, fmt.Sprint(name, ".", i), r.IntN(depth)))
+		f.children = append(f.children, generateNode(r, fmt.Sprint(name, ".", i), r.IntN(depth)))
 	}
 	return f
 }
 
-func (f form) points() []string {
+func (f handlerNode) killPoints() []string {
 	all := []string{"before " + f.name, "after " + f.name}
-	for _, p := range f.parts {
-		all = append(all, p.points()...)
+	for _, p := range f.children {
+		all = append(all, p.killPoints()...)
 	}
 	return all
 }
 
-// way is how a generated handler is run. Each has its own queue and worker.
-type way struct {
+// runMode is how a generated handler is run. Each has its own queue and worker.
+type runMode struct {
 	name    string
 	maxKept int
 	helpers bool // every part is called through a goroutine
 }
 
 // With room for two handlers, those of concurrent tasks evict each other at random.
-var ways = []way{{name: "replayed", maxKept: -1}, {name: "kept", maxKept: 1000}, {name: "evicted", maxKept: 2}, {name: "helpers", maxKept: 1000, helpers: true}}
+var runModes = []runMode{{name: "replayed", maxKept: -1}, {name: "kept", maxKept: 1000}, {name: "evicted", maxKept: 2}, {name: "helpers", maxKept: 1000, helpers: true}}
 
-// play is one task of a generated handler, whose run is ended once at a point.
-type play struct {
-	root form
+// generatedTask is one task of a generated handler, whose run is ended once at a point.
+type generatedTask struct {
+	root handlerNode
 	c    *client.Client
-	way  way
+	mode runMode
 	// Without a kill, every error is a suspension, and its handling must have no effect.
 	undisturbed bool
 
@@ -75,7 +75,7 @@ type play struct {
 
 var errKilled = worker.RetryAfter(errors.New("killed"), time.Millisecond)
 
-func (p *play) pass(point string) error {
+func (p *generatedTask) checkKillPoint(point string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if point == p.killAt {
@@ -87,13 +87,13 @@ func (p *play) pass(point string) error {
 	return nil
 }
 
-func (p *play) handle(ctx context.Context) (string, error) {
-	if p.way.maxKept > 0 && !p.way.helpers {
-		if err := lengthen(ctx); err != nil {
+func (p *generatedTask) handle(ctx context.Context) (string, error) {
+	if p.mode.maxKept > 0 && !p.mode.helpers {
+		if err := lengthenHistory(ctx); err != nil {
 			return "", err
 		}
 	}
-	got, err := p.run(ctx, p.root)
+	got, err := p.runNode(ctx, p.root)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.attempts = worker.TaskOf(ctx).Attempt
@@ -103,26 +103,26 @@ func (p *play) handle(ctx context.Context) (string, error) {
 	return got, err
 }
 
-func (p *play) run(ctx context.Context, f form) (string, error) {
-	if err := p.pass("before " + f.name); err != nil {
+func (p *generatedTask) runNode(ctx context.Context, f handlerNode) (string, error) {
+	if err := p.checkKillPoint("before " + f.name); err != nil {
 		return "", err
 	}
 	var got any
 	var err error
-	if p.way.helpers {
+	if p.mode.helpers {
 		var helper sync.WaitGroup
-		helper.Go(func() { got, err = p.do(ctx, f) })
+		helper.Go(func() { got, err = p.execNode(ctx, f) })
 		helper.Wait()
 	} else {
-		got, err = p.do(ctx, f)
+		got, err = p.execNode(ctx, f)
 	}
 	if err == nil {
-		err = p.pass("after " + f.name)
+		err = p.checkKillPoint("after " + f.name)
 	}
 	return fmt.Sprint(f.kind, ":", got), err
 }
 
-func (p *play) do(ctx context.Context, f form) (any, error) {
+func (p *generatedTask) execNode(ctx context.Context, f handlerNode) (any, error) {
 	switch f.kind {
 	case "step", "signal":
 		got, err := worker.Step(ctx, f.name, func(ctx context.Context) (string, error) {
@@ -153,16 +153,16 @@ func (p *play) do(ctx context.Context, f form) (any, error) {
 		child.Start(ctx, f.name, 1)
 		return nil, nil
 	}
-	return p.combine(ctx, f)
+	return p.runChildren(ctx, f)
 }
 
-func (p *play) combine(ctx context.Context, f form) (_ []string, err error) {
-	got, failures := make([]string, len(f.parts)), make(chan error, len(f.parts))
+func (p *generatedTask) runChildren(ctx context.Context, f handlerNode) (_ []string, err error) {
+	got, failures := make([]string, len(f.children)), make(chan error, len(f.children))
 	defer func() {
 		switch {
-		case err == nil || p.pass("unwinding") != nil:
+		case err == nil || p.checkKillPoint("unwinding") != nil:
 		case f.kind == "defer" && p.undisturbed:
-			_, _ = p.do(ctx, form{kind: "step", name: f.name + " refund"})
+			_, _ = p.execNode(ctx, handlerNode{kind: "step", name: f.name + " refund"})
 		case f.kind == "wrap":
 			err = fmt.Errorf("%s: %v", f.name, err)
 		}
@@ -171,8 +171,8 @@ func (p *play) combine(ctx context.Context, f form) (_ []string, err error) {
 	if f.kind == "limiter" {
 		g.SetLimit(2)
 	}
-	for i, part := range f.parts {
-		run := func() (err error) { got[i], err = p.run(inGroup, part); return err }
+	for i, part := range f.children {
+		run := func() (err error) { got[i], err = p.runNode(inGroup, part); return err }
 		switch {
 		case f.kind == "channel":
 			go func() { failures <- run() }()
@@ -189,34 +189,34 @@ func (p *play) combine(ctx context.Context, f form) (_ []string, err error) {
 			err = run()
 		}
 	}
-	for i := 0; f.kind == "channel" && i < len(f.parts); i++ {
+	for i := 0; f.kind == "channel" && i < len(f.children); i++ {
 		err = errors.Join(err, <-failures)
 	}
 	return got, errors.Join(err, g.Wait())
 }
 
-// startPlays returns a function that runs a play as a task, and describes its result and effects.
-func startPlays(t *testing.T) func(*play) string {
+// startGeneratedRunner returns a function that runs a play as a task, and describes its result and effects.
+func startGeneratedRunner(t *testing.T) func(*generatedTask) string {
 	m := tasktest.Start(t)
 	var plays sync.Map
 	var count atomic.Int64
-	handlers := task.Handlers(twice, task.Handle(flow, func(ctx context.Context, n int) (string, error) {
+	handlers := task.Handlers(doubleChildRoute, task.Handle(flow, func(ctx context.Context, n int) (string, error) {
 		p, _ := plays.Load(n)
-		return p.(*play).handle(ctx)
+		return p.(*generatedTask).handle(ctx)
 	}))
 	m.Work(worker.Config{Handlers: handlers})
-	for _, w := range ways {
+	for _, w := range runModes {
 		m.Work(worker.Config{Slots: 64, MaxKept: w.maxKept, Queues: []worker.Queue{{Name: w.name}}, Handlers: handlers})
 	}
-	return func(p *play) string {
+	return func(p *generatedTask) string {
 		n := int(count.Add(1))
 		p.c, p.undisturbed = m.Client(), p.killAt == ""
 		plays.Store(n, p)
-		got, err := flow.Run(t.Context(), m.Client(), n, func(t *client.Task) { t.Queue = p.way.name })
+		got, err := flow.Run(t.Context(), m.Client(), n, func(t *client.Task) { t.Queue = p.mode.name })
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if most := 3 * len(p.root.points()); p.attempts > most {
-			t.Errorf("%s: %d attempts, want at most %d", p.way.name, p.attempts, most)
+		if most := 3 * len(p.root.killPoints()); p.attempts > most {
+			t.Errorf("%s: %d attempts, want at most %d", p.mode.name, p.attempts, most)
 		}
 		slices.Sort(p.effects)
 		return fmt.Sprint(got, " ", err, " ", strings.Join(p.effects, ","))
@@ -224,7 +224,7 @@ func startPlays(t *testing.T) func(*play) string {
 }
 
 // expected returns the result and the effects of a form as ordinary Go code.
-func (f form) expected() (result string, effects []string) {
+func (f handlerNode) expected() (result string, effects []string) {
 	var got any
 	switch f.kind {
 	case "step", "signal":
@@ -236,7 +236,7 @@ func (f form) expected() (result string, effects []string) {
 	case "sleep", "abandoned":
 	default:
 		var results []string
-		for _, part := range f.parts {
+		for _, part := range f.children {
 			one, more := part.expected()
 			results, effects = append(results, one), append(effects, more...)
 		}
@@ -245,37 +245,37 @@ func (f form) expected() (result string, effects []string) {
 	return fmt.Sprint(f.kind, ":", got), effects
 }
 
-func checkPlay(t *testing.T, run func(*play) string, seed uint64, p *play) {
+func checkGeneratedTask(t *testing.T, run func(*generatedTask) string, seed uint64, p *generatedTask) {
 	result, effects := p.root.expected()
 	want, killAt := fmt.Sprint(result, " <nil> ", strings.Join(effects, ",")), p.killAt
 	if got := run(p); got != want {
-		t.Error(invariant.Violation("S45", "seed %d, %s, killed %q:\n got %s\nwant %s", seed, p.way.name, killAt, got, want))
+		t.Error(invariant.Violation("S45", "seed %d, %s, killed %q:\n got %s\nwant %s", seed, p.mode.name, killAt, got, want))
 	}
 }
 
 var seeds = flag.Uint64("seeds", 10, "how many handlers TestGeneratedHandlersBehaveTheSameInEveryWay generates")
 
 func TestGeneratedHandlersBehaveTheSameInEveryWay(t *testing.T) {
-	run := startPlays(t)
+	run := startGeneratedRunner(t)
 	var all errgroup.Group
 	all.SetLimit(64)
 	for seed := range *seeds {
-		root := generate(rand.New(rand.NewPCG(seed, 0)), "f", 3)
-		for _, w := range ways {
-			all.Go(func() error { checkPlay(t, run, seed, &play{root: root, way: w}); return nil })
+		root := generateNode(rand.New(rand.NewPCG(seed, 0)), "f", 3)
+		for _, w := range runModes {
+			all.Go(func() error { checkGeneratedTask(t, run, seed, &generatedTask{root: root, mode: w}); return nil })
 		}
 	}
 	_ = all.Wait()
 }
 
 func TestGeneratedHandlersSurviveAKillAtEveryPoint(t *testing.T) {
-	run := startPlays(t)
+	run := startGeneratedRunner(t)
 	for seed := range uint64(6) {
-		root := generate(rand.New(rand.NewPCG(seed, 0)), "f", 2)
+		root := generateNode(rand.New(rand.NewPCG(seed, 0)), "f", 2)
 		var all sync.WaitGroup
-		for _, point := range root.points() {
-			for _, w := range ways[:2] {
-				all.Go(func() { checkPlay(t, run, seed, &play{root: root, way: w, killAt: point}) })
+		for _, point := range root.killPoints() {
+			for _, w := range runModes[:2] {
+				all.Go(func() { checkGeneratedTask(t, run, seed, &generatedTask{root: root, mode: w, killAt: point}) })
 			}
 		}
 		all.Wait()

@@ -19,8 +19,8 @@ var handleEntry uintptr
 
 func init() { handleEntry = reflect.ValueOf((*worker).handle).Pointer() }
 
-// insideHandle reports whether worker.handle is on the stack.
-func insideHandle() bool {
+// isHandleOnStack reports whether worker.handle is on the stack.
+func isHandleOnStack() bool {
 	var callers [64]uintptr
 	for skip := 0; ; skip += len(callers) {
 		n := runtime.Callers(skip, callers[:])
@@ -35,9 +35,9 @@ func insideHandle() bool {
 	}
 }
 
-// currentGoroutine numbers all but the root by the first line of a stack trace, "goroutine 17 [running]:". That is slow.
+// currentGoroutine numbers all but the root by the first line of a stack trace, "goroutine 17 [stageRunning]:". That is slow.
 func currentGoroutine() goroutineID {
-	if insideHandle() {
+	if isHandleOnStack() {
 		return rootGoroutine
 	}
 	var buffer [32]byte

@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const maxDetail = 1 << 10 // bytes kept of the reason for which a task is handed back
+const maxReleaseDetailBytes = 1 << 10 // bytes kept of the reason for which a task is handed back
 
 type cannotRunError struct {
 	error
@@ -85,8 +85,8 @@ func Outage(err error) error {
 	return outageError{err}
 }
 
-// handbackReason returns the reason for which err hands a task back, if it does.
-func handbackReason(err error) taskraftv1.HandbackReason {
+// releaseReason returns the reason for which err hands a task back, if it does.
+func releaseReason(err error) taskraftv1.HandbackReason {
 	switch {
 	case IsCannotRun(err):
 		return taskraftv1.HandbackReason_CANNOT_RUN
@@ -96,29 +96,29 @@ func handbackReason(err error) taskraftv1.HandbackReason {
 	return taskraftv1.HandbackReason_HANDBACK_REASON_UNSPECIFIED
 }
 
-// maxRefused bounds the tasks that a table remembers as handed back.
-const maxRefused = 1000
+// maxCannotRunTasks bounds the tasks that a table remembers as handed back.
+const maxCannotRunTasks = 1000
 
-// refuse notes that a task is handed back because this worker cannot run it. It
+// recordCannotRun notes that a task is handed back because this worker cannot run it. It
 // returns false when the masters ignore that: the same task would come back at once, again
 // and again.
-func (t *table) refuse(task uint64) bool {
+func (t *attemptTable) recordCannotRun(task uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.reasonsIgnored {
 		return false
 	}
-	if t.refused == nil || len(t.refused) == maxRefused {
-		t.refused = make(map[uint64]struct{})
+	if t.cannotRun == nil || len(t.cannotRun) == maxCannotRunTasks {
+		t.cannotRun = make(map[uint64]struct{})
 	}
-	t.refused[task] = struct{}{}
+	t.cannotRun[task] = struct{}{}
 	return true
 }
 
-// checkRefused looks at a task that is assigned. Masters of earlier versions know no
+// detectIgnoredReasons looks at a task that is assigned. Masters of earlier versions know no
 // reasons: they assign a task again that was refused. Called with mu held.
-func (t *table) checkRefused(task uint64) {
-	if _, refused := t.refused[task]; refused {
-		t.reasonsIgnored, t.refused = true, nil
+func (t *attemptTable) detectIgnoredReasons(task uint64) {
+	if _, ok := t.cannotRun[task]; ok {
+		t.reasonsIgnored, t.cannotRun = true, nil
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestHandbackErrors(t *testing.T) {
+func TestReleaseErrors(t *testing.T) {
 	cause := &fs.PathError{Op: "open", Path: "model", Err: syscall.EMFILE}
 	for _, tt := range []struct {
 		name              string
@@ -47,13 +47,13 @@ func TestAttachListsKindsAndPrograms(t *testing.T) {
 		{"programs", Config{Handlers: map[string]Handler{"command": echoHandler}, Programs: []string{"ffmpeg"}}, []string{"command"}, []string{"ffmpeg"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ms := newMasters(t, 1)
+			ms := newFakeMasters(t, 1)
 			r := startWorker(t, ms, tt.cfg)
 			sv := ms.accept()
 			if a := sv.attach; !slices.Equal(a.GetKinds(), tt.kinds) || !slices.Equal(a.GetPrograms(), tt.programs) {
 				t.Errorf("attached with kinds %q, programs %q", a.GetKinds(), a.GetPrograms())
 			}
-			r.finish(sv)
+			r.stopCleanly(sv)
 		})
 	}
 }

@@ -48,57 +48,57 @@ func (z *historySize) add(s *taskraftv1.Step) {
 	}
 }
 
-// exceeded returns the limit that keeps a history of count steps from growing at a feature level, or "".
-func (z historySize) exceeded(count int, level uint32) string {
-	most, mostBytes := maxSteps, maxStepBytes
-	bytes, results, what := z.bytes, z.blobBytes, "results"
+// exceededLimit returns the limit that keeps a history of count steps from growing at a feature level, or "".
+func (z historySize) exceededLimit(count int, level uint32) string {
+	maxCount, maxBytes := maxSteps, maxStepBytes
+	bytes, results, counted := z.bytes, z.blobBytes, "results"
 	switch {
 	case level < feature.Workflows:
-		most, mostBytes = maxBasicSteps, maxBasicStepBytes
+		maxCount, maxBytes = maxBasicSteps, maxBasicStepBytes
 	case level >= feature.LongHistories:
 		count -= z.earlySignals
 		bytes -= z.earlyBytes + z.resultBytes
 		results += max(z.resultBytes-maxStepBytes, 0) // that much has always fitted beside the blobs
-		what = "names, errors and signals"
+		counted = "names, errors and signals"
 	}
 	switch {
 	case results >= maxStepBlobBytes:
 		return fmt.Sprintf("%d MiB of results", maxStepBlobBytes>>20)
-	case count > most || bytes >= mostBytes:
-		return fmt.Sprintf("%d steps and %d MiB of %s", most, mostBytes>>20, what)
+	case count > maxCount || bytes >= maxBytes:
+		return fmt.Sprintf("%d steps and %d MiB of %s", maxCount, maxBytes>>20, counted)
 	}
 	return ""
 }
 
-// reserve makes room for n more steps or waits, before any of them has an effect.
-func (h *history) reserve(ctx context.Context, name string, n int) error {
+// reserveSteps makes room for n more steps or waits, before any of them has an effect.
+func (h *history) reserveSteps(ctx context.Context, name string, n int) error {
 	h.mu.Lock()
 	exempt := h.compensating > 0
-	h.count += n
-	count, size := h.count, h.size
+	h.stepCount += n
+	count, size := h.stepCount, h.size
 	h.mu.Unlock()
 	if exempt {
 		return nil
 	}
-	err := checkLimits(ctx, name, count, size)
+	err := checkHistoryLimits(ctx, name, count, size)
 	if err != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.count -= n
+		h.stepCount -= n
 	}
 	return err
 }
 
-// checkLimits asks for the feature level only if the level that is known has no room for a history.
-func checkLimits(ctx context.Context, name string, count int, size historySize) error {
-	r := recorderOf(ctx)
-	if size.exceeded(count, r.level.Load()) == "" {
+// checkHistoryLimits asks for the feature level only if the level that is known has no room for a history.
+func checkHistoryLimits(ctx context.Context, name string, count int, size historySize) error {
+	r := recorderFrom(ctx)
+	if size.exceededLimit(count, r.level.Load()) == "" {
 		return nil
 	}
-	if _, err := r.atLevel(ctx, feature.LongHistories); err != nil {
+	if _, err := r.hasLevel(ctx, feature.LongHistories); err != nil {
 		return err
 	}
-	if limit := size.exceeded(count, r.level.Load()); limit != "" {
+	if limit := size.exceededLimit(count, r.level.Load()); limit != "" {
 		return Permanent(fmt.Errorf("step %q was not started: a task can have %s; continue with a restart", name, limit))
 	}
 	return nil

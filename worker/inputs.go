@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const inputsPage = 1000
+const inputsPageSize = 1000
 
 // Input is a task that came before the running task.
 type Input struct {
@@ -32,20 +32,20 @@ type Input struct {
 // reads them a page at a time. Definition.Inputs in package task is the typed form.
 func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
-		if err := needWorkflows(ctx, "reading a task's inputs"); err != nil {
+		if err := requireWorkflows(ctx, "reading a task's inputs"); err != nil {
 			yield(Input{}, err)
 			return
 		}
 		for raw, err := range listInputs(ctx, nil) {
 			var in Input
 			if err == nil {
-				raw.Payload, err = valueOf(ctx, raw.GetId(), raw.GetPayload(), raw.GetPayloadBlob())
+				raw.Payload, err = loadValue(ctx, raw.GetId(), raw.GetPayload(), raw.GetPayloadBlob())
 			}
 			if err == nil {
-				raw.Result, err = valueOf(ctx, raw.GetId(), raw.GetResult(), raw.GetResultBlob())
+				raw.Result, err = loadValue(ctx, raw.GetId(), raw.GetResult(), raw.GetResultBlob())
 			}
 			if err == nil {
-				in, err = openInput(sealerOf(ctx), raw)
+				in, err = openInput(sealerFrom(ctx), raw)
 				raw.Reset() // the page must not keep the downloads
 			}
 			if !yield(in, err) || err != nil {
@@ -75,10 +75,10 @@ func openInput(sealer Sealer, raw *taskraftv1.Input) (Input, error) {
 // listInputs iterates over the running task's inputs, or over some of its children.
 func listInputs(ctx context.Context, children []uint64) iter.Seq2[*taskraftv1.Input, error] {
 	return func(yield func(*taskraftv1.Input, error) bool) {
-		req := &taskraftv1.ListInputsRequest{Id: TaskOf(ctx).ID, PageSize: inputsPage, Children: children}
+		req := &taskraftv1.ListInputsRequest{Id: TaskOf(ctx).ID, PageSize: inputsPageSize, Children: children}
 		for {
 			var page *taskraftv1.ListInputsResponse
-			err := recorderOf(ctx).ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+			err := recorderFrom(ctx).callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 				page, err = taskraftv1.NewTaskServiceClient(conn).ListInputs(blobcall.WithBlobSupport(ctx), req)
 				return err
 			})

@@ -16,110 +16,110 @@ import (
 
 const (
 	// A timeout around a handler was meant for one attempt, so the handler is kept only for this fraction of it.
-	timeoutFraction = 10
-	// unwindLimit is how long the context of a handler lasts once it has been dropped between two attempts.
-	unwindLimit = 10 * time.Second
+	keepTimeoutDivisor = 10
+	// unwindTimeout is how long the context of a handler lasts once it has been dropped between two attempts.
+	unwindTimeout = 10 * time.Second
 )
 
 // keptHandler is a handler that can outlive its attempts, because its history is too long to replay after every wait, or
 // because it is a rerun. It has a goroutine of its own. The goroutine of a slot lends it an attempt, and reports the
 // suspension.
 type keptHandler struct {
-	w       *worker
-	history *history
-	level   uint32                  // of the cluster
-	attempt atomic.Pointer[attempt] // the latest
-	relay   relayContext
-	watch   contextWatch
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	began   time.Time
-	idle    chan struct{} // holds a token when the task may be ready for a suspension
-	final   chan report   // of the handler's return
+	w           *worker
+	history     *history
+	level       uint32                  // of the cluster
+	attempt     atomic.Pointer[attempt] // the latest
+	baseCtx     keptContext
+	watch       contextWatch
+	ctx         context.Context
+	cancel      context.CancelCauseFunc
+	startTime   time.Time
+	idle        chan struct{} // holds a token when the task may be ready for a suspension
+	finalReport chan report   // of the handler's return
 
 	// Guarded by history.mu.
-	suspended bool
-	asked     bool      // the masters know that it can continue
-	discarded bool      // it was dropped while it had no attempt
-	until     time.Time // see timeoutFraction; zero: no limit
-	expiry    *time.Timer
+	suspended       bool
+	resumeRequested bool      // the masters know that it can continue
+	discarded       bool      // it was dropped while it had no attempt
+	keepDeadline    time.Time // see keepTimeoutDivisor; zero: no limit
+	expiryTimer     *time.Timer
 
 	// Guarded by keptSet.mu.
-	place          *list.Element
+	element        *list.Element
 	bytes          int
 	protectedUntil time.Time
 }
 
 // runKept runs a handler that can be kept, and returns the report of its first attempt.
 func (w *worker) runKept(a *attempt, h *history) report {
-	k := &keptHandler{w: w, history: h, began: time.Now(), idle: make(chan struct{}, 1), final: make(chan report, 1)}
-	k.level = recorderOf(&a.ctx).recentLevel()
+	k := &keptHandler{w: w, history: h, startTime: time.Now(), idle: make(chan struct{}, 1), finalReport: make(chan report, 1)}
+	k.level = recorderFrom(&a.ctx).recentLevel()
 	k.attempt.Store(a)
-	k.relay = relayContext{base: a.ctx.base, handler: k, done: make(chan struct{})}
-	k.ctx, k.cancel = context.WithCancelCause(&k.relay)
+	k.baseCtx = keptContext{base: a.ctx.base, handler: k, done: make(chan struct{})}
+	k.ctx, k.cancel = context.WithCancelCause(&k.baseCtx)
 	h.kept = k
 	w.kept.running.Go(func() {
 		var r report
 		defer func() { // also after runtime.Goexit
 			k.cancel(nil)
-			k.final <- r
+			k.finalReport <- r
 		}()
-		r = w.runHandler(watched(k.ctx), a)
+		r = w.runHandler(withContextWatch(k.ctx), a)
 	})
 	return k.serve(a)
 }
 
 // serve waits until the handler returns or is suspended, and returns the report of its attempt.
 func (k *keptHandler) serve(a *attempt) report {
-	a.lent = true
+	a.lentToKept = true
 	for {
 		select {
-		case r := <-k.final:
+		case r := <-k.finalReport:
 			return r
 		case <-a.ctx.Done():
-			close(k.relay.done)
-			return <-k.final
+			close(k.baseCtx.done)
+			return <-k.finalReport
 		case <-k.idle:
-			if k.beginSuspension(a) {
-				return k.w.consider(a, k.suspension(a))
+			if k.trySuspend(a) {
+				return k.w.updateHealth(a, k.buildSuspension(a))
 			}
 			k.holdSlot(a)
 		}
 	}
 }
 
-// keepTime returns for how long the handler should be kept. Called with history.mu held.
-func (k *keptHandler) keepTime() time.Duration {
-	keep := max(k.history.advice, k.history.plan.keep)
-	if !k.until.IsZero() {
-		keep = min(keep, time.Until(k.until))
+// keepDuration returns for how long the handler should be kept. Called with history.mu held.
+func (k *keptHandler) keepDuration() time.Duration {
+	keep := max(k.history.keepAdvice, k.history.plan.keep)
+	if !k.keepDeadline.IsZero() {
+		keep = min(keep, time.Until(k.keepDeadline))
 	}
-	if h := k.history; keep < 2*h.plan.lag && h.count <= h.plan.count { // its slow goroutine needs the time in a slot
+	if h := k.history; keep < 2*h.plan.lag && h.stepCount <= h.plan.stepCount { // its slow goroutine needs the time in a slot
 		return 0
 	}
 	return keep
 }
 
-// beginSuspension takes the attempt from a handler that only waits, and reports whether it has.
-func (k *keptHandler) beginSuspension(a *attempt) bool {
+// trySuspend takes the attempt from a handler that only waits, and reports whether it has.
+func (k *keptHandler) trySuspend(a *attempt) bool {
 	h := k.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
-	case h.busy > 0 || !h.waitsInAttempt():
+	case h.busyCount > 0 || !h.isBlockedInSlot():
 		return false
-	case a.noKeep || k.level < feature.KeptHandlers || k.keepTime() <= 0:
+	case a.noKeep || k.level < feature.KeptHandlers || k.keepDuration() <= 0:
 		return false
-	case h.nestedWait || h.deferred: // only a replay continues it
+	case h.nestedWait || h.callsDeferred: // only a replay continues it
 		return false
-	case h.plan.mayFail || len(h.hidden)+len(h.unrecorded) > 0: // it may need the attempt for a failure
+	case h.plan.mayFail || len(h.hiddenErrors)+len(h.unrecordedFailures) > 0: // it may need the attempt for a failure
 		return false
-	case h.changed != nil || slices.ContainsFunc(h.starts, h.callChangesType):
+	case h.mismatchErr != nil || slices.ContainsFunc(h.pendingStarts, h.callChangesType):
 		return false
 	case !k.w.kept.add(k, a.payloadSize()+h.size.bytes+h.size.blobBytes+h.childBytes, h.secondRun):
 		return false
 	}
-	k.suspended, k.asked = true, false
+	k.suspended, k.resumeRequested = true, false
 	return true
 }
 
@@ -128,7 +128,7 @@ func (k *keptHandler) holdSlot(a *attempt) {
 	h := k.history
 	h.mu.Lock()
 	hold := h.plan.hold
-	if h.count > h.plan.count { // a slow goroutine has come in time
+	if h.stepCount > h.plan.stepCount { // a slow goroutine has come in time
 		hold -= (lagFactor - 1) * h.plan.lag
 	}
 	if deadline, ok := a.ctx.Deadline(); ok {
@@ -136,73 +136,73 @@ func (k *keptHandler) holdSlot(a *attempt) {
 		needed := min(h.plan.lag*3/2, available/10*9)
 		hold = min(hold, max(available/2, needed))
 	}
-	left := hold - time.Since(h.firstBlocked)
-	idle := h.busy == 0 && h.waitsInAttempt() && !time.Now().Before(h.idleAt) // else it has moved on since it was idle
-	if idle && left <= 0 {
+	remaining := hold - time.Since(h.firstBlocked)
+	idle := h.busyCount == 0 && h.isBlockedInSlot() && !time.Now().Before(h.idleAt) // else it has moved on since it was idle
+	if idle && remaining <= 0 {
 		h.drop()
 	}
 	h.mu.Unlock()
-	if !idle || left <= 0 {
+	if !idle || remaining <= 0 {
 		return
 	}
-	_ = h.flush(&a.ctx) // the suspension sends what is left
+	_ = h.flushWaits(&a.ctx) // the suspension sends what is left
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.busy == 0 {
-		h.idleAfter(max(left, time.Until(h.idleAt)))
+	if h.busyCount == 0 {
+		h.scheduleIdle(max(remaining, time.Until(h.idleAt)))
 	}
 }
 
-func (k *keptHandler) suspension(a *attempt) report {
+func (k *keptHandler) buildSuspension(a *attempt) report {
 	defer k.w.kept.evict()
 	h := k.history
-	s, err := h.pendingWaits(&a.ctx)
+	s, err := h.takePendingWaits(&a.ctx)
 	if err != nil {
-		k.giveUp(a)
-		return reportOf(a, Result{}, err, k.w.cfg.MaxResult)
+		k.discardUnlessResumed(a)
+		return buildReport(a, Result{}, err, k.w.cfg.MaxResult)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range s.GetStart() {
-		put(&h.open, idOf(p), nil)
+		mapPut(&h.openWaits, parkID(p), nil)
 	}
-	keep := max(k.keepTime(), minWait)
+	keep := max(k.keepDuration(), minDelay)
 	if k.level >= feature.HandlerReports {
 		s.Handler = &taskraftv1.SuspendedHandler{Kept: true, ReplayAfter: durationpb.New(keep + secondRunDelay)}
 	} else { // the task wakes after that time, and the handler is dropped in that attempt
 		s.Keep = durationpb.New(keep)
-		if k.until.IsZero() {
-			keep += unwindLimit
+		if k.keepDeadline.IsZero() {
+			keep += unwindTimeout
 		} else {
-			keep += min(unwindLimit, k.until.Sub(k.began))
+			keep += min(unwindTimeout, k.keepDeadline.Sub(k.startTime))
 		}
 	}
 	if !k.discarded {
-		k.expiry = time.AfterFunc(keep, func() { k.giveUp(a) })
+		k.expiryTimer = time.AfterFunc(keep, func() { k.discardUnlessResumed(a) })
 	}
 	return report{fail: &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Suspend: s}}
 }
 
 // resume gives a suspended handler its next attempt, whose history has only the news. It reports whether it could.
-func (k *keptHandler) resume(a *attempt, news *history) bool {
+func (k *keptHandler) resume(a *attempt, update *history) bool {
 	h := k.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if news.resumes != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.extend(news) {
+	if update.resumedFence != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.extend(update) {
 		return false
 	}
-	if time.Since(k.began) >= rerunLifetime { // a loop of short waits would never run the code before it again
-		h.plan = runPlan{failing: h.plan.failing, mayFail: h.plan.mayFail}
+	if time.Since(k.startTime) >= rerunLifetime { // a loop of short waits would never run the code before it again
+		h.plan = rerunPlan{failing: h.plan.failing, mayFail: h.plan.mayFail}
 	}
-	k.expiry.Stop()
+	k.expiryTimer.Stop()
 	k.attempt.Store(a)
 	k.suspended = false
 	h.wakeAll()
 	return true
 }
 
-// giveUp discards the handler if it has not been resumed since this attempt.
-func (k *keptHandler) giveUp(a *attempt) {
+// discardUnlessResumed discards the handler if it has not been resumed since this attempt.
+func (k *keptHandler) discardUnlessResumed(a *attempt) {
 	if k.w.kept.remove(k, a) {
 		k.discard()
 	}
@@ -213,8 +213,8 @@ func (k *keptHandler) discard() {
 	h := k.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if k.expiry != nil {
-		k.expiry.Stop()
+	if k.expiryTimer != nil {
+		k.expiryTimer.Stop()
 	}
 	k.discarded, k.suspended = true, false
 	if k.w.kept.isClosed() && time.Now().Before(k.protectedUntil) { // this second run was too short to count
@@ -222,25 +222,25 @@ func (k *keptHandler) discard() {
 	}
 	k.report(&taskraftv1.HandlerReport{CutOff: true, Settled: h.secondRun})
 	h.drop()
-	limit := time.AfterFunc(unwindLimit, func() { k.cancel(nil) })
+	limit := time.AfterFunc(unwindTimeout, func() { k.cancel(nil) })
 	context.AfterFunc(k.ctx, func() { limit.Stop() })
 }
 
-// reportEnding tells the masters whether a discarded handler, which has returned, needs a second run.
-func (k *keptHandler) reportEnding(e ending) {
-	slowBranch := e.rerun != nil && e.rerun.lag > lagNoise
+// reportExit tells the masters whether a discarded handler, which has returned, needs a second run.
+func (k *keptHandler) reportExit(e handlerExit) {
+	slowBranch := e.rerun != nil && e.rerun.lag > lagTolerance
 	switch {
 	case k.ctx.Err() != nil:
 	case slowBranch || (!e.suspend && !k.history.secondRun):
 		k.report(&taskraftv1.HandlerReport{Resume: true})
-	case !e.doubt:
+	case !e.maybeCutOff:
 		k.report(&taskraftv1.HandlerReport{Settled: true})
 	}
 }
 
 func (k *keptHandler) report(r *taskraftv1.HandlerReport) {
 	if k.level >= feature.HandlerReports {
-		k.w.handlers.report(&k.attempt.Load().task, r)
+		k.w.handlerReporter.enqueue(&k.attempt.Load().task, r)
 	}
 }
 
@@ -254,21 +254,21 @@ func (k *keptHandler) awaitAttempt() {
 		return
 	}
 	h := k.history
-	a, wake, asked := k.attempt.Load(), h.wake, k.asked
-	k.asked = true
+	a, wake, requested := k.attempt.Load(), h.wakeup, k.resumeRequested
+	k.resumeRequested = true
 	h.mu.Unlock()
 	defer h.mu.Lock()
-	if !asked && !k.askToResume(a) {
-		k.giveUp(a)
+	if !requested && !k.requestResume(a) {
+		k.discardUnlessResumed(a)
 	}
 	<-wake
 }
 
-func (k *keptHandler) askToResume(a *attempt) bool {
+func (k *keptHandler) requestResume(a *attempt) bool {
 	var resp *taskraftv1.StartWaitsResponse
-	err := k.w.follow.Do(k.ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err := k.w.leaderConn.Do(k.ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).StartWaits(ctx, &taskraftv1.StartWaitsRequest{
-			WorkerId: k.w.cfg.ID, BootId: k.w.boot, Task: a.task.ID, Fence: a.task.Fence, Resume: true,
+			WorkerId: k.w.cfg.ID, BootId: k.w.bootID, Task: a.task.ID, Fence: a.task.Fence, Resume: true,
 		})
 		return err
 	})

@@ -17,13 +17,13 @@ import (
 )
 
 var (
-	flow  = task.Define[int, string]("flow")
-	child = task.Define[int, int]("child")
-	twice = task.Handle(child, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
+	flow             = task.Define[int, string]("flow")
+	child            = task.Define[int, int]("child")
+	doubleChildRoute = task.Handle(child, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
 )
 
-// lengthen gives a workflow a history for which its handler is kept.
-func lengthen(ctx context.Context) error {
+// lengthenHistory gives a workflow a history for which its handler is kept.
+func lengthenHistory(ctx context.Context) error {
 	var naps []*worker.Future[time.Time]
 	for i := range 20 {
 		naps = append(naps, worker.StartSleep(ctx, fmt.Sprint("lengthen ", i), 0))
@@ -32,8 +32,8 @@ func lengthen(ctx context.Context) error {
 	return err
 }
 
-// loopOf returns a workflow of n waits in a row.
-func loopOf(c *client.Client, kind string, runs *atomic.Int32) task.Route {
+// waitLoopRoute returns a workflow of n waits in a row.
+func waitLoopRoute(c *client.Client, kind string, runs *atomic.Int32) task.Route {
 	return task.Handle(flow, func(ctx context.Context, n int) (_ string, err error) {
 		runs.Add(1)
 		for i := 0; i < n && err == nil; i++ {
@@ -53,13 +53,13 @@ func loopOf(c *client.Client, kind string, runs *atomic.Int32) task.Route {
 	})
 }
 
-func TestALongWorkflowIsNotReplayedAfterEveryWait(t *testing.T) {
+func TestLongWorkflowIsNotReplayedAfterEveryWait(t *testing.T) {
 	for kind, workers := range map[string]int{"children": 1, "sleeps": 3, "signals": 3} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			m, runs := tasktest.Start(t), new(atomic.Int32)
 			for range workers {
-				m.Work(worker.Config{MaxKept: 1000, Slots: 1, Handlers: task.Handlers(loopOf(m.Client(), kind, runs), twice)})
+				m.Work(worker.Config{MaxKept: 1000, Slots: 1, Handlers: task.Handlers(waitLoopRoute(m.Client(), kind, runs), doubleChildRoute)})
 			}
 			if _, err := flow.Run(t.Context(), m.Client(), 100); err != nil || runs.Load() > 60 {
 				t.Errorf("%d runs of the handler for 100 waits, want about 20: %v", runs.Load(), err)
@@ -73,7 +73,7 @@ func BenchmarkWorkflowLength(b *testing.B) {
 		for _, n := range []int{3, 1000, 10_000} {
 			b.Run(fmt.Sprint(kind, "/", n), func(b *testing.B) {
 				m := tasktest.Start(b)
-				m.Work(worker.Config{MaxKept: 1000, Slots: 1, Handlers: task.Handlers(loopOf(m.Client(), kind, new(atomic.Int32)), twice)})
+				m.Work(worker.Config{MaxKept: 1000, Slots: 1, Handlers: task.Handlers(waitLoopRoute(m.Client(), kind, new(atomic.Int32)), doubleChildRoute)})
 				for b.Loop() {
 					if _, err := flow.Run(b.Context(), m.Client(), n); err != nil {
 						b.Fatal(err)
@@ -128,7 +128,7 @@ func TestKeptHandlers(t *testing.T) {
 			m := tasktest.Start(t)
 			m.Work(worker.Config{MaxKept: 1000, Slots: 2, Handlers: task.Handlers(
 				task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
-					if err := lengthen(ctx); err != nil {
+					if err := lengthenHistory(ctx); err != nil {
 						return "", err
 					}
 					return "", handler(ctx, m.Client())
@@ -146,10 +146,10 @@ func TestKeptHandlers(t *testing.T) {
 	}
 }
 
-func TestAKeptHandlerLearnsOfItsCancellation(t *testing.T) {
+func TestKeptHandlerSeesCancellation(t *testing.T) {
 	m, cause := tasktest.Start(t), make(chan error, 1)
 	m.Work(worker.Config{MaxKept: 1000, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, _ int) (string, error) {
-		err := lengthen(ctx)
+		err := lengthenHistory(ctx)
 		if err == nil {
 			err = worker.Sleep(ctx, "nap", time.Millisecond)
 		}
@@ -169,7 +169,7 @@ func TestAKeptHandlerLearnsOfItsCancellation(t *testing.T) {
 }
 
 // A history of 4,000 steps keeps a handler for 21 s, after which it would be dropped without a cause.
-func TestASuspendedHandlerIsDropped(t *testing.T) {
+func TestKeptHandlerIsDroppedOnEvictionOrCancel(t *testing.T) {
 	t.Parallel()
 	m, causes, waiting := tasktest.Start(t), make(chan string, 2), make(chan bool, 2)
 	m.Work(worker.Config{MaxKept: 10, MaxKeptBytes: 3 << 20, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, n int) (string, error) {
@@ -185,7 +185,7 @@ func TestASuspendedHandlerIsDropped(t *testing.T) {
 			return "", err
 		}
 		waiting <- true
-		err := await(ctx, "never")
+		err := awaitSignal(ctx, "never")
 		causes <- fmt.Sprint(n, " ", context.Cause(ctx))
 		return "", err
 	}))})

@@ -13,45 +13,45 @@ import (
 
 const (
 	maxHandlerReports = 1000            // in one call
-	keptCheckEvery    = 2 * time.Second // how often the masters are asked which kept handlers are still needed
+	keptCheckInterval = 2 * time.Second // how often the masters are asked which kept handlers are still needed
 )
 
 // handlerReporter exchanges news about suspended handlers with the masters. A lost report only costs a replay.
 type handlerReporter struct {
-	w    *worker
-	news chan struct{} // holds a token when there are reports
+	w      *worker
+	wakeup chan struct{} // holds a token when there are reports
 
 	mu      sync.Mutex
 	reports []*taskraftv1.HandlerReport // not confirmed yet
 }
 
-// report queues a report on the handler that an attempt has suspended.
-func (r *handlerReporter) report(t *Task, report *taskraftv1.HandlerReport) {
+// enqueue queues a report on the handler that an attempt has suspended.
+func (r *handlerReporter) enqueue(t *Task, report *taskraftv1.HandlerReport) {
 	report.Task, report.Fence = t.ID, t.Fence
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.reports = append(r.reports, report)
 	select {
-	case r.news <- struct{}{}:
+	case r.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 // run works until ctx ends.
 func (r *handlerReporter) run(ctx context.Context) {
-	check := time.NewTicker(keptCheckEvery)
+	check := time.NewTicker(keptCheckInterval)
 	defer check.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.news:
+		case <-r.wakeup:
 			sent := r.flush(ctx)
 			r.mu.Lock()
 			r.reports = r.reports[sent:]
 			r.mu.Unlock()
 		case <-check.C:
-			r.dropFinished(ctx)
+			r.discardFinished(ctx)
 		}
 	}
 }
@@ -61,16 +61,16 @@ func (r *handlerReporter) flush(ctx context.Context) int {
 	r.mu.Lock()
 	reports := r.reports
 	r.mu.Unlock()
-	for part := range slices.Chunk(reports, maxHandlerReports) {
-		r.call(ctx, &taskraftv1.ReportHandlersRequest{Reports: part})
+	for batch := range slices.Chunk(reports, maxHandlerReports) {
+		r.call(ctx, &taskraftv1.ReportHandlersRequest{Reports: batch})
 	}
 	return len(reports)
 }
 
-// dropFinished ends the kept handlers whose tasks were cancelled, or have passed their deadlines.
-func (r *handlerReporter) dropFinished(ctx context.Context) {
-	for part := range slices.Chunk(r.w.kept.reportedTasks(), maxHandlerReports) {
-		for _, id := range r.call(ctx, &taskraftv1.ReportHandlersRequest{Kept: part}).GetGone() {
+// discardFinished ends the kept handlers whose tasks were cancelled, or have passed their deadlines.
+func (r *handlerReporter) discardFinished(ctx context.Context) {
+	for batch := range slices.Chunk(r.w.kept.checkableTasks(), maxHandlerReports) {
+		for _, id := range r.call(ctx, &taskraftv1.ReportHandlersRequest{Kept: batch}).GetGone() {
 			if k := r.w.kept.take(id); k != nil {
 				k.cancel(ErrCancelled)
 				k.discard()
@@ -81,8 +81,8 @@ func (r *handlerReporter) dropFinished(ctx context.Context) {
 
 // call returns nil after an error.
 func (r *handlerReporter) call(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (resp *taskraftv1.ReportHandlersResponse) {
-	req.WorkerId, req.BootId = r.w.cfg.ID, r.w.boot
-	err := r.w.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	req.WorkerId, req.BootId = r.w.cfg.ID, r.w.bootID
+	err := r.w.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).ReportHandlers(ctx, req)
 		return err
 	})

@@ -34,14 +34,14 @@ func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 		return false
 	}
 	full := s.bytes+bytes > s.maxBytes || (len(s.byTask) >= s.maxCount && !secondRun)
-	if full && s.evictable() == nil {
+	if full && s.nextToEvict() == nil {
 		return false
 	}
 	if secondRun {
-		k.protectedUntil = time.Now().Add(secondRunHold)
+		k.protectedUntil = time.Now().Add(secondRunHoldTime)
 	}
-	put(&s.byTask, id, k)
-	k.place = s.byAge.PushBack(k)
+	mapPut(&s.byTask, id, k)
+	k.element = s.byAge.PushBack(k)
 	k.bytes = bytes
 	s.bytes += bytes
 	return true
@@ -52,7 +52,7 @@ func (s *keptSet) evict() {
 	var evicted []*keptHandler
 	s.mu.Lock()
 	for len(s.byTask) > s.maxCount || s.bytes > s.maxBytes {
-		oldest := s.evictable()
+		oldest := s.nextToEvict()
 		if oldest == nil {
 			break
 		}
@@ -65,8 +65,8 @@ func (s *keptSet) evict() {
 	}
 }
 
-// evictable returns the oldest handler of a set that has some, or nil if it has to stay. Called with mu held.
-func (s *keptSet) evictable() *keptHandler {
+// nextToEvict returns the oldest handler of a set that has some, or nil if it has to stay. Called with mu held.
+func (s *keptSet) nextToEvict() *keptHandler {
 	oldest := s.byAge.Front().Value.(*keptHandler)
 	if s.maxCount > 0 && time.Now().Before(oldest.protectedUntil) {
 		return nil
@@ -77,7 +77,7 @@ func (s *keptSet) evictable() *keptHandler {
 // unlink is called with mu held.
 func (s *keptSet) unlink(k *keptHandler) {
 	delete(s.byTask, k.attempt.Load().task.ID)
-	s.byAge.Remove(k.place)
+	s.byAge.Remove(k.element)
 	s.bytes -= k.bytes
 }
 
@@ -103,8 +103,8 @@ func (s *keptSet) remove(k *keptHandler, a *attempt) bool {
 	return true
 }
 
-// reportedTasks returns the tasks about which the masters can be asked.
-func (s *keptSet) reportedTasks() (ids []uint64) {
+// checkableTasks returns the tasks about which the masters can be asked.
+func (s *keptSet) checkableTasks() (ids []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, k := range s.byTask {

@@ -14,14 +14,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// markers is the part of a history that concerns the steps which the SDK adds by itself. All but
+// markerState is the part of a history that concerns the steps which the SDK adds by itself. All but
 // marking is guarded by history.mu.
-type markers struct {
-	marking sync.Mutex // held while a marker is recorded
+type markerState struct {
+	markerMu sync.Mutex // held while a marker is recorded
 
-	acted    int // the number of steps up to the last one that succeeded at its first try
-	failures int // given to the handler, with no step after them in the history
-	followed int // how many of those a marker of this attempt has followed
+	lastEffectEnd    int // the number of steps up to the last one that succeeded at its first try
+	trailingFailures int // given to the handler, with no step after them in the history
+	markedFailures   int // how many of those a marker of this attempt has followed
 }
 
 // markerSuffix matches the names of the markers of all SDKs.
@@ -30,88 +30,88 @@ var markerSuffix = regexp.MustCompile(` \((started|compensating|after cancelling
 // markerName returns "NAME (NOTE)", shortened to fit.
 func markerName(name, note string) string {
 	suffix := " (" + note + ")"
-	if len(name)+len(suffix) > maxStepName {
+	if len(name)+len(suffix) > maxStepNameBytes {
 		suffix = fmt.Sprintf("~%08x%s", crc32.ChecksumIEEE([]byte(name)), suffix)
-		name = strings.ToValidUTF8(name[:maxStepName-len(suffix)], "")
+		name = strings.ToValidUTF8(name[:maxStepNameBytes-len(suffix)], "")
 	}
 	return name + suffix
 }
 
-// freshMarker claims a marker's name that the task has not used.
-func (h *history) freshMarker(kind taskraftv1.StepKind, name, note string) stepID {
+// claimMarker claims a marker's name that the task has not used.
+func (h *history) claimMarker(kind taskraftv1.StepKind, name, note string) stepID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	id := stepID{kind: kind, name: markerName(name, note)}
 	for n := 2; ; n++ {
-		if done, _ := h.find(id); done == nil && !h.used[id] {
-			put(&h.used, id, true)
+		if done, _ := h.find(id); done == nil && !h.claimed[id] {
+			mapPut(&h.claimed, id, true)
 			return id
 		}
 		id.name = markerName(name, fmt.Sprint(note, " ", n))
 	}
 }
 
-// seeFailure notes that the handler gets the recorded failure at a position. Called with mu held.
-func (h *history) seeFailure(position int) {
+// observeFailure notes that the handler gets the recorded failure at a position. Called with mu held.
+func (h *history) observeFailure(position int) {
 	h.sawFailure = true
-	h.reached = max(h.reached, position+1)
+	h.reachedPosition = max(h.reachedPosition, position+1)
 	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would lose it
-		h.lateFailure = true
-		h.noteLate()
+		h.hasLateFailure = true
+		h.recordLateBranch()
 	}
-	if position >= h.acted {
-		h.failures++
+	if position >= h.lastEffectEnd {
+		h.trailingFailures++
 	}
 }
 
-// cancelling reports whether the masters have yet to learn that a child task is cancelled.
-func (h *history) cancelling() bool {
+// hasPendingChildCancel reports whether the masters have yet to learn that a child task is cancelled.
+func (h *history) hasPendingChildCancel() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.cancels, func(p *taskraftv1.Park) bool { return p.GetKind() == taskraftv1.StepKind_STEP_CALL })
+	return slices.ContainsFunc(h.pendingCancels, func(p *taskraftv1.Park) bool { return p.GetKind() == taskraftv1.StepKind_STEP_CALL })
 }
 
 // applyCancels suspends the task for a moment if it has cancelled a child task, because only a
 // suspension tells the masters. The child must not run on beside a step that undoes its work.
 func (h *history) applyCancels(ctx context.Context, name string) error {
-	if !h.cancelling() || ctx.Value(stepKey{}) != nil {
+	if !h.hasPendingChildCancel() || ctx.Value(stepNameKey{}) != nil {
 		return nil
 	}
-	p := h.freshMarker(taskraftv1.StepKind_STEP_SLEEP, name, "after cancelling").park()
+	p := h.claimMarker(taskraftv1.StepKind_STEP_SLEEP, name, "after cancelling").toPark()
 	p.Patience = durationpb.New(0)
 	return h.suspendFor(ctx, p)
 }
 
-// markStart records that a step begins after a failure. A manual retry forgets a failure that
+// markStepStart records that a step begins after a failure. A manual retry forgets a failure that
 // nothing has followed, and the step may have its effect without ever being recorded.
-func (h *history) markStart(ctx context.Context, name string) error {
-	h.marking.Lock()
-	defer h.marking.Unlock()
+func (h *history) markStepStart(ctx context.Context, name string) error {
+	h.markerMu.Lock()
+	defer h.markerMu.Unlock()
 	h.mu.Lock()
-	needed := h.failures > h.followed
+	needed := h.trailingFailures > h.markedFailures
 	h.mu.Unlock()
 	if !needed {
 		return nil
 	}
-	if ok, err := recorderOf(ctx).hasWorkflows(ctx); !ok {
+	if ok, err := recorderFrom(ctx).hasWorkflows(ctx); !ok {
 		return err
 	}
-	if err := h.reserve(ctx, name, 1); err != nil {
+	if err := h.reserveSteps(ctx, name, 1); err != nil {
 		return err
 	}
-	return h.mark(ctx, &taskraftv1.StepDone{Name: h.freshMarker(taskraftv1.StepKind_STEP_RUN, name, "started").name})
+	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: h.claimMarker(taskraftv1.StepKind_STEP_RUN, name, "started").name})
 }
 
-// mark records a marker, which follows all failures that the handler has got.
-func (h *history) mark(ctx context.Context, marker *taskraftv1.StepDone) error {
+// recordMarker records a marker, which follows all failures that the handler has got.
+func (h *history) recordMarker(ctx context.Context, marker *taskraftv1.StepDone) error {
 	h.mu.Lock()
-	failures := h.failures
+	failures := h.trailingFailures
 	h.mu.Unlock()
-	if _, err := h.record(ctx, marker); err != nil {
+	if _, err := h.recordStep(ctx, marker); err != nil {
 		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.followed = max(h.followed, failures)
+	h.markedFailures = max(h.markedFailures, failures)
 	return nil
 }

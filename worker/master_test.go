@@ -14,7 +14,7 @@ import (
 
 // A task whose only worker is unwell for a moment runs there afterwards, in its only
 // attempt.
-func TestTaskOutlivesAnUnwellWorker(t *testing.T) {
+func TestTaskSucceedsAfterUnwellWorkerRecovers(t *testing.T) {
 	m := tasktest.Start(t)
 	var calls atomic.Int32
 	m.Work(worker.Config{Slots: 1, Default: func(context.Context, *worker.Task) (worker.Result, error) {

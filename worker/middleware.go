@@ -31,14 +31,14 @@ func Log(log *slog.Logger) Middleware {
 	}
 	return func(next Handler) Handler {
 		return func(ctx context.Context, t *Task) (Result, error) {
-			began := time.Now()
+			start := time.Now()
 			res, err := next(ctx, t)
 			attrs := []any{
-				"worker", t.Worker, "task", t.ID, "attempt", t.Attempt, "queue", t.Queue, "kind", t.Kind, "dur", time.Since(began),
+				"worker", t.Worker, "task", t.ID, "attempt", t.Attempt, "queue", t.Queue, "kind", t.Kind, "dur", time.Since(start),
 			}
 			if err != nil {
 				log.WarnContext(ctx, "task not done", append(attrs, "err", err)...)
-				if a := attemptOf(ctx); a != nil {
+				if a := attemptFrom(ctx); a != nil {
 					a.errorLogged.Store(true)
 				}
 			} else {
@@ -58,7 +58,7 @@ func Timeout(d time.Duration) Middleware {
 			ctx, cancel := context.WithTimeoutCause(ctx, d, ErrTimedOut)
 			defer cancel()
 			deadline, _ := ctx.Deadline()
-			return next(watched(context.WithValue(ctx, timeoutKey{}, deadline)), t)
+			return next(withContextWatch(context.WithValue(ctx, timeoutKey{}, deadline)), t)
 		}
 	}
 }
@@ -66,10 +66,10 @@ func Timeout(d time.Duration) Middleware {
 // timeoutKey leads to the deadline that Timeout has set.
 type timeoutKey struct{}
 
-// wrap puts middleware around a handler, the first outermost.
-func wrap(h Handler, all []Middleware) Handler {
-	for i := len(all) - 1; i >= 0; i-- {
-		h = all[i](h)
+// wrapHandler puts middleware around a handler, the first outermost.
+func wrapHandler(h Handler, middleware []Middleware) Handler {
+	for i := len(middleware) - 1; i >= 0; i-- {
+		h = middleware[i](h)
 	}
 	return h
 }

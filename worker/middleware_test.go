@@ -27,21 +27,21 @@ func TestMiddlewareOrder(t *testing.T) {
 		}
 	}
 	handlers := map[string]Handler{"echo": echoHandler}
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Handlers: handlers, Default: echoHandler, Middleware: []Middleware{named("a"), named("b")}})
 	sv := ms.accept()
 	for i, kind := range []string{"echo", "other"} {
 		id := uint64(i + 1)
 		sv.assign(kind, id)
-		if diff := cmp.Diff([]sentReport{{id, VerbComplete, "a(b(work))", ""}}, sv.reports(1)); diff != "" {
+		if diff := cmp.Diff([]sentReport{{id, VerbComplete, "a(b(work))", ""}}, sv.collectReports(1)); diff != "" {
 			t.Errorf("%s: %s", kind, diff)
 		}
-		sv.outcome(taskraftv1.Outcome_ACCEPTED, id)
+		sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, id)
 	}
 	if res, _ := handlers["echo"](t.Context(), &Task{Payload: []byte("x")}); string(res.Data) != "x" {
 		t.Error("the caller's map was changed")
 	}
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
 // A panic inside Recover is an error for the middleware around it.
@@ -49,7 +49,7 @@ func TestRecoverAndLog(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&out, nil))
 	task := &Task{ID: 7, Attempt: 2, Worker: "w1", Queue: "q", Kind: "k"}
-	h := wrap(func(_ context.Context, task *Task) (Result, error) {
+	h := wrapHandler(func(_ context.Context, task *Task) (Result, error) {
 		if task.Attempt == 2 {
 			panic("no such mailbox")
 		}
@@ -71,7 +71,7 @@ func TestRecoverAndLog(t *testing.T) {
 	}
 }
 
-func TestTimeoutEndsTheContext(t *testing.T) {
+func TestTimeoutCancelsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := Timeout(time.Minute)(func(ctx context.Context, _ *Task) (Result, error) {
 			<-ctx.Done()
@@ -86,7 +86,7 @@ func TestTimeoutEndsTheContext(t *testing.T) {
 
 // Whatever the handler derives from its context leads back to the task.
 func TestTaskOf(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Middleware: []Middleware{Timeout(time.Minute)}, Default: func(ctx context.Context, task *Task) (Result, error) {
 		if of := TaskOf(ctx); of != task {
 			return Result{}, errors.New("another task")
@@ -95,11 +95,11 @@ func TestTaskOf(t *testing.T) {
 	}})
 	sv := ms.accept()
 	sv.assign("k", 1)
-	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "", ""}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "", ""}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	r.stopCleanly(sv)
 	if TaskOf(t.Context()) != nil {
 		t.Error("a task in a context that is no handler's")
 	}

@@ -2,17 +2,17 @@ package worker
 
 import "context"
 
-// nestedStepType is the content type of a step inside another step, and of its failed tries. A replay skips it together
+// nestedStepContentType is the content type of a step inside another step, and of its failed tries. A replay skips it together
 // with the outer step's function. All SDKs write it alike.
-const nestedStepType = "application/json; nested=1"
+const nestedStepContentType = "application/json; nested=1"
 
-// noteNesting notes whether the handler calls a step inside another step.
-func (h *history) noteNesting(ctx context.Context, name string) {
-	nested := ctx.Value(stepKey{}) != nil
+// recordNesting notes whether the handler calls a step inside another step.
+func (h *history) recordNesting(ctx context.Context, name string) {
+	nested := ctx.Value(stepNameKey{}) != nil
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if nested {
-		put(&h.nestedSteps, name, true)
+		mapPut(&h.nestedSteps, name, true)
 	} else {
 		delete(h.nestedSteps, name)
 	}

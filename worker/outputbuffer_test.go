@@ -15,78 +15,78 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// received puts together what a worker sends of one attempt before its report.
-type received struct {
-	t        *testing.T
-	fence    uint64
-	output   []byte // without what is missing
-	missing  uint64
-	next     uint64 // offset
-	ended    bool
-	progress []string
-	bytes    int // sent again or not
+// outputCollector puts together what a worker sends of one attempt before its report.
+type outputCollector struct {
+	t          *testing.T
+	fence      uint64
+	output     []byte // without what is missing
+	missing    uint64
+	nextOffset uint64 // offset
+	ended      bool
+	progress   []string
+	totalBytes int // sent again or not
 }
 
-func (h *received) take(m *taskraftv1.WorkerMessage) {
-	h.t.Helper()
+func (oc *outputCollector) add(m *taskraftv1.WorkerMessage) {
+	oc.t.Helper()
 	for _, p := range m.GetProgress() {
-		if p.GetFence() == h.fence {
-			h.progress = append(h.progress, fmt.Sprintf("%.2f %d/%d %s", p.GetFraction(), p.GetDone(), p.GetTotal(), p.GetMessage()))
+		if p.GetFence() == oc.fence {
+			oc.progress = append(oc.progress, fmt.Sprintf("%.2f %d/%d %s", p.GetFraction(), p.GetDone(), p.GetTotal(), p.GetMessage()))
 		}
 	}
 	for _, c := range m.GetOutput() {
-		if c.GetFence() != h.fence {
+		if c.GetFence() != oc.fence {
 			continue
 		}
-		h.bytes += len(c.GetData())
-		if c.GetOffset() > h.next {
-			h.missing += c.GetOffset() - h.next
-			h.next = c.GetOffset()
+		oc.totalBytes += len(c.GetData())
+		if c.GetOffset() > oc.nextOffset {
+			oc.missing += c.GetOffset() - oc.nextOffset
+			oc.nextOffset = c.GetOffset()
 		}
-		if again := h.next - c.GetOffset(); again < uint64(len(c.GetData())) {
-			h.output = append(h.output, c.GetData()[again:]...)
-			h.next = c.GetOffset() + uint64(len(c.GetData()))
+		if again := oc.nextOffset - c.GetOffset(); again < uint64(len(c.GetData())) {
+			oc.output = append(oc.output, c.GetData()[again:]...)
+			oc.nextOffset = c.GetOffset() + uint64(len(c.GetData()))
 		}
 		if c.GetEnd() {
-			h.ended = true
+			oc.ended = true
 		}
 	}
 }
 
-// until receives until ok, answering heartbeats. It fails after testTimeout without new output,
+// receiveUntil receives until ok, answering heartbeats. It fails after testTimeout without new output,
 // because the time that a handler needs to write much output depends on the machine.
-func (h *received) until(sv *served, what string, ok func(*taskraftv1.WorkerMessage) bool) {
-	h.t.Helper()
+func (oc *outputCollector) receiveUntil(sv *masterStream, what string, ok func(*taskraftv1.WorkerMessage) bool) {
+	oc.t.Helper()
 	limit := time.NewTimer(testTimeout)
 	defer limit.Stop()
 	for {
 		select {
 		case m, open := <-sv.in:
 			if !open {
-				h.t.Fatalf("the stream ended before %s", what)
+				oc.t.Fatalf("the stream ended before %s", what)
 			}
 			if b := m.GetHeartbeat(); b != nil {
 				sv.send(&taskraftv1.MasterMessage{Heartbeat: &taskraftv1.HeartbeatAck{Seq: b.GetSeq()}})
 			}
-			before := h.next
-			h.take(m)
+			before := oc.nextOffset
+			oc.add(m)
 			if ok(m) {
 				return
 			}
-			if h.next > before {
+			if oc.nextOffset > before {
 				limit.Reset(testTimeout)
 			}
 		case <-limit.C:
-			h.t.Fatalf("not in time: %s", what)
+			oc.t.Fatalf("not in time: %s", what)
 		}
 	}
 }
 
-func completed(m *taskraftv1.WorkerMessage) bool { return len(m.GetCompletions()) > 0 }
+func hasCompletion(m *taskraftv1.WorkerMessage) bool { return len(m.GetCompletions()) > 0 }
 
 // A handler's output arrives before its result, in order, and ends with an end mark.
 func TestOutputAndProgress(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	step := make(chan struct{})
 	r := startWorker(t, ms, Config{Default: func(ctx context.Context, _ *Task) (Result, error) {
 		fmt.Fprint(Output(ctx, Stdout), "one ")
@@ -103,21 +103,21 @@ func TestOutputAndProgress(t *testing.T) {
 	}})
 	sv := ms.accept()
 	sv.assign("k", 1)
-	h := &received{t: t, fence: 101}
-	h.until(sv, "the first output", func(*taskraftv1.WorkerMessage) bool { return string(h.output) == "one " && len(h.progress) == 1 })
+	h := &outputCollector{t: t, fence: 101}
+	h.receiveUntil(sv, "the first output", func(*taskraftv1.WorkerMessage) bool { return string(h.output) == "one " && len(h.progress) == 1 })
 	close(step)
-	h.until(sv, "the completion", completed)
+	h.receiveUntil(sv, "the completion", hasCompletion)
 	if string(h.output) != "one two three" || h.missing != 0 || !h.ended {
 		t.Errorf("output %q, %d missing, ended %v", h.output, h.missing, h.ended)
 	}
 	if h.progress[0] != "0.25 0/0 a line" {
 		t.Errorf("progress %q", h.progress)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	r.stopCleanly(sv)
 }
 
-func TestReportsOutsideAHandlerDoNothing(t *testing.T) {
+func TestProgressAndOutputOutsideHandlerDoNothing(t *testing.T) {
 	if err := Progress(t.Context(), math.NaN(), ""); err != nil || Output(t.Context(), Stdout) != io.Discard {
 		t.Error("something happens outside a handler")
 	}
@@ -125,9 +125,9 @@ func TestReportsOutsideAHandlerDoNothing(t *testing.T) {
 
 // E18: a handler that writes a million lines as fast as it can is not held up, costs
 // little memory and little of the stream, and the end of its output arrives.
-func TestE18(t *testing.T) {
+func TestOutputFloodIsBounded(t *testing.T) {
 	const lines = 1_000_000
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	took := make(chan time.Duration, 1)
 	kept := make(chan int, 1)
 	r := startWorker(t, ms, Config{Default: func(ctx context.Context, _ *Task) (Result, error) {
@@ -142,21 +142,21 @@ func TestE18(t *testing.T) {
 			}
 		}
 		took <- time.Since(began)
-		v := attemptOf(ctx).output()
-		kept <- v.bytes
+		v := attemptFrom(ctx).output()
+		kept <- v.bufferedBytes
 		return Result{}, nil
 	}})
 	sv := ms.accept()
 	sv.assign("k", 1)
-	h := &received{t: t, fence: 101}
-	h.until(sv, "the completion", completed)
+	h := &outputCollector{t: t, fence: 101}
+	h.receiveUntil(sv, "the completion", hasCompletion)
 	d := <-took
-	most := int(d/flushInterval+2)*flushBytes + maxKeep
-	if h.bytes > most {
-		t.Errorf("%d bytes were sent in %s, want at most %d", h.bytes, d, most)
+	most := int(d/flushInterval+2)*maxFlushBytes + maxTailBytes
+	if h.totalBytes > most {
+		t.Errorf("%d bytes were sent in %s, want at most %d", h.totalBytes, d, most)
 	}
-	if n := <-kept; n > maxKeep {
-		t.Errorf("%d bytes are kept, want at most %d", n, maxKeep)
+	if n := <-kept; n > maxTailBytes {
+		t.Errorf("%d bytes are kept, want at most %d", n, maxTailBytes)
 	}
 	if !bytes.HasSuffix(h.output, fmt.Appendf(nil, "line %07d\n", lines-1)) || !h.ended {
 		t.Errorf("the end is %.40q", h.output[max(len(h.output)-40, 0):])
@@ -165,14 +165,14 @@ func TestE18(t *testing.T) {
 		t.Errorf("%d bytes received and %d missing, want %d", len(h.output), h.missing, 13*lines)
 	}
 	t.Logf("%d lines in %s: %d bytes received, %d missing", lines, d, len(h.output), h.missing)
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	r.stopCleanly(sv)
 }
 
 // On a new stream all output is sent again: of the attempt that runs, of the one
 // whose outcome was not seen, and of the one whose outcome was seen a moment ago.
-func TestOutputIsSentAgain(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestOutputIsResentOnNewStream(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	hold := make(chan struct{})
 	r := startWorker(t, ms, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
 		fmt.Fprintf(Output(ctx, Stdout), "output of %d", task.ID)
@@ -183,22 +183,22 @@ func TestOutputIsSentAgain(t *testing.T) {
 		return Result{}, nil
 	}})
 	sv := ms.accept()
-	hs := []*received{{t: t, fence: 101}, {t: t, fence: 102}, {t: t, fence: 103}}
+	hs := []*outputCollector{{t: t, fence: 101}, {t: t, fence: 102}, {t: t, fence: 103}}
 	for i, h := range hs {
 		sv.assign("k", uint64(i+1))
-		h.until(sv, "its output", func(*taskraftv1.WorkerMessage) bool { return len(h.output) > 0 && (i == 2 || h.ended) })
+		h.receiveUntil(sv, "its output", func(*taskraftv1.WorkerMessage) bool { return len(h.output) > 0 && (i == 2 || h.ended) })
 		if i == 0 {
-			sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
+			sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
 			<-r.settled
 		}
 	}
-	sv.breakOff(nil)
+	sv.breakStream(nil)
 	sv = ms.accept()
-	hs = []*received{{t: t, fence: 101}, {t: t, fence: 102}, {t: t, fence: 103}}
-	all := &received{t: t}
-	all.until(sv, "all of it", func(m *taskraftv1.WorkerMessage) bool {
+	hs = []*outputCollector{{t: t, fence: 101}, {t: t, fence: 102}, {t: t, fence: 103}}
+	all := &outputCollector{t: t}
+	all.receiveUntil(sv, "all of it", func(m *taskraftv1.WorkerMessage) bool {
 		for _, h := range hs {
-			h.take(m)
+			h.add(m)
 		}
 		return hs[0].ended && hs[1].ended && len(hs[2].output) > 0 && len(hs[2].progress) > 0
 	})
@@ -208,17 +208,17 @@ func TestOutputIsSentAgain(t *testing.T) {
 		}
 	}
 	close(hold)
-	hs[2].until(sv, "the end of the last", func(*taskraftv1.WorkerMessage) bool { return hs[2].ended })
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 2, 3)
-	r.finish(sv)
+	hs[2].receiveUntil(sv, "the end of the last", func(*taskraftv1.WorkerMessage) bool { return hs[2].ended })
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 2, 3)
+	r.stopCleanly(sv)
 }
 
 // Many attempts, each with much output, share what the worker keeps and sends.
 func TestOutputBufferIsBounded(t *testing.T) {
 	const attempts = 600
 	l := newOutputBuffer(4096)
-	if l.keep != minKeep {
-		t.Fatalf("keep %d", l.keep)
+	if l.tailBytes != minTailBytes {
+		t.Fatalf("keep %d", l.tailBytes)
 	}
 	newOutput := func(fence uint64) *attemptOutput {
 		a := &attempt{buffer: l, task: Task{ID: fence, Fence: fence, Attempt: 1}}
@@ -227,28 +227,28 @@ func TestOutputBufferIsBounded(t *testing.T) {
 	out := taskraftv1.OutputStream_STDOUT
 	for fence := range uint64(attempts) {
 		v := newOutput(fence)
-		for range 3 * minKeep / 10 { // the smallest pieces, in turn, cost most
+		for range 3 * minTailBytes / 10 { // the smallest pieces, in turn, cost most
 			v.write(out, []byte("12345"))
 			v.write(taskraftv1.OutputStream_STDERR, []byte("67890"))
 		}
-		if n := len(v.chunks) * chunkCost; v.bytes > minKeep || n > minKeep {
-			t.Fatalf("%d bytes kept in %d chunks", v.bytes, len(v.chunks))
+		if n := len(v.chunks) * chunkOverheadBytes; v.bufferedBytes > minTailBytes || n > minTailBytes {
+			t.Fatalf("%d bytes kept in %d chunks", v.bufferedBytes, len(v.chunks))
 		}
-		v.write(out, make([]byte, 10*minKeep))
-		if v.bytes > minKeep+chunkCost+l.chunk || v.next != uint64(3*minKeep/10*10+10*minKeep) {
-			t.Fatalf("%d bytes kept, the next at %d", v.bytes, v.next)
+		v.write(out, make([]byte, 10*minTailBytes))
+		if v.bufferedBytes > minTailBytes+chunkOverheadBytes+l.chunkBytes || v.nextOffset != uint64(3*minTailBytes/10*10+10*minTailBytes) {
+			t.Fatalf("%d bytes kept, the next at %d", v.bufferedBytes, v.nextOffset)
 		}
 	}
 	var m taskraftv1.WorkerMessage
 	l.collect(&m)
-	if n := proto.Size(&m); n > flushBytes+flushBytes/4 {
+	if n := proto.Size(&m); n > maxFlushBytes+maxFlushBytes/4 {
 		t.Errorf("a message of %d bytes", n)
 	}
 	for _, v := range l.attempts {
-		l.end(v)
-		l.settled(v)
+		l.endOutput(v)
+		l.retain(v)
 	}
-	if l.retainedBytes > maxRetained || len(l.attempts) != len(l.retained) || len(l.attempts) == attempts {
+	if l.retainedBytes > maxRetainedBytes || len(l.attempts) != len(l.retained) || len(l.attempts) == attempts {
 		t.Errorf("%d bytes of %d attempts are retained", l.retainedBytes, len(l.attempts))
 	}
 	for range 100 { // what was dropped is not sent
@@ -261,33 +261,33 @@ func TestOutputBufferIsBounded(t *testing.T) {
 }
 
 // Without credit an attempt's last output is dropped, its end is not.
-func TestLastOutputIsBounded(t *testing.T) {
+func TestFinalOutputIsBoundedByCredit(t *testing.T) {
 	began := time.Now()
 	l := newOutputBuffer(1)
 	sent := 0
 	for fence := range uint64(1000) {
 		a := &attempt{buffer: l, task: Task{ID: fence, Fence: fence}}
 		v := a.output()
-		v.write(taskraftv1.OutputStream_STDOUT, make([]byte, maxKeep))
-		l.end(v)
-		out, n := l.appendLast(v, nil)
+		v.write(taskraftv1.OutputStream_STDOUT, make([]byte, maxTailBytes))
+		l.endOutput(v)
+		out, n := l.appendFinal(v, nil)
 		sent += n
-		if end := out[len(out)-1]; !end.GetEnd() || end.GetOffset() != maxKeep {
+		if end := out[len(out)-1]; !end.GetEnd() || end.GetOffset() != maxTailBytes {
 			t.Fatalf("the end is %v", end)
 		}
 	}
-	if most := maxCredit + int(time.Since(began).Seconds()*creditRate); sent < maxCredit-2*maxKeep || sent > most {
-		t.Errorf("%d bytes, want %d to %d", sent, maxCredit-2*maxKeep, most)
+	if most := maxCreditBytes + int(time.Since(began).Seconds()*creditBytesPerSecond); sent < maxCreditBytes-2*maxTailBytes || sent > most {
+		t.Errorf("%d bytes, want %d to %d", sent, maxCreditBytes-2*maxTailBytes, most)
 	}
 }
 
 // What a goroutine writes after its handler has returned is dropped.
-func TestOutputAfterTheEndIsDropped(t *testing.T) {
+func TestOutputAfterHandlerReturnsIsDropped(t *testing.T) {
 	l := newOutputBuffer(1)
 	a := &attempt{buffer: l, task: Task{ID: 1, Fence: 1}}
 	a.outputEnded.Store(true)
 	a.output().write(taskraftv1.OutputStream_STDOUT, []byte("late"))
-	if v := a.output(); v.bytes != 0 || len(l.attempts) != 0 || len(l.pending) != 0 {
-		t.Errorf("%d bytes, %d attempts, %d pending", v.bytes, len(l.attempts), len(l.pending))
+	if v := a.output(); v.bufferedBytes != 0 || len(l.attempts) != 0 || len(l.pending) != 0 {
+		t.Errorf("%d bytes, %d attempts, %d pending", v.bufferedBytes, len(l.attempts), len(l.pending))
 	}
 }

@@ -15,58 +15,58 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// cable is a network that can be cut: nothing passes then, and nothing ends.
-type cable struct {
-	mu    sync.Mutex
-	whole chan struct{} // closed while it is whole
+// partitionableLink is a network that can be cut: nothing passes then, and nothing ends.
+type partitionableLink struct {
+	mu        sync.Mutex
+	connected chan struct{} // closed while it is whole
 }
 
-func (c *cable) cut() {
+func (c *partitionableLink) partition() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.whole = make(chan struct{})
+	c.connected = make(chan struct{})
 }
 
-func (c *cable) mend() {
+func (c *partitionableLink) heal() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	close(c.whole)
+	close(c.connected)
 }
 
-func (c *cable) dial(ctx context.Context, addr string) (net.Conn, error) {
+func (c *partitionableLink) dial(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-	return &cableConn{Conn: conn, cable: c, closed: make(chan struct{})}, err
+	return &linkConn{Conn: conn, link: c, closed: make(chan struct{})}, err
 }
 
-type cableConn struct {
+type linkConn struct {
 	net.Conn
-	cable  *cable
+	link   *partitionableLink
 	once   sync.Once
 	closed chan struct{}
 }
 
-func (c *cableConn) pass() {
-	c.cable.mu.Lock()
-	whole := c.cable.whole
-	c.cable.mu.Unlock()
+func (c *linkConn) waitConnected() {
+	c.link.mu.Lock()
+	connected := c.link.connected
+	c.link.mu.Unlock()
 	select {
-	case <-whole:
+	case <-connected:
 	case <-c.closed:
 	}
 }
 
-func (c *cableConn) Read(p []byte) (int, error) {
+func (c *linkConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.pass()
+	c.waitConnected()
 	return n, err
 }
 
-func (c *cableConn) Write(p []byte) (int, error) {
-	c.pass()
+func (c *linkConn) Write(p []byte) (int, error) {
+	c.waitConnected()
 	return c.Conn.Write(p)
 }
 
-func (c *cableConn) Close() error {
+func (c *linkConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
@@ -86,8 +86,8 @@ func TestSelfFencedExecutionsDoNotOverlap(t *testing.T) {
 			if _, err := m.Client().UpdateQueue(t.Context(), "q", client.QueueSettings{MaxRunning: 8, SelfFence: fenced}); err != nil {
 				t.Fatal(err)
 			}
-			line := &cable{whole: make(chan struct{})}
-			line.mend()
+			line := &partitionableLink{connected: make(chan struct{})}
+			line.heal()
 			began, ended, next := make(chan struct{}), make(chan time.Time, 1), make(chan time.Time, 1)
 			settled := make(chan worker.Settled, 1)
 			m.Work(worker.Config{
@@ -109,7 +109,7 @@ func TestSelfFencedExecutionsDoNotOverlap(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-began
-			line.cut()
+			line.partition()
 			m.Work(worker.Config{ID: "whole", Slots: 1, Queues: []worker.Queue{{Name: "q"}}, Default: func(context.Context, *worker.Task) (worker.Result, error) {
 				next <- time.Now()
 				return worker.Result{Data: []byte("in time")}, nil
@@ -118,7 +118,7 @@ func TestSelfFencedExecutionsDoNotOverlap(t *testing.T) {
 			if err != nil || string(got.GetResult()) != "in time" {
 				t.Fatalf("the task ended as %v (%v)", got, err)
 			}
-			line.mend()
+			line.heal()
 			second, first := <-next, <-ended
 			if first.Before(second) != fenced {
 				t.Errorf("the first execution ended %v after the second began", first.Sub(second))

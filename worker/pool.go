@@ -6,93 +6,93 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// pool is a number of slots and what waits for them. Its goroutines start when they
+// slotPool is a number of slots and what waits for them. Its goroutines start when they
 // are first needed and wake one another one at a time, so that a batch of short
-// tasks does not wake them all. It is guarded by table.mu.
-type pool struct {
-	slots  int
-	queue  []*attempt // in order of assignment
-	busy   int        // handlers that run
-	wake   sync.Cond
-	idle   int  // goroutines that wait
-	waking bool // one of them, or a new one, is on its way
-	size   int  // goroutines
+// tasks does not wake them all. It is guarded by attemptTable.mu.
+type slotPool struct {
+	slots      int
+	queue      []*attempt // in order of assignment
+	busy       int        // handlers that run
+	wake       sync.Cond
+	idle       int  // goroutines that wait
+	waking     bool // one of them, or a new one, is on its way
+	goroutines int  // goroutines
 }
 
 // wakeOne makes sure that a goroutine takes the head of the queue. Called with mu held.
-func (t *table) wakeOne(p *pool) {
+func (t *attemptTable) wakeOne(p *slotPool) {
 	switch {
 	case len(p.queue) == 0 || p.waking || t.paused:
 	case p.idle > 0:
 		p.waking = true
 		p.wake.Signal()
-	case p.size < p.slots:
+	case p.goroutines < p.slots:
 		p.waking = true
-		p.size++
-		t.wg.Go(func() { t.work(p) })
+		p.goroutines++
+		t.wg.Go(func() { t.runSlot(p) })
 	}
 }
 
-// work is one slot: it runs what is queued until close.
-func (t *table) work(p *pool) {
+// runSlot is one slot: it runs what is queued until close.
+func (t *attemptTable) runSlot(p *slotPool) {
 	t.mu.Lock()
 	p.waking = false
 	defer func() {
-		p.size--
+		p.goroutines--
 		t.wakeOne(p) // a handler may have ended this goroutine with runtime.Goexit
 		t.mu.Unlock()
 	}()
 	for {
-		for (len(p.queue) == 0 || t.paused) && !t.closed && p.size <= p.slots {
+		for (len(p.queue) == 0 || t.paused) && !t.closed && p.goroutines <= p.slots {
 			p.idle++
 			p.wake.Wait()
 			p.idle--
 			p.waking = false
 		}
-		if t.closed || p.size > p.slots {
+		if t.closed || p.goroutines > p.slots {
 			return
 		}
 		a := p.queue[0]
 		p.queue[0] = nil
 		p.queue = p.queue[1:]
-		if len(t.waits) > 0 && t.overdue(a) {
-			t.finish(a, release(&a.task))
+		if len(t.slotDeadlines) > 0 && t.endSlotWait(a) {
+			t.finish(a, releaseReport(&a.task))
 			continue
 		}
-		a.stage = running
+		a.stage = stageRunning
 		p.busy++
 		t.wakeOne(p)
-		t.execute(p, a)
+		t.runAttempt(p, a)
 	}
 }
 
-// execute runs one handler. It is called and returns with mu held.
-func (t *table) execute(p *pool, a *attempt) {
+// runAttempt runs one handler. It is called and returns with mu held.
+func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 	t.mu.Unlock()
 	var r report
 	defer func() {
 		if r == (report{}) {
 			r.fail = &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Error: "the handler exited its goroutine"}
 		}
-		if r.fail != nil || (r.release == nil && a.timedOut()) { // the masters reject a late result
+		if r.fail != nil || (r.release == nil && a.hasTimedOut()) { // the masters reject a late result
 			t.logFailure(a, r)
 		}
-		a.ctx.end(nil)
+		a.ctx.cancelWith(nil)
 		if a.stuck.Load() {
-			t.unstick(a)
+			t.clearStuck(a)
 		}
 		t.mu.Lock()
 		p.busy--
-		t.payBack(p)
-		if !a.lent {
+		t.returnOwedSlot(p)
+		if !a.lentToKept {
 			a.task.Payload = nil
 		}
-		if a.stage == running { // else it was handed back already
+		if a.stage == stageRunning { // else it was handed back already
 			t.finish(a, r)
 		}
 	}()
-	if a.selfFence && t.lease.expired() { // it was assigned, or waited, too long ago
-		r = release(&a.task)
+	if a.selfFence && t.lease.isExpired() { // it was assigned, or waited, too long ago
+		r = releaseReport(&a.task)
 		return
 	}
 	r = t.run(a)
@@ -103,11 +103,11 @@ func (t *table) execute(p *pool, a *attempt) {
 
 // close ends the pools. With join it waits for their goroutines; a handler that does
 // not return would hold that up.
-func (t *table) close(join bool) {
+func (t *attemptTable) close(join bool) {
 	t.mu.Lock()
 	t.closed = true
 	t.pool.wake.Broadcast()
-	t.reserved.wake.Broadcast()
+	t.broadcastPool.wake.Broadcast()
 	t.stopTimers()
 	t.mu.Unlock()
 	if join {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxProgressText is the masters' limit in bytes; more is cut.
-const maxProgressText = 256
+// maxProgressMessageBytes is the masters' limit in bytes; more is cut.
+const maxProgressMessageBytes = 256
 
 // Progress reports a handler's progress as a fraction from 0 to 1, with a message. ctx must be the
 // handler's context or derived from it. Outside a handler, Progress does nothing.
@@ -24,7 +24,7 @@ const maxProgressText = 256
 // replaced by 0 with one warning.
 func Progress(ctx context.Context, fraction float64, message string) error {
 	if math.IsNaN(fraction) {
-		warnOfNaN(ctx)
+		warnAboutNaN(ctx)
 		fraction = 0
 	}
 	reportProgress(ctx, &taskraftv1.Progress{Fraction: min(max(fraction, 0), 1), Message: message})
@@ -42,9 +42,9 @@ func ProgressOf(ctx context.Context, done, total uint64, message string) error {
 	return nil
 }
 
-func warnOfNaN(ctx context.Context) {
-	if a := attemptOf(ctx); a != nil {
-		t := recorderOf(ctx).w.table
+func warnAboutNaN(ctx context.Context) {
+	if a := attemptFrom(ctx); a != nil {
+		t := recorderFrom(ctx).w.table
 		t.progressWarning.Do(func() {
 			t.log.Warn("progress is NaN, and is reported as 0", "worker", t.worker, "task", a.task.ID, "kind", a.task.Kind)
 		})
@@ -52,15 +52,15 @@ func warnOfNaN(ctx context.Context) {
 }
 
 func reportProgress(ctx context.Context, p *taskraftv1.Progress) {
-	if a := attemptOf(ctx); a != nil {
-		p.Message = trim(strings.Map(printable, p.Message), maxProgressText)
+	if a := attemptFrom(ctx); a != nil {
+		p.Message = truncateUTF8(strings.Map(replaceControl, p.Message), maxProgressMessageBytes)
 		a.output().setProgress(p)
 	}
 }
 
-// printable replaces control characters, line breaks among them: masters refuse
+// replaceControl replaces control characters, line breaks among them: masters refuse
 // them.
-func printable(r rune) rune {
+func replaceControl(r rune) rune {
 	if unicode.IsControl(r) {
 		return ' '
 	}
@@ -85,26 +85,26 @@ const (
 // tasks they never block: output that cannot be sent in time is dropped, except for its last 64 KiB, and
 // readers see how many bytes are missing.
 func Output(ctx context.Context, c Channel) io.Writer {
-	a := attemptOf(ctx)
+	a := attemptFrom(ctx)
 	if a == nil {
 		return io.Discard
 	}
 	if c != Stderr {
 		c = Stdout
 	}
-	return channel{a.output(), keptOf(ctx), taskraftv1.OutputStream(c)}
+	return outputWriter{a.output(), keptHandlerFrom(ctx), taskraftv1.OutputStream(c)}
 }
 
-type channel struct {
+type outputWriter struct {
 	out    *attemptOutput
 	kept   *keptHandler
 	stream taskraftv1.OutputStream
 }
 
-func (c channel) Write(p []byte) (int, error) {
-	if c.kept != nil {
-		c.out = c.kept.attempt.Load().output()
+func (w outputWriter) Write(p []byte) (int, error) {
+	if w.kept != nil {
+		w.out = w.kept.attempt.Load().output()
 	}
-	c.out.write(c.stream, p)
+	w.out.write(w.stream, p)
 	return len(p), nil
 }

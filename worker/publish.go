@@ -17,59 +17,59 @@ import (
 // publish any number of times, under up to 1,000 names whose latest values have 32 MiB. The handler must return any error,
 // including [ErrParked]. It needs feature level 6.
 func Publish(ctx context.Context, name string, value any) error {
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	if err != nil {
 		return err
 	}
 	if err := checkStepName(name); err != nil {
 		return err
 	}
-	step := &taskraftv1.StepDone{Name: name, Nested: ctx.Value(stepKey{}) != nil}
-	if replayed := h.countPublish(step); replayed {
+	step := &taskraftv1.StepDone{Name: name, Nested: ctx.Value(stepNameKey{}) != nil}
+	if replayed := h.numberPublish(step); replayed {
 		return nil
 	}
-	if err := setResult(ctx, step, value); err != nil {
+	if err := encodeValue(ctx, step, value); err != nil {
 		return Permanent(fmt.Errorf("publish %q: %w", name, err))
 	}
 	return h.recordPublished(ctx, step)
 }
 
-// publishing is the part of a history that concerns published values. It is guarded by history.mu.
-type publishing struct {
-	published map[string]*taskraftv1.Published // by name: the calls that a replay skips
-	publishes map[string]uint32                // by name: how often this run has called Publish outside steps
-	reached   int                              // the position after the latest step that the handler has got
+// publishState is the part of a history that concerns published values. It is guarded by history.mu.
+type publishState struct {
+	published       map[string]*taskraftv1.Published // by name: the calls that a replay skips
+	publishCounts   map[string]uint32                // by name: how often this run has called Publish outside steps
+	reachedPosition int                              // the position after the latest step that the handler has got
 }
 
-func newPublishing(earlier []*taskraftv1.Published) (p publishing) {
-	for _, one := range earlier {
-		put(&p.published, one.GetName(), one)
+func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
+	for _, value := range earlier {
+		mapPut(&p.published, value.GetName(), value)
 	}
 	return p
 }
 
-// countPublish numbers a call of Publish, and reports whether an earlier run has made it. A handler that has got a later
+// numberPublish numbers a call of Publish, and reports whether an earlier run has made it. A handler that has got a later
 // step than the recorded value has taken another way, for example after a retry or a change of its code.
-func (h *history) countPublish(step *taskraftv1.StepDone) (replayed bool) {
+func (h *history) numberPublish(step *taskraftv1.StepDone) (replayed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name := step.GetName()
-	step.Publish = h.publishes[name] + 1
+	step.Publish = h.publishCounts[name] + 1
 	if step.GetNested() {
 		return false
 	}
-	put(&h.publishes, name, step.GetPublish())
+	mapPut(&h.publishCounts, name, step.GetPublish())
 	earlier := h.published[name]
-	return step.GetPublish() <= earlier.GetCount() && h.reached <= int(earlier.GetPosition())
+	return step.GetPublish() <= earlier.GetCount() && h.reachedPosition <= int(earlier.GetPosition())
 }
 
-// setResult encodes and seals the result of a value or an answer.
-func setResult(ctx context.Context, step *taskraftv1.StepDone, value any) error {
+// encodeValue encodes and seals the result of a value or an answer.
+func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) error {
 	data, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	sealed, err := sealerOf(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
+	sealed, err := sealerFrom(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
 	step.Result, step.ContentType = sealed.Data, sealed.ContentType
 	return err
 }
@@ -83,22 +83,22 @@ func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone
 	if err != nil {
 		return err
 	}
-	if err := needLevel(ctx, feature.Values, "a published value or an answer"); err != nil {
+	if err := requireLevel(ctx, feature.Values, "a published value or an answer"); err != nil {
 		return err
 	}
-	if err := h.storeStep(ctx, step); err != nil {
+	if err := h.uploadStepIfLarge(ctx, step); err != nil {
 		return err
 	}
 	t := TaskOf(ctx)
 	step.Task, step.Fence = t.ID, t.Fence
-	if err := recorderOf(ctx).enqueue(step).wait(ctx); err != nil {
+	if err := recorderFrom(ctx).enqueue(step).wait(ctx); err != nil {
 		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if step.GetPublish() > 0 && !step.GetNested() { // for a rerun
 		position := uint32(len(h.steps) + len(h.recorded))
-		put(&h.published, step.GetName(), &taskraftv1.Published{Count: step.GetPublish(), Position: position})
+		mapPut(&h.published, step.GetName(), &taskraftv1.Published{Count: step.GetPublish(), Position: position})
 	}
 	return nil
 }

@@ -55,8 +55,8 @@ func fillBasket(ctx context.Context, items []string) (int, error) {
 	}
 }
 
-// basketOf returns the signal that reaches or starts a basket.
-func basketOf(t *testing.T, key, requestID string) client.Signal {
+// basketSignal returns the signal that reaches or starts a basket.
+func basketSignal(t *testing.T, key, requestID string) client.Signal {
 	start, err := basket.Task(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestAsk(t *testing.T) {
 			w := m.Work(worker.Config{MaxKept: maxKept, Handlers: task.Handlers(task.Handle(basket, fillBasket))})
 			ask := func(requestID, item string, want int, wantErr error) {
 				t.Helper()
-				got, err := addItem.Ask(ctx, c, basketOf(t, "ada", requestID), item)
+				got, err := addItem.Ask(ctx, c, basketSignal(t, "ada", requestID), item)
 				if len(got) != want || !errors.Is(err, wantErr) {
 					t.Fatal(invariant.Violation("S55", "request %q, %q: got %d items, %v; want %d, %v", requestID, item, len(got), err, want, wantErr))
 				}
@@ -124,7 +124,7 @@ func TestRepeatedRequestOfAnArchivedTask(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
-	pay := basketOf(t, "ada", "payment")
+	pay := basketSignal(t, "ada", "payment")
 	pay.Name, pay.Value = "add", "pay"
 	first, err := c.Ask(ctx, pay)
 	if err != nil {
@@ -141,7 +141,7 @@ func TestRepeatedRequestOfAnArchivedTask(t *testing.T) {
 		if again.Task != first.Task || string(again.Data) != string(first.Data) {
 			t.Error(invariant.Violation("S55", "%s: task %d answers %s, %v; want %s of task %d", when, again.Task, again.Data, err, first.Data, first.Task))
 		}
-		if _, err := addItem.Ask(ctx, c, basketOf(t, "ada", ""), "tea"); err != nil {
+		if _, err := addItem.Ask(ctx, c, basketSignal(t, "ada", ""), "tea"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -170,16 +170,16 @@ func TestLargeAnswerOfARemovedTask(t *testing.T) {
 	}
 }
 
-func TestRequestThatNobodyReceives(t *testing.T) {
+func TestUnreceivedRequestGetsNoAnswer(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(basket, fillBasket))})
-	misspelled := basketOf(t, "ada", "r1")
+	misspelled := basketSignal(t, "ada", "r1")
 	misspelled.Name = "ad"
 	id, err := m.Client().SendSignal(t.Context(), misspelled)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := addItem.Ask(t.Context(), m.Client(), basketOf(t, "ada", ""), "pay"); err != nil {
+	if _, err := addItem.Ask(t.Context(), m.Client(), basketSignal(t, "ada", ""), "pay"); err != nil {
 		t.Fatal(err)
 	}
 	// Only its task knows the request ID of a plain signal. By key, this could start another basket.
@@ -194,7 +194,7 @@ func TestConcurrentAsksGetTheirOwnAnswers(t *testing.T) {
 	m.Work(worker.Config{MaxKept: 10, Handlers: task.Handlers(task.Handle(basket, fillBasket))})
 	var g errgroup.Group
 	for n := range 50 {
-		to := basketOf(t, "ada", "")
+		to := basketSignal(t, "ada", "")
 		g.Go(func() error {
 			item := fmt.Sprint("item ", n)
 			got, err := addItem.Ask(t.Context(), m.Client(), to, item)

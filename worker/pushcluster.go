@@ -18,13 +18,13 @@ import (
 // changes that cluster. A backup that is restored elsewhere, as in a drill, has the worker's address too,
 // and must not get its tasks run.
 
-// clusterCheckEvery is how often a push worker compares cluster ids. That takes no call.
-const clusterCheckEvery = 500 * time.Millisecond
+// clusterCheckInterval is how often a push worker compares cluster ids. That takes no call.
+const clusterCheckInterval = 500 * time.Millisecond
 
 // register puts the worker's address on the list, as soon as a leader can be found. It returns the cluster's id.
 func (w *worker) register(ctx context.Context) (cluster string, err error) {
 	addr := w.cfg.Push.addr()
-	err = w.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err = w.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewWorkerServiceClient(conn).AddWorker(ctx, &taskraftv1.AddWorkerRequest{Push: addr, Self: true})
 		cluster = resp.GetPosition().GetClusterId()
 		return err
@@ -32,13 +32,13 @@ func (w *worker) register(ctx context.Context) (cluster string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("register %s: %w", addr, leaderconn.WrapAuthError(err))
 	}
-	w.log.Info("registered", "worker", w.cfg.ID, "addr", addr, "master", w.follow.Leader().GetGrpc())
+	w.log.Info("registered", "worker", w.cfg.ID, "addr", addr, "master", w.leaderConn.Leader().GetGrpc())
 	return cluster, nil
 }
 
 // stayRegistered registers again whenever the cluster changes, because a backup may be older than the worker.
 func (w *worker) stayRegistered(ctx context.Context, cluster string) (err error) {
-	tick := time.NewTicker(clusterCheckEvery)
+	tick := time.NewTicker(clusterCheckInterval)
 	defer tick.Stop()
 	for err == nil {
 		select {
@@ -46,27 +46,27 @@ func (w *worker) stayRegistered(ctx context.Context, cluster string) (err error)
 		case <-ctx.Done():
 			return nil
 		}
-		if now := w.follow.Leader().GetClusterId(); now != "" && now != cluster {
+		if current := w.leaderConn.Leader().GetClusterId(); current != "" && current != cluster {
 			cluster, err = w.register(ctx)
 		}
 	}
 	return err
 }
 
-// admitCluster rejects the leader of another cluster. A worker that has reached no master serves the first
+// checkCallerCluster rejects the leader of another cluster. A worker that has reached no master serves the first
 // cluster that calls. Called with mu held.
-func (x *executor) admitCluster(caller string) error {
-	ours := cmp.Or(x.w.follow.Leader().GetClusterId(), x.cluster, caller)
-	if ours != x.cluster {
-		x.cluster, x.term = ours, 0
+func (e *pushExecutor) checkCallerCluster(caller string) error {
+	ours := cmp.Or(e.w.leaderConn.Leader().GetClusterId(), e.cluster, caller)
+	if ours != e.cluster {
+		e.cluster, e.term = ours, 0
 	}
 	if caller == ours {
 		return nil
 	}
-	if caller != x.rejected {
-		x.rejected = caller
-		x.w.log.Warn("rejected a call from another cluster: if that cluster replaces ours, let this worker reach its masters, or restart the worker",
-			"worker", x.w.cfg.ID, "cluster", ours, "caller", caller)
+	if caller != e.rejectedCluster {
+		e.rejectedCluster = caller
+		e.w.log.Warn("rejected a call from another cluster: if that cluster replaces ours, let this worker reach its masters, or restart the worker",
+			"worker", e.w.cfg.ID, "cluster", ours, "caller", caller)
 	}
 	return status.Errorf(codes.FailedPrecondition, "this worker serves cluster %s", ours)
 }

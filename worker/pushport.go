@@ -15,37 +15,37 @@ import (
 
 // newPushServer returns a server that lets in masters only, if the worker has a token or the
 // cluster key: a call has the worker run whatever it names.
-func newPushServer(party *trust.Credentials) *grpc.Server {
+func newPushServer(creds *trust.Credentials) *grpc.Server {
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(grpccodec.Proto{}),
 		grpc.MaxRecvMsgSize(16 << 20),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	}
-	if party != nil {
-		options = append(options, grpc.Creds(mastersOnly{insecure.NewCredentials(), party}))
+	if creds != nil {
+		options = append(options, grpc.Creds(masterOnlyCredentials{insecure.NewCredentials(), creds}))
 	}
 	return grpc.NewServer(options...)
 }
 
-// mastersOnly carries out the handshakes of a push worker.
-type mastersOnly struct {
+// masterOnlyCredentials carries out the handshakes of a push worker.
+type masterOnlyCredentials struct {
 	credentials.TransportCredentials // for clients, which there are none of here
-	party                            *trust.Credentials
+	creds                            *trust.Credentials
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
-func (m mastersOnly) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c, err := m.party.AcceptMaster(raw)
+func (m masterOnlyCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	c, err := m.creds.AcceptMaster(raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	return c, masterInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
+	return c, masterAuthInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }
 
 // Clone implements credentials.TransportCredentials.
-func (m mastersOnly) Clone() credentials.TransportCredentials { return m }
+func (m masterOnlyCredentials) Clone() credentials.TransportCredentials { return m }
 
-type masterInfo struct{ credentials.CommonAuthInfo }
+type masterAuthInfo struct{ credentials.CommonAuthInfo }
 
 // AuthType implements credentials.AuthInfo.
-func (masterInfo) AuthType() string { return "tls" }
+func (masterAuthInfo) AuthType() string { return "tls" }

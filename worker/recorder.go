@@ -17,23 +17,23 @@ import (
 )
 
 const (
-	maxRecording      = 4096    // steps in one call, as the masters take them
-	maxRecordingBytes = 1 << 20 // of their results; one step may have more
+	maxRecordBatchSteps = 4096    // steps in one call, as the masters take them
+	maxRecordBatchBytes = 1 << 20 // of their results; one step may have more
 )
 
-// recorder records the steps of all handlers, one call at a time: those that come meanwhile share the
+// stepRecorder records the steps of all handlers, one call at a time: those that come meanwhile share the
 // next one.
-type recorder struct {
+type stepRecorder struct {
 	w         *worker
-	life      context.Context // ends with the worker
+	workerCtx context.Context // ends with the worker
 	masters   masterCaller
-	rehearsal *rehearsal // nil except in a Replay
+	replay    *replayEnv // nil except in a Replay
 
-	level      atomic.Uint32             // the highest feature level that the cluster is known to have
-	levelAsked atomic.Pointer[time.Time] // by recentLevel
+	level          atomic.Uint32             // the highest feature level that the cluster is known to have
+	levelFetchTime atomic.Pointer[time.Time] // by recentLevel
 
 	mu      sync.Mutex
-	waiting []*recording
+	queue   []*pendingStep
 	sending sync.WaitGroup
 	busy    bool
 }
@@ -43,99 +43,99 @@ type masterCaller interface {
 	Do(context.Context, leaderconn.Call) error
 }
 
-// recording is a step whose handler waits until it is recorded.
-type recording struct {
+// pendingStep is a step whose handler waits until it is recorded.
+type pendingStep struct {
 	step *taskraftv1.StepDone
 	done chan error
 }
 
 type recorderKey struct{}
 
-func recorderOf(ctx context.Context) *recorder { return ctx.Value(recorderKey{}).(*recorder) }
+func recorderFrom(ctx context.Context) *stepRecorder { return ctx.Value(recorderKey{}).(*stepRecorder) }
 
 // enqueue has a step recorded after those that were enqueued before. It is sent again until a master answers.
-func (r *recorder) enqueue(step *taskraftv1.StepDone) *recording {
-	one := &recording{step, make(chan error, 1)}
+func (r *stepRecorder) enqueue(step *taskraftv1.StepDone) *pendingStep {
+	p := &pendingStep{step, make(chan error, 1)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.waiting = append(r.waiting, one)
+	r.queue = append(r.queue, p)
 	if !r.busy {
 		r.busy = true
-		r.sending.Go(r.send)
+		r.sending.Go(r.sendLoop)
 	}
-	return one
+	return p
 }
 
 // wait returns when the step is on the disks of a majority of the masters. What is done counts also for a handler that
 // should end soon, or whose own patience with the step is over.
-func (one *recording) wait(ctx context.Context) error {
-	attempt := lifeOf(ctx)
+func (p *pendingStep) wait(ctx context.Context) error {
+	handlerCtx := handlerContext(ctx)
 	select {
-	case err := <-one.done:
+	case err := <-p.done:
 		return err
-	case <-attempt.Done():
-		if why := context.Cause(attempt); !errors.Is(why, ErrDraining) {
-			return why
+	case <-handlerCtx.Done():
+		if cause := context.Cause(handlerCtx); !errors.Is(cause, ErrDraining) {
+			return cause
 		}
-		return <-one.done
+		return <-p.done
 	}
 }
 
-// send records what waits, until nothing does.
-func (r *recorder) send() {
+// sendLoop records what waits, until nothing does.
+func (r *stepRecorder) sendLoop() {
 	for {
 		r.mu.Lock()
 		n, size := 0, 0
-		for n < len(r.waiting) && n < maxRecording && (n == 0 || size+len(r.waiting[n].step.GetResult()) <= maxRecordingBytes) {
-			size += len(r.waiting[n].step.GetResult())
+		for n < len(r.queue) && n < maxRecordBatchSteps && (n == 0 || size+len(r.queue[n].step.GetResult()) <= maxRecordBatchBytes) {
+			size += len(r.queue[n].step.GetResult())
 			n++
 		}
-		batch := r.waiting[:n:n]
-		r.waiting = r.waiting[n:]
+		batch := r.queue[:n:n]
+		r.queue = r.queue[n:]
 		if r.busy = n > 0; !r.busy {
-			r.waiting = nil
+			r.queue = nil
 			r.mu.Unlock()
 			return
 		}
 		r.mu.Unlock()
-		r.call(batch)
+		r.sendBatch(batch)
 	}
 }
 
-func (r *recorder) call(batch []*recording) {
-	req := &taskraftv1.RecordStepsRequest{WorkerId: r.w.cfg.ID, BootId: r.w.boot}
-	for _, one := range batch {
-		req.Steps = append(req.Steps, one.step)
+func (r *stepRecorder) sendBatch(batch []*pendingStep) {
+	req := &taskraftv1.RecordStepsRequest{WorkerId: r.w.cfg.ID, BootId: r.w.bootID}
+	for _, p := range batch {
+		req.Steps = append(req.Steps, p.step)
 	}
 	var resp *taskraftv1.RecordStepsResponse
-	err := r.masters.Do(r.life, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err := r.masters.Do(r.workerCtx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).RecordSteps(ctx, req)
 		return err
 	})
 	if status.Code(err) == codes.InvalidArgument && len(batch) > 1 { // one of them is refused, not the others
 		for i := range batch {
-			r.call(batch[i : i+1])
+			r.sendBatch(batch[i : i+1])
 		}
 		return
 	}
 	if err == nil && len(resp.GetOutcomes()) != len(batch) {
 		err = fmt.Errorf("%d answers for %d steps", len(resp.GetOutcomes()), len(batch))
 	}
-	for i, one := range batch {
+	for i, p := range batch {
 		if err != nil {
-			one.done <- fmt.Errorf("record step %q: %w", one.step.GetName(), leaderconn.WrapAuthError(err))
+			p.done <- fmt.Errorf("record step %q: %w", p.step.GetName(), leaderconn.WrapAuthError(err))
 			continue
 		}
-		if one.step.GetPublish() > 0 && resp.GetOutcomes()[i] == taskraftv1.StepOutcome_STEP_FULL {
-			one.done <- Permanent(fmt.Errorf("publish %q: a task can have 1,000 values with 32 MiB in total", one.step.GetName()))
+		if p.step.GetPublish() > 0 && resp.GetOutcomes()[i] == taskraftv1.StepOutcome_STEP_FULL {
+			p.done <- Permanent(fmt.Errorf("publish %q: a task can have 1,000 values with 32 MiB in total", p.step.GetName()))
 			continue
 		}
-		one.done <- stepError(one.step.GetName(), resp.GetOutcomes()[i])
+		p.done <- stepOutcomeError(p.step.GetName(), resp.GetOutcomes()[i])
 	}
 }
 
-// stepError is what the masters' answer means for a handler.
-func stepError(name string, o taskraftv1.StepOutcome) error {
+// stepOutcomeError is what the masters' answer means for a handler.
+func stepOutcomeError(name string, o taskraftv1.StepOutcome) error {
 	switch o {
 	case taskraftv1.StepOutcome_STEP_RECORDED:
 		return nil

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// rehearsal stands in for the masters in a [Replay]. It accepts everything, and notes what it was sent.
-type rehearsal struct {
+// replayEnv stands in for the masters in a [Replay]. It accepts everything, and notes what it was sent.
+type replayEnv struct {
 	history History
 
 	mu        sync.Mutex
@@ -27,13 +27,13 @@ type rehearsal struct {
 	sealer    Sealer // the handler's
 }
 
-var errRehearsal = errors.New("not available in a replay")
+var errUnavailableInReplay = errors.New("not available in a replay")
 
 // Do implements masterCaller.
-func (r *rehearsal) Do(ctx context.Context, call leaderconn.Call) error { return call(ctx, r) }
+func (r *replayEnv) Do(ctx context.Context, call leaderconn.Call) error { return call(ctx, r) }
 
 // Invoke implements grpc.ClientConnInterface.
-func (r *rehearsal) Invoke(_ context.Context, method string, request, response any, _ ...grpc.CallOption) error {
+func (r *replayEnv) Invoke(_ context.Context, method string, request, response any, _ ...grpc.CallOption) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch req := request.(type) {
@@ -51,13 +51,13 @@ func (r *rehearsal) Invoke(_ context.Context, method string, request, response a
 	case *taskraftv1.ListInputsRequest:
 		response.(*taskraftv1.ListInputsResponse).Inputs = r.inputs(req.GetChildren())
 	default:
-		return fmt.Errorf("%s: %w", method, errRehearsal)
+		return fmt.Errorf("%s: %w", method, errUnavailableInReplay)
 	}
 	return nil
 }
 
 // inputs returns copies of some child tasks, or without children of the task's inputs.
-func (r *rehearsal) inputs(children []uint64) (found []*taskraftv1.Input) {
+func (r *replayEnv) inputs(children []uint64) (found []*taskraftv1.Input) {
 	called := make(map[uint64]bool)
 	for _, s := range r.history.Task.GetSteps() {
 		called[s.GetTask()] = true
@@ -71,35 +71,35 @@ func (r *rehearsal) inputs(children []uint64) (found []*taskraftv1.Input) {
 }
 
 // NewStream implements grpc.ClientConnInterface.
-func (r *rehearsal) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
-	return nil, errRehearsal
+func (r *replayEnv) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, errUnavailableInReplay
 }
 
 // Limits implements blobStore.
-func (r *rehearsal) Limits(context.Context) (*taskraftv1.BlobStatus, error) {
+func (r *replayEnv) Limits(context.Context) (*taskraftv1.BlobStatus, error) {
 	const noLimit = 1 << 60
 	return &taskraftv1.BlobStatus{MaxPayload: blobcall.AlwaysInlineBytes, MaxResult: blobref.MaxSize, Limit: noLimit}, nil
 }
 
 // Status implements blobStore.
-func (r *rehearsal) Status(ctx context.Context) (*taskraftv1.BlobStatus, error) { return r.Limits(ctx) }
+func (r *replayEnv) Status(ctx context.Context) (*taskraftv1.BlobStatus, error) { return r.Limits(ctx) }
 
 // Upload implements blobStore.
-func (r *rehearsal) Upload(context.Context, blobcall.Owner, string, []byte) error { return nil }
+func (r *replayEnv) Upload(context.Context, blobcall.Owner, string, []byte) error { return nil }
 
 // Download implements blobStore.
-func (r *rehearsal) Download(context.Context, uint64, uint64, string) ([]byte, error) {
-	return nil, errRehearsal
+func (r *replayEnv) Download(context.Context, uint64, uint64, string) ([]byte, error) {
+	return nil, errUnavailableInReplay
 }
 
-func (r *rehearsal) noteSealer(s Sealer) {
+func (r *replayEnv) setSealer(s Sealer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sealer = s
 }
 
-// noteUnused follows the return of the handler.
-func (r *rehearsal) noteUnused(h *history) {
+// recordUnused follows the return of the handler.
+func (r *replayEnv) recordUnused(h *history) {
 	r.mu.Lock()
 	sealer := r.sealer
 	r.mu.Unlock()
@@ -109,12 +109,12 @@ func (r *rehearsal) noteUnused(h *history) {
 	r.unused = unused
 }
 
-// report describes a replay whose attempt has ended.
-func (r *rehearsal) report(end report) ReplayReport {
+// buildReplayReport describes a replay whose attempt has ended.
+func (r *replayEnv) buildReplayReport(last report) ReplayReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := ReplayReport{Outcome: ReplayPending, WouldPublish: r.published, Unused: r.unused}
-	for _, p := range slices.Concat(r.started, end.fail.GetSuspend().GetStart()) {
+	for _, p := range slices.Concat(r.started, last.fail.GetSuspend().GetStart()) {
 		if p.GetKind() == taskraftv1.StepKind_STEP_RUN {
 			out.WouldRun = append(out.WouldRun, p.GetName())
 		} else {
@@ -122,14 +122,14 @@ func (r *rehearsal) report(end report) ReplayReport {
 		}
 	}
 	switch {
-	case end.complete != nil:
+	case last.complete != nil:
 		out.Outcome = ReplayReturned
-		out.Result = Result{Data: end.complete.GetResult(), ContentType: end.complete.GetContentType(), FollowUp: end.complete.GetFollowUp()}
-	case end.fail.GetRestart() != nil:
+		out.Result = Result{Data: last.complete.GetResult(), ContentType: last.complete.GetContentType(), FollowUp: last.complete.GetFollowUp()}
+	case last.fail.GetRestart() != nil:
 		out.Outcome = ReplayRestarted
-	case end.fail.GetSuspend() == nil && !end.fail.GetSnooze():
+	case last.fail.GetSuspend() == nil && !last.fail.GetSnooze():
 		out.Outcome = ReplayFailed
-		out.Error = end.fail.GetError() + end.release.GetDetail()
+		out.Error = last.fail.GetError() + last.release.GetDetail()
 	}
 	return out
 }

@@ -9,18 +9,18 @@ import (
 // The masters remember what a worker cannot run until it attaches again. So the worker checks whether the
 // causes are repaired, and attaches again when one is.
 
-// repairEvery is the time between two checks.
-const repairEvery = time.Second
+// repairCheckInterval is the time between two checks.
+const repairCheckInterval = time.Second
 
-// repairs are the checks of the refusals that the masters remember.
-type repairs struct {
-	checks map[uint64]func() bool // by the fence of the attempt that was released
-	timer  *time.Timer            // nil: there are no checks
-	found  uint64                 // counts the rounds that found something repaired
+// repairChecks are the checks of the refusals that the masters remember.
+type repairChecks struct {
+	checks        map[uint64]func() bool // by the fence of the attempt that was released
+	timer         *time.Timer            // nil: there are no checks
+	repairedCount uint64                 // counts the rounds that found something repaired
 }
 
-// awaitRepair begins to check the cause for which an attempt is released, if err comes with a check.
-func (t *table) awaitRepair(fence uint64, err error) {
+// watchForRepair begins to check the cause for which an attempt is released, if err comes with a check.
+func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	cause, ok := errors.AsType[cannotRunError](err)
 	if !ok || cause.repaired == nil {
 		return
@@ -30,7 +30,7 @@ func (t *table) awaitRepair(fence uint64, err error) {
 	if t.closed {
 		return
 	}
-	if len(t.repairs.checks) >= maxRefused { // an attach makes room: what is still broken is refused again
+	if len(t.repairs.checks) >= maxCannotRunTasks { // an attach makes room: what is still broken is refused again
 		t.repairs.checks[fence] = func() bool { return true }
 		return
 	}
@@ -39,13 +39,13 @@ func (t *table) awaitRepair(fence uint64, err error) {
 	}
 	t.repairs.checks[fence] = cause.repaired
 	if t.repairs.timer == nil {
-		t.repairs.timer = time.AfterFunc(repairEvery, t.checkRepairs)
+		t.repairs.timer = time.AfterFunc(repairCheckInterval, t.checkRepairs)
 	}
 }
 
 // checkRepairs makes one round of checks. It leaves out releases that the masters have not confirmed,
 // because they would record those after the attach.
-func (t *table) checkRepairs() {
+func (t *attemptTable) checkRepairs() {
 	t.mu.Lock()
 	checks := maps.Clone(t.repairs.checks)
 	maps.DeleteFunc(checks, func(fence uint64, _ func() bool) bool { return t.held[fence] != nil })
@@ -57,17 +57,17 @@ func (t *table) checkRepairs() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if found {
-		t.repairs.found++
-		t.announce()
+		t.repairs.repairedCount++
+		t.announceSlotState()
 	}
 	if t.closed || len(t.repairs.checks) == 0 {
 		t.repairs.timer = nil
 		return
 	}
-	t.repairs.timer.Reset(repairEvery)
+	t.repairs.timer.Reset(repairCheckInterval)
 }
 
-// forgetRepairs drops the checks of refusals that an attach ends. Called with mu held.
-func (t *table) forgetRepairs() {
+// clearRepairChecks drops the checks of refusals that an attach ends. Called with mu held.
+func (t *attemptTable) clearRepairChecks() {
 	maps.DeleteFunc(t.repairs.checks, func(fence uint64, _ func() bool) bool { return t.held[fence] == nil })
 }

@@ -51,38 +51,38 @@ const (
 // but needs no master, calls no step's function, submits no child task and publishes nothing. Code outside steps does run.
 // It returns an error if the history is incomplete, or if ctx ends.
 func Replay(ctx context.Context, handler Handler, history History) (ReplayReport, error) {
-	assignment, err := history.assignment()
+	assignment, err := history.toAssignment()
 	if err != nil {
 		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), err)
 	}
-	masters := &rehearsal{history: history, sealer: plain{}}
-	w := &worker{cfg: Config{ID: "replay", Default: handler, MaxResult: maxStepResult}, log: slog.New(slog.DiscardHandler), blobs: masters}
-	w.handlers = handlerReporter{w: w, news: make(chan struct{}, 1)}
-	life, stop := context.WithCancel(ctx)
+	masters := &replayEnv{history: history, sealer: noopSealer{}}
+	w := &worker{cfg: Config{ID: "replay", Default: handler, MaxResult: maxInlineStepBytes}, log: slog.New(slog.DiscardHandler), blobs: masters}
+	w.handlerReporter = handlerReporter{w: w, wakeup: make(chan struct{}, 1)}
+	workerCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	steps := &recorder{w: w, life: life, masters: masters, rehearsal: masters}
-	steps.level.Store(feature.Values)
-	base := context.WithValue(life, recorderKey{}, steps)
-	w.table = newTable(base, w.cfg.ID, 1, w.execute)
+	recorder := &stepRecorder{w: w, workerCtx: workerCtx, masters: masters, replay: masters}
+	recorder.level.Store(feature.Values)
+	base := context.WithValue(workerCtx, recorderKey{}, recorder)
+	w.table = newAttemptTable(base, w.cfg.ID, 1, w.execute)
 	a := w.table.newAttempt(assignment, time.Now())
-	defer a.ctx.end(nil)
+	defer a.ctx.cancelWith(nil)
 
-	ended := make(chan report, 1)
+	done := make(chan report, 1)
 	go func() {
 		r := report{fail: &taskraftv1.Failure{Error: "the handler has called runtime.Goexit"}}
-		defer func() { ended <- r }()
+		defer func() { done <- r }()
 		r = w.execute(a)
 	}()
 	select {
-	case r := <-ended:
-		return masters.report(r), nil
+	case r := <-done:
+		return masters.buildReplayReport(r), nil
 	case <-ctx.Done():
 		return ReplayReport{}, fmt.Errorf("replay task %d: %w", history.Task.GetId(), context.Cause(ctx))
 	}
 }
 
-// assignment returns what a worker would get to continue the task.
-func (h History) assignment() (*taskraftv1.Assignment, error) {
+// toAssignment returns what a worker would get to continue the task.
+func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 	t := proto.CloneOf(h.Task)
 	spec := t.GetSpec()
 	switch {
@@ -115,9 +115,9 @@ func (h History) assignment() (*taskraftv1.Assignment, error) {
 
 // checkComplete names what a record lacks, which a handler would take for an empty value.
 func (h History) checkComplete(a *taskraftv1.Assignment) error {
-	const load = "the export lacks a large value (%s): read the history with tasktest.LoadHistory"
+	const missingBlobFormat = "the export lacks a large value (%s): read the history with tasktest.LoadHistory"
 	if a.GetPayloadBlob() != "" && len(a.GetPayload()) == 0 {
-		return fmt.Errorf(load, "the payload")
+		return fmt.Errorf(missingBlobFormat, "the payload")
 	}
 	withResults := false
 	for _, s := range a.GetSteps() {
@@ -125,7 +125,7 @@ func (h History) checkComplete(a *taskraftv1.Assignment) error {
 		switch {
 		case s.GetOmitted() && slices.ContainsFunc(h.Inputs, hasChild):
 		case s.GetOmitted(), s.GetResultBlob() != "" && len(s.GetResult()) == 0:
-			return fmt.Errorf(load, fmt.Sprintf("the result of %q", s.GetName()))
+			return fmt.Errorf(missingBlobFormat, fmt.Sprintf("the result of %q", s.GetName()))
 		case s.GetContentType() == "application/json" && len(s.GetResult()) == 0 && s.GetKind() == taskraftv1.StepKind_STEP_RUN:
 			return fmt.Errorf("the export lacks the result of step %q: use taskraft task get, with a token that has the role read", s.GetName())
 		}
@@ -138,13 +138,13 @@ func (h History) checkComplete(a *taskraftv1.Assignment) error {
 	return nil
 }
 
-// rehearseStep stands in for a step's function in a [Replay]. Like a wait that does not end, it lets other branches continue.
-func (h *history) rehearseStep(ctx context.Context, name string) error {
+// simulateStep stands in for a step's function in a [Replay]. Like a wait that does not end, it lets other branches continue.
+func (h *history) simulateStep(ctx context.Context, name string) error {
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
-	if err := h.checkType(ctx, id, 0); err != nil {
+	if err := h.checkStepType(ctx, id, 0); err != nil {
 		return err
 	}
-	return h.suspendFor(ctx, id.park())
+	return h.suspendFor(ctx, id.toPark())
 }
 
 // unusedSteps returns the names of the recorded steps, sleeps, child tasks and signals that the handler has not asked for.
@@ -152,12 +152,12 @@ func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, s := range h.steps {
-		if h.isUnasked(s.GetKind(), s.GetName()) && !wasNested(s, sealer) {
+		if h.isUnused(s.GetKind(), s.GetName()) && !wasNested(s, sealer) {
 			names = append(names, s.GetName())
 		}
 	}
 	for _, w := range h.waits {
-		if h.isUnasked(w.GetKind(), w.GetName()) {
+		if h.isUnused(w.GetKind(), w.GetName()) {
 			names = append(names, w.GetName())
 		}
 	}
@@ -169,8 +169,8 @@ func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	})
 }
 
-// isUnasked reports whether the handler has not asked for a step, a sleep or a child task. Called with mu held.
-func (h *history) isUnasked(kind taskraftv1.StepKind, name string) bool {
+// isUnused reports whether the handler has not asked for a step, a sleep or a child task. Called with mu held.
+func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
 	switch kind {
 	case taskraftv1.StepKind_STEP_FAILURE:
 		kind = taskraftv1.StepKind_STEP_RUN
@@ -178,15 +178,15 @@ func (h *history) isUnasked(kind taskraftv1.StepKind, name string) bool {
 	default:
 		return false
 	}
-	_, asked := h.used[stepID{kind: kind, name: name}]
-	return !asked && !markerSuffix.MatchString(name)
+	_, claimed := h.claimed[stepID{kind: kind, name: name}]
+	return !claimed && !markerSuffix.MatchString(name)
 }
 
 // wasNested reports whether a step was recorded inside another step. An encrypted result contains its content type.
 func wasNested(s *taskraftv1.Step, sealer Sealer) bool {
 	if s.GetKind() != taskraftv1.StepKind_STEP_RUN {
-		return s.GetContentType() == nestedStepType
+		return s.GetContentType() == nestedStepContentType
 	}
 	result, err := sealer.OpenStep(Result{Data: s.GetResult(), ContentType: s.GetContentType()})
-	return err == nil && result.ContentType == nestedStepType
+	return err == nil && result.ContentType == nestedStepContentType
 }

@@ -9,10 +9,10 @@ import (
 // unusedSignals returns the names of the signals that earlier runs have received, and this one has not asked for. Called with
 // mu held.
 func (h *history) unusedSignals() (names []string) {
-	received := h.knownReceipts()
+	received := h.receivedSignalCounts()
 	for _, s := range h.steps {
 		name := s.GetName()
-		unused := isSignal(s.GetKind()) && h.asked[name] <= s.GetIndex() && s.GetIndex() < received[name]
+		unused := isSignal(s.GetKind()) && h.examined[name] <= s.GetIndex() && s.GetIndex() < received[name]
 		if unused && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -20,9 +20,9 @@ func (h *history) unusedSignals() (names []string) {
 	return names
 }
 
-// knownReceipts returns for each name how many signals the history shows to have been received. A handler takes an early
+// receivedSignalCounts returns for each name how many signals the history shows to have been received. A handler takes an early
 // signal without telling the masters, so only an answer or a later wait reveals that.
-func (h *history) knownReceipts() map[string]uint32 {
+func (h *history) receivedSignalCounts() map[string]uint32 {
 	counts := make(map[string]uint32)
 	for _, s := range h.steps {
 		if isSignal(s.GetKind()) && (s.GetSince() != nil || s.GetAnswered()) {

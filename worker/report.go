@@ -17,26 +17,26 @@ import (
 )
 
 const (
-	maxError       = 4 << 10 // bytes kept of an error
-	maxContentType = 128     // bytes
-	maxStack       = 2 << 10 // bytes of a panic's stack
+	maxErrorBytes       = 4 << 10 // bytes kept of an error
+	maxContentTypeBytes = 128     // bytes
+	maxStackBytes       = 2 << 10 // bytes of a panic's stack
 
 	maxFollowUps     = 100
 	maxFollowUpBytes = 128 << 10
 
-	// minWait is the shortest delay that the masters accept from a handler.
-	minWait = time.Millisecond
+	// minDelay is the shortest delay that the masters accept from a handler.
+	minDelay = time.Millisecond
 )
 
 // report is the result of one attempt, as the worker sends it. Exactly one of complete, fail
 // and release is set.
 type report struct {
-	complete *taskraftv1.Completion
-	fail     *taskraftv1.Failure
-	release  *taskraftv1.Handback
-	rerun    *history // instead of a report: the handler runs again in this attempt
-	unwell   string   // why the worker must pause; empty if it need not
-	cause    error    // of fail, for the log; nil if fail has only a text
+	complete    *taskraftv1.Completion
+	fail        *taskraftv1.Failure
+	release     *taskraftv1.Handback
+	rerun       *history // instead of a report: the handler runs again in this attempt
+	pauseReason string   // why the worker must pause; empty if it need not
+	cause       error    // of fail, for the log; nil if fail has only a text
 }
 
 func (r *report) verb() Verb {
@@ -69,8 +69,8 @@ func (r *report) size() int {
 	return n
 }
 
-// reportOf turns a handler's return into a report.
-func reportOf(a *attempt, res Result, err error, maxResult int) report {
+// buildReport turns a handler's return into a report.
+func buildReport(a *attempt, res Result, err error, maxResult int) report {
 	t := &a.task
 	if err == nil {
 		if err = checkResult(res, maxResult); err == nil {
@@ -81,28 +81,28 @@ func reportOf(a *attempt, res Result, err error, maxResult int) report {
 		res, err = Result{}, Permanent(err)
 	}
 	permanent := IsPermanent(err)
-	if why := a.ctx.endCause(); (why == ErrDraining || errors.Is(why, ErrLost) || errors.Is(err, ErrDraining)) && !permanent {
-		return release(t) // it did not fail by itself
+	if cause := a.ctx.cancelCause(); (cause == ErrDraining || errors.Is(cause, ErrLost) || errors.Is(err, ErrDraining)) && !permanent {
+		return releaseReport(t) // it did not fail by itself
 	}
 	if _, outage := errors.AsType[outageError](err); outage && !permanent {
 		return outageReport(t, err)
 	}
-	if why := handbackReason(err); why != 0 && !permanent {
-		r := release(t)
-		r.release.Reason, r.release.Detail = why, trim(err.Error(), maxDetail)
-		if why == taskraftv1.HandbackReason_UNWELL {
-			r.unwell = cmp.Or(r.release.Detail, "unwell")
+	if cause := releaseReason(err); cause != 0 && !permanent {
+		r := releaseReport(t)
+		r.release.Reason, r.release.Detail = cause, truncateUTF8(err.Error(), maxReleaseDetailBytes)
+		if cause == taskraftv1.HandbackReason_UNWELL {
+			r.pauseReason = cmp.Or(r.release.Detail, "unwell")
 		}
 		return r
 	}
-	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: trim(err.Error(), maxError)}
+	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: truncateUTF8(err.Error(), maxErrorBytes)}
 	_, f.Elsewhere = errors.AsType[elsewhereError](err)
 	if permanent {
 		f.Permanent = true
 	} else if s, ok := errors.AsType[snoozeError](err); ok {
-		f.Snooze, f.RetryAfter = true, wait(s.d)
+		f.Snooze, f.RetryAfter = true, clampDelay(s.d)
 	} else if r, ok := errors.AsType[retryError](err); ok {
-		f.RetryAfter = wait(r.after)
+		f.RetryAfter = clampDelay(r.after)
 	}
 	if checkResult(res, maxResult) == nil {
 		f.Result, f.ContentType = res.Data, res.ContentType
@@ -113,21 +113,21 @@ func reportOf(a *attempt, res Result, err error, maxResult int) report {
 // outageReport returns a report that uses no attempt. The masters store the cause only of an UNWELL
 // release, and count several of those in a row as a failure, so only the first attempt reports one.
 func outageReport(t *Task, err error) report {
-	r, cause := release(t), cmp.Or(trim(err.Error(), maxDetail), "outage")
+	r, cause := releaseReport(t), cmp.Or(truncateUTF8(err.Error(), maxReleaseDetailBytes), "outage")
 	if s, ok := errors.AsType[snoozeError](err); ok {
-		r = report{fail: &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: cause, Snooze: true, RetryAfter: wait(s.d)}}
+		r = report{fail: &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: cause, Snooze: true, RetryAfter: clampDelay(s.d)}}
 	} else if t.Attempt == 1 {
 		r.release.Reason, r.release.Detail = taskraftv1.HandbackReason_UNWELL, cause
 	}
-	r.unwell = cause
+	r.pauseReason = cause
 	return r
 }
 
-func wait(d time.Duration) *durationpb.Duration {
-	return durationpb.New(min(max(d, minWait), retryafter.MaxDelay))
+func clampDelay(d time.Duration) *durationpb.Duration {
+	return durationpb.New(min(max(d, minDelay), retryafter.MaxDelay))
 }
 
-func release(t *Task) report {
+func releaseReport(t *Task) report {
 	return report{release: &taskraftv1.Handback{Task: t.ID, Fence: t.Fence}}
 }
 
@@ -136,19 +136,19 @@ func checkResult(res Result, maxResult int) error {
 	if len(res.Data) > maxResult {
 		return fmt.Errorf("result of %d bytes, want at most %d", len(res.Data), maxResult)
 	}
-	if len(res.ContentType) > maxContentType || !isName(res.ContentType) {
-		return fmt.Errorf("content type %.64q of the result: want at most %d bytes of printable UTF-8", res.ContentType, maxContentType)
+	if len(res.ContentType) > maxContentTypeBytes || !isValidName(res.ContentType) {
+		return fmt.Errorf("content type %.64q of the result: want at most %d bytes of printable UTF-8", res.ContentType, maxContentTypeBytes)
 	}
-	return checkFollowUp(res.FollowUp)
+	return checkFollowUps(res.FollowUp)
 }
 
-// isName reports whether masters take a text as a name: UTF-8 without control characters.
-func isName(s string) bool {
+// isValidName reports whether masters take a text as a name: UTF-8 without control characters.
+func isValidName(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
-// checkFollowUp finds what a master would refuse in any case.
-func checkFollowUp(specs []*taskraftv1.TaskSpec) error {
+// checkFollowUps finds what a master would refuse in any case.
+func checkFollowUps(specs []*taskraftv1.TaskSpec) error {
 	size := 0
 	for i, s := range specs {
 		b, err := proto.Marshal(s) // text that is not UTF-8 would end the stream
@@ -166,8 +166,8 @@ func checkFollowUp(specs []*taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// trim cuts s to at most n bytes of valid UTF-8.
-func trim(s string, n int) string {
+// truncateUTF8 cuts s to at most n bytes of valid UTF-8.
+func truncateUTF8(s string, n int) string {
 	s = strings.ToValidUTF8(s[:min(len(s), n)], "�")
 	for len(s) > n {
 		_, size := utf8.DecodeLastRuneInString(s)
@@ -183,5 +183,5 @@ func panicError(p any) error {
 	if i := strings.Index(stack, "\npanic("); i >= 0 {
 		stack = stack[i+1:]
 	}
-	return fmt.Errorf("%w: %v\n\n%s", errPanicked, p, trim(stack, maxStack))
+	return fmt.Errorf("%w: %v\n\n%s", errPanicked, p, truncateUTF8(stack, maxStackBytes))
 }

@@ -31,7 +31,7 @@ func (r Request[In, Out]) Answer(ctx context.Context, value Out) error {
 		return nil
 	}
 	answer := new(taskraftv1.StepDone)
-	if err := setResult(ctx, answer, value); err != nil {
+	if err := encodeValue(ctx, answer, value); err != nil {
 		return Permanent(fmt.Errorf("answer %q: %w", r.step.GetName(), err))
 	}
 	return recordAnswer(ctx, r.step, answer)
@@ -39,7 +39,7 @@ func (r Request[In, Out]) Answer(ctx context.Context, value Out) error {
 
 // Reject is like [Request.Answer], but the sender gets an error with this reason. The reason is not encrypted.
 func (r Request[In, Out]) Reject(ctx context.Context, reason string) error {
-	return reject(ctx, r.step, reason)
+	return rejectRequest(ctx, r.step, reason)
 }
 
 // awaitsAnswer reports whether somebody may wait for the answer to a signal.
@@ -47,15 +47,15 @@ func awaitsAnswer(signal *taskraftv1.Step) bool {
 	return signal.GetRequestId() != "" && !signal.GetAnswered()
 }
 
-func reject(ctx context.Context, signal *taskraftv1.Step, reason string) error {
+func rejectRequest(ctx context.Context, signal *taskraftv1.Step, reason string) error {
 	if !awaitsAnswer(signal) {
 		return nil
 	}
-	return recordAnswer(ctx, signal, &taskraftv1.StepDone{Error: cmp.Or(trim(reason, maxError), "rejected")})
+	return recordAnswer(ctx, signal, &taskraftv1.StepDone{Error: cmp.Or(truncateUTF8(reason, maxErrorBytes), "rejected")})
 }
 
 func recordAnswer(ctx context.Context, signal *taskraftv1.Step, answer *taskraftv1.StepDone) error {
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,8 +6,8 @@ import (
 )
 
 func init() {
-	rerunPatience = 50 * time.Millisecond
-	overdueAfter = 300 * time.Millisecond
+	minRerunWaitTime = 50 * time.Millisecond
+	overdueWarningDelay = 300 * time.Millisecond
 	secondRunDelay = 500 * time.Millisecond
 }
 

@@ -12,7 +12,7 @@ type postponedReruns struct {
 }
 
 type postponedRerun struct {
-	plan      runPlan
+	plan      rerunPlan
 	secondRun bool
 }
 
@@ -25,7 +25,7 @@ func (a *attempt) hasTimeForRerun() bool {
 func (p *postponedReruns) add(id uint64, next *history) {
 	rerun := &postponedRerun{plan: next.plan, secondRun: next.secondRun}
 	p.byTask.Store(id, rerun)
-	time.AfterFunc(maxPatience, func() { p.byTask.CompareAndDelete(id, rerun) })
+	time.AfterFunc(maxRerunKeepTime, func() { p.byTask.CompareAndDelete(id, rerun) })
 }
 
 // take returns the history for the rerun with which an attempt begins, or nil.
@@ -37,9 +37,9 @@ func (p *postponedReruns) take(a *attempt) *history {
 	if !ok {
 		return nil
 	}
-	a.steps.CompareAndSwap(nil, new(history))
-	h, rerun := a.steps.Load(), found.(*postponedRerun)
-	if h.resumes != 0 {
+	a.history.CompareAndSwap(nil, new(history))
+	h, rerun := a.history.Load(), found.(*postponedRerun)
+	if h.resumedFence != 0 {
 		return nil
 	}
 	h.plan = rerun.plan

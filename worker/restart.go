@@ -13,15 +13,15 @@ import (
 // its unique key and the signals that it has not received. Its unfinished child tasks are cancelled,
 // and its steps get new keys. Definition.Restart in package task is the typed form.
 func Restart(ctx context.Context, payload []byte, contentType string) error {
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	if err == nil {
-		err = needWorkflows(ctx, "a restart")
+		err = requireWorkflows(ctx, "a restart")
 	}
 	if err != nil {
 		return err
 	}
 	t := TaskOf(ctx)
-	next, err := sealerOf(ctx).SealCall(&taskraftv1.TaskSpec{Queue: t.Queue, Kind: t.Kind, Payload: payload, ContentType: contentType})
+	next, err := sealerFrom(ctx).SealCall(&taskraftv1.TaskSpec{Queue: t.Queue, Kind: t.Kind, Payload: payload, ContentType: contentType})
 	if err != nil {
 		return Permanent(fmt.Errorf("restart: %w", err))
 	}
@@ -34,7 +34,7 @@ func Restart(ctx context.Context, payload []byte, contentType string) error {
 	if err := h.admit(ctx, "restart"); err != nil {
 		return err
 	}
-	return &parkError{name: "restart", large: large, restart: &taskraftv1.Restart{
+	return &parkError{name: "restart", largePayload: large, restart: &taskraftv1.Restart{
 		Payload: next.GetPayload(), ContentType: next.GetContentType(), Received: maps.Clone(h.received),
 	}}
 }
@@ -43,7 +43,7 @@ func Restart(ctx context.Context, payload []byte, contentType string) error {
 func restartReport(ctx context.Context, e *parkError) (*taskraftv1.Failure, error) {
 	t := TaskOf(ctx)
 	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Restart: e.restart}
-	if e.large {
+	if e.largePayload {
 		ref, err := uploadBlob(ctx, e.restart.GetPayload(), 0)
 		if err != nil {
 			return nil, err

@@ -12,60 +12,60 @@ import (
 // attempt's kept output cannot replace that: the stream is silent during an upload, and what is written
 // during the election pushes it out. So an upload keeps what was acknowledged last, for the next leader.
 
-// remember keeps the newest acknowledged chunks. Called with mu held.
-func (o *attemptOutput) remember(chunks []*taskraftv1.OutputChunk) {
-	recent, room := append(o.up.recent, chunks...), o.buffer.keep
+// retainAcked keeps the newest acknowledged chunks. Called with mu held.
+func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
+	recent, remaining := append(o.upload.recent, chunks...), o.buffer.tailBytes
 	first := len(recent)
-	for ; first > 0 && room > 0; first-- {
+	for ; first > 0 && remaining > 0; first-- {
 		c := recent[first-1]
-		if over := len(c.GetData()) - room; over > 0 {
+		if over := len(c.GetData()) - remaining; over > 0 {
 			recent[first-1] = &taskraftv1.OutputChunk{
 				Task: c.Task, Fence: c.Fence, Attempt: c.Attempt, Stream: c.Stream, End: c.End,
 				Offset: c.Offset + uint64(over), Data: bytes.Clone(c.Data[over:]),
 			}
 		}
-		room -= len(c.GetData()) + chunkCost
+		remaining -= len(c.GetData()) + chunkOverheadBytes
 	}
-	o.up.recent = slices.Clone(recent[first:])
+	o.upload.recent = slices.Clone(recent[first:])
 }
 
-// uploadAgain has the remembered chunks of all attempts sent again. Called with mu held.
-func (b *outputBuffer) uploadAgain() {
+// queueReuploads has the remembered chunks of all attempts sent again. Called with mu held.
+func (b *outputBuffer) queueReuploads() {
 	u := b.uploads
 	for fence, o := range b.attempts {
-		for _, c := range o.up.recent {
-			if listed := u.again[fence]; len(listed) == 0 || endOf(c) > endOf(listed[len(listed)-1]) {
-				u.again[fence] = append(listed, c)
-				putToken(u.ready)
+		for _, c := range o.upload.recent {
+			if listed := u.reuploads[fence]; len(listed) == 0 || chunkEnd(c) > chunkEnd(listed[len(listed)-1]) {
+				u.reuploads[fence] = append(listed, c)
+				trySignal(u.ready)
 			}
 		}
 	}
 }
 
-// answeredIn notes the term of the leader that has answered a call. The answer can come before the stream
+// observeLeaderTerm notes the term of the leader that has answered a call. The answer can come before the stream
 // is replaced, and a push worker has no stream.
-func (b *outputBuffer) answeredIn(cluster string, term uint64) {
+func (b *outputBuffer) observeLeaderTerm(cluster string, term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if u := b.uploads; term > u.term || cluster != "" && cluster != u.cluster { // terms start over after a restore
 		u.cluster, u.term = cluster, term
-		b.uploadAgain()
+		b.queueReuploads()
 	}
 }
 
-// takeAgain returns the chunks of the next call that repeats output.
-func (u *uploader) takeAgain() (chunks []*taskraftv1.OutputChunk) {
+// takeReuploads returns the chunks of the next call that repeats output.
+func (u *outputUploader) takeReuploads() (chunks []*taskraftv1.OutputChunk) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	room := uploadBytes
-	for _, fence := range slices.Sorted(maps.Keys(u.again)) {
-		if room <= 0 {
+	remaining := maxUploadRequestBytes
+	for _, fence := range slices.Sorted(maps.Keys(u.reuploads)) {
+		if remaining <= 0 {
 			break
 		}
-		for _, c := range u.again[fence] {
-			chunks, room = append(chunks, c), room-len(c.GetData())-chunkCost
+		for _, c := range u.reuploads[fence] {
+			chunks, remaining = append(chunks, c), remaining-len(c.GetData())-chunkOverheadBytes
 		}
-		delete(u.again, fence)
+		delete(u.reuploads, fence)
 	}
 	return chunks
 }

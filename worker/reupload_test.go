@@ -11,7 +11,7 @@ import (
 )
 
 // A leader acknowledges an upload and crashes. The next one gets it again, however much is written meanwhile.
-func TestUploadedOutputIsSentAgain(t *testing.T) {
+func TestUploadedOutputIsResentToNewLeader(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lines, size, during int
 		streamless          bool
@@ -30,7 +30,7 @@ func TestUploadedOutputIsSentAgain(t *testing.T) {
 				t.Cleanup(b.startUploads(t.Context(), func(_ context.Context, chunks []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit {
 					got = append(got, chunks...)
 					if tt.streamless {
-						b.answeredIn("c1", term)
+						b.observeLeaderTerm("c1", term)
 					}
 					return []*taskraftv1.OutputLimit{{Fence: 1, Offset: 1 << 20}}
 				}))
@@ -45,28 +45,28 @@ func TestUploadedOutputIsSentAgain(t *testing.T) {
 				write(tt.lines)
 				got, term = nil, 2
 				if !tt.streamless {
-					b.restart()
+					b.resendAll()
 				}
 				write(tt.during)
 				var m taskraftv1.WorkerMessage
 				b.collect(&m)
 				m.Output = append(m.Output, got...)
 				slices.SortFunc(m.Output, func(a, b *taskraftv1.OutputChunk) int { return int(a.Offset) - int(b.Offset) })
-				all := received{t: t, fence: 1}
-				if all.take(&m); len(all.output) != (tt.lines+tt.during)*tt.size {
-					t.Errorf("the new leader has %d of %d bytes", len(all.output), o.next)
+				all := outputCollector{t: t, fence: 1}
+				if all.add(&m); len(all.output) != (tt.lines+tt.during)*tt.size {
+					t.Errorf("the new leader has %d of %d bytes", len(all.output), o.nextOffset)
 				}
 			})
 		})
 	}
 }
 
-func TestRememberedOutputIsBounded(t *testing.T) {
+func TestRetainedAckedOutputIsBounded(t *testing.T) {
 	o := (&attempt{buffer: newOutputBuffer(4096)}).output()
 	for i := range uint64(3) {
-		o.remember([]*taskraftv1.OutputChunk{{Offset: i * uploadChunk, Data: make([]byte, uploadChunk)}})
+		o.retainAcked([]*taskraftv1.OutputChunk{{Offset: i * maxUploadChunkBytes, Data: make([]byte, maxUploadChunkBytes)}})
 	}
-	if r := o.up.recent; len(r) != 1 || len(r[0].Data) != minKeep || endOf(r[0]) != 3*uploadChunk {
-		t.Errorf("%d chunks, the first of %d bytes up to %d", len(r), len(r[0].Data), endOf(r[0]))
+	if r := o.upload.recent; len(r) != 1 || len(r[0].Data) != minTailBytes || chunkEnd(r[0]) != 3*maxUploadChunkBytes {
+		t.Errorf("%d chunks, the first of %d bytes up to %d", len(r), len(r[0].Data), chunkEnd(r[0]))
 	}
 }

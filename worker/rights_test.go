@@ -45,19 +45,19 @@ func TestConfigHidesItsToken(t *testing.T) {
 }
 
 // A worker whose token has no right to one of its queues, or loses it, ends and says why.
-func TestWorkerWithoutRights(t *testing.T) {
+func TestRunFailsWithoutPermission(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error
 		want error
 	}{
-		"no right": {answerOf(codes.PermissionDenied, "NO_RIGHT"), leaderconn.ErrNotAllowed},
-		"removed":  {answerOf(codes.Unauthenticated, "TOKEN_REMOVED"), leaderconn.ErrNotTrusted},
+		"no right": {rejectionWithReason(codes.PermissionDenied, "NO_RIGHT"), leaderconn.ErrNotAllowed},
+		"removed":  {rejectionWithReason(codes.Unauthenticated, "TOKEN_REMOVED"), leaderconn.ErrNotTrusted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ms := newMasters(t, 1)
+			ms := newFakeMasters(t, 1)
 			r := startWorker(t, ms, Config{Default: echoHandler})
-			ms.accept().breakOff(c.err) // it had worked until then
-			err := r.wantEnd()
+			ms.accept().breakStream(c.err) // it had worked until then
+			err := r.awaitExit()
 			if !errors.Is(err, c.want) || err.Error() != "attach worker w1: ci may work on a, not on b" {
 				t.Errorf("ended with %v", err)
 			}
@@ -65,9 +65,9 @@ func TestWorkerWithoutRights(t *testing.T) {
 	}
 }
 
-// answerOf is a refusal of the masters, whose reasons this package does not know.
-func answerOf(code codes.Code, why string) error {
-	st, err := status.New(code, "ci may work on a, not on b").WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
+// rejectionWithReason is a refusal of the masters, whose reasons this package does not know.
+func rejectionWithReason(code codes.Code, errorReason string) error {
+	st, err := status.New(code, "ci may work on a, not on b").WithDetails(&errdetails.ErrorInfo{Reason: errorReason, Domain: reason.Domain})
 	if err != nil {
 		panic(err)
 	}
@@ -75,8 +75,8 @@ func answerOf(code codes.Code, why string) error {
 }
 
 // A push worker asks what its token may do: nobody would tell it.
-func TestPushWorkerAsksForItsRights(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestPushWorkerPollsItsPermissions(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	may := atomic.Pointer[[]string]{}
 	may.Store(&[]string{"submit", "work:mail,sms"})
 	var asked atomic.Int32
@@ -91,8 +91,8 @@ func TestPushWorkerAsksForItsRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	w := &worker{cfg: Config{ID: "w1", Queues: []Queue{{Name: "mail"}, {Name: "sms"}}}, follow: f}
-	err = w.watchRights(t.Context(), time.Millisecond)
+	w := &worker{cfg: Config{ID: "w1", Queues: []Queue{{Name: "mail"}, {Name: "sms"}}}, leaderConn: f}
+	err = w.watchPermissions(t.Context(), time.Millisecond)
 	if !errors.Is(err, leaderconn.ErrNotAllowed) || !strings.Contains(err.Error(), "ci may not work on sms") || asked.Load() != 3 {
 		t.Errorf("after %d questions: %v", asked.Load(), err)
 	}

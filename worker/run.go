@@ -24,38 +24,38 @@ import (
 )
 
 const (
-	settleLimit = 5 * time.Second  // for the last outcomes, at least
-	leaveLimit  = 2 * time.Second  // for the goodbye
-	inUseLimit  = 15 * time.Second // for a process with the same id to be found dead
+	minOutcomeTimeout = 5 * time.Second  // for the last outcomes, at least
+	goodbyeTimeout    = 2 * time.Second  // for the goodbye
+	idInUseTimeout    = 15 * time.Second // for a process with the same id to be found dead
 )
 
 // worker is one Run.
 type worker struct {
-	cfg    Config
-	log    *slog.Logger
-	boot   string
-	host   string
-	follow *leaderconn.Tracker
-	blobs  blobStore
-	party  *trust.Credentials // nil: plain text
-	table  *table
-	tracer trace.Tracer // nil: no spans
-	home   *home        // nil: there is no map of clusters
-	shares *shares      // of the slots; nil: they are all this cluster's
+	cfg        Config
+	log        *slog.Logger
+	bootID     string
+	host       string
+	leaderConn *leaderconn.Tracker
+	blobs      blobStore
+	creds      *trust.Credentials // nil: plain text
+	table      *attemptTable
+	tracer     trace.Tracer  // nil: no spans
+	home       *homeCluster  // nil: there is no map of clusters
+	balancer   *slotBalancer // of the slots; nil: they are all this cluster's
 
-	kept     keptSet
-	reruns   postponedReruns
-	handlers handlerReporter
-	running  runningSteps
+	kept            keptSet
+	reruns          postponedReruns
+	handlerReporter handlerReporter
+	runningSteps    runningSteps
 
-	leave    chan struct{} // closed: send the goodbye
-	done     chan struct{} // closed: there are no more tasks
-	doneOnce sync.Once
-	open     atomic.Bool // a stream is attached, or about to be
-	left     atomic.Bool // the goodbye was sent
-	reached  func() bool // push: a leader is likely to call soon
+	sendGoodbye       chan struct{} // closed: send the goodbye
+	noMoreTasks       chan struct{} // closed: there are no more tasks
+	noMoreTasksOnce   sync.Once
+	streamOpen        atomic.Bool // a stream is attached, or about to be
+	goodbyeSent       atomic.Bool // the goodbye was sent
+	expectsLeaderCall func() bool // push: a leader is likely to call soon
 
-	reserving sync.Mutex // keeps concurrent calls of ReserveResult from counting the same room
+	reserveMu sync.Mutex // keeps concurrent calls of ReserveResult from counting the same room
 }
 
 // Run executes tasks until ctx is done, and then shuts down gracefully. It stops fetching tasks,
@@ -74,15 +74,15 @@ type worker struct {
 func Run(ctx context.Context, cfg Config) error {
 	var random [16]byte
 	rand.Read(random[:])
-	boot := hex.EncodeToString(random[:])
-	if err := cfg.complete(boot); err != nil {
+	bootID := hex.EncodeToString(random[:])
+	if err := cfg.setDefaultsAndValidate(bootID); err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
-	cfg.warnOfUnservedQueues()
+	cfg.warnAboutUnservedQueues()
 	if cfg.Clusters != "" {
-		return runClusters(ctx, cfg, boot)
+		return runClusters(ctx, cfg, bootID)
 	}
-	w := &worker{cfg: cfg, boot: boot}
+	w := &worker{cfg: cfg, bootID: bootID}
 	return w.run(ctx)
 }
 
@@ -93,179 +93,179 @@ func (w *worker) run(ctx context.Context) error {
 	if cfg.Push == nil { // without a CA file a JWT is rejected, also one that appears in the token file later
 		proof.CAFile = cfg.CAFile
 	}
-	party, err := proof.LoadCredentials("worker:" + cfg.ID)
+	creds, err := proof.LoadCredentials("worker:" + cfg.ID)
 	if cfg.Push != nil && errors.Is(err, trust.ErrNoCA) {
 		err = errors.New("a push worker cannot authenticate with a JWT: create a token without --issuer, or run a pull worker")
 	}
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
-	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Credentials: party, CAFile: cfg.CAFile, AwaitJWT: true, Dial: cfg.DialOptions, Logger: cfg.Logger})
+	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Credentials: creds, CAFile: cfg.CAFile, AwaitJWT: true, Dial: cfg.DialOptions, Logger: cfg.Logger})
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
 	defer f.Close()
-	w.log, w.follow, w.party, w.blobs = cfg.Logger, f, party, blobcall.New(f)
-	w.leave, w.done = make(chan struct{}), make(chan struct{})
+	w.log, w.leaderConn, w.creds, w.blobs = cfg.Logger, f, creds, blobcall.New(f)
+	w.sendGoodbye, w.noMoreTasks = make(chan struct{}), make(chan struct{})
 	w.host, _ = os.Hostname() // only shown to operators
 	if p := cfg.TracerProvider; p != nil {
 		w.tracer = p.Tracer(tracing.Scope)
 	}
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	steps := &recorder{w: w, life: life, masters: f}
-	w.table = newTable(context.WithValue(life, recorderKey{}, steps), cfg.ID, cfg.Slots, w.execute)
-	awaitUploads := w.table.output.startUploads(life, w.writeOutput)
+	workerCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	recorder := &stepRecorder{w: w, workerCtx: workerCtx, masters: f}
+	w.table = newAttemptTable(context.WithValue(workerCtx, recorderKey{}, recorder), cfg.ID, cfg.Slots, w.execute)
+	awaitUploads := w.table.output.startUploads(workerCtx, w.writeOutput)
 	w.kept.maxCount, w.kept.maxBytes = max(cfg.MaxKept, 0), max(cfg.MaxKeptBytes, 0)
-	w.handlers = handlerReporter{w: w, news: make(chan struct{}, 1)}
-	steps.sending.Go(func() { w.handlers.run(life) })
+	w.handlerReporter = handlerReporter{w: w, wakeup: make(chan struct{}, 1)}
+	recorder.sending.Go(func() { w.handlerReporter.run(workerCtx) })
 	defer func() {
 		stop()
-		steps.sending.Wait()
+		recorder.sending.Wait()
 		awaitUploads()
 	}()
 	w.table.log, w.table.cluster = cfg.Logger, w.home.name()
 	defer w.table.lease.stop()
-	if w.shares != nil {
-		w.shares.join(w.table)
+	if w.balancer != nil {
+		w.balancer.join(w.table)
 	}
 
-	hold := w.streams
+	connect := w.runStreams
 	if cfg.Push != nil {
-		w.table.called, w.table.output.streamless = true, true
-		hold = w.serve
+		w.table.pushMode, w.table.output.streamless = true, true
+		connect = w.servePush
 	}
-	streams := make(chan error, 1)
-	connected, disconnected := context.WithCancel(context.Background())
+	connErr := make(chan error, 1)
+	connected, markDisconnected := context.WithCancel(context.Background())
 	go func() {
-		defer disconnected()
-		streams <- hold(life)
+		defer markDisconnected()
+		connErr <- connect(workerCtx)
 	}()
 	select {
 	case <-ctx.Done():
 		w.log.Info("draining", "worker", cfg.ID)
-	case <-w.done:
+	case <-w.noMoreTasks:
 		w.log.Info("no more tasks", "worker", cfg.ID)
-	case err := <-streams:
+	case err := <-connErr:
 		w.kept.close()
-		w.table.cancelAll(ErrLost)
-		w.table.close(w.within(context.Background(), cfg.StopGrace, w.table.inactive))
+		w.table.cancelRunning(ErrLost)
+		w.table.close(w.waitWithTimeout(context.Background(), cfg.StopGrace, w.table.isIdle))
 		return err
 	}
-	idle := w.finish(connected)
+	idle := w.drainAndReport(connected)
 	if idle {
-		w.settleKept(life)
+		w.flushKeptHandlers(workerCtx)
 	}
-	w.table.leave(w.leave)
-	err = w.awaitGoodbye(streams, stop)
+	w.table.closeAndNotify(w.sendGoodbye)
+	err = w.awaitGoodbye(connErr, stop)
 	w.table.close(idle)
 	return err
 }
 
-// finish lets the handlers end and offers what they leave while connected lasts. It
+// drainAndReport lets the handlers end and offers what they leave while connected lasts. It
 // reports whether all have returned.
-func (w *worker) finish(connected context.Context) (idle bool) {
-	end := time.Now().Add(w.cfg.DrainTimeout)
+func (w *worker) drainAndReport(connected context.Context) (idle bool) {
+	deadline := time.Now().Add(w.cfg.DrainTimeout)
 	w.table.drain()
 	w.kept.close()
-	w.within(context.Background(), w.cfg.DrainTimeout, w.table.onlyStuck)
-	w.table.cancelAll(ErrDraining)
-	idle = w.within(context.Background(), w.cfg.StopGrace, w.table.inactive)
-	if n := w.table.releaseAll(); n > 0 {
+	w.waitWithTimeout(context.Background(), w.cfg.DrainTimeout, w.table.hasOnlyStuck)
+	w.table.cancelRunning(ErrDraining)
+	idle = w.waitWithTimeout(context.Background(), w.cfg.StopGrace, w.table.isIdle)
+	if n := w.table.releaseRunning(); n > 0 {
 		w.log.Warn("handlers did not finish in time: their tasks are requeued", "worker", w.cfg.ID, "tasks", n)
 	}
-	if !w.within(connected, max(settleLimit, time.Until(end)), w.table.settled) {
-		n, _ := w.table.summary()
+	if !w.waitWithTimeout(connected, max(minOutcomeTimeout, time.Until(deadline)), w.table.isEmpty) {
+		n, _ := w.table.heldSummary()
 		w.log.Warn("no master confirmed the last reports", "worker", w.cfg.ID, "tasks", n)
 	}
 	return idle
 }
 
-// settleKept lets discarded handlers unwind, and reports them.
-func (w *worker) settleKept(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
+// flushKeptHandlers lets discarded handlers unwind, and reports them.
+func (w *worker) flushKeptHandlers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, goodbyeTimeout)
 	defer cancel()
 	w.kept.wait(ctx)
-	w.handlers.flush(ctx)
+	w.handlerReporter.flush(ctx)
 }
 
 // awaitGoodbye waits until the goodbye has been sent, if there is a stream for it.
-func (w *worker) awaitGoodbye(streams <-chan error, stop context.CancelFunc) error {
-	if w.open.Load() || w.reached != nil && w.reached() {
-		timer := time.NewTimer(leaveLimit)
+func (w *worker) awaitGoodbye(connErr <-chan error, stop context.CancelFunc) error {
+	if w.streamOpen.Load() || w.expectsLeaderCall != nil && w.expectsLeaderCall() {
+		timer := time.NewTimer(goodbyeTimeout)
 		defer timer.Stop()
 		select {
-		case err := <-streams:
+		case err := <-connErr:
 			return err
 		case <-timer.C:
 		}
 	}
 	stop()
-	return <-streams
+	return <-connErr
 }
 
-// within waits for cond at most d, while ctx lasts.
-func (w *worker) within(ctx context.Context, d time.Duration, cond func() bool) bool {
+// waitWithTimeout waits for cond at most d, while ctx lasts.
+func (w *worker) waitWithTimeout(ctx context.Context, d time.Duration, cond func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	return w.table.wait(ctx, cond)
+	return w.table.waitUntil(ctx, cond)
 }
 
-func (w *worker) noMore() { w.doneOnce.Do(func() { close(w.done) }) }
+func (w *worker) signalNoMoreTasks() { w.noMoreTasksOnce.Do(func() { close(w.noMoreTasks) }) }
 
-// streams holds one stream after another until ctx ends, the goodbye was sent, or
+// runStreams holds one stream after another until ctx ends, the goodbye was sent, or
 // the masters refuse the worker for good.
-func (w *worker) streams(ctx context.Context) error {
-	var p leaderconn.Backoff
-	var refused time.Time // since when the id is in use elsewhere
-	shutOut := false      // the cluster was locked, and this worker has no key
+func (w *worker) runStreams(ctx context.Context) error {
+	var backoff leaderconn.Backoff
+	var inUseSince time.Time // since when the id is in use elsewhere
+	lockedOut := false       // the cluster was locked, and this worker has no key
 	for {
-		err := w.follow.Do(ctx, w.stream)
+		err := w.leaderConn.Do(ctx, w.runStream)
 		level := slog.LevelWarn
 		switch {
-		case ctx.Err() != nil || w.left.Load():
+		case ctx.Err() != nil || w.goodbyeSent.Load():
 			return nil
 		case err == nil:
-			p.Reset()
-			refused, shutOut = time.Time{}, false
+			backoff.Reset()
+			inUseSince, lockedOut = time.Time{}, false
 			continue
 		case leaderconn.Reason(err) == reason.WorkerIDInUse:
-			if refused.IsZero() {
-				refused = time.Now()
+			if inUseSince.IsZero() {
+				inUseSince = time.Now()
 			} else {
 				level = slog.LevelDebug // it was logged once
 			}
-			if time.Since(refused) < inUseLimit {
+			if time.Since(inUseSince) < idInUseTimeout {
 				break
 			}
 			fallthrough
-		case final(err), leaderconn.Reason(err) == reason.TLSOnly && w.follow.Position().Cluster == "":
+		case isFinalAttachError(err), leaderconn.Reason(err) == reason.TLSOnly && w.leaderConn.Position().Cluster == "":
 			return fmt.Errorf("attach worker %s: %w", w.cfg.ID, leaderconn.WrapAuthError(err))
 		case leaderconn.Reason(err) == reason.TLSOnly:
-			if shutOut {
+			if lockedOut {
 				level = slog.LevelDebug
 			}
-			shutOut = true // it may be unlocked again
+			lockedOut = true // it may be unlocked again
 		}
 		w.log.Log(ctx, level, "stream refused, trying again", "worker", w.cfg.ID, "err", err)
-		p.Wait(ctx, nil)
+		backoff.Wait(ctx, nil)
 	}
 }
 
-// final reports whether err will be the answer to every further attach.
-func final(err error) bool {
+// isFinalAttachError reports whether err will be the answer to every further attach.
+func isFinalAttachError(err error) bool {
 	if errors.Is(err, leaderconn.ErrNoMaster) || errors.Is(err, leaderconn.ErrNotTrusted) {
 		return true
 	}
-	why := leaderconn.Reason(err)
-	switch why {
+	code := leaderconn.Reason(err)
+	switch code {
 	case reason.BootReplaced, reason.InvalidField, reason.WorkerIDInUse:
 		return true
 	}
 	switch status.Code(err) {
 	case codes.Unauthenticated, codes.PermissionDenied:
-		return why != reason.TLSOnly
+		return code != reason.TLSOnly
 	case codes.Unimplemented, codes.InvalidArgument:
-		return why == ""
+		return code == ""
 	}
 	return false
 }

@@ -22,7 +22,7 @@ import (
 )
 
 func TestRunsATask(t *testing.T) {
-	ms := newMasters(t, 3)
+	ms := newFakeMasters(t, 3)
 	got := make(chan Task, 1)
 	r := startWorker(t, ms, Config{Slots: 3, Queues: []Queue{{Name: "q", Weight: 2}}, Labels: map[string]string{"k": "v"}, TTL: 5 * time.Second, Default: func(ctx context.Context, task *Task) (Result, error) {
 		if d, ok := ctx.Deadline(); !ok || !d.Equal(task.Deadline) {
@@ -38,7 +38,7 @@ func TestRunsATask(t *testing.T) {
 		t.Fatalf("attached with %v", a)
 	}
 	sv.assign("k", 1)
-	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "work", ""}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "work", ""}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
 	task := <-got
@@ -49,12 +49,12 @@ func TestRunsATask(t *testing.T) {
 	if diff := cmp.Diff(Task{ID: 1, Fence: 101, Attempt: 1, Worker: "w1", Queue: "q", Kind: "k"}, task); diff != "" {
 		t.Error(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
 	r.wantSettled(Settled{Task: 1, Fence: 101, Attempt: 1, Queue: "q", Kind: "k", Verb: VerbComplete, Outcome: taskraftv1.Outcome_ACCEPTED})
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
-func TestWhatHandlersReturn(t *testing.T) {
+func TestHandlerErrorsBecomeReports(t *testing.T) {
 	failed := errors.New("no such mailbox")
 	tests := []struct {
 		name string
@@ -77,7 +77,7 @@ func TestWhatHandlersReturn(t *testing.T) {
 		{"permanent beside cannot run", func(context.Context, *Task) (Result, error) { return Result{}, CannotRun(Permanent(failed)) }, sentReport{Verb: VerbFail, Text: "no such mailbox", Hints: "permanent"}},
 		{"nil permanent", func(context.Context, *Task) (Result, error) { return Result{}, Permanent(nil) }, sentReport{Verb: VerbComplete}},
 		{"bad UTF-8", func(context.Context, *Task) (Result, error) { return Result{}, errors.New("a\xffb") }, sentReport{Verb: VerbFail, Text: "a�b"}},
-		{"long error", func(context.Context, *Task) (Result, error) { return Result{}, errors.New(strings.Repeat("é", 9000)) }, sentReport{Verb: VerbFail, Text: strings.Repeat("é", maxError/2)}},
+		{"long error", func(context.Context, *Task) (Result, error) { return Result{}, errors.New(strings.Repeat("é", 9000)) }, sentReport{Verb: VerbFail, Text: strings.Repeat("é", maxErrorBytes/2)}},
 		{"too large", func(context.Context, *Task) (Result, error) { return Result{Data: make([]byte, 16<<20+1)}, nil }, sentReport{Verb: VerbFail, Text: "result: got 16777217 bytes, want at most 16777216 (16 MiB): store the data elsewhere, and pass its location", Hints: "permanent"}},
 		{"bad content type", func(context.Context, *Task) (Result, error) { return Result{ContentType: "a\n"}, nil }, sentReport{Verb: VerbFail, Text: `content type "a\n" of the result: want at most 128 bytes of printable UTF-8`, Hints: "permanent"}},
 		{"goexit", func(context.Context, *Task) (Result, error) { runtime.Goexit(); return Result{}, nil }, sentReport{Verb: VerbFail, Text: "the handler exited its goroutine"}},
@@ -89,24 +89,24 @@ func TestWhatHandlersReturn(t *testing.T) {
 			handlers[tt.name] = tt.h
 		}
 	}
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Slots: 1, Handlers: handlers}) // one slot: it must survive them all
 	sv := ms.accept()
 	for i, tt := range tests {
 		id := uint64(i + 1)
 		sv.assign(tt.name, id)
 		tt.want.Task = id
-		if diff := cmp.Diff([]sentReport{tt.want}, sv.reports(1)); diff != "" {
+		if diff := cmp.Diff([]sentReport{tt.want}, sv.collectReports(1)); diff != "" {
 			t.Errorf("%s: %s", tt.name, diff)
 		}
-		sv.outcome(taskraftv1.Outcome_ACCEPTED, id)
+		sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, id)
 	}
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
 // H14: a handler that panics.
-func TestH14(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestHandlerPanicFailsOnlyItsAttempt(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Slots: 1, Handlers: map[string]Handler{
 		"panic": func(context.Context, *Task) (Result, error) { panic("on the disco") },
 		"index": func(_ context.Context, task *Task) (Result, error) { return Result{Data: task.Payload[99:]}, nil },
@@ -114,26 +114,26 @@ func TestH14(t *testing.T) {
 	}})
 	sv := ms.accept()
 	sv.assign("panic", 1)
-	got := sv.reports(1)[0]
+	got := sv.collectReports(1)[0]
 	if got.Verb != VerbFail || got.Hints != "" || !strings.HasPrefix(got.Text, "panic: on the disco\n\n") ||
-		!strings.Contains(got.Text, "run_test.go") || strings.Contains(got.Text, "debug.Stack") || len(got.Text) > maxError {
+		!strings.Contains(got.Text, "run_test.go") || strings.Contains(got.Text, "debug.Stack") || len(got.Text) > maxErrorBytes {
 		t.Fatalf("got %+v, want a failure with a trimmed stack", got)
 	}
 	sv.assign("index", 2)
-	if got := sv.reports(1)[0]; got.Verb != VerbFail || !strings.Contains(got.Text, "out of range") {
+	if got := sv.collectReports(1)[0]; got.Verb != VerbFail || !strings.Contains(got.Text, "out of range") {
 		t.Fatalf("got %+v", got)
 	}
 	sv.assign("ok", 3)
-	if got := sv.reports(1)[0]; got.Verb != VerbComplete {
+	if got := sv.collectReports(1)[0]; got.Verb != VerbComplete {
 		t.Fatalf("got %+v after a panic", got)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1, 2, 3)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1, 2, 3)
+	r.stopCleanly(sv)
 }
 
 // H13: drain hands back what has not begun, lets the rest finish, and ends with nil.
-func TestH13(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestDrainReleasesQueuedAndFinishesRunning(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan uint64, 4), make(chan struct{})
 	r := startWorker(t, ms, Config{Slots: 1, Default: func(ctx context.Context, task *Task) (Result, error) {
 		begun <- task.ID
@@ -154,24 +154,24 @@ func TestH13(t *testing.T) {
 		t.Fatal(diff)
 	}
 	sv.assign("", 3) // was under way
-	if diff := cmp.Diff([]sentReport{{Task: 3, Verb: VerbRelease}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 3, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
 	close(release)
-	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "work", ""}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "work", ""}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1, 2, 3)
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1, 2, 3)
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // A handler that is still running after DrainTimeout is cancelled, and its task
 // is handed back: no attempt is counted.
-func TestDrainTimeoutHandsBack(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestDrainTimeoutReleasesTask(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	begun := make(chan error, 1)
 	r := startWorker(t, ms, Config{DrainTimeout: 20 * time.Millisecond, Default: func(ctx context.Context, _ *Task) (Result, error) {
 		begun <- nil
@@ -183,22 +183,22 @@ func TestDrainTimeoutHandsBack(t *testing.T) {
 	sv.assign("", 1)
 	<-begun
 	r.stop()
-	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
 	if cause := <-begun; !errors.Is(cause, ErrDraining) {
 		t.Fatalf("cause %v", cause)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // A handler that does not end at all holds up neither the drain nor the others.
-func TestStuckHandlerIsHandedBack(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestDrainReleasesTaskOfStuckHandler(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}), make(chan struct{})
 	r := startWorker(t, ms, Config{DrainTimeout: 10 * time.Millisecond, StopGrace: 10 * time.Millisecond, Default: func(context.Context, *Task) (Result, error) {
 		close(begun)
@@ -209,47 +209,47 @@ func TestStuckHandlerIsHandedBack(t *testing.T) {
 	sv.assign("", 1)
 	<-begun
 	r.stop()
-	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 	close(release)
 }
 
 func TestDrainWithoutAMaster(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	ms.Masters[0].Kill()
 	r := startWorker(t, ms, Config{Default: echoHandler})
 	r.stop()
-	if err := r.wantEnd(); err != nil {
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestExitWhenDone(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{ExitWhenDone: true, Default: echoHandler})
 	sv := ms.accept()
 	if !sv.attach.GetExitWhenDone() {
 		t.Fatal("did not ask for no_more_tasks")
 	}
 	sv.assign("", 1)
-	sv.reports(1)
+	sv.collectReports(1)
 	sv.send(&taskraftv1.MasterMessage{
 		Outcomes:    []*taskraftv1.OutcomeReply{{Task: 1, Fence: 101, Outcome: taskraftv1.Outcome_ACCEPTED}},
 		NoMoreTasks: true,
 	})
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestRefusedForGood(t *testing.T) {
+func TestRunFailsOnFinalRejection(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		answer error
@@ -259,10 +259,10 @@ func TestRefusedForGood(t *testing.T) {
 		{"not a master", status.Error(codes.Unimplemented, "unknown service")},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ms := newMasters(t, 1)
+			ms := newFakeMasters(t, 1)
 			r := startWorker(t, ms, Config{Default: echoHandler})
-			ms.next().breakOff(tt.answer)
-			if err := r.wantEnd(); status.Code(errors.Unwrap(err)) != status.Code(tt.answer) {
+			ms.nextStream().breakStream(tt.answer)
+			if err := r.awaitExit(); status.Code(errors.Unwrap(err)) != status.Code(tt.answer) {
 				t.Fatalf("got %v, want %v", err, tt.answer)
 			}
 		})
@@ -271,7 +271,7 @@ func TestRefusedForGood(t *testing.T) {
 
 // A newer process took over: running attempts learn that their fences are void.
 func TestReplacedProcessStopsItsHandlers(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	begun := make(chan error, 1)
 	r := startWorker(t, ms, Config{Default: func(ctx context.Context, _ *Task) (Result, error) {
 		begun <- nil
@@ -282,8 +282,8 @@ func TestReplacedProcessStopsItsHandlers(t *testing.T) {
 	sv := ms.accept()
 	sv.assign("", 1)
 	<-begun
-	sv.breakOff(leaderconntest.Status(codes.FailedPrecondition, reason.BootReplaced, nil))
-	if err := r.wantEnd(); err == nil {
+	sv.breakStream(leaderconntest.Status(codes.FailedPrecondition, reason.BootReplaced, nil))
+	if err := r.awaitExit(); err == nil {
 		t.Fatal("Run ended without an error")
 	}
 	if cause := <-begun; !errors.Is(cause, ErrLost) {
@@ -291,34 +291,34 @@ func TestReplacedProcessStopsItsHandlers(t *testing.T) {
 	}
 }
 
-// warnings counts what is logged at level warn or above.
-type warnings struct {
+// warningCounter counts what is logged at level warn or above.
+type warningCounter struct {
 	slog.Handler
 	count atomic.Int32
 }
 
-func (w *warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+func (w *warningCounter) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
 
-func (w *warnings) Handle(context.Context, slog.Record) error {
+func (w *warningCounter) Handle(context.Context, slog.Record) error {
 	w.count.Add(1)
 	return nil
 }
 
 // H09: the id is in use for a moment, by a process that is found dead.
-func TestH09(t *testing.T) {
-	ms := newMasters(t, 1)
-	var log warnings
+func TestAttachRetriesWhileIDIsInUse(t *testing.T) {
+	ms := newFakeMasters(t, 1)
+	var log warningCounter
 	r := startWorker(t, ms, Config{Default: echoHandler, Logger: slog.New(&log)})
 	for range 3 {
-		ms.next().breakOff(leaderconntest.Status(codes.AlreadyExists, reason.WorkerIDInUse, nil))
+		ms.nextStream().breakStream(leaderconntest.Status(codes.AlreadyExists, reason.WorkerIDInUse, nil))
 	}
-	r.finish(ms.accept())
+	r.stopCleanly(ms.accept())
 	if n := log.count.Load(); n != 1 {
 		t.Errorf("%d warnings, want one", n)
 	}
 }
 
-func TestConfig(t *testing.T) {
+func TestRunRejectsInvalidConfig(t *testing.T) {
 	ok := Config{Masters: []string{"127.0.0.1:1"}, Default: echoHandler}
 	for name, change := range map[string]func(*Config){
 		"no handler":      func(c *Config) { c.Default = nil },
@@ -345,9 +345,9 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-func TestIDFromHost(t *testing.T) {
+func TestDefaultWorkerID(t *testing.T) {
 	for range 2 {
-		id := hostID("0123456789abcdef")
+		id := defaultWorkerID("0123456789abcdef")
 		if !strings.HasSuffix(id, "-01234567") || strings.ToLower(id) != id || len(id) > 63 {
 			t.Fatalf("id %q", id)
 		}
@@ -363,7 +363,7 @@ func poolUsesEverySlotAndNoMore(t *testing.T) {
 	var running, most atomic.Int32
 	gate := make(chan struct{})
 	full := make(chan struct{}, slots)
-	tb := newTable(t.Context(), "w1", slots, func(a *attempt) report {
+	tb := newAttemptTable(t.Context(), "w1", slots, func(a *attempt) report {
 		n := running.Add(1)
 		for {
 			m := most.Load()
@@ -376,7 +376,7 @@ func poolUsesEverySlotAndNoMore(t *testing.T) {
 			<-gate
 		}
 		running.Add(-1)
-		return release(&a.task)
+		return releaseReport(&a.task)
 	})
 	var fence uint64
 	give := func(kind string, n int) {
@@ -385,7 +385,7 @@ func poolUsesEverySlotAndNoMore(t *testing.T) {
 			fence++
 			m.Assignments = append(m.Assignments, &taskraftv1.Assignment{Fence: fence, Kind: kind})
 		}
-		tb.take(m, nil)
+		tb.applyMessage(m, nil)
 	}
 	give("quick", 5000)
 	give("block", slots)
@@ -396,7 +396,7 @@ func poolUsesEverySlotAndNoMore(t *testing.T) {
 	close(gate)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if !tb.wait(ctx, tb.inactive) {
+	if !tb.waitUntil(ctx, tb.isIdle) {
 		t.Fatal("not everything ran")
 	}
 	if n := most.Load(); n != slots {

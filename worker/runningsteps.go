@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// reportedSteps is how many running steps of one attempt the leader keeps.
-const reportedSteps = 16
+// maxReportedSteps is how many running steps of one attempt the leader keeps.
+const maxReportedSteps = 16
 
 // runningSteps lists the steps whose functions a worker is running, so that operators can see where a handler hangs.
 type runningSteps struct {
@@ -21,16 +21,16 @@ type runningSteps struct {
 }
 
 type runningStep struct {
-	task  *Task
-	name  string
-	began time.Time
+	task      *Task
+	name      string
+	startTime time.Time
 }
 
 // add notes that a step's function is called. The caller must pass the result to remove.
 func (r *runningSteps) add(t *Task, name string) *list.Element {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.steps.PushBack(runningStep{task: t, name: name, began: time.Now()})
+	return r.steps.PushBack(runningStep{task: t, name: name, startTime: time.Now()})
 }
 
 func (r *runningSteps) remove(step *list.Element) {
@@ -39,8 +39,8 @@ func (r *runningSteps) remove(step *list.Element) {
 	r.steps.Remove(step)
 }
 
-// report returns the list for a heartbeat, or nil if it is empty and was so before.
-func (r *runningSteps) report() *taskraftv1.RunningSteps {
+// heartbeatList returns the list for a heartbeat, or nil if it is empty and was so before.
+func (r *runningSteps) heartbeatList() *taskraftv1.RunningSteps {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.steps.Len() == 0 && !r.reported {
@@ -52,8 +52,8 @@ func (r *runningSteps) report() *taskraftv1.RunningSteps {
 	for e := r.steps.Front(); e != nil; e = e.Next() {
 		s := e.Value.(runningStep)
 		perAttempt[s.task.Fence]++
-		if perAttempt[s.task.Fence] <= reportedSteps {
-			elapsed := durationpb.New(time.Since(s.began))
+		if perAttempt[s.task.Fence] <= maxReportedSteps {
+			elapsed := durationpb.New(time.Since(s.startTime))
 			out.Steps = append(out.Steps, &taskraftv1.StepInProgress{Task: s.task.ID, Fence: s.task.Fence, Name: s.name, Elapsed: elapsed})
 		}
 	}

@@ -24,25 +24,25 @@ import (
 //	}
 //	saga.OnFailure("refund", func(ctx context.Context) error { return refund(ctx, payment) })
 type Saga struct {
-	ctx      context.Context // around the saga
-	history  *history
-	err      error // why it could not be started
-	outer    *Saga
-	marker   string
-	recorded *taskraftv1.Step // the marker, if an earlier attempt began to compensate
-	running  sync.WaitGroup
+	ctx            context.Context // around the saga
+	history        *history
+	err            error // why it could not be started
+	outer          *Saga
+	marker         string
+	recordedMarker *taskraftv1.Step // the marker, if an earlier attempt began to compensate
+	running        sync.WaitGroup
 
 	// Guarded by history.mu. They include what belongs to unfinished inner sagas.
-	stopped bool
-	misuse  error // of OnFailure, which fails the saga
-	undos   []*undo
-	steps   []string
-	waits   []stepID
+	stopped       bool
+	misuseErr     error // of OnFailure, which fails the saga
+	compensations []*compensation
+	steps         []string
+	waits         []stepID
 }
 
-type undo struct {
+type compensation struct {
 	name string
-	do   func(context.Context) error
+	run  func(context.Context) error
 }
 
 type sagaKey struct{}
@@ -50,54 +50,54 @@ type sagaKey struct{}
 // NewSaga begins a saga. The steps and waits that use the returned context belong to it. Like a
 // step's name, its name must be unique within the task.
 func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
-	s := &Saga{ctx: ctx, outer: sagaOf(ctx), marker: markerName(name, "compensating")}
-	if s.history, s.err = historyOf(ctx); s.err == nil {
+	s := &Saga{ctx: ctx, outer: sagaFrom(ctx), marker: markerName(name, "compensating")}
+	if s.history, s.err = ensureHistory(ctx); s.err == nil {
 		s.err = checkStepName(name)
 	}
 	if s.err == nil { // else a retry could continue after the compensations
-		s.err = needWorkflows(ctx, "a saga")
+		s.err = requireWorkflows(ctx, "a saga")
 	}
 	if s.err == nil {
-		s.recorded, s.err = s.history.take(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: s.marker})
+		s.recordedMarker, s.err = s.history.claimAndFind(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: s.marker})
 	}
-	s.stopped = s.recorded != nil || s.err != nil
+	s.stopped = s.recordedMarker != nil || s.err != nil
 	return context.WithValue(ctx, sagaKey{}, s), s
 }
 
-// sagaOf returns the innermost saga of a context, or nil.
-func sagaOf(ctx context.Context) *Saga {
+// sagaFrom returns the innermost saga of a context, or nil.
+func sagaFrom(ctx context.Context) *Saga {
 	s, _ := ctx.Value(sagaKey{}).(*Saga)
 	return s
 }
 
-// outwards yields s, which may be nil, and the sagas around it.
-func (s *Saga) outwards(yield func(*Saga) bool) {
+// selfAndOuter yields s, which may be nil, and the sagas around it.
+func (s *Saga) selfAndOuter(yield func(*Saga) bool) {
 	for s != nil && yield(s) {
 		s = s.outer
 	}
 }
 
-// closed reports whether no step or wait may start in s. Called with history.mu held.
-func (s *Saga) closed() bool {
-	return s != nil && (s.stopped || s.outer.closed())
+// isStopped reports whether no step or wait may start in s. Called with history.mu held.
+func (s *Saga) isStopped() bool {
+	return s != nil && (s.stopped || s.outer.isStopped())
 }
 
-// enter has the sagas of a context wait for a step, until leave is called.
-func (h *history) enter(ctx context.Context, name string) (leave func()) {
-	inner := sagaOf(ctx)
+// enterSagas has the sagas of a context wait for a step, until leave is called.
+func (h *history) enterSagas(ctx context.Context, name string) (leave func()) {
+	inner := sagaFrom(ctx)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for s := range inner.outwards {
+	for s := range inner.selfAndOuter {
 		s.steps = append(s.steps, name)
 	}
-	if inner == nil || inner.closed() {
+	if inner == nil || inner.isStopped() {
 		return func() {}
 	}
-	for s := range inner.outwards {
+	for s := range inner.selfAndOuter {
 		s.running.Add(1)
 	}
 	return func() {
-		for s := range inner.outwards {
+		for s := range inner.selfAndOuter {
 			s.running.Done()
 		}
 	}
@@ -112,18 +112,18 @@ func (s *Saga) OnFailure(name string, do func(context.Context) error) {
 	h := s.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	uses := h.undoNames[name] + 1
-	if h.used[stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}] {
+	uses := h.compensationNames[name] + 1
+	if h.claimed[stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}] {
 		uses = max(uses, 2)
 	}
-	put(&h.undoNames, name, uses)
-	u := &undo{name, do}
+	mapPut(&h.compensationNames, name, uses)
+	u := &compensation{name, do}
 	if uses > 1 {
 		u.name = markerName(name, strconv.Itoa(uses))
-		s.stopped, s.misuse = true, Permanent(fmt.Errorf("the name of compensation %q is used twice in one attempt", name))
+		s.stopped, s.misuseErr = true, Permanent(fmt.Errorf("the name of compensation %q is used twice in one attempt", name))
 	}
-	for s := range s.outwards {
-		s.undos = append(s.undos, u)
+	for s := range s.selfAndOuter {
+		s.compensations = append(s.compensations, u)
 	}
 }
 
@@ -144,35 +144,35 @@ func (s *Saga) Finish(err error) error {
 	if s.err != nil {
 		return s.err
 	}
-	cause := s.cause(err)
+	cause := s.compensationCause(err)
 	if cause == nil {
 		if err == nil {
-			s.forget(s.pending()...)
+			s.removeCompensations(s.pendingCompensations()...)
 		}
 		return err
 	}
-	if why := context.Cause(lifeOf(s.ctx)); why != nil { // the next attempt decides
-		return why
+	if ctxErr := context.Cause(handlerContext(s.ctx)); ctxErr != nil { // the next attempt decides
+		return ctxErr
 	}
-	ctx, release := untilAttemptEnds(s.ctx)
+	ctx, release := withOnlyAttemptCancel(s.ctx)
 	defer release()
 	err = s.compensate(ctx, cause)
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
-	if !IsPermanent(err) && !s.outer.closed() { // else the outer saga takes over
+	if !IsPermanent(err) && !s.outer.isStopped() { // else the outer saga takes over
 		s.history.sagaErr = err
 	}
 	return err
 }
 
-// untilAttemptEnds returns a context with the values of ctx, which only the attempt's end cancels.
-func untilAttemptEnds(ctx context.Context) (context.Context, func()) {
-	attempt := lifeOf(ctx)
-	if ctx.Done() == attempt.Done() {
+// withOnlyAttemptCancel returns a context with the values of ctx, which only the attempt's end cancels.
+func withOnlyAttemptCancel(ctx context.Context) (context.Context, func()) {
+	handlerCtx := handlerContext(ctx)
+	if ctx.Done() == handlerCtx.Done() {
 		return ctx, func() {}
 	}
 	out, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(attempt, func() { cancel(context.Cause(attempt)) })
+	stop := context.AfterFunc(handlerCtx, func() { cancel(context.Cause(handlerCtx)) })
 	return out, func() {
 		stop()
 		cancel(nil)
@@ -181,65 +181,65 @@ func untilAttemptEnds(ctx context.Context) (context.Context, func()) {
 
 // compensate returns a permanent error once the compensations have run.
 func (s *Saga) compensate(ctx context.Context, cause error) error {
-	count := func(n int) {
+	addCompensating := func(n int) {
 		s.history.mu.Lock()
 		defer s.history.mu.Unlock()
 		s.history.compensating += n
 		if n > 0 && s.history.dropped {
-			s.history.allow(currentGoroutine())
+			s.history.allowBranch(currentGoroutine())
 		}
 	}
-	count(1)
-	defer count(-1)
+	addCompensating(1)
+	defer addCompensating(-1)
 	if failed := s.stop(ctx, cause); failed != nil {
 		return failed
 	}
-	for _, u := range slices.Backward(s.pending()) {
+	for _, u := range slices.Backward(s.pendingCompensations()) {
 		s.history.mu.Lock()
-		s.history.unrecorded = nil // a failed saga does not continue
+		s.history.unrecordedFailures = nil // a failed saga does not continue
 		s.history.mu.Unlock()
-		_, failed := Step(ctx, u.name, func(ctx context.Context) (any, error) { return nil, u.do(ctx) })
+		_, failed := Step(ctx, u.name, func(ctx context.Context) (any, error) { return nil, u.run(ctx) })
 		if failed != nil && !IsPermanent(failed) {
 			return failed
 		}
-		s.forget(u)
+		s.removeCompensations(u)
 		cause = errors.Join(cause, failed)
 	}
 	return Permanent(cause)
 }
 
-// cause returns the error for which the saga compensates, or nil.
-func (s *Saga) cause(err error) error {
+// compensationCause returns the error for which the saga compensates, or nil.
+func (s *Saga) compensationCause(err error) error {
 	s.history.mu.Lock()
-	if s.misuse != nil {
-		err = s.misuse
+	if s.misuseErr != nil {
+		err = s.misuseErr
 	}
-	suspended := s.misuse == nil && s.history.meansSuspension(err)
+	suspended := s.misuseErr == nil && s.history.meansSuspension(err)
 	s.history.mu.Unlock()
 	if suspended {
 		err = s.hiddenFailure()
 	} else if _, childFailed := errors.AsType[*CallError](err); !IsPermanent(err) && !childFailed && !errors.Is(err, ErrNotInTime) {
 		err = nil
 	}
-	if err != nil && s.hasUnrecorded(err) { // of a step's own error, a replay has only the text
+	if err != nil && s.containsUnrecordedError(err) { // of a step's own error, a replay has only the text
 		err = errors.New(err.Error())
 	}
-	if s.recorded == nil {
+	if s.recordedMarker == nil {
 		return err
 	}
-	text, unreadable := readStep[string](s.marker, Result{Data: s.recorded.GetResult()}, nil)
-	if unreadable != nil || err != nil && trim(err.Error(), maxError) == text {
+	text, unreadable := decodeStepResult[string](s.marker, Result{Data: s.recordedMarker.GetResult()}, nil)
+	if unreadable != nil || err != nil && truncateUTF8(err.Error(), maxErrorBytes) == text {
 		return errors.Join(err, unreadable)
 	}
 	return errors.New(text)
 }
 
-// hasUnrecorded reports whether err has the permanent error of one of the saga's steps without a policy.
-func (s *Saga) hasUnrecorded(err error) bool {
+// containsUnrecordedError reports whether err has the permanent error of one of the saga's steps without a policy.
+func (s *Saga) containsUnrecordedError(err error) bool {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
 	return slices.ContainsFunc(s.steps, func(name string) bool {
-		text, failed := s.history.permanent[name]
+		text, failed := s.history.permanentErrors[name]
 		return failed && strings.Contains(err.Error(), text)
 	})
 }
@@ -249,25 +249,25 @@ func (s *Saga) hiddenFailure() error {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
 	for _, name := range s.steps {
-		if err := s.history.hidden[name]; IsPermanent(err) {
+		if err := s.history.hiddenErrors[name]; IsPermanent(err) {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Saga) pending() []*undo {
+func (s *Saga) pendingCompensations() []*compensation {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
-	return slices.Clone(s.undos)
+	return slices.Clone(s.compensations)
 }
 
-// forget drops compensations that have run, or are not needed.
-func (s *Saga) forget(undos ...*undo) {
+// removeCompensations drops compensations that have run, or are not needed.
+func (s *Saga) removeCompensations(done ...*compensation) {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
-	for s := range s.outwards {
-		s.undos = slices.DeleteFunc(s.undos, func(u *undo) bool { return slices.Contains(undos, u) })
+	for s := range s.selfAndOuter {
+		s.compensations = slices.DeleteFunc(s.compensations, func(u *compensation) bool { return slices.Contains(done, u) })
 	}
 }
 
@@ -276,51 +276,51 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 	h := s.history
 	op := h.beginOperation(ctx)
 	defer op.end()
-	ctx = op.enter(ctx)
+	ctx = op.innerContext(ctx)
 	h.mu.Lock()
 	s.stopped = true
 	h.wakeAll()
 	h.mu.Unlock()
 	s.running.Wait()
 	h.mu.Lock()
-	h.cancel(s.waits...)
+	h.cancelWaits(s.waits...)
 	for _, name := range s.steps {
-		delete(h.hidden, name)
+		delete(h.hiddenErrors, name)
 	}
 	h.mu.Unlock()
-	if err := h.recordPermanent(ctx); err != nil || len(s.pending()) == 0 && !h.cancelling() {
+	if err := h.recordPermanentErrors(ctx); err != nil || len(s.pendingCompensations()) == 0 && !h.hasPendingChildCancel() {
 		return err
 	}
-	if s.recorded == nil {
-		if err := s.mark(ctx, cause); err != nil {
+	if s.recordedMarker == nil {
+		if err := s.recordCause(ctx, cause); err != nil {
 			return err
 		}
 	}
-	if len(s.pending()) > 0 {
+	if len(s.pendingCompensations()) > 0 {
 		return nil
 	}
 	return h.applyCancels(ctx, "saga") // a child that has succeeded unnoticed adds its compensation in the replay
 }
 
-// mark records why the saga is compensating.
-func (s *Saga) mark(ctx context.Context, cause error) error {
+// recordCause records why the saga is compensating.
+func (s *Saga) recordCause(ctx context.Context, cause error) error {
 	h := s.history
-	text, err := json.Marshal(trim(cause.Error(), maxError))
+	text, err := json.Marshal(truncateUTF8(cause.Error(), maxErrorBytes))
 	if err != nil {
 		return err
 	}
 	h.mu.Lock()
-	h.count++
+	h.stepCount++
 	h.mu.Unlock()
-	return h.mark(ctx, &taskraftv1.StepDone{Name: s.marker, Result: text, ContentType: "application/json"})
+	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: s.marker, Result: text, ContentType: "application/json"})
 }
 
-// recordPermanent records the permanent errors of steps without a policy. Otherwise such a step
+// recordPermanentErrors records the permanent errors of steps without a policy. Otherwise such a step
 // could succeed in a later attempt, and the workflow would continue after it was compensated.
-func (h *history) recordPermanent(ctx context.Context) error {
+func (h *history) recordPermanentErrors(ctx context.Context) error {
 	h.mu.Lock()
-	failed, tries := h.permanent, maps.Clone(h.tries)
-	h.permanent = nil
+	failed, tries := h.permanentErrors, maps.Clone(h.nextTryIndex)
+	h.permanentErrors = nil
 	h.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(failed)) {
 		if err := h.recordFailure(ctx, name, tries[name], failed[name], true); err != nil {

@@ -34,23 +34,23 @@ type sealerKey struct{}
 // WithSealer returns a context in which a handler's steps are encrypted. It is meant for
 // [Middleware].
 func WithSealer(ctx context.Context, s Sealer) context.Context {
-	if r, ok := ctx.Value(recorderKey{}).(*recorder); ok && r.rehearsal != nil {
-		r.rehearsal.noteSealer(s)
+	if r, ok := ctx.Value(recorderKey{}).(*stepRecorder); ok && r.replay != nil {
+		r.replay.setSealer(s)
 	}
 	return context.WithValue(ctx, sealerKey{}, s)
 }
 
-// sealerOf returns the sealer of a handler's context, or one that leaves all as it is.
-func sealerOf(ctx context.Context) Sealer {
+// sealerFrom returns the sealer of a handler's context, or one that leaves all as it is.
+func sealerFrom(ctx context.Context) Sealer {
 	if s, ok := ctx.Value(sealerKey{}).(Sealer); ok {
 		return s
 	}
-	return plain{}
+	return noopSealer{}
 }
 
-type plain struct{}
+type noopSealer struct{}
 
-func (plain) SealStep(r Result) (Result, error)                             { return r, nil }
-func (plain) OpenStep(r Result) (Result, error)                             { return r, nil }
-func (plain) SealCall(t *taskraftv1.TaskSpec) (*taskraftv1.TaskSpec, error) { return t, nil }
-func (plain) OpenCall(_ *taskraftv1.TaskSpec, r Result) (Result, error)     { return r, nil }
+func (noopSealer) SealStep(r Result) (Result, error)                             { return r, nil }
+func (noopSealer) OpenStep(r Result) (Result, error)                             { return r, nil }
+func (noopSealer) SealCall(t *taskraftv1.TaskSpec) (*taskraftv1.TaskSpec, error) { return t, nil }
+func (noopSealer) OpenCall(_ *taskraftv1.TaskSpec, r Result) (Result, error)     { return r, nil }

@@ -23,60 +23,60 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	if len(futures) == 0 {
 		return -1, Permanent(errors.New("select needs at least one future"))
 	}
-	choices := make([]choice, len(futures))
+	cases := make([]selectCase, len(futures))
 	for i, f := range futures {
 		var err error
-		if choices[i].parts, err = f.waitsFor(); err != nil {
+		if cases[i].parts, err = f.waitParts(); err != nil {
 			return -1, err
 		}
 	}
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	if err == nil && len(futures) > 1 {
-		err = needWorkflows(ctx, "selecting among several waits")
+		err = requireWorkflows(ctx, "selecting among several waits")
 	}
 	if err != nil {
 		return -1, err
 	}
 	op := h.beginOperation(ctx)
 	defer op.end()
-	winner, err := h.awaitChoice(ctx, op, choices)
+	winner, err := h.awaitWinner(ctx, op, cases)
 	if err != nil {
 		return -1, err
 	}
-	read(op.enter(ctx))
-	h.awaitTurn(choices[winner].position)
+	read(op.innerContext(ctx))
+	h.awaitTurn(cases[winner].position)
 	return winner, nil
 }
 
-// awaitChoice blocks until choose has a winner, the handler is dropped, or the wait's branch has to end.
-func (h *history) awaitChoice(ctx context.Context, op *operation, choices []choice) (int, error) {
+// awaitWinner blocks until choose has a winner, the handler is dropped, or the wait's branch has to end.
+func (h *history) awaitWinner(ctx context.Context, op *operation, cases []selectCase) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	winner, err := h.chooseAndReport(op.enter(ctx), choices)
+	winner, err := h.chooseAndReport(op.innerContext(ctx), cases)
 	if winner >= 0 || err != nil {
 		return winner, err
 	}
-	caller, name, saga := currentGoroutine(), choices[0].parts[0].park.GetName(), sagaOf(ctx)
-	if h.hasNewSignalWait(choices) && !saga.closed() {
+	caller, name, saga := currentGoroutine(), cases[0].parts[0].park.GetName(), sagaFrom(ctx)
+	if h.hasNewSignalWait(cases) && !saga.isStopped() {
 		if err := h.admit(ctx, name); err != nil {
 			return -1, err
 		}
 	}
-	markAwaited(choices, true)
-	defer markAwaited(choices, false)
-	for ; winner < 0 && err == nil; winner, err = h.chooseAndReport(op.enter(ctx), choices) {
-		h.awaitSignals(choices, saga)
-		if lifeOf(ctx).Err() != nil {
+	markAwaited(cases, true)
+	defer markAwaited(cases, false)
+	for ; winner < 0 && err == nil; winner, err = h.chooseAndReport(op.innerContext(ctx), cases) {
+		h.registerSignalWaits(cases, saga)
+		if handlerContext(ctx).Err() != nil {
 			h.drop()
 		}
 		switch {
-		case saga.closed():
+		case saga.isStopped():
 			return -1, &parkError{name: name}
 		case h.dropped:
-			return -1, h.park(ctx, caller, name)
+			return -1, h.parkBranch(ctx, caller, name)
 		case ctx.Err() == context.Canceled:
 			return -1, &parkError{name: name}
-		case !h.noteDeadline(ctx, name):
+		case !h.observeDeadline(ctx, name):
 			op.block(ctx, caller)
 			h.kept.awaitAttempt()
 		}
@@ -86,10 +86,10 @@ func (h *history) awaitChoice(ctx context.Context, op *operation, choices []choi
 
 // chooseAndReport is choose, and deals with the signals that it skips before the task is suspended. Called with mu held,
 // which it may release meanwhile.
-func (h *history) chooseAndReport(ctx context.Context, choices []choice) (int, error) {
+func (h *history) chooseAndReport(ctx context.Context, cases []selectCase) (int, error) {
 	for {
-		winner := h.choose(choices)
-		skipped := h.takeSkipped(choices)
+		winner := h.choose(cases)
+		skipped := h.takeSkipped(cases)
 		if len(skipped) == 0 {
 			return winner, nil
 		}
@@ -102,29 +102,29 @@ func (h *history) chooseAndReport(ctx context.Context, choices []choice) (int, e
 	}
 }
 
-func markAwaited(choices []choice, awaited bool) {
-	for _, c := range choices {
+func markAwaited(cases []selectCase, awaited bool) {
+	for _, c := range cases {
 		for _, p := range c.parts {
 			p.awaited = awaited
 		}
 	}
 }
 
-// noteDeadline deals with a wait whose context has a deadline of its own. That cannot end the wait: it begins again in
+// observeDeadline deals with a wait whose context has a deadline of its own. That cannot end the wait: it begins again in
 // every replay, and usually is a timeout for one run of the handler. Called with mu held. It reports whether it has
 // released mu meanwhile.
-func (h *history) noteDeadline(ctx context.Context, name string) (released bool) {
+func (h *history) observeDeadline(ctx context.Context, name string) (released bool) {
 	deadline, ok := ctx.Deadline()
 	if !ok || isAttemptDeadline(ctx, deadline) {
 		return false
 	}
 	if k := h.kept; k != nil {
-		k.until = k.began.Add(deadline.Sub(k.began) / timeoutFraction)
+		k.keepDeadline = k.startTime.Add(deadline.Sub(k.startTime) / keepTimeoutDivisor)
 	}
-	if ofMiddleware, _ := ctx.Value(timeoutKey{}).(time.Time); h.deadlineNoted || deadline.Equal(ofMiddleware) {
+	if middlewareDeadline, _ := ctx.Value(timeoutKey{}).(time.Time); h.deadlineWarned || deadline.Equal(middlewareDeadline) {
 		return false
 	}
-	h.deadlineNoted = true
+	h.deadlineWarned = true
 	h.mu.Unlock()
 	defer h.mu.Lock()
 	fmt.Fprintf(Output(ctx, Stderr), "the deadline of a context does not end the wait %q: for a durable timeout, use Select with StartSleep\n", name)
@@ -132,10 +132,10 @@ func (h *history) noteDeadline(ctx context.Context, name string) (released bool)
 }
 
 // hasNewSignalWait is called with mu held.
-func (h *history) hasNewSignalWait(choices []choice) bool {
-	for _, c := range choices {
+func (h *history) hasNewSignalWait(cases []selectCase) bool {
+	for _, c := range cases {
 		for _, s := range c.signals {
-			if _, open := h.open[idOf(s.park)]; !open {
+			if _, open := h.openWaits[parkID(s.park)]; !open {
 				return true
 			}
 		}
@@ -143,83 +143,83 @@ func (h *history) hasNewSignalWait(choices []choice) bool {
 	return false
 }
 
-// awaitSignals notes the signals that the choices lack, for the next suspension. Called with mu held.
-func (h *history) awaitSignals(choices []choice, saga *Saga) {
-	for _, c := range choices {
+// registerSignalWaits notes the signals that the choices lack, for the next suspension. Called with mu held.
+func (h *history) registerSignalWaits(cases []selectCase, saga *Saga) {
+	for _, c := range cases {
 		for _, s := range c.signals {
-			if saga.closed() {
-				put(&h.abandoned, s.park.GetName(), true)
+			if saga.isStopped() {
+				mapPut(&h.abandoned, s.park.GetName(), true)
 				continue
 			}
-			put(&h.signals, idOf(s.park), s)
-			for saga := range saga.outwards {
-				saga.waits = append(saga.waits, idOf(s.park))
+			mapPut(&h.awaitedSignals, parkID(s.park), s)
+			for saga := range saga.selfAndOuter {
+				saga.waits = append(saga.waits, parkID(s.park))
 			}
 		}
 	}
 }
 
-// choice is what the history has for one future of a Select.
-type choice struct {
-	parts    []*part
-	found    []*taskraftv1.Step // for each part; nil if it has not ended
-	at       []int              // their positions
-	missing  bool
-	position int // of the last part to end
+// selectCase is what the history has for one future of a Select.
+type selectCase struct {
+	parts      []*futurePart
+	found      []*taskraftv1.Step // for each part; nil if it has not ended
+	positions  []int              // their positions
+	incomplete bool
+	position   int // of the last part to end
 
-	next    map[string]uint32 // by signal name: the index after those in found
-	signals []awaitedSignal   // that have not come
-	skipped []skippedSignal
+	nextIndex map[string]uint32 // by signal name: the index after those in found
+	signals   []awaitedSignal   // that have not come
+	skipped   []skippedSignal
 }
 
 // choose hands the earliest complete choice to the handler, or returns -1. Called with mu held.
-func (h *history) choose(choices []choice) int {
+func (h *history) choose(cases []selectCase) int {
 	winner := -1
-	for i := range choices {
-		c := &choices[i]
-		if h.look(c); !c.missing && (winner < 0 || c.position < choices[winner].position) {
+	for i := range cases {
+		c := &cases[i]
+		if h.evaluateCase(c); !c.incomplete && (winner < 0 || c.position < cases[winner].position) {
 			winner = i
 		}
 	}
 	if winner < 0 {
 		return -1
 	}
-	for i, c := range choices {
+	for i, c := range cases {
 		for j, p := range c.parts {
-			h.noteAwaited(idOf(p.park))
+			h.markCallAwaited(parkID(p.park))
 			switch {
 			case p.done != nil || p.cancelled:
 			case i == winner:
-				p.done, p.position = c.found[j], c.at[j]
-				if h.see(p.done); p.done.GetError() != "" {
-					h.seeFailure(p.position)
+				p.done, p.position = c.found[j], c.positions[j]
+				if h.observeStep(p.done); p.done.GetError() != "" {
+					h.observeFailure(p.position)
 				}
 			case p.signal != nil:
-				put(&h.abandoned, p.park.GetName(), true)
+				mapPut(&h.abandoned, p.park.GetName(), true)
 			}
 		}
 	}
-	for name, next := range choices[winner].next {
-		put(&h.received, name, next)
+	for name, next := range cases[winner].nextIndex {
+		mapPut(&h.received, name, next)
 	}
 	return winner
 }
 
-// look fills in a choice without receiving anything. Called with mu held.
-func (h *history) look(c *choice) {
-	*c = choice{parts: c.parts, found: make([]*taskraftv1.Step, len(c.parts)), at: make([]int, len(c.parts)), position: -1}
+// evaluateCase fills in a choice without receiving anything. Called with mu held.
+func (h *history) evaluateCase(c *selectCase) {
+	*c = selectCase{parts: c.parts, found: make([]*taskraftv1.Step, len(c.parts)), positions: make([]int, len(c.parts)), position: -1}
 	for i, p := range c.parts {
 		switch {
 		case p.done != nil:
-			c.found[i], c.at[i] = p.done, p.position
+			c.found[i], c.positions[i] = p.done, p.position
 		case p.cancelled:
 			continue
 		case p.signal != nil:
-			c.found[i], c.at[i] = h.nextSignal(c, p)
+			c.found[i], c.positions[i] = h.findNextSignal(c, p)
 		default:
-			c.found[i], c.at[i] = h.find(idOf(p.park))
+			c.found[i], c.positions[i] = h.find(parkID(p.park))
 		}
-		c.missing = c.missing || c.found[i] == nil
-		c.position = max(c.position, c.at[i])
+		c.incomplete = c.incomplete || c.found[i] == nil
+		c.position = max(c.position, c.positions[i])
 	}
 }

@@ -15,41 +15,41 @@ const selfFenceMargin = 500 * time.Millisecond // for a handler to end
 type selfFenceLease struct {
 	expire func() // ends these attempts
 
-	mu      sync.Mutex
-	ttl     time.Duration
-	renewed time.Time   // when the newest heartbeat that was answered was sent
-	sent    []time.Time // of the heartbeats of the present stream, by number, from first on
-	first   uint64
-	timer   *time.Timer
+	mu        sync.Mutex
+	ttl       time.Duration
+	renewed   time.Time   // when the newest heartbeat that was answered was sent
+	sendTimes []time.Time // of the heartbeats of the present stream, by number, from first on
+	firstSeq  uint64
+	timer     *time.Timer
 }
 
-// attached starts over with a new stream, whose attach was sent at the given time
+// onAttached starts over with a new stream, whose attach was sent at the given time
 // and was answered.
-func (l *selfFenceLease) attached(sent time.Time, ttl time.Duration) {
+func (l *selfFenceLease) onAttached(sent time.Time, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sent, l.first, l.ttl = l.sent[:0], 1, ttl
+	l.sendTimes, l.firstSeq, l.ttl = l.sendTimes[:0], 1, ttl
 	l.renew(sent)
 }
 
-// heartbeat notes that the next heartbeat of the stream is about to be sent.
-func (l *selfFenceLease) heartbeat() {
+// onHeartbeatSent notes that the next heartbeat of the stream is about to be sent.
+func (l *selfFenceLease) onHeartbeatSent() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sent = append(l.sent, time.Now())
+	l.sendTimes = append(l.sendTimes, time.Now())
 }
 
-// answered takes the answer to a heartbeat, and those before it.
-func (l *selfFenceLease) answered(seq uint64) {
+// onHeartbeatAcked takes the answer to a heartbeat, and those before it.
+func (l *selfFenceLease) onHeartbeatAcked(seq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := seq - l.first
-	if seq < l.first || n >= uint64(len(l.sent)) {
+	n := seq - l.firstSeq
+	if seq < l.firstSeq || n >= uint64(len(l.sendTimes)) {
 		return // not an answer to a heartbeat of this stream
 	}
-	l.renew(l.sent[n])
-	l.sent = append(l.sent[:0], l.sent[n+1:]...)
-	l.first = seq + 1
+	l.renew(l.sendTimes[n])
+	l.sendTimes = append(l.sendTimes[:0], l.sendTimes[n+1:]...)
+	l.firstSeq = seq + 1
 }
 
 // renew moves the end of the lease. Called with mu held.
@@ -58,31 +58,31 @@ func (l *selfFenceLease) renew(sent time.Time) {
 		return
 	}
 	l.renewed = sent
-	left := time.Until(l.end())
+	remaining := time.Until(l.expiry())
 	if l.timer == nil {
-		l.timer = time.AfterFunc(left, l.check)
+		l.timer = time.AfterFunc(remaining, l.expireIfDue)
 		return
 	}
-	l.timer.Reset(left)
+	l.timer.Reset(remaining)
 }
 
-// end is when attempts must have ended. Called with mu held.
-func (l *selfFenceLease) end() time.Time {
+// expiry is when attempts must have ended. Called with mu held.
+func (l *selfFenceLease) expiry() time.Time {
 	return l.renewed.Add(l.ttl*99/100 - selfFenceMargin)
 }
 
-// check ends the attempts, unless an answer has just renewed the lease.
-func (l *selfFenceLease) check() {
-	if l.expired() {
+// expireIfDue ends the attempts, unless an answer has just renewed the lease.
+func (l *selfFenceLease) expireIfDue() {
+	if l.isExpired() {
 		l.expire()
 	}
 }
 
-// expired reports whether the lease has run out.
-func (l *selfFenceLease) expired() bool {
+// isExpired reports whether the lease has run out.
+func (l *selfFenceLease) isExpired() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.timer != nil && !time.Now().Before(l.end())
+	return l.timer != nil && !time.Now().Before(l.expiry())
 }
 
 // stop ends the timer.

@@ -23,39 +23,39 @@ func TestSelfFenceLease(t *testing.T) {
 		want time.Duration // from the start; 0: never
 	}{
 		{"no stream", func(*selfFenceLease) {}, 0},
-		{"no answer but the attach", func(l *selfFenceLease) { l.attached(time.Now(), ttl); l.heartbeat() }, length},
+		{"no answer but the attach", func(l *selfFenceLease) { l.onAttached(time.Now(), ttl); l.onHeartbeatSent() }, length},
 		{"a late attach", func(l *selfFenceLease) {
 			sent := time.Now()
 			time.Sleep(3 * time.Second)
-			l.attached(sent, ttl)
+			l.onAttached(sent, ttl)
 		}, length},
 		{"answers", func(l *selfFenceLease) {
-			l.attached(time.Now(), ttl)
+			l.onAttached(time.Now(), ttl)
 			for seq := range uint64(3) {
 				time.Sleep(2 * time.Second)
-				l.heartbeat()
+				l.onHeartbeatSent()
 				time.Sleep(time.Second)
-				l.answered(seq + 1)
+				l.onHeartbeatAcked(seq + 1)
 			}
 		}, 8*time.Second + length},
 		{"one answer for three", func(l *selfFenceLease) {
-			l.attached(time.Now(), ttl)
+			l.onAttached(time.Now(), ttl)
 			for range 3 {
 				time.Sleep(time.Second)
-				l.heartbeat()
+				l.onHeartbeatSent()
 			}
-			l.answered(2)
-			l.answered(1)
-			l.answered(9)
+			l.onHeartbeatAcked(2)
+			l.onHeartbeatAcked(1)
+			l.onHeartbeatAcked(9)
 		}, 2*time.Second + length},
 		{"another stream", func(l *selfFenceLease) {
-			l.attached(time.Now(), ttl)
-			l.heartbeat()
+			l.onAttached(time.Now(), ttl)
+			l.onHeartbeatSent()
 			time.Sleep(5 * time.Second)
-			l.attached(time.Now(), ttl)
-			l.answered(1) // of the former stream
+			l.onAttached(time.Now(), ttl)
+			l.onHeartbeatAcked(1) // of the former stream
 		}, 5*time.Second + length},
-		{"a shorter TTL", func(l *selfFenceLease) { l.attached(time.Now(), time.Second) }, 490 * time.Millisecond},
+		{"a shorter TTL", func(l *selfFenceLease) { l.onAttached(time.Now(), time.Second) }, 490 * time.Millisecond},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -64,8 +64,8 @@ func TestSelfFenceLease(t *testing.T) {
 				tt.play(l)
 				time.Sleep(time.Minute)
 				synctest.Wait()
-				if ended != tt.want || l.expired() != (tt.want != 0) {
-					t.Errorf("ended after %v, expired %v, want %v", ended, l.expired(), tt.want)
+				if ended != tt.want || l.isExpired() != (tt.want != 0) {
+					t.Errorf("ended after %v, expired %v, want %v", ended, l.isExpired(), tt.want)
 				}
 				l.stop()
 			})
@@ -75,8 +75,8 @@ func TestSelfFenceLease(t *testing.T) {
 
 // H10, where the queue wants attempts to fence themselves: they end, and are handed
 // back, before their session does. Others go on.
-func TestH10SelfFence(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestSelfFenceReleasesAttemptsBeforeSessionExpires(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	const ttl = time.Second
 	begun := make(chan struct{}, 2)
 	causes, release := make(chan error, 1), make(chan struct{})
@@ -97,7 +97,7 @@ func TestH10SelfFence(t *testing.T) {
 			}
 		},
 	}})
-	sv := ms.next()
+	sv := ms.nextStream()
 	sv.send(&taskraftv1.MasterMessage{Attached: &taskraftv1.Attached{Session: 1, Ttl: durationpb.New(ttl), HeartbeatEvery: durationpb.New(time.Minute)}})
 	sv.send(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{
 		{Task: 1, Fence: 101, Queue: "q", Kind: "fenced", Attempt: 1, SelfFence: true},
@@ -111,14 +111,14 @@ func TestH10SelfFence(t *testing.T) {
 	}
 	close(release)
 	want := []sentReport{{Task: 1, Verb: VerbRelease}, {Task: 2, Verb: VerbComplete, Text: "work"}, {Task: 3, Verb: VerbRelease}}
-	if diff := cmp.Diff(want, sv.reports(3)); diff != "" {
+	if diff := cmp.Diff(want, sv.collectReports(3)); diff != "" {
 		t.Fatal(diff)
 	}
 	// What comes after the end is not begun.
 	sv.send(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{Task: 4, Fence: 104, Queue: "q", Kind: "fenced", Attempt: 1, SelfFence: true}}})
-	if diff := cmp.Diff([]sentReport{{Task: 4, Verb: VerbRelease}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 4, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1, 2, 3, 4)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1, 2, 3, 4)
+	r.stopCleanly(sv)
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// tapedStream keeps what a worker sends.
-type tapedStream struct {
+// recordingStream keeps what a worker sends.
+type recordingStream struct {
 	grpc.BidiStreamingClient[taskraftv1.WorkerMessage, taskraftv1.MasterMessage]
 	sent []*taskraftv1.WorkerMessage
 }
 
-func (s *tapedStream) Send(m *taskraftv1.WorkerMessage) error {
+func (s *recordingStream) Send(m *taskraftv1.WorkerMessage) error {
 	s.sent = append(s.sent, m)
 	return nil
 }
@@ -24,12 +24,12 @@ func TestWithheldSlotsAreSent(t *testing.T) {
 	for _, tt := range []struct {
 		withheld          uint32
 		reports, messages int
-	}{{2, 0, 1}, {0, 0, 1}, {2, 1, 1}, {2, maxBatch + 1, 2}} {
+	}{{2, 0, 1}, {0, 0, 1}, {2, 1, 1}, {2, maxBatchReports + 1, 2}} {
 		var batch []*attempt
 		for range tt.reports {
 			batch = append(batch, new(attempt))
 		}
-		tape := new(tapedStream)
+		tape := new(recordingStream)
 		err := (&stream{grpc: tape}).sendReports(batch, &taskraftv1.WorkerMessage{Withheld: &tt.withheld})
 		if err != nil || len(tape.sent) != tt.messages {
 			t.Errorf("%+v: %d messages, %v", tt, len(tape.sent), err)

@@ -32,42 +32,42 @@ func (p *Push) addr() string {
 	return p.Listener.Addr().String()
 }
 
-// openFor is how long after its last call a leader may be expected to call again.
-const openFor = 5 * time.Second
+// leaderCallWindow is how long after its last call a leader may be expected to call again.
+const leaderCallWindow = 5 * time.Second
 
-// executor is what a push worker serves: each call is about the same table of
+// pushExecutor is what a push worker serves: each call is about the same table of
 // attempts that streams fill in other workers.
-type executor struct {
+type pushExecutor struct {
 	taskraftv1.UnimplementedTaskExecutorServer
-	w    *worker
-	left chan struct{} // closed: the goodbye was sent to the leader
-	once sync.Once
+	w           *worker
+	goodbyeSent chan struct{} // closed: the goodbye was sent to the leader
+	goodbyeOnce sync.Once
 
-	mu       sync.Mutex
-	cluster  string    // whose leaders it serves
-	rejected string    // the last other cluster that called
-	term     uint64    // the latest of that cluster
-	heard    time.Time // when a leader last called
-	blobs    bool      // as the last Describe has announced
-	told     slotState // since the last Describe
+	mu              sync.Mutex
+	cluster         string    // whose leaders it serves
+	rejectedCluster string    // the last other cluster that called
+	term            uint64    // the latest of that cluster
+	lastCall        time.Time // when a leader last called
+	announcedBlobs  bool      // as the last Describe has announced
+	reportedState   slotState // since the last Describe
 
-	outcomes sync.Mutex // OnOutcome is called once at a time
+	outcomeMu sync.Mutex // OnOutcome is called once at a time
 }
 
-// serve answers the leader's calls until ctx ends or the goodbye was sent. It puts
+// servePush answers the leader's calls until ctx ends or the goodbye was sent. It puts
 // the worker's address on the list that the leaders dial.
-func (w *worker) serve(ctx context.Context) error {
-	x := &executor{w: w, left: make(chan struct{})}
-	server := newPushServer(w.party)
-	taskraftv1.RegisterTaskExecutorServer(server, x)
-	w.reached = x.reached
-	ends := make(chan error, 3)
+func (w *worker) servePush(ctx context.Context) error {
+	e := &pushExecutor{w: w, goodbyeSent: make(chan struct{})}
+	server := newPushServer(w.creds)
+	taskraftv1.RegisterTaskExecutorServer(server, e)
+	w.expectsLeaderCall = e.expectsCall
+	errs := make(chan error, 3)
 	var helpers sync.WaitGroup
-	helpers.Go(func() { ends <- server.Serve(w.cfg.Push.Listener) })
+	helpers.Go(func() { errs <- server.Serve(w.cfg.Push.Listener) })
 	ctx, cancel := context.WithCancel(ctx)
 	fail := func(err error) {
 		if err != nil && ctx.Err() == nil {
-			ends <- err
+			errs <- err
 		}
 	}
 	helpers.Go(func() {
@@ -76,78 +76,78 @@ func (w *worker) serve(ctx context.Context) error {
 			fail(err)
 			return
 		}
-		if w.party.HasToken() {
-			helpers.Go(func() { fail(w.watchRights(ctx, askEvery)) })
+		if w.creds.HasToken() {
+			helpers.Go(func() { fail(w.watchPermissions(ctx, permissionCheckInterval)) })
 		}
 		fail(w.stayRegistered(ctx, cluster))
 	})
 	var err error
 	select {
-	case err = <-ends:
+	case err = <-errs:
 	case <-ctx.Done():
-	case <-x.left:
-		w.left.Store(true)
+	case <-e.goodbyeSent:
+		w.goodbyeSent.Store(true)
 	}
 	cancel()
-	x.stop(server)
+	e.stop(server)
 	helpers.Wait()
 	return err
 }
 
 // stop lets the answer to the last call out.
-func (x *executor) stop(server *grpc.Server) {
+func (e *pushExecutor) stop(server *grpc.Server) {
 	timer := time.AfterFunc(time.Second, server.Stop)
 	defer timer.Stop()
 	server.GracefulStop()
 }
 
-// reached reports whether a leader is likely to call soon.
-func (x *executor) reached() bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return time.Since(x.heard) < openFor
+// expectsCall reports whether a leader is likely to call soon.
+func (e *pushExecutor) expectsCall() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return time.Since(e.lastCall) < leaderCallWindow
 }
 
-// admit refuses calls of a leader that does not lead any more, and calls that are
+// checkCaller refuses calls of a leader that does not lead any more, and calls that are
 // meant for another process.
-func (x *executor) admit(from *taskraftv1.Caller, boot string) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if err := x.admitCluster(from.GetClusterId()); err != nil {
+func (e *pushExecutor) checkCaller(from *taskraftv1.Caller, bootID string) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err := e.checkCallerCluster(from.GetClusterId()); err != nil {
 		return err
 	}
 	switch {
-	case boot != x.w.boot:
-		return status.Errorf(codes.FailedPrecondition, "this is process %s, not %s", x.w.boot, boot)
-	case from.GetTerm() < x.term:
-		return status.Errorf(codes.FailedPrecondition, "a leader of term %d has called, this is one of term %d", x.term, from.GetTerm())
+	case bootID != e.w.bootID:
+		return status.Errorf(codes.FailedPrecondition, "this is process %s, not %s", e.w.bootID, bootID)
+	case from.GetTerm() < e.term:
+		return status.Errorf(codes.FailedPrecondition, "a leader of term %d has called, this is one of term %d", e.term, from.GetTerm())
 	}
-	if from.GetTerm() > x.term {
-		x.w.log.Info("called by a new leader", "worker", x.w.cfg.ID, "term", from.GetTerm())
+	if from.GetTerm() > e.term {
+		e.w.log.Info("called by a new leader", "worker", e.w.cfg.ID, "term", from.GetTerm())
 	}
-	x.term, x.heard = from.GetTerm(), time.Now()
+	e.term, e.lastCall = from.GetTerm(), time.Now()
 	return nil
 }
 
 // Describe returns which worker this is, with every fence whose outcome was not seen.
-func (x *executor) Describe(_ context.Context, req *taskraftv1.DescribeRequest) (*taskraftv1.DescribeResponse, error) {
-	if err := x.admit(req.GetCaller(), x.w.boot); err != nil {
+func (e *pushExecutor) Describe(_ context.Context, req *taskraftv1.DescribeRequest) (*taskraftv1.DescribeResponse, error) {
+	if err := e.checkCaller(req.GetCaller(), e.w.bootID); err != nil {
 		return nil, err
 	}
-	x.mu.Lock()
-	x.told = slotState{stuck: x.w.table.slotState().stuck}
-	blobs := x.w.reachesMasters()
-	x.blobs = blobs
-	x.mu.Unlock()
-	attach := x.w.attachMessage(0)
+	e.mu.Lock()
+	e.reportedState = slotState{stuckChanges: e.w.table.slotState().stuckChanges}
+	blobs := e.w.canReachMasters()
+	e.announcedBlobs = blobs
+	e.mu.Unlock()
+	attach := e.w.attachMessage(0)
 	attach.Blobs = blobs
 	return &taskraftv1.DescribeResponse{Worker: attach}, nil
 }
 
 // DoTask starts an execution, unless it runs or has run already, and waits for its
 // report. The execution does not end with the call.
-func (x *executor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest) (*taskraftv1.DoTaskResponse, error) {
-	if err := x.admit(req.GetCaller(), req.GetBootId()); err != nil {
+func (e *pushExecutor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest) (*taskraftv1.DoTaskResponse, error) {
+	if err := e.checkCaller(req.GetCaller(), req.GetBootId()); err != nil {
 		return nil, err
 	}
 	as := req.GetAssignment()
@@ -155,9 +155,9 @@ func (x *executor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest) (*
 		return nil, status.Error(codes.InvalidArgument, "assignment: missing")
 	}
 	if !req.GetJoin() {
-		x.w.table.take(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{as}}, nil)
+		e.w.table.applyMessage(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{as}}, nil)
 	}
-	r, err := x.w.table.await(ctx, as.GetFence())
+	r, err := e.w.table.awaitReport(ctx, as.GetFence())
 	switch {
 	case err != nil:
 		return nil, err
@@ -169,14 +169,14 @@ func (x *executor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest) (*
 	return &taskraftv1.DoTaskResponse{Report: &taskraftv1.DoTaskResponse_Release{Release: r.release}}, nil
 }
 
-// await waits for the report of an attempt.
-func (t *table) await(ctx context.Context, fence uint64) (r report, err error) {
+// awaitReport waits for the report of an attempt.
+func (t *attemptTable) awaitReport(ctx context.Context, fence uint64) (r report, err error) {
 	var a *attempt
-	if !t.wait(ctx, func() bool {
-		if a = t.held[fence]; a != nil && a.stage == finished {
+	if !t.waitUntil(ctx, func() bool {
+		if a = t.held[fence]; a != nil && a.stage == stageFinished {
 			r = a.report
 		}
-		return a == nil || a.stage == finished
+		return a == nil || a.stage == stageFinished
 	}) {
 		return r, status.FromContextError(ctx.Err()).Err()
 	}
@@ -187,60 +187,60 @@ func (t *table) await(ctx context.Context, fence uint64) (r report, err error) {
 }
 
 // StopTask asks an execution to end.
-func (x *executor) StopTask(_ context.Context, req *taskraftv1.StopTaskRequest) (*taskraftv1.StopTaskResponse, error) {
-	if err := x.admit(req.GetCaller(), req.GetBootId()); err != nil {
+func (e *pushExecutor) StopTask(_ context.Context, req *taskraftv1.StopTaskRequest) (*taskraftv1.StopTaskResponse, error) {
+	if err := e.checkCaller(req.GetCaller(), req.GetBootId()); err != nil {
 		return nil, err
 	}
-	x.w.aborted(req.GetAbort())
+	e.w.handleAbort(req.GetAbort())
 	return &taskraftv1.StopTaskResponse{}, nil
 }
 
 // Check takes outcomes in and returns the worker's state: at once, or as soon as it
 // changes. What only a Describe can tell ends it with an error: then the leader asks
 // again who is there.
-func (x *executor) Check(ctx context.Context, req *taskraftv1.CheckRequest) (*taskraftv1.CheckResponse, error) {
-	if err := x.admit(req.GetCaller(), req.GetBootId()); err != nil {
+func (e *pushExecutor) Check(ctx context.Context, req *taskraftv1.CheckRequest) (*taskraftv1.CheckResponse, error) {
+	if err := e.checkCaller(req.GetCaller(), req.GetBootId()); err != nil {
 		return nil, err
 	}
 	if outcomes := req.GetOutcomes(); len(outcomes) > 0 {
-		x.outcomes.Lock()
-		defer x.outcomes.Unlock()
-		x.w.settled(x.w.table.take(&taskraftv1.MasterMessage{Outcomes: outcomes}, nil))
-		return &taskraftv1.CheckResponse{Draining: x.w.table.slotState().refusing, Goodbye: x.leaving()}, nil
+		e.outcomeMu.Lock()
+		defer e.outcomeMu.Unlock()
+		e.w.notifyOutcomes(e.w.table.applyMessage(&taskraftv1.MasterMessage{Outcomes: outcomes}, nil))
+		return &taskraftv1.CheckResponse{Draining: e.w.table.slotState().unavailable, Goodbye: e.isLeaving()}, nil
 	}
-	x.mu.Lock()
-	told, blobs := x.told, x.blobs
-	x.mu.Unlock()
-	var now slotState
-	wait, cancel := context.WithTimeout(ctx, min(req.GetWait().AsDuration(), defaultBeat))
+	e.mu.Lock()
+	reported, blobs := e.reportedState, e.announcedBlobs
+	e.mu.Unlock()
+	var current slotState
+	waitCtx, cancel := context.WithTimeout(ctx, min(req.GetWait().AsDuration(), defaultHeartbeatInterval))
 	defer cancel()
-	x.w.table.wait(wait, func() bool {
-		now = x.w.table.state()
-		return now != told || x.leaving()
+	e.w.table.waitUntil(waitCtx, func() bool {
+		current = e.w.table.slotStateLocked()
+		return current != reported || e.isLeaving()
 	})
 	switch {
 	case ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
-	case x.leaving():
-		x.once.Do(func() { close(x.left) })
+	case e.isLeaving():
+		e.goodbyeOnce.Do(func() { close(e.goodbyeSent) })
 		return &taskraftv1.CheckResponse{Draining: true, Goodbye: true}, nil
-	case blobs != x.w.reachesMasters():
+	case blobs != e.w.canReachMasters():
 		return nil, status.Error(codes.Aborted, "the worker can now download blobs: attach again")
-	case now.stuck != told.stuck || !now.refusing && (told.refusing || now.repairs != told.repairs):
+	case current.stuckChanges != reported.stuckChanges || !current.unavailable && (reported.unavailable || current.repairedCount != reported.repairedCount):
 		return nil, status.Error(codes.Aborted, "the state of the slots has changed: attach again")
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.told == told {
-		x.told = now
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.reportedState == reported {
+		e.reportedState = current
 	}
-	return &taskraftv1.CheckResponse{Draining: now.refusing, Running: x.w.running.report()}, nil
+	return &taskraftv1.CheckResponse{Draining: current.unavailable, Running: e.w.runningSteps.heartbeatList()}, nil
 }
 
-// leaving reports whether the worker says goodbye.
-func (x *executor) leaving() bool {
+// isLeaving reports whether the worker says goodbye.
+func (e *pushExecutor) isLeaving() bool {
 	select {
-	case <-x.w.leave:
+	case <-e.w.sendGoodbye:
 		return true
 	default:
 		return false
@@ -250,8 +250,8 @@ func (x *executor) leaving() bool {
 // errNoListener is a Push without a Listener.
 var errNoListener = errors.New("push: no listener")
 
-// check returns what is wrong with the configuration of a push worker.
-func (p *Push) check(c *Config) error {
+// validate returns what is wrong with the configuration of a push worker.
+func (p *Push) validate(c *Config) error {
 	switch {
 	case p.Listener == nil:
 		return errNoListener

@@ -21,21 +21,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// leader is a leader's side of a push worker.
-type leader struct {
+// fakeLeader is a leader's side of a push worker.
+type fakeLeader struct {
 	taskraftv1.TaskExecutorClient
-	t    *testing.T
-	boot string
-	from *taskraftv1.Caller
+	t      *testing.T
+	bootID string
+	from   *taskraftv1.Caller
 
-	masters    *masters
+	masters    *fakeMasters
 	registered chan string
 }
 
-// startPush starts a push worker, waits until it has registered and describes it.
-func startPush(t *testing.T, cfg Config) (*run, *leader) {
+// startPushWorker starts a push worker, waits until it has registered and describes it.
+func startPushWorker(t *testing.T, cfg Config) (*runningWorker, *fakeLeader) {
 	t.Helper()
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	registered := make(chan string, 1)
 	ms.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		add, ok := req.(*taskraftv1.AddWorkerRequest)
@@ -60,7 +60,7 @@ func startPush(t *testing.T, cfg Config) (*run, *leader) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	ld := &leader{TaskExecutorClient: taskraftv1.NewTaskExecutorClient(conn), t: t, from: &taskraftv1.Caller{ClusterId: "c1", Term: 5}}
+	ld := &fakeLeader{TaskExecutorClient: taskraftv1.NewTaskExecutorClient(conn), t: t, from: &taskraftv1.Caller{ClusterId: "c1", Term: 5}}
 	ld.masters, ld.registered = ms, registered
 	// A check fails if the worker has read the answer to its registration since it described itself.
 	for deadline := time.Now().Add(testTimeout); !ld.describe().GetBlobs(); {
@@ -68,11 +68,11 @@ func startPush(t *testing.T, cfg Config) (*run, *leader) {
 			t.Fatal("the worker has not learned its cluster")
 		}
 	}
-	ld.boot = ld.describe().GetBootId()
+	ld.bootID = ld.describe().GetBootId()
 	return r, ld
 }
 
-func (ld *leader) describe() *taskraftv1.Attach {
+func (ld *fakeLeader) describe() *taskraftv1.Attach {
 	ld.t.Helper()
 	resp, err := ld.Describe(ld.t.Context(), &taskraftv1.DescribeRequest{Caller: ld.from})
 	if err != nil {
@@ -81,15 +81,15 @@ func (ld *leader) describe() *taskraftv1.Attach {
 	return resp.GetWorker()
 }
 
-func (ld *leader) do(ctx context.Context, fence uint64) (*taskraftv1.DoTaskResponse, error) {
-	return ld.DoTask(ctx, &taskraftv1.DoTaskRequest{Caller: ld.from, BootId: ld.boot, Assignment: &taskraftv1.Assignment{
+func (ld *fakeLeader) doTask(ctx context.Context, fence uint64) (*taskraftv1.DoTaskResponse, error) {
+	return ld.DoTask(ctx, &taskraftv1.DoTaskRequest{Caller: ld.from, BootId: ld.bootID, Assignment: &taskraftv1.Assignment{
 		Task: fence - 100, Fence: fence, Queue: "q", Attempt: 1, Payload: []byte("work"), Timeout: durationpb.New(testTimeout),
 	}})
 }
 
-func (ld *leader) check(outcomes ...*taskraftv1.OutcomeReply) *taskraftv1.CheckResponse {
+func (ld *fakeLeader) check(outcomes ...*taskraftv1.OutcomeReply) *taskraftv1.CheckResponse {
 	ld.t.Helper()
-	resp, err := ld.Check(ld.t.Context(), &taskraftv1.CheckRequest{Caller: ld.from, BootId: ld.boot, Outcomes: outcomes, Wait: durationpb.New(testTimeout)})
+	resp, err := ld.Check(ld.t.Context(), &taskraftv1.CheckRequest{Caller: ld.from, BootId: ld.bootID, Outcomes: outcomes, Wait: durationpb.New(testTimeout)})
 	if err != nil {
 		ld.t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	var ran atomic.Int32
 	release := make(chan struct{})
 	begun := make(chan struct{})
-	r, ld := startPush(t, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
+	r, ld := startPushWorker(t, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
 		if ran.Add(1) == 1 {
 			close(begun)
 		}
@@ -116,7 +116,7 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	call, cut := context.WithCancel(t.Context())
 	first := make(chan error, 1)
 	go func() {
-		_, err := ld.do(call, 101)
+		_, err := ld.doTask(call, 101)
 		first <- err
 	}()
 	<-begun
@@ -130,7 +130,7 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	ld.from = &taskraftv1.Caller{ClusterId: "c1", Term: 6} // the next leader
 	close(release)
 	for range 2 {
-		resp, err := ld.do(t.Context(), 101)
+		resp, err := ld.doTask(t.Context(), 101)
 		if err != nil || resp.GetCompletion().GetFence() != 101 {
 			t.Fatalf("got %v, %v", resp, err)
 		}
@@ -143,12 +143,12 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	if held := ld.describe().GetHeld(); len(held) != 0 {
 		t.Errorf("after its outcome it holds %v", held)
 	}
-	leave(r, ld)
+	stopPushWorker(r, ld)
 }
 
 // After a restore, a push worker registers with the new cluster and serves only that, although its term is lower.
 func TestPushFollowsRestore(t *testing.T) {
-	r, ld := startPush(t, Config{Default: echoHandler})
+	r, ld := startPushWorker(t, Config{Default: echoHandler})
 	old := ld.from
 	ld.masters.Restore("c2", ld.masters.Masters[0])
 	select {
@@ -161,32 +161,32 @@ func TestPushFollowsRestore(t *testing.T) {
 	if _, err := ld.Describe(t.Context(), &taskraftv1.DescribeRequest{Caller: old}); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("a call from the old cluster: %v", err)
 	}
-	leave(r, ld)
+	stopPushWorker(r, ld)
 }
 
-// leave ends the worker as it should end: it drains, and sends a goodbye.
-func leave(r *run, ld *leader) {
+// stopPushWorker ends the worker as it should end: it drains, and sends a goodbye.
+func stopPushWorker(r *runningWorker, ld *fakeLeader) {
 	ld.t.Helper()
 	r.stop()
 	for !ld.check().GetGoodbye() {
 	}
-	if err := <-r.ended; err != nil {
+	if err := <-r.runErr; err != nil {
 		ld.t.Errorf("ended with %v", err)
 	}
 }
 
 // A call is refused if its leader does not lead any more, or if it is meant for
 // another process or cluster.
-func TestPushRefusals(t *testing.T) {
-	r, ld := startPush(t, Config{Default: echoHandler})
+func TestPushRejectsInvalidCalls(t *testing.T) {
+	r, ld := startPushWorker(t, Config{Default: echoHandler})
 	good := ld.from
 	for _, c := range []struct {
 		name string
 		from *taskraftv1.Caller
 		boot string
 	}{
-		{"lower term", &taskraftv1.Caller{ClusterId: "c1", Term: 4}, ld.boot},
-		{"another cluster", &taskraftv1.Caller{ClusterId: "d", Term: 9}, ld.boot},
+		{"lower term", &taskraftv1.Caller{ClusterId: "c1", Term: 4}, ld.bootID},
+		{"another cluster", &taskraftv1.Caller{ClusterId: "d", Term: 9}, ld.bootID},
 		{"another process", good, "b2"},
 	} {
 		as := &taskraftv1.Assignment{Task: 1, Fence: 101}
@@ -199,31 +199,31 @@ func TestPushRefusals(t *testing.T) {
 			}
 		}
 	}
-	if _, err := ld.DoTask(t.Context(), &taskraftv1.DoTaskRequest{Caller: good, BootId: ld.boot}); status.Code(err) != codes.InvalidArgument {
+	if _, err := ld.DoTask(t.Context(), &taskraftv1.DoTaskRequest{Caller: good, BootId: ld.bootID}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("without an assignment: %v", err)
 	}
-	_, err := ld.DoTask(t.Context(), &taskraftv1.DoTaskRequest{Caller: good, BootId: ld.boot, Join: true, Assignment: &taskraftv1.Assignment{Fence: 7}})
+	_, err := ld.DoTask(t.Context(), &taskraftv1.DoTaskRequest{Caller: good, BootId: ld.bootID, Join: true, Assignment: &taskraftv1.Assignment{Fence: 7}})
 	if status.Code(err) != codes.NotFound {
 		t.Errorf("a join of nothing: %v", err)
 	}
-	leave(r, ld)
+	stopPushWorker(r, ld)
 }
 
 // A stopped execution reports, and a draining worker hands back what it is given.
 func TestPushStopAndDrain(t *testing.T) {
 	begun := make(chan struct{})
-	r, ld := startPush(t, Config{Default: func(ctx context.Context, _ *Task) (Result, error) {
+	r, ld := startPushWorker(t, Config{Default: func(ctx context.Context, _ *Task) (Result, error) {
 		close(begun)
 		<-ctx.Done()
 		return Result{}, context.Cause(ctx)
 	}})
 	done := make(chan *taskraftv1.DoTaskResponse, 1)
 	go func() {
-		resp, _ := ld.do(t.Context(), 101)
+		resp, _ := ld.doTask(t.Context(), 101)
 		done <- resp
 	}()
 	<-begun
-	_, err := ld.StopTask(t.Context(), &taskraftv1.StopTaskRequest{Caller: ld.from, BootId: ld.boot, Abort: &taskraftv1.Abort{Task: 1, Fence: 101, Reason: "cancelled"}})
+	_, err := ld.StopTask(t.Context(), &taskraftv1.StopTaskRequest{Caller: ld.from, BootId: ld.bootID, Abort: &taskraftv1.Abort{Task: 1, Fence: 101, Reason: "cancelled"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -234,26 +234,26 @@ func TestPushStopAndDrain(t *testing.T) {
 	if !ld.check().GetDraining() {
 		t.Error("it does not report that it drains")
 	}
-	resp, err := ld.do(t.Context(), 102)
+	resp, err := ld.doTask(t.Context(), 102)
 	if err != nil || resp.GetRelease().GetFence() != 102 {
 		t.Errorf("while it drains: %v, %v", resp, err)
 	}
 	ld.check(&taskraftv1.OutcomeReply{Task: 1, Fence: 101}, &taskraftv1.OutcomeReply{Task: 2, Fence: 102})
-	leave(r, ld)
+	stopPushWorker(r, ld)
 }
 
 func TestPushConfiguration(t *testing.T) {
 	for _, p := range []*Push{{}, {Listener: &net.TCPListener{}, Advertise: "nowhere"}} {
 		cfg := Config{Default: echoHandler, Push: p}
-		if err := cfg.complete("0123456789"); err == nil {
+		if err := cfg.setDefaultsAndValidate("0123456789"); err == nil {
 			t.Errorf("%+v is accepted", p)
 		}
 	}
 }
 
-// TestPushLetsInMastersOnly: with a cluster key or a token, neither a certificate for callers nor that
+// TestPushAcceptsOnlyMasters: with a cluster key or a token, neither a certificate for callers nor that
 // of another worker or command has a push worker do anything.
-func TestPushLetsInMastersOnly(t *testing.T) {
+func TestPushAcceptsOnlyMasters(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
 		t.Fatal(err)

@@ -8,115 +8,115 @@ import (
 )
 
 const (
-	shareLook  = 20 * time.Millisecond  // between two looks at the tables, at least
-	shareTurn  = 200 * time.Millisecond // for which a free slot is offered to one of several clusters
-	shareClaim = time.Second            // after which a cluster without a free slot gets one of another's
+	minRebalanceInterval = 20 * time.Millisecond  // between two looks at the tables, at least
+	slotRotationInterval = 200 * time.Millisecond // for which a free slot is offered to one of several clusters
+	slotReclaimInterval  = time.Second            // after which a cluster without a free slot gets one of another's
 )
 
-// shares divides a worker's slots among its clusters: each slot belongs to one of them at a time, so
+// slotBalancer divides a worker's slots among its clusters: each slot belongs to one of them at a time, so
 // that no more handlers run than there are slots. Free ones are shared evenly. If there are fewer than
 // clusters, they take turns. If there are none, a cluster with less than its part gets the next ones
 // that end elsewhere: one, and then as many as it uses.
-type shares struct {
-	slots   int
-	members int
+type slotBalancer struct {
+	slots        int
+	clusterCount int
 
-	complete chan struct{} // closed when all tables are there
+	allJoined chan struct{} // closed when all tables are there
 
 	mu     sync.Mutex
-	tables []*table
+	tables []*attemptTable
 	spare  int // given up by a table, for the one whose turn it is
 
-	wake    chan struct{} // holds a token when a table is full, or has given up slots
-	turn    int
-	turned  time.Time
-	claimed time.Time
+	wakeup       chan struct{} // holds a token when a table is full, or has given up slots
+	turn         int
+	lastRotation time.Time
+	lastReclaim  time.Time
 }
 
-func newShares(slots, members int) *shares {
-	return &shares{slots: slots, members: members, complete: make(chan struct{}), wake: make(chan struct{}, 1)}
+func newSlotBalancer(slots, clusterCount int) *slotBalancer {
+	return &slotBalancer{slots: slots, clusterCount: clusterCount, allJoined: make(chan struct{}), wakeup: make(chan struct{}, 1)}
 }
 
 // join gives a table its first slots. With the last one to come the sharing begins.
-func (s *shares) join(t *table) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := s.slots / s.members
-	if len(s.tables) < s.slots%s.members {
-		first++
+func (b *slotBalancer) join(t *attemptTable) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	initial := b.slots / b.clusterCount
+	if len(b.tables) < b.slots%b.clusterCount {
+		initial++
 	}
-	s.tables = append(s.tables, t)
-	t.shares, t.pool.slots = s, first
-	if len(s.tables) == s.members {
-		close(s.complete)
+	b.tables = append(b.tables, t)
+	t.balancer, t.pool.slots = b, initial
+	if len(b.tables) == b.clusterCount {
+		close(b.allJoined)
 	}
 }
 
-// others returns the tables besides t.
-func (s *shares) others(t *table) []*table {
-	if s == nil {
+// otherTables returns the tables besides t.
+func (b *slotBalancer) otherTables(t *attemptTable) []*attemptTable {
+	if b == nil {
 		return nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(s.tables), func(other *table) bool { return other == t })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(b.tables), func(other *attemptTable) bool { return other == t })
 }
 
-func (s *shares) ring() {
+func (b *slotBalancer) wake() {
 	select {
-	case s.wake <- struct{}{}:
+	case b.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// giveUp takes back a slot from a table that owed it.
-func (s *shares) giveUp() {
-	s.mu.Lock()
-	s.spare++
-	s.mu.Unlock()
-	s.ring()
+// returnSlot takes back a slot from a table that owed it.
+func (b *slotBalancer) returnSlot() {
+	b.mu.Lock()
+	b.spare++
+	b.mu.Unlock()
+	b.wake()
 }
 
-func (s *shares) run(ctx context.Context) {
+func (b *slotBalancer) run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
-	case <-s.complete:
+	case <-b.allJoined:
 	}
-	timer := time.NewTimer(shareTurn)
+	timer := time.NewTimer(slotRotationInterval)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.wake:
+		case <-b.wakeup:
 		case <-timer.C:
 		}
-		if again := s.look(time.Now()); again > 0 {
-			timer.Reset(max(again, shareLook))
+		if delay := b.rebalance(time.Now()); delay > 0 {
+			timer.Reset(max(delay, minRebalanceInterval))
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(shareLook):
+		case <-time.After(minRebalanceInterval):
 		}
 	}
 }
 
-// look moves slots to where they are wanted, and returns when to look again; 0: when it is woken.
-func (s *shares) look(now time.Time) time.Duration {
-	s.mu.Lock()
-	spare := s.spare
-	s.spare = 0
-	s.mu.Unlock()
+// rebalance moves slots to where they are wanted, and returns when to look again; 0: when it is woken.
+func (b *slotBalancer) rebalance(now time.Time) time.Duration {
+	b.mu.Lock()
+	spare := b.spare
+	b.spare = 0
+	b.mu.Unlock()
 	if spare > 0 {
-		s.tables[s.turn].grant(spare)
-		s.turned = now
-		return shareTurn
+		b.tables[b.turn].grantSlots(spare)
+		b.lastRotation = now
+		return slotRotationInterval
 	}
-	free, sum, full := make([]int, s.members), 0, false // unused ones
-	for i, t := range s.tables {
-		_, free[i] = t.room()
+	free, sum, full := make([]int, b.clusterCount), 0, false // unused ones
+	for i, t := range b.tables {
+		_, free[i] = t.sampleSlots()
 		sum += free[i]
 		full = full || free[i] == 0
 	}
@@ -124,58 +124,58 @@ func (s *shares) look(now time.Time) time.Duration {
 	case !full:
 		return 0
 	case sum == 0:
-		return s.claim(now)
-	case sum < s.members:
-		if left := shareTurn - now.Sub(s.turned); left > 0 {
-			return left
+		return b.reclaim(now)
+	case sum < b.clusterCount:
+		if remaining := slotRotationInterval - now.Sub(b.lastRotation); remaining > 0 {
+			return remaining
 		}
-		s.turn, s.turned = (s.turn+1)%s.members, now
+		b.turn, b.lastRotation = (b.turn+1)%b.clusterCount, now
 	}
-	s.spread(free, sum)
-	return shareTurn
+	b.spreadFreeSlots(free, sum)
+	return slotRotationInterval
 }
 
-// spread moves free slots so that each table has as many; those whose turn it is have one more.
-func (s *shares) spread(free []int, sum int) {
-	part := func(i int) int {
-		if (i-s.turn+s.members)%s.members < sum%s.members {
-			return sum/s.members + 1
+// spreadFreeSlots moves free slots so that each table has as many; those whose turn it is have one more.
+func (b *slotBalancer) spreadFreeSlots(free []int, sum int) {
+	target := func(i int) int {
+		if (i-b.turn+b.clusterCount)%b.clusterCount < sum%b.clusterCount {
+			return sum/b.clusterCount + 1
 		}
-		return sum / s.members
+		return sum / b.clusterCount
 	}
-	got := 0
-	for i, t := range s.tables {
-		if more := free[i] - part(i); more > 0 {
-			got += t.cede(more)
+	collected := 0
+	for i, t := range b.tables {
+		if surplus := free[i] - target(i); surplus > 0 {
+			collected += t.takeFreeSlots(surplus)
 		}
 	}
-	for i, t := range s.tables {
-		if less := min(part(i)-free[i], got); less > 0 {
-			t.grant(less)
-			got -= less
+	for i, t := range b.tables {
+		if deficit := min(target(i)-free[i], collected); deficit > 0 {
+			t.grantSlots(deficit)
+			collected -= deficit
 		}
 	}
 }
 
-// claim has the table with the most slots give up some for one that has less than its part.
-func (s *shares) claim(now time.Time) time.Duration {
-	if left := shareClaim - now.Sub(s.claimed); left > 0 {
-		return left
+// reclaim has the table with the most slots give up some for one that has less than its part.
+func (b *slotBalancer) reclaim(now time.Time) time.Duration {
+	if remaining := slotReclaimInterval - now.Sub(b.lastReclaim); remaining > 0 {
+		return remaining
 	}
-	s.claimed = now
-	part, richest, most := max(s.slots/s.members, 1), 0, 0
-	for i, t := range s.tables {
-		if slots, _ := t.room(); slots > most {
-			richest, most = i, slots
+	b.lastReclaim = now
+	fairShare, largest, largestSlots := max(b.slots/b.clusterCount, 1), 0, 0
+	for i, t := range b.tables {
+		if slots, _ := t.sampleSlots(); slots > largestSlots {
+			largest, largestSlots = i, slots
 		}
 	}
-	for i := 1; i <= s.members; i++ {
-		next := (s.turn + i) % s.members
-		if slots, _ := s.tables[next].room(); slots < part {
-			s.turn = next
-			s.tables[richest].owe(max(min(slots, part-slots, most-part), 1))
-			return shareClaim
+	for i := 1; i <= b.clusterCount; i++ {
+		next := (b.turn + i) % b.clusterCount
+		if slots, _ := b.tables[next].sampleSlots(); slots < fairShare {
+			b.turn = next
+			b.tables[largest].setOwedSlots(max(min(slots, fairShare-slots, largestSlots-fairShare), 1))
+			return slotReclaimInterval
 		}
 	}
-	return shareClaim // handlers may end, and leave a cluster with less than its part
+	return slotReclaimInterval // handlers may end, and leave a cluster with less than its part
 }

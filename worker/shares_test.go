@@ -9,30 +9,30 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// sharedRig is a worker in a bubble that shares its slots among clusters. Each of them has some tasks
+// sharingFixture is a worker in a bubble that shares its slots among clusters. Each of them has some tasks
 // and fills the slots that it may have.
-type sharedRig struct {
-	t       *testing.T
-	tables  []*table
-	waiting []int // tasks of each cluster
-	started []int
-	running []int
-	most    int // handlers at the same time
-	fence   uint64
+type sharingFixture struct {
+	t          *testing.T
+	tables     []*attemptTable
+	waiting    []int // tasks of each cluster
+	started    []int
+	running    []int
+	maxRunning int // handlers at the same time
+	fence      uint64
 }
 
-// share runs the clusters for a while. Each handler takes as long as its cluster's tasks do.
-func share(t *testing.T, slots int, takes []time.Duration, waiting []int, test func(*sharedRig)) {
+// withSharedSlots runs the clusters for a while. Each handler takes as long as its cluster's tasks do.
+func withSharedSlots(t *testing.T, slots int, durations []time.Duration, waiting []int, test func(*sharingFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		s := newShares(slots, len(takes))
-		r := &sharedRig{t: t, waiting: make([]int, len(takes)), started: make([]int, len(takes)), running: make([]int, len(takes))}
-		for i, d := range takes {
+		s := newSlotBalancer(slots, len(durations))
+		r := &sharingFixture{t: t, waiting: make([]int, len(durations)), started: make([]int, len(durations)), running: make([]int, len(durations))}
+		for i, d := range durations {
 			r.waiting[i] = waiting[i]
-			tb := newTable(t.Context(), "w1", slots, func(a *attempt) report {
+			tb := newAttemptTable(t.Context(), "w1", slots, func(a *attempt) report {
 				time.Sleep(d)
-				return reportOf(a, Result{}, nil, 100)
+				return buildReport(a, Result{}, nil, 100)
 			})
 			s.join(tb)
 			r.tables = append(r.tables, tb)
@@ -52,50 +52,50 @@ func share(t *testing.T, slots int, takes []time.Duration, waiting []int, test f
 	})
 }
 
-// pass lets the masters of all clusters fill free slots for a while, a moment after they are free.
-func (r *sharedRig) pass(d time.Duration) {
+// advance lets the masters of all clusters fill free slots for a while, a moment after they are free.
+func (r *sharingFixture) advance(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		synctest.Wait()
 		sum := 0
 		for i, tb := range r.tables {
-			r.settle(i)
+			r.acknowledgeReports(i)
 			tb.mu.Lock()
 			r.running[i] = tb.pool.busy
 			free := len(tb.held)
-			free = tb.shares.slots - tb.withheld() - free
+			free = tb.balancer.slots - tb.withheldSlots() - free
 			tb.mu.Unlock()
 			sum += r.running[i]
 			for ; free > 0 && r.waiting[i] > 0; free-- {
 				r.fence++
 				r.waiting[i]--
 				r.started[i]++
-				tb.take(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{Task: r.fence, Fence: r.fence, Attempt: 1}}}, nil)
+				tb.applyMessage(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{Task: r.fence, Fence: r.fence, Attempt: 1}}}, nil)
 			}
 		}
-		r.most = max(r.most, sum)
+		r.maxRunning = max(r.maxRunning, sum)
 	}
 }
 
-// settle answers the reports of a cluster. What was handed back waits again.
-func (r *sharedRig) settle(i int) {
+// acknowledgeReports answers the reports of a cluster. What was handed back waits again.
+func (r *sharingFixture) acknowledgeReports(i int) {
 	replies := &taskraftv1.MasterMessage{}
-	for _, a := range r.tables[i].collect(nil) {
+	for _, a := range r.tables[i].swapOutbox(nil) {
 		if a.release != nil {
 			r.waiting[i]++
 			r.started[i]--
 		}
 		replies.Outcomes = append(replies.Outcomes, &taskraftv1.OutcomeReply{Fence: a.task.Fence})
 	}
-	r.tables[i].take(replies, nil)
+	r.tables[i].applyMessage(replies, nil)
 }
 
-const endless = 1 << 30
+const unlimitedTasks = 1 << 30
 
-func TestSlotsGoWhereTheTasksAre(t *testing.T) {
-	share(t, 8, []time.Duration{time.Hour, time.Hour}, []int{0, 0}, func(r *sharedRig) {
-		r.pass(time.Second)
+func TestSlotsMoveToClusterWithTasks(t *testing.T) {
+	withSharedSlots(t, 8, []time.Duration{time.Hour, time.Hour}, []int{0, 0}, func(r *sharingFixture) {
+		r.advance(time.Second)
 		r.waiting[0] = 8
-		r.pass(time.Second)
+		r.advance(time.Second)
 		if r.running[0] != 8 {
 			t.Errorf("%d of 8 slots are used while only one cluster has tasks", r.running[0])
 		}
@@ -103,37 +103,37 @@ func TestSlotsGoWhereTheTasksAre(t *testing.T) {
 }
 
 func TestClustersShareEvenly(t *testing.T) {
-	share(t, 8, []time.Duration{10 * time.Millisecond, 10 * time.Millisecond}, []int{endless, 0}, func(r *sharedRig) {
-		r.pass(3 * time.Second)
+	withSharedSlots(t, 8, []time.Duration{10 * time.Millisecond, 10 * time.Millisecond}, []int{unlimitedTasks, 0}, func(r *sharingFixture) {
+		r.advance(3 * time.Second)
 		if r.running[0] < 7 {
 			t.Errorf("%d of 8 slots are used while only one cluster has tasks", r.running[0])
 		}
-		r.waiting[1] = endless
-		r.pass(5 * time.Second)
+		r.waiting[1] = unlimitedTasks
+		r.advance(5 * time.Second)
 		if r.running[0] != 4 || r.running[1] != 4 {
 			t.Errorf("of 8 slots the clusters use %v, want 4 each", r.running)
 		}
-		if r.most > 8 {
-			t.Errorf("%d handlers ran at once in 8 slots", r.most)
+		if r.maxRunning > 8 {
+			t.Errorf("%d handlers ran at once in 8 slots", r.maxRunning)
 		}
 	})
 }
 
 // What ends in one cluster goes to the other, though nothing else happens there for an hour.
-func TestSlotsGoToLongTasks(t *testing.T) {
-	share(t, 8, []time.Duration{3 * time.Second, time.Hour}, []int{4, 100}, func(r *sharedRig) {
-		r.pass(20 * time.Second)
-		if r.running[0] != 0 || r.running[1] != 8 || r.most > 8 {
-			t.Errorf("of 8 slots the clusters use %v, %d at once; want all 8 for the second", r.running, r.most)
+func TestFreedSlotsMoveToClusterWithLongTasks(t *testing.T) {
+	withSharedSlots(t, 8, []time.Duration{3 * time.Second, time.Hour}, []int{4, 100}, func(r *sharingFixture) {
+		r.advance(20 * time.Second)
+		if r.running[0] != 0 || r.running[1] != 8 || r.maxRunning > 8 {
+			t.Errorf("of 8 slots the clusters use %v, %d at once; want all 8 for the second", r.running, r.maxRunning)
 		}
 	})
 }
 
 func TestClustersTakeTurnsWithOneSlot(t *testing.T) {
-	share(t, 1, []time.Duration{50 * time.Millisecond, 50 * time.Millisecond, 50 * time.Millisecond}, []int{endless, 3, endless}, func(r *sharedRig) {
-		r.pass(20 * time.Second)
-		if r.started[0] < 50 || r.started[1] != 3 || r.started[2] < 50 || r.most != 1 {
-			t.Errorf("one slot ran %v tasks of the clusters, %d at once", r.started, r.most)
+	withSharedSlots(t, 1, []time.Duration{50 * time.Millisecond, 50 * time.Millisecond, 50 * time.Millisecond}, []int{unlimitedTasks, 3, unlimitedTasks}, func(r *sharingFixture) {
+		r.advance(20 * time.Second)
+		if r.started[0] < 50 || r.started[1] != 3 || r.started[2] < 50 || r.maxRunning != 1 {
+			t.Errorf("one slot ran %v tasks of the clusters, %d at once", r.started, r.maxRunning)
 		}
 	})
 }

@@ -30,8 +30,8 @@ type Signal[T any] struct {
 //
 // patience is the timeout, and 0 means none. After the timeout, the error is [ErrNotInTime]. The
 // handler must return any other error, including [ErrParked].
-func WaitSignal[T any](ctx context.Context, name string, patience time.Duration) (T, error) {
-	s, err := NextSignal[T](ctx, name, patience).Get(ctx)
+func WaitSignal[T any](ctx context.Context, name string, timeout time.Duration) (T, error) {
+	s, err := NextSignal[T](ctx, name, timeout).Get(ctx)
 	return s.Value, err
 }
 
@@ -43,15 +43,15 @@ func NextSignal[T any](ctx context.Context, name string, timeout time.Duration) 
 
 // nextSignalStep returns the Future of the next signal that can be decoded as T, decrypted. With rejects, the
 // senders of the others get an error.
-func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejects bool) *Future[*taskraftv1.Step] {
-	h, err := historyOf(ctx)
+func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejectInvalid bool) *Future[*taskraftv1.Step] {
+	h, err := ensureHistory(ctx)
 	if err == nil {
-		err = errors.Join(checkStepName(name), checkWait(ctx, name, timeout))
+		err = errors.Join(checkStepName(name), checkWaitDuration(ctx, name, timeout))
 	}
 	if err != nil {
 		return FailedFuture[*taskraftv1.Step](err)
 	}
-	sealer := sealerOf(ctx)
+	sealer := sealerFrom(ctx)
 	check := func(s *taskraftv1.Step) error {
 		data, err := openSignal(sealer, s)
 		switch {
@@ -63,10 +63,10 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 		_, err = decodeSignal[T](data)
 		return err
 	}
-	f := h.future(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
+	f := h.newFuture(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	f.parts[0].signal = &signalWait{timeout: timeout, made: h.seen, after: h.lastRun, check: check, rejects: rejects}
+	f.parts[0].signal = &signalWait{timeout: timeout, createdAt: h.lastSeenTime, afterStep: h.lastRecordedName, check: check, rejectInvalid: rejectInvalid}
 	return Then(f, func(_ context.Context, done *taskraftv1.Step) (*taskraftv1.Step, error) {
 		if done.GetError() != "" {
 			return nil, ErrNotInTime
@@ -83,8 +83,8 @@ func openSignal(sealer Sealer, s *taskraftv1.Step) ([]byte, error) {
 	if !ok {
 		return s.GetResult(), nil
 	}
-	open, err := opener.OpenSignal(s.GetName(), Result{Data: s.GetResult(), ContentType: s.GetContentType()})
-	return open.Data, err
+	opened, err := opener.OpenSignal(s.GetName(), Result{Data: s.GetResult(), ContentType: s.GetContentType()})
+	return opened.Data, err
 }
 
 func decodeSignal[T any](data []byte) (value T, err error) {
@@ -103,17 +103,17 @@ func readSignal[T any](_ context.Context, s *taskraftv1.Step) (Signal[T], error)
 // signalWait is a wait for a signal. It gets its index only when it is selected, so a wait that
 // loses a race leaves the signal to the next one.
 type signalWait struct {
-	timeout time.Duration
-	made    time.Time // history.seen when the handler made it
-	after   string    // history.lastRun then
-	check   func(*taskraftv1.Step) error
-	rejects bool // it answers the signals that it skips
+	timeout       time.Duration
+	createdAt     time.Time // history.lastSeenTime when the handler made it
+	afterStep     string    // history.lastRecordedName then
+	check         func(*taskraftv1.Step) error
+	rejectInvalid bool // it answers the signals that it skips
 }
 
 // awaitedSignal is a signal wait for which the task is suspended.
 type awaitedSignal struct {
-	park *taskraftv1.Park
-	made time.Time
+	park      *taskraftv1.Park
+	createdAt time.Time
 }
 
 // replaces reports whether an open timer of another length began just when the handler saw its last
@@ -123,64 +123,64 @@ func (s awaitedSignal) replaces(w *taskraftv1.StepWait) bool {
 	if w.GetUntil() != nil {
 		length = w.GetUntil().AsTime().Sub(w.GetSince().AsTime())
 	}
-	return w.GetSince().AsTime().Equal(s.made) && length != s.park.GetPatience().AsDuration()
+	return w.GetSince().AsTime().Equal(s.createdAt) && length != s.park.GetPatience().AsDuration()
 }
 
 type skippedSignal struct {
-	step    *taskraftv1.Step
-	why     error
-	rejects bool // as in signalWait
+	step          *taskraftv1.Step
+	err           error
+	rejectInvalid bool // as in signalWait
 }
 
-// inherited reports whether a timer that began at since belongs to an earlier wait for the same
+// isInheritedTimer reports whether a timer that began at since belongs to an earlier wait for the same
 // signal, which the handler has given up. Called with mu held.
-func (h *history) inherited(name string, since, made time.Time) bool {
-	return h.abandoned[name] && since.Before(made)
+func (h *history) isInheritedTimer(name string, since, createdAt time.Time) bool {
+	return h.abandoned[name] && since.Before(createdAt)
 }
 
-// nextSignal returns the step that ends a signal wait and its position, or nil. Called with mu held.
-func (h *history) nextSignal(c *choice, p *part) (*taskraftv1.Step, int) {
-	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.after}); ran != nil && ran.GetTime().AsTime().After(p.signal.made) {
-		p.signal.made = ran.GetTime().AsTime() // a kept handler learns late what a replay has seen
+// findNextSignal returns the step that ends a signal wait and its position, or nil. Called with mu held.
+func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
+	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.afterStep}); ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
+		p.signal.createdAt = ran.GetTime().AsTime() // a kept handler learns late what a replay has seen
 	}
-	id, left := idOf(p.park), p.signal.timeout
-	for id.index = max(h.received[id.name], c.next[id.name]); ; id.index++ {
-		put(&c.next, id.name, id.index+1)
-		put(&h.asked, id.name, max(h.asked[id.name], id.index+1))
-		s, at := h.find(id)
+	id, remaining := parkID(p.park), p.signal.timeout
+	for id.index = max(h.received[id.name], c.nextIndex[id.name]); ; id.index++ {
+		mapPut(&c.nextIndex, id.name, id.index+1)
+		mapPut(&h.examined, id.name, max(h.examined[id.name], id.index+1))
+		s, position := h.find(id)
 		if s == nil {
-			park := id.park()
+			park := id.toPark()
 			if p.signal.timeout > 0 {
-				park.Patience = durationpb.New(max(left, time.Millisecond))
+				park.Patience = durationpb.New(max(remaining, time.Millisecond))
 			}
-			c.signals = append(c.signals, awaitedSignal{park, p.signal.made})
+			c.signals = append(c.signals, awaitedSignal{park, p.signal.createdAt})
 			return nil, 0
 		}
 		timed := s.GetSince() != nil
-		inherited := timed && h.inherited(id.name, s.GetSince().AsTime(), p.signal.made)
+		inherited := timed && h.isInheritedTimer(id.name, s.GetSince().AsTime(), p.signal.createdAt)
 		if s.GetError() != "" {
 			if inherited {
 				continue
 			}
-			return s, at
+			return s, position
 		}
 		err := p.signal.check(s)
 		if err == nil {
-			return s, at
+			return s, position
 		}
-		c.skipped = append(c.skipped, skippedSignal{s, err, p.signal.rejects})
+		c.skipped = append(c.skipped, skippedSignal{s, err, p.signal.rejectInvalid})
 		if timed && !inherited {
-			left -= s.GetTime().AsTime().Sub(s.GetSince().AsTime())
+			remaining -= s.GetTime().AsTime().Sub(s.GetSince().AsTime())
 		}
 	}
 }
 
 // takeSkipped returns the signals that the choices have skipped, each once in an attempt. Called with mu held.
-func (h *history) takeSkipped(choices []choice) (fresh []skippedSignal) {
-	for _, c := range choices {
+func (h *history) takeSkipped(cases []selectCase) (fresh []skippedSignal) {
+	for _, c := range cases {
 		for _, s := range c.skipped {
-			if !h.logged[s.step] {
-				put(&h.logged, s.step, true)
+			if !h.reportedSkips[s.step] {
+				mapPut(&h.reportedSkips, s.step, true)
 				fresh = append(fresh, s)
 			}
 		}
@@ -191,11 +191,11 @@ func (h *history) takeSkipped(choices []choice) (fresh []skippedSignal) {
 // reportSkipped writes a line for each signal that could not be decoded, and rejects it if it is a request.
 func reportSkipped(ctx context.Context, skipped []skippedSignal) error {
 	for _, s := range skipped {
-		fmt.Fprintf(Output(ctx, Stderr), "skipped signal %q number %d, which cannot be decoded: %v\n", s.step.GetName(), s.step.GetIndex()+1, s.why)
-		if !s.rejects {
+		fmt.Fprintf(Output(ctx, Stderr), "skipped signal %q number %d, which cannot be decoded: %v\n", s.step.GetName(), s.step.GetIndex()+1, s.err)
+		if !s.rejectInvalid {
 			continue
 		}
-		if err := reject(ctx, s.step, "it cannot be decoded: "+s.why.Error()); err != nil {
+		if err := rejectRequest(ctx, s.step, "it cannot be decoded: "+s.err.Error()); err != nil {
 			return err
 		}
 	}

@@ -14,39 +14,39 @@ import (
 // holds: when another signal arrives first, the handler runs again, and MayFinish returns false. Call it just before
 // returning, and wait for the signal if it returns false. It needs feature level 5.
 func MayFinish(ctx context.Context, name string) (bool, error) {
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	if err == nil {
 		err = checkStepName(name)
 	}
 	if err == nil {
-		err = needLevel(ctx, feature.PendingSignals, "MayFinish")
+		err = requireLevel(ctx, feature.PendingSignals, "MayFinish")
 	}
 	if err != nil {
 		return false, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	none := h.sent[name] <= h.received[name]
-	put(&h.nonePending, name, none)
+	none := h.nextSignalIndex[name] <= h.received[name]
+	mapPut(&h.nonePending, name, none)
 	return none, nil
 }
 
 // reportSignals adds to a completion how far its handler has read its signals, and warns of the rest.
 func (h *history) reportSignals(ctx context.Context, c *taskraftv1.Completion) {
 	h.mu.Lock()
-	names := slices.AppendSeq(slices.Collect(maps.Keys(h.sent)), maps.Keys(h.nonePending))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(h.nextSignalIndex)), maps.Keys(h.nonePending))
 	slices.Sort(names)
-	var left []string
+	var unreceived []string
 	for _, name := range slices.Compact(names) {
 		c.Signals = append(c.Signals, &taskraftv1.ReceivedSignals{Name: name, Count: h.received[name], NonePending: h.nonePending[name]})
-		if h.sent[name] > h.received[name] && !h.nonePending[name] {
-			left = append(left, name)
+		if h.nextSignalIndex[name] > h.received[name] && !h.nonePending[name] {
+			unreceived = append(unreceived, name)
 		}
 	}
 	h.mu.Unlock()
-	if len(left) > 0 {
+	if len(unreceived) > 0 {
 		t := TaskOf(ctx)
-		fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without receiving the signals %q\n", left)
-		recorderOf(ctx).w.log.WarnContext(ctx, "signals not received", "worker", t.Worker, "task", t.ID, "signals", left)
+		fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without receiving the signals %q\n", unreceived)
+		recorderFrom(ctx).w.log.WarnContext(ctx, "signals not received", "worker", t.Worker, "task", t.ID, "signals", unreceived)
 	}
 }

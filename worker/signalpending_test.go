@@ -78,7 +78,7 @@ func TestUnreceivedSignalsStayInTheRecord(t *testing.T) {
 	}
 }
 
-func TestAChildCompensatesWhenItsParentFails(t *testing.T) {
+func TestChildCompensatesWhenParentIsCancelled(t *testing.T) {
 	m, booked := tasktest.Start(t), make(chan uint64, 1)
 	var refunds atomic.Int32
 	m.Work(worker.Config{Handlers: task.Handlers(
@@ -112,9 +112,9 @@ func TestAChildCompensatesWhenItsParentFails(t *testing.T) {
 	}
 }
 
-func TestAStepThatBecameAChildIsNotRepeated(t *testing.T) {
+func TestStepThatBecameChildIsNotRepeated(t *testing.T) {
 	m := tasktest.Start(t)
-	m.Work(worker.Config{Handlers: task.Handlers(twice, task.Handle(flow, func(ctx context.Context, both int) (string, error) {
+	m.Work(worker.Config{Handlers: task.Handlers(doubleChildRoute, task.Handle(flow, func(ctx context.Context, both int) (string, error) {
 		if both == 1 || worker.TaskOf(ctx).Attempt == 1 {
 			if _, err := worker.Step(ctx, "charge", func(context.Context) (int, error) { return 0, nil }); err != nil {
 				return "", err
@@ -134,7 +134,7 @@ func TestAStepThatBecameAChildIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestTheLastAttemptIsKnown(t *testing.T) {
+func TestIsLastAttempt(t *testing.T) {
 	m := tasktest.Start(t)
 	var mu sync.Mutex
 	got := ""

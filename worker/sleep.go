@@ -26,31 +26,31 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 // [Select], it is a durable timeout for the other futures.
 func StartSleep(ctx context.Context, name string, d time.Duration) *Future[time.Time] {
 	p := &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SLEEP, Name: name, Patience: durationpb.New(max(d, 0))}
-	h, err := historyOf(ctx)
+	h, err := ensureHistory(ctx)
 	if err == nil {
-		err = checkWait(ctx, name, d)
+		err = checkWaitDuration(ctx, name, d)
 	}
 	if err == nil {
-		_, err = h.take(idOf(p))
+		_, err = h.claimAndFind(parkID(p))
 	}
 	if err == nil {
-		err = h.start(ctx, name, p)
+		err = h.queueWaits(ctx, name, p)
 	}
 	if err != nil {
 		return FailedFuture[time.Time](err)
 	}
-	return Then(h.future(p), func(_ context.Context, done *taskraftv1.Step) (time.Time, error) {
+	return Then(h.newFuture(p), func(_ context.Context, done *taskraftv1.Step) (time.Time, error) {
 		return done.GetTime().AsTime(), nil
 	})
 }
 
-// checkWait rejects a duration that the masters would reject.
-func checkWait(ctx context.Context, name string, d time.Duration) error {
+// checkWaitDuration rejects a duration that the masters would reject.
+func checkWaitDuration(ctx context.Context, name string, d time.Duration) error {
 	switch {
 	case d > maxSleep:
 		return Permanent(fmt.Errorf("wait %q lasts %d days, want at most 100 years", name, d/(24*time.Hour)))
 	case d > maxBasicSleep:
-		return needWorkflows(ctx, "a wait of more than a year")
+		return requireWorkflows(ctx, "a wait of more than a year")
 	}
 	return nil
 }

@@ -18,19 +18,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// slotRig is a table of one worker in a synctest bubble. Tasks of the kind "hang"
+// slotFixture is a table of one worker in a synctest bubble. Tasks of the kind "hang"
 // return when the rig lets them, whatever becomes of their contexts.
-type slotRig struct {
+type slotFixture struct {
 	*worker
 	t       *testing.T
 	release chan struct{}
 }
 
-func inSlots(t *testing.T, slots int, test func(*slotRig)) {
+func withSlotFixture(t *testing.T, slots int, test func(*slotFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &slotRig{t: t, release: make(chan struct{}), worker: &worker{log: slog.New(slog.DiscardHandler), cfg: Config{ID: "w1", MaxResult: 100}}}
-		r.table = newTable(t.Context(), "w1", slots, func(a *attempt) report {
+		r := &slotFixture{t: t, release: make(chan struct{}), worker: &worker{log: slog.New(slog.DiscardHandler), cfg: Config{ID: "w1", MaxResult: 100}}}
+		r.table = newAttemptTable(t.Context(), "w1", slots, func(a *attempt) report {
 			var err error
 			switch a.task.Kind {
 			case "hang":
@@ -43,7 +43,7 @@ func inSlots(t *testing.T, slots int, test func(*slotRig)) {
 			case "cannot":
 				err = CannotRun(errors.New("no such program"))
 			}
-			return r.consider(a, reportOf(a, Result{}, err, 100))
+			return r.updateHealth(a, buildReport(a, Result{}, err, 100))
 		})
 		r.table.log = r.log
 		defer r.table.close(true)
@@ -53,19 +53,19 @@ func inSlots(t *testing.T, slots int, test func(*slotRig)) {
 }
 
 // assign gives the worker a task with a fence that is 100 higher than its id.
-func (r *slotRig) assign(id uint64, kind string, limit time.Duration, broadcast uint64) {
-	r.table.take(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{
-		Task: id, Fence: id + 100, Kind: kind, Attempt: 1, Timeout: durationpb.New(limit), Broadcast: broadcast,
+func (r *slotFixture) assign(id uint64, kind string, timeout time.Duration, broadcast uint64) {
+	r.table.applyMessage(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{
+		Task: id, Fence: id + 100, Kind: kind, Attempt: 1, Timeout: durationpb.New(timeout), Broadcast: broadcast,
 	}}}, nil)
 	synctest.Wait()
 }
 
-// want compares what was reported since the last call.
-func (r *slotRig) want(want ...sentReport) {
+// wantReports compares what was reported since the last call.
+func (r *slotFixture) wantReports(want ...sentReport) {
 	r.t.Helper()
 	synctest.Wait()
 	m, replies := &taskraftv1.WorkerMessage{}, &taskraftv1.MasterMessage{}
-	for _, a := range r.table.collect(nil) {
+	for _, a := range r.table.swapOutbox(nil) {
 		switch {
 		case a.complete != nil:
 			m.Completions = append(m.Completions, a.complete)
@@ -76,7 +76,7 @@ func (r *slotRig) want(want ...sentReport) {
 		}
 		replies.Outcomes = append(replies.Outcomes, &taskraftv1.OutcomeReply{Fence: a.task.Fence})
 	}
-	r.table.take(replies, nil)
+	r.table.applyMessage(replies, nil)
 	got := reportsIn(m)
 	slices.SortFunc(got, func(a, b sentReport) int { return cmp.Compare(a.Task, b.Task) })
 	if diff := gocmp.Diff(want, got); diff != "" {
@@ -86,7 +86,7 @@ func (r *slotRig) want(want ...sentReport) {
 
 // An assignment that finds no slot is handed back before its time has run out. Once
 // the handler in its way has returned, the slot works again.
-func TestHungHandlerCostsItsSlot(t *testing.T) {
+func TestHungHandlerOccupiesItsSlot(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		kind     string
@@ -94,16 +94,16 @@ func TestHungHandlerCostsItsSlot(t *testing.T) {
 		wait     time.Duration // for a slot
 		returned sentReport
 	}{
-		{"long limit", "hang", time.Minute, slotWait, sentReport{Task: 1, Verb: VerbComplete}},
+		{"long limit", "hang", time.Minute, slotWaitTimeout, sentReport{Task: 1, Verb: VerbComplete}},
 		{"short limit", "hang", 200 * time.Millisecond, 50 * time.Millisecond, sentReport{Task: 1, Verb: VerbComplete}},
-		{"goexit", "exit", time.Minute, slotWait, sentReport{Task: 1, Verb: VerbFail, Text: "the handler exited its goroutine"}},
+		{"goexit", "exit", time.Minute, slotWaitTimeout, sentReport{Task: 1, Verb: VerbFail, Text: "the handler exited its goroutine"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			inSlots(t, 1, func(r *slotRig) {
+			withSlotFixture(t, 1, func(r *slotFixture) {
 				r.assign(1, tt.kind, time.Hour, 0)
 				r.table.abort(101, ErrTimedOut)
 				r.table.abort(101, ErrTimedOut) // masters repeat it
-				time.Sleep(stuckAfter - 1)
+				time.Sleep(stuckThreshold - 1)
 				if got := r.table.stuckFences(); len(got) != 0 {
 					t.Errorf("stuck too early: %v", got)
 				}
@@ -114,17 +114,17 @@ func TestHungHandlerCostsItsSlot(t *testing.T) {
 				}
 				r.assign(2, "", tt.limit, 0)
 				time.Sleep(tt.wait - 1)
-				r.want()
+				r.wantReports()
 				time.Sleep(time.Nanosecond)
-				r.want(sentReport{Task: 2, Verb: VerbRelease})
+				r.wantReports(sentReport{Task: 2, Verb: VerbRelease})
 				r.assign(3, "", time.Minute, 0) // waits until there is a slot
 				r.release <- struct{}{}
-				r.want(tt.returned, sentReport{Task: 3, Verb: VerbComplete})
+				r.wantReports(tt.returned, sentReport{Task: 3, Verb: VerbComplete})
 				if got := r.table.stuckFences(); len(got) != 0 {
 					t.Errorf("stuck after its return: %v", got)
 				}
 				time.Sleep(time.Minute)
-				r.want()
+				r.wantReports()
 			})
 		})
 	}
@@ -132,14 +132,14 @@ func TestHungHandlerCostsItsSlot(t *testing.T) {
 
 // A handler that does not return is logged once, and so is its return.
 func TestHungHandlerIsLogged(t *testing.T) {
-	inSlots(t, 2, func(r *slotRig) {
+	withSlotFixture(t, 2, func(r *slotFixture) {
 		var out bytes.Buffer
 		r.table.log = slog.New(slog.NewTextHandler(&out, nil))
 		r.assign(1, "hang", time.Hour, 0)
 		r.assign(2, "hang", time.Hour, 0)
 		r.table.abort(101, ErrTimedOut)
 		r.table.abort(102, ErrTimedOut)
-		time.Sleep(2 * stuckAfter)
+		time.Sleep(2 * stuckThreshold)
 		r.release <- struct{}{} // one of them returns in time
 		time.Sleep(time.Minute)
 		r.release <- struct{}{}
@@ -154,49 +154,49 @@ func TestHungHandlerIsLogged(t *testing.T) {
 
 // Broadcasts go on beside the hung handler of one, and one at a time. They cost no slot.
 func TestHungBroadcast(t *testing.T) {
-	inSlots(t, 1, func(r *slotRig) {
+	withSlotFixture(t, 1, func(r *slotFixture) {
 		for id := range uint64(3) {
 			r.assign(id, "hang", time.Hour, 7)
 			r.table.abort(id+100, ErrTimedOut)
-			time.Sleep(stuckAfter)
+			time.Sleep(stuckThreshold)
 		}
 		r.assign(3, "hang", time.Minute, 8)
 		r.assign(4, "", time.Minute, 9) // has to wait
 		r.assign(5, "", time.Minute, 0)
-		time.Sleep(slotWait)
-		r.want(sentReport{Task: 4, Verb: VerbRelease}, sentReport{Task: 5, Verb: VerbComplete})
+		time.Sleep(slotWaitTimeout)
+		r.wantReports(sentReport{Task: 4, Verb: VerbRelease}, sentReport{Task: 5, Verb: VerbComplete})
 		if got := r.table.stuckFences(); len(got) != 0 {
 			t.Errorf("stuck: %v", got)
 		}
 		for range 4 {
 			r.release <- struct{}{}
 		}
-		r.want(sentReport{Task: 0, Verb: VerbComplete}, sentReport{Task: 1, Verb: VerbComplete}, sentReport{Task: 2, Verb: VerbComplete}, sentReport{Task: 3, Verb: VerbComplete})
-		if r.table.reserved.slots != 1 || r.table.reserved.size > 1 {
-			t.Errorf("%d goroutines for %d slots", r.table.reserved.size, r.table.reserved.slots)
+		r.wantReports(sentReport{Task: 0, Verb: VerbComplete}, sentReport{Task: 1, Verb: VerbComplete}, sentReport{Task: 2, Verb: VerbComplete}, sentReport{Task: 3, Verb: VerbComplete})
+		if r.table.broadcastPool.slots != 1 || r.table.broadcastPool.goroutines > 1 {
+			t.Errorf("%d goroutines for %d slots", r.table.broadcastPool.goroutines, r.table.broadcastPool.slots)
 		}
 	})
 }
 
 // What arrives after its time limit is handed back: its handler would have none.
-func TestAssignmentComesTooLate(t *testing.T) {
-	inSlots(t, 1, func(r *slotRig) {
+func TestExpiredAssignmentIsReleased(t *testing.T) {
+	withSlotFixture(t, 1, func(r *slotFixture) {
 		r.assign(1, "", 0, 0)
 		r.assign(2, "", -time.Second, 0)
-		r.want(sentReport{Task: 1, Verb: VerbRelease}, sentReport{Task: 2, Verb: VerbRelease})
+		r.wantReports(sentReport{Task: 1, Verb: VerbRelease}, sentReport{Task: 2, Verb: VerbRelease})
 	})
 }
 
 // A handler that returns soon after it was told to is not stuck.
 func TestStoppedHandlerIsNotStuck(t *testing.T) {
-	inSlots(t, 1, func(r *slotRig) {
+	withSlotFixture(t, 1, func(r *slotFixture) {
 		r.assign(1, "hang", time.Minute, 0)
 		before := r.table.slotState()
 		r.table.abort(101, ErrCancelled)
-		time.Sleep(stuckAfter / 2)
+		time.Sleep(stuckThreshold / 2)
 		r.release <- struct{}{}
 		time.Sleep(time.Minute)
-		r.want(sentReport{Task: 1, Verb: VerbComplete})
+		r.wantReports(sentReport{Task: 1, Verb: VerbComplete})
 		if after := r.table.slotState(); after != before {
 			t.Errorf("the state of the slots went from %+v to %+v", before, after)
 		}
@@ -206,23 +206,23 @@ func TestStoppedHandlerIsNotStuck(t *testing.T) {
 // The pauses of an unwell worker grow while it stays so, and shrink when it succeeds.
 // Meanwhile it runs nothing, and hands back what it is given at a slow rate.
 func TestUnwellWorkerPauses(t *testing.T) {
-	inSlots(t, 2, func(r *slotRig) {
+	withSlotFixture(t, 2, func(r *slotFixture) {
 		id := uint64(0)
 		pause := func(want time.Duration) {
 			t.Helper()
 			id++
 			r.assign(id, "unwell", time.Minute, 0)
-			r.want(sentReport{Task: id, Verb: VerbRelease, Text: "no memory", Hints: "UNWELL"})
-			if !r.table.slotState().refusing {
+			r.wantReports(sentReport{Task: id, Verb: VerbRelease, Text: "no memory", Hints: "UNWELL"})
+			if !r.table.slotState().unavailable {
 				t.Fatal("it takes tasks")
 			}
 			began := time.Now()
 			id++
 			r.assign(id, "", time.Minute, 0)
-			r.want()
-			time.Sleep(slotWait)
-			r.want(sentReport{Task: id, Verb: VerbRelease})
-			for r.table.slotState().refusing {
+			r.wantReports()
+			time.Sleep(slotWaitTimeout)
+			r.wantReports(sentReport{Task: id, Verb: VerbRelease})
+			for r.table.slotState().unavailable {
 				time.Sleep(10 * time.Millisecond)
 			}
 			if got := time.Since(began); got < want*3/4 || got > want*5/4+10*time.Millisecond {
@@ -235,13 +235,13 @@ func TestUnwellWorkerPauses(t *testing.T) {
 		for range 3 {
 			id++
 			r.assign(id, "", time.Minute, 0)
-			r.want(sentReport{Task: id, Verb: VerbComplete})
+			r.wantReports(sentReport{Task: id, Verb: VerbComplete})
 		}
 		pause(7500 * time.Millisecond)
 		for range 9 {
 			id++
 			r.assign(id, "", time.Minute, 0)
-			r.want(sentReport{Task: id, Verb: VerbComplete})
+			r.wantReports(sentReport{Task: id, Verb: VerbComplete})
 		}
 		pause(time.Second)
 	})
@@ -249,21 +249,21 @@ func TestUnwellWorkerPauses(t *testing.T) {
 
 // Masters that ignore why a task is handed back assign it again at once. Then it
 // fails, until the worker attaches again.
-func TestIgnoredHandback(t *testing.T) {
-	inSlots(t, 1, func(r *slotRig) {
+func TestCannotRunFailsIfMastersIgnoreReason(t *testing.T) {
+	withSlotFixture(t, 1, func(r *slotFixture) {
 		refused := func(id uint64) sentReport {
 			return sentReport{Task: id, Verb: VerbRelease, Text: "no such program", Hints: "CANNOT_RUN"}
 		}
 		for _, id := range []uint64{1, 2} {
 			r.assign(id, "cannot", time.Minute, 0)
-			r.want(refused(id))
+			r.wantReports(refused(id))
 		}
 		for _, id := range []uint64{1, 3} {
 			r.assign(id, "cannot", time.Minute, 0)
-			r.want(sentReport{Task: id, Verb: VerbFail, Text: "no such program"})
+			r.wantReports(sentReport{Task: id, Verb: VerbFail, Text: "no such program"})
 		}
-		r.table.fences()
+		r.table.prepareAttach()
 		r.assign(1, "cannot", time.Minute, 0)
-		r.want(refused(1))
+		r.wantReports(refused(1))
 	})
 }

@@ -1,34 +1,34 @@
 package worker
 
-// signal has the stream look for something to send.
-func (t *table) signal() {
+// wakeSender has the stream look for something to send.
+func (t *attemptTable) wakeSender() {
 	select {
 	case t.ready <- struct{}{}:
 	default:
 	}
 }
 
-// announce has the masters learn the state of the slots. Called with mu held.
-func (t *table) announce() {
-	t.signal()
-	t.notify()
+// announceSlotState has the masters learn the state of the slots. Called with mu held.
+func (t *attemptTable) announceSlotState() {
+	t.wakeSender()
+	t.notifyWaiters()
 }
 
 // slotState is what the masters are told of the slots besides their reports.
 type slotState struct {
-	refusing bool   // none takes a task: the worker drains, or pauses
-	stuck    uint64 // counts the changes of stuck
-	withheld int    // are other clusters' at the moment
-	repairs  uint64 // see repairs.found
+	unavailable   bool   // none takes a task: the worker drains, or pauses
+	stuckChanges  uint64 // counts the changes of stuck
+	withheld      int    // are other clusters' at the moment
+	repairedCount uint64 // see repairChecks.repairedCount
 }
 
-// state returns the state of the slots. Called with mu held.
-func (t *table) state() slotState {
-	return slotState{t.draining || t.paused, t.stuckChanges, t.withheld(), t.repairs.found}
+// slotStateLocked returns the state of the slots. Called with mu held.
+func (t *attemptTable) slotStateLocked() slotState {
+	return slotState{t.draining || t.paused, t.stuckChanges, t.withheldSlots(), t.repairs.repairedCount}
 }
 
-func (t *table) slotState() slotState {
+func (t *attemptTable) slotState() slotState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.state()
+	return t.slotStateLocked()
 }

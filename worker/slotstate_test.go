@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// hangs is a handler that does not care for its context.
-func hangs(begun chan<- struct{}, release <-chan struct{}) Handler {
+// hangingHandler is a handler that does not care for its context.
+func hangingHandler(begun chan<- struct{}, release <-chan struct{}) Handler {
 	return func(context.Context, *Task) (Result, error) {
 		begun <- struct{}{}
 		<-release
@@ -27,9 +27,9 @@ func hangs(begun chan<- struct{}, release <-chan struct{}) Handler {
 // A stuck slot is reported when it becomes stuck, with the next attach, and when it
 // is free again.
 func TestStuckSlotsAreReported(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
-	r := startWorker(t, ms, Config{Slots: 1, Default: hangs(begun, release)})
+	r := startWorker(t, ms, Config{Slots: 1, Default: hangingHandler(begun, release)})
 	sv := ms.accept()
 	sv.assign("", 1)
 	<-begun
@@ -37,7 +37,7 @@ func TestStuckSlotsAreReported(t *testing.T) {
 	if m := sv.recv(); !slices.Equal(m.GetStuck().GetFences(), []uint64{101}) {
 		t.Fatalf("sent %v, want the stuck slot", m)
 	}
-	sv.breakOff(unavailable)
+	sv.breakStream(errUnavailable)
 	sv = ms.accept()
 	if got := sv.attach.GetStuck(); !slices.Equal(got, []uint64{101}) {
 		t.Fatalf("attached with the stuck slots %v", got)
@@ -48,29 +48,29 @@ func TestStuckSlotsAreReported(t *testing.T) {
 		t.Fatalf("sent %v, want no stuck slot", m)
 	}
 	if len(reportsIn(m)) == 0 {
-		sv.reports(1)
+		sv.collectReports(1)
 	}
-	sv.outcome(taskraftv1.Outcome_STALE_TIMED_OUT, 1)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_STALE_TIMED_OUT, 1)
+	r.stopCleanly(sv)
 }
 
 // A drain does not wait for a handler whose result would not count.
-func TestStuckHandlerDoesNotHoldUpTheDrain(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestStuckHandlerDoesNotDelayDrain(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
 	defer close(release)
-	r := startWorker(t, ms, Config{DrainTimeout: time.Hour, StopGrace: time.Millisecond, Default: hangs(begun, release)})
+	r := startWorker(t, ms, Config{DrainTimeout: time.Hour, StopGrace: time.Millisecond, Default: hangingHandler(begun, release)})
 	sv := ms.accept()
 	sv.assign("", 1)
 	<-begun
 	r.stop()
 	sv.send(&taskraftv1.MasterMessage{Aborts: []*taskraftv1.Abort{{Task: 1, Fence: 101, Reason: "cancelled"}}})
-	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_TASK_CANCELLED, 1)
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.sendOutcomes(taskraftv1.Outcome_TASK_CANCELLED, 1)
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -78,10 +78,10 @@ func TestStuckHandlerDoesNotHoldUpTheDrain(t *testing.T) {
 // An unwell worker takes no more tasks before it hands one back, and attaches again to
 // have some. What it runs goes on.
 func TestUnwellWorkerAttachesAgain(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
 	r := startWorker(t, ms, Config{Handlers: map[string]Handler{
-		"hangs":  hangs(begun, release),
+		"hangs":  hangingHandler(begun, release),
 		"unwell": func(context.Context, *Task) (Result, error) { return Result{}, Unwell(errors.New("no memory")) },
 	}})
 	sv := ms.accept()
@@ -91,28 +91,28 @@ func TestUnwellWorkerAttachesAgain(t *testing.T) {
 	if m := sv.recv(); !m.GetDraining() || len(reportsIn(m)) != 0 {
 		t.Fatalf("sent %v first, want that it drains", m)
 	}
-	if diff := cmp.Diff([]sentReport{{2, VerbRelease, "no memory", "UNWELL"}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{2, VerbRelease, "no memory", "UNWELL"}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 2)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 2)
 	sv = ms.accept()
 	if got := sv.attach.GetHeld(); !slices.Equal(got, []uint64{101}) {
 		t.Fatalf("attached with %v", got)
 	}
 	close(release)
-	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbComplete}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbComplete}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	r.stopCleanly(sv)
 }
 
 // A worker that drains says so first on every stream. A result that is finished is
 // delivered, however often the worker is told to stop.
 func TestDrainOverSeveralStreams(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
-	r := startWorker(t, ms, Config{Default: hangs(begun, release)})
+	r := startWorker(t, ms, Config{Default: hangingHandler(begun, release)})
 	sv := ms.accept()
 	sv.assign("", 1)
 	<-begun
@@ -128,12 +128,12 @@ func TestDrainOverSeveralStreams(t *testing.T) {
 	if m := <-sv.in; !m.GetDraining() {
 		t.Fatalf("sent %v first, want that it drains", m)
 	}
-	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbComplete}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{Task: 1, Verb: VerbComplete}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1)
-	sv.goodbye()
-	if err := r.wantEnd(); err != nil {
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1)
+	sv.awaitGoodbye()
+	if err := r.awaitExit(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -142,8 +142,8 @@ func TestDrainOverSeveralStreams(t *testing.T) {
 // it takes tasks again after a pause.
 func TestPushWorkerIsDescribedAgain(t *testing.T) {
 	begun, release := make(chan struct{}, 1), make(chan struct{})
-	hang := hangs(begun, release)
-	r, ld := startPush(t, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
+	hang := hangingHandler(begun, release)
+	r, ld := startPushWorker(t, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
 		if task.ID == 2 {
 			return Result{}, Unwell(errors.New("no memory"))
 		}
@@ -152,7 +152,7 @@ func TestPushWorkerIsDescribedAgain(t *testing.T) {
 	again := func() *taskraftv1.Attach {
 		t.Helper()
 		for {
-			_, err := ld.Check(t.Context(), &taskraftv1.CheckRequest{Caller: ld.from, BootId: ld.boot, Wait: durationpb.New(testTimeout)})
+			_, err := ld.Check(t.Context(), &taskraftv1.CheckRequest{Caller: ld.from, BootId: ld.bootID, Wait: durationpb.New(testTimeout)})
 			if status.Code(err) == codes.Aborted {
 				return ld.describe()
 			} else if err != nil {
@@ -162,18 +162,18 @@ func TestPushWorkerIsDescribedAgain(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := ld.do(t.Context(), 101)
+		_, err := ld.doTask(t.Context(), 101)
 		done <- err
 	}()
 	<-begun
-	_, err := ld.StopTask(t.Context(), &taskraftv1.StopTaskRequest{Caller: ld.from, BootId: ld.boot, Abort: &taskraftv1.Abort{Task: 1, Fence: 101, Reason: "timed_out"}})
+	_, err := ld.StopTask(t.Context(), &taskraftv1.StopTaskRequest{Caller: ld.from, BootId: ld.bootID, Abort: &taskraftv1.Abort{Task: 1, Fence: 101, Reason: "timed_out"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := again().GetStuck(); !slices.Equal(got, []uint64{101}) {
 		t.Errorf("stuck: %v", got)
 	}
-	resp, err := ld.do(t.Context(), 102)
+	resp, err := ld.doTask(t.Context(), 102)
 	if err != nil || resp.GetRelease().GetReason() != taskraftv1.HandbackReason_UNWELL {
 		t.Errorf("got %v, %v", resp, err)
 	}
@@ -189,5 +189,5 @@ func TestPushWorkerIsDescribedAgain(t *testing.T) {
 		t.Error(err)
 	}
 	ld.check(&taskraftv1.OutcomeReply{Task: 1, Fence: 101}, &taskraftv1.OutcomeReply{Task: 2, Fence: 102})
-	leave(r, ld)
+	stopPushWorker(r, ld)
 }

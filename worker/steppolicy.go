@@ -31,8 +31,8 @@ type StepError struct {
 
 func (e *StepError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Step, e.Text) }
 
-// finalFailure is the result of the failed try after which a step gave up. All SDKs write it alike.
-const finalFailure = `{"final":true}`
+// finalFailureResult is the result of the failed try after which a step gave up. All SDKs write it alike.
+const finalFailureResult = `{"final":true}`
 
 // StepWith is [Step] with a retry policy. Failed tries are recorded, and do not count as failed
 // attempts of the task. The task is suspended during the backoff, which [RetryAfter] overrides.
@@ -42,44 +42,44 @@ func StepWith[T any](ctx context.Context, name string, policy StepPolicy, do fun
 	if policy.MaxAttempts < 0 || min(policy.BackoffBase, policy.BackoffMax, policy.Timeout) < 0 || max(policy.BackoffBase, policy.BackoffMax) > maxSleep {
 		return *new(T), Permanent(fmt.Errorf("the policy of step %q has a negative value, or a backoff of more than 100 years", name))
 	}
-	return step(ctx, name, &policy, do)
+	return runStep(ctx, name, &policy, do)
 }
 
 // backoff returns the delay after a number of earlier failures, with jitter.
-func (p *StepPolicy) backoff(earlier int) time.Duration {
+func (p *StepPolicy) backoff(earlierFailures int) time.Duration {
 	d := cmp.Or(p.BackoffBase, time.Second)
-	most := cmp.Or(p.BackoffMax, max(d, 10*time.Minute))
-	for ; earlier > 0 && d < most; earlier-- {
+	maxDelay := cmp.Or(p.BackoffMax, max(d, 10*time.Minute))
+	for ; earlierFailures > 0 && d < maxDelay; earlierFailures-- {
 		d *= 2
 	}
-	return min(time.Duration(float64(min(d, most))*(0.8+0.4*rand.Float64())), maxSleep)
+	return min(time.Duration(float64(min(d, maxDelay))*(0.8+0.4*rand.Float64())), maxSleep)
 }
 
-// try replays the failed tries of a step, and then runs do unless the step is recorded.
-func (h *history) try(ctx context.Context, name string, policy *StepPolicy, recorded bool, do func(context.Context) error) error {
+// runTries replays the failed tries of a step, and then runs do unless the step is recorded.
+func (h *history) runTries(ctx context.Context, name string, policy *StepPolicy, recorded bool, do func(context.Context) error) error {
 	h.mu.Lock()
-	first, closed := h.tries[name], sagaOf(ctx).closed()
+	first, sagaStopped := h.nextTryIndex[name], sagaFrom(ctx).isStopped()
 	h.mu.Unlock()
 	index := first
 	for ; ; index++ {
-		failure, at := h.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
+		failure, position := h.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
 		if failure == nil {
 			break
 		}
-		if string(failure.GetResult()) == finalFailure {
+		if string(failure.GetResult()) == finalFailureResult {
 			text, _, _ := strings.Cut(failure.GetError(), stackHeading)
-			return h.giveUp(name, index, text, at)
+			return h.failStep(name, index, text, position)
 		}
 	}
 	if recorded {
 		return nil
 	}
-	if closed && ctx.Value(stepKey{}) == nil { // the branch ends, and Saga.Finish takes over
+	if sagaStopped && ctx.Value(stepNameKey{}) == nil { // the branch ends, and Saga.Finish takes over
 		return &parkError{name: name}
 	}
 	if policy == nil {
-		err := h.run(ctx, name, 0, do)
-		h.noteFailure(name, index, err)
+		err := h.runOnce(ctx, name, 0, do)
+		h.trackUnrecordedFailure(name, index, err)
 		return err
 	}
 	failed := int(index - first)
@@ -88,31 +88,31 @@ func (h *history) try(ctx context.Context, name string, policy *StepPolicy, reco
 			return err
 		}
 	}
-	if err := needWorkflows(ctx, "a step's retry policy"); err != nil {
+	if err := requireWorkflows(ctx, "a step's retry policy"); err != nil {
 		return err
 	}
 	ran := false
-	err := h.run(ctx, name, policy.Timeout, func(ctx context.Context) error {
+	err := h.runOnce(ctx, name, policy.Timeout, func(ctx context.Context) error {
 		ran = true
 		return do(ctx)
 	})
-	if err == nil || !ran || interrupted(ctx, err) {
+	if err == nil || !ran || isInterruption(ctx, err) {
 		return err
 	}
 	if _, ok := errors.AsType[*encodeError](err); ok {
-		h.noteFailure(name, index, err)
+		h.trackUnrecordedFailure(name, index, err)
 		return err
 	}
 	final := IsPermanent(err) || failed+1 >= cmp.Or(policy.MaxAttempts, 3)
 	t := TaskOf(ctx)
-	recorderOf(ctx).w.log.WarnContext(ctx, "step failed", "worker", t.Worker, "task", t.ID, "step", name, "try", failed+1, "type", fmt.Sprintf("%T", err), "err", err)
-	described := h.describe(err)
+	recorderFrom(ctx).w.log.WarnContext(ctx, "step failed", "worker", t.Worker, "task", t.ID, "step", name, "try", failed+1, "type", fmt.Sprintf("%T", err), "err", err)
+	described := h.formatFailure(err)
 	text, _, _ := strings.Cut(described, stackHeading)
 	if err := h.recordFailure(ctx, name, index, described, final); err != nil {
 		return err
 	}
 	if final {
-		return h.giveUp(name, index, text, len(h.steps))
+		return h.failStep(name, index, text, len(h.steps))
 	}
 	delay := policy.backoff(failed)
 	if r, ok := errors.AsType[retryError](err); ok {
@@ -124,112 +124,112 @@ func (h *history) try(ctx context.Context, name string, policy *StepPolicy, reco
 const (
 	// stackHeading separates the text of a failed try from its stack trace. All SDKs write it alike.
 	stackHeading = "\n\nStack trace:\n"
-	// maxTracedBytes is the size of a history up to which it takes stack traces.
-	maxTracedBytes = 256 << 10
+	// maxTracedHistoryBytes is the size of a history up to which it takes stack traces.
+	maxTracedHistoryBytes = 256 << 10
 )
 
-// describe returns the text of a failed try, with the stack trace of an error that prints one for %+v.
-func (h *history) describe(err error) string {
-	text := cmp.Or(trim(err.Error(), maxError), "error")
+// formatFailure returns the text of a failed try, with the stack trace of an error that prints one for %+v.
+func (h *history) formatFailure(err error) string {
+	text := cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error")
 	traced, ok := errors.AsType[interface {
 		error
 		fmt.Formatter
 	}](err)
 	h.mu.Lock()
-	room := h.size.bytes-h.size.earlyBytes < maxTracedBytes && len(text)+len(stackHeading) < maxError
+	fits := h.size.bytes-h.size.earlyBytes < maxTracedHistoryBytes && len(text)+len(stackHeading) < maxErrorBytes
 	h.mu.Unlock()
-	if !ok || !room {
+	if !ok || !fits {
 		return text
 	}
-	return trim(fmt.Sprintf("%s%s%T: %+v", text, stackHeading, traced, traced), maxError)
+	return truncateUTF8(fmt.Sprintf("%s%s%T: %+v", text, stackHeading, traced, traced), maxErrorBytes)
 }
 
-// run calls a step's function once.
-func (h *history) run(ctx context.Context, name string, timeout time.Duration, do func(context.Context) error) (err error) {
-	if recorderOf(ctx).rehearsal != nil {
-		return h.rehearseStep(ctx, name)
+// runOnce calls a step's function once.
+func (h *history) runOnce(ctx context.Context, name string, timeout time.Duration, do func(context.Context) error) (err error) {
+	if recorderFrom(ctx).replay != nil {
+		return h.simulateStep(ctx, name)
 	}
-	ctx, release := despiteSuspension(ctx)
+	ctx, release := withoutParkCancel(ctx)
 	defer release()
-	if err := h.begin(ctx, name); err != nil {
+	if err := h.beginStep(ctx, name); err != nil {
 		return err
 	}
-	defer func() { h.end(name, err) }()
-	running := &recorderOf(ctx).w.running
+	defer func() { h.endStep(name, err) }()
+	running := &recorderFrom(ctx).w.runningSteps
 	defer running.remove(running.add(TaskOf(ctx), name))
 	if timeout == 0 {
 		return h.callStep(ctx, name, do)
 	}
-	late := fmt.Errorf("timed out after %v", timeout)
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, late)
+	errTimeout := fmt.Errorf("timed out after %v", timeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
 	defer cancel()
-	if err = h.callStep(ctx, name, do); errors.Is(err, context.DeadlineExceeded) && context.Cause(ctx) == late {
-		return late
+	if err = h.callStep(ctx, name, do); errors.Is(err, context.DeadlineExceeded) && context.Cause(ctx) == errTimeout {
+		return errTimeout
 	}
 	return err
 }
 
-// interrupted reports whether an error concerns the attempt or the worker, rather than the step.
-func interrupted(ctx context.Context, err error) bool {
-	if ctx.Err() != nil && !isParked(context.Cause(ctx)) || lifeOf(ctx).Err() != nil {
+// isInterruption reports whether an error concerns the attempt or the worker, rather than the step.
+func isInterruption(ctx context.Context, err error) bool {
+	if ctx.Err() != nil && !isParked(context.Cause(ctx)) || handlerContext(ctx).Err() != nil {
 		return true
 	}
 	_, snoozed := errors.AsType[snoozeError](err)
-	return isParked(err) || (!IsPermanent(err) && (snoozed || errors.Is(err, ErrLost) || handbackReason(err) != 0))
+	return isParked(err) || (!IsPermanent(err) && (snoozed || errors.Is(err, ErrLost) || releaseReason(err) != 0))
 }
 
-// noteFailure keeps a step's error that is not recorded, for a saga and for the suspension.
-func (h *history) noteFailure(name string, index uint32, err error) {
+// trackUnrecordedFailure keeps a step's error that is not recorded, for a saga and for the suspension.
+func (h *history) trackUnrecordedFailure(name string, index uint32, err error) {
 	if err == nil || isParked(err) {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if _, ok := errors.AsType[*encodeError](err); !ok { // a policy would not help
-		h.unrecorded = append(h.unrecorded, name)
+		h.unrecordedFailures = append(h.unrecordedFailures, name)
 	}
 	if IsPermanent(err) {
-		put(&h.permanent, name, cmp.Or(trim(err.Error(), maxError), "error"))
-		put(&h.tries, name, index)
+		mapPut(&h.permanentErrors, name, cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error"))
+		mapPut(&h.nextTryIndex, name, index)
 	}
 	h.stepErr = err
 	h.sawFailure = true
 	if h.dropped || len(h.blocked) > 0 {
-		put(&h.hidden, name, err)
+		mapPut(&h.hiddenErrors, name, err)
 	}
 }
 
 func (h *history) recordFailure(ctx context.Context, name string, index uint32, text string, final bool) error {
 	failure := &taskraftv1.StepDone{Name: name, Index: index, Error: text}
 	if final {
-		failure.Result = []byte(finalFailure)
+		failure.Result = []byte(finalFailureResult)
 	}
 	if h.isNested(name) {
-		failure.ContentType = nestedStepType
+		failure.ContentType = nestedStepContentType
 	}
 	h.mu.Lock()
-	h.count++
+	h.stepCount++
 	h.mu.Unlock()
-	_, err := h.record(ctx, failure)
+	_, err := h.recordStep(ctx, failure)
 	return err
 }
 
-// giveUp returns the error of a step after its last try. Calling the step again begins a new series.
-func (h *history) giveUp(name string, index uint32, text string, position int) error {
+// failStep returns the error of a step after its last try. Calling the step again begins a new series.
+func (h *history) failStep(name string, index uint32, text string, position int) error {
 	err := Permanent(&StepError{Step: name, Text: text})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	put(&h.tries, name, index+1)
-	h.seeFailure(position)
+	mapPut(&h.nextTryIndex, name, index+1)
+	h.observeFailure(position)
 	if h.allowAll {
-		put(&h.hidden, name, err)
+		mapPut(&h.hiddenErrors, name, err)
 	}
 	return err
 }
 
 // backOff waits after the failed try with this index.
 func (h *history) backOff(ctx context.Context, name string, index uint32, d time.Duration) error {
-	if err := checkWait(ctx, name, d); err != nil {
+	if err := checkWaitDuration(ctx, name, d); err != nil {
 		return err
 	}
 	p := &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_BACKOFF, Name: name, Index: index, Patience: durationpb.New(max(d, 0))}

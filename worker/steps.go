@@ -25,26 +25,26 @@ import (
 // each and 64 MiB in total; see [Restart]. Step results count towards the queue's byte limit, and
 // are deleted when the task succeeds.
 func Step[T any](ctx context.Context, name string, do func(context.Context) (T, error)) (T, error) {
-	return step(ctx, name, nil, do)
+	return runStep(ctx, name, nil, do)
 }
 
-func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(context.Context) (T, error)) (out T, err error) {
-	h, err := historyOf(ctx)
+func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do func(context.Context) (T, error)) (out T, err error) {
+	h, err := ensureHistory(ctx)
 	if err != nil {
 		return out, err
 	}
 	op := h.beginOperation(ctx)
 	defer op.end()
-	ctx = op.enter(ctx)
+	ctx = op.innerContext(ctx)
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
-	done, err := h.take(id)
+	done, err := h.claimAndFind(id)
 	if err != nil {
 		return out, err
 	}
-	h.noteNesting(ctx, name)
-	defer h.enter(ctx, name)()
+	h.recordNesting(ctx, name)
+	defer h.enterSagas(ctx, name)()
 	var data []byte
-	err = h.try(ctx, name, policy, done != nil, func(ctx context.Context) (err error) {
+	err = h.runTries(ctx, name, policy, done != nil, func(ctx context.Context) (err error) {
 		if out, err = do(ctx); err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(c
 	})
 	switch {
 	case err != nil:
-		h.giveBack(id)
+		h.unclaim(id)
 		if policy != nil { // a replay has no value either
 			out = *new(T)
 		}
@@ -67,17 +67,17 @@ func step[T any](ctx context.Context, name string, policy *StepPolicy, do func(c
 		}
 		defer h.awaitTurn(position)
 		h.mu.Lock()
-		h.lastRun = name
+		h.lastRecordedName = name
 		h.mu.Unlock()
-		return readStep[T](name, Result{Data: data}, nil)
+		return decodeStepResult[T](name, Result{Data: data}, nil)
 	}
 	h.mu.Lock()
-	h.see(done)
-	position := h.position[id]
+	h.observeStep(done)
+	position := h.positions[id]
 	h.mu.Unlock()
 	defer h.awaitTurn(position)
-	left, err := sealerOf(ctx).OpenStep(Result{Data: done.GetResult(), ContentType: done.GetContentType()})
-	return readStep[T](name, left, err)
+	opened, err := sealerFrom(ctx).OpenStep(Result{Data: done.GetResult(), ContentType: done.GetContentType()})
+	return decodeStepResult[T](name, opened, err)
 }
 
 // encodeError reports that a step has had its effect, but its result cannot be recorded. That is not
@@ -93,66 +93,66 @@ func (e *encodeError) Error() string {
 
 func (e *encodeError) Unwrap() error { return e.err }
 
-// begin prepares for a step's function to run. It checks the limits, tells the masters what they
+// beginStep prepares for a step's function to run. It checks the limits, tells the masters what they
 // must know first, and starts the timers and child tasks that would otherwise wait for the step. The
 // caller must call end.
-func (h *history) begin(ctx context.Context, name string) error {
+func (h *history) beginStep(ctx context.Context, name string) error {
 	if err := h.admitStep(ctx, name); err != nil {
 		return err
 	}
-	if err := h.checkType(ctx, stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}, claimWait); err != nil {
+	if err := h.checkStepType(ctx, stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}, claimTimeout); err != nil {
 		return err
 	}
 	if err := h.applyCancels(ctx, name); err != nil {
 		return err
 	}
-	if err := h.reserve(ctx, name, 1); err != nil {
+	if err := h.reserveSteps(ctx, name, 1); err != nil {
 		return err
 	}
 	h.mu.Lock()
-	h.running++
-	unrecorded := h.unrecorded
-	h.unrecorded = nil
+	h.runningCount++
+	unrecorded := h.unrecordedFailures
+	h.unrecordedFailures = nil
 	h.mu.Unlock()
 	for _, failed := range unrecorded {
 		if failed != name { // a fallback: both steps may have their effect
 			fmt.Fprintf(Output(ctx, Stderr), "step %q failed and runs again in a replay, even after step %q: give it a retry policy\n", failed, name)
 		}
 	}
-	err := h.markStart(ctx, name)
+	err := h.markStepStart(ctx, name)
 	if err == nil {
-		err = h.flush(ctx)
+		err = h.flushWaits(ctx)
 	}
 	if err != nil {
-		h.end(name, err)
+		h.endStep(name, err)
 		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	put(&h.failedBefore, name, h.failed)
+	mapPut(&h.failedTriesAtStart, name, h.failedTryCount)
 	return nil
 }
 
-// end notes that a step's function has returned.
-func (h *history) end(name string, err error) {
+// endStep notes that a step's function has returned.
+func (h *history) endStep(name string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.running--
+	h.runningCount--
 	if h.dropped {
 		h.quietSince = time.Now()
 	}
-	delete(h.permanent, name)
-	delete(h.hidden, name)
+	delete(h.permanentErrors, name)
+	delete(h.hiddenErrors, name)
 	if err != nil {
-		h.count--
+		h.stepCount--
 	}
 }
 
-// record has the masters record a step, or a failed try of one, and returns its position in the history.
-func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) (position int, err error) {
+// recordStep has the masters record a step, or a failed try of one, and returns its position in the history.
+func (h *history) recordStep(ctx context.Context, step *taskraftv1.StepDone) (position int, err error) {
 	defer h.beginOperation(ctx).end()
 	result := step.GetResult()
-	if err := h.storeStep(ctx, step); err != nil {
+	if err := h.uploadStepIfLarge(ctx, step); err != nil {
 		return 0, err
 	}
 	t := TaskOf(ctx)
@@ -162,18 +162,18 @@ func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) (positi
 	if !h.kept.hasAttempt() {
 		return 0, h.admit(ctx, step.GetName())
 	}
-	if before, ran := h.failedBefore[step.GetName()]; ran {
-		step.ConcurrentFailures = h.failed - before
-		delete(h.failedBefore, step.GetName())
-		h.describeTry(step)
+	if before, ran := h.failedTriesAtStart[step.GetName()]; ran {
+		step.ConcurrentFailures = h.failedTryCount - before
+		delete(h.failedTriesAtStart, step.GetName())
+		h.setElapsed(step)
 	}
 	if step.GetError() != "" {
-		h.failed++
+		h.failedTryCount++
 	}
 	index := len(h.recorded)
-	h.recorded = append(h.recorded, recordedStep(step, result))
+	h.recorded = append(h.recorded, toHistoryStep(step, result))
 	h.size.add(h.recorded[index])
-	pending := recorderOf(ctx).enqueue(step)
+	pending := recorderFrom(ctx).enqueue(step)
 	h.mu.Unlock()
 	err = pending.wait(ctx)
 	h.mu.Lock()
@@ -181,12 +181,12 @@ func (h *history) record(ctx context.Context, step *taskraftv1.StepDone) (positi
 		h.recorded[index] = nil
 		return 0, err
 	}
-	attemptOf(ctx).progressed.Store(true)
+	attemptFrom(ctx).progressed.Store(true)
 	return len(h.steps) + index, nil
 }
 
-// recordedStep returns a step as a replay gets it, apart from its times.
-func recordedStep(done *taskraftv1.StepDone, result []byte) *taskraftv1.Step {
+// toHistoryStep returns a step as a replay gets it, apart from its times.
+func toHistoryStep(done *taskraftv1.StepDone, result []byte) *taskraftv1.Step {
 	s := &taskraftv1.Step{
 		Kind: taskraftv1.StepKind_STEP_RUN, Name: done.GetName(), Index: done.GetIndex(), Error: done.GetError(),
 		Result: result, ResultBlob: done.GetResultBlob(), ContentType: done.GetContentType(),
@@ -203,20 +203,20 @@ func recordedStep(done *taskraftv1.StepDone, result []byte) *taskraftv1.Step {
 func (h *history) recordResult(ctx context.Context, name string, data []byte) (position int, err error) {
 	result := Result{Data: data, ContentType: "application/json"}
 	if h.isNested(name) {
-		result.ContentType = nestedStepType
+		result.ContentType = nestedStepContentType
 	}
-	left, err := sealerOf(ctx).SealStep(result)
+	sealed, err := sealerFrom(ctx).SealStep(result)
 	if err != nil {
 		return 0, Permanent(fmt.Errorf("step %q: %w", name, err))
 	}
-	return h.record(ctx, &taskraftv1.StepDone{Name: name, Result: left.Data, ContentType: left.ContentType})
+	return h.recordStep(ctx, &taskraftv1.StepDone{Name: name, Result: sealed.Data, ContentType: sealed.ContentType})
 }
 
-// readStep decodes the result of a recorded step.
-func readStep[T any](name string, left Result, err error) (T, error) {
+// decodeStepResult decodes the result of a recorded step.
+func decodeStepResult[T any](name string, result Result, err error) (T, error) {
 	var out T
-	if err == nil && len(left.Data) > 0 {
-		err = json.Unmarshal(left.Data, &out)
+	if err == nil && len(result.Data) > 0 {
+		err = json.Unmarshal(result.Data, &out)
 	}
 	if err != nil {
 		err = Permanent(fmt.Errorf("read the saved result of step %q: %w", name, err))
@@ -224,11 +224,11 @@ func readStep[T any](name string, left Result, err error) (T, error) {
 	return out, err
 }
 
-// despiteSuspension returns a context that ends with ctx, unless the cause is ErrParked. An errgroup
+// withoutParkCancel returns a context that ends with ctx, unless the cause is ErrParked. An errgroup
 // cancels its context when one branch is suspended, which must not break off the steps of the others.
-func despiteSuspension(ctx context.Context) (context.Context, context.CancelFunc) {
-	attempt := lifeOf(ctx)
-	if ctx == attempt || ctx.Done() == attempt.Done() {
+func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc) {
+	handlerCtx := handlerContext(ctx)
+	if ctx == handlerCtx || ctx.Done() == handlerCtx.Done() {
 		return ctx, func() {}
 	}
 	out, expire := context.WithoutCancel(ctx), context.CancelFunc(func() {})
@@ -241,16 +241,16 @@ func despiteSuspension(ctx context.Context) (context.Context, context.CancelFunc
 		out, expire = context.WithDeadlineCause(out, deadline, cause)
 	}
 	out, cancel := context.WithCancelCause(out)
-	follow := func() {
+	propagate := func() {
 		expiresItself := hasDeadline && ctx.Err() == context.DeadlineExceeded
-		if why := context.Cause(ctx); why != nil && !expiresItself && !isParked(why) {
-			cancel(why)
+		if cause := context.Cause(ctx); cause != nil && !expiresItself && !isParked(cause) {
+			cancel(cause)
 		}
 	}
-	follow()
-	stop, stopAttempt := context.AfterFunc(ctx, follow), context.AfterFunc(attempt, func() {
+	propagate()
+	stop, stopAttempt := context.AfterFunc(ctx, propagate), context.AfterFunc(handlerCtx, func() {
 		if isParked(context.Cause(ctx)) {
-			cancel(context.Cause(attempt))
+			cancel(context.Cause(handlerCtx))
 		}
 	})
 	return out, func() {
@@ -261,26 +261,26 @@ func despiteSuspension(ctx context.Context) (context.Context, context.CancelFunc
 	}
 }
 
-type stepKey struct{}
+type stepNameKey struct{}
 
 // StepKey returns an idempotency key for the current step, for use with payment APIs and the like.
 // It is unique to the step, and the same in every attempt, even after a manual retry. Only [Restart]
 // and a retry from a step give new keys. Outside a [Step], it returns a key for the whole task,
 // which changes only when a retry changes the payload.
 func StepKey(ctx context.Context) string {
-	a := attemptOf(ctx)
+	a := attemptFrom(ctx)
 	if a == nil {
 		return ""
 	}
 	key := strconv.FormatUint(a.task.ID, 10) + "-" + strconv.FormatInt(a.task.SubmitTime.UnixNano(), 36)
-	name, ok := ctx.Value(stepKey{}).(string)
+	name, ok := ctx.Value(stepNameKey{}).(string)
 	if !ok {
 		if a.revision > 0 {
 			key += "-p" + strconv.FormatUint(uint64(a.revision), 10)
 		}
 		return key
 	}
-	if round := a.steps.Load().round; round > 0 {
+	if round := a.history.Load().round; round > 0 {
 		key += "-r" + strconv.FormatUint(uint64(round), 10)
 	}
 	return key + "/" + name

@@ -17,19 +17,19 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// journal notes what handlers have really done.
-type journal struct {
-	mu   sync.Mutex
-	done map[string]int
+// effectCounter notes what handlers have really done.
+type effectCounter struct {
+	mu     sync.Mutex
+	counts map[string]int
 }
 
-func (j *journal) note(what string) {
+func (j *effectCounter) record(effect string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.done == nil {
-		j.done = make(map[string]int)
+	if j.counts == nil {
+		j.counts = make(map[string]int)
 	}
-	j.done[what]++
+	j.counts[effect]++
 }
 
 type (
@@ -50,19 +50,19 @@ func TestSteps(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	var did journal
+	var did effectCounter
 	keys := make(chan string, 10)
 	handler := func(ctx context.Context, o order) (string, error) {
-		did.note("start")
+		did.record("start")
 		paid, err := worker.Step(ctx, "pay", func(ctx context.Context) (int, error) {
-			did.note("pay")
+			did.record("pay")
 			keys <- worker.StepKey(ctx)
 			return 42, nil
 		})
 		if err != nil {
 			return "", err
 		}
-		if _, err := worker.Step(ctx, "break", func(context.Context) (bool, error) { did.note("break"); return true, nil }); err != nil {
+		if _, err := worker.Step(ctx, "break", func(context.Context) (bool, error) { did.record("break"); return true, nil }); err != nil {
 			return "", err
 		}
 		if worker.TaskOf(ctx).Attempt == 1 {
@@ -89,7 +89,7 @@ func TestSteps(t *testing.T) {
 		return strings.Repeat(yes.By+" ", pages) + string(rune('0'+paid%10)), nil
 	}
 	m.Work(worker.Config{Slots: 1, Handlers: task.Handlers(task.Handle(ship, handler), task.Handle(print, func(_ context.Context, text string) (int, error) {
-		if did.note("print " + text); text == "" {
+		if did.record("print " + text); text == "" {
 			return 0, worker.Permanent(errors.New("an empty page"))
 		}
 		return 2, nil
@@ -121,17 +121,17 @@ func TestSteps(t *testing.T) {
 	did.mu.Lock()
 	defer did.mu.Unlock()
 	for _, once := range []string{"pay", "break", "print tea", "print "} {
-		if did.done[once] != 1 {
-			t.Error(invariant.Violation("S23", "%s was done %d times", once, did.done[once]))
+		if did.counts[once] != 1 {
+			t.Error(invariant.Violation("S23", "%s was done %d times", once, did.counts[once]))
 		}
 	}
-	if key := <-keys; !strings.HasSuffix(key, "/pay") || did.done["start"] < 6 {
-		t.Errorf("key %q, %d starts", key, did.done["start"])
+	if key := <-keys; !strings.HasSuffix(key, "/pay") || did.counts["start"] < 6 {
+		t.Errorf("key %q, %d starts", key, did.counts["start"])
 	}
 }
 
 // What cannot be a step ends the task with the reason, and nothing waits for ever.
-func TestStepsThatCannotBe(t *testing.T) {
+func TestInvalidStepsFailPermanently(t *testing.T) {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 	}
 	defer m.Close()
 	const n = 20
-	var did journal
+	var did effectCounter
 	var under sync.WaitGroup
 	under.Add(n)
 	pay := task.Define[int, int]("pay")
@@ -204,7 +204,7 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 		patient, cancel := context.WithCancel(ctx)
 		defer cancel()
 		return worker.Step(patient, "pay", func(ctx context.Context) (int, error) {
-			if did.note(strconv.Itoa(i)); first {
+			if did.record(strconv.Itoa(i)); first {
 				under.Done()
 				if i%2 == 0 {
 					cancel()
@@ -242,7 +242,7 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 	}
 	did.mu.Lock()
 	defer did.mu.Unlock()
-	for i, times := range did.done {
+	for i, times := range did.counts {
 		if times != 1 {
 			t.Error(invariant.Violation("S23", "%s was paid %d times", i, times))
 		}

@@ -19,12 +19,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-var unavailable = status.Error(codes.Unavailable, "connection reset")
+var errUnavailable = status.Error(codes.Unavailable, "connection reset")
 
 // The outcome is lost with the stream: the next attach lists the fence, the result
 // is offered again, and the handler runs once.
-func TestLostOutcomeIsAskedForAgain(t *testing.T) {
-	ms := newMasters(t, 2)
+func TestReportIsResentAfterLostOutcome(t *testing.T) {
+	ms := newFakeMasters(t, 2)
 	var ran atomic.Int32
 	r := startWorker(t, ms, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
 		ran.Add(1)
@@ -32,8 +32,8 @@ func TestLostOutcomeIsAskedForAgain(t *testing.T) {
 	}})
 	sv := ms.accept()
 	sv.assign("", 1, 2)
-	want := sv.reports(2)
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 2)
+	want := sv.collectReports(2)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 2)
 	r.wantSettled(Settled{Task: 2, Fence: 102, Attempt: 1, Queue: "q", Verb: VerbComplete, Outcome: taskraftv1.Outcome_ACCEPTED})
 	ms.Lead(ms.Masters[1])
 
@@ -42,21 +42,21 @@ func TestLostOutcomeIsAskedForAgain(t *testing.T) {
 		t.Fatalf("attached at %s with %v", sv.master.Name, sv.attach.GetHeld())
 	}
 	sv.assign("", 1) // a master repeats it when a reply may have been lost; the worker ignores it
-	if diff := cmp.Diff(want[:1], sv.reports(1)); diff != "" {
+	if diff := cmp.Diff(want[:1], sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
 	sv.send(&taskraftv1.MasterMessage{Aborts: []*taskraftv1.Abort{{Task: 1, Fence: 101, Reason: "lost"}}})
-	sv.outcome(taskraftv1.Outcome_DUPLICATE, 1)
+	sv.sendOutcomes(taskraftv1.Outcome_DUPLICATE, 1)
 	r.wantSettled(Settled{Task: 1, Fence: 101, Attempt: 1, Queue: "q", Verb: VerbComplete, Outcome: taskraftv1.Outcome_DUPLICATE})
 	if n := ran.Load(); n != 2 {
 		t.Fatalf("handlers ran %d times, want 2", n)
 	}
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
 // H10: handlers go on while no master answers, and their results wait.
-func TestH10(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestHandlersContinueWithoutMaster(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}), make(chan struct{})
 	r := startWorker(t, ms, Config{Default: func(ctx context.Context, task *Task) (Result, error) {
 		close(begun)
@@ -77,16 +77,16 @@ func TestH10(t *testing.T) {
 	if !slices.Equal(sv.attach.GetHeld(), []uint64{101}) {
 		t.Fatalf("attached with %v", sv.attach.GetHeld())
 	}
-	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "work", ""}}, sv.reports(1)); diff != "" {
+	if diff := cmp.Diff([]sentReport{{1, VerbComplete, "work", ""}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.outcome(taskraftv1.Outcome_STALE_REASSIGNED, 1)
+	sv.sendOutcomes(taskraftv1.Outcome_STALE_REASSIGNED, 1)
 	r.wantSettled(Settled{Task: 1, Fence: 101, Attempt: 1, Queue: "q", Verb: VerbComplete, Outcome: taskraftv1.Outcome_STALE_REASSIGNED})
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
-func TestMoved(t *testing.T) {
-	ms := newMasters(t, 3)
+func TestWorkerFollowsMovedLeader(t *testing.T) {
+	ms := newFakeMasters(t, 3)
 	r := startWorker(t, ms, Config{Default: echoHandler})
 	sv := ms.accept()
 	ms.Silent.Store(true)
@@ -96,17 +96,17 @@ func TestMoved(t *testing.T) {
 	if sv.master != ms.Masters[2] {
 		t.Fatalf("attached at %s", sv.master.Name)
 	}
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
 // The leader freezes: its silence is noticed, or another leader is announced.
-func TestFrozenMaster(t *testing.T) {
+func TestWorkerLeavesUnresponsiveMaster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	for _, announced := range []bool{true, false} {
 		t.Run(map[bool]string{true: "announced", false: "noticed"}[announced], func(t *testing.T) {
-			ms := newMasters(t, 3)
+			ms := newFakeMasters(t, 3)
 			r := startWorker(t, ms, Config{Default: echoHandler})
 			ms.accept()
 			ms.Silent.Store(!announced)
@@ -116,28 +116,28 @@ func TestFrozenMaster(t *testing.T) {
 			if sv.master != ms.Masters[1] {
 				t.Fatalf("attached at %s", sv.master.Name)
 			}
-			r.finish(sv)
+			r.stopCleanly(sv)
 		})
 	}
 }
 
 // The messages of a deposed leader that has not noticed are ignored (S13).
-func TestOlderPositionIsRefused(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestOlderPositionIsRejected(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Default: echoHandler})
-	attached := func(sv *served, term, index uint64) {
+	attached := func(sv *masterStream, term, index uint64) {
 		pos := ms.Position(index)
 		pos.Term = term
 		sv.send(&taskraftv1.MasterMessage{Attached: &taskraftv1.Attached{Position: pos}})
 	}
-	sv := ms.next()
+	sv := ms.nextStream()
 	attached(sv, 5, 10)
-	sv.breakOff(unavailable)
-	sv = ms.next()
+	sv.breakStream(errUnavailable)
+	sv = ms.nextStream()
 	attached(sv, 4, 99)
-	sv = ms.next() // it left the older one at once
+	sv = ms.nextStream() // it left the older one at once
 	attached(sv, 5, 10)
-	r.finish(sv)
+	r.stopCleanly(sv)
 }
 
 func TestAbort(t *testing.T) {
@@ -152,7 +152,7 @@ func TestAbort(t *testing.T) {
 		{"lost", ErrLost, sentReport{Task: 1, Verb: VerbRelease}, taskraftv1.Outcome_STALE_REASSIGNED},
 	} {
 		t.Run(tt.reason, func(t *testing.T) {
-			ms := newMasters(t, 1)
+			ms := newFakeMasters(t, 1)
 			begun := make(chan error, 2)
 			r := startWorker(t, ms, Config{Slots: 1, Default: func(ctx context.Context, _ *Task) (Result, error) {
 				begun <- nil
@@ -170,24 +170,24 @@ func TestAbort(t *testing.T) {
 				t.Fatalf("cause %v, want %v", cause, tt.cause)
 			}
 			want := []sentReport{tt.report, {Task: 2, Verb: VerbRelease}}
-			if diff := cmp.Diff(want, sv.reports(2)); diff != "" {
+			if diff := cmp.Diff(want, sv.collectReports(2)); diff != "" {
 				t.Fatal(diff)
 			}
-			sv.outcome(tt.outcome, 2, 1)
+			sv.sendOutcomes(tt.outcome, 2, 1)
 			r.wantSettled(Settled{Task: 2, Fence: 102, Attempt: 1, Queue: "q", Verb: VerbRelease, Outcome: tt.outcome})
 			r.wantSettled(Settled{Task: 1, Fence: 101, Attempt: 1, Queue: "q", Verb: tt.report.Verb, Outcome: tt.outcome})
-			r.finish(sv)
+			r.stopCleanly(sv)
 		})
 	}
 }
 
 // Heartbeats describe what is held, and the master may ask to attach again.
 func TestHeartbeats(t *testing.T) {
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	release := make(chan struct{})
 	r := startWorker(t, ms, Config{Default: func(context.Context, *Task) (Result, error) { <-release; return Result{}, nil }})
-	sv := ms.next()
-	sv.attached(20 * time.Millisecond)
+	sv := ms.nextStream()
+	sv.sendAttached(20 * time.Millisecond)
 	sv.assign("", 1, 2)
 	want := splitmix64(101) ^ splitmix64(102)
 	var seq uint64
@@ -209,9 +209,9 @@ func TestHeartbeats(t *testing.T) {
 		t.Fatalf("attached with %v", sv.attach.GetHeld())
 	}
 	close(release)
-	sv.reports(2)
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1, 2)
-	r.finish(sv)
+	sv.collectReports(2)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1, 2)
+	r.stopCleanly(sv)
 }
 
 // The test vector of splitmix64: the masters compute the same.
@@ -224,61 +224,61 @@ func TestSplitmix64(t *testing.T) {
 }
 
 // A report that the master refuses must not end every stream after this one.
-func TestRefusedReportIsReplaced(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestRejectedReportIsReplaced(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{MaxResult: 1 << 20, Handlers: map[string]Handler{
 		"small": echoHandler,
 		"large": func(context.Context, *Task) (Result, error) { return Result{Data: make([]byte, 1<<19)}, nil },
 	}})
 	sv := ms.accept()
 	sv.assign("small", 1)
-	sv.reports(1)
+	sv.collectReports(1)
 	sv.assign("large", 2)
-	sv.reports(1)
-	sv.breakOff(leaderconntest.Status(codes.ResourceExhausted, reason.InvalidField, nil))
+	sv.collectReports(1)
+	sv.breakStream(leaderconntest.Status(codes.ResourceExhausted, reason.InvalidField, nil))
 	sv = ms.accept()
-	got := sv.reports(2)
+	got := sv.collectReports(2)
 	if got[0].Verb != VerbComplete || got[1].Verb != VerbFail || got[1].Hints != "permanent" {
 		t.Fatalf("got %+v, want the large one as a failure", got)
 	}
-	sv.outcome(taskraftv1.Outcome_ACCEPTED, 1, 2)
-	r.finish(sv)
+	sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, 1, 2)
+	r.stopCleanly(sv)
 }
 
 // Errors that pass are no reason to end.
-func TestStreamsBreakAndComeBack(t *testing.T) {
-	ms := newMasters(t, 1)
+func TestWorkerReconnectsAfterTransientErrors(t *testing.T) {
+	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Default: echoHandler})
 	for _, err := range []error{
-		unavailable,
+		errUnavailable,
 		leaderconntest.Status(codes.Aborted, reason.StreamReplaced, nil),
 		leaderconntest.Status(codes.ResourceExhausted, reason.SlowConsumer, nil),
 		leaderconntest.Status(codes.FailedPrecondition, reason.NoSession, nil),
 		leaderconntest.Status(codes.Internal, reason.Internal, nil),
 		nil,
 	} {
-		ms.accept().breakOff(err)
+		ms.accept().breakStream(err)
 	}
-	r.finish(ms.accept())
+	r.stopCleanly(ms.accept())
 }
 
 // The spool is bounded: what does not fit runs again (§ H10).
-func TestSpoolIsBounded(t *testing.T) {
+func TestPendingReportsAreBounded(t *testing.T) {
 	const size = 1 << 20
 	result := make([]byte, size)
-	tb := newTable(t.Context(), "w1", 8, func(a *attempt) report { return reportOf(a, Result{Data: result}, nil, size) })
-	const tasks = maxSpool/size + 10
+	tb := newAttemptTable(t.Context(), "w1", 8, func(a *attempt) report { return buildReport(a, Result{Data: result}, nil, size) })
+	const tasks = maxPendingReportBytes/size + 10
 	m := &taskraftv1.MasterMessage{}
 	for i := range uint64(tasks) {
 		m.Assignments = append(m.Assignments, &taskraftv1.Assignment{Task: i, Fence: i + 1})
 	}
-	tb.take(m, nil)
+	tb.applyMessage(m, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	tb.wait(ctx, tb.inactive)
+	tb.waitUntil(ctx, tb.isIdle)
 	var kept, dropped int
 	m = &taskraftv1.MasterMessage{}
-	for _, a := range tb.collect(nil) {
+	for _, a := range tb.swapOutbox(nil) {
 		if a.verb() == VerbComplete {
 			kept++
 		} else {
@@ -286,11 +286,11 @@ func TestSpoolIsBounded(t *testing.T) {
 		}
 		m.Outcomes = append(m.Outcomes, &taskraftv1.OutcomeReply{Fence: a.task.Fence})
 	}
-	if kept >= maxSpool/size+1 || kept < maxSpool/size-1 || kept+dropped != tasks {
+	if kept >= maxPendingReportBytes/size+1 || kept < maxPendingReportBytes/size-1 || kept+dropped != tasks {
 		t.Fatalf("%d results kept, %d handed back", kept, dropped)
 	}
-	if got := tb.take(m, nil); len(got) != tasks || tb.spool != 0 || tb.hash != 0 || len(tb.held) != 0 {
-		t.Fatalf("%d settled; left: %d bytes, hash %x, %d held", len(got), tb.spool, tb.hash, len(tb.held))
+	if got := tb.applyMessage(m, nil); len(got) != tasks || tb.reportBytes != 0 || tb.heldHash != 0 || len(tb.held) != 0 {
+		t.Fatalf("%d settled; left: %d bytes, hash %x, %d held", len(got), tb.reportBytes, tb.heldHash, len(tb.held))
 	}
 	tb.close(true)
 }
@@ -301,7 +301,7 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	ms := newMasters(t, 1)
+	ms := newFakeMasters(t, 1)
 	var mu sync.Mutex
 	ran := map[uint64]int{}
 	r := startWorker(t, ms, Config{Slots: 64, Default: func(_ context.Context, task *Task) (Result, error) {
@@ -313,9 +313,9 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 	const total = 3000
 	// The masters' side answers no heartbeat while it waits for something else, for
 	// longer than a heartbeat when the machine is busy: there are none here.
-	accept := func() *served {
-		sv := ms.next()
-		sv.attached(time.Hour)
+	accept := func() *masterStream {
+		sv := ms.nextStream()
+		sv.sendAttached(time.Hour)
 		return sv
 	}
 	given, settled := uint64(0), map[uint64]bool{}
@@ -328,7 +328,7 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 		m := sv.recv()
 		if streams < 20 && len(settled) > streams*total/25 {
 			streams++
-			sv.breakOff(unavailable) // with the outcomes of m
+			sv.breakStream(errUnavailable) // with the outcomes of m
 			sv = accept()
 			for _, fence := range sv.attach.GetHeld() {
 				if settled[fence-100] {
@@ -347,7 +347,7 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 			continue
 		}
 		for _, s := range reportsIn(m) {
-			sv.outcome(taskraftv1.Outcome_ACCEPTED, s.Task)
+			sv.sendOutcomes(taskraftv1.Outcome_ACCEPTED, s.Task)
 			got := <-r.settled
 			if settled[got.Task] {
 				t.Fatal(invariant.Violation("S4", "task %d settled twice", got.Task))
@@ -360,5 +360,5 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 			t.Error(invariant.Violation("S7", "task %d ran %d times", id, n))
 		}
 	}
-	r.finish(sv)
+	r.stopCleanly(sv)
 }

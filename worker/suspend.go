@@ -21,164 +21,164 @@ import (
 
 const (
 	// The waits in one StartWaits call, and in a report, which shares its message with others.
-	maxStarts             = 1000
+	maxStartsPerMessage   = 1000
 	maxStartBytes         = 768 << 10
 	maxReportedStartBytes = maxFollowUpBytes + 1<<10
 )
 
-// waiting is the part of a history that concerns waits. All but flushing is guarded by history.mu.
-type waiting struct {
-	flushing sync.Mutex // held during StartWaits
+// waitState is the part of a history that concerns waits. All but flushing is guarded by history.mu.
+type waitState struct {
+	flushMu sync.Mutex // held during StartWaits
 
-	open    map[stepID]*taskraftv1.StepWait // known to the masters; nil values were started by this attempt
-	starts  []*taskraftv1.Park              // not sent yet
-	cancels []*taskraftv1.Park              // sent with the suspension
+	openWaits      map[stepID]*taskraftv1.StepWait // known to the masters; nil values were started by this attempt
+	pendingStarts  []*taskraftv1.Park              // not sent yet
+	pendingCancels []*taskraftv1.Park              // sent with the suspension
 
-	deferred bool // the masters have no room for more child tasks of this attempt
+	callsDeferred bool // the masters have no room for more child tasks of this attempt
 
-	signals     map[stepID]awaitedSignal
-	received    map[string]uint32 // by name: the index of the next signal
-	asked       map[string]uint32 // by name: how many signals any wait has looked at, for a replay's report
-	abandoned   map[string]bool   // names for which the handler has given up a wait
-	nonePending map[string]bool   // names for which MayFinish has returned true
-	logged      map[*taskraftv1.Step]bool
+	awaitedSignals map[stepID]awaitedSignal
+	received       map[string]uint32 // by name: the index of the next signal
+	examined       map[string]uint32 // by name: how many signals any wait has looked at, for a replay's report
+	abandoned      map[string]bool   // names for which the handler has given up a wait
+	nonePending    map[string]bool   // names for which MayFinish has returned true
+	reportedSkips  map[*taskraftv1.Step]bool
 
-	hidden        map[string]error // steps that have failed beside a wait, whose errors an errgroup may drop
-	deadlineNoted bool
+	hiddenErrors   map[string]error // steps that have failed beside a wait, whose errors an errgroup may drop
+	deadlineWarned bool
 
 	sagaErr error // what has interrupted a saga's compensations, which the next attempt continues
 	// compensating counts sagas. A limit may be what has failed them, so their steps use the slack that masters leave beyond it.
 	compensating int
 }
 
-// start notes sleeps, backoffs or calls for the masters, unless an earlier attempt has started them.
-func (h *history) start(ctx context.Context, name string, parks ...*taskraftv1.Park) error {
+// queueWaits notes sleeps, backoffs or calls for the masters, unless an earlier attempt has started them.
+func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraftv1.Park) error {
 	defer h.beginOperation(ctx).end()
-	saga := sagaOf(ctx)
+	saga := sagaFrom(ctx)
 	h.mu.Lock()
 	parks = slices.DeleteFunc(slices.Clone(parks), func(p *taskraftv1.Park) bool {
-		done, _ := h.find(idOf(p))
-		_, open := h.open[idOf(p)]
-		for s := range saga.outwards {
-			s.waits = append(s.waits, idOf(p))
+		done, _ := h.find(parkID(p))
+		_, open := h.openWaits[parkID(p)]
+		for s := range saga.selfAndOuter {
+			s.waits = append(s.waits, parkID(p))
 		}
 		if done == nil && p.GetCall() != nil {
-			put(&h.unawaited, p.GetName(), true)
+			mapPut(&h.unawaited, p.GetName(), true)
 		}
-		return done != nil || open || saga.closed()
+		return done != nil || open || saga.isStopped()
 	})
-	var refused error
+	var admitErr error
 	if len(parks) > 0 {
-		refused = h.admit(ctx, name)
+		admitErr = h.admit(ctx, name)
 	}
 	h.mu.Unlock()
-	if len(parks) == 0 || refused != nil {
-		return refused
+	if len(parks) == 0 || admitErr != nil {
+		return admitErr
 	}
 	if parks[0].GetNoInherit() {
-		if err := needWorkflows(ctx, "a call without inheritance"); err != nil {
+		if err := requireWorkflows(ctx, "a call without inheritance"); err != nil {
 			return err
 		}
 	}
-	if err := h.reserve(ctx, name, len(parks)); err != nil {
+	if err := h.reserveSteps(ctx, name, len(parks)); err != nil {
 		return err
 	}
 	h.mu.Lock()
-	if saga.closed() { // meanwhile
-		h.count -= len(parks)
+	if saga.isStopped() { // meanwhile
+		h.stepCount -= len(parks)
 	} else {
-		h.starts = append(h.starts, parks...)
+		h.pendingStarts = append(h.pendingStarts, parks...)
 	}
-	beside := h.running > 0
+	stepRunning := h.runningCount > 0
 	h.mu.Unlock()
-	if beside {
-		return h.flush(ctx)
+	if stepRunning {
+		return h.flushWaits(ctx)
 	}
 	return nil
 }
 
 // suspendFor is a wait of the SDK itself, inside an operation, after which the handler is always replayed.
 func (h *history) suspendFor(ctx context.Context, p *taskraftv1.Park) error {
-	if err := h.start(ctx, p.GetName(), p); err != nil {
+	if err := h.queueWaits(ctx, p.GetName(), p); err != nil {
 		return err
 	}
-	_, err := h.future(p).Get(ctx)
+	_, err := h.newFuture(p).Get(ctx)
 	return err
 }
 
-func (h *history) cancelPart(p *part) {
+func (h *history) cancelPart(p *futurePart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p.done != nil || p.cancelled || h.admit(context.Background(), p.park.GetName()) != nil {
 		return
 	}
 	p.cancelled = true
-	id := idOf(p.park)
-	h.noteAwaited(id)
+	id := parkID(p.park)
+	h.markCallAwaited(id)
 	if p.signal != nil {
-		put(&h.abandoned, id.name, true)
-	} else if _, open := h.open[id]; open {
-		h.cancels = append(h.cancels, id.park())
-	} else if i := slices.Index(h.starts, p.park); i >= 0 {
-		h.starts = slices.Delete(h.starts, i, i+1)
-		h.count--
+		mapPut(&h.abandoned, id.name, true)
+	} else if _, open := h.openWaits[id]; open {
+		h.pendingCancels = append(h.pendingCancels, id.toPark())
+	} else if i := slices.Index(h.pendingStarts, p.park); i >= 0 {
+		h.pendingStarts = slices.Delete(h.pendingStarts, i, i+1)
+		h.stepCount--
 	}
-	if p.awaited && h.waitsInAttempt() {
+	if p.awaited && h.isBlockedInSlot() {
 		h.wakeAll()
 	}
 }
 
-// cancel gives up those of the waits that have not ended. Called with mu held.
-func (h *history) cancel(ids ...stepID) {
+// cancelWaits gives up those of the waits that have not ended. Called with mu held.
+func (h *history) cancelWaits(ids ...stepID) {
 	wanted := make(map[stepID]bool, len(ids))
 	for _, id := range ids {
-		h.noteAwaited(id)
+		h.markCallAwaited(id)
 		if id.kind == taskraftv1.StepKind_STEP_SIGNAL {
-			delete(h.signals, id)
-			put(&h.abandoned, id.name, true)
+			delete(h.awaitedSignals, id)
+			mapPut(&h.abandoned, id.name, true)
 		} else {
 			wanted[id] = true
 		}
 	}
-	before := len(h.starts)
-	h.starts = slices.DeleteFunc(h.starts, func(p *taskraftv1.Park) bool { return wanted[idOf(p)] })
-	h.count -= before - len(h.starts)
-	for _, p := range h.cancels {
-		delete(wanted, idOf(p))
+	before := len(h.pendingStarts)
+	h.pendingStarts = slices.DeleteFunc(h.pendingStarts, func(p *taskraftv1.Park) bool { return wanted[parkID(p)] })
+	h.stepCount -= before - len(h.pendingStarts)
+	for _, p := range h.pendingCancels {
+		delete(wanted, parkID(p))
 	}
 	for _, id := range ids {
-		if _, open := h.open[id]; open && wanted[id] {
+		if _, open := h.openWaits[id]; open && wanted[id] {
 			delete(wanted, id)
-			h.cancels = append(h.cancels, id.park())
+			h.pendingCancels = append(h.pendingCancels, id.toPark())
 		}
 	}
 }
 
-// flush starts waits while the attempt continues. Below feature level 4 they are left
+// flushWaits starts waits while the attempt continues. Below feature level 4 they are left
 // for the suspension.
-func (h *history) flush(ctx context.Context) error {
+func (h *history) flushWaits(ctx context.Context) error {
 	h.mu.Lock()
-	nothing := len(h.starts) == 0
+	empty := len(h.pendingStarts) == 0
 	h.mu.Unlock()
-	if nothing {
+	if empty {
 		return nil
 	}
-	r, t := recorderOf(ctx), TaskOf(ctx)
+	r, t := recorderFrom(ctx), TaskOf(ctx)
 	if ok, err := r.hasWorkflows(ctx); !ok {
 		return err
 	}
-	h.flushing.Lock()
-	defer h.flushing.Unlock()
+	h.flushMu.Lock()
+	defer h.flushMu.Unlock()
 	for {
-		req := &taskraftv1.StartWaitsRequest{WorkerId: r.w.cfg.ID, BootId: r.w.boot, Task: t.ID, Fence: t.Fence}
+		req := &taskraftv1.StartWaitsRequest{WorkerId: r.w.cfg.ID, BootId: r.w.bootID, Task: t.ID, Fence: t.Fence}
 		start := h.nextBatch()
 		if req.Start = start; len(start) == 0 {
 			return nil
 		}
-		if err := h.startWaits(ctx, r, req); err != nil {
+		if err := h.sendStartWaits(ctx, r, req); err != nil {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.starts = append(start, h.starts...)
+			h.pendingStarts = append(start, h.pendingStarts...)
 			return err
 		}
 	}
@@ -188,37 +188,37 @@ func (h *history) flush(ctx context.Context) error {
 func (h *history) nextBatch() (start []*taskraftv1.Park) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.deferred { // a later attempt starts them
-		h.starts = slices.DeleteFunc(h.starts, func(p *taskraftv1.Park) bool { return p.GetCall() != nil })
+	if h.callsDeferred { // a later attempt starts them
+		h.pendingStarts = slices.DeleteFunc(h.pendingStarts, func(p *taskraftv1.Park) bool { return p.GetCall() != nil })
 	}
-	n := fitting(h.starts, maxStartBytes)
-	start, h.starts = h.starts[:n:n], h.starts[n:]
+	n := countFitting(h.pendingStarts, maxStartBytes)
+	start, h.pendingStarts = h.pendingStarts[:n:n], h.pendingStarts[n:]
 	for _, p := range start {
-		put(&h.open, idOf(p), nil)
+		mapPut(&h.openWaits, parkID(p), nil)
 	}
 	return start
 }
 
-// fitting returns how many waits fit into one message.
-func fitting(parks []*taskraftv1.Park, bytes int) int {
+// countFitting returns how many waits fit into one message.
+func countFitting(parks []*taskraftv1.Park, maxBytes int) int {
 	for i, p := range parks {
-		if bytes -= proto.Size(p); i == maxStarts || i > 0 && bytes < 0 {
+		if maxBytes -= proto.Size(p); i == maxStartsPerMessage || i > 0 && maxBytes < 0 {
 			return i
 		}
 	}
 	return len(parks)
 }
 
-func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.StartWaitsRequest) (err error) {
-	if err := h.checkCalls(ctx, req.GetStart(), claimWait); err != nil {
+func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *taskraftv1.StartWaitsRequest) (err error) {
+	if err := h.checkCallTypes(ctx, req.GetStart(), claimTimeout); err != nil {
 		return err
 	}
-	if req.Start, err = storeCalls(ctx, req.GetStart()); err != nil {
+	if req.Start, err = uploadLargePayloads(ctx, req.GetStart()); err != nil {
 		return err
 	}
 	var resp *taskraftv1.StartWaitsResponse
 	var code codes.Code
-	err = r.ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err = r.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).StartWaits(ctx, req)
 		code = status.Code(err)
 		return err
@@ -226,10 +226,10 @@ func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.S
 	if err == nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.deferred = resp.GetDeferred(); !h.deferred {
-			attemptOf(ctx).progressed.Store(true)
+		if h.callsDeferred = resp.GetDeferred(); !h.callsDeferred {
+			attemptFrom(ctx).progressed.Store(true)
 		}
-		return stepError("", resp.GetOutcome())
+		return stepOutcomeError("", resp.GetOutcome())
 	}
 	if err = fmt.Errorf("start waits: %w", err); code == codes.InvalidArgument || code == codes.PermissionDenied {
 		return Permanent(err)
@@ -237,44 +237,44 @@ func (h *history) startWaits(ctx context.Context, r *recorder, req *taskraftv1.S
 	return err
 }
 
-// suspension returns the report of a dropped handler that has returned an error, which may be nil, or the error that the
+// buildSuspension returns the report of a dropped handler that has returned an error, which may be nil, or the error that the
 // attempt ends with instead. With doubt, it asks for a second run.
-func (h *history) suspension(ctx context.Context, returned error, doubt bool) (*taskraftv1.Failure, error) {
+func (h *history) buildSuspension(ctx context.Context, returned error, maybeCutOff bool) (*taskraftv1.Failure, error) {
 	if e, ok := errors.AsType[*parkError](returned); ok && e.restart != nil {
 		return restartReport(ctx, e)
 	}
-	s, err := h.pendingWaits(ctx)
+	s, err := h.takePendingWaits(ctx)
 	if err != nil {
 		return nil, err
 	}
-	h.logRefused(ctx)
-	r, t := recorderOf(ctx), TaskOf(ctx)
+	h.warnAboutRejectedStep(ctx)
+	r, t := recorderFrom(ctx), TaskOf(ctx)
 	if r.recentLevel() < feature.HandlerReports {
-		return h.unreportedSuspension(ctx, s)
+		return h.buildLegacySuspension(ctx, s)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s.Handler = new(taskraftv1.SuspendedHandler)
 	switch {
 	case h.secondRun:
-	case doubt || h.late || watchOf(ctx).shared.Load():
+	case maybeCutOff || h.hasLateBranch || contextWatchFrom(ctx).usedByOtherGoroutine.Load():
 		s.Handler.CutOff = true
 		s.Handler.ReplayAfter = durationpb.New(secondRunDelay)
 	default:
-		h.onLate = func() { r.w.handlers.report(t, &taskraftv1.HandlerReport{Resume: true}) }
+		h.onLate = func() { r.w.handlerReporter.enqueue(t, &taskraftv1.HandlerReport{Resume: true}) }
 	}
 	return &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Suspend: s}, nil
 }
 
-// unreportedSuspension is for clusters below feature.HandlerReports.
-func (h *history) unreportedSuspension(ctx context.Context, s *taskraftv1.Suspend) (*taskraftv1.Failure, error) {
+// buildLegacySuspension is for clusters below feature.HandlerReports.
+func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspend) (*taskraftv1.Failure, error) {
 	t := TaskOf(ctx)
 	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence}
 	h.mu.Lock()
-	alone := len(h.open) == 0 && len(s.GetStart()) == 1 && plainPark(s.GetStart()[0])
+	singleBasicWait := len(h.openWaits) == 0 && len(s.GetStart()) == 1 && isBasicPark(s.GetStart()[0])
 	h.mu.Unlock()
-	if !alone {
-		ok, err := recorderOf(ctx).hasWorkflows(ctx)
+	if !singleBasicWait {
+		ok, err := recorderFrom(ctx).hasWorkflows(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -283,47 +283,47 @@ func (h *history) unreportedSuspension(ctx context.Context, s *taskraftv1.Suspen
 			return f, nil
 		}
 	}
-	if len(s.GetStart()) == 0 || !plainPark(s.GetStart()[0]) {
-		return nil, needWorkflows(ctx, "waiting for a second signal of one name")
+	if len(s.GetStart()) == 0 || !isBasicPark(s.GetStart()[0]) {
+		return nil, requireWorkflows(ctx, "waiting for a second signal of one name")
 	}
 	f.Park = s.GetStart()[0] // below level 4, several waits take turns
 	return f, nil
 }
 
-// pendingWaits takes the waits that a suspension has to start and to cancel.
-func (h *history) pendingWaits(ctx context.Context) (*taskraftv1.Suspend, error) {
-	h.flushing.Lock() // a call that fails puts its waits back
+// takePendingWaits takes the waits that a suspension has to start and to cancel.
+func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, error) {
+	h.flushMu.Lock() // a call that fails puts its waits back
 	h.mu.Lock()
-	h.flushing.Unlock()
+	h.flushMu.Unlock()
 	var hidden []error
-	for _, name := range slices.Sorted(maps.Keys(h.hidden)) {
-		hidden = append(hidden, h.hidden[name])
+	for _, name := range slices.Sorted(maps.Keys(h.hiddenErrors)) {
+		hidden = append(hidden, h.hiddenErrors[name])
 	}
-	starts := slices.Clone(h.starts)
+	starts := slices.Clone(h.pendingStarts)
 	h.mu.Unlock()
 	if len(hidden) > 0 {
 		return nil, errors.Join(hidden...)
 	}
-	if h.checkCalls(ctx, starts, 0) != nil {
-		return nil, h.verdict()
+	if h.checkCallTypes(ctx, starts, 0) != nil {
+		return nil, h.overridingError()
 	}
-	if fitting(starts, maxReportedStartBytes) < len(starts) {
-		if err := h.flush(ctx); err != nil {
+	if countFitting(starts, maxReportedStartBytes) < len(starts) {
+		if err := h.flushWaits(ctx); err != nil {
 			return nil, err
 		}
 	}
 	h.mu.Lock()
 	h.addSignalWaits() // after the flush: a wait that gets a new timer must be started together with its cancel
-	s := &taskraftv1.Suspend{Start: h.starts, Cancel: h.cancels}
-	h.starts, h.cancels, h.signals = nil, nil, nil
+	s := &taskraftv1.Suspend{Start: h.pendingStarts, Cancel: h.pendingCancels}
+	h.pendingStarts, h.pendingCancels, h.awaitedSignals = nil, nil, nil
 	h.mu.Unlock()
 	var err error
-	s.Start, err = storeCalls(ctx, s.GetStart())
+	s.Start, err = uploadLargePayloads(ctx, s.GetStart())
 	return s, err
 }
 
-// plainPark reports whether masters below feature.Workflows know a wait.
-func plainPark(p *taskraftv1.Park) bool {
+// isBasicPark reports whether masters below feature.Workflows know a wait.
+func isBasicPark(p *taskraftv1.Park) bool {
 	return p.GetKind() != taskraftv1.StepKind_STEP_BACKOFF && p.GetIndex() == 0 && p.GetGroup() == "" && !p.GetNoInherit() && p.GetCancelSignal() == ""
 }
 
@@ -335,17 +335,17 @@ func (h *history) addSignalWaits() {
 		if id.kind != taskraftv1.StepKind_STEP_SIGNAL || !h.abandoned[id.name] {
 			continue
 		}
-		if s, awaited := h.signals[id]; !awaited || h.inherited(id.name, w.GetSince().AsTime(), s.made) || s.replaces(w) {
-			h.cancels = append(h.cancels, id.park())
+		if s, awaited := h.awaitedSignals[id]; !awaited || h.isInheritedTimer(id.name, w.GetSince().AsTime(), s.createdAt) || s.replaces(w) {
+			h.pendingCancels = append(h.pendingCancels, id.toPark())
 		} else {
-			delete(h.signals, id)
+			delete(h.awaitedSignals, id)
 		}
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(h.signals), func(a, b stepID) int {
+	for _, id := range slices.SortedFunc(maps.Keys(h.awaitedSignals), func(a, b stepID) int {
 		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.index, b.index))
 	}) {
-		if _, open := h.open[id]; !open || h.abandoned[id.name] {
-			h.starts = append(h.starts, h.signals[id].park)
+		if _, open := h.openWaits[id]; !open || h.abandoned[id.name] {
+			h.pendingStarts = append(h.pendingStarts, h.awaitedSignals[id].park)
 		}
 	}
 }

@@ -42,7 +42,7 @@ type Task struct {
 
 // IsLastAttempt reports whether the task would be DEAD if its handler failed now.
 func IsLastAttempt(ctx context.Context) bool {
-	a := attemptOf(ctx)
+	a := attemptFrom(ctx)
 	return a != nil && a.isLast()
 }
 

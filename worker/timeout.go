@@ -21,16 +21,16 @@ type attemptTimer struct {
 func (t *attemptTimer) start(base context.Context) (context.Context, func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	left := time.Until(t.deadline)
+	remaining := time.Until(t.deadline)
 	switch {
 	case t.deadline.IsZero():
 		return base, nil
-	case base.Err() != nil || (left <= 0 && t.pauses == 0):
+	case base.Err() != nil || (remaining <= 0 && t.pauses == 0):
 		return context.WithDeadlineCause(base, t.deadline, ErrTimedOut)
 	}
 	ctx, cancel := context.WithCancelCause(base)
-	t.timer = time.AfterFunc(left, func() {
-		if deadline, running := t.get(); running && !time.Now().Before(deadline) {
+	t.timer = time.AfterFunc(remaining, func() {
+		if deadline, running := t.currentDeadline(); running && !time.Now().Before(deadline) {
 			cancel(ErrTimedOut)
 		}
 	})
@@ -43,8 +43,8 @@ func (t *attemptTimer) start(base context.Context) (context.Context, func()) {
 	}
 }
 
-// get returns the deadline. There is none during a pause.
-func (t *attemptTimer) get() (time.Time, bool) {
+// currentDeadline returns the deadline. There is none during a pause.
+func (t *attemptTimer) currentDeadline() (time.Time, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.pauses > 0 {
@@ -78,8 +78,8 @@ func (t *attemptTimer) resume() {
 
 // isAttemptDeadline reports whether a deadline is that of the attempt of ctx, and not one that its handler has set.
 func isAttemptDeadline(ctx context.Context, deadline time.Time) bool {
-	own, _ := attemptOf(ctx).ctx.Deadline()
-	return deadline.Equal(own)
+	attemptDeadline, _ := attemptFrom(ctx).ctx.Deadline()
+	return deadline.Equal(attemptDeadline)
 }
 
 // expiringContext turns the cancellation of a context with ErrTimedOut into context.DeadlineExceeded. It must have exactly

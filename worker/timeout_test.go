@@ -11,8 +11,8 @@ func TestPausedTimerExpiresLater(t *testing.T) {
 	for _, usedBefore := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			c := &taskContext{base: t.Context(), of: new(attempt), timeout: attemptTimer{deadline: start.Add(time.Minute)}}
-			defer c.end(nil)
+			c := &taskContext{base: t.Context(), attempt: new(attempt), timeout: attemptTimer{deadline: start.Add(time.Minute)}}
+			defer c.cancelWith(nil)
 			if usedBefore {
 				_ = c.Err()
 			}
@@ -24,7 +24,7 @@ func TestPausedTimerExpiresLater(t *testing.T) {
 			if _, ok := c.Deadline(); ok || c.Err() != nil {
 				t.Fatalf("a paused context has a deadline, or the error %v", c.Err())
 			}
-			child, cancel := context.WithCancel(c.get())
+			child, cancel := context.WithCancel(c.materialize())
 			defer cancel()
 			c.timeout.resume()
 			<-child.Done()

@@ -10,62 +10,62 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// uploadRig is one attempt, and masters that answer its uploads once they are told to.
-type uploadRig struct {
+// uploadFixture is one attempt, and masters that answer its uploads once they are told to.
+type uploadFixture struct {
 	*attempt
-	answer chan struct{}
-	got    received
+	respond chan struct{}
+	got     outputCollector
 }
 
-func newUploadRig(t *testing.T, complete bool, limit uint64) *uploadRig {
-	r := &uploadRig{
+func newUploadFixture(t *testing.T, complete bool, limit uint64) *uploadFixture {
+	r := &uploadFixture{
 		attempt: &attempt{buffer: newOutputBuffer(1), completeOutput: complete, task: Task{ID: 1, Fence: 1}},
-		answer:  make(chan struct{}), got: received{t: t, fence: 1},
+		respond: make(chan struct{}), got: outputCollector{t: t, fence: 1},
 	}
 	r.ctx.base = t.Context()
 	t.Cleanup(r.buffer.startUploads(t.Context(), func(ctx context.Context, chunks []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit {
 		select {
-		case <-r.answer:
+		case <-r.respond:
 		case <-ctx.Done():
 			return nil
 		}
-		r.got.take(&taskraftv1.WorkerMessage{Output: chunks})
+		r.got.add(&taskraftv1.WorkerMessage{Output: chunks})
 		return []*taskraftv1.OutputLimit{{Fence: 1, Offset: limit}}
 	}))
 	return r
 }
 
 // run writes some output and completes. The channel gets the report.
-func (r *uploadRig) run(data []byte, result string) chan report {
+func (r *uploadFixture) run(data []byte, result string) chan report {
 	done := make(chan report, 1)
 	go func() {
 		o := r.output()
 		o.write(taskraftv1.OutputStream_STDOUT, data)
 		final := o.flush(&r.task, report{complete: &taskraftv1.Completion{Result: []byte(result)}})
-		r.buffer.end(o)
+		r.buffer.endOutput(o)
 		done <- final
 	}()
 	return done
 }
 
-// sendLast takes in what the stream sends with the report.
-func (r *uploadRig) sendLast() {
-	chunks, _ := r.buffer.appendLast(r.output(), nil)
-	r.got.take(&taskraftv1.WorkerMessage{Output: chunks})
+// receiveFinal takes in what the stream sends with the report.
+func (r *uploadFixture) receiveFinal() {
+	chunks, _ := r.buffer.appendFinal(r.output(), nil)
+	r.got.add(&taskraftv1.WorkerMessage{Output: chunks})
 }
 
-var muchOutput = bytes.Repeat([]byte("0123456"), 1<<20)
+var largeOutput = bytes.Repeat([]byte("0123456"), 1<<20)
 
 func TestCompleteOutputWaitsForTheMasters(t *testing.T) {
-	for _, data := range [][]byte{muchOutput, muchOutput[:5]} {
+	for _, data := range [][]byte{largeOutput, largeOutput[:5]} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newUploadRig(t, true, 1<<30)
+			r := newUploadFixture(t, true, 1<<30)
 			done := r.run(data, "")
 			time.Sleep(time.Hour)
-			if synctest.Wait(); len(done) > 0 || r.output().next > maxUpload+uploadChunk {
-				t.Fatalf("%d reports and %d bytes without an answer", len(done), r.output().next)
+			if synctest.Wait(); len(done) > 0 || r.output().nextOffset > maxAttemptUploadBytes+maxUploadChunkBytes {
+				t.Fatalf("%d reports and %d bytes without an answer", len(done), r.output().nextOffset)
 			}
-			close(r.answer)
+			close(r.respond)
 			if final := <-done; final.complete == nil || !bytes.Equal(r.got.output, data) || !r.got.ended || r.buffer.uploads.bytes != 0 {
 				t.Errorf("%v after %d of %d bytes, ended %v", final.verb(), len(r.got.output), len(data), r.got.ended)
 			}
@@ -73,17 +73,17 @@ func TestCompleteOutputWaitsForTheMasters(t *testing.T) {
 	}
 }
 
-func TestUnansweredUploads(t *testing.T) {
+func TestUnacknowledgedUploads(t *testing.T) {
 	for complete, want := range map[bool]Verb{true: VerbRelease, false: VerbComplete} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newUploadRig(t, complete, 1<<30)
-			done := r.run(muchOutput, "")
+			r := newUploadFixture(t, complete, 1<<30)
+			done := r.run(largeOutput, "")
 			if time.Sleep(time.Minute); complete {
-				r.ctx.end(ErrDraining)
+				r.ctx.cancelWith(ErrDraining)
 			}
 			final := <-done
-			if r.sendLast(); final.verb() != want || len(r.got.output) == 0 || r.got.next != uint64(len(muchOutput)) || !r.got.ended {
-				t.Errorf("complete %v: %v, with %d bytes up to %d", complete, final.verb(), len(r.got.output), r.got.next)
+			if r.receiveFinal(); final.verb() != want || len(r.got.output) == 0 || r.got.nextOffset != uint64(len(largeOutput)) || !r.got.ended {
+				t.Errorf("complete %v: %v, with %d bytes up to %d", complete, final.verb(), len(r.got.output), r.got.nextOffset)
 			}
 		})
 	}
@@ -92,15 +92,15 @@ func TestUnansweredUploads(t *testing.T) {
 func TestUploadStopsAtTheLimit(t *testing.T) {
 	for _, streamless := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newUploadRig(t, true, 1000)
+			r := newUploadFixture(t, true, 1000)
 			r.buffer.streamless = streamless
-			close(r.answer)
-			final := <-r.run(muchOutput, "")
+			close(r.respond)
+			final := <-r.run(largeOutput, "")
 			if !streamless {
-				r.sendLast()
+				r.receiveFinal()
 			}
-			if final.complete == nil || r.got.bytes > uploadBytes+2*maxKeep || r.got.next != uint64(len(muchOutput)) || !r.got.ended {
-				t.Errorf("push %v: %v, with %d bytes up to %d", streamless, final.verb(), r.got.bytes, r.got.next)
+			if final.complete == nil || r.got.totalBytes > maxUploadRequestBytes+2*maxTailBytes || r.got.nextOffset != uint64(len(largeOutput)) || !r.got.ended {
+				t.Errorf("push %v: %v, with %d bytes up to %d", streamless, final.verb(), r.got.totalBytes, r.got.nextOffset)
 			}
 		})
 	}
@@ -108,14 +108,14 @@ func TestUploadStopsAtTheLimit(t *testing.T) {
 
 func TestOutputInTheResultNeedsNoCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newUploadRig(t, true, 1<<30)
+		r := newUploadFixture(t, true, 1<<30)
 		r.task.Kind = "command"
-		close(r.answer)
+		close(r.respond)
 		<-r.run([]byte("hi"), `{"stdout":"hi","stderr":""}`)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		uploaded := r.got.bytes
-		if r.sendLast(); uploaded > 0 || string(r.got.output) != "hi" || !r.got.ended {
+		uploaded := r.got.totalBytes
+		if r.receiveFinal(); uploaded > 0 || string(r.got.output) != "hi" || !r.got.ended {
 			t.Errorf("%d bytes were uploaded, and %q arrived", uploaded, r.got.output)
 		}
 	})
@@ -123,11 +123,11 @@ func TestOutputInTheResultNeedsNoCall(t *testing.T) {
 
 func TestOutputWithoutCreditIsUploaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newUploadRig(t, false, 1<<20)
+		r := newUploadFixture(t, false, 1<<20)
 		r.buffer.credit = 0
-		close(r.answer)
+		close(r.respond)
 		<-r.run([]byte("hi"), "")
-		if r.sendLast(); string(r.got.output) != "hi" || !r.got.ended {
+		if r.receiveFinal(); string(r.got.output) != "hi" || !r.got.ended {
 			t.Errorf("%q arrived, ended %v", r.got.output, r.got.ended)
 		}
 	})

@@ -21,9 +21,9 @@ func lockDirectory(dir string) (*os.File, error) {
 	return f, err
 }
 
-// removeAbandoned removes the directories that dead workers of this user have left.
-func removeAbandoned(log *slog.Logger) {
-	locks, _ := filepath.Glob(directoryOf("*") + lockSuffix) // a malformed pattern matches nothing
+// removeAbandonedDirs removes the directories that dead workers of this user have left.
+func removeAbandonedDirs(log *slog.Logger) {
+	locks, _ := filepath.Glob(workspaceDir("*") + lockSuffix) // a malformed pattern matches nothing
 	for _, name := range locks {
 		if info, err := os.Lstat(name); err != nil || !info.Mode().IsRegular() || info.Size() != 1 || !breakLock(name, info) {
 			continue

@@ -14,25 +14,25 @@ import (
 
 // reapGroup reaps the group of a program that was itself reaped. Those who are still
 // about to die are looked for again, after a pause that doubles.
-func reapGroup(pgid int, pause time.Duration) {
+func reapGroup(pgid int, delay time.Duration) {
 	for {
 		pid, err := syscall.Wait4(-pgid, nil, syscall.WNOHANG, nil)
 		switch {
 		case pid > 0 || errors.Is(err, syscall.EINTR):
 			continue
-		case err == nil && pause < time.Second:
-			time.AfterFunc(pause, func() { reapGroup(pgid, 2*pause) })
+		case err == nil && delay < time.Second:
+			time.AfterFunc(delay, func() { reapGroup(pgid, 2*delay) })
 		}
 		return
 	}
 }
 
-// reapAdopted reaps adopted children that have ended, and returns how many it leaves
+// reapOrphans reaps adopted children that have ended, and returns how many it leaves
 // to the next call: it reaps what it has seen before, since os/exec is quicker than
 // that. Children in this process's own group are never adopted ones, whose programs
 // had groups of their own. Called with mu held.
-func (c *children) reapAdopted() (left int) {
-	if !adopts() {
+func (c *commandRegistry) reapOrphans() (remaining int) {
+	if !adoptsOrphans() {
 		return 0
 	}
 	running := map[int]bool{}
@@ -40,8 +40,8 @@ func (c *children) reapAdopted() (left int) {
 		running[pgid] = true
 	}
 	seen := map[int]bool{}
-	for _, pid := range processes() {
-		p, ok := statOf(pid)
+	for _, pid := range listPIDs() {
+		p, ok := readProcStat(pid)
 		if !ok || !p.zombie || p.parent != os.Getpid() || p.group == syscall.Getpgrp() || running[pid] {
 			continue
 		}
@@ -55,13 +55,13 @@ func (c *children) reapAdopted() (left int) {
 	return len(seen)
 }
 
-// adopts reports whether this process gets the orphans among its descendants.
-func adopts() bool {
+// adoptsOrphans reports whether this process gets the orphans among its descendants.
+func adoptsOrphans() bool {
 	if os.Getpid() == 1 {
 		return true
 	}
 	const prGetChildSubreaper = 37
-	var is int32
-	_, _, errno := syscall.RawSyscall(syscall.SYS_PRCTL, prGetChildSubreaper, uintptr(unsafe.Pointer(&is)), 0)
-	return errno == 0 && is != 0
+	var isSubreaper int32
+	_, _, errno := syscall.RawSyscall(syscall.SYS_PRCTL, prGetChildSubreaper, uintptr(unsafe.Pointer(&isSubreaper)), 0)
+	return errno == 0 && isSubreaper != 0
 }

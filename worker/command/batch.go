@@ -13,10 +13,10 @@ import (
 
 var (
 	// Windows ignores dots and spaces at the end of a file's name.
-	batchFile = regexp.MustCompile(`(?i)\.(bat|cmd)[. ]*$`)
-	// bareArgument needs no quotes, so scripts that compare %1 see it as before.
-	bareArgument = regexp.MustCompile(`^[\w#$*+\-./:?@\\]*[\w#$*+\-./:?@]$`)
-	beforeQuote  = regexp.MustCompile(`\\+("|$)`)
+	batchFilePattern = regexp.MustCompile(`(?i)\.(bat|cmd)[. ]*$`)
+	// bareArgumentPattern needs no quotes, so scripts that compare %1 see it as before.
+	bareArgumentPattern    = regexp.MustCompile(`^[\w#$*+\-./:?@\\]*[\w#$*+\-./:?@]$`)
+	backslashesBeforeQuote = regexp.MustCompile(`\\+("|$)`)
 )
 
 // batchCommandLine returns the command line with which cmd.exe passes args to a batch file as text.
@@ -26,7 +26,7 @@ func batchCommandLine(script string, args []string) (string, error) {
 		if strings.ContainsAny(arg, "\r\n") { // cmd.exe would end the command there
 			return "", fmt.Errorf("argv[%d]: a batch file cannot take a line break in an argument: %w", i+1, syscall.EINVAL)
 		}
-		if !bareArgument.MatchString(arg) {
+		if !bareArgumentPattern.MatchString(arg) {
 			arg = quoteForCmd(arg)
 		}
 		words = append(words, arg)
@@ -37,7 +37,7 @@ func batchCommandLine(script string, args []string) (string, error) {
 
 func quoteForCmd(text string) string {
 	// A program to which the script passes the argument takes backslashes before a quote for escapes.
-	text = beforeQuote.ReplaceAllStringFunc(text, func(run string) string { return strings.TrimSuffix(run, `"`) + run })
+	text = backslashesBeforeQuote.ReplaceAllStringFunc(text, func(run string) string { return strings.TrimSuffix(run, `"`) + run })
 	// %cd:~,% expands to nothing, and keeps the % before it from beginning a name.
 	return `"` + strings.NewReplacer(`"`, `""`, `%`, `%%cd:~,%`).Replace(text) + `"`
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-func TestBatchArgumentsStayText(t *testing.T) {
+func TestBatchArgumentsArePassedLiterally(t *testing.T) {
 	for arg, want := range map[string]string{
 		`plain`: `plain`, `C:\dir\a-1.txt`: `C:\dir\a-1.txt`, ``: `""`, `two words`: `"two words"`, `a=b`: `"a=b"`, `é`: `"é"`,
 		`a&calc`: `"a&calc"`, `a|b>c^(d)`: `"a|b>c^(d)"`, `!PATH!`: `"!PATH!"`, `" & calc & "`: `""" & calc & """`,
@@ -19,11 +19,11 @@ func TestBatchArgumentsStayText(t *testing.T) {
 		}
 	}
 	_, err := batchCommandLine(`C:\run.bat`, []string{"a", "b\ncalc"})
-	if err == nil || !strings.Contains(err.Error(), "argv[2]") || !worker.IsPermanent(startError(new(worker.Task), &payload{Argv: []string{"run"}}, err)) {
+	if err == nil || !strings.Contains(err.Error(), "argv[2]") || !worker.IsPermanent(classifyStartError(new(worker.Task), &payload{Argv: []string{"run"}}, err)) {
 		t.Errorf("a line break: %v", err)
 	}
 	for path, want := range map[string]bool{`a.bat`: true, `A.CMD`: true, `a.bat. .`: true, `a.bat.exe`: false, `acmd`: false} {
-		if batchFile.MatchString(path) != want {
+		if batchFilePattern.MatchString(path) != want {
 			t.Errorf("%s: want batch file %v", path, want)
 		}
 	}

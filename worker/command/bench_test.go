@@ -46,7 +46,7 @@ func BenchmarkPrograms(b *testing.B) {
 			cfg.Allow = []string{"*"}
 			r, err := newRunner(cfg)
 			if err == nil {
-				err = r.try()
+				err = r.probeHost()
 			}
 			if err != nil {
 				b.Skip(err)

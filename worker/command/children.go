@@ -10,63 +10,63 @@ import (
 	"time"
 )
 
-// markName is the variable that tells a program and its descendants from other
+// runIDEnvPrefix is the variable that tells a program and its descendants from other
 // processes, wherever they go.
-const markName = "TASKRAFT_RUN="
+const runIDEnvPrefix = "TASKRAFT_RUN="
 
 // Sweeps take at most a hundredth of one processor.
 const (
-	sweepPause = 500 * time.Millisecond
-	sweepShare = 100
+	minScanInterval    = 500 * time.Millisecond
+	scanIntervalFactor = 100
 )
 
-// children are the programs that this process runs, of all its handlers: the guard
+// commandRegistry are the programs that this process runs, of all its handlers: the guard
 // and the sweeps are about the process.
-type children struct {
-	mark string // what the marks of its programs begin with
-	log  atomic.Pointer[slog.Logger]
+type commandRegistry struct {
+	runIDPrefix string // what the marks of its programs begin with
+	log         atomic.Pointer[slog.Logger]
 
-	mu       sync.Mutex
-	last     uint64
-	live     map[string]int // by mark: the process group; 0 before the start
-	starts   chan func()    // see launch; nil: no program runs
-	guard    *guard         // nil: there is none
-	groups   *groups        // nil: programs have no control groups
-	sweeping bool           // a sweep is due, or goes on
-	pause    time.Duration  // before the next sweep
-	orphans  map[int]bool   // see reapAdopted
+	mu            sync.Mutex
+	lastNumber    uint64
+	live          map[string]int // by mark: the process group; 0 before the start
+	starts        chan func()    // see launch; nil: no program runs
+	guard         *guard         // nil: there is none
+	cgroups       *cgroupParent  // nil: programs have no control groups
+	scanScheduled bool           // a sweep is due, or goes on
+	scanDelay     time.Duration  // before the next sweep
+	orphans       map[int]bool   // see reapOrphans
 }
 
-var ours = children{mark: rand.Text() + "-", live: map[string]int{}, pause: sweepPause}
+var registry = commandRegistry{runIDPrefix: rand.Text() + "-", live: map[string]int{}, scanDelay: minScanInterval}
 
-// watched makes sure that there is a guard.
-func (c *children) watched() error {
+// ensureGuard makes sure that there is a guard.
+func (c *commandRegistry) ensureGuard() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.guard != nil {
 		return nil
 	}
 	var err error
-	c.guard, err = startGuard(c.mark)
+	c.guard, err = startGuard(c.runIDPrefix)
 	return err
 }
 
-// begin returns the mark of a program that is about to start.
-func (c *children) begin() string {
+// register returns the mark of a program that is about to start.
+func (c *commandRegistry) register() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last++
-	mark := c.mark + strconv.FormatUint(c.last, 36)
-	c.live[mark] = 0
-	return mark
+	c.lastNumber++
+	runID := c.runIDPrefix + strconv.FormatUint(c.lastNumber, 36)
+	c.live[runID] = 0
+	return runID
 }
 
-// started notes the process group of a program.
-func (c *children) started(mark string, pgid int) {
+// setProcessGroup notes the process group of a program.
+func (c *commandRegistry) setProcessGroup(runID string, pgid int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.live[mark] = pgid
-	if c.guard != nil && c.guard.tell(pgid) {
+	c.live[runID] = pgid
+	if c.guard != nil && c.guard.send(pgid) {
 		return
 	}
 	// There is none yet, or it was killed. A new one learns what runs; without one the
@@ -74,115 +74,115 @@ func (c *children) started(mark string, pgid int) {
 	if c.guard != nil {
 		c.guard.close()
 	}
-	if c.guard, _ = startGuard(c.mark); c.guard == nil {
+	if c.guard, _ = startGuard(c.runIDPrefix); c.guard == nil {
 		return
 	}
 	for _, pgid := range c.live {
 		if pgid != 0 {
-			c.guard.tell(pgid)
+			c.guard.send(pgid)
 		}
 	}
 }
 
-// gone tells the guard that a process group has ended.
-func (c *children) gone(pgid int) {
+// processGroupExited tells the guard that a process group has ended.
+func (c *commandRegistry) processGroupExited(pgid int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.guard != nil {
-		c.guard.tell(-pgid)
+		c.guard.send(-pgid)
 	}
 }
 
-// end forgets a program. What it has left outside its process group is killed soon.
-func (c *children) end(mark string) {
+// unregister forgets a program. What it has left outside its process group is killed soon.
+func (c *commandRegistry) unregister(runID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.live, mark)
+	delete(c.live, runID)
 	if len(c.live) == 0 {
 		c.stopLaunching()
 	}
-	c.sweepSoon()
+	c.scheduleScan()
 }
 
-// grouped makes sure that programs can get control groups, which count what l limits.
-func (c *children) grouped(l Limits) error {
+// enableCgroups makes sure that programs can get control groups, which count what l limits.
+func (c *commandRegistry) enableCgroups(l Limits) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found, err := openGroups(l, c.groups)
+	found, err := openCgroupParent(l, c.cgroups)
 	if found != nil {
-		c.groups = found
+		c.cgroups = found
 	}
 	return err
 }
 
-func (c *children) hasGroups() bool {
+func (c *commandRegistry) hasCgroups() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.groups != nil
+	return c.cgroups != nil
 }
 
-// beginGroup makes the control group of a program.
-func (c *children) beginGroup(mark string, l Limits) (*os.File, error) {
+// createCgroup makes the control group of a program.
+func (c *commandRegistry) createCgroup(runID string, l Limits) (*os.File, error) {
 	c.mu.Lock()
-	g := c.groups
+	g := c.cgroups
 	c.mu.Unlock()
-	return g.begin(mark, l)
+	return g.create(runID, l)
 }
 
-// endGroup removes the control group of a program that has ended.
-func (c *children) endGroup(mark string) {
+// removeCgroup removes the control group of a program that has ended.
+func (c *commandRegistry) removeCgroup(runID string) {
 	c.mu.Lock()
-	g := c.groups
+	g := c.cgroups
 	c.mu.Unlock()
-	g.end(mark, reapPause)
+	g.remove(runID, initialReapDelay)
 }
 
-// killGroup kills all that is in the control group of a program, if it has one.
-func (c *children) killGroup(mark string) {
+// killCgroup kills all that is in the control group of a program, if it has one.
+func (c *commandRegistry) killCgroup(runID string) {
 	c.mu.Lock()
-	g := c.groups
+	g := c.cgroups
 	c.mu.Unlock()
-	g.kill(mark)
+	g.kill(runID)
 }
 
-// sweepSoon is called with mu held.
-func (c *children) sweepSoon() {
-	if !c.sweeping {
-		c.sweeping = true
-		time.AfterFunc(c.pause, c.sweep)
+// scheduleScan is called with mu held.
+func (c *commandRegistry) scheduleScan() {
+	if !c.scanScheduled {
+		c.scanScheduled = true
+		time.AfterFunc(c.scanDelay, c.scanForLeftovers)
 	}
 }
 
-// sweep kills what ended programs have left, and goes on while there is something.
-func (c *children) sweep() {
-	began := time.Now()
-	left := killMarked(c.mark, func(mark string) bool {
+// scanForLeftovers kills what ended programs have left, and goes on while there is something.
+func (c *commandRegistry) scanForLeftovers() {
+	start := time.Now()
+	found := killByRunID(c.runIDPrefix, func(runID string) bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		_, runs := c.live[mark]
-		return !runs
+		_, running := c.live[runID]
+		return !running
 	})
-	if log := c.log.Load(); log != nil && left > 0 {
-		log.Warn("killed processes that finished commands had detached", "processes", left)
+	if log := c.log.Load(); log != nil && found > 0 {
+		log.Warn("killed processes that finished commands had detached", "processes", found)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	left += c.reapAdopted()
-	c.sweeping, c.pause = false, max(sweepPause, sweepShare*time.Since(began))
-	if left > 0 {
-		c.sweepSoon()
+	found += c.reapOrphans()
+	c.scanScheduled, c.scanDelay = false, max(minScanInterval, scanIntervalFactor*time.Since(start))
+	if found > 0 {
+		c.scheduleScan()
 	}
 }
 
 // killRun kills the processes with a mark.
-func killRun(mark string) {
-	ours.killGroup(mark)
-	killMarked(mark, func(found string) bool { return found == mark })
+func killRun(runID string) {
+	registry.killCgroup(runID)
+	killByRunID(runID, func(found string) bool { return found == runID })
 }
 
 // stopTime returns when all processes of the service were last asked to end; zero:
 // never, as far as is known.
-func (c *children) stopTime() time.Time {
+func (c *commandRegistry) stopTime() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.guard == nil {

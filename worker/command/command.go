@@ -72,35 +72,35 @@ type Config struct {
 }
 
 const (
-	defaultGrace     = 5 * time.Second
-	defaultMaxResult = 64 << 10
-	minMaxResult     = 8 << 10
-	resultOverhead   = 4 << 10 // everything but the output
+	defaultGrace        = 5 * time.Second
+	defaultMaxResult    = 64 << 10
+	minMaxResult        = 8 << 10
+	resultOverheadBytes = 4 << 10 // everything but the output
 )
 
 type runner struct {
-	allow   allowed
-	grace   time.Duration
-	stuck   time.Duration // after SIGKILL
-	output  int           // bytes of each stream, as JSON
-	env     []string
-	devices []string // see listedDevices
-	cache   fileCache
-	oom     oomCounter
-	limits  Limits
-	log     *slog.Logger
+	allow          allowlist
+	grace          time.Duration
+	stuckTimeout   time.Duration // after SIGKILL
+	maxOutputBytes int           // bytes of each stream, as JSON
+	env            []string
+	devices        []string // see listedDevices
+	cache          fileCache
+	oom            oomCounter
+	limits         Limits
+	log            *slog.Logger
 
-	confined *confinement // nil: programs are not
-	as       *account     // nil: the worker's own
-	grouped  bool         // programs have control groups
-	homeless bool         // programs may not read the home directory of their user
+	sandbox        *sandbox // nil: programs are not
+	runAs          *account // nil: the worker's own
+	useCgroups     bool     // programs have control groups
+	homeUnreadable bool     // programs may not read the home directory of their user
 
 	stop, stopNow <-chan struct{}
 
-	warnedOfSharing atomic.Bool
+	warnedAboutGPUSharing atomic.Bool
 
-	signal func(pgid int, sig syscall.Signal)
-	marked func(mark string) // kills the processes with the mark
+	signalGroup func(pgid int, sig syscall.Signal)
+	killRun     func(mark string) // kills the processes with the mark
 }
 
 // New validates the configuration and returns the handler. Its error names every command that
@@ -110,16 +110,16 @@ func New(cfg Config) (worker.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	startThreads()
-	removeAbandoned(r.log)
-	ours.log.Store(r.log)
-	if err := r.try(); err != nil {
+	reserveThreadsOnce()
+	removeAbandonedDirs(r.log)
+	registry.log.Store(r.log)
+	if err := r.probeHost(); err != nil {
 		return nil, err
 	}
-	if err := ours.watched(); err != nil {
+	if err := registry.ensureGuard(); err != nil {
 		r.log.Warn("if the worker is killed, child processes of its commands may keep running", "err", err)
 	}
-	if os.Geteuid() == 0 && r.as == nil {
+	if os.Geteuid() == 0 && r.runAs == nil {
 		r.log.Warn("programs will run as root: run the worker as a dedicated user")
 	}
 	return r.handle, nil
@@ -135,119 +135,119 @@ func newRunner(cfg Config) (*runner, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	allow, err := resolveAll(cfg.Allow)
+	allow, err := newAllowlist(cfg.Allow)
 	if cfg.Grace < 0 {
 		err = errors.Join(err, fmt.Errorf("grace: got %s, want 0 or more", cfg.Grace))
 	}
 	if cfg.MaxResult < minMaxResult || cfg.MaxResult > 1<<20 {
 		err = errors.Join(err, fmt.Errorf("max result: got %d bytes, want %d to %d", cfg.MaxResult, minMaxResult, 1<<20))
 	}
-	if err = errors.Join(err, cfg.Limits.check(), cfg.checkConfinement()); err != nil {
+	if err = errors.Join(err, cfg.Limits.validate(), cfg.checkConfinement()); err != nil {
 		return nil, err
 	}
 	r := &runner{
-		allow: allow, limits: cfg.Limits, grace: cfg.Grace, stuck: 5 * time.Second,
-		output: (cfg.MaxResult - resultOverhead) / 2, log: cfg.Logger, stop: cfg.Stop, stopNow: cfg.StopNow,
-		signal: signalGroup, marked: killRun, env: passed(passEnv, nil), devices: listedDevices(),
+		allow: allow, limits: cfg.Limits, grace: cfg.Grace, stuckTimeout: 5 * time.Second,
+		maxOutputBytes: (cfg.MaxResult - resultOverheadBytes) / 2, log: cfg.Logger, stop: cfg.Stop, stopNow: cfg.StopNow,
+		signalGroup: signalGroup, killRun: killRun, env: selectEnv(defaultPassEnv, nil), devices: listedDevices(),
 	}
-	r.env = append(r.env, passed(cfg.PassEnv, func(name string) {
+	r.env = append(r.env, selectEnv(cfg.PassEnv, func(name string) {
 		r.log.Warn("cannot pass this environment variable to commands: it is not set for the worker", "name", name)
 	})...)
 	r.oom.file = findOOMCounter()
-	r.warnOfSharing(cfg.GPUs)
-	return r, r.restrict(&cfg)
+	r.warnAboutGPUSharing(cfg.GPUs)
+	return r, r.configureIsolation(&cfg)
 }
 
 // handle runs one task's program.
 func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
-	p, err := r.parse(t.Payload)
+	p, err := r.parsePayload(t.Payload)
 	if err != nil {
 		return worker.Result{}, worker.Permanent(err)
 	}
-	path, err := r.program(ctx, p)
+	path, err := r.findProgram(ctx, p)
 	if err != nil {
 		return worker.Result{}, err
 	}
-	mark := ours.begin()
-	defer ours.end(mark)
-	where, err := r.newPlace(ctx, mark, p)
+	runID := registry.register()
+	defer registry.unregister(runID)
+	ws, err := r.newWorkspace(ctx, runID, p)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil: // a download was cut short
 		return worker.Result{}, fmt.Errorf("start %s: %w", p.Argv[0], err)
-	case p.HasFiles() && errors.Is(err, fs.ErrNotExist) && t.Attempt-t.Failures <= directoryRetries:
-		return worker.Result{}, awaitDirectory(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
+	case p.HasFiles() && errors.Is(err, fs.ErrNotExist) && t.Attempt-t.Failures <= maxDirectoryRetries:
+		return worker.Result{}, retryForMissingTempDir(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
 	case p.HasFiles(): // the program may still run tasks without files
-		return worker.Result{}, handOn(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
+		return worker.Result{}, deferToOtherWorker(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
 	default:
-		return worker.Result{}, startError(t, p, err)
+		return worker.Result{}, classifyStartError(t, p, err)
 	}
 	defer func() {
-		if err := where.close(); err != nil {
+		if err := ws.close(); err != nil {
 			r.log.Warn("a program has left files behind", "task", t.ID, "err", err)
 		}
 	}()
 	if p.TransfersProgram() {
-		path = filepath.Join(where.workDir(), path)
+		path = filepath.Join(ws.workDir(), path)
 	}
-	return r.execute(ctx, t, p, path, where)
+	return r.execute(ctx, t, p, path, ws)
 }
 
 // execute runs the program at path in a place that is ready.
-func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path string, where place) (worker.Result, error) {
-	mark := where.mark
-	stdout, stderr := newCapped(r.output), newCapped(r.output)
-	steps := r.openSteps(ctx, mark)
+func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path string, ws workspace) (worker.Result, error) {
+	runID := ws.runID
+	stdout, stderr := newTailBuffer(r.maxOutputBytes), newTailBuffer(r.maxOutputBytes)
+	steps := r.startStepServer(ctx, runID)
 	defer steps.close()
 	cmd := &exec.Cmd{
-		Path: path, Args: p.Argv, Dir: cmp.Or(p.Dir, where.workDir()), Env: slices.Concat(r.environ(ctx, p, t, where), steps.environ(), []string{markName + mark}),
+		Path: path, Args: p.Argv, Dir: cmp.Or(p.Dir, ws.workDir()), Env: slices.Concat(r.environ(ctx, p, t, ws), steps.environ(), []string{runIDEnvPrefix + runID}),
 		Stdout:    io.MultiWriter(stdout, worker.Output(ctx, worker.Stdout)),
 		Stderr:    io.MultiWriter(stderr, worker.Output(ctx, worker.Stderr)),
-		WaitDelay: pipeDelay,
+		WaitDelay: pipeCloseTimeout,
 	}
-	if err := checkNeeds(p, cmd.Env); err != nil {
-		return worker.Result{}, handOn(t, err)
+	if err := checkRequiredEnv(p, cmd.Env); err != nil {
+		return worker.Result{}, deferToOtherWorker(t, err)
 	}
 	if p.Stdin != "" {
 		cmd.Stdin = strings.NewReader(p.Stdin)
 	}
 	oomKills := r.oom.count()
-	began := time.Now()
-	end, err := r.supervise(ctx, cmd, t, where)
-	ran := time.Since(began)
+	start := time.Now()
+	exit, err := r.supervise(ctx, cmd, t, ws)
+	elapsed := time.Since(start)
 	if err != nil {
-		return worker.Result{}, r.explainStart(t, p, where, err)
+		return worker.Result{}, r.explainStartError(t, p, ws, err)
 	}
 	var oom string
-	if end.cause == nil {
-		oom = r.explainOOM(where, outcome(cmd.ProcessState).ExitCode, stderr.kept, oomKills)
+	if exit.cause == nil {
+		oom = r.explainOOM(ws, exitResult(cmd.ProcessState).ExitCode, stderr.data, oomKills)
 	}
 	if oom != "" && cmd.ProcessState.Success() { // as when the first command of a pipeline is killed
 		fmt.Fprintln(io.MultiWriter(stderr, worker.Output(ctx, worker.Stderr)), "taskraft: warning:", oom)
 	}
-	rec := recording{state: cmd.ProcessState, ran: ran, stdout: stdout, stderr: stderr}
-	res := rec.result(r.output)
-	kept := res.encode(2*r.output + resultOverhead)
-	if end.cause == nil && r.endedByStop(ctx, end, res, ran) {
-		return kept, handBack(p.Argv[0], cmd.ProcessState)
+	rec := rawResult{state: cmd.ProcessState, elapsed: elapsed, stdout: stdout, stderr: stderr}
+	res := rec.toResult(r.maxOutputBytes)
+	encoded := res.encode(2*r.maxOutputBytes + resultOverheadBytes)
+	if exit.cause == nil && r.mayBeStoppedWithWorker(ctx, exit, res, elapsed) {
+		return encoded, stoppedWithWorkerError(p.Argv[0], cmd.ProcessState)
 	}
-	err = exitError(end.cause, p, res, cmd.ProcessState)
+	err = exitError(exit.cause, p, res, cmd.ProcessState)
 	if err != nil && oom != "" {
 		err = fmt.Errorf("%w (%s)", err, oom)
 	}
-	if isRun(t) && end.cause == nil {
-		err = retryElsewhere(err, ran)
+	if isRunTask(t) && exit.cause == nil {
+		err = retryElsewhere(err, elapsed)
 	}
-	if p.HasFiles() || (isRun(t) && where.work != nil) {
-		return r.finishWithFiles(ctx, p, where, rec, err)
+	if p.HasFiles() || (isRunTask(t) && ws.work != nil) {
+		return r.finishWithFiles(ctx, p, ws, rec, err)
 	}
-	return kept, err
+	return encoded, err
 }
 
 // environ returns the child's environment: later values win.
-func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, where place) []string {
-	env := append(slices.Clone(r.env), r.environAt(where)...)
-	if dir := cmp.Or(p.Dir, where.workDir()); dir != "" { // Makefiles read it, and only a shell would set it
+func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, ws workspace) []string {
+	env := append(slices.Clone(r.env), r.workspaceEnv(ws)...)
+	if dir := cmp.Or(p.Dir, ws.workDir()); dir != "" { // Makefiles read it, and only a shell would set it
 		env = append(env, "PWD="+dir)
 	}
 	if parent, state := tracing.Format(trace.SpanContextFromContext(ctx)); parent != "" {
@@ -257,7 +257,7 @@ func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, where 
 		env = append(env, name+"="+value)
 	}
 	if len(t.GPUs) > 0 {
-		r.warnOfSharing(slices.Max(t.GPUs) + 1)
+		r.warnAboutGPUSharing(slices.Max(t.GPUs) + 1)
 	}
 	env = append(env, gpuVariables(t.GPUs, r.devices, p.Env)...)
 	if t.Schedule != "" {
@@ -277,11 +277,11 @@ func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, where 
 }
 
 // exitError is what the program's end means for the task.
-func exitError(cause error, p *payload, res result, state *os.ProcessState) error {
+func exitError(cause error, p *payload, res commandResult, state *os.ProcessState) error {
 	name := p.Argv[0]
 	switch {
 	case errors.Is(cause, worker.ErrDraining):
-		return handBack(name, state)
+		return stoppedWithWorkerError(name, state)
 	case cause != nil:
 		// Even an exit with 0: many programs end so on SIGTERM.
 		return fmt.Errorf("%s was stopped: %w (%s)", name, cause, state)
@@ -294,8 +294,8 @@ func exitError(cause error, p *payload, res result, state *os.ProcessState) erro
 		err = fmt.Errorf("%w: %s", err, line)
 	}
 	if res.ExitCode == 126 || res.ExitCode == 127 {
-		path, _ := resolve(name)                     // "" has no fault
-		if fault := scriptFault(path); fault != "" { // after #!/usr/bin/env, it is env that fails
+		path, _ := resolveProgram(name)                 // "" has no fault
+		if fault := diagnoseScript(path); fault != "" { // after #!/usr/bin/env, it is env that fails
 			err = fmt.Errorf("%w (%s)", err, fault)
 		}
 		return worker.Permanent(err)
@@ -303,18 +303,18 @@ func exitError(cause error, p *payload, res result, state *os.ProcessState) erro
 	return err
 }
 
-func isRun(t *worker.Task) bool { return t.ContentType == cmdpayload.RunContentType }
+func isRunTask(t *worker.Task) bool { return t.ContentType == cmdpayload.RunContentType }
 
-// quickFailure is how soon a command fails that its machine cannot run at all.
-const quickFailure = 10 * time.Second
+// quickFailureThreshold is how soon a command fails that its machine cannot run at all.
+const quickFailureThreshold = 10 * time.Second
 
 // retryElsewhere marks the error of a run's command. A program that its script has not found may exist on another
 // worker. The script has begun, so that takes an attempt.
-func retryElsewhere(err error, ran time.Duration) error {
+func retryElsewhere(err error, elapsed time.Duration) error {
 	switch {
 	case worker.IsPermanent(err):
 		return worker.Elsewhere(errors.New(err.Error()))
-	case ran < quickFailure:
+	case elapsed < quickFailureThreshold:
 		return worker.Elsewhere(err)
 	}
 	return err
@@ -322,8 +322,8 @@ func retryElsewhere(err error, ran time.Duration) error {
 
 // lastLine returns the last line of s that is not blank, if it is of use in an error.
 func lastLine(s string) string {
-	const most = 200
+	const maxBytes = 200
 	s = strings.TrimSpace(s)
 	s = s[strings.LastIndexByte(s, '\n')+1:]
-	return strings.ToValidUTF8(s[:min(len(s), most)], "")
+	return strings.ToValidUTF8(s[:min(len(s), maxBytes)], "")
 }

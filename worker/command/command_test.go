@@ -36,12 +36,12 @@ func newTestRunner(t *testing.T, allow ...string) *runner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.allow.patience = 0
+	r.allow.missingTimeout = 0
 	return r
 }
 
-// execute runs a payload and decodes the result.
-func execute(t *testing.T, ctx context.Context, r *runner, p any) (result, error) {
+// runPayload runs a payload and decodes the result.
+func runPayload(t *testing.T, ctx context.Context, r *runner, p any) (commandResult, error) {
 	t.Helper()
 	data, ok := p.(string)
 	if !ok {
@@ -52,7 +52,7 @@ func execute(t *testing.T, ctx context.Context, r *runner, p any) (result, error
 		data = string(b)
 	}
 	res, err := r.handle(ctx, &worker.Task{ID: 7, Fence: testFence, Attempt: 2, Worker: "w1", Payload: []byte(data)})
-	var out result
+	var out commandResult
 	if res.Data != nil {
 		if jsonErr := json.Unmarshal(res.Data, &out); jsonErr != nil {
 			t.Fatalf("result %q: %v", res.Data, jsonErr)
@@ -69,11 +69,11 @@ var testFence = uint64(os.Getpid())<<32 | uint64(time.Now().UnixNano()&0xfffffff
 
 func sh(script string) payload { return payload{Argv: []string{"/bin/sh", "-c", script}} }
 
-// permanent reports whether err means that trying again cannot help.
-func permanent(err error) bool { return worker.IsPermanent(err) }
+// isPermanent reports whether err means that trying again cannot help.
+func isPermanent(err error) bool { return worker.IsPermanent(err) }
 
-// alive reports whether a process runs; a zombie does not.
-func alive(pid int) bool {
+// isAlive reports whether a process runs; a zombie does not.
+func isAlive(pid int) bool {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return false
@@ -117,21 +117,21 @@ func pidsIn(t *testing.T, file string) (pids []int) {
 func wantDead(t *testing.T, pidFile string) {
 	t.Helper()
 	for _, pid := range pidsIn(t, pidFile) {
-		wantEnded(t, pid)
+		wantExited(t, pid)
 	}
 }
 
-func wantEnded(t *testing.T, pid int) {
+func wantExited(t *testing.T, pid int) {
 	t.Helper()
 	defer func() {
-		if alive(pid) {
+		if isAlive(pid) {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}()
-	eventually(t, fmt.Sprintf("process %d has ended", pid), func() bool { return !alive(pid) })
+	eventually(t, fmt.Sprintf("process %d has ended", pid), func() bool { return !isAlive(pid) })
 }
 
-func script(t *testing.T, name, text string, mode os.FileMode) string {
+func writeScript(t *testing.T, name, text string, mode os.FileMode) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
@@ -148,12 +148,12 @@ func TestResult(t *testing.T) {
 	dir := t.TempDir()
 	p := sh(`cat; echo out; echo err >&2; pwd; echo $LEVEL $TASKRAFT_TASK $TASKRAFT_FENCE $TASKRAFT_ATTEMPT $TASKRAFT_WORKER`)
 	p.Stdin, p.Dir, p.Env = "in\n", dir, env{"LEVEL": "9"}
-	got, err := execute(t, t.Context(), r, p)
+	got, err := runPayload(t, t.Context(), r, p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	got.DurationMS = 0
-	want := result{Stdout: fmt.Sprintf("in\nout\n%s\n9 7 %d 2 w1\n", dir, testFence), Stderr: "err\n"}
+	want := commandResult{Stdout: fmt.Sprintf("in\nout\n%s\n9 7 %d 2 w1\n", dir, testFence), Stderr: "err\n"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Fatal(diff)
 	}
@@ -169,22 +169,22 @@ func TestTraceInTheEnvironment(t *testing.T) {
 		"none none\n": t.Context(),
 		"00-00000000000000000000000000000007-0000000000000009-01 \n": trace.ContextWithSpanContext(t.Context(), sc),
 	} {
-		if res, err := execute(t, ctx, r, sh(script)); err != nil || res.Stdout != want {
+		if res, err := runPayload(t, ctx, r, sh(script)); err != nil || res.Stdout != want {
 			t.Errorf("got %q %v, want %q", res.Stdout, err, want)
 		}
 	}
 }
 
-func TestH01(t *testing.T) {
+func TestUnrunnablePrograms(t *testing.T) {
 	const ok = "#!/bin/sh\necho ran\n"
-	good := script(t, "good", ok, 0o755)
+	good := writeScript(t, "good", ok, 0o755)
 	atStart := []struct{ name, allow, want string }{
 		{"missing", "no-such-program", "executable file not found"},
 		{"missing path", "/no/such/program", "no such file"},
 		{"relative path", "./good", "relative"},
 		{"relative path in a folder", "bin/good", "relative"},
-		{"world-writable", script(t, "open", ok, 0o757), "writable by everybody"},
-		{"not executable", script(t, "plain", ok, 0o644), "not executable"},
+		{"world-writable", writeScript(t, "open", ok, 0o757), "writable by everybody"},
+		{"not executable", writeScript(t, "plain", ok, 0o644), "not executable"},
 		{"directory", t.TempDir(), "directory"},
 		{"device", "/dev/null", "not a regular file"},
 		{"empty", "", "empty"},
@@ -197,8 +197,8 @@ func TestH01(t *testing.T) {
 			}
 			// With every program allowed the task goes to another worker, or fails for good
 			// when the name is one on no machine.
-			_, err = execute(t, t.Context(), newTestRunner(t, "*"), payload{Argv: []string{tt.allow}})
-			if bad := checkName(tt.allow) != nil; permanent(err) != bad || worker.IsCannotRun(err) == bad {
+			_, err = runPayload(t, t.Context(), newTestRunner(t, "*"), payload{Argv: []string{tt.allow}})
+			if bad := checkProgramName(tt.allow) != nil; isPermanent(err) != bad || worker.IsCannotRun(err) == bad {
 				t.Fatalf("got %v", err)
 			}
 		})
@@ -217,14 +217,14 @@ func TestH01(t *testing.T) {
 	atTask := []struct{ name, program, want string }{
 		{"not allowed", "/bin/sh", "/bin/sh"},
 		{"not allowed by name", "sh", "sh"},
-		{"no shebang", script(t, "bare", "echo ran\n", 0o755), "no #! line"},
-		{"wrong format", script(t, "elf", "\x7fELF\x01\x01\x01junk", 0o755), "exec format error"},
-		{"no interpreter", script(t, "lost", "#!/no/such/interpreter\n", 0o755), `interpreter "/no/such/interpreter" does not exist`},
+		{"no shebang", writeScript(t, "bare", "echo ran\n", 0o755), "no #! line"},
+		{"wrong format", writeScript(t, "elf", "\x7fELF\x01\x01\x01junk", 0o755), "exec format error"},
+		{"no interpreter", writeScript(t, "lost", "#!/no/such/interpreter\n", 0o755), `interpreter "/no/such/interpreter" does not exist`},
 	}
 	r := newTestRunner(t, good, atTask[2].program, atTask[3].program, atTask[4].program, "echo")
 	for _, tt := range atTask {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := execute(t, t.Context(), r, payload{Argv: []string{tt.program}})
+			_, err := runPayload(t, t.Context(), r, payload{Argv: []string{tt.program}})
 			if !worker.IsCannotRun(err) || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), tt.program) {
 				t.Fatalf("got %v, want %q, at this worker", err, tt.want)
 			}
@@ -232,7 +232,7 @@ func TestH01(t *testing.T) {
 	}
 	t.Run("allowed", func(t *testing.T) {
 		for _, program := range []string{good, "echo"} {
-			if _, err := execute(t, t.Context(), r, payload{Argv: []string{program}}); err != nil {
+			if _, err := runPayload(t, t.Context(), r, payload{Argv: []string{program}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -241,36 +241,36 @@ func TestH01(t *testing.T) {
 		if err := os.Remove(good); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := execute(t, t.Context(), r, payload{Argv: []string{good}}); !worker.IsCannotRun(err) {
+		if _, err := runPayload(t, t.Context(), r, payload{Argv: []string{good}}); !worker.IsCannotRun(err) {
 			t.Fatalf("got %v", err)
 		}
 	})
 }
 
 // H02: arguments reach the program byte for byte; no shell looks at them.
-func TestH02(t *testing.T) {
-	mark := filepath.Join(t.TempDir(), "injected")
+func TestArgumentsAreNotInterpreted(t *testing.T) {
+	injected := filepath.Join(t.TempDir(), "injected")
 	args := []string{
-		"; touch " + mark, "$(touch " + mark + ")", "`touch " + mark + "`", "| touch " + mark, "&& touch " + mark,
-		"> " + mark, "$HOME", "*", "~", "a b", "", "\\", "'", "\"", "\n", "-rf", "--", "%s%n", "é\u202e", "{a,b}", "!!",
+		"; touch " + injected, "$(touch " + injected + ")", "`touch " + injected + "`", "| touch " + injected, "&& touch " + injected,
+		"> " + injected, "$HOME", "*", "~", "a b", "", "\\", "'", "\"", "\n", "-rf", "--", "%s%n", "é\u202e", "{a,b}", "!!",
 	}
 	r := newTestRunner(t, "printf")
-	got, err := execute(t, t.Context(), r, payload{Argv: append([]string{"printf", "%s\\0"}, args...)})
+	got, err := runPayload(t, t.Context(), r, payload{Argv: append([]string{"printf", "%s\\0"}, args...)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(args, strings.Split(strings.TrimSuffix(got.Stdout, "\x00"), "\x00")); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := os.Stat(mark); err == nil {
+	if _, err := os.Stat(injected); err == nil {
 		t.Error("an argument was executed")
 	}
-	if _, err := execute(t, t.Context(), r, payload{Argv: []string{"printf", "a\x00b"}}); !permanent(err) || !strings.Contains(err.Error(), "argv[1]") {
+	if _, err := runPayload(t, t.Context(), r, payload{Argv: []string{"printf", "a\x00b"}}); !isPermanent(err) || !strings.Contains(err.Error(), "argv[1]") {
 		t.Errorf("a NUL byte: %v", err)
 	}
 }
 
-func TestH03(t *testing.T) {
+func TestInvalidPayloadIsPermanent(t *testing.T) {
 	r := newTestRunner(t, "*")
 	for name, tt := range map[string]struct{ payload, want string }{
 		"empty":              {``, "EOF"},
@@ -287,7 +287,7 @@ func TestH03(t *testing.T) {
 		"too long":           {`{"argv":["true","` + strings.Repeat("x", 1<<18) + `"]}`, "too long"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := execute(t, t.Context(), r, tt.payload); !permanent(err) || !strings.Contains(err.Error(), tt.want) {
+			if _, err := runPayload(t, t.Context(), r, tt.payload); !isPermanent(err) || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("got %v, want %q for good", err, tt.want)
 			}
 		})
@@ -295,7 +295,7 @@ func TestH03(t *testing.T) {
 }
 
 // H04: variables that would change which code runs, and what is no variable.
-func TestH04(t *testing.T) {
+func TestUnsafeOrInvalidEnvIsRejected(t *testing.T) {
 	r := newTestRunner(t, "true")
 	for name, tt := range map[string]struct{ env, want string }{
 		"LD_PRELOAD":        {`{"LD_PRELOAD":"/x.so"}`, "LD_PRELOAD"},
@@ -313,18 +313,18 @@ func TestH04(t *testing.T) {
 		"an object as text": {`{"A":{"B":"C"}}`, "string"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := execute(t, t.Context(), r, `{"argv":["true"],"env":`+tt.env+`}`); !permanent(err) || !strings.Contains(err.Error(), tt.want) {
+			if _, err := runPayload(t, t.Context(), r, `{"argv":["true"],"env":`+tt.env+`}`); !isPermanent(err) || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("got %v, want %q for good", err, tt.want)
 			}
 		})
 	}
-	if _, err := execute(t, t.Context(), r, `{"argv":["true"],"env":null}`); err != nil {
+	if _, err := runPayload(t, t.Context(), r, `{"argv":["true"],"env":null}`); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // H05: every way to exit.
-func TestH05(t *testing.T) {
+func TestExitStatuses(t *testing.T) {
 	r := newTestRunner(t, "*")
 	for _, tt := range []struct {
 		script    string
@@ -345,12 +345,12 @@ func TestH05(t *testing.T) {
 		{"ulimit -c 0; kill -SEGV $$", 139, "SIGSEGV", false, "signal: segmentation fault"},
 	} {
 		t.Run(tt.script, func(t *testing.T) {
-			got, err := execute(t, t.Context(), r, sh(tt.script))
+			got, err := runPayload(t, t.Context(), r, sh(tt.script))
 			if got.ExitCode != tt.code || got.Signal != tt.signal {
 				t.Errorf("got code %d, signal %q; want %d, %q", got.ExitCode, got.Signal, tt.code, tt.signal)
 			}
-			if (err == nil) != (tt.want == "") || permanent(err) != tt.permanent {
-				t.Fatalf("got %v, permanent %v; want %q, %v", err, permanent(err), tt.want, tt.permanent)
+			if (err == nil) != (tt.want == "") || isPermanent(err) != tt.permanent {
+				t.Fatalf("got %v, permanent %v; want %q, %v", err, isPermanent(err), tt.want, tt.permanent)
 			}
 			if err != nil && !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
@@ -360,7 +360,7 @@ func TestH05(t *testing.T) {
 }
 
 // Of whatever is written, the end is kept as text, and the bytes before it are counted.
-func TestCappedText(t *testing.T) {
+func TestTailBufferText(t *testing.T) {
 	for name, tt := range map[string]struct {
 		most    int
 		written []string
@@ -381,7 +381,7 @@ func TestCappedText(t *testing.T) {
 		"the end of them":        {6, []string{"abcd\xff\xff\xff"}, "bcd�", 1, "bcd\xff\xff\xff"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCapped(tt.most)
+			c := newTailBuffer(tt.most)
 			for _, s := range tt.written {
 				if n, err := c.Write([]byte(s)); n != len(s) || err != nil {
 					t.Fatal(n, err)
@@ -398,15 +398,15 @@ func TestCappedText(t *testing.T) {
 // result keeps its size.
 func TestOutputByteForByte(t *testing.T) {
 	r := newTestRunner(t, "*")
-	got, err := execute(t, t.Context(), r, sh(`printf 'K\366ln'; printf 'K\303\266ln' >&2`))
+	got, err := runPayload(t, t.Context(), r, sh(`printf 'K\366ln'; printf 'K\303\266ln' >&2`))
 	if err != nil || got.Stdout != "K�ln" || string(got.StdoutBytes) != "K\xf6ln" || got.Stderr != "Köln" || got.StderrBytes != nil {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	got, err = execute(t, t.Context(), r, sh("head -c 100000 /dev/zero | tr '\\0' '\\366'"))
+	got, err = runPayload(t, t.Context(), r, sh("head -c 100000 /dev/zero | tr '\\0' '\\366'"))
 	if err != nil || !got.StdoutTruncated || bytes.Count(got.StdoutBytes, []byte("\xf6")) != len(got.StdoutBytes) || len(got.StdoutBytes) < 6000 {
 		t.Errorf("%d bytes, truncated %v, %v", len(got.StdoutBytes), got.StdoutTruncated, err)
 	}
-	got, err = execute(t, t.Context(), r, sh(`printf '\366'; head -c 10000 /dev/zero | tr '\0' a; printf '\366'`))
+	got, err = runPayload(t, t.Context(), r, sh(`printf '\366'; head -c 10000 /dev/zero | tr '\0' a; printf '\366'`))
 	if err != nil || got.StdoutTruncated || len(got.Stdout) != 10_006 {
 		t.Errorf("%d bytes of text, truncated %v, %v", len(got.Stdout), got.StdoutTruncated, err)
 	}
@@ -433,7 +433,7 @@ func TestOutputIsCapped(t *testing.T) {
 		"runes":          {"i=0; while [ $i -lt 4000 ]; do printf 'éééééééééé'; i=$((i+1)); done", true, func(s string) bool { return s == strings.Repeat("é", 15<<10) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := execute(t, t.Context(), r, sh("{ "+tt.script+"; } && { "+tt.script+"; } >&2"))
+			got, err := runPayload(t, t.Context(), r, sh("{ "+tt.script+"; } && { "+tt.script+"; } >&2"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,31 +10,31 @@ import (
 	"slices"
 )
 
-// restrict prepares what programs may do and as whom.
-func (r *runner) restrict(cfg *Config) error {
+// configureIsolation prepares what programs may do and as whom.
+func (r *runner) configureIsolation(cfg *Config) error {
 	var err error
-	if r.as, err = findAccount(cfg.RunAs); err != nil {
+	if r.runAs, err = lookupAccount(cfg.RunAs); err != nil {
 		return err
 	}
 	if cfg.Confine {
-		if r.confined, err = newConfinement(cfg.AllowRead, cfg.AllowWrite); err != nil {
+		if r.sandbox, err = newSandbox(cfg.AllowRead, cfg.AllowWrite); err != nil {
 			return err
 		}
 		home, _ := os.UserHomeDir() // a worker may have none
-		if r.as != nil {
-			home = r.as.home
+		if r.runAs != nil {
+			home = r.runAs.home
 		}
-		r.homeless = home == "" || !within(home, slices.Concat(cfg.AllowRead, cfg.AllowWrite))
+		r.homeUnreadable = home == "" || !isWithin(home, slices.Concat(cfg.AllowRead, cfg.AllowWrite))
 	}
 	if !cfg.ControlGroup {
 		return nil
 	}
-	err = ours.grouped(cfg.Limits)
+	err = registry.enableCgroups(cfg.Limits)
 	if err != nil && cfg.Limits.Processes > 0 {
 		return fmt.Errorf("process limit: %w", err)
 	}
-	r.grouped = ours.hasGroups()
-	if err != nil && r.grouped {
+	r.useCgroups = registry.hasCgroups()
+	if err != nil && r.useCgroups {
 		r.log.Warn("the memory limit applies to each process, not to a command and its children together", "err", err)
 	} else if err != nil {
 		r.log.Warn("commands run without their own cgroups: this worker is not allowed to create cgroups", "err", err)
@@ -42,60 +42,60 @@ func (r *runner) restrict(cfg *Config) error {
 	return nil
 }
 
-// try finds out what this host allows, gives up what commands can do without, and warns of it.
-func (r *runner) try() error {
-	if !r.alone() && !r.grouped && r.limits == (Limits{}) {
+// probeHost finds out what this host allows, gives up what commands can do without, and warns of it.
+func (r *runner) probeHost() error {
+	if !r.isolatesCommands() && !r.useCgroups && r.limits == (Limits{}) {
 		return nil
 	}
-	failure := r.tryIsolation()
-	if failure != nil && r.grouped && r.limits.Processes == 0 { // containers may forbid what it takes
-		r.grouped = false
-		inGroup := failure
-		if failure = r.tryIsolation(); failure == nil {
-			r.log.Warn("commands run without their own cgroups: a process cannot be started in one", "err", inGroup)
+	failure := r.probeNamespaces()
+	if failure != nil && r.useCgroups && r.limits.Processes == 0 { // containers may forbid what it takes
+		r.useCgroups = false
+		cgroupErr := failure
+		if failure = r.probeNamespaces(); failure == nil {
+			r.log.Warn("commands run without their own cgroups: a process cannot be started in one", "err", cgroupErr)
 		}
 	}
 	if failure != nil {
 		return fmt.Errorf("commands cannot be started with this configuration: %w", failure)
 	}
-	if r.confined != nil {
-		r.confined.warn(r.log, r.as != nil)
+	if r.sandbox != nil {
+		r.sandbox.warnAboutGaps(r.log, r.runAs != nil)
 	}
 	return nil
 }
 
-// tryIsolation starts a program with its own namespaces, and if that fails without them.
-func (r *runner) tryIsolation() error {
-	if r.confined == nil {
-		return r.tryStart()
+// probeNamespaces starts a program with its own namespaces, and if that fails without them.
+func (r *runner) probeNamespaces() error {
+	if r.sandbox == nil {
+		return r.probeStart()
 	}
-	r.confined.notIsolated = nil
-	if r.confined.notIsolated = r.tryStart(); r.confined.notIsolated == nil {
+	r.sandbox.namespaceErr = nil
+	if r.sandbox.namespaceErr = r.probeStart(); r.sandbox.namespaceErr == nil {
 		return nil
 	}
-	return r.tryStart()
+	return r.probeStart()
 }
 
-// tryStart starts a program that does not exist, as it would one that does: what fails now would fail
+// probeStart starts a program that does not exist, as it would one that does: what fails now would fail
 // for every task.
-func (r *runner) tryStart() error {
-	mark := ours.begin()
-	defer ours.end(mark)
-	p, err := r.newPlace(context.Background(), mark, new(payload))
+func (r *runner) probeStart() error {
+	runID := registry.register()
+	defer registry.unregister(runID)
+	ws, err := r.newWorkspace(context.Background(), runID, new(payload))
 	if err != nil {
 		return err
 	}
-	missing := filepath.Join(string(filepath.Separator), "taskraft-"+mark)
-	cmd := &exec.Cmd{Path: missing, Args: []string{missing}, Dir: p.dir, Env: []string{}}
-	settle, err := r.begin(cmd, p)
+	missing := filepath.Join(string(filepath.Separator), "taskraft-"+runID)
+	cmd := &exec.Cmd{Path: missing, Args: []string{missing}, Dir: ws.dir, Env: []string{}}
+	awaitExec, err := r.startCommand(cmd, ws)
 	if err == nil {
-		err = settle()
+		err = awaitExec()
 		_ = cmd.Wait() // settle has the reason
 	}
-	if isMissing(err, missing) {
+	if isProgramMissing(err, missing) {
 		err = nil
 	}
-	return errors.Join(err, p.close())
+	return errors.Join(err, ws.close())
 }
 
 // checkConfinement returns all that is wrong with what programs may do and as whom.

@@ -16,14 +16,14 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// newTried returns a runner with options that not every machine has: it skips the test where a
+// newRunnerOrSkip returns a runner with options that not every machine has: it skips the test where a
 // worker would refuse to start.
-func newTried(t *testing.T, cfg Config) *runner {
+func newRunnerOrSkip(t *testing.T, cfg Config) *runner {
 	t.Helper()
 	cfg.Allow, cfg.Logger = []string{"*"}, slog.New(slog.DiscardHandler)
 	r, err := newRunner(cfg)
 	if err == nil {
-		err = r.try()
+		err = r.probeHost()
 	}
 	if err != nil {
 		t.Skipf("not on this machine: %v", err)
@@ -33,7 +33,7 @@ func newTried(t *testing.T, cfg Config) *runner {
 
 // Each is refused to a confined program, and works without.
 func TestConfinedFiles(t *testing.T) {
-	confined, free := newTried(t, Config{Confine: true}), newTestRunner(t, "*")
+	confined, free := newRunnerOrSkip(t, Config{Confine: true}), newTestRunner(t, "*")
 	dir := t.TempDir()
 	p := payload{Env: env{"SECRET": filepath.Join(dir, "token"), "OUTSIDE": dir, "WORKER": strconv.Itoa(os.Getpid())}}
 	if err := os.WriteFile(p.Env["SECRET"], []byte("secret"), 0o600); err != nil {
@@ -51,11 +51,11 @@ func TestConfinedFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := p
 			p.Argv = []string{"/bin/sh", "-c", script}
-			if got, err := execute(t, t.Context(), confined, p); err == nil {
+			if got, err := runPayload(t, t.Context(), confined, p); err == nil {
 				t.Errorf("a confined program could: %+v", got)
 			}
 			p.Dir = t.TempDir()
-			if got, err := execute(t, t.Context(), free, p); err != nil {
+			if got, err := runPayload(t, t.Context(), free, p); err != nil {
 				t.Errorf("another could not: %+v, %v", got, err)
 			}
 		})
@@ -67,7 +67,7 @@ func TestConfinedFiles(t *testing.T) {
 
 // Whoever confines programs learns which files they lack.
 func TestConfinedInterpreter(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
+	r := newRunnerOrSkip(t, Config{Confine: true})
 	dir := t.TempDir()
 	shell, script := filepath.Join(dir, "shell"), filepath.Join(dir, "script")
 	text, err := os.ReadFile("/bin/sh")
@@ -78,58 +78,58 @@ func TestConfinedInterpreter(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := payload{Argv: []string{script}}
-	if _, err := execute(t, t.Context(), r, p); !worker.IsCannotRun(err) || !strings.Contains(err.Error(), "--allow-read") {
+	if _, err := runPayload(t, t.Context(), r, p); !worker.IsCannotRun(err) || !strings.Contains(err.Error(), "--allow-read") {
 		t.Errorf("without its interpreter: %v", err)
 	}
-	r.confined.read = append(r.confined.read, dir)
-	if got, err := execute(t, t.Context(), r, p); err != nil || got.Stdout != "ran\n" {
+	r.sandbox.read = append(r.sandbox.read, dir)
+	if got, err := runPayload(t, t.Context(), r, p); err != nil || got.Stdout != "ran\n" {
 		t.Errorf("with it: %+v, %v", got, err)
 	}
 }
 
 func TestConfinedSignals(t *testing.T) {
-	confined := newTried(t, Config{Confine: true})
-	if confined.confined.scoped == 0 {
+	confined := newRunnerOrSkip(t, Config{Confine: true})
+	if confined.sandbox.scoped == 0 {
 		t.Skip("this kernel cannot keep signals in")
 	}
 	p := sh(`kill -0 $WORKER`)
 	p.Env = env{"WORKER": strconv.Itoa(os.Getpid())}
-	if _, err := execute(t, t.Context(), confined, p); err == nil {
+	if _, err := runPayload(t, t.Context(), confined, p); err == nil {
 		t.Error("a confined program can signal its worker")
 	}
-	if _, err := execute(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
+	if _, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
 		t.Errorf("another cannot: %v", err)
 	}
-	if _, err := execute(t, t.Context(), confined, sh(`sleep 1000 & kill $!; ! wait $!`)); err != nil {
+	if _, err := runPayload(t, t.Context(), confined, sh(`sleep 1000 & kill $!; ! wait $!`)); err != nil {
 		t.Errorf("a confined program cannot signal what it has started: %v", err)
 	}
 }
 
 // Two programs that run at once do not see each other's files.
 func TestConfinedFromEachOther(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
+	r := newRunnerOrSkip(t, Config{Confine: true})
 	file := filepath.Join(t.TempDir(), "pids")
-	r.confined.write = append(r.confined.write, filepath.Dir(file))
+	r.sandbox.write = append(r.sandbox.write, filepath.Dir(file))
 	p := sh(`echo secret >mine; { echo $$; echo .; } >$PIDS; read line <$PIDS.fifo; cat mine`)
 	p.Env = env{"PIDS": file}
 	if out, err := exec.Command("mkfifo", file+".fifo").CombinedOutput(); err != nil {
 		t.Fatalf("%s, %v", out, err)
 	}
 	type outcome struct {
-		got result
+		got commandResult
 		err error
 	}
 	first := make(chan outcome)
 	go func() {
-		got, err := execute(t, context.WithoutCancel(t.Context()), r, p)
+		got, err := runPayload(t, context.WithoutCancel(t.Context()), r, p)
 		first <- outcome{got, err}
 	}()
-	started(t, file)
+	waitForPIDFile(t, file)
 	dir, err := os.Readlink("/proc/" + strconv.Itoa(pidsIn(t, file)[0]) + "/cwd")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := execute(t, t.Context(), r, sh("cat "+dir+"/mine")); err == nil || !strings.Contains(got.Stderr, "denied") {
+	if got, err := runPayload(t, t.Context(), r, sh("cat "+dir+"/mine")); err == nil || !strings.Contains(got.Stderr, "denied") {
 		t.Errorf("the second program: %+v, %v", got, err)
 	}
 	if err := os.WriteFile(file+".fifo", []byte("\n"), 0); err != nil {
@@ -145,7 +145,7 @@ func TestConfinedFromEachOther(t *testing.T) {
 
 // What builds, backups and scripts do goes on working.
 func TestConfinedTools(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
+	r := newRunnerOrSkip(t, Config{Confine: true})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("served")) }))
 	defer server.Close()
 	for name, script := range map[string]string{
@@ -163,7 +163,7 @@ func TestConfinedTools(t *testing.T) {
 			if _, err := exec.LookPath(name); err != nil {
 				t.Skip(err)
 			}
-			if got, err := execute(t, t.Context(), r, sh(script)); err != nil {
+			if got, err := runPayload(t, t.Context(), r, sh(script)); err != nil {
 				t.Errorf("%+v, %v", got, err)
 			}
 		})
@@ -177,17 +177,17 @@ func TestAllowedPaths(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(read, "tool"), []byte("#!/bin/sh\necho ran\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	r := newTried(t, Config{Confine: true, AllowRead: []string{read}, AllowWrite: []string{write}})
+	r := newRunnerOrSkip(t, Config{Confine: true, AllowRead: []string{read}, AllowWrite: []string{write}})
 	p := sh(`"$R/tool" && echo kept >"$W/file" && mkdir "$HOME" && cd "$W" && cat file && ! touch "$R/new"`)
 	p.Env = env{"R": read, "W": write}
-	if got, err := execute(t, t.Context(), r, p); err != nil || got.Stdout != "ran\nkept\n" {
+	if got, err := runPayload(t, t.Context(), r, p); err != nil || got.Stdout != "ran\nkept\n" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if data, err := os.ReadFile(filepath.Join(write, "file")); err != nil || string(data) != "kept\n" {
 		t.Errorf("%q, %v", data, err)
 	}
 	// A program that the worker allows needs no path.
-	if got, err := execute(t, t.Context(), newTried(t, Config{Confine: true}), payload{Argv: []string{filepath.Join(read, "tool")}}); err != nil || got.Stdout != "ran\n" {
+	if got, err := runPayload(t, t.Context(), newRunnerOrSkip(t, Config{Confine: true}), payload{Argv: []string{filepath.Join(read, "tool")}}); err != nil || got.Stdout != "ran\n" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -231,7 +231,7 @@ func TestBadConfinement(t *testing.T) {
 
 // A program's path that leads elsewhere while the rules are made opens nothing to the program.
 func TestReplacedProgramGrantsNoAccess(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
+	r := newRunnerOrSkip(t, Config{Confine: true})
 	secret := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
@@ -244,7 +244,7 @@ func TestReplacedProgramGrantsNoAccess(t *testing.T) {
 		var out strings.Builder
 		cmd := exec.CommandContext(t.Context(), link, "-c", `cat "$0" || echo denied`, secret)
 		cmd.Stdout = &out
-		settle, err := r.prepare(cmd, place{dir: t.TempDir()})
+		settle, err := r.prepareCmd(cmd, workspace{dir: t.TempDir()})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,32 +12,32 @@ import (
 // Other systems have nothing that programs could be confined with: Config.check refuses to try.
 const canConfine = false
 
-type confinement struct{ notIsolated error }
+type sandbox struct{ namespaceErr error }
 
-func newConfinement([]string, []string) (*confinement, error) { return nil, nil }
+func newSandbox([]string, []string) (*sandbox, error) { return nil, nil }
 
-func (*confinement) warn(*slog.Logger, bool) {}
+func (*sandbox) warnAboutGaps(*slog.Logger, bool) {}
 
-func (*runner) prepare(cmd *exec.Cmd, _ place) (settle func() error, err error) {
+func (*runner) prepareCmd(cmd *exec.Cmd, _ workspace) (awaitExec func() error, err error) {
 	cmd.SysProcAttr = processAttributes()
 	return func() error { return nil }, nil
 }
 
-func isMissing(error, string) bool { return false }
+func isProgramMissing(error, string) bool { return false }
 
 type account struct{ name, home string }
 
-func findAccount(string) (*account, error) { return nil, nil }
+func lookupAccount(string) (*account, error) { return nil, nil }
 
-func (*account) own(string) error  { return nil }
-func (*account) environ() []string { return nil }
+func (*account) chown(string) error { return nil }
+func (*account) environ() []string  { return nil }
 
-type groups struct{}
+type cgroupParent struct{}
 
-func openGroups(Limits, *groups) (*groups, error) { return nil, nil }
+func openCgroupParent(Limits, *cgroupParent) (*cgroupParent, error) { return nil, nil }
 
-func (*groups) begin(string, Limits) (*os.File, error) { return nil, nil }
-func (*groups) kill(string)                            {}
-func (*groups) end(string, time.Duration)              {}
+func (*cgroupParent) create(string, Limits) (*os.File, error) { return nil, nil }
+func (*cgroupParent) kill(string)                             {}
+func (*cgroupParent) remove(string, time.Duration)            {}
 
 func findOOMCounter() string { return "" }

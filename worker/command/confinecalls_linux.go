@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refusedCalls administer the machine, look into other processes, or reach parts of the kernel
+// deniedSyscalls administer the machine, look into other processes, or reach parts of the kernel
 // that programs in tasks have no use for. A call that an architecture lacks is left out there.
-var refusedCalls = []string{
+var deniedSyscalls = []string{
 	"mount", "umount", "umount2", "pivot_root", "chroot", "open_tree", "open_tree_attr", "move_mount", "mount_setattr",
 	"fsopen", "fsconfig", "fsmount", "fspick", "swapon", "swapoff", "quotactl", "quotactl_fd", "open_by_handle_at",
 	"init_module", "finit_module", "delete_module", "kexec_load", "kexec_file_load", "reboot",
@@ -24,13 +24,13 @@ var refusedCalls = []string{
 	"acct", "syslog", "vhangup", "iopl", "ioperm", "modify_ldt", "sethostname", "setdomainname",
 }
 
-// callFilter returns the program by which the kernel decides on every call.
-func callFilter() ([]unix.SockFilter, error) {
+// buildSeccompFilter returns the program by which the kernel decides on every call.
+func buildSeccompFilter() ([]unix.SockFilter, error) {
 	machine, err := arch.GetInfo("")
 	if err != nil {
 		return nil, fmt.Errorf("cannot sandbox commands: %w", err)
 	}
-	known := slices.DeleteFunc(slices.Clone(refusedCalls), func(name string) bool {
+	known := slices.DeleteFunc(slices.Clone(deniedSyscalls), func(name string) bool {
 		_, ok := machine.SyscallNames[name]
 		return !ok
 	})
@@ -46,7 +46,7 @@ func callFilter() ([]unix.SockFilter, error) {
 	const ioprioGroup = 2 // as after unix.PRIO_PGRP, the next kind of target is all processes of a user
 	policy := seccomp.Policy{DefaultAction: seccomp.ActionAllow, Syscalls: []seccomp.SyscallGroup{
 		{
-			Names: known, Action: refuse(unix.EPERM),
+			Names: known, Action: failWith(unix.EPERM),
 			NamesWithCondtions: []seccomp.NameWithConditions{
 				when("clone", seccomp.Condition{Operation: seccomp.BitsSet, Value: unix.CLONE_NEWUSER}),
 				// These change a process by its id, which Landlock does not cover. The id 0 is the caller.
@@ -57,7 +57,7 @@ func callFilter() ([]unix.SockFilter, error) {
 			},
 		},
 		// Its flags are where a filter does not see them. C libraries then take clone.
-		{Names: []string{"clone3"}, Action: refuse(unix.ENOSYS)},
+		{Names: []string{"clone3"}, Action: failWith(unix.ENOSYS)},
 	}}
 	rules, err := policy.Assemble()
 	if err != nil {
@@ -67,7 +67,7 @@ func callFilter() ([]unix.SockFilter, error) {
 	raw, err := bpf.Assemble(append([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 4, Size: 4},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(machine.ID), SkipTrue: 1},
-		bpf.RetConstant{Val: uint32(refuse(unix.ENOSYS))},
+		bpf.RetConstant{Val: uint32(failWith(unix.ENOSYS))},
 	}, rules...))
 	if err != nil {
 		return nil, fmt.Errorf("filter calls: %w", err)
@@ -79,5 +79,5 @@ func callFilter() ([]unix.SockFilter, error) {
 	return filter, nil
 }
 
-// refuse makes a call fail with an error.
-func refuse(errno unix.Errno) seccomp.Action { return seccomp.ActionErrno | seccomp.Action(errno) }
+// failWith makes a call fail with an error.
+func failWith(errno unix.Errno) seccomp.Action { return seccomp.ActionErrno | seccomp.Action(errno) }

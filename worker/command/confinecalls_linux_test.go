@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// calls are tried by a program: each does no more than to itself, or fails for its arguments.
-var calls = map[string]func() error{
+// syscallProbes are tried by a program: each does no more than to itself, or fails for its arguments.
+var syscallProbes = map[string]func() error{
 	"trace a process": func() error {
 		child := exec.Command("sleep", "1000")
 		if err := child.Start(); err != nil {
@@ -71,20 +71,20 @@ var calls = map[string]func() error{
 // Each call is refused to a confined program; where it works at all, it works without.
 func TestConfinedCalls(t *testing.T) {
 	if name := os.Getenv("COMMAND_TEST_CALL"); name != "" {
-		if err := calls[name](); err != nil {
+		if err := syscallProbes[name](); err != nil {
 			fmt.Println(err)
 			os.Exit(3)
 		}
 		os.Exit(0)
 	}
-	confined, free := newTried(t, Config{Confine: true}), newTestRunner(t, "*")
-	for name := range calls {
+	confined, free := newRunnerOrSkip(t, Config{Confine: true}), newTestRunner(t, "*")
+	for name := range syscallProbes {
 		t.Run(name, func(t *testing.T) {
 			p := payload{Argv: []string{os.Args[0], "-test.run=^TestConfinedCalls$"}, Env: env{"COMMAND_TEST_CALL": name}}
-			if got, err := execute(t, t.Context(), confined, p); got.ExitCode != 3 {
+			if got, err := runPayload(t, t.Context(), confined, p); got.ExitCode != 3 {
 				t.Errorf("a confined program could: %+v, %v", got, err)
 			}
-			if got, err := execute(t, t.Context(), free, p); err != nil {
+			if got, err := runPayload(t, t.Context(), free, p); err != nil {
 				t.Skipf("this machine refuses it to everybody: %s", got.Stdout)
 			}
 		})
@@ -92,8 +92,8 @@ func TestConfinedCalls(t *testing.T) {
 }
 
 // The filter decides by the call, its arguments and the architecture whose numbers it has.
-func TestCallFilter(t *testing.T) {
-	filter, err := callFilter()
+func TestSeccompFilter(t *testing.T) {
+	filter, err := buildSeccompFilter()
 	if err != nil {
 		t.Skip(err)
 	}
@@ -115,20 +115,20 @@ func TestCallFilter(t *testing.T) {
 		call, arch, argument, want uint32
 	}{
 		"read":                    {unix.SYS_READ, 0, 0, allow},
-		"mount":                   {unix.SYS_MOUNT, 0, 0, uint32(refuse(unix.EPERM))},
-		"the last of the list":    {unix.SYS_SETDOMAINNAME, 0, 0, uint32(refuse(unix.EPERM))},
+		"mount":                   {unix.SYS_MOUNT, 0, 0, uint32(failWith(unix.EPERM))},
+		"the last of the list":    {unix.SYS_SETDOMAINNAME, 0, 0, uint32(failWith(unix.EPERM))},
 		"clone a process":         {unix.SYS_CLONE, 0, uint32(unix.SIGCHLD), allow},
-		"clone a namespace":       {unix.SYS_CLONE, 0, unix.CLONE_NEWUSER | uint32(unix.SIGCHLD), uint32(refuse(unix.EPERM))},
-		"clone3":                  {unix.SYS_CLONE3, 0, 0, uint32(refuse(unix.ENOSYS))},
-		"be traced":               {unix.SYS_PTRACE, 0, unix.PTRACE_TRACEME, uint32(refuse(unix.EPERM))},
+		"clone a namespace":       {unix.SYS_CLONE, 0, unix.CLONE_NEWUSER | uint32(unix.SIGCHLD), uint32(failWith(unix.EPERM))},
+		"clone3":                  {unix.SYS_CLONE3, 0, 0, uint32(failWith(unix.ENOSYS))},
+		"be traced":               {unix.SYS_PTRACE, 0, unix.PTRACE_TRACEME, uint32(failWith(unix.EPERM))},
 		"its own priority":        {unix.SYS_SETPRIORITY, 0, unix.PRIO_PROCESS, allow},
-		"its user's priority":     {unix.SYS_SETPRIORITY, 0, unix.PRIO_USER, uint32(refuse(unix.EPERM))},
-		"its user's I/O priority": {unix.SYS_IOPRIO_SET, 0, 3, uint32(refuse(unix.EPERM))},
+		"its user's priority":     {unix.SYS_SETPRIORITY, 0, unix.PRIO_USER, uint32(failWith(unix.EPERM))},
+		"its user's I/O priority": {unix.SYS_IOPRIO_SET, 0, 3, uint32(failWith(unix.EPERM))},
 		"its own limits":          {unix.SYS_PRLIMIT64, 0, 0, allow},
 		"read another's limits":   {unix.SYS_PRLIMIT64, 0, 7, allow},
-		"trace":                   {unix.SYS_PTRACE, 0, unix.PTRACE_ATTACH, uint32(refuse(unix.EPERM))},
-		"another architecture":    {unix.SYS_READ, 1, 0, uint32(refuse(unix.ENOSYS))},
-		"its number of a mount":   {21, 1, 0, uint32(refuse(unix.ENOSYS))},
+		"trace":                   {unix.SYS_PTRACE, 0, unix.PTRACE_ATTACH, uint32(failWith(unix.EPERM))},
+		"another architecture":    {unix.SYS_READ, 1, 0, uint32(failWith(unix.ENOSYS))},
+		"its number of a mount":   {21, 1, 0, uint32(failWith(unix.ENOSYS))},
 	} {
 		call := make([]byte, 64) // number, architecture, instruction, six arguments of two words each, the low one first
 		binary.BigEndian.PutUint32(call, tt.call)

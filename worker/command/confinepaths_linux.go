@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// devices may be read and written by every confined program.
-var devices = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"}
+// allowedDevices may be read and written by every confined program.
+var allowedDevices = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"}
 
 // systemDirectories hold programs, their libraries, and what the kernel tells of itself. What it
 // tells of another process's memory and environment is not for confined programs.
@@ -16,9 +16,9 @@ var systemDirectories = []string{
 	"/proc", "/sys/devices/system", "/sys/fs/cgroup", "/sys/kernel/mm/transparent_hugepage",
 }
 
-// systemSettings are what programs of all kinds read in /etc, and no secrets: names of users and
+// systemConfigFiles are what programs of all kinds read in /etc, and no secrets: names of users and
 // hosts, certificates, libraries, times, fonts, the defaults of interpreters.
-var systemSettings = strings.Fields(`
+var systemConfigFiles = strings.Fields(`
 	passwd group nsswitch.conf hosts host.conf hostname resolv.conf gai.conf services protocols rpc
 	ssl/certs ssl/cert.pem ssl/openssl.cnf ca-certificates crypto-policies
 	pki/ca-trust pki/tls/certs pki/tls/cert.pem pki/tls/openssl.cnf
@@ -33,11 +33,11 @@ var systemSettings = strings.Fields(`
 func systemPaths() []string {
 	var paths []string
 	for _, dir := range systemDirectories {
-		if is, err := filepath.EvalSymlinks(dir); err == nil && !slices.Contains(paths, is) && !strings.HasPrefix(is, "/usr/") {
-			paths = append(paths, is) // /bin is in /usr on most systems
+		if target, err := filepath.EvalSymlinks(dir); err == nil && !slices.Contains(paths, target) && !strings.HasPrefix(target, "/usr/") {
+			paths = append(paths, target) // /bin is in /usr on most systems
 		}
 	}
-	for _, name := range systemSettings {
+	for _, name := range systemConfigFiles {
 		path := filepath.Join("/etc", name)
 		if !strings.Contains(name, "*") {
 			paths = append(paths, path)

@@ -9,16 +9,16 @@ import (
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
-// passed returns the variables of this process that names stand for, each a NAME or
+// selectEnv returns the variables of this process that names stand for, each a NAME or
 // a PREFIX*. It calls missing for those that stand for none.
-func passed(names []string, missing func(name string)) []string {
+func selectEnv(names []string, missing func(name string)) []string {
 	var env []string
 	for _, name := range names {
 		before := len(env)
-		prefix, many := strings.CutSuffix(name, "*")
+		prefix, isPrefix := strings.CutSuffix(name, "*")
 		for _, kv := range os.Environ() {
-			is, _, _ := strings.Cut(kv, "=")
-			if sameVariable(is, name) || many && strings.HasPrefix(is, prefix) && !ofWorker(is) {
+			key, _, _ := strings.Cut(kv, "=")
+			if isSameVariable(key, name) || isPrefix && strings.HasPrefix(key, prefix) && !isWorkerVariable(key) {
 				env = append(env, kv)
 			}
 		}
@@ -29,18 +29,18 @@ func passed(names []string, missing func(name string)) []string {
 	return slices.Clip(env)
 }
 
-// ofWorker reports whether a variable is about the worker itself, and would tell a
+// isWorkerVariable reports whether a variable is about the worker itself, and would tell a
 // program something wrong or secret about its own task.
-func ofWorker(name string) bool {
+func isWorkerVariable(name string) bool {
 	return name == "" || strings.HasPrefix(name, "TASKRAFT_") || name == "TRACEPARENT" || name == "TRACESTATE"
 }
 
-// checkNeeds returns an error if a command's environment has no value for a variable that its task requires.
-func checkNeeds(p *payload, env []string) error {
+// checkRequiredEnv returns an error if a command's environment has no value for a variable that its task requires.
+func checkRequiredEnv(p *payload, env []string) error {
 	for name := range strings.FieldsSeq(p.Env[cmdpayload.RequiredEnvVariable]) {
 		hasValue := func(variable string) bool {
 			key, value, _ := strings.Cut(variable, "=")
-			return sameVariable(key, name) && value != ""
+			return isSameVariable(key, name) && value != ""
 		}
 		if !slices.ContainsFunc(env, hasValue) {
 			return fmt.Errorf("start %s: this worker lacks $%s: add --env %[2]s", p.Argv[0], name)

@@ -40,7 +40,7 @@ func TestPassEnv(t *testing.T) {
 			if (log.Len() > 0) != (tt.warning != "") || !strings.Contains(log.String(), tt.warning) {
 				t.Errorf("logged %q, want %q", log.String(), tt.warning)
 			}
-			got, err := execute(t, t.Context(), r, payload{Argv: []string{"env"}})
+			got, err := runPayload(t, t.Context(), r, payload{Argv: []string{"env"}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -64,7 +64,7 @@ func TestPWDIsTheTasksDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if got, err := execute(t, t.Context(), r, payload{Argv: []string{"printenv", "PWD"}, Dir: dir}); err != nil || got.Stdout != dir+"\n" {
+	if got, err := runPayload(t, t.Context(), r, payload{Argv: []string{"printenv", "PWD"}, Dir: dir}); err != nil || got.Stdout != dir+"\n" {
 		t.Errorf("got %q, %v; want %s", got.Stdout, err, dir)
 	}
 }

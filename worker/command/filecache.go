@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	cacheBytes = 64 << 20
-	cacheFiles = 1024
-	cacheTime  = 5 * time.Minute
+	maxCacheBytes = 64 << 20
+	maxCacheFiles = 1024
+	cacheTTL      = 5 * time.Minute
 )
 
 // fileCache keeps the files that many tasks share in memory. While it is full, it takes no more.
@@ -34,14 +34,14 @@ func (c *fileCache) fetch(ctx context.Context, f cmdpayload.File, download func(
 	data, err := download(ctx, f.Blob)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err != nil || f.Cache == "" || c.files[key] != nil || c.bytes+len(data) > cacheBytes || len(c.files) == cacheFiles {
+	if err != nil || f.Cache == "" || c.files[key] != nil || c.bytes+len(data) > maxCacheBytes || len(c.files) == maxCacheFiles {
 		return data, err
 	}
 	if c.files == nil {
 		c.files = make(map[[sha256.Size]byte][]byte)
 	}
 	c.files[key], c.bytes = data, c.bytes+len(data)
-	time.AfterFunc(cacheTime, func() {
+	time.AfterFunc(cacheTTL, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.bytes -= len(data)

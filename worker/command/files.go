@@ -19,40 +19,40 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// workName is the working directory of a command with files, within its place. It is not the place itself, which can
+// workDirName is the working directory of a command with files, within its place. It is not the place itself, which can
 // be HOME: programs run code from their files in there.
-const workName = "work"
+const workDirName = "work"
 
-// receive creates the working directory with a task's files. No other user can enter the place yet.
-func (r *runner) receive(ctx context.Context, p *payload, where *place) (err error) {
-	dir := filepath.Join(where.dir, workName)
+// stageFiles creates the working directory with a task's files. No other user can enter the place yet.
+func (r *runner) stageFiles(ctx context.Context, p *payload, ws *workspace) (err error) {
+	dir := filepath.Join(ws.dir, workDirName)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	if where.work, err = os.OpenRoot(dir); err != nil {
+	if ws.work, err = os.OpenRoot(dir); err != nil {
 		return err
 	}
 	// With one time for all, no index is older than its data. It is in the past, so that any write changes it.
-	where.received = time.Now().Add(-time.Second).Truncate(2 * time.Second)
+	ws.stagedModTime = time.Now().Add(-time.Second).Truncate(2 * time.Second)
 	for _, f := range p.Files {
 		data, err := r.cache.fetch(ctx, f, worker.Attachment)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
-		if !r.allow.anyCode() {
+		if !r.allow.allowsAnyCode() {
 			f.Mode &^= 0o111
 		}
-		if err := writeFile(where.work, f, data); err != nil {
+		if err := writeFile(ws.work, f, data); err != nil {
 			return err
 		}
-		_ = where.work.Chtimes(f.Name, time.Time{}, where.received) // not every file system can
+		_ = ws.work.Chtimes(f.Name, time.Time{}, ws.stagedModTime) // not every file system can
 	}
 	for _, name := range p.Return {
-		if err := where.work.MkdirAll(path.Dir(name), 0o777); err != nil {
+		if err := ws.work.MkdirAll(path.Dir(name), 0o777); err != nil {
 			return err
 		}
 	}
-	return filepath.WalkDir(dir, func(name string, _ fs.DirEntry, err error) error { return cmp.Or(err, r.as.own(name)) })
+	return filepath.WalkDir(dir, func(name string, _ fs.DirEntry, err error) error { return cmp.Or(err, r.runAs.chown(name)) })
 }
 
 func writeFile(root *os.Root, f cmdpayload.File, data []byte) error {
@@ -73,7 +73,7 @@ func writeFile(root *os.Root, f cmdpayload.File, data []byte) error {
 
 // checkFiles keeps a task's files from getting around the list of allowed commands.
 func (r *runner) checkFiles(p *payload) error {
-	if len(p.Files) == 0 || r.allow.anyCode() {
+	if len(p.Files) == 0 || r.allow.allowsAnyCode() {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Env)) {

@@ -10,20 +10,20 @@ import (
 	"github.com/taskraft/taskraft/internal/command/commandresult"
 )
 
-// namedDiscards is how many discarded files a result names.
-const namedDiscards = 10
+// maxDiscardedNames is how many discarded files a result names.
+const maxDiscardedNames = 10
 
 // listDiscarded finds the files that a command has created or changed in its working directory, and that are not returned.
 // A directory that cannot be read counts as one file.
-func listDiscarded(p *payload, where place, returned []commandresult.File) *commandresult.Discarded {
+func listDiscarded(p *payload, ws workspace, returned []commandresult.File) *commandresult.Discarded {
 	discarded := new(commandresult.Discarded)
-	_ = fs.WalkDir(where.work.FS(), ".", func(name string, entry fs.DirEntry, err error) error { // it returns no error
+	_ = fs.WalkDir(ws.work.FS(), ".", func(name string, entry fs.DirEntry, err error) error { // it returns no error
 		isReturned := slices.ContainsFunc(returned, func(f commandresult.File) bool { return f.Name == name })
-		if err == nil && (entry.IsDir() || isReturned || isUnchanged(p, where, name)) {
+		if err == nil && (entry.IsDir() || isReturned || isUnchanged(p, ws, name)) {
 			return nil
 		}
 		discarded.Count++
-		if len(discarded.Names) < namedDiscards {
+		if len(discarded.Names) < maxDiscardedNames {
 			discarded.Names = append(discarded.Names, fmt.Sprintf("%.200s", name))
 		}
 		return nil
@@ -32,21 +32,21 @@ func listDiscarded(p *payload, where place, returned []commandresult.File) *comm
 }
 
 // isUnchanged reports whether a file came with the task, and still has that content.
-func isUnchanged(p *payload, where place, name string) bool {
-	at := slices.IndexFunc(p.Files, func(f cmdpayload.File) bool { return f.Name == name })
-	if at < 0 {
+func isUnchanged(p *payload, ws workspace, name string) bool {
+	i := slices.IndexFunc(p.Files, func(f cmdpayload.File) bool { return f.Name == name })
+	if i < 0 {
 		return false
 	}
-	sent := p.Files[at]
-	info, err := where.work.Lstat(name)
+	sent := p.Files[i]
+	info, err := ws.work.Lstat(name)
 	switch {
 	case err != nil || !info.Mode().IsRegular() || info.Size() != int64(blobref.Size(sent.Blob)):
 		return false
 	case sent.Blob == "":
 		return true
-	case sent.Cache != "" && info.ModTime().Equal(where.received): // hashing a base file for each task would undo its cache
+	case sent.Cache != "" && info.ModTime().Equal(ws.stagedModTime): // hashing a base file for each task would undo its cache
 		return true
 	}
-	data, _, err := cmdpayload.ReadFile(where.work.OpenFile, name)
+	data, _, err := cmdpayload.ReadFile(ws.work.OpenFile, name)
 	return err == nil && blobref.Of(data) == sent.Blob
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func TestReturnedFiles(t *testing.T) {
-	outside := filepath.Dir(script(t, "out", "", 0o600))
+	outside := filepath.Dir(writeScript(t, "out", "", 0o600))
 	for text, want := range map[string]string{
 		`test -f in/empty && : > d/out`:    "",
 		`true`:                             "did not create d/out",
@@ -27,7 +27,7 @@ func TestReturnedFiles(t *testing.T) {
 	} {
 		p := sh(`printf %s "$PWD"; ` + text)
 		p.Files, p.Return = []cmdpayload.File{{Name: "in/empty"}}, []string{"d/out"}
-		res, err := execute(t, t.Context(), newTestRunner(t, "*"), p)
+		res, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p)
 		if !strings.Contains(fmt.Sprint(err), cmp.Or(want, "<nil>")) || (len(res.Returned) == 1) != (want == "") {
 			t.Errorf("%s: got %v and %v, want %q", text, res.Returned, err, want)
 		}
@@ -48,7 +48,7 @@ func TestEveryFileIsReturnedOrNamed(t *testing.T) {
 		p := sh(text)
 		p.Files = []cmdpayload.File{{Name: "in", Mode: 0o600}, {Name: "d/in", Mode: 0o600}}
 		p.Return = []string{"d"}
-		res, err := execute(t, t.Context(), newTestRunner(t, "*"), p)
+		res, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p)
 		var names []string
 		for _, f := range res.Returned {
 			names = append(names, f.Name)
@@ -60,11 +60,11 @@ func TestEveryFileIsReturnedOrNamed(t *testing.T) {
 }
 
 func TestRunAsReturnsNoHardLink(t *testing.T) {
-	r := newTried(t, Config{Allow: []string{"*"}, RunAs: someUser(t).Username})
+	r := newRunnerOrSkip(t, Config{Allow: []string{"*"}, RunAs: unprivilegedUser(t).Username})
 	for verb, want := range map[string]string{"mv": "<nil>", "ln": "is a link"} {
 		p := sh(verb + " in/a out/b")
 		p.Files, p.Return = []cmdpayload.File{{Name: "in/a", Mode: 0o600}}, []string{"out/b"}
-		if _, err := execute(t, t.Context(), r, p); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := runPayload(t, t.Context(), r, p); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", verb, err, want)
 		}
 	}
@@ -80,7 +80,7 @@ func TestFilesRespectTheAllowlist(t *testing.T) {
 		`return: "/absolute"`:   {Argv: []string{"test"}, Return: []string{"/absolute"}},
 		"a mode of at most":     {Argv: []string{"test"}, Files: []cmdpayload.File{{Name: "a", Mode: fs.ModeSetuid}}},
 	} {
-		if _, err := execute(t, t.Context(), newTestRunner(t, "test"), p); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := runPayload(t, t.Context(), newTestRunner(t, "test"), p); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
@@ -88,17 +88,17 @@ func TestFilesRespectTheAllowlist(t *testing.T) {
 
 func TestAbandonedDirectories(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	where, err := newTestRunner(t, "*").newPlace(t.Context(), "mark", &payload{Return: []string{"a/b"}})
+	ws, err := newTestRunner(t, "*").newWorkspace(t.Context(), "mark", &payload{Return: []string{"a/b"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer where.work.Close()
+	defer ws.work.Close()
 	for _, want := range []int{2, 0} {
-		removeAbandoned(slog.Default())
+		removeAbandonedDirs(slog.Default())
 		if left, _ := os.ReadDir(os.TempDir()); len(left) != want {
 			t.Errorf("got %v, want %d entries", left, want)
 		}
-		where.lock.Close() // as a crash does
+		ws.lock.Close() // as a crash does
 	}
 }
 
@@ -108,7 +108,7 @@ func TestFileCache(t *testing.T) {
 	for _, key := range []string{"", "", "a", "a", "guess", "huge", "huge"} {
 		_, err := cache.fetch(t.Context(), cmdpayload.File{Blob: "ref", Cache: key}, func(context.Context, string) ([]byte, error) {
 			if downloads = append(downloads, key); key == "huge" {
-				return make([]byte, cacheBytes), nil
+				return make([]byte, maxCacheBytes), nil
 			}
 			return []byte("x"), nil
 		})

@@ -15,20 +15,20 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// failedFileBytes limits the files of a failed command. Only a success can have attachments, so they travel in its result.
-const failedFileBytes = 8 << 20
+// maxFailureFileBytes limits the files of a failed command. Only a success can have attachments, so they travel in its result.
+const maxFailureFileBytes = 8 << 20
 
 // finishWithFiles returns the result of a command with a private directory. Every file that the command has created or
 // changed there is returned, or counted as discarded. failure is the command's error.
-func (r *runner) finishWithFiles(ctx context.Context, p *payload, where place, rec recording, failure error) (worker.Result, error) {
+func (r *runner) finishWithFiles(ctx context.Context, p *payload, ws workspace, rec rawResult, failure error) (worker.Result, error) {
 	encode := func(returned []commandresult.File) worker.Result {
-		return r.encode(rec, commandresult.Files{Returned: returned, Discarded: listDiscarded(p, where, returned)})
+		return r.encodeWithFiles(rec, commandresult.Files{Returned: returned, Discarded: listDiscarded(p, ws, returned)})
 	}
-	names, err := listReturned(p, where)
+	names, err := listReturned(p, ws)
 	if failure == nil {
 		var files []commandresult.File
 		if err == nil {
-			files, err = r.attachFiles(ctx, where.work, names)
+			files, err = r.attachFiles(ctx, ws.work, names)
 		}
 		if err == nil {
 			return encode(files), nil
@@ -37,8 +37,8 @@ func (r *runner) finishWithFiles(ctx context.Context, p *payload, where place, r
 	}
 	final := worker.IsLastAttempt(ctx) || worker.IsPermanent(failure)
 	if final && ctx.Err() == nil && p.Env[cmdpayload.ReturnVariable] != "" {
-		for _, room := range []int{failedFileBytes, r.output} { // a short log needs no room for large values
-			res := encode(r.embedFiles(where.work, names, room))
+		for _, maxBytes := range []int{maxFailureFileBytes, r.maxOutputBytes} { // a short log needs no room for large values
+			res := encode(r.embedFiles(ws.work, names, maxBytes))
 			if worker.ReserveResult(ctx, res) {
 				return res, failure
 			}
@@ -49,12 +49,12 @@ func (r *runner) finishWithFiles(ctx context.Context, p *payload, where place, r
 
 // listReturned returns the names that a task asks for, and the new and changed contents of those that are directories.
 // After an error it returns those that it has found.
-func listReturned(p *payload, where place) (names []string, failure error) {
+func listReturned(p *payload, ws workspace) (names []string, failure error) {
 	visit := func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case slices.Contains(names, name), !entry.IsDir() && !entry.Type().IsRegular(), isUnchanged(p, where, name):
+		case slices.Contains(names, name), !entry.IsDir() && !entry.Type().IsRegular(), isUnchanged(p, ws, name):
 			return nil
 		case len(names) == blobref.MaxAttachments:
 			return fmt.Errorf("%.200q: a task can return at most %d files and directories: pack them into an archive", name, blobref.MaxAttachments)
@@ -67,8 +67,8 @@ func listReturned(p *payload, where place) (names []string, failure error) {
 	}
 	names = slices.Clone(p.Return)
 	for _, name := range p.Return {
-		if info, err := where.work.Lstat(name); err == nil && info.IsDir() {
-			failure = cmp.Or(failure, fs.WalkDir(where.work.FS(), name, visit))
+		if info, err := ws.work.Lstat(name); err == nil && info.IsDir() {
+			failure = cmp.Or(failure, fs.WalkDir(ws.work.FS(), name, visit))
 		}
 	}
 	return names, failure
@@ -91,10 +91,10 @@ func (r *runner) attachFiles(ctx context.Context, work *os.Root, names []string)
 }
 
 // embedFiles returns those files of a failed command that exist, and fit into so many bytes.
-func (r *runner) embedFiles(work *os.Root, names []string, room int) (files []commandresult.File) {
+func (r *runner) embedFiles(work *os.Root, names []string, remaining int) (files []commandresult.File) {
 	for _, name := range names {
-		if f, err := r.readReturned(work, name); err == nil && len(f.Data) <= room {
-			room -= len(f.Data)
+		if f, err := r.readReturned(work, name); err == nil && len(f.Data) <= remaining {
+			remaining -= len(f.Data)
 			files = append(files, f)
 		}
 	}
@@ -122,7 +122,7 @@ func (r *runner) readReturned(work *os.Root, name string) (f commandresult.File,
 	if err != nil {
 		return f, err
 	}
-	if !os.SameFile(named, opened) || (r.alone() && !belongsTo(opened, dir)) {
+	if !os.SameFile(named, opened) || (r.isolatesCommands() && !belongsTo(opened, dir)) {
 		return f, fmt.Errorf("%s is a link, or belongs to another user: return a copy", name)
 	}
 	return describeFile(name, opened, data), nil

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-const visibleDevices = "CUDA_VISIBLE_DEVICES"
+const visibleDevicesVar = "CUDA_VISIBLE_DEVICES"
 
-// numberedGPUs is the most GPUs of one worker that the masters assign by number.
-const numberedGPUs = 64
+// maxNumberedGPUs is the most GPUs of one worker that the masters assign by number.
+const maxNumberedGPUs = 64
 
 // gpuVariables returns the environment variables that tell a command its GPUs. GPU i is the i-th of the worker's devices. A
 // list that is too short stays whole, because such a worker counts shares of its devices. Without a list, GPU i is device i,
@@ -20,44 +20,44 @@ func gpuVariables(gpus []int, devices []string, taskEnv map[string]string) []str
 	if len(gpus) == 0 {
 		return nil
 	}
-	var numbers, own []string
+	var numbers, selected []string
 	for _, n := range gpus {
 		numbers = append(numbers, strconv.Itoa(n))
-		if n < len(devices) && !slices.Contains(own, devices[n]) {
-			own = append(own, devices[n])
+		if n < len(devices) && !slices.Contains(selected, devices[n]) {
+			selected = append(selected, devices[n])
 		}
 	}
 	env := []string{"TASKRAFT_GPUS=" + strings.Join(numbers, ",")}
-	switch _, named := taskEnv[visibleDevices]; {
+	switch _, named := taskEnv[visibleDevicesVar]; {
 	case slices.Max(gpus) < len(devices):
 	case named:
 		return env
 	case devices == nil:
-		own = numbers
+		selected = numbers
 	default:
-		own = devices
+		selected = devices
 	}
-	return append(env, visibleDevices+"="+strings.Join(own, ","))
+	return append(env, visibleDevicesVar+"="+strings.Join(selected, ","))
 }
 
 // listedDevices returns the entries of the worker's CUDA_VISIBLE_DEVICES; nil: it is not set.
 func listedDevices() []string {
-	list, set := os.LookupEnv(visibleDevices)
+	list, set := os.LookupEnv(visibleDevicesVar)
 	if !set {
 		return nil
 	}
 	return append([]string{}, strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })...)
 }
 
-// deviceSharing explains why so many GPUs do not each have their own device, or returns "".
-func deviceSharing(gpus int, devices []string) string {
+// describeDeviceSharing explains why so many GPUs do not each have their own device, or returns "".
+func describeDeviceSharing(gpus int, devices []string) string {
 	switch {
-	case gpus <= 0 || devices == nil && gpus <= numberedGPUs:
+	case gpus <= 0 || devices == nil && gpus <= maxNumberedGPUs:
 		return ""
 	case devices != nil && gpus > len(devices):
 		return fmt.Sprintf("the worker has gpu=%d, but CUDA_VISIBLE_DEVICES lists only %d: list one device for each GPU, or lower --has gpu", gpus, len(devices))
-	case gpus > numberedGPUs:
-		return fmt.Sprintf("the worker has gpu=%d, but at most %d GPUs are assigned by number: run several workers", gpus, numberedGPUs)
+	case gpus > maxNumberedGPUs:
+		return fmt.Sprintf("the worker has gpu=%d, but at most %d GPUs are assigned by number: run several workers", gpus, maxNumberedGPUs)
 	}
 	for i, device := range devices[:gpus] {
 		if slices.Contains(devices[:i], device) {
@@ -67,9 +67,9 @@ func deviceSharing(gpus int, devices []string) string {
 	return ""
 }
 
-// warnOfSharing logs, once, that tasks can share a device if the worker has so many GPUs.
-func (r *runner) warnOfSharing(gpus int) {
-	if why := deviceSharing(gpus, r.devices); why != "" && !r.warnedOfSharing.Swap(true) {
-		r.log.Warn("concurrent tasks can get the same GPU device", "reason", why)
+// warnAboutGPUSharing logs, once, that tasks can share a device if the worker has so many GPUs.
+func (r *runner) warnAboutGPUSharing(gpus int) {
+	if reason := describeDeviceSharing(gpus, r.devices); reason != "" && !r.warnedAboutGPUSharing.Swap(true) {
+		r.log.Warn("concurrent tasks can get the same GPU device", "reason", reason)
 	}
 }

@@ -21,8 +21,8 @@ func TestGPUVariables(t *testing.T) {
 		{[]int{0}, "CUDA_VISIBLE_DEVICES=", "TASKRAFT_GPUS=0 CUDA_VISIBLE_DEVICES="},
 	} {
 		var devices []string
-		if list, set := strings.CutPrefix(c.worker, visibleDevices+"="); set {
-			t.Setenv(visibleDevices, list)
+		if list, set := strings.CutPrefix(c.worker, visibleDevicesVar+"="); set {
+			t.Setenv(visibleDevicesVar, list)
 			devices = listedDevices()
 		}
 		if got := strings.Join(gpuVariables(c.gpus, devices, nil), " "); got != c.want {
@@ -61,7 +61,7 @@ func TestSharingIsReportedOnceWithoutTheCount(t *testing.T) {
 		t.Fatal(err)
 	}
 	for gpu, want := range []int{0, 1, 1} {
-		r.environ(t.Context(), &payload{}, &worker.Task{GPUs: []int{gpu}}, place{})
+		r.environ(t.Context(), &payload{}, &worker.Task{GPUs: []int{gpu}}, workspace{})
 		if got := strings.Count(log.String(), "same GPU"); got != want {
 			t.Errorf("after a task on GPU %d: %d warnings, want %d", gpu, got, want)
 		}

@@ -12,22 +12,22 @@ import (
 	"time"
 )
 
-// besideGroup is the name of the group that the worker moves to if it has to.
-const besideGroup = "taskraft-worker"
+// workerCgroupName is the name of the group that the worker moves to if it has to.
+const workerCgroupName = "taskraft-worker"
 
-// groups are the control groups of programs: version 2, below the one that this process was
+// cgroupParent are the control groups of programs: version 2, below the one that this process was
 // started in. Each is named by its program's mark. Nil: there are none.
-type groups struct{ dir string }
+type cgroupParent struct{ dir string }
 
-// openGroups has the kernel count in the groups what limits are for. If there are none yet (nil), it
+// openCgroupParent has the kernel count in the groups what limits are for. If there are none yet (nil), it
 // finds out whether this process may make some.
-func openGroups(l Limits, g *groups) (*groups, error) {
+func openCgroupParent(l Limits, g *cgroupParent) (*cgroupParent, error) {
 	if g == nil {
 		var err error
-		if g, err = findGroups(); err != nil {
+		if g, err = findCgroupParent(); err != nil {
 			return nil, err
 		}
-		if err := g.try(); err != nil {
+		if err := g.probe(); err != nil {
 			return nil, err
 		}
 	}
@@ -38,16 +38,16 @@ func openGroups(l Limits, g *groups) (*groups, error) {
 		if c.limit == 0 {
 			continue
 		}
-		if err := g.count(c.name); err != nil {
+		if err := g.enableController(c.name); err != nil {
 			return g, fmt.Errorf("limit the %s of cgroups: %w", c.name, err)
 		}
 	}
 	return g, nil
 }
 
-// try makes a group and removes it.
-func (g *groups) try() error {
-	f, err := g.begin(ours.mark+"try", Limits{})
+// probe makes a group and removes it.
+func (g *cgroupParent) probe() error {
+	f, err := g.create(registry.runIDPrefix+"try", Limits{})
 	if err != nil {
 		return err
 	}
@@ -55,36 +55,36 @@ func (g *groups) try() error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-// findGroups returns where the groups of a worker's programs are, to the worker and to its guard.
-func findGroups() (*groups, error) {
-	dir, err := ownGroup("")
+// findCgroupParent returns where the groups of a worker's programs are, to the worker and to its guard.
+func findCgroupParent() (*cgroupParent, error) {
+	dir, err := ownCgroupDir("")
 	if err != nil {
 		return nil, fmt.Errorf("find the worker's cgroup: %w", err)
 	}
-	return &groups{strings.TrimSuffix(dir, "/"+besideGroup)}, nil
+	return &cgroupParent{strings.TrimSuffix(dir, "/"+workerCgroupName)}, nil
 }
 
-// ownGroup returns the directory of this process's control group: that of version 1 that counts
+// ownCgroupDir returns the directory of this process's control group: that of version 1 that counts
 // something, or that of version 2 ("").
-func ownGroup(counts string) (string, error) {
+func ownCgroupDir(controller string) (string, error) {
 	own, err1 := os.ReadFile("/proc/self/cgroup")
 	mounts, err2 := os.ReadFile("/proc/self/mountinfo")
 	if err := errors.Join(err1, err2); err != nil {
 		return "", err
 	}
-	return groupDirectory(string(own), string(mounts), counts)
+	return parseCgroupDir(string(own), string(mounts), controller)
 }
 
-// groupDirectory returns the directory of a process's control group, from what the kernel says of
+// parseCgroupDir returns the directory of a process's control group, from what the kernel says of
 // the process in cgroup and mountinfo.
-func groupDirectory(own, mounts, counts string) (string, error) {
+func parseCgroupDir(own, mounts, controller string) (string, error) {
 	kind := "cgroup2 "
-	if counts != "" {
+	if controller != "" {
 		kind = "cgroup "
 	}
 	for line := range strings.Lines(own) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // a number, what it counts, the path
-		if len(fields) < 3 || !slices.Contains(strings.Split(fields[1], ","), counts) {
+		if len(fields) < 3 || !slices.Contains(strings.Split(fields[1], ","), controller) {
 			continue
 		}
 		path := fields[2]
@@ -92,7 +92,7 @@ func groupDirectory(own, mounts, counts string) (string, error) {
 			before, after, _ := strings.Cut(mount, " - ")
 			fields := strings.Fields(before)                        // id, parent, device, root, where it is mounted …
 			options := strings.Split(strings.TrimSpace(after), ",") // version 1 has one mount for each thing that it counts
-			if !strings.HasPrefix(after, kind) || len(fields) < 5 || counts != "" && !slices.Contains(options, counts) {
+			if !strings.HasPrefix(after, kind) || len(fields) < 5 || controller != "" && !slices.Contains(options, controller) {
 				continue
 			}
 			if below, err := filepath.Rel(fields[3], path); err == nil && below != ".." && !strings.HasPrefix(below, "../") {
@@ -103,48 +103,48 @@ func groupDirectory(own, mounts, counts string) (string, error) {
 	return "", errors.New("it is not mounted")
 }
 
-// count makes the kernel count something in the groups. It does so only where no process is in the
+// enableController makes the kernel count something in the groups. It does so only where no process is in the
 // group above them: this one then moves into a group beside them.
-func (g *groups) count(what string) error {
+func (g *cgroupParent) enableController(controller string) error {
 	known, err := os.ReadFile(filepath.Join(g.dir, "cgroup.controllers"))
 	if err != nil {
 		return err
 	}
-	if !slices.Contains(strings.Fields(string(known)), what) {
+	if !slices.Contains(strings.Fields(string(known)), controller) {
 		return errors.New("the controller is not enabled there")
 	}
 	enable := func() error {
-		return os.WriteFile(filepath.Join(g.dir, "cgroup.subtree_control"), []byte("+"+what), 0)
+		return os.WriteFile(filepath.Join(g.dir, "cgroup.subtree_control"), []byte("+"+controller), 0)
 	}
 	err = enable()
 	if !errors.Is(err, syscall.EBUSY) {
 		return err
 	}
-	beside := filepath.Join(g.dir, besideGroup)
-	if err := os.Mkdir(beside, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
+	workerCgroup := filepath.Join(g.dir, workerCgroupName)
+	if err := os.Mkdir(workerCgroup, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	if err := join(beside, os.Getpid()); err != nil {
+	if err := moveToCgroup(workerCgroup, os.Getpid()); err != nil {
 		return err
 	}
 	return enable()
 }
 
-// startIn makes a program start in a group.
-func startIn(attr *syscall.SysProcAttr, group *os.File) {
+// startInCgroup makes a program start in a group.
+func startInCgroup(attr *syscall.SysProcAttr, group *os.File) {
 	attr.UseCgroupFD, attr.CgroupFD = true, int(group.Fd())
 }
 
-// join moves a process into a group.
-func join(group string, pid int) error {
+// moveToCgroup moves a process into a group.
+func moveToCgroup(group string, pid int) error {
 	return os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0)
 }
 
-func (g *groups) path(mark string) string { return filepath.Join(g.dir, "taskraft-"+mark) }
+func (g *cgroupParent) path(runID string) string { return filepath.Join(g.dir, "taskraft-"+runID) }
 
-// begin makes the group of a program, and returns its directory.
-func (g *groups) begin(mark string, l Limits) (*os.File, error) {
-	path := g.path(mark)
+// create makes the group of a program, and returns its directory.
+func (g *cgroupParent) create(runID string, l Limits) (*os.File, error) {
+	path := g.path(runID)
 	if err := os.Mkdir(path, 0o755); err != nil {
 		return nil, fmt.Errorf("create a cgroup: %w", err)
 	}
@@ -157,7 +157,7 @@ func (g *groups) begin(mark string, l Limits) (*os.File, error) {
 		}
 		err := os.WriteFile(filepath.Join(path, limit.file), strconv.AppendInt(nil, limit.most, 10), 0)
 		if errors.Is(err, os.ErrNotExist) && limit.file != "pids.max" {
-			continue // each process has its limit nevertheless; openGroups has said so
+			continue // each process has its limit nevertheless; openCgroupParent has said so
 		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("set cgroup limits: %w", err), os.Remove(path))
@@ -171,47 +171,47 @@ func (g *groups) begin(mark string, l Limits) (*os.File, error) {
 }
 
 // kill kills all that is in the group of a program, if it has one.
-func (g *groups) kill(mark string) {
+func (g *cgroupParent) kill(runID string) {
 	if g != nil {
-		_ = os.WriteFile(filepath.Join(g.path(mark), "cgroup.kill"), []byte("1"), 0) // no group: nothing to kill
+		_ = os.WriteFile(filepath.Join(g.path(runID), "cgroup.kill"), []byte("1"), 0) // no group: nothing to kill
 	}
 }
 
-// end kills what is left in a group and removes it, or tries again after a pause that doubles, since
+// remove kills what is left in a group and removes it, or tries again after a pause that doubles, since
 // processes take a moment to die. What hangs in the kernel for long is left to the guard.
-func (g *groups) end(mark string, pause time.Duration) {
-	g.kill(mark)
-	if err := os.Remove(g.path(mark)); errors.Is(err, syscall.EBUSY) && pause < time.Minute {
-		time.AfterFunc(pause, func() { g.end(mark, 2*pause) })
+func (g *cgroupParent) remove(runID string, delay time.Duration) {
+	g.kill(runID)
+	if err := os.Remove(g.path(runID)); errors.Is(err, syscall.EBUSY) && delay < time.Minute {
+		time.AfterFunc(delay, func() { g.remove(runID, 2*delay) })
 	}
 }
 
-// sweep kills and removes the groups whose marks begin with prefix, and returns how many are left.
-func (g *groups) sweep(prefix string) (left int) {
+// removeAll kills and removes the groups whose marks begin with prefix, and returns how many are left.
+func (g *cgroupParent) removeAll(prefix string) (remaining int) {
 	if g == nil {
 		return 0
 	}
 	entries, _ := os.ReadDir(g.dir) // what was read until an error is of use
 	for _, e := range entries {
-		mark, ok := strings.CutPrefix(e.Name(), "taskraft-")
-		if !ok || !strings.HasPrefix(mark, prefix) {
+		runID, ok := strings.CutPrefix(e.Name(), "taskraft-")
+		if !ok || !strings.HasPrefix(runID, prefix) {
 			continue
 		}
-		g.kill(mark)
-		if err := os.Remove(g.path(mark)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			left++
+		g.kill(runID)
+		if err := os.Remove(g.path(runID)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			remaining++
 		}
 	}
-	return left
+	return remaining
 }
 
 // findOOMCounter returns the file with the narrowest count of OOM kills that includes all commands.
 func findOOMCounter() string {
 	var files []string
-	if g, err := findGroups(); err == nil {
+	if g, err := findCgroupParent(); err == nil {
 		files = append(files, filepath.Join(g.dir, "memory.events"))
 	}
-	if dir, err := ownGroup("memory"); err == nil {
+	if dir, err := ownCgroupDir("memory"); err == nil {
 		files = append(files, filepath.Join(dir, "memory.oom_control"))
 	}
 	for _, file := range files {

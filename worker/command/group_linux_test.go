@@ -16,51 +16,51 @@ func withCause(t *testing.T) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(t.Context())
 }
 
-// newGrouped skips the test where programs get no control groups.
-func newGrouped(t *testing.T, cfg Config) *runner {
+// newCgroupRunnerOrSkip skips the test where programs get no control groups.
+func newCgroupRunnerOrSkip(t *testing.T, cfg Config) *runner {
 	t.Helper()
 	cfg.ControlGroup = true
-	r := newTried(t, cfg)
-	if !r.grouped {
+	r := newRunnerOrSkip(t, cfg)
+	if !r.useCgroups {
 		t.Skip("this process may not make control groups")
 	}
 	return r
 }
 
-// fugitive leaves its process group, its environment and its parent.
-const fugitive = `(env -i PIDS="$PIDS" setsid sh -c '{ echo $$; echo .; } >"$PIDS"; exec env -i sleep 1000' >/dev/null 2>&1 </dev/null &)
+// escapeScript leaves its process group, its environment and its parent.
+const escapeScript = `(env -i PIDS="$PIDS" setsid sh -c '{ echo $$; echo .; } >"$PIDS"; exec env -i sleep 1000' >/dev/null 2>&1 </dev/null &)
 	until [ -s "$PIDS" ]; do sleep 0.01; done`
 
 // A program with a control group of its own leaves nothing; without one, what flees lives on.
 func TestControlGroupLeavesNothing(t *testing.T) {
 	for name, cfg := range map[string]Config{"alone": {}, "confined": {Confine: true, AllowWrite: []string{t.TempDir()}}} {
 		t.Run(name, func(t *testing.T) {
-			r := newGrouped(t, cfg)
-			p := sh(fugitive)
+			r := newCgroupRunnerOrSkip(t, cfg)
+			p := sh(escapeScript)
 			dir := t.TempDir()
 			if cfg.Confine {
 				dir = cfg.AllowWrite[0]
 			}
 			p.Env = env{"PIDS": filepath.Join(dir, "pids")}
-			if got, err := execute(t, t.Context(), r, p); err != nil {
+			if got, err := runPayload(t, t.Context(), r, p); err != nil {
 				t.Fatalf("%+v, %v", got, err)
 			}
 			wantDeadAfter(t, p.Env["PIDS"])
 		})
 	}
 	t.Run("without", func(t *testing.T) {
-		p := sh(fugitive)
+		p := sh(escapeScript)
 		p.Env = env{"PIDS": filepath.Join(t.TempDir(), "pids")}
-		if got, err := execute(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
+		if got, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
 			t.Fatalf("%+v, %v", got, err)
 		}
-		started(t, p.Env["PIDS"])
-		ours.sweep()
+		waitForPIDFile(t, p.Env["PIDS"])
+		registry.scanForLeftovers()
 		pid := pidsIn(t, p.Env["PIDS"])[0]
-		if !alive(pid) {
+		if !isAlive(pid) {
 			t.Error("it was found without a control group: the documentation says that it is not")
 		}
-		if err := killOwn(pid); err != nil {
+		if err := killProcess(pid); err != nil {
 			t.Error(err)
 		}
 	})
@@ -68,11 +68,11 @@ func TestControlGroupLeavesNothing(t *testing.T) {
 
 func wantDeadAfter(t *testing.T, pids string) {
 	t.Helper()
-	started(t, pids)
+	waitForPIDFile(t, pids)
 	wantDead(t, pids)
 }
 
-func killOwn(pid int) error {
+func killProcess(pid int) error {
 	p, err := os.FindProcess(pid)
 	if err != nil {
 		return err
@@ -82,20 +82,20 @@ func killOwn(pid int) error {
 
 // A task that is cancelled takes with it what has fled, and the groups are removed.
 func TestControlGroupIsKilled(t *testing.T) {
-	r := newGrouped(t, Config{Grace: time.Millisecond})
-	p := sh(fugitive + `; exec sleep 1000`)
+	r := newCgroupRunnerOrSkip(t, Config{Grace: time.Millisecond})
+	p := sh(escapeScript + `; exec sleep 1000`)
 	p.Env = env{"PIDS": filepath.Join(t.TempDir(), "pids")}
 	ctx, cancel := withCause(t)
 	go func() {
-		started(t, p.Env["PIDS"])
+		waitForPIDFile(t, p.Env["PIDS"])
 		cancel(worker.ErrCancelled)
 	}()
-	if _, err := execute(t, ctx, r, p); err == nil {
+	if _, err := runPayload(t, ctx, r, p); err == nil {
 		t.Error("it was not cancelled")
 	}
 	wantDead(t, p.Env["PIDS"])
 	eventually(t, "the groups are removed", func() bool {
-		left, err := filepath.Glob(ours.groups.path(ours.mark) + "*")
+		left, err := filepath.Glob(registry.cgroups.path(registry.runIDPrefix) + "*")
 		return err == nil && len(left) == 0
 	})
 }
@@ -103,13 +103,13 @@ func TestControlGroupIsKilled(t *testing.T) {
 // When the worker is killed, its guard ends what is in the groups, and removes them and the directories.
 func TestWorkerWithGroupsKilled(t *testing.T) {
 	if pids := os.Getenv("COMMAND_TEST_PIDS"); pids != "" {
-		r := newGrouped(t, Config{Confine: true, AllowWrite: []string{filepath.Dir(pids)}})
-		p := sh(fugitive + `; pwd >"$PIDS.dir"; cat /proc/self/cgroup >"$PIDS.group"; echo >"$PIDS.done"; exec sleep 1000`)
+		r := newCgroupRunnerOrSkip(t, Config{Confine: true, AllowWrite: []string{filepath.Dir(pids)}})
+		p := sh(escapeScript + `; pwd >"$PIDS.dir"; cat /proc/self/cgroup >"$PIDS.group"; echo >"$PIDS.done"; exec sleep 1000`)
 		p.Env = env{"PIDS": pids}
-		_, err := execute(t, t.Context(), r, p)
+		_, err := runPayload(t, t.Context(), r, p)
 		t.Fatalf("it was not killed: %v", err)
 	}
-	newGrouped(t, Config{Confine: true})
+	newCgroupRunnerOrSkip(t, Config{Confine: true})
 	pids := filepath.Join(t.TempDir(), "pids")
 	cmd := exec.Command(os.Args[0], "-test.run=^TestWorkerWithGroupsKilled$")
 	cmd.Env = append(os.Environ(), "COMMAND_TEST_PIDS="+pids)
@@ -137,24 +137,24 @@ func TestWorkerWithGroupsKilled(t *testing.T) {
 	name, _, _ = strings.Cut(name, "\n")
 	eventually(t, "its directory and control group are removed", func() bool {
 		_, dirErr := os.Stat(strings.TrimSpace(string(dir)))
-		_, groupErr := os.Stat(filepath.Join(ours.groups.dir, filepath.Base(name)))
+		_, groupErr := os.Stat(filepath.Join(registry.cgroups.dir, filepath.Base(name)))
 		return os.IsNotExist(dirErr) && os.IsNotExist(groupErr)
 	})
 }
 
 // Programs have the limits of their groups where the kernel counts for them.
 func TestControlGroupLimits(t *testing.T) {
-	r := newGrouped(t, Config{Limits: Limits{Processes: 8, Memory: 64 << 20}})
-	if got, err := execute(t, t.Context(), r, sh(`for i in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done`)); err == nil {
+	r := newCgroupRunnerOrSkip(t, Config{Limits: Limits{Processes: 8, Memory: 64 << 20}})
+	if got, err := runPayload(t, t.Context(), r, sh(`for i in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done`)); err == nil {
 		t.Errorf("it has started them all: %+v", got)
 	}
 	script := `for i in 1 2 3; do head -c 40m /dev/zero | tail & done; wait`
-	if got, err := execute(t, t.Context(), r, sh(script)); err == nil || !strings.Contains(err.Error(), "memory") {
+	if got, err := runPayload(t, t.Context(), r, sh(script)); err == nil || !strings.Contains(err.Error(), "memory") {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
-func TestGroupDirectory(t *testing.T) {
+func TestParseCgroupDir(t *testing.T) {
 	const mounts = `24 1 0:22 / /proc rw,nosuid - proc proc rw
 30 24 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw
 `
@@ -167,12 +167,12 @@ func TestGroupDirectory(t *testing.T) {
 		"version 1 alone":       {"4:memory:/a\n", mounts, ""},
 		"version 2 not mounted": {"0::/\n", "", ""},
 	} {
-		if got, err := groupDirectory(tt.own, tt.mounts, ""); got != tt.want || (err == nil) != (tt.want != "") {
+		if got, err := parseCgroupDir(tt.own, tt.mounts, ""); got != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("%s: got %q, %v, want %q", name, got, err, tt.want)
 		}
 	}
 	const version1 = "31 24 0:27 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n32 24 0:28 / /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids\n"
-	if got, err := groupDirectory("8:pids:/a\n1:cpu:/b\n0::/c\n", mounts+version1, "pids"); got != "/sys/fs/cgroup/pids/a" {
+	if got, err := parseCgroupDir("8:pids:/a\n1:cpu:/b\n0::/c\n", mounts+version1, "pids"); got != "/sys/fs/cgroup/pids/a" {
 		t.Errorf("version 1: got %q, %v", got, err)
 	}
 }

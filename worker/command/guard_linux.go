@@ -17,14 +17,14 @@ import (
 // own executable under another name, and not its child, so that the worker has no
 // children but its programs.
 const (
-	guardName  = "command-guard"
-	guardStart = "start" // its first process: starts the guard, and ends
-	guardWatch = "watch"
+	guardName      = "command-guard"
+	guardStartMode = "start" // its first process: starts the guard, and ends
+	guardWatchMode = "watch"
 
-	// guardPause is how long the guard does not look after it has read: it wakes up a
+	// guardReadInterval is how long the guard does not look after it has read: it wakes up a
 	// few times a second, however many programs run.
-	guardPause = 50 * time.Millisecond
-	guardLimit = 10 * time.Second // for processes that SIGKILL does not end
+	guardReadInterval = 50 * time.Millisecond
+	guardKillTimeout  = 10 * time.Second // for processes that SIGKILL does not end
 )
 
 // The guard takes over before the program's main function would begin.
@@ -33,36 +33,36 @@ func init() {
 		return
 	}
 	groups, notices := os.NewFile(3, "groups"), os.NewFile(4, "notices")
-	if os.Args[1] == guardStart {
-		if err := guardProcess(guardWatch, os.Args[2], groups, notices).Start(); err != nil {
+	if os.Args[1] == guardStartMode {
+		if err := guardCommand(guardWatchMode, os.Args[2], groups, notices).Start(); err != nil {
 			os.Exit(1)
 		}
 		os.Exit(0)
 	}
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
-	go reportStops(signals, notices)
+	go reportStopSignals(signals, notices)
 	_ = os.WriteFile("/proc/self/comm", []byte(guardName), 0) // else it is named exe
-	watch(os.Args[2], groups)
+	runGuard(os.Args[2], groups)
 	os.Exit(0)
 }
 
-func guardProcess(what, mark string, groups, notices *os.File) *exec.Cmd {
+func guardCommand(mode, runIDPrefix string, groups, notices *os.File) *exec.Cmd {
 	cmd := &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{guardName, what, mark}, Dir: "/", ExtraFiles: []*os.File{groups, notices},
+		Path: "/proc/self/exe", Args: []string{guardName, mode, runIDPrefix}, Dir: "/", ExtraFiles: []*os.File{groups, notices},
 		// A session of its own: signals of the worker's terminal and process group are
 		// not for it, as they are not for programs.
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
 	// Nothing else: programs of the same user may read it, and the guard of an outer worker kills what
 	// has a mark.
-	cmd.Env = append([]string{}, passed([]string{"TMPDIR", "GOCOVERDIR", "GORACE"}, nil)...) // nil would be all
+	cmd.Env = append([]string{}, selectEnv([]string{"TMPDIR", "GOCOVERDIR", "GORACE"}, nil)...) // nil would be all
 	return cmd
 }
 
-// watch notes the process groups of running programs until the worker has ended,
+// runGuard notes the process groups of running programs until the worker has ended,
 // and kills what is left.
-func watch(mark string, groups io.Reader) {
+func runGuard(runIDPrefix string, groups io.Reader) {
 	running := map[int32]bool{}
 	buf := make([]byte, 64<<10) // as much as a pipe holds, and whole numbers
 	for {
@@ -77,22 +77,22 @@ func watch(mark string, groups io.Reader) {
 				delete(running, -pgid)
 			}
 		}
-		<-time.After(guardPause)
+		<-time.After(guardReadInterval)
 	}
 	for pgid := range running {
 		signalGroup(int(pgid), syscall.SIGKILL)
 	}
 	all := func(string) bool { return true }
-	theirs, _ := findGroups() // without any there is nothing to kill in them
-	for pause := time.Millisecond; theirs.sweep(mark)+killMarked(mark, all) > 0 && pause < guardLimit; pause *= 2 {
-		<-time.After(pause)
+	cgroups, _ := findCgroupParent() // without any there is nothing to kill in them
+	for delay := time.Millisecond; cgroups.removeAll(runIDPrefix)+killByRunID(runIDPrefix, all) > 0 && delay < guardKillTimeout; delay *= 2 {
+		<-time.After(delay)
 	}
-	removeDirectories(mark)
+	removeWorkspaceDirs(runIDPrefix)
 }
 
-// reportStops tells the worker when its guard is asked to end. Nobody does that but
+// reportStopSignals tells the worker when its guard is asked to end. Nobody does that but
 // who signals every process of a service, programs included.
-func reportStops(signals <-chan os.Signal, notices io.Writer) {
+func reportStopSignals(signals <-chan os.Signal, notices io.Writer) {
 	for s := range signals {
 		if s == syscall.SIGTERM || s == syscall.SIGINT {
 			_, _ = notices.Write(binary.NativeEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))) // the worker may have ended
@@ -102,14 +102,14 @@ func reportStops(signals <-chan os.Signal, notices io.Writer) {
 
 // guard is the worker's side of it.
 type guard struct {
-	groups  *os.File // takes a program's process group when it starts, and its negative when it ends
-	notices *os.File
-	stopped time.Time // the last notice
+	groups   *os.File // takes a program's process group when it starts, and its negative when it ends
+	notices  *os.File
+	lastStop time.Time // the last notice
 }
 
 // startGuard starts the guard of the programs with a mark. It needs none when the
 // kernel ends them all together with this process.
-func startGuard(mark string) (*guard, error) {
+func startGuard(runIDPrefix string) (*guard, error) {
 	if os.Getpid() == 1 {
 		return nil, nil
 	}
@@ -123,7 +123,7 @@ func startGuard(mark string) (*guard, error) {
 		return nil, errors.Join(fmt.Errorf("start the guard of programs: %w", err), toGuard.Close())
 	}
 	defer notices.Close()
-	cmd := guardProcess(guardStart, mark, groups, notices)
+	cmd := guardCommand(guardStartMode, runIDPrefix, groups, notices)
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the guard of programs: %w", err), toGuard.Close(), fromGuard.Close())
 	}
@@ -131,8 +131,8 @@ func startGuard(mark string) (*guard, error) {
 	return &guard{groups: toGuard, notices: fromGuard}, nil
 }
 
-// tell tells the guard of process groups. It reports whether there is a guard.
-func (g *guard) tell(pgids ...int) bool {
+// send tells the guard of process groups. It reports whether there is a guard.
+func (g *guard) send(pgids ...int) bool {
 	var b []byte
 	for _, pgid := range pgids {
 		b = binary.NativeEndian.AppendUint32(b, uint32(int32(pgid)))
@@ -153,7 +153,7 @@ func (g *guard) tell(pgids ...int) bool {
 func (g *guard) stopTime() time.Time {
 	conn, err := g.notices.SyscallConn()
 	if err != nil {
-		return g.stopped
+		return g.lastStop
 	}
 	var b [8]byte
 	_ = conn.Read(func(fd uintptr) bool { // its only error is that the file is closed
@@ -162,10 +162,10 @@ func (g *guard) stopTime() time.Time {
 			if n != len(b) || err != nil {
 				return true
 			}
-			g.stopped = time.Unix(0, int64(binary.NativeEndian.Uint64(b[:])))
+			g.lastStop = time.Unix(0, int64(binary.NativeEndian.Uint64(b[:])))
 		}
 	})
-	return g.stopped
+	return g.lastStop
 }
 
 func (g *guard) close() { _ = errors.Join(g.groups.Close(), g.notices.Close()) }

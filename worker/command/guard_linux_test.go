@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// trees are programs with descendants. Each writes all their pids and a "." line to
+// processTreeScripts are programs with descendants. Each writes all their pids and a "." line to
 // $PIDS; down is what the lowest one does.
-var trees = map[string]string{
+var processTreeScripts = map[string]string{
 	"alone":         `{ echo $$; echo .; } > $PIDS; exec sleep 1000`,
 	"grandchildren": `sh -c 'sleep 1000 & { echo $$ $!; echo .; } > $PIDS; wait' & wait`,
 	"session of its own": `setsid sh -c 'sleep 1000 & { echo $$ $!; echo .; } > $PIDS; wait' >/dev/null 2>&1 </dev/null &
@@ -25,16 +25,16 @@ var trees = map[string]string{
 	"ignores signals": `sh -c 'trap "" TERM HUP INT; { echo $$; echo .; } > $PIDS; while :; do sleep 1; done' & wait`,
 }
 
-// guarded ends the name of the file that says that the guard knows of a program.
-const guarded = ".guarded"
+// guardedSuffix ends the name of the file that says that the guard knows of a program.
+const guardedSuffix = ".guarded"
 
-// tellGuarded makes the file once a program has started and the guard was told: before that a
+// createFileWhenGuarded makes the file once a program has started and the guard was told: before that a
 // worker that is killed leaves what has no environment.
-func tellGuarded(t *testing.T, path string) {
+func createFileWhenGuarded(t *testing.T, path string) {
 	eventually(t, "the guard knows of the program", func() bool {
-		ours.mu.Lock()
-		defer ours.mu.Unlock()
-		for _, pgid := range ours.live {
+		registry.mu.Lock()
+		defer registry.mu.Unlock()
+		for _, pgid := range registry.live {
 			if pgid != 0 {
 				return true
 			}
@@ -50,12 +50,12 @@ func TestWorkerKilled(t *testing.T) {
 		p := sh(os.Getenv("COMMAND_TEST_SCRIPT"))
 		p.Env = env{"PIDS": pids}
 		var program sync.WaitGroup
-		program.Go(func() { _, _ = execute(t, t.Context(), newTestRunner(t, "*"), p) })
-		tellGuarded(t, pids+guarded)
+		program.Go(func() { _, _ = runPayload(t, t.Context(), newTestRunner(t, "*"), p) })
+		createFileWhenGuarded(t, pids+guardedSuffix)
 		program.Wait()
 		return
 	}
-	for name, script := range trees {
+	for name, script := range processTreeScripts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			pids := filepath.Join(t.TempDir(), "pids")
@@ -64,9 +64,9 @@ func TestWorkerKilled(t *testing.T) {
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
-			started(t, pids)
+			waitForPIDFile(t, pids)
 			eventually(t, "the guard knows of the program", func() bool {
-				_, err := os.Stat(pids + guarded)
+				_, err := os.Stat(pids + guardedSuffix)
 				return err == nil
 			})
 			if err := cmd.Process.Kill(); err != nil {
@@ -83,20 +83,20 @@ func TestDaemonEndsWithItsTask(t *testing.T) {
 	pids := filepath.Join(t.TempDir(), "pids")
 	p := sh(`(setsid sh -c '{ echo $$; echo .; } > $PIDS; exec sleep 1000' >/dev/null 2>&1 </dev/null &); until [ -s $PIDS ]; do sleep 0.01; done`)
 	p.Env = env{"PIDS": pids}
-	if _, err := execute(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
+	if _, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
 		t.Fatal(err)
 	}
-	started(t, pids)
+	waitForPIDFile(t, pids)
 	wantDead(t, pids)
 }
 
 // guardPID returns the process id of the guard of a mark, 0 if there is none.
-func guardPID(mark string) int {
-	for _, pid := range processes() {
+func guardPID(runIDPrefix string) int {
+	for _, pid := range listPIDs() {
 		dir := "/proc/" + strconv.Itoa(pid)
 		name, _ := os.ReadFile(dir + "/comm")
 		args, _ := os.ReadFile(dir + "/cmdline") // a zombie has none
-		if string(name) == guardName+"\n" && strings.Contains(string(args), mark) {
+		if string(name) == guardName+"\n" && strings.Contains(string(args), runIDPrefix) {
 			return pid
 		}
 	}
@@ -105,24 +105,24 @@ func guardPID(mark string) int {
 
 // A guard that was killed is replaced, and the new one knows what runs.
 func TestGuardIsReplaced(t *testing.T) {
-	c := &children{mark: "replaced-", live: map[string]int{}}
+	c := &commandRegistry{runIDPrefix: "replaced-", live: map[string]int{}}
 	t.Cleanup(func() {
 		if c.guard != nil {
 			c.guard.close()
 		}
 	})
-	c.started("replaced-1", 1<<30)
+	c.setProcessGroup("replaced-1", 1<<30)
 	first := 0
 	eventually(t, "there is a guard", func() bool {
-		first = guardPID(c.mark)
+		first = guardPID(c.runIDPrefix)
 		return first != 0
 	})
 	if err := syscall.Kill(first, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "there is another guard", func() bool {
-		c.started("replaced-2", 1<<30+1) // as for every program
-		now := guardPID(c.mark)
+		c.setProcessGroup("replaced-2", 1<<30+1) // as for every program
+		now := guardPID(c.runIDPrefix)
 		return now != 0 && now != first
 	})
 }
@@ -143,7 +143,7 @@ func TestGuardHasNoSecrets(t *testing.T) {
 }
 
 // A signal to the guard says that the whole service is being stopped.
-func TestGuardTellsOfAStop(t *testing.T) {
+func TestGuardReportsStopSignal(t *testing.T) {
 	g, err := startGuard("told-")
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,6 @@ type guard struct{}
 
 func startGuard(string) (*guard, error) { return nil, nil }
 
-func (*guard) tell(...int) bool    { return true }
+func (*guard) send(...int) bool    { return true }
 func (*guard) stopTime() time.Time { return time.Time{} }
 func (*guard) close()              {}

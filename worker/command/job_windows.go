@@ -27,7 +27,7 @@ var jobs = struct {
 	of map[int]job
 }{of: map[int]job{}}
 
-func jobOf(pid int) (job, bool) {
+func lookupJob(pid int) (job, bool) {
 	jobs.Lock()
 	defer jobs.Unlock()
 	j, ok := jobs.of[pid]
@@ -38,9 +38,9 @@ func processAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP | windows.CREATE_SUSPENDED}
 }
 
-// start starts a program in a job object.
-func start(cmd *exec.Cmd) error {
-	if batchFile.MatchString(cmd.Path) {
+// startProcess starts a program in a job object.
+func startProcess(cmd *exec.Cmd) error {
+	if batchFilePattern.MatchString(cmd.Path) {
 		line, err := batchCommandLine(cmd.Path, cmd.Args[1:])
 		if err != nil {
 			return err
@@ -57,7 +57,7 @@ func start(cmd *exec.Cmd) error {
 	pid := cmd.Process.Pid
 	j, err := newJob(pid)
 	if err == nil {
-		err = resume(pid)
+		err = resumeProcess(pid)
 	}
 	if err != nil {
 		err = errors.Join(fmt.Errorf("put %s into a job object: %w", cmd.Path, err), cmd.Process.Kill())
@@ -97,8 +97,8 @@ func (j job) close() (err error) {
 	return err
 }
 
-// resume lets the first thread of a suspended process run.
-func resume(pid int) error {
+// resumeProcess lets the first thread of a suspended process run.
+func resumeProcess(pid int) error {
 	list, err := windows.CreateToolhelp32Snapshot(windows.TH32CS_SNAPTHREAD, 0)
 	if err != nil {
 		return err
@@ -126,14 +126,14 @@ func signalGroup(pid int, sig syscall.Signal) {
 		_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(pid))
 		return
 	}
-	if j, ok := jobOf(pid); ok {
+	if j, ok := lookupJob(pid); ok {
 		_ = windows.TerminateJobObject(j.object, 1)
 	}
 }
 
 // awaitExit waits until the program has ended.
 func awaitExit(pid int) bool {
-	j, ok := jobOf(pid)
+	j, ok := lookupJob(pid)
 	if !ok {
 		return false
 	}
@@ -141,13 +141,13 @@ func awaitExit(pid int) bool {
 	return err == nil
 }
 
-// groupRuns reports whether a program's job still has processes.
-func groupRuns(pid int) bool {
+// isGroupRunning reports whether a program's job still has processes.
+func isGroupRunning(pid int) bool {
 	var info struct { // JOBOBJECT_BASIC_ACCOUNTING_INFORMATION
 		_               [4]int64
 		_, _, active, _ uint32
 	}
-	j, ok := jobOf(pid)
+	j, ok := lookupJob(pid)
 	return ok && windows.QueryInformationJobObject(j.object, windows.JobObjectBasicAccountingInformation,
 		uintptr(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)), nil) == nil && info.active > 0
 }
@@ -160,6 +160,6 @@ func reapGroup(pid int, _ time.Duration) {
 	delete(jobs.of, pid)
 }
 
-func killMarked(string, func(string) bool) int { return 0 }
+func killByRunID(string, func(string) bool) int { return 0 }
 
-func (*children) reapAdopted() int { return 0 }
+func (*commandRegistry) reapOrphans() int { return 0 }

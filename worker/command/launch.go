@@ -9,34 +9,34 @@ import (
 // kills a program when the thread that started it ends. No program costs a thread of
 // its own, as Go ends the whole worker when the system refuses it another thread.
 
-// threads is how many the worker has from the start, so that it gets by with them when
+// spareThreads is how many the worker has from the start, so that it gets by with them when
 // its programs have used up the processes of its control group.
-const threads = 16
+const spareThreads = 16
 
-// startThreads does so once.
-var startThreads = sync.OnceFunc(makeThreads)
+// reserveThreadsOnce does so once.
+var reserveThreadsOnce = sync.OnceFunc(reserveThreads)
 
-// makeThreads makes Go start threads until it has that many to spare, which it then keeps.
-func makeThreads() {
-	var all, ended sync.WaitGroup
-	all.Add(threads)
-	for range threads {
-		ended.Go(func() {
+// reserveThreads makes Go start threads until it has that many to spare, which it then keeps.
+func reserveThreads() {
+	var locked, wg sync.WaitGroup
+	locked.Add(spareThreads)
+	for range spareThreads {
+		wg.Go(func() {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
-			all.Done()
-			all.Wait()
+			locked.Done()
+			locked.Wait()
 		})
 	}
-	ended.Wait()
+	wg.Wait()
 }
 
 // launch runs start on that thread. A program that has begun keeps the thread.
-func (c *children) launch(start func()) {
+func (c *commandRegistry) launch(start func()) {
 	c.mu.Lock()
 	if c.starts == nil {
 		c.starts = make(chan func())
-		go runStarts(c.starts)
+		go launchLoop(c.starts)
 	}
 	starts := c.starts
 	c.mu.Unlock()
@@ -48,7 +48,7 @@ func (c *children) launch(start func()) {
 	<-done
 }
 
-func runStarts(starts <-chan func()) {
+func launchLoop(starts <-chan func()) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread() // Go keeps the thread for others
 	for start := range starts {
@@ -57,7 +57,7 @@ func runStarts(starts <-chan func()) {
 }
 
 // stopLaunching is called with mu held, when no program is left.
-func (c *children) stopLaunching() {
+func (c *commandRegistry) stopLaunching() {
 	if c.starts != nil {
 		close(c.starts)
 		c.starts = nil

@@ -21,29 +21,29 @@ type Limits struct {
 }
 
 const (
-	minMemory = 1 << 20
-	minFiles  = 8
-	maxLimit  = 1 << 50
+	minMemoryBytes = 1 << 20
+	minFiles       = 8
+	maxLimitBytes  = 1 << 50
 
 	minProcesses, maxProcesses = 1, 1 << 22
 )
 
-// ofProcesses returns the limits that each process has for itself.
-func (l Limits) ofProcesses() Limits {
+// perProcess returns the limits that each process has for itself.
+func (l Limits) perProcess() Limits {
 	l.Processes = 0
 	return l
 }
 
-// check returns all that is wrong.
-func (l Limits) check() error {
+// validate returns all that is wrong.
+func (l Limits) validate() error {
 	var errs []error
 	between := func(what string, n, low, high int64, unit string) {
 		if n != 0 && (n < low || n > high) {
 			errs = append(errs, fmt.Errorf("limit of %s: got %d%s, want %d to %d", what, n, unit, low, high))
 		}
 	}
-	between("memory", l.Memory, minMemory, maxLimit, " bytes")
-	between("file size", l.FileSize, 1, maxLimit, " bytes")
+	between("memory", l.Memory, minMemoryBytes, maxLimitBytes, " bytes")
+	between("file size", l.FileSize, 1, maxLimitBytes, " bytes")
 	between("open files", int64(l.Files), minFiles, 1<<20, "")
 	between("processes", int64(l.Processes), minProcesses, maxProcesses, "")
 	if l.CPU != 0 && (l.CPU < time.Second || l.CPU%time.Second != 0) {

@@ -28,18 +28,18 @@ func TestLimitsAreSet(t *testing.T) {
 	const show = `ulimit -v; ulimit -t; ulimit -f; ulimit -n; ulimit -H -t`
 	const want = "524288\n7\n2048\n32\n8\n"
 	for name, script := range map[string]string{"program": show, "child": `sh -c '` + show + `'`} {
-		if got, err := execute(t, t.Context(), r, sh(script)); err != nil || got.Stdout != want {
+		if got, err := runPayload(t, t.Context(), r, sh(script)); err != nil || got.Stdout != want {
 			t.Errorf("%s: got %q, %v, want %q", name, got.Stdout, err, want)
 		}
 	}
-	got, err := execute(t, t.Context(), newTestRunner(t, "*"), sh(show))
+	got, err := runPayload(t, t.Context(), newTestRunner(t, "*"), sh(show))
 	if err != nil || strings.HasPrefix(got.Stdout, "524288") {
 		t.Errorf("without limits: %q, %v", got.Stdout, err)
 	}
 }
 
 // What goes beyond a limit fails, and the result names the limit.
-func TestLimitsHold(t *testing.T) {
+func TestLimitsAreEnforced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -54,8 +54,8 @@ func TestLimitsHold(t *testing.T) {
 		{"open files", `exec tee` + strings.Repeat(" /dev/null", 8), "", "open files"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := execute(t, t.Context(), r, sh(tt.script))
-			if err == nil || permanent(err) || got.Signal != tt.signal || !strings.Contains(got.Stderr, tt.stderr) {
+			got, err := runPayload(t, t.Context(), r, sh(tt.script))
+			if err == nil || isPermanent(err) || got.Signal != tt.signal || !strings.Contains(got.Stderr, tt.stderr) {
 				t.Errorf("got %+v, %v", got, err)
 			}
 		})
@@ -70,10 +70,10 @@ func TestLimitedProgramIsStopped(t *testing.T) {
 	p.Env = env{"PIDS": pids}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	go func() {
-		started(t, pids)
+		waitForPIDFile(t, pids)
 		cancel(worker.ErrCancelled)
 	}()
-	if _, err := execute(t, ctx, r, p); !errors.Is(err, worker.ErrCancelled) {
+	if _, err := runPayload(t, ctx, r, p); !errors.Is(err, worker.ErrCancelled) {
 		t.Errorf("got %v", err)
 	}
 	wantDead(t, pids)

@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killMarked kills the processes whose mark begins with prefix and is one of those
+// killByRunID kills the processes whose mark begins with prefix and is one of those
 // asked for, with all their descendants, and returns how many there were. A process
 // that starts another one meanwhile may be missed by one call, not by the next.
-func killMarked(prefix string, asked func(mark string) bool) int {
+func killByRunID(prefix string, shouldKill func(runID string) bool) int {
 	kill := map[int]bool{}
-	pids := processes()
+	pids := listPIDs()
 	for _, pid := range pids {
-		if mark := markOf(pid, prefix); mark != "" && asked(mark) {
+		if runID := readRunID(pid, prefix); runID != "" && shouldKill(runID) {
 			kill[pid] = true
 		}
 	}
@@ -30,7 +30,7 @@ func killMarked(prefix string, asked func(mark string) bool) int {
 	// Descendants may have cleared their environment.
 	parents := map[int]int{}
 	for _, pid := range pids {
-		if p, ok := statOf(pid); ok && !p.zombie {
+		if p, ok := readProcStat(pid); ok && !p.zombie {
 			parents[pid] = p.parent
 		}
 	}
@@ -50,8 +50,8 @@ func killMarked(prefix string, asked func(mark string) bool) int {
 	return len(kill)
 }
 
-// processes returns the ids of all processes that can be seen.
-func processes() []int {
+// listPIDs returns the ids of all processes that can be seen.
+func listPIDs() []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -67,9 +67,9 @@ func processes() []int {
 	return pids
 }
 
-// markOf returns the mark in a process's environment if it begins with prefix,
+// readRunID returns the mark in a process's environment if it begins with prefix,
 // else "".
-func markOf(pid int, prefix string) string {
+func readRunID(pid int, prefix string) string {
 	dir := "/proc/" + strconv.Itoa(pid)
 	env, err := os.ReadFile(dir + "/environ")
 	if errors.Is(err, fs.ErrPermission) && os.Geteuid() == 0 {
@@ -78,7 +78,7 @@ func markOf(pid int, prefix string) string {
 	if err != nil {
 		return "" // it ended, or belongs to another user
 	}
-	_, found, ok := bytes.Cut(append([]byte{0}, env...), []byte("\x00"+markName+prefix))
+	_, found, ok := bytes.Cut(append([]byte{0}, env...), []byte("\x00"+runIDEnvPrefix+prefix))
 	if !ok {
 		return ""
 	}
@@ -112,23 +112,23 @@ func readAsOwner(dir, file string) ([]byte, error) {
 	return os.ReadFile(dir + file)
 }
 
-// stat is what the kernel tells of a process.
-type stat struct {
+// procStat is what the kernel tells of a process.
+type procStat struct {
 	parent, group int
 	zombie        bool // it has ended and waits to be reaped
 }
 
-func statOf(pid int) (stat, bool) {
+func readProcStat(pid int) (procStat, bool) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return stat{}, false
+		return procStat{}, false
 	}
 	// The name between the parentheses may itself hold some.
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) < 3 {
-		return stat{}, false
+		return procStat{}, false
 	}
 	parent, err1 := strconv.Atoi(fields[1])
 	group, err2 := strconv.Atoi(fields[2])
-	return stat{parent: parent, group: group, zombie: fields[0] == "Z"}, err1 == nil && err2 == nil
+	return procStat{parent: parent, group: group, zombie: fields[0] == "Z"}, err1 == nil && err2 == nil
 }

@@ -13,15 +13,15 @@ import (
 // of a command's own cgroup is proof. Any other count includes other processes, so it explains only a command that
 // shows signs of a SIGKILL.
 
-// killedChild matches how shells, make, xargs and Python report a child's SIGKILL.
-var killedChild = regexp.MustCompile(`\bKilled\b|SIGKILL|\bsignal 9\b|\bError 137\b`)
+// killedChildPattern matches how shells, make, xargs and Python report a child's SIGKILL.
+var killedChildPattern = regexp.MustCompile(`\bKilled\b|SIGKILL|\bsignal 9\b|\bError 137\b`)
 
 // oomCounter is a count of OOM kills that all commands share.
 type oomCounter struct {
 	file string // "": the system has none
 
-	mu        sync.Mutex
-	explained uint64 // the count up to which kills have been attributed to commands
+	mu         sync.Mutex
+	attributed uint64 // the count up to which kills have been attributed to commands
 }
 
 // readOOMKills returns the count in a file such as memory.events, and whether the file has one.
@@ -45,18 +45,18 @@ func (c *oomCounter) count() uint64 {
 func (c *oomCounter) claim(before uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next := max(before, c.explained) + 1
+	next := max(before, c.attributed) + 1
 	if c.count() < next {
 		return false
 	}
-	c.explained = next
+	c.attributed = next
 	return true
 }
 
 // explainOOM describes the OOM kill of a command or of one of its children, or returns "". before is the shared count at
 // the command's start.
-func (r *runner) explainOOM(where place, exitCode int, stderr []byte, before uint64) string {
-	kills, counted := where.oomKills()
+func (r *runner) explainOOM(ws workspace, exitCode int, stderr []byte, before uint64) string {
+	kills, counted := ws.oomKills()
 	switch {
 	case kills > 0 && r.limits.Memory > 0:
 		return "out of memory: the command and its children exceeded the memory limit, or the worker's memory"
@@ -65,7 +65,7 @@ func (r *runner) explainOOM(where place, exitCode int, stderr []byte, before uin
 	case counted, r.oom.count() == before:
 		return ""
 	}
-	killed := exitCode == 128+int(syscall.SIGKILL) || killedChild.Match(stderr)
+	killed := exitCode == 128+int(syscall.SIGKILL) || killedChildPattern.Match(stderr)
 	if killed && r.oom.claim(before) {
 		return "probably out of memory: the kernel's OOM killer ended a process while the command ran"
 	}

@@ -19,10 +19,10 @@ func TestOOMKillsAreExplained(t *testing.T) {
 		`kill -9 $$`:                       false,
 	} {
 		r := newTestRunner(t, "*")
-		r.oom.file = script(t, "memory.events", "oom 9\noom_kill 3\n", 0o600)
+		r.oom.file = writeScript(t, "memory.events", "oom 9\noom_kill 3\n", 0o600)
 		p := sh(text)
 		p.Env = env{"EVENTS": r.oom.file}
-		res, err := execute(t, t.Context(), r, p)
+		res, err := runPayload(t, t.Context(), r, p)
 		if strings.Contains(fmt.Sprint(err, res.Stderr), "out of memory") != want {
 			t.Errorf("%s: got %v", text, err)
 		}
@@ -32,16 +32,16 @@ func TestOOMKillsAreExplained(t *testing.T) {
 	}
 }
 
-func TestOwnGroupDecidesAboutOOM(t *testing.T) {
+func TestOwnCgroupCounterTakesPrecedenceForOOM(t *testing.T) {
 	for events, want := range map[string]bool{"oom_kill 0\n": false, "oom_kill 1\n": true} {
 		r := newTestRunner(t, "*")
-		r.oom.file = script(t, "vmstat", "oom_kill 7\n", 0o600)
-		group, err := os.Open(filepath.Dir(script(t, "memory.events", events, 0o600)))
+		r.oom.file = writeScript(t, "vmstat", "oom_kill 7\n", 0o600)
+		group, err := os.Open(filepath.Dir(writeScript(t, "memory.events", events, 0o600)))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer group.Close()
-		if got := r.explainOOM(place{group: group}, 137, nil, 0); (got != "") != want {
+		if got := r.explainOOM(workspace{cgroup: group}, 137, nil, 0); (got != "") != want {
 			t.Errorf("%q: got %q", events, got)
 		}
 	}

@@ -13,60 +13,60 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// capped keeps the last bytes of what is written to it: that is where a program
+// tailBuffer keeps the last bytes of what is written to it: that is where a program
 // prints why it ends.
-type capped struct {
-	most  int
-	kept  []byte // the end of it, and at most as much again before that
-	total int64
+type tailBuffer struct {
+	maxBytes int
+	data     []byte // the end of it, and at most as much again before that
+	total    int64
 }
 
-func newCapped(most int) *capped { return &capped{most: most} }
+func newTailBuffer(maxBytes int) *tailBuffer { return &tailBuffer{maxBytes: maxBytes} }
 
 // Write takes everything: the program must not notice.
-func (c *capped) Write(p []byte) (int, error) {
+func (b *tailBuffer) Write(p []byte) (int, error) {
 	n := len(p)
-	c.total += int64(n)
-	if len(p) > c.most {
-		c.kept, p = c.kept[:0], p[len(p)-c.most:]
+	b.total += int64(n)
+	if len(p) > b.maxBytes {
+		b.data, p = b.data[:0], p[len(p)-b.maxBytes:]
 	}
-	if len(c.kept)+len(p) > 2*c.most {
-		c.kept = append(c.kept[:0], c.kept[len(c.kept)-c.most:]...)
+	if len(b.data)+len(p) > 2*b.maxBytes {
+		b.data = append(b.data[:0], b.data[len(b.data)-b.maxBytes:]...)
 	}
-	c.kept = append(c.kept, p...)
+	b.data = append(b.data, p...)
 	return n, nil
 }
 
 // text returns the end of it as text that takes at most c.most bytes in JSON, and how many bytes
 // came before that. Where the program wrote something else than UTF-8, raw has the same end as it
 // was.
-func (c *capped) text() (s string, raw []byte, dropped int64) {
-	kept := c.end()
-	if !utf8.Valid(kept) {
-		raw = kept
+func (b *tailBuffer) text() (s string, raw []byte, dropped int64) {
+	tail := b.fittingTail()
+	if !utf8.Valid(tail) {
+		raw = tail
 	}
-	return strings.ToValidUTF8(string(kept), "�"), raw, c.total - int64(len(kept))
+	return strings.ToValidUTF8(string(tail), "�"), raw, b.total - int64(len(tail))
 }
 
-// end returns as much of the end as fits into JSON as text.
-func (c *capped) end() []byte {
-	kept := c.kept[max(len(c.kept)-c.most, 0):]
-	from, invalid := len(kept), false
+// fittingTail returns as much of the end as fits into JSON as text.
+func (b *tailBuffer) fittingTail() []byte {
+	tail := b.data[max(len(b.data)-b.maxBytes, 0):]
+	from, invalid := len(tail), false
 	for size := 0; from > 0; {
-		r, n := utf8.DecodeLastRune(kept[:from])
+		r, n := utf8.DecodeLastRune(tail[:from])
 		wasInvalid := invalid
 		if invalid = r == utf8.RuneError && n == 1; !invalid || !wasInvalid { // one mark stands for all in a row
 			size += jsonSize(r)
 		}
-		if size > c.most {
+		if size > b.maxBytes {
 			break
 		}
 		from -= n
 	}
-	for i := 0; c.total > int64(len(kept)-from) && i < utf8.UTFMax && from < len(kept) && !utf8.RuneStart(kept[from]); i++ { // not in the middle of a character
+	for i := 0; b.total > int64(len(tail)-from) && i < utf8.UTFMax && from < len(tail) && !utf8.RuneStart(tail[from]); i++ { // not in the middle of a character
 		from++
 	}
-	return kept[from:]
+	return tail[from:]
 }
 
 // jsonSize is how many bytes r takes in a JSON string.
@@ -80,8 +80,8 @@ func jsonSize(r rune) int {
 	return utf8.RuneLen(r)
 }
 
-// result is what is kept of a program's run.
-type result struct {
+// commandResult is what is kept of a program's run.
+type commandResult struct {
 	ExitCode        int    `json:"exit_code"` // 128 + n after signal n, as shells count
 	Signal          string `json:"signal"`
 	Stdout          string `json:"stdout"`
@@ -97,54 +97,54 @@ type result struct {
 	commandresult.Files
 }
 
-// recording is a program's run before its output is cut to fit into the result.
-type recording struct {
+// rawResult is a program's run before its output is cut to fit into the result.
+type rawResult struct {
 	state          *os.ProcessState
-	ran            time.Duration
-	stdout, stderr *capped
+	elapsed        time.Duration
+	stdout, stderr *tailBuffer
 }
 
-// result returns the run with at most so many bytes of each stream.
-func (rec recording) result(room int) result {
-	res := outcome(rec.state)
-	res.DurationMS = rec.ran.Milliseconds()
+// toResult returns the run with at most so many bytes of each stream.
+func (rec rawResult) toResult(maxOutputBytes int) commandResult {
+	res := exitResult(rec.state)
+	res.DurationMS = rec.elapsed.Milliseconds()
 	stdout, stderr := *rec.stdout, *rec.stderr
-	stdout.most, stderr.most = room, room
+	stdout.maxBytes, stderr.maxBytes = maxOutputBytes, maxOutputBytes
 	res.Stdout, res.StdoutBytes, res.StdoutDropped = stdout.text()
 	res.Stderr, res.StderrBytes, res.StderrDropped = stderr.text()
 	res.StdoutTruncated, res.StderrTruncated = res.StdoutDropped > 0, res.StderrDropped > 0
 	return res
 }
 
-// encode returns the result of a run with files, whose list takes its room from the output.
-func (r *runner) encode(rec recording, files commandresult.Files) worker.Result {
-	listSize := len(result{Files: files}.json())
-	res := rec.result(max(r.output-listSize/2, 1<<10))
+// encodeWithFiles returns the result of a run with files, whose list takes its room from the output.
+func (r *runner) encodeWithFiles(rec rawResult, files commandresult.Files) worker.Result {
+	listSize := len(commandResult{Files: files}.marshal())
+	res := rec.toResult(max(r.maxOutputBytes-listSize/2, 1<<10))
 	res.Files = files
-	return res.encode(2*r.output + resultOverhead)
+	return res.encode(2*r.maxOutputBytes + resultOverheadBytes)
 }
 
-func outcome(state *os.ProcessState) result {
+func exitResult(state *os.ProcessState) commandResult {
 	if ws, ok := state.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
-		return result{ExitCode: 128 + int(ws.Signal()), Signal: signalName(ws.Signal())}
+		return commandResult{ExitCode: 128 + int(ws.Signal()), Signal: signalName(ws.Signal())}
 	}
-	return result{ExitCode: state.ExitCode()}
+	return commandResult{ExitCode: state.ExitCode()}
 }
 
 // encode returns the result in at most that many bytes. What is not UTF-8 costs no text its place.
-func (r result) encode(most int) worker.Result {
+func (r commandResult) encode(maxBytes int) worker.Result {
 	for _, raw := range []*[]byte{&r.StdoutBytes, &r.StderrBytes} {
 		if *raw == nil {
 			continue
 		}
-		if data := r.json(); len(data) > most {
+		if data := r.marshal(); len(data) > maxBytes {
 			*raw = nil
 		}
 	}
-	return worker.Result{Data: r.json(), ContentType: "application/json"}
+	return worker.Result{Data: r.marshal(), ContentType: "application/json"}
 }
 
-func (r result) json() []byte {
+func (r commandResult) marshal() []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)

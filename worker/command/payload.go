@@ -21,8 +21,8 @@ type payload = cmdpayload.Payload
 
 var errNoDirectory = errors.New("no such directory on this worker")
 
-// parse reads a payload, and checks that this worker has its directory and allows its variables.
-func (r *runner) parse(data []byte) (*payload, error) {
+// parsePayload reads a payload, and checks that this worker has its directory and allows its variables.
+func (r *runner) parsePayload(data []byte) (*payload, error) {
 	p, err := cmdpayload.Parse(data)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func (r *runner) parse(data []byte) (*payload, error) {
 // checkVariables keeps a task from getting around the list of allowed commands. The loader's variables would also reach
 // the process that sets up a sandbox, another user or limits.
 func (r *runner) checkVariables(env cmdpayload.Env) error {
-	restricts := r.confined != nil || r.as != nil || r.limits != Limits{}
+	restricts := r.sandbox != nil || r.runAs != nil || r.limits != Limits{}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		switch {
 		case !cmdpayload.SelectsCode(name):
@@ -64,9 +64,9 @@ func checkDirectory(dir string) error {
 	return nil
 }
 
-// program returns the absolute path of a task's program. A task's own PATH takes the place of the worker's. The path
+// findProgram returns the absolute path of a task's program. A task's own PATH takes the place of the worker's. The path
 // of a transferred program is relative to the working directory.
-func (r *runner) program(ctx context.Context, p *payload) (string, error) {
+func (r *runner) findProgram(ctx context.Context, p *payload) (string, error) {
 	name := p.Argv[0]
 	if p.TransfersProgram() {
 		if !r.allow.all {
@@ -74,9 +74,9 @@ func (r *runner) program(ctx context.Context, p *payload) (string, error) {
 		}
 		return name, nil
 	}
-	list, own := p.Env["PATH"]
-	if !own || strings.ContainsAny(name, separators) {
-		return r.allow.path(ctx, name)
+	list, hasPath := p.Env["PATH"]
+	if !hasPath || strings.ContainsAny(name, pathSeparators) {
+		return r.allow.lookup(ctx, name)
 	}
 	for _, dir := range filepath.SplitList(list) {
 		if !filepath.IsAbs(dir) {
@@ -84,7 +84,7 @@ func (r *runner) program(ctx context.Context, p *payload) (string, error) {
 		}
 		if path := filepath.Join(dir, name); filepath.IsAbs(path) {
 			if path, err := exec.LookPath(path); err == nil {
-				return r.allow.path(ctx, path)
+				return r.allow.lookup(ctx, path)
 			}
 		}
 	}

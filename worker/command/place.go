@@ -11,96 +11,96 @@ import (
 	"time"
 )
 
-// place is where one program runs.
-type place struct {
-	mark string // names it, and is in the environment of what the program starts
+// workspace is where one program runs.
+type workspace struct {
+	runID string // names it, and is in the environment of what the program starts
 	// dir is a new directory, for a program that is confined or runs as another user: its working
 	// directory, if its task names none, and its TMPDIR. "": it has the worker's.
-	dir   string
-	group *os.File // the directory of its control group; nil: it is in the worker's
+	dir    string
+	cgroup *os.File // the directory of its control group; nil: it is in the worker's
 
 	work *os.Root // its working directory, if that is dir or below it
 
 	// A task with files always has a dir, and these.
-	lock     *os.File
-	received time.Time // the modification time that its files start with
+	lock          *os.File
+	stagedModTime time.Time // the modification time that its files start with
 }
 
-// directoryOf returns the name of the directory of the program with a mark.
-func directoryOf(mark string) string {
-	dir, err := filepath.Abs(filepath.Join(os.TempDir(), "taskraft-"+mark))
+// workspaceDir returns the name of the directory of the program with a mark.
+func workspaceDir(runID string) string {
+	dir, err := filepath.Abs(filepath.Join(os.TempDir(), "taskraft-"+runID))
 	if err != nil { // the worker's working directory is gone
-		dir = "/tmp/taskraft-" + mark
+		dir = "/tmp/taskraft-" + runID
 	}
 	return dir
 }
 
-// newPlace makes what a program needs before it starts.
-func (r *runner) newPlace(ctx context.Context, mark string, task *payload) (p place, err error) {
-	p.mark = mark
-	if r.alone() || task.HasFiles() {
-		if err = r.makeDirectory(ctx, task, &p); err != nil {
+// newWorkspace makes what a program needs before it starts.
+func (r *runner) newWorkspace(ctx context.Context, runID string, task *payload) (ws workspace, err error) {
+	ws.runID = runID
+	if r.isolatesCommands() || task.HasFiles() {
+		if err = r.createDirectory(ctx, task, &ws); err != nil {
 			err = fmt.Errorf("create its directory in TMPDIR (%s): %w", os.TempDir(), err)
 		}
 	}
-	if r.grouped && err == nil {
-		p.group, err = ours.beginGroup(mark, r.limits)
+	if r.useCgroups && err == nil {
+		ws.cgroup, err = registry.createCgroup(runID, r.limits)
 	}
 	if err != nil {
-		return place{}, errors.Join(err, p.close())
+		return workspace{}, errors.Join(err, ws.close())
 	}
-	return p, nil
+	return ws, nil
 }
 
-func (r *runner) makeDirectory(ctx context.Context, task *payload, p *place) (err error) {
-	dir := directoryOf(p.mark)
+func (r *runner) createDirectory(ctx context.Context, task *payload, ws *workspace) (err error) {
+	dir := workspaceDir(ws.runID)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	p.dir = dir
+	ws.dir = dir
 	switch {
 	case task.HasFiles():
-		p.lock, err = lockDirectory(dir)
+		ws.lock, err = lockDirectory(dir)
 		if err == nil {
-			err = r.receive(ctx, task, p)
+			err = r.stageFiles(ctx, task, ws)
 		}
 	case task.Dir == "":
-		p.work, err = os.OpenRoot(dir)
+		ws.work, err = os.OpenRoot(dir)
 	}
 	if err != nil {
 		return err
 	}
-	return r.as.own(dir)
+	return r.runAs.chown(dir)
 }
 
 // workDir returns the working directory of a task that names none; "": the worker's.
-func (p place) workDir() string {
-	if p.work != nil {
-		return p.work.Name()
+func (ws workspace) workDir() string {
+	if ws.work != nil {
+		return ws.work.Name()
 	}
-	return p.dir
+	return ws.dir
 }
 
 // oomKills returns how many processes of the place's control group the kernel has killed for memory, if it counts them.
-func (p place) oomKills() (kills uint64, counted bool) {
-	if p.group == nil {
+func (ws workspace) oomKills() (kills uint64, counted bool) {
+	if ws.cgroup == nil {
 		return 0, false
 	}
-	return readOOMKills(filepath.Join(p.group.Name(), "memory.events"))
+	return readOOMKills(filepath.Join(ws.cgroup.Name(), "memory.events"))
 }
 
 // close removes the place, with all that the program has left there.
-func (p place) close() error {
-	if p.group != nil {
-		_ = p.group.Close() // it was only read
-		ours.endGroup(p.mark)
+func (ws workspace) close() error {
+	if ws.cgroup != nil {
+		_ = ws.cgroup.Close() // it was only read
+		registry.removeCgroup(ws.runID)
 	}
-	if p.work != nil {
-		_ = p.work.Close() // a directory has nothing to flush
+	if ws.work != nil {
+		_ = ws.work.Close() // a directory has nothing to flush
 	}
-	err := removeTree(p.dir)
-	if p.lock != nil {
-		err = errors.Join(err, p.lock.Close(), os.RemoveAll(p.lock.Name()))
+	err := removeTree(ws.dir)
+	if ws.lock != nil {
+		err = errors.Join(err, ws.lock.Close(), os.RemoveAll(ws.lock.Name()))
 	}
 	if err != nil {
 		return fmt.Errorf("remove the directory of a program: %w", err)
@@ -131,31 +131,31 @@ func removeTree(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// removeDirectories removes those of all programs whose marks begin with prefix.
-func removeDirectories(prefix string) {
-	left, _ := filepath.Glob(directoryOf(prefix) + "*") // marks have no character of patterns
-	for _, dir := range left {
+// removeWorkspaceDirs removes those of all programs whose marks begin with prefix.
+func removeWorkspaceDirs(prefix string) {
+	dirs, _ := filepath.Glob(workspaceDir(prefix) + "*") // marks have no character of patterns
+	for _, dir := range dirs {
 		_ = removeTree(dir) // the worker has ended: there is nobody to tell
 	}
 }
 
 // environ returns what the place is to the program there.
-func (r *runner) environAt(p place) []string {
-	env := r.as.environ()
-	if p.dir == "" {
+func (r *runner) workspaceEnv(ws workspace) []string {
+	env := r.runAs.environ()
+	if ws.dir == "" {
 		return env
 	}
-	if r.homeless {
-		env = append(env, "HOME="+p.dir)
+	if r.homeUnreadable {
+		env = append(env, "HOME="+ws.dir)
 	}
-	return append(env, "TMPDIR="+p.dir)
+	return append(env, "TMPDIR="+ws.dir)
 }
 
-// alone reports whether each program has a directory of its own and a session of its own.
-func (r *runner) alone() bool { return r.confined != nil || r.as != nil }
+// isolatesCommands reports whether each program has a directory of its own and a session of its own.
+func (r *runner) isolatesCommands() bool { return r.sandbox != nil || r.runAs != nil }
 
-// within reports whether a path is one of dirs or below it.
-func within(path string, dirs []string) bool {
+// isWithin reports whether a path is one of dirs or below it.
+func isWithin(path string, dirs []string) bool {
 	for _, dir := range dirs {
 		if rest, err := filepath.Rel(dir, path); err == nil && rest != ".." && !strings.HasPrefix(rest, "../") {
 			return true

@@ -44,13 +44,13 @@ func hasExited(pid int, option uintptr) bool {
 	}
 }
 
-// groupRuns reports whether the group of a program that was reaped has other processes than zombies.
-func groupRuns(pgid int) bool {
+// isGroupRunning reports whether the group of a program that was reaped has other processes than zombies.
+func isGroupRunning(pgid int) bool {
 	zombies := -1
 	for !errors.Is(syscall.Kill(-pgid, 0), syscall.ESRCH) {
 		n := 0
-		for _, pid := range processes() {
-			if p, ok := statOf(pid); ok && p.group == pgid {
+		for _, pid := range listPIDs() {
+			if p, ok := readProcStat(pid); ok && p.group == pgid {
 				if n++; !p.zombie {
 					return true
 				}

@@ -12,10 +12,10 @@ func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setp
 // awaitExit would need waitid with WNOWAIT.
 func awaitExit(int) bool { return false }
 
-func killMarked(string, func(string) bool) int { return 0 }
+func killByRunID(string, func(string) bool) int { return 0 }
 
-func (*children) reapAdopted() int { return 0 }
+func (*commandRegistry) reapOrphans() int { return 0 }
 
 func reapGroup(int, time.Duration) {}
 
-func groupRuns(pgid int) bool { return syscall.Kill(-pgid, 0) == nil }
+func isGroupRunning(pgid int) bool { return syscall.Kill(-pgid, 0) == nil }

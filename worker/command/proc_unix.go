@@ -8,19 +8,19 @@ import (
 )
 
 const (
-	hasModes   = true // files say who may run and write them
-	separators = "/"  // of paths
+	hasFileModes   = true // files say who may run and write them
+	pathSeparators = "/"  // of paths
 )
 
 func withExtension(path string) string { return path }
 
-func start(cmd *exec.Cmd) error { return cmd.Start() }
+func startProcess(cmd *exec.Cmd) error { return cmd.Start() }
 
 // signalGroup signals a process group. Its only failure is that no process is left.
 func signalGroup(pgid int, sig syscall.Signal) { _ = syscall.Kill(-pgid, sig) }
 
-// mayEnter reports whether a program can be started in a directory.
-func mayEnter(dir string) bool {
+// canEnterDir reports whether a program can be started in a directory.
+func canEnterDir(dir string) bool {
 	const execute = 1
 	return syscall.Access(dir, execute) == nil
 }
@@ -32,7 +32,7 @@ var signalNames = map[syscall.Signal]string{
 	syscall.SIGTRAP: "SIGTRAP", syscall.SIGUSR1: "SIGUSR1", syscall.SIGUSR2: "SIGUSR2", syscall.SIGXCPU: "SIGXCPU", syscall.SIGXFSZ: "SIGXFSZ",
 }
 
-// passEnv are the worker's variables that every program gets.
-var passEnv = []string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LC_ALL", "TZ", "TMPDIR"}
+// defaultPassEnv are the worker's variables that every program gets.
+var defaultPassEnv = []string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LC_ALL", "TZ", "TMPDIR"}
 
-func sameVariable(a, b string) bool { return a == b }
+func isSameVariable(a, b string) bool { return a == b }

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	hasModes   = false
-	separators = `/\`
+	hasFileModes   = false
+	pathSeparators = `/\`
 )
 
 // withExtension returns an absolute path with the extension that PATHEXT gives it.
@@ -20,8 +20,8 @@ func withExtension(path string) string {
 	return path
 }
 
-// mayEnter reports whether a program can be started in a directory.
-func mayEnter(dir string) bool {
+// canEnterDir reports whether a program can be started in a directory.
+func canEnterDir(dir string) bool {
 	info, err := os.Stat(dir)
 	return err == nil && info.IsDir()
 }
@@ -29,10 +29,10 @@ func mayEnter(dir string) bool {
 // signalNames has none: a program's end has no signal here.
 var signalNames map[syscall.Signal]string
 
-// passEnv are the worker's variables that every program gets. Without some of them few start.
-var passEnv = []string{
+// defaultPassEnv are the worker's variables that every program gets. Without some of them few start.
+var defaultPassEnv = []string{
 	"PATH", "PATHEXT", "COMSPEC", "SYSTEMROOT", "SYSTEMDRIVE", "WINDIR", "TEMP", "TMP",
 	"USERNAME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "PROGRAMDATA", "PROGRAMFILES", "LANG", "TZ",
 }
 
-func sameVariable(a, b string) bool { return strings.EqualFold(a, b) }
+func isSameVariable(a, b string) bool { return strings.EqualFold(a, b) }

@@ -12,29 +12,29 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// retryStartAfter is how long a program that could not be started is refused if its file does not change.
+// startRetryInterval is how long a program that could not be started is refused if its file does not change.
 // The cause may be another file, such as its interpreter.
-const retryStartAfter = 30 * time.Second
+const startRetryInterval = 30 * time.Second
 
-// untilFound refuses a program until it can be found and executed.
-func untilFound(name string, err error) error {
+// cannotRunUntilFound refuses a program until it can be found and executed.
+func cannotRunUntilFound(name string, err error) error {
 	return worker.CannotRunUntil(err, func() bool {
-		_, err := resolve(name)
+		_, err := resolveProgram(name)
 		return err == nil
 	})
 }
 
-// untilChanged refuses a program that could not be started until its file changes, or for retryStartAfter.
-func untilChanged(name string, err error) error {
-	path, _ := resolve(name) // "" has no state either
-	if fault := scriptFault(path); fault != "" {
+// cannotRunUntilChanged refuses a program that could not be started until its file changes, or for startRetryInterval.
+func cannotRunUntilChanged(name string, err error) error {
+	path, _ := resolveProgram(name) // "" has no state either
+	if fault := diagnoseScript(path); fault != "" {
 		err = fmt.Errorf("start %s: %s", name, fault)
 	}
-	was, since := fileState(path), time.Now()
-	return worker.CannotRunUntil(err, func() bool { return fileState(path) != was || time.Since(since) > retryStartAfter })
+	initial, since := fileFingerprint(path), time.Now()
+	return worker.CannotRunUntil(err, func() bool { return fileFingerprint(path) != initial || time.Since(since) > startRetryInterval })
 }
 
-func fileState(path string) string {
+func fileFingerprint(path string) string {
 	info, err := os.Stat(path)
 	if err != nil {
 		return ""
@@ -42,29 +42,29 @@ func fileState(path string) string {
 	return fmt.Sprint(info.Mode(), info.Size(), info.ModTime().UnixNano())
 }
 
-// scriptFault returns what keeps the kernel from running a script, or "" if it finds nothing. The kernel's
+// diagnoseScript returns what keeps the kernel from running a script, or "" if it finds nothing. The kernel's
 // own errors mislead: a script with CRLF line endings is "no such file or directory".
-func scriptFault(path string) string {
+func diagnoseScript(path string) string {
 	f, err := os.Open(path)
-	if err != nil || !hasModes { // Windows goes by the extension
+	if err != nil || !hasFileModes { // Windows goes by the extension
 		_ = f.Close() // it was not written
 		return ""
 	}
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, 256)) // what could be read is enough
-	return headFault(head)
+	return diagnoseScriptHead(head)
 }
 
-// transferredFault is scriptFault for a file of a task, which other commands of its user could replace with a link.
-func transferredFault(work *os.Root, name string) string {
+// diagnoseTransferredScript is diagnoseScript for a file of a task, which other commands of its user could replace with a link.
+func diagnoseTransferredScript(work *os.Root, name string) string {
 	data, _, err := cmdpayload.ReadFile(work.OpenFile, name)
-	if err != nil || !hasModes {
+	if err != nil || !hasFileModes {
 		return ""
 	}
-	return headFault(data[:min(len(data), 256)])
+	return diagnoseScriptHead(data[:min(len(data), 256)])
 }
 
-func headFault(head []byte) string {
+func diagnoseScriptHead(head []byte) string {
 	first, _, _ := bytes.Cut(head, []byte("\n"))
 	line, isScript := strings.CutPrefix(string(first), "#!")
 	switch words := strings.Fields(line); {
@@ -78,7 +78,7 @@ func headFault(head []byte) string {
 		return "the script has no #! line (shebang): begin it with a line such as #!/bin/sh"
 	case strings.HasSuffix(line, "\r"):
 		return "the script has Windows line endings (CRLF): convert it with dos2unix"
-	case fileState(words[0]) == "":
+	case fileFingerprint(words[0]) == "":
 		return fmt.Sprintf("the script's interpreter %q does not exist", words[0])
 	}
 	return ""

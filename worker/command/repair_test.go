@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestScriptFault(t *testing.T) {
+func TestDiagnoseScript(t *testing.T) {
 	for text, want := range map[string]string{
 		"#!/bin/sh\necho\n":             "",
 		"#! /bin/sh -e\necho\r\n":       "",
@@ -25,7 +25,7 @@ func TestScriptFault(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if got := scriptFault(path); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := diagnoseScript(path); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

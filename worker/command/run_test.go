@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-func executeRun(t *testing.T, ctx context.Context, p payload) error {
+func runAsRunTask(t *testing.T, ctx context.Context, p payload) error {
 	t.Helper()
 	data, err := p.Encode()
 	if err != nil {
@@ -26,7 +26,7 @@ func executeRun(t *testing.T, ctx context.Context, p payload) error {
 	return err
 }
 
-func TestARunWaitsForItsProcesses(t *testing.T) {
+func TestRunTaskWaitsForItsProcesses(t *testing.T) {
 	for _, script := range []string{
 		"(sleep 0.2; touch done) &",
 		"(sleep 0.2; touch done) >/dev/null 2>&1 &",
@@ -34,14 +34,14 @@ func TestARunWaitsForItsProcesses(t *testing.T) {
 	} {
 		p := sh(script)
 		p.Dir = t.TempDir()
-		err := executeRun(t, t.Context(), p)
+		err := runAsRunTask(t, t.Context(), p)
 		if _, missing := os.Stat(filepath.Join(p.Dir, "done")); err != nil || missing != nil {
 			t.Errorf("%s: %v, %v", script, err, missing)
 		}
 	}
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 200*time.Millisecond, worker.ErrTimedOut)
 	defer cancel()
-	if err := executeRun(t, ctx, sh("trap '' TERM; sleep 600 &")); !errors.Is(err, worker.ErrTimedOut) {
+	if err := runAsRunTask(t, ctx, sh("trap '' TERM; sleep 600 &")); !errors.Is(err, worker.ErrTimedOut) {
 		t.Errorf("got %v, want a timeout", err)
 	}
 }
@@ -51,28 +51,28 @@ func TestKilledProcessesAreReported(t *testing.T) {
 		var log strings.Builder
 		r := newTestRunner(t, "*")
 		r.log = slog.New(slog.NewTextHandler(&log, nil))
-		if _, err := execute(t, t.Context(), r, sh(script)); err != nil || strings.Contains(log.String(), "killed") != want {
+		if _, err := runPayload(t, t.Context(), r, sh(script)); err != nil || strings.Contains(log.String(), "killed") != want {
 			t.Errorf("%s: %v, and the log %q", script, err, &log)
 		}
 	}
 }
 
-func TestATaskHasItsOwnPath(t *testing.T) {
+func TestTaskCanSetPATH(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Symlink("/bin/true", filepath.Join(dir, "false")); err != nil {
 		t.Fatal(err)
 	}
 	p := payload{Argv: []string{"false"}, Env: env{"PATH": "/nowhere:" + dir}}
-	if err := executeRun(t, t.Context(), p); err != nil {
+	if err := runAsRunTask(t, t.Context(), p); err != nil {
 		t.Errorf("on a worker that allows every command: %v", err)
 	}
-	if _, err := execute(t, t.Context(), newTestRunner(t, "false"), p); !permanent(err) || !strings.Contains(err.Error(), "PATH") {
+	if _, err := runPayload(t, t.Context(), newTestRunner(t, "false"), p); !isPermanent(err) || !strings.Contains(err.Error(), "PATH") {
 		t.Errorf("on a worker that allows some: got %v, want a rejection", err)
 	}
 }
 
-func TestARunRetriesAProgramThatWasNotFound(t *testing.T) {
-	if err := executeRun(t, t.Context(), sh("no-such-program")); err == nil || permanent(err) {
+func TestRunTaskRetriesProgramNotFound(t *testing.T) {
+	if err := runAsRunTask(t, t.Context(), sh("no-such-program")); err == nil || isPermanent(err) {
 		t.Errorf("got %v, want an error that is retried", err)
 	}
 }

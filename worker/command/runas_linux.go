@@ -18,15 +18,15 @@ type account struct {
 	name, home string
 }
 
-// findAccount reads USER or USER:GROUP; each is a name or a number.
-func findAccount(text string) (*account, error) {
+// lookupAccount reads USER or USER:GROUP; each is a name or a number.
+func lookupAccount(text string) (*account, error) {
 	if text == "" {
 		return nil, nil
 	}
 	if os.Geteuid() != 0 {
 		return nil, fmt.Errorf("programs run as %.64q only if the worker is started as root", text)
 	}
-	name, group, other := strings.Cut(text, ":")
+	name, group, hasGroup := strings.Cut(text, ":")
 	u, err := user.Lookup(name)
 	if _, notNumber := strconv.Atoi(name); err != nil && notNumber == nil {
 		u, err = user.LookupId(name)
@@ -38,8 +38,8 @@ func findAccount(text string) (*account, error) {
 	if err != nil {
 		return nil, fmt.Errorf("run programs as %.64q: look up the user's groups: %w", text, err)
 	}
-	if other {
-		if u.Gid, err = groupID(group); err != nil {
+	if hasGroup {
+		if u.Gid, err = lookupGroupID(group); err != nil {
 			return nil, fmt.Errorf("run programs as %.64q: %w", text, err)
 		}
 	}
@@ -59,7 +59,7 @@ func findAccount(text string) (*account, error) {
 	return a, nil
 }
 
-func groupID(name string) (string, error) {
+func lookupGroupID(name string) (string, error) {
 	g, err := user.LookupGroup(name)
 	if _, notNumber := strconv.Atoi(name); err != nil && notNumber == nil {
 		g, err = user.LookupGroupId(name)
@@ -90,8 +90,8 @@ func (a *account) ids() []uint64 {
 	return ids
 }
 
-// own gives a directory to this user.
-func (a *account) own(dir string) error {
+// chown gives a directory to this user.
+func (a *account) chown(dir string) error {
 	if a == nil {
 		return nil
 	}

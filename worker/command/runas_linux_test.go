@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// someUser returns a user without rights that this machine has.
-func someUser(t *testing.T) *user.User {
+// unprivilegedUser returns a user without rights that this machine has.
+func unprivilegedUser(t *testing.T) *user.User {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root runs programs as others")
@@ -35,8 +35,8 @@ func someUser(t *testing.T) *user.User {
 	return u
 }
 
-// reachable returns a directory that every user may enter.
-func reachable(t *testing.T) string {
+// publicTempDir returns a directory that every user may enter.
+func publicTempDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for d := dir; d != os.TempDir() && d != "/"; d = filepath.Dir(d) {
@@ -48,16 +48,16 @@ func reachable(t *testing.T) string {
 }
 
 func TestRunAs(t *testing.T) {
-	u := someUser(t)
-	as, free := newTried(t, Config{RunAs: u.Username}), newTestRunner(t, "*")
-	got, err := execute(t, t.Context(), as, sh(`id -u; id -g; echo $HOME $USER; grep -E 'Cap(Prm|Eff)|NoNewPrivs' /proc/self/status; touch file && ls`))
+	u := unprivilegedUser(t)
+	as, free := newRunnerOrSkip(t, Config{RunAs: u.Username}), newTestRunner(t, "*")
+	got, err := runPayload(t, t.Context(), as, sh(`id -u; id -g; echo $HOME $USER; grep -E 'Cap(Prm|Eff)|NoNewPrivs' /proc/self/status; touch file && ls`))
 	want := strings.Join([]string{
 		u.Uid, u.Gid, u.HomeDir + " " + u.Username, "CapPrm:\t0000000000000000", "CapEff:\t0000000000000000", "NoNewPrivs:\t1", "file", "",
 	}, "\n")
 	if err != nil || got.Stdout != want {
 		t.Errorf("got %q, %v, want %q", got.Stdout, err, want)
 	}
-	p := payload{Env: env{"DIR": reachable(t)}}
+	p := payload{Env: env{"DIR": publicTempDir(t)}}
 	if err := os.WriteFile(filepath.Join(p.Env["DIR"], "token"), []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -71,11 +71,11 @@ func TestRunAs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := p
 			p.Argv = []string{"/bin/sh", "-c", script}
-			if got, err := execute(t, t.Context(), as, p); err == nil {
+			if got, err := runPayload(t, t.Context(), as, p); err == nil {
 				t.Errorf("a program of %s could: %+v", u.Username, got)
 			}
 			p.Dir = t.TempDir()
-			if got, err := execute(t, t.Context(), free, p); err != nil {
+			if got, err := runPayload(t, t.Context(), free, p); err != nil {
 				t.Errorf("another could not: %+v, %v", got, err)
 			}
 		})
@@ -83,47 +83,47 @@ func TestRunAs(t *testing.T) {
 }
 
 // A task that names a directory of others does not take its program out of service.
-func TestRunAsElsewhere(t *testing.T) {
-	r := newTried(t, Config{RunAs: someUser(t).Username})
-	dir := filepath.Join(reachable(t), "private")
+func TestRunAsWithInaccessibleDir(t *testing.T) {
+	r := newRunnerOrSkip(t, Config{RunAs: unprivilegedUser(t).Username})
+	dir := filepath.Join(publicTempDir(t), "private")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := execute(t, t.Context(), r, payload{Argv: []string{"true"}, Dir: dir}); err == nil || worker.IsCannotRun(err) || !strings.Contains(err.Error(), dir) {
+	if got, err := runPayload(t, t.Context(), r, payload{Argv: []string{"true"}, Dir: dir}); err == nil || worker.IsCannotRun(err) || !strings.Contains(err.Error(), dir) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
 // With all options at once a program runs, and ends when it has to.
 func TestRunAsConfined(t *testing.T) {
-	u := someUser(t)
-	r := newTried(t, Config{RunAs: u.Uid + ":" + u.Gid, Confine: true, ControlGroup: true, Grace: 50 * time.Millisecond})
-	got, err := execute(t, t.Context(), r, sh(`id -u; test "$HOME" = "$PWD" && echo x >f && cat f; grep Seccomp: /proc/self/status`))
+	u := unprivilegedUser(t)
+	r := newRunnerOrSkip(t, Config{RunAs: u.Uid + ":" + u.Gid, Confine: true, ControlGroup: true, Grace: 50 * time.Millisecond})
+	got, err := runPayload(t, t.Context(), r, sh(`id -u; test "$HOME" = "$PWD" && echo x >f && cat f; grep Seccomp: /proc/self/status`))
 	if err != nil || got.Stdout != u.Uid+"\nx\nSeccomp:\t2\n" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	ctx, cancel := withCause(t)
 	go cancel(worker.ErrCancelled)
-	if _, err := execute(t, ctx, r, sh(`trap '' TERM; while :; do sleep 0.01; done`)); !errors.Is(err, worker.ErrCancelled) {
+	if _, err := runPayload(t, ctx, r, sh(`trap '' TERM; while :; do sleep 0.01; done`)); !errors.Is(err, worker.ErrCancelled) {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestRunAsLimits(t *testing.T) {
-	r := newTried(t, Config{RunAs: someUser(t).Username, Limits: Limits{Files: 32}})
-	if got, err := execute(t, t.Context(), r, sh(`ulimit -n`)); err != nil || got.Stdout != "32\n" {
+	r := newRunnerOrSkip(t, Config{RunAs: unprivilegedUser(t).Username, Limits: Limits{Files: 32}})
+	if got, err := runPayload(t, t.Context(), r, sh(`ulimit -n`)); err != nil || got.Stdout != "32\n" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
 // In a container, root may lack the right to look into processes of other users.
-func TestMarksOfOthers(t *testing.T) {
-	id, err := strconv.ParseUint(someUser(t).Uid, 10, 32)
+func TestReadRunIDOfOtherUser(t *testing.T) {
+	id, err := strconv.ParseUint(unprivilegedUser(t).Uid, 10, 32)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("cat")
-	cmd.Env, cmd.SysProcAttr = []string{markName + "a-b"}, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}
+	cmd.Env, cmd.SysProcAttr = []string{runIDEnvPrefix + "a-b"}, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}
 	in, err1 := cmd.StdinPipe()
 	out, err2 := cmd.StdoutPipe()
 	if err := errors.Join(err1, err2, cmd.Start()); err != nil {
@@ -159,7 +159,7 @@ func TestMarksOfOthers(t *testing.T) {
 		}
 		environ := fmt.Sprintf("/proc/%d/environ", cmd.Process.Pid)
 		_, plain = os.ReadFile(environ)
-		got = markOf(cmd.Process.Pid, "a-")
+		got = readRunID(cmd.Process.Pid, "a-")
 		if user, _ := unix.SetfsuidRetUid(0); user != 0 {
 			t.Errorf("the thread stays user %d", user)
 		}
@@ -170,18 +170,18 @@ func TestMarksOfOthers(t *testing.T) {
 	}
 }
 
-func TestFindAccount(t *testing.T) {
-	u := someUser(t)
-	a, err := findAccount("nobody:0")
+func TestLookupAccount(t *testing.T) {
+	u := unprivilegedUser(t)
+	a, err := lookupAccount("nobody:0")
 	if err != nil || a.credential.Gid != 0 || !slices.Contains(a.env, "USER="+u.Username) {
 		t.Errorf("%+v, %v", a, err)
 	}
 	for _, text := range []string{"no such user", "nobody:no such group", "root", "0", "987654", ":"} {
-		if a, err := findAccount(text); err == nil {
+		if a, err := lookupAccount(text); err == nil {
 			t.Errorf("%q: got %+v", text, a)
 		}
 	}
-	if err := startError(new(worker.Task), &payload{Argv: []string{"x"}}, syscall.EACCES); !worker.IsCannotRun(err) {
+	if err := classifyStartError(new(worker.Task), &payload{Argv: []string{"x"}}, syscall.EACCES); !worker.IsCannotRun(err) {
 		t.Errorf("a program that its user may not run: %v", err)
 	}
 }

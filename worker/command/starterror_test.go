@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-func TestStartError(t *testing.T) {
+func TestClassifyStartError(t *testing.T) {
 	for _, tt := range []struct {
 		errno                      syscall.Errno
 		permanent, notHere, unwell bool
@@ -31,14 +31,14 @@ func TestStartError(t *testing.T) {
 		{errno: syscall.ETXTBSY},
 		{errno: syscall.EINTR},
 	} {
-		err := startError(new(worker.Task), &payload{Argv: []string{"x"}}, fmt.Errorf("fork/exec: %w", tt.errno))
+		err := classifyStartError(new(worker.Task), &payload{Argv: []string{"x"}}, fmt.Errorf("fork/exec: %w", tt.errno))
 		if worker.IsPermanent(err) != tt.permanent || worker.IsCannotRun(err) != tt.notHere || worker.IsUnwell(err) != tt.unwell {
 			t.Errorf("%v: permanent %v, not here %v, unwell %v", tt.errno, worker.IsPermanent(err), worker.IsCannotRun(err), worker.IsUnwell(err))
 		}
 	}
 }
 
-func TestHandOn(t *testing.T) {
+func TestDeferToOtherWorker(t *testing.T) {
 	for _, tt := range []struct {
 		errno             syscall.Errno
 		task              worker.Task
@@ -49,7 +49,7 @@ func TestHandOn(t *testing.T) {
 		{errno: syscall.ENOSPC, task: worker.Task{Attempt: 5, MaxAttempts: 1}, unwell: true},
 		{errno: syscall.ENOSPC, task: worker.Task{Attempt: 6, MaxAttempts: 1}, permanent: true},
 	} {
-		err := handOn(&tt.task, tt.errno)
+		err := deferToOtherWorker(&tt.task, tt.errno)
 		if worker.IsPermanent(err) != tt.permanent || worker.IsUnwell(err) != tt.unwell {
 			t.Errorf("%v in attempt %d of %d: permanent %v, unwell %v", tt.errno, tt.task.Attempt, tt.task.MaxAttempts, worker.IsPermanent(err), worker.IsUnwell(err))
 		}
@@ -74,7 +74,7 @@ func TestProgramIsReplaced(t *testing.T) {
 	}
 	run := func(r *runner, want string) {
 		t.Helper()
-		if got, err := execute(t, t.Context(), r, payload{Argv: []string{"tool"}}); err != nil || got.Stdout != want+"\n" {
+		if got, err := runPayload(t, t.Context(), r, payload{Argv: []string{"tool"}}); err != nil || got.Stdout != want+"\n" {
 			t.Errorf("got %q, %v, want %s", got.Stdout, err, want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestProgramIsReplaced(t *testing.T) {
 	if err := os.Remove(filepath.Join(bin, "tool")); err != nil {
 		t.Fatal(err)
 	}
-	r.allow.patience = testTimeout
+	r.allow.missingTimeout = testTimeout
 	back := time.AfterFunc(50*time.Millisecond, func() { write("tool", "back") })
 	defer back.Stop()
 	run(r, "back")

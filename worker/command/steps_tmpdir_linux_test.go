@@ -8,8 +8,8 @@ import (
 )
 
 func TestStepsWithALongTMPDIR(t *testing.T) {
-	t.Setenv("TMPDIR", "/"+strings.Repeat("x", maxSocketPath))
-	port := (&runner{log: slog.Default()}).openSteps(t.Context(), rand.Text())
+	t.Setenv("TMPDIR", "/"+strings.Repeat("x", maxSocketPathBytes))
+	port := (&runner{log: slog.Default()}).startStepServer(t.Context(), rand.Text())
 	if port == nil {
 		t.Fatal("commands cannot record steps")
 	}

@@ -16,52 +16,52 @@ import (
 // certain that the program was signalled, its task rather runs once more than that half
 // of it counts as the whole.
 const (
-	// stopEffect is how soon after the worker's stop any end of a program is taken for
+	// stopEffectWindow is how soon after the worker's stop any end of a program is taken for
 	// its effect.
-	stopEffect = time.Second
-	// together is within what time of the worker its guard is signalled, when all
+	stopEffectWindow = time.Second
+	// serviceStopWindow is within what time of the worker its guard is signalled, when all
 	// processes of the service are.
-	together = 5 * time.Second
+	serviceStopWindow = 5 * time.Second
 
 	// A program may end before the worker learns of its own stop. One that a signal to
-	// stop has ended is held for signalHold. Any other is held for a small share of the
-	// time that it ran, at most for exitHold, and short ones are not held at all: they
+	// stop has ended is held for signalStopWait. Any other is held for a small share of the
+	// time that it ran, at most for maxExitStopWait, and short ones are not held at all: they
 	// cost no throughput.
-	signalHold = 500 * time.Millisecond
-	exitHold   = 100 * time.Millisecond
-	exitShare  = 50
-	shortRun   = 250 * time.Millisecond
+	signalStopWait      = 500 * time.Millisecond
+	maxExitStopWait     = 100 * time.Millisecond
+	exitStopWaitDivisor = 50
+	shortRunThreshold   = 250 * time.Millisecond
 )
 
-// endedByStop reports whether a program that this worker did not end may have ended
+// mayBeStoppedWithWorker reports whether a program that this worker did not end may have ended
 // because the worker's service was stopped.
-func (r *runner) endedByStop(ctx context.Context, e ending, res result, ran time.Duration) bool {
+func (r *runner) mayBeStoppedWithWorker(ctx context.Context, e exitInfo, res commandResult, elapsed time.Duration) bool {
 	if r.stop == nil {
 		return false
 	}
-	if e.stopped.IsZero() {
-		return r.stopsWithin(ctx, hold(res, ran))
+	if e.workerStopTime.IsZero() {
+		return r.waitForStop(ctx, stopWaitTime(res, elapsed))
 	}
-	if endsOnStop(res) || time.Since(e.stopped) < stopEffect {
+	if exitedOnStopSignal(res) || time.Since(e.workerStopTime) < stopEffectWindow {
 		return true
 	}
-	return ours.stopTime().Sub(e.stopped).Abs() < together
+	return registry.stopTime().Sub(e.workerStopTime).Abs() < serviceStopWindow
 }
 
-// hold is how long the worker's own stop is waited for after a program's end.
-func hold(res result, ran time.Duration) time.Duration {
+// stopWaitTime is how long the worker's own stop is waited for after a program's end.
+func stopWaitTime(res commandResult, elapsed time.Duration) time.Duration {
 	switch {
-	case endsOnStop(res):
-		return signalHold
-	case ran < shortRun:
+	case exitedOnStopSignal(res):
+		return signalStopWait
+	case elapsed < shortRunThreshold:
 		return 0
 	}
-	return min(ran/exitShare, exitHold)
+	return min(elapsed/exitStopWaitDivisor, maxExitStopWait)
 }
 
-// endsOnStop reports whether a program ended as one does that was told to stop: by
+// exitedOnStopSignal reports whether a program ended as one does that was told to stop: by
 // the signal, or with the exit code that shells give it.
-func endsOnStop(res result) bool {
+func exitedOnStopSignal(res commandResult) bool {
 	switch syscall.Signal(res.ExitCode - 128) {
 	case syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP:
 		return true
@@ -69,8 +69,8 @@ func endsOnStop(res result) bool {
 	return false
 }
 
-// stopsWithin reports whether the worker is told to stop before d has passed.
-func (r *runner) stopsWithin(ctx context.Context, d time.Duration) bool {
+// waitForStop reports whether the worker is told to stop before d has passed.
+func (r *runner) waitForStop(ctx context.Context, d time.Duration) bool {
 	if d == 0 {
 		select {
 		case <-r.stop:
@@ -90,8 +90,8 @@ func (r *runner) stopsWithin(ctx context.Context, d time.Duration) bool {
 	return false
 }
 
-// handBack is the error of a program that was stopped with the worker: its task goes back to its
+// stoppedWithWorkerError is the error of a program that was stopped with the worker: its task goes back to its
 // place in the queue.
-func handBack(name string, state *os.ProcessState) error {
+func stoppedWithWorkerError(name string, state *os.ProcessState) error {
 	return fmt.Errorf("%s: %s: %w", name, state, worker.ErrDraining)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// handedBack reports whether err returns the task without a result.
-func handedBack(err error) bool { return errors.Is(err, worker.ErrDraining) && !permanent(err) }
+// isReleased reports whether err returns the task without a result.
+func isReleased(err error) bool { return errors.Is(err, worker.ErrDraining) && !isPermanent(err) }
 
 // A service manager signals the worker and its programs at the same time, in any order.
 func TestStoppedWithTheWorker(t *testing.T) {
@@ -39,7 +39,7 @@ func TestStoppedWithTheWorker(t *testing.T) {
 				p.Env = env{"PIDS": pids}
 				var wg sync.WaitGroup
 				wg.Go(func() {
-					started(t, pids)
+					waitForPIDFile(t, pids)
 					pid := pidsIn(t, pids)[0]
 					if workerFirst {
 						close(stop)
@@ -49,9 +49,9 @@ func TestStoppedWithTheWorker(t *testing.T) {
 					_ = syscall.Kill(pid, syscall.SIGTERM)
 					close(stop)
 				})
-				_, err := execute(t, t.Context(), r, p)
+				_, err := runPayload(t, t.Context(), r, p)
 				wg.Wait()
-				if !handedBack(err) {
+				if !isReleased(err) {
 					t.Errorf("got %v, want it handed back", err)
 				}
 			})
@@ -59,36 +59,36 @@ func TestStoppedWithTheWorker(t *testing.T) {
 	}
 }
 
-func TestEndedByStop(t *testing.T) {
+func TestMayBeStoppedWithWorker(t *testing.T) {
 	stopped, running := make(chan struct{}), make(chan struct{})
 	close(stopped)
-	ago := func(d time.Duration) ending { return ending{stopped: time.Now().Add(-d)} }
+	ago := func(d time.Duration) exitInfo { return exitInfo{workerStopTime: time.Now().Add(-d)} }
 	for _, tt := range []struct {
 		name string
 		stop chan struct{}
-		end  ending
-		res  result
+		end  exitInfo
+		res  commandResult
 		want bool
 	}{
-		{"no stop", running, ending{}, result{}, false},
-		{"no stop, and a signal", running, ending{}, result{ExitCode: 143, Signal: "SIGTERM"}, false},
-		{"nobody tells", nil, ending{}, result{ExitCode: 143}, false},
-		{"the stop came after the end", stopped, ending{}, result{}, true},
-		{"soon after the stop", stopped, ago(time.Millisecond), result{}, true},
-		{"finished while the worker drains", stopped, ago(time.Minute), result{}, false},
-		{"failed while the worker drains", stopped, ago(time.Minute), result{ExitCode: 1}, false},
-		{"stopped while the worker drains", stopped, ago(time.Minute), result{ExitCode: 143}, true},
-		{"killed while the worker drains", stopped, ago(time.Minute), result{ExitCode: 137}, false},
+		{"no stop", running, exitInfo{}, commandResult{}, false},
+		{"no stop, and a signal", running, exitInfo{}, commandResult{ExitCode: 143, Signal: "SIGTERM"}, false},
+		{"nobody tells", nil, exitInfo{}, commandResult{ExitCode: 143}, false},
+		{"the stop came after the end", stopped, exitInfo{}, commandResult{}, true},
+		{"soon after the stop", stopped, ago(time.Millisecond), commandResult{}, true},
+		{"finished while the worker drains", stopped, ago(time.Minute), commandResult{}, false},
+		{"failed while the worker drains", stopped, ago(time.Minute), commandResult{ExitCode: 1}, false},
+		{"stopped while the worker drains", stopped, ago(time.Minute), commandResult{ExitCode: 143}, true},
+		{"killed while the worker drains", stopped, ago(time.Minute), commandResult{ExitCode: 137}, false},
 	} {
 		r := &runner{stop: tt.stop}
-		if got := r.endedByStop(t.Context(), tt.end, tt.res, 0); got != tt.want {
+		if got := r.mayBeStoppedWithWorker(t.Context(), tt.end, tt.res, 0); got != tt.want {
 			t.Errorf("%s: %v", tt.name, got)
 		}
 	}
 }
 
 // A worker that is not being stopped does not hold the results of short programs.
-func TestHold(t *testing.T) {
+func TestStopWaitTime(t *testing.T) {
 	for _, tt := range []struct {
 		ran, want time.Duration
 		code      int
@@ -96,11 +96,11 @@ func TestHold(t *testing.T) {
 		{ran: time.Millisecond, want: 0},
 		{ran: 200 * time.Millisecond, want: 0, code: 1},
 		{ran: time.Second, want: 20 * time.Millisecond},
-		{ran: time.Hour, want: exitHold},
-		{ran: time.Millisecond, want: signalHold, code: 143},
-		{ran: time.Millisecond, want: signalHold, code: 129},
+		{ran: time.Hour, want: maxExitStopWait},
+		{ran: time.Millisecond, want: signalStopWait, code: 143},
+		{ran: time.Millisecond, want: signalStopWait, code: 129},
 	} {
-		if got := hold(result{ExitCode: tt.code}, tt.ran); got != tt.want {
+		if got := stopWaitTime(commandResult{ExitCode: tt.code}, tt.ran); got != tt.want {
 			t.Errorf("exit code %d after %s: held for %s, want %s", tt.code, tt.ran, got, tt.want)
 		}
 	}
@@ -117,10 +117,10 @@ func TestStopNow(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	go func() {
-		started(t, pids)
+		waitForPIDFile(t, pids)
 		close(now)
 	}()
-	if _, err := execute(t, ctx, r, p); !handedBack(err) {
+	if _, err := runPayload(t, ctx, r, p); !isReleased(err) {
 		t.Errorf("got %v, want it handed back", err)
 	}
 	wantDead(t, pids)

@@ -17,19 +17,19 @@ import (
 	"github.com/taskraft/taskraft/worker/command/internal/stub"
 )
 
-// prepare changes cmd so that it starts as configured. settle must be called after the start,
+// prepareCmd changes cmd so that it starts as configured. settle must be called after the start,
 // whether or not that has worked. It returns when the program runs, or says why it does not.
-func (r *runner) prepare(cmd *exec.Cmd, p place) (settle func() error, err error) {
+func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error, err error) {
 	cmd.SysProcAttr = processAttributes()
-	if !r.alone() && r.limits.ofProcesses() == (Limits{}) {
-		if p.group != nil {
-			startIn(cmd.SysProcAttr, p.group)
+	if !r.isolatesCommands() && r.limits.perProcess() == (Limits{}) {
+		if ws.cgroup != nil {
+			startInCgroup(cmd.SysProcAttr, ws.cgroup)
 		}
 		return func() error { return nil }, nil
 	}
 	plan := &stub.Plan{
 		Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Environ(), NoStdin: cmd.Stdin == nil,
-		Limits: r.limits.rlimits(), User: r.as.ids(), Group: p.group != nil,
+		Limits: r.limits.rlimits(), User: r.runAs.ids(), Group: ws.cgroup != nil,
 	}
 	files := make([]*os.File, 3) // from stub.SocketFD on
 	closeFiles := func() {
@@ -37,12 +37,12 @@ func (r *runner) prepare(cmd *exec.Cmd, p place) (settle func() error, err error
 			_ = f.Close() // none was written, and some are nil
 		}
 	}
-	if r.confined != nil {
-		r.confined.describe(plan, cmd.SysProcAttr, p.dir)
-		files[stub.RulesetFD-stub.SocketFD], err = r.confined.ruleset(cmd.Path, p.dir)
+	if r.sandbox != nil {
+		r.sandbox.configure(plan, cmd.SysProcAttr, ws.dir)
+		files[stub.RulesetFD-stub.SocketFD], err = r.sandbox.newRuleset(cmd.Path, ws.dir)
 	}
 	if err == nil && plan.Group {
-		files[stub.GroupFD-stub.SocketFD], err = os.OpenFile(filepath.Join(p.group.Name(), "cgroup.procs"), os.O_WRONLY, 0)
+		files[stub.GroupFD-stub.SocketFD], err = os.OpenFile(filepath.Join(ws.cgroup.Name(), "cgroup.procs"), os.O_WRONLY, 0)
 	}
 	var socket *net.UnixConn
 	if err == nil {
@@ -52,15 +52,15 @@ func (r *runner) prepare(cmd *exec.Cmd, p place) (settle func() error, err error
 		closeFiles()
 		return nil, err
 	}
-	if r.alone() { // without a controlling terminal
+	if r.isolatesCommands() { // without a controlling terminal
 		cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
 	}
 	cmd.Path, cmd.Args, cmd.Dir, cmd.ExtraFiles = "/proc/self/exe", []string{stub.Name}, "", files
-	cmd.Env = slices.Concat(stub.Environ, []string{markName + p.mark})
+	cmd.Env = slices.Concat(stub.Environ, []string{runIDEnvPrefix + ws.runID})
 	return func() error {
 		closeFiles()
 		defer socket.Close()
-		return instruct(socket, plan)
+		return sendPlan(socket, plan)
 	}, nil
 }
 
@@ -70,17 +70,17 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("create a socket: %w", err)
 	}
-	near, far := os.NewFile(uintptr(fds[0]), "stub"), os.NewFile(uintptr(fds[1]), "worker")
-	defer near.Close()
-	conn, err := net.FileConn(near) // which is waited for without a thread
+	workerEnd, stubEnd := os.NewFile(uintptr(fds[0]), "stub"), os.NewFile(uintptr(fds[1]), "worker")
+	defer workerEnd.Close()
+	conn, err := net.FileConn(workerEnd) // which is waited for without a thread
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("create a socket: %w", err), far.Close())
+		return nil, nil, errors.Join(fmt.Errorf("create a socket: %w", err), stubEnd.Close())
 	}
-	return conn.(*net.UnixConn), far, nil
+	return conn.(*net.UnixConn), stubEnd, nil
 }
 
-// instruct sends the stub its plan, and waits for the outcome.
-func instruct(socket *net.UnixConn, plan *stub.Plan) error {
+// sendPlan sends the stub its plan, and waits for the outcome.
+func sendPlan(socket *net.UnixConn, plan *stub.Plan) error {
 	// These fail only if the stub has exited, which its reports show.
 	_, _ = socket.Write(plan.Encode())
 	_ = socket.CloseWrite()
@@ -95,8 +95,8 @@ func instruct(socket *net.UnixConn, plan *stub.Plan) error {
 	}
 }
 
-// isMissing reports whether err says that all was prepared, and the program at path does not exist.
-func isMissing(err error, path string) bool {
+// isProgramMissing reports whether err says that all was prepared, and the program at path does not exist.
+func isProgramMissing(err error, path string) bool {
 	e, ok := errors.AsType[*fs.PathError](err)
 	return ok && e.Path == path && errors.Is(e, syscall.ENOENT)
 }

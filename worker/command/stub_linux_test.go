@@ -20,8 +20,8 @@ import (
 // A confined program changes the mode, owner and times of its own files, and of no others.
 func TestConfinedMetadata(t *testing.T) {
 	outside, readable, writable := t.TempDir(), t.TempDir(), t.TempDir()
-	r := newTried(t, Config{Confine: true, AllowRead: []string{readable}, AllowWrite: []string{writable}})
-	if err := r.confined.notIsolated; err != nil {
+	r := newRunnerOrSkip(t, Config{Confine: true, AllowRead: []string{readable}, AllowWrite: []string{writable}})
+	if err := r.sandbox.namespaceErr; err != nil {
 		t.Skipf("this machine has no namespaces for programs: %v", err)
 	}
 	then := time.Unix(1e9, 0)
@@ -33,7 +33,7 @@ func TestConfinedMetadata(t *testing.T) {
 		for _, script := range []string{`chmod 666 "$F"`, `touch -c "$F"`, `chown "$(id -u)" "$F"`, `chmod 666 "/proc/$PPID/root$F"`} {
 			p := sh(script)
 			p.Env = env{"F": file}
-			if got, err := execute(t, t.Context(), r, p); (err == nil) != (may && !strings.Contains(script, "/proc")) {
+			if got, err := runPayload(t, t.Context(), r, p); (err == nil) != (may && !strings.Contains(script, "/proc")) {
 				t.Errorf("%s in a directory that is writable: %v: %+v, %v", script, may, got, err)
 			}
 		}
@@ -41,7 +41,7 @@ func TestConfinedMetadata(t *testing.T) {
 			t.Errorf("the file is %v (%v)", info, err)
 		}
 	}
-	if got, err := execute(t, t.Context(), r, sh(`touch f && chmod 400 f && touch -d 2020-01-01 f && test "$(id -u)" = `+strconv.Itoa(os.Getuid()))); err != nil {
+	if got, err := runPayload(t, t.Context(), r, sh(`touch f && chmod 400 f && touch -d 2020-01-01 f && test "$(id -u)" = `+strconv.Itoa(os.Getuid()))); err != nil {
 		t.Errorf("its own file: %+v, %v", got, err)
 	}
 	if err := os.WriteFile(filepath.Join(outside, "new"), nil, 0o600); err != nil {
@@ -51,8 +51,8 @@ func TestConfinedMetadata(t *testing.T) {
 
 // A confined program has a /dev/shm of its own, unless that would hide an allowed path.
 func TestConfinedSharedMemory(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
-	if err := r.confined.notIsolated; err != nil {
+	r := newRunnerOrSkip(t, Config{Confine: true})
+	if err := r.sandbox.namespaceErr; err != nil {
 		t.Skipf("this machine has no namespaces for programs: %v", err)
 	}
 	hosts, err := os.MkdirTemp("/dev/shm", "taskraft-test")
@@ -61,13 +61,13 @@ func TestConfinedSharedMemory(t *testing.T) {
 	}
 	defer os.RemoveAll(hosts)
 	for range 2 { // the second finds nothing of the first
-		if got, err := execute(t, t.Context(), r, sh("mkdir "+hosts+" && cd "+hosts+" && echo x >a && ln a b && cat b")); err != nil {
+		if got, err := runPayload(t, t.Context(), r, sh("mkdir "+hosts+" && cd "+hosts+" && echo x >a && ln a b && cat b")); err != nil {
 			t.Errorf("its own: %+v, %v", got, err)
 		}
 	}
 	for _, cfg := range []Config{{AllowRead: []string{hosts}}, {AllowWrite: []string{"/dev/shm"}}} {
 		cfg.Confine = true
-		if got, err := execute(t, t.Context(), newTried(t, cfg), sh("ls "+hosts)); err != nil || got.Stdout != "" {
+		if got, err := runPayload(t, t.Context(), newRunnerOrSkip(t, cfg), sh("ls "+hosts)); err != nil || got.Stdout != "" {
 			t.Errorf("the host's: %+v, %v", got, err)
 		}
 	}
@@ -75,15 +75,15 @@ func TestConfinedSharedMemory(t *testing.T) {
 
 // Where there are no namespaces, Landlock still applies, and the worker says what it does not cover.
 func TestSandboxWithoutNamespaces(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
-	r.confined.notIsolated = syscall.EPERM
+	r := newRunnerOrSkip(t, Config{Confine: true})
+	r.sandbox.namespaceErr = syscall.EPERM
 	p := sh(`touch mine && ! touch "$OUTSIDE/new"`)
 	p.Env = env{"OUTSIDE": t.TempDir()}
-	if got, err := execute(t, t.Context(), r, p); err != nil {
+	if got, err := runPayload(t, t.Context(), r, p); err != nil {
 		t.Errorf("%+v, %v", got, err)
 	}
 	var log bytes.Buffer
-	r.confined.warn(slog.New(slog.NewTextHandler(&log, nil)), false)
+	r.sandbox.warnAboutGaps(slog.New(slog.NewTextHandler(&log, nil)), false)
 	if !strings.Contains(log.String(), "mode, owner and times") || !strings.Contains(log.String(), "network") {
 		t.Errorf("the log has %s", &log)
 	}
@@ -91,7 +91,7 @@ func TestSandboxWithoutNamespaces(t *testing.T) {
 
 // A confined program changes its own limits and priority, and not another process's.
 func TestConfinedProgramLeavesOthersAlone(t *testing.T) {
-	confined := newTried(t, Config{Confine: true})
+	confined := newRunnerOrSkip(t, Config{Confine: true})
 	other := exec.CommandContext(t.Context(), "sleep", "1000")
 	if err := other.Start(); err != nil {
 		t.Fatal(err)
@@ -99,33 +99,33 @@ func TestConfinedProgramLeavesOthersAlone(t *testing.T) {
 	t.Cleanup(func() { _ = other.Wait() })
 	for _, script := range []string{"prlimit --pid %d --nofile=9:9", "renice -n 19 -p %d", "ionice -c 3 -p %d", "chrt --idle -p 0 %d"} {
 		p := sh(fmt.Sprintf(script, other.Process.Pid))
-		if got, err := execute(t, t.Context(), confined, p); err == nil {
+		if got, err := runPayload(t, t.Context(), confined, p); err == nil {
 			t.Errorf("a confined program could %s: %+v", script, got)
 		}
-		if got, err := execute(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
+		if got, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p); err != nil {
 			t.Errorf("another could not %s: %+v, %v", script, got, err)
 		}
 	}
-	if got, err := execute(t, t.Context(), confined, sh("ulimit -n 50 && nice ionice -c 3 sh -c 'ulimit -n'")); err != nil || got.Stdout != "50\n" {
+	if got, err := runPayload(t, t.Context(), confined, sh("ulimit -n 50 && nice ionice -c 3 sh -c 'ulimit -n'")); err != nil || got.Stdout != "50\n" {
 		t.Errorf("its own: %+v, %v", got, err)
 	}
 }
 
 // No thread of the worker shares a program's sandbox, so none can be signalled from it.
 func TestNoThreadOfTheWorkerIsConfined(t *testing.T) {
-	r := newTried(t, Config{Confine: true})
+	r := newRunnerOrSkip(t, Config{Confine: true})
 	own, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, filters, _ := strings.Cut(string(own), "Seccomp_filters:\t")
 	filters, _, _ = strings.Cut(filters, "\n")
-	got, err := execute(t, t.Context(), r, sh(`cat /proc/$PPID/task/*/status | grep Seccomp_filters | sort -u | cut -f 2`))
+	got, err := runPayload(t, t.Context(), r, sh(`cat /proc/$PPID/task/*/status | grep Seccomp_filters | sort -u | cut -f 2`))
 	if err != nil || got.Stdout != filters+"\n" {
 		t.Errorf("the worker's threads have %q filters (%v), want %s", got.Stdout, err, filters)
 	}
-	if r.confined.scoped != 0 {
-		if got, _ := execute(t, t.Context(), r, sh(`for t in /proc/$PPID/task/*; do kill -0 ${t##*/} && echo $t; done`)); got.Stdout != "" {
+	if r.sandbox.scoped != 0 {
+		if got, _ := runPayload(t, t.Context(), r, sh(`for t in /proc/$PPID/task/*; do kill -0 ${t##*/} && echo $t; done`)); got.Stdout != "" {
 			t.Errorf("it can signal %s", got.Stdout)
 		}
 	}
@@ -135,21 +135,21 @@ func TestNoThreadOfTheWorkerIsConfined(t *testing.T) {
 func TestStubLeavesNoTrace(t *testing.T) {
 	p := sh(`ls /proc/$$/fd; env | grep -E '^GO(GC|DEBUG|MAXPROCS)=|STUB'; ulimit -Sn; grep -E 'SigBlk|SigIgn' /proc/self/status; cat; echo "$0" "$1"`)
 	p.Argv, p.Stdin, p.Env = append(p.Argv, "", strings.Repeat("é ", 30_000)), "input\n", env{"GOGC": "7"}
-	want, err := execute(t, t.Context(), newTestRunner(t, "*"), p)
+	want, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range []*runner{newLimitedRunner(t, Limits{Memory: 16 << 20}), newTried(t, Config{Confine: true})} {
-		if got, err := execute(t, t.Context(), r, p); err != nil || got.Stdout != want.Stdout {
+	for _, r := range []*runner{newLimitedRunner(t, Limits{Memory: 16 << 20}), newRunnerOrSkip(t, Config{Confine: true})} {
+		if got, err := runPayload(t, t.Context(), r, p); err != nil || got.Stdout != want.Stdout {
 			t.Errorf("got %.200q (%v), want %.200q", got.Stdout, err, want.Stdout)
 		}
 	}
 }
 
-// rerun runs one test of this package in another process.
-func rerun(t *testing.T, test string, change func(*exec.Cmd)) {
+// runTestInSubprocess runs one test of this package in another process.
+func runTestInSubprocess(t *testing.T, test string, change func(*exec.Cmd)) {
 	t.Helper()
-	exe := filepath.Join(reachable(t), "test")
+	exe := filepath.Join(publicTempDir(t), "test")
 	data, err := os.ReadFile("/proc/self/exe")
 	if err == nil {
 		err = os.WriteFile(exe, data, 0o755)
@@ -165,9 +165,9 @@ func rerun(t *testing.T, test string, change func(*exec.Cmd)) {
 	}
 }
 
-// isRerun reports whether rerun has started this process. If the test passes, the process exits without
+// isTestSubprocess reports whether rerun has started this process. If the test passes, the process exits without
 // the check for leaked goroutines, for which the guard may start too slowly.
-func isRerun(t *testing.T) bool {
+func isTestSubprocess(t *testing.T) bool {
 	if os.Getenv("COMMAND_TEST_RERUN") == "" {
 		return false
 	}
@@ -181,41 +181,41 @@ func isRerun(t *testing.T) bool {
 
 // A worker that is not root gets its mounts from a user namespace.
 func TestSandboxOfAnOrdinaryUser(t *testing.T) {
-	if isRerun(t) {
+	if isTestSubprocess(t) {
 		if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil { // as taskraft does
 			t.Fatal(err)
 		}
-		if exec.Command("unshare", "--user", "--mount", "--map-root-user", "true").Run() == nil && newTried(t, Config{Confine: true}).confined.notIsolated != nil {
-			t.Errorf("no namespaces: %v", newTried(t, Config{Confine: true}).confined.notIsolated)
+		if exec.Command("unshare", "--user", "--mount", "--map-root-user", "true").Run() == nil && newRunnerOrSkip(t, Config{Confine: true}).sandbox.namespaceErr != nil {
+			t.Errorf("no namespaces: %v", newRunnerOrSkip(t, Config{Confine: true}).sandbox.namespaceErr)
 		}
 		t.Run("metadata", TestConfinedMetadata)
 		t.Run("shared memory", TestConfinedSharedMemory)
 		t.Run("others", TestConfinedProgramLeavesOthersAlone)
 		return
 	}
-	someUser(t)
-	rerun(t, t.Name(), func(cmd *exec.Cmd) {
+	unprivilegedUser(t)
+	runTestInSubprocess(t, t.Name(), func(cmd *exec.Cmd) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	})
 }
 
 // A program can have a terminal of its own where the page's paths are allowed.
 func TestAllowedPseudoTerminals(t *testing.T) {
-	r := newTried(t, Config{Confine: true, AllowWrite: []string{"/dev/ptmx", "/dev/pts"}})
-	if got, err := execute(t, t.Context(), r, sh("true </dev/ptmx")); err != nil {
+	r := newRunnerOrSkip(t, Config{Confine: true, AllowWrite: []string{"/dev/ptmx", "/dev/pts"}})
+	if got, err := runPayload(t, t.Context(), r, sh("true </dev/ptmx")); err != nil {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
 // A worker that was started in a terminal keeps it to itself.
 func TestConfinedProgramHasNoTerminal(t *testing.T) {
-	confined := newTried(t, Config{Confine: true})
-	if isRerun(t) {
+	confined := newRunnerOrSkip(t, Config{Confine: true})
+	if isTestSubprocess(t) {
 		for _, script := range []string{"echo x >/dev/tty", "echo x >&9"} {
-			if got, err := execute(t, t.Context(), confined, sh(script)); err == nil {
+			if got, err := runPayload(t, t.Context(), confined, sh(script)); err == nil {
 				t.Errorf("a confined program could %s: %+v", script, got)
 			}
-			if got, err := execute(t, t.Context(), newTestRunner(t, "*"), sh(script)); err != nil {
+			if got, err := runPayload(t, t.Context(), newTestRunner(t, "*"), sh(script)); err != nil {
 				t.Errorf("another could not %s: %+v, %v", script, got, err)
 			}
 		}
@@ -235,7 +235,7 @@ func TestConfinedProgramHasNoTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer terminal.Close()
-	rerun(t, t.Name(), func(cmd *exec.Cmd) {
+	runTestInSubprocess(t, t.Name(), func(cmd *exec.Cmd) {
 		cmd.Stdin, cmd.ExtraFiles = terminal, []*os.File{9 - 3: terminal}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	})

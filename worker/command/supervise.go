@@ -10,106 +10,106 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// reapPause is the first pause in which killed processes of a group may die.
-const reapPause = 5 * time.Millisecond
+// initialReapDelay is the first pause in which killed processes of a group may die.
+const initialReapDelay = 5 * time.Millisecond
 
-// ending is how a program came to its end, beside its exit status.
-type ending struct {
-	cause   error     // why this worker ended it; nil: it did not
-	stopped time.Time // when the worker was told to stop meanwhile; zero: it was not
+// exitInfo is how a program came to its end, beside its exit status.
+type exitInfo struct {
+	cause          error     // why this worker ended it; nil: it did not
+	workerStopTime time.Time // when the worker was told to stop meanwhile; zero: it was not
 }
 
 // supervise runs cmd in its own process group until nothing of the group is left.
 // What left the group is known by its mark, a variable of its environment. The error is
 // about the start only: how the program ended is in cmd.ProcessState.
-func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, p place) (ending, error) {
+func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, ws workspace) (exitInfo, error) {
 	output, err := openPipes(cmd)
 	if err != nil {
-		return ending{}, err
+		return exitInfo{}, err
 	}
-	settle, err := r.begin(cmd, p)
-	if output.handedOver(); err != nil {
+	awaitExec, err := r.startCommand(cmd, ws)
+	if output.closeWriteEnds(); err != nil {
 		output.drain()
-		return ending{}, err
+		return exitInfo{}, err
 	}
 	pgid := cmd.Process.Pid
-	ours.started(p.mark, pgid)
-	ended := make(chan struct{})
-	var unsettled error
+	registry.setProcessGroup(ws.runID, pgid)
+	exited := make(chan struct{})
+	var execErr error
 	go func() {
-		defer close(ended)
-		unsettled = settle()
-		r.await(ctx, cmd, t, output, p.mark)
+		defer close(exited)
+		execErr = awaitExec()
+		r.waitAndCleanUp(ctx, cmd, t, output, ws.runID)
 	}()
-	e := r.untilEnd(ctx, ended)
+	e := r.waitForExitOrStop(ctx, exited)
 	if e.cause == nil {
-		return e, unsettled
+		return e, execErr
 	}
 	grace := r.grace
 	if errors.Is(e.cause, worker.ErrSelfFenced) {
 		grace = 0 // the task may be about to start elsewhere
 	} else {
-		r.signal(pgid, syscall.SIGTERM)
+		r.signalGroup(pgid, syscall.SIGTERM)
 	}
-	if !endsWithin(ended, grace) {
-		r.signal(pgid, syscall.SIGKILL)
-		r.marked(p.mark)
-		if !endsWithin(ended, r.stuck) {
+	if !isClosedWithin(exited, grace) {
+		r.signalGroup(pgid, syscall.SIGKILL)
+		r.killRun(ws.runID)
+		if !isClosedWithin(exited, r.stuckTimeout) {
 			r.log.Error("program is stuck: it survives SIGKILL and keeps its slot", "worker", t.Worker, "task", t.ID, "attempt", t.Attempt, "pid", pgid)
-			<-ended
+			<-exited
 		}
 	}
 	return e, nil
 }
 
-// begin starts a program's process. Unless it fails, the caller calls settle, which returns when the
+// startCommand starts a program's process. Unless it fails, the caller calls settle, which returns when the
 // program runs in that process, or says why it does not.
-func (r *runner) begin(cmd *exec.Cmd, p place) (settle func() error, err error) {
-	if settle, err = r.prepare(cmd, p); err != nil {
+func (r *runner) startCommand(cmd *exec.Cmd, ws workspace) (awaitExec func() error, err error) {
+	if awaitExec, err = r.prepareCmd(cmd, ws); err != nil {
 		return nil, err
 	}
-	ours.launch(func() { err = start(cmd) })
+	registry.launch(func() { err = startProcess(cmd) })
 	if err != nil {
-		_ = settle() // it only closes files
+		_ = awaitExec() // it only closes files
 		return nil, err
 	}
-	return settle, nil
+	return awaitExec, nil
 }
 
-// await returns when the program and its process group have ended and their output
+// waitAndCleanUp returns when the program and its process group have ended and their output
 // is read.
-func (r *runner) await(ctx context.Context, cmd *exec.Cmd, t *worker.Task, output pipes, mark string) {
+func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Task, output outputPipes, runID string) {
 	pgid := cmd.Process.Pid
 	tracked := awaitExit(pgid)
 	err := cmd.Wait()
-	if isRun(t) {
+	if isRunTask(t) {
 		r.awaitLeftovers(ctx, pgid, output)
 	}
-	killed := tracked && groupRuns(pgid)
+	killed := tracked && isGroupRunning(pgid)
 	if killed { // it has members, so its number is no other's
-		r.signal(pgid, syscall.SIGKILL)
+		r.signalGroup(pgid, syscall.SIGKILL)
 	}
-	ours.killGroup(mark)
-	ours.gone(pgid)
+	registry.killCgroup(runID)
+	registry.processGroupExited(pgid)
 	if ctx.Err() != nil {
-		r.marked(mark)
+		r.killRun(runID)
 	}
 	if drained := output.drain(); !drained || errors.Is(err, exec.ErrWaitDelay) {
-		r.marked(mark)
+		r.killRun(runID)
 		killed = killed || tracked && !drained
 	}
 	if killed && ctx.Err() == nil {
-		r.reportKilled(ctx, t)
+		r.warnAboutKilledLeftovers(ctx, t)
 	}
-	reapGroup(pgid, reapPause)
+	reapGroup(pgid, initialReapDelay)
 }
 
-// untilEnd returns when the program has ended, or has to be.
-func (r *runner) untilEnd(ctx context.Context, ended <-chan struct{}) (e ending) {
+// waitForExitOrStop returns when the program has ended, or has to be.
+func (r *runner) waitForExitOrStop(ctx context.Context, exited <-chan struct{}) (e exitInfo) {
 	stop := r.stop
 	for {
 		select {
-		case <-ended:
+		case <-exited:
 			if ctx.Err() != nil {
 				e.cause = context.Cause(ctx)
 			}
@@ -121,16 +121,16 @@ func (r *runner) untilEnd(ctx context.Context, ended <-chan struct{}) (e ending)
 			e.cause = worker.ErrDraining
 			return e
 		case <-stop:
-			stop, e.stopped = nil, time.Now()
+			stop, e.workerStopTime = nil, time.Now()
 		}
 	}
 }
 
-func endsWithin(ended <-chan struct{}, d time.Duration) bool {
+func isClosedWithin(done <-chan struct{}, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
-	case <-ended:
+	case <-done:
 		return true
 	case <-timer.C:
 		return false

@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// started waits until a program under test has written its pid file.
-func started(t *testing.T, file string) {
+// waitForPIDFile waits until a program under test has written its pid file.
+func waitForPIDFile(t *testing.T, file string) {
 	t.Helper()
 	eventually(t, "the program has started", func() bool {
 		data, err := os.ReadFile(file)
@@ -35,7 +35,7 @@ func started(t *testing.T, file string) {
 
 // H06: whatever a program does, it and its children are gone within the grace
 // period, and the handler returns.
-func TestH06(t *testing.T) {
+func TestTimeoutKillsCommandAndChildren(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		script string // writes its pids and a "." line to $PIDS
@@ -60,10 +60,10 @@ func TestH06(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				started(t, pids)
+				waitForPIDFile(t, pids)
 				cancel(worker.ErrTimedOut)
 			})
-			got, err := execute(t, ctx, r, p)
+			got, err := runPayload(t, ctx, r, p)
 			wg.Wait()
 			if !errors.Is(err, worker.ErrTimedOut) || got.Signal != tt.signal {
 				t.Errorf("got signal %q, %v; want %q, %v", got.Signal, err, tt.signal, worker.ErrTimedOut)
@@ -78,8 +78,8 @@ func TestDeadline(t *testing.T) {
 	r := newTestRunner(t, "sleep")
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 20*time.Millisecond, worker.ErrTimedOut)
 	defer cancel()
-	got, err := execute(t, ctx, r, payload{Argv: []string{"sleep", "1000"}})
-	if !errors.Is(err, worker.ErrTimedOut) || permanent(err) || got.Signal != "SIGTERM" || got.ExitCode != 143 {
+	got, err := runPayload(t, ctx, r, payload{Argv: []string{"sleep", "1000"}})
+	if !errors.Is(err, worker.ErrTimedOut) || isPermanent(err) || got.Signal != "SIGTERM" || got.ExitCode != 143 {
 		t.Fatalf("got %+v, %v", got, err)
 	}
 }
@@ -98,11 +98,11 @@ func TestChildrenLeftBehind(t *testing.T) {
 			pids := filepath.Join(t.TempDir(), "pids")
 			p := sh(script)
 			p.Env = env{"PIDS": pids}
-			got, err := execute(t, t.Context(), r, p)
+			got, err := runPayload(t, t.Context(), r, p)
 			if err != nil || got.Stdout != "done\n" {
 				t.Fatalf("got %+v, %v", got, err)
 			}
-			started(t, pids)
+			waitForPIDFile(t, pids)
 			wantDead(t, pids)
 		})
 	}
@@ -121,9 +121,9 @@ func TestStuckProgramKeepsItsSlot(t *testing.T) {
 		close(reported)
 		return len(p), nil
 	}), nil))
-	r.grace, r.stuck = time.Millisecond, time.Millisecond
+	r.grace, r.stuckTimeout = time.Millisecond, time.Millisecond
 	// As for a process in an endless system call.
-	r.signal, r.marked = func(int, syscall.Signal) {}, func(string) {}
+	r.signalGroup, r.killRun = func(int, syscall.Signal) {}, func(string) {}
 	pids := filepath.Join(t.TempDir(), "pids")
 	p := sh(`{ echo $$; echo .; } > $PIDS; read line < $PIDS.fifo; exit 3`)
 	p.Env = env{"PIDS": pids}
@@ -131,12 +131,12 @@ func TestStuckProgramKeepsItsSlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan result, 1)
+	ended := make(chan commandResult, 1)
 	go func() {
-		got, _ := execute(t, ctx, r, p)
+		got, _ := runPayload(t, ctx, r, p)
 		ended <- got
 	}()
-	started(t, pids)
+	waitForPIDFile(t, pids)
 	cancel()
 	<-reported
 	select {

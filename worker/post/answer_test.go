@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-func TestExplained(t *testing.T) {
+func TestErrorDetail(t *testing.T) {
 	for _, tt := range []struct {
 		status               int
 		location, body, want string
@@ -22,7 +22,7 @@ func TestExplained(t *testing.T) {
 			StatusCode: tt.status, Header: http.Header{"Location": {tt.location}},
 			Request: httptest.NewRequest(http.MethodPost, "http://u:s3cret@app.example/task", nil),
 		}
-		if got := explained(resp, worker.Result{Data: []byte(tt.body)}); got != tt.want {
+		if got := errorDetail(resp, worker.Result{Data: []byte(tt.body)}); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}

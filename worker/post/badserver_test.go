@@ -23,7 +23,7 @@ func TestBadServers(t *testing.T) {
 	const timeout = 300 * time.Millisecond
 	ended := make(chan string, 10)
 	var sent atomic.Int64
-	m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodHead {
 			return
 		}
@@ -90,7 +90,7 @@ func TestBadServers(t *testing.T) {
 		if tt.want != "attempt timed out" {
 			limit = time.Minute
 		}
-		record := run(t, m, client.Task{Kind: tt.kind, Timeout: limit, MaxAttempts: 1})
+		record := runTask(t, m, client.Task{Kind: tt.kind, Timeout: limit, MaxAttempts: 1})
 		if tt.kind == "gigabyte" { // the work is done
 			if record.GetState() != taskraftv1.TaskState_SUCCEEDED || !strings.Contains(string(record.GetResult()), "larger than 16777216 bytes") {
 				t.Errorf("%s: %v with the result %.100q", tt.kind, record.GetState(), record.GetResult())
@@ -112,7 +112,7 @@ func TestBadServers(t *testing.T) {
 // A cancel ends the request.
 func TestCancel(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan struct{})
-	m, _ := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+	m, _ := startAppAndWorker(t, func(_ http.ResponseWriter, r *http.Request) {
 		close(began)
 		<-r.Context().Done()
 		close(ended)
@@ -134,7 +134,7 @@ func TestCancel(t *testing.T) {
 // While the application is down no task loses an attempt, and all run when it is back.
 func TestApplicationIsDown(t *testing.T) {
 	addr := testport.Address(t)
-	m := work(t, post.Config{URL: "http://" + addr})
+	m := startWorker(t, post.Config{URL: "http://" + addr})
 	r, err := m.Client().Submit(t.Context(), client.Task{MaxAttempts: 1})
 	if err != nil {
 		t.Fatal(err)

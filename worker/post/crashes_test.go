@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// sender returns a function that delivers a task to app, and names the outcome.
-func sender(t *testing.T, app http.HandlerFunc) func(id uint64, kind string) string {
+// newSender returns a function that delivers a task to app, and names the outcome.
+func newSender(t *testing.T, app http.HandlerFunc) func(id uint64, kind string) string {
 	s := httptest.NewServer(app)
 	t.Cleanup(s.Close)
 	h, err := post.Handler(post.Config{URL: s.URL})
@@ -47,7 +47,7 @@ func TestTaskThatCrashesTheApplication(t *testing.T) {
 	for _, status := range []int{0, http.StatusBadGateway} {
 		var crashed atomic.Bool
 		arrived, proceed := make(chan bool), make(chan bool)
-		send := sender(t, func(w http.ResponseWriter, r *http.Request) {
+		send := newSender(t, func(w http.ResponseWriter, r *http.Request) {
 			switch r.Header.Get("Taskraft-Kind") {
 			case "bad":
 				crashed.Store(true)
@@ -56,7 +56,7 @@ func TestTaskThatCrashesTheApplication(t *testing.T) {
 				<-proceed
 			}
 			if crashed.Load() {
-				answer(w, status)
+				respond(w, status)
 			}
 		})
 		for _, want := range [][2]string{{"outage", "outage"}, {"outage", "outage"}, {"wait", "success"}} {
@@ -80,9 +80,9 @@ func TestTaskThatCrashesTheApplication(t *testing.T) {
 
 // Where every HEAD request fails, the other tasks show that one is bad.
 func TestEndpointThatFailsHEAD(t *testing.T) {
-	send := sender(t, func(w http.ResponseWriter, r *http.Request) {
+	send := newSender(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Taskraft-Kind") != "good" {
-			answer(w, http.StatusBadGateway)
+			respond(w, http.StatusBadGateway)
 		}
 	})
 	for range 5 {

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// streak is how many different tasks must fail without a success in between to suggest an outage.
-	streak = 3
-	// pauseEvery is how many more different tasks must fail before the worker pauses. Until then it tries
+	// outageTaskThreshold is how many different tasks must fail without a success in between to suggest an outage.
+	outageTaskThreshold = 3
+	// tasksPerPause is how many more different tasks must fail before the worker pauses. Until then it tries
 	// the next task immediately, so that a run of bad tasks does not hold up good ones.
-	pauseEvery = 200
-	// recently is how long a success shows that the endpoint accepts this worker's credentials.
-	recently = time.Minute
+	tasksPerPause = 200
+	// recentWindow is how long a success shows that the endpoint accepts this worker's credentials.
+	recentWindow = time.Minute
 	// maxSuspects bounds the failed tasks that are remembered.
 	maxSuspects = 10_000
 	// probeTimeout limits the HEAD request.
@@ -25,61 +25,61 @@ const (
 	minSnooze, maxSnooze = time.Second, time.Minute
 )
 
-// health is what recent responses say about the endpoint.
-type health struct {
-	mu       sync.Mutex
-	lastGood time.Time            // when the latest successful request began
-	since    time.Time            // of the first failure after the last success
-	failing  map[uint64]bool      // the tasks that have failed since then, up to a streak
-	suspects map[uint64]time.Time // when tasks last failed without being blamed
-	fresh    int                  // tasks that have failed for the first time since the last success
-	reported time.Time            // when a likely outage was last logged
-	probed   time.Time            // when a HEAD request last reached the application
+// endpointHealth is what recent responses say about the endpoint.
+type endpointHealth struct {
+	mu           sync.Mutex
+	lastSuccess  time.Time            // when the latest successful request began
+	failingSince time.Time            // of the first failure after the last success
+	failing      map[uint64]bool      // the tasks that have failed since then, up to a streak
+	suspects     map[uint64]time.Time // when tasks last failed without being blamed
+	newFailures  int                  // tasks that have failed for the first time since the last success
+	lastLogged   time.Time            // when a likely outage was last logged
+	lastProbeOK  time.Time            // when a HEAD request last reached the application
 }
 
-// start is the beginning of a request.
-type start struct {
-	at, lastGood time.Time
-	wasUp        bool // a HEAD request has just reached the application
+// requestStart is the beginning of a request.
+type requestStart struct {
+	time, lastSuccess time.Time
+	wasUp             bool // a HEAD request has just reached the application
 }
 
-// evidence is what health knows about one failure.
-type evidence struct {
-	repeated bool          // the task has failed before, and was not blamed
-	alone    bool          // another task has succeeded since then, so this task is the cause
-	failing  int           // different tasks that have failed since the last success, with this one
-	lasts    time.Duration // for how long they have
-	worked   bool          // a task has succeeded recently, before this request began
-	pause    bool          // so many tasks have failed that the worker should pause
-	probes   bool          // a HEAD request has reached the application recently, so a failed one shows an outage
+// failureEvidence is what health knows about one failure.
+type failureEvidence struct {
+	repeated      bool          // the task has failed before, and was not blamed
+	taskIsCause   bool          // another task has succeeded since then, so this task is the cause
+	failingTasks  int           // different tasks that have failed since the last success, with this one
+	failingFor    time.Duration // for how long they have
+	recentSuccess bool          // a task has succeeded recently, before this request began
+	shouldPause   bool          // so many tasks have failed that the worker should pause
+	probeWorks    bool          // a HEAD request has reached the application recently, so a failed one shows an outage
 }
 
-func (h *health) succeeded(task uint64, began time.Time) {
+func (h *endpointHealth) recordSuccess(task uint64, startTime time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if began.After(h.lastGood) {
-		h.lastGood = began
+	if startTime.After(h.lastSuccess) {
+		h.lastSuccess = startTime
 	}
 	clear(h.failing)
-	h.fresh = 0
+	h.newFailures = 0
 	delete(h.suspects, task)
 }
 
-// begin returns what is known when a request begins. A success that comes later proves nothing about
+// startRequest returns what is known when a request begins. A success that comes later proves nothing about
 // the request, which may have met the last moment of an outage.
-func (h *health) begin() start {
+func (h *endpointHealth) startRequest() requestStart {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return start{at: time.Now(), lastGood: h.lastGood}
+	return requestStart{time: time.Now(), lastSuccess: h.lastSuccess}
 }
 
-func (h *health) failed(task uint64, s start, now time.Time) evidence {
+func (h *endpointHealth) recordFailure(task uint64, s requestStart, now time.Time) failureEvidence {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.failing) == 0 {
-		h.failing, h.since = map[uint64]bool{}, now
+		h.failing, h.failingSince = map[uint64]bool{}, now
 	}
-	if len(h.failing) < streak {
+	if len(h.failing) < outageTaskThreshold {
 		h.failing[task] = true
 	}
 	before, repeated := h.suspects[task]
@@ -88,112 +88,112 @@ func (h *health) failed(task uint64, s start, now time.Time) evidence {
 	}
 	h.suspects[task] = now
 	if !repeated {
-		h.fresh++
+		h.newFailures++
 	}
-	return evidence{
-		repeated: repeated, alone: repeated && s.lastGood.After(before), failing: len(h.failing),
-		lasts: now.Sub(h.since), pause: !repeated && h.fresh%pauseEvery == 0, worked: now.Sub(s.lastGood) < recently,
-		probes: now.Sub(h.probed) < recently,
+	return failureEvidence{
+		repeated: repeated, taskIsCause: repeated && s.lastSuccess.After(before), failingTasks: len(h.failing),
+		failingFor: now.Sub(h.failingSince), shouldPause: !repeated && h.newFailures%tasksPerPause == 0, recentSuccess: now.Sub(s.lastSuccess) < recentWindow,
+		probeWorks: now.Sub(h.lastProbeOK) < recentWindow,
 	}
 }
 
-// blame returns the handler's error for a failed request. It uses an attempt only if the task is the
+// classifyFailure returns the handler's error for a failed request. It uses an attempt only if the task is the
 // likely cause.
-func (p *target) blame(ctx context.Context, task uint64, s start, f failure) error {
+func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestStart, f requestFailure) error {
 	denied := f.status == http.StatusUnauthorized || f.status == http.StatusForbidden || f.status == http.StatusProxyAuthRequired
 	busy := f.status == http.StatusTooManyRequests || f.status == http.StatusServiceUnavailable
-	unreachable := down(f.status)
+	unreachable := suggestsDown(f.status)
 	if !denied && !busy && !unreachable {
-		return f.verdict
+		return f.taskErr
 	}
-	e := p.health.failed(task, s, time.Now())
-	later := snoozed{f.err, worker.Snooze(max(f.after, min(max(e.lasts*3/2, minSnooze), maxSnooze)))}
+	e := ep.health.recordFailure(task, s, time.Now())
+	snooze := snoozeWithCause{f.err, worker.Snooze(max(f.retryAfter, min(max(e.failingFor*3/2, minSnooze), maxSnooze)))}
 	if unreachable {
-		switch status := p.probe(ctx); {
-		case down(status):
-			if p.crashes.caused(task, s.wasUp) || e.alone && !e.probes {
-				return f.verdict
+		switch status := ep.probe(ctx); {
+		case suggestsDown(status):
+			if ep.crashes.recordCrash(task, s.wasUp) || e.taskIsCause && !e.probeWorks {
+				return f.taskErr
 			}
-			if f.after > 0 {
-				return worker.Outage(later)
+			if f.retryAfter > 0 {
+				return worker.Outage(snooze)
 			}
 			return worker.Outage(f.err) // no task is involved, so this one keeps its place
-		case f.status == 0 || e.alone:
-		case status >= 400 && e.failing >= streak: // from a route without HEAD, or from a proxy
-			return p.postpone(later, e)
+		case f.status == 0 || e.taskIsCause:
+		case status >= 400 && e.failingTasks >= outageTaskThreshold: // from a route without HEAD, or from a proxy
+			return ep.postpone(snooze, e)
 		case status == http.StatusForbidden: // perhaps from a proxy that lets only POST through
 			denied = true
 		}
 	}
 	switch {
-	case e.alone:
-		return f.verdict
-	case busy && e.failing >= streak:
-	case !denied, e.worked && e.repeated && e.failing == 1:
-		return f.verdict
+	case e.taskIsCause:
+		return f.taskErr
+	case busy && e.failingTasks >= outageTaskThreshold:
+	case !denied, e.recentSuccess && e.repeated && e.failingTasks == 1:
+		return f.taskErr
 	}
-	return p.postpone(later, e)
+	return ep.postpone(snooze, e)
 }
 
 // postpone returns the error of a task that may or may not be the cause. The other tasks will tell.
-func (p *target) postpone(later snoozed, e evidence) error {
-	if e.pause {
-		return worker.Outage(later)
+func (ep *endpoint) postpone(snooze snoozeWithCause, e failureEvidence) error {
+	if e.shouldPause {
+		return worker.Outage(snooze)
 	}
-	if (e.failing >= streak || !e.worked) && p.health.due(time.Now()) {
-		p.log.Warn("the webhook endpoint accepts no task, so tasks wait without using attempts", "err", later.error)
+	if (e.failingTasks >= outageTaskThreshold || !e.recentSuccess) && ep.health.shouldLogOutage(time.Now()) {
+		ep.log.Warn("the webhook endpoint accepts no task, so tasks wait without using attempts", "err", snooze.error)
 	}
-	return later
+	return snooze
 }
 
-// due reports whether it is time to log a likely outage again.
-func (h *health) due(now time.Time) bool {
+// shouldLogOutage reports whether it is time to log a likely outage again.
+func (h *endpointHealth) shouldLogOutage(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if now.Sub(h.reported) < recently {
+	if now.Sub(h.lastLogged) < recentWindow {
 		return false
 	}
-	h.reported = now
+	h.lastLogged = now
 	return true
 }
 
-// down reports whether a status, or 0 for no response, suggests that the application is unreachable.
-func down(status int) bool { return status == 0 || fromGateway(status) }
+// suggestsDown reports whether a status, or 0 for no response, suggests that the application is unreachable.
+func suggestsDown(status int) bool { return status == 0 || isGatewayStatus(status) }
 
-// fromGateway reports whether a proxy answers with this status when it cannot reach the application.
+// isGatewayStatus reports whether a proxy answers with this status when it cannot reach the application.
 // The statuses from 520 are Cloudflare's.
-func fromGateway(status int) bool {
+func isGatewayStatus(status int) bool {
 	return http.StatusBadGateway <= status && status <= http.StatusGatewayTimeout || 520 <= status && status <= 530
 }
 
 // probe returns the status of a request without a task, or 0 if there is no response.
-func (p *target) probe(ctx context.Context) int {
+func (ep *endpoint) probe(ctx context.Context) int {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, p.url.String(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, ep.url.String(), nil)
 	if err != nil {
 		return 0
 	}
 	req.Header.Set("User-Agent", "Taskraft")
 	req.Header.Set("Cache-Control", "no-cache")
-	p.authenticate(req)
-	resp, err := p.route.RoundTrip(req)
+	ep.authenticate(req)
+	resp, err := ep.transport.RoundTrip(req)
 	if err != nil {
 		return 0
 	}
 	_ = resp.Body.Close() // it is empty
-	if !down(resp.StatusCode) {
-		p.health.mu.Lock()
-		p.health.probed = time.Now()
-		p.health.mu.Unlock()
+	if !suggestsDown(resp.StatusCode) {
+		ep.health.mu.Lock()
+		ep.health.lastProbeOK = time.Now()
+		ep.health.mu.Unlock()
 	}
 	return resp.StatusCode
 }
 
-// snoozed is a snooze that keeps the text of its cause.
-type snoozed struct {
+// snoozeWithCause is a snooze that keeps the text of its cause.
+type snoozeWithCause struct {
 	error
 	snooze error
 }
 
-func (s snoozed) Unwrap() error { return s.snooze }
+func (s snoozeWithCause) Unwrap() error { return s.snooze }

@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// answer writes a status. Status 0 closes the connection instead.
-func answer(w http.ResponseWriter, status int) {
+// respond writes a status. Status 0 closes the connection instead.
+func respond(w http.ResponseWriter, status int) {
 	if status == 0 {
 		panic(http.ErrAbortHandler)
 	}
@@ -42,7 +42,7 @@ func submit(t *testing.T, m *tasktest.Master, n int, task client.Task) (ids []ui
 	return ids
 }
 
-func finished(t *testing.T, m *tasktest.Master, id uint64) *taskraftv1.Task {
+func waitFinished(t *testing.T, m *tasktest.Master, id uint64) *taskraftv1.Task {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -71,18 +71,18 @@ func TestOutages(t *testing.T) {
 			const tasks = 4 // one for each slot
 			var together sync.WaitGroup
 			together.Add(tasks)
-			m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodHead {
-					answer(w, tt.head)
+					respond(w, tt.head)
 				} else if r.Header.Get("Taskraft-Attempt") == "1" {
 					together.Done()
 					together.Wait()
-					answer(w, tt.post)
+					respond(w, tt.post)
 				}
 			})
 			dead := 0
 			for _, id := range submit(t, m, tasks, client.Task{MaxAttempts: 1}) {
-				if record := finished(t, m, id); record.GetState() != taskraftv1.TaskState_SUCCEEDED {
+				if record := waitFinished(t, m, id); record.GetState() != taskraftv1.TaskState_SUCCEEDED {
 					dead++
 				}
 			}
@@ -113,7 +113,7 @@ func TestLongOutage(t *testing.T) {
 		}
 		m.Work(worker.Config{ID: "w" + strconv.Itoa(i), Slots: 1, Default: h})
 	}
-	if record := run(t, m, client.Task{MaxAttempts: 1}); record.GetState() != taskraftv1.TaskState_SUCCEEDED {
+	if record := runTask(t, m, client.Task{MaxAttempts: 1}); record.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		t.Errorf("the task is %v", record)
 	}
 }
@@ -123,18 +123,18 @@ func TestOneBadTask(t *testing.T) {
 	for _, status := range []int{0, 401, 403, 500, 502, 503} {
 		t.Run(strconv.Itoa(status), func(t *testing.T) {
 			t.Parallel()
-			m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.Header.Get("Taskraft-Kind") == "bad" {
-					answer(w, status)
+					respond(w, status)
 				}
 			})
 			bad := submit(t, m, 1, client.Task{Kind: "bad", MaxAttempts: 1})[0]
 			for _, id := range submit(t, m, 10, client.Task{MaxAttempts: 1}) {
-				if record := finished(t, m, id); record.GetState() != taskraftv1.TaskState_SUCCEEDED {
+				if record := waitFinished(t, m, id); record.GetState() != taskraftv1.TaskState_SUCCEEDED {
 					t.Errorf("a good task is %v", record)
 				}
 			}
-			if record := finished(t, m, bad); record.GetState() != taskraftv1.TaskState_DEAD {
+			if record := waitFinished(t, m, bad); record.GetState() != taskraftv1.TaskState_DEAD {
 				t.Errorf("the bad task is %v", record)
 			}
 		})
@@ -142,11 +142,11 @@ func TestOneBadTask(t *testing.T) {
 }
 
 // A run of bad tasks on a working application neither pauses the worker nor holds up the task behind it.
-func TestBadTasksHoldUpNoOther(t *testing.T) {
+func TestBadTasksDoNotDelayOthers(t *testing.T) {
 	for _, status := range []int{403, 429, 503} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPost {
-				answer(w, status)
+				respond(w, status)
 			}
 		}))
 		t.Cleanup(s.Close)
@@ -173,18 +173,18 @@ func TestOneAttemptIsOneRequest(t *testing.T) {
 		var warm sync.WaitGroup
 		warm.Add(4)
 		var charges atomic.Int64
-		m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 			switch r.Header.Get("Taskraft-Kind") {
 			case "warm":
 				warm.Done()
 				warm.Wait()
 			case "charge":
 				charges.Add(1)
-				answer(w, 0)
+				respond(w, 0)
 			}
 		})
 		after := submit(t, m, 4, client.Task{Kind: "warm"})
-		record := run(t, m, client.Task{Kind: "charge", Payload: []byte(payload), MaxAttempts: 1, After: after})
+		record := runTask(t, m, client.Task{Kind: "charge", Payload: []byte(payload), MaxAttempts: 1, After: after})
 		if n := charges.Load(); n != 1 || record.GetState() != taskraftv1.TaskState_DEAD {
 			t.Errorf("payload %q: %d requests, and the task is %v", payload, n, record.GetState())
 		}
@@ -193,10 +193,10 @@ func TestOneAttemptIsOneRequest(t *testing.T) {
 
 // A content type that a result cannot have does not fail the task.
 func TestOddContentType(t *testing.T) {
-	m, _ := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "multipart/mixed; boundary="+strings.Repeat("x", 120))
 	})
-	if record := run(t, m, client.Task{}); record.GetState() != taskraftv1.TaskState_SUCCEEDED || record.GetResultContentType() != "multipart/mixed" {
+	if record := runTask(t, m, client.Task{}); record.GetState() != taskraftv1.TaskState_SUCCEEDED || record.GetResultContentType() != "multipart/mixed" {
 		t.Errorf("the task is %v", record)
 	}
 }
@@ -205,14 +205,14 @@ func TestOddContentType(t *testing.T) {
 // another task succeeds.
 func TestBadTaskOfARouteWithoutHEAD(t *testing.T) {
 	for _, head := range []int{404, 405, 500, 501} {
-		m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodHead {
-				answer(w, head)
+				respond(w, head)
 			} else if r.Header.Get("Taskraft-Attempt") == "1" {
-				answer(w, http.StatusGatewayTimeout)
+				respond(w, http.StatusGatewayTimeout)
 			}
 		})
-		if record := run(t, m, client.Task{MaxAttempts: 1}); record.GetState() != taskraftv1.TaskState_DEAD {
+		if record := runTask(t, m, client.Task{MaxAttempts: 1}); record.GetState() != taskraftv1.TaskState_DEAD {
 			t.Errorf("HEAD gets %d: the task was sent again, and is %v", head, record.GetState())
 		}
 	}

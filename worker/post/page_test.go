@@ -29,8 +29,8 @@ var languages = map[string]struct {
 		for (const [i, t, s, b, k] of JSON.parse(readFileSync(0))) { console.log(fromTaskraft(i, t, s, Buffer.from(b, "base64"), k)); }`},
 }
 
-// TestPageChecksSignatures runs the functions of the page on requests that are right, wrong and old.
-func TestPageChecksSignatures(t *testing.T) {
+// TestDocumentedFunctionsVerifySignatures runs the functions of the page on requests that are right, wrong and old.
+func TestDocumentedFunctionsVerifySignatures(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guides/webhooks.md")
 	if err != nil {
 		t.Fatal(err)

@@ -29,18 +29,18 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// smallResult is the size of a result that every cluster takes by default.
-const smallResult = 64 << 10
+// maxInlineResultBytes is the size of a result that every cluster takes by default.
+const maxInlineResultBytes = 64 << 10
 
-// target is where one handler sends its tasks.
-type target struct {
-	url     *url.URL
-	keys    [][]byte
-	most    int // bytes of a result
-	route   http.RoundTripper
-	health  health
-	crashes crashes
-	log     *slog.Logger
+// endpoint is where one handler sends its tasks.
+type endpoint struct {
+	url       *url.URL
+	keys      [][]byte
+	maxResult int // bytes of a result
+	transport http.RoundTripper
+	health    endpointHealth
+	crashes   crashDetector
+	log       *slog.Logger
 }
 
 // Handler returns a handler that POSTs tasks to cfg.URL. It returns an error if cfg is invalid.
@@ -52,13 +52,13 @@ func Handler(cfg Config) (worker.Handler, error) {
 	if cfg.MaxResult < 0 || cfg.MaxResult > blobref.MaxSize {
 		return nil, fmt.Errorf("max result: got %d bytes, want 1 to %d", cfg.MaxResult, blobref.MaxSize)
 	}
-	t := &target{url: u, most: cfg.MaxResult, route: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
+	ep := &endpoint{url: u, maxResult: cfg.MaxResult, transport: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
 	if cfg.SignKeyFile != "" {
-		if t.keys, err = readKeys(cfg.SignKeyFile); err != nil {
+		if ep.keys, err = readKeys(cfg.SignKeyFile); err != nil {
 			return nil, fmt.Errorf("read the signing keys: %w", err)
 		}
 	}
-	return t.handle, nil
+	return ep.handle, nil
 }
 
 // ParseURL parses and validates a webhook URL.
@@ -77,53 +77,53 @@ func ParseURL(text string) (*url.URL, error) {
 }
 
 // handle sends one task and waits for the answer.
-func (p *target) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
-	req, err := p.request(ctx, t)
+func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
+	req, err := ep.newRequest(ctx, t)
 	if err != nil {
 		return worker.Result{}, worker.Permanent(err)
 	}
-	began, done, err := p.admit(ctx, t.ID)
+	start, done, err := ep.beginRequest(ctx, t.ID)
 	if err != nil {
 		return worker.Result{}, err
 	}
 	defer done()
-	exchange, end := context.WithCancel(ctx)
-	defer end()
-	resp, connected, err := p.send(req.WithContext(exchange))
+	reqCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	resp, connected, err := ep.send(req.WithContext(reqCtx))
 	if err != nil {
-		err = p.unanswered(ctx, err)
+		err = ep.noResponseError(ctx, err)
 		switch {
 		case ctx.Err() != nil:
 			return worker.Result{}, err
 		case !connected: // no task could be done now, and this one was not begun
 			return worker.Result{}, worker.Outage(err)
 		}
-		return worker.Result{}, p.blame(ctx, t.ID, began, failure{err: err, verdict: err})
+		return worker.Result{}, ep.classifyFailure(ctx, t.ID, start, requestFailure{err: err, taskErr: err})
 	}
-	res, f := p.read(ctx, resp, end)
+	res, f := ep.readResponse(ctx, resp, cancel)
 	_ = resp.Body.Close() // it has nothing to flush
 	if f == nil {
-		p.health.succeeded(t.ID, began.at)
-		p.crashes.forget(t.ID)
+		ep.health.recordSuccess(t.ID, start.time)
+		ep.crashes.forget(t.ID)
 		return res, nil
 	}
-	return res, p.blame(ctx, t.ID, began, *f)
+	return res, ep.classifyFailure(ctx, t.ID, start, *f)
 }
 
-// unanswered says why no answer came.
-func (p *target) unanswered(ctx context.Context, err error) error {
+// noResponseError says why no answer came.
+func (ep *endpoint) noResponseError(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	return p.named(err)
+	return ep.wrapError(err)
 }
 
-// named says where an error comes from.
-func (p *target) named(err error) error {
-	return fmt.Errorf("POST %s: %w", public(p.url), err)
+// wrapError says where an error comes from.
+func (ep *endpoint) wrapError(err error) error {
+	return fmt.Errorf("POST %s: %w", redactURL(ep.url), err)
 }
 
-// public returns a URL as the readers of a task may see it: without credentials and query.
-func public(u *url.URL) string {
+// redactURL returns a URL as the readers of a task may see it: without credentials and query.
+func redactURL(u *url.URL) string {
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path, RawPath: u.RawPath}).String()
 }

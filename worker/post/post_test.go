@@ -23,15 +23,15 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// serve starts an application, and a worker that gives it the tasks of a new master.
-func serve(t *testing.T, app http.HandlerFunc) (*tasktest.Master, *httptest.Server) {
+// startAppAndWorker starts an application, and a worker that gives it the tasks of a new master.
+func startAppAndWorker(t *testing.T, app http.HandlerFunc) (*tasktest.Master, *httptest.Server) {
 	t.Helper()
 	s := httptest.NewServer(app)
 	t.Cleanup(s.Close)
-	return work(t, post.Config{URL: s.URL + "/task?key=secret"}), s
+	return startWorker(t, post.Config{URL: s.URL + "/task?key=secret"}), s
 }
 
-func work(t *testing.T, cfg post.Config) *tasktest.Master {
+func startWorker(t *testing.T, cfg post.Config) *tasktest.Master {
 	t.Helper()
 	h, err := post.Handler(cfg)
 	if err != nil {
@@ -42,8 +42,8 @@ func work(t *testing.T, cfg post.Config) *tasktest.Master {
 	return m
 }
 
-// run submits a task and returns its record when it has ended.
-func run(t *testing.T, m *tasktest.Master, task client.Task) *taskraftv1.Task {
+// runTask submits a task and returns its record when it has ended.
+func runTask(t *testing.T, m *tasktest.Master, task client.Task) *taskraftv1.Task {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -62,14 +62,14 @@ func run(t *testing.T, m *tasktest.Master, task client.Task) *taskraftv1.Task {
 // What an application gets, and what comes back of its answer.
 func TestRequest(t *testing.T) {
 	got := make(chan *http.Request, 1)
-	m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		got <- r
 		w.Header().Set("Content-Type", "text/plain")
 		w.WriteHeader(http.StatusCreated)
 		_, _ = w.Write([]byte(strings.ToUpper(string(body))))
 	})
-	record := run(t, m, client.Task{Queue: "mail", Kind: "é mail\u2028/100%", Payload: []byte("hello"), ContentType: "text/x-greeting; charset=utf-8"})
+	record := runTask(t, m, client.Task{Queue: "mail", Kind: "é mail\u2028/100%", Payload: []byte("hello"), ContentType: "text/x-greeting; charset=utf-8"})
 	if record.GetState() != taskraftv1.TaskState_SUCCEEDED || string(record.GetResult()) != "HELLO" || record.GetResultContentType() != "text/plain" {
 		t.Errorf("the task is %v", record)
 	}
@@ -94,11 +94,11 @@ func TestRequest(t *testing.T) {
 
 func TestCorrectedPayloadHasANewKey(t *testing.T) {
 	keys := make(chan string, 1)
-	m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 		keys <- r.Header.Get("Idempotency-Key")
 		w.WriteHeader(http.StatusBadRequest)
 	})
-	record := run(t, m, client.Task{Payload: []byte("-5")})
+	record := runTask(t, m, client.Task{Payload: []byte("-5")})
 	// Workers of every version must agree on this key.
 	first := "1-" + strconv.FormatInt(record.GetSubmitTime().AsTime().UnixNano(), 36)
 	got := []string{<-keys}
@@ -118,7 +118,7 @@ func TestCorrectedPayloadHasANewKey(t *testing.T) {
 
 // A payload without a content type, as people submit it, is JSON if it can be.
 func TestContentTypes(t *testing.T) {
-	m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.Header.Get("Content-Type"))) })
+	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.Header.Get("Content-Type"))) })
 	for _, tt := range []struct {
 		payload, contentType, want string
 		state                      taskraftv1.TaskState
@@ -128,7 +128,7 @@ func TestContentTypes(t *testing.T) {
 		{`{"to": "ada"}`, "text/plain", "text/plain", taskraftv1.TaskState_SUCCEEDED},
 		{"to ada", "text/é; x=100%", "text/é; x=100%", taskraftv1.TaskState_SUCCEEDED},
 	} {
-		record := run(t, m, client.Task{Payload: []byte(tt.payload), ContentType: tt.contentType})
+		record := runTask(t, m, client.Task{Payload: []byte(tt.payload), ContentType: tt.contentType})
 		if record.GetState() != tt.state || string(record.GetResult()) != tt.want {
 			t.Errorf("%q as %q: %v %q %s", tt.payload, tt.contentType, record.GetState(), record.GetResult(), record.GetError())
 		}
@@ -137,7 +137,7 @@ func TestContentTypes(t *testing.T) {
 
 // The request belongs to the trace of its task.
 func TestTrace(t *testing.T) {
-	m, _ := serve(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.Header.Get("traceparent"))) })
+	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.Header.Get("traceparent"))) })
 	sc := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{15: 7}, SpanID: trace.SpanID{7: 9}, TraceFlags: trace.FlagsSampled})
 	r, err := m.Client().Submit(trace.ContextWithRemoteSpanContext(t.Context(), sc), client.Task{})
 	if err != nil {
@@ -150,10 +150,10 @@ func TestTrace(t *testing.T) {
 }
 
 // What each kind of answer means for the task.
-func TestAnswers(t *testing.T) {
+func TestResponseStatuses(t *testing.T) {
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
 	defer elsewhere.Close()
-	m, s := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	m, s := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
 		status, second := r.Header.Get("Taskraft-Kind"), r.Header.Get("Taskraft-Attempt") != "1"
 		w.Header().Set("Location", elsewhere.URL)
 		if second && status != "404" {
@@ -181,7 +181,7 @@ func TestAnswers(t *testing.T) {
 		{"503", "", "", again, "503 Service Unavailable"},
 		{"599", "", "", again, "599"},
 	} {
-		record := run(t, m, client.Task{Kind: tt.status, Payload: []byte(tt.body), ContentType: tt.contentType, BackoffBase: time.Hour, BackoffMax: time.Hour})
+		record := runTask(t, m, client.Task{Kind: tt.status, Payload: []byte(tt.body), ContentType: tt.contentType, BackoffBase: time.Hour, BackoffMax: time.Hour})
 		want := "POST " + s.URL + "/task: " + tt.want
 		if got := record.GetEnded()[0].GetError(); record.GetState() != tt.state || got != want {
 			t.Errorf("%s: %v with %q, want %v with %q", tt.status, record.GetState(), got, tt.state, want)
@@ -193,7 +193,7 @@ func TestAnswers(t *testing.T) {
 }
 
 // Settings that are wrong are refused, without what is secret in them.
-func TestConfig(t *testing.T) {
+func TestInvalidConfig(t *testing.T) {
 	dir := t.TempDir()
 	file := func(text string, mode os.FileMode) string {
 		name := filepath.Join(dir, "key-"+base64.RawURLEncoding.EncodeToString([]byte(text)))

@@ -17,13 +17,13 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// request makes the request of one task.
-func (p *target) request(ctx context.Context, t *worker.Task) (*http.Request, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(t.Payload))
+// newRequest makes the request of one task.
+func (ep *endpoint) newRequest(ctx context.Context, t *worker.Task) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, ep.url.String(), bytes.NewReader(t.Payload))
 	if err != nil {
 		return nil, err
 	}
-	kind, err := contentType(t)
+	payloadType, err := payloadContentType(t)
 	if err != nil {
 		return nil, err
 	}
@@ -33,16 +33,16 @@ func (p *target) request(ctx context.Context, t *worker.Task) (*http.Request, er
 			h.Set(name, value)
 		}
 	}
-	set("Content-Type", kind)
+	set("Content-Type", payloadType)
 	set("User-Agent", "Taskraft")
 	set("Taskraft-Task", strconv.FormatUint(t.ID, 10))
 	set("Taskraft-Fence", strconv.FormatUint(t.Fence, 10))
 	set("Taskraft-Attempt", strconv.Itoa(t.Attempt))
 	set("Taskraft-Failures", strconv.Itoa(t.Failures))
 	set("Taskraft-Last-Attempt", strconv.FormatBool(worker.IsLastAttempt(ctx)))
-	set("Taskraft-Queue", escape(t.Queue))
-	set("Taskraft-Kind", escape(t.Kind))
-	set("Taskraft-Schedule", escape(t.Schedule))
+	set("Taskraft-Queue", escapeHeader(t.Queue))
+	set("Taskraft-Kind", escapeHeader(t.Kind))
+	set("Taskraft-Schedule", escapeHeader(t.Schedule))
 	if !t.FireTime.IsZero() {
 		set("Taskraft-Fire-Time", t.FireTime.UTC().Format(time.RFC3339))
 	}
@@ -51,24 +51,24 @@ func (p *target) request(ctx context.Context, t *worker.Task) (*http.Request, er
 	parent, state := tracing.Format(trace.SpanContextFromContext(ctx))
 	set(tracing.ParentHeader, parent)
 	set(tracing.StateHeader, state)
-	p.authenticate(req)
-	if len(p.keys) > 0 {
-		sign(h, p.keys, key, time.Now(), t.Payload)
+	ep.authenticate(req)
+	if len(ep.keys) > 0 {
+		sign(h, ep.keys, key, time.Now(), t.Payload)
 	}
 	return req, nil
 }
 
 // authenticate adds the credentials of the URL.
-func (p *target) authenticate(req *http.Request) {
-	if user := p.url.User; user != nil {
+func (ep *endpoint) authenticate(req *http.Request) {
+	if user := ep.url.User; user != nil {
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)
 	}
 }
 
-// contentType returns that of the payload. One that a person has submitted without any is JSON if it
+// payloadContentType returns that of the payload. One that a person has submitted without any is JSON if it
 // can be read as that, as it is for handlers with types.
-func contentType(t *worker.Task) (string, error) {
+func payloadContentType(t *worker.Task) (string, error) {
 	if t.ContentType == "" && json.Valid(t.Payload) {
 		return "application/json", nil
 	}
@@ -78,8 +78,8 @@ func contentType(t *worker.Task) (string, error) {
 	return t.ContentType, nil
 }
 
-// escape makes a user's text one word of visible ASCII, as decoders of URLs read it. Most are so already.
-func escape(s string) string {
+// escapeHeader makes a user's text one word of visible ASCII, as decoders of URLs read it. Most are so already.
+func escapeHeader(s string) string {
 	var out strings.Builder
 	for i := range len(s) {
 		if c := s[i]; c > ' ' && c < 0x7f && c != '%' {

@@ -18,8 +18,8 @@ import (
 // newTransport makes connections to the application, as many as there are tasks under way.
 func newTransport() *http.Transport {
 	return &http.Transport{
-		Proxy:                  once(proxy(httpproxy.FromEnvironment())),
-		OnProxyConnectResponse: proxyAnswered,
+		Proxy:                  preventReplay(httpsOnlyProxy(httpproxy.FromEnvironment())),
+		OnProxyConnectResponse: checkProxyResponse,
 		DialContext:            (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
 		TLSHandshakeTimeout:    10 * time.Second,
 		ForceAttemptHTTP2:      true,
@@ -30,8 +30,8 @@ func newTransport() *http.Transport {
 	}
 }
 
-// progress is how far a request has come.
-type progress struct {
+// requestProgress is how far a request has come.
+type requestProgress struct {
 	connected, written atomic.Bool
 	http2              atomic.Bool
 }
@@ -39,51 +39,51 @@ type progress struct {
 type progressKey struct{}
 
 // send makes one request, and reports whether it got a connection.
-func (p *target) send(req *http.Request) (resp *http.Response, connected bool, err error) {
-	var so progress
-	ctx := httptrace.WithClientTrace(context.WithValue(req.Context(), progressKey{}, &so), &httptrace.ClientTrace{
+func (ep *endpoint) send(req *http.Request) (resp *http.Response, connected bool, err error) {
+	var progress requestProgress
+	ctx := httptrace.WithClientTrace(context.WithValue(req.Context(), progressKey{}, &progress), &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) {
-			secured, ok := c.Conn.(*tls.Conn)
-			so.http2.Store(ok && secured.ConnectionState().NegotiatedProtocol == "h2")
-			so.connected.Store(true)
+			tlsConn, ok := c.Conn.(*tls.Conn)
+			progress.http2.Store(ok && tlsConn.ConnectionState().NegotiatedProtocol == "h2")
+			progress.connected.Store(true)
 		},
-		WroteHeaders: func() { so.written.Store(true) },
+		WroteHeaders: func() { progress.written.Store(true) },
 	})
-	resp, err = p.route.RoundTrip(req.WithContext(ctx)) // no http.Client: it would follow redirects
-	return resp, so.connected.Load(), err
+	resp, err = ep.transport.RoundTrip(req.WithContext(ctx)) // no http.Client: it would follow redirects
+	return resp, progress.connected.Load(), err
 }
 
-var errClosed = errors.New("the connection closed before a response: EOF")
+var errClosedWithoutResponse = errors.New("the connection closed before a response: EOF")
 
-// once stops replays. If a reused HTTP/1 connection closes without a response, net/http sends a request
+// preventReplay stops replays. If a reused HTTP/1 connection closes without a response, net/http sends a request
 // with an Idempotency-Key again, on each idle connection in turn, although the application may have run
 // it. No option turns that off, but the transport asks for the proxy before every try. HTTP/2 is left
 // alone, because there the server says which requests it has not begun.
-func once(next func(*http.Request) (*url.URL, error)) func(*http.Request) (*url.URL, error) {
+func preventReplay(next func(*http.Request) (*url.URL, error)) func(*http.Request) (*url.URL, error) {
 	return func(req *http.Request) (*url.URL, error) {
-		if so, _ := req.Context().Value(progressKey{}).(*progress); so != nil && so.written.Load() && !so.http2.Load() {
-			return nil, errClosed
+		if progress, _ := req.Context().Value(progressKey{}).(*requestProgress); progress != nil && progress.written.Load() && !progress.http2.Load() {
+			return nil, errClosedWithoutResponse
 		}
 		return next(req)
 	}
 }
 
-// proxy returns the proxy for a request. Only https goes through one: there the proxy passes on what it
+// httpsOnlyProxy returns the proxy for a request. Only https goes through one: there the proxy passes on what it
 // can neither read nor answer itself.
-func proxy(from *httpproxy.Config) func(*http.Request) (*url.URL, error) {
-	of := from.ProxyFunc()
+func httpsOnlyProxy(cfg *httpproxy.Config) func(*http.Request) (*url.URL, error) {
+	proxyFunc := cfg.ProxyFunc()
 	return func(req *http.Request) (*url.URL, error) {
 		if req.URL.Scheme != "https" {
 			return nil, nil
 		}
-		return of(req.URL)
+		return proxyFunc(req.URL)
 	}
 }
 
-// proxyAnswered names the proxy as the one that refuses.
-func proxyAnswered(_ context.Context, proxy *url.URL, _ *http.Request, resp *http.Response) error {
+// checkProxyResponse names the proxy as the one that refuses.
+func checkProxyResponse(_ context.Context, proxy *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode == http.StatusOK {
 		return nil
 	}
-	return fmt.Errorf("the proxy %s of HTTPS_PROXY answers %s", proxy.Host, statusOf(resp))
+	return fmt.Errorf("the proxy %s of HTTPS_PROXY answers %s", proxy.Host, statusText(resp))
 }

@@ -18,9 +18,9 @@ import (
 // Signatures are those of Standard Webhooks 1.0 (github.com/standard-webhooks/standard-webhooks), so
 // that its libraries check them.
 const (
-	keyPrefix = "whsec_"
-	minKey    = 24 // bytes, as that standard wants them
-	maxKey    = 64
+	keyPrefix   = "whsec_"
+	minKeyBytes = 24 // bytes, as that standard wants them
+	maxKeyBytes = 64
 )
 
 // WriteKey generates a signing key, and writes it to a new file that only its owner can read.
@@ -40,8 +40,8 @@ func readKeys(path string) ([][]byte, error) {
 	for i, line := range lines {
 		text, ok := strings.CutPrefix(line, keyPrefix)
 		key, err := base64.StdEncoding.DecodeString(text)
-		if !ok || err != nil || len(key) < minKey || len(key) > maxKey {
-			return nil, fmt.Errorf("%s: key %d: want %s and %d to %d bytes in base64, as taskraft key signing writes it", path, i+1, keyPrefix, minKey, maxKey)
+		if !ok || err != nil || len(key) < minKeyBytes || len(key) > maxKeyBytes {
+			return nil, fmt.Errorf("%s: key %d: want %s and %d to %d bytes in base64, as taskraft key signing writes it", path, i+1, keyPrefix, minKeyBytes, maxKeyBytes)
 		}
 		keys = append(keys, key)
 	}
@@ -54,14 +54,14 @@ func readKeys(path string) ([][]byte, error) {
 // sign adds the headers by which the application knows that the body comes from here, and when it was
 // sent. id has no dot, so nobody can move its end.
 func sign(h http.Header, keys [][]byte, id string, now time.Time, body []byte) {
-	at := strconv.FormatInt(now.Unix(), 10)
+	timestamp := strconv.FormatInt(now.Unix(), 10)
 	var signatures []string
 	for _, key := range keys {
 		mac := hmac.New(sha256.New, key)
-		fmt.Fprintf(mac, "%s.%s.%s", id, at, body)
+		fmt.Fprintf(mac, "%s.%s.%s", id, timestamp, body)
 		signatures = append(signatures, "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
 	}
 	h.Set("Webhook-Id", id)
-	h.Set("Webhook-Timestamp", at)
+	h.Set("Webhook-Timestamp", timestamp)
 	h.Set("Webhook-Signature", strings.Join(signatures, " "))
 }

@@ -26,7 +26,7 @@ func TestSignature(t *testing.T) {
 
 // Only https goes through a proxy: a proxy for plain http would read the payload and could answer.
 func TestProxy(t *testing.T) {
-	of := proxy(&httpproxy.Config{HTTPProxy: "http://127.0.0.1:1", HTTPSProxy: "http://127.0.0.1:2", NoProxy: "near.example"})
+	of := httpsOnlyProxy(&httpproxy.Config{HTTPProxy: "http://127.0.0.1:1", HTTPSProxy: "http://127.0.0.1:2", NoProxy: "near.example"})
 	for target, want := range map[string]string{
 		"http://far.example/": "", "https://far.example/": "127.0.0.1:2", "https://near.example/": "", "https://127.0.0.1/": "",
 	} {

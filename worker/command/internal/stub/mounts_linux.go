@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isolate makes every mount read-only, except for the writable paths. Landlock does not cover a
+// isolateMounts makes every mount read-only, except for the writable paths. Landlock does not cover a
 // file's mode, owner, times or extended attributes, but a read-only mount does.
-func (p *Plan) isolate() {
+func (p *Plan) isolateMounts() {
 	if len(p.MapIDs) > 0 { // the worker cannot write these: its children are not dumpable until their exec
 		user, group := strconv.FormatUint(p.MapIDs[0], 10), strconv.FormatUint(p.MapIDs[1], 10)
-		write("/proc/self/setgroups", "deny")
-		write("/proc/self/uid_map", user+" "+user+" 1")
-		write("/proc/self/gid_map", group+" "+group+" 1")
+		mustWriteFile("/proc/self/setgroups", "deny")
+		mustWriteFile("/proc/self/uid_map", user+" "+user+" 1")
+		mustWriteFile("/proc/self/gid_map", group+" "+group+" 1")
 	}
 	must("detach its mounts", unix.MountSetattr(unix.AT_FDCWD, "/", unix.AT_RECURSIVE, &unix.MountAttr{Propagation: unix.MS_SLAVE}))
 	copies := make([]int, len(p.Writable))
@@ -50,7 +50,7 @@ func mountSharedMemory(access uint64) {
 	}
 }
 
-func write(file, text string) {
+func mustWriteFile(file, text string) {
 	fd, err := unix.Open(file, unix.O_WRONLY|unix.O_CLOEXEC, 0)
 	must("open "+file, err)
 	_, err = unix.Write(fd, []byte(text))

@@ -45,18 +45,18 @@ type Plan struct {
 // Encode returns the plan as the stub reads it. Both sides are the same executable, so the format
 // needs no version.
 func (p *Plan) Encode() []byte {
-	c := coder{writing: true}
-	p.visit(&c)
+	c := planCodec{writing: true}
+	p.codeFields(&c)
 	return c.out
 }
 
-func decode(data string) *Plan {
+func decodePlan(data string) *Plan {
 	p := new(Plan)
-	p.visit(&coder{in: data})
+	p.codeFields(&planCodec{in: data})
 	return p
 }
 
-func (p *Plan) visit(c *coder) {
+func (p *Plan) codeFields(c *planCodec) {
 	c.text(&p.Path)
 	c.text(&p.Dir)
 	c.text(&p.Filter)
@@ -68,21 +68,21 @@ func (p *Plan) visit(c *coder) {
 		*flag = text == "true"
 	}
 	for _, texts := range []*[]string{&p.Args, &p.Env, &p.Writable} {
-		list(c, texts, c.text)
+		codeList(c, texts, c.text)
 	}
 	for _, numbers := range []*[]uint64{&p.Limits, &p.User, &p.MapIDs} {
-		list(c, numbers, c.number)
+		codeList(c, numbers, c.number)
 	}
 }
 
-// coder writes values to out, or reads them from in.
-type coder struct {
+// planCodec writes values to out, or reads them from in.
+type planCodec struct {
 	writing bool
 	out     []byte
 	in      string
 }
 
-func (c *coder) number(n *uint64) {
+func (c *planCodec) number(n *uint64) {
 	if c.writing {
 		c.out = append(strconv.AppendUint(c.out, *n, 10), ' ')
 		return
@@ -95,7 +95,7 @@ func (c *coder) number(n *uint64) {
 	c.in = rest
 }
 
-func (c *coder) text(s *string) {
+func (c *planCodec) text(s *string) {
 	n := uint64(len(*s))
 	c.number(&n)
 	if c.writing {
@@ -108,7 +108,7 @@ func (c *coder) text(s *string) {
 	*s, c.in = c.in[:n], c.in[n:]
 }
 
-func list[T any](c *coder, items *[]T, item func(*T)) {
+func codeList[T any](c *planCodec, items *[]T, item func(*T)) {
 	n := uint64(len(*items))
 	if c.number(&n); !c.writing {
 		*items = make([]T, n)

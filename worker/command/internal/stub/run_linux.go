@@ -9,13 +9,13 @@ import (
 
 // Environ is the stub's own environment. It keeps the Go runtime from doing anything in the background.
 // Its first variable tells the stub from the executable's other uses.
-var Environ = []string{variable + "=1", "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1"}
+var Environ = []string{stubEnvVar + "=1", "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1"}
 
-const variable = "TASKRAFT_COMMAND_STUB"
+const stubEnvVar = "TASKRAFT_COMMAND_STUB"
 
 // The reports of the stub. A failure is its errno in one byte, and the operation.
 const (
-	ready = 0 // only the exec is left
+	reportReady = 0 // only the exec is left
 
 	// OpExec is the operation of a failure that is due to the program or its directory, as os/exec names it.
 	OpExec = "fork/exec"
@@ -30,7 +30,7 @@ func Outcome(reports []byte) (op string, errno syscall.Errno) {
 	if len(reports) == 0 {
 		return "the helper that starts it has exited", syscall.EAGAIN
 	}
-	if reports[0] == ready {
+	if reports[0] == reportReady {
 		if reports = reports[1:]; len(reports) == 0 {
 			return "", 0
 		}
@@ -40,20 +40,20 @@ func Outcome(reports []byte) (op string, errno syscall.Errno) {
 
 // The stub takes over before the main function would begin, on the process's first thread.
 func init() {
-	if _, ok := syscall.Getenv(variable); !ok {
+	if _, ok := syscall.Getenv(stubEnvVar); !ok {
 		return
 	}
-	p := decode(receive())
+	p := decodePlan(receivePlan())
 	syscall.CloseOnExec(SocketFD)
 	if p.Isolate {
-		p.isolate()
+		p.isolateMounts()
 	}
 	// Go has raised the limit on open files for itself. Only Exec restores it, even one that fails.
 	_ = syscall.Exec("", nil, nil)
-	run(p.steps())
+	runSyscalls(p.buildSyscalls())
 }
 
-func receive() string {
+func receivePlan() string {
 	var data []byte
 	for buf := make([]byte, 16<<10); ; {
 		n, err := syscall.Read(SocketFD, buf)
@@ -86,21 +86,21 @@ func fail(op string, err error) {
 	syscall.Exit(1)
 }
 
-// step is a system call.
-type step struct {
+// rawSyscall is a system call.
+type rawSyscall struct {
 	trap   uintptr
 	args   [5]uintptr
 	report []byte // for its failure, with room for the errno
 }
 
-// run makes system calls, the last of which is the exec. It has no stack check, so the scheduler cannot
+// runSyscalls makes system calls, the last of which is the exec. It has no stack check, so the scheduler cannot
 // preempt it.
 //
 //go:nosplit
 //go:norace
-func run(steps []step) {
-	for i := range steps {
-		s := &steps[i]
+func runSyscalls(calls []rawSyscall) {
+	for i := range calls {
+		s := &calls[i]
 		if _, _, errno := syscall.RawSyscall6(s.trap, s.args[0], s.args[1], s.args[2], s.args[3], s.args[4], 0); errno != 0 {
 			s.report[0] = byte(errno)
 			_, _, _ = syscall.RawSyscall6(unix.SYS_WRITE, SocketFD, uintptr(unsafe.Pointer(&s.report[0])), uintptr(len(s.report)), 0, 0, 0)
