@@ -12,10 +12,12 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// attachTimeout is the shortest time for which a first attempt waits for room while it occupies some.
+// attachTimeout is the base timeout of an upload that waits for blob capacity while its attempt
+// already holds other attachments. Attach adds jitter, and doubles the timeout with each attempt.
 const attachTimeout = 20 * time.Second
 
-// Attachment downloads one of the running task's attachments. Its reference is usually a part of the payload.
+// Attachment downloads one of the running task's attachments. ref is the attachment's reference,
+// which the submitter usually puts into the payload.
 func Attachment(ctx context.Context, ref string) ([]byte, error) {
 	if attemptFrom(ctx) == nil {
 		return nil, errNoHandler
@@ -23,12 +25,14 @@ func Attachment(ctx context.Context, ref string) ([]byte, error) {
 	return downloadBlob(ctx, 0, ref)
 }
 
-// Attach uploads 1 byte to 16 MiB, and returns the reference, which you usually put into the result. The blob joins the
-// task's attachments if this attempt succeeds, so call it after a workflow's last wait. An attempt can attach 256 blobs.
-// They are not sealed.
+// Attach uploads an attachment of 1 byte to 16 MiB and returns its reference, which you usually put
+// into the result. The blob is added to the task's attachments only if this attempt succeeds, so a
+// workflow should call Attach after its last wait. An attempt can attach up to 256 blobs. Package
+// sealed does not encrypt attachments.
 //
-// Attach waits while the cluster has no room. Below feature level 6, attempts that have attached a part of their blobs could
-// wait for each other forever, so they get a [Snooze] after a while. The handler must return any error.
+// Attach blocks while the cluster's blob storage is full. Below feature level 6, attempts that have
+// uploaded only some of their attachments could block each other forever, so Attach eventually
+// returns a [Snooze] error to them. The handler must return any error from Attach.
 func Attach(ctx context.Context, data []byte) (string, error) {
 	if err := requireLevel(ctx, feature.Blobs, "an attachment"); err != nil {
 		return "", err
@@ -49,7 +53,7 @@ func Attach(ctx context.Context, data []byte) (string, error) {
 	}
 	ref, err := uploadBlob(ctx, data, timeout)
 	if errors.Is(err, errBlobStorageFull) {
-		if s, _ := w.blobs.Status(ctx); s != nil && uint64(total) > s.GetLimit() { // the next attempt asks again
+		if s, _ := w.blobs.Status(ctx); s != nil && uint64(total) > s.GetLimit() { // if Status fails, the next attempt repeats this check
 			return "", Permanent(fmt.Errorf("attachments of %d bytes exceed the cluster's --blob-bytes of %d", total, s.GetLimit()))
 		}
 		return "", fmt.Errorf("%w (%w)", err, Snooze(rand.N(attachTimeout)))

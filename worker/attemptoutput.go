@@ -8,31 +8,31 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// attemptOutput is the latest progress of one attempt and the end of its output.
-// It is made when the handler first reports either.
+// attemptOutput holds the latest progress of one attempt and the tail of its output. It is created
+// when the handler first reports either.
 type attemptOutput struct {
 	buffer  *outputBuffer
 	task    uint64
 	fence   uint64
 	attempt uint32
 
-	// The rest is guarded by outputBuffer.mu.
-	progress     *taskraftv1.Progress // the latest; never changed
-	progressSent bool                 // on this stream
+	// The remaining fields are guarded by outputBuffer.mu.
+	progress     *taskraftv1.Progress // the latest progress; replaced, never modified
+	progressSent bool                 // progress was sent on the current stream
 
-	chunks        []*taskraftv1.OutputChunk // oldest first; not changed once sent
-	bufferedBytes int                       // in chunks, with their cost
-	nextOffset    uint64                    // offset of the next byte
-	sentOffset    uint64                    // offset behind what was sent on this stream
-	ended         bool                      // the attempt writes no more
-	endSent       bool                      // on this stream
-	creditCharged bool                      // credit was taken for the output that goes with the report
+	chunks        []*taskraftv1.OutputChunk // oldest first; immutable once sent
+	bufferedBytes int                       // size of chunks, including chunkOverheadBytes for each
+	nextOffset    uint64                    // offset of the next byte to be written
+	sentOffset    uint64                    // offset after the last byte sent on the current stream
+	ended         bool                      // further writes are discarded
+	endSent       bool                      // the end marker was sent on the current stream
+	creditCharged bool                      // the output that accompanies the report was charged to the buffer's credit
 
 	upload outputUpload
-	ctx    context.Context // the handler's; nil once the attempt has finished
+	ctx    context.Context // the handler's context; nil once the attempt has finished
 
-	pending bool      // in outputBuffer.pending
-	expires time.Time // when to drop it, once its outcome was seen
+	pending bool      // listed in outputBuffer.pending
+	expires time.Time // when to discard the output; set once the outcome has arrived
 }
 
 // output returns the attempt's output, and creates it at the first call.
@@ -49,7 +49,7 @@ func (a *attempt) output() *attemptOutput {
 		o.ctx, o.upload.complete = &a.ctx, a.completeOutput
 		b.attempts[o.fence] = o
 		a.out.Store(o)
-		if a.outputEnded.Load() { // a goroutine that the handler has left behind
+		if a.outputEnded.Load() { // the caller is a goroutine that outlived the handler
 			o.ended = true
 			delete(b.attempts, o.fence)
 		}
@@ -67,7 +67,8 @@ func (o *attemptOutput) setProgress(p *taskraftv1.Progress) {
 	}
 }
 
-// write takes output. It waits only if the output must be complete.
+// write appends p to the attempt's output. It blocks only if the attempt requires complete output
+// and its upload queue is full.
 func (o *attemptOutput) write(s taskraftv1.OutputStream, p []byte) {
 	o.buffer.mu.Lock()
 	defer o.buffer.mu.Unlock()
@@ -75,13 +76,14 @@ func (o *attemptOutput) write(s taskraftv1.OutputStream, p []byte) {
 		if !o.ended && o.buffer.uploads != nil {
 			o.offerToUpload(s, piece)
 		}
-		if !o.ended { // it may have ended during the offer
+		if !o.ended { // offerToUpload can release the lock, so check again
 			o.appendToTail(s, piece)
 		}
 	}
 }
 
-// appendToTail keeps the end of what is written. Called with mu held.
+// appendToTail appends p to the buffered output, and discards the oldest chunks that exceed the
+// buffer's limit for one attempt. The caller must hold outputBuffer.mu.
 func (o *attemptOutput) appendToTail(s taskraftv1.OutputStream, p []byte) {
 	if n := len(p) - o.buffer.tailBytes; n > 0 {
 		clear(o.chunks)
@@ -103,7 +105,8 @@ func (o *attemptOutput) appendToTail(s taskraftv1.OutputStream, p []byte) {
 	o.buffer.enqueue(o)
 }
 
-// writableChunk returns a chunk that can be appended to.
+// writableChunk returns the last chunk if it is unsent, has free space and belongs to stream s.
+// Otherwise it appends a new chunk and returns that.
 func (o *attemptOutput) writableChunk(s taskraftv1.OutputStream) *taskraftv1.OutputChunk {
 	if n := len(o.chunks); n > 0 {
 		c := o.chunks[n-1]
@@ -117,13 +120,15 @@ func (o *attemptOutput) writableChunk(s taskraftv1.OutputStream) *taskraftv1.Out
 	return c
 }
 
-// hasUnsent reports whether there is something to send.
+// hasUnsent reports whether the attempt has progress, output or an end marker to send on the
+// stream.
 func (o *attemptOutput) hasUnsent() bool {
 	return o.progress != nil && !o.progressSent || !o.upload.active && (o.sentOffset < o.nextOffset || o.ended && !o.endSent)
 }
 
-// appendUnsent appends the output that was not sent, up to a number of bytes, and
-// returns how many there were. The end of the output is sent with the last of it.
+// appendUnsent appends up to maxBytes of unsent output to out, marks it as sent, and also returns
+// the number of bytes appended. If the output has ended, an end marker follows the last chunk.
+// Nothing is appended while an upload carries the output.
 func (o *attemptOutput) appendUnsent(out []*taskraftv1.OutputChunk, maxBytes int) ([]*taskraftv1.OutputChunk, int) {
 	if o.upload.active {
 		return out, 0

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// BenchmarkRun takes one worker's tasks through a real stream and back: a fake
-// master keeps its slots full and answers every report.
+// BenchmarkRun measures the round trip of tasks through one worker over a real stream. A fake
+// master keeps the slots full and acknowledges every report.
 func BenchmarkRun(b *testing.B) {
 	const slots = 2000
 	c := leaderconntest.New(b, 1)

@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// downloadBlob returns a blob of the running task, or of its input or child. It retries until the attempt ends.
+// downloadBlob downloads a blob of the running task or, if input is not 0, of the input task or
+// child task with that id. It retries until the handler's context is done.
 func downloadBlob(ctx context.Context, input uint64, ref string) ([]byte, error) {
 	handlerCtx := handlerContext(ctx)
 	data, err := recorderFrom(ctx).w.blobs.Download(handlerCtx, TaskOf(ctx).ID, input, ref)
@@ -28,7 +29,7 @@ func downloadBlob(ctx context.Context, input uint64, ref string) ([]byte, error)
 	return nil, fmt.Errorf("download a large value: %w", leaderconn.WrapAuthError(err))
 }
 
-// loadValue returns a value that is either inline or a blob.
+// loadValue returns inline if ref is empty, and otherwise downloads the blob that ref names.
 func loadValue(ctx context.Context, input uint64, inline []byte, ref string) ([]byte, error) {
 	if ref == "" {
 		return inline, nil
@@ -38,8 +39,8 @@ func loadValue(ctx context.Context, input uint64, inline []byte, ref string) ([]
 
 func (a *attempt) payloadSize() int { return max(len(a.task.Payload), blobref.Size(a.payloadBlob)) }
 
-// loadBlobs downloads the payload and the step results before the handler starts, so that the order of a replay does not
-// depend on downloads.
+// loadBlobs downloads a large payload and large step results. It runs before the handler starts, so
+// that download times cannot affect the order of events in a replay.
 func (a *attempt) loadBlobs(ctx context.Context) (err error) {
 	if a.payloadBlob != "" && len(a.task.Payload) == 0 {
 		a.task.Payload, err = downloadBlob(ctx, 0, a.payloadBlob)

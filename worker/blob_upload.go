@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blobStore is the cluster's room for large values.
+// blobStore is the worker's client for the cluster's blob storage.
 type blobStore interface {
 	Limits(context.Context) (*taskraftv1.BlobStatus, error)
 	Status(context.Context) (*taskraftv1.BlobStatus, error)
@@ -27,13 +27,14 @@ type blobStore interface {
 
 var errBlobStorageFull = errors.New("the cluster has no room for a large value")
 
-// HasLargeValues reports whether the handler of ctx can return results and step results of up to 16 MiB. That needs
-// feature level 5, and a push worker must be able to reach the masters.
+// HasLargeValues reports whether the handler that owns ctx can return results and step results of
+// up to 16 MiB. Large values require feature level 5, and a push worker must also be able to reach
+// the masters. HasLargeValues returns false outside a handler.
 func HasLargeValues(ctx context.Context) bool {
 	if attemptFrom(ctx) == nil {
 		return false
 	}
-	limits, _ := blobLimits(ctx) // it fails when the attempt is over
+	limits, _ := blobLimits(ctx) // an error, such as a cancelled attempt, counts as false
 	return limits != nil
 }
 
@@ -41,7 +42,7 @@ func (w *worker) canReachMasters() bool {
 	return w.cfg.Push == nil || w.leaderConn.Leader().GetClusterId() != ""
 }
 
-// blobLimits returns nil if the worker cannot use blobs.
+// blobLimits returns the cluster's limits for blobs, or nil if the worker cannot use blobs.
 func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	w := recorderFrom(ctx).w
 	if !w.canReachMasters() {
@@ -56,8 +57,10 @@ func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	return limits, nil
 }
 
-// withoutDrainCancel returns a context that ends with the attempt, except in a graceful shutdown: finished work is
-// delivered for as long as the worker runs.
+// withoutDrainCancel returns a context that is cancelled together with the handler's context,
+// unless the cause is ErrDraining. Finished work can thus be delivered during a graceful shutdown,
+// for as long as the worker runs. The caller must call the returned function to release the
+// context.
 func withoutDrainCancel(ctx context.Context) (context.Context, func()) {
 	handlerCtx := handlerContext(ctx)
 	out, cancel := context.WithCancelCause(recorderFrom(ctx).workerCtx)
@@ -72,8 +75,12 @@ func withoutDrainCancel(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// uploadBlob stores a value for the current attempt, which must also send the reference. It waits for room until the
-// masters end the attempt, or returns errBlobStorageFull after a timeout that is not 0.
+// uploadBlob uploads data as a blob that the current attempt owns, and returns its reference. The
+// same attempt must send the reference to the masters.
+//
+// While the blob storage is full or unavailable, uploadBlob retries with the attempt's timer
+// paused, until the masters revoke the attempt. If timeout is not 0, it returns errBlobStorageFull
+// after retrying for that long.
 func uploadBlob(ctx context.Context, data []byte, timeout time.Duration) (string, error) {
 	w, t, ref := recorderFrom(ctx).w, TaskOf(ctx), blobref.Of(data)
 	uploadCtx, stop := withoutDrainCancel(ctx)

@@ -15,14 +15,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Below feature level 6, whose masters bundle small results, step results above largeHistoryMaxInlineBytes are blobs too once a history
-// has largeHistoryBytes inline.
+// Once a history holds more than largeHistoryBytes inline, step results larger than
+// largeHistoryMaxInlineBytes are uploaded as blobs too. This applies only below feature level 6.
+// From that level on, the masters bundle small results themselves.
 const largeHistoryBytes, largeHistoryMaxInlineBytes = 1 << 20, 1 << 10
 
 // reserveTimeout is how long ReserveResult retries a rejected upload.
 const reserveTimeout = 5 * time.Second
 
-// buildLargeReport is buildReport for a result that may have to be a blob.
+// buildLargeReport is like buildReport, but uploads the result as a blob if it is too large to send
+// inline.
 func (w *worker) buildLargeReport(ctx context.Context, a *attempt, res Result, failure error) report {
 	r := buildReport(a, res, failure, len(res.Data))
 	if len(r.complete.GetResult())+len(r.fail.GetResult()) == 0 {
@@ -40,10 +42,14 @@ func (w *worker) buildLargeReport(ctx context.Context, a *attempt, res Result, f
 	return r
 }
 
-// ReserveResult reports whether the cluster can spare the room for this result. It uploads a large result now, unless that
-// would fill more than three quarters of the cluster's --blob-bytes, or a disk is nearly full. A result that is returned without
-// it is stored in any case, and may delay other tasks. So use it for a result that has a smaller substitute, such as the details
-// of a failure, which stay for as long as the DEAD task.
+// ReserveResult reports whether the cluster has spare capacity for res. It uploads a large result
+// immediately, unless that would fill more than three quarters of the cluster's --blob-bytes, or a
+// disk is nearly full.
+//
+// Calling ReserveResult is optional. A large result that a handler returns without it is stored
+// regardless, and may delay other tasks. Use ReserveResult when the result has a smaller
+// substitute. An example is the details of a failure, which are stored for as long as the DEAD
+// task.
 func ReserveResult(ctx context.Context, res Result) bool {
 	if attemptFrom(ctx) == nil {
 		return false
@@ -65,7 +71,8 @@ func ReserveResult(ctx context.Context, res Result) bool {
 	return err == nil
 }
 
-// uploadResultIfLarge returns the reference of a result, or "" if it is sent inline.
+// uploadResultIfLarge uploads res and returns its blob reference. It returns "" if res is to be
+// sent inline.
 func (w *worker) uploadResultIfLarge(ctx context.Context, res Result) (string, error) {
 	limits, err := checkValueSize(ctx, "result", res, w.cfg.MaxResult)
 	if limits == nil || len(res.Data) <= int(limits.GetMaxResult()) {
@@ -74,7 +81,9 @@ func (w *worker) uploadResultIfLarge(ctx context.Context, res Result) (string, e
 	return uploadBlob(ctx, res.Data, 0)
 }
 
-// checkValueSize returns the cluster's limits if a value can be a blob. Otherwise it may have up to inline bytes.
+// checkValueSize returns a permanent error if v is too large. If the worker can use blobs, it
+// returns the cluster's blob limits. Otherwise it returns nil limits, and v may have at most
+// maxInline bytes. name describes v in the error.
 func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (limits *taskraftv1.BlobStatus, err error) {
 	if err = blobcall.CheckSize(v.Data, v.ContentType); err == nil {
 		if limits, err = blobLimits(ctx); limits != nil || err != nil {
@@ -88,7 +97,8 @@ func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (
 	return nil, nil
 }
 
-// uploadStepIfLarge replaces a step's result with a reference if it is large.
+// uploadStepIfLarge uploads a large step result as a blob, and replaces the result in step with the
+// reference.
 func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDone) error {
 	size := len(step.GetResult())
 	if size <= maxInlineStepBytes && (size <= largeHistoryMaxInlineBytes || !h.mustSaveInlineSpace(ctx)) {
@@ -103,6 +113,8 @@ func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDo
 	return err
 }
 
+// mustSaveInlineSpace reports whether the history is so large that medium-sized step results should
+// be blobs too. See largeHistoryBytes.
 func (h *history) mustSaveInlineSpace(ctx context.Context) bool {
 	h.mu.Lock()
 	bytes := h.size.bytes
@@ -110,7 +122,8 @@ func (h *history) mustSaveInlineSpace(ctx context.Context) bool {
 	return bytes > largeHistoryBytes && recorderFrom(ctx).recentLevel() < feature.LongHistories
 }
 
-// checkCall checks a child task or a restart, and reports whether its payload has to be a blob.
+// checkCall validates the spec of a child task or a restart, and reports whether its payload has to
+// be uploaded as a blob.
 func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large bool, _ error) {
 	if size := len(t.GetPayload()); size > blobcall.AlwaysInlineBytes && t.GetBroadcast() == nil {
 		limits, err := checkValueSize(ctx, name+": payload", Result{Data: t.GetPayload(), ContentType: t.GetContentType()}, maxFollowUpBytes)
@@ -128,8 +141,9 @@ func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large 
 	return large, nil
 }
 
-// uploadLargePayloads returns waits as the current attempt sends them, with references for large payloads. The originals keep
-// their bytes, because a later attempt of a kept handler may have to send them.
+// uploadLargePayloads uploads the large payloads of child tasks, and returns a copy of parks with
+// blob references in their place. The blobs belong to the current attempt. The original waits are
+// not modified, because a later attempt of a kept handler may have to send them again.
 func uploadLargePayloads(ctx context.Context, parks []*taskraftv1.Park) ([]*taskraftv1.Park, error) {
 	parks = slices.Clone(parks)
 	for i, p := range parks {

@@ -9,7 +9,6 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What is broadcast runs beside the slots, in a worker that has none free.
 func TestBroadcastRunsWhenAllSlotsAreBusy(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	release := make(chan struct{})

@@ -27,16 +27,18 @@ func CallTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) (Result,
 	return StartTask(ctx, name, t).Get(ctx)
 }
 
-// StartTask is [CallTask] as a Future. The child is submitted when the handler next runs a step or
-// is suspended.
+// StartTask is like [CallTask], but returns a [Future] instead of waiting. The child task is
+// submitted when the handler next runs a step or is suspended.
 func StartTask(ctx context.Context, name string, t *taskraftv1.TaskSpec) *Future[Result] {
 	return startCalls(ctx, name, []*taskraftv1.Park{{Name: name, Call: t}})[0]
 }
 
-// StartTasks fans out over child tasks, of which at most limit run at once; 0 means no limit. The
-// calls are named name/0, name/1 and so on. The task is woken only when all of them have finished,
-// so wait for them with [All]. A replay may pass the tasks in another order: from feature level 6,
-// each kind and payload gets its own result. Definition.FanOut in package task is the typed form.
+// StartTasks starts a child task for each element of tasks (a fan-out). At most limit of them run
+// concurrently, and 0 means no limit. The calls are named name/0, name/1 and so on. The calling
+// task is woken only when all of the children have finished, so wait for the futures with [All].
+//
+// From feature level 6, a replay may pass the tasks in a different order, because results are
+// matched to tasks by kind and payload. Definition.FanOut in package task is the typed form.
 func StartTasks(ctx context.Context, name string, tasks []*taskraftv1.TaskSpec, limit int) []*Future[Result] {
 	err := requireWorkflows(ctx, "a fan-out")
 	if err == nil && limit < 0 {
@@ -56,16 +58,17 @@ func fanOutName(group string, i int) string { return group + "/" + strconv.Itoa(
 
 type noInheritKey struct{}
 
-// WithoutInheritance returns a context whose child tasks do not take the calling task's priority,
-// labels and trace.
+// WithoutInheritance returns a copy of ctx. Child tasks that are started with it do not inherit the
+// calling task's priority, labels and trace.
 func WithoutInheritance(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noInheritKey{}, true)
 }
 
 type cancelSignalKey struct{}
 
-// WithCancelSignal returns a context whose child tasks can clean up. If the calling task finishes first, or cancels the
-// call, a child that has started gets a signal of this name instead of being cancelled. It needs feature level 5.
+// WithCancelSignal returns a copy of ctx that gives child tasks a chance to clean up. If the
+// calling task finishes first or cancels the call, a child that has already started receives the
+// signal called name instead of being cancelled. WithCancelSignal requires feature level 5.
 func WithCancelSignal(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, cancelSignalKey{}, name)
 }
@@ -78,10 +81,11 @@ func failedFutures(n int, err error) []*Future[Result] {
 	return futures
 }
 
-// startCalls starts all of the calls, or none.
+// startCalls starts the child tasks in parks, and returns a future for each. If any call is
+// invalid, it starts none, and every future fails with that error.
 func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*Future[Result] {
 	h, err := ensureHistory(ctx)
-	inputs := make([][]byte, len(parks)) // before their encryption
+	inputs := make([][]byte, len(parks)) // the payloads before encryption
 	for i := 0; i < len(parks) && err == nil; i++ {
 		inputs[i] = parks[i].GetCall().GetPayload()
 		err = prepareCall(ctx, parks[i])
@@ -112,7 +116,8 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 	return futures
 }
 
-// prepareCall completes and checks the wait for a child task.
+// prepareCall fills in and validates p, the wait for a child task. It also seals the payload and
+// computes its digest.
 func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	p.Kind, p.NoInherit = taskraftv1.StepKind_STEP_CALL, ctx.Value(noInheritKey{}) != nil
 	if p.CancelSignal, _ = ctx.Value(cancelSignalKey{}).(string); p.CancelSignal != "" {
@@ -134,7 +139,8 @@ func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	return checkStepName(p.GetName())
 }
 
-// checkClaimedCall makes the checks that depend on the recorded call.
+// checkClaimedCall runs the checks that depend on the recorded call, and therefore need the name
+// that claimCalls has assigned.
 func (h *history) checkClaimedCall(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	if err := h.checkInput(ctx, p, input); err != nil {
 		return err
@@ -176,8 +182,8 @@ func (h *history) childResult(ctx context.Context, done *taskraftv1.Step) (Resul
 	return Result{Data: data, ContentType: child.GetResultContentType()}, err
 }
 
-// fetchOmitted reads a child task whose result did not fit into the history, together with the next
-// ones, which the handler is about to need.
+// fetchOmitted reads a child task whose result did not fit into the history. It prefetches the next
+// omitted results in the same request, because the handler is about to need them.
 func (h *history) fetchOmitted(ctx context.Context, done *taskraftv1.Step) (*taskraftv1.Input, error) {
 	h.fetchMu.Lock()
 	defer h.fetchMu.Unlock()

@@ -14,30 +14,34 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxCallsInWarning is how many calls a warning lists.
+// maxCallsInWarning limits how many calls the warning about unawaited child tasks lists.
 const maxCallsInWarning = 5
 
-// callChecks is the part of a history that notices mixed-up and forgotten child tasks. It is guarded by history.mu.
+// callChecks is the part of a history that detects child tasks whose inputs are mixed up in a
+// replay, and child tasks that the handler never waits for. It is guarded by history.mu.
 type callChecks struct {
-	inputDigests map[string]uint64 // by name: of the input with which a call was started
+	inputDigests map[string]uint64 // by call name: the digest of the input that started the call
 	displaced    map[displacedInput]changedCall
 	unawaited    map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
 }
 
-// displacedInput is the recorded input of a call that this run has made with another input.
+// displacedInput identifies the recorded input of a call to which this run has passed a different
+// input.
 type displacedInput struct {
-	stem   string // of the call's name
+	stem   string // nameStem of the call's name
 	digest uint64
 }
 
-// changedCall is a call that has got the result of its recorded input, although it has another input now.
+// changedCall is a call whose input differs from the recorded input. It still gets the result of
+// the recorded input.
 type changedCall struct {
 	name          string
-	contentDigest uint64 // the unorderedDigest of the present input
+	contentDigest uint64 // unorderedDigest of the current input
 }
 
-// inputDigest is for a child task as the masters get it. Package sealed encrypts deterministically, so its digests are
-// stable and reveal nothing.
+// inputDigest returns a nonzero digest of a child task's kind and payload. t must be the spec that
+// is sent to the masters, after any encryption. Package sealed encrypts deterministically, so the
+// digest of a sealed payload is stable and reveals nothing.
 func inputDigest(t *taskraftv1.TaskSpec) uint64 {
 	sum := sha256.New()
 	sum.Write([]byte(t.GetKind() + "\x00"))
@@ -45,8 +49,9 @@ func inputDigest(t *taskraftv1.TaskSpec) uint64 {
 	return binary.BigEndian.Uint64(sum.Sum(nil)) | 1
 }
 
-// unorderedDigest is equal for two encodings of a value that differ only in the order of their elements. It hashes the
-// words between JSON's punctuation, so 12 and 21 differ.
+// unorderedDigest returns a digest that is equal for two encodings of a value that differ only in
+// the order of their elements. It hashes whole words between JSON punctuation, so 12 and 21 have
+// different digests.
 func unorderedDigest(input []byte) (digest uint64) {
 	isPunctuation := func(r rune) bool { return strings.ContainsRune(`{}[],:" `, r) }
 	for word := range bytes.FieldsFuncSeq(input, isPunctuation) {
@@ -55,9 +60,13 @@ func unorderedDigest(input []byte) (digest uint64) {
 	return digest
 }
 
-// checkInput compares a claimed call with the recorded call of its name. Inputs may differ, as timestamps do. But a
-// numbered loop must not start an item again in place of an item that it has skipped. The handler then gets ErrParked,
-// as from checkStepType.
+// checkInput compares the input of a claimed call with that of the recorded call of the same name.
+// Inputs may differ between runs, for example if they contain timestamps, which only causes a
+// warning.
+//
+// It is an error if a loop that numbers its calls would start a recorded item again under a new
+// name, in place of an item that it has skipped. As with checkStepType, the handler then gets
+// ErrParked, and the attempt fails permanently.
 func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	warn, err := h.compareInput(p, input)
 	if warn {
@@ -66,12 +75,14 @@ func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []by
 	return err
 }
 
+// compareInput is the part of checkInput that holds h.mu. warn is true for the first changed input
+// of a run.
 func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name, digest := p.GetName(), p.GetInputDigest()
 	recorded := h.inputDigests[name]
-	if recorded == digest || h.dropped { // a dropped handler may pass on the zero values of its waits
+	if recorded == digest || h.dropped { // a dropped handler may build inputs from the zero values that its waits returned
 		return false, nil
 	}
 	if recorded != 0 {
@@ -80,7 +91,7 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 		return warn, nil
 	}
 	done, _ := h.find(parkID(p))
-	if _, open := h.openWaits[parkID(p)]; open || done != nil { // it was started without a digest
+	if _, open := h.openWaits[parkID(p)]; open || done != nil { // the call was started without a digest
 		return false, nil
 	}
 	first, repeated := h.displaced[displacedInput{nameStem(name), digest}]
@@ -93,14 +104,16 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 	return false, nil
 }
 
-// markCallAwaited is called with mu held.
+// markCallAwaited removes a call from the set of unawaited calls, and ignores other kinds of steps.
+// The caller must hold h.mu.
 func (h *history) markCallAwaited(id stepID) {
 	if id.kind == taskraftv1.StepKind_STEP_CALL {
 		delete(h.unawaited, id.name)
 	}
 }
 
-// warnAboutUnawaitedCalls names the child tasks that the success of their parent takes away.
+// warnAboutUnawaitedCalls warns, in the task's output and in the log, of child tasks that the
+// handler has not waited for. The success of the parent cancels them.
 func (h *history) warnAboutUnawaitedCalls(ctx context.Context) {
 	h.mu.Lock()
 	names := slices.Sorted(maps.Keys(h.unawaited))

@@ -9,17 +9,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A loop over a map numbers its calls differently in every replay. A call whose input has moved therefore exchanges names
-// with the call that is recorded with that input. An exchange neither adds nor drops a name, so no input runs twice.
+// A loop over a map numbers its calls differently in every replay, so an input can appear under a
+// different name than the recorded one. Such a call swaps names with the call that is recorded with
+// its input. A swap neither adds nor removes a name, so no input runs twice.
 
 // callMatches is the part of a history that finds recorded calls by their inputs. It is guarded by history.mu.
 type callMatches struct {
-	recordedNames map[string]string // by the handler's name for a call, after an exchange
+	recordedNames map[string]string // maps the handler's name for a swapped call to its name in the history
 	handlerNames  map[string]string // the inverse of recordedNames
 	siblings      map[siblingKey][]string
 }
 
-// siblingKey selects the recorded calls that have one input, and were started together under one numbered name.
+// siblingKey identifies the recorded calls that have the same input, were started at the same time,
+// and have names that differ only in their digits.
 type siblingKey struct {
 	stem      string
 	startTime int64 // Unix time in nanoseconds; 0 if this attempt has started the calls
@@ -28,12 +30,13 @@ type siblingKey struct {
 
 func callID(name string) stepID { return stepID{kind: taskraftv1.StepKind_STEP_CALL, name: name} }
 
-// nameStem returns a name without its numbers.
+// nameStem returns name without its digits.
 func nameStem(name string) string {
 	return strings.Join(strings.FieldsFunc(name, unicode.IsDigit), "")
 }
 
-// claimCalls gives a single call, or the calls of a fan-out, their names in the history, and claims those names.
+// claimCalls renames a single call, or the calls of a fan-out, to their names in the history, and
+// claims those names.
 func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -53,7 +56,8 @@ func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 
 func (h *history) recordedName(name string) string { return cmp.Or(h.recordedNames[name], name) }
 
-// swapNames gives the handler's call an unclaimed recorded name, whose owner gets the call's former name.
+// swapNames maps the handler's call name to recorded, which must be unclaimed. The call that was
+// mapped to recorded gets the history name that name had before.
 func (h *history) swapNames(name, recorded string) {
 	owner := cmp.Or(h.handlerNames[recorded], recorded)
 	vacated := h.recordedName(name)
@@ -63,7 +67,8 @@ func (h *history) swapNames(name, recorded string) {
 	mapPut(&h.handlerNames, recorded, name)
 }
 
-// matchFanOut finds the recorded call for each input that has moved. The other inputs get the remaining names.
+// matchFanOut matches each input that has changed its position in a fan-out with the call that is
+// recorded with that input. The other inputs get the remaining names.
 func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	var moved []*taskraftv1.Park
 	unmatched := make(map[uint64][]string) // recorded names by digest
@@ -94,8 +99,9 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	}
 }
 
-// matchSibling finds the recorded call for a single call whose input has moved. It ignores calls that were started at
-// another time: in a sequential loop, a timestamp in an input can have advanced to the timestamp of a later call.
+// matchSibling matches a single call whose input has changed with a call that is recorded with that
+// input. It ignores calls that were started at a different time, because in a sequential loop a
+// timestamp in an input can have advanced to the timestamp of a later call.
 func (h *history) matchSibling(p *taskraftv1.Park) {
 	own := h.recordedName(p.GetName())
 	if digest := h.inputDigests[own]; digest == 0 || digest == p.GetInputDigest() || h.claimed[callID(own)] {
@@ -122,7 +128,7 @@ func (h *history) indexSiblings() {
 		h.siblings[key] = append(h.siblings[key], name)
 	}
 	for _, names := range h.siblings {
-		slices.Sort(names) // so that equal replays match alike
+		slices.Sort(names) // makes the matching independent of map order
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 var echoChild = task.Define[string, string]("echo")
 
-// callPattern starts a child for each input, and returns their results.
+// callPattern starts a child task for each input, and returns their results.
 type callPattern func(ctx context.Context, inputs []string) ([]string, error)
 
 func callInFanOut(ctx context.Context, inputs []string) ([]string, error) {
@@ -48,7 +48,7 @@ func callSequentially(names ...string) callPattern {
 func TestCallsMatchChangedInputs(t *testing.T) {
 	for name, tt := range map[string]struct {
 		form            callPattern
-		runs            []string // the inputs of each attempt; the last are for all later attempts
+		runs            []string // the inputs of each attempt; the last entry also applies to all later attempts
 		result, started string
 	}{
 		"a fan-out in another order":       {callInFanOut, []string{"a b b c d", "d b c a b"}, "d b c a b", "a b b c d"},

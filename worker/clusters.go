@@ -12,14 +12,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// homeCluster is the cluster of a worker that follows a map.
+// homeCluster identifies the cluster that a worker serves within a cluster map. It is nil if
+// Config.Clusters is not set.
 type homeCluster struct {
 	cluster    string
 	clusterMap *clustermap.Map
 }
 
-// runClusters runs one worker for each cluster that has queues of cfg. They share the slots. When one
-// of them cannot go on, the others drain, too: whoever starts the process again should learn of it.
+// runClusters runs one worker for each cluster that has any of the queues in cfg. The workers share
+// the slots. If one of them stops, the others drain too, so that the process exits and its
+// supervisor notices the failure.
 func runClusters(ctx context.Context, cfg Config, bootID string) error {
 	clusterMap, err := clustermap.Read(cfg.Clusters)
 	if err != nil {
@@ -63,7 +65,8 @@ func runClusters(ctx context.Context, cfg Config, bootID string) error {
 	return errors.Join(errs...)
 }
 
-// prepareForClusters prepares a worker for several clusters, and refuses what it can only have in one.
+// prepareForClusters rejects the options that work only with a single cluster, and serializes the
+// calls of OnOutcome. It does nothing for fewer than two clusters.
 func (c *Config) prepareForClusters(clusters int) error {
 	switch {
 	case clusters < 2:
@@ -93,8 +96,9 @@ func (h *homeCluster) name() string {
 	return h.cluster
 }
 
-// checkSameCluster refuses tasks that belong to another cluster: the masters submit them together with
-// what this one does.
+// checkSameCluster returns an error if the queue of a follow-up or child task is in another
+// cluster. The masters submit such tasks together with a change of the running task, which cannot
+// span clusters.
 func (h *homeCluster) checkSameCluster(specs ...*taskraftv1.TaskSpec) error {
 	if h == nil {
 		return nil

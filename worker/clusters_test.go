@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// writeTwoClusterMap writes a map of the clusters a and b, each with a queue of its name.
+// writeTwoClusterMap writes a cluster map with the clusters a and b. The queue "b" is in b, "both"
+// is in both, and all other queues are in a.
 func writeTwoClusterMap(t *testing.T, a, b []string) (file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "clusters.json")
@@ -94,7 +95,8 @@ func TestWorkerServesSeveralClusters(t *testing.T) {
 	}
 }
 
-// What follows a task is in the log entry of its completion, and so in its cluster.
+// Follow-ups and child tasks are submitted in a log entry of their parent's cluster, so their
+// queues must be in that cluster.
 func TestFollowUpsAndChildrenStayInTheirCluster(t *testing.T) {
 	a, b := tasktest.Start(t), tasktest.Start(t)
 	startWorker(t, worker.Config{

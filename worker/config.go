@@ -20,13 +20,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxSlots is the table's limit per session.
+// maxSlots is the most slots that the state machine allows for one session.
 const maxSlots = 4096
 
 // Queue names a queue that the worker serves.
 type Queue struct {
 	Name   string
-	Weight int // 0 means 1
+	Weight int // relative to the worker's other queues, from 1 to 1000; 0 means 1
 }
 
 // Settled is a master's response to the report of one attempt.
@@ -86,10 +86,12 @@ type Config struct {
 	// Slots is the worker's concurrency: the number of handlers that run at the same time, at most
 	// 4096. The default is one per CPU.
 	Slots int
-	// MaxKept is how many handlers of workflows stay alive while their tasks are suspended, so that they need no
-	// replay. They occupy no slot. Zero means 1,000, and a negative number none.
+	// MaxKept limits how many workflow handlers stay alive while their tasks are suspended. Such a
+	// kept handler occupies no slot, and continues without a replay when its task wakes. Zero means
+	// 1,000, and a negative number turns keeping off.
 	MaxKept int
-	// MaxKeptBytes limits the total size of their payloads and histories. Zero means 64 MiB.
+	// MaxKeptBytes limits the total size of the payloads and histories of kept handlers. Zero means
+	// 64 MiB.
 	MaxKeptBytes int
 	// Labels describe the worker. Tasks and broadcasts can require them for routing.
 	Labels map[string]string
@@ -123,9 +125,10 @@ type Config struct {
 	// after it has seen at least one task.
 	ExitWhenDone bool
 
-	// MaxResult is the masters' --max-result, at most 1 MiB. Zero means their default of 64 KiB.
-	// Below feature level 5, a larger result makes its task DEAD. From that level on, results
-	// have up to 16 MiB, and you need to set it only if the masters have less than the default.
+	// MaxResult should match the masters' --max-result, and is at most 1 MiB. Zero means their
+	// default of 64 KiB. Below feature level 5, a larger result makes its task DEAD. From that
+	// level on, results can have up to 16 MiB, and you need to set MaxResult only if the masters'
+	// limit is below the default.
 	MaxResult int
 
 	// OnOutcome is called, one call at a time, for every report that a master has responded to. It
@@ -159,7 +162,7 @@ func DefaultConfig() Config {
 
 // Format implements fmt.Formatter. It prints the token's id in place of the token.
 func (c Config) Format(s fmt.State, verb rune) {
-	type config Config // without this method
+	type config Config // has no Format method, which avoids infinite recursion
 	c.Token = leaderconn.RedactToken(c.Token)
 	fmt.Fprintf(s, fmt.FormatString(s, verb), config(c))
 }
@@ -167,8 +170,8 @@ func (c Config) Format(s fmt.State, verb rune) {
 // LogValue implements slog.LogValuer. It logs the token's id in place of the token.
 func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
 
-// setDefaultsAndValidate fills in what has a default and checks the rest. All problems are
-// returned at once.
+// setDefaultsAndValidate fills in the defaults, validates the configuration, and wraps the handlers
+// in the middleware. The returned error lists all problems.
 func (c *Config) setDefaultsAndValidate(bootID string) error {
 	d := DefaultConfig()
 	if c.ID == "" {
@@ -270,7 +273,7 @@ func (c *Config) applyMiddleware() {
 	}
 }
 
-// defaultWorkerID makes a worker id from the host's name and the boot id.
+// defaultWorkerID builds a worker id from the host name and a prefix of the boot id.
 func defaultWorkerID(bootID string) string {
 	host, err := os.Hostname()
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 )
 
-// A worker that was given the HTTP port ends and says so, instead of trying for ever.
+// A worker that is given an HTTP port by mistake exits with an explanation, instead of retrying
+// forever.
 func TestRunFailsIfNoAddressIsAMaster(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)

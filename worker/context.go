@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 )
 
-// taskContext is a handler's context. The real one, with its timer, is made only
-// when the handler uses it: short handlers never pay for it.
+// taskContext is a handler's context. It creates the underlying cancellable context and its timer
+// on first use, so that short handlers that ignore their context do not pay for them.
 type taskContext struct {
 	base    context.Context
 	attempt *attempt
@@ -20,9 +20,10 @@ type taskContext struct {
 	inner     context.Context
 	cancel    context.CancelCauseFunc
 	stopTimer func() // may be nil
-	cause     error  // why it ended, if it did before it was made
+	cause     error  // the first cause passed to cancelWith, even before inner exists
 }
 
+// materialize returns the underlying context, and creates it on the first call.
 func (c *taskContext) materialize() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -37,8 +38,8 @@ func (c *taskContext) materialize() context.Context {
 	return c.inner
 }
 
-// cancelWith cancels the context; the first cause stays. A nil cause is that its handler
-// returned.
+// cancelWith cancels the context. Only the first cause is recorded. A nil cause means that the
+// handler has returned, and is recorded as context.Canceled.
 func (c *taskContext) cancelWith(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,7 +57,7 @@ func (c *taskContext) cancelWith(cause error) {
 	}
 }
 
-// cancelCause returns the cause of end, nil while it was not called.
+// cancelCause returns the cause that cancelWith has recorded, or nil if it has not been called.
 func (c *taskContext) cancelCause() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +72,8 @@ func (c *taskContext) Done() <-chan struct{} {
 	return c.materialize().Done()
 }
 
-// Value is also called by every context that was derived from this one.
+// Value implements context.Context. Lookups in derived contexts reach it too, so it answers for
+// this package's own keys without creating the underlying context.
 func (c *taskContext) Value(key any) any {
 	switch key.(type) {
 	case attemptKey:
@@ -83,8 +85,9 @@ func (c *taskContext) Value(key any) any {
 	return c.materialize().Value(key)
 }
 
-// keptContext is the context of a kept handler. It has the deadline of the handler's latest attempt, and ends with
-// that attempt, unless that was suspended.
+// keptContext is the context of a kept handler, and spans several attempts. It has the deadline of
+// the handler's latest attempt, and is cancelled together with that attempt, unless the attempt
+// finished by suspending the task.
 type keptContext struct {
 	base    context.Context
 	handler *keptHandler
@@ -93,7 +96,7 @@ type keptContext struct {
 
 func (c *keptContext) Deadline() (time.Time, bool) {
 	a := c.handler.attempt.Load()
-	if a.ctx.cancelCause() == context.Canceled { // between two attempts, a passed deadline would fail all network calls
+	if a.ctx.cancelCause() == context.Canceled { // between attempts, an expired deadline would fail all network calls
 		return time.Time{}, false
 	}
 	return a.ctx.Deadline()
@@ -114,7 +117,7 @@ func (c *keptContext) Value(key any) any {
 	if key == (keptKey{}) {
 		return c.handler
 	}
-	if key == (attemptKey{}) || c.Err() != nil { // context.Cause looks here too
+	if key == (attemptKey{}) || c.Err() != nil { // context.Cause also uses Value
 		return c.handler.attempt.Load().ctx.Value(key)
 	}
 	return c.base.Value(key)
@@ -122,13 +125,16 @@ func (c *keptContext) Value(key any) any {
 
 type keptKey struct{}
 
-// keptHandlerFrom returns nil unless the handler of ctx can outlive its attempt.
+// keptHandlerFrom returns the keptHandler that owns ctx, or nil if the handler cannot outlive its
+// attempt.
 func keptHandlerFrom(ctx context.Context) *keptHandler {
 	k, _ := ctx.Value(keptKey{}).(*keptHandler)
 	return k
 }
 
-// handlerContext returns the context with which the worker has called the handler of ctx.
+// handlerContext returns the worker's root context for the handler that owns ctx, without any
+// deadline or cancellation that the handler has added. For a kept handler, that context spans
+// attempts.
 func handlerContext(ctx context.Context) context.Context {
 	if k := keptHandlerFrom(ctx); k != nil {
 		return k.ctx
@@ -136,7 +142,7 @@ func handlerContext(ctx context.Context) context.Context {
 	return &attemptFrom(ctx).ctx
 }
 
-// attemptKey leads from a handler's context to its attempt.
+// attemptKey is the context key for the handler's current attempt.
 type attemptKey = handlerinfo.AttemptKey
 
 // IsOfTask implements handlerinfo.Attempt.
@@ -144,6 +150,7 @@ func (a *attempt) IsOfTask(cluster string, id uint64) bool {
 	return a.task.ID == id && a.task.Cluster == cluster
 }
 
+// attemptFrom returns the current attempt of the handler that owns ctx, or nil outside a handler.
 func attemptFrom(ctx context.Context) *attempt {
 	a, _ := ctx.Value(attemptKey{}).(*attempt)
 	return a

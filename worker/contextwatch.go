@@ -9,22 +9,25 @@ import (
 	"sync/atomic"
 )
 
-// A handler's context ends when the handler returns ErrParked. That cancels the I/O of goroutines that it has not waited
-// for, and they never ask for their next step. Their use of the context is the only trace that they leave.
+// A handler's context is cancelled when the handler returns ErrParked. That aborts the I/O of any
+// goroutines that the handler has not waited for, so they never reach their next step. The worker
+// can detect such goroutines only by their use of the context.
 
-// maxWatchedUses is how many uses of a context are examined after the handler's start and after each operation. Each
-// costs a walk of the stack.
+// maxWatchedUses limits how many uses of a context are inspected after the handler starts, and
+// again after each operation. Each inspection walks the stack.
 const maxWatchedUses = 32
 
 var packagePrefix = reflect.TypeFor[Task]().PkgPath() + "."
 
-// contextWatch notices that a goroutine of a handler, other than the first, uses its context outside steps and waits.
+// contextWatch detects that a goroutine which the handler has started uses the handler's context
+// outside steps and waits.
 type contextWatch struct {
 	uses                 atomic.Int32
 	usedByOtherGoroutine atomic.Bool
 }
 
-// observeUse is called directly by a method of ctx.
+// observeUse records a use of ctx. It must be called directly from a method of ctx, because
+// isPackageOnStack skips a fixed number of frames.
 func (w *contextWatch) observeUse(ctx context.Context) {
 	if w.usedByOtherGoroutine.Load() || w.uses.Load() >= maxWatchedUses {
 		return
@@ -39,9 +42,10 @@ func (w *contextWatch) observeUse(ctx context.Context) {
 	}
 }
 
-// isPackageOnStack reports whether a function of this package has led to the call of the context's method.
+// isPackageOnStack reports whether a function of this package is among the callers of the context's
+// method. That is true in the handler's root goroutine, and inside steps and waits.
 func isPackageOnStack() bool {
-	const ownFrames = 4 // runtime.Callers, this function, observeUse and the method
+	const ownFrames = 4 // runtime.Callers, this function, observeUse and the context's method
 	var callers [64]uintptr
 	for skip := ownFrames; ; skip += len(callers) {
 		n := runtime.Callers(skip, callers[:])
@@ -56,7 +60,7 @@ func isPackageOnStack() bool {
 	}
 }
 
-// contextWatchFrom returns the watch of the handler that has this context.
+// contextWatchFrom returns the contextWatch of the handler that owns ctx.
 func contextWatchFrom(ctx context.Context) *contextWatch {
 	if k := keptHandlerFrom(ctx); k != nil {
 		return &k.watch
@@ -64,7 +68,8 @@ func contextWatchFrom(ctx context.Context) *contextWatch {
 	return &attemptFrom(ctx).ctx.watch
 }
 
-// withContextWatch makes a context that the worker has derived for a handler report its uses, as a taskContext does.
+// withContextWatch wraps a context that the worker has derived for a handler, so that it reports
+// its uses to the contextWatch as a taskContext does.
 func withContextWatch(ctx context.Context) context.Context {
 	if attemptFrom(ctx) == nil {
 		return ctx
@@ -84,15 +89,15 @@ func (c *watchedContext) Done() <-chan struct{} {
 
 func (c *watchedContext) Value(key any) any {
 	switch key.(type) {
-	case attemptKey, keptKey, operationKey, sagaKey, timeoutKey: // frequent, and never the handler's own
+	case attemptKey, keptKey, operationKey, sagaKey, timeoutKey: // frequent lookups, which only this package makes
 	default:
 		c.watch.observeUse(c)
 	}
 	return c.Context.Value(key)
 }
 
-// operationContext is the context inside an operation. Its methods put this package on the stack, so the goroutines of a
-// step do not count for a contextWatch.
+// operationContext is the context inside an operation. Its methods put this package on the stack,
+// so a contextWatch ignores the goroutines that a step starts.
 type operationContext struct {
 	context.Context
 	op *operation

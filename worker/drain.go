@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// drain hands back what has not begun, now and from now on.
+// drain releases the attempts that have not started, and makes the table release all future
+// assignments.
 func (t *attemptTable) drain() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -14,7 +15,7 @@ func (t *attemptTable) drain() {
 	t.announceSlotState()
 }
 
-// releaseQueued hands back what has not begun. Called with mu held.
+// releaseQueued releases the attempts that are waiting for a slot. The caller must hold t.mu.
 func (t *attemptTable) releaseQueued() {
 	for _, p := range []*slotPool{&t.pool, &t.broadcastPool} {
 		for _, a := range p.queue {
@@ -24,7 +25,7 @@ func (t *attemptTable) releaseQueued() {
 	}
 }
 
-// cancelRunning ends the contexts of all running handlers.
+// cancelRunning cancels the contexts of all running handlers.
 func (t *attemptTable) cancelRunning(cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -35,7 +36,7 @@ func (t *attemptTable) cancelRunning(cause error) {
 	}
 }
 
-// releaseRunning hands back what still runs and returns how many there were.
+// releaseRunning releases the attempts whose handlers are still running, and returns their number.
 func (t *attemptTable) releaseRunning() (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +49,8 @@ func (t *attemptTable) releaseRunning() (n int) {
 	return n
 }
 
-// stopTimers ends what would act on a closed table. Called with mu held.
+// stopTimers stops the timers that would otherwise fire after the table is closed. The caller must
+// hold t.mu.
 func (t *attemptTable) stopTimers() {
 	for _, timer := range []*time.Timer{t.slotWaitTimer, t.resumeTimer, t.repairs.timer} {
 		if timer != nil {
@@ -57,7 +59,8 @@ func (t *attemptTable) stopTimers() {
 	}
 }
 
-// closeAndNotify closes a channel by which the worker leaves, and has all who wait look at it.
+// closeAndNotify closes c, which signals a stage of the worker's shutdown, and makes the callers of
+// waitUntil check their conditions again.
 func (t *attemptTable) closeAndNotify(c chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -65,12 +68,15 @@ func (t *attemptTable) closeAndNotify(c chan struct{}) {
 	t.notifyWaiters()
 }
 
-// isIdle, hasOnlyStuck and settled are conditions for wait.
+// isIdle, hasOnlyStuck and isEmpty are conditions for waitUntil. They report, respectively, that no
+// attempt is queued or running, that only stuck handlers are running, and that the outcomes of all
+// attempts have arrived.
 func (t *attemptTable) isIdle() bool       { return t.active == 0 }
 func (t *attemptTable) hasOnlyStuck() bool { return t.active <= len(t.stuck) }
 func (t *attemptTable) isEmpty() bool      { return len(t.held) == 0 }
 
-// waitUntil waits until cond, which is called with mu held, is true, or ctx ends.
+// waitUntil blocks until cond returns true or ctx is done, and reports whether cond was met. It
+// calls cond with t.mu held.
 func (t *attemptTable) waitUntil(ctx context.Context, cond func() bool) bool {
 	for {
 		t.mu.Lock()
@@ -91,6 +97,8 @@ func (t *attemptTable) waitUntil(ctx context.Context, cond func() bool) bool {
 	}
 }
 
+// notifyWaiters makes the callers of waitUntil check their conditions again. The caller must hold
+// t.mu.
 func (t *attemptTable) notifyWaiters() {
 	if t.changed != nil {
 		close(t.changed)

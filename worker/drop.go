@@ -11,25 +11,28 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ErrParked is returned by the waits of a handler whose task is being suspended. The handler should return it, and runs
-// again when one of its waits has ended.
+// ErrParked is returned by the waits of a handler whose task is being suspended. The handler should
+// return it. The handler runs again when one of its waits has finished.
 //
-// It is no failure, so the handler's error handling has no durable effect: further steps and waits return ErrParked
-// too, unless the handler has tested for it with errors.Is.
+// ErrParked is not a failure. So that the handler's ordinary error handling has no durable effects,
+// all further steps and waits return ErrParked too, unless the handler has checked for it with
+// errors.Is.
 var ErrParked = errors.New("the task is suspended, and its handler will run again later")
 
-// parkError is an ErrParked.
+// parkError is the concrete error that wraps ErrParked.
 type parkError struct {
-	name         string              // of a wait
-	dropped      *history            // nil if only one branch ends
-	restart      *taskraftv1.Restart // instead of waiting
-	largePayload bool                // the restart's payload has to be a blob
+	name         string              // name of the wait or step
+	dropped      *history            // the dropped handler's history; nil if only one branch is parked
+	restart      *taskraftv1.Restart // if set, the task restarts instead of waiting
+	largePayload bool                // the restart's payload has to be uploaded as a blob
 }
 
 func (e *parkError) Error() string { return ErrParked.Error() + ": " + e.name }
 func (e *parkError) Unwrap() error { return ErrParked }
 
-// Is notes that the handler knows what the error means. This package therefore uses isParked instead of errors.Is.
+// Is has a side effect: a check for ErrParked shows that the calling goroutine understands the
+// error, so the goroutine may start further steps and waits. This package therefore uses isParked
+// instead of errors.Is. Is always returns false, and errors.Is finds ErrParked through Unwrap.
 func (e *parkError) Is(target error) bool {
 	if h := e.dropped; h != nil && target == ErrParked {
 		h.mu.Lock()
@@ -39,7 +42,8 @@ func (e *parkError) Is(target error) bool {
 	return false
 }
 
-// isParked reports whether err is an ErrParked, even one that was wrapped with %v.
+// isParked reports whether err is a parkError, even if it was wrapped with %v and only its text
+// remains.
 func isParked(err error) bool {
 	if _, ok := errors.AsType[*parkError](err); ok || err == nil {
 		return ok
@@ -47,40 +51,46 @@ func isParked(err error) bool {
 	return !isRecordedFailure(err) && strings.Contains(err.Error(), ErrParked.Error()+": ")
 }
 
-// isRecordedFailure reports whether err has a failure that every replay gets too.
+// isRecordedFailure reports whether err wraps a failure that is recorded in the history, so that
+// every replay gets it too.
 func isRecordedFailure(err error) bool {
 	_, isCallError := errors.AsType[*CallError](err)
 	_, isStepError := errors.AsType[*StepError](err)
 	return isCallError || isStepError || errors.Is(err, ErrNotInTime)
 }
 
-// branchState is what a goroutine of a dropped handler knows.
+// branchState records how one goroutine of a dropped handler has encountered ErrParked.
 type branchState uint8
 
 const (
-	branchUnknown branchState = iota // it may have been busy outside steps, or have learnt of an ErrParked from another
-	branchParked                     // it has got an ErrParked
-	branchAllowed                    // it has tested for that error
+	// it may have been busy outside steps, or have received ErrParked from another goroutine
+	branchUnknown branchState = iota
+	branchParked              // a step or wait has returned ErrParked to it
+	branchAllowed             // it has checked for ErrParked with errors.Is, and may continue
 )
 
-// dropState is the part of a history that concerns a dropped handler. It is guarded by history.mu.
+// dropState is the part of a history that tracks a dropped handler. A handler is dropped when it is
+// blocked in waits and is not kept: its waits return ErrParked, so that it returns and the task can
+// be suspended. dropState is guarded by history.mu.
 type dropState struct {
 	dropped           bool
 	branches          map[goroutineID]branchState
-	allowAll          bool              // unknown branches may continue
-	parkedContexts    []context.Context // of the waits that have returned ErrParked
-	firstRejectedStep string            // the first step that was not started
-	overdueTimer      *time.Timer       // for warnIfOverdue
+	allowAll          bool              // branches in the state branchUnknown may continue too
+	parkedContexts    []context.Context // contexts of the waits that have returned ErrParked
+	firstRejectedStep string            // the first step that admitStep did not start
+	overdueTimer      *time.Timer       // calls warnIfOverdue
 
-	idleBeforeDrop time.Duration // before the drop
-	quietSince     time.Time     // the drop, or the end of a step that was running then
-	hasLateBranch  bool          // an unknown branch had more to do
-	maxLag         time.Duration // the longest time from quietSince until that showed
-	hasLateFailure bool          // such a branch has got a recorded failure
-	onLate         func()        // for a goroutine that outlives the handler
+	idleBeforeDrop time.Duration // how long the handler had been idle when it was dropped
+	quietSince     time.Time     // time of the drop, or the end of a step that was running then
+	hasLateBranch  bool          // an unknown branch still had work to do after the drop
+	maxLag         time.Duration // the longest delay from quietSince until a late branch appeared
+	hasLateFailure bool          // a late branch has received a recorded failure
+	// onLate is nil until the handler has returned. It is called if a goroutine that outlives the
+	// handler becomes the first late branch.
+	onLate func()
 }
 
-// drop makes all waits return ErrParked, from now on. Called with mu held.
+// drop makes all current and future waits return ErrParked. The caller must hold h.mu.
 func (h *history) drop() {
 	if h.dropped {
 		return
@@ -90,14 +100,15 @@ func (h *history) drop() {
 	if h.busyCount == 0 {
 		h.idleBeforeDrop = time.Since(h.lastActive)
 	}
-	h.allowAll = len(h.hiddenErrors) > 0 || (h.plan.failing && h.sawFailure) // its error handling has a real error
+	h.allowAll = len(h.hiddenErrors) > 0 || (h.plan.failing && h.sawFailure) // the handler has a real error to handle
 	h.wakeAll()
 	if h.idleTimer != nil {
 		h.idleTimer.Stop()
 	}
 }
 
-// allowBranch lets a goroutine of a dropped handler continue. The first goroutine speaks for all. Called with mu held.
+// allowBranch lets a goroutine of a dropped handler continue. Allowing the root goroutine also
+// allows all unknown branches. The caller must hold h.mu.
 func (h *history) allowBranch(caller goroutineID) {
 	if h.dropped {
 		mapPut(&h.branches, caller, branchAllowed)
@@ -105,7 +116,8 @@ func (h *history) allowBranch(caller goroutineID) {
 	}
 }
 
-// parkBranch returns the error of a dropped handler's wait. Called with mu held.
+// parkBranch marks the calling goroutine of a dropped handler as parked, and returns the error for
+// its wait. The caller must hold h.mu.
 func (h *history) parkBranch(ctx context.Context, caller goroutineID, name string) error {
 	mapPut(&h.branches, caller, branchParked)
 	h.parkedContexts = append(h.parkedContexts, ctx)
@@ -115,7 +127,8 @@ func (h *history) parkBranch(ctx context.Context, caller goroutineID, name strin
 	return &parkError{name: name, dropped: h}
 }
 
-// admit returns ErrParked if the handler is dropped, and the calling goroutine may not begin anything. Called with mu held.
+// admit decides whether the calling goroutine may start a step or a wait. It returns ErrParked if
+// the handler is dropped and the goroutine is not allowed to continue. The caller must hold h.mu.
 func (h *history) admit(ctx context.Context, name string) error {
 	if !h.dropped {
 		return nil
@@ -134,7 +147,7 @@ func (h *history) admit(ctx context.Context, name string) error {
 	return h.parkBranch(ctx, caller, name)
 }
 
-// admitStep is admit for the function of a step.
+// admitStep is like admit, but decides whether a step's function may be called. It acquires h.mu.
 func (h *history) admitStep(ctx context.Context, name string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -147,7 +160,8 @@ func (h *history) admitStep(ctx context.Context, name string) error {
 	return err
 }
 
-// recordLateBranch is called with mu held.
+// recordLateBranch records that a goroutine still had work to do after the drop, and how late it
+// was. The caller must hold h.mu.
 func (h *history) recordLateBranch() {
 	if h.onLate != nil && !h.hasLateBranch {
 		h.onLate()
@@ -156,7 +170,8 @@ func (h *history) recordLateBranch() {
 	h.maxLag = max(h.maxLag, time.Since(h.quietSince))
 }
 
-// recordBackgroundWork is for a goroutine that is busy outside steps. It is late if the handler has already returned.
+// recordBackgroundWork is called when a goroutine is found to be busy outside steps. The goroutine
+// counts as a late branch if the handler has already returned.
 func (h *history) recordBackgroundWork() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -165,7 +180,8 @@ func (h *history) recordBackgroundWork() {
 	}
 }
 
-// warnIfOverdue explains a slot that a dropped handler does not free.
+// warnIfOverdue writes a warning to the task's output if a dropped handler has not returned, and so
+// still occupies its slot.
 func (h *history) warnIfOverdue(ctx context.Context, wait string) {
 	h.mu.Lock()
 	overdue := h.busyCount == 0 && !h.allowAll && h.onLate == nil
@@ -176,8 +192,8 @@ func (h *history) warnIfOverdue(ctx context.Context, wait string) {
 	}
 }
 
-// meansSuspension reports whether an error of the handler, which may be nil, only results from an ErrParked. Called with
-// mu held.
+// meansSuspension reports whether the handler's return value err, which may be nil, is only a
+// consequence of ErrParked. The caller must hold h.mu.
 func (h *history) meansSuspension(err error) bool {
 	if h.branches[rootGoroutine] == branchParked && (!h.concurrent || err == nil) {
 		return true
@@ -191,12 +207,14 @@ func (h *history) meansSuspension(err error) bool {
 	return isParked(err)
 }
 
-// wasCancelledByPark reports whether an errgroup has cancelled its other branches for an ErrParked. Called with mu held.
+// wasCancelledByPark reports whether the context of a parked wait was cancelled with ErrParked as
+// its cause, as happens when an errgroup cancels its other branches. The caller must hold h.mu.
 func (h *history) wasCancelledByPark() bool {
 	return slices.ContainsFunc(h.parkedContexts, func(ctx context.Context) bool { return isParked(context.Cause(ctx)) })
 }
 
-// warnAboutRejectedStep names the first step that a suspension has not started.
+// warnAboutRejectedStep writes to the task's output the name of the first step that was not started
+// because of the suspension.
 func (h *history) warnAboutRejectedStep(ctx context.Context) {
 	h.mu.Lock()
 	name := h.firstRejectedStep

@@ -22,7 +22,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// dropScenario is one task of a hand-written workflow, with its effects.
+// dropScenario records the effects of one task of a hand-written workflow.
 type dropScenario struct {
 	c    *client.Client
 	runs atomic.Int32
@@ -31,7 +31,8 @@ type dropScenario struct {
 	effects []string
 }
 
-// step has an effect, and sends the task a signal of the same name.
+// step runs a step that records its name as an effect, and sends the task a signal of the same
+// name.
 func (s *dropScenario) step(ctx context.Context, name string) error {
 	_, err := worker.Step(ctx, name, func(ctx context.Context) (int, error) {
 		s.mu.Lock()
@@ -42,7 +43,8 @@ func (s *dropScenario) step(ctx context.Context, name string) error {
 	return err
 }
 
-// askAfterIO uses its context as a network client does.
+// askAfterIO simulates I/O by using ctx as a network client does, and then runs the step "ask"
+// unless ctx is cancelled.
 func (s *dropScenario) askAfterIO(ctx context.Context) {
 	_ = httptrace.ContextClientTrace(ctx)
 	select {
@@ -75,8 +77,8 @@ func failingCharge(ctx context.Context) error {
 var droppedHandlerCases = map[string]struct {
 	handler func(context.Context, *dropScenario) error
 	effects string
-	failure string // a part of the task's error
-	level   uint32 // that it needs
+	failure string // a substring of the task's expected error
+	level   uint32 // the minimum feature level
 }{
 	"a deferred refund": {handler: func(ctx context.Context, s *dropScenario) (err error) {
 		defer s.refundOnError(ctx, &err)
@@ -337,7 +339,8 @@ func testSlowRerun(t *testing.T, maxKept int) {
 	}
 }
 
-// A token that the handler has fetched before its waits must not get older without limit.
+// A kept handler must eventually be replayed, so that a token that it fetched before its waits does
+// not age without limit.
 func TestSecondRunIsEventuallyReplayed(t *testing.T) {
 	worker.ShortenRerunLifetime(t)
 	m := tasktest.Start(t)
@@ -357,7 +360,7 @@ func TestSecondRunIsEventuallyReplayed(t *testing.T) {
 	}
 }
 
-// runFlow returns the result or error of a workflow, followed by its output.
+// runFlow runs handler as a workflow, and returns its result and error, followed by its output.
 func runFlow(t *testing.T, handler func(context.Context, int) (string, error)) string {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Handlers: task.Handlers(doubleChildRoute, task.Handle(flow, handler))})

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Middleware around all handlers of a worker.
+// This example wraps all handlers of a worker in middleware.
 func ExampleMiddleware() {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -37,7 +37,7 @@ func ExampleMiddleware() {
 	}
 	m.Work(worker.Config{
 		Middleware: []worker.Middleware{
-			worker.Log(log), // what ended, how, and how long it took
+			worker.Log(log), // logs each execution's result and duration
 			worker.Recover,  // so that Log sees panics, too
 			worker.Timeout(10 * time.Second),
 			counted,

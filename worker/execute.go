@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
-// execute runs one attempt.
+// execute runs one attempt, including any reruns of its handler, and returns its report.
 func (w *worker) execute(a *attempt) report {
 	r := w.runOrResume(a)
 	for r.rerun != nil {
@@ -38,15 +38,15 @@ func (w *worker) runOrResume(a *attempt) report {
 		k.cancel(nil)
 	}
 	switch {
-	case h.resumedFence != 0: // its next assignment has the whole history
+	case h.resumedFence != 0: // the history is partial, and the next assignment will have all of it
 		return releaseReport(&a.task)
-	case h.keepAdvice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may need its attempt while it unwinds
+	case h.keepAdvice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may still need its attempt after it is dropped
 		return w.runKept(a, h)
 	}
 	return w.runHandler(&a.ctx, a)
 }
 
-// runHandler is handle, in a span if there is a tracer.
+// runHandler calls handle, inside a span if the worker has a tracer.
 func (w *worker) runHandler(ctx context.Context, a *attempt) report {
 	if w.tracer == nil {
 		return w.handle(ctx, a)
@@ -54,7 +54,8 @@ func (w *worker) runHandler(ctx context.Context, a *attempt) report {
 	return w.executeTraced(ctx, a)
 }
 
-// handle runs the handler for one attempt. If the handler is kept, the report is for its last one.
+// handle calls the handler and converts its return or panic into a report. If the handler is kept,
+// the report belongs to the attempt in which the handler returns, which may be later than a.
 func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	t := &a.task
 	defer func() {
@@ -77,7 +78,8 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	return w.reportAfterReturn(ctx, res, err)
 }
 
-// reportAfterReturn returns the report of a handler that has returned.
+// reportAfterReturn builds the report for a handler that has returned res and err. For a workflow,
+// the report can also suspend the task or request a rerun.
 func (w *worker) reportAfterReturn(ctx context.Context, res Result, err error) report {
 	h := existingHistory(ctx)
 	if h == nil {
@@ -120,7 +122,8 @@ func (w *worker) reportAfterReturn(ctx context.Context, res Result, err error) r
 	return report{fail: failure}
 }
 
-// reportResult is reportAfterReturn for a success or a failure.
+// reportResult builds the report for a handler that has succeeded or failed, as opposed to being
+// suspended.
 func (w *worker) reportResult(ctx context.Context, res Result, err error) (r report) {
 	a := attemptFrom(ctx)
 	if err == nil {

@@ -11,28 +11,29 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxFailedTries is how many errors of steps a handler's run remembers.
+// maxFailedTries is how many failed tries of steps one run of a handler retains.
 const maxFailedTries = 16
 
-// errPanicked matches the error that stands for a handler's panic.
+// errPanicked is wrapped by the error that represents a handler's panic.
 var errPanicked = errors.New("panic")
 
 // stepTry is one call of a step's function.
 type stepTry struct {
 	name      string
-	outer     string // the step that it runs in, if any
+	outer     string // name of the enclosing step, if any
 	startTime time.Time
 	err       error
 }
 
-// stepTries remembers what the history does not record of a handler's tries, for its reports.
+// stepTries is the part of a history that holds details of tries which the masters do not record.
+// Reports use them to name the failed step and its duration. It is guarded by history.mu.
 type stepTries struct {
-	failedTries  []stepTry                // the latest is last
-	timedOutTry  stepTry                  // the oldest one that was running when the attempt timed out
-	tryDurations map[string]time.Duration // by step, until its try is recorded
+	failedTries  []stepTry                // oldest first
+	timedOutTry  stepTry                  // the oldest try that was running when the attempt timed out
+	tryDurations map[string]time.Duration // by step name, until the try is recorded
 }
 
-// callStep calls a step's function, and notes how that ends.
+// callStep calls a step's function, and records its duration and its error or panic.
 func (h *history) callStep(ctx context.Context, name string, fn func(context.Context) error) (err error) {
 	try := stepTry{name: name, startTime: time.Now(), err: errPanicked}
 	try.outer, _ = ctx.Value(stepNameKey{}).(string)
@@ -58,7 +59,7 @@ func (s *stepTries) finishTry(try stepTry, timedOut bool) {
 		return
 	}
 	for _, inner := range slices.Backward(s.failedTries) {
-		if inner.outer == try.name && errors.Is(try.err, inner.err) { // the outer step only passes the error on
+		if inner.outer == try.name && errors.Is(try.err, inner.err) { // the outer step only propagates the inner step's error
 			try.name, try.startTime = inner.name, inner.startTime
 			break
 		}
@@ -71,7 +72,8 @@ func (s *stepTries) removeFailure(name string) {
 	s.failedTries = slices.DeleteFunc(s.failedTries, func(try stepTry) bool { return try.name == name })
 }
 
-// setElapsed completes a step that is about to be recorded. Called with mu held.
+// setElapsed sets the duration of the last try in a step that is about to be recorded, and discards
+// the details of that try. The caller must hold history.mu.
 func (s *stepTries) setElapsed(step *taskraftv1.StepDone) {
 	if took, ran := s.tryDurations[step.GetName()]; ran {
 		step.Elapsed = durationpb.New(took)
@@ -80,7 +82,8 @@ func (s *stepTries) setElapsed(step *taskraftv1.StepDone) {
 	}
 }
 
-// setFailedStep adds to a failure the step in which the attempt has timed out, or else the one that has caused its error.
+// setFailedStep adds to f the step that was running when the attempt timed out or, if there is
+// none, the step that caused err.
 func (h *history) setFailedStep(f *taskraftv1.Failure, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -8,10 +8,12 @@ import (
 )
 
 const (
-	// A task that snoozes for less than shortSnoozeThreshold, snoozeWarningCount times in a row, gets a warning.
+	// The worker logs a warning when a task snoozes for less than shortSnoozeThreshold,
+	// snoozeWarningCount times in a row.
 	shortSnoozeThreshold = time.Second
 	snoozeWarningCount   = 20
-	// maxSnoozeCounts bounds snoozeCounter. A task that continues on another worker leaves its count behind.
+	// maxSnoozeCounts bounds the entries of a snoozeCounter. Without a bound, the entries of tasks
+	// that continue on other workers would leak.
 	maxSnoozeCounts = 10_000
 )
 
@@ -53,13 +55,15 @@ func (t *attemptTable) logFailure(a *attempt, r report) {
 		"queue", a.task.Queue, "kind", a.task.Kind, "err", err)
 }
 
-// hasTimedOut reports whether the attempt has run out of time, by the worker's clock or by that of the masters.
+// hasTimedOut reports whether the attempt has timed out, according to either the worker's clock or
+// the masters.
 func (a *attempt) hasTimedOut() bool {
 	deadline, limited := a.ctx.Deadline()
 	return (limited && time.Until(deadline) <= 0) || errors.Is(a.ctx.cancelCause(), ErrTimedOut)
 }
 
-// warnAboutSnoozeLoop warns once of a task that keeps snoozing briefly. Snoozes use no attempt, so such a loop never ends.
+// warnAboutSnoozeLoop counts a snooze, and logs one warning for a task that keeps snoozing briefly.
+// Snoozes use no attempt, so nothing else stops such a loop.
 func (t *attemptTable) warnAboutSnoozeLoop(a *attempt, delay time.Duration) {
 	if t.snoozes.record(a.task.ID, delay < shortSnoozeThreshold) == snoozeWarningCount {
 		t.log.Warn("task keeps snoozing for less than a second: pass Snooze a longer delay, or use SnoozeHeader",
@@ -73,7 +77,8 @@ type snoozeCounter struct {
 	counts map[uint64]int
 }
 
-// record notes a snooze, and returns the task's new count.
+// record counts a short snooze, or resets the count after a long one. It returns the task's new
+// count.
 func (c *snoozeCounter) record(task uint64, short bool) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,24 +17,24 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testTimeout is a deadline that only a broken build meets.
+// testTimeout is long enough that only a failing test reaches it.
 const testTimeout = 20 * time.Second
 
-// fakeMasters are fake masters whose side of the streams the test plays.
+// fakeMasters is a cluster of fake masters. The test drives the masters' side of each stream.
 type fakeMasters struct {
 	*leaderconntest.Cluster
 	t       *testing.T
 	streams chan *masterStream
 }
 
-// masterStream is the masters' end of one stream.
+// masterStream is the master's side of one stream.
 type masterStream struct {
 	t      *testing.T
 	master *leaderconntest.Master
 	s      leaderconntest.WorkStream
 	attach *taskraftv1.Attach
 	alive  chan struct{}                  // closed at the first message after the attach
-	in     chan *taskraftv1.WorkerMessage // closed at the end
+	in     chan *taskraftv1.WorkerMessage // closed when the stream closes
 	closed chan struct{}                  // closed after in
 	end    chan error
 }
@@ -73,7 +73,7 @@ func newFakeMasters(t *testing.T, n int) *fakeMasters {
 	return ms
 }
 
-// nextStream returns the next stream that a worker opened.
+// nextStream returns the next stream that a worker has opened.
 func (ms *fakeMasters) nextStream() *masterStream {
 	ms.t.Helper()
 	select {
@@ -85,9 +85,9 @@ func (ms *fakeMasters) nextStream() *masterStream {
 	}
 }
 
-// accept returns the next stream, attached and in use: a worker that tried a
-// master before it knew the leader has left that stream, and it may come late, when
-// that master leads.
+// accept attaches and returns the next stream that the worker actually uses. It skips abandoned
+// streams: a worker may try a master before it knows the leader, and that stream can arrive late,
+// when the master has become the leader.
 func (ms *fakeMasters) accept() *masterStream {
 	ms.t.Helper()
 	for {
@@ -123,7 +123,7 @@ func (sv *masterStream) send(m *taskraftv1.MasterMessage) {
 	}
 }
 
-// assign gives the worker tasks whose fences are 100 higher than their ids.
+// assign assigns tasks to the worker. The fence of each task is its id plus 100.
 func (sv *masterStream) assign(kind string, ids ...uint64) {
 	sv.t.Helper()
 	m := &taskraftv1.MasterMessage{}
@@ -136,8 +136,8 @@ func (sv *masterStream) assign(kind string, ids ...uint64) {
 	sv.send(m)
 }
 
-// recv returns the next message that is about more than a heartbeat, and answers
-// heartbeats.
+// recv returns the next message with a report, a change of the slots' state or a goodbye. It
+// acknowledges heartbeats while it waits.
 func (sv *masterStream) recv() *taskraftv1.WorkerMessage {
 	sv.t.Helper()
 	limit := time.After(testTimeout)
@@ -148,7 +148,7 @@ func (sv *masterStream) recv() *taskraftv1.WorkerMessage {
 				sv.t.Fatal("the stream ended")
 			}
 			if h := m.GetHeartbeat(); h != nil {
-				// Without effect when the worker has left since.
+				// This fails harmlessly if the worker has closed the stream.
 				_ = sv.s.Send(&taskraftv1.MasterMessage{Heartbeat: &taskraftv1.HeartbeatAck{Seq: h.GetSeq()}})
 			}
 			if len(m.GetCompletions())+len(m.GetFailures())+len(m.GetReleases()) > 0 || m.GetDraining() || m.GetStuck() != nil || m.GetGoodbye() {
@@ -160,12 +160,12 @@ func (sv *masterStream) recv() *taskraftv1.WorkerMessage {
 	}
 }
 
-// sentReport is what a worker reported of one task.
+// sentReport summarizes the worker's report for one task.
 type sentReport struct {
 	Task  uint64
 	Verb  Verb
 	Text  string // result, error or detail
-	Hints string // of a failure, or the reason of a hand-back
+	Hints string // the flags of a failure, or the reason of a release
 }
 
 func reportsIn(m *taskraftv1.WorkerMessage) (all []sentReport) {
@@ -194,8 +194,8 @@ func reportsIn(m *taskraftv1.WorkerMessage) (all []sentReport) {
 	return all
 }
 
-// collectReports collects what the worker reports of n tasks, in order of their ids. It
-// answers nothing.
+// collectReports waits for the reports of n tasks, and returns them sorted by task id. It sends no
+// outcomes.
 func (sv *masterStream) collectReports(n int) (all []sentReport) {
 	sv.t.Helper()
 	for len(all) < n {
@@ -214,7 +214,7 @@ func (sv *masterStream) sendOutcomes(o taskraftv1.Outcome, ids ...uint64) {
 	sv.send(m)
 }
 
-// awaitGoodbye waits for the worker's last message and ends the stream.
+// awaitGoodbye waits for the worker's goodbye, and then closes the stream.
 func (sv *masterStream) awaitGoodbye() {
 	sv.t.Helper()
 	for {
@@ -225,10 +225,10 @@ func (sv *masterStream) awaitGoodbye() {
 	}
 }
 
-// breakStream ends the stream as a broken connection does.
+// breakStream closes the stream with err, as a broken connection does.
 func (sv *masterStream) breakStream(err error) { sv.end <- err }
 
-// runningWorker is one worker.Run under test.
+// runningWorker is a call of Run under test.
 type runningWorker struct {
 	t       *testing.T
 	stop    context.CancelFunc
@@ -254,7 +254,7 @@ func startWorker(t *testing.T, ms *fakeMasters, cfg Config) *runningWorker {
 	return r
 }
 
-// awaitExit waits for Run to return.
+// awaitExit waits for Run to return, and returns its error.
 func (r *runningWorker) awaitExit() error {
 	r.t.Helper()
 	select {
@@ -266,7 +266,7 @@ func (r *runningWorker) awaitExit() error {
 	}
 }
 
-// stopCleanly drains an idle worker over sv and expects a clean end.
+// stopCleanly stops an idle worker, waits for its goodbye on sv, and expects Run to return nil.
 func (r *runningWorker) stopCleanly(sv *masterStream) {
 	r.t.Helper()
 	r.stop()

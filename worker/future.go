@@ -9,37 +9,37 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Future is a durable wait that has been started: a sleep, a signal, a child task, or all of
-// several. Start any number of them, and wait with [Future.Get] or [Select]. A Future is valid only
-// in the run of the handler that made it.
+// Future is a durable wait that has been started: a sleep, a signal, a child task, or a combination
+// of them from [All]. A handler can start any number of futures, and wait for them with
+// [Future.Get] or [Select]. A Future is valid only in the run of the handler that created it.
 type Future[T any] struct {
 	parts []*futurePart
-	err   error // why it could not be started
+	err   error // why the wait could not be started
 	read  func(context.Context) (T, error)
 }
 
 // Waitable is a [*Future] of any type.
 type Waitable interface {
-	// Cancel gives the wait up. See [Future.Cancel].
+	// Cancel abandons the wait. See [Future.Cancel].
 	Cancel()
 	waitParts() ([]*futurePart, error)
 }
 
-// futurePart is one wait of a Future. It is guarded by history.mu.
+// futurePart is a single wait within a Future. It is guarded by history.mu.
 type futurePart struct {
 	history   *history
 	park      *taskraftv1.Park
-	signal    *signalWait      // nil for the other kinds
-	done      *taskraftv1.Step // nil until the handler has got it
+	signal    *signalWait      // nil unless the wait is for a signal
+	done      *taskraftv1.Step // the step that finished the wait; nil until the handler has received it
 	position  int
 	cancelled bool
-	awaited   bool // a goroutine is blocked for it
+	awaited   bool // a goroutine is blocked on this wait
 }
 
 // FailedFuture returns a Future that could not be started. Get and [Select] return err.
 func FailedFuture[T any](err error) *Future[T] { return &Future[T]{err: err} }
 
-// newFuture returns the Future of the step that ends a wait.
+// newFuture returns a Future for the wait p. Its result is the step that finishes the wait.
 func (h *history) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
 	part := &futurePart{history: h, park: p}
 	return &Future[*taskraftv1.Step]{parts: []*futurePart{part}, read: func(context.Context) (*taskraftv1.Step, error) {
@@ -54,8 +54,8 @@ func (h *history) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
 
 func (f *Future[T]) waitParts() ([]*futurePart, error) { return f.parts, f.err }
 
-// Get returns the result. If the wait has not ended, it blocks or returns [ErrParked], which the handler
-// must return. Get can be called repeatedly.
+// Get returns the result of the wait. If the wait has not finished, Get either blocks or returns
+// [ErrParked], which the handler must return. Get can be called repeatedly.
 func (f *Future[T]) Get(ctx context.Context) (value T, err error) {
 	if _, waitErr := selectAndRead(ctx, []Waitable{f}, func(ctx context.Context) { value, err = f.read(ctx) }); waitErr != nil {
 		return value, waitErr
@@ -63,16 +63,20 @@ func (f *Future[T]) Get(ctx context.Context) (value T, err error) {
 	return value, err
 }
 
-// Cancel gives up a wait whose result the handler has not got, and Get then returns
-// context.Canceled. A child task is cancelled before the next step runs, which returns [ErrParked]
-// once for that, or else when the calling task is next suspended or finishes.
+// Cancel abandons a wait whose result the handler has not received. Get then returns
+// context.Canceled.
+//
+// A child task is cancelled before the handler's next step runs. This takes a brief suspension, so
+// that step returns [ErrParked] once. If no step follows, the child is cancelled when the calling
+// task is next suspended or finishes.
 func (f *Future[T]) Cancel() {
 	for _, p := range f.parts {
 		p.history.cancelPart(p)
 	}
 }
 
-// Then returns a Future whose result is that of f, converted. If f fails, convert is not called.
+// Then returns a Future whose result is convert applied to the result of f. If f fails, convert is
+// not called and the returned Future has the same error.
 func Then[T, U any](f *Future[T], convert func(context.Context, T) (U, error)) *Future[U] {
 	return &Future[U]{parts: f.parts, err: f.err, read: func(ctx context.Context) (U, error) {
 		value, err := f.read(ctx)
@@ -83,8 +87,8 @@ func Then[T, U any](f *Future[T], convert func(context.Context, T) (U, error)) *
 	}}
 }
 
-// All returns a Future that ends when all of the futures have ended. Its result has their results
-// in order, with zero values for those that failed, and its error joins their errors.
+// All returns a Future that finishes when all of the futures have finished. Its result lists their
+// results in order, with zero values for the futures that failed, and its error joins their errors.
 func All[T any](futures ...*Future[T]) *Future[[]T] {
 	futures = slices.Clone(futures)
 	all := &Future[[]T]{read: func(ctx context.Context) ([]T, error) {

@@ -20,7 +20,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// The forms that only Go has. e2e/workflows has the cases of all SDKs.
+// TestFutures covers the patterns that only the Go SDK has. e2e/workflows has the cases that all
+// SDKs share.
 func TestFutures(t *testing.T) {
 	priority := task.Define[int, int32]("priority")
 	var blips atomic.Int32
@@ -133,7 +134,8 @@ func TestSagaNeedsItsLevelBeforeAnyStep(t *testing.T) {
 	}
 }
 
-// A worker that shuts down does not compensate, even if a step takes the shutdown for a permanent error.
+// A worker that shuts down does not compensate, even if a step reports the shutdown as a permanent
+// error.
 func TestSagaIgnoresShutdown(t *testing.T) {
 	m := tasktest.Start(t)
 	var did effectCounter

@@ -22,7 +22,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// handlerNode is a generated part of a handler.
+// handlerNode is a node in the tree of a randomly generated handler. A leaf is a step or a wait,
+// and an inner node combines its children.
 type handlerNode struct {
 	kind, name string
 	children   []handlerNode
@@ -48,27 +49,30 @@ func (f handlerNode) killPoints() []string {
 	return all
 }
 
-// runMode is how a generated handler is run. Each has its own queue and worker.
+// runMode is a way to run a generated handler. Each mode has its own queue and worker.
 type runMode struct {
 	name    string
 	maxKept int
-	helpers bool // every part is called through a goroutine
+	helpers bool // every node is called in a goroutine of its own
 }
 
-// With room for two handlers, those of concurrent tasks evict each other at random.
+// In the mode "evicted", only two handlers can be kept, so those of concurrent tasks evict each
+// other at random.
 var runModes = []runMode{{name: "replayed", maxKept: -1}, {name: "kept", maxKept: 1000}, {name: "evicted", maxKept: 2}, {name: "helpers", maxKept: 1000, helpers: true}}
 
-// generatedTask is one task of a generated handler, whose run is ended once at a point.
+// generatedTask is one task that runs a generated handler. If killAt is set, the handler fails once
+// at that point.
 type generatedTask struct {
 	root handlerNode
 	c    *client.Client
 	mode runMode
-	// Without a kill, every error is a suspension, and its handling must have no effect.
+	// undisturbed is true if there is no kill. Every error is then a suspension, and handling it
+	// must have no effect.
 	undisturbed bool
 
 	mu       sync.Mutex
 	killAt   string
-	killed   bool // in this run
+	killed   bool // the current run has reached killAt
 	effects  []string
 	attempts int
 }
@@ -195,7 +199,8 @@ func (p *generatedTask) runChildren(ctx context.Context, f handlerNode) (_ []str
 	return got, errors.Join(err, g.Wait())
 }
 
-// startGeneratedRunner returns a function that runs a play as a task, and describes its result and effects.
+// startGeneratedRunner starts a master and the workers. The returned function runs a generatedTask,
+// and describes its result and effects.
 func startGeneratedRunner(t *testing.T) func(*generatedTask) string {
 	m := tasktest.Start(t)
 	var plays sync.Map
@@ -223,7 +228,7 @@ func startGeneratedRunner(t *testing.T) func(*generatedTask) string {
 	}
 }
 
-// expected returns the result and the effects of a form as ordinary Go code.
+// expected returns the result and the effects that f would have as ordinary Go code.
 func (f handlerNode) expected() (result string, effects []string) {
 	var got any
 	switch f.kind {

@@ -8,13 +8,15 @@ import (
 	"strconv"
 )
 
-// goroutineID identifies a branch of a handler. Branches often share one context, so nothing else tells them apart.
+// goroutineID identifies a branch of a handler, which is one of its goroutines. Branches often
+// share one context, so the context cannot distinguish them.
 type goroutineID uint64
 
-// rootGoroutine stands for the goroutine in which the worker has called the handler.
+// rootGoroutine is the id of the goroutine in which the worker called the handler.
 const rootGoroutine goroutineID = 0
 
-// handleEntry is the address of worker.handle. An initializer would refer to itself.
+// handleEntry is the entry address of worker.handle. It is set in init to avoid an initialization
+// cycle.
 var handleEntry uintptr
 
 func init() { handleEntry = reflect.ValueOf((*worker).handle).Pointer() }
@@ -35,7 +37,8 @@ func isHandleOnStack() bool {
 	}
 }
 
-// currentGoroutine numbers all but the root by the first line of a stack trace, "goroutine 17 [stageRunning]:". That is slow.
+// currentGoroutine returns the id of the calling goroutine. For any goroutine but the root, it
+// parses the id from the first line of a stack trace, "goroutine 17 [running]:", which is slow.
 func currentGoroutine() goroutineID {
 	if isHandleOnStack() {
 		return rootGoroutine

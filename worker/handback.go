@@ -6,23 +6,24 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const maxReleaseDetailBytes = 1 << 10 // bytes kept of the reason for which a task is handed back
+// maxReleaseDetailBytes limits the text that explains why a task is released.
+const maxReleaseDetailBytes = 1 << 10
 
 type cannotRunError struct {
 	error
-	repaired func() bool // nil: only a new connection ends the refusal
+	repaired func() bool // if nil, the worker receives such tasks again only after it reconnects
 }
 
 func (e cannotRunError) Unwrap() error { return e.error }
 
-// CannotRun marks an error that releases the task because this worker lacks something that the task
-// needs, such as a model, a device or an executable. The task goes to another worker without using
-// an attempt. This worker receives no more tasks of that kind, or with that command, until it
-// reconnects.
+// CannotRun wraps err so that the task is released because this worker lacks something that the
+// task needs, such as a model, a device or an executable. The task goes to another worker without
+// using an attempt. This worker receives no more tasks of that kind, or with that command, until it
+// reconnects. CannotRun returns nil if err is nil.
 func CannotRun(err error) error { return CannotRunUntil(err, nil) }
 
-// CannotRunUntil is [CannotRun] for a cause that can be repaired while the worker runs. The worker calls
-// repaired once a second, and receives such tasks again when it has returned true.
+// CannotRunUntil is like [CannotRun], for a cause that can be repaired while the worker runs. The
+// worker calls repaired once a second, and receives such tasks again after it has returned true.
 func CannotRunUntil(err error, repaired func() bool) error {
 	if err == nil {
 		return nil
@@ -30,7 +31,7 @@ func CannotRunUntil(err error, repaired func() bool) error {
 	return cannotRunError{err, repaired}
 }
 
-// IsCannotRun reports whether err is marked with CannotRun.
+// IsCannotRun reports whether err wraps an error from [CannotRun] or [CannotRunUntil].
 func IsCannotRun(err error) bool {
 	_, ok := errors.AsType[cannotRunError](err)
 	return ok
@@ -40,9 +41,11 @@ type elsewhereError struct{ error }
 
 func (e elsewhereError) Unwrap() error { return e.error }
 
-// Elsewhere marks an error whose cause may be this worker's machine, such as a missing mount. The task's retries then
-// avoid this worker while another one could run them. If the error is also [Permanent], the task is handed on without
-// using an attempt, and is DEAD only when no such worker is left. Below feature level 5 the mark has no effect.
+// Elsewhere wraps an error that may be caused by this worker's machine, such as a missing mount.
+// Retries of the task then avoid this worker as long as another worker could run them. If the error
+// is also [Permanent], the task moves to another worker without using an attempt, and becomes DEAD
+// only when no such worker remains. Elsewhere has no effect below feature level 5, and returns nil
+// if err is nil.
 func Elsewhere(err error) error {
 	if err == nil {
 		return nil
@@ -54,9 +57,10 @@ type unwellError struct{ error }
 
 func (e unwellError) Unwrap() error { return e.error }
 
-// Unwell marks an error that releases the task because this worker is temporarily unhealthy: it is
-// short of memory, processes, file descriptors or disk space. No attempt is used, unless this
-// happens to the same task several times in a row.
+// Unwell wraps err so that the task is released because this worker is temporarily unhealthy: it is
+// short of memory, processes, file descriptors or disk space. The worker pauses before it takes
+// more tasks. No attempt is used, unless this happens to the same task several times in a row.
+// Unwell returns nil if err is nil.
 func Unwell(err error) error {
 	if err == nil {
 		return nil
@@ -64,7 +68,7 @@ func Unwell(err error) error {
 	return unwellError{err}
 }
 
-// IsUnwell reports whether err is marked with Unwell.
+// IsUnwell reports whether err wraps an error from [Unwell].
 func IsUnwell(err error) bool {
 	_, ok := errors.AsType[unwellError](err)
 	return ok
@@ -74,10 +78,13 @@ type outageError struct{ error }
 
 func (e outageError) Unwrap() error { return e.error }
 
-// Outage marks an error that is caused by a service which all tasks need, such as a database that is
-// down. As with [Unwell], the task is released and this worker pauses, but no attempt is used however
-// long the outage lasts. Use it only if the task cannot be the cause. If it may be, also wrap a
-// [Snooze] error: the task then waits that long, and the worker tries other tasks after its pause.
+// Outage wraps an error that is caused by a service which all tasks need, such as a database that
+// is down. As with [Unwell], the task is released and this worker pauses, but no attempt is used
+// however long the outage lasts. Outage returns nil if err is nil.
+//
+// Use Outage by itself only if the task cannot be the cause of the error. If the task may be the
+// cause, make err wrap a [Snooze] error too. The task then waits for the snooze delay, and the
+// worker tries other tasks after its pause.
 func Outage(err error) error {
 	if err == nil {
 		return nil
@@ -85,7 +92,8 @@ func Outage(err error) error {
 	return outageError{err}
 }
 
-// releaseReason returns the reason for which err hands a task back, if it does.
+// releaseReason returns the reason with which err releases a task, or HANDBACK_REASON_UNSPECIFIED
+// if err has none.
 func releaseReason(err error) taskraftv1.HandbackReason {
 	switch {
 	case IsCannotRun(err):
@@ -96,12 +104,12 @@ func releaseReason(err error) taskraftv1.HandbackReason {
 	return taskraftv1.HandbackReason_HANDBACK_REASON_UNSPECIFIED
 }
 
-// maxCannotRunTasks bounds the tasks that a table remembers as handed back.
+// maxCannotRunTasks bounds the size of attemptTable.cannotRun.
 const maxCannotRunTasks = 1000
 
-// recordCannotRun notes that a task is handed back because this worker cannot run it. It
-// returns false when the masters ignore that: the same task would come back at once, again
-// and again.
+// recordCannotRun records that a task is being released because this worker cannot run it. It
+// returns false if the masters are known to ignore release reasons. The caller must then fail the
+// attempt, because the masters would reassign a released task to this worker in an endless loop.
 func (t *attemptTable) recordCannotRun(task uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -115,8 +123,9 @@ func (t *attemptTable) recordCannotRun(task uint64) bool {
 	return true
 }
 
-// detectIgnoredReasons looks at a task that is assigned. Masters of earlier versions know no
-// reasons: they assign a task again that was refused. Called with mu held.
+// detectIgnoredReasons is called for each assigned task. If this worker has released the task with
+// CANNOT_RUN before, it concludes that the masters are of an earlier version that ignores release
+// reasons. The caller must hold t.mu.
 func (t *attemptTable) detectIgnoredReasons(task uint64) {
 	if _, ok := t.cannotRun[task]; ok {
 		t.reasonsIgnored, t.cannotRun = true, nil

@@ -34,7 +34,7 @@ func TestReleaseErrors(t *testing.T) {
 	}
 }
 
-// A worker lists what it can run, unless it can run everything.
+// A worker's attach lists the kinds and commands that it can run, unless it can run everything.
 func TestAttachListsKindsAndPrograms(t *testing.T) {
 	handlers := map[string]Handler{"b": echoHandler, "a": echoHandler}
 	for _, tt := range []struct {

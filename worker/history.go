@@ -31,48 +31,50 @@ func (id stepID) toPark() *taskraftv1.Park {
 	return &taskraftv1.Park{Kind: id.kind, Name: id.name, Index: id.index}
 }
 
-// history is the view that one run of a handler has of its task's steps and waits. The order of steps decides every
-// race, so a replay decides as the first run did.
+// history holds a task's steps and waits as one run of its handler sees them. The order of the
+// steps decides every race between waits, so a replay makes the same decisions as the first run.
 type history struct {
-	steps []*taskraftv1.Step     // from earlier attempts
-	waits []*taskraftv1.StepWait // started by earlier attempts
+	steps []*taskraftv1.Step     // recorded by earlier attempts
+	waits []*taskraftv1.StepWait // started by earlier attempts, and still open
+	// round counts the task's restarts and its retries from a step.
 	round uint32
 
-	// If the handler is kept, its next attempt extends the history. That holds mu, and no operation is running.
+	// kept is nil unless the handler can outlive its attempt. Each further attempt of a kept
+	// handler extends the history, with mu held and while no operation is running.
 	kept         *keptHandler
-	keepAdvice   time.Duration // how long to keep it
-	secondRun    bool          // the masters have marked it so, and the history has not grown since
+	keepAdvice   time.Duration // how long the masters advise keeping the handler
+	secondRun    bool          // the masters marked the attempt as a second run, and the history has not grown since
 	plan         rerunPlan
-	resumedFence uint64 // the attempt whose history this one continues; 0: it is whole
+	resumedFence uint64 // fence of the attempt whose history this one continues; 0 if this history is complete
 
 	indexOnce       sync.Once
-	positions       map[stepID]int    // in steps
-	nextSignalIndex map[string]uint32 // by name: the index after the last signal in steps
-	omitted         []uint64          // called tasks whose results are not in steps, and have not been read
-	stepsSize       historySize       // of steps
+	positions       map[stepID]int    // index of each step in steps
+	nextSignalIndex map[string]uint32 // by signal name: the index after the last signal in steps
+	omitted         []uint64          // ids of child tasks whose results are not in steps and have not been fetched
+	stepsSize       historySize       // size of steps alone
 
-	fetchMu sync.Mutex // held while omitted results are read
+	fetchMu sync.Mutex // guards fetched, and is held while omitted results are fetched
 	fetched map[uint64]*taskraftv1.Input
 
 	mu                 sync.Mutex
-	recorded           []*taskraftv1.Step // by this attempt, without their times; nil for one that was rejected
-	childBytes         int                // of the results that were read from child tasks
+	recorded           []*taskraftv1.Step // steps that this attempt has recorded, without times; nil for a rejected step
+	childBytes         int                // total size of the results fetched from child tasks
 	stepErr            error              // the latest error of a step without a policy
-	claimed            map[stepID]bool    // what the handler has asked for; false if it can use the name again
-	nestedSteps        map[string]bool    // the steps that it has called inside other steps
-	stepCount          int                // of steps, with open waits and running steps
-	size               historySize        // with the steps of this attempt
-	runningCount       int                // steps whose functions run
-	lastSeenTime       time.Time          // when the latest step that the handler has got was recorded
-	nextTryIndex       map[string]uint32  // by step: the index of its next failure
-	permanentErrors    map[string]string  // by step: a permanent error that is not recorded
-	failedTryCount     uint32             // how many failed tries this attempt has recorded
-	failedTriesAtStart map[string]uint32  // by step: failed, when its function was called
-	unrecordedFailures []string           // steps without a policy whose last try has failed
-	compensationNames  map[string]int     // how many steps and compensations have a compensation's name
-	lastRecordedName   string             // the latest step that this handler has recorded
-	claimWakeup        chan struct{}      // closed when a name is used; nil if no goroutine waits for that
-	mismatchErr        error              // see checkStepType
+	claimed            map[stepID]bool    // ids that the handler has used; false if it may use the id again
+	nestedSteps        map[string]bool    // names of the steps called inside other steps
+	stepCount          int                // number of steps, including open waits and running steps
+	size               historySize        // size including the steps of this attempt
+	runningCount       int                // number of steps whose functions are running
+	lastSeenTime       time.Time          // recording time of the latest step that the handler has received
+	nextTryIndex       map[string]uint32  // by step name: the index of its next failed try
+	permanentErrors    map[string]string  // by step name: a permanent error that is not recorded
+	failedTryCount     uint32             // number of failed tries that this attempt has recorded
+	failedTriesAtStart map[string]uint32  // by step name: failedTryCount when its function was called
+	unrecordedFailures []string           // names of the steps without a policy whose last try has failed
+	compensationNames  map[string]int     // by compensation name: how many steps and compensations use it
+	lastRecordedName   string             // name of the latest step that this handler has recorded
+	claimWakeup        chan struct{}      // closed when an id is claimed; nil if no goroutine is waiting for that
+	mismatchErr        error              // set if the handler contradicts its history; see checkStepType
 	waitState
 	markerState
 	activityState
@@ -84,7 +86,8 @@ type history struct {
 	stepTries
 }
 
-// ensureHistory returns the history of the attempt whose handler has this context.
+// ensureHistory returns the indexed history of the handler that owns ctx, and creates an empty
+// history if there is none. It returns errNoHandler outside a handler.
 func ensureHistory(ctx context.Context) (*history, error) {
 	a := attemptFrom(ctx)
 	if a == nil {
@@ -99,7 +102,7 @@ func ensureHistory(ctx context.Context) (*history, error) {
 	return h, nil
 }
 
-// existingHistory returns nil if a handler has no history so far.
+// existingHistory returns the history of the handler that owns ctx, or nil if it has none yet.
 func existingHistory(ctx context.Context) *history {
 	if k := keptHandlerFrom(ctx); k != nil {
 		return k.history
@@ -107,6 +110,8 @@ func existingHistory(ctx context.Context) *history {
 	return attemptFrom(ctx).history.Load()
 }
 
+// buildIndex builds the lookup maps for the steps and waits of the assignment. Call it through
+// indexOnce.
 func (h *history) buildIndex() {
 	if steps := h.steps; len(steps)+len(h.waits) > 0 {
 		h.steps, h.positions = steps[:0], make(map[stepID]int, len(steps))
@@ -114,7 +119,7 @@ func (h *history) buildIndex() {
 	}
 }
 
-// merge appends the steps that h lacks, and replaces its open waits.
+// merge appends the steps that h does not have yet, and replaces its open waits.
 func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) {
 	for _, s := range steps {
 		id := stepID{s.GetKind(), s.GetName(), s.GetIndex()}
@@ -122,7 +127,7 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 			id.kind = taskraftv1.StepKind_STEP_SIGNAL
 		}
 		if known, _ := h.find(id); known != nil {
-			if known.GetTime() == nil { // an earlier run of the same attempt has recorded it
+			if known.GetTime() == nil { // recorded by an earlier run in the same attempt
 				known.Time = s.GetTime()
 			}
 			continue
@@ -133,7 +138,7 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 		h.markCallAwaited(id)
 		mapPut(&h.positions, id, len(h.steps))
 		h.steps = append(h.steps, s)
-		if id.kind == taskraftv1.StepKind_STEP_RUN && s.GetSince() == nil { // else it began before a failure
+		if id.kind == taskraftv1.StepKind_STEP_RUN && s.GetSince() == nil { // with Since, it started before a failure
 			if _, retried := h.positions[stepID{kind: taskraftv1.StepKind_STEP_FAILURE, name: id.name}]; !retried {
 				h.lastEffectEnd = len(h.steps)
 			}
@@ -157,8 +162,9 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 	}
 }
 
-// extend continues the history of a kept handler. It reports false if child tasks had no room, because only a replay
-// starts those again. Called with mu held.
+// extend adds update, the partial history of a kept handler's next attempt, to h. It returns false
+// if the masters deferred child tasks for lack of capacity, because only a replay starts those
+// again. The caller must hold h.mu.
 func (h *history) extend(update *history) bool {
 	started, length := h.openWaits, len(h.steps)
 	h.merge(update.steps, update.waits)
@@ -174,14 +180,16 @@ func (h *history) extend(update *history) bool {
 	return !h.callsDeferred
 }
 
-// overridingError returns the error that the attempt must end with, whatever its handler has returned.
+// overridingError returns the error with which the attempt must finish regardless of what the
+// handler has returned, or nil.
 func (h *history) overridingError() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return cmp.Or(h.mismatchErr, h.sagaErr)
 }
 
-// mapPut stores a value in a map that it makes if necessary: most attempts need few of their maps.
+// mapPut stores a value in *m, and allocates the map first if it is nil. Most attempts use only a
+// few of their maps.
 func mapPut[K comparable, V any](m *map[K]V, key K, value V) {
 	if *m == nil {
 		*m = make(map[K]V)
@@ -189,7 +197,8 @@ func mapPut[K comparable, V any](m *map[K]V, key K, value V) {
 	(*m)[key] = value
 }
 
-// find returns a step of an earlier attempt and its position, or nil.
+// find returns the step with this id in h.steps, and its position. It returns nil if there is none.
+// Steps that the current run has recorded in this attempt are not searched.
 func (h *history) find(id stepID) (*taskraftv1.Step, int) {
 	if i, ok := h.positions[id]; ok {
 		return h.steps[i], i
@@ -197,7 +206,7 @@ func (h *history) find(id stepID) (*taskraftv1.Step, int) {
 	return nil, 0
 }
 
-// observeStep notes that the handler gets a step. Called with mu held.
+// observeStep records that the handler receives the step s. The caller must hold h.mu.
 func (h *history) observeStep(s *taskraftv1.Step) {
 	if s.GetTime() == nil {
 		h.lastRecordedName = s.GetName()
@@ -210,14 +219,14 @@ func checkStepName(name string) error {
 	if name == "" || len(name) > maxStepNameBytes {
 		return Permanent(fmt.Errorf("the name of a step, signal or published value must be 1 to %d bytes, got %d", maxStepNameBytes, len(name)))
 	}
-	if !isValidName(name) { // the masters would reject it, and everything else in the same call
+	if !isValidName(name) { // the masters would reject the whole request that contains it
 		return Permanent(fmt.Errorf("the name of a step, signal or published value must be UTF-8 without control characters, got %q", name))
 	}
 	return nil
 }
 
-// claimAndFind claims a name for this attempt, and returns its step if that is recorded. If a name were
-// used twice, the second step would get the first one's result.
+// claimAndFind validates and claims id for this attempt, and returns its recorded step, if any.
+// Claiming an id twice is an error, because the second step would get the result of the first.
 func (h *history) claimAndFind(id stepID) (*taskraftv1.Step, error) {
 	if err := checkStepName(id.name); err != nil {
 		return nil, err
@@ -231,7 +240,7 @@ func (h *history) claimAndFind(id stepID) (*taskraftv1.Step, error) {
 	return done, nil
 }
 
-// claim is the part of take that needs mu, which the caller holds.
+// claim marks id as used, and returns an error if it already is. The caller must hold h.mu.
 func (h *history) claim(id stepID) error {
 	if h.claimed[id] {
 		return Permanent(fmt.Errorf("step %q is used twice in one attempt", id.name))

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The limits of a task's history, below feature level 4 and from it on.
+// Limits of a task's history. The basic limits apply below feature level 4, and the others from
+// that level on.
 const (
 	maxBasicSteps     = 1000
 	maxBasicStepBytes = 1 << 20
@@ -19,14 +20,14 @@ const (
 	maxStepBlobBytes  = 64 << 20
 )
 
-// historySize adds up the steps of a history.
+// historySize measures the steps of a history for the history's limits.
 type historySize struct {
-	bytes       int // without blobs
-	blobBytes   int // of large results, except those of child tasks
-	resultBytes int // the part of bytes that is the results of the handler's functions
+	bytes       int // inline bytes, which exclude blobs
+	blobBytes   int // size of the blob results, except those of child tasks
+	resultBytes int // the part of bytes taken by the results of step functions
 
-	earlySignals int // that arrived before a wait asked for them
-	earlyBytes   int // their part of bytes
+	earlySignals int // number of signals that arrived before the handler waited for them
+	earlyBytes   int // the part of bytes taken by early signals
 }
 
 func (z *historySize) add(s *taskraftv1.Step) {
@@ -48,7 +49,8 @@ func (z *historySize) add(s *taskraftv1.Step) {
 	}
 }
 
-// exceededLimit returns the limit that keeps a history of count steps from growing at a feature level, or "".
+// exceededLimit describes the limit that a history of this size with count steps exceeds at the
+// given feature level. It returns "" if the history is within all limits.
 func (z historySize) exceededLimit(count int, level uint32) string {
 	maxCount, maxBytes := maxSteps, maxStepBytes
 	bytes, results, counted := z.bytes, z.blobBytes, "results"
@@ -58,7 +60,8 @@ func (z historySize) exceededLimit(count int, level uint32) string {
 	case level >= feature.LongHistories:
 		count -= z.earlySignals
 		bytes -= z.earlyBytes + z.resultBytes
-		results += max(z.resultBytes-maxStepBytes, 0) // that much has always fitted beside the blobs
+		// maxStepBytes of inline results are allowed in addition to the blobs, as at lower levels
+		results += max(z.resultBytes-maxStepBytes, 0)
 		counted = "names, errors and signals"
 	}
 	switch {
@@ -70,7 +73,8 @@ func (z historySize) exceededLimit(count int, level uint32) string {
 	return ""
 }
 
-// reserveSteps makes room for n more steps or waits, before any of them has an effect.
+// reserveSteps reserves capacity in the history for n more steps or waits. Callers use it before
+// any of those has an effect. The limits do not apply while a saga compensates.
 func (h *history) reserveSteps(ctx context.Context, name string, n int) error {
 	h.mu.Lock()
 	exempt := h.compensating > 0
@@ -89,7 +93,9 @@ func (h *history) reserveSteps(ctx context.Context, name string, n int) error {
 	return err
 }
 
-// checkHistoryLimits asks for the feature level only if the level that is known has no room for a history.
+// checkHistoryLimits returns a permanent error if a history of count steps and this size exceeds
+// the limits. It queries the cluster's feature level only if the limits of the cached level are
+// exceeded.
 func checkHistoryLimits(ctx context.Context, name string, count int, size historySize) error {
 	r := recorderFrom(ctx)
 	if size.exceededLimit(count, r.level.Load()) == "" {

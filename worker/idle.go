@@ -6,52 +6,60 @@ import (
 	"time"
 )
 
-// A wait blocks until its handler is idle, which means that all of its operations are waits. The handler is then kept
-// (kept.go) or dropped (drop.go).
+// A wait blocks until its handler is idle, which means that all of the handler's operations are
+// blocked waits. An idle handler is either kept (workflow_kept.go) or dropped (workflow_drop.go).
 
 const (
-	// branchIdleDelay lets the other goroutines of a handler reach their next operation.
+	// branchIdleDelay postpones idleness, so that the handler's other goroutines can reach their
+	// next operation.
 	branchIdleDelay = time.Millisecond
-	// failureIdleDelay lets a goroutine return a failure before an ErrParked can take its place in an errgroup.
+	// failureIdleDelay replaces branchIdleDelay after a failure. It lets a goroutine return that
+	// failure to an errgroup before another goroutine returns ErrParked, because the group keeps
+	// only its first error.
 	failureIdleDelay = 50 * time.Millisecond
-	// busyIdleDelay is how long waits block beside a step that does not end. It may need a lock that one of them holds.
+	// busyIdleDelay is how long waits block while a step is still running. The limit breaks a
+	// deadlock in which the step needs a lock that a waiting goroutine holds.
 	busyIdleDelay = 10 * time.Second
 )
 
-// operation is a call of a handler that needs a valid attempt. It is guarded by history.mu.
+// operation is a call by a handler that needs a valid attempt, such as a step or a wait. It is
+// guarded by history.mu.
 type operation struct {
 	history      *history
 	watch        *contextWatch
-	outer        *operation // the step that it is a part of
-	blockedCount int        // blocked operations: itself, and those inside it
-	hasWaited    bool       // it has had such an operation
-	running      bool       // it is a step whose function was called
+	outer        *operation // the enclosing step, if any
+	blockedCount int        // number of blocked operations among this one and those nested in it
+	hasWaited    bool       // this operation or a nested one has blocked
+	running      bool       // the operation is a step whose function was called
 	ended        bool
 }
 
 type operationKey struct{}
 
+// operationFrom returns the innermost operation that ctx belongs to, or nil.
 func operationFrom(ctx context.Context) *operation {
 	op, _ := ctx.Value(operationKey{}).(*operation)
 	return op
 }
 
-// activityState is the part of a history that tells when its handler is idle. It is guarded by history.mu.
+// activityState is the part of a history that detects when its handler is idle. It is guarded by
+// history.mu.
 type activityState struct {
 	concurrent bool // the handler is known to have other goroutines
-	nestedWait bool // it has waited inside a step, which only a replay continues
-	sawFailure bool // it has got one in this attempt
+	nestedWait bool // the handler has waited inside a step, so only a replay can continue it
+	sawFailure bool // the handler has received a recorded failure in this attempt
 
-	busyCount    int // operations that are not blocked
+	busyCount    int // number of operations that are not blocked
 	blocked      map[*operation]bool
-	wakeup       chan struct{} // closed to unblock them
+	wakeup       chan struct{} // closed to wake the blocked operations
 	firstBlocked time.Time
-	lastActive   time.Time // when an operation last began or ended
+	lastActive   time.Time // when an operation last started or finished
 	idleAt       time.Time
 	idleTimer    *time.Timer
 }
 
-// beginOperation waits for an attempt if the task is suspended. The caller must call end.
+// beginOperation starts an operation. If the task of a kept handler is suspended, it blocks until
+// the handler is resumed or discarded. The caller must call end on the result.
 func (h *history) beginOperation(ctx context.Context) *operation {
 	op := &operation{history: h, watch: contextWatchFrom(ctx), outer: operationFrom(ctx)}
 	h.mu.Lock()
@@ -66,7 +74,7 @@ func (h *history) beginOperation(ctx context.Context) *operation {
 	return op
 }
 
-// innerContext returns the context for the operations inside op.
+// innerContext returns the context for operations that are nested in op.
 func (op *operation) innerContext(ctx context.Context) context.Context {
 	return &operationContext{Context: ctx, op: op}
 }
@@ -84,7 +92,8 @@ func (op *operation) end() {
 	h.checkIdle()
 }
 
-// addBlocked adds 1 or -1 to the waits of op and of the steps around it. Called with mu held.
+// addBlocked adds delta, which is 1 or -1, to the blockedCount of op and of its enclosing steps.
+// The caller must hold history.mu.
 func (op *operation) addBlocked(delta int) {
 	for ; op != nil; op = op.outer {
 		wasBusy := op.blockedCount == 0
@@ -96,7 +105,8 @@ func (op *operation) addBlocked(delta int) {
 	}
 }
 
-// block returns when a wait should look at the history and at its context again. Called with mu held.
+// block blocks a wait until the history or ctx may have changed. The caller must hold history.mu,
+// which block releases while it waits.
 func (op *operation) block(ctx context.Context, caller goroutineID) {
 	h := op.history
 	h.concurrent = h.concurrent || caller != rootGoroutine
@@ -106,12 +116,12 @@ func (op *operation) block(ctx context.Context, caller goroutineID) {
 		h.firstBlocked = time.Now()
 	}
 	wake, handlerCtx, cancelled := h.wakeup, handlerContext(ctx), ctx.Done()
-	if ctx.Err() == context.DeadlineExceeded { // see observeDeadline
+	if ctx.Err() == context.DeadlineExceeded { // a deadline does not finish a wait; see observeDeadline
 		cancelled = nil
 	}
 	if !h.concurrent {
 		h.mu.Unlock()
-		runtime.Gosched() // to a goroutine that the handler has just started
+		runtime.Gosched() // yield to any goroutine that the handler has just started
 		h.mu.Lock()
 	}
 	mapPut(&h.blocked, op, true)
@@ -127,7 +137,7 @@ func (op *operation) block(ctx context.Context, caller goroutineID) {
 	op.unblock()
 }
 
-// unblock is called with mu held.
+// unblock marks op as no longer blocked. The caller must hold history.mu.
 func (op *operation) unblock() {
 	if op.history.blocked[op] {
 		delete(op.history.blocked, op)
@@ -135,7 +145,7 @@ func (op *operation) unblock() {
 	}
 }
 
-// wakeAll is called with mu held.
+// wakeAll wakes all blocked operations. The caller must hold h.mu.
 func (h *history) wakeAll() {
 	for op := range h.blocked {
 		op.unblock()
@@ -146,12 +156,14 @@ func (h *history) wakeAll() {
 	}
 }
 
-// isBlockedInSlot reports whether the handler has a blocked wait and occupies a slot. Called with mu held.
+// isBlockedInSlot reports whether the handler has a blocked wait, occupies a slot and has not been
+// dropped. The caller must hold h.mu.
 func (h *history) isBlockedInSlot() bool {
 	return len(h.blocked) > 0 && !h.dropped && (h.kept == nil || !h.kept.suspended)
 }
 
-// checkIdle follows every change of the operations. Called with mu held.
+// checkIdle declares a blocked handler idle, either immediately or after a delay. It must be called
+// after every change to the operations. The caller must hold h.mu.
 func (h *history) checkIdle() {
 	switch {
 	case !h.isBlockedInSlot():
@@ -167,7 +179,8 @@ func (h *history) checkIdle() {
 	}
 }
 
-// scheduleIdle calls becomeIdle unless something happens first. Called with mu held.
+// scheduleIdle calls becomeIdle after d, unless the handler is no longer blocked by then or a later
+// call has moved the time. The caller must hold h.mu.
 func (h *history) scheduleIdle(d time.Duration) {
 	h.idleAt = time.Now().Add(d)
 	if h.idleTimer != nil {
@@ -183,7 +196,8 @@ func (h *history) scheduleIdle(d time.Duration) {
 	})
 }
 
-// becomeIdle is called with mu held.
+// becomeIdle drops the handler or, if it can be kept and no step is running, notifies its
+// keptHandler. The caller must hold h.mu.
 func (h *history) becomeIdle() {
 	if h.kept == nil || h.busyCount > 0 {
 		h.drop()

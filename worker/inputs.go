@@ -13,7 +13,7 @@ import (
 
 const inputsPageSize = 1000
 
-// Input is a task that came before the running task.
+// Input is a task that precedes the running task. See [Inputs].
 type Input struct {
 	ID uint64
 	// Unavailable is "deleted" or "forbidden" if the task cannot be read. The fields below are then empty.
@@ -27,9 +27,10 @@ type Input struct {
 	Reason      string // why it is DEAD or CANCELLED
 }
 
-// Inputs iterates over the tasks that came before the running task, in the order of their ids: its
-// dependencies, the task whose callback it is, or the tasks of the batch whose callback it is. It
-// reads them a page at a time. Definition.Inputs in package task is the typed form.
+// Inputs iterates over the tasks that precede the running task, in the order of their ids. These
+// are the task's dependencies or, if it is a callback, the task or the tasks of the batch that
+// triggered it. Inputs reads them a page at a time, and stops after the first error.
+// Definition.Inputs in package task is the typed form.
 func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
 		if err := requireWorkflows(ctx, "reading a task's inputs"); err != nil {
@@ -46,7 +47,7 @@ func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 			}
 			if err == nil {
 				in, err = openInput(sealerFrom(ctx), raw)
-				raw.Reset() // the page must not keep the downloads
+				raw.Reset() // so that the page does not retain the downloaded blobs
 			}
 			if !yield(in, err) || err != nil {
 				return
@@ -72,7 +73,8 @@ func openInput(sealer Sealer, raw *taskraftv1.Input) (Input, error) {
 	return in, nil
 }
 
-// listInputs iterates over the running task's inputs, or over some of its children.
+// listInputs iterates over the child tasks with the given ids or, if children is empty, over the
+// running task's inputs.
 func listInputs(ctx context.Context, children []uint64) iter.Seq2[*taskraftv1.Input, error] {
 	return func(yield func(*taskraftv1.Input, error) bool) {
 		req := &taskraftv1.ListInputsRequest{Id: TaskOf(ctx).ID, PageSize: inputsPageSize, Children: children}

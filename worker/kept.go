@@ -15,33 +15,37 @@ import (
 )
 
 const (
-	// A timeout around a handler was meant for one attempt, so the handler is kept only for this fraction of it.
+	// keepTimeoutDivisor limits how long a handler that runs under its own timeout is kept. The
+	// timeout was meant for a single attempt, so the handler is kept only for the timeout divided
+	// by this number.
 	keepTimeoutDivisor = 10
-	// unwindTimeout is how long the context of a handler lasts once it has been dropped between two attempts.
+	// unwindTimeout is how long a handler that was dropped between two attempts has to return
+	// before its context is cancelled.
 	unwindTimeout = 10 * time.Second
 )
 
-// keptHandler is a handler that can outlive its attempts, because its history is too long to replay after every wait, or
-// because it is a rerun. It has a goroutine of its own. The goroutine of a slot lends it an attempt, and reports the
-// suspension.
+// keptHandler is a handler that can outlive its attempts, either because its history is too long to
+// replay after every wait, or because it is a rerun. The handler runs in its own goroutine. For
+// each attempt, a slot's goroutine lends the attempt to the handler, waits in serve, and reports
+// the suspension.
 type keptHandler struct {
 	w           *worker
 	history     *history
-	level       uint32                  // of the cluster
-	attempt     atomic.Pointer[attempt] // the latest
+	level       uint32                  // the cluster's feature level
+	attempt     atomic.Pointer[attempt] // the latest attempt
 	baseCtx     keptContext
 	watch       contextWatch
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	startTime   time.Time
-	idle        chan struct{} // holds a token when the task may be ready for a suspension
-	finalReport chan report   // of the handler's return
+	idle        chan struct{} // signalled when the handler may be ready to be suspended
+	finalReport chan report   // receives the report when the handler returns
 
 	// Guarded by history.mu.
 	suspended       bool
-	resumeRequested bool      // the masters know that it can continue
-	discarded       bool      // it was dropped while it had no attempt
-	keepDeadline    time.Time // see keepTimeoutDivisor; zero: no limit
+	resumeRequested bool      // the masters have been asked to wake the task
+	discarded       bool      // the handler was dropped while it had no attempt
+	keepDeadline    time.Time // see keepTimeoutDivisor; zero means no limit
 	expiryTimer     *time.Timer
 
 	// Guarded by keptSet.mu.
@@ -50,7 +54,8 @@ type keptHandler struct {
 	protectedUntil time.Time
 }
 
-// runKept runs a handler that can be kept, and returns the report of its first attempt.
+// runKept starts the handler in its own goroutine, so that it can be kept, and returns the report
+// of its first attempt.
 func (w *worker) runKept(a *attempt, h *history) report {
 	k := &keptHandler{w: w, history: h, startTime: time.Now(), idle: make(chan struct{}, 1), finalReport: make(chan report, 1)}
 	k.level = recorderFrom(&a.ctx).recentLevel()
@@ -60,7 +65,7 @@ func (w *worker) runKept(a *attempt, h *history) report {
 	h.kept = k
 	w.kept.running.Go(func() {
 		var r report
-		defer func() { // also after runtime.Goexit
+		defer func() { // also runs after runtime.Goexit
 			k.cancel(nil)
 			k.finalReport <- r
 		}()
@@ -88,19 +93,21 @@ func (k *keptHandler) serve(a *attempt) report {
 	}
 }
 
-// keepDuration returns for how long the handler should be kept. Called with history.mu held.
+// keepDuration returns how long the handler should be kept, which is not positive if it should not
+// be kept. The caller must hold history.mu.
 func (k *keptHandler) keepDuration() time.Duration {
 	keep := max(k.history.keepAdvice, k.history.plan.keep)
 	if !k.keepDeadline.IsZero() {
 		keep = min(keep, time.Until(k.keepDeadline))
 	}
-	if h := k.history; keep < 2*h.plan.lag && h.stepCount <= h.plan.stepCount { // its slow goroutine needs the time in a slot
+	if h := k.history; keep < 2*h.plan.lag && h.stepCount <= h.plan.stepCount { // too short for the slow goroutine, which gets its time in a slot instead
 		return 0
 	}
 	return keep
 }
 
-// trySuspend takes the attempt from a handler that only waits, and reports whether it has.
+// trySuspend marks an idle handler as suspended and adds it to the keptSet. It returns false if the
+// handler is not idle or cannot be kept.
 func (k *keptHandler) trySuspend(a *attempt) bool {
 	h := k.history
 	h.mu.Lock()
@@ -110,9 +117,9 @@ func (k *keptHandler) trySuspend(a *attempt) bool {
 		return false
 	case a.noKeep || k.level < feature.KeptHandlers || k.keepDuration() <= 0:
 		return false
-	case h.nestedWait || h.callsDeferred: // only a replay continues it
+	case h.nestedWait || h.callsDeferred: // only a replay can continue the handler
 		return false
-	case h.plan.mayFail || len(h.hiddenErrors)+len(h.unrecordedFailures) > 0: // it may need the attempt for a failure
+	case h.plan.mayFail || len(h.hiddenErrors)+len(h.unrecordedFailures) > 0: // the handler may need the attempt to report a failure
 		return false
 	case h.mismatchErr != nil || slices.ContainsFunc(h.pendingStarts, h.callChangesType):
 		return false
@@ -123,12 +130,14 @@ func (k *keptHandler) trySuspend(a *attempt) bool {
 	return true
 }
 
-// holdSlot gives an idle handler that cannot be kept its time in the slot, and then drops it.
+// holdSlot lets an idle handler that cannot be kept stay in its slot for the hold time of its plan.
+// It drops the handler if that time is over, and otherwise sends its pending waits and schedules
+// another check.
 func (k *keptHandler) holdSlot(a *attempt) {
 	h := k.history
 	h.mu.Lock()
 	hold := h.plan.hold
-	if h.stepCount > h.plan.stepCount { // a slow goroutine has come in time
+	if h.stepCount > h.plan.stepCount { // a slow goroutine has reached its next step in time
 		hold -= (lagFactor - 1) * h.plan.lag
 	}
 	if deadline, ok := a.ctx.Deadline(); ok {
@@ -137,7 +146,8 @@ func (k *keptHandler) holdSlot(a *attempt) {
 		hold = min(hold, max(available/2, needed))
 	}
 	remaining := hold - time.Since(h.firstBlocked)
-	idle := h.busyCount == 0 && h.isBlockedInSlot() && !time.Now().Before(h.idleAt) // else it has moved on since it was idle
+	// false if the handler has been active since the idle signal
+	idle := h.busyCount == 0 && h.isBlockedInSlot() && !time.Now().Before(h.idleAt)
 	if idle && remaining <= 0 {
 		h.drop()
 	}
@@ -145,7 +155,7 @@ func (k *keptHandler) holdSlot(a *attempt) {
 	if !idle || remaining <= 0 {
 		return
 	}
-	_ = h.flushWaits(&a.ctx) // the suspension sends what is left
+	_ = h.flushWaits(&a.ctx) // after an error, the suspension sends the remaining waits
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.busyCount == 0 {
@@ -153,6 +163,8 @@ func (k *keptHandler) holdSlot(a *attempt) {
 	}
 }
 
+// buildSuspension returns the report that suspends the task after trySuspend has succeeded, and
+// starts the timer that discards the handler.
 func (k *keptHandler) buildSuspension(a *attempt) report {
 	defer k.w.kept.evict()
 	h := k.history
@@ -169,7 +181,7 @@ func (k *keptHandler) buildSuspension(a *attempt) report {
 	keep := max(k.keepDuration(), minDelay)
 	if k.level >= feature.HandlerReports {
 		s.Handler = &taskraftv1.SuspendedHandler{Kept: true, ReplayAfter: durationpb.New(keep + secondRunDelay)}
-	} else { // the task wakes after that time, and the handler is dropped in that attempt
+	} else { // the masters wake the task after keep, and the handler is dropped in that attempt
 		s.Keep = durationpb.New(keep)
 		if k.keepDeadline.IsZero() {
 			keep += unwindTimeout
@@ -183,7 +195,9 @@ func (k *keptHandler) buildSuspension(a *attempt) report {
 	return report{fail: &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Suspend: s}}
 }
 
-// resume gives a suspended handler its next attempt, whose history has only the news. It reports whether it could.
+// resume continues a suspended handler in its next attempt a. update holds only the steps that are
+// new since the previous attempt. resume returns false if the handler cannot continue and has to be
+// replayed.
 func (k *keptHandler) resume(a *attempt, update *history) bool {
 	h := k.history
 	h.mu.Lock()
@@ -191,7 +205,7 @@ func (k *keptHandler) resume(a *attempt, update *history) bool {
 	if update.resumedFence != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.extend(update) {
 		return false
 	}
-	if time.Since(k.startTime) >= rerunLifetime { // a loop of short waits would never run the code before it again
+	if time.Since(k.startTime) >= rerunLifetime { // otherwise a loop of short waits would be kept forever, and the code before it would never be replayed
 		h.plan = rerunPlan{failing: h.plan.failing, mayFail: h.plan.mayFail}
 	}
 	k.expiryTimer.Stop()
@@ -201,14 +215,15 @@ func (k *keptHandler) resume(a *attempt, update *history) bool {
 	return true
 }
 
-// discardUnlessResumed discards the handler if it has not been resumed since this attempt.
+// discardUnlessResumed discards the handler if it is still suspended in attempt a.
 func (k *keptHandler) discardUnlessResumed(a *attempt) {
 	if k.w.kept.remove(k, a) {
 		k.discard()
 	}
 }
 
-// discard drops a handler that has been taken out of the keptSet. It counts as cut off until it has returned.
+// discard drops a handler that has been removed from the keptSet. It reports the handler as cut off
+// to the masters, and reportExit may correct that once the handler has returned.
 func (k *keptHandler) discard() {
 	h := k.history
 	h.mu.Lock()
@@ -226,7 +241,8 @@ func (k *keptHandler) discard() {
 	context.AfterFunc(k.ctx, func() { limit.Stop() })
 }
 
-// reportExit tells the masters whether a discarded handler, which has returned, needs a second run.
+// reportExit tells the masters whether a discarded handler, which has now returned, needs a second
+// run.
 func (k *keptHandler) reportExit(e handlerExit) {
 	slowBranch := e.rerun != nil && e.rerun.lag > lagTolerance
 	switch {
@@ -244,11 +260,13 @@ func (k *keptHandler) report(r *taskraftv1.HandlerReport) {
 	}
 }
 
-// hasAttempt reports whether the handler can record anything. k may be nil. Called with history.mu held.
+// hasAttempt reports whether the handler can still record steps, which is true unless it has been
+// discarded. k may be nil. The caller must hold history.mu.
 func (k *keptHandler) hasAttempt() bool { return k == nil || !k.discarded }
 
-// awaitAttempt has a suspended task woken, and returns when the handler is resumed or discarded. k may be nil. Called with
-// history.mu held.
+// awaitAttempt asks the masters to wake a suspended task, and blocks until the handler is resumed
+// or discarded. It does nothing if k is nil or not suspended. The caller must hold history.mu,
+// which awaitAttempt releases while it waits.
 func (k *keptHandler) awaitAttempt() {
 	if k == nil || !k.suspended {
 		return

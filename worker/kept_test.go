@@ -22,7 +22,7 @@ var (
 	doubleChildRoute = task.Handle(child, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
 )
 
-// lengthenHistory gives a workflow a history for which its handler is kept.
+// lengthenHistory adds enough sleeps to a workflow's history that its handler is kept.
 func lengthenHistory(ctx context.Context) error {
 	var naps []*worker.Future[time.Time]
 	for i := range 20 {
@@ -32,7 +32,8 @@ func lengthenHistory(ctx context.Context) error {
 	return err
 }
 
-// waitLoopRoute returns a workflow of n waits in a row.
+// waitLoopRoute returns a workflow that performs n waits of the given kind in sequence, where n is
+// its input. runs counts the runs of its handler.
 func waitLoopRoute(c *client.Client, kind string, runs *atomic.Int32) task.Route {
 	return task.Handle(flow, func(ctx context.Context, n int) (_ string, err error) {
 		runs.Add(1)
@@ -168,7 +169,8 @@ func TestKeptHandlerSeesCancellation(t *testing.T) {
 	}
 }
 
-// A history of 4,000 steps keeps a handler for 21 s, after which it would be dropped without a cause.
+// With a history of 4,000 steps, a handler is kept for 21 s. The test finishes long before that, so
+// expiry cannot be the reason for a drop.
 func TestKeptHandlerIsDroppedOnEvictionOrCancel(t *testing.T) {
 	t.Parallel()
 	m, causes, waiting := tasktest.Start(t), make(chan string, 2), make(chan bool, 2)

@@ -12,20 +12,21 @@ import (
 )
 
 const (
-	maxHandlerReports = 1000            // in one call
-	keptCheckInterval = 2 * time.Second // how often the masters are asked which kept handlers are still needed
+	maxHandlerReports = 1000            // per request
+	keptCheckInterval = 2 * time.Second // how often to ask the masters which kept handlers are still needed
 )
 
-// handlerReporter exchanges news about suspended handlers with the masters. A lost report only costs a replay.
+// handlerReporter tells the masters about the handlers of suspended tasks, and learns from them
+// which kept handlers are no longer needed. A lost report only costs a replay.
 type handlerReporter struct {
 	w      *worker
-	wakeup chan struct{} // holds a token when there are reports
+	wakeup chan struct{} // signalled when a report is queued
 
 	mu      sync.Mutex
-	reports []*taskraftv1.HandlerReport // not confirmed yet
+	reports []*taskraftv1.HandlerReport // queued, or being sent
 }
 
-// enqueue queues a report on the handler that an attempt has suspended.
+// enqueue queues a report about the handler that was suspended in the attempt t.
 func (r *handlerReporter) enqueue(t *Task, report *taskraftv1.HandlerReport) {
 	report.Task, report.Fence = t.ID, t.Fence
 	r.mu.Lock()
@@ -37,7 +38,7 @@ func (r *handlerReporter) enqueue(t *Task, report *taskraftv1.HandlerReport) {
 	}
 }
 
-// run works until ctx ends.
+// run sends reports and periodically checks the kept handlers, until ctx is done.
 func (r *handlerReporter) run(ctx context.Context) {
 	check := time.NewTicker(keptCheckInterval)
 	defer check.Stop()
@@ -56,7 +57,8 @@ func (r *handlerReporter) run(ctx context.Context) {
 	}
 }
 
-// flush sends the queued reports, and returns their number. Repeating a report changes nothing.
+// flush sends the queued reports and returns their number, but leaves them in the queue. Reports
+// are idempotent.
 func (r *handlerReporter) flush(ctx context.Context) int {
 	r.mu.Lock()
 	reports := r.reports
@@ -67,7 +69,8 @@ func (r *handlerReporter) flush(ctx context.Context) int {
 	return len(reports)
 }
 
-// discardFinished ends the kept handlers whose tasks were cancelled, or have passed their deadlines.
+// discardFinished cancels and discards the kept handlers whose tasks have been cancelled or have
+// passed their deadlines.
 func (r *handlerReporter) discardFinished(ctx context.Context) {
 	for batch := range slices.Chunk(r.w.kept.checkableTasks(), maxHandlerReports) {
 		for _, id := range r.call(ctx, &taskraftv1.ReportHandlersRequest{Kept: batch}).GetGone() {
@@ -79,7 +82,7 @@ func (r *handlerReporter) discardFinished(ctx context.Context) {
 	}
 }
 
-// call returns nil after an error.
+// call sends req to the leader. If that fails, it logs the error and returns nil.
 func (r *handlerReporter) call(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (resp *taskraftv1.ReportHandlersResponse) {
 	req.WorkerId, req.BootId = r.w.cfg.ID, r.w.bootID
 	err := r.w.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {

@@ -9,12 +9,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// minKeptBytes stands for the goroutines of a handler.
+// minKeptBytes is the minimum size that is charged for a kept handler. It accounts for the
+// handler's goroutines.
 const minKeptBytes = 8 << 10
 
-// keptSet has a worker's kept handlers while their tasks are suspended. Whoever takes one out must resume or discard it.
+// keptSet holds a worker's kept handlers while their tasks are suspended. A caller that removes a
+// handler must resume or discard it.
 type keptSet struct {
-	running sync.WaitGroup // their goroutines
+	running sync.WaitGroup // counts the handlers' root goroutines
 
 	mu                 sync.Mutex
 	maxCount, maxBytes int
@@ -23,8 +25,9 @@ type keptSet struct {
 	bytes              int
 }
 
-// add reports whether a handler of this size can be kept. The caller must then call evict. A second run is not
-// evicted at first, and may exceed the count.
+// add adds a handler of the given size, and returns false if it cannot be kept. The set may exceed
+// its limits afterwards, so the caller must then call evict. A second run may exceed maxCount, and
+// is protected from eviction for secondRunHoldTime.
 func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 	bytes = max(bytes, minKeptBytes)
 	id := k.attempt.Load().task.ID
@@ -47,7 +50,8 @@ func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 	return true
 }
 
-// evict discards the handlers that have waited longest, until the rest is within the limits.
+// evict discards the oldest handlers until the set is within its limits, or until the oldest
+// handler is protected.
 func (s *keptSet) evict() {
 	var evicted []*keptHandler
 	s.mu.Lock()
@@ -65,7 +69,8 @@ func (s *keptSet) evict() {
 	}
 }
 
-// nextToEvict returns the oldest handler of a set that has some, or nil if it has to stay. Called with mu held.
+// nextToEvict returns the oldest handler, or nil if that handler is protected from eviction. The
+// set must not be empty, and the caller must hold s.mu.
 func (s *keptSet) nextToEvict() *keptHandler {
 	oldest := s.byAge.Front().Value.(*keptHandler)
 	if s.maxCount > 0 && time.Now().Before(oldest.protectedUntil) {
@@ -74,14 +79,14 @@ func (s *keptSet) nextToEvict() *keptHandler {
 	return oldest
 }
 
-// unlink is called with mu held.
+// unlink removes k from the set. The caller must hold s.mu.
 func (s *keptSet) unlink(k *keptHandler) {
 	delete(s.byTask, k.attempt.Load().task.ID)
 	s.byAge.Remove(k.element)
 	s.bytes -= k.bytes
 }
 
-// take removes the handler of a task; nil: there is none.
+// take removes and returns the handler of a task. It returns nil if there is none.
 func (s *keptSet) take(id uint64) *keptHandler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +97,7 @@ func (s *keptSet) take(id uint64) *keptHandler {
 	return k
 }
 
-// remove removes a handler that is suspended with this attempt, and reports whether it has.
+// remove removes k if it is still suspended in attempt a, and reports whether it did.
 func (s *keptSet) remove(k *keptHandler, a *attempt) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +108,8 @@ func (s *keptSet) remove(k *keptHandler, a *attempt) bool {
 	return true
 }
 
-// checkableTasks returns the tasks about which the masters can be asked.
+// checkableTasks returns the ids of the tasks whose kept handlers were started at a feature level
+// that supports ReportHandlers.
 func (s *keptSet) checkableTasks() (ids []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +121,7 @@ func (s *keptSet) checkableTasks() (ids []uint64) {
 	return ids
 }
 
-// close discards all handlers, and accepts no others.
+// close discards all handlers, and makes add reject further handlers.
 func (s *keptSet) close() {
 	s.mu.Lock()
 	s.maxCount = 0
@@ -129,7 +135,8 @@ func (s *keptSet) isClosed() bool {
 	return s.maxCount == 0
 }
 
-// wait gives discarded handlers time for their deferred calls.
+// wait blocks until all handlers have returned or ctx is done, so that discarded handlers can run
+// their deferred calls.
 func (s *keptSet) wait(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// callLeader makes a call for a handler, and retries it until the leader answers or the attempt ends.
+// callLeader makes an RPC on behalf of a handler. It retries until the leader responds or the
+// handler's context is done.
 func (r *stepRecorder) callLeader(ctx context.Context, call leaderconn.Call) error {
 	handlerCtx := handlerContext(ctx)
 	err := r.masters.Do(handlerCtx, call)
@@ -26,8 +27,8 @@ func (r *stepRecorder) hasWorkflows(ctx context.Context) (bool, error) {
 	return r.hasLevel(ctx, feature.Workflows)
 }
 
-// hasLevel reports whether the cluster has a feature level. A level is never lowered, so only a
-// negative answer has to be asked for again.
+// hasLevel reports whether the cluster has reached a feature level. Levels are never lowered, so
+// hasLevel queries the masters only if the cached level is too low.
 func (r *stepRecorder) hasLevel(ctx context.Context, level uint32) (bool, error) {
 	if r.level.Load() >= level {
 		return true, nil
@@ -46,13 +47,14 @@ func (r *stepRecorder) fetchLevel(ctx context.Context, conn grpc.ClientConnInter
 	return err
 }
 
-// recentLevel returns the cluster's feature level for what also works at a lower one. It may be outdated.
+// recentLevel returns the cluster's feature level, which may be stale. Use it only for optional
+// features, where a level that is too low is harmless.
 func (r *stepRecorder) recentLevel() uint32 {
 	const maxAge, timeout = 5 * time.Second, 3 * time.Second
 	if at := r.levelFetchTime.Load(); r.level.Load() < feature.HandlerReports && (at == nil || time.Since(*at) > maxAge) {
 		ctx, cancel := context.WithTimeout(r.workerCtx, timeout)
 		defer cancel()
-		_ = r.masters.Do(ctx, r.fetchLevel) // a suspension must not wait for the masters
+		_ = r.masters.Do(ctx, r.fetchLevel) // errors are ignored, because a suspension must not wait for the masters
 		r.levelFetchTime.Store(new(time.Now()))
 	}
 	return r.level.Load()
@@ -62,7 +64,8 @@ func requireWorkflows(ctx context.Context, what string) error {
 	return requireLevel(ctx, feature.Workflows, what)
 }
 
-// requireLevel returns a permanent error if the cluster lacks a feature.
+// requireLevel returns a permanent error if the cluster has not reached a feature level. what names
+// the feature in the error.
 func requireLevel(ctx context.Context, level uint32, what string) error {
 	if attemptFrom(ctx) == nil {
 		return errNoHandler

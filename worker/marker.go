@@ -14,20 +14,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// markerState is the part of a history that concerns the steps which the SDK adds by itself. All but
-// marking is guarded by history.mu.
+// markerState is the part of a history that tracks markers, which are steps that the SDK adds by
+// itself. All fields except markerMu are guarded by history.mu.
 type markerState struct {
-	markerMu sync.Mutex // held while a marker is recorded
+	markerMu sync.Mutex // held while a marker is being recorded
 
-	lastEffectEnd    int // the number of steps up to the last one that succeeded at its first try
-	trailingFailures int // given to the handler, with no step after them in the history
-	markedFailures   int // how many of those a marker of this attempt has followed
+	lastEffectEnd    int // position after the last step that succeeded at its first try
+	trailingFailures int // number of failures given to the handler whose positions are at or after lastEffectEnd
+	markedFailures   int // how many of those failures a marker of this attempt follows
 }
 
 // markerSuffix matches the names of the markers of all SDKs.
 var markerSuffix = regexp.MustCompile(` \((started|compensating|after cancelling|checking waits|runs again)( \d+)?\)$`)
 
-// markerName returns "NAME (NOTE)", shortened to fit.
+// markerName returns "NAME (NOTE)". If that is too long for a step name, it truncates NAME and
+// appends a checksum of it.
 func markerName(name, note string) string {
 	suffix := " (" + note + ")"
 	if len(name)+len(suffix) > maxStepNameBytes {
@@ -37,7 +38,8 @@ func markerName(name, note string) string {
 	return name + suffix
 }
 
-// claimMarker claims a marker's name that the task has not used.
+// claimMarker claims a marker name that the task has not used yet. It numbers the note if
+// necessary.
 func (h *history) claimMarker(kind taskraftv1.StepKind, name, note string) stepID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -51,11 +53,12 @@ func (h *history) claimMarker(kind taskraftv1.StepKind, name, note string) stepI
 	}
 }
 
-// observeFailure notes that the handler gets the recorded failure at a position. Called with mu held.
+// observeFailure records that the handler receives the failure at this position of the history. The
+// caller must hold h.mu.
 func (h *history) observeFailure(position int) {
 	h.sawFailure = true
 	h.reachedPosition = max(h.reachedPosition, position+1)
-	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would lose it
+	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would discard this failure
 		h.hasLateFailure = true
 		h.recordLateBranch()
 	}
@@ -64,15 +67,17 @@ func (h *history) observeFailure(position int) {
 	}
 }
 
-// hasPendingChildCancel reports whether the masters have yet to learn that a child task is cancelled.
+// hasPendingChildCancel reports whether the handler has cancelled a child task and the masters have
+// not been told yet.
 func (h *history) hasPendingChildCancel() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.ContainsFunc(h.pendingCancels, func(p *taskraftv1.Park) bool { return p.GetKind() == taskraftv1.StepKind_STEP_CALL })
 }
 
-// applyCancels suspends the task for a moment if it has cancelled a child task, because only a
-// suspension tells the masters. The child must not run on beside a step that undoes its work.
+// applyCancels suspends the task briefly if the handler has cancelled a child task, because only a
+// suspension carries cancellations to the masters. It is called before a step, so that the child
+// does not keep running while that step undoes its work.
 func (h *history) applyCancels(ctx context.Context, name string) error {
 	if !h.hasPendingChildCancel() || ctx.Value(stepNameKey{}) != nil {
 		return nil
@@ -82,8 +87,9 @@ func (h *history) applyCancels(ctx context.Context, name string) error {
 	return h.suspendFor(ctx, p)
 }
 
-// markStepStart records that a step begins after a failure. A manual retry forgets a failure that
-// nothing has followed, and the step may have its effect without ever being recorded.
+// markStepStart records a marker before a step that follows a failure. A manual retry removes
+// failures that nothing follows in the history. Without the marker it could do so even though the
+// step has had its effect, because a step can take effect without being recorded.
 func (h *history) markStepStart(ctx context.Context, name string) error {
 	h.markerMu.Lock()
 	defer h.markerMu.Unlock()
@@ -102,7 +108,8 @@ func (h *history) markStepStart(ctx context.Context, name string) error {
 	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: h.claimMarker(taskraftv1.StepKind_STEP_RUN, name, "started").name})
 }
 
-// recordMarker records a marker, which follows all failures that the handler has got.
+// recordMarker records a marker, and notes that it follows all failures that the handler has
+// received so far.
 func (h *history) recordMarker(ctx context.Context, marker *taskraftv1.StepDone) error {
 	h.mu.Lock()
 	failures := h.trailingFailures

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// A task whose only worker is unwell for a moment runs there afterwards, in its only
-// attempt.
+// If a task's only worker is briefly unwell, the task runs there after the pause, although it has
+// only one attempt.
 func TestTaskSucceedsAfterUnwellWorkerRecovers(t *testing.T) {
 	m := tasktest.Start(t)
 	var calls atomic.Int32

@@ -23,8 +23,8 @@ func Recover(next Handler) Handler {
 }
 
 // Log returns middleware that logs every execution when it finishes, at info level for a success
-// and at warn level for an error. A nil logger means slog.Default(). Without it, the worker
-// logs only failures.
+// and at warn level for an error. A nil logger means slog.Default(). Without this middleware, the
+// worker logs only the executions that fail.
 func Log(log *slog.Logger) Middleware {
 	if log == nil {
 		log = slog.Default()
@@ -63,10 +63,10 @@ func Timeout(d time.Duration) Middleware {
 	}
 }
 
-// timeoutKey leads to the deadline that Timeout has set.
+// timeoutKey is the context key for the deadline that Timeout has set.
 type timeoutKey struct{}
 
-// wrapHandler puts middleware around a handler, the first outermost.
+// wrapHandler wraps h in middleware, whose first element becomes the outermost.
 func wrapHandler(h Handler, middleware []Middleware) Handler {
 	for i := len(middleware) - 1; i >= 0; i-- {
 		h = middleware[i](h)

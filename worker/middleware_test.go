@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Middleware wraps every handler, the default one too, the first outermost.
+// Middleware wraps every handler, including the default handler. The first element is the
+// outermost.
 func TestMiddlewareOrder(t *testing.T) {
 	named := func(name string) Middleware {
 		return func(next Handler) Handler {
@@ -44,7 +45,7 @@ func TestMiddlewareOrder(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// A panic inside Recover is an error for the middleware around it.
+// Recover turns a panic into an error that the outer middleware sees.
 func TestRecoverAndLog(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&out, nil))
@@ -84,7 +85,7 @@ func TestTimeoutCancelsContext(t *testing.T) {
 	})
 }
 
-// Whatever the handler derives from its context leads back to the task.
+// TaskOf finds the task in any context that is derived from the handler's.
 func TestTaskOf(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Middleware: []Middleware{Timeout(time.Minute)}, Default: func(ctx context.Context, task *Task) (Result, error) {

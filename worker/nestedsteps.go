@@ -2,11 +2,11 @@ package worker
 
 import "context"
 
-// nestedStepContentType is the content type of a step inside another step, and of its failed tries. A replay skips it together
-// with the outer step's function. All SDKs write it alike.
+// nestedStepContentType is the content type of a step inside another step, and of its failed tries.
+// A replay skips such a step together with the outer step's function. All SDKs use the same value.
 const nestedStepContentType = "application/json; nested=1"
 
-// recordNesting notes whether the handler calls a step inside another step.
+// recordNesting records whether the handler is calling the named step inside another step.
 func (h *history) recordNesting(ctx context.Context, name string) {
 	nested := ctx.Value(stepNameKey{}) != nil
 	h.mu.Lock()

@@ -8,33 +8,37 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The goroutines of a handler get their results in the order of the history, both when these are new and in a replay.
-// Nothing shows when a goroutine has dealt with its result, so it gets a head start on the next one.
+// The goroutines of a handler receive their results in the order of the history, both for new
+// results and in a replay. There is no way to tell when a goroutine has processed its result, so
+// each goroutine gets a short head start before the next result is delivered.
 
 const (
 	maxHeadStart    = time.Millisecond
-	headStartBudget = 50 * time.Millisecond // of a replay, so they are shorter in a long history
-	// A result waits this long for earlier ones, and half as long after each that the handler has not asked for.
+	headStartBudget = 50 * time.Millisecond // total for a replay, so head starts are shorter in a long history
+	// resultOrderTimeout is how long a result waits for the handler to request earlier results. It
+	// is halved each time that it expires.
 	resultOrderTimeout = 200 * time.Millisecond
 )
 
-// deliveryOrder is the part of a history that orders results. It is guarded by history.mu.
+// deliveryOrder is the part of a history that delivers results in order. It is guarded by
+// history.mu.
 type deliveryOrder struct {
-	turns         []*deliveryTurn // by position
-	delivered     map[int]bool    // positions from cursor on
-	cursor        int             // no result waits for the positions before it
+	turns         []*deliveryTurn // the waiting goroutines, sorted by position
+	delivered     map[int]bool    // the delivered positions at or after cursor
+	cursor        int             // positions before cursor no longer delay any result
 	skipCount     int
 	lastRecipient goroutineID
-	headStartTime time.Time // when the present head start began
+	headStartTime time.Time // when the current head start began
 }
 
-// deliveryTurn is a goroutine that waits for its result.
+// deliveryTurn represents a goroutine that is waiting to receive the result at a position.
 type deliveryTurn struct {
 	position int
-	wakeup   chan struct{} // holds a token when it may be the first of the turns
+	wakeup   chan struct{} // signalled when this turn may have become the first
 }
 
-// awaitTurn returns when the handler may get the result at a position.
+// awaitTurn blocks until the calling goroutine may receive the result at a position. The root
+// goroutine never waits.
 func (h *history) awaitTurn(position int) {
 	caller := currentGoroutine()
 	h.mu.Lock()
@@ -63,7 +67,8 @@ func (h *history) awaitTurn(position int) {
 	}
 }
 
-// awaitFirst returns when no other result comes before a turn. Called with mu held.
+// awaitFirst blocks until no other result has to be delivered before turn. The caller must hold
+// h.mu, which awaitFirst releases while it waits.
 func (h *history) awaitFirst(turn *deliveryTurn) {
 	for since := time.Now(); ; {
 		headStart := min(maxHeadStart, headStartBudget/time.Duration(max(h.stepCount, 1)))
@@ -88,7 +93,8 @@ func (h *history) awaitFirst(turn *deliveryTurn) {
 	}
 }
 
-// sleepUnlocked releases mu for up to d. A timer would take a millisecond at least.
+// sleepUnlocked releases h.mu for about d. If d is under a millisecond, it only yields, because a
+// timer would take at least that long.
 func (h *history) sleepUnlocked(d time.Duration) {
 	h.mu.Unlock()
 	defer h.mu.Lock()
@@ -99,7 +105,8 @@ func (h *history) sleepUnlocked(d time.Duration) {
 	}
 }
 
-// markDelivered is called with mu held.
+// markDelivered records that the handler has received the result at a position. The caller must
+// hold h.mu.
 func (h *history) markDelivered(position int) {
 	h.reachedPosition = max(h.reachedPosition, position+1)
 	if position == h.cursor {
@@ -109,7 +116,8 @@ func (h *history) markDelivered(position int) {
 	}
 }
 
-// expectsBefore reports whether the handler has yet to ask for a result before a position. Called with mu held.
+// expectsBefore reports whether the handler is still expected to request a result before position,
+// and advances the cursor to that result. The caller must hold h.mu.
 func (h *history) expectsBefore(position int) bool {
 	for ; h.cursor < position; h.cursor++ {
 		if !h.delivered[h.cursor] && h.expectsStep(h.stepAt(h.cursor)) {
@@ -120,19 +128,21 @@ func (h *history) expectsBefore(position int) bool {
 	return false
 }
 
-// expectsStep reports whether the handler is likely to ask for a step. It may never read a future that it has made.
+// expectsStep reports whether the handler is likely to request the step s. A call or sleep that is
+// already claimed does not count, because a handler may never read a future that it has created.
 func (h *history) expectsStep(s *taskraftv1.Step) bool {
 	claimed := h.claimed[stepID{kind: s.GetKind(), name: s.GetName()}]
 	switch s.GetKind() {
 	case taskraftv1.StepKind_STEP_RUN:
-		return s.GetContentType() != "" // else it is a marker
+		return s.GetContentType() != "" // markers have no content type
 	case taskraftv1.StepKind_STEP_CALL, taskraftv1.StepKind_STEP_SLEEP:
 		return !claimed
 	}
 	return false
 }
 
-// stepAt is called with mu held.
+// stepAt returns the step at a position, counting the steps of this attempt after those of earlier
+// attempts. The caller must hold h.mu.
 func (h *history) stepAt(position int) *taskraftv1.Step {
 	if position < len(h.steps) {
 		return h.steps[position]

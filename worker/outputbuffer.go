@@ -8,49 +8,49 @@ import (
 )
 
 const (
-	maxTailBytes   = 64 << 10 // bytes of one attempt's output; masters keep as much
-	totalTailBytes = 16 << 20 // of all attempts' output
+	maxTailBytes   = 64 << 10 // buffered output of one attempt; the masters keep the same amount
+	totalTailBytes = 16 << 20 // buffered output of all attempts
 	minTailBytes   = 4 << 10
 	maxChunkBytes  = 8 << 10
 
-	chunkOverheadBytes   = 128 // counted for a chunk besides its data
-	attemptOverheadBytes = 512 // counted for an attempt besides its output
+	chunkOverheadBytes   = 128 // charged for each chunk in addition to its data
+	attemptOverheadBytes = 512 // charged for each retained attempt in addition to its output
 
-	// Output and progress of running attempts are sent at most every flushInterval,
-	// in messages of maxFlushBytes of output and maxFlushProgress states of progress.
+	// The output and progress of running attempts are sent at most once per flushInterval. One
+	// message carries up to maxFlushBytes of output and maxFlushProgress progress updates.
 	flushInterval    = 100 * time.Millisecond
 	maxFlushBytes    = 128 << 10
 	maxFlushProgress = 500
 
-	// The last output of an attempt is sent with its report, faster than the rest
-	// as long as there is credit: it grows by creditBytesPerSecond, in bytes a second.
-	// Without credit it is uploaded before the report.
+	// The final output of an attempt is sent with its report, and bypasses the flush limits. A
+	// token bucket, the credit, limits such output: it holds up to maxCreditBytes and refills at
+	// creditBytesPerSecond. Without enough credit, the output is uploaded before the report.
 	maxCreditBytes       = 2 << 20
 	creditBytesPerSecond = 2 << 20
 
-	// outputRetention is how long the output of an attempt is kept after its outcome was
-	// seen, and maxRetainedBytes how many bytes of such output: clients that follow the
-	// attempt may have to get it from another leader.
+	// outputRetention is how long the output of an attempt is retained after its outcome has
+	// arrived, and maxRetainedBytes limits all such output. After a failover, clients that follow
+	// the attempt may need its output from the new leader.
 	outputRetention  = 10 * time.Second
 	maxRetainedBytes = 1 << 20
 )
 
-// outputBuffer holds the output and progress of the worker's attempts until they
-// are sent. Sending is fair: the attempts take turns.
+// outputBuffer holds the output and progress of the worker's attempts until they are sent. For
+// fairness, it serves the attempts round-robin.
 type outputBuffer struct {
-	tailBytes, chunkBytes int             // bytes of one attempt's output, and of a chunk of it
-	uploads               *outputUploader // nil: all output goes by the stream
-	streamless            bool            // a push worker has no stream
+	tailBytes, chunkBytes int             // size limits for one attempt's buffered output, and for one chunk
+	uploads               *outputUploader // if nil, all output is sent on the stream
+	streamless            bool            // true for a push worker, which has no stream
 
-	mu            sync.Mutex // after attemptTable.mu
+	mu            sync.Mutex // lock order: after attemptTable.mu
 	attempts      map[uint64]*attemptOutput
-	pending       []*attemptOutput // with something to send
-	retained      []*attemptOutput // their outcomes were seen; oldest first
+	pending       []*attemptOutput // attempts that have something to send
+	retained      []*attemptOutput // attempts whose outcomes have arrived, oldest first
 	retainedBytes int
 	credit        int
 	creditTime    time.Time
 
-	ready chan struct{} // holds a token when pending is not empty
+	ready chan struct{} // signalled when pending is not empty
 }
 
 func newOutputBuffer(slots int) *outputBuffer {
@@ -61,7 +61,8 @@ func newOutputBuffer(slots int) *outputBuffer {
 	}
 }
 
-// enqueue makes an attempt's output pending. Called with mu held.
+// enqueue adds o to the pending list, unless it is already there or the worker has no stream. The
+// caller must hold b.mu.
 func (b *outputBuffer) enqueue(o *attemptOutput) {
 	if !o.pending && !b.streamless {
 		o.pending = true
@@ -72,7 +73,7 @@ func (b *outputBuffer) enqueue(o *attemptOutput) {
 
 func (b *outputBuffer) signal() { trySignal(b.ready) }
 
-// resendAll has everything sent again, on a new stream.
+// resendAll marks all buffered output and progress as unsent. It is called for a new stream.
 func (b *outputBuffer) resendAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -81,7 +82,7 @@ func (b *outputBuffer) resendAll() {
 		o.pending = false
 	}
 	b.pending = nil
-	for _, o := range b.retained { // first: these are dropped soon
+	for _, o := range b.retained { // these go first, because they expire soon
 		b.resend(o)
 	}
 	for _, o := range b.attempts {
@@ -101,7 +102,7 @@ func (b *outputBuffer) resend(o *attemptOutput) {
 	b.enqueue(o)
 }
 
-// collect puts into m what is pending, as much as one message may hold.
+// collect moves as much pending output and progress into m as one message may hold.
 func (b *outputBuffer) collect(m *taskraftv1.WorkerMessage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -130,9 +131,9 @@ func (b *outputBuffer) collect(m *taskraftv1.WorkerMessage) {
 	}
 }
 
-// appendFinal appends what was not yet sent of an attempt that has ended, and
-// returns the bytes of it. Without credit only the end of the output is sent, and
-// its data is dropped, unless it must be complete.
+// appendFinal appends the unsent output of a finished attempt to out, and also returns its size.
+// Without enough credit it skips the data and appends only the end marker, unless the attempt
+// requires complete output.
 func (b *outputBuffer) appendFinal(o *attemptOutput, out []*taskraftv1.OutputChunk) ([]*taskraftv1.OutputChunk, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -143,7 +144,8 @@ func (b *outputBuffer) appendFinal(o *attemptOutput, out []*taskraftv1.OutputChu
 	return o.appendUnsent(out, maxTailBytes)
 }
 
-// chargeCredit takes the credit for an attempt's unsent output, if there is enough. Called with mu held.
+// chargeCredit refills the credit, and deducts the size of o's unsent output from it. It returns
+// false and deducts nothing if the credit is too low. The caller must hold b.mu.
 func (b *outputBuffer) chargeCredit(o *attemptOutput) bool {
 	now := time.Now()
 	b.credit = min(b.credit+int(now.Sub(b.creditTime).Seconds()*creditBytesPerSecond), maxCreditBytes)
@@ -155,7 +157,7 @@ func (b *outputBuffer) chargeCredit(o *attemptOutput) bool {
 	return o.creditCharged
 }
 
-// endOutput notes that an attempt writes no more.
+// endOutput closes an attempt's output to further writes, and stops its upload.
 func (b *outputBuffer) endOutput(o *attemptOutput) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -163,19 +165,20 @@ func (b *outputBuffer) endOutput(o *attemptOutput) {
 	o.ended, o.ctx = true, nil
 }
 
-// retain notes that the outcome of an attempt was seen.
+// retain starts the retention period of an attempt's output. It is called when the attempt's
+// outcome has arrived.
 func (b *outputBuffer) retain(o *attemptOutput) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	o.expires, o.upload.recent = now.Add(outputRetention), nil // a new stream sends the kept output
+	o.expires, o.upload.recent = now.Add(outputRetention), nil // a new stream resends the buffered tail instead
 	b.retained = append(b.retained, o)
 	b.retainedBytes += o.bufferedBytes + attemptOverheadBytes
 	b.evict(now)
 }
 
-// evict drops retained output that has expired, or for which there is no room.
-// Called with mu held.
+// evict discards retained output that has expired or exceeds maxRetainedBytes. The caller must hold
+// b.mu.
 func (b *outputBuffer) evict(now time.Time) {
 	n := 0
 	for ; n < len(b.retained) && (b.retained[n].expires.Before(now) || b.retainedBytes > maxRetainedBytes); n++ {

@@ -15,16 +15,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// outputCollector puts together what a worker sends of one attempt before its report.
+// outputCollector reassembles the output and progress that a worker sends for one attempt.
 type outputCollector struct {
 	t          *testing.T
 	fence      uint64
-	output     []byte // without what is missing
+	output     []byte // the received bytes, without gaps or duplicates
 	missing    uint64
-	nextOffset uint64 // offset
+	nextOffset uint64
 	ended      bool
 	progress   []string
-	totalBytes int // sent again or not
+	totalBytes int // including duplicates
 }
 
 func (oc *outputCollector) add(m *taskraftv1.WorkerMessage) {
@@ -53,8 +53,9 @@ func (oc *outputCollector) add(m *taskraftv1.WorkerMessage) {
 	}
 }
 
-// receiveUntil receives until ok, answering heartbeats. It fails after testTimeout without new output,
-// because the time that a handler needs to write much output depends on the machine.
+// receiveUntil collects messages until ok returns true, and acknowledges heartbeats. It fails only
+// after testTimeout without new output, because the time that a handler needs to write a lot of
+// output depends on the machine.
 func (oc *outputCollector) receiveUntil(sv *masterStream, what string, ok func(*taskraftv1.WorkerMessage) bool) {
 	oc.t.Helper()
 	limit := time.NewTimer(testTimeout)
@@ -84,7 +85,7 @@ func (oc *outputCollector) receiveUntil(sv *masterStream, what string, ok func(*
 
 func hasCompletion(m *taskraftv1.WorkerMessage) bool { return len(m.GetCompletions()) > 0 }
 
-// A handler's output arrives before its result, in order, and ends with an end mark.
+// A handler's output arrives in order and before its result, followed by an end marker.
 func TestOutputAndProgress(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	step := make(chan struct{})
@@ -123,8 +124,8 @@ func TestProgressAndOutputOutsideHandlerDoNothing(t *testing.T) {
 	}
 }
 
-// E18: a handler that writes a million lines as fast as it can is not held up, costs
-// little memory and little of the stream, and the end of its output arrives.
+// A handler that writes a million lines as fast as it can is not blocked, and uses little memory
+// and bandwidth. The tail of its output arrives.
 func TestOutputFloodIsBounded(t *testing.T) {
 	const lines = 1_000_000
 	ms := newFakeMasters(t, 1)
@@ -169,8 +170,8 @@ func TestOutputFloodIsBounded(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// On a new stream all output is sent again: of the attempt that runs, of the one
-// whose outcome was not seen, and of the one whose outcome was seen a moment ago.
+// A new stream resends the output of a running attempt, of an attempt whose outcome has not
+// arrived, and of an attempt whose outcome arrived recently.
 func TestOutputIsResentOnNewStream(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	hold := make(chan struct{})
@@ -213,7 +214,7 @@ func TestOutputIsResentOnNewStream(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// Many attempts, each with much output, share what the worker keeps and sends.
+// Many attempts with a lot of output share the worker's limits for buffering and sending.
 func TestOutputBufferIsBounded(t *testing.T) {
 	const attempts = 600
 	l := newOutputBuffer(4096)
@@ -227,7 +228,7 @@ func TestOutputBufferIsBounded(t *testing.T) {
 	out := taskraftv1.OutputStream_STDOUT
 	for fence := range uint64(attempts) {
 		v := newOutput(fence)
-		for range 3 * minTailBytes / 10 { // the smallest pieces, in turn, cost most
+		for range 3 * minTailBytes / 10 { // tiny writes to alternating streams have the most overhead
 			v.write(out, []byte("12345"))
 			v.write(taskraftv1.OutputStream_STDERR, []byte("67890"))
 		}
@@ -251,7 +252,7 @@ func TestOutputBufferIsBounded(t *testing.T) {
 	if l.retainedBytes > maxRetainedBytes || len(l.attempts) != len(l.retained) || len(l.attempts) == attempts {
 		t.Errorf("%d bytes of %d attempts are retained", l.retainedBytes, len(l.attempts))
 	}
-	for range 100 { // what was dropped is not sent
+	for range 100 { // evicted output is not sent
 		m.Reset()
 		l.collect(&m)
 	}
@@ -260,7 +261,7 @@ func TestOutputBufferIsBounded(t *testing.T) {
 	}
 }
 
-// Without credit an attempt's last output is dropped, its end is not.
+// Without credit, an attempt's final output is dropped, but its end marker is still sent.
 func TestFinalOutputIsBoundedByCredit(t *testing.T) {
 	began := time.Now()
 	l := newOutputBuffer(1)
@@ -281,7 +282,6 @@ func TestFinalOutputIsBoundedByCredit(t *testing.T) {
 	}
 }
 
-// What a goroutine writes after its handler has returned is dropped.
 func TestOutputAfterHandlerReturnsIsDropped(t *testing.T) {
 	l := newOutputBuffer(1)
 	a := &attempt{buffer: l, task: Task{ID: 1, Fence: 1}}

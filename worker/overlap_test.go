@@ -15,10 +15,11 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// partitionableLink is a network that can be cut: nothing passes then, and nothing ends.
+// partitionableLink simulates a network partition. While it is partitioned, its connections block
+// but stay open.
 type partitionableLink struct {
 	mu        sync.Mutex
-	connected chan struct{} // closed while it is whole
+	connected chan struct{} // closed while there is no partition
 }
 
 func (c *partitionableLink) partition() {
@@ -71,9 +72,8 @@ func (c *linkConn) Close() error {
 	return c.Conn.Close()
 }
 
-// A worker that is cut off ends its execution before another worker begins the
-// next one, when the queue wants that (S7); otherwise it goes on, and its late
-// result is refused.
+// With self-fencing, a partitioned worker stops its execution before another worker starts the next
+// one (S7). Without it, the execution continues, and its late result is rejected.
 func TestSelfFencedExecutionsDoNotOverlap(t *testing.T) {
 	for _, fenced := range []bool{true, false} {
 		name := "goes on"

@@ -7,15 +7,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A worker that is unwell pauses: it takes no tasks for minPause, and for twice as
-// long each time that it is unwell again, up to maxPause. Each success halves that.
+// An unhealthy worker pauses, which means that it takes no tasks. The first pause lasts minPause,
+// and each further pause is twice as long, up to maxPause. Each successful task halves the next
+// pause.
 const (
 	minPause = time.Second
 	maxPause = time.Minute
 )
 
-// pause begins a pause unless there is one, and returns its length. first reports
-// that the worker was well before.
+// pause starts a pause and returns its length. It returns 0 if the table is already paused,
+// draining or closed. first reports whether the worker was healthy until now.
 func (t *attemptTable) pause() (d time.Duration, first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -25,7 +26,7 @@ func (t *attemptTable) pause() (d time.Duration, first bool) {
 	first = t.nextPause.Load() == 0
 	next := max(time.Duration(t.nextPause.Load()), minPause)
 	t.nextPause.Store(int64(min(2*next, maxPause)))
-	d = next - next/4 + rand.N(next/2) // so that workers of one host do not come back together
+	d = next - next/4 + rand.N(next/2) // jitter, so that the workers of one host do not resume together
 	t.paused = true
 	t.resumeTimer = time.AfterFunc(d, t.resume)
 	t.releaseQueued()
@@ -33,7 +34,7 @@ func (t *attemptTable) pause() (d time.Duration, first bool) {
 	return d, first
 }
 
-// resume ends the pause.
+// resume ends the pause, and lets the pools take tasks again.
 func (t *attemptTable) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,9 +44,12 @@ func (t *attemptTable) resume() {
 	t.announceSlotState()
 }
 
-// recordSuccess notes a success during or after a pause. It reports whether the worker is well. A worker that
-// has more slots than resources fails first in each round, so all of its successes come during the pause.
-// They shorten the next one, but only a success after the pause shows that the worker is well.
+// recordSuccess halves the next pause after a successful task, and reports whether the worker has
+// just become healthy again.
+//
+// A worker that has more slots than resources sees its failures first in each round, so all of its
+// successes arrive during the pause. Those shorten the next pause, but only a success after a pause
+// can make the worker healthy.
 func (t *attemptTable) recordSuccess() (healthy bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,12 +66,13 @@ func (t *attemptTable) recordSuccess() (healthy bool) {
 	return next == 0
 }
 
-// updateHealth draws conclusions about this worker from a report, and returns the report
-// to send.
+// updateHealth updates the worker's health from a report: an unwell report starts a pause, and a
+// success shortens the next one. It returns the report to send, which is r unless the masters
+// ignore CANNOT_RUN releases. Such a release then becomes a failure.
 func (w *worker) updateHealth(a *attempt, r report) report {
 	switch {
 	case r.pauseReason != "":
-		for _, t := range w.balancer.otherTables(w.table) { // they are on the same machine
+		for _, t := range w.balancer.otherTables(w.table) { // the workers of other clusters run on the same machine
 			t.pause()
 		}
 		if d, first := w.table.pause(); first {
@@ -81,7 +86,7 @@ func (w *worker) updateHealth(a *attempt, r report) report {
 		}
 	}
 	if r.complete != nil && w.table.nextPause.Load() != 0 {
-		for _, t := range w.balancer.otherTables(w.table) { // they have paused together
+		for _, t := range w.balancer.otherTables(w.table) { // the workers of all clusters have paused together
 			t.recordSuccess()
 		}
 		if w.table.recordSuccess() {

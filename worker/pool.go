@@ -6,20 +6,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// slotPool is a number of slots and what waits for them. Its goroutines start when they
-// are first needed and wake one another one at a time, so that a batch of short
-// tasks does not wake them all. It is guarded by attemptTable.mu.
+// slotPool is a set of slots and the queue of attempts that wait for them. Each slot is a
+// goroutine, which is started on demand. The goroutines wake each other one at a time, so that a
+// batch of short tasks does not wake them all. A slotPool is guarded by attemptTable.mu.
 type slotPool struct {
 	slots      int
 	queue      []*attempt // in order of assignment
-	busy       int        // handlers that run
+	busy       int        // number of running handlers
 	wake       sync.Cond
-	idle       int  // goroutines that wait
-	waking     bool // one of them, or a new one, is on its way
-	goroutines int  // goroutines
+	idle       int  // number of goroutines waiting on wake
+	waking     bool // a goroutine has been signalled or started, but has not run yet
+	goroutines int
 }
 
-// wakeOne makes sure that a goroutine takes the head of the queue. Called with mu held.
+// wakeOne wakes or starts a goroutine to take the head of the queue, if a slot is free and the
+// table is not paused. The caller must hold t.mu.
 func (t *attemptTable) wakeOne(p *slotPool) {
 	switch {
 	case len(p.queue) == 0 || p.waking || t.paused:
@@ -33,13 +34,14 @@ func (t *attemptTable) wakeOne(p *slotPool) {
 	}
 }
 
-// runSlot is one slot: it runs what is queued until close.
+// runSlot is the goroutine of one slot. It runs queued attempts until the table is closed or the
+// pool has shrunk.
 func (t *attemptTable) runSlot(p *slotPool) {
 	t.mu.Lock()
 	p.waking = false
 	defer func() {
 		p.goroutines--
-		t.wakeOne(p) // a handler may have ended this goroutine with runtime.Goexit
+		t.wakeOne(p) // replaces this goroutine if a handler has called runtime.Goexit
 		t.mu.Unlock()
 	}()
 	for {
@@ -66,7 +68,8 @@ func (t *attemptTable) runSlot(p *slotPool) {
 	}
 }
 
-// runAttempt runs one handler. It is called and returns with mu held.
+// runAttempt runs one attempt in the current slot and queues its report. The caller must hold t.mu,
+// which runAttempt releases while the handler runs.
 func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 	t.mu.Unlock()
 	var r report
@@ -87,11 +90,11 @@ func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 		if !a.lentToKept {
 			a.task.Payload = nil
 		}
-		if a.stage == stageRunning { // else it was handed back already
+		if a.stage == stageRunning { // otherwise the attempt has already been released
 			t.finish(a, r)
 		}
 	}()
-	if a.selfFence && t.lease.isExpired() { // it was assigned, or waited, too long ago
+	if a.selfFence && t.lease.isExpired() { // the lease expired before the attempt could start
 		r = releaseReport(&a.task)
 		return
 	}
@@ -101,8 +104,8 @@ func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 	}
 }
 
-// close ends the pools. With join it waits for their goroutines; a handler that does
-// not return would hold that up.
+// close stops the pools. If join is true, it waits for their goroutines, and so blocks for as long
+// as any handler is running.
 func (t *attemptTable) close(join bool) {
 	t.mu.Lock()
 	t.closed = true

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxProgressMessageBytes is the masters' limit in bytes; more is cut.
+// maxProgressMessageBytes is the masters' limit for a progress message. Longer messages are
+// truncated.
 const maxProgressMessageBytes = 256
 
 // Progress reports a handler's progress as a fraction from 0 to 1, with a message. ctx must be the
@@ -31,8 +32,8 @@ func Progress(ctx context.Context, fraction float64, message string) error {
 	return nil
 }
 
-// ProgressOf is like [Progress], for countable work: done out of total. The total is raised to done, because an
-// import may find more rows than it has counted.
+// ProgressOf is like [Progress], for countable work: done items out of total. If done exceeds
+// total, as when an import finds more rows than it has counted, total is raised to done.
 func ProgressOf(ctx context.Context, done, total uint64, message string) error {
 	p := &taskraftv1.Progress{Done: done, Total: max(total, done), Message: message}
 	if p.Total > 0 {
@@ -58,8 +59,8 @@ func reportProgress(ctx context.Context, p *taskraftv1.Progress) {
 	}
 }
 
-// replaceControl replaces control characters, line breaks among them: masters refuse
-// them.
+// replaceControl maps control characters, including line breaks, to spaces, because the masters
+// reject them.
 func replaceControl(r rune) rune {
 	if unicode.IsControl(r) {
 		return ' '
@@ -76,14 +77,16 @@ const (
 	Stderr = Channel(taskraftv1.OutputStream_STDERR)
 )
 
-// Output returns a writer for a handler's output, which `taskraft task logs` shows during and after the
-// attempt. ctx must be the handler's context or derived from it. Outside a handler, the output is
-// discarded. Any channel other than Stderr means Stdout.
+// Output returns a writer for a handler's output, which `taskraft task logs` shows during and after
+// the attempt. ctx must be the handler's context or derived from it. Outside a handler, the output
+// is discarded. Any channel other than Stderr means Stdout.
 //
-// Writes never fail. If the task asks for complete output, they block while the masters are behind, until the
-// attempt is cancelled, and the result is reported once a majority of the masters has the output. For other
-// tasks they never block: output that cannot be sent in time is dropped, except for its last 64 KiB, and
-// readers see how many bytes are missing.
+// Writes never fail. If the task requires complete output, a write blocks until the masters have
+// caught up or the attempt is cancelled, and the result is reported only after a majority of the
+// masters has stored the output.
+//
+// For other tasks, writes never block. Output that cannot be sent in time is dropped, except for
+// its last 64 KiB, and readers see how many bytes are missing.
 func Output(ctx context.Context, c Channel) io.Writer {
 	a := attemptFrom(ctx)
 	if a == nil {
@@ -95,6 +98,8 @@ func Output(ctx context.Context, c Channel) io.Writer {
 	return outputWriter{a.output(), keptHandlerFrom(ctx), taskraftv1.OutputStream(c)}
 }
 
+// outputWriter is the writer that Output returns. For a kept handler, it writes to the output of
+// the latest attempt.
 type outputWriter struct {
 	out    *attemptOutput
 	kept   *keptHandler

@@ -9,13 +9,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Publish makes value, as JSON, the task's latest value of this name, such as the status of an order. It returns when the
-// value is durable. Callers read or await it with client.Client.Value and AwaitValue, without a worker, and also after
-// the task has restarted or finished.
+// Publish stores value, encoded as JSON, as the task's latest value under name. An example is the
+// status of an order. Publish returns when the value is durable. Clients read or await the value
+// with client.Client.Value and AwaitValue. That needs no worker, and also works after the task has
+// restarted or finished.
 //
-// A replay skips the calls that earlier attempts have made, but a failed attempt repeats those after its last step. A task can
-// publish any number of times, under up to 1,000 names whose latest values have 32 MiB. The handler must return any error,
-// including [ErrParked]. It needs feature level 6.
+// A replay skips the calls of Publish that earlier attempts have made, except that the calls after
+// the last step of a failed attempt are repeated. A task can publish any number of times, under up
+// to 1,000 names whose latest values total at most 32 MiB.
+//
+// The handler must return any error, including [ErrParked]. Publish requires feature level 6.
 func Publish(ctx context.Context, name string, value any) error {
 	h, err := ensureHistory(ctx)
 	if err != nil {
@@ -34,11 +37,11 @@ func Publish(ctx context.Context, name string, value any) error {
 	return h.recordPublished(ctx, step)
 }
 
-// publishState is the part of a history that concerns published values. It is guarded by history.mu.
+// publishState is the part of a history that tracks published values. It is guarded by history.mu.
 type publishState struct {
-	published       map[string]*taskraftv1.Published // by name: the calls that a replay skips
+	published       map[string]*taskraftv1.Published // by name: the earlier calls of Publish, which a replay skips
 	publishCounts   map[string]uint32                // by name: how often this run has called Publish outside steps
-	reachedPosition int                              // the position after the latest step that the handler has got
+	reachedPosition int                              // position after the latest step that the handler has received
 }
 
 func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
@@ -48,8 +51,10 @@ func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
 	return p
 }
 
-// numberPublish numbers a call of Publish, and reports whether an earlier run has made it. A handler that has got a later
-// step than the recorded value has taken another way, for example after a retry or a change of its code.
+// numberPublish assigns the next sequence number to a call of Publish, and reports whether an
+// earlier run has already made that call. A call does not count as replayed if the handler has
+// received a step that is later than the recorded value. The handler has then taken a different
+// path, for example after a retry or a change of its code.
 func (h *history) numberPublish(step *taskraftv1.StepDone) (replayed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,7 +68,8 @@ func (h *history) numberPublish(step *taskraftv1.StepDone) (replayed bool) {
 	return step.GetPublish() <= earlier.GetCount() && h.reachedPosition <= int(earlier.GetPosition())
 }
 
-// encodeValue encodes and seals the result of a value or an answer.
+// encodeValue encodes a published value or an answer as JSON, seals it, and stores it as the result
+// of step.
 func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) error {
 	data, err := json.Marshal(value)
 	if err != nil {
@@ -74,7 +80,8 @@ func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) erro
 	return err
 }
 
-// recordPublished has the masters record a value or an answer. It takes no position in the history.
+// recordPublished sends a published value or an answer to the masters, and waits until it is
+// recorded. Unlike other steps, it takes no position in the history.
 func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone) error {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
@@ -96,7 +103,7 @@ func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if step.GetPublish() > 0 && !step.GetNested() { // for a rerun
+	if step.GetPublish() > 0 && !step.GetNested() { // so that a rerun skips this call
 		position := uint32(len(h.steps) + len(h.recorded))
 		mapPut(&h.published, step.GetName(), &taskraftv1.Published{Count: step.GetPublish(), Position: position})
 	}

@@ -26,7 +26,8 @@ const (
 
 var basket = task.Define[[]string, int]("basket")
 
-// fillBasket answers each item with all items so far. Some items are commands.
+// fillBasket adds each requested item to a basket, and answers with all items so far. Some item
+// names are commands.
 func fillBasket(ctx context.Context, items []string) (int, error) {
 	for {
 		request, err := addItem.Next(ctx, 0).Get(ctx)
@@ -55,7 +56,8 @@ func fillBasket(ctx context.Context, items []string) (int, error) {
 	}
 }
 
-// basketSignal returns the signal that reaches or starts a basket.
+// basketSignal returns a signal for the basket with this unique key, which starts the basket if
+// necessary.
 func basketSignal(t *testing.T, key, requestID string) client.Signal {
 	start, err := basket.Task(nil)
 	if err != nil {
@@ -209,7 +211,8 @@ func TestConcurrentAsksGetTheirOwnAnswers(t *testing.T) {
 	}
 }
 
-// publishAll runs a handler to its end, and returns what it has published as its stage.
+// publishAll runs handler until its task finishes. It returns the published values, followed by the
+// task's final state.
 func publishAll(t *testing.T, handler func(ctx context.Context, attempt int) error) string {
 	t.Helper()
 	m := tasktest.Start(t)

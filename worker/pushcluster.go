@@ -14,14 +14,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A push worker serves the cluster that its configured masters belong to. A restore at their addresses
-// changes that cluster. A backup that is restored elsewhere, as in a drill, has the worker's address too,
-// and must not get its tasks run.
+// A push worker serves the cluster that its configured masters belong to, which changes if a backup
+// is restored at their addresses. A backup that is restored elsewhere, as in a drill, also contains
+// the worker's address, but the worker must not run that cluster's tasks.
 
-// clusterCheckInterval is how often a push worker compares cluster ids. That takes no call.
+// clusterCheckInterval is how often a push worker checks whether the cluster id has changed. The
+// check needs no RPC.
 const clusterCheckInterval = 500 * time.Millisecond
 
-// register puts the worker's address on the list, as soon as a leader can be found. It returns the cluster's id.
+// register adds the worker's address to the cluster's list of push workers, and returns the
+// cluster's id. It waits until a leader is reachable.
 func (w *worker) register(ctx context.Context) (cluster string, err error) {
 	addr := w.cfg.Push.addr()
 	err = w.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -36,7 +38,8 @@ func (w *worker) register(ctx context.Context) (cluster string, err error) {
 	return cluster, nil
 }
 
-// stayRegistered registers again whenever the cluster changes, because a backup may be older than the worker.
+// stayRegistered registers the worker again whenever the cluster id changes, because a restored
+// backup may predate the worker's registration.
 func (w *worker) stayRegistered(ctx context.Context, cluster string) (err error) {
 	tick := time.NewTicker(clusterCheckInterval)
 	defer tick.Stop()
@@ -53,8 +56,9 @@ func (w *worker) stayRegistered(ctx context.Context, cluster string) (err error)
 	return err
 }
 
-// checkCallerCluster rejects the leader of another cluster. A worker that has reached no master serves the first
-// cluster that calls. Called with mu held.
+// checkCallerCluster returns an error if a call comes from the leader of another cluster. A worker
+// that has not reached any master serves the first cluster that calls it. The caller must hold
+// e.mu.
 func (e *pushExecutor) checkCallerCluster(caller string) error {
 	ours := cmp.Or(e.w.leaderConn.Leader().GetClusterId(), e.cluster, caller)
 	if ours != e.cluster {

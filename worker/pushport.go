@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// newPushServer returns a server that lets in masters only, if the worker has a token or the
-// cluster key: a call has the worker run whatever it names.
+// newPushServer returns the gRPC server of a push worker. If the worker has a token or the cluster
+// key, the server accepts only masters, because a caller can make the worker run any task.
 func newPushServer(creds *trust.Credentials) *grpc.Server {
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(grpccodec.Proto{}),
@@ -27,9 +27,10 @@ func newPushServer(creds *trust.Credentials) *grpc.Server {
 	return grpc.NewServer(options...)
 }
 
-// masterOnlyCredentials carries out the handshakes of a push worker.
+// masterOnlyCredentials are the transport credentials of a push worker's server. Their handshake
+// accepts only masters.
 type masterOnlyCredentials struct {
-	credentials.TransportCredentials // for clients, which there are none of here
+	credentials.TransportCredentials // supplies the remaining methods, such as the unused client side
 	creds                            *trust.Credentials
 }
 

@@ -13,12 +13,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// permissionCheckInterval is how often a push worker asks what its token may do. Others are told when a stream
-// is refused; this one would only not be called any more.
+// permissionCheckInterval is how often a push worker checks its token's permissions. A stream
+// worker learns of lost permissions when its stream is rejected, but a push worker would just stop
+// receiving calls.
 const permissionCheckInterval = 30 * time.Second
 
-// watchPermissions returns an error as soon as the worker's token may not work on one of its queues, and
-// nil when ctx ends.
+// watchPermissions polls the permissions of the worker's token. It returns an error once the token
+// is rejected or lacks the work role on one of the worker's queues, and nil when ctx is done.
 func (w *worker) watchPermissions(ctx context.Context, interval time.Duration) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -42,14 +43,15 @@ func (w *worker) watchPermissions(ctx context.Context, interval time.Duration) e
 	}
 }
 
-// checkWorkPermission returns an error for the first queue that the token may not work on.
+// checkWorkPermission returns an error for the first of the worker's queues on which the token
+// lacks the work role.
 func (w *worker) checkWorkPermission(identity *taskraftv1.WhoAmIResponse) error {
 	if identity.GetToken() == "" {
-		return nil // it has the cluster key
+		return nil // the worker has the cluster key
 	}
 	granted, err := rights.Parse(identity.GetMay())
 	if err != nil {
-		return nil // roles of a later version
+		return nil // the roles may come from a later version
 	}
 	for _, q := range w.cfg.Queues {
 		if !granted.May(rights.Work, q.Name) {

@@ -17,20 +17,21 @@ import (
 )
 
 const (
-	maxRecordBatchSteps = 4096    // steps in one call, as the masters take them
-	maxRecordBatchBytes = 1 << 20 // of their results; one step may have more
+	maxRecordBatchSteps = 4096    // the masters' limit for one request
+	maxRecordBatchBytes = 1 << 20 // total size of the results; a single step may exceed it
 )
 
-// stepRecorder records the steps of all handlers, one call at a time: those that come meanwhile share the
-// next one.
+// stepRecorder sends the steps of all handlers to the masters, with one request in flight at a
+// time. Steps that arrive during a request are batched into the next one. Handlers also reach the
+// worker and the masters through it.
 type stepRecorder struct {
 	w         *worker
-	workerCtx context.Context // ends with the worker
+	workerCtx context.Context // cancelled when the worker stops
 	masters   masterCaller
 	replay    *replayEnv // nil except in a Replay
 
 	level          atomic.Uint32             // the highest feature level that the cluster is known to have
-	levelFetchTime atomic.Pointer[time.Time] // by recentLevel
+	levelFetchTime atomic.Pointer[time.Time] // when recentLevel last queried the masters
 
 	mu      sync.Mutex
 	queue   []*pendingStep
@@ -38,12 +39,12 @@ type stepRecorder struct {
 	busy    bool
 }
 
-// masterCaller makes a call, and retries it until the leader answers.
+// masterCaller makes an RPC, and retries it until the leader responds.
 type masterCaller interface {
 	Do(context.Context, leaderconn.Call) error
 }
 
-// pendingStep is a step whose handler waits until it is recorded.
+// pendingStep is a step that is queued or being sent. done receives the result of recording it.
 type pendingStep struct {
 	step *taskraftv1.StepDone
 	done chan error
@@ -53,7 +54,8 @@ type recorderKey struct{}
 
 func recorderFrom(ctx context.Context) *stepRecorder { return ctx.Value(recorderKey{}).(*stepRecorder) }
 
-// enqueue has a step recorded after those that were enqueued before. It is sent again until a master answers.
+// enqueue queues a step, which is recorded after all steps that were queued before it. The step is
+// resent until a master responds.
 func (r *stepRecorder) enqueue(step *taskraftv1.StepDone) *pendingStep {
 	p := &pendingStep{step, make(chan error, 1)}
 	r.mu.Lock()
@@ -66,8 +68,9 @@ func (r *stepRecorder) enqueue(step *taskraftv1.StepDone) *pendingStep {
 	return p
 }
 
-// wait returns when the step is on the disks of a majority of the masters. What is done counts also for a handler that
-// should end soon, or whose own patience with the step is over.
+// wait blocks until the step is on the disks of a quorum, or until the attempt becomes invalid.
+// Completed work should be recorded, so wait ignores ErrDraining, and any deadline or cancellation
+// that the handler has added to ctx.
 func (p *pendingStep) wait(ctx context.Context) error {
 	handlerCtx := handlerContext(ctx)
 	select {
@@ -81,7 +84,7 @@ func (p *pendingStep) wait(ctx context.Context) error {
 	}
 }
 
-// sendLoop records what waits, until nothing does.
+// sendLoop sends batches of queued steps until the queue is empty.
 func (r *stepRecorder) sendLoop() {
 	for {
 		r.mu.Lock()
@@ -112,7 +115,7 @@ func (r *stepRecorder) sendBatch(batch []*pendingStep) {
 		resp, err = taskraftv1.NewWorkerServiceClient(conn).RecordSteps(ctx, req)
 		return err
 	})
-	if status.Code(err) == codes.InvalidArgument && len(batch) > 1 { // one of them is refused, not the others
+	if status.Code(err) == codes.InvalidArgument && len(batch) > 1 { // retry individually, so that only the invalid step fails
 		for i := range batch {
 			r.sendBatch(batch[i : i+1])
 		}
@@ -134,7 +137,7 @@ func (r *stepRecorder) sendBatch(batch []*pendingStep) {
 	}
 }
 
-// stepOutcomeError is what the masters' answer means for a handler.
+// stepOutcomeError converts the masters' outcome for a step into the error that the handler gets.
 func stepOutcomeError(name string, o taskraftv1.StepOutcome) error {
 	switch o {
 	case taskraftv1.StepOutcome_STEP_RECORDED:

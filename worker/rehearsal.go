@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// replayEnv stands in for the masters in a [Replay]. It accepts everything, and notes what it was sent.
+// replayEnv simulates the masters during a [Replay]. It accepts all steps and waits, and records
+// them for the ReplayReport.
 type replayEnv struct {
 	history History
 
@@ -24,7 +25,7 @@ type replayEnv struct {
 	started   []*taskraftv1.Park
 	published []string
 	unused    []string
-	sealer    Sealer // the handler's
+	sealer    Sealer // the sealer that the handler uses
 }
 
 var errUnavailableInReplay = errors.New("not available in a replay")
@@ -56,7 +57,8 @@ func (r *replayEnv) Invoke(_ context.Context, method string, request, response a
 	return nil
 }
 
-// inputs returns copies of some child tasks, or without children of the task's inputs.
+// inputs returns copies of the child tasks with the given ids or, if children is empty, of the
+// task's inputs.
 func (r *replayEnv) inputs(children []uint64) (found []*taskraftv1.Input) {
 	called := make(map[uint64]bool)
 	for _, s := range r.history.Task.GetSteps() {
@@ -98,7 +100,8 @@ func (r *replayEnv) setSealer(s Sealer) {
 	r.sealer = s
 }
 
-// recordUnused follows the return of the handler.
+// recordUnused records which steps of h the handler has not used. It is called after the handler
+// returns.
 func (r *replayEnv) recordUnused(h *history) {
 	r.mu.Lock()
 	sealer := r.sealer
@@ -109,7 +112,7 @@ func (r *replayEnv) recordUnused(h *history) {
 	r.unused = unused
 }
 
-// buildReplayReport describes a replay whose attempt has ended.
+// buildReplayReport builds the result of a replay from the report of its attempt.
 func (r *replayEnv) buildReplayReport(last report) ReplayReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,20 +6,22 @@ import (
 	"time"
 )
 
-// The masters remember what a worker cannot run until it attaches again. So the worker checks whether the
-// causes are repaired, and attaches again when one is.
+// After a CANNOT_RUN release, the masters assign no similar tasks to the worker until it attaches
+// again. The worker therefore polls whether the causes have been repaired, and reattaches when one
+// has.
 
-// repairCheckInterval is the time between two checks.
+// repairCheckInterval is the time between two rounds of checks.
 const repairCheckInterval = time.Second
 
-// repairChecks are the checks of the refusals that the masters remember.
+// repairChecks holds the functions passed to CannotRunUntil, for the releases that the masters
+// still remember. It is guarded by attemptTable.mu.
 type repairChecks struct {
-	checks        map[uint64]func() bool // by the fence of the attempt that was released
-	timer         *time.Timer            // nil: there are no checks
-	repairedCount uint64                 // counts the rounds that found something repaired
+	checks        map[uint64]func() bool // by the fence of the released attempt
+	timer         *time.Timer            // nil if there are no checks
+	repairedCount uint64                 // number of rounds that found a repaired cause
 }
 
-// watchForRepair begins to check the cause for which an attempt is released, if err comes with a check.
+// watchForRepair starts polling the repair function in err, if err comes from CannotRunUntil.
 func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	cause, ok := errors.AsType[cannotRunError](err)
 	if !ok || cause.repaired == nil {
@@ -30,7 +32,7 @@ func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	if t.closed {
 		return
 	}
-	if len(t.repairs.checks) >= maxCannotRunTasks { // an attach makes room: what is still broken is refused again
+	if len(t.repairs.checks) >= maxCannotRunTasks { // force a reattach, which clears the checks; causes that persist are reported again
 		t.repairs.checks[fence] = func() bool { return true }
 		return
 	}
@@ -43,8 +45,8 @@ func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	}
 }
 
-// checkRepairs makes one round of checks. It leaves out releases that the masters have not confirmed,
-// because they would record those after the attach.
+// checkRepairs runs one round of checks. It skips the releases that the masters have not confirmed,
+// because the masters would record those after the reattach.
 func (t *attemptTable) checkRepairs() {
 	t.mu.Lock()
 	checks := maps.Clone(t.repairs.checks)
@@ -67,7 +69,8 @@ func (t *attemptTable) checkRepairs() {
 	t.repairs.timer.Reset(repairCheckInterval)
 }
 
-// clearRepairChecks drops the checks of refusals that an attach ends. Called with mu held.
+// clearRepairChecks removes the checks of confirmed releases, which the masters forget when the
+// worker attaches. The caller must hold t.mu.
 func (t *attemptTable) clearRepairChecks() {
 	maps.DeleteFunc(t.repairs.checks, func(fence uint64, _ func() bool) bool { return t.held[fence] == nil })
 }

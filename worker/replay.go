@@ -14,42 +14,50 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// History is an exported workflow, for [Replay]. Package tasktest reads one from a file or from a cluster.
+// History is the exported history of a workflow, and the input of [Replay]. Package tasktest loads
+// one from a file or from a cluster.
 type History struct {
-	Task *taskraftv1.Task // with its payload and the results of its steps
-	// Inputs has the task's inputs, if its handler reads them, and the child tasks whose results the record omits.
+	Task *taskraftv1.Task // the task, including its payload and the results of its steps
+	// Inputs holds the task's inputs, if its handler reads them, and the child tasks whose results
+	// Task omits.
 	Inputs []*taskraftv1.Input
 }
 
-// ReplayReport says what a handler would do with a [History].
+// ReplayReport describes what a handler would do with a [History].
 type ReplayReport struct {
 	Outcome ReplayOutcome
-	Result  Result // if it has returned
-	Error   string // if it has failed
+	Result  Result // set if Outcome is ReplayReturned
+	Error   string // set if Outcome is ReplayFailed
 
-	WouldRun     []string // the steps whose functions it would call
-	WouldWait    []string // the sleeps, signals and child tasks that it would begin to wait for
-	WouldPublish []string // the names under which it would publish new values
-	// Unused has the recorded steps, sleeps and child tasks that it has not reached, and the signals and requests that were
-	// received but that it has not asked for. It omits steps inside other steps, unless an earlier version of this package
-	// has recorded them. A wait inside a step is listed, because a history does not show where it began.
+	WouldRun     []string // the steps whose functions the handler would call
+	WouldWait    []string // the sleeps, signals and child tasks that the handler would start
+	WouldPublish []string // the names under which the handler would publish new values
+	// Unused lists the recorded steps, sleeps and child tasks that the handler did not reach, and
+	// the signals and requests that earlier runs received but this run did not wait for.
+	//
+	// Steps inside other steps are omitted, unless an earlier version of this package recorded
+	// them. Waits inside steps are listed, because a history does not show where a wait was
+	// started.
 	Unused []string
 }
 
-// ReplayOutcome is how a replay has ended.
+// ReplayOutcome describes how a replay finished.
 type ReplayOutcome string
 
 // The outcomes of a replay.
 const (
-	ReplayPending   ReplayOutcome = "pending" // it has reached a new step or an open wait
+	ReplayPending   ReplayOutcome = "pending" // the handler reached a new step or an unfinished wait
 	ReplayReturned  ReplayOutcome = "returned"
 	ReplayRestarted ReplayOutcome = "restarted"
 	ReplayFailed    ReplayOutcome = "failed"
 )
 
-// Replay tests new code against the history of a workflow, before it is deployed. It runs the handler as a worker would,
-// but needs no master, calls no step's function, submits no child task and publishes nothing. Code outside steps does run.
-// It returns an error if the history is incomplete, or if ctx ends.
+// Replay runs handler against the history of a workflow, so that you can test new code before you
+// deploy it. The handler runs as it would in a worker, but Replay needs no master, calls no step
+// functions, submits no child tasks and publishes nothing. Code outside steps does run.
+//
+// Replay returns an error if the history is incomplete or ctx is done. A failure of the handler is
+// part of the report instead.
 func Replay(ctx context.Context, handler Handler, history History) (ReplayReport, error) {
 	assignment, err := history.toAssignment()
 	if err != nil {
@@ -81,7 +89,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	}
 }
 
-// toAssignment returns what a worker would get to continue the task.
+// toAssignment builds the assignment that a worker would receive to continue the task.
 func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 	t := proto.CloneOf(h.Task)
 	spec := t.GetSpec()
@@ -100,7 +108,7 @@ func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 	}
 	for _, s := range t.GetSteps() {
 		switch s.GetKind() {
-		case taskraftv1.StepKind_STEP_VALUE: // a record lacks the number of the call, which is at most the version
+		case taskraftv1.StepKind_STEP_VALUE: // the export lacks the call's number, so use the version, which is an upper bound
 			a.Published = append(a.Published, &taskraftv1.Published{Name: s.GetName(), Count: s.GetIndex(), Position: uint32(len(a.Steps))})
 			continue
 		case taskraftv1.StepKind_STEP_ANSWER:
@@ -113,7 +121,8 @@ func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 	return a, h.checkComplete(a)
 }
 
-// checkComplete names what a record lacks, which a handler would take for an empty value.
+// checkComplete returns an error if the export lacks a payload or a result, which the handler would
+// mistake for an empty value.
 func (h History) checkComplete(a *taskraftv1.Assignment) error {
 	const missingBlobFormat = "the export lacks a large value (%s): read the history with tasktest.LoadHistory"
 	if a.GetPayloadBlob() != "" && len(a.GetPayload()) == 0 {
@@ -138,7 +147,8 @@ func (h History) checkComplete(a *taskraftv1.Assignment) error {
 	return nil
 }
 
-// simulateStep stands in for a step's function in a [Replay]. Like a wait that does not end, it lets other branches continue.
+// simulateStep replaces a step's function during a [Replay]. It behaves like a wait that never
+// finishes, so that the handler's other branches can continue.
 func (h *history) simulateStep(ctx context.Context, name string) error {
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
 	if err := h.checkStepType(ctx, id, 0); err != nil {
@@ -147,7 +157,8 @@ func (h *history) simulateStep(ctx context.Context, name string) error {
 	return h.suspendFor(ctx, id.toPark())
 }
 
-// unusedSteps returns the names of the recorded steps, sleeps, child tasks and signals that the handler has not asked for.
+// unusedSteps returns the names of the recorded steps, sleeps, child tasks and signals that the
+// handler has not used.
 func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -169,7 +180,8 @@ func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	})
 }
 
-// isUnused reports whether the handler has not asked for a step, a sleep or a child task. Called with mu held.
+// isUnused reports whether a step, sleep or child task was never claimed by the handler. It returns
+// false for markers and other kinds. The caller must hold h.mu.
 func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
 	switch kind {
 	case taskraftv1.StepKind_STEP_FAILURE:
@@ -182,7 +194,8 @@ func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
 	return !claimed && !markerSuffix.MatchString(name)
 }
 
-// wasNested reports whether a step was recorded inside another step. An encrypted result contains its content type.
+// wasNested reports whether a step was recorded inside another step. It needs the sealer because
+// the content type of an encrypted result is inside the ciphertext.
 func wasNested(s *taskraftv1.Step, sealer Sealer) bool {
 	if s.GetKind() != taskraftv1.StepKind_STEP_RUN {
 		return s.GetContentType() == nestedStepContentType

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// unusedSignals returns the names of the signals that earlier runs have received, and this one has not asked for. Called with
-// mu held.
+// unusedSignals returns the names of the signals that earlier runs received, but this run has not
+// waited for. The caller must hold h.mu.
 func (h *history) unusedSignals() (names []string) {
 	received := h.receivedSignalCounts()
 	for _, s := range h.steps {
@@ -20,8 +20,9 @@ func (h *history) unusedSignals() (names []string) {
 	return names
 }
 
-// receivedSignalCounts returns for each name how many signals the history shows to have been received. A handler takes an early
-// signal without telling the masters, so only an answer or a later wait reveals that.
+// receivedSignalCounts returns, for each signal name, how many signals the history proves to have
+// been received. A handler consumes an early signal without telling the masters, so only an answer
+// or a later wait reveals that it was received.
 func (h *history) receivedSignalCounts() map[string]uint32 {
 	counts := make(map[string]uint32)
 	for _, s := range h.steps {

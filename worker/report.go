@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	maxErrorBytes       = 4 << 10 // bytes kept of an error
-	maxContentTypeBytes = 128     // bytes
-	maxStackBytes       = 2 << 10 // bytes of a panic's stack
+	maxErrorBytes       = 4 << 10 // longer errors are truncated
+	maxContentTypeBytes = 128
+	maxStackBytes       = 2 << 10 // longer stack traces of panics are truncated
 
 	maxFollowUps     = 100
 	maxFollowUpBytes = 128 << 10
@@ -28,15 +28,15 @@ const (
 	minDelay = time.Millisecond
 )
 
-// report is the result of one attempt, as the worker sends it. Exactly one of complete, fail
-// and release is set.
+// report is the result of one attempt, as the worker sends it. Exactly one of complete, fail and
+// release is set in a report that is sent.
 type report struct {
 	complete    *taskraftv1.Completion
 	fail        *taskraftv1.Failure
 	release     *taskraftv1.Handback
-	rerun       *history // instead of a report: the handler runs again in this attempt
-	pauseReason string   // why the worker must pause; empty if it need not
-	cause       error    // of fail, for the log; nil if fail has only a text
+	rerun       *history // if set, nothing is sent and the handler runs again in this attempt
+	pauseReason string   // if not empty, the worker must pause
+	cause       error    // the error behind fail, for the log; may be nil
 }
 
 func (r *report) verb() Verb {
@@ -49,7 +49,7 @@ func (r *report) verb() Verb {
 	return VerbRelease
 }
 
-// size is about how many bytes the report takes in a message.
+// size estimates the encoded size of the report, in bytes.
 func (r *report) size() int {
 	const fixed = 32
 	if r.complete == nil {
@@ -69,7 +69,8 @@ func (r *report) size() int {
 	return n
 }
 
-// buildReport turns a handler's return into a report.
+// buildReport converts a handler's result and error into a report. An invalid result, such as one
+// larger than maxResult, turns a success into a permanent failure.
 func buildReport(a *attempt, res Result, err error, maxResult int) report {
 	t := &a.task
 	if err == nil {
@@ -82,7 +83,7 @@ func buildReport(a *attempt, res Result, err error, maxResult int) report {
 	}
 	permanent := IsPermanent(err)
 	if cause := a.ctx.cancelCause(); (cause == ErrDraining || errors.Is(cause, ErrLost) || errors.Is(err, ErrDraining)) && !permanent {
-		return releaseReport(t) // it did not fail by itself
+		return releaseReport(t) // the worker interrupted the handler
 	}
 	if _, outage := errors.AsType[outageError](err); outage && !permanent {
 		return outageReport(t, err)
@@ -110,8 +111,9 @@ func buildReport(a *attempt, res Result, err error, maxResult int) report {
 	return report{fail: f, cause: err}
 }
 
-// outageReport returns a report that uses no attempt. The masters store the cause only of an UNWELL
-// release, and count several of those in a row as a failure, so only the first attempt reports one.
+// outageReport builds the report for an Outage error, which uses no attempt. The masters store the
+// cause of a release only if its reason is UNWELL, but count several such releases in a row as a
+// failure. Only the task's first attempt therefore uses that reason.
 func outageReport(t *Task, err error) report {
 	r, cause := releaseReport(t), cmp.Or(truncateUTF8(err.Error(), maxReleaseDetailBytes), "outage")
 	if s, ok := errors.AsType[snoozeError](err); ok {
@@ -123,15 +125,18 @@ func outageReport(t *Task, err error) report {
 	return r
 }
 
+// clampDelay limits d to the range of delays that the masters accept.
 func clampDelay(d time.Duration) *durationpb.Duration {
 	return durationpb.New(min(max(d, minDelay), retryafter.MaxDelay))
 }
 
+// releaseReport returns a report that returns t to its queue without using an attempt.
 func releaseReport(t *Task) report {
 	return report{release: &taskraftv1.Handback{Task: t.ID, Fence: t.Fence}}
 }
 
-// checkResult finds what a master would refuse, which would end the stream.
+// checkResult returns an error for a result that a master would reject, because that rejection
+// would close the stream.
 func checkResult(res Result, maxResult int) error {
 	if len(res.Data) > maxResult {
 		return fmt.Errorf("result of %d bytes, want at most %d", len(res.Data), maxResult)
@@ -142,16 +147,18 @@ func checkResult(res Result, maxResult int) error {
 	return checkFollowUps(res.FollowUp)
 }
 
-// isValidName reports whether masters take a text as a name: UTF-8 without control characters.
+// isValidName reports whether the masters accept s as a name: it must be UTF-8 without control
+// characters.
 func isValidName(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
-// checkFollowUps finds what a master would refuse in any case.
+// checkFollowUps returns an error for follow-ups that a master would reject regardless of its
+// state.
 func checkFollowUps(specs []*taskraftv1.TaskSpec) error {
 	size := 0
 	for i, s := range specs {
-		b, err := proto.Marshal(s) // text that is not UTF-8 would end the stream
+		b, err := proto.Marshal(s) // fails for invalid UTF-8, which would close the stream
 		if err != nil {
 			return fmt.Errorf("follow-up %d: %w", i, err)
 		}
@@ -166,7 +173,7 @@ func checkFollowUps(specs []*taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// truncateUTF8 cuts s to at most n bytes of valid UTF-8.
+// truncateUTF8 returns at most the first n bytes of s, as valid UTF-8. It replaces invalid bytes.
 func truncateUTF8(s string, n int) string {
 	s = strings.ToValidUTF8(s[:min(len(s), n)], "�")
 	for len(s) > n {
@@ -176,10 +183,10 @@ func truncateUTF8(s string, n int) string {
 	return s
 }
 
-// panicError is a handler's panic as a failure.
+// panicError converts a recovered panic value into an error with a trimmed stack trace.
 func panicError(p any) error {
 	stack := string(debug.Stack())
-	// The frames above the panic are this package's and the runtime's.
+	// Skip the frames above the panic, which belong to this package and the runtime.
 	if i := strings.Index(stack, "\npanic("); i >= 0 {
 		stack = stack[i+1:]
 	}

@@ -15,8 +15,9 @@ type Request[In, Out any] struct {
 	step *taskraftv1.Step
 }
 
-// NextRequest is [NextSignal] for a signal that the handler answers. A request that cannot be decoded is rejected and
-// skipped. If the task finishes or restarts without answering a request, its sender gets an error.
+// NextRequest is like [NextSignal], for a signal that the handler answers. A request that cannot be
+// decoded is rejected and skipped. If the task finishes or restarts without answering a request,
+// its sender gets an error.
 func NextRequest[In, Out any](ctx context.Context, name string, timeout time.Duration) *Future[Request[In, Out]] {
 	return Then(nextSignalStep[In](ctx, name, timeout, true), func(ctx context.Context, done *taskraftv1.Step) (Request[In, Out], error) {
 		signal, err := readSignal[In](ctx, done)
@@ -24,8 +25,9 @@ func NextRequest[In, Out any](ctx context.Context, name string, timeout time.Dur
 	})
 }
 
-// Answer returns value, as JSON, to the sender. Only the first answer or rejection counts, so a replay changes nothing. The
-// handler must return any error, including [ErrParked]. It needs feature level 6.
+// Answer sends value, encoded as JSON, to the sender of the request. Only the first answer or
+// rejection counts, so repeating the call in a replay has no effect. The handler must return any
+// error, including [ErrParked]. Answer requires feature level 6.
 func (r Request[In, Out]) Answer(ctx context.Context, value Out) error {
 	if !awaitsAnswer(r.step) {
 		return nil
@@ -42,7 +44,7 @@ func (r Request[In, Out]) Reject(ctx context.Context, reason string) error {
 	return rejectRequest(ctx, r.step, reason)
 }
 
-// awaitsAnswer reports whether somebody may wait for the answer to a signal.
+// awaitsAnswer reports whether signal is a request that has not been answered yet.
 func awaitsAnswer(signal *taskraftv1.Step) bool {
 	return signal.GetRequestId() != "" && !signal.GetAnswered()
 }

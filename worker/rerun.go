@@ -10,53 +10,60 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Go does not show whether a goroutine is busy outside steps. If one asks for a step after its handler was dropped, it is
-// either slow, or reacts to the ErrParked. So the handler is rerun in the same attempt, and its waits block for longer:
-// a slow goroutine now comes in time, and a reaction again follows the drop. If doubt remains, the masters are asked for a
-// second run, whose waits block for a minute.
+// Go offers no way to see whether a goroutine is busy outside steps. A goroutine that starts a step
+// after its handler was dropped is either slow, or is reacting to ErrParked. To tell the two apart,
+// the worker reruns the handler in the same attempt with waits that block longer. A slow goroutine
+// then reaches its step before the drop, while a reaction still comes after it. If work may
+// nevertheless have been cut off, the worker asks the masters for a second run, whose waits block
+// for a minute.
 
 const (
-	secondRunKeepTime = time.Minute // the time that a second run gives to work outside steps
+	secondRunKeepTime = time.Minute // the time that a second run allows for work outside steps
 	maxRerunKeepTime  = 10 * time.Minute
-	// secondRunHoldTime replaces secondRunKeepTime for a handler that cannot be kept, because nothing reaches it in its slot.
+	// secondRunHoldTime replaces secondRunKeepTime for a handler that cannot be kept. It is shorter
+	// because no signal or result reaches a handler that stays in its slot.
 	secondRunHoldTime = 5 * time.Second
-	// A rerun waits for lagFactor times as long as a goroutine was late. Two lags that differ by lagTolerance are alike.
+	// A rerun adds lagFactor times the observed lag of a late goroutine to its waits. Lags that
+	// differ by at most lagTolerance count as equal.
 	lagFactor    = 4
 	lagTolerance = 50 * time.Millisecond
 )
 
 // Tests shorten these.
 var (
-	minRerunWaitTime    = 500 * time.Millisecond // the least time for which the waits of a rerun block
-	secondRunDelay      = 10 * time.Second       // from a drop to the second run
-	rerunLifetime       = maxRerunKeepTime       // from the start of a rerun until its plan no longer keeps it
-	overdueWarningDelay = secondRunKeepTime      // from an ErrParked to the warning that the handler has not returned
+	minRerunWaitTime    = 500 * time.Millisecond // minimum time for which the waits of a rerun block
+	secondRunDelay      = 10 * time.Second       // delay between a drop and the second run
+	rerunLifetime       = maxRerunKeepTime       // how long a rerun's plan can keep the handler
+	overdueWarningDelay = secondRunKeepTime      // delay between ErrParked and the warning that the handler has not returned
 )
 
-// rerunPlan is what a rerun has learnt from the run before it. It is zero in the first run of an attempt.
+// rerunPlan holds the parameters of a rerun, which are derived from the previous run. It is zero in
+// the first run of an attempt.
 type rerunPlan struct {
-	keep, hold time.Duration // how long its waits block: if it is kept, and otherwise in its slot
-	lag        time.Duration
-	stepCount  int  // of steps and waits
-	failing    bool // it has failed in one branch while another one waited
-	mayFail    bool // it may do so, which needs an attempt
+	keep, hold time.Duration // how long waits block if the handler is kept, and if it stays in its slot
+	// lag is the longest delay of a late goroutine in the earlier runs.
+	lag       time.Duration
+	stepCount int  // the most steps and waits that an earlier run has reached
+	failing   bool // an earlier run failed in one branch while another branch was waiting
+	mayFail   bool // this run may fail that way, and then needs an attempt
 }
 
-// handlerExit is what follows the return of a handler.
+// handlerExit describes what the worker must do after a handler has returned.
 type handlerExit struct {
-	discarded   bool       // it has no attempt to report
-	suspend     bool       // the task is suspended, whatever the handler has returned
-	maybeCutOff bool       // the drop may have cut off one of its branches
-	rerun       *rerunPlan // instead of the suspension
+	discarded   bool       // the handler was discarded, so there is no attempt to report
+	suspend     bool       // suspend the task, regardless of the handler's return value
+	maybeCutOff bool       // the drop may have interrupted one of the handler's branches
+	rerun       *rerunPlan // if set, rerun the handler instead of suspending the task
 }
 
-// classifyExit decides what the return of a handler means, and ends the waits of the goroutines that it leaves behind.
+// classifyExit interprets the return of a handler with err. It also drops the handler, so that any
+// goroutines that outlive it stop waiting.
 func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	suspend := h.meansSuspension(err)
-	if h.dropped && !suspend && err == nil { // it may have ignored the errors of its goroutines
+	if h.dropped && !suspend && err == nil { // the handler may have ignored the errors of its goroutines
 		suspend = h.admit(ctx, "its result") != nil
 	}
 	failing := !suspend && (isRecordedFailure(err) || (h.stepErr != nil && errors.Is(err, h.stepErr)))
@@ -67,7 +74,7 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 			e.rerun = h.planRerun(ctx, failing)
 		}
 	}
-	if e.discarded && h.hasLateBranch && h.allowAll { // it would have continued
+	if e.discarded && h.hasLateBranch && h.allowAll { // with an attempt, the late branch would have continued
 		e.suspend = false
 	}
 	h.drop()
@@ -78,16 +85,19 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	return e
 }
 
-// mayBeCutOff is for a handler that has returned. Called with mu held.
+// mayBeCutOff reports whether the drop may have interrupted a goroutine of a handler that has
+// returned. The caller must hold h.mu.
 func (h *history) mayBeCutOff(handlerCtx context.Context) bool {
-	// The context of a group ends when the handler has waited for its goroutines.
+	// An errgroup cancels its context when Wait returns. A derived context that is still live thus
+	// suggests that the handler has not waited for its goroutines.
 	unjoined := slices.ContainsFunc(h.parkedContexts, func(ctx context.Context) bool {
 		return ctx.Err() == nil && ctx.Done() != nil && ctx.Done() != handlerCtx.Done()
 	})
 	return h.hasLateBranch || unjoined || contextWatchFrom(handlerCtx).usedByOtherGoroutine.Load() || h.wasCancelledByPark() || (h.concurrent && h.sawFailure)
 }
 
-// needsRerun reports whether more time could bring the handler further. Called with mu held.
+// needsRerun reports whether the handler could make more progress if its waits blocked longer. The
+// caller must hold h.mu.
 func (h *history) needsRerun() bool {
 	switch {
 	case len(h.hiddenErrors) > 0:
@@ -98,16 +108,17 @@ func (h *history) needsRerun() bool {
 	return h.hasLateBranch && (h.stepCount > h.plan.stepCount || h.maxLag > 2*h.plan.lag+lagTolerance)
 }
 
-// planRerun is called with mu held.
+// planRerun computes the plan for the next run from this run's observations. The caller must hold
+// h.mu.
 func (h *history) planRerun(ctx context.Context, failing bool) *rerunPlan {
 	keep, hold := minRerunWaitTime, minRerunWaitTime
 	if h.secondRun {
 		keep, hold = secondRunKeepTime, secondRunHoldTime
 	}
-	if len(recorderFrom(ctx).w.cfg.Middleware) > 0 { // it may hold a lock that other tasks need
+	if len(recorderFrom(ctx).w.cfg.Middleware) > 0 { // middleware may hold a lock that other tasks need
 		keep = hold
 	}
-	if h.plan.keep == 0 && h.maxLag > lagTolerance { // a kept first run has already given it some time
+	if h.plan.keep == 0 && h.maxLag > lagTolerance { // maxLag excludes the time for which a kept first run was idle before its drop
 		keep += h.idleBeforeDrop
 		hold += h.idleBeforeDrop
 	}
@@ -121,8 +132,8 @@ func (h *history) planRerun(ctx context.Context, failing bool) *rerunPlan {
 	}
 }
 
-// newRerunHistory returns the history for another run, once the steps that the handler has left behind have ended. It returns nil
-// if the attempt ends first.
+// newRerunHistory waits until the steps that the handler has left running have finished, and
+// returns the history for the rerun. It returns nil if ctx is done first.
 func (h *history) newRerunHistory(ctx context.Context, plan rerunPlan) *history {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -139,7 +150,7 @@ func (h *history) newRerunHistory(ctx context.Context, plan rerunPlan) *history 
 	next.failedTryCount = h.failedTryCount
 	next.published = maps.Clone(h.published)
 	for id, w := range h.openWaits {
-		if w == nil { // this attempt has started it
+		if w == nil { // the wait was started in this attempt
 			mapPut(&next.openWaits, id, nil)
 			mapPut(&next.inputDigests, id.name, h.inputDigests[id.name])
 			next.stepCount++

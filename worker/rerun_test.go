@@ -11,7 +11,8 @@ func init() {
 	secondRunDelay = 500 * time.Millisecond
 }
 
-// ShortenRerunLifetime makes a rerun outlive its plan at the end of its first wait. The test must not be parallel.
+// ShortenRerunLifetime makes the plan of a rerun expire when its first wait finishes. It changes a
+// global variable, so the test must not be parallel.
 func ShortenRerunLifetime(t *testing.T) {
 	before := rerunLifetime
 	t.Cleanup(func() { rerunLifetime = before })

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// postponedReruns remembers the reruns for which an attempt had too little time left. The worker hands such a task back,
-// and begins its next attempt with the rerun. Another worker that gets the task has to make its own plan first.
+// postponedReruns stores the plans of reruns that did not fit into the remaining time of their
+// attempts. The worker releases such a task, and starts with the rerun if it gets the task again.
+// Another worker would have to derive its own plan first.
 type postponedReruns struct {
 	byTask sync.Map // task ID to *postponedRerun
 }
@@ -16,8 +17,9 @@ type postponedRerun struct {
 	secondRun bool
 }
 
-// hasTimeForRerun reports whether an attempt is in the first third of its timeout. A rerun repeats what the handler has
-// done outside steps, and then continues.
+// hasTimeForRerun reports whether the attempt has no deadline or is in the first third of its
+// timeout. A rerun needs that much time, because it repeats the handler's work outside steps before
+// it continues.
 func (a *attempt) hasTimeForRerun() bool {
 	return a.task.Deadline.IsZero() || time.Until(a.task.Deadline) > a.timeout/3*2
 }
@@ -28,7 +30,8 @@ func (p *postponedReruns) add(id uint64, next *history) {
 	time.AfterFunc(maxRerunKeepTime, func() { p.byTask.CompareAndDelete(id, rerun) })
 }
 
-// take returns the history for the rerun with which an attempt begins, or nil.
+// take removes the postponed rerun of a's task, and returns the history for it. It returns nil if
+// the attempt should not start with a rerun.
 func (p *postponedReruns) take(a *attempt) *history {
 	if a.task.Attempt == 1 {
 		return nil

@@ -8,10 +8,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Restart returns an error that runs the handler again with a new payload and an empty history
-// (continue-as-new), so that a loop can continue beyond the limit on steps. The task keeps its id,
-// its unique key and the signals that it has not received. Its unfinished child tasks are cancelled,
-// and its steps get new keys. Definition.Restart in package task is the typed form.
+// Restart returns an error that, when the handler returns it, runs the handler again with a new
+// payload and an empty history (continue-as-new). A loop can thus continue beyond the limit on
+// steps. The task keeps its id, its unique key and the signals that it has not received yet. Its
+// unfinished child tasks are cancelled, and its steps get new keys. Definition.Restart in package
+// task is the typed form.
 func Restart(ctx context.Context, payload []byte, contentType string) error {
 	h, err := ensureHistory(ctx)
 	if err == nil {

@@ -8,11 +8,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A leader acknowledges ordinary output before it has stored it, and loses the newest if it crashes. The
-// attempt's kept output cannot replace that: the stream is silent during an upload, and what is written
-// during the election pushes it out. So an upload keeps what was acknowledged last, for the next leader.
+// A leader acknowledges ordinary output before it has stored it, so a crash loses the newest
+// output. The attempt's buffered tail cannot make up for that, because the stream carries no output
+// during an upload, and output that is written during the election displaces the tail. An upload
+// therefore retains the most recently acknowledged chunks, and sends them again to the next leader.
 
-// retainAcked keeps the newest acknowledged chunks. Called with mu held.
+// retainAcked adds acknowledged chunks to outputUpload.recent, and trims that to the newest
+// tailBytes. The caller must hold outputBuffer.mu.
 func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
 	recent, remaining := append(o.upload.recent, chunks...), o.buffer.tailBytes
 	first := len(recent)
@@ -29,7 +31,8 @@ func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
 	o.upload.recent = slices.Clone(recent[first:])
 }
 
-// queueReuploads has the remembered chunks of all attempts sent again. Called with mu held.
+// queueReuploads queues the retained chunks of all attempts to be uploaded again. The caller must
+// hold b.mu.
 func (b *outputBuffer) queueReuploads() {
 	u := b.uploads
 	for fence, o := range b.attempts {
@@ -42,8 +45,9 @@ func (b *outputBuffer) queueReuploads() {
 	}
 }
 
-// observeLeaderTerm notes the term of the leader that has answered a call. The answer can come before the stream
-// is replaced, and a push worker has no stream.
+// observeLeaderTerm records the term of the leader that has responded to an upload, and queues
+// reuploads if the leader has changed. A new stream is not enough to detect that: the response can
+// arrive before the stream is replaced, and a push worker has no stream.
 func (b *outputBuffer) observeLeaderTerm(cluster string, term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -53,7 +57,7 @@ func (b *outputBuffer) observeLeaderTerm(cluster string, term uint64) {
 	}
 }
 
-// takeReuploads returns the chunks of the next call that repeats output.
+// takeReuploads removes and returns the chunks for the next reupload request.
 func (u *outputUploader) takeReuploads() (chunks []*taskraftv1.OutputChunk) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

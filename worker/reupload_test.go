@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A leader acknowledges an upload and crashes. The next one gets it again, however much is written meanwhile.
+// A leader acknowledges an upload and crashes. The next leader receives that output again, however
+// much is written during the failover.
 func TestUploadedOutputIsResentToNewLeader(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lines, size, during int

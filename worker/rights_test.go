@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// However a Config is printed, of its token only the id shows.
+// Every way to print or log a Config shows only the id of its token.
 func TestConfigHidesItsToken(t *testing.T) {
 	line := trust.NewToken(trust.Pin{1})
 	token, err := trust.ParseToken(line)
@@ -44,7 +44,8 @@ func TestConfigHidesItsToken(t *testing.T) {
 	}
 }
 
-// A worker whose token has no right to one of its queues, or loses it, ends and says why.
+// If a worker's token lacks or loses the work role on one of its queues, Run returns an error that
+// gives the reason.
 func TestRunFailsWithoutPermission(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error
@@ -56,7 +57,7 @@ func TestRunFailsWithoutPermission(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ms := newFakeMasters(t, 1)
 			r := startWorker(t, ms, Config{Default: echoHandler})
-			ms.accept().breakStream(c.err) // it had worked until then
+			ms.accept().breakStream(c.err) // the stream had been accepted before
 			err := r.awaitExit()
 			if !errors.Is(err, c.want) || err.Error() != "attach worker w1: ci may work on a, not on b" {
 				t.Errorf("ended with %v", err)
@@ -65,7 +66,8 @@ func TestRunFailsWithoutPermission(t *testing.T) {
 	}
 }
 
-// rejectionWithReason is a refusal of the masters, whose reasons this package does not know.
+// rejectionWithReason builds an error as the masters return it. The reason is a string because this
+// package has no constants for these reasons.
 func rejectionWithReason(code codes.Code, errorReason string) error {
 	st, err := status.New(code, "ci may work on a, not on b").WithDetails(&errdetails.ErrorInfo{Reason: errorReason, Domain: reason.Domain})
 	if err != nil {
@@ -74,7 +76,8 @@ func rejectionWithReason(code codes.Code, errorReason string) error {
 	return st.Err()
 }
 
-// A push worker asks what its token may do: nobody would tell it.
+// A push worker polls its token's permissions, because it has no stream that the masters could
+// reject.
 func TestPushWorkerPollsItsPermissions(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	may := atomic.Pointer[[]string]{}

@@ -24,12 +24,23 @@ import (
 )
 
 const (
-	minOutcomeTimeout = 5 * time.Second  // for the last outcomes, at least
-	goodbyeTimeout    = 2 * time.Second  // for the goodbye
-	idInUseTimeout    = 15 * time.Second // for a process with the same id to be found dead
+	minOutcomeTimeout = 5 * time.Second  // minimum wait for the outcomes of the last reports
+	goodbyeTimeout    = 2 * time.Second  // wait for the goodbye to be sent
+	idInUseTimeout    = 15 * time.Second // wait for the masters to find that a process with the same id is dead
 )
 
-// worker is one Run.
+// worker is the state of one call of Run for one cluster.
+//
+// The package's central files are run.go, config.go, task.go and middleware.go. The name of every
+// other file starts with its subject:
+//
+//	run_       shutting down, and serving several clusters
+//	stream_    the stream to the leader
+//	push_      push workers, which the leader dials instead
+//	slot_      the goroutines that run handlers, and why slots can be unavailable
+//	attempt_   one attempt, from assignment to report: context, timeout, errors and output
+//	blob_      large values and attachments
+//	workflow_  steps, waits, sagas, kept and dropped handlers, and replay
 type worker struct {
 	cfg        Config
 	log        *slog.Logger
@@ -37,25 +48,25 @@ type worker struct {
 	host       string
 	leaderConn *leaderconn.Tracker
 	blobs      blobStore
-	creds      *trust.Credentials // nil: plain text
+	creds      *trust.Credentials // nil for plaintext
 	table      *attemptTable
-	tracer     trace.Tracer  // nil: no spans
-	home       *homeCluster  // nil: there is no map of clusters
-	balancer   *slotBalancer // of the slots; nil: they are all this cluster's
+	tracer     trace.Tracer  // nil if tracing is off
+	home       *homeCluster  // nil without a cluster map
+	balancer   *slotBalancer // nil unless the slots are shared with other clusters
 
 	kept            keptSet
 	reruns          postponedReruns
 	handlerReporter handlerReporter
 	runningSteps    runningSteps
 
-	sendGoodbye       chan struct{} // closed: send the goodbye
-	noMoreTasks       chan struct{} // closed: there are no more tasks
+	sendGoodbye       chan struct{} // closed when the goodbye is to be sent
+	noMoreTasks       chan struct{} // closed when the masters report that no tasks are left
 	noMoreTasksOnce   sync.Once
 	streamOpen        atomic.Bool // a stream is attached, or about to be
-	goodbyeSent       atomic.Bool // the goodbye was sent
-	expectsLeaderCall func() bool // push: a leader is likely to call soon
+	goodbyeSent       atomic.Bool
+	expectsLeaderCall func() bool // push workers only: reports whether a leader is likely to call soon
 
-	reserveMu sync.Mutex // keeps concurrent calls of ReserveResult from counting the same room
+	reserveMu sync.Mutex // prevents concurrent calls of ReserveResult from counting the same free space
 }
 
 // Run executes tasks until ctx is done, and then shuts down gracefully. It stops fetching tasks,
@@ -86,11 +97,11 @@ func Run(ctx context.Context, cfg Config) error {
 	return w.run(ctx)
 }
 
-// run is Run for one cluster.
+// run implements Run for one cluster.
 func (w *worker) run(ctx context.Context) error {
 	cfg := &w.cfg
 	proof := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}
-	if cfg.Push == nil { // without a CA file a JWT is rejected, also one that appears in the token file later
+	if cfg.Push == nil { // a push worker gets no CA file, so it rejects a JWT, even one that appears in the token file later
 		proof.CAFile = cfg.CAFile
 	}
 	creds, err := proof.LoadCredentials("worker:" + cfg.ID)
@@ -161,8 +172,9 @@ func (w *worker) run(ctx context.Context) error {
 	return err
 }
 
-// drainAndReport lets the handlers end and offers what they leave while connected lasts. It
-// reports whether all have returned.
+// drainAndReport drains the table, cancels the handlers that do not finish in time, and releases
+// the tasks of those that still do not return. It then waits for the outcomes of all reports, but
+// only until connected is done. It reports whether all handlers have returned.
 func (w *worker) drainAndReport(connected context.Context) (idle bool) {
 	deadline := time.Now().Add(w.cfg.DrainTimeout)
 	w.table.drain()
@@ -180,7 +192,8 @@ func (w *worker) drainAndReport(connected context.Context) (idle bool) {
 	return idle
 }
 
-// flushKeptHandlers lets discarded handlers unwind, and reports them.
+// flushKeptHandlers waits briefly for discarded handlers to return, and sends the reports about
+// them.
 func (w *worker) flushKeptHandlers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, goodbyeTimeout)
 	defer cancel()
@@ -188,7 +201,8 @@ func (w *worker) flushKeptHandlers(ctx context.Context) {
 	w.handlerReporter.flush(ctx)
 }
 
-// awaitGoodbye waits until the goodbye has been sent, if there is a stream for it.
+// awaitGoodbye waits up to goodbyeTimeout for the goodbye to be delivered, if the worker is
+// connected. It then stops the connection and returns its error.
 func (w *worker) awaitGoodbye(connErr <-chan error, stop context.CancelFunc) error {
 	if w.streamOpen.Load() || w.expectsLeaderCall != nil && w.expectsLeaderCall() {
 		timer := time.NewTimer(goodbyeTimeout)
@@ -203,7 +217,8 @@ func (w *worker) awaitGoodbye(connErr <-chan error, stop context.CancelFunc) err
 	return <-connErr
 }
 
-// waitWithTimeout waits for cond at most d, while ctx lasts.
+// waitWithTimeout waits until cond is true, for at most d or until ctx is done. It reports whether
+// cond was met.
 func (w *worker) waitWithTimeout(ctx context.Context, d time.Duration, cond func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -212,12 +227,12 @@ func (w *worker) waitWithTimeout(ctx context.Context, d time.Duration, cond func
 
 func (w *worker) signalNoMoreTasks() { w.noMoreTasksOnce.Do(func() { close(w.noMoreTasks) }) }
 
-// runStreams holds one stream after another until ctx ends, the goodbye was sent, or
-// the masters refuse the worker for good.
+// runStreams opens one stream after another, until ctx is done, the goodbye has been sent, or the
+// masters reject the worker permanently.
 func (w *worker) runStreams(ctx context.Context) error {
 	var backoff leaderconn.Backoff
-	var inUseSince time.Time // since when the id is in use elsewhere
-	lockedOut := false       // the cluster was locked, and this worker has no key
+	var inUseSince time.Time // when the masters first reported that another process has the id
+	lockedOut := false       // the cluster has begun to require TLS, and this worker has no credentials
 	for {
 		err := w.leaderConn.Do(ctx, w.runStream)
 		level := slog.LevelWarn
@@ -232,7 +247,7 @@ func (w *worker) runStreams(ctx context.Context) error {
 			if inUseSince.IsZero() {
 				inUseSince = time.Now()
 			} else {
-				level = slog.LevelDebug // it was logged once
+				level = slog.LevelDebug // already logged as a warning
 			}
 			if time.Since(inUseSince) < idInUseTimeout {
 				break
@@ -244,14 +259,14 @@ func (w *worker) runStreams(ctx context.Context) error {
 			if lockedOut {
 				level = slog.LevelDebug
 			}
-			lockedOut = true // it may be unlocked again
+			lockedOut = true // keep retrying, because the cluster may allow plaintext again
 		}
 		w.log.Log(ctx, level, "stream refused, trying again", "worker", w.cfg.ID, "err", err)
 		backoff.Wait(ctx, nil)
 	}
 }
 
-// isFinalAttachError reports whether err will be the answer to every further attach.
+// isFinalAttachError reports whether every further attempt to attach would fail with err too.
 func isFinalAttachError(err error) bool {
 	if errors.Is(err, leaderconn.ErrNoMaster) || errors.Is(err, leaderconn.ErrNotTrusted) {
 		return true

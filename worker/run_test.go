@@ -90,7 +90,7 @@ func TestHandlerErrorsBecomeReports(t *testing.T) {
 		}
 	}
 	ms := newFakeMasters(t, 1)
-	r := startWorker(t, ms, Config{Slots: 1, Handlers: handlers}) // one slot: it must survive them all
+	r := startWorker(t, ms, Config{Slots: 1, Handlers: handlers}) // a single slot, which must survive every case
 	sv := ms.accept()
 	for i, tt := range tests {
 		id := uint64(i + 1)
@@ -104,7 +104,7 @@ func TestHandlerErrorsBecomeReports(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// H14: a handler that panics.
+// A panic fails the attempt with a trimmed stack trace, and the slot keeps working.
 func TestHandlerPanicFailsOnlyItsAttempt(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Slots: 1, Handlers: map[string]Handler{
@@ -131,7 +131,8 @@ func TestHandlerPanicFailsOnlyItsAttempt(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// H13: drain hands back what has not begun, lets the rest finish, and ends with nil.
+// A drain releases the tasks that have not started and lets the others finish. Run then returns
+// nil.
 func TestDrainReleasesQueuedAndFinishesRunning(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan uint64, 4), make(chan struct{})
@@ -141,7 +142,7 @@ func TestDrainReleasesQueuedAndFinishesRunning(t *testing.T) {
 		return echoHandler(ctx, task)
 	}})
 	sv := ms.accept()
-	sv.assign("", 1, 2) // a master never does, but 2 must wait
+	sv.assign("", 1, 2) // more than a master would assign, so that task 2 has to wait
 	<-begun
 	r.stop()
 	draining, all := false, []sentReport(nil)
@@ -153,7 +154,7 @@ func TestDrainReleasesQueuedAndFinishesRunning(t *testing.T) {
 	if diff := cmp.Diff([]sentReport{{Task: 2, Verb: VerbRelease}}, all); diff != "" {
 		t.Fatal(diff)
 	}
-	sv.assign("", 3) // was under way
+	sv.assign("", 3) // an assignment that was already in flight
 	if diff := cmp.Diff([]sentReport{{Task: 3, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
@@ -168,8 +169,8 @@ func TestDrainReleasesQueuedAndFinishesRunning(t *testing.T) {
 	}
 }
 
-// A handler that is still running after DrainTimeout is cancelled, and its task
-// is handed back: no attempt is counted.
+// A handler that is still running after DrainTimeout is cancelled, and its task is released without
+// using an attempt.
 func TestDrainTimeoutReleasesTask(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun := make(chan error, 1)
@@ -196,7 +197,7 @@ func TestDrainTimeoutReleasesTask(t *testing.T) {
 	}
 }
 
-// A handler that does not end at all holds up neither the drain nor the others.
+// A handler that never returns does not block the drain.
 func TestDrainReleasesTaskOfStuckHandler(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}), make(chan struct{})
@@ -269,7 +270,7 @@ func TestRunFailsOnFinalRejection(t *testing.T) {
 	}
 }
 
-// A newer process took over: running attempts learn that their fences are void.
+// When a newer process takes over the worker id, the running handlers are cancelled with ErrLost.
 func TestReplacedProcessStopsItsHandlers(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun := make(chan error, 1)
@@ -291,7 +292,7 @@ func TestReplacedProcessStopsItsHandlers(t *testing.T) {
 	}
 }
 
-// warningCounter counts what is logged at level warn or above.
+// warningCounter is a slog.Handler that counts the records at level warn or above.
 type warningCounter struct {
 	slog.Handler
 	count atomic.Int32
@@ -304,7 +305,8 @@ func (w *warningCounter) Handle(context.Context, slog.Record) error {
 	return nil
 }
 
-// H09: the id is in use for a moment, by a process that is found dead.
+// Another process has the worker id until the masters find that it is dead. The worker retries, and
+// warns only once.
 func TestAttachRetriesWhileIDIsInUse(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	var log warningCounter
@@ -354,8 +356,8 @@ func TestDefaultWorkerID(t *testing.T) {
 	}
 }
 
-// Thousands of short tasks over few goroutines, and as many blocked ones as there
-// are slots (L6: no free slot beside a waiting task).
+// The pool runs thousands of short tasks on few goroutines, and as many blocking tasks concurrently
+// as it has slots (L6: no slot stays free while a task waits).
 func TestPoolUsesEverySlotAndNoMore(t *testing.T) { synctest.Test(t, poolUsesEverySlotAndNoMore) }
 
 func poolUsesEverySlotAndNoMore(t *testing.T) {

@@ -10,14 +10,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxReportedSteps is how many running steps of one attempt the leader keeps.
+// maxReportedSteps is how many running steps the leader stores for one attempt.
 const maxReportedSteps = 16
 
 // runningSteps lists the steps whose functions a worker is running, so that operators can see where a handler hangs.
 type runningSteps struct {
 	mu       sync.Mutex
 	steps    list.List // of runningStep, oldest first
-	reported bool      // the last report had a step
+	reported bool      // the previous heartbeat listed at least one step
 }
 
 type runningStep struct {
@@ -26,7 +26,8 @@ type runningStep struct {
 	startTime time.Time
 }
 
-// add notes that a step's function is called. The caller must pass the result to remove.
+// add records that a step's function is being called. The caller must pass the result to remove
+// when the function returns.
 func (r *runningSteps) add(t *Task, name string) *list.Element {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -39,7 +40,8 @@ func (r *runningSteps) remove(step *list.Element) {
 	r.steps.Remove(step)
 }
 
-// heartbeatList returns the list for a heartbeat, or nil if it is empty and was so before.
+// heartbeatList returns the running steps for a heartbeat. It returns nil if there are none and the
+// previous heartbeat listed none.
 func (r *runningSteps) heartbeatList() *taskraftv1.RunningSteps {
 	r.mu.Lock()
 	defer r.mu.Unlock()

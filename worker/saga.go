@@ -24,17 +24,18 @@ import (
 //	}
 //	saga.OnFailure("refund", func(ctx context.Context) error { return refund(ctx, payment) })
 type Saga struct {
-	ctx            context.Context // around the saga
+	ctx            context.Context // the context passed to NewSaga
 	history        *history
-	err            error // why it could not be started
+	err            error // why the saga could not be started
 	outer          *Saga
 	marker         string
-	recordedMarker *taskraftv1.Step // the marker, if an earlier attempt began to compensate
+	recordedMarker *taskraftv1.Step // set if an earlier attempt started to compensate
 	running        sync.WaitGroup
 
-	// Guarded by history.mu. They include what belongs to unfinished inner sagas.
+	// These fields are guarded by history.mu. The lists include the entries of unfinished inner
+	// sagas.
 	stopped       bool
-	misuseErr     error // of OnFailure, which fails the saga
+	misuseErr     error // an invalid call of OnFailure, which fails the saga
 	compensations []*compensation
 	steps         []string
 	waits         []stepID
@@ -47,14 +48,14 @@ type compensation struct {
 
 type sagaKey struct{}
 
-// NewSaga begins a saga. The steps and waits that use the returned context belong to it. Like a
-// step's name, its name must be unique within the task.
+// NewSaga starts a saga. The steps and waits that use the returned context belong to it. Like the
+// name of a step, name must be unique within the task. The handler must call [Saga.Finish].
 func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
 	s := &Saga{ctx: ctx, outer: sagaFrom(ctx), marker: markerName(name, "compensating")}
 	if s.history, s.err = ensureHistory(ctx); s.err == nil {
 		s.err = checkStepName(name)
 	}
-	if s.err == nil { // else a retry could continue after the compensations
+	if s.err == nil { // at a lower level, a retry could continue after the compensations have run
 		s.err = requireWorkflows(ctx, "a saga")
 	}
 	if s.err == nil {
@@ -64,25 +65,27 @@ func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
 	return context.WithValue(ctx, sagaKey{}, s), s
 }
 
-// sagaFrom returns the innermost saga of a context, or nil.
+// sagaFrom returns the innermost saga that ctx belongs to, or nil.
 func sagaFrom(ctx context.Context) *Saga {
 	s, _ := ctx.Value(sagaKey{}).(*Saga)
 	return s
 }
 
-// selfAndOuter yields s, which may be nil, and the sagas around it.
+// selfAndOuter iterates over s and its enclosing sagas, from the inside out. s may be nil.
 func (s *Saga) selfAndOuter(yield func(*Saga) bool) {
 	for s != nil && yield(s) {
 		s = s.outer
 	}
 }
 
-// isStopped reports whether no step or wait may start in s. Called with history.mu held.
+// isStopped reports whether s or an enclosing saga has stopped, so that no step or wait may start
+// in s. s may be nil. The caller must hold history.mu.
 func (s *Saga) isStopped() bool {
 	return s != nil && (s.stopped || s.outer.isStopped())
 }
 
-// enterSagas has the sagas of a context wait for a step, until leave is called.
+// enterSagas registers a step with all sagas that ctx belongs to. They do not start to compensate
+// until the caller has called leave.
 func (h *history) enterSagas(ctx context.Context, name string) (leave func()) {
 	inner := sagaFrom(ctx)
 	h.mu.Lock()
@@ -103,8 +106,10 @@ func (h *history) enterSagas(ctx context.Context, name string) (leave func()) {
 	}
 }
 
-// OnFailure adds a compensation, which runs as a step with this name. If the attempt has used the
-// name for a step or another compensation, the saga fails, and runs this one under a numbered name.
+// OnFailure adds a compensation. If the saga fails, do runs as a step called name.
+//
+// The name must be unique. If the attempt has already used it for a step or another compensation,
+// the saga fails, and this compensation runs under a numbered name.
 func (s *Saga) OnFailure(name string, do func(context.Context) error) {
 	if s.err != nil {
 		return
@@ -127,19 +132,20 @@ func (s *Saga) OnFailure(name string, do func(context.Context) error) {
 	}
 }
 
-// Finish takes the handler's error, and returns the error for the handler to return. Wait for the
-// saga's goroutines first, so that they have added their compensations.
+// Finish takes the handler's error, and returns the error that the handler should return. Wait for
+// the saga's goroutines before calling it, so that they have added their compensations.
 //
 // If err is final, Finish runs the compensations in reverse order and returns err as [Permanent].
-// Final errors are permanent errors, including a [*StepError], a [*CallError] and [ErrNotInTime].
-// Any other error is returned unchanged: a suspension, a shutdown, or a failure that will be retried.
+// The final errors are permanent errors, including a [*StepError], as well as a [*CallError] and
+// [ErrNotInTime]. Any other error is returned unchanged, because it means a suspension, a shutdown,
+// or a failure that will be retried.
 //
-// Before the first compensation, the saga's running steps end, and its waits and child tasks are
-// cancelled. From then on it starts no other step or wait, even after a manual retry.
+// Before the first compensation, Finish waits for the saga's running steps, and cancels its waits
+// and child tasks. From then on the saga starts no other step or wait, even after a manual retry.
 //
-// If a compensation fails, the attempt fails, whatever the handler returns, and the next one continues
-// with that compensation. A compensation that fails permanently does not keep the others from running.
-// Only the end of the attempt cancels a compensation's context.
+// If a compensation fails, the attempt fails regardless of what the handler returns, and the next
+// attempt continues with that compensation. A compensation that fails permanently does not prevent
+// the others from running. A compensation's context is cancelled only when the attempt is.
 func (s *Saga) Finish(err error) error {
 	if s.err != nil {
 		return s.err
@@ -151,7 +157,7 @@ func (s *Saga) Finish(err error) error {
 		}
 		return err
 	}
-	if ctxErr := context.Cause(handlerContext(s.ctx)); ctxErr != nil { // the next attempt decides
+	if ctxErr := context.Cause(handlerContext(s.ctx)); ctxErr != nil { // leave the compensations to the next attempt
 		return ctxErr
 	}
 	ctx, release := withOnlyAttemptCancel(s.ctx)
@@ -159,13 +165,14 @@ func (s *Saga) Finish(err error) error {
 	err = s.compensate(ctx, cause)
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
-	if !IsPermanent(err) && !s.outer.isStopped() { // else the outer saga takes over
+	if !IsPermanent(err) && !s.outer.isStopped() { // otherwise the outer saga handles the error
 		s.history.sagaErr = err
 	}
 	return err
 }
 
-// withOnlyAttemptCancel returns a context with the values of ctx, which only the attempt's end cancels.
+// withOnlyAttemptCancel returns a context that has the values of ctx, but is cancelled only when
+// the handler's root context is. The caller must call the returned function to release it.
 func withOnlyAttemptCancel(ctx context.Context) (context.Context, func()) {
 	handlerCtx := handlerContext(ctx)
 	if ctx.Done() == handlerCtx.Done() {
@@ -179,7 +186,8 @@ func withOnlyAttemptCancel(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// compensate returns a permanent error once the compensations have run.
+// compensate stops the saga and runs its compensations in reverse order. Once all have run, it
+// returns cause as a permanent error. Otherwise it returns the error that interrupted them.
 func (s *Saga) compensate(ctx context.Context, cause error) error {
 	addCompensating := func(n int) {
 		s.history.mu.Lock()
@@ -196,7 +204,7 @@ func (s *Saga) compensate(ctx context.Context, cause error) error {
 	}
 	for _, u := range slices.Backward(s.pendingCompensations()) {
 		s.history.mu.Lock()
-		s.history.unrecordedFailures = nil // a failed saga does not continue
+		s.history.unrecordedFailures = nil // a failed saga does not continue past its failed steps
 		s.history.mu.Unlock()
 		_, failed := Step(ctx, u.name, func(ctx context.Context) (any, error) { return nil, u.run(ctx) })
 		if failed != nil && !IsPermanent(failed) {
@@ -208,7 +216,8 @@ func (s *Saga) compensate(ctx context.Context, cause error) error {
 	return Permanent(cause)
 }
 
-// compensationCause returns the error for which the saga compensates, or nil.
+// compensationCause returns the error for which the saga must compensate, given the handler's
+// error. It returns nil if the saga must not compensate.
 func (s *Saga) compensationCause(err error) error {
 	s.history.mu.Lock()
 	if s.misuseErr != nil {
@@ -221,7 +230,7 @@ func (s *Saga) compensationCause(err error) error {
 	} else if _, childFailed := errors.AsType[*CallError](err); !IsPermanent(err) && !childFailed && !errors.Is(err, ErrNotInTime) {
 		err = nil
 	}
-	if err != nil && s.containsUnrecordedError(err) { // of a step's own error, a replay has only the text
+	if err != nil && s.containsUnrecordedError(err) { // a replay has only the text of a step's error, so use only the text now too
 		err = errors.New(err.Error())
 	}
 	if s.recordedMarker == nil {
@@ -234,7 +243,8 @@ func (s *Saga) compensationCause(err error) error {
 	return errors.New(text)
 }
 
-// containsUnrecordedError reports whether err has the permanent error of one of the saga's steps without a policy.
+// containsUnrecordedError reports whether the text of err contains the unrecorded permanent error
+// of one of the saga's steps. Only steps without a policy have such errors.
 func (s *Saga) containsUnrecordedError(err error) bool {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
@@ -244,7 +254,8 @@ func (s *Saga) containsUnrecordedError(err error) bool {
 	})
 }
 
-// hiddenFailure returns a permanent error that an errgroup has dropped in favour of an ErrParked.
+// hiddenFailure returns the permanent error of one of the saga's steps that an errgroup has
+// discarded in favour of ErrParked, or nil.
 func (s *Saga) hiddenFailure() error {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
@@ -262,7 +273,8 @@ func (s *Saga) pendingCompensations() []*compensation {
 	return slices.Clone(s.compensations)
 }
 
-// removeCompensations drops compensations that have run, or are not needed.
+// removeCompensations removes compensations that have run or are no longer needed, from s and its
+// enclosing sagas.
 func (s *Saga) removeCompensations(done ...*compensation) {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
@@ -271,7 +283,8 @@ func (s *Saga) removeCompensations(done ...*compensation) {
 	}
 }
 
-// stop ends the saga's other branches, and records that it is compensating.
+// stop stops the saga's other branches, waits for its running steps and cancels its waits. If there
+// is anything to compensate or cancel, it records a marker with the cause.
 func (s *Saga) stop(ctx context.Context, cause error) error {
 	h := s.history
 	op := h.beginOperation(ctx)
@@ -299,10 +312,10 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 	if len(s.pendingCompensations()) > 0 {
 		return nil
 	}
-	return h.applyCancels(ctx, "saga") // a child that has succeeded unnoticed adds its compensation in the replay
+	return h.applyCancels(ctx, "saga") // if a child has already succeeded, the replay adds its compensation
 }
 
-// recordCause records why the saga is compensating.
+// recordCause records the saga's marker, whose result is the reason for compensating.
 func (s *Saga) recordCause(ctx context.Context, cause error) error {
 	h := s.history
 	text, err := json.Marshal(truncateUTF8(cause.Error(), maxErrorBytes))
@@ -315,8 +328,8 @@ func (s *Saga) recordCause(ctx context.Context, cause error) error {
 	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: s.marker, Result: text, ContentType: "application/json"})
 }
 
-// recordPermanentErrors records the permanent errors of steps without a policy. Otherwise such a step
-// could succeed in a later attempt, and the workflow would continue after it was compensated.
+// recordPermanentErrors records the permanent errors of steps without a policy. Otherwise such a
+// step could succeed in a later attempt, and the workflow would continue after it was compensated.
 func (h *history) recordPermanentErrors(ctx context.Context) error {
 	h.mu.Lock()
 	failed, tries := h.permanentErrors, maps.Clone(h.nextTryIndex)

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// An errgroup cancels a saga's context, and drops its error, when another branch fails first.
+// The compensations run even if the saga's context is cancelled and its error is discarded, as an
+// errgroup does when another branch fails first.
 func TestSagaFinishesItsCompensations(t *testing.T) {
 	m := tasktest.Start(t)
 	soldOut := errors.New("sold out")

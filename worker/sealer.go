@@ -18,20 +18,22 @@ type Sealer interface {
 	OpenCall(*taskraftv1.TaskSpec, Result) (Result, error)
 }
 
-// InputOpener is a Sealer that also decrypts the payloads and results of [Inputs].
+// InputOpener is an optional interface of a [Sealer] that also decrypts the payloads and results of
+// [Inputs].
 type InputOpener interface {
 	OpenInput(Input) (Input, error)
 }
 
-// SignalOpener is a Sealer that also decrypts signals, and returns those that are not encrypted as they are. After a
-// [Permanent] error the signal is skipped. Any other error fails the wait, because a replay may be able to read the signal.
+// SignalOpener is an optional interface of a [Sealer] that also decrypts signals. OpenSignal must
+// return an unencrypted signal unchanged. If it returns a [Permanent] error, the signal is skipped.
+// Any other error fails the wait, because a replay may be able to read the signal.
 type SignalOpener interface {
 	OpenSignal(name string, payload Result) (Result, error)
 }
 
 type sealerKey struct{}
 
-// WithSealer returns a context in which a handler's steps are encrypted. It is meant for
+// WithSealer returns a copy of ctx in which s encrypts the handler's steps. It is meant for
 // [Middleware].
 func WithSealer(ctx context.Context, s Sealer) context.Context {
 	if r, ok := ctx.Value(recorderKey{}).(*stepRecorder); ok && r.replay != nil {
@@ -40,7 +42,7 @@ func WithSealer(ctx context.Context, s Sealer) context.Context {
 	return context.WithValue(ctx, sealerKey{}, s)
 }
 
-// sealerFrom returns the sealer of a handler's context, or one that leaves all as it is.
+// sealerFrom returns the sealer of a handler's context, or a noopSealer if it has none.
 func sealerFrom(ctx context.Context) Sealer {
 	if s, ok := ctx.Value(sealerKey{}).(Sealer); ok {
 		return s

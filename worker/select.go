@@ -9,16 +9,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Select waits until one of the futures has ended, and returns its index. If several have ended, it
-// is the one that ended first, so a replay selects the same. Read the result with [Future.Get].
+// Select waits until one of the futures has finished, and returns its index. If several have
+// finished, it selects the one that finished first, so a replay selects the same future. Read the
+// result with [Future.Get].
 //
-// The other futures continue, and can be selected or cancelled later. A signal is received only by
-// the future that is selected. The handler must return any error, including [ErrParked].
+// The other futures continue, and can be selected or cancelled later. A future for a signal
+// consumes the signal only if it is selected. The handler must return any error, including
+// [ErrParked].
 func Select(ctx context.Context, futures ...Waitable) (int, error) {
 	return selectAndRead(ctx, futures, func(context.Context) {})
 }
 
-// selectAndRead is Select. It calls read before the result's turn, so that a download does not change the order.
+// selectAndRead implements Select, and calls read for the winner. It does so before the result
+// waits for its turn, so that the time of a download cannot change the order of delivery.
 func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Context)) (int, error) {
 	if len(futures) == 0 {
 		return -1, Permanent(errors.New("select needs at least one future"))
@@ -48,7 +51,8 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	return winner, nil
 }
 
-// awaitWinner blocks until choose has a winner, the handler is dropped, or the wait's branch has to end.
+// awaitWinner blocks until one of the cases is complete, and returns its index. It returns
+// ErrParked if the handler is dropped, the saga has stopped or ctx is cancelled.
 func (h *history) awaitWinner(ctx context.Context, op *operation, cases []selectCase) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -84,8 +88,9 @@ func (h *history) awaitWinner(ctx context.Context, op *operation, cases []select
 	return winner, err
 }
 
-// chooseAndReport is choose, and deals with the signals that it skips before the task is suspended. Called with mu held,
-// which it may release meanwhile.
+// chooseAndReport calls choose, and then reports the signals that were skipped, which must happen
+// before the task is suspended. The caller must hold h.mu, which chooseAndReport releases while it
+// reports.
 func (h *history) chooseAndReport(ctx context.Context, cases []selectCase) (int, error) {
 	for {
 		winner := h.choose(cases)
@@ -110,9 +115,12 @@ func markAwaited(cases []selectCase, awaited bool) {
 	}
 }
 
-// observeDeadline deals with a wait whose context has a deadline of its own. That cannot end the wait: it begins again in
-// every replay, and usually is a timeout for one run of the handler. Called with mu held. It reports whether it has
-// released mu meanwhile.
+// observeDeadline handles a wait whose context has a deadline other than the attempt's. Such a
+// deadline cannot finish the wait, because it starts anew in every replay, and is usually meant as
+// a timeout for one run of the handler. It only limits how long the handler is kept, and causes one
+// warning unless it comes from Timeout.
+//
+// The caller must hold h.mu. observeDeadline reports whether it has released h.mu temporarily.
 func (h *history) observeDeadline(ctx context.Context, name string) (released bool) {
 	deadline, ok := ctx.Deadline()
 	if !ok || isAttemptDeadline(ctx, deadline) {
@@ -131,7 +139,8 @@ func (h *history) observeDeadline(ctx context.Context, name string) (released bo
 	return true
 }
 
-// hasNewSignalWait is called with mu held.
+// hasNewSignalWait reports whether any case needs a signal wait that is not open yet. The caller
+// must hold h.mu.
 func (h *history) hasNewSignalWait(cases []selectCase) bool {
 	for _, c := range cases {
 		for _, s := range c.signals {
@@ -143,7 +152,8 @@ func (h *history) hasNewSignalWait(cases []selectCase) bool {
 	return false
 }
 
-// registerSignalWaits notes the signals that the choices lack, for the next suspension. Called with mu held.
+// registerSignalWaits records the signals that the cases are missing, so that the next suspension
+// waits for them. The caller must hold h.mu.
 func (h *history) registerSignalWaits(cases []selectCase, saga *Saga) {
 	for _, c := range cases {
 		for _, s := range c.signals {
@@ -159,20 +169,21 @@ func (h *history) registerSignalWaits(cases []selectCase, saga *Saga) {
 	}
 }
 
-// selectCase is what the history has for one future of a Select.
+// selectCase is the state of one future of a Select, as evaluated against the history.
 type selectCase struct {
 	parts      []*futurePart
-	found      []*taskraftv1.Step // for each part; nil if it has not ended
-	positions  []int              // their positions
+	found      []*taskraftv1.Step // for each part, the step that finished it, or nil
+	positions  []int              // positions of the steps in found
 	incomplete bool
-	position   int // of the last part to end
+	position   int // position of the last part to finish
 
-	nextIndex map[string]uint32 // by signal name: the index after those in found
-	signals   []awaitedSignal   // that have not come
+	nextIndex map[string]uint32 // by signal name: the index after the signals in found
+	signals   []awaitedSignal   // signals that have not arrived
 	skipped   []skippedSignal
 }
 
-// choose hands the earliest complete choice to the handler, or returns -1. Called with mu held.
+// choose finds the complete case that finished first, marks its steps as received by the handler,
+// and returns its index. It returns -1 if no case is complete. The caller must hold h.mu.
 func (h *history) choose(cases []selectCase) int {
 	winner := -1
 	for i := range cases {
@@ -205,7 +216,8 @@ func (h *history) choose(cases []selectCase) int {
 	return winner
 }
 
-// evaluateCase fills in a choice without receiving anything. Called with mu held.
+// evaluateCase looks up the parts of c in the history, without marking anything as received. The
+// caller must hold h.mu.
 func (h *history) evaluateCase(c *selectCase) {
 	*c = selectCase{parts: c.parts, found: make([]*taskraftv1.Step, len(c.parts)), positions: make([]int, len(c.parts)), position: -1}
 	for i, p := range c.parts {

@@ -5,26 +5,28 @@ import (
 	"time"
 )
 
-const selfFenceMargin = 500 * time.Millisecond // for a handler to end
+const selfFenceMargin = 500 * time.Millisecond // time for a handler to stop before the TTL expires
 
-// selfFenceLease is how long attempts that fence themselves may run without an
-// answer from the masters. A master gives a silent worker's tasks to others when it
-// has received no heartbeat for a TTL. It received the last one that it answered no
-// earlier than that one was sent, so the lease counts from there. It ends a little
-// before the TTL does: 1 % of the TTL is for clocks of unequal speed.
+// selfFenceLease is the lease under which attempts in a queue with self-fencing may run without a
+// response from the masters.
+//
+// A master reassigns a worker's tasks when it has received no heartbeat for a TTL. The master
+// cannot have received the last acknowledged heartbeat before it was sent, so the lease starts at
+// that send time. It expires earlier than the TTL by selfFenceMargin, and by 1 % of the TTL for
+// clock drift.
 type selfFenceLease struct {
-	expire func() // ends these attempts
+	expire func() // cancels the self-fencing attempts
 
 	mu        sync.Mutex
 	ttl       time.Duration
-	renewed   time.Time   // when the newest heartbeat that was answered was sent
-	sendTimes []time.Time // of the heartbeats of the present stream, by number, from first on
+	renewed   time.Time   // send time of the newest acknowledged heartbeat
+	sendTimes []time.Time // of the current stream's unacknowledged heartbeats, starting at firstSeq
 	firstSeq  uint64
 	timer     *time.Timer
 }
 
-// onAttached starts over with a new stream, whose attach was sent at the given time
-// and was answered.
+// onAttached resets the heartbeat numbers for a new stream, and renews the lease from sent, the
+// send time of the acknowledged attach message.
 func (l *selfFenceLease) onAttached(sent time.Time, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,27 +34,30 @@ func (l *selfFenceLease) onAttached(sent time.Time, ttl time.Duration) {
 	l.renew(sent)
 }
 
-// onHeartbeatSent notes that the next heartbeat of the stream is about to be sent.
+// onHeartbeatSent records the send time of the stream's next heartbeat. Call it just before
+// sending.
 func (l *selfFenceLease) onHeartbeatSent() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sendTimes = append(l.sendTimes, time.Now())
 }
 
-// onHeartbeatAcked takes the answer to a heartbeat, and those before it.
+// onHeartbeatAcked renews the lease from the send time of heartbeat seq. The acknowledgement also
+// covers all earlier heartbeats.
 func (l *selfFenceLease) onHeartbeatAcked(seq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := seq - l.firstSeq
 	if seq < l.firstSeq || n >= uint64(len(l.sendTimes)) {
-		return // not an answer to a heartbeat of this stream
+		return // not an outstanding heartbeat of this stream
 	}
 	l.renew(l.sendTimes[n])
 	l.sendTimes = append(l.sendTimes[:0], l.sendTimes[n+1:]...)
 	l.firstSeq = seq + 1
 }
 
-// renew moves the end of the lease. Called with mu held.
+// renew restarts the lease at sent, unless it has already been renewed at a later time. The caller
+// must hold l.mu.
 func (l *selfFenceLease) renew(sent time.Time) {
 	if l.ttl <= 0 || sent.Before(l.renewed) {
 		return
@@ -66,26 +71,27 @@ func (l *selfFenceLease) renew(sent time.Time) {
 	l.timer.Reset(remaining)
 }
 
-// expiry is when attempts must have ended. Called with mu held.
+// expiry returns the time at which self-fencing attempts are cancelled. The caller must hold l.mu.
 func (l *selfFenceLease) expiry() time.Time {
 	return l.renewed.Add(l.ttl*99/100 - selfFenceMargin)
 }
 
-// expireIfDue ends the attempts, unless an answer has just renewed the lease.
+// expireIfDue cancels the self-fencing attempts, unless an acknowledgement has just renewed the
+// lease.
 func (l *selfFenceLease) expireIfDue() {
 	if l.isExpired() {
 		l.expire()
 	}
 }
 
-// isExpired reports whether the lease has run out.
+// isExpired reports whether the lease has been started and has expired.
 func (l *selfFenceLease) isExpired() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.timer != nil && !time.Now().Before(l.expiry())
 }
 
-// stop ends the timer.
+// stop stops the expiry timer.
 func (l *selfFenceLease) stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

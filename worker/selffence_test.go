@@ -13,14 +13,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The lease ends 0.99 TTL − 500 ms after the newest heartbeat that was answered was
-// sent, whenever the answer came.
+// The lease expires 0.99 TTL − 500 ms after the newest acknowledged heartbeat was sent, regardless
+// of when the acknowledgement arrived.
 func TestSelfFenceLease(t *testing.T) {
 	const ttl, length = 10 * time.Second, 9400 * time.Millisecond
 	for _, tt := range []struct {
 		name string
 		play func(l *selfFenceLease)
-		want time.Duration // from the start; 0: never
+		want time.Duration // time until the lease expires; 0 means never
 	}{
 		{"no stream", func(*selfFenceLease) {}, 0},
 		{"no answer but the attach", func(l *selfFenceLease) { l.onAttached(time.Now(), ttl); l.onHeartbeatSent() }, length},
@@ -53,7 +53,7 @@ func TestSelfFenceLease(t *testing.T) {
 			l.onHeartbeatSent()
 			time.Sleep(5 * time.Second)
 			l.onAttached(time.Now(), ttl)
-			l.onHeartbeatAcked(1) // of the former stream
+			l.onHeartbeatAcked(1) // acknowledges a heartbeat of the previous stream
 		}, 5*time.Second + length},
 		{"a shorter TTL", func(l *selfFenceLease) { l.onAttached(time.Now(), time.Second) }, 490 * time.Millisecond},
 	} {
@@ -73,8 +73,8 @@ func TestSelfFenceLease(t *testing.T) {
 	}
 }
 
-// H10, where the queue wants attempts to fence themselves: they end, and are handed
-// back, before their session does. Others go on.
+// While no master responds, attempts with self-fencing are cancelled and released before the
+// session expires. Other attempts continue.
 func TestSelfFenceReleasesAttemptsBeforeSessionExpires(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	const ttl = time.Second
@@ -114,7 +114,7 @@ func TestSelfFenceReleasesAttemptsBeforeSessionExpires(t *testing.T) {
 	if diff := cmp.Diff(want, sv.collectReports(3)); diff != "" {
 		t.Fatal(diff)
 	}
-	// What comes after the end is not begun.
+	// An assignment that arrives after the lease has expired is not started.
 	sv.send(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{Task: 4, Fence: 104, Queue: "q", Kind: "fenced", Attempt: 1, SelfFence: true}}})
 	if diff := cmp.Diff([]sentReport{{Task: 4, Verb: VerbRelease}}, sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)

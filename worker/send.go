@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	maxBatchReports = 1000    // reports in one message
-	maxBatchBytes   = 1 << 20 // of reports in one message; a single one may be larger
+	maxBatchReports = 1000    // per message
+	maxBatchBytes   = 1 << 20 // per message; a single report may exceed it
 )
 
-// sendLoop sends whatever is ready: reports in as few messages as they fit in,
-// heartbeats, the state of the slots, the goodbye. An error only ends the stream:
-// receive returns the reason.
+// sendLoop sends everything that becomes ready: reports, in as few messages as possible, output,
+// heartbeats, the state of the slots, and finally the goodbye. After a send error it just returns,
+// because the receiving side of the stream gets the reason.
 func (s *stream) sendLoop(ctx context.Context) {
 	w := s.w
 	seq := uint64(0)
-	var flush <-chan time.Time // when to send output and progress; nil: none is pending
+	var flush <-chan time.Time // fires when output and progress are due; nil if none is pending
 	var lastFlush time.Time
 	var batch []*attempt
 	for {
@@ -55,9 +55,10 @@ func (s *stream) sendLoop(ctx context.Context) {
 	}
 }
 
-// sendSlotState tells the master what has changed in the state of the slots. That the
-// worker takes no more tasks goes first: else it could be given again what it hands
-// back. False: the stream ends.
+// sendSlotState tells the master about changes in the state of the slots, mostly by adding them to
+// extra. If the worker has stopped taking tasks, it sends that immediately, ahead of any releases,
+// so that the master does not reassign the released tasks to this worker. It returns false if the
+// stream must close.
 func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 	state := s.w.table.slotState()
 	if state == s.reportedState {
@@ -75,18 +76,18 @@ func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 	case state.unavailable && !previous.unavailable:
 		return s.grpc.Send(&taskraftv1.WorkerMessage{Draining: true}) == nil
 	case !state.unavailable && (previous.unavailable || state.repairedCount != previous.repairedCount):
-		s.cancel(errResume) // only an attach has masters assign again
+		s.cancel(errResume) // the masters resume assignments only after a new attach
 		return false
 	}
 	return true
 }
 
-// sendReports sends the reports of batch. The messages also carry what is in
-// last: output, progress, the state of the slots, a heartbeat or a goodbye.
+// sendReports sends the reports of batch. The messages also carry the contents of extra: output,
+// progress, the state of the slots, a heartbeat or a goodbye.
 func (s *stream) sendReports(batch []*attempt, extra *taskraftv1.WorkerMessage) error {
-	// Pending output goes first: the rest of an attempt's output is with its report.
+	// Pending output goes first, because the rest of an attempt's output accompanies its report.
 	m, count, bytes := &taskraftv1.WorkerMessage{Progress: extra.GetProgress(), Output: extra.GetOutput()}, 0, 0
-	m.Withheld = extra.Withheld // before any report, whose slot the master would fill at once
+	m.Withheld = extra.Withheld // must precede the reports, whose slots the master would refill immediately
 	for _, a := range batch {
 		if count == maxBatchReports || count > 0 && bytes+a.size() > maxBatchBytes {
 			if err := s.grpc.Send(m); err != nil {
@@ -95,7 +96,7 @@ func (s *stream) sendReports(batch []*attempt, extra *taskraftv1.WorkerMessage) 
 			m, count, bytes = &taskraftv1.WorkerMessage{}, 0, 0
 		}
 		count, bytes = count+1, bytes+a.size()
-		if o := a.out.Load(); o != nil { // its output goes before its report
+		if o := a.out.Load(); o != nil { // an attempt's output precedes its report
 			var n int
 			m.Output, n = s.w.table.output.appendFinal(o, m.GetOutput())
 			bytes += n

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// recordingStream keeps what a worker sends.
+// recordingStream records the messages that a worker sends.
 type recordingStream struct {
 	grpc.BidiStreamingClient[taskraftv1.WorkerMessage, taskraftv1.MasterMessage]
 	sent []*taskraftv1.WorkerMessage
@@ -19,7 +19,8 @@ func (s *recordingStream) Send(m *taskraftv1.WorkerMessage) error {
 	return nil
 }
 
-// A master learns of withheld slots also without a report, and no later than with the first one.
+// The number of withheld slots is sent even without a report, and no later than with the first
+// report.
 func TestWithheldSlotsAreSent(t *testing.T) {
 	for _, tt := range []struct {
 		withheld          uint32

@@ -32,30 +32,30 @@ func (p *Push) addr() string {
 	return p.Listener.Addr().String()
 }
 
-// leaderCallWindow is how long after its last call a leader may be expected to call again.
+// leaderCallWindow is how long after its last call a leader is still expected to call again.
 const leaderCallWindow = 5 * time.Second
 
-// pushExecutor is what a push worker serves: each call is about the same table of
-// attempts that streams fill in other workers.
+// pushExecutor implements the TaskExecutor service of a push worker. Its RPCs operate on the same
+// attemptTable that a stream drives in other workers.
 type pushExecutor struct {
 	taskraftv1.UnimplementedTaskExecutorServer
 	w           *worker
-	goodbyeSent chan struct{} // closed: the goodbye was sent to the leader
+	goodbyeSent chan struct{} // closed when the goodbye has been returned to the leader
 	goodbyeOnce sync.Once
 
 	mu              sync.Mutex
-	cluster         string    // whose leaders it serves
-	rejectedCluster string    // the last other cluster that called
-	term            uint64    // the latest of that cluster
+	cluster         string    // id of the cluster that the worker serves
+	rejectedCluster string    // id of the last other cluster that called, to log it only once
+	term            uint64    // the highest leader term seen from cluster
 	lastCall        time.Time // when a leader last called
-	announcedBlobs  bool      // as the last Describe has announced
-	reportedState   slotState // since the last Describe
+	announcedBlobs  bool      // whether the last Describe announced support for blobs
+	reportedState   slotState // what the leader has been told since the last Describe
 
-	outcomeMu sync.Mutex // OnOutcome is called once at a time
+	outcomeMu sync.Mutex // serializes calls of OnOutcome
 }
 
-// servePush answers the leader's calls until ctx ends or the goodbye was sent. It puts
-// the worker's address on the list that the leaders dial.
+// servePush registers the worker's address with the cluster, and serves the leader's calls until
+// ctx is done, the goodbye has been sent, or an error occurs.
 func (w *worker) servePush(ctx context.Context) error {
 	e := &pushExecutor{w: w, goodbyeSent: make(chan struct{})}
 	server := newPushServer(w.creds)
@@ -94,7 +94,7 @@ func (w *worker) servePush(ctx context.Context) error {
 	return err
 }
 
-// stop lets the answer to the last call out.
+// stop stops the server, but allows up to a second for the responses in flight.
 func (e *pushExecutor) stop(server *grpc.Server) {
 	timer := time.AfterFunc(time.Second, server.Stop)
 	defer timer.Stop()
@@ -108,8 +108,8 @@ func (e *pushExecutor) expectsCall() bool {
 	return time.Since(e.lastCall) < leaderCallWindow
 }
 
-// checkCaller refuses calls of a leader that does not lead any more, and calls that are
-// meant for another process.
+// checkCaller rejects calls from another cluster or a deposed leader, and calls that are meant for
+// another process of this worker. It records the term and time of an accepted call.
 func (e *pushExecutor) checkCaller(from *taskraftv1.Caller, bootID string) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -129,7 +129,8 @@ func (e *pushExecutor) checkCaller(from *taskraftv1.Caller, bootID string) error
 	return nil
 }
 
-// Describe returns which worker this is, with every fence whose outcome was not seen.
+// Describe returns the worker's attach message, which lists the fences of all attempts whose
+// outcomes have not arrived.
 func (e *pushExecutor) Describe(_ context.Context, req *taskraftv1.DescribeRequest) (*taskraftv1.DescribeResponse, error) {
 	if err := e.checkCaller(req.GetCaller(), e.w.bootID); err != nil {
 		return nil, err
@@ -144,8 +145,8 @@ func (e *pushExecutor) Describe(_ context.Context, req *taskraftv1.DescribeReque
 	return &taskraftv1.DescribeResponse{Worker: attach}, nil
 }
 
-// DoTask starts an execution, unless it runs or has run already, and waits for its
-// report. The execution does not end with the call.
+// DoTask starts an attempt, unless it is running or has run already, and waits for its report. The
+// attempt continues if the call is cancelled.
 func (e *pushExecutor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest) (*taskraftv1.DoTaskResponse, error) {
 	if err := e.checkCaller(req.GetCaller(), req.GetBootId()); err != nil {
 		return nil, err
@@ -169,7 +170,7 @@ func (e *pushExecutor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest
 	return &taskraftv1.DoTaskResponse{Report: &taskraftv1.DoTaskResponse_Release{Release: r.release}}, nil
 }
 
-// awaitReport waits for the report of an attempt.
+// awaitReport waits for the report of the attempt with this fence. Its errors are gRPC statuses.
 func (t *attemptTable) awaitReport(ctx context.Context, fence uint64) (r report, err error) {
 	var a *attempt
 	if !t.waitUntil(ctx, func() bool {
@@ -186,7 +187,7 @@ func (t *attemptTable) awaitReport(ctx context.Context, fence uint64) (r report,
 	return r, nil
 }
 
-// StopTask asks an execution to end.
+// StopTask aborts an attempt whose fence has become invalid.
 func (e *pushExecutor) StopTask(_ context.Context, req *taskraftv1.StopTaskRequest) (*taskraftv1.StopTaskResponse, error) {
 	if err := e.checkCaller(req.GetCaller(), req.GetBootId()); err != nil {
 		return nil, err
@@ -195,9 +196,10 @@ func (e *pushExecutor) StopTask(_ context.Context, req *taskraftv1.StopTaskReque
 	return &taskraftv1.StopTaskResponse{}, nil
 }
 
-// Check takes outcomes in and returns the worker's state: at once, or as soon as it
-// changes. What only a Describe can tell ends it with an error: then the leader asks
-// again who is there.
+// Check applies any outcomes in the request and returns immediately. Without outcomes it is a long
+// poll, which returns when the state of the slots changes or the wait has elapsed. If the change is
+// one that only Describe can convey, Check returns an error, which makes the leader call Describe
+// again.
 func (e *pushExecutor) Check(ctx context.Context, req *taskraftv1.CheckRequest) (*taskraftv1.CheckResponse, error) {
 	if err := e.checkCaller(req.GetCaller(), req.GetBootId()); err != nil {
 		return nil, err
@@ -237,7 +239,7 @@ func (e *pushExecutor) Check(ctx context.Context, req *taskraftv1.CheckRequest) 
 	return &taskraftv1.CheckResponse{Draining: current.unavailable, Running: e.w.runningSteps.heartbeatList()}, nil
 }
 
-// isLeaving reports whether the worker says goodbye.
+// isLeaving reports whether the worker is ready to send its goodbye.
 func (e *pushExecutor) isLeaving() bool {
 	select {
 	case <-e.w.sendGoodbye:
@@ -247,10 +249,9 @@ func (e *pushExecutor) isLeaving() bool {
 	}
 }
 
-// errNoListener is a Push without a Listener.
 var errNoListener = errors.New("push: no listener")
 
-// validate returns what is wrong with the configuration of a push worker.
+// validate checks the configuration of a push worker.
 func (p *Push) validate(c *Config) error {
 	switch {
 	case p.Listener == nil:

@@ -21,7 +21,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// fakeLeader is a leader's side of a push worker.
+// fakeLeader calls a push worker as a leader would.
 type fakeLeader struct {
 	taskraftv1.TaskExecutorClient
 	t      *testing.T
@@ -32,7 +32,7 @@ type fakeLeader struct {
 	registered chan string
 }
 
-// startPushWorker starts a push worker, waits until it has registered and describes it.
+// startPushWorker starts a push worker, waits until it has registered, and calls Describe.
 func startPushWorker(t *testing.T, cfg Config) (*runningWorker, *fakeLeader) {
 	t.Helper()
 	ms := newFakeMasters(t, 1)
@@ -62,7 +62,8 @@ func startPushWorker(t *testing.T, cfg Config) (*runningWorker, *fakeLeader) {
 	t.Cleanup(func() { conn.Close() })
 	ld := &fakeLeader{TaskExecutorClient: taskraftv1.NewTaskExecutorClient(conn), t: t, from: &taskraftv1.Caller{ClusterId: "c1", Term: 5}}
 	ld.masters, ld.registered = ms, registered
-	// A check fails if the worker has read the answer to its registration since it described itself.
+	// Check fails if the worker has processed the response to its registration since the last
+	// Describe, so repeat Describe until it has.
 	for deadline := time.Now().Add(testTimeout); !ld.describe().GetBlobs(); {
 		if time.Now().After(deadline) {
 			t.Fatal("the worker has not learned its cluster")
@@ -96,8 +97,8 @@ func (ld *fakeLeader) check(outcomes ...*taskraftv1.OutcomeReply) *taskraftv1.Ch
 	return resp
 }
 
-// A handler survives the call that began it; a second call with its fence joins,
-// and so does one after its end, until its outcome was sent.
+// A handler survives the cancellation of the call that started it. Further calls with the same
+// fence get its report, even after it has returned, until the outcome is sent.
 func TestPushExecutionsAreJoined(t *testing.T) {
 	var ran atomic.Int32
 	release := make(chan struct{})
@@ -146,7 +147,8 @@ func TestPushExecutionsAreJoined(t *testing.T) {
 	stopPushWorker(r, ld)
 }
 
-// After a restore, a push worker registers with the new cluster and serves only that, although its term is lower.
+// After a restore, a push worker registers with the new cluster and serves only that cluster,
+// although its term is lower.
 func TestPushFollowsRestore(t *testing.T) {
 	r, ld := startPushWorker(t, Config{Default: echoHandler})
 	old := ld.from
@@ -164,7 +166,7 @@ func TestPushFollowsRestore(t *testing.T) {
 	stopPushWorker(r, ld)
 }
 
-// stopPushWorker ends the worker as it should end: it drains, and sends a goodbye.
+// stopPushWorker shuts a push worker down gracefully, and polls it until it sends its goodbye.
 func stopPushWorker(r *runningWorker, ld *fakeLeader) {
 	ld.t.Helper()
 	r.stop()
@@ -175,8 +177,8 @@ func stopPushWorker(r *runningWorker, ld *fakeLeader) {
 	}
 }
 
-// A call is refused if its leader does not lead any more, or if it is meant for
-// another process or cluster.
+// A call is rejected if it comes from a deposed leader or another cluster, or is meant for another
+// process.
 func TestPushRejectsInvalidCalls(t *testing.T) {
 	r, ld := startPushWorker(t, Config{Default: echoHandler})
 	good := ld.from
@@ -209,7 +211,7 @@ func TestPushRejectsInvalidCalls(t *testing.T) {
 	stopPushWorker(r, ld)
 }
 
-// A stopped execution reports, and a draining worker hands back what it is given.
+// An aborted attempt still returns a report, and a draining worker releases new assignments.
 func TestPushStopAndDrain(t *testing.T) {
 	begun := make(chan struct{})
 	r, ld := startPushWorker(t, Config{Default: func(ctx context.Context, _ *Task) (Result, error) {
@@ -251,8 +253,8 @@ func TestPushConfiguration(t *testing.T) {
 	}
 }
 
-// TestPushAcceptsOnlyMasters: with a cluster key or a token, neither a certificate for callers nor that
-// of another worker or command has a push worker do anything.
+// A push worker with a cluster key or a token accepts only the certificates of masters, and not
+// those of clients, other workers or commands.
 func TestPushAcceptsOnlyMasters(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -287,12 +289,12 @@ func TestPushAcceptsOnlyMasters(t *testing.T) {
 			<-served
 		})
 		callers := map[*trust.Credentials]codes.Code{
-			party(trust.Master): codes.Unimplemented, // it came through
+			party(trust.Master): codes.Unimplemented, // the call was accepted
 			party(trust.Root):   codes.Unavailable, party(trust.Guest): codes.Unavailable, holder: codes.Unavailable,
 		}
 		for caller, want := range callers {
 			cfg := caller.Client(trust.GRPC)
-			cfg.VerifyConnection = nil // whatever it takes the worker for
+			cfg.VerifyConnection = nil // do not verify the worker's certificate
 			conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(credentials.NewTLS(cfg)))
 			if err != nil {
 				t.Fatal(err)

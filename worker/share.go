@@ -1,9 +1,11 @@
 package worker
 
-// Below is a table's side of the slots that it shares with those of other clusters.
+// This file has the methods by which an attemptTable shares slots with the tables of other
+// clusters. See slotBalancer.
 
-// sampleSlots returns how many slots the table has, and how many of them nobody has used since the last call:
-// one that a handler has just left is filled in a moment.
+// sampleSlots returns the table's number of slots, and how many of them have been unused ever since
+// the previous call. A slot that has only just become free does not count, because it is about to
+// be refilled.
 func (t *attemptTable) sampleSlots() (slots, unused int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -11,10 +13,11 @@ func (t *attemptTable) sampleSlots() (slots, unused int) {
 	return t.pool.slots, min(unused, t.unusedSlots)
 }
 
-// spareSlots is how many slots have no task at the moment. Called with mu held.
+// spareSlots returns how many slots currently have no task. The caller must hold t.mu.
 func (t *attemptTable) spareSlots() int { return max(t.pool.slots-t.pool.busy-len(t.pool.queue), 0) }
 
-// recordSlotUse notes that a task has taken a slot, or found none. Called with mu held.
+// recordSlotUse is called when an attempt is queued for a slot. It wakes the balancer if no unused
+// slot remains. The caller must hold t.mu.
 func (t *attemptTable) recordSlotUse() {
 	if t.balancer == nil {
 		return
@@ -24,7 +27,7 @@ func (t *attemptTable) recordSlotUse() {
 	}
 }
 
-// takeFreeSlots takes up to n free slots from the table and returns how many there were.
+// takeFreeSlots removes up to n free slots from the table, and returns how many it removed.
 func (t *attemptTable) takeFreeSlots(n int) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -34,7 +37,7 @@ func (t *attemptTable) takeFreeSlots(n int) int {
 	return n
 }
 
-// grantSlots gives the table n more slots.
+// grantSlots adds n slots to the table, and cancels any slots that it owes.
 func (t *attemptTable) grantSlots(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,15 +47,16 @@ func (t *attemptTable) grantSlots(n int) {
 	t.wakeSender()
 }
 
-// setOwedSlots has the table give up n slots as their handlers end.
+// setOwedSlots makes the table return n slots to the balancer as their handlers finish.
 func (t *attemptTable) setOwedSlots(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.owedSlots = n
 }
 
-// returnOwedSlot gives up the slot of a handler that has ended, if one is owed. The masters learn it with the
-// handler's report: they would fill the slot in the same moment. Called with mu held.
+// returnOwedSlot returns the slot of a finished handler to the balancer, if the table owes one. The
+// masters must learn of that together with the handler's report, because they would otherwise
+// refill the slot immediately. The caller must hold t.mu.
 func (t *attemptTable) returnOwedSlot(p *slotPool) {
 	if t.owedSlots > 0 && p == &t.pool {
 		t.owedSlots--
@@ -61,7 +65,8 @@ func (t *attemptTable) returnOwedSlot(p *slotPool) {
 	}
 }
 
-// withheldSlots is how many of the worker's slots are other clusters' at the moment. Called with mu held.
+// withheldSlots returns how many of the worker's slots currently belong to other clusters. The
+// caller must hold t.mu.
 func (t *attemptTable) withheldSlots() int {
 	if t.balancer == nil {
 		return 0

@@ -8,26 +8,29 @@ import (
 )
 
 const (
-	minRebalanceInterval = 20 * time.Millisecond  // between two looks at the tables, at least
-	slotRotationInterval = 200 * time.Millisecond // for which a free slot is offered to one of several clusters
-	slotReclaimInterval  = time.Second            // after which a cluster without a free slot gets one of another's
+	minRebalanceInterval = 20 * time.Millisecond
+	slotRotationInterval = 200 * time.Millisecond // how long a scarce free slot stays with one cluster
+	slotReclaimInterval  = time.Second            // between two transfers of busy slots to a cluster below its share
 )
 
-// slotBalancer divides a worker's slots among its clusters: each slot belongs to one of them at a time, so
-// that no more handlers run than there are slots. Free ones are shared evenly. If there are fewer than
-// clusters, they take turns. If there are none, a cluster with less than its part gets the next ones
-// that end elsewhere: one, and then as many as it uses.
+// slotBalancer divides a worker's slots among its clusters. Each slot belongs to one cluster at a
+// time, so no more handlers run than there are slots.
+//
+// Free slots are spread evenly. If there are fewer free slots than clusters, they rotate
+// round-robin. If no slot is free, a cluster with less than its fair share takes over slots of
+// another cluster as their handlers finish. A cluster without slots gets one first, and each
+// further transfer at most doubles its number.
 type slotBalancer struct {
 	slots        int
 	clusterCount int
 
-	allJoined chan struct{} // closed when all tables are there
+	allJoined chan struct{} // closed when all tables have joined
 
 	mu     sync.Mutex
 	tables []*attemptTable
-	spare  int // given up by a table, for the one whose turn it is
+	spare  int // slots that tables have returned, for tables[turn]
 
-	wakeup       chan struct{} // holds a token when a table is full, or has given up slots
+	wakeup       chan struct{} // signalled when a table is full or has returned slots
 	turn         int
 	lastRotation time.Time
 	lastReclaim  time.Time
@@ -37,7 +40,8 @@ func newSlotBalancer(slots, clusterCount int) *slotBalancer {
 	return &slotBalancer{slots: slots, clusterCount: clusterCount, allJoined: make(chan struct{}), wakeup: make(chan struct{}, 1)}
 }
 
-// join gives a table its first slots. With the last one to come the sharing begins.
+// join adds a table and gives it its initial slots. Balancing starts when the last table has
+// joined.
 func (b *slotBalancer) join(t *attemptTable) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,7 +56,7 @@ func (b *slotBalancer) join(t *attemptTable) {
 	}
 }
 
-// otherTables returns the tables besides t.
+// otherTables returns all tables except t. b may be nil.
 func (b *slotBalancer) otherTables(t *attemptTable) []*attemptTable {
 	if b == nil {
 		return nil
@@ -103,7 +107,8 @@ func (b *slotBalancer) run(ctx context.Context) {
 	}
 }
 
-// rebalance moves slots to where they are wanted, and returns when to look again; 0: when it is woken.
+// rebalance moves slots to the clusters that need them. It returns the delay until the next call,
+// or 0 if the next call can wait for a wakeup.
 func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 	b.mu.Lock()
 	spare := b.spare
@@ -114,7 +119,7 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 		b.lastRotation = now
 		return slotRotationInterval
 	}
-	free, sum, full := make([]int, b.clusterCount), 0, false // unused ones
+	free, sum, full := make([]int, b.clusterCount), 0, false // free and sum count unused slots
 	for i, t := range b.tables {
 		_, free[i] = t.sampleSlots()
 		sum += free[i]
@@ -135,7 +140,8 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 	return slotRotationInterval
 }
 
-// spreadFreeSlots moves free slots so that each table has as many; those whose turn it is have one more.
+// spreadFreeSlots moves free slots so that all tables have the same number. Any remainder goes to
+// the tables from index turn on, one slot each.
 func (b *slotBalancer) spreadFreeSlots(free []int, sum int) {
 	target := func(i int) int {
 		if (i-b.turn+b.clusterCount)%b.clusterCount < sum%b.clusterCount {
@@ -157,7 +163,8 @@ func (b *slotBalancer) spreadFreeSlots(free []int, sum int) {
 	}
 }
 
-// reclaim has the table with the most slots give up some for one that has less than its part.
+// reclaim makes the table with the most slots return some, for the next table that has less than
+// its fair share. It returns the delay until the next check.
 func (b *slotBalancer) reclaim(now time.Time) time.Duration {
 	if remaining := slotReclaimInterval - now.Sub(b.lastReclaim); remaining > 0 {
 		return remaining
@@ -177,5 +184,5 @@ func (b *slotBalancer) reclaim(now time.Time) time.Duration {
 			return slotReclaimInterval
 		}
 	}
-	return slotReclaimInterval // handlers may end, and leave a cluster with less than its part
+	return slotReclaimInterval // check again later, because a cluster may yet fall below its share
 }

@@ -9,19 +9,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// sharingFixture is a worker in a bubble that shares its slots among clusters. Each of them has some tasks
-// and fills the slots that it may have.
+// sharingFixture is a worker in a synctest bubble that shares its slots among clusters. Each
+// simulated cluster has a backlog, and fills the slots that it is offered.
 type sharingFixture struct {
 	t          *testing.T
 	tables     []*attemptTable
-	waiting    []int // tasks of each cluster
+	waiting    []int // the backlog of each cluster
 	started    []int
 	running    []int
-	maxRunning int // handlers at the same time
+	maxRunning int // the most handlers that ran concurrently
 	fence      uint64
 }
 
-// withSharedSlots runs the clusters for a while. Each handler takes as long as its cluster's tasks do.
+// withSharedSlots runs test with one cluster for each element of durations, which is how long that
+// cluster's handlers run. waiting has the initial backlogs.
 func withSharedSlots(t *testing.T, slots int, durations []time.Duration, waiting []int, test func(*sharingFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -52,7 +53,8 @@ func withSharedSlots(t *testing.T, slots int, durations []time.Duration, waiting
 	})
 }
 
-// advance lets the masters of all clusters fill free slots for a while, a moment after they are free.
+// advance simulates the masters of all clusters for d. They fill each slot shortly after it becomes
+// free.
 func (r *sharingFixture) advance(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		synctest.Wait()
@@ -76,7 +78,8 @@ func (r *sharingFixture) advance(d time.Duration) {
 	}
 }
 
-// acknowledgeReports answers the reports of a cluster. What was handed back waits again.
+// acknowledgeReports sends the outcomes for the reports of cluster i. Released tasks return to its
+// backlog.
 func (r *sharingFixture) acknowledgeReports(i int) {
 	replies := &taskraftv1.MasterMessage{}
 	for _, a := range r.tables[i].swapOutbox(nil) {
@@ -119,7 +122,8 @@ func TestClustersShareEvenly(t *testing.T) {
 	})
 }
 
-// What ends in one cluster goes to the other, though nothing else happens there for an hour.
+// Slots that become free in one cluster move to the other, although no handler finishes there for
+// an hour.
 func TestFreedSlotsMoveToClusterWithLongTasks(t *testing.T) {
 	withSharedSlots(t, 8, []time.Duration{3 * time.Second, time.Hour}, []int{4, 100}, func(r *sharingFixture) {
 		r.advance(20 * time.Second)

@@ -23,26 +23,27 @@ type Signal[T any] struct {
 	Time   time.Time // when the cluster accepted it
 }
 
-// WaitSignal waits for the next signal of this name without occupying a slot, and decodes its
+// WaitSignal waits for the next signal called name without occupying a slot, and decodes its
 // payload from JSON. Send signals with `taskraft task signal`, client.Client.Signal or POST
 // /v1/tasks/{id}:signal, even before the handler waits for them. A signal that cannot be decoded is
 // skipped, with a line in the task's output.
 //
-// patience is the timeout, and 0 means none. After the timeout, the error is [ErrNotInTime]. The
-// handler must return any other error, including [ErrParked].
+// If timeout is not 0 and expires first, WaitSignal returns [ErrNotInTime]. The handler must return
+// any other error, including [ErrParked].
 func WaitSignal[T any](ctx context.Context, name string, timeout time.Duration) (T, error) {
 	s, err := NextSignal[T](ctx, name, timeout).Get(ctx)
 	return s.Value, err
 }
 
-// NextSignal is [WaitSignal] as a Future, whose result also names the sender. The timeout runs while
-// the task is suspended for this Future.
+// NextSignal is like [WaitSignal], but returns a [Future], whose result also names the sender. The
+// timeout runs while the task is suspended for this Future.
 func NextSignal[T any](ctx context.Context, name string, timeout time.Duration) *Future[Signal[T]] {
 	return Then(nextSignalStep[T](ctx, name, timeout, false), readSignal[T])
 }
 
-// nextSignalStep returns the Future of the next signal that can be decoded as T, decrypted. With rejects, the
-// senders of the others get an error.
+// nextSignalStep returns a Future for the next signal that can be decoded as T. Its result is the
+// signal's step, with the payload decrypted. If rejectInvalid is set, the senders of skipped
+// requests get an error.
 func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejectInvalid bool) *Future[*taskraftv1.Step] {
 	h, err := ensureHistory(ctx)
 	if err == nil {
@@ -57,7 +58,7 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 		switch {
 		case IsPermanent(err):
 			return err
-		case err != nil: // the Future returns it
+		case err != nil: // do not skip the signal; the Future returns this error
 			return nil
 		}
 		_, err = decodeSignal[T](data)
@@ -94,20 +95,20 @@ func decodeSignal[T any](data []byte) (value T, err error) {
 	return value, err
 }
 
-// readSignal converts a result of nextSignalStep.
+// readSignal converts a result of nextSignalStep into a Signal.
 func readSignal[T any](_ context.Context, s *taskraftv1.Step) (Signal[T], error) {
 	value, err := decodeSignal[T](s.GetResult())
 	return Signal[T]{Value: value, Sender: s.GetSender(), Time: s.GetTime().AsTime()}, err
 }
 
-// signalWait is a wait for a signal. It gets its index only when it is selected, so a wait that
-// loses a race leaves the signal to the next one.
+// signalWait is a wait for a signal. It is bound to a signal index only when it is selected, so a
+// wait that loses a race leaves the signal for the next wait.
 type signalWait struct {
 	timeout       time.Duration
-	createdAt     time.Time // history.lastSeenTime when the handler made it
-	afterStep     string    // history.lastRecordedName then
+	createdAt     time.Time // history.lastSeenTime when the handler created the wait
+	afterStep     string    // history.lastRecordedName when the handler created the wait
 	check         func(*taskraftv1.Step) error
-	rejectInvalid bool // it answers the signals that it skips
+	rejectInvalid bool // reject the requests that check makes the wait skip
 }
 
 // awaitedSignal is a signal wait for which the task is suspended.
@@ -116,8 +117,9 @@ type awaitedSignal struct {
 	createdAt time.Time
 }
 
-// replaces reports whether an open timer of another length began just when the handler saw its last
-// step. One suspension can start a wait and end the sleep that beats it.
+// replaces reports whether s needs a new timer instead of the open wait w, because w started
+// exactly when s was created but has a different timeout. The times can be equal because one
+// suspension can both start a wait and finish the sleep that wins the race against it.
 func (s awaitedSignal) replaces(w *taskraftv1.StepWait) bool {
 	var length time.Duration
 	if w.GetUntil() != nil {
@@ -132,16 +134,19 @@ type skippedSignal struct {
 	rejectInvalid bool // as in signalWait
 }
 
-// isInheritedTimer reports whether a timer that began at since belongs to an earlier wait for the same
-// signal, which the handler has given up. Called with mu held.
+// isInheritedTimer reports whether a timer that started at since belongs to an earlier, abandoned
+// wait for the same signal, rather than to the wait created at createdAt. The caller must hold
+// h.mu.
 func (h *history) isInheritedTimer(name string, since, createdAt time.Time) bool {
 	return h.abandoned[name] && since.Before(createdAt)
 }
 
-// findNextSignal returns the step that ends a signal wait and its position, or nil. Called with mu held.
+// findNextSignal returns the step that finishes the signal wait p, and its position. That step is a
+// decodable signal or a timeout. If there is none, it returns nil and adds the missing signal to c.
+// The caller must hold h.mu.
 func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
 	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.afterStep}); ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
-		p.signal.createdAt = ran.GetTime().AsTime() // a kept handler learns late what a replay has seen
+		p.signal.createdAt = ran.GetTime().AsTime() // a kept handler learns this time late, but must agree with a replay
 	}
 	id, remaining := parkID(p.park), p.signal.timeout
 	for id.index = max(h.received[id.name], c.nextIndex[id.name]); ; id.index++ {
@@ -175,7 +180,8 @@ func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step
 	}
 }
 
-// takeSkipped returns the signals that the choices have skipped, each once in an attempt. Called with mu held.
+// takeSkipped returns the signals that the cases have skipped and that no earlier call has
+// returned. The caller must hold h.mu.
 func (h *history) takeSkipped(cases []selectCase) (fresh []skippedSignal) {
 	for _, c := range cases {
 		for _, s := range c.skipped {
@@ -188,7 +194,8 @@ func (h *history) takeSkipped(cases []selectCase) (fresh []skippedSignal) {
 	return fresh
 }
 
-// reportSkipped writes a line for each signal that could not be decoded, and rejects it if it is a request.
+// reportSkipped writes a line to the task's output for each signal that could not be decoded, and
+// rejects those that were awaited as requests.
 func reportSkipped(ctx context.Context, skipped []skippedSignal) error {
 	for _, s := range skipped {
 		fmt.Fprintf(Output(ctx, Stderr), "skipped signal %q number %d, which cannot be decoded: %v\n", s.step.GetName(), s.step.GetIndex()+1, s.err)

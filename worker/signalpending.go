@@ -10,9 +10,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// MayFinish reports whether the handler has received all signals of this name. If so, the task succeeds only while that
-// holds: when another signal arrives first, the handler runs again, and MayFinish returns false. Call it just before
-// returning, and wait for the signal if it returns false. It needs feature level 5.
+// MayFinish reports whether the handler has received all signals called name. Call it just before
+// returning, and wait for the signal if it returns false.
+//
+// After MayFinish has returned true, the task succeeds only if no further signal of that name
+// arrives first. If one does, the handler runs again, and MayFinish returns false. MayFinish
+// requires feature level 5.
 func MayFinish(ctx context.Context, name string) (bool, error) {
 	h, err := ensureHistory(ctx)
 	if err == nil {
@@ -31,7 +34,8 @@ func MayFinish(ctx context.Context, name string) (bool, error) {
 	return none, nil
 }
 
-// reportSignals adds to a completion how far its handler has read its signals, and warns of the rest.
+// reportSignals adds to a completion how many signals of each name the handler has received, and
+// warns about any that it has not.
 func (h *history) reportSignals(ctx context.Context, c *taskraftv1.Completion) {
 	h.mu.Lock()
 	names := slices.AppendSeq(slices.Collect(maps.Keys(h.nextSignalIndex)), maps.Keys(h.nonePending))

@@ -22,8 +22,8 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 	return err
 }
 
-// StartSleep is [Sleep] as a Future, whose result is the time at which the sleep ended. In a
-// [Select], it is a durable timeout for the other futures.
+// StartSleep is like [Sleep], but returns a [Future], whose result is the time at which the sleep
+// finished. In a [Select], it acts as a durable timeout for the other futures.
 func StartSleep(ctx context.Context, name string, d time.Duration) *Future[time.Time] {
 	p := &taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SLEEP, Name: name, Patience: durationpb.New(max(d, 0))}
 	h, err := ensureHistory(ctx)
@@ -44,7 +44,7 @@ func StartSleep(ctx context.Context, name string, d time.Duration) *Future[time.
 	})
 }
 
-// checkWaitDuration rejects a duration that the masters would reject.
+// checkWaitDuration returns an error for a duration that the masters would reject.
 func checkWaitDuration(ctx context.Context, name string, d time.Duration) error {
 	switch {
 	case d > maxSleep:

@@ -18,8 +18,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// slotFixture is a table of one worker in a synctest bubble. Tasks of the kind "hang"
-// return when the rig lets them, whatever becomes of their contexts.
+// slotFixture is the attemptTable of one worker in a synctest bubble. Handlers of the kind "hang"
+// ignore their contexts, and return only when they receive from release.
 type slotFixture struct {
 	*worker
 	t       *testing.T
@@ -52,7 +52,7 @@ func withSlotFixture(t *testing.T, slots int, test func(*slotFixture)) {
 	})
 }
 
-// assign gives the worker a task with a fence that is 100 higher than its id.
+// assign assigns a task to the worker. Its fence is its id plus 100.
 func (r *slotFixture) assign(id uint64, kind string, timeout time.Duration, broadcast uint64) {
 	r.table.applyMessage(&taskraftv1.MasterMessage{Assignments: []*taskraftv1.Assignment{{
 		Task: id, Fence: id + 100, Kind: kind, Attempt: 1, Timeout: durationpb.New(timeout), Broadcast: broadcast,
@@ -60,7 +60,7 @@ func (r *slotFixture) assign(id uint64, kind string, timeout time.Duration, broa
 	synctest.Wait()
 }
 
-// wantReports compares what was reported since the last call.
+// wantReports checks the reports since the previous call, and acknowledges them.
 func (r *slotFixture) wantReports(want ...sentReport) {
 	r.t.Helper()
 	synctest.Wait()
@@ -84,14 +84,14 @@ func (r *slotFixture) wantReports(want ...sentReport) {
 	}
 }
 
-// An assignment that finds no slot is handed back before its time has run out. Once
-// the handler in its way has returned, the slot works again.
+// An assignment that finds no free slot is released before it times out. The slot is usable again
+// once the hung handler has returned.
 func TestHungHandlerOccupiesItsSlot(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		kind     string
 		limit    time.Duration
-		wait     time.Duration // for a slot
+		wait     time.Duration // how long an assignment waits for a slot
 		returned sentReport
 	}{
 		{"long limit", "hang", time.Minute, slotWaitTimeout, sentReport{Task: 1, Verb: VerbComplete}},
@@ -102,7 +102,7 @@ func TestHungHandlerOccupiesItsSlot(t *testing.T) {
 			withSlotFixture(t, 1, func(r *slotFixture) {
 				r.assign(1, tt.kind, time.Hour, 0)
 				r.table.abort(101, ErrTimedOut)
-				r.table.abort(101, ErrTimedOut) // masters repeat it
+				r.table.abort(101, ErrTimedOut) // the masters repeat aborts
 				time.Sleep(stuckThreshold - 1)
 				if got := r.table.stuckFences(); len(got) != 0 {
 					t.Errorf("stuck too early: %v", got)
@@ -140,7 +140,7 @@ func TestHungHandlerIsLogged(t *testing.T) {
 		r.table.abort(101, ErrTimedOut)
 		r.table.abort(102, ErrTimedOut)
 		time.Sleep(2 * stuckThreshold)
-		r.release <- struct{}{} // one of them returns in time
+		r.release <- struct{}{} // one handler returns before it would be logged
 		time.Sleep(time.Minute)
 		r.release <- struct{}{}
 		synctest.Wait()
@@ -152,7 +152,8 @@ func TestHungHandlerIsLogged(t *testing.T) {
 	})
 }
 
-// Broadcasts go on beside the hung handler of one, and one at a time. They cost no slot.
+// A hung broadcast handler does not block later broadcasts, which still run one at a time.
+// Broadcasts occupy none of the regular slots.
 func TestHungBroadcast(t *testing.T) {
 	withSlotFixture(t, 1, func(r *slotFixture) {
 		for id := range uint64(3) {
@@ -178,7 +179,8 @@ func TestHungBroadcast(t *testing.T) {
 	})
 }
 
-// What arrives after its time limit is handed back: its handler would have none.
+// An assignment that arrives after its timeout is released, because its handler would have no time
+// to run.
 func TestExpiredAssignmentIsReleased(t *testing.T) {
 	withSlotFixture(t, 1, func(r *slotFixture) {
 		r.assign(1, "", 0, 0)
@@ -187,7 +189,7 @@ func TestExpiredAssignmentIsReleased(t *testing.T) {
 	})
 }
 
-// A handler that returns soon after it was told to is not stuck.
+// A handler that returns soon after an abort is not reported as stuck.
 func TestStoppedHandlerIsNotStuck(t *testing.T) {
 	withSlotFixture(t, 1, func(r *slotFixture) {
 		r.assign(1, "hang", time.Minute, 0)
@@ -203,8 +205,8 @@ func TestStoppedHandlerIsNotStuck(t *testing.T) {
 	})
 }
 
-// The pauses of an unwell worker grow while it stays so, and shrink when it succeeds.
-// Meanwhile it runs nothing, and hands back what it is given at a slow rate.
+// The pauses of an unwell worker grow while it stays unwell, and shrink after successes. During a
+// pause it runs nothing, and releases assignments after a delay.
 func TestUnwellWorkerPauses(t *testing.T) {
 	withSlotFixture(t, 2, func(r *slotFixture) {
 		id := uint64(0)
@@ -247,8 +249,8 @@ func TestUnwellWorkerPauses(t *testing.T) {
 	})
 }
 
-// Masters that ignore why a task is handed back assign it again at once. Then it
-// fails, until the worker attaches again.
+// Masters that ignore the reason of a release reassign the task immediately. From then on,
+// CannotRun fails the attempt instead, until the worker attaches again.
 func TestCannotRunFailsIfMastersIgnoreReason(t *testing.T) {
 	withSlotFixture(t, 1, func(r *slotFixture) {
 		refused := func(id uint64) sentReport {

@@ -1,6 +1,6 @@
 package worker
 
-// wakeSender has the stream look for something to send.
+// wakeSender makes the stream's send loop check for something to send.
 func (t *attemptTable) wakeSender() {
 	select {
 	case t.ready <- struct{}{}:
@@ -8,21 +8,22 @@ func (t *attemptTable) wakeSender() {
 	}
 }
 
-// announceSlotState has the masters learn the state of the slots. Called with mu held.
+// announceSlotState wakes the stream, or a push worker's Check call, so that the masters learn the
+// current slotState. The caller must hold t.mu.
 func (t *attemptTable) announceSlotState() {
 	t.wakeSender()
 	t.notifyWaiters()
 }
 
-// slotState is what the masters are told of the slots besides their reports.
+// slotState is the state of the slots that the worker tells the masters in addition to its reports.
 type slotState struct {
-	unavailable   bool   // none takes a task: the worker drains, or pauses
-	stuckChanges  uint64 // counts the changes of stuck
-	withheld      int    // are other clusters' at the moment
+	unavailable   bool   // the worker takes no tasks, because it is draining or paused
+	stuckChanges  uint64 // number of changes to the set of stuck slots
+	withheld      int    // number of slots that currently belong to other clusters
 	repairedCount uint64 // see repairChecks.repairedCount
 }
 
-// slotStateLocked returns the state of the slots. Called with mu held.
+// slotStateLocked returns the state of the slots. The caller must hold t.mu.
 func (t *attemptTable) slotStateLocked() slotState {
 	return slotState{t.draining || t.paused, t.stuckChanges, t.withheldSlots(), t.repairs.repairedCount}
 }

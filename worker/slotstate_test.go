@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// hangingHandler is a handler that does not care for its context.
+// hangingHandler returns a handler that ignores its context, and blocks until it receives from
+// release.
 func hangingHandler(begun chan<- struct{}, release <-chan struct{}) Handler {
 	return func(context.Context, *Task) (Result, error) {
 		begun <- struct{}{}
@@ -54,7 +55,7 @@ func TestStuckSlotsAreReported(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// A drain does not wait for a handler whose result would not count.
+// A drain does not wait for the handler of an aborted attempt, whose result would be rejected.
 func TestStuckHandlerDoesNotDelayDrain(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
@@ -75,8 +76,8 @@ func TestStuckHandlerDoesNotDelayDrain(t *testing.T) {
 	}
 }
 
-// An unwell worker takes no more tasks before it hands one back, and attaches again to
-// have some. What it runs goes on.
+// An unwell worker announces that it takes no more tasks before it releases the task, and attaches
+// again after its pause. Its running handlers continue.
 func TestUnwellWorkerAttachesAgain(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
@@ -107,8 +108,8 @@ func TestUnwellWorkerAttachesAgain(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// A worker that drains says so first on every stream. A result that is finished is
-// delivered, however often the worker is told to stop.
+// A draining worker announces that first on every new stream. It delivers finished results, however
+// often it is told to stop.
 func TestDrainOverSeveralStreams(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}, 1), make(chan struct{})
@@ -138,8 +139,8 @@ func TestDrainOverSeveralStreams(t *testing.T) {
 	}
 }
 
-// A push worker has its leader describe it again when its stuck slots change, and when
-// it takes tasks again after a pause.
+// A push worker makes the leader call Describe again when its stuck slots change, and when it takes
+// tasks again after a pause.
 func TestPushWorkerIsDescribedAgain(t *testing.T) {
 	begun, release := make(chan struct{}, 1), make(chan struct{})
 	hang := hangingHandler(begun, release)

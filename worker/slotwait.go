@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// slotWaitTimeout is how long an assignment waits for a slot: a master may be a moment
-// ahead. Its time limit runs meanwhile, so it never waits for more than a quarter of
-// that.
+// slotWaitTimeout is how long an assignment may wait for a slot, because a master can be slightly
+// ahead of the worker. The attempt's timeout is already running, so the wait is also limited to a
+// quarter of that timeout.
 const slotWaitTimeout = 250 * time.Millisecond
 
-// availableSlots is how many of the queued attempts have a slot, though its goroutine may not
-// have taken them yet. Called with mu held.
+// availableSlots returns how many attempts at the head of the queue have a slot, even if no
+// goroutine has taken them yet. The caller must hold t.mu.
 func (t *attemptTable) availableSlots(p *slotPool) int {
 	if t.paused {
 		return 0
@@ -19,9 +19,10 @@ func (t *attemptTable) availableSlots(p *slotPool) int {
 	return p.slots - p.busy
 }
 
-// enqueue gives an attempt a slot, or a while to find one. Called with mu held.
+// enqueue queues an attempt in p. If no slot is available for it, enqueue sets a deadline for
+// finding one. The caller must hold t.mu.
 func (t *attemptTable) enqueue(p *slotPool, a *attempt, now time.Time) {
-	if !a.task.Deadline.IsZero() && !a.task.Deadline.After(now) { // it came too late
+	if !a.task.Deadline.IsZero() && !a.task.Deadline.After(now) { // the attempt has already timed out
 		t.finish(a, releaseReport(&a.task))
 		return
 	}
@@ -40,7 +41,8 @@ func (t *attemptTable) enqueue(p *slotPool, a *attempt, now time.Time) {
 	t.recordSlotUse()
 }
 
-// scheduleSlotWaitCheck has releaseExpiredWaiters called at the given time, or earlier. Called with mu held.
+// scheduleSlotWaitCheck ensures that releaseExpiredWaiters runs no later than at. The caller must
+// hold t.mu.
 func (t *attemptTable) scheduleSlotWaitCheck(at, now time.Time) {
 	switch {
 	case !t.slotWaitTimerAt.IsZero() && !at.Before(t.slotWaitTimerAt):
@@ -53,8 +55,8 @@ func (t *attemptTable) scheduleSlotWaitCheck(at, now time.Time) {
 	t.slotWaitTimerAt = at
 }
 
-// releaseExpiredWaiters hands back the assignments that have waited long enough for a slot. No
-// attempt is counted: their handlers were not called.
+// releaseExpiredWaiters releases the attempts that have waited too long for a slot. Their handlers
+// were not called, so this uses no attempt.
 func (t *attemptTable) releaseExpiredWaiters() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,8 +76,8 @@ func (t *attemptTable) releaseExpiredWaiters() {
 	}
 }
 
-// endSlotWait ends the wait of an attempt that gets a slot. It reports whether the wait
-// took its whole time limit. Called with mu held.
+// endSlotWait removes the slot deadline of an attempt that has got a slot. It returns true if the
+// attempt had to wait and has timed out meanwhile. The caller must hold t.mu.
 func (t *attemptTable) endSlotWait(a *attempt) bool {
 	if _, waited := t.slotDeadlines[a]; !waited {
 		return false

@@ -22,8 +22,9 @@ type StepPolicy struct {
 	Timeout     time.Duration // cancels the context of one try; default none
 }
 
-// StepError reports that a step has failed permanently. It is a [Permanent] error. It has only the
-// text of the step's last error, so that it is the same in the first run and in a replay.
+// StepError reports that a step has failed permanently. It is a [Permanent] error. It holds only
+// the text of the step's last error, not the error value, so that it is the same in the first run
+// and in a replay.
 type StepError struct {
 	Step string
 	Text string
@@ -31,13 +32,16 @@ type StepError struct {
 
 func (e *StepError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Step, e.Text) }
 
-// finalFailureResult is the result of the failed try after which a step gave up. All SDKs write it alike.
+// finalFailureResult is the result that marks the last failed try of a step. All SDKs use the same
+// value.
 const finalFailureResult = `{"final":true}`
 
-// StepWith is [Step] with a retry policy. Failed tries are recorded, and do not count as failed
-// attempts of the task. The task is suspended during the backoff, which [RetryAfter] overrides.
-// After the last try, or a [Permanent] error, StepWith returns a [*StepError]. The handler must
-// return any other error, including [ErrParked].
+// StepWith is like [Step], but with a retry policy. Failed tries are recorded, and do not count as
+// failed attempts of the task. The task is suspended during the backoff between tries, and an error
+// from [RetryAfter] overrides that backoff.
+//
+// After the last try, or after a [Permanent] error, StepWith returns a [*StepError]. The handler
+// must return any other error, including [ErrParked].
 func StepWith[T any](ctx context.Context, name string, policy StepPolicy, do func(context.Context) (T, error)) (T, error) {
 	if policy.MaxAttempts < 0 || min(policy.BackoffBase, policy.BackoffMax, policy.Timeout) < 0 || max(policy.BackoffBase, policy.BackoffMax) > maxSleep {
 		return *new(T), Permanent(fmt.Errorf("the policy of step %q has a negative value, or a backoff of more than 100 years", name))
@@ -45,7 +49,8 @@ func StepWith[T any](ctx context.Context, name string, policy StepPolicy, do fun
 	return runStep(ctx, name, &policy, do)
 }
 
-// backoff returns the delay after a number of earlier failures, with jitter.
+// backoff returns the delay after a failed try, with jitter. It doubles with each of the
+// earlierFailures.
 func (p *StepPolicy) backoff(earlierFailures int) time.Duration {
 	d := cmp.Or(p.BackoffBase, time.Second)
 	maxDelay := cmp.Or(p.BackoffMax, max(d, 10*time.Minute))
@@ -55,7 +60,9 @@ func (p *StepPolicy) backoff(earlierFailures int) time.Duration {
 	return min(time.Duration(float64(min(d, maxDelay))*(0.8+0.4*rand.Float64())), maxSleep)
 }
 
-// runTries replays the failed tries of a step, and then runs do unless the step is recorded.
+// runTries replays the recorded failed tries of a step. Unless they were final or the step's result
+// is recorded, it then calls do once. With a policy, it records a failure of do, and suspends the
+// task for the backoff or returns a StepError.
 func (h *history) runTries(ctx context.Context, name string, policy *StepPolicy, recorded bool, do func(context.Context) error) error {
 	h.mu.Lock()
 	first, sagaStopped := h.nextTryIndex[name], sagaFrom(ctx).isStopped()
@@ -74,7 +81,7 @@ func (h *history) runTries(ctx context.Context, name string, policy *StepPolicy,
 	if recorded {
 		return nil
 	}
-	if sagaStopped && ctx.Value(stepNameKey{}) == nil { // the branch ends, and Saga.Finish takes over
+	if sagaStopped && ctx.Value(stepNameKey{}) == nil { // stop this branch, so that Saga.Finish takes over
 		return &parkError{name: name}
 	}
 	if policy == nil {
@@ -122,13 +129,16 @@ func (h *history) runTries(ctx context.Context, name string, policy *StepPolicy,
 }
 
 const (
-	// stackHeading separates the text of a failed try from its stack trace. All SDKs write it alike.
+	// stackHeading separates the error text of a failed try from its stack trace. All SDKs use the
+	// same value.
 	stackHeading = "\n\nStack trace:\n"
-	// maxTracedHistoryBytes is the size of a history up to which it takes stack traces.
+	// maxTracedHistoryBytes is the history size above which failed tries are recorded without stack
+	// traces.
 	maxTracedHistoryBytes = 256 << 10
 )
 
-// formatFailure returns the text of a failed try, with the stack trace of an error that prints one for %+v.
+// formatFailure returns the text to record for a failed try. If the error can format itself, as
+// errors with stack traces do for %+v, that output is appended while the history has space for it.
 func (h *history) formatFailure(err error) string {
 	text := cmp.Or(truncateUTF8(err.Error(), maxErrorBytes), "error")
 	traced, ok := errors.AsType[interface {
@@ -144,7 +154,7 @@ func (h *history) formatFailure(err error) string {
 	return truncateUTF8(fmt.Sprintf("%s%s%T: %+v", text, stackHeading, traced, traced), maxErrorBytes)
 }
 
-// runOnce calls a step's function once.
+// runOnce calls a step's function once, with the given timeout unless that is 0.
 func (h *history) runOnce(ctx context.Context, name string, timeout time.Duration, do func(context.Context) error) (err error) {
 	if recorderFrom(ctx).replay != nil {
 		return h.simulateStep(ctx, name)
@@ -169,7 +179,8 @@ func (h *history) runOnce(ctx context.Context, name string, timeout time.Duratio
 	return err
 }
 
-// isInterruption reports whether an error concerns the attempt or the worker, rather than the step.
+// isInterruption reports whether err is caused by the state of the attempt or the worker rather
+// than by the step, so that it does not count as a failed try.
 func isInterruption(ctx context.Context, err error) bool {
 	if ctx.Err() != nil && !isParked(context.Cause(ctx)) || handlerContext(ctx).Err() != nil {
 		return true
@@ -178,14 +189,15 @@ func isInterruption(ctx context.Context, err error) bool {
 	return isParked(err) || (!IsPermanent(err) && (snoozed || errors.Is(err, ErrLost) || releaseReason(err) != 0))
 }
 
-// trackUnrecordedFailure keeps a step's error that is not recorded, for a saga and for the suspension.
+// trackUnrecordedFailure stores a step's error that the masters do not record. Sagas and the
+// suspension of the task need it later.
 func (h *history) trackUnrecordedFailure(name string, index uint32, err error) {
 	if err == nil || isParked(err) {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, ok := errors.AsType[*encodeError](err); !ok { // a policy would not help
+	if _, ok := errors.AsType[*encodeError](err); !ok { // a retry policy would not help with an encoding error
 		h.unrecordedFailures = append(h.unrecordedFailures, name)
 	}
 	if IsPermanent(err) {
@@ -214,7 +226,8 @@ func (h *history) recordFailure(ctx context.Context, name string, index uint32, 
 	return err
 }
 
-// failStep returns the error of a step after its last try. Calling the step again begins a new series.
+// failStep returns the StepError of a step whose last try has failed. If the handler calls the step
+// again, a new series of tries starts.
 func (h *history) failStep(name string, index uint32, text string, position int) error {
 	err := Permanent(&StepError{Step: name, Text: text})
 	h.mu.Lock()
@@ -227,7 +240,7 @@ func (h *history) failStep(name string, index uint32, text string, position int)
 	return err
 }
 
-// backOff waits after the failed try with this index.
+// backOff suspends the task for d after the failed try with this index.
 func (h *history) backOff(ctx context.Context, name string, index uint32, d time.Duration) error {
 	if err := checkWaitDuration(ctx, name, d); err != nil {
 		return err

@@ -13,21 +13,23 @@ import (
 )
 
 // Step runs a durable step of a workflow. It records the result of do as JSON, and later attempts
-// get that result without running do again. The first attempt also gets the value as it was
-// recorded, without unexported fields for example. If the worker crashes before the result is
-// recorded, do runs again, so pass [StepKey] as an idempotency key to external systems.
+// get that result without running do again. The first attempt also gets the value as decoded from
+// that JSON, so it lacks unexported fields, for example. If the worker crashes before the result is
+// recorded, do runs again, so pass [StepKey] to external systems as an idempotency key.
 //
-// An error from do is not recorded: Step returns it, and the step runs again when the handler next
-// calls it. [StepWith] gives a step its own retry policy, and records its failure: use it if the
-// handler falls back to another step.
+// An error from do is not recorded. Step returns it, and runs do again the next time that the
+// handler calls the step. [StepWith] gives a step its own retry policy and records its failure. Use
+// StepWith if the handler falls back to another step after an error.
 //
-// A name can succeed only once in an attempt. A task can record up to 20,000 steps, with 16 MiB for
-// each and 64 MiB in total; see [Restart]. Step results count towards the queue's byte limit, and
-// are deleted when the task succeeds.
+// Within an attempt, only one step with a given name can succeed. A task can record up to 20,000
+// steps, with results of up to 16 MiB each and 64 MiB in total. [Restart] continues beyond these
+// limits. Step results count towards the queue's byte limit, and are deleted when the task
+// succeeds.
 func Step[T any](ctx context.Context, name string, do func(context.Context) (T, error)) (T, error) {
 	return runStep(ctx, name, nil, do)
 }
 
+// runStep implements Step and StepWith. policy is nil for Step.
 func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do func(context.Context) (T, error)) (out T, err error) {
 	h, err := ensureHistory(ctx)
 	if err != nil {
@@ -56,7 +58,7 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	switch {
 	case err != nil:
 		h.unclaim(id)
-		if policy != nil { // a replay has no value either
+		if policy != nil { // match a replay, which has no value for a failed step
 			out = *new(T)
 		}
 		return out, err
@@ -80,8 +82,8 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	return decodeStepResult[T](name, opened, err)
 }
 
-// encodeError reports that a step has had its effect, but its result cannot be recorded. That is not
-// a failed try, after which a handler might fall back to another step.
+// encodeError reports that a step has had its effect, but its result cannot be encoded. It does not
+// count as a failed try, because a handler might then fall back to another step.
 type encodeError struct {
 	step string
 	err  error
@@ -93,9 +95,10 @@ func (e *encodeError) Error() string {
 
 func (e *encodeError) Unwrap() error { return e.err }
 
-// beginStep prepares for a step's function to run. It checks the limits, tells the masters what they
-// must know first, and starts the timers and child tasks that would otherwise wait for the step. The
-// caller must call end.
+// beginStep prepares to call a step's function. It checks the history's limits, sends the
+// cancellations and markers that must precede the step, and starts the pending timers and child
+// tasks, which would otherwise be delayed by the step. If it succeeds, the caller must call
+// endStep.
 func (h *history) beginStep(ctx context.Context, name string) error {
 	if err := h.admitStep(ctx, name); err != nil {
 		return err
@@ -115,7 +118,7 @@ func (h *history) beginStep(ctx context.Context, name string) error {
 	h.unrecordedFailures = nil
 	h.mu.Unlock()
 	for _, failed := range unrecorded {
-		if failed != name { // a fallback: both steps may have their effect
+		if failed != name { // this step looks like a fallback, and both steps may take effect
 			fmt.Fprintf(Output(ctx, Stderr), "step %q failed and runs again in a replay, even after step %q: give it a retry policy\n", failed, name)
 		}
 	}
@@ -133,7 +136,8 @@ func (h *history) beginStep(ctx context.Context, name string) error {
 	return nil
 }
 
-// endStep notes that a step's function has returned.
+// endStep records that a step's function has returned. If err is not nil, it frees the step's
+// reservation in the history.
 func (h *history) endStep(name string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -148,7 +152,8 @@ func (h *history) endStep(name string, err error) {
 	}
 }
 
-// recordStep has the masters record a step, or a failed try of one, and returns its position in the history.
+// recordStep sends a step, or a failed try of a step, to the masters and waits until it is
+// recorded. It returns the step's position in the history.
 func (h *history) recordStep(ctx context.Context, step *taskraftv1.StepDone) (position int, err error) {
 	defer h.beginOperation(ctx).end()
 	result := step.GetResult()
@@ -185,7 +190,8 @@ func (h *history) recordStep(ctx context.Context, step *taskraftv1.StepDone) (po
 	return len(h.steps) + index, nil
 }
 
-// toHistoryStep returns a step as a replay gets it, apart from its times.
+// toHistoryStep converts a step that is being recorded into the form that a replay would receive,
+// but without its times.
 func toHistoryStep(done *taskraftv1.StepDone, result []byte) *taskraftv1.Step {
 	s := &taskraftv1.Step{
 		Kind: taskraftv1.StepKind_STEP_RUN, Name: done.GetName(), Index: done.GetIndex(), Error: done.GetError(),
@@ -212,7 +218,8 @@ func (h *history) recordResult(ctx context.Context, name string, data []byte) (p
 	return h.recordStep(ctx, &taskraftv1.StepDone{Name: name, Result: sealed.Data, ContentType: sealed.ContentType})
 }
 
-// decodeStepResult decodes the result of a recorded step.
+// decodeStepResult decodes the result of a recorded step. err is the error from decrypting the
+// result, if any.
 func decodeStepResult[T any](name string, result Result, err error) (T, error) {
 	var out T
 	if err == nil && len(result.Data) > 0 {
@@ -224,8 +231,9 @@ func decodeStepResult[T any](name string, result Result, err error) (T, error) {
 	return out, err
 }
 
-// withoutParkCancel returns a context that ends with ctx, unless the cause is ErrParked. An errgroup
-// cancels its context when one branch is suspended, which must not break off the steps of the others.
+// withoutParkCancel returns a context that is cancelled together with ctx, unless the cause is
+// ErrParked. An errgroup cancels its context when one branch is suspended, and that must not abort
+// the steps of the other branches.
 func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc) {
 	handlerCtx := handlerContext(ctx)
 	if ctx == handlerCtx || ctx.Done() == handlerCtx.Done() {
@@ -261,12 +269,15 @@ func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc
 	}
 }
 
+// stepNameKey is the context key for the name of the running step.
 type stepNameKey struct{}
 
 // StepKey returns an idempotency key for the current step, for use with payment APIs and the like.
-// It is unique to the step, and the same in every attempt, even after a manual retry. Only [Restart]
-// and a retry from a step give new keys. Outside a [Step], it returns a key for the whole task,
-// which changes only when a retry changes the payload.
+// The key is unique to the step, and the same in every attempt, even after a manual retry. Only
+// [Restart] and a retry from a step produce new keys.
+//
+// Outside a [Step], StepKey returns a key for the whole task, which changes only when a retry
+// changes the payload. Outside a handler, it returns "".
 func StepKey(ctx context.Context) string {
 	a := attemptFrom(ctx)
 	if a == nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// effectCounter notes what handlers have really done.
+// effectCounter counts the side effects of handlers.
 type effectCounter struct {
 	mu     sync.Mutex
 	counts map[string]int
@@ -42,8 +42,8 @@ var (
 	print = task.Define[string, int]("print")
 )
 
-// An order that is paid, approved by a person and shipped: each step once, though the handler fails
-// and starts again for every wait, and nothing is held meanwhile.
+// An order is paid, approved by a user and shipped. Each step runs once, although the handler fails
+// once and is replayed after every wait. The waits do not occupy the only slot.
 func TestSteps(t *testing.T) {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -130,7 +130,7 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// What cannot be a step ends the task with the reason, and nothing waits for ever.
+// An invalid step or wait makes the task DEAD with the reason, instead of hanging.
 func TestInvalidStepsFailPermanently(t *testing.T) {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -187,7 +187,8 @@ func TestInvalidStepsFailPermanently(t *testing.T) {
 	}
 }
 
-// What is done counts, also if the worker should stop or the handler is out of patience meanwhile.
+// A step that has completed is recorded, even if the worker is shutting down or the handler has
+// cancelled the step's context.
 func TestStepsOfStoppedHandlers(t *testing.T) {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -209,7 +210,7 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 				if i%2 == 0 {
 					cancel()
 				}
-				<-ctx.Done() // a bank that does not stop in the middle
+				<-ctx.Done() // like a payment that completes regardless of the cancellation
 			}
 			return i, nil
 		})

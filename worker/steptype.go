@@ -8,13 +8,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// claimTimeout is how long another goroutine of a handler has to ask for a recorded step.
+// claimTimeout is how long checkStepType waits for another goroutine of the handler to claim a
+// recorded step.
 const claimTimeout = 5 * time.Second
 
-// checkStepType keeps a new step from repeating the effect of a child task with its name, and the reverse. That follows a change of
-// the code, unless the handler asks for the recorded one too, which it may still do within patience.
+// checkStepType prevents a new step from repeating the effect of a recorded child task of the same
+// name, and the reverse. Such a conflict means that the handler's code has changed, unless the
+// handler also claims the recorded one, which it may still do within timeout.
 //
-// The handler gets ErrParked, so that it neither falls back nor compensates, and its task fails permanently.
+// On a conflict the handler gets ErrParked, so that it neither falls back nor compensates, and its
+// task fails permanently.
 func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Duration) error {
 	other, was, is := stepID{kind: taskraftv1.StepKind_STEP_CALL, name: id.name}, "child task", "step"
 	if id.kind == other.kind {
@@ -48,18 +51,20 @@ func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Dur
 	return &parkError{name: id.name}
 }
 
-// isRecordedButUnclaimed reports whether an earlier attempt has a step or a wait that the handler has not asked for. Called with mu held.
+// isRecordedButUnclaimed reports whether an earlier attempt has recorded or started id, and this
+// run has not claimed it. The caller must hold h.mu.
 func (h *history) isRecordedButUnclaimed(id stepID) bool {
 	done, _ := h.find(id)
 	return (done != nil || h.openWaits[id] != nil) && !h.claimed[id]
 }
 
-// callChangesType is called with mu held.
+// callChangesType reports whether p is a call with the name of a recorded step that this run has
+// not claimed. The caller must hold h.mu.
 func (h *history) callChangesType(p *taskraftv1.Park) bool {
 	return p.GetCall() != nil && h.isRecordedButUnclaimed(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.GetName()})
 }
 
-// checkCallTypes is checkStepType for the calls among waits that are about to be sent.
+// checkCallTypes applies checkStepType to the calls among the waits that are about to be sent.
 func (h *history) checkCallTypes(ctx context.Context, start []*taskraftv1.Park, timeout time.Duration) error {
 	for _, p := range start {
 		if p.GetCall() == nil {

@@ -23,12 +23,12 @@ import (
 )
 
 const (
-	attachResponseTimeout    = 10 * time.Second // an attach costs a commit
-	heartbeatResponseTimeout = 2 * time.Second  // a heartbeat does not
+	attachResponseTimeout    = 10 * time.Second // long, because an attach needs a commit
+	heartbeatResponseTimeout = 2 * time.Second  // short, because a heartbeat needs none
 	defaultHeartbeatInterval = 2 * time.Second
-	minHealthyStreamAge      = time.Second // a stream that breaks sooner was no success
+	minHealthyStreamAge      = time.Second // a stream that breaks sooner counts as a failed connection
 
-	maxAttachNames = 1000 // the masters' limit of kinds, and of programs, in an attach
+	maxAttachNames = 1000 // the masters' limit for the kinds, and for the commands, in an attach
 )
 
 var (
@@ -36,22 +36,22 @@ var (
 	errResume             = errors.New("the worker takes tasks again")
 )
 
-// stream is one attached stream. The goroutine that made it receives; one more
-// sends, and one watches for silence.
+// stream is one attached stream to the leader. The goroutine that created it receives messages. A
+// second goroutine sends, and a third closes the stream if the master stops responding.
 type stream struct {
 	w                 *worker
 	grpc              grpc.BidiStreamingClient[taskraftv1.WorkerMessage, taskraftv1.MasterMessage]
 	cancel            context.CancelCauseFunc
 	startTime         time.Time
 	heartbeatInterval time.Duration
-	heartbeatTicker   *time.Ticker // of heartbeats
-	lastReceive       atomic.Int64 // when the last message arrived: ns since began
-	mustReattach      bool         // the master asked to attach again, or moved
+	heartbeatTicker   *time.Ticker
+	lastReceive       atomic.Int64 // when the last message arrived, in nanoseconds since startTime
+	mustReattach      bool         // the master has asked for a new attach, or has named another leader
 	reportedState     slotState
 }
 
-// runStream is a leaderconn.Call: it holds one stream on conn until it ends. Nil means
-// that the stream worked, and that the next one may follow without a pause.
+// runStream is a leaderconn.Call that opens a stream on conn and serves it until it closes. It
+// returns nil if the stream was healthy, so that the next stream can be opened without a backoff.
 func (w *worker) runStream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -81,7 +81,7 @@ func (w *worker) runStream(ctx context.Context, conn grpc.ClientConnInterface) e
 	case err == nil:
 		return nil
 	case leaderconn.Reason(err) == reason.InvalidField:
-		// A report that the master refuses would end every stream.
+		// Resending a report that the master rejects would close every further stream too.
 		w.table.failLargestReport(err)
 		return status.Error(codes.Unavailable, "a report was refused: "+err.Error())
 	case status.Code(err) == codes.Unavailable && time.Since(s.startTime) >= minHealthyStreamAge:
@@ -91,7 +91,8 @@ func (w *worker) runStream(ctx context.Context, conn grpc.ClientConnInterface) e
 	return err
 }
 
-// translateCancel replaces the error of our own cancellation with its reason, which may be none.
+// translateCancel replaces err if the worker has cancelled the stream itself. It returns
+// Unavailable for an unresponsive master, and nil for a deliberate reattach.
 func (s *stream) translateCancel(ctx context.Context, err error) error {
 	switch cause := context.Cause(ctx); {
 	case err != nil && cause == errMasterUnresponsive:
@@ -102,17 +103,17 @@ func (s *stream) translateCancel(ctx context.Context, err error) error {
 	return err
 }
 
-// attach opens the session or takes it up again, with every fence whose outcome
-// was not seen.
+// attach opens or resumes the session, and lists the fences of all attempts whose outcomes have not
+// arrived. It returns the master's first message.
 func (s *stream) attach() (*taskraftv1.MasterMessage, error) {
 	timer := time.AfterFunc(attachResponseTimeout, func() { s.cancel(errMasterUnresponsive) })
 	defer timer.Stop()
 	w := s.w
-	// An error of Send is only that the stream ended; Recv returns the reason.
+	// An error from Send only means that the stream has closed. Recv returns the reason.
 	sent := time.Now()
 	s.reportedState = w.table.slotState()
 	_ = s.grpc.Send(&taskraftv1.WorkerMessage{Attach: w.attachMessage(s.reportedState.withheld)})
-	if s.reportedState.unavailable { // at once: the attach has opened the slots again
+	if s.reportedState.unavailable { // send this immediately, because an attach makes the slots available again
 		_ = s.grpc.Send(&taskraftv1.WorkerMessage{Draining: true})
 	}
 	m, err := s.grpc.Recv()
@@ -143,7 +144,8 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		Host: w.host, Pid: uint32(os.Getpid()), Version: w.cfg.Version,
 		Stuck: w.table.stuckFences(), Steps: true, Has: w.cfg.Has, Withheld: uint32(withheld),
 	}
-	// A list that is too long is left out: what does not run here is handed back.
+	// A list that exceeds the limit is omitted. The worker then releases the tasks that it cannot
+	// run.
 	if w.cfg.Default == nil && len(w.cfg.Handlers) <= maxAttachNames {
 		a.Kinds = slices.Sorted(maps.Keys(w.cfg.Handlers))
 	}
@@ -159,8 +161,8 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 	return a
 }
 
-// receiveLoop handles the master's messages until the stream ends, and reuses m for all
-// of them. Nil: the stream ended in good order.
+// receiveLoop handles m and all further messages from the master, until the stream closes. It
+// reuses m for each message. It returns nil if the stream closed in an orderly way.
 func (s *stream) receiveLoop(ctx context.Context, m *taskraftv1.MasterMessage) error {
 	var settled []Settled
 	for {
@@ -175,12 +177,13 @@ func (s *stream) receiveLoop(ctx context.Context, m *taskraftv1.MasterMessage) e
 			return err
 		}
 		if ctx.Err() != nil {
-			return ctx.Err() // a message of a stream that is over already
+			return ctx.Err() // ignore messages that arrive after cancellation
 		}
 	}
 }
 
-// handleMessage acts on one message.
+// handleMessage handles one message from the master. It appends the outcomes in m to settled, which
+// the caller reuses as a buffer.
 func (s *stream) handleMessage(m *taskraftv1.MasterMessage, settled []Settled) []Settled {
 	w := s.w
 	settled = w.table.applyMessage(m, settled)
@@ -189,11 +192,12 @@ func (s *stream) handleMessage(m *taskraftv1.MasterMessage, settled []Settled) [
 		w.handleAbort(a)
 	}
 	if h := m.GetHeartbeat(); h != nil {
-		// A master answers the heartbeats of a quarter of a second together. Counted from
-		// there, the next ones come together, too, and wake it up once.
+		// A master responds to all heartbeats of a quarter of a second together. Timing the next
+		// heartbeat from that response makes the heartbeats of all workers arrive together too, so
+		// that they wake the master only once.
 		s.heartbeatTicker.Reset(s.heartbeatInterval - s.heartbeatInterval/8)
 		pos := leaderconn.PositionFromProto(h.GetPosition())
-		if !pos.Before(w.leaderConn.Position()) { // else it is from a deposed leader that has not noticed yet
+		if !pos.Before(w.leaderConn.Position()) { // otherwise it is from a deposed leader that has not noticed yet
 			w.table.lease.onHeartbeatAcked(h.GetSeq())
 		}
 		w.leaderConn.Observe(pos)
@@ -209,7 +213,7 @@ func (s *stream) handleMessage(m *taskraftv1.MasterMessage, settled []Settled) [
 	return settled
 }
 
-// notifyOutcomes passes the reports that were answered to OnOutcome.
+// notifyOutcomes passes the outcomes of reports to OnOutcome.
 func (w *worker) notifyOutcomes(reports []Settled) {
 	if w.cfg.OnOutcome == nil {
 		return
@@ -219,13 +223,15 @@ func (w *worker) notifyOutcomes(reports []Settled) {
 	}
 }
 
-// handleAbort ends an execution whose fence is void.
+// handleAbort stops an attempt whose fence the masters have invalidated.
 func (w *worker) handleAbort(a *taskraftv1.Abort) {
 	cause := abortCause(a.GetReason())
 	w.log.Debug("execution is void", "worker", w.cfg.ID, "task", a.GetTask(), "err", cause)
 	w.table.abort(a.GetFence(), cause)
 }
 
+// abortCause converts the reason of an abort into the cause with which the handler's context is
+// cancelled.
 func abortCause(reason string) error {
 	switch reason {
 	case "timed_out":
@@ -236,7 +242,8 @@ func abortCause(reason string) error {
 	return fmt.Errorf("%w (%s)", ErrLost, reason)
 }
 
-// watchForTimeout ends the stream when no message has arrived for too long.
+// watchForTimeout closes the stream if no message arrives within the heartbeat interval plus
+// heartbeatResponseTimeout.
 func (s *stream) watchForTimeout(ctx context.Context) {
 	timeout := s.heartbeatInterval + heartbeatResponseTimeout
 	timer := time.NewTimer(timeout)

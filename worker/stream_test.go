@@ -21,8 +21,8 @@ import (
 
 var errUnavailable = status.Error(codes.Unavailable, "connection reset")
 
-// The outcome is lost with the stream: the next attach lists the fence, the result
-// is offered again, and the handler runs once.
+// If an outcome is lost with the stream, the next attach lists the fence and the report is resent.
+// The handler runs only once.
 func TestReportIsResentAfterLostOutcome(t *testing.T) {
 	ms := newFakeMasters(t, 2)
 	var ran atomic.Int32
@@ -41,7 +41,7 @@ func TestReportIsResentAfterLostOutcome(t *testing.T) {
 	if sv.master != ms.Masters[1] || !slices.Equal(sv.attach.GetHeld(), []uint64{101}) {
 		t.Fatalf("attached at %s with %v", sv.master.Name, sv.attach.GetHeld())
 	}
-	sv.assign("", 1) // a master repeats it when a reply may have been lost; the worker ignores it
+	sv.assign("", 1) // a master resends an assignment that may have been lost, and the worker ignores it
 	if diff := cmp.Diff(want[:1], sv.collectReports(1)); diff != "" {
 		t.Fatal(diff)
 	}
@@ -54,7 +54,7 @@ func TestReportIsResentAfterLostOutcome(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// H10: handlers go on while no master answers, and their results wait.
+// Handlers keep running while no master responds, and their results are delivered later.
 func TestHandlersContinueWithoutMaster(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	begun, release := make(chan struct{}), make(chan struct{})
@@ -99,7 +99,8 @@ func TestWorkerFollowsMovedLeader(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// The leader freezes: its silence is noticed, or another leader is announced.
+// When the leader hangs, the worker either notices its silence or learns of the new leader from
+// another master.
 func TestWorkerLeavesUnresponsiveMaster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -121,7 +122,7 @@ func TestWorkerLeavesUnresponsiveMaster(t *testing.T) {
 	}
 }
 
-// The messages of a deposed leader that has not noticed are ignored (S13).
+// The messages of a leader that has not noticed that it is deposed are ignored (S13).
 func TestOlderPositionIsRejected(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Default: echoHandler})
@@ -135,7 +136,7 @@ func TestOlderPositionIsRejected(t *testing.T) {
 	sv.breakStream(errUnavailable)
 	sv = ms.nextStream()
 	attached(sv, 4, 99)
-	sv = ms.nextStream() // it left the older one at once
+	sv = ms.nextStream() // the worker has closed the stream of the older term immediately
 	attached(sv, 5, 10)
 	r.stopCleanly(sv)
 }
@@ -144,7 +145,7 @@ func TestAbort(t *testing.T) {
 	for _, tt := range []struct {
 		reason  string
 		cause   error
-		report  sentReport // of the handler that was stopped; one that lost its task did not fail
+		report  sentReport // of the aborted handler; losing a task is not a failure
 		outcome taskraftv1.Outcome
 	}{
 		{"timed_out", ErrTimedOut, sentReport{Task: 1, Verb: VerbFail, Text: "context canceled"}, taskraftv1.Outcome_STALE_TIMED_OUT},
@@ -181,7 +182,7 @@ func TestAbort(t *testing.T) {
 	}
 }
 
-// Heartbeats describe what is held, and the master may ask to attach again.
+// Heartbeats summarize the held attempts, and the master's response can request a new attach.
 func TestHeartbeats(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	release := make(chan struct{})
@@ -214,7 +215,7 @@ func TestHeartbeats(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// The test vector of splitmix64: the masters compute the same.
+// splitmix64 matches its test vectors, because the masters must compute the same hash.
 func TestSplitmix64(t *testing.T) {
 	for x, want := range map[uint64]uint64{0: 0xe220a8397b1dcdaf, 1: 0x910a2dec89025cc1, 1 << 40: 0} {
 		if got := splitmix64(x); want != 0 && got != want {
@@ -223,7 +224,7 @@ func TestSplitmix64(t *testing.T) {
 	}
 }
 
-// A report that the master refuses must not end every stream after this one.
+// A report that the master rejects is replaced, so that it does not close every later stream.
 func TestRejectedReportIsReplaced(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{MaxResult: 1 << 20, Handlers: map[string]Handler{
@@ -245,7 +246,7 @@ func TestRejectedReportIsReplaced(t *testing.T) {
 	r.stopCleanly(sv)
 }
 
-// Errors that pass are no reason to end.
+// Transient stream errors do not stop the worker.
 func TestWorkerReconnectsAfterTransientErrors(t *testing.T) {
 	ms := newFakeMasters(t, 1)
 	r := startWorker(t, ms, Config{Default: echoHandler})
@@ -262,7 +263,8 @@ func TestWorkerReconnectsAfterTransientErrors(t *testing.T) {
 	r.stopCleanly(ms.accept())
 }
 
-// The spool is bounded: what does not fit runs again (§ H10).
+// The reports that wait for outcomes are bounded in size. Tasks whose reports do not fit are
+// released to run again.
 func TestPendingReportsAreBounded(t *testing.T) {
 	const size = 1 << 20
 	result := make([]byte, size)
@@ -295,8 +297,8 @@ func TestPendingReportsAreBounded(t *testing.T) {
 	tb.close(true)
 }
 
-// Masters die and streams break at random while thousands of tasks run: every
-// task that was reported is settled once, and none runs twice.
+// Streams break repeatedly while thousands of tasks run. Every reported task gets exactly one
+// outcome, and no task runs twice.
 func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -311,8 +313,8 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 		return Result{}, nil
 	}})
 	const total = 3000
-	// The masters' side answers no heartbeat while it waits for something else, for
-	// longer than a heartbeat when the machine is busy: there are none here.
+	// The fake master acknowledges no heartbeats while it waits for something else, which on a busy
+	// machine can take longer than the heartbeat interval. So use an interval that never elapses.
 	accept := func() *masterStream {
 		sv := ms.nextStream()
 		sv.sendAttached(time.Hour)
@@ -328,7 +330,7 @@ func TestNothingIsLostOrRunTwiceOverManyStreams(t *testing.T) {
 		m := sv.recv()
 		if streams < 20 && len(settled) > streams*total/25 {
 			streams++
-			sv.breakStream(errUnavailable) // with the outcomes of m
+			sv.breakStream(errUnavailable) // the outcomes for m are lost
 			sv = accept()
 			for _, fence := range sv.attach.GetHeld() {
 				if settled[fence-100] {

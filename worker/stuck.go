@@ -6,22 +6,25 @@ import (
 )
 
 const (
-	// stuckThreshold is how long a handler may go on when its fence is void until its slot is
-	// reported. Masters give the slot to the next task after 10 s, unless they know.
+	// stuckThreshold is how long a handler may keep running after its attempt was aborted before
+	// its slot is reported as stuck. Without that report, the masters give the slot to the next
+	// task after 10 s.
 	stuckThreshold = time.Second
-	// stuckLogThreshold is longer than a handler takes that cleans up, or ends a program.
+	// stuckLogThreshold is when a stuck handler is logged. It is longer than a handler normally
+	// needs to clean up or to stop a subprocess.
 	stuckLogThreshold = 10 * time.Second
 )
 
-// stuckSlot is a slot whose handler does not return though its fence is void.
+// stuckSlot is a slot whose handler has not returned although its attempt was aborted.
 type stuckSlot struct {
 	fence     uint64
-	since     time.Time // when the fence was found to be void
-	broadcast bool      // of a broadcast: the masters are not told
+	since     time.Time // when the attempt was aborted
+	broadcast bool      // the slot runs a broadcast, and is not reported to the masters
 	logged    bool
 }
 
-// watchForStuck finds out whether the handler of a void attempt returns. Called with mu held.
+// watchForStuck schedules one check of whether the handler of an aborted attempt has returned. The
+// caller must hold t.mu.
 func (t *attemptTable) watchForStuck(a *attempt) {
 	if !a.stuckCheckScheduled {
 		a.stuckCheckScheduled = true
@@ -43,7 +46,7 @@ func (t *attemptTable) checkStuck(a *attempt, since time.Time) {
 	time.AfterFunc(stuckLogThreshold-stuckThreshold, func() { t.logStuck(a, since) })
 }
 
-// logStuck logs a handler that still has not returned.
+// logStuck logs a warning if the handler still has not returned.
 func (t *attemptTable) logStuck(a *attempt, since time.Time) {
 	t.mu.Lock()
 	i := t.stuckIndex(a)
@@ -58,12 +61,12 @@ func (t *attemptTable) logStuck(a *attempt, since time.Time) {
 	}
 }
 
-// stuckIndex returns the attempt's place in t.stuck, or -1. Called with mu held.
+// stuckIndex returns the attempt's index in t.stuck, or -1. The caller must hold t.mu.
 func (t *attemptTable) stuckIndex(a *attempt) int {
 	return slices.IndexFunc(t.stuck, func(s stuckSlot) bool { return s.fence == a.task.Fence })
 }
 
-// clearStuck frees the slot of a handler that has returned.
+// clearStuck removes the slot of a handler that has finally returned from t.stuck.
 func (t *attemptTable) clearStuck(a *attempt) {
 	t.mu.Lock()
 	i := t.stuckIndex(a)
@@ -77,9 +80,9 @@ func (t *attemptTable) clearStuck(a *attempt) {
 	}
 }
 
-// onStuckChange follows a change of t.stuck by n. The slot for broadcasts is replaced, so
-// that a hung handler does not keep later broadcasts from this worker; other slots stay
-// taken, and the masters learn it. Called with mu held.
+// onStuckChange is called after a was added to t.stuck (delta 1) or removed from it (delta -1). A
+// stuck broadcast slot is replaced by an extra slot, so that a hung handler does not block later
+// broadcasts. Any other slot stays occupied, and the masters are told. The caller must hold t.mu.
 func (t *attemptTable) onStuckChange(a *attempt, delta int) {
 	if a.task.Broadcast != 0 {
 		t.broadcastPool.slots += delta
@@ -90,7 +93,7 @@ func (t *attemptTable) onStuckChange(a *attempt, delta int) {
 	t.announceSlotState()
 }
 
-// stuckFences lists the slots that are stuck, by their fences.
+// stuckFences returns the fences of the stuck slots, except those of broadcasts.
 func (t *attemptTable) stuckFences() (fences []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

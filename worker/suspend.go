@@ -20,38 +20,45 @@ import (
 )
 
 const (
-	// The waits in one StartWaits call, and in a report, which shares its message with others.
+	// Limits on the waits that one message starts. The byte limit for a report is lower than that
+	// for a StartWaits request, because a report shares its message with others.
 	maxStartsPerMessage   = 1000
 	maxStartBytes         = 768 << 10
 	maxReportedStartBytes = maxFollowUpBytes + 1<<10
 )
 
-// waitState is the part of a history that concerns waits. All but flushing is guarded by history.mu.
+// waitState is the part of a history that tracks waits. All fields except flushMu are guarded by
+// history.mu.
 type waitState struct {
-	flushMu sync.Mutex // held during StartWaits
+	flushMu sync.Mutex // held during StartWaits requests
 
-	openWaits      map[stepID]*taskraftv1.StepWait // known to the masters; nil values were started by this attempt
-	pendingStarts  []*taskraftv1.Park              // not sent yet
-	pendingCancels []*taskraftv1.Park              // sent with the suspension
+	openWaits      map[stepID]*taskraftv1.StepWait // the waits that the masters know; nil for those started by this attempt
+	pendingStarts  []*taskraftv1.Park              // waits that have not been sent yet
+	pendingCancels []*taskraftv1.Park              // cancellations to send with the next suspension
 
-	callsDeferred bool // the masters have no room for more child tasks of this attempt
+	callsDeferred bool // the masters have no capacity for more child tasks of this attempt
 
 	awaitedSignals map[stepID]awaitedSignal
-	received       map[string]uint32 // by name: the index of the next signal
-	examined       map[string]uint32 // by name: how many signals any wait has looked at, for a replay's report
-	abandoned      map[string]bool   // names for which the handler has given up a wait
-	nonePending    map[string]bool   // names for which MayFinish has returned true
+	received       map[string]uint32 // by name: the index of the next signal to receive
+	examined       map[string]uint32 // by name: how many signals any wait has examined, for a ReplayReport
+	abandoned      map[string]bool   // signal names for which the handler has abandoned a wait
+	nonePending    map[string]bool   // signal names for which MayFinish has returned true
 	reportedSkips  map[*taskraftv1.Step]bool
 
-	hiddenErrors   map[string]error // steps that have failed beside a wait, whose errors an errgroup may drop
+	// by step name: errors that occurred during another branch's wait, which an errgroup may
+	// discard
+	hiddenErrors   map[string]error
 	deadlineWarned bool
 
-	sagaErr error // what has interrupted a saga's compensations, which the next attempt continues
-	// compensating counts sagas. A limit may be what has failed them, so their steps use the slack that masters leave beyond it.
+	sagaErr error // the error that interrupted a saga's compensations; the next attempt continues them
+	// compensating is the number of sagas that are compensating. A history limit may have caused
+	// their failure, so their steps may use the slack that the masters allow beyond the limits.
 	compensating int
 }
 
-// queueWaits notes sleeps, backoffs or calls for the masters, unless an earlier attempt has started them.
+// queueWaits queues sleeps, backoffs or calls to be started by the masters, and skips those that
+// have already been started. The waits are sent immediately if a step is running, and otherwise
+// before the next step or with the suspension.
 func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraftv1.Park) error {
 	defer h.beginOperation(ctx).end()
 	saga := sagaFrom(ctx)
@@ -84,7 +91,7 @@ func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraf
 		return err
 	}
 	h.mu.Lock()
-	if saga.isStopped() { // meanwhile
+	if saga.isStopped() { // the saga stopped while h.mu was released
 		h.stepCount -= len(parks)
 	} else {
 		h.pendingStarts = append(h.pendingStarts, parks...)
@@ -97,7 +104,8 @@ func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraf
 	return nil
 }
 
-// suspendFor is a wait of the SDK itself, inside an operation, after which the handler is always replayed.
+// suspendFor performs a wait that the SDK itself needs inside an operation. The handler is never
+// kept during such a wait, so it is replayed afterwards.
 func (h *history) suspendFor(ctx context.Context, p *taskraftv1.Park) error {
 	if err := h.queueWaits(ctx, p.GetName(), p); err != nil {
 		return err
@@ -128,7 +136,7 @@ func (h *history) cancelPart(p *futurePart) {
 	}
 }
 
-// cancelWaits gives up those of the waits that have not ended. Called with mu held.
+// cancelWaits cancels those of the given waits that have not finished. The caller must hold h.mu.
 func (h *history) cancelWaits(ids ...stepID) {
 	wanted := make(map[stepID]bool, len(ids))
 	for _, id := range ids {
@@ -154,8 +162,8 @@ func (h *history) cancelWaits(ids ...stepID) {
 	}
 }
 
-// flushWaits starts waits while the attempt continues. Below feature level 4 they are left
-// for the suspension.
+// flushWaits starts the queued waits without suspending the task. Below feature level 4 it does
+// nothing, and the suspension starts them.
 func (h *history) flushWaits(ctx context.Context) error {
 	h.mu.Lock()
 	empty := len(h.pendingStarts) == 0
@@ -184,11 +192,11 @@ func (h *history) flushWaits(ctx context.Context) error {
 	}
 }
 
-// nextBatch takes the waits for one StartWaits call.
+// nextBatch removes and returns the waits for one StartWaits request, and marks them as open.
 func (h *history) nextBatch() (start []*taskraftv1.Park) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.callsDeferred { // a later attempt starts them
+	if h.callsDeferred { // a later attempt starts the deferred calls
 		h.pendingStarts = slices.DeleteFunc(h.pendingStarts, func(p *taskraftv1.Park) bool { return p.GetCall() != nil })
 	}
 	n := countFitting(h.pendingStarts, maxStartBytes)
@@ -199,7 +207,8 @@ func (h *history) nextBatch() (start []*taskraftv1.Park) {
 	return start
 }
 
-// countFitting returns how many waits fit into one message.
+// countFitting returns how many of the first waits fit into a message of maxBytes. The first wait
+// always fits.
 func countFitting(parks []*taskraftv1.Park, maxBytes int) int {
 	for i, p := range parks {
 		if maxBytes -= proto.Size(p); i == maxStartsPerMessage || i > 0 && maxBytes < 0 {
@@ -237,8 +246,9 @@ func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *task
 	return err
 }
 
-// buildSuspension returns the report of a dropped handler that has returned an error, which may be nil, or the error that the
-// attempt ends with instead. With doubt, it asks for a second run.
+// buildSuspension builds the report that suspends or restarts the task of a dropped handler.
+// returned is the handler's error, and may be nil. If buildSuspension returns an error, the attempt
+// finishes with that error instead. If maybeCutOff is set, the report requests a second run.
 func (h *history) buildSuspension(ctx context.Context, returned error, maybeCutOff bool) (*taskraftv1.Failure, error) {
 	if e, ok := errors.AsType[*parkError](returned); ok && e.restart != nil {
 		return restartReport(ctx, e)
@@ -266,7 +276,7 @@ func (h *history) buildSuspension(ctx context.Context, returned error, maybeCutO
 	return &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Suspend: s}, nil
 }
 
-// buildLegacySuspension is for clusters below feature.HandlerReports.
+// buildLegacySuspension builds the suspension report for clusters below feature.HandlerReports.
 func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspend) (*taskraftv1.Failure, error) {
 	t := TaskOf(ctx)
 	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence}
@@ -286,13 +296,15 @@ func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspe
 	if len(s.GetStart()) == 0 || !isBasicPark(s.GetStart()[0]) {
 		return nil, requireWorkflows(ctx, "waiting for a second signal of one name")
 	}
-	f.Park = s.GetStart()[0] // below level 4, several waits take turns
+	f.Park = s.GetStart()[0] // below level 4, waits are started one at a time
 	return f, nil
 }
 
-// takePendingWaits takes the waits that a suspension has to start and to cancel.
+// takePendingWaits removes and returns the waits that a suspension has to start and cancel. It
+// returns an error instead if a step's failure was hidden by the suspension, or if a call conflicts
+// with a recorded step.
 func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, error) {
-	h.flushMu.Lock() // a call that fails puts its waits back
+	h.flushMu.Lock() // wait for a flush in progress, which requeues its waits if it fails
 	h.mu.Lock()
 	h.flushMu.Unlock()
 	var hidden []error
@@ -313,7 +325,9 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 		}
 	}
 	h.mu.Lock()
-	h.addSignalWaits() // after the flush: a wait that gets a new timer must be started together with its cancel
+	// after the flush, because a wait that gets a new timer must be sent together with its
+	// cancellation
+	h.addSignalWaits()
 	s := &taskraftv1.Suspend{Start: h.pendingStarts, Cancel: h.pendingCancels}
 	h.pendingStarts, h.pendingCancels, h.awaitedSignals = nil, nil, nil
 	h.mu.Unlock()
@@ -322,13 +336,13 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 	return s, err
 }
 
-// isBasicPark reports whether masters below feature.Workflows know a wait.
+// isBasicPark reports whether masters below feature.Workflows support the wait p.
 func isBasicPark(p *taskraftv1.Park) bool {
 	return p.GetKind() != taskraftv1.StepKind_STEP_BACKOFF && p.GetIndex() == 0 && p.GetGroup() == "" && !p.GetNoInherit() && p.GetCancelSignal() == ""
 }
 
-// addSignalWaits starts the signal waits that the handler is suspended for, and cancels those that
-// it has given up. Called with mu held.
+// addSignalWaits queues the signal waits that the handler is blocked on, and the cancellation of
+// those that it has abandoned. The caller must hold h.mu.
 func (h *history) addSignalWaits() {
 	for _, w := range h.waits {
 		id := stepID{w.GetKind(), w.GetName(), w.GetIndex()}

@@ -12,48 +12,50 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxPendingReportBytes bounds the results that wait for their outcome, in bytes. A result
-// that does not fit is dropped and its task handed back, to run again.
+// maxPendingReportBytes bounds the total size of the reports that are waiting for their outcomes. A
+// report that does not fit is discarded, and its task is released to run again.
 const maxPendingReportBytes = 64 << 20
 
 type attemptStage uint8
 
 const (
-	stageQueued   attemptStage = iota // waits for a slot
-	stageRunning                      // its handler runs
-	stageFinished                     // its report waits for the outcome
+	stageQueued   attemptStage = iota // waiting for a slot
+	stageRunning                      // the handler is running
+	stageFinished                     // the report is waiting for its outcome
 )
 
-// attempt is one assignment without a seen outcome.
+// attempt is the worker's state for one assignment, from its arrival until the outcome of its
+// report arrives.
 type attempt struct {
 	task    Task
 	ctx     taskContext
-	timeout time.Duration // 0: none
+	timeout time.Duration // 0 means no timeout
 
-	payloadBlob         string // see load
+	payloadBlob         string // reference of a large payload; see loadBlobs
 	revision            uint32 // of the payload
 	stage               attemptStage
-	noKeep              bool        // its handler must not outlive it
-	timeoutIsFinal      bool        // its timeout is the task's deadline
-	lentToKept          bool        // to a keptHandler
-	traced              bool        // ctx names a trace
-	selfFence           bool        // it ends when the self-fence lease does
-	completeOutput      bool        // none of its output may be dropped
-	stuckCheckScheduled bool        // its fence is void: see watch
-	stuck               atomic.Bool // it is in attemptTable.stuck
+	noKeep              bool        // the handler must not outlive this attempt
+	timeoutIsFinal      bool        // the timeout is the task's deadline, so no retry follows it
+	lentToKept          bool        // a keptHandler has used this attempt
+	traced              bool        // ctx carries a trace context
+	selfFence           bool        // the attempt is cancelled when the self-fence lease expires
+	completeOutput      bool        // none of the output may be dropped
+	stuckCheckScheduled bool        // see watchForStuck
+	stuck               atomic.Bool // listed in attemptTable.stuck
 	report
-	success  taskraftv1.Completion // the report of most: one piece of memory with the rest
-	attachMu sync.Mutex            // guards its attachments while the handler runs
+	success  taskraftv1.Completion // storage for the usual report, which saves an allocation
+	attachMu sync.Mutex            // guards success.Attachments while the handler runs
 
-	history     atomic.Pointer[history] // nil: none is recorded, and the handler has asked for none
+	history     atomic.Pointer[history] // nil if the task has no steps and the handler has used none
 	buffer      *outputBuffer
-	out         atomic.Pointer[attemptOutput] // nil: no output and no progress so far
-	outputEnded atomic.Bool                   // later output is dropped
-	progressed  atomic.Bool                   // a step or a wait has reset the task's failures
+	out         atomic.Pointer[attemptOutput] // nil until the handler reports output or progress
+	outputEnded atomic.Bool                   // further output is discarded
+	progressed  atomic.Bool                   // a step or a wait has reset the task's failure count
 	errorLogged atomic.Bool                   // the middleware Log has logged the handler's error
 }
 
-// attemptTable holds the attempts by fence and runs them.
+// attemptTable holds the attempts of a worker by fence, runs them in its slots, and queues their
+// reports.
 type attemptTable struct {
 	run     func(*attempt) report
 	base    context.Context // parent of the handlers' contexts
@@ -69,38 +71,38 @@ type attemptTable struct {
 	mu          sync.Mutex
 	held        map[uint64]*attempt
 	heldHash    uint64     // XOR of splitmix64 of the held fences
-	reportBytes int        // bytes of the reports held
-	active      int        // queued or running
-	outbox      []*attempt // finished, not sent on the present stream
-	pushMode    bool       // the masters call for reports: there is no stream and no outbox
+	reportBytes int        // total size of the held reports
+	active      int        // number of queued or running attempts
+	outbox      []*attempt // finished attempts whose reports have not been sent on the current stream
+	pushMode    bool       // the leader fetches reports, so there is no stream and no outbox
 	draining    bool
 	changed     chan struct{} // closed at the next change; nil when no goroutine waits
 
 	pool          slotPool
-	broadcastPool slotPool // one slot, for broadcasts: a busy worker gets them, too
+	broadcastPool slotPool // one extra slot, so that a busy worker receives broadcasts too
 	closed        bool
 	wg            sync.WaitGroup
 
-	slotDeadlines   map[*attempt]time.Time // until when those that found no slot wait for one
+	slotDeadlines   map[*attempt]time.Time // for attempts that found no free slot: how long they may wait
 	slotWaitTimer   *time.Timer            // calls releaseExpiredWaiters
-	slotWaitTimerAt time.Time              // when; zero: it does not run
+	slotWaitTimerAt time.Time              // when slotWaitTimer fires; zero if it is not running
 
 	paused      bool         // see pause
-	nextPause   atomic.Int64 // its length in ns; 0: the worker is well
+	nextPause   atomic.Int64 // length of the next pause in nanoseconds; 0 if the worker is healthy
 	resumeTimer *time.Timer
 
 	stuck        []stuckSlot
 	stuckChanges uint64
 
-	balancer    *slotBalancer // with the tables of other clusters; nil: all slots are the table's own
-	unusedSlots int           // slots that no task has had since the last look at them
-	owedSlots   int           // slots to be given up when handlers end
+	balancer    *slotBalancer // nil unless the slots are shared with the tables of other clusters
+	unusedSlots int           // slots that no task has used since the last sampleSlots
+	owedSlots   int           // slots to return to the balancer as handlers finish
 
-	cannotRun      map[uint64]struct{} // tasks that were handed back with CANNOT_RUN
-	reasonsIgnored bool                // the masters assign them again
+	cannotRun      map[uint64]struct{} // ids of the tasks that were released with CANNOT_RUN
+	reasonsIgnored bool                // the masters reassign such tasks to this worker anyway
 	repairs        repairChecks
 
-	ready chan struct{} // holds a token when there is something to send
+	ready chan struct{} // signalled when there is something to send
 }
 
 func newAttemptTable(base context.Context, worker string, slots int, run func(*attempt) report) *attemptTable {
@@ -112,9 +114,9 @@ func newAttemptTable(base context.Context, worker string, slots int, run func(*a
 	return t
 }
 
-// applyMessage acts on one message, all at once: a heartbeat describes what is held after
-// some message, and the master compares it with what was held after that one. It
-// appends to settled.
+// applyMessage applies the outcomes and assignments in m, and appends the outcomes to settled. It
+// does so atomically, because a heartbeat must describe the held attempts as of a message boundary,
+// which is the state that the master compares it with.
 func (t *attemptTable) applyMessage(m *taskraftv1.MasterMessage, settled []Settled) []Settled {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,8 +129,8 @@ func (t *attemptTable) applyMessage(m *taskraftv1.MasterMessage, settled []Settl
 	return settled
 }
 
-// assign takes assignments in. Fences that are known are ignored: masters send
-// them again when a reply may have been lost. Called with mu held.
+// assign queues an attempt for each assignment. It ignores known fences, because the masters resend
+// assignments that may have been lost. The caller must hold t.mu.
 func (t *attemptTable) assign(in []*taskraftv1.Assignment) {
 	now := time.Now()
 	for _, as := range in {
@@ -156,7 +158,8 @@ func (t *attemptTable) assign(in []*taskraftv1.Assignment) {
 	t.wakeOne(&t.pool)
 }
 
-// newAttempt returns the attempt of an assignment, whose payload and steps it takes over.
+// newAttempt creates the attempt for an assignment, and takes ownership of the assignment's payload
+// and steps.
 func (t *attemptTable) newAttempt(as *taskraftv1.Assignment, now time.Time) *attempt {
 	a := &attempt{buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), revision: as.GetRevision(), task: Task{
 		ID: as.GetTask(), Fence: as.GetFence(), Attempt: int(as.GetAttempt()), Worker: t.worker,
@@ -191,12 +194,11 @@ func (t *attemptTable) newAttempt(as *taskraftv1.Assignment, now time.Time) *att
 	if as.GetTraceparent() != "" {
 		a.ctx.base, a.traced = withTrace(t.base, as)
 	}
-	as.Payload = nil // only the attempt holds on to it
+	as.Payload = nil // so that only the attempt references the payload
 	return a
 }
 
-// finish notes the report of an attempt and puts it up for sending. Called with
-// mu held.
+// finish stores the report of an attempt and queues it for sending. The caller must hold t.mu.
 func (t *attemptTable) finish(a *attempt, r report) {
 	if n := r.size(); t.reportBytes+n > maxPendingReportBytes && r.release == nil {
 		r = releaseReport(&a.task)
@@ -218,7 +220,8 @@ func (t *attemptTable) finish(a *attempt, r report) {
 	t.notifyWaiters()
 }
 
-// applyOutcomes takes outcomes in and appends what they settle. Called with mu held.
+// applyOutcomes removes the finished attempts whose outcomes have arrived, and appends those
+// outcomes to settled. The caller must hold t.mu.
 func (t *attemptTable) applyOutcomes(in []*taskraftv1.OutcomeReply, settled []Settled) []Settled {
 	for _, o := range in {
 		a := t.held[o.GetFence()]
@@ -240,9 +243,9 @@ func (t *attemptTable) applyOutcomes(in []*taskraftv1.OutcomeReply, settled []Se
 	return settled
 }
 
-// abort stops the execution whose fence is void. If its handler runs, its context
-// is cancelled, and its report, whatever it is, confirms the end; if it has not
-// begun, it is handed back, which confirms as well.
+// abort stops the attempt with an invalidated fence. It cancels the context of a running handler,
+// and releases an attempt that has not started. In both cases the attempt's report, of whatever
+// kind, confirms to the masters that it has stopped.
 func (t *attemptTable) abort(fence uint64, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -260,7 +263,8 @@ func (t *attemptTable) abort(fence uint64, cause error) {
 	}
 }
 
-// selfFenceAll stops the attempts that fence themselves, as abort does.
+// selfFenceAll stops all attempts that use self-fencing. Like abort, it cancels those that are
+// running and releases those that are queued.
 func (t *attemptTable) selfFenceAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -284,13 +288,14 @@ func (t *attemptTable) removeFromQueue(a *attempt) {
 	}
 }
 
-// prepareAttach lists what to attach with, and puts every finished attempt up for
-// sending again: outcomes that were under way on an older stream are lost.
+// prepareAttach returns the sorted fences for an attach message. It also queues all finished
+// reports and buffered output for sending again, because anything in flight on the previous stream
+// is lost.
 func (t *attemptTable) prepareAttach() []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.output.resendAll()
-	t.cannotRun, t.reasonsIgnored = nil, false // an attach ends what the masters have noted
+	t.cannotRun, t.reasonsIgnored = nil, false // an attach makes the masters forget CANNOT_RUN releases
 	t.clearRepairChecks()
 	fences := make([]uint64, 0, len(t.held))
 	clear(t.outbox)
@@ -309,7 +314,8 @@ func (t *attemptTable) prepareAttach() []uint64 {
 	return fences
 }
 
-// swapOutbox returns what is to be sent; spare becomes the next outbox.
+// swapOutbox returns the attempts whose reports are to be sent, and reuses spare as the next
+// outbox.
 func (t *attemptTable) swapOutbox(spare []*attempt) []*attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -324,9 +330,9 @@ func (t *attemptTable) heldSummary() (count int, hash uint64) {
 	return len(t.held), t.heldHash
 }
 
-// failLargestReport replaces the report with the largest result by a failure that gives
-// the reason: the master refuses something, and result size is the limit in which
-// masters may differ.
+// failLargestReport replaces the largest held report with a permanent failure that quotes cause. It
+// is called when the master has rejected some report. The largest is the likely one, because the
+// size of results is the limit in which masters can differ.
 func (t *attemptTable) failLargestReport(cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -347,7 +353,8 @@ func (t *attemptTable) failLargestReport(cause error) {
 	t.reportBytes += largest.size()
 }
 
-// splitmix64 spreads fences so that the XOR of a set tells it from others.
+// splitmix64 mixes the bits of a fence, so that the XOR over a set of fences is a good hash of that
+// set.
 func splitmix64(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

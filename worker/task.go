@@ -22,11 +22,13 @@ type Task struct {
 	Queue, Kind string
 	Payload     []byte
 	ContentType string
-	Deadline    time.Time // when the attempt times out; zero if there is no limit. An upload that waits for room extends only the context's deadline
-	SubmitTime  time.Time
-	Schedule    string    // the schedule that submitted the task, if any
-	FireTime    time.Time // the scheduled time of that run; zero if it was triggered manually
-	Broadcast   uint64    // the task id of the broadcast that this task belongs to, or 0
+	// Deadline is when the attempt times out, or zero if there is no limit. If an upload has to
+	// wait for free blob storage, the context's deadline is extended, but this field is not.
+	Deadline   time.Time
+	SubmitTime time.Time
+	Schedule   string    // the schedule that submitted the task, if any
+	FireTime   time.Time // the scheduled time of that run; zero if it was triggered manually
+	Broadcast  uint64    // the task id of the broadcast that this task belongs to, or 0
 	// Cluster is the name of the task's cluster in Config.Clusters, or empty without a cluster map.
 	// ID and Fence are unique only within a cluster.
 	Cluster string
@@ -35,8 +37,9 @@ type Task struct {
 	GPUs []int
 	// Labels are the task's labels. Do not change the map.
 	Labels map[string]string
-	// Failures is how many attempts have failed since the last recorded step or new wait, and MaxAttempts how many may.
-	// Masters of earlier versions leave these and Labels empty. See [IsLastAttempt].
+	// Failures is how many attempts have failed since the last recorded step or new wait.
+	// MaxAttempts is how many may fail before the task is DEAD. Masters of earlier versions leave
+	// these fields and Labels empty. See [IsLastAttempt].
 	Failures, MaxAttempts int
 }
 
@@ -56,8 +59,8 @@ func (a *attempt) isLast() bool {
 	return a.task.Failures+1 >= a.task.MaxAttempts
 }
 
-// Result is a handler's return value. It has up to 16 MiB (see [HasLargeValues]).
-// It is stored for failed attempts too.
+// Result is a handler's return value. Data can have up to 16 MiB (see [HasLargeValues]). The result
+// is stored for failed attempts too.
 type Result struct {
 	Data        []byte
 	ContentType string
@@ -75,8 +78,8 @@ var (
 	ErrLost      = errors.New("the task was taken from this worker")
 	ErrDraining  = errors.New("the worker is stopping")
 
-	// ErrSelfFenced is an ErrLost that the worker raises itself, in a queue with self-fencing. It
-	// means that no master has responded for so long that the task could soon start elsewhere.
+	// ErrSelfFenced wraps ErrLost, and is raised by the worker itself in a queue with self-fencing.
+	// It means that no master has responded for so long that the task could soon start elsewhere.
 	ErrSelfFenced = fmt.Errorf("%w: no master has responded for too long", ErrLost)
 )
 
@@ -85,7 +88,7 @@ type permanentError struct{ error }
 func (e permanentError) Unwrap() error { return e.error }
 
 // Permanent marks an error as non-retryable, so the task goes straight to the dead-letter queue
-// (DEAD).
+// (DEAD). It returns nil if err is nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil

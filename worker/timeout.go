@@ -6,18 +6,20 @@ import (
 	"time"
 )
 
-// attemptTimer is the worker's copy of an attempt's timeout. It pauses while an upload waits for room, because the masters
-// then extend the attempt. They stop an attempt that they have not extended.
+// attemptTimer enforces an attempt's timeout on the worker. It is paused while an upload waits for
+// free blob storage, because the masters extend the attempt for that time. If the masters have not
+// extended it, they abort the attempt themselves.
 type attemptTimer struct {
 	mu       sync.Mutex
-	deadline time.Time   // zero: none
+	deadline time.Time   // zero means no deadline
 	timer    *time.Timer // nil until the handler uses its context
 	pauses   int
 	pausedAt time.Time
 	stopped  bool
 }
 
-// start returns a context that expires at the deadline, and a function that releases it.
+// start returns a context that expires at the deadline, and a function that releases the context.
+// The function is nil if there is no deadline.
 func (t *attemptTimer) start(base context.Context) (context.Context, func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,7 +45,7 @@ func (t *attemptTimer) start(base context.Context) (context.Context, func()) {
 	}
 }
 
-// currentDeadline returns the deadline. There is none during a pause.
+// currentDeadline returns the deadline, and false if there is none or the timer is paused.
 func (t *attemptTimer) currentDeadline() (time.Time, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -53,7 +55,8 @@ func (t *attemptTimer) currentDeadline() (time.Time, bool) {
 	return t.deadline, !t.deadline.IsZero()
 }
 
-// pause holds the timer until resume is called.
+// pause stops the timer until the matching call of resume, which extends the deadline by the paused
+// time. Pauses can overlap.
 func (t *attemptTimer) pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,14 +79,17 @@ func (t *attemptTimer) resume() {
 	}
 }
 
-// isAttemptDeadline reports whether a deadline is that of the attempt of ctx, and not one that its handler has set.
+// isAttemptDeadline reports whether deadline is the deadline of the attempt that ctx belongs to,
+// rather than one that the handler has set.
 func isAttemptDeadline(ctx context.Context, deadline time.Time) bool {
 	attemptDeadline, _ := attemptFrom(ctx).ctx.Deadline()
 	return deadline.Equal(attemptDeadline)
 }
 
-// expiringContext turns the cancellation of a context with ErrTimedOut into context.DeadlineExceeded. It must have exactly
-// one child. Its channel is its own, so that package context does not attach that child to the inner context.
+// expiringContext makes a context that was cancelled with the cause ErrTimedOut report
+// context.DeadlineExceeded. It has its own done channel, so that package context attaches a child
+// through AfterFunc instead of directly to the inner context. It must have exactly one child,
+// because AfterFunc closes that channel.
 type expiringContext struct {
 	context.Context
 	done chan struct{}
@@ -98,7 +104,7 @@ func (c *expiringContext) Err() error {
 	return c.Context.Err()
 }
 
-// AfterFunc is how package context attaches the child.
+// AfterFunc is called by package context to attach the child context.
 func (c *expiringContext) AfterFunc(cancelChild func()) (stop func() bool) {
 	return context.AfterFunc(c.Context, func() {
 		close(c.done)

@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// withTrace returns ctx with the span of an attempt, if the assignment names one.
+// withTrace returns ctx with the remote span context of the assignment, and reports whether the
+// assignment has a valid one.
 func withTrace(ctx context.Context, as *taskraftv1.Assignment) (context.Context, bool) {
 	sc := tracing.Parse(as.GetTraceparent(), as.GetTracestate())
 	if !sc.IsValid() {
@@ -30,7 +31,7 @@ func (w *worker) executeTraced(ctx context.Context, a *attempt) report {
 	if t.Kind != "" {
 		span.SetAttributes(tracing.KindKey.String(t.Kind))
 	}
-	defer span.End() // also when the handler ends its goroutine
+	defer span.End() // also runs after runtime.Goexit
 	r := w.handle(ctx, a)
 	span.SetAttributes(tracing.ReportKey.String(string(r.verb())))
 	if r.fail != nil {
@@ -39,9 +40,10 @@ func (w *worker) executeTraced(ctx context.Context, a *attempt) report {
 	return r
 }
 
-// propagateTrace gives follow-ups without a trace of their own the one of ctx.
+// propagateTrace returns specs with the trace context of ctx added to each follow-up that has none
+// of its own.
 func propagateTrace(ctx context.Context, specs []*taskraftv1.TaskSpec) []*taskraftv1.TaskSpec {
-	if len(specs) == 0 { // a look at the context would create it
+	if len(specs) == 0 { // avoid a lookup in ctx, which would materialize the taskContext
 		return specs
 	}
 	parent, state := tracing.Format(trace.SpanContextFromContext(ctx))

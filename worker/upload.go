@@ -10,37 +10,43 @@ import (
 
 const (
 	maxUploadChunkBytes = 64 << 10
-	// One attempt can have maxAttemptUploadBytes bytes waiting. When all together have maxTotalUploadBytes, each gets only minTailBytes.
+	// One attempt can queue maxAttemptUploadBytes for upload. Once all attempts together have
+	// queued maxTotalUploadBytes, each can queue only minTailBytes.
 	maxAttemptUploadBytes = 2 * maxUploadRequestBytes
 	maxTotalUploadBytes   = 32 << 20
-	// uploadGracePeriod is how long a report waits for output that need not be complete, or whose attempt is over.
+	// uploadGracePeriod is how long a report waits for the upload of output that need not be
+	// complete, or whose attempt has been cancelled.
 	uploadGracePeriod = 2 * time.Second
 )
 
-// outputUpload is the output of an attempt that goes to the masters by WriteOutput, which acknowledges it. That is
-// the way of complete output, of more output than the stream has room for, and of a push worker's. While it
-// is active, the stream carries none of the attempt's output. It is guarded by outputBuffer.mu.
+// outputUpload is the queue of an attempt's output that is sent with WriteOutput, which the masters
+// acknowledge. It is used for complete output, for more output than the stream can carry, and for
+// all output of a push worker. While the upload is active, the stream carries none of the attempt's
+// output. It is guarded by outputBuffer.mu.
 type outputUpload struct {
-	complete     bool // writes wait for room
+	complete     bool // no output may be dropped, so writes block while the queue is full
 	active       bool
-	closed       bool // it takes no more, and stops when its chunks are stored
-	limitReached bool // the masters store no more
+	closed       bool // accepts no more output, and stops once its chunks are stored
+	limitReached bool // the masters store no more output of this attempt
 
 	chunks       []*taskraftv1.OutputChunk
-	inFlight     int    // so many of them are in a call
-	bytes        int    // in chunks, with their cost
-	storedOffset uint64 // offset behind what was acknowledged
+	inFlight     int    // number of leading chunks that are in a request
+	bytes        int    // size of chunks, including chunkOverheadBytes for each
+	storedOffset uint64 // offset after the last byte that the masters have stored
 	listed       bool   // in outputUploader.waiting
 
-	recent []*taskraftv1.OutputChunk // see remember
+	recent []*taskraftv1.OutputChunk // see retainAcked
 
-	dequeued chan struct{} // closed when chunks are removed; nil: nobody waits
+	dequeued chan struct{} // closed when chunks are removed; nil if no goroutine is waiting
 }
 
 func chunkEnd(c *taskraftv1.OutputChunk) uint64 { return c.GetOffset() + uint64(len(c.GetData())) }
 
-// offerToUpload gives the upload the next piece of output, after waiting for room if the output must be complete. Called
-// with mu held, like all that follows but flush.
+// offerToUpload queues p for upload, and first starts the upload if the output needs one. If the
+// queue is full, it waits when the output must be complete, and otherwise closes the upload.
+//
+// The caller must hold outputBuffer.mu. The same goes for all further methods in this file except
+// flush.
 func (o *attemptOutput) offerToUpload(s taskraftv1.OutputStream, p []byte) {
 	b, u := o.buffer, &o.upload
 	if !u.active && !u.limitReached && !o.isUploadFull() && (u.complete || b.streamless || o.bufferedBytes+len(p) > b.tailBytes/2) {
@@ -48,7 +54,7 @@ func (o *attemptOutput) offerToUpload(s taskraftv1.OutputStream, p []byte) {
 	}
 	for u.active && !u.closed && o.isUploadFull() {
 		if !u.complete || !o.awaitDequeue(o.ctx.Done()) {
-			u.closed = o.isUploadFull() || u.closed // room may have come at the same time
+			u.closed = o.isUploadFull() || u.closed // space may have become free at the same time
 		}
 	}
 	if u.active && !u.closed && !o.ended {
@@ -60,7 +66,8 @@ func (o *attemptOutput) isUploadFull() bool {
 	return o.upload.bytes >= maxAttemptUploadBytes || o.buffer.uploads.bytes >= maxTotalUploadBytes && (o.upload.bytes >= minTailBytes || !o.upload.complete && !o.upload.active)
 }
 
-// startUpload begins with the kept output, also if the stream has sent it: a call can overtake the stream.
+// startUpload activates the upload and queues the buffered tail that is not stored yet. That
+// includes output that the stream has already sent, because a request can overtake the stream.
 func (o *attemptOutput) startUpload() {
 	o.upload.active, o.upload.closed = true, false
 	for _, c := range o.chunks {
@@ -70,7 +77,8 @@ func (o *attemptOutput) startUpload() {
 	}
 }
 
-// queueForUpload copies at most maxUploadChunkBytes bytes into the upload, and returns their chunk.
+// queueForUpload copies p, which must not exceed maxUploadChunkBytes, into the upload queue. It
+// returns the chunk that holds p.
 func (o *attemptOutput) queueForUpload(s taskraftv1.OutputStream, offset uint64, p []byte) *taskraftv1.OutputChunk {
 	u, size := &o.upload, len(p)
 	if n := len(u.chunks); n == u.inFlight || u.chunks[n-1].GetStream() != s || len(u.chunks[n-1].GetData())+len(p) > maxUploadChunkBytes {
@@ -83,7 +91,8 @@ func (o *attemptOutput) queueForUpload(s taskraftv1.OutputStream, offset uint64,
 	return c
 }
 
-// awaitDequeue unlocks mu until chunks are removed. It reports false if done is closed first.
+// awaitDequeue releases outputBuffer.mu until chunks are removed from the upload queue. It returns
+// false if done is closed first.
 func (o *attemptOutput) awaitDequeue(done <-chan struct{}) bool {
 	if o.upload.dequeued == nil {
 		o.upload.dequeued = make(chan struct{})
@@ -100,10 +109,11 @@ func (o *attemptOutput) awaitDequeue(done <-chan struct{}) bool {
 	}
 }
 
-// acknowledge takes the answer to a call: the masters store the attempt's output up to a limit.
+// acknowledge handles the response to a request, and removes the chunks that were in flight. limit
+// is the offset up to which the masters store the attempt's output.
 func (o *attemptOutput) acknowledge(limit uint64) {
 	u := &o.upload
-	if u.inFlight == 0 { // it was stopped meanwhile
+	if u.inFlight == 0 { // the upload was stopped during the request
 		return
 	}
 	end := chunkEnd(u.chunks[u.inFlight-1])
@@ -131,7 +141,8 @@ func (o *attemptOutput) dequeue(n int) {
 	}
 }
 
-// stopUpload leaves the output that is not stored to the stream.
+// stopUpload deactivates the upload and discards its queue. The stream then sends the part of the
+// buffered tail that the masters have not stored.
 func (o *attemptOutput) stopUpload() {
 	if !o.upload.active {
 		return
@@ -146,22 +157,23 @@ func (o *attemptOutput) stopUpload() {
 	o.buffer.enqueue(o)
 }
 
-// flush ends the output of an attempt whose handler has returned, and waits for its upload. It returns the report
-// to send: a task is handed back rather than completed without the output that it asks for.
+// flush closes the output of an attempt whose handler has returned, and waits for its upload. It
+// returns the report to send. That is r, unless the task requires complete output that could not be
+// stored: the task is then released instead of completed.
 func (o *attemptOutput) flush(t *Task, r report) report {
 	b, u := o.buffer, &o.upload
 	inResult := u.complete && !b.streamless && t.Kind == commandresult.Kind && resultHasAllOutput(r)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if o.ended { // it was handed back already
+	if o.ended { // the attempt has already been released
 		return r
 	}
 	o.ended = true
 	byStream := !u.active && !b.streamless && (u.complete || b.uploads == nil || b.chargeCredit(o))
 	if o.nextOffset == 0 || byStream || inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.storedOffset {
-		return r // the rest goes with the report
+		return r // the remaining output is sent with the report
 	}
-	if u.active && u.closed { // it lacks the newest output
+	if u.active && u.closed { // a closed upload lacks the newest output, so finish it and start another
 		o.drainUpload()
 	}
 	if o.ctx == nil {
@@ -177,7 +189,9 @@ func (o *attemptOutput) flush(t *Task, r report) report {
 	return r
 }
 
-// drainUpload waits until a closed upload has stopped. It reports false if it had to stop it.
+// drainUpload waits until a closed upload has stopped. For complete output it waits as long as the
+// handler's context lasts, and in any case for uploadGracePeriod. If the time runs out, it stops
+// the upload and returns false.
 func (o *attemptOutput) drainUpload() bool {
 	for keepWaiting := o.upload.complete; keepWaiting && o.upload.active; {
 		keepWaiting = o.awaitDequeue(o.ctx.Done())
@@ -193,7 +207,7 @@ func (o *attemptOutput) drainUpload() bool {
 	return true
 }
 
-// resultHasAllOutput reports whether the result of a command has all of its output.
+// resultHasAllOutput reports whether the command result in r contains the command's entire output.
 func resultHasAllOutput(r report) bool {
 	result := r.complete.GetResult()
 	if r.fail != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// uploadFixture is one attempt, and masters that answer its uploads once they are told to.
+// uploadFixture is one attempt, with fake masters that acknowledge its uploads only after respond
+// is closed.
 type uploadFixture struct {
 	*attempt
 	respond chan struct{}
@@ -35,7 +36,8 @@ func newUploadFixture(t *testing.T, complete bool, limit uint64) *uploadFixture 
 	return r
 }
 
-// run writes some output and completes. The channel gets the report.
+// run writes data as output and completes with result, in a new goroutine. The returned channel
+// receives the report.
 func (r *uploadFixture) run(data []byte, result string) chan report {
 	done := make(chan report, 1)
 	go func() {
@@ -48,7 +50,7 @@ func (r *uploadFixture) run(data []byte, result string) chan report {
 	return done
 }
 
-// receiveFinal takes in what the stream sends with the report.
+// receiveFinal collects the output that the stream would send with the report.
 func (r *uploadFixture) receiveFinal() {
 	chunks, _ := r.buffer.appendFinal(r.output(), nil)
 	r.got.add(&taskraftv1.WorkerMessage{Output: chunks})

@@ -14,29 +14,31 @@ import (
 )
 
 const (
-	maxUploadRequestBytes = 2 << 20 // in one call
-	// Less than immediateUploadBytes waits for flushInterval, so that a short command needs no call.
+	maxUploadRequestBytes = 2 << 20
+	// While less than immediateUploadBytes is queued, the uploader waits for flushInterval, so that
+	// a short command needs no request.
 	immediateUploadBytes = 256 << 10
 )
 
-// outputUploader sends the uploads of all attempts, which take turns. It makes one call at a time, so that each
-// attempt's output arrives in order.
+// outputUploader sends the uploads of all attempts, round-robin. It has one request in flight at a
+// time, so that each attempt's output arrives in order.
 type outputUploader struct {
-	workerCtx context.Context // ends with the worker
+	workerCtx context.Context // cancelled when the worker stops
 	mu        *sync.Mutex     // outputBuffer.mu
 	send      func(context.Context, []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit
-	ready     chan struct{} // holds a token when something waits
-	urgent    chan struct{} // holds a token when that should not linger
+	ready     chan struct{} // signalled when output is queued
+	urgent    chan struct{} // signalled when the queued output should be sent without delay
 
 	waiting []*attemptOutput
-	bytes   int // of all uploads
+	bytes   int // total size of all upload queues
 
-	reuploads map[uint64][]*taskraftv1.OutputChunk // by fence: what the next leader may lack
-	term      uint64                               // of the leader that answered last
-	cluster   string                               // of that leader
+	reuploads map[uint64][]*taskraftv1.OutputChunk // by fence: acknowledged chunks that a new leader may lack
+	term      uint64                               // term of the leader that responded last
+	cluster   string                               // cluster id of that leader
 }
 
-// startUploads gives the buffer an uploader, and returns a function that waits for it once life has ended.
+// startUploads starts the buffer's uploader, which runs until workerCtx is done. The returned
+// function waits for it to exit.
 func (b *outputBuffer) startUploads(workerCtx context.Context, send func(context.Context, []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit) (wait func()) {
 	b.uploads = &outputUploader{workerCtx: workerCtx, mu: &b.mu, send: send, ready: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
 	b.uploads.reuploads = map[uint64][]*taskraftv1.OutputChunk{}
@@ -45,7 +47,7 @@ func (b *outputBuffer) startUploads(workerCtx context.Context, send func(context
 	return wg.Wait
 }
 
-// add notes that an upload has grown. Called with mu held.
+// add records that the upload of o has grown by bytes, and schedules it. The caller must hold u.mu.
 func (u *outputUploader) add(o *attemptOutput, bytes int) {
 	if !o.upload.listed {
 		o.upload.listed, u.waiting = true, append(u.waiting, o)
@@ -58,6 +60,7 @@ func (u *outputUploader) add(o *attemptOutput, bytes int) {
 
 func (u *outputUploader) expedite() { trySignal(u.urgent) }
 
+// trySignal sends on c, which must have a buffer, unless a signal is already pending.
 func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -87,7 +90,8 @@ func (u *outputUploader) run() {
 	}
 }
 
-// nextBatch returns the chunks of the next call, and the attempts that they are from.
+// nextBatch marks the chunks for the next request as in flight. It returns them with the attempts
+// that they belong to.
 func (u *outputUploader) nextBatch() (from []*attemptOutput, chunks []*taskraftv1.OutputChunk) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -122,7 +126,8 @@ func (u *outputUploader) applyLimits(from []*attemptOutput, limits []*taskraftv1
 	}
 }
 
-// writeOutput repeats a call until a leader answers it. If that rejects it, there are no limits.
+// writeOutput sends chunks with WriteOutput, and retries until a leader responds. It returns the
+// offsets up to which the masters store each attempt's output, or nil if the request was rejected.
 func (w *worker) writeOutput(ctx context.Context, chunks []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit {
 	req := &taskraftv1.WriteOutputRequest{WorkerId: w.cfg.ID, BootId: w.bootID, Output: chunks}
 	var resp *taskraftv1.WriteOutputResponse

@@ -8,11 +8,13 @@ import (
 	"strings"
 )
 
-// The guard removes directories after a crash, unless it dies too or the system has none. A directory with a task's files
-// therefore has a lock file, by which the next worker finds that it is abandoned.
+// lockSuffix names the lock file of a directory that holds a task's files. The guard removes such
+// directories after a crash, but it may die too, and some systems have no guard. The lock file lets
+// the next worker detect that the directory is abandoned.
 const lockSuffix = ".files-lock"
 
-// lockDirectory returns the open lock file of a directory. It is empty until it is locked.
+// lockDirectory creates and locks the lock file of dir, and returns it open. The file stays empty
+// until it is locked, so that no other worker mistakes a new file for an abandoned one.
 func lockDirectory(dir string) (*os.File, error) {
 	f, err := os.OpenFile(dir+lockSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil && tryLock(f) {
@@ -21,7 +23,7 @@ func lockDirectory(dir string) (*os.File, error) {
 	return f, err
 }
 
-// removeAbandonedDirs removes the directories that dead workers of this user have left.
+// removeAbandonedDirs removes the directories that crashed workers of this user have left behind.
 func removeAbandonedDirs(log *slog.Logger) {
 	locks, _ := filepath.Glob(workspaceDir("*") + lockSuffix) // a malformed pattern matches nothing
 	for _, name := range locks {

@@ -8,12 +8,12 @@ import (
 	"unsafe"
 )
 
-// The first process of a container gets the children of those that end before them,
-// and has to reap them. os/exec reaps what it has started, by number: its children
-// must be left to it.
+// PID 1 of a container inherits the processes whose parents have exited, and has to reap them. It
+// must not reap the children of os/exec, which waits for them by pid.
 
-// reapGroup reaps the group of a program that was itself reaped. Those who are still
-// about to die are looked for again, after a pause that doubles.
+// reapGroup reaps the process group of a command whose leader has already been reaped. If some
+// members have not exited yet, it retries after delay, which doubles each time up to about a
+// second.
 func reapGroup(pgid int, delay time.Duration) {
 	for {
 		pid, err := syscall.Wait4(-pgid, nil, syscall.WNOHANG, nil)
@@ -27,10 +27,10 @@ func reapGroup(pgid int, delay time.Duration) {
 	}
 }
 
-// reapOrphans reaps adopted children that have ended, and returns how many it leaves
-// to the next call: it reaps what it has seen before, since os/exec is quicker than
-// that. Children in this process's own group are never adopted ones, whose programs
-// had groups of their own. Called with mu held.
+// reapOrphans reaps inherited children that have exited, and returns how many it leaves for the
+// next call. It reaps a zombie only when it sees it for the second time, because os/exec would have
+// reaped its own child by then. It ignores children in this process's own group, which cannot come
+// from commands because those have their own groups. The caller must hold c.mu.
 func (c *commandRegistry) reapOrphans() (remaining int) {
 	if !adoptsOrphans() {
 		return 0
@@ -55,7 +55,8 @@ func (c *commandRegistry) reapOrphans() (remaining int) {
 	return len(seen)
 }
 
-// adoptsOrphans reports whether this process gets the orphans among its descendants.
+// adoptsOrphans reports whether this process inherits its orphaned descendants, as PID 1 or as a
+// subreaper.
 func adoptsOrphans() bool {
 	if os.Getpid() == 1 {
 		return true

@@ -15,20 +15,20 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// missingProgramTimeout is how long a program may be missing while its file is replaced, as in
-// an upgrade, before the worker is taken not to have it.
+// missingProgramTimeout is how long to wait for a program whose file is missing, as it is briefly
+// during an upgrade, before the worker concludes that it does not have the program.
 const missingProgramTimeout = time.Second
 
-// allowlist is the set of programs that may run: by the name a task may use, the
-// absolute path that it had at the start.
+// allowlist is the set of programs that may run. It maps each name that a task may use to the
+// absolute path that the program had when the worker started.
 type allowlist struct {
 	all            bool
 	paths          map[string]string
 	missingTimeout time.Duration
 }
 
-// newAllowlist finds every program now, so that a worker that cannot do its work
-// does not start.
+// newAllowlist resolves all programs immediately, so that a worker that lacks one of them fails to
+// start.
 func newAllowlist(names []string) (allowlist, error) {
 	a := allowlist{paths: map[string]string{}, missingTimeout: missingProgramTimeout}
 	if len(names) == 0 {
@@ -50,8 +50,8 @@ func newAllowlist(names []string) (allowlist, error) {
 	return a, errors.Join(errs...)
 }
 
-// lookup returns the absolute path of the program that a task names. Its error is
-// marked with what it means for the task.
+// lookup returns the absolute path of the program that a task names. Its errors are already
+// classified for the worker, with worker.Permanent or worker.CannotRun, unless ctx is done.
 func (a allowlist) lookup(ctx context.Context, name string) (string, error) {
 	if err := checkProgramName(name); err != nil {
 		return "", worker.Permanent(err)
@@ -77,10 +77,11 @@ func (a allowlist) lookup(ctx context.Context, name string) (string, error) {
 	return path, nil
 }
 
-// allowsAnyCode reports whether tasks can run whatever they like, directly or through a shell.
+// allowsAnyCode reports whether tasks can run any code, either directly or through a shell.
 func (a allowlist) allowsAnyCode() bool { return a.all || a.paths["sh"] != "" || a.paths["bash"] != "" }
 
-// names returns how tasks may name the programs; nil: all.
+// names returns the names that tasks may use for the allowed programs, or nil if all programs are
+// allowed.
 func (a allowlist) names() []string {
 	if a.all {
 		return nil
@@ -95,7 +96,7 @@ func Programs(allow []string) ([]string, error) {
 	return a.names(), err
 }
 
-// checkProgramName refuses what names no program on any machine.
+// checkProgramName rejects a name that is invalid on every machine.
 func checkProgramName(name string) error {
 	switch {
 	case name == "":
@@ -108,7 +109,8 @@ func checkProgramName(name string) error {
 	return nil
 }
 
-// resolveProgram returns the absolute path of a program and refuses what must not run.
+// resolveProgram returns the absolute path of a program, and an error if its file is missing or
+// unsafe to run.
 func resolveProgram(name string) (string, error) {
 	if err := checkProgramName(name); err != nil {
 		return "", err
@@ -126,7 +128,8 @@ func resolveProgram(name string) (string, error) {
 	return path, checkProgramFile(name, path)
 }
 
-// checkProgramFile refuses a file that must not run.
+// checkProgramFile returns an error unless path is an executable regular file that is not
+// world-writable.
 func checkProgramFile(name, path string) error {
 	info, err := os.Stat(path)
 	switch {

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// How many short programs one slot runs, and eight; and what it costs to confine them.
+// BenchmarkPrograms measures how fast one slot and eight slots run short commands, and the cost of
+// the sandbox and of cgroups.
 func BenchmarkPrograms(b *testing.B) {
 	r, err := newRunner(Config{Allow: []string{"*"}})
 	if err != nil {
@@ -56,8 +57,8 @@ func BenchmarkPrograms(b *testing.B) {
 	}
 }
 
-// cpuTime is what this process and its programs have taken: it says more than the time on a clock
-// while others use the machine.
+// cpuTime returns the CPU time of this process and its children. On a shared machine, that is more
+// reliable than elapsed time.
 func cpuTime(b *testing.B) time.Duration {
 	b.Helper()
 	var sum time.Duration

@@ -10,36 +10,37 @@ import (
 	"time"
 )
 
-// runIDEnvPrefix is the variable that tells a program and its descendants from other
-// processes, wherever they go.
+// runIDEnvPrefix starts the environment entry that holds a command's run id. Descendants inherit
+// the entry, so it identifies them even after they have left the process group.
 const runIDEnvPrefix = "TASKRAFT_RUN="
 
-// Sweeps take at most a hundredth of one processor.
+// The delay between two scans for leftover processes is at least minScanInterval, and at least
+// scanIntervalFactor times the duration of the last scan. Scans thus use at most 1 % of one CPU.
 const (
 	minScanInterval    = 500 * time.Millisecond
 	scanIntervalFactor = 100
 )
 
-// commandRegistry are the programs that this process runs, of all its handlers: the guard
-// and the sweeps are about the process.
+// commandRegistry tracks the commands that all handlers of this process run. There is a single
+// registry, because the guard and the scans for leftover processes apply to the whole process.
 type commandRegistry struct {
-	runIDPrefix string // what the marks of its programs begin with
+	runIDPrefix string // random prefix of all run ids of this process
 	log         atomic.Pointer[slog.Logger]
 
 	mu            sync.Mutex
 	lastNumber    uint64
-	live          map[string]int // by mark: the process group; 0 before the start
-	starts        chan func()    // see launch; nil: no program runs
-	guard         *guard         // nil: there is none
-	cgroups       *cgroupParent  // nil: programs have no control groups
-	scanScheduled bool           // a sweep is due, or goes on
-	scanDelay     time.Duration  // before the next sweep
-	orphans       map[int]bool   // see reapOrphans
+	live          map[string]int // process group by run id; 0 until the command has started
+	starts        chan func()    // see launch; nil while no command is running
+	guard         *guard         // nil if there is no guard
+	cgroups       *cgroupParent  // nil unless commands get their own cgroups
+	scanScheduled bool           // a scan is scheduled or running
+	scanDelay     time.Duration  // delay before the next scan
+	orphans       map[int]bool   // zombies seen by the previous reapOrphans
 }
 
 var registry = commandRegistry{runIDPrefix: rand.Text() + "-", live: map[string]int{}, scanDelay: minScanInterval}
 
-// ensureGuard makes sure that there is a guard.
+// ensureGuard starts the guard process if there is none.
 func (c *commandRegistry) ensureGuard() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +52,8 @@ func (c *commandRegistry) ensureGuard() error {
 	return err
 }
 
-// register returns the mark of a program that is about to start.
+// register allocates the run id for a command that is about to start. The caller must call
+// unregister.
 func (c *commandRegistry) register() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +63,7 @@ func (c *commandRegistry) register() string {
 	return runID
 }
 
-// setProcessGroup notes the process group of a program.
+// setProcessGroup records the process group of a command that has started, and tells the guard.
 func (c *commandRegistry) setProcessGroup(runID string, pgid int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +71,8 @@ func (c *commandRegistry) setProcessGroup(runID string, pgid int) {
 	if c.guard != nil && c.guard.send(pgid) {
 		return
 	}
-	// There is none yet, or it was killed. A new one learns what runs; without one the
-	// next program tries again.
+	// There is no guard yet, or it was killed. Start a new one and tell it all running groups. If
+	// that fails, the next command tries again.
 	if c.guard != nil {
 		c.guard.close()
 	}
@@ -84,7 +86,7 @@ func (c *commandRegistry) setProcessGroup(runID string, pgid int) {
 	}
 }
 
-// processGroupExited tells the guard that a process group has ended.
+// processGroupExited tells the guard that a process group no longer exists.
 func (c *commandRegistry) processGroupExited(pgid int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,7 +95,8 @@ func (c *commandRegistry) processGroupExited(pgid int) {
 	}
 }
 
-// unregister forgets a program. What it has left outside its process group is killed soon.
+// unregister removes a finished command, and schedules a scan that kills any processes that it has
+// left outside its process group.
 func (c *commandRegistry) unregister(runID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,7 +107,7 @@ func (c *commandRegistry) unregister(runID string) {
 	c.scheduleScan()
 }
 
-// enableCgroups makes sure that programs can get control groups, which count what l limits.
+// enableCgroups prepares for commands to get their own cgroups, with the controllers that l needs.
 func (c *commandRegistry) enableCgroups(l Limits) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +124,7 @@ func (c *commandRegistry) hasCgroups() bool {
 	return c.cgroups != nil
 }
 
-// createCgroup makes the control group of a program.
+// createCgroup creates the cgroup of a command, and returns its open directory.
 func (c *commandRegistry) createCgroup(runID string, l Limits) (*os.File, error) {
 	c.mu.Lock()
 	g := c.cgroups
@@ -129,7 +132,7 @@ func (c *commandRegistry) createCgroup(runID string, l Limits) (*os.File, error)
 	return g.create(runID, l)
 }
 
-// removeCgroup removes the control group of a program that has ended.
+// removeCgroup removes the cgroup of a finished command.
 func (c *commandRegistry) removeCgroup(runID string) {
 	c.mu.Lock()
 	g := c.cgroups
@@ -137,7 +140,7 @@ func (c *commandRegistry) removeCgroup(runID string) {
 	g.remove(runID, initialReapDelay)
 }
 
-// killCgroup kills all that is in the control group of a program, if it has one.
+// killCgroup kills all processes in the cgroup of a command, if it has one.
 func (c *commandRegistry) killCgroup(runID string) {
 	c.mu.Lock()
 	g := c.cgroups
@@ -145,7 +148,8 @@ func (c *commandRegistry) killCgroup(runID string) {
 	g.kill(runID)
 }
 
-// scheduleScan is called with mu held.
+// scheduleScan schedules scanForLeftovers, unless a scan is already scheduled. The caller must hold
+// c.mu.
 func (c *commandRegistry) scheduleScan() {
 	if !c.scanScheduled {
 		c.scanScheduled = true
@@ -153,7 +157,8 @@ func (c *commandRegistry) scheduleScan() {
 	}
 }
 
-// scanForLeftovers kills what ended programs have left, and goes on while there is something.
+// scanForLeftovers kills the processes that finished commands have left behind, and reaps orphans.
+// It schedules another scan if it has found any.
 func (c *commandRegistry) scanForLeftovers() {
 	start := time.Now()
 	found := killByRunID(c.runIDPrefix, func(runID string) bool {
@@ -174,14 +179,14 @@ func (c *commandRegistry) scanForLeftovers() {
 	}
 }
 
-// killRun kills the processes with a mark.
+// killRun kills the processes in the cgroup of a run, and all processes with its run id.
 func killRun(runID string) {
 	registry.killCgroup(runID)
 	killByRunID(runID, func(found string) bool { return found == runID })
 }
 
-// stopTime returns when all processes of the service were last asked to end; zero:
-// never, as far as is known.
+// stopTime returns when the service manager last signalled all processes of the service to stop, as
+// observed by the guard. It returns zero if no such signal is known.
 func (c *commandRegistry) stopTime() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -42,13 +42,14 @@ type Config struct {
 	// PREFIX*. The worker's own variables, TASKRAFT_… and TRACEPARENT, are passed only if they are
 	// listed by their full names.
 	PassEnv []string
-	// GPUs is the worker's amount of the resource "gpu". New logs a warning if CUDA_VISIBLE_DEVICES does
-	// not give each of them its own device. If GPUs is 0, the first task that is affected logs it.
+	// GPUs is the worker's capacity of the resource "gpu". New logs a warning if
+	// CUDA_VISIBLE_DEVICES does not provide a separate device for each of them. If GPUs is 0, that
+	// warning is logged when the first affected task runs.
 	GPUs int
 	// Stop should be closed when the worker is told to shut down: set it to the Done channel of the
-	// context that you pass to worker.Run. A service manager may signal commands together with the
-	// worker, and their tasks are then released whatever their exit status. If Stop is nil, every
-	// exit status counts.
+	// context that you pass to worker.Run. A service manager may signal the commands together with
+	// the worker, and their tasks are then released regardless of their exit status. If Stop is
+	// nil, every exit status is taken at face value.
 	Stop <-chan struct{}
 	// StopNow, when closed, stops all commands as a timeout would, and releases their tasks. Use it
 	// when the worker cannot wait for its DrainTimeout. It can be nil.
@@ -63,8 +64,9 @@ type Config struct {
 	// RunAs is the user that commands run as, written USER or USER:GROUP, by name or number. It
 	// requires a worker that runs as root. If it is empty, commands run as the worker's user.
 	RunAs string
-	// ControlGroup runs each command in its own cgroup, so that everything it starts is killed with
-	// it. If the worker is not allowed to create cgroups, New logs that.
+	// ControlGroup runs each command in its own cgroup, so that all processes that it starts are
+	// killed with it. If the worker is not allowed to create cgroups, New logs a warning and
+	// commands run without them, unless Limits.Processes is set, which makes New fail.
 	ControlGroup bool
 
 	Limits Limits       // for each command
@@ -75,14 +77,15 @@ const (
 	defaultGrace        = 5 * time.Second
 	defaultMaxResult    = 64 << 10
 	minMaxResult        = 8 << 10
-	resultOverheadBytes = 4 << 10 // everything but the output
+	resultOverheadBytes = 4 << 10 // size of a result without the output
 )
 
+// runner runs the commands of one handler that New has returned.
 type runner struct {
 	allow          allowlist
 	grace          time.Duration
-	stuckTimeout   time.Duration // after SIGKILL
-	maxOutputBytes int           // bytes of each stream, as JSON
+	stuckTimeout   time.Duration // how long after SIGKILL a command is logged as stuck
+	maxOutputBytes int           // for each output stream in the result, as encoded in JSON
 	env            []string
 	devices        []string // see listedDevices
 	cache          fileCache
@@ -90,17 +93,17 @@ type runner struct {
 	limits         Limits
 	log            *slog.Logger
 
-	sandbox        *sandbox // nil: programs are not
-	runAs          *account // nil: the worker's own
-	useCgroups     bool     // programs have control groups
-	homeUnreadable bool     // programs may not read the home directory of their user
+	sandbox        *sandbox // nil if commands are not sandboxed
+	runAs          *account // nil for the worker's own user
+	useCgroups     bool     // commands get their own cgroups
+	homeUnreadable bool     // commands may not read their user's home directory
 
 	stop, stopNow <-chan struct{}
 
 	warnedAboutGPUSharing atomic.Bool
 
 	signalGroup func(pgid int, sig syscall.Signal)
-	killRun     func(mark string) // kills the processes with the mark
+	killRun     func(mark string) // kills the processes with this run id
 }
 
 // New validates the configuration and returns the handler. Its error names every command that
@@ -158,7 +161,7 @@ func newRunner(cfg Config) (*runner, error) {
 	return r, r.configureIsolation(&cfg)
 }
 
-// handle runs one task's program.
+// handle is the worker.Handler. It prepares a workspace and runs the task's command in it.
 func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	p, err := r.parsePayload(t.Payload)
 	if err != nil {
@@ -173,11 +176,11 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	ws, err := r.newWorkspace(ctx, runID, p)
 	switch {
 	case err == nil:
-	case ctx.Err() != nil: // a download was cut short
+	case ctx.Err() != nil: // a download was interrupted
 		return worker.Result{}, fmt.Errorf("start %s: %w", p.Argv[0], err)
 	case p.HasFiles() && errors.Is(err, fs.ErrNotExist) && t.Attempt-t.Failures <= maxDirectoryRetries:
 		return worker.Result{}, retryForMissingTempDir(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
-	case p.HasFiles(): // the program may still run tasks without files
+	case p.HasFiles(): // not CannotRun, because the program may still work for tasks without files
 		return worker.Result{}, deferToOtherWorker(t, fmt.Errorf("start %s: %w", p.Argv[0], err))
 	default:
 		return worker.Result{}, classifyStartError(t, p, err)
@@ -193,7 +196,8 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	return r.execute(ctx, t, p, path, ws)
 }
 
-// execute runs the program at path in a place that is ready.
+// execute runs the program at path in a prepared workspace, and converts its exit into the task's
+// result and error.
 func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path string, ws workspace) (worker.Result, error) {
 	runID := ws.runID
 	stdout, stderr := newTailBuffer(r.maxOutputBytes), newTailBuffer(r.maxOutputBytes)
@@ -244,10 +248,10 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	return encoded, err
 }
 
-// environ returns the child's environment: later values win.
+// environ returns the command's environment. Later entries override earlier ones.
 func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, ws workspace) []string {
 	env := append(slices.Clone(r.env), r.workspaceEnv(ws)...)
-	if dir := cmp.Or(p.Dir, ws.workDir()); dir != "" { // Makefiles read it, and only a shell would set it
+	if dir := cmp.Or(p.Dir, ws.workDir()); dir != "" { // Makefiles read PWD, which only a shell would otherwise set
 		env = append(env, "PWD="+dir)
 	}
 	if parent, state := tracing.Format(trace.SpanContextFromContext(ctx)); parent != "" {
@@ -276,14 +280,15 @@ func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, ws wor
 	)
 }
 
-// exitError is what the program's end means for the task.
+// exitError returns the task's error for the way that a command exited, or nil for a success. cause
+// is why the worker stopped the command, and nil if it did not.
 func exitError(cause error, p *payload, res commandResult, state *os.ProcessState) error {
 	name := p.Argv[0]
 	switch {
 	case errors.Is(cause, worker.ErrDraining):
 		return stoppedWithWorkerError(name, state)
 	case cause != nil:
-		// Even an exit with 0: many programs end so on SIGTERM.
+		// This applies even to exit status 0, which many programs return after SIGTERM.
 		return fmt.Errorf("%s was stopped: %w (%s)", name, cause, state)
 	}
 	if res.ExitCode == 0 && res.Signal == "" {
@@ -294,8 +299,8 @@ func exitError(cause error, p *payload, res commandResult, state *os.ProcessStat
 		err = fmt.Errorf("%w: %s", err, line)
 	}
 	if res.ExitCode == 126 || res.ExitCode == 127 {
-		path, _ := resolveProgram(name)                 // "" has no fault
-		if fault := diagnoseScript(path); fault != "" { // after #!/usr/bin/env, it is env that fails
+		path, _ := resolveProgram(name)                 // after an error, path is "", for which diagnoseScript finds no fault
+		if fault := diagnoseScript(path); fault != "" { // with #!/usr/bin/env, env itself exits with this status
 			err = fmt.Errorf("%w (%s)", err, fault)
 		}
 		return worker.Permanent(err)
@@ -303,13 +308,17 @@ func exitError(cause error, p *payload, res commandResult, state *os.ProcessStat
 	return err
 }
 
+// isRunTask reports whether t was submitted by taskraft run.
 func isRunTask(t *worker.Task) bool { return t.ContentType == cmdpayload.RunContentType }
 
-// quickFailureThreshold is how soon a command fails that its machine cannot run at all.
+// quickFailureThreshold is the running time below which a failure suggests that this machine cannot
+// run the command at all.
 const quickFailureThreshold = 10 * time.Second
 
-// retryElsewhere marks the error of a run's command. A program that its script has not found may exist on another
-// worker. The script has begun, so that takes an attempt.
+// retryElsewhere makes the retries of a taskraft run task prefer other workers, if the command
+// failed quickly or exited with 126 or 127. A program that its script did not find may exist on
+// another worker, so that error stops being permanent. It still uses an attempt, because the script
+// has started to run.
 func retryElsewhere(err error, elapsed time.Duration) error {
 	switch {
 	case worker.IsPermanent(err):
@@ -320,7 +329,7 @@ func retryElsewhere(err error, elapsed time.Duration) error {
 	return err
 }
 
-// lastLine returns the last line of s that is not blank, if it is of use in an error.
+// lastLine returns the last line of s that is not blank, truncated for use in an error.
 func lastLine(s string) string {
 	const maxBytes = 200
 	s = strings.TrimSpace(s)

@@ -40,7 +40,7 @@ func newTestRunner(t *testing.T, allow ...string) *runner {
 	return r
 }
 
-// runPayload runs a payload and decodes the result.
+// runPayload runs a payload, given as JSON text or as a value, and decodes the result.
 func runPayload(t *testing.T, ctx context.Context, r *runner, p any) (commandResult, error) {
 	t.Helper()
 	data, ok := p.(string)
@@ -64,15 +64,14 @@ func runPayload(t *testing.T, ctx context.Context, r *runner, p any) (commandRes
 	return out, err
 }
 
-// testFence is not that of any process of another test run.
+// testFence is unique to this test process.
 var testFence = uint64(os.Getpid())<<32 | uint64(time.Now().UnixNano()&0xffffffff)
 
 func sh(script string) payload { return payload{Argv: []string{"/bin/sh", "-c", script}} }
 
-// isPermanent reports whether err means that trying again cannot help.
 func isPermanent(err error) bool { return worker.IsPermanent(err) }
 
-// isAlive reports whether a process runs; a zombie does not.
+// isAlive reports whether a process exists and is not a zombie.
 func isAlive(pid int) bool {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -159,7 +158,7 @@ func TestResult(t *testing.T) {
 	}
 }
 
-// A program of a traced task goes on with its trace.
+// The command of a traced task gets the task's trace context, and never the worker's.
 func TestTraceInTheEnvironment(t *testing.T) {
 	r := newTestRunner(t, "/bin/sh")
 	const script = `echo "${TRACEPARENT-none} ${TRACESTATE-none}"`
@@ -175,6 +174,7 @@ func TestTraceInTheEnvironment(t *testing.T) {
 	}
 }
 
+// A program that is missing, unsafe or not allowed is rejected at startup or when a task names it.
 func TestUnrunnablePrograms(t *testing.T) {
 	const ok = "#!/bin/sh\necho ran\n"
 	good := writeScript(t, "good", ok, 0o755)
@@ -195,8 +195,8 @@ func TestUnrunnablePrograms(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), tt.allow) {
 				t.Fatalf("got %v, want %q", err, tt.want)
 			}
-			// With every program allowed the task goes to another worker, or fails for good
-			// when the name is one on no machine.
+			// If every program is allowed, the task goes to another worker, or fails permanently if
+			// the name is invalid on every machine.
 			_, err = runPayload(t, t.Context(), newTestRunner(t, "*"), payload{Argv: []string{tt.allow}})
 			if bad := checkProgramName(tt.allow) != nil; isPermanent(err) != bad || worker.IsCannotRun(err) == bad {
 				t.Fatalf("got %v", err)
@@ -247,7 +247,7 @@ func TestUnrunnablePrograms(t *testing.T) {
 	})
 }
 
-// H02: arguments reach the program byte for byte; no shell looks at them.
+// Arguments reach the program byte for byte, because no shell interprets them.
 func TestArgumentsAreNotInterpreted(t *testing.T) {
 	injected := filepath.Join(t.TempDir(), "injected")
 	args := []string{
@@ -270,6 +270,7 @@ func TestArgumentsAreNotInterpreted(t *testing.T) {
 	}
 }
 
+// An invalid payload fails its task permanently.
 func TestInvalidPayloadIsPermanent(t *testing.T) {
 	r := newTestRunner(t, "*")
 	for name, tt := range map[string]struct{ payload, want string }{
@@ -294,7 +295,7 @@ func TestInvalidPayloadIsPermanent(t *testing.T) {
 	}
 }
 
-// H04: variables that would change which code runs, and what is no variable.
+// The payload must not set variables that change which code runs, or that are malformed.
 func TestUnsafeOrInvalidEnvIsRejected(t *testing.T) {
 	r := newTestRunner(t, "true")
 	for name, tt := range map[string]struct{ env, want string }{
@@ -323,7 +324,7 @@ func TestUnsafeOrInvalidEnvIsRejected(t *testing.T) {
 	}
 }
 
-// H05: every way to exit.
+// Each exit status and signal leads to the right result and error.
 func TestExitStatuses(t *testing.T) {
 	r := newTestRunner(t, "*")
 	for _, tt := range []struct {
@@ -359,7 +360,7 @@ func TestExitStatuses(t *testing.T) {
 	}
 }
 
-// Of whatever is written, the end is kept as text, and the bytes before it are counted.
+// A tailBuffer retains the tail of its input as text, and counts the bytes before it.
 func TestTailBufferText(t *testing.T) {
 	for name, tt := range map[string]struct {
 		most    int
@@ -394,8 +395,8 @@ func TestTailBufferText(t *testing.T) {
 	}
 }
 
-// TestOutputByteForByte: what is not UTF-8 is in the result as it was written, and the
-// result keeps its size.
+// Output that is not UTF-8 appears in the result byte for byte, and the result stays within its
+// size limit.
 func TestOutputByteForByte(t *testing.T) {
 	r := newTestRunner(t, "*")
 	got, err := runPayload(t, t.Context(), r, sh(`printf 'K\366ln'; printf 'K\303\266ln' >&2`))

@@ -10,7 +10,7 @@ import (
 	"slices"
 )
 
-// configureIsolation prepares what programs may do and as whom.
+// configureIsolation sets up the user, the sandbox and the cgroups that commands run with.
 func (r *runner) configureIsolation(cfg *Config) error {
 	var err error
 	if r.runAs, err = lookupAccount(cfg.RunAs); err != nil {
@@ -20,7 +20,7 @@ func (r *runner) configureIsolation(cfg *Config) error {
 		if r.sandbox, err = newSandbox(cfg.AllowRead, cfg.AllowWrite); err != nil {
 			return err
 		}
-		home, _ := os.UserHomeDir() // a worker may have none
+		home, _ := os.UserHomeDir() // the worker may have no home directory
 		if r.runAs != nil {
 			home = r.runAs.home
 		}
@@ -42,13 +42,14 @@ func (r *runner) configureIsolation(cfg *Config) error {
 	return nil
 }
 
-// probeHost finds out what this host allows, gives up what commands can do without, and warns of it.
+// probeHost checks that this host can start commands as configured. It disables optional features
+// that the host forbids, with a warning.
 func (r *runner) probeHost() error {
 	if !r.isolatesCommands() && !r.useCgroups && r.limits == (Limits{}) {
 		return nil
 	}
 	failure := r.probeNamespaces()
-	if failure != nil && r.useCgroups && r.limits.Processes == 0 { // containers may forbid what it takes
+	if failure != nil && r.useCgroups && r.limits.Processes == 0 { // a container may forbid starting a process in a cgroup
 		r.useCgroups = false
 		cgroupErr := failure
 		if failure = r.probeNamespaces(); failure == nil {
@@ -64,7 +65,8 @@ func (r *runner) probeHost() error {
 	return nil
 }
 
-// probeNamespaces starts a program with its own namespaces, and if that fails without them.
+// probeNamespaces checks that a command can be started with its own namespaces. If not, it disables
+// namespaces and checks again.
 func (r *runner) probeNamespaces() error {
 	if r.sandbox == nil {
 		return r.probeStart()
@@ -76,8 +78,8 @@ func (r *runner) probeNamespaces() error {
 	return r.probeStart()
 }
 
-// probeStart starts a program that does not exist, as it would one that does: what fails now would fail
-// for every task.
+// probeStart goes through all steps of starting a command, but for a program that does not exist.
+// Any other error than the missing program would occur for every task.
 func (r *runner) probeStart() error {
 	runID := registry.register()
 	defer registry.unregister(runID)
@@ -90,7 +92,7 @@ func (r *runner) probeStart() error {
 	awaitExec, err := r.startCommand(cmd, ws)
 	if err == nil {
 		err = awaitExec()
-		_ = cmd.Wait() // settle has the reason
+		_ = cmd.Wait() // awaitExec has already returned the reason
 	}
 	if isProgramMissing(err, missing) {
 		err = nil
@@ -98,7 +100,8 @@ func (r *runner) probeStart() error {
 	return errors.Join(err, ws.close())
 }
 
-// checkConfinement returns all that is wrong with what programs may do and as whom.
+// checkConfinement validates the settings for the sandbox, the user and cgroups. The error lists
+// all problems.
 func (c *Config) checkConfinement() error {
 	var errs []error
 	if !c.Confine && len(c.AllowRead)+len(c.AllowWrite) > 0 {

@@ -18,37 +18,39 @@ import (
 
 const canConfine = true
 
-// sandbox is what confined programs may do.
+// sandbox holds the Landlock, seccomp and namespace settings for sandboxed commands.
 type sandbox struct {
 	read, write   []string
-	granted       []string // the part of read that the configuration names
-	handledAccess uint64   // the kinds of access to files that the kernel can refuse
-	scoped        uint64   // what ends at programs that are confined together
-	seccompFilter string   // the seccomp program
-	namespaceErr  error    // why programs have no namespaces of their own; nil: they have
+	granted       []string // the paths of read that come from Config.AllowRead
+	handledAccess uint64   // the file access rights that this kernel's Landlock can restrict
+	scoped        uint64   // Landlock scopes, which limit signals and abstract sockets to the sandbox
+	seccompFilter string   // the encoded BPF program
+	namespaceErr  error    // why commands cannot get their own namespaces; nil if they can
 }
 
 const (
 	readAccess = unix.LANDLOCK_ACCESS_FS_EXECUTE | unix.LANDLOCK_ACCESS_FS_READ_FILE | unix.LANDLOCK_ACCESS_FS_READ_DIR
-	// writeAccess leaves out new device files: who may make one is root, and gets at whole disks by it.
+	// writeAccess excludes the creation of device files, which would give a root command access to
+	// whole disks.
 	writeAccess = fileAccess | unix.LANDLOCK_ACCESS_FS_READ_DIR | unix.LANDLOCK_ACCESS_FS_REMOVE_DIR | unix.LANDLOCK_ACCESS_FS_REMOVE_FILE |
 		unix.LANDLOCK_ACCESS_FS_MAKE_DIR | unix.LANDLOCK_ACCESS_FS_MAKE_REG | unix.LANDLOCK_ACCESS_FS_MAKE_SOCK |
 		unix.LANDLOCK_ACCESS_FS_MAKE_FIFO | unix.LANDLOCK_ACCESS_FS_MAKE_SYM | unix.LANDLOCK_ACCESS_FS_REFER
-	// fileAccess is what a rule for a single file may have.
+	// fileAccess holds the rights that Landlock accepts in a rule for a single file.
 	fileAccess = unix.LANDLOCK_ACCESS_FS_EXECUTE | unix.LANDLOCK_ACCESS_FS_READ_FILE | unix.LANDLOCK_ACCESS_FS_WRITE_FILE |
 		unix.LANDLOCK_ACCESS_FS_TRUNCATE | unix.LANDLOCK_ACCESS_FS_IOCTL_DEV
 	makeDeviceAccess = unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK
 )
 
-// Versions of Landlock's interface.
+// The versions of the Landlock ABI that introduced features.
 const (
-	landlockTruncateVersion = 3 // Linux 6.2: before it, a program could empty any file
+	landlockTruncateVersion = 3 // Linux 6.2; before it, a command could truncate any file
 	landlockIoctlVersion    = 5 // Linux 6.10
 	landlockScopeVersion    = 6 // Linux 6.12
 
 )
 
-// newSandbox finds out what this kernel can do.
+// newSandbox returns a sandbox that uses the features of the running kernel. It fails if Landlock
+// is missing or too old.
 func newSandbox(read, write []string) (*sandbox, error) {
 	version, err := landlockCreateRuleset(nil, unix.LANDLOCK_CREATE_RULESET_VERSION)
 	if err == nil && version < landlockTruncateVersion {
@@ -85,8 +87,8 @@ func (s *sandbox) warnAboutGaps(log *slog.Logger, otherUser bool) {
 	}
 }
 
-// configure adds the sandbox of a program with the directory dir to its plan and to the attributes of
-// its process.
+// configure adds the sandbox settings for a command whose directory is dir to its stub plan and its
+// process attributes.
 func (s *sandbox) configure(plan *stub.Plan, attr *syscall.SysProcAttr, dir string) {
 	plan.Filter = s.seccompFilter
 	if len(plan.User) == 0 {
@@ -100,26 +102,26 @@ func (s *sandbox) configure(plan *stub.Plan, attr *syscall.SysProcAttr, dir stri
 	if !overlapsSharedMemory(slices.Concat(plan.Writable, outermostPaths(append([]string{plan.Path}, s.granted...)))) {
 		plan.SharedAccess = writeAccess & s.handledAccess
 	}
-	if os.Geteuid() != 0 { // only a user namespace lets it change mounts
+	if os.Geteuid() != 0 { // an unprivileged process can change mounts only in a user namespace
 		attr.Cloneflags, attr.AmbientCaps = attr.Cloneflags|unix.CLONE_NEWUSER, []uintptr{unix.CAP_SYS_ADMIN}
 		plan.MapIDs, plan.Keep = []uint64{uint64(os.Geteuid()), uint64(os.Getegid())}, 0
 	}
 }
 
-// overlapsSharedMemory reports whether one of the resolved paths is above or in the host's shared memory.
-// A program's own would hide those files.
+// overlapsSharedMemory reports whether any of the resolved paths contains, or is inside, the host's
+// shared memory directory. A private shared memory mount would hide those files from the command.
 func overlapsSharedMemory(paths []string) bool {
 	shared, err := filepath.EvalSymlinks(stub.SharedMemory)
 	return err == nil && (isWithin(shared, paths) || slices.ContainsFunc(paths, func(path string) bool { return isWithin(path, []string{shared}) }))
 }
 
-// outermostPaths resolves the paths that exist, and drops those within others. Each becomes a mount, and
-// files cannot be renamed from one mount to another.
+// outermostPaths resolves the paths that exist, and omits those that are inside others. Each path
+// becomes a mount, and nested mounts would prevent renames between them.
 func outermostPaths(paths []string) (out []string) {
 	var resolved []string
 	for _, path := range paths {
 		if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeDevice != 0 {
-			continue // it is writable on any mount, and /dev/ptmx works only on its own
+			continue // a device is writable on any mount, and /dev/ptmx works only on its original one
 		}
 		if target, err := filepath.EvalSymlinks(path); err == nil {
 			resolved = append(resolved, target)
@@ -134,7 +136,8 @@ func outermostPaths(paths []string) (out []string) {
 	return out
 }
 
-// landlockCreateRuleset makes a set of rules, or answers what flags ask.
+// landlockCreateRuleset calls landlock_create_ruleset(2). It returns the descriptor of a new
+// ruleset, or the information that flags requests.
 func landlockCreateRuleset(rules *unix.LandlockRulesetAttr, flags uintptr) (int, error) {
 	var size uintptr
 	if rules != nil {
@@ -147,8 +150,8 @@ func landlockCreateRuleset(rules *unix.LandlockRulesetAttr, flags uintptr) (int,
 	return int(n), nil
 }
 
-// newRuleset returns the Landlock rules of a program. They allow what c does, the program's own file, and
-// whatever is in dir. Making them restricts nobody.
+// newRuleset returns the Landlock ruleset for one command. It allows the sandbox's paths, the
+// program's file, and everything in dir. The ruleset has no effect until the stub applies it.
 func (s *sandbox) newRuleset(program, dir string) (*os.File, error) {
 	fd, err := landlockCreateRuleset(&unix.LandlockRulesetAttr{Handled_access_fs: s.handledAccess, Scoped: s.scoped}, 0)
 	if err != nil {
@@ -171,18 +174,20 @@ func (s *sandbox) newRuleset(program, dir string) (*os.File, error) {
 	return rules, nil
 }
 
-// allowProgram adds a rule for an executable file. The task chooses the path, which may have become a
-// link to a directory or a secret since it was checked. Such a path gets no rule.
+// allowProgram adds a rule for an executable file. The task chooses the path, which may have been
+// replaced by a link to a directory or a secret since it was checked. A path that is not an
+// executable regular file gets no rule.
 func allowProgram(rules int, path string) error {
 	return allowPathIf(rules, path, readAccess, func(mode uint32) bool { return mode&unix.S_IFMT == unix.S_IFREG && mode&0o111 != 0 })
 }
 
-// allowPath adds a rule for what is at path now; if there is nothing, none is needed.
+// allowPath adds a rule for the file or directory that is currently at path. It does nothing if
+// there is none.
 func allowPath(rules int, path string, access uint64) error {
 	return allowPathIf(rules, path, access, func(uint32) bool { return true })
 }
 
-// allowPathIf is allowPath for a file whose mode is wanted.
+// allowPathIf is like allowPath, but adds the rule only if accept returns true for the file's mode.
 func allowPathIf(rules int, path string, access uint64, accept func(mode uint32) bool) error {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) {
@@ -206,7 +211,8 @@ func allowPathIf(rules int, path string, access uint64, accept func(mode uint32)
 	return nil
 }
 
-// keptCapabilities are those of root that are about files, users and ports: what a backup or a
-// package build needs. The others are about the machine.
+// keptCapabilities are the capabilities that a sandboxed root command keeps. They concern files,
+// users and ports, as a backup or a package build needs. The others, which administer the machine,
+// are dropped.
 const keptCapabilities = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_DAC_READ_SEARCH | 1<<unix.CAP_FOWNER |
 	1<<unix.CAP_FSETID | 1<<unix.CAP_KILL | 1<<unix.CAP_SETGID | 1<<unix.CAP_SETUID | 1<<unix.CAP_NET_BIND_SERVICE

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// newRunnerOrSkip returns a runner with options that not every machine has: it skips the test where a
-// worker would refuse to start.
+// newRunnerOrSkip returns a runner with options that not every machine supports. It skips the test
+// if a worker with these options would fail to start.
 func newRunnerOrSkip(t *testing.T, cfg Config) *runner {
 	t.Helper()
 	cfg.Allow, cfg.Logger = []string{"*"}, slog.New(slog.DiscardHandler)
@@ -31,7 +31,7 @@ func newRunnerOrSkip(t *testing.T, cfg Config) *runner {
 	return r
 }
 
-// Each is refused to a confined program, and works without.
+// Each file operation is denied to a sandboxed command, and works without the sandbox.
 func TestConfinedFiles(t *testing.T) {
 	confined, free := newRunnerOrSkip(t, Config{Confine: true}), newTestRunner(t, "*")
 	dir := t.TempDir()
@@ -65,7 +65,7 @@ func TestConfinedFiles(t *testing.T) {
 	}
 }
 
-// Whoever confines programs learns which files they lack.
+// If a sandboxed script cannot read its interpreter, the error suggests --allow-read.
 func TestConfinedInterpreter(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	dir := t.TempDir()
@@ -105,7 +105,7 @@ func TestConfinedSignals(t *testing.T) {
 	}
 }
 
-// Two programs that run at once do not see each other's files.
+// Two concurrent sandboxed commands cannot read each other's files.
 func TestConfinedFromEachOther(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	file := filepath.Join(t.TempDir(), "pids")
@@ -143,7 +143,7 @@ func TestConfinedFromEachOther(t *testing.T) {
 	}
 }
 
-// What builds, backups and scripts do goes on working.
+// The usual tools of builds, backups and scripts work in the sandbox.
 func TestConfinedTools(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("served")) }))
@@ -170,7 +170,7 @@ func TestConfinedTools(t *testing.T) {
 	}
 }
 
-// What the operator allows works, and no more than that.
+// A sandboxed command gets the access that AllowRead and AllowWrite grant, and no more.
 func TestAllowedPaths(t *testing.T) {
 	read, write := t.TempDir(), t.TempDir()
 	t.Setenv("HOME", filepath.Join(write, "home"))
@@ -186,13 +186,13 @@ func TestAllowedPaths(t *testing.T) {
 	if data, err := os.ReadFile(filepath.Join(write, "file")); err != nil || string(data) != "kept\n" {
 		t.Errorf("%q, %v", data, err)
 	}
-	// A program that the worker allows needs no path.
+	// The program itself need not be in an allowed path.
 	if got, err := runPayload(t, t.Context(), newRunnerOrSkip(t, Config{Confine: true}), payload{Argv: []string{filepath.Join(read, "tool")}}); err != nil || got.Stdout != "ran\n" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
-// A directory that its owner may not write is removed nevertheless.
+// removeTree removes read-only directories too.
 func TestReadOnlyLeftovers(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "own")
 	if err := os.MkdirAll(filepath.Join(dir, "a", "b"), 0o700); err != nil {
@@ -229,7 +229,8 @@ func TestBadConfinement(t *testing.T) {
 	}
 }
 
-// A program's path that leads elsewhere while the rules are made opens nothing to the program.
+// If a program's path is a link to another file while the Landlock rules are built, the command
+// gets no access to that file.
 func TestReplacedProgramGrantsNoAccess(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	secret := filepath.Join(t.TempDir(), "token")

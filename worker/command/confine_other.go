@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Other systems have nothing that programs could be confined with: Config.check refuses to try.
+// canConfine is false because sandboxing needs Linux. Config.checkConfinement rejects the options
+// that depend on it, so the declarations in this file are only placeholders.
 const canConfine = false
 
 type sandbox struct{ namespaceErr error }

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// deniedSyscalls administer the machine, look into other processes, or reach parts of the kernel
-// that programs in tasks have no use for. A call that an architecture lacks is left out there.
+// deniedSyscalls are the system calls that administer the machine, inspect other processes, or
+// reach parts of the kernel that commands have no use for. Calls that an architecture lacks are
+// omitted from its filter.
 var deniedSyscalls = []string{
 	"mount", "umount", "umount2", "pivot_root", "chroot", "open_tree", "open_tree_attr", "move_mount", "mount_setattr",
 	"fsopen", "fsconfig", "fsmount", "fspick", "swapon", "swapoff", "quotactl", "quotactl_fd", "open_by_handle_at",
@@ -24,7 +25,8 @@ var deniedSyscalls = []string{
 	"acct", "syslog", "vhangup", "iopl", "ioperm", "modify_ldt", "sethostname", "setdomainname",
 }
 
-// buildSeccompFilter returns the program by which the kernel decides on every call.
+// buildSeccompFilter returns the BPF program that allows or denies each system call of a sandboxed
+// command.
 func buildSeccompFilter() ([]unix.SockFilter, error) {
 	machine, err := arch.GetInfo("")
 	if err != nil {
@@ -43,27 +45,30 @@ func buildSeccompFilter() ([]unix.SockFilter, error) {
 	above := func(argument uint32, value uint64) seccomp.Condition {
 		return seccomp.Condition{Argument: argument, Operation: seccomp.GreaterThan, Value: value}
 	}
-	const ioprioGroup = 2 // as after unix.PRIO_PGRP, the next kind of target is all processes of a user
+	const ioprioGroup = 2 // IOPRIO_WHO_PGRP; as with unix.PRIO_PGRP, the next value targets all processes of a user
 	policy := seccomp.Policy{DefaultAction: seccomp.ActionAllow, Syscalls: []seccomp.SyscallGroup{
 		{
 			Names: known, Action: failWith(unix.EPERM),
 			NamesWithCondtions: []seccomp.NameWithConditions{
 				when("clone", seccomp.Condition{Operation: seccomp.BitsSet, Value: unix.CLONE_NEWUSER}),
-				// These change a process by its id, which Landlock does not cover. The id 0 is the caller.
+				// These calls modify another process by its id, which Landlock does not restrict.
+				// The id 0 means the caller.
 				when("prlimit64", nonzero(0), nonzero(2)),
 				when("sched_setscheduler", nonzero(0)), when("sched_setparam", nonzero(0)), when("sched_setattr", nonzero(0)),
 				when("setpriority", nonzero(1)), when("setpriority", above(0, unix.PRIO_PGRP)),
 				when("ioprio_set", nonzero(1)), when("ioprio_set", above(0, ioprioGroup)),
 			},
 		},
-		// Its flags are where a filter does not see them. C libraries then take clone.
+		// A filter cannot inspect the flags of clone3. After ENOSYS, C libraries fall back to
+		// clone.
 		{Names: []string{"clone3"}, Action: failWith(unix.ENOSYS)},
 	}}
 	rules, err := policy.Assemble()
 	if err != nil {
 		return nil, fmt.Errorf("filter calls: %w", err)
 	}
-	// Another architecture's calls have other numbers, and the policy would let them all pass.
+	// Deny the system calls of other architectures first. They have different numbers, so the
+	// policy would allow all of them.
 	raw, err := bpf.Assemble(append([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 4, Size: 4},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(machine.ID), SkipTrue: 1},
@@ -79,5 +84,5 @@ func buildSeccompFilter() ([]unix.SockFilter, error) {
 	return filter, nil
 }
 
-// failWith makes a call fail with an error.
+// failWith returns the seccomp action that makes a system call fail with errno.
 func failWith(errno unix.Errno) seccomp.Action { return seccomp.ActionErrno | seccomp.Action(errno) }

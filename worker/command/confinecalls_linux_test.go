@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syscallProbes are tried by a program: each does no more than to itself, or fails for its arguments.
+// syscallProbes make system calls that the sandbox denies. Each is harmless: it affects only its
+// own process, or fails because of its arguments.
 var syscallProbes = map[string]func() error{
 	"trace a process": func() error {
 		child := exec.Command("sleep", "1000")
@@ -53,7 +54,7 @@ var syscallProbes = map[string]func() error{
 		return err
 	},
 	"make a BPF map": func() error {
-		attr := struct{ kind, key, value, entries uint32 }{2, 4, 4, 1} // an array of one number
+		attr := struct{ kind, key, value, entries uint32 }{2, 4, 4, 1} // an array with one element
 		fd, _, errno := unix.Syscall(unix.SYS_BPF, 0, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr))
 		if errno != 0 {
 			return errno
@@ -61,14 +62,15 @@ var syscallProbes = map[string]func() error{
 		return unix.Close(int(fd))
 	},
 	"load a module": func() error {
-		if err := unix.FinitModule(-1, "", 0); !errors.Is(err, unix.EBADF) { // it got as far as to the missing file
+		if err := unix.FinitModule(-1, "", 0); !errors.Is(err, unix.EBADF) { // EBADF shows that the call was allowed
 			return err
 		}
 		return nil
 	},
 }
 
-// Each call is refused to a confined program; where it works at all, it works without.
+// Each probe fails in a sandboxed command, and succeeds without the sandbox if the machine allows
+// it at all.
 func TestConfinedCalls(t *testing.T) {
 	if name := os.Getenv("COMMAND_TEST_CALL"); name != "" {
 		if err := syscallProbes[name](); err != nil {
@@ -91,7 +93,7 @@ func TestConfinedCalls(t *testing.T) {
 	}
 }
 
-// The filter decides by the call, its arguments and the architecture whose numbers it has.
+// The filter decides by the system call, its arguments and its architecture.
 func TestSeccompFilter(t *testing.T) {
 	filter, err := buildSeccompFilter()
 	if err != nil {
@@ -130,7 +132,9 @@ func TestSeccompFilter(t *testing.T) {
 		"another architecture":    {unix.SYS_READ, 1, 0, uint32(failWith(unix.ENOSYS))},
 		"its number of a mount":   {21, 1, 0, uint32(failWith(unix.ENOSYS))},
 	} {
-		call := make([]byte, 64) // number, architecture, instruction, six arguments of two words each, the low one first
+		// struct seccomp_data: number, architecture, instruction pointer, and six arguments of two
+		// words each, low word first
+		call := make([]byte, 64)
 		binary.BigEndian.PutUint32(call, tt.call)
 		binary.BigEndian.PutUint32(call[4:], uint32(machine.ID)^tt.arch)
 		binary.BigEndian.PutUint32(call[16:], tt.argument)

@@ -6,18 +6,19 @@ import (
 	"strings"
 )
 
-// allowedDevices may be read and written by every confined program.
+// allowedDevices may be read and written by every sandboxed command.
 var allowedDevices = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"}
 
-// systemDirectories hold programs, their libraries, and what the kernel tells of itself. What it
-// tells of another process's memory and environment is not for confined programs.
+// systemDirectories hold programs, their libraries, and information about the kernel. Although
+// /proc is included, sandboxed commands cannot read the memory or environment of other processes.
 var systemDirectories = []string{
 	"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store",
 	"/proc", "/sys/devices/system", "/sys/fs/cgroup", "/sys/kernel/mm/transparent_hugepage",
 }
 
-// systemConfigFiles are what programs of all kinds read in /etc, and no secrets: names of users and
-// hosts, certificates, libraries, times, fonts, the defaults of interpreters.
+// systemConfigFiles are the entries of /etc that many programs read and that hold no secrets: names
+// of users and hosts, certificates, and the settings of libraries, time zones, fonts and
+// interpreters.
 var systemConfigFiles = strings.Fields(`
 	passwd group nsswitch.conf hosts host.conf hostname resolv.conf gai.conf services protocols rpc
 	ssl/certs ssl/cert.pem ssl/openssl.cnf ca-certificates crypto-policies
@@ -28,8 +29,9 @@ var systemConfigFiles = strings.Fields(`
 	gitconfig wgetrc magic magic.mime mime.types xattr.conf fonts perl python* java* ImageMagick*
 `)
 
-// systemPaths returns what every confined program may read and execute. Later it may be replaced,
-// or come to be: it counts by its name.
+// systemPaths returns the paths that every sandboxed command may read and execute. The rules are
+// created from these names for each command, so they also cover files that are replaced or created
+// later.
 func systemPaths() []string {
 	var paths []string
 	for _, dir := range systemDirectories {
@@ -43,7 +45,7 @@ func systemPaths() []string {
 			paths = append(paths, path)
 			continue
 		}
-		found, _ := filepath.Glob(path) // the patterns are good
+		found, _ := filepath.Glob(path) // the patterns are valid
 		paths = append(paths, found...)
 	}
 	return paths

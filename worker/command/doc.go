@@ -12,14 +12,15 @@
 // The result holds as much of the end of standard output and standard error as fits. stdout_dropped
 // and stderr_dropped count the earlier bytes. If the output is not UTF-8, stdout_bytes and
 // stderr_bytes hold the exact bytes in base64. While the command runs, its output is streamed as by
-// worker.Output, which slows the command down if its task asks for complete output.
+// worker.Output, which slows the command down if its task requires complete output.
 //
 // # Files
 //
-// With "files": [{"name": "in/a.txt", "mode": 420, "blob": "REFERENCE"}] or "return": ["a.pdf"], the
-// command runs in a temporary directory. The blobs are attachments of the task. After a success, the
-// returned files are attachments too, and the result lists them in "files". A returned directory
-// brings its contents. "discarded" has the count and the first names of other new or changed files.
+// With "files": [{"name": "in/a.txt", "mode": 420, "blob": "REFERENCE"}] or "return": ["a.pdf"],
+// the command runs in a temporary directory. The blobs are attachments of the task. After a
+// success, the returned files become attachments too, and the result lists them in "files".
+// Returning a directory also returns its new and changed contents. "discarded" has the count and
+// the first names of the other new or changed files.
 //
 // # Arguments and environment
 //
@@ -45,8 +46,9 @@
 // Each command has its own process group. When the attempt times out or becomes invalid, the group
 // receives SIGTERM, and SIGKILL after a grace period. When the worker self-fences, the group
 // receives SIGKILL immediately. When the command exits, the rest of its group is killed. On Linux,
-// so are descendants that have left the group, which are found by their TASKRAFT_RUN. A task of
-// taskraft run waits for its group instead, within its timeout.
+// so are descendants that have left the group, which are found by their TASKRAFT_RUN. For a task
+// submitted by `taskraft run`, the worker instead waits for the rest of the group, within the
+// task's timeout.
 //
 // On Linux, [New] starts a guard process that does the same cleanup however the worker exits. The
 // guard is the worker's own executable. This package's init function takes over in that process,
@@ -60,8 +62,8 @@
 // # Sandboxing and resource limits
 //
 // Commands have the worker's privileges, unless you sandbox them with Config.Confine, RunAs or
-// ControlGroup (Linux only). [Limits] cap the memory, CPU time, open files and file size of a command
-// and of each of its children.
+// ControlGroup (Linux only). [Limits] cap the memory, CPU time, open files and file size of a
+// command and of each of its children.
 //
 // A command with a sandbox, another user or limits starts as a stub, which sets them up and then
 // executes the command. Like the guard, the stub is the worker's own executable, and takes over in
@@ -69,37 +71,37 @@
 //
 // # Source files
 //
-//	command.go      configuration, from a task to a result
-//	payload.go      what a task asks for, checked
-//	allow.go        which programs may run
-//	environment.go  which variables they get
-//	supervise.go    one process group from start to end
-//	leftovers.go    the processes that outlive its leader
-//	pipes.go        reading its output to the end
-//	launch.go       the thread that starts programs
-//	stub_linux.go   starting a program through package internal/stub
-//	batch.go        arguments of batch files on Windows
-//	place.go        the directory and the control group of one program
-//	files.go        the files that travel with a task
-//	files_return.go those that come back
-//	files_discarded.go those that do not
-//	filecache.go    those that many tasks share
-//	abandoned.go    removing them after a crash
-//	confine.go      what is configured of what programs may do, and a first try
-//	confine_linux.go which files they get at, and which rights of root
-//	confinecalls_linux.go which calls they may make
-//	confinepaths_linux.go what every program needs of the system
-//	runas_linux.go  the user that they run as
-//	group_linux.go  control groups
-//	oom.go          whether the kernel killed a program for memory
-//	steps.go        what a program asks about the steps of its task
-//	starterror.go   what an error of a start means for the task
-//	stop.go         whether a program was stopped together with the worker
-//	output.go       the end of what it printed, and the result
-//	limits.go       what a program may use; limits_linux.go has the rlimits
-//	children.go     all programs of this process, and what they leave behind
-//	guard_linux.go  the process that ends them when the worker's has ended
-//	marked_linux.go processes by the mark in their environment
-//	adopted_linux.go orphans that the first process of a container reaps
-//	proc_linux.go   what only Linux can do
+//	command.go                 the configuration, and the path from a task to its result
+//	payload.go                 parsing and checking a payload
+//	allow.go                   the allowlist of programs
+//	environment.go             the variables that commands inherit
+//	supervise.go               running and stopping one process group
+//	leftovers.go               processes that outlive their command
+//	pipes.go                   reading a command's output
+//	output.go                  the tail of the output, and the JSON result
+//	launch.go                  the thread that starts commands
+//	stub_linux.go              starting a command through package internal/stub
+//	batchfile.go               quoting the arguments of batch files on Windows
+//	workspace.go               the directory and the cgroup of one command
+//	files.go                   writing a task's files
+//	files_return.go            returning files
+//	files_discarded.go         listing the files that are not returned
+//	files_cache.go             caching the files that many tasks share
+//	files_abandoned.go         removing files after a crash
+//	confine.go                 configuring isolation, and probing the host for it
+//	confine_linux.go           Landlock rules, namespaces and capabilities
+//	confine_syscalls_linux.go  the seccomp filter
+//	confine_paths_linux.go     the system paths that every sandboxed command may read
+//	runas_linux.go             the user that commands run as
+//	cgroup_linux.go            cgroups
+//	limits.go                  resource limits; limits_linux.go converts them to rlimits
+//	oom.go                     detecting OOM kills
+//	steps.go                   the socket through which a command records steps
+//	starterror.go              what a failure to start means for the task
+//	stop.go                    detecting that a command was stopped with the worker
+//	registry.go                all running commands, and the scan for leftover processes
+//	guard_linux.go             the process that cleans up after the worker exits
+//	runid_linux.go             finding processes by the run id in their environment
+//	orphans_linux.go           reaping orphans as PID 1
+//	proc_linux.go              waiting for processes on Linux
 package command

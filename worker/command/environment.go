@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/command/cmdpayload"
 )
 
-// selectEnv returns the variables of this process that names stand for, each a NAME or
-// a PREFIX*. It calls missing for those that stand for none.
+// selectEnv returns the entries of this process's environment that match names, each of which is a
+// NAME or a PREFIX*. It calls missing, unless that is nil, for each name without a match.
 func selectEnv(names []string, missing func(name string)) []string {
 	var env []string
 	for _, name := range names {
@@ -29,13 +29,13 @@ func selectEnv(names []string, missing func(name string)) []string {
 	return slices.Clip(env)
 }
 
-// isWorkerVariable reports whether a variable is about the worker itself, and would tell a
-// program something wrong or secret about its own task.
+// isWorkerVariable reports whether a variable describes the worker itself. Passing it on could
+// reveal a secret, or mislead a command about its own task.
 func isWorkerVariable(name string) bool {
 	return name == "" || strings.HasPrefix(name, "TASKRAFT_") || name == "TRACEPARENT" || name == "TRACESTATE"
 }
 
-// checkRequiredEnv returns an error if a command's environment has no value for a variable that its task requires.
+// checkRequiredEnv returns an error if env has no value for a variable that the task requires.
 func checkRequiredEnv(p *payload, env []string) error {
 	for name := range strings.FieldsSeq(p.Env[cmdpayload.RequiredEnvVariable]) {
 		hasValue := func(variable string) bool {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A program gets those of the worker's variables that are named, and no secrets.
+// A command inherits the variables that PassEnv names, but no secrets.
 func TestPassEnv(t *testing.T) {
 	for name, value := range map[string]string{
 		"TASKRAFT_TOKEN": "secret", "DB_URL": "postgres://db", "DB_USER": "me", "OTHER": "mine", "EMPTY": "", "TRACEPARENT": "outer",

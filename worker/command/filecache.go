@@ -15,14 +15,16 @@ const (
 	cacheTTL      = 5 * time.Minute
 )
 
-// fileCache keeps the files that many tasks share in memory. While it is full, it takes no more.
+// fileCache caches in memory the files that many tasks share. Entries expire after cacheTTL, and a
+// full cache accepts no new ones.
 type fileCache struct {
 	mu    sync.Mutex
 	files map[[sha256.Size]byte][]byte
 	bytes int
 }
 
-// fetch returns the content of a file, which the caller must not change.
+// fetch returns the content of a file from the cache, or downloads it. The caller must not modify
+// the result.
 func (c *fileCache) fetch(ctx context.Context, f cmdpayload.File, download func(context.Context, string) ([]byte, error)) ([]byte, error) {
 	key := sha256.Sum256([]byte(f.Blob + " " + f.Cache))
 	c.mu.Lock()

@@ -19,11 +19,13 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// workDirName is the working directory of a command with files, within its place. It is not the place itself, which can
-// be HOME: programs run code from their files in there.
+// workDirName names the working directory of a command with files, inside its workspace. The
+// workspace's own directory is not used for that, because it can be HOME, and programs load code
+// from files in HOME.
 const workDirName = "work"
 
-// stageFiles creates the working directory with a task's files. No other user can enter the place yet.
+// stageFiles creates the working directory and writes the task's files into it. No other user can
+// enter the workspace yet.
 func (r *runner) stageFiles(ctx context.Context, p *payload, ws *workspace) (err error) {
 	dir := filepath.Join(ws.dir, workDirName)
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -32,7 +34,8 @@ func (r *runner) stageFiles(ctx context.Context, p *payload, ws *workspace) (err
 	if ws.work, err = os.OpenRoot(dir); err != nil {
 		return err
 	}
-	// With one time for all, no index is older than its data. It is in the past, so that any write changes it.
+	// Give all files the same modification time, so that no index file looks older than its data.
+	// The time is in the past, so that any write changes it.
 	ws.stagedModTime = time.Now().Add(-time.Second).Truncate(2 * time.Second)
 	for _, f := range p.Files {
 		data, err := r.cache.fetch(ctx, f, worker.Attachment)
@@ -45,7 +48,7 @@ func (r *runner) stageFiles(ctx context.Context, p *payload, ws *workspace) (err
 		if err := writeFile(ws.work, f, data); err != nil {
 			return err
 		}
-		_ = ws.work.Chtimes(f.Name, time.Time{}, ws.stagedModTime) // not every file system can
+		_ = ws.work.Chtimes(f.Name, time.Time{}, ws.stagedModTime) // not every file system supports this
 	}
 	for _, name := range p.Return {
 		if err := ws.work.MkdirAll(path.Dir(name), 0o777); err != nil {
@@ -59,7 +62,7 @@ func writeFile(root *os.Root, f cmdpayload.File, data []byte) error {
 	if err := root.MkdirAll(path.Dir(f.Name), 0o777); err != nil {
 		return err
 	}
-	if f.Mode&0o111 != 0 { // a child that is forked meanwhile would keep it open, and running it would fail with ETXTBSY
+	if f.Mode&0o111 != 0 { // a concurrently forked child would inherit the descriptor, and executing the file would fail with ETXTBSY
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
@@ -71,7 +74,8 @@ func writeFile(root *os.Root, f cmdpayload.File, data []byte) error {
 	return errors.Join(err, file.Close())
 }
 
-// checkFiles keeps a task's files from getting around the list of allowed commands.
+// checkFiles prevents a task from bypassing the allowlist with its files. Environment variables
+// could make an allowed program load those files as code.
 func (r *runner) checkFiles(p *payload) error {
 	if len(p.Files) == 0 || r.allow.allowsAnyCode() {
 		return nil

@@ -10,14 +10,14 @@ import (
 	"github.com/taskraft/taskraft/internal/command/commandresult"
 )
 
-// maxDiscardedNames is how many discarded files a result names.
+// maxDiscardedNames limits how many discarded files a result lists by name.
 const maxDiscardedNames = 10
 
 // listDiscarded finds the files that a command has created or changed in its working directory, and that are not returned.
 // A directory that cannot be read counts as one file.
 func listDiscarded(p *payload, ws workspace, returned []commandresult.File) *commandresult.Discarded {
 	discarded := new(commandresult.Discarded)
-	_ = fs.WalkDir(ws.work.FS(), ".", func(name string, entry fs.DirEntry, err error) error { // it returns no error
+	_ = fs.WalkDir(ws.work.FS(), ".", func(name string, entry fs.DirEntry, err error) error { // the callback returns no error
 		isReturned := slices.ContainsFunc(returned, func(f commandresult.File) bool { return f.Name == name })
 		if err == nil && (entry.IsDir() || isReturned || isUnchanged(p, ws, name)) {
 			return nil
@@ -44,7 +44,7 @@ func isUnchanged(p *payload, ws workspace, name string) bool {
 		return false
 	case sent.Blob == "":
 		return true
-	case sent.Cache != "" && info.ModTime().Equal(ws.stagedModTime): // hashing a base file for each task would undo its cache
+	case sent.Cache != "" && info.ModTime().Equal(ws.stagedModTime): // hashing a cached file for each task would defeat the cache
 		return true
 	}
 	data, _, err := cmdpayload.ReadFile(ws.work.OpenFile, name)

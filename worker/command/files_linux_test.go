@@ -98,7 +98,7 @@ func TestAbandonedDirectories(t *testing.T) {
 		if left, _ := os.ReadDir(os.TempDir()); len(left) != want {
 			t.Errorf("got %v, want %d entries", left, want)
 		}
-		ws.lock.Close() // as a crash does
+		ws.lock.Close() // simulates a crash
 	}
 }
 

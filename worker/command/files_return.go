@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// maxFailureFileBytes limits the files of a failed command. Only a success can have attachments, so they travel in its result.
+// maxFailureFileBytes limits the returned files of a failed command. Only a success can have
+// attachments, so these files are embedded in the result.
 const maxFailureFileBytes = 8 << 20
 
 // finishWithFiles returns the result of a command with a private directory. Every file that the command has created or
@@ -37,7 +38,7 @@ func (r *runner) finishWithFiles(ctx context.Context, p *payload, ws workspace, 
 	}
 	final := worker.IsLastAttempt(ctx) || worker.IsPermanent(failure)
 	if final && ctx.Err() == nil && p.Env[cmdpayload.ReturnVariable] != "" {
-		for _, maxBytes := range []int{maxFailureFileBytes, r.maxOutputBytes} { // a short log needs no room for large values
+		for _, maxBytes := range []int{maxFailureFileBytes, r.maxOutputBytes} { // the smaller limit still fits a short log, and needs no blob storage
 			res := encode(r.embedFiles(ws.work, names, maxBytes))
 			if worker.ReserveResult(ctx, res) {
 				return res, failure
@@ -47,8 +48,8 @@ func (r *runner) finishWithFiles(ctx context.Context, p *payload, ws workspace, 
 	return encode(nil), failure
 }
 
-// listReturned returns the names that a task asks for, and the new and changed contents of those that are directories.
-// After an error it returns those that it has found.
+// listReturned returns the names that the task asks to return. For each directory among them, it
+// adds the new and changed contents. After an error it also returns the names found so far.
 func listReturned(p *payload, ws workspace) (names []string, failure error) {
 	visit := func(name string, entry fs.DirEntry, err error) error {
 		switch {
@@ -74,7 +75,7 @@ func listReturned(p *payload, ws workspace) (names []string, failure error) {
 	return names, failure
 }
 
-// attachFiles uploads all files of a command that has succeeded.
+// attachFiles uploads the returned files of a successful command as attachments.
 func (r *runner) attachFiles(ctx context.Context, work *os.Root, names []string) (files []commandresult.File, _ error) {
 	for _, name := range names {
 		f, err := r.readReturned(work, name)
@@ -90,7 +91,8 @@ func (r *runner) attachFiles(ctx context.Context, work *os.Root, names []string)
 	return files, nil
 }
 
-// embedFiles returns those files of a failed command that exist, and fit into so many bytes.
+// embedFiles reads those returned files of a failed command that exist and together fit into
+// remaining bytes.
 func (r *runner) embedFiles(work *os.Root, names []string, remaining int) (files []commandresult.File) {
 	for _, name := range names {
 		if f, err := r.readReturned(work, name); err == nil && len(f.Data) <= remaining {
@@ -101,7 +103,8 @@ func (r *runner) embedFiles(work *os.Root, names []string, remaining int) (files
 	return files
 }
 
-// readReturned reads only a file of the command itself, because the worker may have access to more.
+// readReturned reads a returned file. It accepts only a regular file that belongs to the command,
+// because a link could expose a file that only the worker may read.
 func (r *runner) readReturned(work *os.Root, name string) (f commandresult.File, _ error) {
 	named, err := work.Lstat(name)
 	switch {
@@ -131,7 +134,7 @@ func (r *runner) readReturned(work *os.Root, name string) (f commandresult.File,
 func describeFile(name string, info fs.FileInfo, data []byte) commandresult.File {
 	f := commandresult.File{Name: name, Mode: info.Mode().Perm(), Data: data}
 	modified := info.ModTime().UTC()
-	if _, err := modified.MarshalJSON(); err == nil { // JSON has only years of four digits
+	if _, err := modified.MarshalJSON(); err == nil { // JSON supports only four-digit years
 		f.Modified = modified
 	}
 	return f

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// belongsTo reports whether a file has the owner of a directory, and no other name.
+// belongsTo reports whether file has the same owner as dir, and no other hard link.
 func belongsTo(file, dir fs.FileInfo) bool {
 	stat := file.Sys().(*syscall.Stat_t)
 	return stat.Nlink == 1 && stat.Uid == dir.Sys().(*syscall.Stat_t).Uid
@@ -18,7 +18,8 @@ func belongsTo(file, dir fs.FileInfo) bool {
 
 func tryLock(f *os.File) bool { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil }
 
-// breakLock removes a lock file of this user unless a process holds it, and reports whether it has.
+// breakLock removes a lock file if it belongs to this user and no process holds the lock. It
+// reports whether it removed the file.
 func breakLock(name string, info fs.FileInfo) bool {
 	if int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
 		return false

@@ -13,9 +13,10 @@ const visibleDevicesVar = "CUDA_VISIBLE_DEVICES"
 // maxNumberedGPUs is the most GPUs of one worker that the masters assign by number.
 const maxNumberedGPUs = 64
 
-// gpuVariables returns the environment variables that tell a command its GPUs. GPU i is the i-th of the worker's devices. A
-// list that is too short stays whole, because such a worker counts shares of its devices. Without a list, GPU i is device i,
-// unless the task names its devices itself.
+// gpuVariables returns the environment variables that tell a command its GPUs. GPU i is devices[i].
+// If devices is too short for that, the command gets all of them, because such a worker counts
+// fractions of its devices. If devices is nil, GPU i is device i. In those two cases, a task that
+// sets CUDA_VISIBLE_DEVICES itself keeps its value.
 func gpuVariables(gpus []int, devices []string, taskEnv map[string]string) []string {
 	if len(gpus) == 0 {
 		return nil
@@ -40,7 +41,8 @@ func gpuVariables(gpus []int, devices []string, taskEnv map[string]string) []str
 	return append(env, visibleDevicesVar+"="+strings.Join(selected, ","))
 }
 
-// listedDevices returns the entries of the worker's CUDA_VISIBLE_DEVICES; nil: it is not set.
+// listedDevices returns the entries of the worker's CUDA_VISIBLE_DEVICES, or nil if that is not
+// set.
 func listedDevices() []string {
 	list, set := os.LookupEnv(visibleDevicesVar)
 	if !set {
@@ -49,7 +51,8 @@ func listedDevices() []string {
 	return append([]string{}, strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })...)
 }
 
-// describeDeviceSharing explains why so many GPUs do not each have their own device, or returns "".
+// describeDeviceSharing explains why a worker with this many GPUs cannot give each its own device.
+// It returns "" if it can.
 func describeDeviceSharing(gpus int, devices []string) string {
 	switch {
 	case gpus <= 0 || devices == nil && gpus <= maxNumberedGPUs:
@@ -67,7 +70,8 @@ func describeDeviceSharing(gpus int, devices []string) string {
 	return ""
 }
 
-// warnAboutGPUSharing logs, once, that tasks can share a device if the worker has so many GPUs.
+// warnAboutGPUSharing logs a warning, at most once, if tasks can share a device on a worker with
+// this many GPUs.
 func (r *runner) warnAboutGPUSharing(gpus int) {
 	if reason := describeDeviceSharing(gpus, r.devices); reason != "" && !r.warnedAboutGPUSharing.Swap(true) {
 		r.log.Warn("concurrent tasks can get the same GPU device", "reason", reason)

@@ -12,15 +12,18 @@ import (
 	"time"
 )
 
-// workerCgroupName is the name of the group that the worker moves to if it has to.
+// workerCgroupName names the cgroup that the worker moves itself into if necessary. See
+// enableController.
 const workerCgroupName = "taskraft-worker"
 
-// cgroupParent are the control groups of programs: version 2, below the one that this process was
-// started in. Each is named by its program's mark. Nil: there are none.
+// cgroupParent is the version 2 cgroup in which this process was started. The cgroups of commands
+// are created below it, and are named after their run ids. A nil *cgroupParent means that commands
+// have no cgroups.
 type cgroupParent struct{ dir string }
 
-// openCgroupParent has the kernel count in the groups what limits are for. If there are none yet (nil), it
-// finds out whether this process may make some.
+// openCgroupParent enables the controllers that l needs for the cgroups of commands. If g is nil,
+// it first finds the parent cgroup and checks that this process may create cgroups there. If only a
+// controller fails, it returns both the parent and an error.
 func openCgroupParent(l Limits, g *cgroupParent) (*cgroupParent, error) {
 	if g == nil {
 		var err error
@@ -45,7 +48,7 @@ func openCgroupParent(l Limits, g *cgroupParent) (*cgroupParent, error) {
 	return g, nil
 }
 
-// probe makes a group and removes it.
+// probe checks that a cgroup can be created and supports cgroup.kill.
 func (g *cgroupParent) probe() error {
 	f, err := g.create(registry.runIDPrefix+"try", Limits{})
 	if err != nil {
@@ -55,7 +58,8 @@ func (g *cgroupParent) probe() error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-// findCgroupParent returns where the groups of a worker's programs are, to the worker and to its guard.
+// findCgroupParent locates the parent of the commands' cgroups. Both the worker and its guard use
+// it.
 func findCgroupParent() (*cgroupParent, error) {
 	dir, err := ownCgroupDir("")
 	if err != nil {
@@ -64,8 +68,8 @@ func findCgroupParent() (*cgroupParent, error) {
 	return &cgroupParent{strings.TrimSuffix(dir, "/"+workerCgroupName)}, nil
 }
 
-// ownCgroupDir returns the directory of this process's control group: that of version 1 that counts
-// something, or that of version 2 ("").
+// ownCgroupDir returns the directory of this process's version 1 cgroup for a controller or, if
+// controller is "", of its version 2 cgroup.
 func ownCgroupDir(controller string) (string, error) {
 	own, err1 := os.ReadFile("/proc/self/cgroup")
 	mounts, err2 := os.ReadFile("/proc/self/mountinfo")
@@ -75,23 +79,24 @@ func ownCgroupDir(controller string) (string, error) {
 	return parseCgroupDir(string(own), string(mounts), controller)
 }
 
-// parseCgroupDir returns the directory of a process's control group, from what the kernel says of
-// the process in cgroup and mountinfo.
+// parseCgroupDir implements ownCgroupDir. own and mounts are the contents of the process's cgroup
+// and mountinfo files in /proc.
 func parseCgroupDir(own, mounts, controller string) (string, error) {
 	kind := "cgroup2 "
 	if controller != "" {
 		kind = "cgroup "
 	}
 	for line := range strings.Lines(own) {
-		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // a number, what it counts, the path
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // hierarchy id, controllers, path
 		if len(fields) < 3 || !slices.Contains(strings.Split(fields[1], ","), controller) {
 			continue
 		}
 		path := fields[2]
 		for mount := range strings.Lines(mounts) {
 			before, after, _ := strings.Cut(mount, " - ")
-			fields := strings.Fields(before)                        // id, parent, device, root, where it is mounted …
-			options := strings.Split(strings.TrimSpace(after), ",") // version 1 has one mount for each thing that it counts
+			fields := strings.Fields(before) // id, parent, device, root, mount point …
+			// version 1 has a separate mount for each controller
+			options := strings.Split(strings.TrimSpace(after), ",")
 			if !strings.HasPrefix(after, kind) || len(fields) < 5 || controller != "" && !slices.Contains(options, controller) {
 				continue
 			}
@@ -103,8 +108,9 @@ func parseCgroupDir(own, mounts, controller string) (string, error) {
 	return "", errors.New("it is not mounted")
 }
 
-// enableController makes the kernel count something in the groups. It does so only where no process is in the
-// group above them: this one then moves into a group beside them.
+// enableController enables a controller for the cgroups of commands. The kernel allows that only if
+// the parent cgroup contains no process, so the worker moves itself into a sibling cgroup if
+// necessary.
 func (g *cgroupParent) enableController(controller string) error {
 	known, err := os.ReadFile(filepath.Join(g.dir, "cgroup.controllers"))
 	if err != nil {
@@ -130,19 +136,19 @@ func (g *cgroupParent) enableController(controller string) error {
 	return enable()
 }
 
-// startInCgroup makes a program start in a group.
+// startInCgroup sets attr so that the process starts in the cgroup whose directory is group.
 func startInCgroup(attr *syscall.SysProcAttr, group *os.File) {
 	attr.UseCgroupFD, attr.CgroupFD = true, int(group.Fd())
 }
 
-// moveToCgroup moves a process into a group.
+// moveToCgroup moves a process into the cgroup whose directory is group.
 func moveToCgroup(group string, pid int) error {
 	return os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0)
 }
 
 func (g *cgroupParent) path(runID string) string { return filepath.Join(g.dir, "taskraft-"+runID) }
 
-// create makes the group of a program, and returns its directory.
+// create creates the cgroup of a command with the limits l, and returns its open directory.
 func (g *cgroupParent) create(runID string, l Limits) (*os.File, error) {
 	path := g.path(runID)
 	if err := os.Mkdir(path, 0o755); err != nil {
@@ -151,13 +157,13 @@ func (g *cgroupParent) create(runID string, l Limits) (*os.File, error) {
 	for _, limit := range []struct {
 		file string
 		most int64
-	}{{"memory.max", l.Memory}, {"memory.oom.group", min(l.Memory, 1)}, {"pids.max", int64(l.Processes)}} { // all of them end, or none
+	}{{"memory.max", l.Memory}, {"memory.oom.group", min(l.Memory, 1)}, {"pids.max", int64(l.Processes)}} { // memory.oom.group makes the OOM killer kill all processes together
 		if limit.most == 0 {
 			continue
 		}
 		err := os.WriteFile(filepath.Join(path, limit.file), strconv.AppendInt(nil, limit.most, 10), 0)
 		if errors.Is(err, os.ErrNotExist) && limit.file != "pids.max" {
-			continue // each process has its limit nevertheless; openCgroupParent has said so
+			continue // the rlimit still applies to each process, and the worker has warned at startup
 		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("set cgroup limits: %w", err), os.Remove(path))
@@ -170,15 +176,17 @@ func (g *cgroupParent) create(runID string, l Limits) (*os.File, error) {
 	return f, nil
 }
 
-// kill kills all that is in the group of a program, if it has one.
+// kill kills all processes in the cgroup of a command, if it has one. g may be nil.
 func (g *cgroupParent) kill(runID string) {
 	if g != nil {
-		_ = os.WriteFile(filepath.Join(g.path(runID), "cgroup.kill"), []byte("1"), 0) // no group: nothing to kill
+		// without a cgroup there is nothing to kill
+		_ = os.WriteFile(filepath.Join(g.path(runID), "cgroup.kill"), []byte("1"), 0)
 	}
 }
 
-// remove kills what is left in a group and removes it, or tries again after a pause that doubles, since
-// processes take a moment to die. What hangs in the kernel for long is left to the guard.
+// remove kills the remaining processes of a command's cgroup and removes the cgroup. Processes take
+// a moment to exit, so it retries after delay, which doubles each time. After about a minute it
+// leaves the cgroup to the guard.
 func (g *cgroupParent) remove(runID string, delay time.Duration) {
 	g.kill(runID)
 	if err := os.Remove(g.path(runID)); errors.Is(err, syscall.EBUSY) && delay < time.Minute {
@@ -186,12 +194,13 @@ func (g *cgroupParent) remove(runID string, delay time.Duration) {
 	}
 }
 
-// removeAll kills and removes the groups whose marks begin with prefix, and returns how many are left.
+// removeAll kills and removes the cgroups whose run ids start with prefix, and returns how many
+// could not be removed yet. g may be nil.
 func (g *cgroupParent) removeAll(prefix string) (remaining int) {
 	if g == nil {
 		return 0
 	}
-	entries, _ := os.ReadDir(g.dir) // what was read until an error is of use
+	entries, _ := os.ReadDir(g.dir) // a partial listing is still useful
 	for _, e := range entries {
 		runID, ok := strings.CutPrefix(e.Name(), "taskraft-")
 		if !ok || !strings.HasPrefix(runID, prefix) {

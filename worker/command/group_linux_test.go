@@ -16,7 +16,7 @@ func withCause(t *testing.T) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(t.Context())
 }
 
-// newCgroupRunnerOrSkip skips the test where programs get no control groups.
+// newCgroupRunnerOrSkip returns a runner with cgroups, and skips the test if they are unavailable.
 func newCgroupRunnerOrSkip(t *testing.T, cfg Config) *runner {
 	t.Helper()
 	cfg.ControlGroup = true
@@ -27,11 +27,12 @@ func newCgroupRunnerOrSkip(t *testing.T, cfg Config) *runner {
 	return r
 }
 
-// escapeScript leaves its process group, its environment and its parent.
+// escapeScript starts a process that escapes from its process group, its environment and its
+// parent.
 const escapeScript = `(env -i PIDS="$PIDS" setsid sh -c '{ echo $$; echo .; } >"$PIDS"; exec env -i sleep 1000' >/dev/null 2>&1 </dev/null &)
 	until [ -s "$PIDS" ]; do sleep 0.01; done`
 
-// A program with a control group of its own leaves nothing; without one, what flees lives on.
+// With a cgroup, no process outlives its command. Without one, an escaped process survives.
 func TestControlGroupLeavesNothing(t *testing.T) {
 	for name, cfg := range map[string]Config{"alone": {}, "confined": {Confine: true, AllowWrite: []string{t.TempDir()}}} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +81,7 @@ func killProcess(pid int) error {
 	return p.Kill()
 }
 
-// A task that is cancelled takes with it what has fled, and the groups are removed.
+// Cancelling a task kills its escaped processes too, and removes its cgroup.
 func TestControlGroupIsKilled(t *testing.T) {
 	r := newCgroupRunnerOrSkip(t, Config{Grace: time.Millisecond})
 	p := sh(escapeScript + `; exec sleep 1000`)
@@ -100,7 +101,8 @@ func TestControlGroupIsKilled(t *testing.T) {
 	})
 }
 
-// When the worker is killed, its guard ends what is in the groups, and removes them and the directories.
+// When the worker is killed, its guard kills the processes in the cgroups, and removes the cgroups
+// and the directories.
 func TestWorkerWithGroupsKilled(t *testing.T) {
 	if pids := os.Getenv("COMMAND_TEST_PIDS"); pids != "" {
 		r := newCgroupRunnerOrSkip(t, Config{Confine: true, AllowWrite: []string{filepath.Dir(pids)}})
@@ -142,7 +144,8 @@ func TestWorkerWithGroupsKilled(t *testing.T) {
 	})
 }
 
-// Programs have the limits of their groups where the kernel counts for them.
+// The limits of a cgroup apply to a command and its children together, if the kernel has the
+// controllers.
 func TestControlGroupLimits(t *testing.T) {
 	r := newCgroupRunnerOrSkip(t, Config{Limits: Limits{Processes: 8, Memory: 64 << 20}})
 	if got, err := runPayload(t, t.Context(), r, sh(`for i in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done`)); err == nil {

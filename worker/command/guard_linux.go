@@ -12,22 +12,22 @@ import (
 	"time"
 )
 
-// The guard is a process that outlives the worker's for a moment. However that one
-// ends, the guard then kills what its programs have left running. It is the worker's
-// own executable under another name, and not its child, so that the worker has no
-// children but its programs.
+// The guard is a process that briefly outlives the worker. However the worker exits, the guard
+// kills the processes that its commands have left running. The guard is the worker's own executable
+// under another name. It is started by a double fork, so that the worker's only children are its
+// commands.
 const (
 	guardName      = "command-guard"
-	guardStartMode = "start" // its first process: starts the guard, and ends
+	guardStartMode = "start" // the intermediate process, which starts the guard and exits
 	guardWatchMode = "watch"
 
-	// guardReadInterval is how long the guard does not look after it has read: it wakes up a
-	// few times a second, however many programs run.
+	// guardReadInterval is how long the guard sleeps after each read. It limits the guard's
+	// wakeups, however many commands run.
 	guardReadInterval = 50 * time.Millisecond
-	guardKillTimeout  = 10 * time.Second // for processes that SIGKILL does not end
+	guardKillTimeout  = 10 * time.Second // for processes that survive SIGKILL
 )
 
-// The guard takes over before the program's main function would begin.
+// In a guard process, init runs the guard and exits before main would start.
 func init() {
 	if len(os.Args) != 3 || os.Args[0] != guardName {
 		return
@@ -42,7 +42,7 @@ func init() {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
 	go reportStopSignals(signals, notices)
-	_ = os.WriteFile("/proc/self/comm", []byte(guardName), 0) // else it is named exe
+	_ = os.WriteFile("/proc/self/comm", []byte(guardName), 0) // otherwise the process is named "exe"
 	runGuard(os.Args[2], groups)
 	os.Exit(0)
 }
@@ -50,21 +50,21 @@ func init() {
 func guardCommand(mode, runIDPrefix string, groups, notices *os.File) *exec.Cmd {
 	cmd := &exec.Cmd{
 		Path: "/proc/self/exe", Args: []string{guardName, mode, runIDPrefix}, Dir: "/", ExtraFiles: []*os.File{groups, notices},
-		// A session of its own: signals of the worker's terminal and process group are
-		// not for it, as they are not for programs.
+		// The guard gets its own session, so that, like the commands, it receives no signals from
+		// the worker's terminal or process group.
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
-	// Nothing else: programs of the same user may read it, and the guard of an outer worker kills what
-	// has a mark.
-	cmd.Env = append([]string{}, selectEnv([]string{"TMPDIR", "GOCOVERDIR", "GORACE"}, nil)...) // nil would be all
+	// Pass no other variables. Commands of the same user can read the guard's environment, and the
+	// guard of an outer worker would kill a process that has one of its run ids.
+	cmd.Env = append([]string{}, selectEnv([]string{"TMPDIR", "GOCOVERDIR", "GORACE"}, nil)...) // nil would inherit the whole environment
 	return cmd
 }
 
-// runGuard notes the process groups of running programs until the worker has ended,
-// and kills what is left.
+// runGuard tracks the process groups of running commands until the worker exits and the pipe
+// closes. It then kills the remaining processes, and removes the commands' cgroups and directories.
 func runGuard(runIDPrefix string, groups io.Reader) {
 	running := map[int32]bool{}
-	buf := make([]byte, 64<<10) // as much as a pipe holds, and whole numbers
+	buf := make([]byte, 64<<10) // the capacity of a pipe, and a multiple of the 4-byte message size
 	for {
 		n, err := io.ReadAtLeast(groups, buf, 4)
 		if err != nil {
@@ -83,32 +83,32 @@ func runGuard(runIDPrefix string, groups io.Reader) {
 		signalGroup(int(pgid), syscall.SIGKILL)
 	}
 	all := func(string) bool { return true }
-	cgroups, _ := findCgroupParent() // without any there is nothing to kill in them
+	cgroups, _ := findCgroupParent() // nil if there are no cgroups, which removeAll accepts
 	for delay := time.Millisecond; cgroups.removeAll(runIDPrefix)+killByRunID(runIDPrefix, all) > 0 && delay < guardKillTimeout; delay *= 2 {
 		<-time.After(delay)
 	}
 	removeWorkspaceDirs(runIDPrefix)
 }
 
-// reportStopSignals tells the worker when its guard is asked to end. Nobody does that but
-// who signals every process of a service, programs included.
+// reportStopSignals tells the worker when the guard receives SIGTERM or SIGINT. That happens only
+// when a service manager signals every process of the service, including the commands.
 func reportStopSignals(signals <-chan os.Signal, notices io.Writer) {
 	for s := range signals {
 		if s == syscall.SIGTERM || s == syscall.SIGINT {
-			_, _ = notices.Write(binary.NativeEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))) // the worker may have ended
+			_, _ = notices.Write(binary.NativeEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))) // the worker may have exited
 		}
 	}
 }
 
-// guard is the worker's side of it.
+// guard is the worker's connection to the guard process.
 type guard struct {
-	groups   *os.File // takes a program's process group when it starts, and its negative when it ends
+	groups   *os.File // carries a command's process group id when it starts, and the negated id when it exits
 	notices  *os.File
-	lastStop time.Time // the last notice
+	lastStop time.Time // time of the latest stop signal that the guard has reported
 }
 
-// startGuard starts the guard of the programs with a mark. It needs none when the
-// kernel ends them all together with this process.
+// startGuard starts the guard for the commands whose run ids have this prefix. It returns nil for
+// PID 1, because the kernel kills all other processes when that exits.
 func startGuard(runIDPrefix string) (*guard, error) {
 	if os.Getpid() == 1 {
 		return nil, nil
@@ -127,11 +127,11 @@ func startGuard(runIDPrefix string) (*guard, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the guard of programs: %w", err), toGuard.Close(), fromGuard.Close())
 	}
-	go func() { _ = cmd.Wait() }() // it ends at once; what it started shows by the pipe
+	go func() { _ = cmd.Wait() }() // the intermediate process exits immediately; the pipe shows whether the guard runs
 	return &guard{groups: toGuard, notices: fromGuard}, nil
 }
 
-// send tells the guard of process groups. It reports whether there is a guard.
+// send sends process group ids to the guard. It returns false if the guard has exited.
 func (g *guard) send(pgids ...int) bool {
 	var b []byte
 	for _, pgid := range pgids {
@@ -141,7 +141,8 @@ func (g *guard) send(pgids ...int) bool {
 	if err != nil {
 		return false
 	}
-	// A guard that does not read must not hold up programs: no second try.
+	// Write only once and without blocking, so that a guard that does not read cannot delay
+	// commands.
 	writeErr := conn.Write(func(fd uintptr) bool {
 		_, err = syscall.Write(int(fd), b)
 		return true
@@ -149,14 +150,14 @@ func (g *guard) send(pgids ...int) bool {
 	return writeErr == nil && !errors.Is(err, syscall.EPIPE)
 }
 
-// stopTime returns when the guard was last asked to end; zero: never.
+// stopTime returns when the guard last received a stop signal, or zero if it never has.
 func (g *guard) stopTime() time.Time {
 	conn, err := g.notices.SyscallConn()
 	if err != nil {
 		return g.lastStop
 	}
 	var b [8]byte
-	_ = conn.Read(func(fd uintptr) bool { // its only error is that the file is closed
+	_ = conn.Read(func(fd uintptr) bool { // fails only if the file is closed
 		for {
 			n, err := syscall.Read(int(fd), b[:])
 			if n != len(b) || err != nil {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// processTreeScripts are programs with descendants. Each writes all their pids and a "." line to
-// $PIDS; down is what the lowest one does.
+// processTreeScripts are commands with various kinds of descendants. Each writes the pids to check,
+// and then a line with ".", to $PIDS.
 var processTreeScripts = map[string]string{
 	"alone":         `{ echo $$; echo .; } > $PIDS; exec sleep 1000`,
 	"grandchildren": `sh -c 'sleep 1000 & { echo $$ $!; echo .; } > $PIDS; wait' & wait`,
@@ -25,11 +25,11 @@ var processTreeScripts = map[string]string{
 	"ignores signals": `sh -c 'trap "" TERM HUP INT; { echo $$; echo .; } > $PIDS; while :; do sleep 1; done' & wait`,
 }
 
-// guardedSuffix ends the name of the file that says that the guard knows of a program.
+// guardedSuffix is the suffix of the file that shows that the guard knows of the command.
 const guardedSuffix = ".guarded"
 
-// createFileWhenGuarded makes the file once a program has started and the guard was told: before that a
-// worker that is killed leaves what has no environment.
+// createFileWhenGuarded creates path once a command has started and the guard has been told. If the
+// worker were killed earlier, descendants without an environment would survive.
 func createFileWhenGuarded(t *testing.T, path string) {
 	eventually(t, "the guard knows of the program", func() bool {
 		registry.mu.Lock()
@@ -44,7 +44,7 @@ func createFileWhenGuarded(t *testing.T, path string) {
 	_ = os.WriteFile(path, nil, 0o600)
 }
 
-// When the worker is killed, all that its programs have started dies with them.
+// When the worker is killed, all descendants of its commands are killed too.
 func TestWorkerKilled(t *testing.T) {
 	if pids := os.Getenv("COMMAND_TEST_PIDS"); pids != "" {
 		p := sh(os.Getenv("COMMAND_TEST_SCRIPT"))
@@ -78,7 +78,7 @@ func TestWorkerKilled(t *testing.T) {
 	}
 }
 
-// A daemon that a program leaves behind dies soon after it.
+// A daemon that a command leaves behind is killed soon after the command exits.
 func TestDaemonEndsWithItsTask(t *testing.T) {
 	pids := filepath.Join(t.TempDir(), "pids")
 	p := sh(`(setsid sh -c '{ echo $$; echo .; } > $PIDS; exec sleep 1000' >/dev/null 2>&1 </dev/null &); until [ -s $PIDS ]; do sleep 0.01; done`)
@@ -90,7 +90,7 @@ func TestDaemonEndsWithItsTask(t *testing.T) {
 	wantDead(t, pids)
 }
 
-// guardPID returns the process id of the guard of a mark, 0 if there is none.
+// guardPID returns the process id of the guard for a run id prefix, or 0 if there is none.
 func guardPID(runIDPrefix string) int {
 	for _, pid := range listPIDs() {
 		dir := "/proc/" + strconv.Itoa(pid)
@@ -103,7 +103,7 @@ func guardPID(runIDPrefix string) int {
 	return 0
 }
 
-// A guard that was killed is replaced, and the new one knows what runs.
+// A guard that was killed is replaced when the next command starts.
 func TestGuardIsReplaced(t *testing.T) {
 	c := &commandRegistry{runIDPrefix: "replaced-", live: map[string]int{}}
 	t.Cleanup(func() {
@@ -121,13 +121,14 @@ func TestGuardIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "there is another guard", func() bool {
-		c.setProcessGroup("replaced-2", 1<<30+1) // as for every program
+		c.setProcessGroup("replaced-2", 1<<30+1) // as every command does
 		now := guardPID(c.runIDPrefix)
 		return now != 0 && now != first
 	})
 }
 
-// The guard does not have the worker's variables, which every program of its user could read there.
+// The guard does not inherit the worker's environment, which every command of the same user could
+// read from /proc.
 func TestGuardHasNoSecrets(t *testing.T) {
 	t.Setenv("DATABASE_PASSWORD", "secret")
 	g, err := startGuard("secret-")
@@ -142,7 +143,7 @@ func TestGuardHasNoSecrets(t *testing.T) {
 	}
 }
 
-// A signal to the guard says that the whole service is being stopped.
+// The guard reports a SIGTERM, which shows that the whole service is being stopped.
 func TestGuardReportsStopSignal(t *testing.T) {
 	g, err := startGuard("told-")
 	if err != nil {

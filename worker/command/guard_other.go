@@ -4,7 +4,8 @@ package command
 
 import "time"
 
-// guard would need to find processes by their environment. Windows needs none: see job_windows.go.
+// guard is a placeholder. Other Unix systems have no guard, because it has to find processes by
+// their environment. Windows needs none: see job_windows.go.
 type guard struct{}
 
 func startGuard(string) (*guard, error) { return nil, nil }

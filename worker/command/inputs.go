@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// sendInputs answers `taskraft inputs`.
+// sendInputs responds to `taskraft inputs` with the task's inputs.
 func sendInputs(ctx context.Context, out *json.Encoder) {
 	last := stepport.Answer{Done: true}
 	for in, err := range worker.Inputs(ctx) {
@@ -25,7 +25,7 @@ func sendInputs(ctx context.Context, out *json.Encoder) {
 			break
 		}
 	}
-	_ = out.Encode(last) // a program that has gone needs none
+	_ = out.Encode(last) // the command may have exited
 }
 
 func describeInput(in worker.Input) map[string]any {

@@ -13,15 +13,15 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// On Windows a program runs in a job object of its own, with all that it starts. It begins
-// suspended, so that nothing can be started before it is in its job. The system ends the job when
-// the worker ends, however that happens: there is no guard.
+// On Windows, each command and all of its descendants run in their own job object. The command
+// starts suspended, so that it cannot start anything before it is in the job. Windows kills the job
+// when the worker exits for any reason, so no guard is needed.
 
-// job is a running program: its process and its job object.
+// job holds the process handle and the job object of a running command.
 type job struct{ process, object windows.Handle }
 
-// jobs are the running programs by process id, which stands for the process group of other
-// systems.
+// jobs holds the running commands by process id, which takes the place of the process group id of
+// other systems.
 var jobs = struct {
 	sync.Mutex
 	of map[int]job
@@ -38,7 +38,7 @@ func processAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP | windows.CREATE_SUSPENDED}
 }
 
-// startProcess starts a program in a job object.
+// startProcess starts a command in a new job object.
 func startProcess(cmd *exec.Cmd) error {
 	if batchFilePattern.MatchString(cmd.Path) {
 		line, err := batchCommandLine(cmd.Path, cmd.Args[1:])
@@ -97,7 +97,7 @@ func (j job) close() (err error) {
 	return err
 }
 
-// resumeProcess lets the first thread of a suspended process run.
+// resumeProcess resumes the first thread of a suspended process.
 func resumeProcess(pid int) error {
 	list, err := windows.CreateToolhelp32Snapshot(windows.TH32CS_SNAPTHREAD, 0)
 	if err != nil {
@@ -119,8 +119,8 @@ func resumeProcess(pid int) error {
 	return err
 }
 
-// signalGroup ends a program with all that it has started, or, for any signal but SIGKILL, asks it
-// to end as Ctrl+Break does. It does nothing when the program has ended, or has no console.
+// signalGroup kills a command and its descendants if sig is SIGKILL. For any other signal it sends
+// Ctrl+Break, which has no effect if the command has exited or has no console.
 func signalGroup(pid int, sig syscall.Signal) {
 	if sig != syscall.SIGKILL {
 		_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(pid))
@@ -131,7 +131,7 @@ func signalGroup(pid int, sig syscall.Signal) {
 	}
 }
 
-// awaitExit waits until the program has ended.
+// awaitExit waits until the command has exited, and reports whether the wait succeeded.
 func awaitExit(pid int) bool {
 	j, ok := lookupJob(pid)
 	if !ok {
@@ -141,7 +141,7 @@ func awaitExit(pid int) bool {
 	return err == nil
 }
 
-// isGroupRunning reports whether a program's job still has processes.
+// isGroupRunning reports whether a command's job still has processes.
 func isGroupRunning(pid int) bool {
 	var info struct { // JOBOBJECT_BASIC_ACCOUNTING_INFORMATION
 		_               [4]int64
@@ -152,7 +152,7 @@ func isGroupRunning(pid int) bool {
 		uintptr(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)), nil) == nil && info.active > 0
 }
 
-// reapGroup forgets a program. What is left in its job ends with it.
+// reapGroup closes the handles of a command's job, which kills any remaining processes.
 func reapGroup(pid int, _ time.Duration) {
 	jobs.Lock()
 	defer jobs.Unlock()

@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// Programs are started from one thread, which lives as long as any of them: the kernel
-// kills a program when the thread that started it ends. No program costs a thread of
-// its own, as Go ends the whole worker when the system refuses it another thread.
+// All commands are started from one OS thread, which lives as long as any of them, because the
+// kernel kills a command when the thread that started it exits (Pdeathsig). Commands do not get a
+// thread each, because the Go runtime aborts the whole worker if it cannot create a thread.
 
-// spareThreads is how many the worker has from the start, so that it gets by with them when
-// its programs have used up the processes of its control group.
+// spareThreads is how many OS threads the worker creates in advance, so that it keeps working when
+// its commands have exhausted the process limit of its cgroup.
 const spareThreads = 16
 
-// reserveThreadsOnce does so once.
 var reserveThreadsOnce = sync.OnceFunc(reserveThreads)
 
-// reserveThreads makes Go start threads until it has that many to spare, which it then keeps.
+// reserveThreads forces the Go runtime to create spareThreads threads, which it then retains as
+// idle threads.
 func reserveThreads() {
 	var locked, wg sync.WaitGroup
 	locked.Add(spareThreads)
@@ -31,7 +31,8 @@ func reserveThreads() {
 	wg.Wait()
 }
 
-// launch runs start on that thread. A program that has begun keeps the thread.
+// launch calls start on the launch thread, and waits for it to return. The caller's command must be
+// registered, which keeps that thread alive.
 func (c *commandRegistry) launch(start func()) {
 	c.mu.Lock()
 	if c.starts == nil {
@@ -50,13 +51,14 @@ func (c *commandRegistry) launch(start func()) {
 
 func launchLoop(starts <-chan func()) {
 	runtime.LockOSThread()
-	defer runtime.UnlockOSThread() // Go keeps the thread for others
+	defer runtime.UnlockOSThread() // unlocking keeps the thread alive for other goroutines
 	for start := range starts {
 		start()
 	}
 }
 
-// stopLaunching is called with mu held, when no program is left.
+// stopLaunching releases the launch thread. It is called when no command remains. The caller must
+// hold c.mu.
 func (c *commandRegistry) stopLaunching() {
 	if c.starts != nil {
 		close(c.starts)

@@ -11,9 +11,9 @@ import (
 // first instruction.
 type Limits struct {
 	Memory   int64         // bytes of address space; allocations beyond it fail
-	CPU      time.Duration // CPU time, in whole seconds; then SIGXCPU, and SIGKILL a second later
-	FileSize int64         // bytes of any file that it writes; then SIGXFSZ
-	Files    int           // open files
+	CPU      time.Duration // CPU time, in whole seconds; exceeding it sends SIGXCPU, and SIGKILL a second later
+	FileSize int64         // size of any file that the command writes, in bytes; exceeding it sends SIGXFSZ
+	Files    int           // number of open files
 
 	// Processes limits the total number of processes and threads of a command and its children. It
 	// requires Config.ControlGroup.
@@ -28,13 +28,13 @@ const (
 	minProcesses, maxProcesses = 1, 1 << 22
 )
 
-// perProcess returns the limits that each process has for itself.
+// perProcess returns only the limits that apply to each process separately.
 func (l Limits) perProcess() Limits {
 	l.Processes = 0
 	return l
 }
 
-// validate returns all that is wrong.
+// validate returns an error that lists all invalid limits.
 func (l Limits) validate() error {
 	var errs []error
 	between := func(what string, n, low, high int64, unit string) {

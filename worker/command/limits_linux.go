@@ -7,7 +7,8 @@ import (
 
 const canLimit = true
 
-// rlimits returns the limits that are set, as stub.Plan has them.
+// rlimits returns the limits that are set, in the format of stub.Plan: resource, soft limit and
+// hard limit for each.
 func (l Limits) rlimits() (out []uint64) {
 	for _, limit := range []struct {
 		which, soft, add uint64 // add is how far the hard limit is above the soft one

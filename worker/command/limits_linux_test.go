@@ -21,8 +21,8 @@ func newLimitedRunner(t *testing.T, l Limits) *runner {
 	return r
 }
 
-// A program has its limits from its first instruction on, and so have its
-// children; the worker itself does not.
+// The limits apply to a command from its first instruction, and to its children, but not to the
+// worker.
 func TestLimitsAreSet(t *testing.T) {
 	r := newLimitedRunner(t, Limits{Memory: 512 << 20, CPU: 7 * time.Second, FileSize: 1 << 20, Files: 32})
 	const show = `ulimit -v; ulimit -t; ulimit -f; ulimit -n; ulimit -H -t`
@@ -38,7 +38,7 @@ func TestLimitsAreSet(t *testing.T) {
 	}
 }
 
-// What goes beyond a limit fails, and the result names the limit.
+// A command that exceeds a limit fails, and its result shows which limit.
 func TestLimitsAreEnforced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killByRunID kills the processes whose mark begins with prefix and is one of those
-// asked for, with all their descendants, and returns how many there were. A process
-// that starts another one meanwhile may be missed by one call, not by the next.
+// killByRunID kills the processes whose run id starts with prefix and satisfies shouldKill,
+// together with their descendants, and returns their number. It can miss a process that is forked
+// during the call, which the next call then finds.
 func killByRunID(prefix string, shouldKill func(runID string) bool) int {
 	kill := map[int]bool{}
 	pids := listPIDs()
@@ -44,20 +44,20 @@ func killByRunID(prefix string, shouldKill func(runID string) bool) int {
 	}
 	for pid := range kill {
 		if pid != os.Getpid() {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended meanwhile
+			_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited already
 		}
 	}
 	return len(kill)
 }
 
-// listPIDs returns the ids of all processes that can be seen.
+// listPIDs returns the ids of all processes that are visible in /proc.
 func listPIDs() []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
-	names, _ := dir.Readdirnames(-1) // what was read until an error is of use
+	names, _ := dir.Readdirnames(-1) // a partial listing is still useful
 	var pids []int
 	for _, name := range names {
 		if pid, err := strconv.Atoi(name); err == nil {
@@ -67,8 +67,8 @@ func listPIDs() []int {
 	return pids
 }
 
-// readRunID returns the mark in a process's environment if it begins with prefix,
-// else "".
+// readRunID returns the run id in a process's environment, or "" if it has none that starts with
+// prefix.
 func readRunID(pid int, prefix string) string {
 	dir := "/proc/" + strconv.Itoa(pid)
 	env, err := os.ReadFile(dir + "/environ")
@@ -76,7 +76,7 @@ func readRunID(pid int, prefix string) string {
 		env, err = readAsOwner(dir, "/environ")
 	}
 	if err != nil {
-		return "" // it ended, or belongs to another user
+		return "" // the process has exited, or belongs to another user
 	}
 	_, found, ok := bytes.Cut(append([]byte{0}, env...), []byte("\x00"+runIDEnvPrefix+prefix))
 	if !ok {
@@ -86,8 +86,9 @@ func readRunID(pid int, prefix string) string {
 	return prefix + string(rest)
 }
 
-// readAsOwner reads a file as the user of its directory: in a container, root may lack the right to
-// see what processes of others have (CAP_SYS_PTRACE), also of those that it has started.
+// readAsOwner reads dir+file with the file system ids of the owner of dir. In a container, root may
+// lack CAP_SYS_PTRACE, and then cannot read the /proc files of other users' processes, even those
+// that it has started.
 func readAsOwner(dir, file string) ([]byte, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -97,7 +98,7 @@ func readAsOwner(dir, file string) ([]byte, error) {
 	if !ok {
 		return nil, fs.ErrPermission
 	}
-	runtime.LockOSThread() // only this thread changes
+	runtime.LockOSThread() // the ids change only for this thread
 	defer runtime.UnlockOSThread()
 	group, err := unix.SetfsgidRetGid(int(owner.Gid))
 	if err != nil {
@@ -108,14 +109,14 @@ func readAsOwner(dir, file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer unix.SetfsuidRetUid(user) // it may always be what it was
+	defer unix.SetfsuidRetUid(user) // restoring the original id is always allowed
 	return os.ReadFile(dir + file)
 }
 
-// procStat is what the kernel tells of a process.
+// procStat holds the fields of /proc/PID/stat that this package needs.
 type procStat struct {
 	parent, group int
-	zombie        bool // it has ended and waits to be reaped
+	zombie        bool // the process has exited, but has not been reaped
 }
 
 func readProcStat(pid int) (procStat, bool) {
@@ -123,7 +124,7 @@ func readProcStat(pid int) (procStat, bool) {
 	if err != nil {
 		return procStat{}, false
 	}
-	// The name between the parentheses may itself hold some.
+	// The process name is in parentheses, and may itself contain parentheses.
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) < 3 {
 		return procStat{}, false

@@ -9,16 +9,16 @@ import (
 	"syscall"
 )
 
-// The kernel's OOM killer sends a plain SIGKILL, and counts its victims for each cgroup and for the machine. The count
-// of a command's own cgroup is proof. Any other count includes other processes, so it explains only a command that
-// shows signs of a SIGKILL.
+// The kernel's OOM killer sends a plain SIGKILL, and counts its victims for each cgroup and for the
+// machine. An increase in a command's own cgroup proves that the command was hit. Any other counter
+// includes other processes, so it is used only for a command that shows signs of a SIGKILL.
 
 // killedChildPattern matches how shells, make, xargs and Python report a child's SIGKILL.
 var killedChildPattern = regexp.MustCompile(`\bKilled\b|SIGKILL|\bsignal 9\b|\bError 137\b`)
 
-// oomCounter is a count of OOM kills that all commands share.
+// oomCounter reads a kernel counter of OOM kills that covers all commands.
 type oomCounter struct {
-	file string // "": the system has none
+	file string // "" if the system has no such counter
 
 	mu         sync.Mutex
 	attributed uint64 // the count up to which kills have been attributed to commands
@@ -41,7 +41,8 @@ func (c *oomCounter) count() uint64 {
 	return kills
 }
 
-// claim reports whether a kill has happened since the count was before, and has not explained another command's failure.
+// claim attributes one OOM kill to the caller's command. It returns false unless a kill has
+// occurred since the counter was at before, and has not been attributed to another command.
 func (c *oomCounter) claim(before uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

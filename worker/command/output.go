@@ -13,17 +13,17 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// tailBuffer keeps the last bytes of what is written to it: that is where a program
-// prints why it ends.
+// tailBuffer retains the last maxBytes of what is written to it, because a command usually prints
+// the reason for its exit last.
 type tailBuffer struct {
 	maxBytes int
-	data     []byte // the end of it, and at most as much again before that
+	data     []byte // the tail, preceded by up to maxBytes of older data
 	total    int64
 }
 
 func newTailBuffer(maxBytes int) *tailBuffer { return &tailBuffer{maxBytes: maxBytes} }
 
-// Write takes everything: the program must not notice.
+// Write always accepts all of p, so that the command is not affected.
 func (b *tailBuffer) Write(p []byte) (int, error) {
 	n := len(p)
 	b.total += int64(n)
@@ -37,9 +37,8 @@ func (b *tailBuffer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// text returns the end of it as text that takes at most c.most bytes in JSON, and how many bytes
-// came before that. Where the program wrote something else than UTF-8, raw has the same end as it
-// was.
+// text returns the tail as valid UTF-8 that takes at most maxBytes in JSON, and the number of
+// earlier bytes that were dropped. If the tail is not valid UTF-8, raw holds its original bytes.
 func (b *tailBuffer) text() (s string, raw []byte, dropped int64) {
 	tail := b.fittingTail()
 	if !utf8.Valid(tail) {
@@ -48,14 +47,14 @@ func (b *tailBuffer) text() (s string, raw []byte, dropped int64) {
 	return strings.ToValidUTF8(string(tail), "�"), raw, b.total - int64(len(tail))
 }
 
-// fittingTail returns as much of the end as fits into JSON as text.
+// fittingTail returns the longest tail that takes at most maxBytes as a JSON string.
 func (b *tailBuffer) fittingTail() []byte {
 	tail := b.data[max(len(b.data)-b.maxBytes, 0):]
 	from, invalid := len(tail), false
 	for size := 0; from > 0; {
 		r, n := utf8.DecodeLastRune(tail[:from])
 		wasInvalid := invalid
-		if invalid = r == utf8.RuneError && n == 1; !invalid || !wasInvalid { // one mark stands for all in a row
+		if invalid = r == utf8.RuneError && n == 1; !invalid || !wasInvalid { // a run of invalid bytes becomes one replacement character
 			size += jsonSize(r)
 		}
 		if size > b.maxBytes {
@@ -63,7 +62,7 @@ func (b *tailBuffer) fittingTail() []byte {
 		}
 		from -= n
 	}
-	for i := 0; b.total > int64(len(tail)-from) && i < utf8.UTFMax && from < len(tail) && !utf8.RuneStart(tail[from]); i++ { // not in the middle of a character
+	for i := 0; b.total > int64(len(tail)-from) && i < utf8.UTFMax && from < len(tail) && !utf8.RuneStart(tail[from]); i++ { // do not start in the middle of a character
 		from++
 	}
 	return tail[from:]
@@ -80,31 +79,32 @@ func jsonSize(r rune) int {
 	return utf8.RuneLen(r)
 }
 
-// commandResult is what is kept of a program's run.
+// commandResult is the JSON result of a command's task.
 type commandResult struct {
-	ExitCode        int    `json:"exit_code"` // 128 + n after signal n, as shells count
+	ExitCode        int    `json:"exit_code"` // 128 + n after signal n, as in shells
 	Signal          string `json:"signal"`
 	Stdout          string `json:"stdout"`
 	Stderr          string `json:"stderr"`
 	StdoutTruncated bool   `json:"stdout_truncated"`
 	StderrTruncated bool   `json:"stderr_truncated"`
-	StdoutDropped   int64  `json:"stdout_dropped,omitempty"` // bytes before Stdout
+	StdoutDropped   int64  `json:"stdout_dropped,omitempty"` // number of bytes dropped before Stdout
 	StderrDropped   int64  `json:"stderr_dropped,omitempty"`
-	StdoutBytes     []byte `json:"stdout_bytes,omitempty"` // Stdout as it was, if that is not UTF-8 and there is room
+	StdoutBytes     []byte `json:"stdout_bytes,omitempty"` // the original bytes of Stdout, if they are not UTF-8 and fit
 	StderrBytes     []byte `json:"stderr_bytes,omitempty"`
 	DurationMS      int64  `json:"duration_ms"`
 
 	commandresult.Files
 }
 
-// rawResult is a program's run before its output is cut to fit into the result.
+// rawResult is the exit state and output of a command, before the output is truncated to fit into
+// the result.
 type rawResult struct {
 	state          *os.ProcessState
 	elapsed        time.Duration
 	stdout, stderr *tailBuffer
 }
 
-// toResult returns the run with at most so many bytes of each stream.
+// toResult returns the result with at most maxOutputBytes of each output stream.
 func (rec rawResult) toResult(maxOutputBytes int) commandResult {
 	res := exitResult(rec.state)
 	res.DurationMS = rec.elapsed.Milliseconds()
@@ -116,7 +116,8 @@ func (rec rawResult) toResult(maxOutputBytes int) commandResult {
 	return res
 }
 
-// encodeWithFiles returns the result of a run with files, whose list takes its room from the output.
+// encodeWithFiles encodes the result of a command with files. It shortens the output to make space
+// for the list of files.
 func (r *runner) encodeWithFiles(rec rawResult, files commandresult.Files) worker.Result {
 	listSize := len(commandResult{Files: files}.marshal())
 	res := rec.toResult(max(r.maxOutputBytes-listSize/2, 1<<10))
@@ -131,7 +132,8 @@ func exitResult(state *os.ProcessState) commandResult {
 	return commandResult{ExitCode: state.ExitCode()}
 }
 
-// encode returns the result in at most that many bytes. What is not UTF-8 costs no text its place.
+// encode encodes r as JSON. It omits StdoutBytes and StderrBytes if the result would exceed
+// maxBytes with them, so they never displace the text.
 func (r commandResult) encode(maxBytes int) worker.Result {
 	for _, raw := range []*[]byte{&r.StdoutBytes, &r.StderrBytes} {
 		if *raw == nil {

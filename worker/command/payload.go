@@ -21,7 +21,8 @@ type payload = cmdpayload.Payload
 
 var errNoDirectory = errors.New("no such directory on this worker")
 
-// parsePayload reads a payload, and checks that this worker has its directory and allows its variables.
+// parsePayload parses a payload, and checks that this worker has its directory and allows its
+// environment variables.
 func (r *runner) parsePayload(data []byte) (*payload, error) {
 	p, err := cmdpayload.Parse(data)
 	if err != nil {
@@ -33,8 +34,9 @@ func (r *runner) parsePayload(data []byte) (*payload, error) {
 	return p, nil
 }
 
-// checkVariables keeps a task from getting around the list of allowed commands. The loader's variables would also reach
-// the process that sets up a sandbox, another user or limits.
+// checkVariables prevents a task from bypassing the allowlist with variables that select code. The
+// dynamic loader's variables would also affect the stub that sets up a sandbox, another user or
+// limits.
 func (r *runner) checkVariables(env cmdpayload.Env) error {
 	restricts := r.sandbox != nil || r.runAs != nil || r.limits != Limits{}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
@@ -64,8 +66,9 @@ func checkDirectory(dir string) error {
 	return nil
 }
 
-// findProgram returns the absolute path of a task's program. A task's own PATH takes the place of the worker's. The path
-// of a transferred program is relative to the working directory.
+// findProgram returns the absolute path of a task's program. If the task sets PATH, that replaces
+// the worker's PATH for the search. For a program that is one of the task's files, it returns a
+// path relative to the working directory.
 func (r *runner) findProgram(ctx context.Context, p *payload) (string, error) {
 	name := p.Argv[0]
 	if p.TransfersProgram() {

@@ -9,15 +9,17 @@ import (
 )
 
 const (
-	// pipeCloseTimeout is how long the output may stay open after the program has ended.
+	// pipeCloseTimeout is how long an output pipe may stay open after the command has exited.
 	pipeCloseTimeout = 2 * time.Second
-	// pipeCapacity is the most that a program can leave in a pipe: Linux's default limit.
+	// pipeCapacity is the most data that a command can leave in a pipe, which is Linux's default
+	// limit.
 	pipeCapacity     = 1 << 20
 	pipePollInterval = 50 * time.Millisecond
 )
 
-// outputPipe copies one output stream of a program. os/exec would close it after a fixed delay, and so lose the
-// end of the output while the writer waits for the masters.
+// outputPipe copies one output stream of a command to a writer. The pipes of os/exec are closed
+// after a fixed delay, which would lose the end of the output while the writer is blocked on the
+// masters.
 type outputPipe struct {
 	r, w    *os.File
 	to      io.Writer
@@ -26,10 +28,11 @@ type outputPipe struct {
 	done    chan struct{}
 }
 
-// outputPipes are the standard output and standard error of a program.
+// outputPipes are the pipes for a command's standard output and standard error.
 type outputPipes []*outputPipe
 
-// openPipes puts pipes between a command and its writers.
+// openPipes replaces the Stdout and Stderr of cmd with pipes, and starts copying from them to the
+// original writers.
 func openPipes(cmd *exec.Cmd) (outputPipes, error) {
 	var all outputPipes
 	for _, stream := range []*io.Writer{&cmd.Stdout, &cmd.Stderr} {
@@ -56,15 +59,17 @@ func (p *outputPipe) Write(b []byte) (int, error) {
 	return p.to.Write(b)
 }
 
-// closeWriteEnds closes the ends that the program has by now, if it has started.
+// closeWriteEnds closes the worker's copies of the write ends. A command that has started has its
+// own.
 func (all outputPipes) closeWriteEnds() {
 	for _, p := range all {
 		_ = p.w.Close()
 	}
 }
 
-// drain copies what an ended program has left, and closes the pipes. It reports false if another process has
-// kept one open for pipeCloseTimeout. Time in which a writer holds up the program's own output does not count.
+// drain copies the remaining output of a command that has exited, and closes the pipes. It returns
+// false if another process has kept a pipe open for pipeCloseTimeout. Time during which the writer
+// blocks on the command's own output does not count.
 func (all outputPipes) drain() (reachedEOF bool) {
 	reachedEOF = true
 	remaining := pipeCloseTimeout

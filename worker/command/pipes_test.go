@@ -18,7 +18,8 @@ func (w *blockingWriter) Write(p []byte) (int, error) {
 	return w.got.Write(p)
 }
 
-// A program can exit while its last output waits for the masters, for example during an election.
+// A command can exit while the writer of its last output is blocked on the masters, for example
+// during an election.
 func TestBackpressureLongerThanPipeCloseTimeoutLosesNoOutput(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -11,31 +11,33 @@ import (
 	"time"
 )
 
-// workspace is where one program runs.
+// workspace holds the directory and the cgroup in which one command runs.
 type workspace struct {
-	runID string // names it, and is in the environment of what the program starts
-	// dir is a new directory, for a program that is confined or runs as another user: its working
-	// directory, if its task names none, and its TMPDIR. "": it has the worker's.
+	runID string // names the workspace, and is in the environment of the command and its descendants
+	// dir is the command's private directory, if it is sandboxed, runs as another user or has
+	// files. It is the command's TMPDIR, and holds its working directory unless the task names one.
+	// If dir is "", the command uses the worker's directories.
 	dir    string
-	cgroup *os.File // the directory of its control group; nil: it is in the worker's
+	cgroup *os.File // the open directory of the command's cgroup; nil if it runs in the worker's cgroup
 
-	work *os.Root // its working directory, if that is dir or below it
+	work *os.Root // the working directory, if that is dir or below it
 
-	// A task with files always has a dir, and these.
+	// These fields are set for a task with files, which always has a dir.
 	lock          *os.File
-	stagedModTime time.Time // the modification time that its files start with
+	stagedModTime time.Time // the initial modification time of the task's files
 }
 
-// workspaceDir returns the name of the directory of the program with a mark.
+// workspaceDir returns the absolute path of the private directory for a run id.
 func workspaceDir(runID string) string {
 	dir, err := filepath.Abs(filepath.Join(os.TempDir(), "taskraft-"+runID))
-	if err != nil { // the worker's working directory is gone
+	if err != nil { // the worker's working directory has been deleted
 		dir = "/tmp/taskraft-" + runID
 	}
 	return dir
 }
 
-// newWorkspace makes what a program needs before it starts.
+// newWorkspace creates the directory and the cgroup that a command needs, if any, and downloads its
+// files. The caller must close the workspace.
 func (r *runner) newWorkspace(ctx context.Context, runID string, task *payload) (ws workspace, err error) {
 	ws.runID = runID
 	if r.isolatesCommands() || task.HasFiles() {
@@ -73,7 +75,8 @@ func (r *runner) createDirectory(ctx context.Context, task *payload, ws *workspa
 	return r.runAs.chown(dir)
 }
 
-// workDir returns the working directory of a task that names none; "": the worker's.
+// workDir returns the working directory for a task that names none. "" means the worker's working
+// directory.
 func (ws workspace) workDir() string {
 	if ws.work != nil {
 		return ws.work.Name()
@@ -81,7 +84,8 @@ func (ws workspace) workDir() string {
 	return ws.dir
 }
 
-// oomKills returns how many processes of the place's control group the kernel has killed for memory, if it counts them.
+// oomKills returns how many processes the OOM killer has killed in the workspace's cgroup. counted
+// is false if there is no such counter.
 func (ws workspace) oomKills() (kills uint64, counted bool) {
 	if ws.cgroup == nil {
 		return 0, false
@@ -89,10 +93,10 @@ func (ws workspace) oomKills() (kills uint64, counted bool) {
 	return readOOMKills(filepath.Join(ws.cgroup.Name(), "memory.events"))
 }
 
-// close removes the place, with all that the program has left there.
+// close removes the cgroup and the directory, with everything that the command has left there.
 func (ws workspace) close() error {
 	if ws.cgroup != nil {
-		_ = ws.cgroup.Close() // it was only read
+		_ = ws.cgroup.Close() // it was opened read-only
 		registry.removeCgroup(ws.runID)
 	}
 	if ws.work != nil {
@@ -113,10 +117,10 @@ func removeTree(dir string) error {
 		return nil
 	}
 	err := os.RemoveAll(dir)
-	if err == nil || os.Geteuid() == 0 { // root may write everywhere, and follows no link that another user has put here
+	if err == nil || os.Geteuid() == 0 { // root needs no chmod, and must not follow links that another user has put here
 		return err
 	}
-	// Some programs leave directories that their owner may not write, as Go does with modules.
+	// Some programs leave read-only directories, such as Go's module cache. Make them writable.
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -124,22 +128,22 @@ func removeTree(dir string) error {
 	defer root.Close()
 	_ = fs.WalkDir(root.FS(), ".", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
-			_ = root.Chmod(path, 0o700) // what cannot be removed for it is reported below
+			_ = root.Chmod(path, 0o700) // RemoveAll below reports the consequence of a failure
 		}
 		return nil
 	})
 	return os.RemoveAll(dir)
 }
 
-// removeWorkspaceDirs removes those of all programs whose marks begin with prefix.
+// removeWorkspaceDirs removes the directories of all commands whose run ids start with prefix.
 func removeWorkspaceDirs(prefix string) {
-	dirs, _ := filepath.Glob(workspaceDir(prefix) + "*") // marks have no character of patterns
+	dirs, _ := filepath.Glob(workspaceDir(prefix) + "*") // run ids contain no glob characters
 	for _, dir := range dirs {
-		_ = removeTree(dir) // the worker has ended: there is nobody to tell
+		_ = removeTree(dir) // the worker has exited, so errors cannot be reported
 	}
 }
 
-// environ returns what the place is to the program there.
+// workspaceEnv returns the environment variables for the command's user and its private directory.
 func (r *runner) workspaceEnv(ws workspace) []string {
 	env := r.runAs.environ()
 	if ws.dir == "" {
@@ -151,10 +155,10 @@ func (r *runner) workspaceEnv(ws workspace) []string {
 	return append(env, "TMPDIR="+ws.dir)
 }
 
-// isolatesCommands reports whether each program has a directory of its own and a session of its own.
+// isolatesCommands reports whether each command gets its own directory and its own session.
 func (r *runner) isolatesCommands() bool { return r.sandbox != nil || r.runAs != nil }
 
-// isWithin reports whether a path is one of dirs or below it.
+// isWithin reports whether path is one of dirs or is below one of them.
 func isWithin(path string, dirs []string) bool {
 	for _, dir := range dirs {
 		if rest, err := filepath.Rel(dir, path); err == nil && rest != ".." && !strings.HasPrefix(rest, "../") {

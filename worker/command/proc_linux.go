@@ -7,16 +7,17 @@ import (
 	"unsafe"
 )
 
-// processAttributes put the child into its own group and tie it to this process.
+// processAttributes returns attributes that put the child into its own process group, and make the
+// kernel kill it when the worker exits.
 func processAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitExit waits until the child has ended and leaves it to be reaped. It reports
-// whether it could.
+// awaitExit waits until the child has exited, without reaping it. It reports whether the wait
+// succeeded.
 func awaitExit(pid int) bool {
-	// A descriptor of the process is waited for without a thread.
-	const sysPidfdOpen = 434 // on every architecture
+	// Waiting on a pidfd uses the network poller, and so does not block a thread.
+	const sysPidfdOpen = 434 // the same on every architecture
 	if fd, _, errno := syscall.Syscall(sysPidfdOpen, uintptr(pid), syscall.O_NONBLOCK, 0); errno == 0 {
 		f := os.NewFile(fd, "program")
 		defer f.Close()
@@ -29,11 +30,12 @@ func awaitExit(pid int) bool {
 
 const wNoHang = 1
 
-// hasExited reports whether the child has ended. Without wNoHang it waits for that.
+// hasExited reports whether the child has exited, without reaping it. Unless option is wNoHang, it
+// waits for the exit.
 func hasExited(pid int, option uintptr) bool {
 	const pPID, wExited, wNoWait = 1, 4, 0x1000000
 	var info struct {
-		signo int32     // 0: it has not
+		signo int32     // 0 if the child has not exited
 		_     [124]byte // the kernel's siginfo has 128 bytes
 	}
 	for {
@@ -44,7 +46,8 @@ func hasExited(pid int, option uintptr) bool {
 	}
 }
 
-// isGroupRunning reports whether the group of a program that was reaped has other processes than zombies.
+// isGroupRunning reports whether the process group of a command that has been reaped still has any
+// process that is not a zombie.
 func isGroupRunning(pgid int) bool {
 	zombies := -1
 	for !errors.Is(syscall.Kill(-pgid, 0), syscall.ESRCH) {
@@ -56,7 +59,7 @@ func isGroupRunning(pgid int) bool {
 				}
 			}
 		}
-		if n == zombies { // twice, because a process can fork and exit during one look
+		if n == zombies { // require two equal scans, because a process can fork and exit during one
 			return false
 		}
 		zombies = n

@@ -9,7 +9,7 @@ import (
 
 func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitExit would need waitid with WNOWAIT.
+// awaitExit always returns false, because waiting without reaping needs waitid with WNOWAIT.
 func awaitExit(int) bool { return false }
 
 func killByRunID(string, func(string) bool) int { return 0 }

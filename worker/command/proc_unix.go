@@ -8,18 +8,19 @@ import (
 )
 
 const (
-	hasFileModes   = true // files say who may run and write them
-	pathSeparators = "/"  // of paths
+	hasFileModes   = true // file modes determine who may execute and write a file
+	pathSeparators = "/"
 )
 
 func withExtension(path string) string { return path }
 
 func startProcess(cmd *exec.Cmd) error { return cmd.Start() }
 
-// signalGroup signals a process group. Its only failure is that no process is left.
+// signalGroup sends sig to a process group. It ignores the error, which only means that no process
+// is left.
 func signalGroup(pgid int, sig syscall.Signal) { _ = syscall.Kill(-pgid, sig) }
 
-// canEnterDir reports whether a program can be started in a directory.
+// canEnterDir reports whether a command can be started in dir.
 func canEnterDir(dir string) bool {
 	const execute = 1
 	return syscall.Access(dir, execute) == nil
@@ -32,7 +33,7 @@ var signalNames = map[syscall.Signal]string{
 	syscall.SIGTRAP: "SIGTRAP", syscall.SIGUSR1: "SIGUSR1", syscall.SIGUSR2: "SIGUSR2", syscall.SIGXCPU: "SIGXCPU", syscall.SIGXFSZ: "SIGXFSZ",
 }
 
-// defaultPassEnv are the worker's variables that every program gets.
+// defaultPassEnv lists the worker's environment variables that every command inherits.
 var defaultPassEnv = []string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LC_ALL", "TZ", "TMPDIR"}
 
 func isSameVariable(a, b string) bool { return a == b }

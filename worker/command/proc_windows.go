@@ -20,16 +20,17 @@ func withExtension(path string) string {
 	return path
 }
 
-// canEnterDir reports whether a program can be started in a directory.
+// canEnterDir reports whether a command can be started in dir.
 func canEnterDir(dir string) bool {
 	info, err := os.Stat(dir)
 	return err == nil && info.IsDir()
 }
 
-// signalNames has none: a program's end has no signal here.
+// signalNames is empty, because Windows processes do not exit with signals.
 var signalNames map[syscall.Signal]string
 
-// defaultPassEnv are the worker's variables that every program gets. Without some of them few start.
+// defaultPassEnv lists the worker's environment variables that every command inherits. Few programs
+// start without them.
 var defaultPassEnv = []string{
 	"PATH", "PATHEXT", "COMSPEC", "SYSTEMROOT", "SYSTEMDRIVE", "WINDIR", "TEMP", "TMP",
 	"USERNAME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "PROGRAMDATA", "PROGRAMFILES", "LANG", "TZ",

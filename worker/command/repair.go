@@ -12,11 +12,13 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// startRetryInterval is how long a program that could not be started is refused if its file does not change.
-// The cause may be another file, such as its interpreter.
+// startRetryInterval is how long the worker declines a program that failed to start, if the
+// program's file does not change. It tries again after that, because the cause may be in another
+// file, such as the interpreter.
 const startRetryInterval = 30 * time.Second
 
-// cannotRunUntilFound refuses a program until it can be found and executed.
+// cannotRunUntilFound wraps err so that the worker declines the program until it can be found and
+// executed.
 func cannotRunUntilFound(name string, err error) error {
 	return worker.CannotRunUntil(err, func() bool {
 		_, err := resolveProgram(name)
@@ -24,9 +26,10 @@ func cannotRunUntilFound(name string, err error) error {
 	})
 }
 
-// cannotRunUntilChanged refuses a program that could not be started until its file changes, or for startRetryInterval.
+// cannotRunUntilChanged wraps err so that the worker declines a program that failed to start until
+// its file changes, or for startRetryInterval.
 func cannotRunUntilChanged(name string, err error) error {
-	path, _ := resolveProgram(name) // "" has no state either
+	path, _ := resolveProgram(name) // after an error, path is "", which has an empty fingerprint
 	if fault := diagnoseScript(path); fault != "" {
 		err = fmt.Errorf("start %s: %s", name, fault)
 	}
@@ -42,20 +45,22 @@ func fileFingerprint(path string) string {
 	return fmt.Sprint(info.Mode(), info.Size(), info.ModTime().UnixNano())
 }
 
-// diagnoseScript returns what keeps the kernel from running a script, or "" if it finds nothing. The kernel's
-// own errors mislead: a script with CRLF line endings is "no such file or directory".
+// diagnoseScript explains why the kernel cannot run the script at path, or returns "" if it finds
+// no problem. The kernel's own errors are misleading: a script with CRLF line endings causes "no
+// such file or directory".
 func diagnoseScript(path string) string {
 	f, err := os.Open(path)
-	if err != nil || !hasFileModes { // Windows goes by the extension
-		_ = f.Close() // it was not written
+	if err != nil || !hasFileModes { // Windows runs scripts by their extension
+		_ = f.Close() // it was opened read-only
 		return ""
 	}
 	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, 256)) // what could be read is enough
+	head, _ := io.ReadAll(io.LimitReader(f, 256)) // a partial read is enough
 	return diagnoseScriptHead(head)
 }
 
-// diagnoseTransferredScript is diagnoseScript for a file of a task, which other commands of its user could replace with a link.
+// diagnoseTransferredScript is like diagnoseScript, for one of a task's files. It reads through
+// work, because another command of the same user could replace the file with a link.
 func diagnoseTransferredScript(work *os.Root, name string) string {
 	data, _, err := cmdpayload.ReadFile(work.OpenFile, name)
 	if err != nil || !hasFileModes {

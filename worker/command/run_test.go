@@ -16,6 +16,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
+// runAsRunTask runs p as a task submitted by taskraft run.
 func runAsRunTask(t *testing.T, ctx context.Context, p payload) error {
 	t.Helper()
 	data, err := p.Encode()

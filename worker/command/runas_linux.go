@@ -11,14 +11,15 @@ import (
 	"syscall"
 )
 
-// account is the user that programs run as; nil: the worker's own.
+// account is the user that commands run as. A nil *account means the worker's own user.
 type account struct {
 	credential syscall.Credential
 	env        []string
 	name, home string
 }
 
-// lookupAccount reads USER or USER:GROUP; each is a name or a number.
+// lookupAccount resolves USER or USER:GROUP, each of which is a name or a number. It returns nil
+// for "".
 func lookupAccount(text string) (*account, error) {
 	if text == "" {
 		return nil, nil
@@ -70,7 +71,7 @@ func lookupGroupID(name string) (string, error) {
 	return g.Gid, nil
 }
 
-// environ returns what tells a program who it is.
+// environ returns the environment variables that describe the user. a may be nil.
 func (a *account) environ() []string {
 	if a == nil {
 		return nil
@@ -78,19 +79,21 @@ func (a *account) environ() []string {
 	return slices.Clone(a.env)
 }
 
-// ids returns the user, the group and further groups, as stub.Plan has them.
+// ids returns the user id, the group id and the supplementary group ids, in the format of
+// stub.Plan. a may be nil.
 func (a *account) ids() []uint64 {
 	if a == nil {
 		return nil
 	}
 	ids := []uint64{uint64(a.credential.Uid)}
-	for _, id := range a.credential.Groups { // the first is its own
+	for _, id := range a.credential.Groups { // the first is the primary group
 		ids = append(ids, uint64(id))
 	}
 	return ids
 }
 
-// chown gives a directory to this user.
+// chown makes the user the owner of a file or directory, without following links. It does nothing
+// if a is nil.
 func (a *account) chown(dir string) error {
 	if a == nil {
 		return nil

@@ -22,7 +22,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// unprivilegedUser returns a user without rights that this machine has.
+// unprivilegedUser returns the user "nobody". It skips the test unless that user exists and the
+// test runs as root.
 func unprivilegedUser(t *testing.T) *user.User {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -35,7 +36,7 @@ func unprivilegedUser(t *testing.T) *user.User {
 	return u
 }
 
-// publicTempDir returns a directory that every user may enter.
+// publicTempDir returns a temporary directory that every user may enter.
 func publicTempDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -82,7 +83,8 @@ func TestRunAs(t *testing.T) {
 	}
 }
 
-// A task that names a directory of others does not take its program out of service.
+// A task that names a directory which the user cannot enter does not make the worker decline its
+// program.
 func TestRunAsWithInaccessibleDir(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{RunAs: unprivilegedUser(t).Username})
 	dir := filepath.Join(publicTempDir(t), "private")
@@ -94,7 +96,7 @@ func TestRunAsWithInaccessibleDir(t *testing.T) {
 	}
 }
 
-// With all options at once a program runs, and ends when it has to.
+// With all isolation options combined, a command runs and can be stopped.
 func TestRunAsConfined(t *testing.T) {
 	u := unprivilegedUser(t)
 	r := newRunnerOrSkip(t, Config{RunAs: u.Uid + ":" + u.Gid, Confine: true, ControlGroup: true, Grace: 50 * time.Millisecond})
@@ -116,7 +118,8 @@ func TestRunAsLimits(t *testing.T) {
 	}
 }
 
-// In a container, root may lack the right to look into processes of other users.
+// The run id of another user's process can be read even if root lacks CAP_SYS_PTRACE, as it may in
+// a container.
 func TestReadRunIDOfOtherUser(t *testing.T) {
 	id, err := strconv.ParseUint(unprivilegedUser(t).Uid, 10, 32)
 	if err != nil {
@@ -137,14 +140,14 @@ func TestReadRunIDOfOtherUser(t *testing.T) {
 	if _, err := io.WriteString(in, "x"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := out.Read(make([]byte, 1)); err != nil { // now it has an environment
+	if _, err := out.Read(make([]byte, 1)); err != nil { // the program is now running with its environment
 		t.Fatal(err)
 	}
 	got, plain := "", error(nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // and never unlocked: the thread ends with what it lacks
+		runtime.LockOSThread() // never unlocked, so that the thread with the reduced capabilities exits
 		header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 		var sets [2]unix.CapUserData
 		if err := unix.Capget(&header, &sets[0]); err != nil {

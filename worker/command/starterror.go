@@ -11,37 +11,42 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// What the errors of a program's start mean for its task.
+// Errors from starting a command, grouped by their consequence for the task.
 var (
-	// permanentStartErrors: these arguments start nowhere.
+	// permanentStartErrors mean that the command cannot start on any machine with these arguments.
 	permanentStartErrors = []error{syscall.E2BIG, syscall.EINVAL, syscall.ENAMETOOLONG}
-	// cannotRunStartErrors: the program, or its interpreter, is missing or broken on this machine.
+	// cannotRunStartErrors mean that the program or its interpreter is missing or broken on this
+	// machine.
 	cannotRunStartErrors = []error{
 		syscall.ENOENT, syscall.EACCES, syscall.EPERM, syscall.ENOEXEC, syscall.ENOTDIR, syscall.ELOOP,
 	}
-	// unwellStartErrors: this machine, or the control group of the worker, has too little of something.
+	// unwellStartErrors mean that this machine, or the worker's cgroup, is short of a resource.
 	unwellStartErrors = []error{
 		syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EIO,
-		syscall.EBADF, // the child has moved a descriptor beyond its limit
+		syscall.EBADF, // the child has moved a descriptor above its limit on open files
 	}
 )
 
 const (
-	// maxUncountedUnwell is how often in a row the masters take a task back from unwell workers before that uses an attempt.
+	// maxUncountedUnwell is how many UNWELL releases in a row the masters accept for a task before
+	// one uses an attempt.
 	maxUncountedUnwell = 5
-	// maxUncountedRetries is how often a task with attempts left is handed on before that uses one.
+	// maxUncountedRetries is how often a task that has attempts left is passed to another worker
+	// before that uses an attempt.
 	maxUncountedRetries = 3
-	// maxDirectoryRetries is how often a task waits for a worker that has its TMPDIR, which takes about half a minute.
+	// maxDirectoryRetries is how often a task is postponed because a worker's TMPDIR is missing.
+	// The delays add up to about half a minute.
 	maxDirectoryRetries = 7
 )
 
-// classifyStartError marks the error of a program's start with what it means.
+// classifyStartError wraps an error from starting a command, so that the worker treats the task
+// accordingly.
 func classifyStartError(t *worker.Task, p *payload, err error) error {
 	err = fmt.Errorf("start %s: %w", p.Argv[0], err)
 	switch {
 	case p.Dir != "" && !canEnterDir(p.Dir):
-		return deferToOtherWorker(t, fmt.Errorf("%w (is it dir, %s?)", err, p.Dir)) // no fault of the program
-	case errors.Is(err, syscall.ETXTBSY): // its file is being written
+		return deferToOtherWorker(t, fmt.Errorf("%w (is it dir, %s?)", err, p.Dir)) // not the program's fault
+	case errors.Is(err, syscall.ETXTBSY): // the program's file is being written
 		return fmt.Errorf("%w (%w)", err, worker.Snooze(time.Second))
 	case isAny(err, permanentStartErrors):
 		return worker.Permanent(err)
@@ -51,8 +56,8 @@ func classifyStartError(t *worker.Task, p *payload, err error) error {
 	return deferToOtherWorker(t, err)
 }
 
-// deferToOtherWorker marks an error that has kept a command from starting on this worker, so that another worker gets the task. The
-// task runs out of attempts only if no other worker is left.
+// deferToOtherWorker wraps an error that prevented a command from starting on this worker, so that
+// another worker gets the task. The task runs out of attempts only if no other worker remains.
 func deferToOtherWorker(t *worker.Task, err error) error {
 	last := t.MaxAttempts > 0 && t.Failures+1 >= t.MaxAttempts
 	uncounted := t.Attempt - 1 - t.Failures
@@ -61,26 +66,28 @@ func deferToOtherWorker(t *worker.Task, err error) error {
 		return worker.Unwell(err)
 	case last:
 		return worker.Permanent(worker.Elsewhere(err))
-	case uncounted < maxUncountedRetries: // Permanent would cost the retries of a task that has only this worker
+	case uncounted < maxUncountedRetries: // not Permanent, which would deny its retries to a task that has only this worker
 		return worker.Elsewhere(fmt.Errorf("%w (%w)", err, worker.Snooze(time.Second)))
 	}
 	return worker.Elsewhere(err)
 }
 
-// retryForMissingTempDir hands a task on after a pause that doubles, because the workers that have their TMPDIR may be restarting.
+// retryForMissingTempDir passes a task to another worker after a delay that doubles each time. It
+// waits because the workers whose TMPDIR exists may be restarting.
 func retryForMissingTempDir(t *worker.Task, err error) error {
 	delay := time.Second / 8 << (t.Attempt - t.Failures)
 	return worker.Elsewhere(fmt.Errorf("%w (%w)", err, worker.Snooze(delay)))
 }
 
-// explainStartError is classifyStartError with the causes that follow from a task's files and from the sandbox.
+// explainStartError is like classifyStartError, but also recognizes causes in the task's files, the
+// user and the sandbox.
 func (r *runner) explainStartError(t *worker.Task, p *payload, ws workspace, err error) error {
 	name := p.Argv[0]
 	denied := errors.Is(err, fs.ErrPermission)
 	switch {
-	case p.TransfersProgram() && isAny(err, cannotRunStartErrors): // the next task may bring another file of this name
+	case p.TransfersProgram() && isAny(err, cannotRunStartErrors): // not CannotRun, because the next task may bring another file of this name
 		return deferToOtherWorker(t, fmt.Errorf("start %s: %s", name, cmp.Or(diagnoseTransferredScript(ws.work, name), err.Error())))
-	case denied && r.runAs != nil && p.Dir != "": // the program may be good: the task chose the directory
+	case denied && r.runAs != nil && p.Dir != "": // the program may be fine, because the task chose the directory
 		return deferToOtherWorker(t, fmt.Errorf("start %s: %w (does %s have access to dir, %s?)", name, err, r.runAs.name, p.Dir))
 	case denied && r.sandbox != nil && (p.Dir == "" || canEnterDir(p.Dir)):
 		return cannotRunUntilChanged(name, fmt.Errorf("start %s: %w (use --allow-read to let sandboxed commands read it and the interpreter in its first line)", name, err))

@@ -56,7 +56,7 @@ func TestDeferToOtherWorker(t *testing.T) {
 	}
 }
 
-// A program's file may be replaced while the worker runs, and may be away for a moment.
+// A program's file may be replaced while the worker runs, and may be missing briefly.
 func TestProgramIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

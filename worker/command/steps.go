@@ -12,29 +12,32 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// stepServer answers one program, and all that it starts, about the steps of its task: `taskraft step`
-// asks there. Its name has the program's mark, which nobody else knows.
+// stepServer serves the requests of one command and its descendants for the steps, inputs and
+// published values of its task. `taskraft step` connects to its Unix socket, whose name contains
+// the command's random run id.
 type stepServer struct {
-	ctx      context.Context // the handler's
+	ctx      context.Context // the handler's context
 	listener net.Listener
 	wg       sync.WaitGroup
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	conns   map[net.Conn]struct{}
-	running map[string]context.Context // of the steps, by their keys
+	running map[string]context.Context // contexts of the running steps, by step key
 }
 
-// maxSocketPathBytes is the longest path of a Unix socket on all systems. A long TMPDIR exceeds it.
+// maxSocketPathBytes is the longest Unix socket path that all systems accept. A long TMPDIR can
+// exceed it.
 const maxSocketPathBytes = 103
 
-// startStepServer makes the port of a program, nil if there can be none: the program may need none.
+// startStepServer starts the stepServer of a command. If that fails it returns nil instead of an
+// error, because the command may not need steps.
 func (r *runner) startStepServer(ctx context.Context, runID string) *stepServer {
 	path := workspaceDir(runID) + ".steps"
 	if len(path) > maxSocketPathBytes {
 		path = filepath.Join("/tmp", filepath.Base(path))
 	}
 	socket, err := net.Listen("unix", path)
-	if err == nil && r.runAs != nil { // the mark keeps others out
+	if err == nil && r.runAs != nil { // open the socket to the other user; only its name restricts access
 		err = os.Chmod(path, 0o666)
 	}
 	if err != nil {
@@ -75,7 +78,8 @@ func (s *stepServer) acceptLoop() {
 	}
 }
 
-// serve carries out one step with the program at the other end.
+// serve handles one request from the command: it runs a step, lists the inputs or publishes a
+// value.
 func (s *stepServer) serve(conn net.Conn) {
 	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
 	var ask stepport.Ask
@@ -87,7 +91,7 @@ func (s *stepServer) serve(conn net.Conn) {
 		return
 	}
 	if ask.Publish != nil {
-		_ = out.Encode(s.publish(ask.Publish)) // a program that has gone needs no answer
+		_ = out.Encode(s.publish(ask.Publish)) // the command may have exited
 		return
 	}
 	executed := false
@@ -106,10 +110,10 @@ func (s *stepServer) serve(conn net.Conn) {
 	case !executed:
 		answer.Left = &left
 	}
-	_ = out.Encode(answer) // a program that has gone needs none
+	_ = out.Encode(answer) // the command may have exited
 }
 
-// trackStep lists a running step until the returned function is called.
+// trackStep records a running step until the returned function is called.
 func (s *stepServer) trackStep(stepCtx context.Context) (leave func()) {
 	key := worker.StepKey(stepCtx)
 	s.mu.Lock()
@@ -122,7 +126,8 @@ func (s *stepServer) trackStep(stepCtx context.Context) (leave func()) {
 	}
 }
 
-// publish publishes a value, inside the step that the program is a part of.
+// publish publishes a value. If the request comes from within a running step, it uses that step's
+// context.
 func (s *stepServer) publish(v *stepport.Value) stepport.Answer {
 	s.mu.Lock()
 	ctx, inStep := s.running[v.StepKey]
@@ -136,7 +141,8 @@ func (s *stepServer) publish(v *stepport.Value) stepport.Answer {
 	return stepport.Answer{Done: true}
 }
 
-// close hangs up on all that still ask: the program has ended.
+// close stops the server and closes all connections. It is called when the command has exited. s
+// may be nil.
 func (s *stepServer) close() {
 	if s == nil {
 		return

@@ -10,30 +10,29 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Who stops a service may signal its programs together with the worker: systemd does.
-// How a program ends then says nothing of its task, not even an exit with 0: many
-// programs end so when they are told to stop. Its task is handed back. Where it is not
-// certain that the program was signalled, its task rather runs once more than that half
-// of it counts as the whole.
+// A service manager such as systemd may signal the commands together with the worker. A command's
+// exit status then says nothing about its task. That includes status 0, which many programs return
+// when they are told to stop. The task is therefore released. If it is uncertain whether the
+// command was signalled, it is better to run the task again than to count partial work as complete.
 const (
-	// stopEffectWindow is how soon after the worker's stop any end of a program is taken for
-	// its effect.
+	// stopEffectWindow is the time after the worker's stop within which any exit of a command is
+	// attributed to that stop.
 	stopEffectWindow = time.Second
-	// serviceStopWindow is within what time of the worker its guard is signalled, when all
-	// processes of the service are.
+	// serviceStopWindow is the most time between the signals to the worker and to its guard for
+	// them to count as a stop of the whole service.
 	serviceStopWindow = 5 * time.Second
 
-	// A program may end before the worker learns of its own stop. One that a signal to
-	// stop has ended is held for signalStopWait. Any other is held for a small share of the
-	// time that it ran, at most for maxExitStopWait, and short ones are not held at all: they
-	// cost no throughput.
+	// A command may exit before the worker learns of its own stop, so the worker waits briefly
+	// before it reports. After a stop signal it waits for signalStopWait. After any other exit it
+	// waits for the running time divided by exitStopWaitDivisor, up to maxExitStopWait. It does not
+	// wait after commands shorter than shortRunThreshold, which would reduce throughput.
 	signalStopWait      = 500 * time.Millisecond
 	maxExitStopWait     = 100 * time.Millisecond
 	exitStopWaitDivisor = 50
 	shortRunThreshold   = 250 * time.Millisecond
 )
 
-// mayBeStoppedWithWorker reports whether a program that this worker did not end may have ended
+// mayBeStoppedWithWorker reports whether a command that the worker did not stop may have exited
 // because the worker's service was stopped.
 func (r *runner) mayBeStoppedWithWorker(ctx context.Context, e exitInfo, res commandResult, elapsed time.Duration) bool {
 	if r.stop == nil {
@@ -48,7 +47,7 @@ func (r *runner) mayBeStoppedWithWorker(ctx context.Context, e exitInfo, res com
 	return registry.stopTime().Sub(e.workerStopTime).Abs() < serviceStopWindow
 }
 
-// stopWaitTime is how long the worker's own stop is waited for after a program's end.
+// stopWaitTime returns how long to wait for the worker's own stop after a command has exited.
 func stopWaitTime(res commandResult, elapsed time.Duration) time.Duration {
 	switch {
 	case exitedOnStopSignal(res):
@@ -59,8 +58,8 @@ func stopWaitTime(res commandResult, elapsed time.Duration) time.Duration {
 	return min(elapsed/exitStopWaitDivisor, maxExitStopWait)
 }
 
-// exitedOnStopSignal reports whether a program ended as one does that was told to stop: by
-// the signal, or with the exit code that shells give it.
+// exitedOnStopSignal reports whether a command was killed by SIGTERM, SIGINT or SIGHUP, or exited
+// with the status that shells use for them.
 func exitedOnStopSignal(res commandResult) bool {
 	switch syscall.Signal(res.ExitCode - 128) {
 	case syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP:
@@ -69,7 +68,7 @@ func exitedOnStopSignal(res commandResult) bool {
 	return false
 }
 
-// waitForStop reports whether the worker is told to stop before d has passed.
+// waitForStop waits up to d, and reports whether the worker has been told to stop.
 func (r *runner) waitForStop(ctx context.Context, d time.Duration) bool {
 	if d == 0 {
 		select {
@@ -90,8 +89,8 @@ func (r *runner) waitForStop(ctx context.Context, d time.Duration) bool {
 	return false
 }
 
-// stoppedWithWorkerError is the error of a program that was stopped with the worker: its task goes back to its
-// place in the queue.
+// stoppedWithWorkerError returns the error for a command that was stopped together with the worker.
+// It releases the task to its old position in the queue.
 func stoppedWithWorkerError(name string, state *os.ProcessState) error {
 	return fmt.Errorf("%s: %s: %w", name, state, worker.ErrDraining)
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// isReleased reports whether err returns the task without a result.
+// isReleased reports whether err releases the task without using an attempt.
 func isReleased(err error) bool { return errors.Is(err, worker.ErrDraining) && !isPermanent(err) }
 
-// A service manager signals the worker and its programs at the same time, in any order.
+// A service manager signals the worker and its commands at about the same time, in either order.
 func TestStoppedWithTheWorker(t *testing.T) {
 	for _, tt := range []struct{ name, script string }{
 		{"dies of the signal", `exec sleep 1000`},
@@ -87,7 +87,7 @@ func TestMayBeStoppedWithWorker(t *testing.T) {
 	}
 }
 
-// A worker that is not being stopped does not hold the results of short programs.
+// The worker does not delay the results of short commands to wait for a stop.
 func TestStopWaitTime(t *testing.T) {
 	for _, tt := range []struct {
 		ran, want time.Duration
@@ -106,7 +106,7 @@ func TestStopWaitTime(t *testing.T) {
 	}
 }
 
-// StopNow ends programs and hands their tasks back, though their contexts go on.
+// StopNow stops commands and releases their tasks, although their contexts are not cancelled.
 func TestStopNow(t *testing.T) {
 	r := newTestRunner(t, "*")
 	now := make(chan struct{})

@@ -17,8 +17,10 @@ import (
 	"github.com/taskraft/taskraft/worker/command/internal/stub"
 )
 
-// prepareCmd changes cmd so that it starts as configured. settle must be called after the start,
-// whether or not that has worked. It returns when the program runs, or says why it does not.
+// prepareCmd modifies cmd so that it starts with the configured sandbox, user, limits and cgroup,
+// through the stub if necessary. The caller must call awaitExec after starting cmd, even if that
+// failed. awaitExec returns nil once the program has been executed, or the reason why it could not
+// be.
 func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error, err error) {
 	cmd.SysProcAttr = processAttributes()
 	if !r.isolatesCommands() && r.limits.perProcess() == (Limits{}) {
@@ -31,10 +33,10 @@ func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error
 		Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Environ(), NoStdin: cmd.Stdin == nil,
 		Limits: r.limits.rlimits(), User: r.runAs.ids(), Group: ws.cgroup != nil,
 	}
-	files := make([]*os.File, 3) // from stub.SocketFD on
+	files := make([]*os.File, 3) // the stub's descriptors, starting at stub.SocketFD
 	closeFiles := func() {
 		for _, f := range files {
-			_ = f.Close() // none was written, and some are nil
+			_ = f.Close() // nothing was written, and some entries are nil
 		}
 	}
 	if r.sandbox != nil {
@@ -52,7 +54,7 @@ func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error
 		closeFiles()
 		return nil, err
 	}
-	if r.isolatesCommands() { // without a controlling terminal
+	if r.isolatesCommands() { // a new session has no controlling terminal
 		cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
 	}
 	cmd.Path, cmd.Args, cmd.Dir, cmd.ExtraFiles = "/proc/self/exe", []string{stub.Name}, "", files
@@ -64,7 +66,7 @@ func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error
 	}, nil
 }
 
-// socketPair returns the worker's end of a connection, and the stub's.
+// socketPair returns the worker's end and the stub's end of a new connection.
 func socketPair() (*net.UnixConn, *os.File, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -72,14 +74,14 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	}
 	workerEnd, stubEnd := os.NewFile(uintptr(fds[0]), "stub"), os.NewFile(uintptr(fds[1]), "worker")
 	defer workerEnd.Close()
-	conn, err := net.FileConn(workerEnd) // which is waited for without a thread
+	conn, err := net.FileConn(workerEnd) // a net.Conn waits without blocking a thread
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("create a socket: %w", err), stubEnd.Close())
 	}
 	return conn.(*net.UnixConn), stubEnd, nil
 }
 
-// sendPlan sends the stub its plan, and waits for the outcome.
+// sendPlan sends the stub its plan, and waits until the stub has executed the program or failed.
 func sendPlan(socket *net.UnixConn, plan *stub.Plan) error {
 	// These fail only if the stub has exited, which its reports show.
 	_, _ = socket.Write(plan.Encode())
@@ -95,7 +97,8 @@ func sendPlan(socket *net.UnixConn, plan *stub.Plan) error {
 	}
 }
 
-// isProgramMissing reports whether err says that all was prepared, and the program at path does not exist.
+// isProgramMissing reports whether err means that the stub completed its setup, but the program at
+// path does not exist.
 func isProgramMissing(err error, path string) bool {
 	e, ok := errors.AsType[*fs.PathError](err)
 	return ok && e.Path == path && errors.Is(e, syscall.ENOENT)

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A confined program changes the mode, owner and times of its own files, and of no others.
+// A sandboxed command can change the mode, owner and times of writable files, and of no others.
 func TestConfinedMetadata(t *testing.T) {
 	outside, readable, writable := t.TempDir(), t.TempDir(), t.TempDir()
 	r := newRunnerOrSkip(t, Config{Confine: true, AllowRead: []string{readable}, AllowWrite: []string{writable}})
@@ -49,7 +49,7 @@ func TestConfinedMetadata(t *testing.T) {
 	}
 }
 
-// A confined program has a /dev/shm of its own, unless that would hide an allowed path.
+// A sandboxed command gets a private /dev/shm, unless that would hide an allowed path.
 func TestConfinedSharedMemory(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	if err := r.sandbox.namespaceErr; err != nil {
@@ -60,7 +60,7 @@ func TestConfinedSharedMemory(t *testing.T) {
 		t.Skipf("this machine has no shared memory: %v", err)
 	}
 	defer os.RemoveAll(hosts)
-	for range 2 { // the second finds nothing of the first
+	for range 2 { // the second command sees no files of the first
 		if got, err := runPayload(t, t.Context(), r, sh("mkdir "+hosts+" && cd "+hosts+" && echo x >a && ln a b && cat b")); err != nil {
 			t.Errorf("its own: %+v, %v", got, err)
 		}
@@ -73,7 +73,7 @@ func TestConfinedSharedMemory(t *testing.T) {
 	}
 }
 
-// Where there are no namespaces, Landlock still applies, and the worker says what it does not cover.
+// Without namespaces, Landlock still applies, and the worker logs what the sandbox does not cover.
 func TestSandboxWithoutNamespaces(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	r.sandbox.namespaceErr = syscall.EPERM
@@ -89,7 +89,7 @@ func TestSandboxWithoutNamespaces(t *testing.T) {
 	}
 }
 
-// A confined program changes its own limits and priority, and not another process's.
+// A sandboxed command can change its own limits and priority, but not those of another process.
 func TestConfinedProgramLeavesOthersAlone(t *testing.T) {
 	confined := newRunnerOrSkip(t, Config{Confine: true})
 	other := exec.CommandContext(t.Context(), "sleep", "1000")
@@ -111,7 +111,7 @@ func TestConfinedProgramLeavesOthersAlone(t *testing.T) {
 	}
 }
 
-// No thread of the worker shares a program's sandbox, so none can be signalled from it.
+// No thread of the worker shares a command's sandbox, so the command cannot signal any of them.
 func TestNoThreadOfTheWorkerIsConfined(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	own, err := os.ReadFile("/proc/self/status")
@@ -131,7 +131,8 @@ func TestNoThreadOfTheWorkerIsConfined(t *testing.T) {
 	}
 }
 
-// The stub leaves nothing of itself to the program, even under limits that it could not run with.
+// The command inherits no descriptors, variables or signal settings from the stub. The stub works
+// even with limits under which the Go runtime could not run.
 func TestStubLeavesNoTrace(t *testing.T) {
 	p := sh(`ls /proc/$$/fd; env | grep -E '^GO(GC|DEBUG|MAXPROCS)=|STUB'; ulimit -Sn; grep -E 'SigBlk|SigIgn' /proc/self/status; cat; echo "$0" "$1"`)
 	p.Argv, p.Stdin, p.Env = append(p.Argv, "", strings.Repeat("é ", 30_000)), "input\n", env{"GOGC": "7"}
@@ -146,7 +147,7 @@ func TestStubLeavesNoTrace(t *testing.T) {
 	}
 }
 
-// runTestInSubprocess runs one test of this package in another process.
+// runTestInSubprocess runs one test of this package in a new process.
 func runTestInSubprocess(t *testing.T, test string, change func(*exec.Cmd)) {
 	t.Helper()
 	exe := filepath.Join(publicTempDir(t), "test")
@@ -165,8 +166,9 @@ func runTestInSubprocess(t *testing.T, test string, change func(*exec.Cmd)) {
 	}
 }
 
-// isTestSubprocess reports whether rerun has started this process. If the test passes, the process exits without
-// the check for leaked goroutines, for which the guard may start too slowly.
+// isTestSubprocess reports whether runTestInSubprocess has started this process. If so and the test
+// passes, the process exits without the check for leaked goroutines, which a slowly starting guard
+// could fail.
 func isTestSubprocess(t *testing.T) bool {
 	if os.Getenv("COMMAND_TEST_RERUN") == "" {
 		return false
@@ -199,7 +201,8 @@ func TestSandboxOfAnOrdinaryUser(t *testing.T) {
 	})
 }
 
-// A program can have a terminal of its own where the page's paths are allowed.
+// A sandboxed command can open a pseudo-terminal if the paths that the documentation names are
+// allowed.
 func TestAllowedPseudoTerminals(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true, AllowWrite: []string{"/dev/ptmx", "/dev/pts"}})
 	if got, err := runPayload(t, t.Context(), r, sh("true </dev/ptmx")); err != nil {
@@ -207,7 +210,7 @@ func TestAllowedPseudoTerminals(t *testing.T) {
 	}
 }
 
-// A worker that was started in a terminal keeps it to itself.
+// A sandboxed command cannot reach the terminal in which the worker was started.
 func TestConfinedProgramHasNoTerminal(t *testing.T) {
 	confined := newRunnerOrSkip(t, Config{Confine: true})
 	if isTestSubprocess(t) {

@@ -10,18 +10,18 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// initialReapDelay is the first pause in which killed processes of a group may die.
+// initialReapDelay is the first delay that gives the killed processes of a group time to exit.
 const initialReapDelay = 5 * time.Millisecond
 
-// exitInfo is how a program came to its end, beside its exit status.
+// exitInfo describes the circumstances of a command's exit, apart from its exit status.
 type exitInfo struct {
-	cause          error     // why this worker ended it; nil: it did not
-	workerStopTime time.Time // when the worker was told to stop meanwhile; zero: it was not
+	cause          error     // why the worker stopped the command; nil if it did not
+	workerStopTime time.Time // when the worker was told to stop during the command; zero if it was not
 }
 
-// supervise runs cmd in its own process group until nothing of the group is left.
-// What left the group is known by its mark, a variable of its environment. The error is
-// about the start only: how the program ended is in cmd.ProcessState.
+// supervise runs cmd in its own process group until no process of the group is left. It stops the
+// group if ctx is done. Processes that have left the group are found by the run id in their
+// environment. The error only reports a failure to start. The exit status is in cmd.ProcessState.
 func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, ws workspace) (exitInfo, error) {
 	output, err := openPipes(cmd)
 	if err != nil {
@@ -62,22 +62,22 @@ func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, w
 	return e, nil
 }
 
-// startCommand starts a program's process. Unless it fails, the caller calls settle, which returns when the
-// program runs in that process, or says why it does not.
+// startCommand starts a command's process. If it succeeds, the caller must call awaitExec, which
+// returns nil once the process has executed the program, or the reason why it could not.
 func (r *runner) startCommand(cmd *exec.Cmd, ws workspace) (awaitExec func() error, err error) {
 	if awaitExec, err = r.prepareCmd(cmd, ws); err != nil {
 		return nil, err
 	}
 	registry.launch(func() { err = startProcess(cmd) })
 	if err != nil {
-		_ = awaitExec() // it only closes files
+		_ = awaitExec() // only to close the files
 		return nil, err
 	}
 	return awaitExec, nil
 }
 
-// waitAndCleanUp returns when the program and its process group have ended and their output
-// is read.
+// waitAndCleanUp waits for the command to exit, kills the processes that it has left behind, and
+// reads its remaining output. For a task of taskraft run, it first waits for those processes too.
 func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Task, output outputPipes, runID string) {
 	pgid := cmd.Process.Pid
 	tracked := awaitExit(pgid)
@@ -86,7 +86,7 @@ func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Ta
 		r.awaitLeftovers(ctx, pgid, output)
 	}
 	killed := tracked && isGroupRunning(pgid)
-	if killed { // it has members, so its number is no other's
+	if killed { // a group that has members cannot have had its id reused
 		r.signalGroup(pgid, syscall.SIGKILL)
 	}
 	registry.killCgroup(runID)
@@ -104,7 +104,7 @@ func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Ta
 	reapGroup(pgid, initialReapDelay)
 }
 
-// waitForExitOrStop returns when the program has ended, or has to be.
+// waitForExitOrStop blocks until the command has exited or has to be stopped.
 func (r *runner) waitForExitOrStop(ctx context.Context, exited <-chan struct{}) (e exitInfo) {
 	stop := r.stop
 	for {

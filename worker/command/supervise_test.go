@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// waitForPIDFile waits until a program under test has written its pid file.
+// waitForPIDFile waits until a command has written its pid file, and removes the final "." line
+// from it.
 func waitForPIDFile(t *testing.T, file string) {
 	t.Helper()
 	eventually(t, "the program has started", func() bool {
@@ -33,13 +34,13 @@ func waitForPIDFile(t *testing.T, file string) {
 	})
 }
 
-// H06: whatever a program does, it and its children are gone within the grace
-// period, and the handler returns.
+// However a command behaves, it and its children are killed after the grace period at the latest,
+// and the handler returns.
 func TestTimeoutKillsCommandAndChildren(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		script string // writes its pids and a "." line to $PIDS
-		signal string // that ended it
+		signal string // the signal that is expected to kill the command
 	}{
 		{"never ends", `{ echo $$; echo .; } > $PIDS; exec sleep 1000`, "SIGTERM"},
 		{"ends on TERM with 0", `trap 'exit 0' TERM; { echo $$; echo .; } > $PIDS; while :; do sleep 0.01; done`, ""},
@@ -73,7 +74,7 @@ func TestTimeoutKillsCommandAndChildren(t *testing.T) {
 	}
 }
 
-// The time limit is the context's deadline.
+// A command is stopped at its context's deadline.
 func TestDeadline(t *testing.T) {
 	r := newTestRunner(t, "sleep")
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 20*time.Millisecond, worker.ErrTimedOut)
@@ -84,7 +85,8 @@ func TestDeadline(t *testing.T) {
 	}
 }
 
-// The program ends, but children of its group or beyond hold its output.
+// The command exits, but children inside or outside its process group keep its output open. They
+// are killed.
 func TestChildrenLeftBehind(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -108,7 +110,7 @@ func TestChildrenLeftBehind(t *testing.T) {
 	}
 }
 
-// A program that SIGKILL does not end is reported, and keeps its slot until it ends.
+// A command that survives SIGKILL is logged as stuck, and keeps its slot until it exits.
 func TestStuckProgramKeepsItsSlot(t *testing.T) {
 	var logged strings.Builder
 	var mu sync.Mutex
@@ -122,7 +124,7 @@ func TestStuckProgramKeepsItsSlot(t *testing.T) {
 		return len(p), nil
 	}), nil))
 	r.grace, r.stuckTimeout = time.Millisecond, time.Millisecond
-	// As for a process in an endless system call.
+	// Ignore all signals, as a process in an uninterruptible system call does.
 	r.signalGroup, r.killRun = func(int, syscall.Signal) {}, func(string) {}
 	pids := filepath.Join(t.TempDir(), "pids")
 	p := sh(`{ echo $$; echo .; } > $PIDS; read line < $PIDS.fifo; exit 3`)

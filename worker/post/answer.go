@@ -19,31 +19,32 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// What is kept of an answer that is a failure, and how long the rest of it may take: the status has
-// decided already.
+// Limits on the size of a failed response's body, and on the time to read it. The status has
+// already decided the outcome, so the body is only informational.
 const (
 	maxFailureBodyBytes = 4 << 10
 	failureBodyTimeout  = 2 * time.Second
-	maxErrorLineBytes   = 200 // of it in the error
+	maxErrorLineBytes   = 200 // how much of the body an error quotes
 )
 
 // retryableStatuses are the statuses below 500 after which the same request may succeed.
 var retryableStatuses = []int{http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests}
 
-// requestFailure is a request that did not succeed.
+// requestFailure describes a request that did not succeed.
 type requestFailure struct {
-	status     int           // 0: the connection broke before a response
-	err        error         // what happened
-	taskErr    error         // the same, marked with what it means if the task is to blame
+	status     int           // 0 if the connection broke before a response
+	err        error         // the plain error
+	taskErr    error         // err, classified for the case that the task is at fault
 	retryAfter time.Duration // from Retry-After; 0 if there was none
 }
 
-// readResponse makes a result of an answer. end ends the request.
+// readResponse converts a response into a result, and a failure if there is one. cancel aborts the
+// request.
 func (ep *endpoint) readResponse(ctx context.Context, resp *http.Response, cancel func()) (worker.Result, *requestFailure) {
 	res := worker.Result{ContentType: mediaType(resp.Header.Get("Content-Type"))}
 	f := &requestFailure{status: resp.StatusCode}
 	if resp.StatusCode/100 == 2 {
-		// Closing a body that was not read to its end closes the connection: the rest is never fetched.
+		// Closing a body before its end closes the connection, so the rest is never downloaded.
 		var err error
 		maxBytes := cmp.Or(ep.maxResult, blobref.MaxSize)
 		res.Data, err = io.ReadAll(io.LimitReader(resp.Body, int64(maxBytes)+1))
@@ -51,7 +52,7 @@ func (ep *endpoint) readResponse(ctx context.Context, resp *http.Response, cance
 			maxBytes = maxInlineResultBytes
 		}
 		switch {
-		case len(res.Data) > maxBytes: // the work is done, and a part of the body would pass for all of it
+		case len(res.Data) > maxBytes: // the task has succeeded, but a truncated body could be mistaken for a complete one
 			note := fmt.Appendf(nil, "%s: the response is larger than %d bytes, and was not kept", statusText(resp), maxBytes)
 			return worker.Result{Data: note[:min(len(note), maxBytes)], ContentType: "text/plain"}, nil
 		case err != nil:
@@ -73,8 +74,9 @@ func (ep *endpoint) readResponse(ctx context.Context, resp *http.Response, cance
 	return res, f
 }
 
-// mediaType returns a Content-Type that a result can have. One that the masters would reject loses
-// its parameters, or is dropped, so that it cannot fail a task that has succeeded.
+// mediaType converts a Content-Type header into a valid content type for a result. If the masters
+// would reject the header, it drops the parameters or returns "", so that the header cannot fail a
+// task that has succeeded.
 func mediaType(header string) string {
 	const maxBytes = 128
 	base, _, _ := strings.Cut(header, ";")
@@ -86,12 +88,14 @@ func mediaType(header string) string {
 	return ""
 }
 
-// statusText returns the status with the words of the standard: the server's own may be anything.
+// statusText returns the status code with its standard text, because the server's own text is
+// arbitrary.
 func statusText(resp *http.Response) string {
 	return strings.TrimSpace(strconv.Itoa(resp.StatusCode) + " " + http.StatusText(resp.StatusCode))
 }
 
-// errorDetail returns what a person needs besides the status: the first line of a text.
+// errorDetail returns a suffix that explains a status to a user: the target of a redirect, or the
+// first line of a body that is not HTML.
 func errorDetail(resp *http.Response, res worker.Result) string {
 	if resp.StatusCode/100 == 3 {
 		const advice = " (redirects are not followed: configure the final URL)"

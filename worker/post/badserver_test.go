@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// Whatever an application does, its request ends with the attempt, and takes no more than a result may.
+// However an application misbehaves, the request is aborted when the attempt finishes, and reads no
+// more than a result can hold.
 func TestBadServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -29,7 +30,7 @@ func TestBadServers(t *testing.T) {
 		}
 		kind := r.Header.Get("Taskraft-Kind")
 		defer func() { ended <- kind }()
-		_, _ = io.Copy(io.Discard, r.Body) // only then a server sees that its client has gone
+		_, _ = io.Copy(io.Discard, r.Body) // a server notices a disconnected client only after it has read the body
 		flush := func() { _ = http.NewResponseController(w).Flush() }
 		switch kind {
 		case "slow":
@@ -91,7 +92,7 @@ func TestBadServers(t *testing.T) {
 			limit = time.Minute
 		}
 		record := runTask(t, m, client.Task{Kind: tt.kind, Timeout: limit, MaxAttempts: 1})
-		if tt.kind == "gigabyte" { // the work is done
+		if tt.kind == "gigabyte" { // a 2xx status means success, however large the body is
 			if record.GetState() != taskraftv1.TaskState_SUCCEEDED || !strings.Contains(string(record.GetResult()), "larger than 16777216 bytes") {
 				t.Errorf("%s: %v with the result %.100q", tt.kind, record.GetState(), record.GetResult())
 			}
@@ -109,7 +110,7 @@ func TestBadServers(t *testing.T) {
 	}
 }
 
-// A cancel ends the request.
+// Cancelling a task aborts its request.
 func TestCancel(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan struct{})
 	m, _ := startAppAndWorker(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -131,7 +132,7 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-// While the application is down no task loses an attempt, and all run when it is back.
+// A task uses no attempt while the application is down, and runs when the application is back.
 func TestApplicationIsDown(t *testing.T) {
 	addr := testport.Address(t)
 	m := startWorker(t, post.Config{URL: "http://" + addr})

@@ -9,22 +9,26 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// A task that crashes the application looks like an outage. It would keep its place, and crash the
-// application again after every restart, together with the requests beside it. To tell it from those,
-// a task advances by one stage for each request after which the application is down.
+// suspicionLevel is how strongly a task is suspected of crashing the application. Such a crash
+// looks like an outage, so the task would keep its position in the queue. It would crash the
+// application again after every restart, and fail the concurrent requests of other tasks too. To
+// distinguish the cause from those other tasks, a task rises by one level for each request after
+// which the application is down.
 type suspicionLevel int
 
 const (
 	levelUnsuspected suspicionLevel = iota
-	// levelWatched tasks are sent after a HEAD request, and advance only if that finds the application up.
+	// At levelWatched, a HEAD request precedes the task's request, and the task rises further only
+	// if that found the application up.
 	levelWatched
-	// levelIsolated tasks are also sent one at a time, and a crash uses one of their attempts.
+	// At levelIsolated, tasks are also sent one at a time, and a crash uses one of the task's
+	// attempts.
 	levelIsolated
 )
 
 var errIsolatedTaskRunning = snoozeWithCause{errors.New("tasks that may have crashed the application are sent one at a time"), worker.Snooze(time.Second)}
 
-// crashDetector finds the tasks that crash the application.
+// crashDetector identifies the tasks that crash the application.
 type crashDetector struct {
 	isolationMu sync.Mutex // held during the request of an isolated task
 
@@ -32,7 +36,8 @@ type crashDetector struct {
 	levels map[uint64]suspicionLevel
 }
 
-// beginRequest prepares the request of a task. Unless it returns an error, the caller calls done afterwards.
+// beginRequest prepares the request of a task according to its suspicion level. Unless it returns
+// an error, the caller must call done after the request.
 func (ep *endpoint) beginRequest(ctx context.Context, task uint64) (s requestStart, done func(), err error) {
 	c := &ep.crashes
 	c.mu.Lock()
@@ -40,20 +45,20 @@ func (ep *endpoint) beginRequest(ctx context.Context, task uint64) (s requestSta
 	c.mu.Unlock()
 	done = func() {}
 	if level == levelIsolated {
-		if !c.isolationMu.TryLock() { // waiting here would count against the task's timeout
+		if !c.isolationMu.TryLock() { // blocking here would count against the task's timeout
 			return requestStart{}, nil, errIsolatedTaskRunning
 		}
 		done = c.isolationMu.Unlock
 	}
-	// The task is sent in any case, because some endpoints fail every HEAD request.
+	// The task is sent even if the probe fails, because some endpoints fail every HEAD request.
 	wasUp := level >= levelWatched && !suggestsDown(ep.probe(ctx))
 	s = ep.health.startRequest()
 	s.wasUp = wasUp
 	return s, done, nil
 }
 
-// recordCrash records that the application is down after a task's request, and reports whether the task is
-// the cause.
+// recordCrash records that the application is down after a task's request, and reports whether the
+// task is known to be the cause.
 func (c *crashDetector) recordCrash(task uint64, wasUp bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// newSender returns a function that delivers a task to app, and names the outcome.
+// newSender returns a function that delivers a task to app, and returns the name of the outcome.
 func newSender(t *testing.T, app http.HandlerFunc) func(id uint64, kind string) string {
 	s := httptest.NewServer(app)
 	t.Cleanup(s.Close)
@@ -78,7 +78,7 @@ func TestTaskThatCrashesTheApplication(t *testing.T) {
 	}
 }
 
-// Where every HEAD request fails, the other tasks show that one is bad.
+// If every HEAD request fails, the success of other tasks identifies a bad task.
 func TestEndpointThatFailsHEAD(t *testing.T) {
 	send := newSender(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Taskraft-Kind") != "good" {

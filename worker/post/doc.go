@@ -12,7 +12,7 @@
 //	Taskraft-Task, -Fence, -Attempt     the task id, fencing token and attempt number
 //	Taskraft-Queue, -Kind               the task's queue and kind
 //	Taskraft-Schedule, -Fire-Time       the schedule's name and scheduled time (RFC 3339), if any
-//	Idempotency-Key                     unique to the task, and equal until a retry changes its payload
+//	Idempotency-Key                     unique to the task; changes only if a retry changes the payload
 //	traceparent, tracestate             the trace context, if the task is traced
 //	webhook-id, -timestamp, -signature  the Standard Webhooks signature, if a key is configured
 //
@@ -23,21 +23,21 @@
 //	any other, including 3xx  the task is DEAD
 //	disconnect or timeout     the attempt fails, because the application may have done the work
 //
-// One attempt is one request. If the worker cannot connect, or a proxy answers for an application that
-// is down, the task keeps its attempts and the worker pauses ([worker.Outage]). While 401, 403, 407, 429
-// or 503 is the answer to every task, each is snoozed, and the worker continues with the next. A task
-// that crashes the application repeatedly does use its attempts.
+// Each attempt is one request. If the worker cannot connect, or a proxy responds for an application
+// that is down, the task uses no attempt and the worker pauses ([worker.Outage]). While every task
+// gets the status 401, 403, 407, 429 or 503, each task is snoozed, and the worker continues with
+// the next. A task that crashes the application repeatedly does use its attempts.
 //
 // The request is cancelled when the handler's context is done. A task cannot influence the URL, and
 // redirects are not followed. At most MaxResult bytes of a response are read.
 //
 // # Source files
 //
-//	post.go    configuration, and one request from start to end
-//	request.go what is sent
-//	sign.go    the keys, and the signature
-//	answer.go  what an answer means
-//	health.go  whether a failure is the task's or the endpoint's
-//	crashes.go which task crashes the application
-//	route.go   connections without replays, and when a proxy is used
+//	post.go       the configuration, and the handler
+//	request.go    building a request
+//	sign.go       signing keys and signatures
+//	response.go   converting a response into a result or a failure
+//	health.go     whether a failure is caused by the task or by the endpoint
+//	crashes.go    finding the task that crashes the application
+//	transport.go  connections without automatic retries, and proxies
 package post

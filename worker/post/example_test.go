@@ -22,7 +22,7 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// fromTaskraft tells whether a request is signed with the key, and new.
+// fromTaskraft reports whether a request is signed with key, and was sent recently.
 func fromTaskraft(h http.Header, body []byte, key string) bool {
 	secret, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(key, "whsec_"))
 	mac := hmac.New(sha256.New, secret)
@@ -34,7 +34,7 @@ func fromTaskraft(h http.Header, body []byte, key string) bool {
 	return fresh && slices.ContainsFunc(strings.Fields(h.Get("webhook-signature")), same)
 }
 
-// An application that takes only what the worker has signed.
+// This example shows an application that accepts only requests that the worker has signed.
 func ExampleHandler() {
 	dir, err := os.MkdirTemp("", "post-")
 	if err != nil {

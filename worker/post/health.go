@@ -10,48 +10,53 @@ import (
 )
 
 const (
-	// outageTaskThreshold is how many different tasks must fail without a success in between to suggest an outage.
+	// outageTaskThreshold is how many different tasks must fail without a success in between to
+	// suggest an outage.
 	outageTaskThreshold = 3
-	// tasksPerPause is how many more different tasks must fail before the worker pauses. Until then it tries
-	// the next task immediately, so that a run of bad tasks does not hold up good ones.
+	// tasksPerPause is how many different tasks must fail for each pause of the worker. Until then
+	// the worker tries the next task immediately, so that a series of bad tasks does not delay good
+	// ones.
 	tasksPerPause = 200
-	// recentWindow is how long a success shows that the endpoint accepts this worker's credentials.
+	// recentWindow is how long a success counts as proof that the endpoint accepts this worker's
+	// credentials. It also limits the age of a successful probe, and is the interval between outage
+	// warnings.
 	recentWindow = time.Minute
-	// maxSuspects bounds the failed tasks that are remembered.
+	// maxSuspects bounds the number of failed tasks that are tracked.
 	maxSuspects = 10_000
 	// probeTimeout limits the HEAD request.
 	probeTimeout = 3 * time.Second
-	// A task that may be the cause of what looks like an outage waits for this long at least and at most.
+	// The range of snooze delays for a task whose failure may or may not be part of an outage.
 	minSnooze, maxSnooze = time.Second, time.Minute
 )
 
-// endpointHealth is what recent responses say about the endpoint.
+// endpointHealth summarizes recent responses, to distinguish an outage of the endpoint from
+// failures of single tasks.
 type endpointHealth struct {
 	mu           sync.Mutex
-	lastSuccess  time.Time            // when the latest successful request began
-	failingSince time.Time            // of the first failure after the last success
-	failing      map[uint64]bool      // the tasks that have failed since then, up to a streak
-	suspects     map[uint64]time.Time // when tasks last failed without being blamed
-	newFailures  int                  // tasks that have failed for the first time since the last success
+	lastSuccess  time.Time            // start time of the latest successful request
+	failingSince time.Time            // time of the first failure after the last success
+	failing      map[uint64]bool      // tasks that have failed since then, up to outageTaskThreshold
+	suspects     map[uint64]time.Time // by task: the time of its last failure that could have been an outage
+	newFailures  int                  // number of tasks that have failed for the first time since the last success
 	lastLogged   time.Time            // when a likely outage was last logged
 	lastProbeOK  time.Time            // when a HEAD request last reached the application
 }
 
-// requestStart is the beginning of a request.
+// requestStart records the start time of a request, and the endpoint's state at that time.
 type requestStart struct {
 	time, lastSuccess time.Time
 	wasUp             bool // a HEAD request has just reached the application
 }
 
-// failureEvidence is what health knows about one failure.
+// failureEvidence is what endpointHealth knows about the cause of one failure.
 type failureEvidence struct {
-	repeated      bool          // the task has failed before, and was not blamed
-	taskIsCause   bool          // another task has succeeded since then, so this task is the cause
-	failingTasks  int           // different tasks that have failed since the last success, with this one
-	failingFor    time.Duration // for how long they have
-	recentSuccess bool          // a task has succeeded recently, before this request began
+	repeated      bool          // the task is already a suspect from an earlier failure
+	taskIsCause   bool          // another task has succeeded since that failure, so this task is the cause
+	failingTasks  int           // number of different tasks that have failed since the last success, including this one
+	failingFor    time.Duration // time since the first of those failures
+	recentSuccess bool          // a task succeeded recently, before this request started
 	shouldPause   bool          // so many tasks have failed that the worker should pause
-	probeWorks    bool          // a HEAD request has reached the application recently, so a failed one shows an outage
+	probeWorks    bool          // a HEAD request has reached the application recently, so a failed one indicates an outage
 }
 
 func (h *endpointHealth) recordSuccess(task uint64, startTime time.Time) {
@@ -65,8 +70,8 @@ func (h *endpointHealth) recordSuccess(task uint64, startTime time.Time) {
 	delete(h.suspects, task)
 }
 
-// startRequest returns what is known when a request begins. A success that comes later proves nothing about
-// the request, which may have met the last moment of an outage.
+// startRequest captures the state at the start of a request. A success that arrives later proves
+// nothing about that request, which may have hit the last moment of an outage.
 func (h *endpointHealth) startRequest() requestStart {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -97,8 +102,8 @@ func (h *endpointHealth) recordFailure(task uint64, s requestStart, now time.Tim
 	}
 }
 
-// classifyFailure returns the handler's error for a failed request. It uses an attempt only if the task is the
-// likely cause.
+// classifyFailure returns the handler's error for a failed request. That error uses an attempt only
+// if the task is the likely cause.
 func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestStart, f requestFailure) error {
 	denied := f.status == http.StatusUnauthorized || f.status == http.StatusForbidden || f.status == http.StatusProxyAuthRequired
 	busy := f.status == http.StatusTooManyRequests || f.status == http.StatusServiceUnavailable
@@ -117,11 +122,13 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 			if f.retryAfter > 0 {
 				return worker.Outage(snooze)
 			}
-			return worker.Outage(f.err) // no task is involved, so this one keeps its place
+			// the probe, which carries no task, has failed too, so the task keeps its position in
+			// the queue
+			return worker.Outage(f.err)
 		case f.status == 0 || e.taskIsCause:
-		case status >= 400 && e.failingTasks >= outageTaskThreshold: // from a route without HEAD, or from a proxy
+		case status >= 400 && e.failingTasks >= outageTaskThreshold: // the status comes from a route without HEAD support, or from a proxy
 			return ep.postpone(snooze, e)
-		case status == http.StatusForbidden: // perhaps from a proxy that lets only POST through
+		case status == http.StatusForbidden: // possibly from a proxy that allows only POST
 			denied = true
 		}
 	}
@@ -135,7 +142,8 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 	return ep.postpone(snooze, e)
 }
 
-// postpone returns the error of a task that may or may not be the cause. The other tasks will tell.
+// postpone returns the error for a task that may or may not be the cause of its failure. It snoozes
+// the task, so that the results of other tasks can decide.
 func (ep *endpoint) postpone(snooze snoozeWithCause, e failureEvidence) error {
 	if e.shouldPause {
 		return worker.Outage(snooze)
@@ -146,7 +154,8 @@ func (ep *endpoint) postpone(snooze snoozeWithCause, e failureEvidence) error {
 	return snooze
 }
 
-// shouldLogOutage reports whether it is time to log a likely outage again.
+// shouldLogOutage reports whether a likely outage should be logged now. It returns true at most
+// once per recentWindow.
 func (h *endpointHealth) shouldLogOutage(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -157,16 +166,17 @@ func (h *endpointHealth) shouldLogOutage(now time.Time) bool {
 	return true
 }
 
-// suggestsDown reports whether a status, or 0 for no response, suggests that the application is unreachable.
+// suggestsDown reports whether a status, or 0 for no response, suggests that the application is
+// unreachable.
 func suggestsDown(status int) bool { return status == 0 || isGatewayStatus(status) }
 
-// isGatewayStatus reports whether a proxy answers with this status when it cannot reach the application.
-// The statuses from 520 are Cloudflare's.
+// isGatewayStatus reports whether proxies return this status when they cannot reach the
+// application. The statuses from 520 are Cloudflare's.
 func isGatewayStatus(status int) bool {
 	return http.StatusBadGateway <= status && status <= http.StatusGatewayTimeout || 520 <= status && status <= 530
 }
 
-// probe returns the status of a request without a task, or 0 if there is no response.
+// probe sends a HEAD request to the endpoint, and returns its status, or 0 if there is no response.
 func (ep *endpoint) probe(ctx context.Context) int {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -181,7 +191,7 @@ func (ep *endpoint) probe(ctx context.Context) int {
 	if err != nil {
 		return 0
 	}
-	_ = resp.Body.Close() // it is empty
+	_ = resp.Body.Close() // the body is empty
 	if !suggestsDown(resp.StatusCode) {
 		ep.health.mu.Lock()
 		ep.health.lastProbeOK = time.Now()
@@ -190,7 +200,7 @@ func (ep *endpoint) probe(ctx context.Context) int {
 	return resp.StatusCode
 }
 
-// snoozeWithCause is a snooze that keeps the text of its cause.
+// snoozeWithCause is an error that snoozes the task, but has the text of the underlying failure.
 type snoozeWithCause struct {
 	error
 	snooze error

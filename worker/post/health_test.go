@@ -22,7 +22,7 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// respond writes a status. Status 0 closes the connection instead.
+// respond writes a status. For status 0 it closes the connection instead.
 func respond(w http.ResponseWriter, status int) {
 	if status == 0 {
 		panic(http.ErrAbortHandler)
@@ -53,7 +53,7 @@ func waitFinished(t *testing.T, m *tasktest.Master, id uint64) *taskraftv1.Task 
 	return record
 }
 
-// While the endpoint fails as a whole, tasks with a single attempt survive.
+// While the whole endpoint fails, tasks with a single attempt survive.
 func TestOutages(t *testing.T) {
 	for name, tt := range map[string]struct{ post, head, mayDie int }{
 		"proxy without a backend":     {502, 502, 0},
@@ -93,8 +93,8 @@ func TestOutages(t *testing.T) {
 	}
 }
 
-// The masters count a sixth release by an unhealthy worker as a failure. An outage outlasts that, here
-// because many workers take their turns.
+// The masters count the sixth UNWELL release in a row as a failure. A task survives an outage with
+// more releases than that, which this test produces with many workers.
 func TestLongOutage(t *testing.T) {
 	t.Parallel()
 	const workers = 8
@@ -118,7 +118,8 @@ func TestLongOutage(t *testing.T) {
 	}
 }
 
-// A task that alone gets an outage's status fails by itself, and the tasks behind it run.
+// If only one task gets a status that suggests an outage, that task fails and the tasks after it
+// run.
 func TestOneBadTask(t *testing.T) {
 	for _, status := range []int{0, 401, 403, 500, 502, 503} {
 		t.Run(strconv.Itoa(status), func(t *testing.T) {
@@ -141,7 +142,8 @@ func TestOneBadTask(t *testing.T) {
 	}
 }
 
-// A run of bad tasks on a working application neither pauses the worker nor holds up the task behind it.
+// A series of bad tasks on a working application pauses the worker only once per 200 tasks, and
+// logs one warning.
 func TestBadTasksDoNotDelayOthers(t *testing.T) {
 	for _, status := range []int{403, 429, 503} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -201,8 +203,8 @@ func TestOddContentType(t *testing.T) {
 	}
 }
 
-// A route need not handle HEAD. Its only task is sent as often as it has attempts, and not until
-// another task succeeds.
+// A route need not handle HEAD. Its only task still uses its attempts, instead of being resent
+// until another task succeeds.
 func TestBadTaskOfARouteWithoutHEAD(t *testing.T) {
 	for _, head := range []int{404, 405, 500, 501} {
 		m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// languages are what runs the functions of docs/guides/webhooks.md. Each reads lists of arguments, one for a call.
+// languages describes how to run the verification functions in docs/guides/webhooks.md. Each driver
+// reads one list of arguments for each call.
 var languages = map[string]struct {
 	run         []string
 	before, end string
@@ -29,7 +30,8 @@ var languages = map[string]struct {
 		for (const [i, t, s, b, k] of JSON.parse(readFileSync(0))) { console.log(fromTaskraft(i, t, s, Buffer.from(b, "base64"), k)); }`},
 }
 
-// TestDocumentedFunctionsVerifySignatures runs the functions of the page on requests that are right, wrong and old.
+// The verification functions in the documentation accept valid requests, and reject forged and
+// stale ones.
 func TestDocumentedFunctionsVerifySignatures(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guides/webhooks.md")
 	if err != nil {
@@ -50,7 +52,7 @@ func TestDocumentedFunctionsVerifySignatures(t *testing.T) {
 	unsigned[0], unsigned[1], unsigned[2] = "", "", ""
 	calls, err := json.Marshal([][]string{
 		call(now, body, key),
-		call(now, body, other, key), // while one key takes the place of another
+		call(now, body, other, key), // during a key rotation
 		call(now, body, other),
 		call(now, append(body, ' '), key),
 		call(now.Add(-6*time.Minute), body, key),

@@ -22,21 +22,22 @@ type Config struct {
 	// Requests are signed with every key, so that the application can rotate keys. If it is empty,
 	// requests are not signed.
 	SignKeyFile string
-	// MaxResult is the size in bytes of the largest response that is kept as a result, up to 16 MiB.
-	// That is the default, or 64 KiB without worker.HasLargeValues. A task with a larger response still succeeds.
+	// MaxResult is the size in bytes of the largest response that is kept as a result, up to 16
+	// MiB. The default is 16 MiB, or 64 KiB if worker.HasLargeValues is false. A task with a larger
+	// response still succeeds, with a note as its result.
 	MaxResult int
 	// Logger receives a warning while the endpoint accepts no task. The default is slog.Default().
 	Logger *slog.Logger
 }
 
-// maxInlineResultBytes is the size of a result that every cluster takes by default.
+// maxInlineResultBytes is the result size that every cluster accepts by default.
 const maxInlineResultBytes = 64 << 10
 
-// endpoint is where one handler sends its tasks.
+// endpoint is the webhook URL to which one handler sends its tasks, with the handler's state.
 type endpoint struct {
 	url       *url.URL
 	keys      [][]byte
-	maxResult int // bytes of a result
+	maxResult int // in bytes; 0 means the default
 	transport http.RoundTripper
 	health    endpointHealth
 	crashes   crashDetector
@@ -65,7 +66,7 @@ func Handler(cfg Config) (worker.Handler, error) {
 func ParseURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if e, ok := errors.AsType[*url.Error](err); ok {
-		err = e.Err // without the text, which may have a password
+		err = e.Err // omit the URL, which may contain a password
 	}
 	if err != nil {
 		return nil, fmt.Errorf("not a URL: %w", err)
@@ -76,7 +77,7 @@ func ParseURL(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// handle sends one task and waits for the answer.
+// handle sends one task and waits for the response.
 func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	req, err := ep.newRequest(ctx, t)
 	if err != nil {
@@ -95,7 +96,7 @@ func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, 
 		switch {
 		case ctx.Err() != nil:
 			return worker.Result{}, err
-		case !connected: // no task could be done now, and this one was not begun
+		case !connected: // no task can be delivered now, and this one was not sent
 			return worker.Result{}, worker.Outage(err)
 		}
 		return worker.Result{}, ep.classifyFailure(ctx, t.ID, start, requestFailure{err: err, taskErr: err})
@@ -110,7 +111,8 @@ func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, 
 	return res, ep.classifyFailure(ctx, t.ID, start, *f)
 }
 
-// noResponseError says why no answer came.
+// noResponseError returns the error for a request without a complete response. If ctx is done, its
+// cause replaces err.
 func (ep *endpoint) noResponseError(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
@@ -118,12 +120,12 @@ func (ep *endpoint) noResponseError(ctx context.Context, err error) error {
 	return ep.wrapError(err)
 }
 
-// wrapError says where an error comes from.
+// wrapError prefixes err with the method and the redacted URL.
 func (ep *endpoint) wrapError(err error) error {
 	return fmt.Errorf("POST %s: %w", redactURL(ep.url), err)
 }
 
-// redactURL returns a URL as the readers of a task may see it: without credentials and query.
+// redactURL returns u without credentials and query, so that readers of a task may see it.
 func redactURL(u *url.URL) string {
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path, RawPath: u.RawPath}).String()
 }

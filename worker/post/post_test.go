@@ -23,7 +23,8 @@ import (
 	"github.com/taskraft/taskraft/worker/post"
 )
 
-// startAppAndWorker starts an application, and a worker that gives it the tasks of a new master.
+// startAppAndWorker starts an application, a master, and a worker that delivers the master's tasks
+// to the application.
 func startAppAndWorker(t *testing.T, app http.HandlerFunc) (*tasktest.Master, *httptest.Server) {
 	t.Helper()
 	s := httptest.NewServer(app)
@@ -42,7 +43,7 @@ func startWorker(t *testing.T, cfg post.Config) *tasktest.Master {
 	return m
 }
 
-// runTask submits a task and returns its record when it has ended.
+// runTask submits a task, and returns its record when it has finished.
 func runTask(t *testing.T, m *tasktest.Master, task client.Task) *taskraftv1.Task {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -59,7 +60,7 @@ func runTask(t *testing.T, m *tasktest.Master, task client.Task) *taskraftv1.Tas
 	return record
 }
 
-// What an application gets, and what comes back of its answer.
+// The application receives the payload and the task's headers, and its response becomes the result.
 func TestRequest(t *testing.T) {
 	got := make(chan *http.Request, 1)
 	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
@@ -116,7 +117,7 @@ func TestCorrectedPayloadHasANewKey(t *testing.T) {
 	}
 }
 
-// A payload without a content type, as people submit it, is JSON if it can be.
+// A payload without a content type is sent as JSON if it is valid JSON.
 func TestContentTypes(t *testing.T) {
 	m, _ := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.Header.Get("Content-Type"))) })
 	for _, tt := range []struct {
@@ -149,7 +150,7 @@ func TestTrace(t *testing.T) {
 	}
 }
 
-// What each kind of answer means for the task.
+// Each response status has the right consequence for the task.
 func TestResponseStatuses(t *testing.T) {
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
 	defer elsewhere.Close()
@@ -157,7 +158,7 @@ func TestResponseStatuses(t *testing.T) {
 		status, second := r.Header.Get("Taskraft-Kind"), r.Header.Get("Taskraft-Attempt") != "1"
 		w.Header().Set("Location", elsewhere.URL)
 		if second && status != "404" {
-			return // all is well now
+			return // the retry succeeds
 		}
 		w.Header().Set("Content-Type", r.Header.Get("Content-Type"))
 		w.Header().Set("Retry-After", "0")
@@ -192,7 +193,7 @@ func TestResponseStatuses(t *testing.T) {
 	}
 }
 
-// Settings that are wrong are refused, without what is secret in them.
+// Invalid settings are rejected, and the errors do not reveal secrets.
 func TestInvalidConfig(t *testing.T) {
 	dir := t.TempDir()
 	file := func(text string, mode os.FileMode) string {

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// newRequest makes the request of one task.
+// newRequest builds the POST request for a task.
 func (ep *endpoint) newRequest(ctx context.Context, t *worker.Task) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, ep.url.String(), bytes.NewReader(t.Payload))
 	if err != nil {
@@ -66,19 +66,20 @@ func (ep *endpoint) authenticate(req *http.Request) {
 	}
 }
 
-// payloadContentType returns that of the payload. One that a person has submitted without any is JSON if it
-// can be read as that, as it is for handlers with types.
+// payloadContentType returns the Content-Type for a task's payload. A payload without a content
+// type counts as JSON if it is valid JSON, as it does for typed handlers.
 func payloadContentType(t *worker.Task) (string, error) {
 	if t.ContentType == "" && json.Valid(t.Payload) {
 		return "application/json", nil
 	}
-	if !httpguts.ValidHeaderFieldValue(t.ContentType) { // without a connection the worker would seem unwell
+	if !httpguts.ValidHeaderFieldValue(t.ContentType) { // net/http would fail before connecting, which would look like an outage
 		return "", fmt.Errorf("payload content type %q is not a valid header value", t.ContentType)
 	}
 	return t.ContentType, nil
 }
 
-// escapeHeader makes a user's text one word of visible ASCII, as decoders of URLs read it. Most are so already.
+// escapeHeader percent-encodes % and all bytes other than visible ASCII, so that any text is a
+// valid header value that a URL decoder can restore. Most values need no escaping.
 func escapeHeader(s string) string {
 	var out strings.Builder
 	for i := range len(s) {

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/net/http/httpproxy"
 )
 
-// newTransport makes connections to the application, as many as there are tasks under way.
+// newTransport returns a transport that keeps as many connections to the application as there are
+// concurrent tasks.
 func newTransport() *http.Transport {
 	return &http.Transport{
 		Proxy:                  preventReplay(httpsOnlyProxy(httpproxy.FromEnvironment())),
@@ -23,14 +24,16 @@ func newTransport() *http.Transport {
 		DialContext:            (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
 		TLSHandshakeTimeout:    10 * time.Second,
 		ForceAttemptHTTP2:      true,
-		DisableCompression:     true, // an answer is as large as it says
+		DisableCompression:     true, // so that a response is no larger than what was transferred
 		MaxResponseHeaderBytes: 64 << 10,
-		MaxIdleConnsPerHost:    4096,        // as many as a worker has slots
-		IdleConnTimeout:        time.Second, // a request fails if it meets a server that closes an idle connection, as Gunicorn does after 2 s
+		MaxIdleConnsPerHost:    4096, // the most slots that a worker can have
+		// short, because a request fails if the server closes the idle connection just then, as
+		// Gunicorn does after 2 s
+		IdleConnTimeout: time.Second,
 	}
 }
 
-// requestProgress is how far a request has come.
+// requestProgress records how far a request has got.
 type requestProgress struct {
 	connected, written atomic.Bool
 	http2              atomic.Bool
@@ -49,16 +52,17 @@ func (ep *endpoint) send(req *http.Request) (resp *http.Response, connected bool
 		},
 		WroteHeaders: func() { progress.written.Store(true) },
 	})
-	resp, err = ep.transport.RoundTrip(req.WithContext(ctx)) // no http.Client: it would follow redirects
+	resp, err = ep.transport.RoundTrip(req.WithContext(ctx)) // not through an http.Client, which would follow redirects
 	return resp, progress.connected.Load(), err
 }
 
 var errClosedWithoutResponse = errors.New("the connection closed before a response: EOF")
 
-// preventReplay stops replays. If a reused HTTP/1 connection closes without a response, net/http sends a request
-// with an Idempotency-Key again, on each idle connection in turn, although the application may have run
-// it. No option turns that off, but the transport asks for the proxy before every try. HTTP/2 is left
-// alone, because there the server says which requests it has not begun.
+// preventReplay wraps a proxy function so that the transport cannot resend a request. If a reused
+// HTTP/1 connection closes without a response, net/http resends a request that has an
+// Idempotency-Key, on each idle connection in turn, although the application may have executed it.
+// No option disables that, but the transport calls the proxy function before every try. HTTP/2
+// retries are allowed, because there the server states which requests it has not processed.
 func preventReplay(next func(*http.Request) (*url.URL, error)) func(*http.Request) (*url.URL, error) {
 	return func(req *http.Request) (*url.URL, error) {
 		if progress, _ := req.Context().Value(progressKey{}).(*requestProgress); progress != nil && progress.written.Load() && !progress.http2.Load() {
@@ -68,8 +72,8 @@ func preventReplay(next func(*http.Request) (*url.URL, error)) func(*http.Reques
 	}
 }
 
-// httpsOnlyProxy returns the proxy for a request. Only https goes through one: there the proxy passes on what it
-// can neither read nor answer itself.
+// httpsOnlyProxy returns a function that selects the proxy for a request. Only https requests use a
+// proxy, because it can then neither read them nor respond in the application's place.
 func httpsOnlyProxy(cfg *httpproxy.Config) func(*http.Request) (*url.URL, error) {
 	proxyFunc := cfg.ProxyFunc()
 	return func(req *http.Request) (*url.URL, error) {
@@ -80,7 +84,7 @@ func httpsOnlyProxy(cfg *httpproxy.Config) func(*http.Request) (*url.URL, error)
 	}
 }
 
-// checkProxyResponse names the proxy as the one that refuses.
+// checkProxyResponse returns an error that names the proxy if it rejects a CONNECT request.
 func checkProxyResponse(_ context.Context, proxy *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode == http.StatusOK {
 		return nil

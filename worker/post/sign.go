@@ -15,11 +15,11 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Signatures are those of Standard Webhooks 1.0 (github.com/standard-webhooks/standard-webhooks), so
-// that its libraries check them.
+// Signatures follow Standard Webhooks 1.0 (github.com/standard-webhooks/standard-webhooks), so that
+// its libraries can verify them.
 const (
 	keyPrefix   = "whsec_"
-	minKeyBytes = 24 // bytes, as that standard wants them
+	minKeyBytes = 24 // the key sizes that the standard requires
 	maxKeyBytes = 64
 )
 
@@ -30,7 +30,7 @@ func WriteKey(path string) error {
 	return trust.WriteSecret(path, keyPrefix+base64.StdEncoding.EncodeToString(key[:])+"\n")
 }
 
-// readKeys reads a file of such keys. One that every user of the machine may read is refused.
+// readKeys reads a file of signing keys. It rejects a world-readable file.
 func readKeys(path string) ([][]byte, error) {
 	lines, err := trust.ReadSecrets(path, "key")
 	if err != nil {
@@ -51,8 +51,8 @@ func readKeys(path string) ([][]byte, error) {
 	return keys, nil
 }
 
-// sign adds the headers by which the application knows that the body comes from here, and when it was
-// sent. id has no dot, so nobody can move its end.
+// sign adds the headers with which the application verifies the body's origin and the time of
+// sending. id must not contain a dot, which would make the signed text ambiguous.
 func sign(h http.Header, keys [][]byte, id string, now time.Time, body []byte) {
 	timestamp := strconv.FormatInt(now.Unix(), 10)
 	var signatures []string

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isolateMounts makes every mount read-only, except for the writable paths. Landlock does not cover a
-// file's mode, owner, times or extended attributes, but a read-only mount does.
+// isolateMounts makes every mount read-only, except for the writable paths. Landlock does not
+// protect a file's mode, owner, times or extended attributes, but a read-only mount does.
 func (p *Plan) isolateMounts() {
-	if len(p.MapIDs) > 0 { // the worker cannot write these: its children are not dumpable until their exec
+	if len(p.MapIDs) > 0 { // the worker cannot write the id maps, because its children are not dumpable until their exec
 		user, group := strconv.FormatUint(p.MapIDs[0], 10), strconv.FormatUint(p.MapIDs[1], 10)
 		mustWriteFile("/proc/self/setgroups", "deny")
 		mustWriteFile("/proc/self/uid_map", user+" "+user+" 1")
@@ -30,14 +30,15 @@ func (p *Plan) isolateMounts() {
 	if p.SharedAccess != 0 {
 		mountSharedMemory(p.SharedAccess)
 	}
-	if p.NoStdin { // the worker's descriptor is on a writable mount
+	if p.NoStdin { // reopen /dev/null, because the inherited descriptor refers to a writable mount
 		null, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		must("open /dev/null", err)
 		must("open /dev/null", unix.Dup3(null, 0, 0))
 	}
 }
 
-// mountSharedMemory gives the command its own SharedMemory, which is freed with its mount namespace.
+// mountSharedMemory mounts a private tmpfs at SharedMemory, which is freed with the command's mount
+// namespace.
 func mountSharedMemory(access uint64) {
 	if unix.Mount("tmpfs", SharedMemory, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777") != nil {
 		return // the host has no such directory or forbids the mount, and most commands need none
@@ -55,5 +56,5 @@ func mustWriteFile(file, text string) {
 	must("open "+file, err)
 	_, err = unix.Write(fd, []byte(text))
 	must("write "+file, err)
-	must("write "+file, unix.Close(fd)) // a mount with a writer cannot become read-only
+	must("write "+file, unix.Close(fd)) // a mount with a file open for writing cannot become read-only
 }

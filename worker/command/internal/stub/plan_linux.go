@@ -13,7 +13,7 @@ const SharedMemory = "/dev/shm"
 
 // The file descriptors that the stub inherits.
 const (
-	SocketFD  = 3 // the plan comes in, and reports go out
+	SocketFD  = 3 // carries the plan to the stub, and its reports back
 	RulesetFD = 4 // a Landlock ruleset, if Plan.Filter is set
 	GroupFD   = 5 // the cgroup's file cgroup.procs, if Plan.Group is set
 )
@@ -24,21 +24,23 @@ type Plan struct {
 	Args, Env []string
 
 	Group  bool     // join the cgroup
-	Limits []uint64 // resource, soft limit and hard limit, in threes
-	User   []uint64 // the user, the group and further groups; empty: the worker's
+	Limits []uint64 // triples of resource, soft limit and hard limit
+	User   []uint64 // user id, group id and supplementary group ids; empty for the worker's user
 
-	// Filter is a seccomp program in the kernel's format. With it, the Landlock ruleset applies too, and
-	// only the capabilities in Keep remain.
+	// Filter is a seccomp program in the kernel's format. If it is set, the stub also applies the
+	// Landlock ruleset, and drops all capabilities except those in the bit mask Keep.
 	Filter string
 	Keep   uint64
 
-	// Isolate says that the stub has its own mount namespace, in which only Writable stays writable.
+	// Isolate means that the stub has its own mount namespace, in which only the paths in Writable
+	// stay writable.
 	Isolate  bool
 	Writable []string
 	NoStdin  bool     // standard input is /dev/null
 	MapIDs   []uint64 // the worker's user and group, if the stub has its own user namespace
 
-	// SharedAccess, if not 0, is the Landlock access to an empty SharedMemory that an isolated stub mounts.
+	// SharedAccess, if not 0, makes an isolated stub mount an empty SharedMemory, and grants these
+	// Landlock rights on it.
 	SharedAccess uint64
 }
 
@@ -56,6 +58,7 @@ func decodePlan(data string) *Plan {
 	return p
 }
 
+// codeFields passes every field of p to c, which either encodes or decodes it.
 func (p *Plan) codeFields(c *planCodec) {
 	c.text(&p.Path)
 	c.text(&p.Dir)
@@ -75,7 +78,7 @@ func (p *Plan) codeFields(c *planCodec) {
 	}
 }
 
-// planCodec writes values to out, or reads them from in.
+// planCodec appends values to out if writing is set, and otherwise decodes them from in.
 type planCodec struct {
 	writing bool
 	out     []byte
@@ -91,7 +94,7 @@ func (c *planCodec) number(n *uint64) {
 	if !ok {
 		fail("read the plan", errTruncated)
 	}
-	*n, _ = strconv.ParseUint(digits, 10, 64) // the worker has written it
+	*n, _ = strconv.ParseUint(digits, 10, 64) // the worker wrote a valid number
 	c.in = rest
 }
 

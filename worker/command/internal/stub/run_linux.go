@@ -7,25 +7,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Environ is the stub's own environment. It keeps the Go runtime from doing anything in the background.
-// Its first variable tells the stub from the executable's other uses.
+// Environ is the stub's own environment. Its first variable marks the process as a stub, and the
+// others stop the Go runtime from doing background work.
 var Environ = []string{stubEnvVar + "=1", "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1"}
 
 const stubEnvVar = "TASKRAFT_COMMAND_STUB"
 
-// The reports of the stub. A failure is its errno in one byte, and the operation.
+// The stub's reports. A failure is reported as one byte with the errno, followed by the name of the
+// operation.
 const (
-	reportReady = 0 // only the exec is left
+	reportReady = 0 // the setup has succeeded, and only the exec remains
 
-	// OpExec is the operation of a failure that is due to the program or its directory, as os/exec names it.
+	// OpExec names the operation of a failure that is caused by the program or its directory.
+	// os/exec uses the same name.
 	OpExec = "fork/exec"
 )
 
-// errTruncated means that the worker has died while it sent the plan.
+// errTruncated means that the worker exited while it was sending the plan.
 const errTruncated = syscall.EPIPE
 
-// Outcome reads all that a stub has reported. errno is 0 if the command runs. A stub that died without
-// a report has most likely found no memory or thread for its runtime.
+// Outcome decodes everything that a stub has reported. errno is 0 if the command was executed. A
+// stub that exited without a report most likely lacked the memory or a thread for its runtime, so
+// that yields EAGAIN.
 func Outcome(reports []byte) (op string, errno syscall.Errno) {
 	if len(reports) == 0 {
 		return "the helper that starts it has exited", syscall.EAGAIN
@@ -38,7 +41,7 @@ func Outcome(reports []byte) (op string, errno syscall.Errno) {
 	return string(reports[1:]), syscall.Errno(reports[0])
 }
 
-// The stub takes over before the main function would begin, on the process's first thread.
+// In a stub process, init runs the stub on the first thread, and never returns to main.
 func init() {
 	if _, ok := syscall.Getenv(stubEnvVar); !ok {
 		return
@@ -48,7 +51,8 @@ func init() {
 	if p.Isolate {
 		p.isolateMounts()
 	}
-	// Go has raised the limit on open files for itself. Only Exec restores it, even one that fails.
+	// The Go runtime has raised the limit on open files. Only syscall.Exec restores the original
+	// limit, and it does so even if it fails.
 	_ = syscall.Exec("", nil, nil)
 	runSyscalls(p.buildSyscalls())
 }
@@ -69,32 +73,32 @@ func receivePlan() string {
 	}
 }
 
-// must fails if there is an error.
+// must calls fail if err is not nil.
 func must(op string, err error) {
 	if err != nil {
 		fail(op, err)
 	}
 }
 
-// fail reports a failure and exits.
+// fail reports a failure to the worker and exits.
 func fail(op string, err error) {
 	errno, ok := err.(syscall.Errno)
 	if !ok {
 		errno = syscall.EIO
 	}
-	_, _ = syscall.Write(SocketFD, append([]byte{byte(errno)}, op...)) // the worker may have died
+	_, _ = syscall.Write(SocketFD, append([]byte{byte(errno)}, op...)) // the worker may have exited
 	syscall.Exit(1)
 }
 
-// rawSyscall is a system call.
+// rawSyscall is a system call whose arguments are prepared in advance.
 type rawSyscall struct {
 	trap   uintptr
 	args   [5]uintptr
-	report []byte // for its failure, with room for the errno
+	report []byte // the report to send if the call fails; the first byte is for the errno
 }
 
-// runSyscalls makes system calls, the last of which is the exec. It has no stack check, so the scheduler cannot
-// preempt it.
+// runSyscalls makes the system calls, the last of which is the exec. It has no stack check, so the
+// scheduler cannot preempt it.
 //
 //go:nosplit
 //go:norace

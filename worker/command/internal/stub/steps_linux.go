@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pinned has all that steps point to. Being here puts it on the heap, where it does not move.
+// pinned holds everything that the arguments of the system calls point to. That keeps the values
+// alive and on the heap, where they do not move.
 var pinned []any
 
 func pin[T any](p *T) uintptr {
@@ -36,8 +37,8 @@ func (s *syscallList) add(op string, trap uintptr, args ...uintptr) {
 	*s = append(*s, next)
 }
 
-// buildSyscalls returns the system calls that make this thread the command. Each one gives up something that
-// the ones before it need.
+// buildSyscalls returns the system calls that turn this thread into the command. Their order
+// matters, because later calls drop privileges that earlier ones need.
 func (p *Plan) buildSyscalls() (s syscallList) {
 	if p.Group {
 		syscall.CloseOnExec(GroupFD)
@@ -46,7 +47,7 @@ func (p *Plan) buildSyscalls() (s syscallList) {
 	for l := p.Limits; len(l) > 0; l = l[3:] {
 		var current unix.Rlimit
 		must("read its limits", unix.Prlimit(0, int(l[0]), nil, &current))
-		limit := &unix.Rlimit{Cur: min(l[1], current.Max), Max: min(l[2], current.Max)} // never above the worker's own
+		limit := &unix.Rlimit{Cur: min(l[1], current.Max), Max: min(l[2], current.Max)} // never above the worker's own hard limit
 		s.add("set its limits", unix.SYS_PRLIMIT64, 0, uintptr(l[0]), pin(limit))
 	}
 	if len(p.User) > 0 {
@@ -61,7 +62,7 @@ func (p *Plan) buildSyscalls() (s syscallList) {
 	if p.Filter != "" {
 		s.addSandbox(p.Filter, p.Keep)
 	}
-	// The kernel forgets this when the user changes.
+	// Set the parent death signal last, because the kernel clears it when the user changes.
 	s.add("tie it to the worker", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL))
 	s.add("report to the worker", unix.SYS_WRITE, SocketFD, pin(new(byte(reportReady))), 1)
 	s.add(OpExec, unix.SYS_EXECVE, cString(p.Path), cStringArray(p.Args), cStringArray(p.Env))
@@ -70,7 +71,7 @@ func (p *Plan) buildSyscalls() (s syscallList) {
 
 func (s *syscallList) addSetUser(user, group uint64, groups []uint64) {
 	setgroups, setgid, setuid := uintptr(unix.SYS_SETGROUPS), uintptr(unix.SYS_SETGID), uintptr(unix.SYS_SETUID)
-	if runtime.GOARCH == "386" || runtime.GOARCH == "arm" { // where those calls take 16 bits
+	if runtime.GOARCH == "386" || runtime.GOARCH == "arm" { // the default calls take 16-bit ids there
 		setgroups, setgid, setuid = 206, 214, 213
 	}
 	ids := make([]uint32, len(groups))
@@ -83,7 +84,7 @@ func (s *syscallList) addSetUser(user, group uint64, groups []uint64) {
 }
 
 func (s *syscallList) addSandbox(filter string, keep uint64) {
-	// Whatever the worker has inherited, such as a terminal, would pass by Landlock.
+	// Landlock does not restrict descriptors that the worker has inherited, such as a terminal.
 	s.add("close inherited files", unix.SYS_CLOSE_RANGE, SocketFD, 1<<31-1, unix.CLOSE_RANGE_CLOEXEC)
 	s.add("apply Landlock", unix.SYS_LANDLOCK_RESTRICT_SELF, RulesetFD)
 
