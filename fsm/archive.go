@@ -51,9 +51,9 @@ type Archive struct {
 }
 
 // ErasuresSince returns the erasures after the first n, and whether the table still has them all.
-func (a *Archive) ErasuresSince(n uint64) (list []*fsmpb.Erasure, all bool) {
-	count, kept := a.Erased-min(n, a.Erased), uint64(len(a.Erasures))
-	return a.Erasures[kept-min(count, kept):], count <= kept
+func (a *Archive) ErasuresSince(n uint64) (list []*fsmpb.Erasure, complete bool) {
+	count, retained := a.Erased-min(n, a.Erased), uint64(len(a.Erasures))
+	return a.Erasures[retained-min(count, retained):], count <= retained
 }
 
 // IsReload reports whether an erasure is no deletion, and only removes the archive's copy of a task that a retry has
@@ -78,19 +78,19 @@ func (m *Machine) ArchiveFor() int64 { return m.archive.Retain }
 // its whole period.
 func (m *Machine) ArchivesSuccessOf(t *Task) bool {
 	q := m.queueStates[t.Queue] // a queue with settings is not removed
-	return q == nil || (m.archive.Retain > 0 && q.policy().archivePeriod(t.Options, endedSucceeded) == m.archive.Retain)
+	return q == nil || (m.archive.Retain > 0 && q.policy().archivePeriod(t.Options, finishedSucceeded) == m.archive.Retain)
 }
 
-// archiveTrimmed marks the event of a record that goes to the archive, and counts the record.
-func (m *Machine) archiveTrimmed(q *queueState, e *Event) {
+// markForArchive marks the event of a record that goes to the archive, and counts the record.
+func (m *Machine) markForArchive(q *queueState, e *Event) {
 	if policy := q.policy(); e.Trim != TrimDeleted && policy.archivesNow(e.Task, m.now) {
 		e.Archived = true
 		e.WithoutPayload = !policy.archivesValues()
-		e.ArchiveLimit = policy.archiveLimit(e.Task.Options, endingOf(e.Task))
+		e.ArchiveLimit = policy.archiveLimit(e.Task.Options, classifyFinish(e.Task))
 		m.archive.Counts[SeriesOf(e.Task)]++
 	}
 	if e.Archived && !e.WithoutPayload {
-		m.noteValueOwner(e.Task, e.ArchiveLimit)
+		m.addValueOwner(e.Task, e.ArchiveLimit)
 	}
 }
 
@@ -109,22 +109,22 @@ func (m *Machine) eraseTask(id uint64, requestID string) {
 	if r := m.requests.get(requestID); r != nil && r.task == id {
 		m.dropRequest(r)
 	}
-	m.erase(&fsmpb.Erasure{Task: id})
+	m.recordErasure(&fsmpb.Erasure{Task: id})
 }
 
 // eraseQueue deletes the tasks that a queue has in the archive by now.
 func (m *Machine) eraseQueue(name string) {
-	e := &fsmpb.Erasure{Queue: name, Counts: storedCounts(m.archive.Counts)}
+	e := &fsmpb.Erasure{Queue: name, Counts: encodeSeriesCounts(m.archive.Counts)}
 	if m.atLevel(feature.Erasures) {
 		e.LastTask = m.lastTask
 	}
-	m.erase(e)
+	m.recordErasure(e)
 }
 
-// eraseCopies has the masters erase what they keep of a deleted task outside the table.
-func (m *Machine) eraseCopies(id uint64) {
+// eraseExternalCopies has the masters erase what they keep of a deleted task outside the table.
+func (m *Machine) eraseExternalCopies(id uint64) {
 	if m.atLevel(feature.Erasures) {
-		m.erase(&fsmpb.Erasure{Task: id})
+		m.recordErasure(&fsmpb.Erasure{Task: id})
 	}
 }
 
@@ -134,45 +134,45 @@ func (m *Machine) rebaseArchive(origin string, index uint64) {
 		a.Origin, a.OriginIndex, a.Inherited = origin, index, a.Counts
 	} else {
 		*a = Archive{Retain: a.Retain}
-		m.blobs.archived = newValueOwners()
+		m.blobs.archivedOwners = newValueOwnerIndex()
 	}
 }
 
-// erase only appends to the array, of which snapshots share the beginning.
-func (m *Machine) erase(e *fsmpb.Erasure) {
+// recordErasure only appends to the array, of which snapshots share the beginning.
+func (m *Machine) recordErasure(e *fsmpb.Erasure) {
 	if m.atLevel(feature.ErasureTimes) {
 		e.At = m.now
 	}
-	m.blobs.archived.erase(e)
+	m.blobs.archivedOwners.applyErasure(e)
 	a := &m.archive
 	a.Erased++
 	a.Erasures = append(a.Erasures[max(len(a.Erasures)-KeepErasures+1, 0):], e)
 }
 
-func (a *Archive) unused() bool {
+func (a *Archive) isUnused() bool {
 	return a.Retain == 0 && a.Erased == 0 && a.Origin == "" && a.Counts == [SeriesCount]uint64{}
 }
 
-// storedCounts leaves out the count of SeriesValues while it is 0, because masters before level 6 do not know it.
-func storedCounts(counts [SeriesCount]uint64) []uint64 {
+// encodeSeriesCounts leaves out the count of SeriesValues while it is 0, because masters before level 6 do not know it.
+func encodeSeriesCounts(counts [SeriesCount]uint64) []uint64 {
 	if counts[SeriesValues] == 0 {
 		return counts[:SeriesValues]
 	}
 	return counts[:]
 }
 
-func (a *Archive) record() *fsmpb.ArchiveRecord {
-	if a.unused() {
+func (a *Archive) toRecord() *fsmpb.ArchiveRecord {
+	if a.isUnused() {
 		return nil
 	}
-	r := &fsmpb.ArchiveRecord{Retain: a.Retain, Counts: storedCounts(a.Counts), Erased: a.Erased, Erasures: a.Erasures}
+	r := &fsmpb.ArchiveRecord{Retain: a.Retain, Counts: encodeSeriesCounts(a.Counts), Erased: a.Erased, Erasures: a.Erasures}
 	if a.Origin != "" {
-		r.Origin, r.OriginIndex, r.Inherited = a.Origin, a.OriginIndex, storedCounts(a.Inherited)
+		r.Origin, r.OriginIndex, r.Inherited = a.Origin, a.OriginIndex, encodeSeriesCounts(a.Inherited)
 	}
 	return r
 }
 
-func (l *loader) archive(r *fsmpb.ArchiveRecord) bool {
+func (l *snapshotLoader) loadArchive(r *fsmpb.ArchiveRecord) bool {
 	if r == nil {
 		return true
 	}
@@ -180,11 +180,11 @@ func (l *loader) archive(r *fsmpb.ArchiveRecord) bool {
 	*a = Archive{Retain: r.Retain, Erased: r.Erased, Erasures: r.Erasures, Origin: r.Origin, OriginIndex: r.OriginIndex}
 	copy(a.Inherited[:], r.Inherited)
 	copy(a.Counts[:], r.Counts)
-	if a.Origin == "" && (r.OriginIndex != 0 || len(r.Inherited) > 0) || a.Origin != "" && len(r.Inherited) != len(storedCounts(a.Inherited)) {
+	if a.Origin == "" && (r.OriginIndex != 0 || len(r.Inherited) > 0) || a.Origin != "" && len(r.Inherited) != len(encodeSeriesCounts(a.Inherited)) {
 		return false
 	}
 	for _, o := range r.ValueOwners {
-		l.m.blobs.archived.add(o)
+		l.m.blobs.archivedOwners.add(o)
 	}
-	return !a.unused() && a.Retain >= 0 && len(r.Counts) == len(storedCounts(a.Counts)) && uint64(len(a.Erasures)) == min(a.Erased, KeepErasures)
+	return !a.isUnused() && a.Retain >= 0 && len(r.Counts) == len(encodeSeriesCounts(a.Counts)) && uint64(len(a.Erasures)) == min(a.Erased, KeepErasures)
 }

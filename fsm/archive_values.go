@@ -44,32 +44,32 @@ func (p *ValuePart) Read() ([]byte, error) {
 	return data, nil
 }
 
-// valueOwners lists the archived tasks whose blobs are still in the table.
-type valueOwners struct {
+// valueOwnerIndex lists the archived tasks whose blobs are still in the table.
+type valueOwnerIndex struct {
 	byBlob ordered.Map[string, *fsmpb.ValueOwner] // by reference, then by task; immutable
 	byTask ordered.Map[string, *fsmpb.ValueOwner] // an index
 
-	parts []ValuePart // of the command being applied, without numbers
+	pendingParts []ValuePart // of the command being applied, without numbers
 }
 
-func newValueOwners() valueOwners {
-	return valueOwners{byBlob: ordered.NewMap[string, *fsmpb.ValueOwner](), byTask: ordered.NewMap[string, *fsmpb.ValueOwner]()}
+func newValueOwnerIndex() valueOwnerIndex {
+	return valueOwnerIndex{byBlob: ordered.NewMap[string, *fsmpb.ValueOwner](), byTask: ordered.NewMap[string, *fsmpb.ValueOwner]()}
 }
 
 func sortableID(id uint64) string { return string(binary.BigEndian.AppendUint64(nil, id)) }
 
-func (x *valueOwners) add(o *fsmpb.ValueOwner) {
+func (x *valueOwnerIndex) add(o *fsmpb.ValueOwner) {
 	x.byBlob.Set(o.Blob+" "+sortableID(o.Task), o)
 	x.byTask.Set(sortableID(o.Task)+o.Blob, o)
 }
 
-func (x *valueOwners) remove(o *fsmpb.ValueOwner) {
+func (x *valueOwnerIndex) remove(o *fsmpb.ValueOwner) {
 	x.byBlob.Delete(o.Blob + " " + sortableID(o.Task))
 	x.byTask.Delete(sortableID(o.Task) + o.Blob)
 }
 
-// take removes and returns the owners whose keys in byBlob or byTask have a prefix.
-func (x *valueOwners) take(from ordered.Map[string, *fsmpb.ValueOwner], prefix string) (owners []*fsmpb.ValueOwner) {
+// removePrefix removes and returns the owners whose keys in byBlob or byTask have a prefix.
+func (x *valueOwnerIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwner], prefix string) (owners []*fsmpb.ValueOwner) {
 	from.Ascend(prefix, func(key string, o *fsmpb.ValueOwner) bool {
 		matches := strings.HasPrefix(key, prefix)
 		if matches {
@@ -83,10 +83,10 @@ func (x *valueOwners) take(from ordered.Map[string, *fsmpb.ValueOwner], prefix s
 	return owners
 }
 
-// erase removes the owners that an erasure is about.
-func (x *valueOwners) erase(e *fsmpb.Erasure) {
+// applyErasure removes the owners that an erasure is about.
+func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
 	if e.Task != 0 {
-		x.take(x.byTask, sortableID(e.Task))
+		x.removePrefix(x.byTask, sortableID(e.Task))
 		return
 	}
 	for _, o := range x.byBlob.Values() {
@@ -96,43 +96,43 @@ func (x *valueOwners) erase(e *fsmpb.Erasure) {
 	}
 }
 
-// noteValueOwner follows the archiving of a record with its payload.
-func (m *Machine) noteValueOwner(t *Task, archiveLimit int64) {
+// addValueOwner follows the archiving of a record with its payload.
+func (m *Machine) addValueOwner(t *Task, archiveLimit int64) {
 	if t.Extras.IsPlain() || !m.atLevel(feature.ArchivedValues) {
 		return
 	}
 	for _, ref := range t.OwnedBlobs() {
-		m.blobs.archived.add(&fsmpb.ValueOwner{Blob: ref, Task: t.ID, Queue: t.Queue, FinishedAt: t.FinishedAt, ArchiveLimit: archiveLimit})
+		m.blobs.archivedOwners.add(&fsmpb.ValueOwner{Blob: ref, Task: t.ID, Queue: t.Queue, FinishedAt: t.FinishedAt, ArchiveLimit: archiveLimit})
 	}
 }
 
-// archive hands a blob to the archive, if archived tasks have owned it. It reads no chunk.
-func (x *blobTable) archive(ref string) {
-	owners := x.archived.take(x.archived.byBlob, ref+" ")
+// archiveBlob hands a blob to the archive, if archived tasks have owned it. It reads no chunk.
+func (x *blobTable) archiveBlob(ref string) {
+	owners := x.archivedOwners.removePrefix(x.archivedOwners.byBlob, ref+" ")
 	if len(owners) == 0 {
 		return
 	}
 	upload, size := x.byRef[ref].GetUpload(), int(x.byRef[ref].GetSize())
 	for offset := 0; offset < size; offset += ValuePartBytes {
 		part := ValuePart{Offset: offset, Size: min(size-offset, ValuePartBytes), Owners: owners}
-		for at := offset; at < offset+part.Size; at += BlobChunk {
-			part.chunks = append(part.chunks, x.chunks.Hold(chunkID(upload, uint32(at))))
+		for chunkOffset := offset; chunkOffset < offset+part.Size; chunkOffset += BlobChunk {
+			part.chunks = append(part.chunks, x.chunks.Hold(chunkID(upload, uint32(chunkOffset))))
 		}
-		x.archived.parts = append(x.archived.parts, part)
+		x.archivedOwners.pendingParts = append(x.archivedOwners.pendingParts, part)
 	}
 }
 
-// numberValues follows each command, so that the erasure of a queue by the next one covers the command's parts.
-func (m *Machine) numberValues(a *Applied) {
-	x := &m.blobs.archived
+// emitValueParts follows each command, so that the erasure of a queue by the next one covers the command's parts.
+func (m *Machine) emitValueParts(a *Applied) {
+	x := &m.blobs.archivedOwners
 	for x.byTask.Len() > maxValueOwners {
 		_, oldest, _ := x.byTask.Min()
-		m.blobs.archive(oldest.Blob)
+		m.blobs.archiveBlob(oldest.Blob)
 	}
-	for _, part := range x.parts {
+	for _, part := range x.pendingParts {
 		m.archive.Counts[SeriesValues]++
 		part.Number = m.archive.Counts[SeriesValues]
 		a.Values = append(a.Values, part)
 	}
-	x.parts = nil
+	x.pendingParts = nil
 }

@@ -39,48 +39,48 @@ type batchRecord struct {
 	id        uint64
 	name      string
 	requestID string
-	maker     uint64 // a token's number
+	creator   uint64 // a token's number
 	digest    uint64
 
 	openedAt, touchedAt, committedAt, finishedAt int64
 
 	first, total uint64
-	created      uint64               // of these have records: those with the lowest ids
+	createdCount uint64               // of these have records: those with the lowest ids
 	trimmed      [Cancelled + 1]int64 // ended tasks whose records are trimmed, by State
 
-	reason      string // why it was cancelled
-	cancelledAt int64
-	cancelFrom  uint64 // tasks with lower ids are cancelled already
+	cancelReason string // why it was cancelled
+	cancelledAt  int64
+	cancelFrom   uint64 // tasks with lower ids are cancelled already
 
 	followUp  []*fsmpb.TaskSpec // nil once they are submitted
 	onSuccess []*fsmpb.TaskSpec
 
-	keepsTasks bool // it was opened at level 4, and pins the inputs of its tasks and follow-ups
+	pinsInputs bool // it was opened at level 4, and pins the inputs of its tasks and follow-ups
 
 	keepResults     int64 // see batch_results.go
 	resultsReleased bool
 
-	maxParentItem uint64   // 1 + the greatest index of an item that a task waits for
-	chunks        []*chunk // those with tasks that have no record yet
+	maxParentItem uint64        // 1 + the greatest index of an item that a task waits for
+	chunks        []*batchChunk // those with tasks that have no record yet
 }
 
-// batchRequest is a batch's request id, which counts within the token of its maker.
-type batchRequest struct {
-	maker uint64
-	id    string
+// batchRequestKey is a batch's request id, which counts within the token of its maker.
+type batchRequestKey struct {
+	creator uint64
+	id      string
 }
 
-func (r *batchRecord) request() batchRequest { return batchRequest{r.maker, r.requestID} }
+func (r *batchRecord) requestKey() batchRequestKey { return batchRequestKey{r.creator, r.requestID} }
 
-// requestedBatch returns the batch that the caller has submitted with a request id, or nil.
-func (m *Machine) requestedBatch(id string) *batchState {
-	return m.batches.states[m.batches.byRequest[batchRequest{m.maker(), id}]]
+// batchByRequestID returns the batch that the caller has submitted with a request id, or nil.
+func (m *Machine) batchByRequestID(id string) *batchState {
+	return m.batches.states[m.batches.byRequest[batchRequestKey{m.callerToken(), id}]]
 }
 
-// ownBatch returns a batch that the caller may add to, or nil: his own, unless he has no token.
-func (m *Machine) ownBatch(id uint64) *batchState {
+// callerBatch returns a batch that the caller may add to, or nil: his own, unless he has no token.
+func (m *Machine) callerBatch(id uint64) *batchState {
 	b := m.batches.states[id]
-	if b == nil || m.caller != nil && b.rec.maker != m.caller.Number {
+	if b == nil || m.caller != nil && b.rec.creator != m.caller.Number {
 		return nil
 	}
 	return b
@@ -91,27 +91,27 @@ func (m *Machine) ownBatch(id uint64) *batchState {
 type batchState struct {
 	rec    *batchRecord
 	counts [Cancelled + 1]int64 // tasks with records, by State
-	due    int64                // its key in batchTable.due; 0: not there
-	pin    pin                  // that it has on its tasks
+	dueAt  int64                // its key in batchTable.due; 0: not there
+	pin    pinStrength          // that it has on its tasks
 
 	evictableAt int64 // its key in batchTable.evictable; 0: not there
 	resultsDue  int64 // its key in batchTable.resultsDue; 0: not there
 }
 
-// ended returns how many of the batch's tasks have ended in this state.
-func (b *batchState) ended(s State) uint64 { return uint64(b.counts[s] + b.rec.trimmed[s]) }
+// finishedCount returns how many of the batch's tasks have ended in this state.
+func (b *batchState) finishedCount(s State) uint64 { return uint64(b.counts[s] + b.rec.trimmed[s]) }
 
-// unfinished returns how many of the batch's tasks have not ended.
-func (b *batchState) unfinished() uint64 {
-	return b.rec.total - b.ended(Succeeded) - b.ended(Dead) - b.ended(Cancelled)
+// unfinishedCount returns how many of the batch's tasks have not ended.
+func (b *batchState) unfinishedCount() uint64 {
+	return b.rec.total - b.finishedCount(Succeeded) - b.finishedCount(Dead) - b.finishedCount(Cancelled)
 }
 
-// view returns the exported copy. Tasks without records of their own count as Scheduled.
-func (b *batchState) view() *Batch {
+// toBatch returns the exported copy. Tasks without records of their own count as Scheduled.
+func (b *batchState) toBatch() *Batch {
 	r := b.rec
 	out := &Batch{
-		ID: r.id, Name: r.name, RequestID: r.requestID, Maker: r.maker, OpenedAt: r.openedAt, CommittedAt: r.committedAt,
-		FinishedAt: r.finishedAt, CancelledAt: r.cancelledAt, Reason: r.reason, First: r.first, Total: r.total,
+		ID: r.id, Name: r.name, RequestID: r.requestID, Maker: r.creator, OpenedAt: r.openedAt, CommittedAt: r.committedAt,
+		FinishedAt: r.finishedAt, CancelledAt: r.cancelledAt, Reason: r.cancelReason, First: r.first, Total: r.total,
 		FollowUp: r.followUp, OnSuccess: r.onSuccess, HoldsResults: r.holdsResults(),
 	}
 	if r.committedAt == 0 {
@@ -120,7 +120,7 @@ func (b *batchState) view() *Batch {
 	for s := range out.Counts {
 		out.Counts[s] = b.counts[s] + r.trimmed[s]
 	}
-	out.Counts[Scheduled] += int64(r.total - r.created)
+	out.Counts[Scheduled] += int64(r.total - r.createdCount)
 	return out
 }
 
@@ -138,28 +138,28 @@ func (m *Machine) batchDueAt(b *batchState) int64 {
 	case len(r.onSuccess) > 0 && r.cancelledAt == 0 && r.trimmed[Dead]+r.trimmed[Cancelled] == 0:
 		return 0
 	default:
-		return base.AddTime(r.finishedAt, whileNeeded)
+		return base.AddTime(r.finishedAt, unlimitedAge)
 	}
 }
 
-func (m *Machine) setBatchDue(b *batchState) {
+func (m *Machine) updateBatchDue(b *batchState) {
 	due := m.batchDueAt(b)
-	m.batches.due.move(b.rec.id, &b.due, due)
+	m.batches.due.move(b.rec.id, &b.dueAt, due)
 	if b.rec.committedAt != 0 {
 		m.batches.evictable.move(b.rec.id, &b.evictableAt, due)
 	}
 }
 
-func (m *Machine) setBatchesDue() {
+func (m *Machine) updateAllBatchesDue() {
 	for _, id := range m.batches.records.Keys() {
-		m.setBatchDue(m.batches.states[id])
+		m.updateBatchDue(m.batches.states[id])
 	}
 }
 
 // hasWork reports whether ticks have to create or cancel tasks of the batch.
 func (b *batchState) hasWork() bool {
 	r := b.rec
-	return r.committedAt != 0 && (r.created < r.total || r.cancelledAt != 0 && r.cancelFrom < r.first+r.total)
+	return r.committedAt != 0 && (r.createdCount < r.total || r.cancelledAt != 0 && r.cancelFrom < r.first+r.total)
 }
 
 // addBatch adds a new batch. The caller has made sure that there is room.
@@ -171,8 +171,8 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 		}
 	}
 	b := m.batches.add(&batchRecord{
-		epoch: m.batches.epoch, id: m.batches.lastID, name: spec.GetName(), requestID: spec.GetRequestId(), maker: m.maker(), digest: spec.GetContentDigest(),
-		openedAt: m.now, touchedAt: m.now, followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keepsTasks: m.atLevel(feature.Workflows),
+		epoch: m.batches.epoch, id: m.batches.lastID, name: spec.GetName(), requestID: spec.GetRequestId(), creator: m.callerToken(), digest: spec.GetContentDigest(),
+		openedAt: m.now, touchedAt: m.now, followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), pinsInputs: m.atLevel(feature.Workflows),
 		keepResults: max(spec.GetKeepResults(), 0),
 	})
 	m.reindexBatch(b)
@@ -181,9 +181,9 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 
 // reindexBatch updates the indexes of batches that are due and of those with work.
 func (m *Machine) reindexBatch(b *batchState) {
-	m.setBatchDue(b)
+	m.updateBatchDue(b)
 	m.batches.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
-	m.repinBatch(b, b.rec.needs())
+	m.repinBatch(b, b.rec.requiredPin())
 	if b.hasWork() {
 		m.batches.active.Set(b.rec.id, b)
 	} else {
@@ -198,20 +198,20 @@ func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 	if m.atLevel(feature.FairLimits) {
 		counted = m.batches.evictable.Len()
 	}
-	if o := m.callbackOutcome(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || counted < MaxBatches {
+	if o := m.checkCallbackQueues(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || counted < MaxBatches {
 		return o
 	}
-	it, ok := m.batches.evictable.First()
-	if next, _ := m.batches.due.First(); !ok || next != it && !m.atLevel(feature.BatchEviction) {
+	oldest, ok := m.batches.evictable.First()
+	if next, _ := m.batches.due.First(); !ok || next != oldest && !m.atLevel(feature.BatchEviction) {
 		return BatchesFull
 	}
-	m.dropBatch(m.batches.states[it.ID])
+	m.dropBatch(m.batches.states[oldest.ID])
 	return Accepted
 }
 
 // dropBatch removes a batch. Its tasks stay.
 func (m *Machine) dropBatch(b *batchState) {
-	m.batches.due.remove(b.due, b.rec.id)
+	m.batches.due.remove(b.dueAt, b.rec.id)
 	m.batches.evictable.remove(b.evictableAt, b.rec.id)
 	for _, c := range b.rec.chunks {
 		m.countChunk(b, c, -1)
@@ -219,19 +219,19 @@ func (m *Machine) dropBatch(b *batchState) {
 	m.batches.resultsDue.remove(b.resultsDue, b.rec.id)
 	m.repinBatch(b, noPin)
 	m.batches.active.Delete(b.rec.id)
-	if m.batches.byRequest[b.rec.request()] == b.rec.id {
-		delete(m.batches.byRequest, b.rec.request())
+	if m.batches.byRequest[b.rec.requestKey()] == b.rec.id {
+		delete(m.batches.byRequest, b.rec.requestKey())
 	}
 	delete(m.batches.states, b.rec.id)
 	m.batches.records.Delete(b.rec.id)
 }
 
-// trimmedFromBatch counts an ended task whose record is trimmed.
-func (m *Machine) trimmedFromBatch(t *Task) {
+// countTrimmedInBatch counts an ended task whose record is trimmed.
+func (m *Machine) countTrimmedInBatch(t *Task) {
 	if b := m.batches.states[t.Extras.Batch]; b != nil {
 		b.counts[t.State]--
 		m.batches.edit(b).trimmed[t.State]++
-		m.setBatchDue(b)
+		m.updateBatchDue(b)
 	}
 }
 
@@ -239,7 +239,7 @@ func (m *Machine) trimmedFromBatch(t *Task) {
 // once: when a batch finishes again because one of its tasks was retried, the follow-ups that were
 // already submitted are not submitted again.
 func (m *Machine) finishBatch(b *batchState, q *queueState) {
-	if b.rec.committedAt == 0 || b.rec.finishedAt != 0 || b.unfinished() > 0 {
+	if b.rec.committedAt == 0 || b.rec.finishedAt != 0 || b.unfinishedCount() > 0 {
 		return
 	}
 	rec := m.batches.edit(b)
@@ -248,12 +248,12 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	if !base.Mutated("S16") {
 		rec.followUp = nil
 	}
-	if b.ended(Succeeded) == rec.total {
+	if b.finishedCount(Succeeded) == rec.total {
 		specs = append(specs[:len(specs):len(specs)], rec.onSuccess...)
 		rec.onSuccess = nil
 	}
 	m.emit(Event{Kind: BatchFinished, Batch: rec.id})
-	m.follow(q, &origin{followsBatch: rec, maker: rec.maker}, specs)
+	m.submitFollowUps(q, &taskOrigin{followsBatch: rec, creator: rec.creator}, specs)
 	m.reindexBatch(b) // after the follow-ups have pinned its tasks
 }
 
@@ -280,16 +280,16 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 		r.Count = b.rec.total
 		m.emit(Event{Kind: BatchCancelled, Batch: b.rec.id})
 		m.dropBatch(b)
-	case b.rec.cancelledAt != 0 && (b.hasWork() || b.unfinished() == uint64(b.counts[Stopping])):
+	case b.rec.cancelledAt != 0 && (b.hasWork() || b.unfinishedCount() == uint64(b.counts[Stopping])):
 		r.Outcome = Duplicate
 	case b.rec.finishedAt != 0:
 		r.Outcome = AlreadyTerminal
 	default:
-		r.Count = b.unfinished()
+		r.Count = b.unfinishedCount()
 		rec := m.batches.edit(b)
-		rec.reason = Clip(c.GetReason(), MaxError)
-		if rec.reason == "" {
-			rec.reason = ReasonCancelled
+		rec.cancelReason = Clip(c.GetReason(), MaxError)
+		if rec.cancelReason == "" {
+			rec.cancelReason = ReasonCancelled
 		}
 		rec.cancelledAt, rec.cancelFrom = m.now, rec.first
 		m.reindexBatch(b)
@@ -301,17 +301,17 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 
 // advanceBatch continues to create and cancel the tasks of a batch, within the entry's budget.
 func (m *Machine) advanceBatch(b *batchState) {
-	for m.budget > 0 && b.rec.created < b.rec.total {
-		m.createNext(b)
+	for m.budget > 0 && b.rec.createdCount < b.rec.total {
+		m.createNextBatchTask(b)
 	}
 	end := b.rec.first + b.rec.total
-	for m.budget > 0 && b.rec.created == b.rec.total && b.rec.cancelledAt != 0 && b.rec.cancelFrom < end {
+	for m.budget > 0 && b.rec.createdCount == b.rec.total && b.rec.cancelledAt != 0 && b.rec.cancelFrom < end {
 		m.budget--
 		rec := m.batches.edit(b)
 		id := rec.cancelFrom
 		rec.cancelFrom++
 		if t, ok := m.tasks.Get(id); ok && !t.State.Terminal() && !t.Cancelling() {
-			m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
+			m.cancelTask(m.queueStates[t.Queue], t, rec.cancelReason)
 		}
 	}
 	m.reindexBatch(b)

@@ -41,14 +41,14 @@ func (m *Machine) releaseDueResults() {
 // request ids. An open batch keeps its request id, by which its upload is resumed.
 func (m *Machine) releaseBatches(c *fsmpb.ForgetRequests) (freed uint64) {
 	for _, id := range c.GetBatchRequests() {
-		if b := m.ownBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.requestID != "" {
-			delete(m.batches.byRequest, b.rec.request())
+		if b := m.callerBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.requestID != "" {
+			delete(m.batches.byRequest, b.rec.requestKey())
 			m.batches.edit(b).requestID = ""
 			freed++
 		}
 	}
 	for _, id := range c.GetBatchResults() {
-		if b := m.ownBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.holdsResults() {
+		if b := m.callerBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.holdsResults() {
 			m.releaseResults(b)
 		}
 	}

@@ -17,8 +17,8 @@ func TestRetryAfterResultsWereReleased(t *testing.T) {
 		"finished batch":   {[]uint64{1, 2}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTable(t)
-			w.raise()
+			w := newTestMachine(t)
+			w.raiseLevel()
 			batch := w.do(submitBatchCmd(&fsmpb.BatchSpec{KeepResults: Hour}, &fsmpb.TaskSpec{Queue: "q"}, &fsmpb.TaskSpec{Queue: "q"})).Batch
 			w.do(killCmd("killed", c.killed...))
 			if !w.m.Batch(batch).HoldsResults {
@@ -34,13 +34,13 @@ func TestRetryAfterResultsWereReleased(t *testing.T) {
 			if got := w.m.Batch(batch).HoldsResults; got != c.holds {
 				t.Errorf("holds its results after the retry: %t, want %t", got, c.holds)
 			}
-			check(t, w.m)
+			checkMachine(t, w.m)
 		})
 	}
 }
 
 func TestAnOpenBatchDoesNotBlockEviction(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	open := w.do(openBatchCmd(new(fsmpb.BatchSpec))).Batch
 	for range MaxBatches/1000 + 1 {
 		for _, r := range w.apply(slices.Repeat([]*fsmpb.Command{submitBatchCmd(new(fsmpb.BatchSpec))}, 1000)...).Results {

@@ -20,11 +20,11 @@ func (x *batchTable) snapshot(meta *fsmpb.Meta) batchSnapshot {
 
 func (s batchSnapshot) write(b *snapshotWriter) {
 	s.records.Scan(func(_ uint64, r *batchRecord) bool {
-		return b.record(batchKind, &fsmpb.Record{Kind: &fsmpb.Record_Batch{Batch: recordOfBatch(r)}})
+		return b.writeRecord(batchKind, &fsmpb.Record{Kind: &fsmpb.Record_Batch{Batch: encodeBatch(r)}})
 	})
 	s.records.Scan(func(_ uint64, r *batchRecord) bool {
 		for _, c := range r.chunks {
-			b.record(chunkKind, &fsmpb.Record{Kind: &fsmpb.Record_Chunk{Chunk: recordOfChunk(r.id, c)}})
+			b.writeRecord(chunkKind, &fsmpb.Record{Kind: &fsmpb.Record_Chunk{Chunk: encodeBatchChunk(r.id, c)}})
 		}
 		return b.Err == nil
 	})
@@ -36,7 +36,7 @@ func (x *batchTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastBatch }
 // load loads the next batch of a snapshot, without its chunks. The caller must then call Machine.reindexBatch.
 func (x *batchTable) load(r *fsmpb.BatchRecord, lastTask uint64, mayBeEmpty bool) error {
 	last, _, _ := x.records.Max()
-	_, duplicate := x.byRequest[batchRequest{r.Maker, r.RequestId}]
+	_, duplicate := x.byRequest[batchRequestKey{r.Maker, r.RequestId}]
 	committed := r.CommittedAt != 0
 	end := r.First + r.Total
 	switch {
@@ -48,30 +48,30 @@ func (x *batchTable) load(r *fsmpb.BatchRecord, lastTask uint64, mayBeEmpty bool
 		r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end):
 		return base.ErrInconsistent
 	}
-	x.add(batchOf(r, x.epoch))
+	x.add(decodeBatch(r, x.epoch))
 	return nil
 }
 
-func recordOfBatch(b *batchRecord) *fsmpb.BatchRecord {
+func encodeBatch(b *batchRecord) *fsmpb.BatchRecord {
 	return &fsmpb.BatchRecord{
 		Id: b.id, Name: b.name, RequestId: b.requestID, ContentDigest: b.digest,
 		OpenedAt: b.openedAt, TouchedAt: b.touchedAt, CommittedAt: b.committedAt, FinishedAt: b.finishedAt,
-		First: b.first, Total: b.total, Unpacked: b.created,
+		First: b.first, Total: b.total, Unpacked: b.createdCount,
 		GoneSucceeded: uint64(b.trimmed[Succeeded]), GoneDead: uint64(b.trimmed[Dead]), GoneCancelled: uint64(b.trimmed[Cancelled]),
-		CancelReason: b.reason, CancelledAt: b.cancelledAt, CancelFrom: b.cancelFrom,
-		FollowUp: b.followUp, OnSuccess: b.onSuccess, Widest: b.maxParentItem, Maker: b.maker, KeepsTasks: b.keepsTasks,
+		CancelReason: b.cancelReason, CancelledAt: b.cancelledAt, CancelFrom: b.cancelFrom,
+		FollowUp: b.followUp, OnSuccess: b.onSuccess, Widest: b.maxParentItem, Maker: b.creator, KeepsTasks: b.pinsInputs,
 		KeepResults: b.keepResults, ResultsReleased: b.resultsReleased,
 	}
 }
 
-// batchOf is the inverse of recordOfBatch. Chunks have records of their own.
-func batchOf(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
+// decodeBatch is the inverse of encodeBatch. Chunks have records of their own.
+func decodeBatch(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
 	b := &batchRecord{
 		epoch: epoch, id: r.Id, name: r.Name, requestID: r.RequestId, digest: r.ContentDigest,
 		openedAt: r.OpenedAt, touchedAt: r.TouchedAt, committedAt: r.CommittedAt, finishedAt: r.FinishedAt,
-		first: r.First, total: r.Total, created: r.Unpacked,
-		reason: r.CancelReason, cancelledAt: r.CancelledAt, cancelFrom: r.CancelFrom,
-		followUp: r.FollowUp, onSuccess: r.OnSuccess, maxParentItem: r.Widest, maker: r.Maker, keepsTasks: r.KeepsTasks,
+		first: r.First, total: r.Total, createdCount: r.Unpacked,
+		cancelReason: r.CancelReason, cancelledAt: r.CancelledAt, cancelFrom: r.CancelFrom,
+		followUp: r.FollowUp, onSuccess: r.OnSuccess, maxParentItem: r.Widest, creator: r.Maker, pinsInputs: r.KeepsTasks,
 		keepResults: r.KeepResults, resultsReleased: r.ResultsReleased,
 	}
 	b.trimmed[Succeeded] = int64(r.GoneSucceeded)
@@ -80,6 +80,6 @@ func batchOf(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
 	return b
 }
 
-func recordOfChunk(batch uint64, c *chunk) *fsmpb.ChunkRecord {
+func encodeBatchChunk(batch uint64, c *batchChunk) *fsmpb.ChunkRecord {
 	return &fsmpb.ChunkRecord{Batch: batch, Offset: c.offset, Digest: c.digest, Tasks: c.tasks}
 }

@@ -18,8 +18,8 @@ import (
 // into the entry, the others by ticks. A task whose record is still missing is deferred: reads
 // show it as SCHEDULED, with all that its spec says, and its queue counts it.
 
-// chunk is a part of a staged batch. It never changes.
-type chunk struct {
+// batchChunk is a part of a staged batch. It never changes.
+type batchChunk struct {
 	offset uint64 // index of its first task in the batch
 	digest uint64 // of the batch up to and including this chunk
 	tasks  []*fsmpb.TaskSpec
@@ -27,7 +27,7 @@ type chunk struct {
 }
 
 // end is the index after its last task.
-func (c *chunk) end() uint64 { return c.offset + uint64(len(c.tasks)) }
+func (c *batchChunk) end() uint64 { return c.offset + uint64(len(c.tasks)) }
 
 // stagedSize is the size of all staged tasks.
 type stagedSize struct{ tasks, bytes int64 }
@@ -40,8 +40,8 @@ func chunkQueue(specs []*fsmpb.TaskSpec) string {
 	return queueName(specs[0].GetQueue())
 }
 
-func newChunk(offset, digest uint64, tasks []*fsmpb.TaskSpec) *chunk {
-	c := &chunk{offset: offset, digest: digest, tasks: tasks}
+func newBatchChunk(offset, digest uint64, tasks []*fsmpb.TaskSpec) *batchChunk {
+	c := &batchChunk{offset: offset, digest: digest, tasks: tasks}
 	for _, spec := range tasks {
 		c.bytes += int64(proto.Size(spec))
 	}
@@ -52,7 +52,7 @@ func newChunk(offset, digest uint64, tasks []*fsmpb.TaskSpec) *chunk {
 // or committed.
 func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 	spec := c.GetBatch()
-	if b := m.requestedBatch(spec.GetRequestId()); b != nil {
+	if b := m.batchByRequestID(spec.GetRequestId()); b != nil {
 		if b.rec.committedAt == 0 {
 			m.keepBatchOpen(b)
 		}
@@ -72,7 +72,7 @@ func (m *Machine) keepBatchOpen(b *batchState) {
 
 // stageBatch adds a chunk to an open batch. A repeated chunk is a duplicate.
 func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
-	b := m.ownBatch(c.GetBatch())
+	b := m.callerBatch(c.GetBatch())
 	specs := c.GetTasks()
 	r := Result{Outcome: Accepted, Batch: c.GetBatch(), Outcomes: make([]Outcome, len(specs)), IDs: make([]uint64, len(specs))}
 	if b == nil {
@@ -84,7 +84,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	case b.rec.committedAt != 0:
 		r.Outcome = Duplicate // the commit compares the whole
 	case c.GetOffset() != b.rec.total:
-		r.Outcome = b.compareStaged(c)
+		r.Outcome = b.checkRepeatedChunk(c)
 	case b.rec.total+uint64(len(specs)) > MaxStagedTasks || len(specs) > MaxBatch:
 		r.Outcome = BatchFull
 	default:
@@ -93,7 +93,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	if !m.hasRoom(m.batches.stagedUse(chunkQueue(specs), m.maker()), int64(proto.Size(c)), MaxStagedBytes) {
+	if !m.fitsSharedLimit(m.batches.stagedUsage(chunkQueue(specs), m.callerToken()), int64(proto.Size(c)), MaxStagedBytes) {
 		r.Outcome = StagingFull
 		return r
 	}
@@ -113,29 +113,29 @@ func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec
 	for _, spec := range specs {
 		spec.RequestId = ""
 		m.ensureQueue(queueName(spec.GetQueue()))
-		if !rec.keepsTasks {
-			spec.After = slices.DeleteFunc(spec.After, m.succeeded)
+		if !rec.pinsInputs {
+			spec.After = slices.DeleteFunc(spec.After, m.hasSucceeded)
 		}
 		for _, item := range spec.GetAfterItems() {
 			rec.maxParentItem = max(rec.maxParentItem, uint64(item)+1)
 		}
 	}
-	ch := newChunk(rec.total, digest, specs)
+	ch := newBatchChunk(rec.total, digest, specs)
 	rec.chunks = append(rec.chunks, ch)
 	rec.total += uint64(len(ch.tasks))
 	m.countChunk(b, ch, 1)
 }
 
-// compareStaged answers a chunk whose offset is not the next one: a duplicate, or a conflict.
-func (b *batchState) compareStaged(c *fsmpb.StageBatch) Outcome {
-	i, found := slices.BinarySearchFunc(b.rec.chunks, c.GetOffset(), func(ch *chunk, at uint64) int { return cmp.Compare(ch.offset, at) })
+// checkRepeatedChunk answers a chunk whose offset is not the next one: a duplicate, or a conflict.
+func (b *batchState) checkRepeatedChunk(c *fsmpb.StageBatch) Outcome {
+	i, found := slices.BinarySearchFunc(b.rec.chunks, c.GetOffset(), func(ch *batchChunk, offset uint64) int { return cmp.Compare(ch.offset, offset) })
 	if found && b.rec.chunks[i].digest == c.GetDigest() && len(b.rec.chunks[i].tasks) == len(c.GetTasks()) {
 		return Duplicate
 	}
 	return RequestIDConflict
 }
 
-func (m *Machine) succeeded(id uint64) bool {
+func (m *Machine) hasSucceeded(id uint64) bool {
 	t, ok := m.tasks.Get(id)
 	return ok && t.State == Succeeded
 }
@@ -143,7 +143,7 @@ func (m *Machine) succeeded(id uint64) bool {
 // commitBatch creates the staged tasks: at this log index they get their ids. A repeated commit
 // with the same content returns the same batch.
 func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
-	b := m.ownBatch(c.GetBatch())
+	b := m.callerBatch(c.GetBatch())
 	r := Result{Outcome: Accepted, Batch: c.GetBatch()}
 	switch {
 	case b == nil:
@@ -161,49 +161,49 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	case b.rec.maxParentItem > b.rec.total:
 		r.Outcome = NoParent
 		return r
-	case b.rec.total == 0 && !m.hasRoomForFollowUps(b.rec.followUp, b.rec.onSuccess):
+	case b.rec.total == 0 && !m.canAddFollowUpQueues(b.rec.followUp, b.rec.onSuccess):
 		r.Outcome = QueuesFull
 		return r
 	default:
-		if r.IDs = m.cycleIn(b); r.IDs != nil {
+		if r.IDs = m.findBatchCycle(b); r.IDs != nil {
 			r.Outcome = DependencyCycle
 			return r
 		}
-		if o, place, holder := m.batchConflict(b); o != Accepted {
-			r.Outcome, r.IDs = o, []uint64{place, holder}
+		if o, position, holder := m.checkStagedTasks(b); o != Accepted {
+			r.Outcome, r.IDs = o, []uint64{position, holder}
 			return r
 		}
-		m.commit(b, c.GetContentDigest())
+		m.commitStagedTasks(b, c.GetContentDigest())
 	}
 	r.IDs, r.Count = []uint64{b.rec.first}, b.rec.total
 	return r
 }
 
-// cycleIn returns the indexes of a batch's tasks that wait for each other in a cycle, or nil.
-func (m *Machine) cycleIn(b *batchState) []uint64 {
+// findBatchCycle returns the indexes of a batch's tasks that wait for each other in a cycle, or nil.
+func (m *Machine) findBatchCycle(b *batchState) []uint64 {
 	if b.rec.maxParentItem == 0 {
 		return nil
 	}
-	return m.cycleInOrder(int(b.rec.total), func(i int) *fsmpb.TaskSpec { return b.spec(uint64(i)) })
+	return m.findCycleWithKeyOrder(int(b.rec.total), func(i int) *fsmpb.TaskSpec { return b.specAt(uint64(i)) })
 }
 
-// spec returns the spec of a deferred task by its index in the batch.
-func (b *batchState) spec(at uint64) *fsmpb.TaskSpec {
-	i, found := slices.BinarySearchFunc(b.rec.chunks, at, func(ch *chunk, at uint64) int { return cmp.Compare(ch.offset, at) })
+// specAt returns the spec of a deferred task by its index in the batch.
+func (b *batchState) specAt(position uint64) *fsmpb.TaskSpec {
+	i, found := slices.BinarySearchFunc(b.rec.chunks, position, func(ch *batchChunk, position uint64) int { return cmp.Compare(ch.offset, position) })
 	if !found {
 		i--
 	}
 	ch := b.rec.chunks[i]
-	return ch.tasks[at-ch.offset]
+	return ch.tasks[position-ch.offset]
 }
 
-// commit gives the tasks of a batch their ids and begins to create their records. An empty batch
+// commitStagedTasks gives the tasks of a batch their ids and begins to create their records. An empty batch
 // has succeeded at once.
-func (m *Machine) commit(b *batchState, digest uint64) {
+func (m *Machine) commitStagedTasks(b *batchState, digest uint64) {
 	rec := m.batches.edit(b)
 	rec.digest, rec.committedAt, rec.first = digest, m.now, m.lastTask+1
 	m.lastTask += rec.total
-	m.countDeferred(b)
+	m.indexDeferredTasks(b)
 	m.reindexBatch(b)
 	m.emit(Event{Kind: BatchAccepted, Batch: rec.id})
 	m.advanceBatch(b)
@@ -212,59 +212,59 @@ func (m *Machine) commit(b *batchState, digest uint64) {
 	}
 }
 
-// createNext creates the record of the batch's next task.
-func (m *Machine) createNext(b *batchState) {
+// createNextBatchTask creates the record of the batch's next task.
+func (m *Machine) createNextBatchTask(b *batchState) {
 	rec := m.batches.edit(b)
 	ch := rec.chunks[0]
-	spec := ch.tasks[rec.created-ch.offset]
-	id := rec.first + rec.created
-	rec.created++
-	if rec.created == ch.end() {
+	spec := ch.tasks[rec.createdCount-ch.offset]
+	id := rec.first + rec.createdCount
+	rec.createdCount++
+	if rec.createdCount == ch.end() {
 		// Snapshots share the array, so it cannot be cleared. Even an empty slice would keep all its chunks alive.
 		if rec.chunks = rec.chunks[1:]; len(rec.chunks) == 0 {
 			rec.chunks = nil
 		}
 		m.countChunk(b, ch, -1)
 	}
-	m.countSpec(id, spec, -1)
+	m.countDeferredTask(id, spec, -1)
 	if key := spec.GetUniqueKey(); key != "" {
 		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashKey(key), id) // the record holds it from now on, unless the task starts at once
 	}
-	m.enter(id, spec, rec.origin())
-	m.repinBatch(b, b.rec.needs())
+	m.createTaskWithID(id, spec, rec.origin())
+	m.repinBatch(b, b.rec.requiredPin())
 	if t, ok := m.tasks.Get(id); ok && rec.cancelledAt != 0 && !t.State.Terminal() {
-		m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
+		m.cancelTask(m.queueStates[t.Queue], t, rec.cancelReason)
 	}
 }
 
 // origin is where the tasks of a committed batch come from.
-func (r *batchRecord) origin() *origin {
-	return &origin{batch: r.id, first: r.first, at: r.committedAt, maker: r.maker}
+func (r *batchRecord) origin() *taskOrigin {
+	return &taskOrigin{batch: r.id, batchFirstID: r.first, submittedAt: r.committedAt, creator: r.creator}
 }
 
-// countDeferred adds the batch's deferred tasks to the counters of their queues and registers
+// indexDeferredTasks adds the batch's deferred tasks to the counters of their queues and registers
 // their unique keys. It reports whether these were free.
-func (m *Machine) countDeferred(b *batchState) (free bool) {
-	free = true
+func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
+	keysFree = true
 	for _, c := range b.rec.chunks {
 		for i, spec := range c.tasks {
-			at := c.offset + uint64(i)
-			if at < b.rec.created {
+			position := c.offset + uint64(i)
+			if position < b.rec.createdCount {
 				continue
 			}
-			m.countSpec(b.rec.first+at, spec, 1)
+			m.countDeferredTask(b.rec.first+position, spec, 1)
 			if key := spec.GetUniqueKey(); key != "" {
-				free = free && m.TaskOfUniqueKey(key) == 0
-				m.uniqueKeys.holders.Add(m.uniqueKeys.holders.HashKey(key), b.rec.first+at)
+				keysFree = keysFree && m.TaskOfUniqueKey(key) == 0
+				m.uniqueKeys.holders.Add(m.uniqueKeys.holders.HashKey(key), b.rec.first+position)
 			}
 		}
 	}
-	return free
+	return keysFree
 }
 
-// countSpec adds a deferred task to its queue's counters and the search index, or removes it from
+// countDeferredTask adds a deferred task to its queue's counters and the search index, or removes it from
 // them.
-func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
+func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	q := m.queueStates[queueName(spec.GetQueue())]
 	if sign > 0 {
 		m.searchIndex.AddStaged(&q.ids, id, spec.GetKind())
@@ -272,7 +272,7 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	} else {
 		m.searchIndex.RemoveStaged(&q.ids, id, spec.GetKind()) // the labels stay, for its record
 	}
-	if q.ordering != Unordered && specTakesTurns(spec) {
+	if q.ordering != Unordered && specFollowsKeyOrder(spec) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
 	}
 	q.deferred += sign
@@ -281,10 +281,10 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 
 // countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
 // will wait for, which must not be deleted meanwhile, nor their queues.
-func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
+func (m *Machine) countChunk(b *batchState, c *batchChunk, sign int) {
 	m.batches.countStaged(b, c, int64(sign))
-	for name, n := range c.queues() {
-		m.countUsers(name, sign*n)
+	for name, n := range c.queueRuns() {
+		m.countQueueUsers(name, sign*n)
 	}
 	for _, spec := range c.tasks {
 		m.blobs.addRefs(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsFromSpec(spec)), sign)
@@ -293,7 +293,7 @@ func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 				delete(m.dependencies.stagedRefs, parent)
 			}
 			switch {
-			case !b.rec.keepsTasks:
+			case !b.rec.pinsInputs:
 			case sign > 0:
 				m.repinTask(parent, noPin, firmPin)
 			default:
@@ -303,8 +303,8 @@ func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 	}
 }
 
-// queues yields the queues of the chunk's tasks, with the length of each run of one queue.
-func (c *chunk) queues() iter.Seq2[string, int] {
+// queueRuns yields the queues of the chunk's tasks, with the length of each run of one queue.
+func (c *batchChunk) queueRuns() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		run := 0
 		for i, spec := range c.tasks {
@@ -319,30 +319,30 @@ func (c *chunk) queues() iter.Seq2[string, int] {
 	}
 }
 
-// createUpTo creates the record of a deferred task, and of all before it in its batch.
-func (m *Machine) createUpTo(id uint64) *Task {
-	b := m.batches.deferredIn(id)
+// createDeferredUpTo creates the record of a deferred task, and of all before it in its batch.
+func (m *Machine) createDeferredUpTo(id uint64) *Task {
+	b := m.batches.findDeferred(id)
 	if b == nil {
 		return nil
 	}
-	for b.rec.first+b.rec.created <= id {
-		m.createNext(b)
+	for b.rec.first+b.rec.createdCount <= id {
+		m.createNextBatchTask(b)
 	}
 	m.reindexBatch(b)
 	t, _ := m.tasks.Get(id)
 	return t
 }
 
-// preview returns a deferred task as its record will be. It changes nothing.
-func (m *Machine) preview(id uint64) *Task {
-	b := m.batches.deferredIn(id)
+// previewDeferredTask returns a deferred task as its record will be. It changes nothing.
+func (m *Machine) previewDeferredTask(id uint64) *Task {
+	b := m.batches.findDeferred(id)
 	if b == nil {
 		return nil
 	}
-	spec := b.spec(id - b.rec.first)
+	spec := b.specAt(id - b.rec.first)
 	q := m.queueStates[queueName(spec.GetQueue())]
-	t := m.build(id, spec, q, b.rec.origin())
-	o := m.optionsOf(spec, q.rec, b.rec.maker)
+	t := m.buildTask(id, spec, q, b.rec.origin())
+	o := m.resolveOptions(spec, q.rec, b.rec.creator)
 	t.Options, t.State = &o, Scheduled
 	return t
 }

@@ -14,15 +14,15 @@ type batchTable struct {
 
 	// Indexes.
 	states     map[uint64]*batchState           // by ID
-	byRequest  map[batchRequest]uint64          // idempotency key → batch
+	byRequest  map[batchRequestKey]uint64       // idempotency key → batch
 	due        dueIndex                         // by when a batch is dropped
 	evictable  dueIndex                         // the committed batches in due
 	resultsDue dueIndex                         // by when a batch releases its results
 	active     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
 	staged     stagedSize                       // of all batches
 
-	stagedByQueue map[string]int64 // the bytes of staged, by chunkQueue
-	stagedByMaker map[uint64]int64 // the same by token
+	stagedByQueue   map[string]int64 // the bytes of staged, by chunkQueue
+	stagedByCreator map[uint64]int64 // the same by token
 }
 
 func newBatchTable() batchTable {
@@ -30,11 +30,11 @@ func newBatchTable() batchTable {
 		records:   ordered.NewMap[uint64, *batchRecord](),
 		epoch:     1,
 		states:    make(map[uint64]*batchState),
-		byRequest: make(map[batchRequest]uint64),
+		byRequest: make(map[batchRequestKey]uint64),
 		active:    ordered.NewMap[uint64, *batchState](),
 
-		stagedByQueue: make(map[string]int64),
-		stagedByMaker: make(map[uint64]int64),
+		stagedByQueue:   make(map[string]int64),
+		stagedByCreator: make(map[uint64]int64),
 	}
 }
 
@@ -50,7 +50,7 @@ func (x *batchTable) add(rec *batchRecord) *batchState {
 	x.records.Set(rec.id, rec)
 	x.states[rec.id] = b
 	if rec.requestID != "" {
-		x.byRequest[rec.request()] = rec.id
+		x.byRequest[rec.requestKey()] = rec.id
 	}
 	return b
 }
@@ -67,11 +67,11 @@ func (x *batchTable) edit(b *batchState) *batchRecord {
 }
 
 // countStaged adds a chunk of a batch to the staged sizes, or removes it.
-func (x *batchTable) countStaged(b *batchState, c *chunk, sign int64) {
+func (x *batchTable) countStaged(b *batchState, c *batchChunk, sign int64) {
 	x.staged.tasks += sign * int64(len(c.tasks))
 	x.staged.bytes += sign * c.bytes
 	addCount(x.stagedByQueue, chunkQueue(c.tasks), sign*c.bytes)
-	addCount(x.stagedByMaker, b.rec.maker, sign*c.bytes)
+	addCount(x.stagedByCreator, b.rec.creator, sign*c.bytes)
 }
 
 // addCount changes a count in a map that holds no zeros.
@@ -82,9 +82,9 @@ func addCount[K comparable](counts map[K]int64, key K, delta int64) {
 	}
 }
 
-// stagedUse returns how many bytes are staged.
-func (x *batchTable) stagedUse(queue string, maker uint64) roomUse {
-	return roomUse{total: x.staged.bytes, queue: x.stagedByQueue[queue], token: x.stagedByMaker[maker]}
+// stagedUsage returns how many bytes are staged.
+func (x *batchTable) stagedUsage(queue string, creator uint64) sharedUsage {
+	return sharedUsage{total: x.staged.bytes, queue: x.stagedByQueue[queue], token: x.stagedByCreator[creator]}
 }
 
 // indexTask updates the counters of a task's batch when its state changes. old may be absent.
@@ -109,8 +109,8 @@ func (x *batchTable) isCancelling(t *Task) bool {
 	return b != nil && b.rec.cancelledAt != 0 && t.ID >= b.rec.cancelFrom
 }
 
-// inUnfinished reports whether t belongs to a batch that has not finished.
-func (x *batchTable) inUnfinished(t *Task) bool {
+// isInUnfinishedBatch reports whether t belongs to a batch that has not finished.
+func (x *batchTable) isInUnfinishedBatch(t *Task) bool {
 	if t.Extras == nil || t.Extras.Batch == 0 {
 		return false
 	}
@@ -118,14 +118,14 @@ func (x *batchTable) inUnfinished(t *Task) bool {
 	return b != nil && b.rec.finishedAt == 0
 }
 
-// deferredIn returns the committed batch that has yet to create the record of the task with this ID, or nil.
-func (x *batchTable) deferredIn(id uint64) *batchState {
+// findDeferred returns the committed batch that has yet to create the record of the task with this ID, or nil.
+func (x *batchTable) findDeferred(id uint64) *batchState {
 	if x.active.Len() == 0 {
 		return nil
 	}
 	var found *batchState
 	x.active.Scan(func(_ uint64, b *batchState) bool {
-		if r := b.rec; r.first+r.created <= id && id < r.first+r.total {
+		if r := b.rec; r.first+r.createdCount <= id && id < r.first+r.total {
 			found = b
 		}
 		return found == nil
@@ -136,7 +136,7 @@ func (x *batchTable) deferredIn(id uint64) *batchState {
 // lastDeferredUpTo returns the highest ID up to id of a task whose batch has yet to create its record, or 0.
 func (x *batchTable) lastDeferredUpTo(id uint64) (found uint64) {
 	x.active.Scan(func(_ uint64, b *batchState) bool {
-		if r := b.rec; r.created < r.total && r.first+r.created <= id {
+		if r := b.rec; r.createdCount < r.total && r.first+r.createdCount <= id {
 			found = max(found, min(id, r.first+r.total-1))
 		}
 		return true

@@ -9,7 +9,7 @@ import (
 )
 
 // stageMany opens a batch and stages n tasks in chunks of 1,000.
-func (w *table) stageMany(n int, spec func(i int) *fsmpb.TaskSpec) (batch uint64) {
+func (w *testMachine) stageMany(n int, spec func(i int) *fsmpb.TaskSpec) (batch uint64) {
 	w.Helper()
 	r := w.do(openBatchCmd(&fsmpb.BatchSpec{Name: "many", FollowUp: []*fsmpb.TaskSpec{{Kind: "after", Queue: "after"}}}))
 	for at := 0; at < n; at += 1000 {
@@ -26,7 +26,7 @@ func (w *table) stageMany(n int, spec func(i int) *fsmpb.TaskSpec) (batch uint64
 
 // TestChunksWithoutTasks: messages of a stream may have none, and old logs have them as chunks.
 func TestChunksWithoutTasks(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	b := w.do(openBatchCmd(&fsmpb.BatchSpec{})).Batch
 	total := uint64(0)
 	for i, n := range []int{0, 2, 0, 0, 1, 0} {
@@ -38,17 +38,17 @@ func TestChunksWithoutTasks(t *testing.T) {
 			t.Fatalf("chunk %d: %v", i, r.Outcome)
 		}
 		total += uint64(n)
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
-	old := restored(t, snapshotBytes(t, w.m))
-	old.batches.states[b].rec.chunks = append(old.batches.states[b].rec.chunks, newChunk(total, 9, nil))
-	if n := len(restored(t, snapshotBytes(t, old)).batches.states[b].rec.chunks); n != 2 {
+	old := mustRestore(t, snapshotBytes(t, w.m))
+	old.batches.states[b].rec.chunks = append(old.batches.states[b].rec.chunks, newBatchChunk(total, 9, nil))
+	if n := len(mustRestore(t, snapshotBytes(t, old)).batches.states[b].rec.chunks); n != 2 {
 		t.Errorf("an old snapshot gave %d chunks, want the two with tasks", n)
 	}
 	if r := w.do(commitCmd(b, total, 1)); r.Outcome != Accepted || r.Count != 3 {
 		t.Fatalf("commit: %v", r)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	for id := range uint64(3) {
 		if w.task(id+1) == nil {
 			t.Errorf("task %d is missing", id+1)
@@ -56,21 +56,21 @@ func TestChunksWithoutTasks(t *testing.T) {
 	}
 }
 
-// TestBatchIsWhole: the tasks of a committed batch exist from its log index on, though no entry
+// TestBatchCommitIsAtomic: the tasks of a committed batch exist from its log index on, though no entry
 // creates more than MaxTransitions of their records.
-func TestBatchIsWhole(t *testing.T) {
+func TestBatchCommitIsAtomic(t *testing.T) {
 	const n = 10_000
-	w := newTable(t)
+	w := newTestMachine(t)
 	b := w.stageMany(n, func(i int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q", Payload: fmt.Appendf(nil, "%d", i)} })
 	if tasks, _, _ := w.m.Counts(); tasks != 0 || w.m.lastTask != 0 {
 		t.Fatalf("%d tasks are visible before the commit", tasks)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	a := w.apply(commitCmd(b, n, 1))
 	if r := a.Results[0]; r.Outcome != Accepted || r.IDs[0] != 1 || r.Count != n || len(a.Events) != 1+MaxTransitions {
 		t.Fatalf("commit: %v, %d events", r, len(a.Events))
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if q := w.m.Queue("q"); q.Unfinished() != n || q.SubmittedTotal != n {
 		t.Errorf("the queue is %+v", q)
 	}
@@ -86,10 +86,10 @@ func TestBatchIsWhole(t *testing.T) {
 		t.Errorf("a submit got %v", r)
 	}
 	// A deferred task that is asked for by id gets its record at once.
-	if r := w.do(cancelCmd("", 5000)); r.Outcomes[0] != Accepted || w.task(5000).State != Cancelled || w.m.batches.states[b].rec.created != 5000 {
+	if r := w.do(cancelCmd("", 5000)); r.Outcomes[0] != Accepted || w.task(5000).State != Cancelled || w.m.batches.states[b].rec.createdCount != 5000 {
 		t.Errorf("cancel: %v, %s", r, w.task(5000).State)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	for w.m.batches.active.Len() > 0 {
 		if due := w.m.NextDue(); due != w.now {
 			t.Fatalf("next due %d, now %d", due, w.now)
@@ -99,17 +99,17 @@ func TestBatchIsWhole(t *testing.T) {
 	if c := w.m.Queue("q").Counts; c[Ready] != n-1 || c[Cancelled] != 1 || c[Scheduled] != 1 || w.m.batches.staged != (stagedSize{}) {
 		t.Errorf("the queue counts %v, staged are %+v", c, w.m.batches.staged)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// TestCancelBatchWhilePacked: from the log index of its cancellation on, no task of a batch
+// TestCancelledBatchStartsNoTask: from the log index of its cancellation on, no task of a batch
 // starts, not even those that ticks have not cancelled yet.
-func TestCancelBatchWhilePacked(t *testing.T) {
+func TestCancelledBatchStartsNoTask(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	const n = 10_000
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 100, Queues: []*fsmpb.QueueWeight{{Queue: "q"}}}))
 	b := w.stageMany(n, func(int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q"} })
 	w.do(commitCmd(b, n, 1))
@@ -117,12 +117,12 @@ func TestCancelBatchWhilePacked(t *testing.T) {
 	if r := w.do(cancelBatchCmd(b, "x")); r.Outcome != Accepted || r.Count != n {
 		t.Fatalf("cancel: %v", r)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if r := w.do(assignCmd(1, 9)); len(r.Tasks) != 0 {
 		t.Errorf("%d tasks of a cancelled batch started", len(r.Tasks))
 	}
 	for w.m.batches.active.Len() > 0 {
-		check(t, w.m)
+		checkMachine(t, w.m)
 		if n := len(w.apply(tickCmd()).Events); n > MaxTransitions+1 {
 			t.Errorf("a tick did %d things", n)
 		}
@@ -134,17 +134,17 @@ func TestCancelBatchWhilePacked(t *testing.T) {
 	if got := w.m.Batch(b); got.FinishedAt == 0 || w.m.Queue("after").SubmittedTotal != 1 {
 		t.Errorf("the batch is %+v", got)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// TestChildrenAreToldByTicks: when a task ends that very many wait for, ticks notify them. It goes
+// TestTicksNotifyDependents: when a task ends that very many wait for, ticks notify them. It goes
 // on in the same way from a snapshot taken in the middle, whatever happens to the task meanwhile.
-func TestChildrenAreToldByTicks(t *testing.T) {
+func TestTicksNotifyDependents(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	const n = 10_000
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}, &fsmpb.TaskSpec{Queue: "other"}))
 	b := w.stageMany(n, func(i int) *fsmpb.TaskSpec {
 		after := []uint64{1, 2}[:1+i%2] // every other one waits for a second task
@@ -154,18 +154,18 @@ func TestChildrenAreToldByTicks(t *testing.T) {
 	w.do(tickCmd())
 	w.do(tickCmd())
 	w.do(cancelCmd("", 1))
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.do(retryCmd(1)) // another generation, which no task waits for
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{1}, Queue: "late"}))
-	check(t, w.m)
-	other := restored(t, snapshotBytes(t, w.m))
+	checkMachine(t, w.m)
+	other := mustRestore(t, snapshotBytes(t, w.m))
 	for w.m.dependencies.endedParents.Len() > 0 {
 		a := w.apply(tickCmd())
-		sameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
+		checkSameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
 		if len(a.Events) > MaxTransitions {
 			t.Errorf("a tick did %d things", len(a.Events))
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 	if c := w.m.Queue("q").Counts; c[Cancelled] != n/2 || c[Ready] != n/4 || c[Scheduled] != n/4 {
 		t.Errorf("the queue counts %v", c)
@@ -182,18 +182,18 @@ func TestChildrenAreToldByTicks(t *testing.T) {
 	if late := w.task(n + 3); late.State != Cancelled || late.Error != "task 1 is CANCELLED" {
 		t.Errorf("it ended %s: %s", late.State, late.Error)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// TestCancelledChildrenCountForNothing: a restored table does not know the children that were
+// TestCancelledDependentsUseNoBudget: a restored table does not know the children that were
 // cancelled before their parent ended. In each entry it notifies the same others as a table that
 // does (C1).
-func TestCancelledChildrenCountForNothing(t *testing.T) {
+func TestCancelledDependentsUseNoBudget(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	const n = MaxTransitions + 1000
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}))
 	b := w.stageMany(n, func(int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{After: []uint64{1}, Queue: "q"} })
 	w.do(commitCmd(b, n, 1))
@@ -203,26 +203,26 @@ func TestCancelledChildrenCountForNothing(t *testing.T) {
 		some = append(some, 2+id)
 	}
 	w.do(cancelCmd("", some...))
-	other := restored(t, snapshotBytes(t, w.m))
+	other := mustRestore(t, snapshotBytes(t, w.m))
 	for _, c := range []*fsmpb.Command{cancelCmd("", 1), cancelCmd("", n+1), tickCmd()} {
 		a := w.apply(c)
-		sameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
+		checkSameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
 		if !bytes.Equal(snapshotBytes(t, w.m), snapshotBytes(t, other)) {
 			t.Fatalf("after entry %d the restored table is another one", w.index)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// TestChildBesideABatch: a task is submitted while a batch gets its records, so it is added to its
+// TestDependentsAreNotifiedInIDOrder: a task is submitted while a batch gets its records, so it is added to its
 // parent's list before some of them. All are notified in the order of their ids, as in a restored
 // table (C1, C3).
-func TestChildBesideABatch(t *testing.T) {
+func TestDependentsAreNotifiedInIDOrder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	const n = 3 * MaxTransitions
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}))
 	b := w.stageMany(n, func(int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{After: []uint64{1}, Queue: "q"} })
 	w.do(commitCmd(b, n, 1))
@@ -230,22 +230,22 @@ func TestChildBesideABatch(t *testing.T) {
 	for range 4 {
 		w.do(tickCmd())
 	}
-	other := restored(t, snapshotBytes(t, w.m))
+	other := mustRestore(t, snapshotBytes(t, w.m))
 	for _, c := range []*fsmpb.Command{cancelCmd("", 1), tickCmd(), tickCmd()} {
 		a := w.apply(c)
-		sameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
+		checkSameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
 		if !bytes.Equal(snapshotBytes(t, w.m), snapshotBytes(t, other)) {
 			t.Fatalf("after entry %d the restored table is another one", w.index)
 		}
-		restored(t, snapshotBytes(t, w.m))
+		mustRestore(t, snapshotBytes(t, w.m))
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestRetryDeadByTicks: a bulk retry applies to the tasks that are dead at its log index.
 func TestRetryDeadByTicks(t *testing.T) {
 	const n = 6_000
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "q"}}}))
 	b := w.stageMany(n, func(i int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q", Kind: fmt.Sprint(i % 2)} })
 	w.do(commitCmd(b, n, 1))
@@ -274,18 +274,18 @@ func TestRetryDeadByTicks(t *testing.T) {
 	if r := w.do(retryDeadCmd(&fsmpb.RetryDead{Queue: "q"})); r.Count != n {
 		t.Fatalf("retry: %v", r)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.now += Second
 	again := w.do(assignCmd(1, 1)).Tasks[0]
 	w.do(failCmd("w", die(again))) // it is retried only once
 	for len(w.m.dead.retries) > 0 {
-		check(t, w.m)
+		checkMachine(t, w.m)
 		w.do(tickCmd())
 	}
 	if c := w.m.Queue("q").Counts; c[Dead] != 1 || c[Ready] != n-1 || w.task(again.ID).Generation != 2 {
 		t.Errorf("the queue counts %v", c)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestStagingIsBounded: what open batches hold is limited, each and in all.
@@ -293,7 +293,7 @@ func TestStagingIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	w := newTable(t)
+	w := newTestMachine(t)
 	specs := make([]*fsmpb.TaskSpec, MaxBatch)
 	for i := range specs {
 		specs[i] = &fsmpb.TaskSpec{}
@@ -320,10 +320,10 @@ func TestStagingIsBounded(t *testing.T) {
 	}
 }
 
-// TestPackedTaskKeepsItsTime: a deferred task whose time comes before it has a record gets the
+// TestDeferredTaskKeepsEligibleTime: a deferred task whose time comes before it has a record gets the
 // place in the queue that its time gives it (S9).
-func TestPackedTaskKeepsItsTime(t *testing.T) {
-	w := newTable(t)
+func TestDeferredTaskKeepsEligibleTime(t *testing.T) {
+	w := newTestMachine(t)
 	at := w.now + Second
 	last := uint64(MaxTransitions + 1)
 	specs := make([]*fsmpb.TaskSpec, last)
@@ -333,20 +333,20 @@ func TestPackedTaskKeepsItsTime(t *testing.T) {
 	specs[last-1].RunAt = at
 	submit := submitCmd(specs...)
 	submit.GetSubmit().Batch = new(fsmpb.BatchSpec)
-	if w.do(submit); w.m.batches.deferredIn(last) == nil || w.task(last).EligibleAt != at {
+	if w.do(submit); w.m.batches.findDeferred(last) == nil || w.task(last).EligibleAt != at {
 		t.Fatalf("before its turn the last task is %+v", w.task(last))
 	}
 	w.now = at + Second
-	if w.do(tickCmd()); w.m.batches.deferredIn(last) != nil || w.task(last).EligibleAt != at || w.task(last).State != Ready {
+	if w.do(tickCmd()); w.m.batches.findDeferred(last) != nil || w.task(last).EligibleAt != at || w.task(last).State != Ready {
 		t.Errorf("the last task was eligible at %d, want %d: it is %s", w.task(last).EligibleAt, at, w.task(last).State)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// TestPackedBroadcastExpires: a deferred broadcast that expires before it has a record does not
+// TestDeferredBroadcastExpires: a deferred broadcast that expires before it has a record does not
 // open.
-func TestPackedBroadcastExpires(t *testing.T) {
-	w := newTable(t)
+func TestDeferredBroadcastExpires(t *testing.T) {
+	w := newTestMachine(t)
 	last := uint64(MaxTransitions + 1)
 	specs := make([]*fsmpb.TaskSpec, last)
 	for i := range specs {
@@ -355,7 +355,7 @@ func TestPackedBroadcastExpires(t *testing.T) {
 	specs[last-1] = &fsmpb.TaskSpec{Queue: "q", Broadcast: &fsmpb.BroadcastSpec{Late: true}, ExpiresIn: Second}
 	submit := submitCmd(specs...)
 	submit.GetSubmit().Batch = new(fsmpb.BatchSpec)
-	if w.do(submit); w.m.batches.deferredIn(last) == nil {
+	if w.do(submit); w.m.batches.findDeferred(last) == nil {
 		t.Fatalf("before its turn the broadcast is %+v", w.task(last))
 	}
 	w.now += 10 * Second
@@ -364,7 +364,7 @@ func TestPackedBroadcastExpires(t *testing.T) {
 	if got := w.task(last); got.State != Cancelled || got.Reason != ReasonExpired {
 		t.Errorf("the broadcast is %s (%s), want it cancelled because it expired", got.State, got.Reason)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestBulkRetryOfBroadcasts: broadcasts without matching workers are dead again as soon as they
@@ -373,7 +373,7 @@ func TestBulkRetryOfBroadcasts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	w := newTable(t)
+	w := newTestMachine(t)
 	const n = 2*MaxTransitions + 100
 	for made := 0; made < n; made += 1000 {
 		specs := make([]*fsmpb.TaskSpec, min(1000, n-made))
@@ -395,5 +395,5 @@ func TestBulkRetryOfBroadcasts(t *testing.T) {
 			t.Fatalf("broadcast %d is %s in generation %d, want it dead in the second", id+1, got.State, got.Generation)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }

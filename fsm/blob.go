@@ -18,34 +18,34 @@ import (
 
 // blobTable holds the blobs and the uploads in progress.
 type blobTable struct {
-	records    ordered.Map[uint64, *fsmpb.BlobRecord] // by upload ID; immutable
-	chunks     chunkStore
-	archived   valueOwners
-	lastUpload uint64 // the latest upload ID that was issued
-	limit      uint64 // the most bytes for all blobs; 0: DefaultBlobBytes
-	rejected   uint64 // how many uploads the limit has rejected
+	records         ordered.Map[uint64, *fsmpb.BlobRecord] // by upload ID; immutable
+	chunks          chunkStore
+	archivedOwners  valueOwnerIndex
+	lastUpload      uint64 // the latest upload ID that was issued
+	limit           uint64 // the most bytes for all blobs; 0: DefaultBlobBytes
+	rejectedUploads uint64 // how many uploads the limit has rejected
 
 	// The indexes.
-	sum       base.Hash // of the hashes of all records
-	used      int64     // bytes that count towards the limit
-	byRef     map[string]*fsmpb.BlobRecord
-	refCounts map[string]int      // reference → how often tasks and staged tasks name it
-	attempts  map[uint64][]string // fence → the blobs that the attempt has uploaded
-	unowned   dueIndex            // by deadline
-	accounts  blobAccounts
-	spare     map[string]*spareLists // by queue: the finished tasks that can be removed to free their blobs
-	allSpare  spareLists             // the same over all queues, for tables below level 6
+	recordsHash  base.Hash // of the hashes of all records
+	usedBytes    int64     // bytes that count towards the limit
+	byRef        map[string]*fsmpb.BlobRecord
+	refCounts    map[string]int      // reference → how often tasks and staged tasks name it
+	byAttempt    map[uint64][]string // fence → the blobs that the attempt has uploaded
+	unowned      dueIndex            // by deadline
+	accounts     blobAccounts
+	evictable    map[string]*evictionLists // by queue: the finished tasks that can be removed to free their blobs
+	allEvictable evictionLists             // the same over all queues, for tables below level 6
 
-	needed []string // the blobs that the command being applied refers to
+	commandRefs []string // the blobs that the command being applied refers to
 }
 
 func newBlobTable() blobTable {
 	return blobTable{
-		archived: newValueOwners(),
+		archivedOwners: newValueOwnerIndex(),
 
 		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: packed.New[blobChunk](chunkFormat{}, packed.NoMemory),
-		byRef: make(map[string]*fsmpb.BlobRecord), refCounts: make(map[string]int), attempts: make(map[uint64][]string),
-		accounts: newBlobAccounts(), spare: make(map[string]*spareLists),
+		byRef: make(map[string]*fsmpb.BlobRecord), refCounts: make(map[string]int), byAttempt: make(map[uint64][]string),
+		accounts: newBlobAccounts(), evictable: make(map[string]*evictionLists),
 	}
 }
 
@@ -60,7 +60,7 @@ func (x *blobTable) addToHash(h base.Hash) base.Hash {
 func (x *blobTable) nextDeadline() int64 { return x.unowned.next() }
 
 // chargedBlobBytes returns how many bytes a blob of this size counts towards the limit.
-func chargedBlobBytes(size uint32) int64 { return max(int64(size), leastBlobRoom) }
+func chargedBlobBytes(size uint32) int64 { return max(int64(size), minBlobChargeBytes) }
 
 // dueAt returns when a blob, which may be nil, is removed; 0: it has an owner.
 func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
@@ -74,15 +74,15 @@ func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
 func (x *blobTable) addRefs(queue string, refs []string, n int) {
 	for _, ref := range refs {
 		b := x.byRef[ref]
-		at := x.dueAt(b)
-		x.chargeUnnamed(b, -1)
+		dueAt := x.dueAt(b)
+		x.chargeUnreferenced(b, -1)
 		x.refCounts[ref] += n
 		if x.refCounts[ref] == 0 {
 			delete(x.refCounts, ref)
 		}
-		x.chargeUnnamed(b, 1)
+		x.chargeUnreferenced(b, 1)
 		x.accounts.addRef(queue, ref, n)
-		x.unowned.move(b.GetUpload(), &at, x.dueAt(b))
+		x.unowned.move(b.GetUpload(), &dueAt, x.dueAt(b))
 	}
 }
 
@@ -100,9 +100,9 @@ func hashBlob(b *fsmpb.BlobRecord) base.Hash {
 // put stores b in place of old, and updates the indexes and the hash. Either may be nil.
 func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 	if old != nil {
-		x.sum -= hashBlob(old)
-		x.used -= chargedBlobBytes(old.Size)
-		x.chargeUnnamed(old, -1)
+		x.recordsHash -= hashBlob(old)
+		x.usedBytes -= chargedBlobBytes(old.Size)
+		x.chargeUnreferenced(old, -1)
 		x.unowned.remove(x.dueAt(old), old.Upload)
 		x.records.Delete(old.Upload)
 		delete(x.byRef, old.Blob)
@@ -110,9 +110,9 @@ func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 	if b == nil {
 		return
 	}
-	x.sum += hashBlob(b)
-	x.used += chargedBlobBytes(b.Size)
-	x.chargeUnnamed(b, 1)
+	x.recordsHash += hashBlob(b)
+	x.usedBytes += chargedBlobBytes(b.Size)
+	x.chargeUnreferenced(b, 1)
 	x.unowned.add(x.dueAt(b), b.Upload)
 	x.records.Set(b.Upload, b)
 	if b.Blob != "" {
@@ -138,9 +138,9 @@ func (x *blobTable) clearDeadline(ref string) {
 
 // drop removes a blob or an upload with its chunks.
 func (x *blobTable) drop(b *fsmpb.BlobRecord) {
-	x.archive(b.Blob)
-	for at := uint32(0); at < b.Written; at += BlobChunk {
-		x.chunks.Delete(chunkID(b.Upload, at))
+	x.archiveBlob(b.Blob)
+	for offset := uint32(0); offset < b.Written; offset += BlobChunk {
+		x.chunks.Delete(chunkID(b.Upload, offset))
 	}
 	x.put(b, nil)
 }
@@ -153,26 +153,26 @@ func (x *blobTable) dropUnowned(now int64) {
 	}
 }
 
-// endCommand removes the blobs that a command has left without an owner. During the command a blob can pass from one
+// finishCommand removes the blobs that a command has left without an owner. During the command a blob can pass from one
 // owner to the next.
-func (x *blobTable) endCommand(o Outcome, now int64) {
+func (x *blobTable) finishCommand(o Outcome, now int64) {
 	if o == Accepted {
-		for _, ref := range x.needed {
+		for _, ref := range x.commandRefs {
 			x.clearDeadline(ref)
 		}
 	}
-	x.needed = nil
+	x.commandRefs = nil
 	x.dropUnowned(now)
 }
 
 // releaseUploads ends an attempt's ownership of the blobs that it has uploaded.
 func (x *blobTable) releaseUploads(fence uint64) {
-	for _, ref := range x.attempts[fence] {
+	for _, ref := range x.byAttempt[fence] {
 		x.edit(ref, func(b *fsmpb.BlobRecord) {
 			b.Fences = slices.DeleteFunc(b.Fences, func(f uint64) bool { return f == fence })
 		})
 	}
-	delete(x.attempts, fence)
+	delete(x.byAttempt, fence)
 }
 
 // attemptOwns reports whether t's attempt has uploaded these blobs. References may be empty.
@@ -192,10 +192,10 @@ func (x *blobTable) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
 	})
 }
 
-// taskRemoved sets the deadlines of the blobs of a task that is removed. Unless the task was deleted, a client that has
+// onTaskRemoved sets the deadlines of the blobs of a task that is removed. Unless the task was deleted, a client that has
 // waited for it gets time to download its result, a value or an answer.
-func (x *blobTable) taskRemoved(t *Task, why TrimReason) {
-	if why != TrimDeleted {
+func (x *blobTable) onTaskRemoved(t *Task, reason TrimReason) {
+	if reason != TrimDeleted {
 		for _, ref := range t.OutcomeBlobs() {
 			x.edit(ref, func(b *fsmpb.BlobRecord) { b.Deadline = max(b.Deadline, base.AddTime(t.FinishedAt, KeepResultBlob)) })
 		}
@@ -215,7 +215,7 @@ type BlobUsage struct {
 
 // BlobUsage returns the storage that blobs use.
 func (m *Machine) BlobUsage() BlobUsage {
-	return BlobUsage{m.blobs.used, m.blobs.limitBytes(), m.blobs.rejected, m.admission.starts.heldForBlobs()}
+	return BlobUsage{m.blobs.usedBytes, m.blobs.limitBytes(), m.blobs.rejectedUploads, m.admission.starts.countHeldForBlobs()}
 }
 
 // Blobs yields the blobs and the uploads in progress, oldest first. The caller must not change them.

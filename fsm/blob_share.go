@@ -27,7 +27,7 @@ type blobCharge struct {
 	queue string
 }
 
-func (a blobCharge) larger(b blobCharge) bool {
+func (a blobCharge) isLarger(b blobCharge) bool {
 	return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.queue, b.queue)) < 0
 }
 
@@ -38,19 +38,19 @@ type blobAccounts struct {
 }
 
 func newBlobAccounts() blobAccounts {
-	return blobAccounts{make(map[string]*blobAccount), ordered.NewSet(blobCharge.larger)}
+	return blobAccounts{make(map[string]*blobAccount), ordered.NewSet(blobCharge.isLarger)}
 }
 
-// of returns a queue's account, which it opens if necessary.
-func (x *blobAccounts) of(queue string) *blobAccount {
+// ensureAccount returns a queue's account, which it opens if necessary.
+func (x *blobAccounts) ensureAccount(queue string) *blobAccount {
 	if x.byQueue[queue] == nil {
 		x.byQueue[queue] = &blobAccount{refCounts: make(map[string]int)}
 	}
 	return x.byQueue[queue]
 }
 
-// charged returns how many bytes a queue is charged.
-func (x *blobAccounts) charged(queue string) int64 {
+// chargedBytes returns how many bytes a queue is charged.
+func (x *blobAccounts) chargedBytes(queue string) int64 {
 	if a := x.byQueue[queue]; a != nil {
 		return a.bytes
 	}
@@ -59,7 +59,7 @@ func (x *blobAccounts) charged(queue string) int64 {
 
 // charge adds bytes, which may be negative, to a queue's account.
 func (x *blobAccounts) charge(queue string, bytes int64) {
-	a := x.of(queue)
+	a := x.ensureAccount(queue)
 	x.bySize.Delete(blobCharge{a.bytes, queue})
 	a.bytes += bytes
 	if a.bytes != 0 {
@@ -71,7 +71,7 @@ func (x *blobAccounts) charge(queue string, bytes int64) {
 
 // addRef changes how often a queue's tasks name a blob.
 func (x *blobAccounts) addRef(queue, ref string, n int) {
-	counts := x.of(queue).refCounts
+	counts := x.ensureAccount(queue).refCounts
 	before := counts[ref]
 	counts[ref] += n
 	switch size := chargedBlobBytes(uint32(record.BlobSize(ref))); {
@@ -83,9 +83,9 @@ func (x *blobAccounts) addRef(queue, ref string, n int) {
 	}
 }
 
-// chargeUnnamed adds (1) or removes (-1) the charge for a blob, which may be nil, that no task names. Uploads from before
+// chargeUnreferenced adds (1) or removes (-1) the charge for a blob, which may be nil, that no task names. Uploads from before
 // level 6 have no queue.
-func (x *blobTable) chargeUnnamed(b *fsmpb.BlobRecord, sign int64) {
+func (x *blobTable) chargeUnreferenced(b *fsmpb.BlobRecord, sign int64) {
 	if b.GetQueue() != "" && x.refCounts[b.Blob] == 0 {
 		x.accounts.charge(b.Queue, sign*chargedBlobBytes(b.Size))
 	}
@@ -94,10 +94,10 @@ func (x *blobTable) chargeUnnamed(b *fsmpb.BlobRecord, sign int64) {
 // limitBytes returns the cluster's limit for blobs.
 func (x *blobTable) limitBytes() int64 { return int64(min(cmp.Or(x.limit, DefaultBlobBytes), 1<<62)) }
 
-// shareOf returns how many bytes a queue's producers can fill. It can be negative.
-func (x *blobTable) shareOf(queue string) int64 {
+// shareBytes returns how many bytes a queue's producers can fill. It can be negative.
+func (x *blobTable) shareBytes(queue string) int64 {
 	limit := x.limitBytes()
-	others := x.used - x.accounts.charged(queue)
+	others := x.usedBytes - x.accounts.chargedBytes(queue)
 	if base.Mutated("S52") {
 		return limit - others
 	}
@@ -114,12 +114,12 @@ func (x *blobTable) shareOf(queue string) int64 {
 
 // fitsShare reports whether a queue's producers can add so many bytes.
 func (x *blobTable) fitsShare(queue string, bytes int64) bool {
-	return x.accounts.charged(queue)+bytes <= x.shareOf(queue)
+	return x.accounts.chargedBytes(queue)+bytes <= x.shareBytes(queue)
 }
 
 // fitsReserve reports whether a queue's attempts can add so many bytes without slowing it down. They get a quarter of the
 // limit more than its producers, so that a full backlog drains at full speed.
 func (x *blobTable) fitsReserve(queue string, bytes int64) bool {
-	all := x.accounts.charged(queue) + bytes
-	return all == 0 || all <= x.shareOf(queue)+x.limitBytes()/4
+	total := x.accounts.chargedBytes(queue) + bytes
+	return total == 0 || total <= x.shareBytes(queue)+x.limitBytes()/4
 }

@@ -16,7 +16,7 @@ func checkBlobCharges(tb reporter, m *Machine) {
 		for _, ref := range refs {
 			if !counted[[2]string{queue, ref}] {
 				counted[[2]string{queue, ref}] = true
-				want[queue] += max(record.BlobSize(ref), leastBlobRoom)
+				want[queue] += max(record.BlobSize(ref), minBlobChargeBytes)
 			}
 		}
 	}
@@ -33,7 +33,7 @@ func checkBlobCharges(tb reporter, m *Machine) {
 	}
 	for b := range m.Blobs {
 		if b.Queue != "" && m.blobs.refCounts[b.Blob] == 0 {
-			want[b.Queue] += max(int64(b.Size), leastBlobRoom)
+			want[b.Queue] += max(int64(b.Size), minBlobChargeBytes)
 		}
 	}
 	got := map[string]int64{}
@@ -45,48 +45,48 @@ func checkBlobCharges(tb reporter, m *Machine) {
 	}
 }
 
-// unit is the size of the values in a shareTest.
-const unit = 20_000
+// blobUnitBytes is the size of the values in a blobShareTest.
+const blobUnitBytes = 20_000
 
-// shareTest is a table with room for so many units, and a worker for the queues a and b.
-type shareTest struct {
+// blobShareTest is a table with room for so many units, and a worker for the queues a and b.
+type blobShareTest struct {
 	*blobTest
 	session uint64
 	uploads int
 }
 
-func newShareTest(t *testing.T, level uint32, units uint64) *shareTest {
-	w := &shareTest{blobTest: newBlobTestAt(t, level)}
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{BlobBytes: new(units * unit)}}})
+func newBlobShareTest(t *testing.T, level uint32, units uint64) *blobShareTest {
+	w := &blobShareTest{blobTest: newBlobTestAt(t, level)}
+	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{BlobBytes: new(units * blobUnitBytes)}}})
 	queues := []*fsmpb.QueueWeight{{Queue: "a", Weight: 1}, {Queue: "b", Weight: 1}}
 	w.session = w.do(openCmd(&fsmpb.OpenSession{Worker: "x", Boot: "b", Slots: 100, Queues: queues, Steps: true, Blobs: true})).Session.ID
 	return w
 }
 
-// value uploads so many units. It returns their reference, or "" if they are rejected.
-func (w *shareTest) value(open *fsmpb.OpenBlob, units int) string {
+// uploadUnits uploads so many units. It returns their reference, or "" if they are rejected.
+func (w *blobShareTest) uploadUnits(open *fsmpb.OpenBlob, units int) string {
 	w.uploads++
-	ref := fmt.Sprintf("v%d-%d", w.uploads, units*unit)
-	open.Size, open.First = uint32(units*unit), &fsmpb.WriteBlob{Data: make([]byte, units*unit), Blob: ref}
+	ref := fmt.Sprintf("v%d-%d", w.uploads, units*blobUnitBytes)
+	open.Size, open.First = uint32(units*blobUnitBytes), &fsmpb.WriteBlob{Data: make([]byte, units*blobUnitBytes), Blob: ref}
 	if w.do(openBlobCmd(open)).Outcome != Accepted {
 		return ""
 	}
 	return ref
 }
 
-// produced uploads a value of a running attempt.
-func (w *shareTest) produced(t *Task, units int) string {
+// uploadFromAttempt uploads a value of a running attempt.
+func (w *blobShareTest) uploadFromAttempt(t *Task, units int) string {
 	w.Helper()
-	ref := w.value(&fsmpb.OpenBlob{Task: t.ID, Fence: t.Fence}, units)
+	ref := w.uploadUnits(&fsmpb.OpenBlob{Task: t.ID, Fence: t.Fence}, units)
 	if ref == "" {
 		w.Fatalf("S51: the upload of task %d was rejected", t.ID)
 	}
 	return ref
 }
 
-// document submits a task with a large payload. It returns its ID, or 0 if there is no room.
-func (w *shareTest) document(queue string, units int) uint64 {
-	ref := w.value(&fsmpb.OpenBlob{Queue: queue}, units)
+// submitDocument submits a task with a large payload. It returns its ID, or 0 if there is no room.
+func (w *blobShareTest) submitDocument(queue string, units int) uint64 {
+	ref := w.uploadUnits(&fsmpb.OpenBlob{Queue: queue}, units)
 	if ref == "" {
 		return 0
 	}
@@ -94,30 +94,30 @@ func (w *shareTest) document(queue string, units int) uint64 {
 }
 
 // fill submits documents until one is rejected, or there are 1,000. It applies end, which may be nil, to each.
-func (w *shareTest) fill(queue string, end func(string, ...uint64) *fsmpb.Command) (n int) {
+func (w *blobShareTest) fill(queue string, finish func(string, ...uint64) *fsmpb.Command) (n int) {
 	for ; n < 1000; n++ {
-		id := w.document(queue, 1)
+		id := w.submitDocument(queue, 1)
 		if id == 0 {
 			break
 		}
-		if end != nil {
-			w.do(end("", id))
+		if finish != nil {
+			w.do(finish("", id))
 		}
 	}
 	return n
 }
 
-func (w *shareTest) submit(queue string, n int) {
+func (w *blobShareTest) submit(queue string, n int) {
 	for range n {
 		w.want(Accepted, submitCmd(&fsmpb.TaskSpec{Queue: queue}))
 	}
 }
 
 // assign restarts the table from a snapshot, and fills the worker's slots.
-func (w *shareTest) assign() []*Task {
+func (w *blobShareTest) assign() []*Task {
 	w.Helper()
-	check(w, w.m)
-	w.m = restored(w, snapshotBytes(w, w.m))
+	checkMachine(w, w.m)
+	w.m = mustRestore(w, snapshotBytes(w, w.m))
 	expected := w.m.Assignable(w.session, 100)
 	got := w.do(assignCmd(w.session, 100)).Tasks
 	if (expected > 0) != (len(got) > 0) {
@@ -126,7 +126,7 @@ func (w *shareTest) assign() []*Task {
 	return got
 }
 
-func (w *shareTest) wantStarts(n int) []*Task {
+func (w *blobShareTest) wantStarts(n int) []*Task {
 	w.Helper()
 	got := w.assign()
 	if len(got) != n {
@@ -135,18 +135,18 @@ func (w *shareTest) wantStarts(n int) []*Task {
 	return got
 }
 
-func (w *shareTest) succeed(t *Task, result string) {
+func (w *blobShareTest) succeed(t *Task, result string) {
 	w.want(Accepted, completeCmd("x/b", &fsmpb.Completion{Task: t.ID, Fence: t.Fence, ResultBlob: result}))
 	w.advance(1)
 }
 
-func (w *shareTest) exists(id uint64) bool {
+func (w *blobShareTest) exists(id uint64) bool {
 	t, _ := w.m.Task(id)
 	return t != nil
 }
 
 func TestAFullQueueLeavesRoomForOthers(t *testing.T) {
-	w := newShareTest(t, Level, 100)
+	w := newBlobShareTest(t, Level, 100)
 	got := [...]int{w.fill("a", killCmd), w.fill("b", nil), w.fill("c", nil), w.fill("a", nil)}
 	if want := [...]int{100, 20, 4, 0}; got != want {
 		t.Errorf("the queues have taken %v documents, want %v", got, want)
@@ -157,18 +157,18 @@ func TestAFullQueueLeavesRoomForOthers(t *testing.T) {
 }
 
 func TestResultsDoNotTakeAnotherQueuesShare(t *testing.T) {
-	w := newShareTest(t, Level, 10)
+	w := newBlobShareTest(t, Level, 10)
 	w.submit("a", 1)
 	task := w.wantStarts(1)[0]
 	for range 10 {
-		w.produced(task, 5)
+		w.uploadFromAttempt(task, 5)
 	}
 	if n := w.fill("b", nil); n != 2 {
 		t.Errorf("the other queue has taken %d documents, want 2", n)
 	}
 }
 
-func TestTheLargestQueueGivesWayFirst(t *testing.T) {
+func TestLargestQueueIsEvictedFirst(t *testing.T) {
 	for name, tt := range map[string]struct {
 		level     uint32
 		archive   int64
@@ -182,12 +182,12 @@ func TestTheLargestQueueGivesWayFirst(t *testing.T) {
 		"archived whole at level 6":   {6, Hour, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newShareTest(t, tt.level, 20)
+			w := newBlobShareTest(t, tt.level, 20)
 			w.apply(archiveCmd(tt.archive), queueCmd(&fsmpb.SetQueue{Queue: "small", Settings: tt.settings}))
-			oldest := w.document("small", 1)
+			oldest := w.submitDocument("small", 1)
 			w.do(cancelCmd("", oldest))
 			for range 50 {
-				w.do(cancelCmd("", w.document("a", 1)))
+				w.do(cancelCmd("", w.submitDocument("a", 1)))
 			}
 			if !w.exists(oldest) {
 				t.Error("the small queue has given way to finished tasks of a larger one")
@@ -201,9 +201,9 @@ func TestTheLargestQueueGivesWayFirst(t *testing.T) {
 }
 
 func TestACancelledBatchMakesRoom(t *testing.T) {
-	w := newShareTest(t, Level, 2)
+	w := newBlobShareTest(t, Level, 2)
 	spec := func() *fsmpb.TaskSpec {
-		return &fsmpb.TaskSpec{Queue: "a", PayloadBlob: w.value(&fsmpb.OpenBlob{Queue: "a"}, 1)}
+		return &fsmpb.TaskSpec{Queue: "a", PayloadBlob: w.uploadUnits(&fsmpb.OpenBlob{Queue: "a"}, 1)}
 	}
 	batch := w.want(Accepted, submitBatchCmd(&fsmpb.BatchSpec{OnSuccess: []*fsmpb.TaskSpec{{}}}, spec(), spec())).Batch
 	w.do(cancelBatchCmd(batch, ""))
@@ -212,21 +212,21 @@ func TestACancelledBatchMakesRoom(t *testing.T) {
 	}
 }
 
-func TestWhatCanNeverFitChangesNothing(t *testing.T) {
-	w := newShareTest(t, Level, 4)
-	kept := w.document("a", 1)
+func TestOversizedBlobsEvictNothing(t *testing.T) {
+	w := newBlobShareTest(t, Level, 4)
+	kept := w.submitDocument("a", 1)
 	w.do(cancelCmd("", kept))
 	missing := func(name string) *fsmpb.TaskSpec {
-		return &fsmpb.TaskSpec{Queue: "a", PayloadBlob: fmt.Sprint(name, "-", 3*unit)}
+		return &fsmpb.TaskSpec{Queue: "a", PayloadBlob: fmt.Sprint(name, "-", 3*blobUnitBytes)}
 	}
 	w.want(NoBlob, submitCmd(missing("x"), missing("x")))
 	w.want(BlobsFull, submitCmd(missing("x"), missing("y")))
 	w.want(BlobsFull, submitBatchCmd(&fsmpb.BatchSpec{}, missing("x"), missing("y")))
-	if w.document("a", 5) != 0 {
+	if w.submitDocument("a", 5) != 0 {
 		t.Error("a value above the limit was accepted")
 	}
 	batch := w.do(openBatchCmd(&fsmpb.BatchSpec{})).Batch
-	first := &fsmpb.TaskSpec{Queue: "a", PayloadBlob: w.value(&fsmpb.OpenBlob{Queue: "a"}, 2)}
+	first := &fsmpb.TaskSpec{Queue: "a", PayloadBlob: w.uploadUnits(&fsmpb.OpenBlob{Queue: "a"}, 2)}
 	w.want(Accepted, stageCmd(&fsmpb.StageBatch{Batch: batch, Tasks: []*fsmpb.TaskSpec{first}}))
 	w.want(BlobsFull, stageCmd(&fsmpb.StageBatch{Batch: batch, Offset: 1, Tasks: []*fsmpb.TaskSpec{missing("x")}}))
 	if !w.exists(kept) {

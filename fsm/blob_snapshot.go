@@ -16,14 +16,14 @@ type blobSnapshot struct {
 func (x *blobTable) snapshot(meta *fsmpb.Meta) blobSnapshot {
 	meta.LastUpload = x.lastUpload
 	meta.BlobLimit = x.limit
-	meta.BlobsRejected = x.rejected
+	meta.BlobsRejected = x.rejectedUploads
 	return blobSnapshot{ordered.Copy(x.records), x.chunks.Copy()}
 }
 
 // write writes the blobs without their chunks, whose form depends on the kind of snapshot.
 func (s *blobSnapshot) write(b *snapshotWriter) {
 	s.records.Scan(func(_ uint64, r *fsmpb.BlobRecord) bool {
-		return b.record(blobKind, &fsmpb.Record{Kind: &fsmpb.Record_Blob{Blob: r}})
+		return b.writeRecord(blobKind, &fsmpb.Record{Kind: &fsmpb.Record_Blob{Blob: r}})
 	})
 }
 
@@ -31,7 +31,7 @@ func (s *blobSnapshot) write(b *snapshotWriter) {
 func (x *blobTable) loadMeta(meta *fsmpb.Meta) {
 	x.lastUpload = meta.LastUpload
 	x.limit = meta.BlobLimit
-	x.rejected = meta.BlobsRejected
+	x.rejectedUploads = meta.BlobsRejected
 }
 
 // load loads the next blob of a snapshot, without its chunks.
@@ -43,20 +43,20 @@ func (x *blobTable) load(b *fsmpb.BlobRecord) error {
 	}
 	x.put(nil, b)
 	for _, fence := range b.Fences {
-		x.attempts[fence] = append(x.attempts[fence], b.Blob)
+		x.byAttempt[fence] = append(x.byAttempt[fence], b.Blob)
 	}
 	return nil
 }
 
-// blobChunk adds the record of a chunk.
-func (b *snapshotWriter) blobChunk(c *blobChunk) bool {
-	return b.record(blobChunkKind, &fsmpb.Record{Kind: &fsmpb.Record_BlobChunk{BlobChunk: &fsmpb.BlobChunkRecord{Id: c.id, Data: c.data}}})
+// writeBlobChunk adds the record of a chunk.
+func (b *snapshotWriter) writeBlobChunk(c *blobChunk) bool {
+	return b.writeRecord(blobChunkKind, &fsmpb.Record{Kind: &fsmpb.Record_BlobChunk{BlobChunk: &fsmpb.BlobChunkRecord{Id: c.id, Data: c.data}}})
 }
 
-func (l *loader) blobChunk(r *fsmpb.BlobChunkRecord) error {
+func (l *snapshotLoader) loadBlobChunk(r *fsmpb.BlobChunkRecord) error {
 	c := &blobChunk{r.Id, r.Data}
 	err := l.addBlobChunk(c)
-	if err == nil && l.whole == nil {
+	if err == nil && l.fullWriter == nil {
 		l.m.blobs.chunks.Set(c.id, c)
 		l.m.blobs.chunks.PackAndCompact()
 	}
@@ -64,16 +64,16 @@ func (l *loader) blobChunk(r *fsmpb.BlobChunkRecord) error {
 }
 
 // addBlobChunk checks the next chunk against its blob.
-func (l *loader) addBlobChunk(c *blobChunk) error {
-	if l.whole != nil {
-		l.whole.blobChunk(c)
+func (l *snapshotLoader) addBlobChunk(c *blobChunk) error {
+	if l.fullWriter != nil {
+		l.fullWriter.writeBlobChunk(c)
 		return nil
 	}
-	b, _ := l.m.blobs.records.Get(c.id >> chunkBits)
-	offset := int(c.id%(1<<chunkBits)) * BlobChunk
-	rest := int(b.GetWritten()) - offset
+	b, _ := l.m.blobs.records.Get(c.id >> chunkIndexBits)
+	offset := int(c.id%(1<<chunkIndexBits)) * BlobChunk
+	remaining := int(b.GetWritten()) - offset
 	last := l.lastChunk
 	l.lastChunk = c.id
 	l.missingBytes -= int64(len(c.data))
-	return consistentIf(last < c.id && rest > 0 && len(c.data) == min(rest, BlobChunk))
+	return consistentIf(last < c.id && remaining > 0 && len(c.data) == min(remaining, BlobChunk))
 }

@@ -67,7 +67,7 @@ func checkBlobs(tb reporter, m *Machine) {
 
 // blobTest is a table on a disk, with a worker that knows blobs.
 type blobTest struct {
-	*table
+	*testMachine
 	disk   fakeDisk
 	values map[string][]byte
 }
@@ -75,7 +75,7 @@ type blobTest struct {
 func newBlobTest(t *testing.T) *blobTest { return newBlobTestAt(t, Level) }
 
 func newBlobTestAt(t *testing.T, level uint32) *blobTest {
-	w := &blobTest{table: newTable(t), values: map[string][]byte{}}
+	w := &blobTest{testMachine: newTestMachine(t), values: map[string][]byte{}}
 	w.m.Spill(w.disk.spill(1 << 20))
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: level}), finalizeCmd(level))
 	w.open("w", true)
@@ -124,12 +124,12 @@ func (w *blobTest) finish(t *Task, result string) {
 	w.want(Accepted, completeCmd("w/b", &fsmpb.Completion{Task: t.ID, Fence: t.Fence, ResultBlob: result}))
 }
 
-// has restarts the table from a local snapshot, and checks that it has exactly these blobs.
-func (w *blobTest) has(want ...string) {
+// wantBlobs restarts the table from a local snapshot, and checks that it has exactly these blobs.
+func (w *blobTest) wantBlobs(want ...string) {
 	w.Helper()
-	check(w, w.m)
-	var whole bytes.Buffer
-	if err := w.disk.spill(0).Whole(bytes.NewReader(w.disk.local(w, w.m)), &whole); err != nil || !bytes.Equal(whole.Bytes(), snapshotBytes(w, w.m)) {
+	checkMachine(w, w.m)
+	var full bytes.Buffer
+	if err := w.disk.spill(0).Whole(bytes.NewReader(w.disk.writeLocal(w, w.m)), &full); err != nil || !bytes.Equal(full.Bytes(), snapshotBytes(w, w.m)) {
 		w.Fatalf("the local snapshot differs from the whole one: %v", err)
 	}
 	w.m = w.disk.restore(w, w.m, 1<<20)
@@ -145,7 +145,7 @@ func (w *blobTest) has(want ...string) {
 	}
 }
 
-func TestBlobsGoWithTheirLastOwner(t *testing.T) {
+func TestBlobIsRemovedWithItsLastOwner(t *testing.T) {
 	w := newBlobTest(t)
 	shared, unused := w.upload(nil), w.upload(nil)
 	if n := w.m.blobs.chunks.Stats().MemoryBytes; n > 0 || w.m.blobs.chunks.Stats().Items != 6 {
@@ -154,16 +154,16 @@ func TestBlobsGoWithTheirLastOwner(t *testing.T) {
 	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{PayloadBlob: shared}))
 	w.want(Accepted, submitBatchCmd(&fsmpb.BatchSpec{}, &fsmpb.TaskSpec{Attachments: []string{shared}}))
 	w.want(Accepted, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize, First: &fsmpb.WriteBlob{Data: make([]byte, BlobChunk)}}))
-	w.has(shared, unused, "")
+	w.wantBlobs(shared, unused, "")
 	w.advance(KeepUpload)
-	w.has(shared, unused)
+	w.wantBlobs(shared, unused)
 	w.advance(KeepBlob)
 	w.want(NoBlob, submitCmd(&fsmpb.TaskSpec{PayloadBlob: unused}))
 	w.apply(cancelCmd("", 1, 2), deleteCmd(1))
-	w.has(shared)
+	w.wantBlobs(shared)
 	w.want(Existing, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize, Blob: shared})) // its deadline must not delay the erasure
 	w.do(deleteCmd(2))
-	w.has()
+	w.wantBlobs()
 }
 
 func TestAnAttemptOwnsItsUploads(t *testing.T) {
@@ -175,13 +175,13 @@ func TestAnAttemptOwnsItsUploads(t *testing.T) {
 	w.advance(2 * KeepBlob)
 	w.want(Accepted, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: step}))
 	w.want(Conflict, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: unused}))
-	w.has(step, unused, result)
+	w.wantBlobs(step, unused, result)
 	w.finish(task, result)
 	w.want(StaleTimedOut, openBlobCmd(&fsmpb.OpenBlob{Size: 1, Task: 1, Fence: 1}))
 	w.advance(KeepResultBlob - 1)
-	w.has(result) // without its record
+	w.wantBlobs(result) // without its record
 	w.advance(1)
-	w.has()
+	w.wantBlobs()
 }
 
 func TestOlderWorkersGetNoBlobs(t *testing.T) {
@@ -189,7 +189,7 @@ func TestOlderWorkersGetNoBlobs(t *testing.T) {
 	older := w.open("older", false)
 	onlyNewer := func() *Task {
 		t.Helper()
-		w.m = restored(t, snapshotBytes(t, w.m))
+		w.m = mustRestore(t, snapshotBytes(t, w.m))
 		if got := w.do(assignCmd(older, 1)).Tasks; len(got) > 0 {
 			t.Fatalf("the older worker gets task %d", got[0].ID)
 		}
@@ -204,23 +204,23 @@ func TestOlderWorkersGetNoBlobs(t *testing.T) {
 	}
 }
 
-func TestRoomForBlobsAtLevel5(t *testing.T) {
+func TestBlobLimitAtLevel5(t *testing.T) {
 	w := newBlobTestAt(t, 5)
 	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{BlobBytes: new(uint64(4 * testBlobSize))}}})
 	dead, done, running, waiting := w.upload(nil), w.upload(nil), w.upload(nil), w.upload(nil)
 	w.apply(submitCmd(&fsmpb.TaskSpec{PayloadBlob: dead}), killCmd("", 1))
 	w.finish(w.start(&fsmpb.TaskSpec{PayloadBlob: done}), "")
 	task := w.start(&fsmpb.TaskSpec{PayloadBlob: running})
-	w.has(dead, done, running, waiting)
+	w.wantBlobs(dead, done, running, waiting)
 	next := w.upload(nil)
 	w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: 1}))
 	result := w.upload(task)
 	w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: 1, Task: task.ID, Fence: task.Fence}))
 	w.finish(task, result)
 	w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: 1}))
-	w.has(dead, running, waiting, next, result)
+	w.wantBlobs(dead, running, waiting, next, result)
 	w.advance(KeepResultBlob)
-	w.has(dead, waiting, next, w.upload(nil))
+	w.wantBlobs(dead, waiting, next, w.upload(nil))
 }
 
 func TestACancelledWorkflowMakesRoom(t *testing.T) {
@@ -233,7 +233,7 @@ func TestACancelledWorkflowMakesRoom(t *testing.T) {
 		w.do(parkCmd("w/b", 2, 2, &fsmpb.Park{Kind: uint32(StepCall), Name: "grandchild", Call: &fsmpb.TaskSpec{PayloadBlob: ref}}))
 		w.do(end)
 		w.advance(Second)
-		w.has(ref)
+		w.wantBlobs(ref)
 		w.want(want, openBlobCmd(&fsmpb.OpenBlob{Size: 1}))
 	}
 }
@@ -245,20 +245,20 @@ func TestAFullQueueRejectsBeforeTheUpload(t *testing.T) {
 	task := w.start(&fsmpb.TaskSpec{Attachments: []string{w.upload(nil)}})
 	w.want(QueueFull, submitCmd(&fsmpb.TaskSpec{PayloadBlob: "a-1"}))
 	w.do(releaseAttachmentsCmd(1))
-	w.has(task.OwnedBlobs()...)
+	w.wantBlobs(task.OwnedBlobs()...)
 	w.finish(task, "")
 	w.want(NoBlob, submitCmd(&fsmpb.TaskSpec{PayloadBlob: "a-1"}))
 	w.do(releaseAttachmentsCmd(1))
-	w.has()
+	w.wantBlobs()
 }
 
-func TestADamagedChunkIsRepaired(t *testing.T) {
-	s, peer := newExposedTable(0), newExposedTable(0)
-	for _, x := range []*exposedTable{s, peer} {
+func TestCorruptChunkIsRepaired(t *testing.T) {
+	s, peer := newCorruptibleState(0), newCorruptibleState(0)
+	for _, x := range []*corruptibleState{s, peer} {
 		x.apply(openBlobCmd(&fsmpb.OpenBlob{Size: 5, First: &fsmpb.WriteBlob{Data: []byte("bytes"), Blob: "b-5"}}))
 	}
 	s.pieces[0][len(s.pieces[0])-1] ^= 1
-	block := s.damaged()[0]
+	block := s.corruptBlocks()[0]
 	if items, err := peer.Supply(s.Salvage(block)); err != nil || !s.Repair(block, items) || string(s.ReadBlob("b-5", 0)) != "bytes" {
 		t.Errorf("not repaired: %v", err)
 	}

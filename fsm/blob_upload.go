@@ -23,25 +23,25 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	switch q := m.queueStates[queue]; {
 	case c.GetSize() == 0 || c.GetSize() > MaxBlob:
 		return Result{Outcome: Conflict}
-	case c.Task != 0 && !m.callerRuns(c.Task, fence):
+	case c.Task != 0 && !m.callerRunsAttempt(c.Task, fence):
 		return Result{Outcome: StaleTimedOut}
-	case c.Task == 0 && q != nil && !q.allows(queueLength{bytes: int64(c.Size)}):
+	case c.Task == 0 && q != nil && !q.allowsLength(queueLength{bytes: int64(c.Size)}):
 		return Result{Outcome: QueueFull}
 	case m.callerHasBlob(c.Blob):
-		m.noteUpload(c.Blob, fence)
+		m.registerUploader(c.Blob, fence)
 		return Result{Outcome: Existing}
 	case c.NoDisk:
-		m.waitForDisk(c.Task)
+		m.extendTimeoutForDisk(c.Task)
 		return Result{Outcome: BlobsFull}
 	case !m.admitBlob(queue, chargedBlobBytes(c.Size), c.Task != 0):
-		m.blobs.rejected++
+		m.blobs.rejectedUploads++
 		return Result{Outcome: BlobsFull}
 	case c.Prepare:
 		return Result{Outcome: Accepted}
 	}
 	m.blobs.lastUpload++
 	b := &fsmpb.BlobRecord{
-		Upload: m.blobs.lastUpload, Size: c.Size, Tokens: []uint64{m.maker()}, Task: c.Task, Fence: fence, Deadline: base.AddTime(m.now, KeepUpload),
+		Upload: m.blobs.lastUpload, Size: c.Size, Tokens: []uint64{m.callerToken()}, Task: c.Task, Fence: fence, Deadline: base.AddTime(m.now, KeepUpload),
 	}
 	if m.atLevel(feature.Shares) {
 		b.Queue = queue
@@ -56,27 +56,27 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 
 // admitBlob makes room for an upload, and reports whether it may begin. What a running attempt has produced is accepted
 // work, so it is never rejected (S51). Its queue starts fewer tasks instead.
-func (m *Machine) admitBlob(queue string, bytes int64, ofAttempt bool) bool {
+func (m *Machine) admitBlob(queue string, bytes int64, fromAttempt bool) bool {
 	switch {
 	case !m.atLevel(feature.Shares):
-		return m.admitBlobLevel5(bytes, ofAttempt)
-	case ofAttempt:
-		return m.makeRoom(queue, bytes, m.blobs.fitsReserve) || !base.Mutated("S51")
+		return m.admitBlobLevel5(bytes, fromAttempt)
+	case fromAttempt:
+		return m.evictUntilFits(queue, bytes, m.blobs.fitsReserve) || !base.Mutated("S51")
 	}
-	return bytes <= m.blobs.limitBytes() && m.makeRoom(queue, bytes, m.blobs.fitsShare)
+	return bytes <= m.blobs.limitBytes() && m.evictUntilFits(queue, bytes, m.blobs.fitsShare)
 }
 
-// waitForDisk restarts the timeout of a task, if there is one, whose attempt has to repeat its upload.
-func (m *Machine) waitForDisk(id uint64) {
+// extendTimeoutForDisk restarts the timeout of a task, if there is one, whose attempt has to repeat its upload.
+func (m *Machine) extendTimeoutForDisk(id uint64) {
 	if t, ok := m.tasks.Get(id); ok && t.State == Running && !base.Mutated("S51c") {
-		m.extendAttempt(m.queueStates[t.Queue], t, base.AddTime(m.now, max(t.Timeout, minDiskWait)))
+		m.extendAttempt(m.queueStates[t.Queue], t, base.AddTime(m.now, max(t.Timeout, minUploadRetryTimeout)))
 	}
 }
 
 // writeBlob adds a chunk to an upload. The last one makes it a blob.
 func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	old, _ := m.blobs.records.Get(upload)
-	if old == nil || old.Blob != "" || old.Tokens[0] != m.maker() {
+	if old == nil || old.Blob != "" || old.Tokens[0] != m.callerToken() {
 		return NoBlob
 	}
 	n := min(old.Size-old.Written, BlobChunk)
@@ -85,7 +85,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	case c.Offset != old.Written || len(c.Data) != int(n) || last && record.BlobSize(c.Blob) != int64(old.Size):
 		m.blobs.drop(old)
 		return Conflict
-	case last && old.Task != 0 && !m.callerRuns(old.Task, old.Fence):
+	case last && old.Task != 0 && !m.callerRunsAttempt(old.Task, old.Fence):
 		m.blobs.drop(old)
 		return StaleTimedOut
 	case last && m.blobs.byRef[c.Blob] != nil:
@@ -99,7 +99,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 		m.blobs.put(old, b)
 	}
 	if last {
-		m.noteUpload(c.Blob, old.Fence)
+		m.registerUploader(c.Blob, old.Fence)
 	}
 	return Accepted
 }
@@ -121,25 +121,25 @@ func (m *Machine) ReadUpload(upload uint64, offset int) []byte {
 	return nil
 }
 
-// noteUpload lets the caller name a blob, and keeps it for the attempt with this fence or, without one, for a producer.
-func (m *Machine) noteUpload(ref string, fence uint64) {
+// registerUploader lets the caller name a blob, and keeps it for the attempt with this fence or, without one, for a producer.
+func (m *Machine) registerUploader(ref string, fence uint64) {
 	m.blobs.edit(ref, func(b *fsmpb.BlobRecord) {
-		if i, known := slices.BinarySearch(b.Tokens, m.maker()); !known {
-			b.Tokens = slices.Insert(b.Tokens, i, m.maker())
+		if i, known := slices.BinarySearch(b.Tokens, m.callerToken()); !known {
+			b.Tokens = slices.Insert(b.Tokens, i, m.callerToken())
 		}
 		if i, known := slices.BinarySearch(b.Fences, fence); fence == 0 {
 			b.Deadline = base.AddTime(m.now, KeepBlob)
 		} else if !known {
 			b.Fences = slices.Insert(b.Fences, i, fence)
-			m.blobs.attempts[fence] = append(m.blobs.attempts[fence], ref)
+			m.blobs.byAttempt[fence] = append(m.blobs.byAttempt[fence], ref)
 		}
 	})
 }
 
-// callerRuns reports whether an attempt is its task's present one, and on a worker of the caller.
-func (m *Machine) callerRuns(task, fence uint64) bool {
+// callerRunsAttempt reports whether an attempt is its task's present one, and on a worker of the caller.
+func (m *Machine) callerRunsAttempt(task, fence uint64) bool {
 	t := m.tasks.Head(task)
-	return t != nil && fence != 0 && t.Fence == fence && !m.isForeign(t.Worker)
+	return t != nil && fence != 0 && t.Fence == fence && !m.isForeignWorker(t.Worker)
 }
 
 // callerHasBlob reports whether the caller has shown the bytes of a blob. Knowing its digest grants nothing.

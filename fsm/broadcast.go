@@ -12,27 +12,27 @@ import (
 // options: like any task it has attempts and fences, is retried, cancelled and lost
 // (broadcast_target.go). This file decides what the ends of the targets mean for the broadcast.
 
-// enoughAcknowledged reports whether enough targets have acknowledged.
-func enoughAcknowledged(b *Broadcast) bool {
+// hasEnoughAcks reports whether enough targets have acknowledged.
+func hasEnoughAcks(b *Broadcast) bool {
 	if b.Require > 0 {
 		return b.Acked >= b.Require || base.Mutated("B2") && b.Acked+1 == b.Require
 	}
 	return b.Targets > 0 && b.Acked == b.Targets
 }
 
-// joinable reports whether late joiners may become targets until the deadline.
-func joinable(t *Task) bool {
+// acceptsLateJoiners reports whether late joiners may become targets until the deadline.
+func acceptsLateJoiners(t *Task) bool {
 	b := t.Broadcast()
 	return b != nil && b.Late && b.Until != 0 && (t.State == Running || t.State == Succeeded)
 }
 
-// audience lists the workers whose sessions have the labels and may have a task, in the order in
+// selectAudience lists the workers whose sessions have the labels and may have a task, in the order in
 // which the sessions opened. Draining processes are left out: they are about to end.
-func (m *Machine) audience(selector []Label, t *Task) (workers []string) {
+func (m *Machine) selectAudience(selector []Label, t *Task) (workers []string) {
 	class := t.Class()
 	m.sessions.records.Scan(func(_ uint64, rec *sessionRecord) bool {
 		s := m.sessions.states[rec.ID]
-		if rec.Ending == CauseNone && !rec.Draining && s.hasLabels(selector) && s.ability.Runs(class) && m.reaches(t, s) {
+		if rec.Ending == CauseNone && !rec.Draining && s.hasLabels(selector) && s.capabilities.Runs(class) && m.broadcastMayReach(t, s) {
 			workers = append(workers, rec.Worker)
 		}
 		return true
@@ -68,36 +68,36 @@ func (m *Machine) advanceBroadcast(id uint64) {
 		}
 		return
 	}
-	targets, at := m.broadcasts.targets[id].ids, b.ActionDone
-	for ; int(at) < len(targets) && m.budget > 0; at++ {
-		switch t, _ := m.tasks.Get(targets[at]); {
+	targets, position := m.broadcasts.targets[id].ids, b.ActionDone
+	for ; int(position) < len(targets) && m.budget > 0; position++ {
+		switch t, _ := m.tasks.Get(targets[position]); {
 		case b.Action == ActionCancel && !t.State.Terminal() && !t.Cancelling():
 			m.cancelTask(q, t, old.Reason)
 		case b.Action == ActionRetry && (t.State == Dead || t.State == Cancelled):
-			m.retryTask(q, t, retrying{})
+			m.retryTask(q, t, retryOptions{})
 		case b.Action == ActionRetry && t.State != Succeeded:
-			m.extendDeadline(q, t, b.Until)
+			m.extendTargetDeadline(q, t, b.Until)
 		}
-		if _, goes := m.broadcasts.active.Get(id); !goes {
+		if _, active := m.broadcasts.active.Get(id); !active {
 			return // with this target the broadcast has ended: its record may be gone
 		}
 	}
-	m.recordProgress(q, id, at, int(at) == len(targets))
+	m.saveActionProgress(q, id, position, int(position) == len(targets))
 }
 
-// recordProgress stores how far an action is. This may end the broadcast.
-func (m *Machine) recordProgress(q *queueState, id uint64, at uint32, done bool) {
+// saveActionProgress stores how far an action is. This may end the broadcast.
+func (m *Machine) saveActionProgress(q *queueState, id uint64, position uint32, done bool) {
 	old, _ := m.tasks.Get(id)
 	t := *old
 	b := t.EditBroadcast()
-	if b.ActionDone = at; done {
+	if b.ActionDone = position; done {
 		b.Action, b.ActionDone = ActionNone, 0
 	}
-	m.decide(q, old, &t)
+	m.decideBroadcast(q, old, &t)
 }
 
-// targetEnded counts the end of a target.
-func (m *Machine) targetEnded(q *queueState, target *Task) {
+// onTargetFinished counts the end of a target.
+func (m *Machine) onTargetFinished(q *queueState, target *Task) {
 	old, _ := m.tasks.Get(target.Extras.Target.Broadcast)
 	t := *old
 	if b := t.EditBroadcast(); target.State == Succeeded {
@@ -105,54 +105,54 @@ func (m *Machine) targetEnded(q *queueState, target *Task) {
 	} else {
 		b.Failed++
 	}
-	m.decide(q, old, &t)
+	m.decideBroadcast(q, old, &t)
 }
 
-// decide ends the broadcast if its targets decide it: SUCCEEDED as soon as enough have
+// decideBroadcast ends the broadcast if its targets decide it: SUCCEEDED as soon as enough have
 // acknowledged; DEAD only when all have ended without that, since a failed target may be retried
 // until then.
-func (m *Machine) decide(q *queueState, old, t *Task) {
+func (m *Machine) decideBroadcast(q *queueState, old, t *Task) {
 	m.put(q, old, t)
 	switch b := t.Broadcast(); {
 	case t.State == Stopping && b.Open() == 0:
-		m.endBroadcast(q, t, Cancelled, CauseCancelled, t.Reason)
+		m.finishBroadcast(q, t, Cancelled, CauseCancelled, t.Reason)
 	case t.State != Running:
 		m.retention.indexQueue(q)
-	case enoughAcknowledged(b) && (b.Require > 0 || b.HasAllTargets()):
-		m.endBroadcast(q, t, Succeeded, CauseCompleted, "")
+	case hasEnoughAcks(b) && (b.Require > 0 || b.HasAllTargets()):
+		m.finishBroadcast(q, t, Succeeded, CauseCompleted, "")
 	case b.HasAllTargets() && b.Open() == 0:
-		m.endBroadcast(q, t, Dead, CauseFailed, ReasonUnacked)
+		m.finishBroadcast(q, t, Dead, CauseFailed, ReasonUnacked)
 	}
 }
 
-// broadcastDeadline ends a broadcast at its deadline, which its targets share.
-func (m *Machine) broadcastDeadline(q *queueState, t *Task) {
+// onBroadcastDeadline ends a broadcast at its deadline, which its targets share.
+func (m *Machine) onBroadcastDeadline(q *queueState, t *Task) {
 	switch b := t.Broadcast(); {
-	case enoughAcknowledged(b) && len(b.Audience) == 0:
-		m.endBroadcast(q, t, Succeeded, CauseCompleted, "")
+	case hasEnoughAcks(b) && len(b.Audience) == 0:
+		m.finishBroadcast(q, t, Succeeded, CauseCompleted, "")
 	case b.Targets == 0:
-		m.endBroadcast(q, t, Dead, CauseTimedOut, ReasonNoTargets)
+		m.finishBroadcast(q, t, Dead, CauseTimedOut, ReasonNoTargets)
 	default:
-		m.endBroadcast(q, t, Dead, CauseTimedOut, ReasonDeadline)
+		m.finishBroadcast(q, t, Dead, CauseTimedOut, ReasonDeadline)
 	}
 }
 
-// endBroadcast ends the broadcast's generation; its targets may go on until the deadline.
-func (m *Machine) endBroadcast(q *queueState, old *Task, s State, cause Cause, reason string) {
+// finishBroadcast ends the broadcast's generation; its targets may go on until the deadline.
+func (m *Machine) finishBroadcast(q *queueState, old *Task, s State, cause Cause, reason string) {
 	t := *old
 	b := t.EditBroadcast()
 	t.ClearAttempt()
 	if s == Dead {
-		t.EditResultFields().Error = deadError(b, reason)
+		t.EditResultFields().Error = deadBroadcastError(b, reason)
 	}
 	if s != Succeeded { // else the rest of the audience still gets its targets
 		b.Audience, b.Action, b.ActionDone = nil, ActionNone, 0
 	}
-	m.finish(q, old, &t, s, cause, reason)
+	m.finishTask(q, old, &t, s, cause, reason)
 }
 
-// deadError is the error of a broadcast that is DEAD.
-func deadError(b *Broadcast, reason string) string {
+// deadBroadcastError is the error of a broadcast that is DEAD.
+func deadBroadcastError(b *Broadcast, reason string) string {
 	switch reason {
 	case ReasonNoTargets:
 		return "no worker matched"

@@ -31,24 +31,24 @@ func (x *broadcastIndex) indexTask(old, t *Task) {
 	if target := t.Target(); target != nil {
 		x.indexReadyTarget(target.Worker, old, t)
 		if old == &record.Absent {
-			x.targetListOf(target.Broadcast).add(t.ID, target.Worker)
+			x.ensureTargetList(target.Broadcast).add(t.ID, target.Worker)
 		}
 	}
 	if t.Broadcast() == nil {
 		return
 	}
 	if old == &record.Absent {
-		x.targetListOf(t.ID)
+		x.ensureTargetList(t.ID)
 	}
 	if t.Broadcast().HasWork() {
 		x.active.Set(t.ID, struct{}{})
 	} else if old.Broadcast() != nil && old.Broadcast().HasWork() {
 		x.active.Delete(t.ID)
 	}
-	if joinable(old) {
+	if acceptsLateJoiners(old) {
 		x.joinable.Remove(index.Key{At: old.Broadcast().Until, ID: t.ID})
 	}
-	if joinable(t) {
+	if acceptsLateJoiners(t) {
 		x.joinable.Add(index.Key{At: t.Broadcast().Until, ID: t.ID})
 	}
 }
@@ -57,7 +57,7 @@ func (x *broadcastIndex) indexTask(old, t *Task) {
 func (x *broadcastIndex) indexReadyTarget(worker string, old, t *Task) {
 	ready := x.readyTargets[worker]
 	if old.State == Ready {
-		ready.Remove(readyAt(old))
+		ready.Remove(readyKey(old))
 		if ready.Len() == 0 {
 			delete(x.readyTargets, worker)
 			ready = nil
@@ -68,7 +68,7 @@ func (x *broadcastIndex) indexReadyTarget(worker string, old, t *Task) {
 			ready = new(index.Sorted)
 			x.readyTargets[worker] = ready
 		}
-		ready.Add(readyAt(t))
+		ready.Add(readyKey(t))
 	}
 }
 
@@ -81,14 +81,14 @@ func (x *broadcastIndex) removeTask(t *Task) {
 	}
 	if t.Broadcast() != nil {
 		delete(x.targets, t.ID)
-		if joinable(t) {
+		if acceptsLateJoiners(t) {
 			x.joinable.Remove(index.Key{At: t.Broadcast().Until, ID: t.ID})
 		}
 	}
 }
 
-// targetListOf returns the list of a broadcast's targets, and creates it if necessary.
-func (x *broadcastIndex) targetListOf(broadcast uint64) *targetList {
+// ensureTargetList returns the list of a broadcast's targets, and creates it if necessary.
+func (x *broadcastIndex) ensureTargetList(broadcast uint64) *targetList {
 	list := x.targets[broadcast]
 	if list == nil {
 		list = &targetList{workers: make(map[string]uint64)}
@@ -97,8 +97,8 @@ func (x *broadcastIndex) targetListOf(broadcast uint64) *targetList {
 	return list
 }
 
-// targetsTrimmed reports whether retention has begun to remove the targets of a broadcast: it is
+// hasTrimmedTargets reports whether retention has begun to remove the targets of a broadcast: it is
 // no longer known which workers had one and how each ended.
-func (x *broadcastIndex) targetsTrimmed(t *Task) bool {
+func (x *broadcastIndex) hasTrimmedTargets(t *Task) bool {
 	return len(x.targets[t.ID].ids) < int(t.Broadcast().Targets)
 }

@@ -11,13 +11,13 @@ import (
 
 // broadcastOfTarget returns the broadcast that t is a target of.
 func (m *Machine) broadcastOfTarget(t *Task) *Task {
-	whole, _ := m.tasks.Get(t.Extras.Target.Broadcast)
-	return whole
+	broadcast, _ := m.tasks.Get(t.Extras.Target.Broadcast)
+	return broadcast
 }
 
-// joinLate makes a worker whose session opened, or whose labels changed, a target of the
+// joinOpenBroadcasts makes a worker whose session opened, or whose labels changed, a target of the
 // broadcasts that accept late joiners, unless the worker is draining.
-func (m *Machine) joinLate(s *sessionState) {
+func (m *Machine) joinOpenBroadcasts(s *sessionState) {
 	if s.rec.Draining || base.Mutated("B1") {
 		return
 	}
@@ -28,7 +28,7 @@ func (m *Machine) joinLate(s *sessionState) {
 	for _, id := range ids {
 		old, _ := m.tasks.Get(id)
 		b := old.Broadcast()
-		if m.broadcasts.targetsTrimmed(old) || !s.hasLabels(b.Selector) || !s.ability.Runs(old.Class()) || !m.reaches(old, s) || m.broadcasts.targets[id].of(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
+		if m.broadcasts.hasTrimmedTargets(old) || !s.hasLabels(b.Selector) || !s.capabilities.Runs(old.Class()) || !m.broadcastMayReach(old, s) || m.broadcasts.targets[id].forWorker(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
 			continue
 		}
 		q, t := m.queueStates[old.Queue], *old
@@ -39,8 +39,8 @@ func (m *Machine) joinLate(s *sessionState) {
 	}
 }
 
-// extendDeadline gives an unfinished target its broadcast's new deadline.
-func (m *Machine) extendDeadline(q *queueState, old *Task, until int64) {
+// extendTargetDeadline gives an unfinished target its broadcast's new deadline.
+func (m *Machine) extendTargetDeadline(q *queueState, old *Task, until int64) {
 	t := *old
 	t.EditTarget().Until = until
 	m.put(q, old, &t)
@@ -55,14 +55,14 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 			return nil
 		}
 		if t.Expiry() <= m.now {
-			m.expire(q, t)
+			m.expireTask(q, t)
 			continue
 		}
 		if m.cancelIfMarked(q, t) {
 			continue
 		}
 		m.sessions.edit(s).AssignedTotal++
-		return []*Task{m.start(s, q, t, false)}
+		return []*Task{m.startAttempt(s, q, t, false)}
 	}
 	return nil
 }
@@ -72,13 +72,13 @@ func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
 	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || base.Mutated("B3") && s.freeSlots() == 0 {
 		return nil, nil
 	}
-	lane := m.broadcasts.readyTargets[s.rec.Worker]
-	if lane == nil {
+	ready := m.broadcasts.readyTargets[s.rec.Worker]
+	if ready == nil {
 		return nil, nil
 	}
-	for it := range lane.From(index.Key{Priority: math.MaxInt32}) {
+	for it := range ready.From(index.Key{Priority: math.MaxInt32}) {
 		t, _ := m.tasks.Get(it.ID)
-		if q := m.queueStates[t.Queue]; !q.rec.paused && s.ability.Runs(t.Class()) && m.reaches(t, s) {
+		if q := m.queueStates[t.Queue]; !q.rec.paused && s.capabilities.Runs(t.Class()) && m.broadcastMayReach(t, s) {
 			return q, t
 		}
 	}
@@ -105,8 +105,8 @@ type targetList struct {
 	workers map[string]uint64
 }
 
-// of returns the target of a worker, 0 if it has none.
-func (r *targetList) of(worker string) uint64 {
+// forWorker returns the target of a worker, 0 if it has none.
+func (r *targetList) forWorker(worker string) uint64 {
 	if r == nil {
 		return 0
 	}
@@ -137,12 +137,12 @@ func (q *queueState) countBroadcasts(old, t *Task) {
 	if t.Target() == nil {
 		return
 	}
-	one := queueLength{1, int64(len(t.Payload))}
+	length := queueLength{1, int64(len(t.Payload))}
 	if old != &record.Absent && !old.State.Terminal() {
-		q.targets = q.targets.minus(one)
+		q.targets = q.targets.minus(length)
 	}
 	if !t.State.Terminal() {
-		q.targets = q.targets.plus(one)
+		q.targets = q.targets.plus(length)
 	}
 }
 
@@ -160,15 +160,15 @@ func (m *Machine) lastTarget(t *Task) *Task {
 	return last
 }
 
-// heldByBroadcast reports whether the record of an ended task cannot be deleted: a target is
+// isHeldByBroadcast reports whether the record of an ended task cannot be deleted: a target is
 // deleted with its broadcast, and a broadcast only when all its targets have ended and no task
 // waits for one of them.
-func (m *Machine) heldByBroadcast(t *Task) bool {
+func (m *Machine) isHeldByBroadcast(t *Task) bool {
 	if t.Target() != nil {
 		return true
 	}
 	r := m.broadcasts.targets[t.ID]
-	return t.Broadcast() != nil && (!trimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.dependencies.awaited))
+	return t.Broadcast() != nil && (!isTrimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.dependencies.isAwaited))
 }
 
 // Targets yields the targets of a broadcast with ids above after, by id.

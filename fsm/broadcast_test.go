@@ -15,25 +15,25 @@ func TestLargeAudience(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	const workers = MaxTransitions + 1000
-	w := newTable(t)
+	w := newTestMachine(t)
 	opens := make([]*fsmpb.Command, workers)
 	for i := range opens {
 		opens[i] = openCmd(&fsmpb.OpenSession{Worker: fmt.Sprintf("w%d", i), Boot: "a"})
 	}
 	w.apply(opens...)
 	w.do(submitCmd(&fsmpb.TaskSpec{Payload: []byte("shared"), Broadcast: &fsmpb.BroadcastSpec{}}))
-	whole := w.task(1)
-	if b := whole.Broadcast(); b.Targets >= workers || len(b.Audience) != int(workers-b.Targets) {
+	broadcast := w.task(1)
+	if b := broadcast.Broadcast(); b.Targets >= workers || len(b.Audience) != int(workers-b.Targets) {
 		t.Fatalf("the first entry made %d targets, %d are left", b.Targets, len(b.Audience))
 	}
 	w.do(closeCmd(workers)) // it was pinned all the same
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "late", Boot: "a"}))
-	w.m = restored(t, snapshotBytes(t, w.m))
+	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.advance(Second)
 	if b := w.task(1).Broadcast(); b.Targets != workers || b.HasWork() || w.m.broadcasts.active.Len() != 0 {
 		t.Fatalf("in the end there are %d targets, want %d", b.Targets, workers)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if !w.m.CanStartTarget(1) || w.m.CanStartTarget(workers+1) {
 		t.Error("the first worker has a target, the late one has none")
 	}
@@ -41,7 +41,7 @@ func TestLargeAudience(t *testing.T) {
 	if n := len(a.Events); n > MaxTransitions+2 {
 		t.Errorf("a cancel of %d targets caused %d events in one entry", workers, n)
 	}
-	w.m = restored(t, snapshotBytes(t, w.m))
+	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.advance(Second)
 	if got := w.task(1); got.State != Cancelled || got.Broadcast().Failed != workers {
 		t.Errorf("after the cancel: %v, %+v", got.State, got.Broadcast())
@@ -51,13 +51,13 @@ func TestLargeAudience(t *testing.T) {
 	if b := w.task(1).Broadcast(); b.Open() != workers || b.Action != ActionNone {
 		t.Errorf("after the retry: %+v", b)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// TestTargetsGoWithTheirBroadcast: retention keeps targets as long as their broadcast, and removes
+// TestTargetsAreTrimmedWithTheirBroadcast: retention keeps targets as long as their broadcast, and removes
 // them together.
-func TestTargetsGoWithTheirBroadcast(t *testing.T) {
-	w := newTable(t)
+func TestTargetsAreTrimmedWithTheirBroadcast(t *testing.T) {
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "a", Slots: 4}))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w2", Boot: "a"}))
 	spec := &fsmpb.TaskSpec{Retain: new(int64(10 * Second)), Payload: []byte("four"), Broadcast: &fsmpb.BroadcastSpec{Require: 1, Patience: Minute}}
@@ -68,12 +68,12 @@ func TestTargetsGoWithTheirBroadcast(t *testing.T) {
 		t.Fatalf("the broadcast is %v", got.State)
 	}
 	w.advance(30 * Second) // w2 may still answer
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if got := w.task(2); string(got.Result) != "up" {
 		t.Errorf("result %q", got.Result)
 	}
 	w.advance(30 * Second) // it is over for w2
-	check(t, w.m)
+	checkMachine(t, w.m)
 	for id := range uint64(3) {
 		if got, _ := w.m.Task(id + 1); got != nil {
 			t.Errorf("task %d is %v after its time", id+1, got.State)
@@ -87,14 +87,14 @@ func TestTargetsGoWithTheirBroadcast(t *testing.T) {
 
 // TestTargetsCountForRetention: targets are records that count towards the limit.
 func TestTargetsCountForRetention(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: DefaultQueue, Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(4))}}))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "a"}))
 	for i := range uint64(4) {
 		w.do(submitCmd(&fsmpb.TaskSpec{Broadcast: &fsmpb.BroadcastSpec{}}))
 		w.do(assignCmd(1, 0))
 		w.do(completeCmd("w1/a", &fsmpb.Completion{Task: 2*i + 2, Fence: i + 1}))
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 	w.advance(Second)
 	q := w.m.Queue(DefaultQueue)

@@ -26,22 +26,22 @@ func assignCmd(session uint64, n uint32) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: n}}}
 }
 
-func completeCmd(who string, items ...*fsmpb.Completion) *fsmpb.Command {
-	worker, boot := splitWorker(who)
+func completeCmd(workerAndBoot string, items ...*fsmpb.Completion) *fsmpb.Command {
+	worker, boot := splitWorker(workerAndBoot)
 	return &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: worker, Boot: boot, Items: items}}}
 }
 
-func failCmd(who string, items ...*fsmpb.Failure) *fsmpb.Command {
-	worker, boot := splitWorker(who)
+func failCmd(workerAndBoot string, items ...*fsmpb.Failure) *fsmpb.Command {
+	worker, boot := splitWorker(workerAndBoot)
 	return &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: worker, Boot: boot, Items: items}}}
 }
 
-func parkCmd(who string, task, fence uint64, p *fsmpb.Park) *fsmpb.Command {
-	return failCmd(who, &fsmpb.Failure{Task: task, Fence: fence, Park: p})
+func parkCmd(workerAndBoot string, task, fence uint64, p *fsmpb.Park) *fsmpb.Command {
+	return failCmd(workerAndBoot, &fsmpb.Failure{Task: task, Fence: fence, Park: p})
 }
 
-func stepCmd(who string, items ...*fsmpb.StepDone) *fsmpb.Command {
-	worker, boot := splitWorker(who)
+func stepCmd(workerAndBoot string, items ...*fsmpb.StepDone) *fsmpb.Command {
+	worker, boot := splitWorker(workerAndBoot)
 	return &fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: worker, Boot: boot, Items: items}}}
 }
 
@@ -49,8 +49,8 @@ func signalCmd(s *fsmpb.Signal) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 }
 
-func releaseCmd(who string, items ...*fsmpb.Handback) *fsmpb.Command {
-	worker, boot := splitWorker(who)
+func releaseCmd(workerAndBoot string, items ...*fsmpb.Handback) *fsmpb.Command {
+	worker, boot := splitWorker(workerAndBoot)
 	return &fsmpb.Command{Kind: &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: worker, Boot: boot, Items: items}}}
 }
 
@@ -98,10 +98,10 @@ func expireCmd(session uint64) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_ExpireSession{ExpireSession: &fsmpb.ExpireSession{Session: session}}}
 }
 
-func tickCmd() *fsmpb.Command { return spareCmd(0) }
+func tickCmd() *fsmpb.Command { return sparingTickCmd(0) }
 
-// spareCmd is a tick that spares the timeouts due up to a time.
-func spareCmd(before int64) *fsmpb.Command {
+// sparingTickCmd is a tick that spares the timeouts due up to a time.
+func sparingTickCmd(before int64) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: before}}}
 }
 

@@ -16,13 +16,13 @@ const providerURL = "https://login.example"
 func issuerCmd(m *Machine, name string, rules ...string) *fsmpb.Command {
 	issuer := &fsmpb.Issuer{Name: name, Revision: m.Tokens().Issuer(name).GetRevision(), Url: providerURL, LoginFor: 12 * Hour}
 	for _, rule := range rules {
-		group, may, _ := strings.Cut(rule, "/")
-		issuer.Rules = append(issuer.Rules, &fsmpb.IssuerRule{Claim: claimOf(group), Rights: strings.Split(may, "+")})
+		group, roles, _ := strings.Cut(rule, "/")
+		issuer.Rules = append(issuer.Rules, &fsmpb.IssuerRule{Claim: toClaim(group), Rights: strings.Split(roles, "+")})
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: issuer}}
 }
 
-func claimOf(groupOrAddress string) string {
+func toClaim(groupOrAddress string) string {
 	if strings.Contains(groupOrAddress, "@") {
 		return "email=" + groupOrAddress
 	}
@@ -35,51 +35,51 @@ func removeIssuerCmd(name string) *fsmpb.Command {
 
 // loginCmd signs in a person whose subject is also the name.
 func loginCmd(issuer, subject, line string, groups ...string) *fsmpb.Command {
-	login := &fsmpb.Login{Issuer: issuer, Url: providerURL, Subject: subject, Name: subject, Secret: secretOf(line, 1)}
+	login := &fsmpb.Login{Issuer: issuer, Url: providerURL, Subject: subject, Name: subject, Secret: newTestSecret(line, 1)}
 	for _, group := range groups {
-		login.Claims = append(login.Claims, claimOf(group))
+		login.Claims = append(login.Claims, toClaim(group))
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Login{Login: login}}
 }
 
 func logoutCmd(line string) *fsmpb.Command {
-	return &fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: secretOf(line, 0).Id}}}
+	return &fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: newTestSecret(line, 0).Id}}}
 }
 
 // issuer reads "corp ops/operate dev/work:mail+submit". The revision is the present one unless it is given.
-func (o options) issuer() *fsmpb.Command {
-	c := issuerCmd(o.m, o.rest[0], o.rest[1:]...)
+func (o storyArgs) issuer() *fsmpb.Command {
+	c := issuerCmd(o.m, o.positional[0], o.positional[1:]...)
 	issuer := c.GetSetIssuer()
-	issuer.Url, issuer.KeysFetched = cmp.Or(o.set["url"], providerURL), o.now
-	issuer.AllowUnverifiedEmail = o.set["email"] == "unverified"
-	if _, ok := o.set["revision"]; ok {
+	issuer.Url, issuer.KeysFetched = cmp.Or(o.values["url"], providerURL), o.now
+	issuer.AllowUnverifiedEmail = o.values["email"] == "unverified"
+	if _, ok := o.values["revision"]; ok {
 		issuer.Revision = o.num("revision")
 	}
 	return c
 }
 
 // login reads "corp ada line=a groups=ops,dev".
-func (o options) login() *fsmpb.Command {
-	c := loginCmd(o.rest[0], o.rest[1], o.set["line"], o.names("groups")...)
-	c.GetLogin().Url, c.GetLogin().Name = cmp.Or(o.set["url"], providerURL), cmp.Or(o.set["name"], o.rest[1])
-	c.GetLogin().Addresses, c.GetLogin().UnverifiedEmail = o.names("addresses"), o.set["email"] == "unverified"
+func (o storyArgs) login() *fsmpb.Command {
+	c := loginCmd(o.positional[0], o.positional[1], o.values["line"], o.names("groups")...)
+	c.GetLogin().Url, c.GetLogin().Name = cmp.Or(o.values["url"], providerURL), cmp.Or(o.values["name"], o.positional[1])
+	c.GetLogin().Addresses, c.GetLogin().UnverifiedEmail = o.names("addresses"), o.values["email"] == "unverified"
 	return c
 }
 
 // signOn draws a command about issuers, people or workloads.
-func (c *generator) signOn() *fsmpb.Command {
+func (c *commandGenerator) signOn() *fsmpb.Command {
 	issuer, subject, line := c.pick("corp", "corp", "corp", "partner"), c.pick("ada", "bob", "t1"), c.pick("a", "b", "c", "d", "e", "f")
-	groups := slices.DeleteFunc([]string{"ops", "dev", "qa"}, func(string) bool { return c.one(3) })
-	switch n := c.n(0, 11); {
+	groups := slices.DeleteFunc([]string{"ops", "dev", "qa"}, func(string) bool { return c.oneIn(3) })
+	switch n := c.between(0, 11); {
 	case n == 0:
 		return removeIssuerCmd(issuer)
 	case n == 1:
 		return logoutCmd(line)
 	case n == 2:
-		return tokenCmd(&fsmpb.SetToken{Name: subject, Issuer: issuer, Subject: subject, Rights: c.rightsOf()})
+		return tokenCmd(&fsmpb.SetToken{Name: subject, Issuer: issuer, Subject: subject, Rights: c.tokenRights()})
 	case n < 6 || len(c.m.Tokens().Issuers()) == 0:
 		for i := range groups {
-			groups[i] += "/" + strings.Join(c.rightsOf(), "+")
+			groups[i] += "/" + strings.Join(c.tokenRights(), "+")
 		}
 		return issuerCmd(c.m, issuer, groups...)
 	}

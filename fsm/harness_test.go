@@ -23,8 +23,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files from what the code does")
 
-// epochStart is the table's clock at the beginning of every test.
-const epochStart = 1_750_000_000 * Second
+// testStartTime is the table's clock at the beginning of every test.
+const testStartTime = 1_750_000_000 * Second
 
 // reporter is what the helpers need of a *testing.T, *testing.B or *rapid.T.
 type reporter interface {
@@ -33,8 +33,8 @@ type reporter interface {
 	Fatalf(format string, args ...any)
 }
 
-// table drives a machine as the log does: every entry passes the codec.
-type table struct {
+// testMachine drives a machine as the log does: every entry passes the codec.
+type testMachine struct {
 	reporter
 	m     *Machine
 	index uint64
@@ -42,12 +42,12 @@ type table struct {
 	log   [][]byte // the entries so far
 }
 
-func newTable(tb reporter) *table {
-	return &table{reporter: tb, m: New(), now: epochStart}
+func newTestMachine(tb reporter) *testMachine {
+	return &testMachine{reporter: tb, m: New(), now: testStartTime}
 }
 
 // apply carries out one entry of these commands.
-func (w *table) apply(commands ...*fsmpb.Command) *Applied {
+func (w *testMachine) apply(commands ...*fsmpb.Command) *Applied {
 	w.Helper()
 	b, err := EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: commands})
 	if err != nil {
@@ -59,13 +59,13 @@ func (w *table) apply(commands ...*fsmpb.Command) *Applied {
 }
 
 // do carries out one command and returns its result.
-func (w *table) do(c *fsmpb.Command) Result {
+func (w *testMachine) do(c *fsmpb.Command) Result {
 	w.Helper()
 	return w.apply(c).Results[0]
 }
 
-// raise brings the table to the newest feature level.
-func (w *table) raise() {
+// raiseLevel brings the table to the newest feature level.
+func (w *testMachine) raiseLevel() {
 	w.Helper()
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(Level))
 	if !w.m.atLevel(Level) {
@@ -82,14 +82,14 @@ func applyBytes(tb reporter, m *Machine, index uint64, b []byte) *Applied {
 	}
 	a := m.Apply(index, 1, e)
 	d.Reset()
-	overwriteItems(e)
+	poisonItems(e)
 	a.Events = slices.Clone(a.Events) // tests look at them after the next entry
 	return a
 }
 
-// overwriteItems fills the messages that a decoder reuses with garbage, because the table must not refer to them. Only a
+// poisonItems fills the messages that a decoder reuses with garbage, because the table must not refer to them. Only a
 // batch keeps its specs, which protobuf has decoded.
-func overwriteItems(e *Entry) {
+func poisonItems(e *Entry) {
 	for _, c := range e.Commands {
 		for _, s := range c.GetSubmit().GetTasks() {
 			if c.GetSubmit().Batch == nil {
@@ -103,7 +103,7 @@ func overwriteItems(e *Entry) {
 }
 
 // advance moves the clock by d with a tick at everything that falls due.
-func (w *table) advance(d int64) {
+func (w *testMachine) advance(d int64) {
 	w.Helper()
 	until := w.now + d
 	for {
@@ -118,7 +118,7 @@ func (w *table) advance(d int64) {
 }
 
 // task returns a record that must exist.
-func (w *table) task(id uint64) *Task {
+func (w *testMachine) task(id uint64) *Task {
 	w.Helper()
 	t, _ := w.m.Task(id)
 	if t == nil {
@@ -138,7 +138,7 @@ func snapshotBytes(tb reporter, m *Machine) []byte {
 	return b.Bytes()
 }
 
-func restored(tb reporter, b []byte) *Machine {
+func mustRestore(tb reporter, b []byte) *Machine {
 	tb.Helper()
 	m, err := Restore(bytes.NewReader(b))
 	if err != nil {
@@ -147,20 +147,20 @@ func restored(tb reporter, b []byte) *Machine {
 	return m
 }
 
-// keyState is a concurrency key, comparable.
-type keyState struct {
+// keyDump is a concurrency key, comparable.
+type keyDump struct {
 	Held    int
 	AtLimit bool
 	Lanes   [][]uint64
 }
 
-// indexes is everything that Restore rebuilds, comparable.
-type indexes struct {
+// indexDump is everything that Restore rebuilds, comparable.
+type indexDump struct {
 	Counts         map[string][Cancelled + 1]int64
 	Bytes          map[string]int64
 	Ready          map[string][]uint64 // by queue, labels, ready list and list in it
 	Eligible       map[string]int
-	Keys           map[string]keyState
+	Keys           map[string]keyDump
 	Terminal       map[string][]index.Key
 	Due, Timeouts  []index.Key
 	Names, Fires   []dueName
@@ -184,8 +184,8 @@ type indexes struct {
 	Hash           uint64
 
 	Batches         map[uint64][Cancelled + 1]int64
-	BatchIDs        map[batchRequest]uint64
-	Tokens          tokenIndexes
+	BatchIDs        map[batchRequestKey]uint64
+	Tokens          tokenIndexDump
 	BatchDue        []index.Key
 	ResultsDue      []index.Key
 	Busy            []uint64
@@ -203,29 +203,29 @@ type indexes struct {
 	Users           map[string]int
 	Idle            []dueName
 	Dry, Full       []keyTime
-	Left            map[string]map[waitingKey]struct{}
+	Left            map[string]map[priorityKey]struct{}
 	NamedQueues     int
-	Pins            [2]map[uint64]pins
+	Pins            [2]map[uint64]pinCounts
 	Children        map[string]string // fan-outs, lengths by depth and lines for room
 }
 
-func indexesOf(m *Machine) indexes {
-	x := indexes{
+func dumpIndexes(m *Machine) indexDump {
+	x := indexDump{
 		Counts: map[string][Cancelled + 1]int64{}, Bytes: map[string]int64{},
-		Ready: map[string][]uint64{}, Eligible: map[string]int{}, Keys: map[string]keyState{}, Terminal: map[string][]index.Key{},
+		Ready: map[string][]uint64{}, Eligible: map[string]int{}, Keys: map[string]keyDump{}, Terminal: map[string][]index.Key{},
 		Pairs: map[uint64][]string{}, Weighted: map[uint64]bool{},
 		Abilities: map[uint64]string{},
 		Held:      map[string][][2]uint64{}, Lost: map[string][][2]uint64{}, Alone: map[uint64]int{},
-		Due: sortKeys(&m.due), Timeouts: sortKeys(&m.timeouts), Names: slices.Concat(dueNamesOf(m), dueQueuesOf(m)), Large: m.retention.largeQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearing.Keys(), MakeRoom: m.sessions.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
-		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: tokenIndexesOf(m), BatchDue: sortKeys(&m.batches.due), ResultsDue: sortKeys(&m.batches.resultsDue), Busy: m.batches.active.Keys(), Staged: m.batches.staged,
+		Due: collectKeys(&m.due), Timeouts: collectKeys(&m.timeouts), Names: slices.Concat(dumpDueNames(m), dumpDueQueues(m)), Large: m.retention.largeQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearing.Keys(), MakeRoom: m.sessions.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
+		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: dumpTokenIndexes(m), BatchDue: collectKeys(&m.batches.due), ResultsDue: collectKeys(&m.batches.resultsDue), Busy: m.batches.active.Keys(), Staged: m.batches.staged,
 		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.dead.groupOfTask.Keys(),
-		Unique: uniqueKeysOf(m), Named: maps.Clone(m.dependencies.stagedRefs), Search: searchSets(m), Sweeping: slices.Clone(m.sweeps.active),
-		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.queueUsers, Idle: m.idleQueues.Items(), NamedQueues: m.namedQueues,
-		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.broadcasts.active.Keys(), Late: sortKeys(&m.broadcasts.joinable), Reserved: map[uint64]int{},
-		Dry: m.dryKeys.Items(), Full: m.fullKeys.Items(), Left: map[string]map[waitingKey]struct{}{},
-		Pins: [2]map[uint64]pins{maps.Clone(m.retention.pinnedTasks), maps.Clone(m.retention.pinnedBatches)}, NeededParents: maps.Clone(m.dependencies.neededParents),
+		Unique: dumpUniqueKeys(m), Named: maps.Clone(m.dependencies.stagedRefs), Search: dumpSearchSets(m), Sweeping: slices.Clone(m.sweeps.active),
+		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.queueUsers, Idle: m.idleQueues.Items(), NamedQueues: m.namedQueueCount,
+		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.broadcasts.active.Keys(), Late: collectKeys(&m.broadcasts.joinable), Reserved: map[uint64]int{},
+		Dry: m.throttledKeys.Items(), Full: m.refillingKeys.Items(), Left: map[string]map[priorityKey]struct{}{},
+		Pins: [2]map[uint64]pinCounts{maps.Clone(m.retention.pinnedTasks), maps.Clone(m.retention.pinnedBatches)}, NeededParents: maps.Clone(m.dependencies.neededParents),
 	}
-	x.Terminal["evictable batches"] = sortKeys(&m.batches.evictable)
+	x.Terminal["evictable batches"] = collectKeys(&m.batches.evictable)
 	x.Children = map[string]string{"": fmt.Sprint(m.childTasks.unbalanced.Keys(), m.admission.waiting.Items())}
 	for session, ids := range m.sessions.reserved {
 		x.Children[fmt.Sprint("reserved for ", session)] = fmt.Sprint(slices.Collect(ids.From(0)))
@@ -234,7 +234,7 @@ func indexesOf(m *Machine) indexes {
 		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.placed, s.unstarted.Keys(), s.held.Keys())
 	}
 	ids := func(o *index.Sorted) (ids []uint64) {
-		for _, it := range sortKeys(o) {
+		for _, it := range collectKeys(o) {
 			ids = append(ids, it.ID)
 		}
 		return ids
@@ -246,16 +246,16 @@ func indexesOf(m *Machine) indexes {
 		return out
 	}
 	for name, q := range m.queueStates {
-		x.Children[name] = fmt.Sprint(q.called)
-		x.Packed[name], x.Left[name] = q.deferred, q.left
+		x.Children[name] = fmt.Sprint(q.childLengths)
+		x.Packed[name], x.Left[name] = q.deferred, q.departedKeys
 		x.Packed[name+" targets"], x.Bytes[name+" targets"], x.Packed[name+" beside"] = q.targets.tasks, q.targets.bytes, q.runningBroadcasts
-		x.Counts[name], x.Bytes[name], x.Bytes[name+" live"] = q.counts, q.kept[ordinaryRecord].size.records+q.kept[ordinaryRecord].size.blobs, q.liveBytes
-		x.Terminal[name], x.Eligible[name], x.Eligible[name+" gated"] = sortKeys(&q.kept[ordinaryRecord].order), q.eligible, q.restricted
-		for class := range recordClasses {
-			k, at := &q.kept[class], fmt.Sprint(name, " class ", class)
-			x.Terminal[at], x.Bytes[at], x.Packed[at], x.Packed[at+" of all"] = sortKeys(&k.order), k.size.records+k.size.blobs, k.count, m.retention.counts[class]
+		x.Counts[name], x.Bytes[name], x.Bytes[name+" live"] = q.counts, q.retained[ordinaryRecord].size.records+q.retained[ordinaryRecord].size.blobs, q.liveBytes
+		x.Terminal[name], x.Eligible[name], x.Eligible[name+" gated"] = collectKeys(&q.retained[ordinaryRecord].order), q.eligible, q.restricted
+		for class := range numRecordClasses {
+			k, at := &q.retained[class], fmt.Sprint(name, " class ", class)
+			x.Terminal[at], x.Bytes[at], x.Packed[at], x.Packed[at+" of all"] = collectKeys(&k.order), k.size.records+k.size.blobs, k.count, m.retention.counts[class]
 		}
-		pools := map[string]*pool{"": &q.unrestricted}
+		pools := map[string]*readyPool{"": &q.unrestricted}
 		maps.Copy(pools, q.pools)
 		for labels, p := range pools {
 			at := name + "/" + labels
@@ -263,7 +263,7 @@ func indexesOf(m *Machine) indexes {
 			x.Ready[at+"/beside"], x.Ready[at+"/alone"] = ids(&p.shared), ids(&p.exclusive)
 			for _, c := range p.inUse {
 				class := c.class
-				if p.find(class) != c {
+				if p.findClass(class) != c {
 					panic("a class is not found")
 				}
 				if c.tasks == 0 && len(p.inUse) > 1 {
@@ -275,21 +275,21 @@ func indexesOf(m *Machine) indexes {
 				at := fmt.Sprint(at, "/", class.String(), class.child)
 				x.Eligible[at] = c.tasks
 				for of, f := range map[string]*readyList{"beside": &c.shared, "alone": &c.exclusive} {
-					x.Ready[at+"/"+of], x.Ready[at+"/"+of+"/heads"], x.Eligible[at+"/"+of] = ids(&f.plain), ids(&f.firstPerLane), f.n
+					x.Ready[at+"/"+of], x.Ready[at+"/"+of+"/heads"], x.Eligible[at+"/"+of] = ids(&f.plain), ids(&f.firstPerLane), f.eligible
 				}
 			}
 		}
 		for _, k := range q.keys {
-			state := keyState{Held: k.held, AtLimit: k.atLimit}
+			state := keyDump{Held: k.held, AtLimit: k.atLimit}
 			for _, ln := range k.lanes {
 				state.Lanes = append(state.Lanes, ids(&ln.ready))
 			}
 			slices.SortFunc(state.Lanes, slices.Compare)
-			x.Keys[name+"/"+k.name], x.Terminal[name+"/"+k.name+" line"] = state, sortKeys(&k.line)
+			x.Keys[name+"/"+k.name], x.Terminal[name+"/"+k.name+" line"] = state, collectKeys(&k.line)
 		}
-		x.Ready[name+" failed firsts"], x.Packed[name+" dead firsts"] = slices.Collect(q.failedFirsts.From(0)), q.deadFirsts
+		x.Ready[name+" failed firsts"], x.Packed[name+" dead firsts"] = slices.Collect(q.failedHeads.From(0)), q.deadHeadCount
 	}
-	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByMaker)
+	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByCreator)
 	for queue, g := range m.requests.groups {
 		x.Packed[queue+" request ids"] = int64(g.count)
 	}
@@ -299,10 +299,10 @@ func indexesOf(m *Machine) indexes {
 	}
 	for id, s := range m.sessions.states {
 		x.Held[s.rec.Worker+"/"+string(rune('0'+id))], x.Alone[id] = pairs(&s.held), s.solo
-		x.Pairs[id], x.Weighted[id], x.Abilities[id] = s.labelKeys, s.weighted, s.ability.Key()
+		x.Pairs[id], x.Weighted[id], x.Abilities[id] = s.labelKeys, s.weighted, s.capabilities.Key()
 	}
 	for id, s := range m.sessions.states {
-		x.Reserved[id], x.Taken[id] = s.targets, s.taken
+		x.Reserved[id], x.Taken[id] = s.targets, s.usedByAttempts
 	}
 	for name, lane := range m.broadcasts.readyTargets {
 		x.Pinned[name] = ids(lane)
@@ -319,18 +319,18 @@ func indexesOf(m *Machine) indexes {
 	for id, b := range m.batches.states {
 		x.Batches[id] = b.counts
 	}
-	m.dead.groups.Scan(func(key uint64, g *deadGroup) bool {
-		x.Dead[key] = sortKeys(&g.tasks)
+	m.dead.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
+		x.Dead[key] = collectKeys(&g.tasks)
 		return true
 	})
-	for parent, kids := range m.dependencies.waiting {
-		x.Kids[parent] = stillWaiting(m, kids)
+	for parent, dependents := range m.dependencies.waiting {
+		x.Kids[parent] = stillWaiting(m, dependents)
 	}
-	for parent, kids := range m.dependencies.notifying {
-		x.Notifying[parent] = stillWaiting(m, kids)
+	for parent, dependents := range m.dependencies.notifying {
+		x.Notifying[parent] = stillWaiting(m, dependents)
 	}
-	maps.DeleteFunc(x.Kids, func(_ uint64, kids []uint64) bool { return len(kids) == 0 })
-	maps.DeleteFunc(x.Notifying, func(_ uint64, kids []uint64) bool { return len(kids) == 0 })
+	maps.DeleteFunc(x.Kids, func(_ uint64, dependents []uint64) bool { return len(dependents) == 0 })
+	maps.DeleteFunc(x.Notifying, func(_ uint64, dependents []uint64) bool { return len(dependents) == 0 })
 	for parent, ids := range m.dependencies.cancelled {
 		x.Dependents[parent] = slices.Collect(ids.From(0))
 	}
@@ -340,8 +340,8 @@ func indexesOf(m *Machine) indexes {
 	return x
 }
 
-// dueQueuesOf returns the queues that retention waits for, by class and in the order of each heap.
-func dueQueuesOf(m *Machine) (all []dueName) {
+// dumpDueQueues returns the queues that retention waits for, by class and in the order of each heap.
+func dumpDueQueues(m *Machine) (all []dueName) {
 	for _, queues := range slices.Concat(m.retention.dueQueues[:], m.retention.longestQueues[:]) {
 		sorted := newDueNames()
 		for _, e := range queues {
@@ -355,8 +355,8 @@ func dueQueuesOf(m *Machine) (all []dueName) {
 	return all
 }
 
-// uniqueKeysOf returns the holders of the unique keys that tasks have, and under "" how many the index has.
-func uniqueKeysOf(m *Machine) map[string]uint64 {
+// dumpUniqueKeys returns the holders of the unique keys that tasks have, and under "" how many the index has.
+func dumpUniqueKeys(m *Machine) map[string]uint64 {
 	holders := map[string]uint64{"": uint64(m.uniqueKeys.holders.Len())}
 	for t := range m.TasksBefore(0) {
 		if t.Extras != nil && t.Extras.UniqueKey != "" {
@@ -366,8 +366,8 @@ func uniqueKeysOf(m *Machine) map[string]uint64 {
 	return holders
 }
 
-// dueNamesOf returns the due names with the request ids that are not among them yet.
-func dueNamesOf(m *Machine) []dueName {
+// dumpDueNames returns the due names with the request ids that are not among them yet.
+func dumpDueNames(m *Machine) []dueName {
 	all := newDueNames()
 	for name := range m.dueNames.Scan {
 		all.Set(name)
@@ -385,8 +385,8 @@ func dueNamesOf(m *Machine) []dueName {
 
 // stillWaiting leaves out the children that were cancelled meanwhile: they stay in the lists until
 // they are notified.
-func stillWaiting(m *Machine, kids []uint64) (out []uint64) {
-	for _, id := range kids {
+func stillWaiting(m *Machine, dependents []uint64) (out []uint64) {
+	for _, id := range dependents {
 		if t, _ := m.tasks.Get(id); t != nil && t.IsBlocked() {
 			out = append(out, id)
 		}
@@ -394,39 +394,39 @@ func stillWaiting(m *Machine, kids []uint64) (out []uint64) {
 	return out
 }
 
-// check compares the machine's indexes and counters with a recount (S16) and
+// checkMachine compares the machine's indexes and counters with a recount (S16) and
 // its limits with their bounds.
-func check(tb reporter, m *Machine) {
+func checkMachine(tb reporter, m *Machine) {
 	tb.Helper()
 	b := snapshotBytes(tb, m)
-	r := restored(tb, b)
-	if diff := diffIndexes(indexesOf(r), indexesOf(m)); diff != "" {
+	r := mustRestore(tb, b)
+	if diff := diffIndexes(dumpIndexes(r), dumpIndexes(m)); diff != "" {
 		tb.Fatalf("indexes differ from their recount (-recount +kept):\n%s", diff)
 	}
 	if again := snapshotBytes(tb, r); !bytes.Equal(b, again) { // C3
 		tb.Fatal("the restored table writes another snapshot")
 	}
-	recount(tb, m)
+	recountTasks(tb, m)
 }
 
 // diffIndexes describes the fields that differ. Tests call it after every entry, so only the fields
 // that are not identical go to gocmp, which is many times slower than reflect.DeepEqual.
-func diffIndexes(a, b indexes) (diff string) {
+func diffIndexes(a, b indexDump) (diff string) {
 	fieldsOfB := reflect.ValueOf(b)
 	for field, value := range reflect.ValueOf(a).Fields() {
 		x, y := value.Interface(), fieldsOfB.FieldByIndex(field.Index).Interface()
 		if reflect.DeepEqual(x, y) {
 			continue
 		}
-		if d := gocmp.Diff(x, y, gocmp.AllowUnexported(dueName{}, keyTime{}, waitingKey{}, stagedSize{}, batchRequest{}), cmpopts.EquateEmpty()); d != "" {
+		if d := gocmp.Diff(x, y, gocmp.AllowUnexported(dueName{}, keyTime{}, priorityKey{}, stagedSize{}, batchRequestKey{}), cmpopts.EquateEmpty()); d != "" {
 			diff += field.Name + ": " + d
 		}
 	}
 	return diff
 }
 
-// recount counts the tasks of each queue without the machine's indexes.
-func recount(tb reporter, m *Machine) {
+// recountTasks counts the tasks of each queue without the machine's indexes.
+func recountTasks(tb reporter, m *Machine) {
 	tb.Helper()
 	counts := make(map[string][Cancelled + 1]int64)
 	total := make(map[string]uint64)
@@ -444,7 +444,7 @@ func recount(tb reporter, m *Machine) {
 		last = t.ID
 		if !t.State.Terminal() {
 			live[t.Queue] += int64(len(t.Payload)) + record.InputBlobBytes(t.Blobs())
-			if m.hasWeighedAttempt(t) {
+			if m.hasAttemptSinceLevel6(t) {
 				live[t.Queue] += int64(len(t.Result)) + record.BlobSize(t.Blobs().GetResult())
 			}
 			for _, ref := range t.Steps().OwnedBlobs() {
@@ -493,22 +493,22 @@ func recount(tb reporter, m *Machine) {
 		}
 	}
 	for q := range m.QueuesAfter("") {
-		if used := queueIsUsed(m, q); m.atLevel(2) && used != (q.IdleSince == 0) {
+		if used := isQueueUsed(m, q); m.atLevel(2) && used != (q.IdleSince == 0) {
 			tb.Fatalf("queue %s: used %v, idle since %d", q.Name, used, q.IdleSince)
 		}
 		if q.LiveBytes != live[q.Name] {
 			tb.Fatalf("queue %s says %d bytes live, recount %d", q.Name, q.LiveBytes, live[q.Name])
 		}
-		if q.Counts != counts[q.Name] || q.SubmittedTotal+uint64(m.queueStates[q.Name].rec.moved) != total[q.Name]+q.TrimmedTotal {
+		if q.Counts != counts[q.Name] || q.SubmittedTotal+uint64(m.queueStates[q.Name].rec.netMoved) != total[q.Name]+q.TrimmedTotal {
 			tb.Fatalf("queue %s says %v, %d submitted, %d trimmed; recount %v, %d",
 				q.Name, q.Counts, q.SubmittedTotal, q.TrimmedTotal, counts[q.Name], total[q.Name])
 		}
 	}
 }
 
-// queueIsUsed looks for whatever uses a queue.
-func queueIsUsed(m *Machine, q *Queue) bool {
-	used := q.Paused || q.Unfinished() > 0 || q.Counts != [Cancelled + 1]int64{} || proto.Size(q.Settings) > 0 || m.stagedFor(q.Name) > 0
+// isQueueUsed looks for whatever uses a queue.
+func isQueueUsed(m *Machine, q *Queue) bool {
+	used := q.Paused || q.Unfinished() > 0 || q.Counts != [Cancelled + 1]int64{} || proto.Size(q.Settings) > 0 || m.countStagedForQueue(q.Name) > 0
 	for s := range m.Sessions() {
 		used = used || slices.ContainsFunc(s.Queues, func(w QueueWeight) bool { return w.Queue == q.Name })
 	}
@@ -518,32 +518,32 @@ func queueIsUsed(m *Machine, q *Queue) bool {
 	return used
 }
 
-// searchSets returns the sets of the search index that are not empty.
-func searchSets(m *Machine) map[string][]uint64 {
+// dumpSearchSets returns the sets of the search index that are not empty.
+func dumpSearchSets(m *Machine) map[string][]uint64 {
 	out := make(map[string][]uint64)
-	note := func(name string, s *index.IDSet) {
+	add := func(name string, s *index.IDSet) {
 		if s.Len() > 0 {
 			out[name] = slices.Collect(s.From(0))
 		}
 	}
 	sets, labelled := m.searchIndex.Contents()
 	for name, s := range sets {
-		note(name, s)
+		add(name, s)
 	}
 	for name, q := range m.queueStates {
-		note("queue "+name, &q.ids)
+		add("queue "+name, &q.ids)
 	}
 	out["labelled"] = []uint64{uint64(labelled)}
 	for t := range m.TasksBefore(0) {
 		for _, label := range t.Labels() {
 			if name := "label " + label.Key + "=" + label.Value; out[name] == nil {
-				s := m.searchFor(&fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: label.Key, Value: label.Value}}})
-				note(name, s.IDs())
+				s := m.buildQuery(&fsmpb.TaskFilter{Labels: []*fsmpb.Label{{Key: label.Key, Value: label.Value}}})
+				add(name, s.IDs())
 			}
 		}
 	}
-	m.dead.groups.Scan(func(key uint64, g *deadGroup) bool {
-		note("group "+strconv.FormatUint(key, 16), &g.ids)
+	m.dead.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
+		add("group "+strconv.FormatUint(key, 16), &g.ids)
 		return true
 	})
 	return out
@@ -557,7 +557,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 	for _, p := range t.Extras.After {
 		u, _ := m.tasks.Get(p.Task)
 		switch {
-		case u == nil && m.batches.deferredIn(p.Task) != nil:
+		case u == nil && m.batches.findDeferred(p.Task) != nil:
 			open++
 		case u == nil || u.Generation > p.Generation: // it has ended, and it is not known how
 		case !u.State.Terminal():
@@ -566,15 +566,15 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 			failed = failed || u.State != Succeeded
 		}
 	}
-	told := m.dependencies.endedParents.Len() == 0
+	allNotified := m.dependencies.endedParents.Len() == 0
 	switch {
 	case t.State.Terminal():
-	case t.Extras.Waiting && told && open == 0:
+	case t.Extras.Waiting && allNotified && open == 0:
 		tb.Fatalf("task %d waits for parents that have ended: %+v", t.ID, t.Extras)
 	case !t.Extras.Waiting && open > 0:
 		tb.Fatalf("S15: task %d is %s before %d of its parents have ended: %+v", t.ID, t.State, open, t.Extras)
 	case t.Generation > 2: // an earlier one may have been started at once, without its parents
-	case failed && told && !t.Extras.AfterRun:
+	case failed && allNotified && !t.Extras.AfterRun:
 		tb.Fatalf("task %d is %s though a parent did not succeed: %+v", t.ID, t.State, t.Extras)
 	}
 }
@@ -609,10 +609,10 @@ func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	}
 }
 
-// sameApplied compares what two machines answered to one entry (C4).
-func sameApplied(tb reporter, want, got *Applied) {
+// checkSameApplied compares what two machines answered to one entry (C4).
+func checkSameApplied(tb reporter, want, got *Applied) {
 	tb.Helper()
-	whole := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
+	normalizeExtras := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
 		if x == nil {
 			return TaskExtras{RareExtras: &record.NoRareExtras}
 		}
@@ -630,7 +630,7 @@ func sameApplied(tb reporter, want, got *Applied) {
 		}
 		return e
 	})
-	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), whole, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, record.HandlerState{}, record.HandlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
+	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), normalizeExtras, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, record.HandlerState{}, record.HandlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
 		tb.Fatalf("two machines answer differently (-one +other):\n%s", diff)
 	}
 }
@@ -640,7 +640,7 @@ type sortedList interface {
 	Len() int
 }
 
-func sortKeys(s sortedList) []index.Key {
+func collectKeys(s sortedList) []index.Key {
 	all := slices.Collect(s.From(index.Key{Priority: math.MaxInt32, At: math.MinInt64}))
 	if len(all) != s.Len() {
 		panic("a list of another length")

@@ -18,14 +18,14 @@ func removeTokenCmd(name string, pause bool) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: name, PauseSchedules: pause}}}
 }
 
-// secretOf returns how the table knows a line.
-func secretOf(line string, expires int64) *fsmpb.TokenSecret {
+// newTestSecret returns how the table knows a line.
+func newTestSecret(line string, expires int64) *fsmpb.TokenSecret {
 	sum := sha256.Sum256([]byte(line))
 	return &fsmpb.TokenSecret{Id: sum[16:], Sum: sum[:], ClusterKey: []byte("0123456789abcdef"), Expires: expires}
 }
 
-// as makes a command one of a token's holder; revision 0: the present one.
-func (w *table) as(c *fsmpb.Command, name string, revision uint64) *fsmpb.Command {
+// asToken makes a command one of a token's holder; revision 0: the present one.
+func (w *testMachine) asToken(c *fsmpb.Command, name string, revision uint64) *fsmpb.Command {
 	w.Helper()
 	t := w.m.Tokens().Named(name)
 	if t == nil {
@@ -38,16 +38,16 @@ func (w *table) as(c *fsmpb.Command, name string, revision uint64) *fsmpb.Comman
 	return c
 }
 
-// tokenIndexes is what Restore rebuilds of the tokens, comparable.
-type tokenIndexes struct {
+// tokenIndexDump is what Restore rebuilds of the tokens, comparable.
+type tokenIndexDump struct {
 	Names, Removed []string
 	Lookups        map[string]string // every key of every map of the table → the name of its token
 	Workers        map[string]uint64 // worker → the token of its session
 	Due            int64
 }
 
-func tokenIndexesOf(m *Machine) tokenIndexes {
-	x := tokenIndexes{Lookups: map[string]string{}, Workers: map[string]uint64{}, Due: m.allTokens.NextExpiry()}
+func dumpTokenIndexes(m *Machine) tokenIndexDump {
+	x := tokenIndexDump{Lookups: map[string]string{}, Workers: map[string]uint64{}, Due: m.allTokens.NextExpiry()}
 	for t := range m.Tokens().All() {
 		x.Names = append(x.Names, t.Name+" "+strings.Join(t.Rights.Strings(), " "))
 	}

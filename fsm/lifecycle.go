@@ -101,17 +101,17 @@ const (
 	ReasonGone      = "gone"             // the deadline passed while the target's worker had no session
 )
 
-// admit adds a new task: Scheduled if it waits for its time or for parents, else Ready. If one of
+// admitTask adds a new task: Scheduled if it waits for its time or for parents, else Ready. If one of
 // its parents has ended without success, it is cancelled at once.
-func (m *Machine) admit(q *queueState, t *Task) {
+func (m *Machine) admitTask(q *queueState, t *Task) {
 	t.State = Ready
 	m.exemptFromGrowth(t)
 	if t.EligibleAt > m.now || t.IsBlocked() {
 		t.State = Scheduled
 	}
 	if t.State == Ready && t.Broadcast() != nil {
-		if _, _, hopeless := m.failedParent(t); !hopeless && !t.HasExpired(m.now) {
-			m.open(q, nil, t, TaskSubmitted)
+		if _, _, parentFailed := m.failedParent(t); !parentFailed && !t.HasExpired(m.now) {
+			m.openBroadcast(q, nil, t, TaskSubmitted)
 			return
 		}
 		t.State = Scheduled
@@ -121,28 +121,28 @@ func (m *Machine) admit(q *queueState, t *Task) {
 	if t.Extras.IsPlain() || len(t.Extras.After) == 0 {
 		return
 	}
-	if parent, s, hopeless := m.failedParent(t); hopeless {
-		m.loseMissingParents(t)
+	if parent, s, parentFailed := m.failedParent(t); parentFailed {
+		m.markMissingParentsLost(t)
 		m.cancelWithParent(q, t, parent, s)
 	} else if t.IsBlocked() {
 		m.waitForParents(t)
 	}
 }
 
-// admitInstead stores t in place of old, of which a submit has made another task. Neither has
+// admitReplacement stores t in place of old, of which a submit has made another task. Neither has
 // started.
-func (m *Machine) admitInstead(old, t *Task) {
+func (m *Machine) admitReplacement(old, t *Task) {
 	t.State = Ready
 	if t.EligibleAt > m.now || t.IsBlocked() {
 		t.State = Scheduled
 	}
-	m.exchange(old, t)
+	m.exchangeTask(old, t)
 	m.emit(Event{Kind: TaskReplaced, Task: t})
 }
 
-// parentsEnded makes a task Ready whose parents have all ended, or a held one that is released,
+// unblockTask makes a task Ready whose parents have all ended, or a held one that is released,
 // unless its own time has not come.
-func (m *Machine) parentsEnded(q *queueState, old *Task) {
+func (m *Machine) unblockTask(q *queueState, old *Task) {
 	t := *old
 	t.EditExtras().Waiting = false
 	if t.EligibleAt > m.now {
@@ -151,11 +151,11 @@ func (m *Machine) parentsEnded(q *queueState, old *Task) {
 	}
 	t.EligibleAt = m.now
 	if t.Broadcast() != nil && t.HasExpired(m.now) { // the tick comes too late
-		m.finish(q, old, &t, Cancelled, CauseCancelled, ReasonExpired)
+		m.finishTask(q, old, &t, Cancelled, CauseCancelled, ReasonExpired)
 		return
 	}
 	if t.Broadcast() != nil {
-		m.open(q, old, &t, TaskReady)
+		m.openBroadcast(q, old, &t, TaskReady)
 		return
 	}
 	t.State = Ready
@@ -163,8 +163,8 @@ func (m *Machine) parentsEnded(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t})
 }
 
-// holdBack makes a child task that has not started wait for a place in its fan-out again.
-func (m *Machine) holdBack(q *queueState, old *Task) {
+// holdBackChild makes a child task that has not started wait for a place in its fan-out again.
+func (m *Machine) holdBackChild(q *queueState, old *Task) {
 	t := *old
 	t.State, t.EditExtras().Waiting = Scheduled, true
 	m.put(q, old, &t)
@@ -179,14 +179,14 @@ func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s St
 	if s == 0 {
 		t.Error = fmt.Sprintf("task %d is forgotten", parent)
 	}
-	m.finish(q, old, &t, Cancelled, CauseCancelled, ReasonParent)
+	m.finishTask(q, old, &t, Cancelled, CauseCancelled, ReasonParent)
 }
 
-// startWaiting makes a task Ready whose time has come.
-func (m *Machine) startWaiting(q *queueState, old *Task) {
+// makeReady makes a task Ready whose time has come.
+func (m *Machine) makeReady(q *queueState, old *Task) {
 	t := *old
 	if t.Broadcast() != nil {
-		m.open(q, old, &t, TaskReady)
+		m.openBroadcast(q, old, &t, TaskReady)
 		return
 	}
 	t.State = Ready
@@ -194,17 +194,17 @@ func (m *Machine) startWaiting(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t, Due: true})
 }
 
-// startWaitingPacked is startWaiting for the head of a packed task, which stays where it is.
-func (m *Machine) startWaitingPacked(q *queueState, t *Task) {
+// makePackedReady is makeReady for the head of a packed task, which stays where it is.
+func (m *Machine) makePackedReady(q *queueState, t *Task) {
 	old := *t
 	m.tasks.Mark(t.ID)
 	taskFormat{}.ApplyMark(t)
-	m.changed(q, &old, t)
+	m.afterTaskChange(q, &old, t)
 	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
 }
 
-// delayedTask returns as much of a task that has only waited since its submit as startWaitingPacked needs.
-func delayedTask(id uint64, due int64, o *Options) Task {
+// delayedTaskStub returns as much of a task that has only waited since its submit as makePackedReady needs.
+func delayedTaskStub(id uint64, due int64, o *Options) Task {
 	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields, EligibleAt: due}
 }
 
@@ -225,10 +225,10 @@ func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 	return &t
 }
 
-// open fixes the audience at this log index and starts the deadline. Unless the spec sets it, the
+// openBroadcast fixes the audience at this log index and starts the deadline. Unless the spec sets it, the
 // deadline leaves time for two attempts and is at least DefaultPatience away. A broadcast that had
 // targets in an earlier generation keeps them: those that did not succeed are retried.
-func (m *Machine) open(q *queueState, old, t *Task, kind EventKind) {
+func (m *Machine) openBroadcast(q *queueState, old, t *Task, kind EventKind) {
 	b := t.EditBroadcast()
 	if b.Patience <= 0 {
 		b.Patience = max(DefaultPatience, base.AddTime(t.Timeout, t.Timeout))
@@ -238,17 +238,17 @@ func (m *Machine) open(q *queueState, old, t *Task, kind EventKind) {
 	if b.Targets > 0 {
 		b.Action, b.ActionDone = ActionRetry, 0
 	} else {
-		b.Audience = m.audience(b.Selector, t)
+		b.Audience = m.selectAudience(b.Selector, t)
 	}
 	m.put(q, old, t)
 	m.emit(Event{Kind: kind, Task: t})
-	some := uint32(len(b.Audience)) + b.Targets
+	targetCount := uint32(len(b.Audience)) + b.Targets
 	switch {
 	case b.Late:
-	case some == 0:
-		m.endBroadcast(q, t, Dead, CauseFailed, ReasonNoTargets)
-	case some < b.Require:
-		m.endBroadcast(q, t, Dead, CauseFailed, ReasonTooFew)
+	case targetCount == 0:
+		m.finishBroadcast(q, t, Dead, CauseFailed, ReasonNoTargets)
+	case targetCount < b.Require:
+		m.finishBroadcast(q, t, Dead, CauseFailed, ReasonTooFew)
 	}
 }
 
@@ -266,24 +266,24 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 	m.emit(Event{Kind: TaskSubmitted, Task: target})
 }
 
-// start assigns a Ready task to a session under a new fence. An older fence that could still be
+// startAttempt assigns a Ready task to a session under a new fence. An older fence that could still be
 // redeemed expires.
-func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *Task {
-	m.voidLost(old)
+func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo bool) *Task {
+	m.emitVoidIfRedeemable(old)
 	if !base.Mutated("M6") || old.Attempts == 0 {
 		m.lastFence++ // S6: never reused
 	}
 	t := old.WithAttempt(Attempt{
 		Fence: m.lastFence, Session: s.rec.ID, Worker: s.rec.Worker, Boot: s.rec.Boot,
-		StartedAt: m.now, Deadline: base.AddTime(m.now, old.Timeout), Solo: alone,
+		StartedAt: m.now, Deadline: base.AddTime(m.now, old.Timeout), Solo: solo,
 		SelfFence: q.rec.settings.GetSelfFence(),
 	})
 	t.State = Running
 	t.Attempts++
 	if len(t.Needs()) > 0 {
-		m.giveGPUs(s, t)
+		m.assignGPUs(s, t)
 	}
-	t.Deadline = limitDeadline(t, t.Deadline)
+	t.Deadline = capDeadline(t, t.Deadline)
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskAssigned, Task: t, Fence: t.Fence, Session: t.Session})
 	if t.Generation > 1 && t.Attempts == 1 && m.atLevel(feature.Cascades) {
@@ -292,8 +292,8 @@ func (m *Machine) start(s *sessionState, q *queueState, old *Task, alone bool) *
 	return t
 }
 
-// limitDeadline returns the deadline of an attempt, or that of its task or broadcast if that is earlier.
-func limitDeadline(t *Task, deadline int64) int64 {
+// capDeadline returns the deadline of an attempt, or that of its task or broadcast if that is earlier.
+func capDeadline(t *Task, deadline int64) int64 {
 	if x := t.Target(); x != nil {
 		deadline = min(deadline, x.Until)
 	}
@@ -303,14 +303,14 @@ func limitDeadline(t *Task, deadline int64) int64 {
 // extendAttempt gives a running attempt a later deadline.
 func (m *Machine) extendAttempt(q *queueState, old *Task, deadline int64) {
 	t := *old
-	t.EditAttempt().Deadline = max(old.Deadline, limitDeadline(old, deadline))
+	t.EditAttempt().Deadline = max(old.Deadline, capDeadline(old, deadline))
 	m.put(q, old, &t)
 }
 
-// succeed ends the task with the result of its valid attempt: the running one, or the one that was
+// completeAttempt ends the task with the result of its valid attempt: the running one, or the one that was
 // lost with its session. If the handler wants to receive a pending signal first, the task runs again instead.
-func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
-	unreceived, pending := m.unreceived(old, c.GetSignals())
+func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
+	unreceived, pending := m.findUnreceivedSignals(old, c.GetSignals())
 	if pending {
 		m.requeue(q, old, old.WithAttemptEnded(EndedAttempt{Cause: CauseParked, Verb: VerbComplete, Digest: c.GetDigest(), At: m.now}), CauseParked)
 		return SignalPending
@@ -328,15 +328,15 @@ func (m *Machine) succeed(q *queueState, old *Task, c *fsmpb.Completion) Outcome
 		m.sessions.edit(s).CompletedTotal++
 	}
 	markUnreceived(t, unreceived)
-	next := c.GetFollowUp()
-	m.keepFor(t, next)
-	m.finish(q, old, t, Succeeded, CauseCompleted, "")
-	m.followTask(q, t, m.maker(), next)
+	followUps := c.GetFollowUp()
+	m.pinForFollowUps(t, followUps)
+	m.finishTask(q, old, t, Succeeded, CauseCompleted, "")
+	m.submitTaskFollowUps(q, t, m.callerToken(), followUps)
 	return Accepted
 }
 
-// failure is what a valid attempt reported when it failed.
-type failure struct {
+// failureReport is what a valid attempt reported when it failed.
+type failureReport struct {
 	verb        Verb
 	digest      uint64
 	err         string
@@ -349,11 +349,11 @@ type failure struct {
 	contentType string
 }
 
-// fail ends an attempt without success. Unless it was the last one, the task is tried again after
+// failAttempt ends an attempt without success. Unless it was the last one, the task is tried again after
 // a wait (S8).
-func (m *Machine) fail(q *queueState, old *Task, f failure) {
+func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	t, cause := *old, CauseFailed
-	if f.elsewhere && m.avoid(q, &t) && f.permanent {
+	if f.elsewhere && m.avoidSession(q, &t) && f.permanent {
 		t.EndAttempt(EndedAttempt{Cause: CauseReleased, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 		m.requeue(q, old, &t, CauseReleased)
 		return
@@ -367,23 +367,23 @@ func (m *Machine) fail(q *queueState, old *Task, f failure) {
 	t.EndAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 	t.SetResult(&ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}, f.blob)
 	if cause == CauseSnoozed {
-		m.wait(q, old, &t, max(f.retryAfter, 0), cause)
+		m.requeueAfter(q, old, &t, max(f.retryAfter, 0), cause)
 		return
 	}
 	t.Failures++
 	switch {
 	case f.permanent:
-		m.finish(q, old, &t, Dead, cause, ReasonPermanent)
+		m.finishTask(q, old, &t, Dead, cause, ReasonPermanent)
 	case t.Failures >= t.MaxAttempts && !(base.Mutated("S8") && t.Failures == t.MaxAttempts):
-		m.finish(q, old, &t, Dead, cause, ReasonFailed)
+		m.finishTask(q, old, &t, Dead, cause, ReasonFailed)
 	case f.retryAfter > 0:
-		m.wait(q, old, &t, f.retryAfter, cause)
+		m.requeueAfter(q, old, &t, f.retryAfter, cause)
 	default:
-		burnt := t.Failures
+		failures := t.Failures
 		if base.Mutated("S10") {
-			burnt = 1
+			failures = 1
 		}
-		m.wait(q, old, &t, backoff(t.ID, burnt, t.BackoffBase, t.BackoffMax), cause)
+		m.requeueAfter(q, old, &t, backoff(t.ID, failures, t.BackoffBase, t.BackoffMax), cause)
 	}
 }
 
@@ -396,10 +396,10 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	case HandbackCannotRun:
 		cause = CauseCannot
 		m.learnProgram(q, &t, c.GetProgram())
-		m.sessions.refuse(m.sessions.states[old.Session], t.Class())
+		m.sessions.rejectClass(m.sessions.states[old.Session], t.Class())
 	case HandbackUnwell:
-		if cause = CauseUnwell; unwellInARow(old) >= MaxUnwell {
-			m.fail(q, old, failure{verb: VerbRelease, err: cmp.Or(detail, "worker unwell")})
+		if cause = CauseUnwell; consecutiveUnhealthy(old) >= MaxUnwell {
+			m.failAttempt(q, old, failureReport{verb: VerbRelease, err: cmp.Or(detail, "worker unwell")})
 			return
 		}
 	}
@@ -407,16 +407,16 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	m.requeue(q, old, &t, cause)
 }
 
-// suspend makes t, a copy whose attempt has ended, Scheduled until one of its waits ends.
-func (m *Machine) suspend(q *queueState, old, t *Task) {
+// suspendTask makes t, a copy whose attempt has ended, Scheduled until one of its waits ends.
+func (m *Machine) suspendTask(q *queueState, old, t *Task) {
 	t.EditSteps().Parked = true
 	t.State = Scheduled
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskScheduled, Cause: CauseParked, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// wake makes t, a copy of a parked task, Ready, at its old place in the queue.
-func (m *Machine) wake(q *queueState, old, t *Task) {
+// wakeTask makes t, a copy of a parked task, Ready, at its old place in the queue.
+func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 	s := t.EditSteps()
 	s.Parked, s.WakeAt, s.Handler.Reserved = false, 0, false
 	s.Handler.ReplayAt = 0
@@ -425,17 +425,17 @@ func (m *Machine) wake(q *queueState, old, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t})
 }
 
-// timeOut puts an attempt that ran too long into STOPPING: its fence expires and its failure is
+// timeOutAttempt puts an attempt that ran too long into STOPPING: its fence expires and its failure is
 // counted now, but its slot stays taken until the worker has stopped it.
-func (m *Machine) timeOut(q *queueState, old *Task) {
+func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	t := *old
 	t.Failures++
 	t.EditResultFields().Error = "attempt timed out"
-	m.stop(q, old, &t, CauseTimedOut, ReasonTimedOut)
+	m.startStopping(q, old, &t, CauseTimedOut, ReasonTimedOut)
 }
 
-// stop makes a running task Stopping, until stopped is called.
-func (m *Machine) stop(q *queueState, old, t *Task, cause Cause, reason string) {
+// startStopping makes a running task Stopping, until stopped is called.
+func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason string) {
 	t.State = Stopping
 	t.SetReason(reason)
 	a := t.EditAttempt()
@@ -444,32 +444,32 @@ func (m *Machine) stop(q *queueState, old, t *Task, cause Cause, reason string) 
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// stopped ends STOPPING: the worker has confirmed, the grace has passed or the session has ended.
-func (m *Machine) stopped(q *queueState, old *Task) {
+// finishStopping ends STOPPING: the worker has confirmed, the grace has passed or the session has ended.
+func (m *Machine) finishStopping(q *queueState, old *Task) {
 	cause := old.StopCause
 	t := *old
 	t.EndAttempt(EndedAttempt{Cause: cause, At: m.now})
 	switch {
 	case cause == CauseCancelled:
-		m.finish(q, old, &t, Cancelled, cause, old.Reason)
+		m.finishTask(q, old, &t, Cancelled, cause, old.Reason)
 	case t.IsPastTimeLimit(m.now):
-		m.finish(q, old, &t, Dead, cause, ReasonDeadline)
+		m.finishTask(q, old, &t, Dead, cause, ReasonDeadline)
 	case t.Failures >= t.MaxAttempts:
-		m.finish(q, old, &t, Dead, cause, ReasonTimedOut)
+		m.finishTask(q, old, &t, Dead, cause, ReasonTimedOut)
 	case t.Target() != nil && t.Target().Until <= m.now:
-		m.finish(q, old, &t, Cancelled, cause, ReasonDeadline)
+		m.finishTask(q, old, &t, Cancelled, cause, ReasonDeadline)
 	default:
-		m.wait(q, old, &t, backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax), cause)
+		m.requeueAfter(q, old, &t, backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax), cause)
 	}
 }
 
-// lose ends an attempt because its session ended. The task returns to its old place in the queue.
+// loseAttempt ends an attempt because its session ended. The task returns to its old place in the queue.
 // Its fence can still be redeemed, unless a new process took the worker over, an operator removed
 // it or its token may no longer work.
-func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
+func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	if old.State == Stopping {
-		m.void(old, cause)
-		m.stopped(q, old)
+		m.emitVoid(old, cause)
+		m.finishStopping(q, old)
 		return
 	}
 	t := *old
@@ -482,11 +482,11 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 	e := EndedAttempt{Cause: cause, At: m.now}
 	switch {
 	case t.SoloCrashes >= PoisonCrashes, t.Target() != nil && t.Crashes >= SoloAfterCrashes+PoisonCrashes:
-		m.void(old, cause)
+		m.emitVoid(old, cause)
 		t.EndAttempt(e)
-		m.finish(q, old, &t, Dead, cause, ReasonPoison)
+		m.finishTask(q, old, &t, Dead, cause, ReasonPoison)
 	case cause == CauseTakenOver || cause == CauseRemoved || cause == CauseRevoked:
-		m.void(old, cause)
+		m.emitVoid(old, cause)
 		t.EndAttempt(e)
 		m.requeue(q, old, &t, cause)
 	default:
@@ -520,7 +520,7 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 
 // voidRedeemable expires the redeemable fence of a Ready task, which stays in its queue.
 func (m *Machine) voidRedeemable(q *queueState, old *Task) {
-	m.voidLost(old)
+	m.emitVoidIfRedeemable(old)
 	t := *old
 	t.ClearAttempt()
 	m.put(q, old, &t)
@@ -534,12 +534,12 @@ func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 	}
 	t := *old
 	if old.IsHeldBySession() {
-		m.stop(q, old, &t, CauseCancelled, reason)
+		m.startStopping(q, old, &t, CauseCancelled, reason)
 		return
 	}
-	m.voidLost(old)
+	m.emitVoidIfRedeemable(old)
 	t.ClearAttempt()
-	m.finish(q, old, &t, Cancelled, CauseCancelled, reason)
+	m.finishTask(q, old, &t, Cancelled, CauseCancelled, reason)
 }
 
 // cancelBroadcast cancels an open broadcast and its targets.
@@ -552,28 +552,28 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 	m.put(q, old, &t)
 	m.emit(Event{Kind: TaskStopping, Cause: CauseCancelled, Task: &t})
 	if b.Open() == 0 {
-		m.endBroadcast(q, &t, Cancelled, CauseCancelled, reason)
+		m.finishBroadcast(q, &t, Cancelled, CauseCancelled, reason)
 	}
 }
 
 // killTask makes a task dead that no worker has: it is kept as those are whose attempts have failed.
 func (m *Machine) killTask(q *queueState, old *Task, reason string) {
-	m.voidLost(old)
+	m.emitVoidIfRedeemable(old)
 	t := *old
 	t.ClearAttempt()
-	m.finish(q, old, &t, Dead, CauseCancelled, reason)
+	m.finishTask(q, old, &t, Dead, CauseCancelled, reason)
 }
 
 // retryTask starts the next generation of a Dead or Cancelled task, at once or after its parents.
 // The fences of earlier generations are kept.
-func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
+func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
 	startGeneration(&t, m.now)
-	m.prepareSteps(q, &t, how.from)
-	if how.held = how.held || m.retriedRunMustWait(old) || m.childTasks.retriedCallMustWait(old); how.held {
+	m.prepareStepsForRetry(q, &t, opts.fromStep)
+	if opts.held = opts.held || m.retriedRunMustWait(old) || m.childTasks.retriedCallMustWait(old); opts.held {
 		t.EditExtras().Waiting = true
 	}
-	if how.held || !how.atOnce && m.waitAgain(&t) {
+	if opts.held || !opts.atOnce && m.waitForParentsAgain(&t) {
 		t.State = Scheduled
 	}
 	m.holdRequest(&t)
@@ -586,11 +586,11 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 	case t.IsBlocked():
 		m.put(q, old, &t)
 		m.emit(Event{Kind: TaskScheduled, Task: &t})
-		if !how.held {
+		if !opts.held {
 			m.waitForParents(&t)
 		}
 	case t.Broadcast() != nil:
-		m.open(q, old, &t, TaskReady)
+		m.openBroadcast(q, old, &t, TaskReady)
 	case t.Target() != nil:
 		t.EditTarget().Until = m.retryTarget(q, old)
 		fallthrough
@@ -598,8 +598,8 @@ func (m *Machine) retryTask(q *queueState, old *Task, how retrying) {
 		m.put(q, old, &t)
 		m.emit(Event{Kind: TaskReady, Task: &t})
 	}
-	m.renest(&t)
-	m.reviewRoomBelow(&t)
+	m.updateNested(&t)
+	m.reviewCapacityWaits(&t)
 	m.retention.indexQueue(q)
 }
 
@@ -646,9 +646,9 @@ func startGeneration(t *Task, now int64) {
 	}
 }
 
-// expire cancels a task that has not started in time, or a target that is not done in time. A task
+// expireTask cancels a task that has not started in time, or a target that is not done in time. A task
 // that is past its deadline is dead.
-func (m *Machine) expire(q *queueState, t *Task) {
+func (m *Machine) expireTask(q *queueState, t *Task) {
 	if t.Expiry() == t.TimeLimitAt() {
 		m.killTask(q, t, ReasonDeadline)
 		return
@@ -663,10 +663,10 @@ func (m *Machine) expire(q *queueState, t *Task) {
 	m.cancelTask(q, t, reason)
 }
 
-// wait makes t eligible again after d, unless a newer version is to run instead. Its attempt has ended.
-func (m *Machine) wait(q *queueState, old, t *Task, d int64, cause Cause) {
+// requeueAfter makes t eligible again after d, unless a newer version is to run instead. Its attempt has ended.
+func (m *Machine) requeueAfter(q *queueState, old, t *Task, d int64, cause Cause) {
 	if t.IsReplaced() && !t.IsWorkflow() {
-		m.finish(q, old, t, Cancelled, cause, ReasonReplaced)
+		m.finishTask(q, old, t, Cancelled, cause, ReasonReplaced)
 		return
 	}
 	t.EligibleAt = base.AddTime(m.now, d)
@@ -688,47 +688,47 @@ func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 	m.emit(Event{Kind: TaskReady, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// finish ends t's generation (S4: once). With it retention, its request id, its children and its
+// finishTask ends t's generation (S4: once). With it retention, its request id, its children and its
 // batch move on, and its follow-up tasks are submitted.
-func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reason string) {
+func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, reason string) {
 	t.State, t.FinishedAt = s, m.now
 	t.SetReason(reason)
-	var next []*fsmpb.TaskSpec
+	var followUps []*fsmpb.TaskSpec
 	if !t.Extras.IsPlain() {
-		next = takeFollowUps(t)
-		m.keepFor(t, next)
-		m.endSteps(q, t)
+		followUps = takeFollowUps(t)
+		m.pinForFollowUps(t, followUps)
+		m.finishHistory(q, t)
 		t.ClearDeferral()
 	}
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskFinished, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 	m.freeRequest(t)
-	m.endParent(t)
-	m.endRun(t)
+	m.onParentFinished(t)
+	m.onRunFinished(t)
 	if !t.Extras.IsPlain() && t.Extras.Follows != 0 {
-		m.answerCall(t)
+		m.notifyCaller(t)
 	}
 	if t.Target() != nil {
-		m.targetEnded(q, t)
+		m.onTargetFinished(q, t)
 	}
-	m.retain(q)
+	m.trimOverLimits(q)
 	if t.Extras.IsPlain() {
 		return
 	}
-	m.followTask(q, t, t.Maker, next)
+	m.submitTaskFollowUps(q, t, t.Maker, followUps)
 	if b := m.batches.states[t.Extras.Batch]; b != nil {
 		m.finishBatch(b, q)
 	}
 }
 
-// void emits the event that an attempt ended without a report of its worker.
-func (m *Machine) void(t *Task, cause Cause) {
+// emitVoid emits the event that an attempt ended without a report of its worker.
+func (m *Machine) emitVoid(t *Task, cause Cause) {
 	m.emit(Event{Kind: AttemptVoid, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// voidLost emits the event that a redeemable fence has expired.
-func (m *Machine) voidLost(t *Task) {
+// emitVoidIfRedeemable emits the event that a redeemable fence has expired.
+func (m *Machine) emitVoidIfRedeemable(t *Task) {
 	if t.Redeemable {
-		m.void(t, t.Ended[len(t.Ended)-1].Cause)
+		m.emitVoid(t, t.Ended[len(t.Ended)-1].Cause)
 	}
 }

@@ -23,26 +23,26 @@ const lifeKey = "life"
 // lifeStates drive a table into each state of a task.
 var lifeStates = []struct {
 	name, means string
-	reach       func(*table)
+	reach       func(*testMachine)
 }{
-	{"SCHD", "SCHEDULED, never started", func(w *table) { w.life(&fsmpb.TaskSpec{Delay: Hour}, false) }},
-	{"KIDS", "SCHEDULED, waiting for a parent", func(w *table) { w.lifeChild() }},
-	{"REDY", "READY, never started", func(w *table) { w.life(&fsmpb.TaskSpec{}, false) }},
-	{"WAIT", "SCHEDULED, between attempts", func(w *table) { w.life(&fsmpb.TaskSpec{}, true) }},
-	{"PARK", "SCHEDULED, parked for a signal", func(w *table) { w.lifeRuns(); w.do(lifePark) }},
-	{"AGIN", "READY, between attempts", func(w *table) { w.lifeAgain() }},
-	{"LOST", "READY, its attempt lost with the session", func(w *table) { w.lifeRuns(); w.do(expireCmd(2)) }},
-	{"RUNS", "RUNNING", func(w *table) { w.lifeRuns() }},
-	{"OVER", "STOPPING, timed out", func(w *table) { w.lifeRuns(); w.until(Stopping) }},
-	{"HALT", "STOPPING, cancelled", func(w *table) { w.lifeRuns(); w.do(cancelCmd("", lifeTask)) }},
-	{"DONE", "SUCCEEDED", func(w *table) { w.lifeRuns(); w.do(lifeComplete) }},
-	{"DEAD", "DEAD", func(w *table) {
-		w.lifeRuns()
+	{"SCHD", "SCHEDULED, never started", func(w *testMachine) { w.submitLifeTask(&fsmpb.TaskSpec{Delay: Hour}, false) }},
+	{"KIDS", "SCHEDULED, waiting for a parent", func(w *testMachine) { w.submitLifeChild() }},
+	{"REDY", "READY, never started", func(w *testMachine) { w.submitLifeTask(&fsmpb.TaskSpec{}, false) }},
+	{"WAIT", "SCHEDULED, between attempts", func(w *testMachine) { w.submitLifeTask(&fsmpb.TaskSpec{}, true) }},
+	{"PARK", "SCHEDULED, parked for a signal", func(w *testMachine) { w.makeLifeRunning(); w.do(lifePark) }},
+	{"AGIN", "READY, between attempts", func(w *testMachine) { w.makeLifeReadyAgain() }},
+	{"LOST", "READY, its attempt lost with the session", func(w *testMachine) { w.makeLifeRunning(); w.do(expireCmd(2)) }},
+	{"RUNS", "RUNNING", func(w *testMachine) { w.makeLifeRunning() }},
+	{"OVER", "STOPPING, timed out", func(w *testMachine) { w.makeLifeRunning(); w.advanceUntil(Stopping) }},
+	{"HALT", "STOPPING, cancelled", func(w *testMachine) { w.makeLifeRunning(); w.do(cancelCmd("", lifeTask)) }},
+	{"DONE", "SUCCEEDED", func(w *testMachine) { w.makeLifeRunning(); w.do(lifeComplete) }},
+	{"DEAD", "DEAD", func(w *testMachine) {
+		w.makeLifeRunning()
 		w.do(failCmd("w01", &fsmpb.Failure{Task: lifeTask, Fence: 2, Permanent: true}))
 	}},
-	{"CANC", "CANCELLED", func(w *table) { w.lifeRuns(); w.do(cancelCmd("", lifeTask)); w.until(Cancelled) }},
-	{"ORPH", "CANCELLED, since its parent failed", func(w *table) { w.lifeChild(); lifeParent(false)(w) }},
-	{"GONE", "its record trimmed", func(w *table) { w.lifeRuns(); w.do(lifeComplete); w.advance(25 * Hour) }},
+	{"CANC", "CANCELLED", func(w *testMachine) { w.makeLifeRunning(); w.do(cancelCmd("", lifeTask)); w.advanceUntil(Cancelled) }},
+	{"ORPH", "CANCELLED, since its parent failed", func(w *testMachine) { w.submitLifeChild(); finishLifeParent(false)(w) }},
+	{"GONE", "its record trimmed", func(w *testMachine) { w.makeLifeRunning(); w.do(lifeComplete); w.advance(25 * Hour) }},
 }
 
 var (
@@ -56,64 +56,64 @@ var (
 var lifeCommands = []struct {
 	name   string
 	only   string // states where it makes sense; empty: all
-	run    func(*table) (Outcome, bool)
+	run    func(*testMachine) (Outcome, bool)
 	fenced bool
 }{
-	{name: "assign", run: plain(assignCmd(3, 1))},
-	{name: "complete", run: judged(lifeComplete), fenced: true},
-	{name: "complete, other digest", run: judged(completeCmd("w01", &fsmpb.Completion{Task: lifeTask, Fence: 2, Digest: 8})), fenced: true},
-	{name: "complete, first fence", run: judged(completeCmd("w00", &fsmpb.Completion{Task: lifeTask, Fence: 1})), fenced: true},
-	{name: "complete, other worker", run: judged(completeCmd("w02", &fsmpb.Completion{Task: lifeTask, Fence: 2}))},
-	{name: "complete, other boot", run: judged(completeCmd("w01/z", &fsmpb.Completion{Task: lifeTask, Fence: 2}))},
-	{name: "fail", run: judged(lifeFail), fenced: true},
+	{name: "assign", run: withoutOutcome(assignCmd(3, 1))},
+	{name: "complete", run: withItemOutcome(lifeComplete), fenced: true},
+	{name: "complete, other digest", run: withItemOutcome(completeCmd("w01", &fsmpb.Completion{Task: lifeTask, Fence: 2, Digest: 8})), fenced: true},
+	{name: "complete, first fence", run: withItemOutcome(completeCmd("w00", &fsmpb.Completion{Task: lifeTask, Fence: 1})), fenced: true},
+	{name: "complete, other worker", run: withItemOutcome(completeCmd("w02", &fsmpb.Completion{Task: lifeTask, Fence: 2}))},
+	{name: "complete, other boot", run: withItemOutcome(completeCmd("w01/z", &fsmpb.Completion{Task: lifeTask, Fence: 2}))},
+	{name: "fail", run: withItemOutcome(lifeFail), fenced: true},
 	{name: "fail, last attempt", run: lifeLastFail, only: "RUNS LOST"},
-	{name: "fail, permanent", run: judged(failCmd("w01", &fsmpb.Failure{Task: lifeTask, Fence: 2, Permanent: true})), fenced: true},
-	{name: "fail, snooze", run: judged(failCmd("w01", &fsmpb.Failure{Task: lifeTask, Fence: 2, Snooze: true, RetryAfter: Minute})), fenced: true},
-	{name: "park", run: judged(parkCmd("w01", lifeTask, 2, &fsmpb.Park{Kind: uint32(StepSleep), Name: "nap", Patience: Minute})), fenced: true},
-	{name: "step", run: judged(stepCmd("w01", &fsmpb.StepDone{Task: lifeTask, Fence: 2, Name: "a"})), fenced: true},
-	{name: "signal", run: answered(signalCmd(&fsmpb.Signal{Task: lifeTask, Name: "go"}))},
-	{name: "release", run: judged(releaseCmd("w01", &fsmpb.Handback{Task: lifeTask, Fence: 2})), fenced: true},
-	{name: "release, cannot run", run: judged(lifeHandback(HandbackCannotRun)), fenced: true},
-	{name: "release, unwell", run: judged(lifeHandback(HandbackUnwell)), fenced: true},
+	{name: "fail, permanent", run: withItemOutcome(failCmd("w01", &fsmpb.Failure{Task: lifeTask, Fence: 2, Permanent: true})), fenced: true},
+	{name: "fail, snooze", run: withItemOutcome(failCmd("w01", &fsmpb.Failure{Task: lifeTask, Fence: 2, Snooze: true, RetryAfter: Minute})), fenced: true},
+	{name: "park", run: withItemOutcome(parkCmd("w01", lifeTask, 2, &fsmpb.Park{Kind: uint32(StepSleep), Name: "nap", Patience: Minute})), fenced: true},
+	{name: "step", run: withItemOutcome(stepCmd("w01", &fsmpb.StepDone{Task: lifeTask, Fence: 2, Name: "a"})), fenced: true},
+	{name: "signal", run: withCommandOutcome(signalCmd(&fsmpb.Signal{Task: lifeTask, Name: "go"}))},
+	{name: "release", run: withItemOutcome(releaseCmd("w01", &fsmpb.Handback{Task: lifeTask, Fence: 2})), fenced: true},
+	{name: "release, cannot run", run: withItemOutcome(lifeHandback(HandbackCannotRun)), fenced: true},
+	{name: "release, unwell", run: withItemOutcome(lifeHandback(HandbackUnwell)), fenced: true},
 	{name: "release, unwell again", run: lifeUnwell, only: "RUNS"},
-	{name: "cancel", run: judged(cancelCmd("", lifeTask))},
-	{name: "kill", run: judged(killCmd("", lifeTask))},
-	{name: "retry", run: judged(retryCmd(lifeTask))},
-	{name: "retry, at once", run: judged(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{lifeTask}, AtOnce: true}}}), only: "DEAD CANC ORPH"},
-	{name: "retry of its parent", run: plain(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{2}}}}), only: "ORPH"},
-	{name: "same, and dependents", run: plain(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{2}, Dependents: true}}}), only: "ORPH"},
-	{name: "replace", run: judged(submitCmd(&fsmpb.TaskSpec{UniqueKey: lifeKey, Replace: true, Delay: Hour}))},
-	{name: "update, later", run: judged(changeCmd(&fsmpb.Change{Delay: new(int64(Hour))}, lifeTask))},
-	{name: "update, run now", run: judged(changeCmd(&fsmpb.Change{Delay: new(int64(0))}, lifeTask))},
-	{name: "sweep", run: plain(sweepCmd(&fsmpb.Sweep{}))},
-	{name: "delete", run: judged(deleteCmd(lifeTask))},
-	{name: "session expires", run: plain(expireCmd(2))},
-	{name: "draining one expires", run: lifeLeaves},
-	{name: "session closes", run: plain(closeCmd(2))},
-	{name: "worker taken over", run: plain(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "b", Takeover: true}))},
-	{name: "attach, fence listed", run: plain(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Held: []uint64{2}}))},
-	{name: "attach, not listed", run: plain(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a"}))},
+	{name: "cancel", run: withItemOutcome(cancelCmd("", lifeTask))},
+	{name: "kill", run: withItemOutcome(killCmd("", lifeTask))},
+	{name: "retry", run: withItemOutcome(retryCmd(lifeTask))},
+	{name: "retry, at once", run: withItemOutcome(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{lifeTask}, AtOnce: true}}}), only: "DEAD CANC ORPH"},
+	{name: "retry of its parent", run: withoutOutcome(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{2}}}}), only: "ORPH"},
+	{name: "same, and dependents", run: withoutOutcome(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{2}, Dependents: true}}}), only: "ORPH"},
+	{name: "replace", run: withItemOutcome(submitCmd(&fsmpb.TaskSpec{UniqueKey: lifeKey, Replace: true, Delay: Hour}))},
+	{name: "update, later", run: withItemOutcome(changeCmd(&fsmpb.Change{Delay: new(int64(Hour))}, lifeTask))},
+	{name: "update, run now", run: withItemOutcome(changeCmd(&fsmpb.Change{Delay: new(int64(0))}, lifeTask))},
+	{name: "sweep", run: withoutOutcome(sweepCmd(&fsmpb.Sweep{}))},
+	{name: "delete", run: withItemOutcome(deleteCmd(lifeTask))},
+	{name: "session expires", run: withoutOutcome(expireCmd(2))},
+	{name: "draining one expires", run: lifeExpireDraining},
+	{name: "session closes", run: withoutOutcome(closeCmd(2))},
+	{name: "worker taken over", run: withoutOutcome(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "b", Takeover: true}))},
+	{name: "attach, fence listed", run: withoutOutcome(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Held: []uint64{2}}))},
+	{name: "attach, not listed", run: withoutOutcome(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a"}))},
 	{name: "its time comes", run: lifeTick},
-	{name: "parent succeeds", run: lifeParent(true), only: "KIDS"},
-	{name: "parent fails", run: lifeParent(false), only: "KIDS"},
+	{name: "parent succeeds", run: finishLifeParent(true), only: "KIDS"},
+	{name: "parent fails", run: finishLifeParent(false), only: "KIDS"},
 	{name: "expires_in passes", run: lifeExpiry, only: "SCHD KIDS REDY RUNS"},
 }
 
-// plain runs a command without an outcome per task, judged one that has it.
-func plain(c *fsmpb.Command) func(*table) (Outcome, bool) {
-	return func(w *table) (Outcome, bool) { w.do(c); return OutcomeNone, false }
+// withoutOutcome runs a command without an outcome per task, judged one that has it.
+func withoutOutcome(c *fsmpb.Command) func(*testMachine) (Outcome, bool) {
+	return func(w *testMachine) (Outcome, bool) { w.do(c); return OutcomeNone, false }
 }
 
-func judged(c *fsmpb.Command) func(*table) (Outcome, bool) {
-	return func(w *table) (Outcome, bool) { return w.do(c).Outcomes[0], true }
+func withItemOutcome(c *fsmpb.Command) func(*testMachine) (Outcome, bool) {
+	return func(w *testMachine) (Outcome, bool) { return w.do(c).Outcomes[0], true }
 }
 
-func answered(c *fsmpb.Command) func(*table) (Outcome, bool) {
-	return func(w *table) (Outcome, bool) { return w.do(c).Outcome, true }
+func withCommandOutcome(c *fsmpb.Command) func(*testMachine) (Outcome, bool) {
+	return func(w *testMachine) (Outcome, bool) { return w.do(c).Outcome, true }
 }
 
 // lifeTick lets the next due time come that changes the task.
-func lifeTick(w *table) (Outcome, bool) {
+func lifeTick(w *testMachine) (Outcome, bool) {
 	before, _ := w.m.Task(lifeTask)
 	for range 10 {
 		due := w.m.NextDue()
@@ -128,17 +128,17 @@ func lifeTick(w *table) (Outcome, bool) {
 	return OutcomeNone, false
 }
 
-// lifeChild submits the task with a parent, which is submitted with it and has id 2.
-func (w *table) lifeChild() {
-	w.life(nil, false)
+// submitLifeChild submits the task with a parent, which is submitted with it and has id 2.
+func (w *testMachine) submitLifeChild() {
+	w.submitLifeTask(nil, false)
 	w.do(submitBatchCmd(&fsmpb.BatchSpec{}, &fsmpb.TaskSpec{AfterItems: []uint32{1}, UniqueKey: lifeKey}, &fsmpb.TaskSpec{}))
 }
 
-// lifeParent ends the parent.
-func lifeParent(well bool) func(*table) (Outcome, bool) {
-	return func(w *table) (Outcome, bool) {
+// finishLifeParent ends the parent.
+func finishLifeParent(succeed bool) func(*testMachine) (Outcome, bool) {
+	return func(w *testMachine) (Outcome, bool) {
 		w.do(assignCmd(1, 1))
-		if well {
+		if succeed {
 			w.do(completeCmd("w00", &fsmpb.Completion{Task: 2, Fence: 1}))
 		} else {
 			w.do(failCmd("w00", &fsmpb.Failure{Task: 2, Fence: 1, Permanent: true}))
@@ -148,24 +148,24 @@ func lifeParent(well bool) func(*table) (Outcome, bool) {
 }
 
 // lifeLastFail fails with no attempt left.
-func lifeLastFail(w *table) (Outcome, bool) {
+func lifeLastFail(w *testMachine) (Outcome, bool) {
 	for t := range w.m.TasksBefore(0) {
 		last, options := *t, *t.Options
 		options.MaxAttempts = t.Failures + 1
 		last.Options = &options
 		last.RehashSubmitted()
-		w.m.sum += last.Hash() - t.Hash()
+		w.m.hashSum += last.Hash() - t.Hash()
 		w.m.put(w.m.queueStates[t.Queue], t, &last)
 	}
 	return w.do(lifeFail).Outcomes[0], true
 }
 
-func lifeHandback(why HandbackReason) *fsmpb.Command {
-	return releaseCmd("w01", &fsmpb.Handback{Task: lifeTask, Fence: 2, Reason: uint32(why)})
+func lifeHandback(reason HandbackReason) *fsmpb.Command {
+	return releaseCmd("w01", &fsmpb.Handback{Task: lifeTask, Fence: 2, Reason: uint32(reason)})
 }
 
 // lifeUnwell hands the task back until that counts as a failure.
-func lifeUnwell(w *table) (o Outcome, _ bool) {
+func lifeUnwell(w *testMachine) (o Outcome, _ bool) {
 	for i := range uint64(MaxUnwell + 1) {
 		o = w.do(releaseCmd("w01", &fsmpb.Handback{Task: lifeTask, Fence: 2 + i, Reason: uint32(HandbackUnwell)})).Outcomes[0]
 		if i < MaxUnwell {
@@ -175,16 +175,16 @@ func lifeUnwell(w *table) (o Outcome, _ bool) {
 	return o, true
 }
 
-// lifeLeaves lets the session expire after its process has said that it goes.
-func lifeLeaves(w *table) (Outcome, bool) {
-	w.raise()
+// lifeExpireDraining lets the session expire after its process has said that it goes.
+func lifeExpireDraining(w *testMachine) (Outcome, bool) {
+	w.raiseLevel()
 	w.do(updateCmd(&fsmpb.UpdateSession{Session: 2, Draining: true}))
 	w.do(expireCmd(2))
 	return OutcomeNone, false
 }
 
 // lifeExpiry gives the task an expires_in that passes.
-func lifeExpiry(w *table) (Outcome, bool) {
+func lifeExpiry(w *testMachine) (Outcome, bool) {
 	for t := range w.m.TasksBefore(0) {
 		late := *t
 		late.ExpiresAt = w.now + 1
@@ -195,8 +195,8 @@ func lifeExpiry(w *table) (Outcome, bool) {
 	return OutcomeNone, false
 }
 
-// life submits the task and, unless it is to be new, lets its first attempt time out.
-func (w *table) life(spec *fsmpb.TaskSpec, attempt bool) {
+// submitLifeTask submits the task and, unless it is to be new, lets its first attempt time out.
+func (w *testMachine) submitLifeTask(spec *fsmpb.TaskSpec, attempt bool) {
 	if spec != nil {
 		spec.UniqueKey = lifeKey
 		spec.MaxAttempts, spec.Timeout, spec.Retain = proto.Uint32(9), proto.Int64(10*Minute), proto.Int64(Hour)
@@ -209,22 +209,22 @@ func (w *table) life(spec *fsmpb.TaskSpec, attempt bool) {
 	}
 	if attempt {
 		w.do(assignCmd(1, 1))
-		w.until(Scheduled)
+		w.advanceUntil(Scheduled)
 	}
 }
 
-func (w *table) lifeAgain() {
-	w.life(&fsmpb.TaskSpec{}, true)
-	w.until(Ready)
+func (w *testMachine) makeLifeReadyAgain() {
+	w.submitLifeTask(&fsmpb.TaskSpec{}, true)
+	w.advanceUntil(Ready)
 }
 
-func (w *table) lifeRuns() {
-	w.lifeAgain()
+func (w *testMachine) makeLifeRunning() {
+	w.makeLifeReadyAgain()
 	w.do(assignCmd(2, 1))
 }
 
-// until lets time pass until the task is in that state.
-func (w *table) until(s State) {
+// advanceUntil lets time pass until the task is in that state.
+func (w *testMachine) advanceUntil(s State) {
 	for w.task(lifeTask).State != s {
 		w.advance(w.m.NextDue() - w.now)
 	}
@@ -244,7 +244,7 @@ func lifeState(m *Machine) string {
 		return "PARK"
 	case t.IsBlocked():
 		return "KIDS"
-	case cancelledWithParent(t):
+	case wasCancelledWithParent(t):
 		return "ORPH"
 	case t.Attempts == 0 && !t.State.Terminal():
 		return [...]string{Scheduled: "SCHD", Ready: "REDY"}[t.State]
@@ -282,11 +282,11 @@ func lifecycleTable(tb reporter) string {
 			cell := " "
 			never := s.name == "SCHD" || s.name == "KIDS" || s.name == "REDY" || s.name == "ORPH"
 			if (c.only == "" || strings.Contains(c.only, s.name)) && (!c.fenced || !never) {
-				w := newTable(tb)
+				w := newTestMachine(tb)
 				w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(Level))
 				s.reach(w)
 				cell = lifeCell(w, s.name, c.run)
-				check(tb, w.m)
+				checkMachine(tb, w.m)
 			}
 			fmt.Fprintf(&b, "%-10s", cell)
 		}
@@ -295,7 +295,7 @@ func lifecycleTable(tb reporter) string {
 	return b.String()
 }
 
-func lifeCell(w *table, before string, run func(*table) (Outcome, bool)) string {
+func lifeCell(w *testMachine, before string, run func(*testMachine) (Outcome, bool)) string {
 	if now := lifeState(w.m); now != before {
 		w.Fatalf("reached %s instead of %s", now, before)
 	}

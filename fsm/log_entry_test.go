@@ -27,7 +27,7 @@ func everyCommand() map[string]*fsmpb.Command {
 	plain := []*fsmpb.TaskSpec{{Queue: "mail"}}
 	full := []*fsmpb.TaskSpec{{
 		Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain", Priority: proto.Int32(-5),
-		RunAt: epochStart, Delay: Second, Timeout: proto.Int64(Minute), MaxAttempts: proto.Uint32(5),
+		RunAt: testStartTime, Delay: Second, Timeout: proto.Int64(Minute), MaxAttempts: proto.Uint32(5),
 		BackoffBase: proto.Int64(Second), BackoffMax: proto.Int64(Hour), ExpiresIn: Hour,
 		RequestId: "order-17", ContentDigest: 0x0102030405060708, Retain: proto.Int64(Hour),
 		After: []uint64{3, 4}, AfterItems: []uint32{1, 0}, AfterRun: true, OnSuccess: plain, OnDead: plain,
@@ -59,7 +59,7 @@ func everyCommand() map[string]*fsmpb.Command {
 		"update":          changeCmd(everyChange(), 5, 6),
 		"sweep": sweepCmd(&fsmpb.Sweep{Reason: "unwanted", What: &fsmpb.TaskFilter{
 			States: []uint32{1, 2}, Queue: "mail", Kind: "send", Labels: []*fsmpb.Label{{Key: "tenant", Value: "7"}}, Batch: 3, Worker: "w01",
-			Group: 77, Since: epochStart, Until: epochStart + Hour, First: 5, Last: 9000, WaitsFor: "approve",
+			Group: 77, Since: testStartTime, Until: testStartTime + Hour, First: 5, Last: 9000, WaitsFor: "approve",
 		}}),
 		"open_session": openCmd(&fsmpb.OpenSession{
 			Worker: "w01", Boot: "b1", Queues: queues, Labels: labels, Slots: 8, Ttl: 10 * Second, Held: []uint64{9, 10},
@@ -73,7 +73,7 @@ func everyCommand() map[string]*fsmpb.Command {
 		}),
 		"close_session":  closeCmd(3),
 		"expire_session": expireCmd(3),
-		"tick":           spareCmd(epochStart),
+		"tick":           sparingTickCmd(testStartTime),
 		"set_queue": queueCmd(&fsmpb.SetQueue{Queue: "mail", Paused: new(false), Settings: &fsmpb.QueueSettings{
 			Priority: proto.Int32(1), Timeout: proto.Int64(Second), MaxAttempts: proto.Uint32(2), BackoffBase: proto.Int64(3),
 			BackoffMax: proto.Int64(4), Retain: proto.Int64(5), RetainCount: proto.Uint64(6), RetainBytes: proto.Uint64(7),
@@ -104,16 +104,16 @@ func everyCommand() map[string]*fsmpb.Command {
 		"delete_schedule":  deleteScheduleCmd("nightly"),
 		"trigger_schedule": triggerCmd("nightly"),
 		"fire": fireCmd(&fsmpb.FireItem{
-			Schedule: "nightly", SpecVersion: 2, FireTime: epochStart, NextFire: epochStart + Hour, Skip: true,
+			Schedule: "nightly", SpecVersion: 2, FireTime: testStartTime, NextFire: testStartTime + Hour, Skip: true,
 		}),
 		"set_token": tokenCmd(&fsmpb.SetToken{
-			Name: "ci", Revision: 3, Secrets: []*fsmpb.TokenSecret{secretOf("a line", epochStart)}, Rights: []string{"submit:mail", "work"},
-			Expires: epochStart + Hour, From: []string{"10.0.0.0/8"}, Rate: 100,
+			Name: "ci", Revision: 3, Secrets: []*fsmpb.TokenSecret{newTestSecret("a line", testStartTime)}, Rights: []string{"submit:mail", "work"},
+			Expires: testStartTime + Hour, From: []string{"10.0.0.0/8"}, Rate: 100,
 		}),
 		"set_issuer": {Kind: &fsmpb.Command_SetIssuer{SetIssuer: &fsmpb.Issuer{
 			Name: "corp", Revision: 2, Url: providerURL, Rules: []*fsmpb.IssuerRule{{Claim: "groups=dev", Rights: []string{"work"}}}, LoginFor: Hour,
 			Audience: "a", ClientId: "c", RedirectUrl: "r", Scopes: []string{"email"}, Ca: "pem", AuthorizationUrl: "au", TokenUrl: "tu",
-			UserinfoUrl: "uu", Keys: []string{"{}"}, KeysFetched: epochStart,
+			UserinfoUrl: "uu", Keys: []string{"{}"}, KeysFetched: testStartTime,
 		}}},
 		"remove_issuer":       removeIssuerCmd("corp"),
 		"login":               loginCmd("corp", "ada", "a login", "dev"),
@@ -127,7 +127,7 @@ func everyCommand() map[string]*fsmpb.Command {
 		"set_push":            pushCmd(&fsmpb.SetPush{Addr: "127.0.0.1:7500", Remove: true, Fixed: true}),
 	}
 	all["login"].GetLogin().Name = "ada@example.com"
-	all["submit"].GetSubmit().Until = epochStart + Minute
+	all["submit"].GetSubmit().Until = testStartTime + Minute
 	for _, c := range all {
 		c.Principal = "client:0011223344556677"
 		c.Call = &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: 7, AckedBelow: 5, Repeat: true}
@@ -144,7 +144,7 @@ func everyChange() *fsmpb.Change {
 }
 
 func goldenEntry(c *fsmpb.Command) *Entry {
-	return &Entry{Header: Header{Level: 1, Term: 7, Now: epochStart}, Commands: []*fsmpb.Command{c}}
+	return &Entry{Header: Header{Level: 1, Term: 7, Now: testStartTime}, Commands: []*fsmpb.Command{c}}
 }
 
 // TestEntryGolden keeps the encoding of every command: what is in a log today
@@ -163,15 +163,15 @@ func TestEntryGolden(t *testing.T) {
 			if c == nil {
 				t.Fatal("no command of this kind")
 			}
-			whole := proto.CloneOf(c)
+			complete := proto.CloneOf(c)
 			if c.Token == 0 { // set_token shows these two
-				whole.Token, whole.TokenRevision = 1, 1
+				complete.Token, complete.TokenRevision = 1, 1
 			}
-			setLaterFields(whole) // TestLevel4Golden shows them
-			setLevel5Fields(whole)
-			setLevel6Fields(whole)
-			setLevel7Fields(whole)
-			everyFieldSet(t, whole.ProtoReflect(), map[protoreflect.FullName]bool{})
+			setLevel4Fields(complete) // TestLevel4Golden shows them
+			setLevel5Fields(complete)
+			setLevel6Fields(complete)
+			setLevel7Fields(complete)
+			checkEveryFieldSet(t, complete.ProtoReflect(), map[protoreflect.FullName]bool{})
 			checkGolden(t, name, c)
 		})
 	}
@@ -206,8 +206,8 @@ func checkGolden(t *testing.T, name string, c *fsmpb.Command) {
 	}
 }
 
-// setLaterFields sets the fields that levels 3 and 4 have added to the commands of earlier levels.
-func setLaterFields(c *fsmpb.Command) {
+// setLevel4Fields sets the fields that levels 3 and 4 have added to the commands of earlier levels.
+func setLevel4Fields(c *fsmpb.Command) {
 	c.Call.Digest = 0x0102030405060708
 	if s := c.GetSetQueue().GetSettings(); s != nil {
 		s.RetainDead, s.RetainDeadCount, s.RetainDeadBytes = new(int64(9)), new(uint64(10)), new(uint64(11))
@@ -222,11 +222,11 @@ func setLaterFields(c *fsmpb.Command) {
 		f.BatchRequests, f.BatchResults = []uint64{1}, []uint64{2}
 	}
 	if t := c.GetTriggerSchedule(); t != nil {
-		t.FireTimes, t.Backfill = []int64{epochStart}, true
+		t.FireTimes, t.Backfill = []int64{testStartTime}, true
 	}
 	wait := func(p *fsmpb.Park) { p.Index, p.Group, p.Limit, p.NoInherit = 1, "g", 2, true }
-	var deadlines func(m protoreflect.Message)
-	deadlines = func(m protoreflect.Message) {
+	var setNestedFields func(m protoreflect.Message)
+	setNestedFields = func(m protoreflect.Message) {
 		if spec, ok := m.Interface().(*fsmpb.TaskSpec); ok {
 			spec.Deadline, spec.CompleteOutput = Hour, true
 		}
@@ -235,9 +235,9 @@ func setLaterFields(c *fsmpb.Command) {
 		}
 		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			if f.IsList() && f.Message() != nil {
-				deadlines(v.List().Get(0).Message())
+				setNestedFields(v.List().Get(0).Message())
 			} else if f.Message() != nil && !f.IsMap() {
-				deadlines(v.Message())
+				setNestedFields(v.Message())
 			}
 			return true
 		})
@@ -267,13 +267,13 @@ func setLaterFields(c *fsmpb.Command) {
 		k.Sweep.Action, k.Sweep.Change, k.Sweep.Dependents = uint32(SweepRetry), everyChange(), true
 		k.Sweep.What.Runs = []uint64{5, 2}
 	}
-	deadlines(c.ProtoReflect())
+	setNestedFields(c.ProtoReflect())
 }
 
 func TestLevel4Golden(t *testing.T) {
 	for _, name := range []string{"set_queue", "submit", "fail", "checkpoint", "signal", "retry", "sweep", "set_schedule", "trigger_schedule", "tick", "delete", "delete_queue"} {
 		c := proto.CloneOf(everyCommand()[name])
-		setLaterFields(c)
+		setLevel4Fields(c)
 		checkGolden(t, name+"_level4", c)
 	}
 }
@@ -332,7 +332,7 @@ func setLevel5Fields(c *fsmpb.Command) {
 func TestLevel5Golden(t *testing.T) {
 	for _, name := range []string{"submit", "fail", "checkpoint", "tick", "delete", "complete", "set_queue", "set_token", "retry", "open_session", "set_retention"} {
 		c := proto.CloneOf(everyCommand()[name])
-		setLaterFields(c)
+		setLevel4Fields(c)
 		setLevel5Fields(c)
 		checkGolden(t, name+"_level5", c)
 	}
@@ -379,7 +379,7 @@ func setLevel6Fields(c *fsmpb.Command) {
 func TestLevel6Golden(t *testing.T) {
 	for _, name := range []string{"fail", "checkpoint", "tick", "open_blob", "retry", "delete", "set_token", "set_issuer", "login", "set_queue", "signal"} {
 		c := proto.CloneOf(everyCommand()[name])
-		setLaterFields(c)
+		setLevel4Fields(c)
 		setLevel6Fields(c)
 		checkGolden(t, name+"_level6", c)
 	}
@@ -395,14 +395,14 @@ func setLevel7Fields(c *fsmpb.Command) {
 
 func TestLevel7Golden(t *testing.T) {
 	c := proto.CloneOf(everyCommand()["retry"])
-	setLaterFields(c)
+	setLevel4Fields(c)
 	setLevel7Fields(c)
 	checkGolden(t, "retry_level7", c)
 }
 
-// everyFieldSet fails when a command leaves a field empty: its golden bytes
+// checkEveryFieldSet fails when a command leaves a field empty: its golden bytes
 // would not show it. Of each kind of message the first one counts.
-func everyFieldSet(t *testing.T, m protoreflect.Message, seen map[protoreflect.FullName]bool) {
+func checkEveryFieldSet(t *testing.T, m protoreflect.Message, seen map[protoreflect.FullName]bool) {
 	t.Helper()
 	if seen[m.Descriptor().FullName()] {
 		return
@@ -421,20 +421,20 @@ func everyFieldSet(t *testing.T, m protoreflect.Message, seen map[protoreflect.F
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
 		case f.IsList() && f.Message() != nil:
-			everyFieldSet(t, v.List().Get(0).Message(), seen)
+			checkEveryFieldSet(t, v.List().Get(0).Message(), seen)
 		case f.Message() != nil && !f.IsMap() && !f.IsList():
-			everyFieldSet(t, v.Message(), seen)
+			checkEveryFieldSet(t, v.Message(), seen)
 		}
 		return true
 	})
 }
 
-// TestDecodeRefusesUnknownFields puts an unknown field into every message of
+// TestDecodeRejectsUnknownFields puts an unknown field into every message of
 // every command, one after the other.
-func TestDecodeRefusesUnknownFields(t *testing.T) {
+func TestDecodeRejectsUnknownFields(t *testing.T) {
 	for name, c := range everyCommand() {
 		n := 0
-		eachMessage(c.ProtoReflect(), func(m protoreflect.Message) {
+		forEachMessage(c.ProtoReflect(), func(m protoreflect.Message) {
 			n++
 			m.SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 2000, protowire.VarintType), 1))
 			b, err := EncodeEntry(nil, goldenEntry(c))
@@ -452,24 +452,24 @@ func TestDecodeRefusesUnknownFields(t *testing.T) {
 	}
 }
 
-// eachMessage calls f for m and every message inside it.
-func eachMessage(m protoreflect.Message, f func(protoreflect.Message)) {
+// forEachMessage calls f for m and every message inside it.
+func forEachMessage(m protoreflect.Message, f func(protoreflect.Message)) {
 	f(m)
 	m.Range(func(fd protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
 		case fd.Message() == nil || fd.IsMap():
 		case fd.IsList():
 			for i := range v.List().Len() {
-				eachMessage(v.List().Get(i).Message(), f)
+				forEachMessage(v.List().Get(i).Message(), f)
 			}
 		default:
-			eachMessage(v.Message(), f)
+			forEachMessage(v.Message(), f)
 		}
 		return true
 	})
 }
 
-func TestEncodeRefuses(t *testing.T) {
+func TestEncodeRejectsInvalidEntries(t *testing.T) {
 	for name, e := range map[string]*Entry{
 		"no kind":     {Header: Header{Level: 1}, Commands: []*fsmpb.Command{{}}},
 		"nil command": {Header: Header{Level: 1}, Commands: []*fsmpb.Command{nil}},
@@ -482,9 +482,9 @@ func TestEncodeRefuses(t *testing.T) {
 	}
 }
 
-// TestNotLeader: an entry of another term is a no-op that only moves the position.
-func TestNotLeader(t *testing.T) {
-	w := newTable(t)
+// TestEntryOfDeposedLeaderHasNoEffect: an entry of another term is a no-op that only moves the position.
+func TestEntryOfDeposedLeaderHasNoEffect(t *testing.T) {
+	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}))
 	e := &Entry{Header: Header{Level: 1, Term: 1, Now: w.now + Hour}, Commands: []*fsmpb.Command{submitCmd(&fsmpb.TaskSpec{})}}
 	a := w.m.Apply(2, 2, e)

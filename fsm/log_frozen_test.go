@@ -40,7 +40,7 @@ func TestFrozenLogs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			readFrozen(t, b).play(t)
+			decodeFrozenStory(t, b).replay(t)
 		})
 	}
 }
@@ -66,8 +66,8 @@ func checkEveryCommand(t *testing.T, stories []*story) {
 	}
 }
 
-// play applies the log to a new table.
-func (f frozenStory) play(t *testing.T) {
+// replay applies the log to a new table.
+func (f frozenStory) replay(t *testing.T) {
 	t.Helper()
 	m := New()
 	for i, b := range f.entries {
@@ -105,7 +105,7 @@ func freezeStories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := tellStory(t, string(text))
+		s := runStory(t, string(text))
 		f := frozenStory{entries: s.log, snapshot: snapshotBytes(t, s.m)}
 		m := New()
 		for i, b := range s.log {
@@ -129,8 +129,8 @@ func (f frozenStory) encode() []byte {
 	return append(b, f.snapshot...)
 }
 
-// readFrozen decodes a file that this test has written.
-func readFrozen(t *testing.T, b []byte) (f frozenStory) {
+// decodeFrozenStory decodes a file that this test has written.
+func decodeFrozenStory(t *testing.T, b []byte) (f frozenStory) {
 	t.Helper()
 	number := func() int {
 		n, size := binary.Uvarint(b)

@@ -41,11 +41,11 @@ func FuzzApply(f *testing.F) {
 				continue
 			}
 			e2, _ := DecodeEntry(entry)
-			sameApplied(t, one.Apply(index, e.Term, e), other.Apply(index, e.Term, e2))
+			checkSameApplied(t, one.Apply(index, e.Term, e), other.Apply(index, e.Term, e2))
 		}
 		if !bytes.Equal(snapshotBytes(t, one), snapshotBytes(t, other)) {
 			t.Fatal("two machines write different snapshots")
 		}
-		check(t, one)
+		checkMachine(t, one)
 	})
 }

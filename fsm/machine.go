@@ -18,21 +18,21 @@ import (
 // the same results on every master.
 type Machine struct {
 	// Counters and clocks, written as the snapshot's first record.
-	index, term uint64
-	now         int64
-	level       uint16
-	lock        Lock
-	allTokens   *Tokens // replaced, not changed
-	lastTask    uint64
-	lastFence   uint64
-	lastToken   uint64
-	restoreID   string // of the restore that made this table from a backup; see Rebase
-	restores    lineage
-	removed     queueTotals // of queues that are gone
-	unnamed     queueTotals // see queue_named.go
-	archive     Archive
-	level6From  int64 // see task_weight.go
-	chain, sum  base.Hash
+	index, term        uint64
+	now                int64
+	level              uint16
+	lock               Lock
+	allTokens          *Tokens // replaced, not changed
+	lastTask           uint64
+	lastFence          uint64
+	lastToken          uint64
+	restoreID          string // of the restore that made this table from a backup; see Rebase
+	restores           restoreLineage
+	removedQueueTotals queueTotals // of queues that are gone
+	unnamedQueueTotals queueTotals // see queue_named.go
+	archive            Archive
+	level6From         int64 // see task_weight.go
+	hashChain, hashSum base.Hash
 
 	// The tables that all subjects use. Snapshot copies them in constant time. Tasks, requests and members are immutable.
 	// Queues and clients may be changed in place by the epoch that created them.
@@ -40,7 +40,7 @@ type Machine struct {
 	tasks    taskTable
 	queues   ordered.Map[string, *queueRecord]
 	requests requestTable
-	clients  ordered.Map[string, *client]
+	clients  ordered.Map[string, *clientRecord]
 	members  ordered.Map[string, *fsmpb.SetMember]
 
 	// The state of each subject, with its own indexes.
@@ -59,22 +59,22 @@ type Machine struct {
 
 	// The indexes: Restore rebuilds them. Code looks up keys in the Go maps and never ranges over
 	// them.
-	queueStates map[string]*queueState
-	queueUsers  map[string]int // queue → sessions, schedules and staged tasks that name it
-	namedQueues int
-	idleQueues  ordered.Set[dueName] // by since when
-	due         dueIndex             // tasks, except
-	timeouts    dueIndex             // the running ones
-	dueNames    ordered.Set[dueName]
-	dryKeys     ordered.Set[keyTime] // concurrency keys whose tasks wait for a token, by when there is one
-	fullKeys    ordered.Set[keyTime] // those that have taken tokens, by when these are earned
-	searchIndex search.Index
+	queueStates     map[string]*queueState
+	queueUsers      map[string]int // queue → sessions, schedules and staged tasks that name it
+	namedQueueCount int
+	idleQueues      ordered.Set[dueName] // by since when
+	due             dueIndex             // tasks, except
+	timeouts        dueIndex             // the running ones
+	dueNames        ordered.Set[dueName]
+	throttledKeys   ordered.Set[keyTime] // concurrency keys whose tasks wait for a token, by when there is one
+	refillingKeys   ordered.Set[keyTime] // those that have taken tokens, by when these are earned
+	searchIndex     search.Index
 
 	loading bool // a snapshot is being read, so the indexes are incomplete
 
 	// The entry being applied.
 	budget       int     // transitions left
-	touched      int     // see Touched
+	taskAccesses int     // see Touched
 	commandIndex int32   // of the command being applied
 	principal    string  // of its caller
 	caller       *Token  // its caller's; nil: he has none
@@ -82,29 +82,29 @@ type Machine struct {
 	entryBuffers entryBuffers
 	summarizer   record.Summarizer // of tasks
 	queueHeads   queueHeads        // memory for startTasks
-	spareKeys    spareKeys         // memory for keyOf
+	freeKeys     keyFreeList       // memory for keyOf
 	keyExtras    record.SharedExtras
-	recentKeys   []*concurrencyKey // see keyOfTask
-	recentQueue  *queueState       // see queueNamed
+	recentKeys   []*concurrencyKey // see taskKey
+	recentQueue  *queueState       // see cachedQueue
 }
 
 // New returns an empty table.
 func New() *Machine {
 	m := &Machine{
-		level:       1,
-		epoch:       1,
-		allTokens:   new(Tokens),
-		tasks:       packed.New[Task](taskFormat{}, 1),
-		queues:      ordered.NewMap[string, *queueRecord](),
-		requests:    newRequestTable(),
-		clients:     ordered.NewMap[string, *client](),
-		members:     ordered.NewMap[string, *fsmpb.SetMember](),
-		queueStates: make(map[string]*queueState),
-		queueUsers:  make(map[string]int),
-		idleQueues:  newDueNames(),
-		dueNames:    newDueNames(),
-		dryKeys:     newKeyTimes(),
-		fullKeys:    newKeyTimes(),
+		level:         1,
+		epoch:         1,
+		allTokens:     new(Tokens),
+		tasks:         packed.New[Task](taskFormat{}, 1),
+		queues:        ordered.NewMap[string, *queueRecord](),
+		requests:      newRequestTable(),
+		clients:       ordered.NewMap[string, *clientRecord](),
+		members:       ordered.NewMap[string, *fsmpb.SetMember](),
+		queueStates:   make(map[string]*queueState),
+		queueUsers:    make(map[string]int),
+		idleQueues:    newDueNames(),
+		dueNames:      newDueNames(),
+		throttledKeys: newKeyTimes(),
+		refillingKeys: newKeyTimes(),
 
 		searchIndex: search.NewIndex(),
 
@@ -143,43 +143,43 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	if base.Mutated("M12") {
 		m.now = base.MutantClock()
 	}
-	m.holdStores(true)
-	defer m.holdStores(false)
+	m.setStoresExclusive(true)
+	defer m.setStoresExclusive(false)
 	m.entryBuffers.reset()
 	m.budget = MaxTransitions
 	accesses := m.tasks.Accesses()
 	m.childTasks.visited, m.childTasks.balanced = 0, 0
-	stale := len(m.events)
+	previousEvents := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
-	if m.fullKeys.Len() > 0 {
+	if m.refillingKeys.Len() > 0 {
 		m.commandIndex = 0
-		m.openKeys()
+		m.openThrottledKeys()
 	}
 	a.Results = make([]Result, len(e.Commands))
 	for i, c := range e.Commands {
 		m.commandIndex = int32(i)
-		a.Results[i] = m.command(c)
-		m.settle()
-		if m.blobs.used > 0 {
-			m.blobs.endCommand(a.Results[i].Outcome, m.now)
+		a.Results[i] = m.applyCommand(c)
+		m.propagateChanges()
+		if m.blobs.usedBytes > 0 {
+			m.blobs.finishCommand(a.Results[i].Outcome, m.now)
 		}
-		m.numberValues(a)
+		m.emitValueParts(a)
 	}
 	if m.broadcasts.active.Len() > 0 {
 		m.advanceBroadcasts()
-		m.settle()
+		m.propagateChanges()
 	}
-	clear(m.events[len(m.events):max(len(m.events), stale)]) // they would keep old records
+	clear(m.events[len(m.events):max(len(m.events), previousEvents)]) // they would keep old records
 	a.Events = m.events
 	m.entryBuffers.held = nil // only the events keep removed tasks
-	m.touched = m.tasks.Accesses() - accesses
-	m.extendChain(a)
-	m.tidyStores()
+	m.taskAccesses = m.tasks.Accesses() - accesses
+	m.extendHashChain(a)
+	m.packAndCompactStores()
 	return a
 }
 
 // TaskAccesses returns how often the last entry has read or written the record of a task (S36).
-func (m *Machine) TaskAccesses() int { return m.touched }
+func (m *Machine) TaskAccesses() int { return m.taskAccesses }
 
 // CascadeProgress returns how far the last entry has taken cascades: the children that it has visited, and those that it has
 // given a place in their fan-out or taken one from.
@@ -187,21 +187,21 @@ func (m *Machine) CascadeProgress() (visits, places int) {
 	return m.childTasks.visited, m.childTasks.balanced
 }
 
-// spend charges the entry's budget for work that is free below level 5.
-func (m *Machine) spend(transitions int) {
+// spendBudget charges the entry's budget for work that is free below level 5.
+func (m *Machine) spendBudget(transitions int) {
 	if m.atLevel(feature.Cascades) {
 		m.budget -= transitions
 	}
 }
 
-// settle passes the last changes on to called tasks, callers, dependents and schedules. What exceeds the
+// propagateChanges passes the last changes on to called tasks, callers, dependents and schedules. What exceeds the
 // budget is left to ticks.
-func (m *Machine) settle() {
-	for len(m.childTasks.work)+len(m.schedules.endedRuns) > 0 || m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0 {
+func (m *Machine) propagateChanges() {
+	for len(m.childTasks.work)+len(m.schedules.finishedRuns) > 0 || m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0 {
 		m.settleCalls()
 		m.balanceFanOuts()
 		m.notifyChildren()
-		m.settleRuns()
+		m.processFinishedRuns()
 	}
 }
 
@@ -223,10 +223,10 @@ func expectedEvents(e *Entry) int {
 	return min(n, 2*MaxTransitions)
 }
 
-// command applies one command, or returns the stored result of a repeated call. Session changes,
+// applyCommand applies one command, or returns the stored result of a repeated call. Session changes,
 // assignments, ticks and fires are safe to repeat by themselves.
-func (m *Machine) command(c *fsmpb.Command) Result {
-	if !m.identify(c) {
+func (m *Machine) applyCommand(c *fsmpb.Command) Result {
+	if !m.identifyCaller(c) {
 		return Result{Outcome: TokenChanged}
 	}
 	switch k := c.Kind.(type) {
@@ -243,23 +243,23 @@ func (m *Machine) command(c *fsmpb.Command) Result {
 	case *fsmpb.Command_Tick:
 		return m.tick(k.Tick)
 	case *fsmpb.Command_Fire:
-		return m.fire(k.Fire)
+		return m.fireSchedules(k.Fire)
 	}
 	if c.Call != nil {
 		return m.applyOnce(c)
 	}
-	return m.execute(c)
+	return m.executeCommand(c)
 }
 
-// execute applies a command whose result is stored for repeated calls.
-func (m *Machine) execute(c *fsmpb.Command) Result {
+// executeCommand applies a command whose result is stored for repeated calls.
+func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
 		return m.submit(k.Submit)
 	case *fsmpb.Command_Complete:
 		return m.complete(k.Complete)
 	case *fsmpb.Command_Fail:
-		return m.failed(k.Fail)
+		return m.failAttempts(k.Fail)
 	case *fsmpb.Command_Release:
 		return m.release(k.Release)
 	case *fsmpb.Command_Cancel:
@@ -282,7 +282,7 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 		return m.retryDead(k.RetryDead)
 	case *fsmpb.Command_Delete:
 		r := m.deleteTasks(k.Delete)
-		m.archivedDeleted(k.Delete, r.Outcomes)
+		m.onArchivedTasksDeleted(k.Delete, r.Outcomes)
 		return r
 	case *fsmpb.Command_ForgetRequests:
 		return m.forgetRequests(k.ForgetRequests)
@@ -348,7 +348,7 @@ func (m *Machine) execute(c *fsmpb.Command) Result {
 func (m *Machine) emit(e Event) {
 	e.Command = m.commandIndex
 	if e.Task != nil {
-		e.describe()
+		e.fillTaskFields()
 	}
 	m.events = append(m.events, e)
 }

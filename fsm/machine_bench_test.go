@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-const benchBatch = 500
+const benchBatchSize = 500
 
 // benchSpecs is a batch of tasks with 256 bytes of payload.
 func benchSpecs(n int) []*fsmpb.TaskSpec {
@@ -25,7 +25,7 @@ func benchSpecs(n int) []*fsmpb.TaskSpec {
 	return specs
 }
 
-func encoded(b testing.TB, now int64, c *fsmpb.Command) []byte {
+func mustEncode(b testing.TB, now int64, c *fsmpb.Command) []byte {
 	e, err := EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
 	if err != nil {
 		b.Fatal(err)
@@ -33,12 +33,12 @@ func encoded(b testing.TB, now int64, c *fsmpb.Command) []byte {
 	return e
 }
 
-// benchTable is a table with one worker of 4,096 slots and a backlog.
-func benchTable(b testing.TB, backlog int) *table {
-	w := newTable(b)
+// newBenchMachine is a table with one worker of 4,096 slots and a backlog.
+func newBenchMachine(b testing.TB, backlog int) *testMachine {
+	w := newTestMachine(b)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
-	submit := encoded(b, w.now, submitCmd(benchSpecs(benchBatch)...))
-	for n := 0; n < backlog; n += benchBatch {
+	submit := mustEncode(b, w.now, submitCmd(benchSpecs(benchBatchSize)...))
+	for n := 0; n < backlog; n += benchBatchSize {
 		w.index++
 		applyBytes(b, w.m, w.index, submit)
 	}
@@ -50,9 +50,9 @@ func benchTable(b testing.TB, backlog int) *table {
 func BenchmarkLifecycle(b *testing.B) {
 	for _, backlog := range []int{0, 100_000} {
 		b.Run("backlog="+strconv.Itoa(backlog), func(b *testing.B) {
-			w := benchTable(b, backlog)
-			submit := encoded(b, w.now, submitCmd(benchSpecs(benchBatch)...))
-			assign := encoded(b, w.now, assignCmd(1, benchBatch))
+			w := newBenchMachine(b, backlog)
+			submit := mustEncode(b, w.now, submitCmd(benchSpecs(benchBatchSize)...))
+			assign := mustEncode(b, w.now, assignCmd(1, benchBatchSize))
 			b.ReportAllocs()
 			n := 0
 			for b.Loop() {
@@ -61,11 +61,11 @@ func BenchmarkLifecycle(b *testing.B) {
 				w.index++
 				a := applyBytes(b, w.m, w.index, assign)
 				b.StopTimer()
-				items := make([]*fsmpb.Completion, 0, benchBatch)
+				items := make([]*fsmpb.Completion, 0, benchBatchSize)
 				for _, t := range a.Results[0].Tasks {
 					items = append(items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1, Result: []byte("ok")})
 				}
-				complete := encoded(b, w.now, completeCmd("w", items...))
+				complete := mustEncode(b, w.now, completeCmd("w", items...))
 				b.StartTimer()
 				w.index++
 				applyBytes(b, w.m, w.index, complete)
@@ -78,14 +78,14 @@ func BenchmarkLifecycle(b *testing.B) {
 
 // BenchmarkSubmit is the submission of batches of 500.
 func BenchmarkSubmit(b *testing.B) {
-	w := benchTable(b, 0)
-	submit := encoded(b, w.now, submitCmd(benchSpecs(benchBatch)...))
+	w := newBenchMachine(b, 0)
+	submit := mustEncode(b, w.now, submitCmd(benchSpecs(benchBatchSize)...))
 	b.ReportAllocs()
 	for b.Loop() {
 		w.index++
 		applyBytes(b, w.m, w.index, submit)
 	}
-	b.ReportMetric(float64(benchBatch)*float64(b.N)/b.Elapsed().Seconds(), "tasks/s")
+	b.ReportMetric(float64(benchBatchSize)*float64(b.N)/b.Elapsed().Seconds(), "tasks/s")
 }
 
 // BenchmarkApply is each command of a batched lifecycle by itself, decoded before,
@@ -93,36 +93,36 @@ func BenchmarkSubmit(b *testing.B) {
 // with the backlog.
 func BenchmarkApply(b *testing.B) {
 	for _, backlog := range []int{0, 1_000_000} {
-		w := benchTable(b, backlog)
+		w := newBenchMachine(b, backlog)
 		for _, verb := range []string{"submit", "assign", "complete"} {
 			b.Run(verb+"/backlog="+strconv.Itoa(backlog), func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
 					b.StopTimer()
 					for _, step := range []string{"submit", "assign", "complete"} {
-						e := w.nextStep(step)
+						e := w.lifecycleEntry(step)
 						if step == verb {
 							b.StartTimer()
 						}
-						w.step(e)
+						w.applyDecoded(e)
 						b.StopTimer()
 					}
 					b.StartTimer()
 				}
-				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*benchBatch), "ns/task")
+				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*benchBatchSize), "ns/task")
 			})
 		}
 	}
 }
 
-// nextStep returns the entry of one step of a batch's life.
-func (w *table) nextStep(verb string) *Entry {
+// lifecycleEntry returns the entry of one step of a batch's life.
+func (w *testMachine) lifecycleEntry(verb string) *Entry {
 	var c *fsmpb.Command
 	switch verb {
 	case "submit":
-		c = submitCmd(benchSpecs(benchBatch)...)
+		c = submitCmd(benchSpecs(benchBatchSize)...)
 	case "assign":
-		c = assignCmd(1, benchBatch)
+		c = assignCmd(1, benchBatchSize)
 	case "complete":
 		var items []*fsmpb.Completion
 		for t := range w.m.HeldTasks(1) {
@@ -133,19 +133,19 @@ func (w *table) nextStep(verb string) *Entry {
 	return &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}}
 }
 
-func (w *table) step(e *Entry) *Applied {
+func (w *testMachine) applyDecoded(e *Entry) *Applied {
 	w.index++
 	return w.m.Apply(w.index, 1, e)
 }
 
 // benchCommands are those that carry a load.
 func benchCommands() map[string]*fsmpb.Command {
-	items := make([]*fsmpb.Completion, benchBatch)
+	items := make([]*fsmpb.Completion, benchBatchSize)
 	for i := range items {
 		items[i] = &fsmpb.Completion{Task: uint64(i + 1000), Fence: uint64(i + 2000), Digest: 77, Result: []byte("ok")}
 	}
 	return map[string]*fsmpb.Command{
-		"submit":   submitCmd(benchSpecs(benchBatch)...),
+		"submit":   submitCmd(benchSpecs(benchBatchSize)...),
 		"complete": completeCmd("w", items...),
 	}
 }
@@ -154,7 +154,7 @@ func benchCommands() map[string]*fsmpb.Command {
 func BenchmarkDecode(b *testing.B) {
 	for name, c := range benchCommands() {
 		b.Run(name, func(b *testing.B) {
-			e := encoded(b, epochStart, c)
+			e := mustEncode(b, testStartTime, c)
 			var d Decoder
 			b.ReportAllocs()
 			for b.Loop() {
@@ -163,7 +163,7 @@ func BenchmarkDecode(b *testing.B) {
 				}
 				d.Reset()
 			}
-			b.ReportMetric(float64(benchBatch)*float64(b.N)/b.Elapsed().Seconds(), "items/s")
+			b.ReportMetric(float64(benchBatchSize)*float64(b.N)/b.Elapsed().Seconds(), "items/s")
 		})
 	}
 }
@@ -172,7 +172,7 @@ func BenchmarkDecode(b *testing.B) {
 func BenchmarkEncode(b *testing.B) {
 	for name, c := range benchCommands() {
 		b.Run(name, func(b *testing.B) {
-			e := &Entry{Header: Header{Level: 1, Term: 1, Now: epochStart}, Commands: []*fsmpb.Command{c}}
+			e := &Entry{Header: Header{Level: 1, Term: 1, Now: testStartTime}, Commands: []*fsmpb.Command{c}}
 			var buf []byte
 			b.ReportAllocs()
 			for b.Loop() {
@@ -182,7 +182,7 @@ func BenchmarkEncode(b *testing.B) {
 				}
 				buf = out
 			}
-			b.ReportMetric(float64(benchBatch)*float64(b.N)/b.Elapsed().Seconds(), "items/s")
+			b.ReportMetric(float64(benchBatchSize)*float64(b.N)/b.Elapsed().Seconds(), "items/s")
 		})
 	}
 }
@@ -191,9 +191,9 @@ func BenchmarkEncode(b *testing.B) {
 // and reads it back.
 func BenchmarkSnapshot(b *testing.B) {
 	const tasks = 100_000
-	w := benchTable(b, tasks)
-	var whole bytes.Buffer
-	if _, err := w.m.Snapshot().WriteTo(&whole); err != nil {
+	w := newBenchMachine(b, tasks)
+	var snapshot bytes.Buffer
+	if _, err := w.m.Snapshot().WriteTo(&snapshot); err != nil {
 		b.Fatal(err)
 	}
 	b.Run("write", func(b *testing.B) {
@@ -208,7 +208,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	b.Run("restore", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			if _, err := Restore(bytes.NewReader(whole.Bytes())); err != nil {
+			if _, err := Restore(bytes.NewReader(snapshot.Bytes())); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -218,16 +218,16 @@ func BenchmarkSnapshot(b *testing.B) {
 
 // BenchmarkSingle is a lifecycle in entries of one command each.
 func BenchmarkSingle(b *testing.B) {
-	w := benchTable(b, 0)
-	submit := encoded(b, w.now, submitCmd(benchSpecs(1)...))
-	assign := encoded(b, w.now, assignCmd(1, 1))
+	w := newBenchMachine(b, 0)
+	submit := mustEncode(b, w.now, submitCmd(benchSpecs(1)...))
+	assign := mustEncode(b, w.now, assignCmd(1, 1))
 	b.ReportAllocs()
 	for b.Loop() {
 		w.index++
 		applyBytes(b, w.m, w.index, submit)
 		w.index++
 		t := applyBytes(b, w.m, w.index, assign).Results[0].Tasks[0]
-		complete := encoded(b, w.now, completeCmd("w", &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1}))
+		complete := mustEncode(b, w.now, completeCmd("w", &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1}))
 		w.index++
 		applyBytes(b, w.m, w.index, complete)
 	}
@@ -238,7 +238,7 @@ func BenchmarkSingle(b *testing.B) {
 func BenchmarkShapes(b *testing.B) {
 	for _, shape := range []string{"bare", "ordinary", "keyed"} {
 		b.Run(shape, func(b *testing.B) {
-			w := benchTable(b, 0)
+			w := newBenchMachine(b, 0)
 			spill := fileSpill(b)
 			spill.Above = 32 << 20
 			w.m.Spill(spill)
@@ -246,22 +246,22 @@ func BenchmarkShapes(b *testing.B) {
 			var spent time.Duration
 			apply := func(c *fsmpb.Command) *Applied {
 				w.now += Millisecond
-				entry, began := encoded(b, w.now, c), time.Now()
+				entry, start := mustEncode(b, w.now, c), time.Now()
 				e, err := d.Entry(entry)
 				if err != nil {
 					b.Fatal(err)
 				}
-				a := w.step(e)
+				a := w.applyDecoded(e)
 				d.Reset()
-				spent += time.Since(began)
+				spent += time.Since(start)
 				return a
 			}
 			round := func() {
-				if apply(submitCmd(shapedSpecs(shape, int(w.m.lastTask), benchBatch)...)); w.m.lastTask < 8000 {
+				if apply(submitCmd(shapedSpecs(shape, int(w.m.lastTask), benchBatchSize)...)); w.m.lastTask < 8000 {
 					return
 				}
-				items := make([]*fsmpb.Completion, 0, benchBatch)
-				for _, t := range apply(assignCmd(1, benchBatch)).Results[0].Tasks {
+				items := make([]*fsmpb.Completion, 0, benchBatchSize)
+				for _, t := range apply(assignCmd(1, benchBatchSize)).Results[0].Tasks {
 					items = append(items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1})
 				}
 				apply(completeCmd("w", items...))
@@ -273,7 +273,7 @@ func BenchmarkShapes(b *testing.B) {
 			for b.Loop() {
 				round()
 			}
-			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N*benchBatch), "ns/task")
+			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N*benchBatchSize), "ns/task")
 		})
 	}
 }
@@ -283,18 +283,18 @@ func BenchmarkRestart(b *testing.B) {
 	const tasks = 1_000_000
 	for _, shape := range []string{"bare", "ordinary", "keyed", "delayed"} {
 		b.Run(shape, func(b *testing.B) {
-			w, disk := newTable(b), new(fakeDisk)
+			w, disk := newTestMachine(b), new(fakeDisk)
 			w.m.Spill(disk.spill(0))
-			for n := 0; n < tasks; n += benchBatch {
-				specs := shapedSpecs(shape, n, benchBatch)
+			for n := 0; n < tasks; n += benchBatchSize {
+				specs := shapedSpecs(shape, n, benchBatchSize)
 				for i, s := range specs {
 					s.Queue, s.Payload = "q"+strconv.Itoa(i%100), s.Payload[:8]
 				}
 				w.now += Millisecond
-				w.step(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+				w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 			}
 			s := w.m.SnapshotWithIndexes()
-			local, cache := disk.localOf(b, s), indexCacheOf(b, s)
+			local, cache := disk.writeLocalSnapshot(b, s), writeIndexCache(b, s)
 			w.m, s = nil, nil
 			before := liveHeap()
 			for b.Loop() {
@@ -316,18 +316,18 @@ func BenchmarkStore(b *testing.B) {
 	const tasks, entry = 1_000_000, 250
 	for _, order := range []string{"sequential", "random"} {
 		b.Run(order, func(b *testing.B) {
-			w := newTable(b)
+			w := newTestMachine(b)
 			w.apply(submitCmd(shapedSpecs("ordinary", 0, 1)...))
-			like, ids := *w.task(1), rand.New(rand.NewPCG(1, 1)).Perm(tasks)
-			if like.Payload = make([]byte, 1<<10); order == "sequential" {
+			template, ids := *w.task(1), rand.New(rand.NewPCG(1, 1)).Perm(tasks)
+			if template.Payload = make([]byte, 1<<10); order == "sequential" {
 				slices.Sort(ids)
 			}
 			for b.Loop() {
-				m, began := New(), time.Now()
+				m, start := New(), time.Now()
 				m.Spill(fileSpill(b))
-				m.holdStores(true)
+				m.setStoresExclusive(true)
 				for id := range uint64(tasks) {
-					if m.tasks.Set(id, &like); id%entry == 0 {
+					if m.tasks.Set(id, &template); id%entry == 0 {
 						m.tasks.PackAndCompact()
 					}
 				}
@@ -338,7 +338,7 @@ func BenchmarkStore(b *testing.B) {
 						m.tasks.PackAndCompact()
 					}
 				}
-				b.ReportMetric(float64(written.Sub(began))/tasks, "write-ns/task")
+				b.ReportMetric(float64(written.Sub(start))/tasks, "write-ns/task")
 				b.ReportMetric(float64(time.Since(written))/tasks, "read-ns/task")
 			}
 		})
@@ -350,14 +350,14 @@ func BenchmarkDue(b *testing.B) {
 	const tasks = 1_000_000
 	for b.Loop() {
 		b.StopTimer()
-		w := newTable(b)
-		w.raise()
+		w := newTestMachine(b)
+		w.raiseLevel()
 		w.m.Spill(fileSpill(b))
 		apply := func(c *fsmpb.Command) {
-			w.step(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}})
+			w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}})
 		}
-		for n := 0; n < tasks; n += benchBatch {
-			specs := shapedSpecs("ordinary", n, benchBatch)
+		for n := 0; n < tasks; n += benchBatchSize {
+			specs := shapedSpecs("ordinary", n, benchBatchSize)
 			for _, s := range specs {
 				s.Delay = 1 + rand.Int64N(Second)
 			}

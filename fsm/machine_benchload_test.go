@@ -11,10 +11,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// load writes entries as a leader does under load: what four workers have completed, the next 500
+// loadGenerator writes entries as a leader does under load: what four workers have completed, the next 500
 // tasks of one call, and their assignments. It reuses its memory.
-type load struct {
-	w           *table
+type loadGenerator struct {
+	w           *testMachine
 	decoder     Decoder
 	entry       Entry
 	completions []*fsmpb.Complete
@@ -26,19 +26,19 @@ type load struct {
 
 const loadWorkers = 4
 
-// newLoad spreads the tasks over queues, and over concurrency keys if there are any. Each worker
+// newLoadGenerator spreads the tasks over queues, and over concurrency keys if there are any. Each worker
 // serves a part of the queues.
-func newLoad(w *table, queues, keys int) *load {
-	l := &load{w: w, interval: Millisecond, entry: Entry{Header: Header{Level: 1, Term: 1}}, submit: submitCmd(benchSpecs(benchBatch)...)}
+func newLoadGenerator(w *testMachine, queues, keys int) *loadGenerator {
+	l := &loadGenerator{w: w, interval: Millisecond, entry: Entry{Header: Header{Level: 1, Term: 1}}, submit: submitCmd(benchSpecs(benchBatchSize)...)}
 	l.submit.Call = &fsmpb.Call{Client: make([]byte, 16)}
 	served := make([][]*fsmpb.QueueWeight, loadWorkers)
 	for i := range max(queues, loadWorkers) {
-		served[i%loadWorkers] = append(served[i%loadWorkers], &fsmpb.QueueWeight{Queue: loadQueue(i % queues)})
+		served[i%loadWorkers] = append(served[i%loadWorkers], &fsmpb.QueueWeight{Queue: loadQueueName(i % queues)})
 	}
 	for i := range loadWorkers {
 		name := string(rune('a' + i))
-		w.do(openCmd(&fsmpb.OpenSession{Worker: name, Boot: "x", Slots: benchBatch, Queues: served[i]}))
-		items := make([]*fsmpb.Completion, benchBatch/loadWorkers)
+		w.do(openCmd(&fsmpb.OpenSession{Worker: name, Boot: "x", Slots: benchBatchSize, Queues: served[i]}))
+		items := make([]*fsmpb.Completion, benchBatchSize/loadWorkers)
 		for j := range items {
 			items[j] = &fsmpb.Completion{Digest: 1}
 		}
@@ -49,30 +49,30 @@ func newLoad(w *table, queues, keys int) *load {
 	}
 	l.entry.Commands = append(l.entry.Commands, l.submit)
 	for i := range loadWorkers {
-		l.entry.Commands = append(l.entry.Commands, assignCmd(uint64(i+1), benchBatch/loadWorkers))
+		l.entry.Commands = append(l.entry.Commands, assignCmd(uint64(i+1), benchBatchSize/loadWorkers))
 	}
-	l.spread(queues, keys)
+	l.spreadTasks(queues, keys)
 	return l
 }
 
-func loadQueue(i int) string { return "bench-" + strconv.Itoa(i) }
+func loadQueueName(i int) string { return "bench-" + strconv.Itoa(i) }
 
-// spread sets the queues and keys of a call's tasks.
-func (l *load) spread(queues, keys int) {
+// spreadTasks sets the queues and keys of a call's tasks.
+func (l *loadGenerator) spreadTasks(queues, keys int) {
 	for i, spec := range l.submit.GetSubmit().Tasks {
-		spec.Queue = loadQueue(i % queues)
+		spec.Queue = loadQueueName(i % queues)
 		if keys > 0 {
-			spec.ConcurrencyKey = "key-" + strconv.Itoa((int(l.submit.Call.Seq)*benchBatch+i)%keys)
+			spec.ConcurrencyKey = "key-" + strconv.Itoa((int(l.submit.Call.Seq)*benchBatchSize+i)%keys)
 		}
 	}
 }
 
-// next applies the next entry.
-func (l *load) next(tb testing.TB) {
+// applyNext applies the next entry.
+func (l *loadGenerator) applyNext(tb testing.TB) {
 	l.submit.Call.Seq++
 	l.submit.Call.AckedBelow = l.submit.Call.Seq
 	binary.BigEndian.PutUint64(l.submit.Call.Client, l.submit.Call.Seq%8)
-	l.entry.Now = epochStart + int64(l.submit.Call.Seq)*l.interval
+	l.entry.Now = testStartTime + int64(l.submit.Call.Seq)*l.interval
 	var err error
 	if l.buf, err = EncodeEntry(l.buf[:0], &l.entry); err != nil {
 		tb.Fatal(err)
@@ -86,7 +86,7 @@ func (l *load) next(tb testing.TB) {
 	}
 }
 
-func (l *load) apply(tb testing.TB, entry []byte) *Applied {
+func (l *loadGenerator) apply(tb testing.TB, entry []byte) *Applied {
 	e, err := l.decoder.Entry(entry)
 	if err != nil {
 		tb.Fatal(err)
@@ -114,35 +114,35 @@ func BenchmarkLoad(b *testing.B) {
 }
 
 func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
-	w := newTable(b)
-	w.raise()
+	w := newTestMachine(b)
+	w.raiseLevel()
 	spill := fileSpill(b)
 	spill.Above = 32 << 20
 	w.m.Spill(spill)
-	l := newLoad(w, queues, keys)
+	l := newLoadGenerator(w, queues, keys)
 	if queues > 1 {
-		l.submit.GetSubmit().Tasks = shapedSpecs("ordinary", 0, benchBatch)
-		l.spread(queues, keys)
+		l.submit.GetSubmit().Tasks = shapedSpecs("ordinary", 0, benchBatchSize)
+		l.spreadTasks(queues, keys)
 	}
-	queued := encoded(b, epochStart, submitCmd(l.submit.GetSubmit().Tasks...))
-	for range backlog / benchBatch {
+	queued := mustEncode(b, testStartTime, submitCmd(l.submit.GetSubmit().Tasks...))
+	for range backlog / benchBatchSize {
 		l.apply(b, queued)
 	}
-	most := min(queues*DefaultRetainCount, DefaultRetainAll)
-	for range (5*most/4 + backlog) / benchBatch {
-		l.next(b)
+	retained := min(queues*DefaultRetainCount, DefaultRetainAll)
+	for range (5*retained/4 + backlog) / benchBatchSize {
+		l.applyNext(b)
 	}
 	b.ReportAllocs()
-	before, assigned := cpu(), l.assigned
+	before, assigned := cpuNanos(), l.assigned
 	for b.Loop() {
-		l.next(b)
+		l.applyNext(b)
 		if keys > 0 {
-			l.spread(queues, keys)
+			l.spreadTasks(queues, keys)
 		}
 	}
-	b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
-	if done := w.m.FinishedTasks(); done != most || l.assigned-assigned != uint64(b.N*benchBatch) {
-		b.Fatalf("%d records are kept, %d of %d tasks were assigned", done, l.assigned-assigned, b.N*benchBatch)
+	b.ReportMetric(float64(cpuNanos()-before)/float64(b.N*benchBatchSize), "cpu-ns/task")
+	if done := w.m.FinishedTasks(); done != retained || l.assigned-assigned != uint64(b.N*benchBatchSize) {
+		b.Fatalf("%d records are kept, %d of %d tasks were assigned", done, l.assigned-assigned, b.N*benchBatchSize)
 	}
 }
 
@@ -159,16 +159,16 @@ func BenchmarkKeyed(b *testing.B) {
 }
 
 func benchmarkKeyed(b *testing.B, window int64, queues int) {
-	w := newTable(b)
-	w.raise()
+	w := newTestMachine(b)
+	w.raiseLevel()
 	spill := fileSpill(b)
 	spill.Above = 32 << 20
 	w.m.Spill(spill)
-	l := newLoad(w, queues, 0)
-	l.interval = benchBatch * Second / 10_000
-	l.entry.Commands = append(l.entry.Commands, limitedTickCmd(2*benchBatch))
+	l := newLoadGenerator(w, queues, 0)
+	l.interval = benchBatchSize * Second / 10_000
+	l.entry.Commands = append(l.entry.Commands, limitedTickCmd(2*benchBatchSize))
 	for i := range queues {
-		w.do(windowCmd(loadQueue(i), window))
+		w.do(windowCmd(loadQueueName(i), window))
 	}
 	key := uint64(1e17)
 	run := func(entries int64) {
@@ -177,24 +177,24 @@ func benchmarkKeyed(b *testing.B, window int64, queues int) {
 				key++
 				spec.RequestId = "order-confirmation" + strconv.FormatUint(key, 10)
 			}
-			l.next(b)
+			l.applyNext(b)
 		}
 	}
 	sizes := func() (heap, blocks float64) {
 		return float64(liveHeap()), float64(w.m.requests.Stats().Bytes)
 	}
 	entries := window / l.interval
-	live := entries * benchBatch
+	live := entries * benchBatchSize
 	run(entries / 2)
 	halfHeap, halfBlocks := sizes()
 	run(entries/2 + entries/10)
 	heap, blocks := sizes()
 	b.ReportAllocs()
-	before := cpu()
+	before := cpuNanos()
 	for b.Loop() {
 		run(1)
 	}
-	b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
+	b.ReportMetric(float64(cpuNanos()-before)/float64(b.N*benchBatchSize), "cpu-ns/task")
 	b.ReportMetric((heap-halfHeap)/float64(live/2), "heap-B/key")
 	b.ReportMetric((blocks-halfBlocks)/float64(live/2), "disk-B/key")
 	b.ReportMetric(heap/(1<<20), "heap-MiB")
@@ -203,8 +203,8 @@ func benchmarkKeyed(b *testing.B, window int64, queues int) {
 	}
 }
 
-// cpu returns the processor's time that the process has used, in nanoseconds.
-func cpu() int64 {
+// cpuNanos returns the processor's time that the process has used, in nanoseconds.
+func cpuNanos() int64 {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return u.Utime.Nano() + u.Stime.Nano()

@@ -10,26 +10,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// client stores the results of an SDK client's calls, so that a repeated call gets the first
+// clientRecord stores the results of an SDK client's calls, so that a repeated call gets the first
 // result and has no second effect. The epoch that created it changes it in place.
-type client struct {
+type clientRecord struct {
 	epoch      uint64
 	id         string
 	ackedBelow uint64
 	usedAt     int64
-	calls      []call // by seq; at most MaxCallsPerClient
+	calls      []callResult // by seq; at most MaxCallsPerClient
 }
 
-// call is one call with its result, which is encoded and frozen.
-type call struct {
+// callResult is one call with its result, which is encoded and frozen.
+type callResult struct {
 	seq     uint64
 	digest  uint64 // of the request; 0: not known
 	outcome []byte
 }
 
-// due is when an idle client is dropped, rounded up to a minute: a busy one does not move in the
+// expiresAt is when an idle client is dropped, rounded up to a minute: a busy one does not move in the
 // index with every call.
-func (c *client) due() int64 {
+func (c *clientRecord) expiresAt() int64 {
 	at := base.AddTime(c.usedAt, KeepClient)
 	return base.AddTime(at, (Minute-at%Minute)%Minute)
 }
@@ -38,18 +38,18 @@ func (c *client) due() int64 {
 // machine uses its original's call numbers for other requests: those are rejected, never answered
 // with the original's results (S3).
 func (m *Machine) applyOnce(c *fsmpb.Command) Result {
-	id, seq := clientOf(c.Call, m.maker()), c.Call.GetSeq()
+	id, seq := clientKey(c.Call, m.callerToken()), c.Call.GetSeq()
 	cl, known := m.clients.Get(id)
 	if !known {
 		if m.mayBeForgotten(c.Call) {
 			return Result{Outcome: CallForgotten} // it may have been applied: never guess
 		}
-		cl = &client{epoch: m.epoch, id: id, usedAt: m.now}
+		cl = &clientRecord{epoch: m.epoch, id: id, usedAt: m.now}
 		m.clients.Set(id, cl)
-		m.setNameDue(dueClient, id, 0, cl.due())
+		m.setNameDue(dueClient, id, 0, cl.expiresAt())
 	}
 	cl = m.touchClient(cl, m.now)
-	i, found := slices.BinarySearchFunc(cl.calls, seq, func(a call, seq uint64) int { return cmp.Compare(a.seq, seq) })
+	i, found := slices.BinarySearchFunc(cl.calls, seq, func(a callResult, seq uint64) int { return cmp.Compare(a.seq, seq) })
 	switch digest := c.Call.GetDigest(); {
 	case found && digest != cl.calls[i].digest && digest != 0 && cl.calls[i].digest != 0:
 		return Result{Outcome: CallReused}
@@ -64,29 +64,29 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	if len(cl.calls) >= MaxCallsPerClient {
 		return Result{Outcome: CallsFull}
 	}
-	r := m.execute(c)
-	cl.remember(call{seq, c.Call.GetDigest(), encodeOutcome(&r)})
+	r := m.executeCommand(c)
+	cl.storeResult(callResult{seq, c.Call.GetDigest(), encodeOutcome(&r)})
 	return r
 }
 
 // mayBeForgotten reports whether a call of an unknown client may have been applied before the client was dropped.
 func (m *Machine) mayBeForgotten(c *fsmpb.Call) bool {
-	return c.GetRepeat() && c.GetAckedBelow() > 1 && !m.recentlyRestored()
+	return c.GetRepeat() && c.GetAckedBelow() > 1 && !m.wasRecentlyRestored()
 }
 
 // IsNewCall reports whether applying a numbered command now would execute it. It changes nothing.
 func (m *Machine) IsNewCall(c *fsmpb.Command) bool {
-	cl, known := m.clients.Get(clientOf(c.Call, c.Token))
+	cl, known := m.clients.Get(clientKey(c.Call, c.Token))
 	if !known {
 		return !m.mayBeForgotten(c.Call)
 	}
 	seq := c.Call.GetSeq()
-	return seq >= cl.ackedBelow && !slices.ContainsFunc(cl.calls, func(done call) bool { return done.seq == seq })
+	return seq >= cl.ackedBelow && !slices.ContainsFunc(cl.calls, func(stored callResult) bool { return stored.seq == seq })
 }
 
 // touchClient returns the record for changes (a copy if a snapshot shares it) and notes that it is
 // used at a time.
-func (m *Machine) touchClient(cl *client, at int64) *client {
+func (m *Machine) touchClient(cl *clientRecord, at int64) *clientRecord {
 	if cl.epoch != m.epoch {
 		c := *cl
 		c.epoch = m.epoch
@@ -94,14 +94,14 @@ func (m *Machine) touchClient(cl *client, at int64) *client {
 		cl = &c
 		m.clients.Set(c.id, cl)
 	}
-	was := cl.due()
+	oldExpiry := cl.expiresAt()
 	cl.usedAt = at
-	m.setNameDue(dueClient, cl.id, was, cl.due())
+	m.setNameDue(dueClient, cl.id, oldExpiry, cl.expiresAt())
 	return cl
 }
 
 // acknowledge drops the results that the client has received.
-func (c *client) acknowledge(below uint64) {
+func (c *clientRecord) acknowledge(below uint64) {
 	if below <= c.ackedBelow {
 		return
 	}
@@ -113,19 +113,19 @@ func (c *client) acknowledge(below uint64) {
 	c.calls = slices.Delete(c.calls, 0, n)
 }
 
-func (c *client) remember(done call) {
+func (c *clientRecord) storeResult(result callResult) {
 	i := len(c.calls)
-	for i > 0 && c.calls[i-1].seq > done.seq {
+	for i > 0 && c.calls[i-1].seq > result.seq {
 		i--
 	}
-	c.calls = slices.Insert(c.calls, i, done)
+	c.calls = slices.Insert(c.calls, i, result)
 }
 
-// forgetClient drops an idle client.
-func (m *Machine) forgetClient(id string) {
+// expireClient drops an idle client.
+func (m *Machine) expireClient(id string) {
 	m.budget--
 	cl, _ := m.clients.Get(id)
-	m.setNameDue(dueClient, id, cl.due(), 0)
+	m.setNameDue(dueClient, id, cl.expiresAt(), 0)
 	m.clients.Delete(id)
 }
 
@@ -152,7 +152,7 @@ func encodeOutcome(r *Result) []byte {
 	return b
 }
 
-// decodeOutcome is the inverse. Restore has checked the bytes with outcomeFault.
+// decodeOutcome is the inverse. Restore has checked the bytes with validateOutcome.
 func decodeOutcome(b []byte) Result {
 	r := Result{Outcome: Outcome(b[0])}
 	n, k := binary.Uvarint(b[1:])
@@ -183,8 +183,8 @@ func decodeOutcome(b []byte) Result {
 	return r
 }
 
-// outcomeFault reports whether b is what encodeOutcome writes: nil, ErrNewer or ErrCorrupt.
-func outcomeFault(b []byte) error {
+// validateOutcome reports whether b is what encodeOutcome writes: nil, ErrNewer or ErrCorrupt.
+func validateOutcome(b []byte) error {
 	if len(b) == 0 {
 		return ErrCorrupt
 	}

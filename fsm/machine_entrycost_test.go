@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// backlogOf is a table at a feature level with ready tasks, which are spread over some concurrency keys.
-func backlogOf(tb testing.TB, level uint32, tasks, keys int) *table {
-	w := newTable(tb)
+// newMachineWithBacklog is a table at a feature level with ready tasks, which are spread over some concurrency keys.
+func newMachineWithBacklog(tb testing.TB, level uint32, tasks, keys int) *testMachine {
+	w := newTestMachine(tb)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(level))
 	for at := 0; at < tasks; at += MaxBatch {
 		w.do(submitCmd(keyedSpecs(at, min(MaxBatch, tasks-at), keys)...))
@@ -25,7 +25,7 @@ func keyedSpecs(first, n, keys int) (specs []*fsmpb.TaskSpec) {
 }
 
 // stageKeyed uploads a batch, and returns its commit.
-func (w *table) stageKeyed(tasks int) *fsmpb.Command {
+func (w *testMachine) stageKeyed(tasks int) *fsmpb.Command {
 	id := w.do(openBatchCmd(new(fsmpb.BatchSpec))).Batch
 	for at := 0; at < tasks; at += MaxBatch {
 		w.do(stageCmd(&fsmpb.StageBatch{Batch: id, Offset: uint64(at), Tasks: keyedSpecs(at, MaxBatch, 100)}))
@@ -36,7 +36,7 @@ func (w *table) stageKeyed(tasks int) *fsmpb.Command {
 // BenchmarkLongEntry measures the longest entries (S36), each with 100,000 tasks.
 func BenchmarkLongEntry(b *testing.B) {
 	const n = MaxStagedTasks
-	run := func(name string, prepare func(*testing.B) (*table, *fsmpb.Command)) {
+	run := func(name string, prepare func(*testing.B) (*testMachine, *fsmpb.Command)) {
 		b.Run(name, func(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
@@ -50,50 +50,52 @@ func BenchmarkLongEntry(b *testing.B) {
 		})
 	}
 	for _, keys := range []int{100, n} {
-		run("ordered/keys="+strconv.Itoa(keys), func(b *testing.B) (*table, *fsmpb.Command) {
-			return backlogOf(b, Level, n, keys), queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))}})
+		run("ordered/keys="+strconv.Itoa(keys), func(b *testing.B) (*testMachine, *fsmpb.Command) {
+			return newMachineWithBacklog(b, Level, n, keys), queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))}})
 		})
-		run("share/keys="+strconv.Itoa(keys), func(b *testing.B) (*table, *fsmpb.Command) {
-			return backlogOf(b, Level, n, keys), queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Share: new(true)}})
+		run("share/keys="+strconv.Itoa(keys), func(b *testing.B) (*testMachine, *fsmpb.Command) {
+			return newMachineWithBacklog(b, Level, n, keys), queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Share: new(true)}})
 		})
 	}
-	run("commit", func(b *testing.B) (*table, *fsmpb.Command) {
-		w := backlogOf(b, Level, 0, 0)
+	run("commit", func(b *testing.B) (*testMachine, *fsmpb.Command) {
+		w := newMachineWithBacklog(b, Level, 0, 0)
 		return w, w.stageKeyed(n)
 	})
-	run("last task of a batch", func(b *testing.B) (*table, *fsmpb.Command) {
-		w := backlogOf(b, Level, 0, 0)
+	run("last task of a batch", func(b *testing.B) (*testMachine, *fsmpb.Command) {
+		w := newMachineWithBacklog(b, Level, 0, 0)
 		w.do(w.stageKeyed(n))
 		return w, cancelCmd("", n)
 	})
-	run("level 5", func(b *testing.B) (*table, *fsmpb.Command) { return fanOutsAtLevel4(b, n/MaxBatch), finalizeCmd(5) })
+	run("level 5", func(b *testing.B) (*testMachine, *fsmpb.Command) {
+		return newMachineWithLevel4FanOuts(b, n/MaxBatch), finalizeCmd(5)
+	})
 }
 
-// fanOutsAtLevel4 is a table with workflows that each have MaxBatch children with a limit.
-func fanOutsAtLevel4(tb testing.TB, n int) *table {
-	w := backlogOf(tb, 4, n, n)
+// newMachineWithLevel4FanOuts is a table with workflows that each have MaxBatch children with a limit.
+func newMachineWithLevel4FanOuts(tb testing.TB, n int) *testMachine {
+	w := newMachineWithBacklog(tb, 4, n, n)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: MaxSlots}))
 	for _, t := range w.do(assignCmd(1, uint32(n))).Tasks {
-		w.do(failCmd("w01", &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: groupOf(MaxBatch, 2, &fsmpb.TaskSpec{})}}))
+		w.do(failCmd("w01", &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Suspend: &fsmpb.Suspend{Start: fanOutCalls(MaxBatch, 2, &fsmpb.TaskSpec{})}}))
 	}
 	return w
 }
 
 func TestTheUpgradeOfFanOutsContinuesInLaterEntries(t *testing.T) {
 	const callers = 5
-	w := flows{fanOutsAtLevel4(t, callers), t}
+	w := workflowTest{newMachineWithLevel4FanOuts(t, callers), t}
 	if w.do(finalizeCmd(5)); w.m.TaskAccesses() > 2*MaxTransitions {
 		t.Errorf("the upgrade has touched %d records (S36)", w.m.TaskAccesses())
 	}
 	w.succeed(callers+1, "")
-	w.m = restored(t, snapshotBytes(t, w.m))
+	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.advance(0)
-	w.is(callers+3, Ready)
-	w.is(callers+4, Scheduled)
+	w.wantState(callers+3, Ready)
+	w.wantState(callers+4, Scheduled)
 }
 
 func TestALargeQueueIsNotRearranged(t *testing.T) {
-	w := backlogOf(t, Level, MaxRearranged+1, MaxRearranged+1)
+	w := newMachineWithBacklog(t, Level, MaxRearranged+1, MaxRearranged+1)
 	for s, want := range map[*fsmpb.QueueSettings]Outcome{
 		{Ordered: new(uint32(Ordered))}:                 BacklogTooLarge,
 		{Share: new(true)}:                              BacklogTooLarge,

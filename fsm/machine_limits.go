@@ -25,25 +25,25 @@ const (
 	MaxRefused        = 1000    // classes that a session has refused; beyond, the oldest is forgotten
 	MaxUnwell         = 5       // hand-backs in a row because a worker was unwell; the next one is a failure
 	MaxBackfill       = 1000    // fire times in one command
-	MaxSchedules      = 10_000  // see hasRoom
+	MaxSchedules      = 10_000  // see fitsSharedLimit
 	MaxMisfires       = 1000    // that a schedule catches up
 
 	MaxBatches     = 100_000   // at the limit the oldest finished one is dropped; see admitBatch
 	MaxStagedTasks = 100_000   // in one batch
-	MaxStagedBytes = 256 << 20 // in all batches whose tasks have no records yet; see hasRoom
+	MaxStagedBytes = 256 << 20 // in all batches whose tasks have no records yet; see fitsSharedLimit
 	MaxParents     = 10_000    // per task
 	MaxSteps       = 20_000    // that one task records or waits for; see task_history_limits.go
 	MaxStepBytes   = 2 << 20   // of their names, errors and signals
 	MaxWaits       = 1000      // open waits of one task for times and signals
 	MaxFollowUps   = 100       // in one completion, or with the end of one task or batch
 	MaxDeadRetries = 64        // bulk retries under way
-	MaxSweeps      = 16        // bulk cancellations under way; see sweepGoesFirst
+	MaxSweeps      = 16        // bulk cancellations under way; see isPrioritySweep
 	KeepSweeps     = 64        // of those that are done
 
 	// A step whose effect has happened is recorded this far beyond the limits. Workers check those
 	// before they begin a step, and cannot know what arrives meanwhile.
-	stepSlack        = 1000
-	maxInlineHistory = MaxStepBytes + 1<<20
+	stepSlack             = 1000
+	maxInlineHistoryBytes = MaxStepBytes + 1<<20
 
 	// partsPerTransition is how many steps, waits or parents of a task cost as much to walk as one transition.
 	partsPerTransition = 16
@@ -73,17 +73,17 @@ const (
 
 // Limits of blobs.
 const (
-	MaxBlob          = 16<<20 + 1<<10   // with room for encryption
-	BlobChunk        = 128 << 10        // half of an ordinary entry, so that small commands need not wait for the next one
-	MaxStepBlobs     = 64 << 20         // of one task. Workers check it before they begin a step
-	stepBlobSlack    = 4 * MaxStepBlobs // for the steps that have begun meanwhile
-	DefaultBlobBytes = 2 << 30
-	leastBlobRoom    = 16 << 10 // bounds the number of blobs, whose records are in memory
+	MaxBlob            = 16<<20 + 1<<10   // with room for encryption
+	BlobChunk          = 128 << 10        // half of an ordinary entry, so that small commands need not wait for the next one
+	MaxStepBlobs       = 64 << 20         // of one task. Workers check it before they begin a step
+	stepBlobSlack      = 4 * MaxStepBlobs // for the steps that have begun meanwhile
+	DefaultBlobBytes   = 2 << 30
+	minBlobChargeBytes = 16 << 10 // bounds the number of blobs, whose records are in memory
 
-	KeepUpload     = Minute      // from its last chunk
-	KeepBlob       = 10 * Minute // that a producer has uploaded, and not used
-	KeepResultBlob = Minute      // from the end of its task, even if the record is gone
-	minDiskWait    = 30 * Second // how long an attempt has, at least, to repeat an upload that found no disk space
+	KeepUpload            = Minute      // from its last chunk
+	KeepBlob              = 10 * Minute // that a producer has uploaded, and not used
+	KeepResultBlob        = Minute      // from the end of its task, even if the record is gone
+	minUploadRetryTimeout = 30 * Second // how long an attempt has, at least, to repeat an upload that found no disk space
 )
 
 // Defaults of a task's options, where neither the submitter nor the queue sets them.

@@ -15,7 +15,7 @@ import (
 // TestTransitionsAreBounded: ends of sessions, ticks and assignments stop at
 // MaxTransitions, and following ticks carry on what is left.
 func TestTransitionsAreBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	for i := range 3 {
 		w.do(openCmd(&fsmpb.OpenSession{Worker: fmt.Sprint("w", i), Boot: "a", Slots: MaxSlots}))
 	}
@@ -40,7 +40,7 @@ func TestTransitionsAreBounded(t *testing.T) {
 	if s == nil || s.Ending != CauseExpired || s.Held != MaxSlots || w.m.SessionOf("w1") != nil || w.m.Session(1) != nil {
 		t.Fatalf("the second session is %+v", s)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	// Its tasks still count, it gets none, and its worker may attach at once.
 	first := w.task(4097)
 	if r := w.do(completeCmd("w1", &fsmpb.Completion{Task: first.ID, Fence: first.Fence})); r.Outcomes[0] != Accepted {
@@ -59,12 +59,12 @@ func TestTransitionsAreBounded(t *testing.T) {
 	if _, sessions, _ := w.m.Counts(); sessions != 1 {
 		t.Errorf("%d sessions are left", sessions)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestTickIsBounded: what a tick leaves undone is due at once.
 func TestTickIsBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	specs := make([]*fsmpb.TaskSpec, 1000)
 	for i := range specs {
 		specs[i] = &fsmpb.TaskSpec{Delay: Second, Retain: proto.Int64(Second)}
@@ -92,13 +92,13 @@ func TestTickIsBounded(t *testing.T) {
 			t.Errorf("a tick trimmed %d records, want %d", n, want)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestAttachWhileEnding: a process that comes back before its ended session was
 // cleaned up takes its attempts along.
 func TestAttachWhileEnding(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w0", Boot: "a", Slots: MaxSlots}))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "a", Slots: 2}))
 	specs := make([]*fsmpb.TaskSpec, MaxSlots+2)
@@ -120,11 +120,11 @@ func TestAttachWhileEnding(t *testing.T) {
 	if a, b := w.task(MaxSlots+1), w.task(MaxSlots+2); a.State != Running || a.Crashes != 0 || b.State != Ready || b.Crashes != 1 {
 		t.Errorf("the listed task is %s with %d crashes, the other %s with %d", a.State, a.Crashes, b.State, b.Crashes)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 func TestQueuesAreBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	for i := range maxQueuesAtLevel1 / 1000 {
 		specs := make([]*fsmpb.TaskSpec, 1000)
 		for j := range specs {
@@ -148,10 +148,10 @@ func TestRequestIDsAreBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short: fills two million request ids")
 	}
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "z"}))
 	for i := range maxUnpackedRequestIDs - 2 {
-		w.m.requests.add(&request{id: "r" + strconv.Itoa(i), task: 1, createdAt: w.now})
+		w.m.requests.add(&requestRecord{id: "r" + strconv.Itoa(i), task: 1, createdAt: w.now})
 		w.m.requests.PackAndCompact()
 	}
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s1"}, &fsmpb.TaskSpec{RequestId: "s2"})); r.Outcome != RequestIDsFull || w.m.lastTask != 1 {
@@ -163,14 +163,14 @@ func TestRequestIDsAreBounded(t *testing.T) {
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{})); r.Outcome != Accepted {
 		t.Errorf("without an id: %+v", r)
 	}
-	w.raise()
+	w.raiseLevel()
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s2"})); r.Outcome != Accepted {
 		t.Errorf("one more at level 4: %+v", r)
 	}
 }
 
 func TestCallsAreBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	call := func(seq, acked uint64) Outcome {
 		return w.do(&fsmpb.Command{
 			Call: &fsmpb.Call{Client: []byte("c"), Seq: seq, AckedBelow: acked}, Kind: cancelCmd("", 1).Kind,
@@ -181,7 +181,7 @@ func TestCallsAreBounded(t *testing.T) {
 			t.Fatalf("call %d: %v", seq, o)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	for _, c := range []struct {
 		seq, acked uint64
 		want       Outcome
@@ -190,17 +190,17 @@ func TestCallsAreBounded(t *testing.T) {
 			t.Errorf("call %d acked below %d: %v, want %v", c.seq, c.acked, o, c.want)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 func TestRetiredBootsAreBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	for i := range MaxRetiredBoots + 2 {
 		if r := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: fmt.Sprint("b", i), Takeover: true})); r.Outcome != Accepted {
 			t.Fatalf("boot %d: %v", i, r.Outcome)
 		}
 	}
-	if n := len(w.m.sessions.workerStates["w"].rec.retired); n != MaxRetiredBoots {
+	if n := len(w.m.sessions.workerStates["w"].rec.retiredBoots); n != MaxRetiredBoots {
 		t.Errorf("%d boots are kept", n)
 	}
 	if r := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "b1", Takeover: true})); r.Outcome != BootReplaced {
@@ -208,9 +208,9 @@ func TestRetiredBootsAreBounded(t *testing.T) {
 	}
 }
 
-// TestWorkersAreForgotten a day after their last session ended.
-func TestWorkersAreForgotten(t *testing.T) {
-	w := newTable(t)
+// TestIdleWorkersExpire a day after their last session ended.
+func TestIdleWorkersExpire(t *testing.T) {
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a"}))
 	w.advance(48 * Hour)
 	if w.m.sessions.workers.Len() != 1 {
@@ -229,7 +229,7 @@ func TestWorkersAreForgotten(t *testing.T) {
 
 // TestSizesAreBounded: errors and superseded results are kept up to a limit.
 func TestSizesAreBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a"}))
 	w.do(submitCmd(&fsmpb.TaskSpec{}))
 	w.do(assignCmd(1, 1))
@@ -242,13 +242,13 @@ func TestSizesAreBounded(t *testing.T) {
 	if p := w.task(1).Superseded()[0]; len(p.Result) != MaxSuperseded || !p.Truncated || p.Outcome != Conflict {
 		t.Errorf("kept %d bytes, truncated=%v, %v", len(p.Result), p.Truncated, p.Outcome)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestCancelOldIsBounded: what an overlap cancels stops at MaxTransitions, and
 // following ticks carry on; the new task is not touched.
 func TestCancelOldIsBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	set := &fsmpb.SetSchedule{Schedule: "s"}
 	w.do(scheduleCmd(set))
 	triggers := make([]*fsmpb.Command, 6000)
@@ -258,12 +258,12 @@ func TestCancelOldIsBounded(t *testing.T) {
 	w.apply(triggers...)
 	w.do(scheduleCmd(&fsmpb.SetSchedule{Schedule: "s", Overlap: uint32(OverlapCancelOld), Replace: true}))
 	r := w.do(triggerCmd("s"))
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if q := w.m.Queue(DefaultQueue); q.Counts[Cancelled] != MaxTransitions || w.m.NextDue() != w.now {
 		t.Errorf("one entry cancelled %d, next due %d, now %d", q.Counts[Cancelled], w.m.NextDue(), w.now)
 	}
 	w.do(tickCmd())
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if q := w.m.Queue(DefaultQueue); q.Counts[Cancelled] != 6000 || q.Counts[Ready] != 1 || w.task(r.IDs[0]).State != Ready {
 		t.Errorf("after a tick %v", q.Counts)
 	}
@@ -271,21 +271,21 @@ func TestCancelOldIsBounded(t *testing.T) {
 
 // TestSchedulesAreBounded: one more than MaxSchedules is refused.
 func TestSchedulesAreBounded(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	for i := range MaxSchedules {
-		w.m.command(scheduleCmd(&fsmpb.SetSchedule{Schedule: fmt.Sprint(i)}))
+		w.m.applyCommand(scheduleCmd(&fsmpb.SetSchedule{Schedule: fmt.Sprint(i)}))
 	}
 	if r := w.do(scheduleCmd(&fsmpb.SetSchedule{Schedule: "more"})); r.Outcome != SchedulesFull {
 		t.Errorf("one more: %v", r.Outcome)
 	}
 }
 
-// TestFiredTaskRefused: a fire time whose task the table cannot take passes all
+// TestRejectedFireStillAdvancesSchedule: a fire time whose task the table cannot take passes all
 // the same, and says why.
-func TestFiredTaskRefused(t *testing.T) {
-	w := newTable(t)
+func TestRejectedFireStillAdvancesSchedule(t *testing.T) {
+	w := newTestMachine(t)
 	for i := range maxQueuesAtLevel1 {
-		w.m.command(queueCmd(&fsmpb.SetQueue{Queue: fmt.Sprint("q", i)}))
+		w.m.applyCommand(queueCmd(&fsmpb.SetQueue{Queue: fmt.Sprint("q", i)}))
 	}
 	w.do(scheduleCmd(&fsmpb.SetSchedule{Schedule: "s", Task: &fsmpb.TaskSpec{Queue: "more"}}))
 	w.do(fireCmd(&fsmpb.FireItem{Schedule: "s", SpecVersion: 1, NextFire: w.now + 1}))

@@ -44,11 +44,11 @@ func TestBacklogMemory(t *testing.T) {
 		shape string
 		most  float64
 	}{{"bare", 15}, {"ordinary", 45}, {"keyed", 70}, {"delayed", 85}} {
-		w, n := newTable(t), 0
+		w, n := newTestMachine(t), 0
 		w.m.Spill(fileSpill(t))
 		fill := func() int64 {
-			for end := n + tasks; n < end; n += benchBatch {
-				w.step(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(shapedSpecs(tt.shape, n, benchBatch)...)}})
+			for end := n + tasks; n < end; n += benchBatchSize {
+				w.applyDecoded(&Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(shapedSpecs(tt.shape, n, benchBatchSize)...)}})
 				w.now += Millisecond
 			}
 			return int64(liveHeap())
@@ -65,12 +65,12 @@ func TestBacklogMemory(t *testing.T) {
 // TestBatchMemory: a batch releases its staged specs once their tasks have records.
 func TestBatchMemory(t *testing.T) {
 	const tasks, payload = 6000, 1024
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.m.Spill(fileSpill(t))
 	fill := func() int64 {
 		b := w.stageMany(tasks, func(int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q", Payload: make([]byte, payload)} })
 		w.apply(commitCmd(b, tasks, 1))
-		for w.m.batches.states[b].rec.created < tasks {
+		for w.m.batches.states[b].rec.createdCount < tasks {
 			w.apply(tickCmd())
 		}
 		w.log = nil
@@ -113,7 +113,7 @@ func liveHeap() uint64 {
 // tables' leaves and for what an entry needs once.
 func TestAllocations(t *testing.T) {
 	const rounds, each = 20, 100
-	w := benchTable(t, 0)
+	w := newBenchMachine(t, 0)
 	entry := func(c *fsmpb.Command) *Entry {
 		return &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}}
 	}
@@ -139,7 +139,7 @@ func TestAllocations(t *testing.T) {
 			entries = append(entries, entry(tt.next(round)))
 		}
 		perEntry := testing.AllocsPerRun(rounds, func() {
-			w.step(entries[0])
+			w.applyDecoded(entries[0])
 			entries = entries[1:]
 		})
 		t.Logf("%s: %.2f allocations per task", tt.verb, perEntry/each)
@@ -153,7 +153,7 @@ func TestAllocations(t *testing.T) {
 }
 
 func TestTasksShareOptions(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	var specs []*fsmpb.TaskSpec
 	for i := range 12 {
 		specs = append(specs, &fsmpb.TaskSpec{Queue: "q", Kind: strings.Repeat("k", i%3+1)})

@@ -13,11 +13,11 @@ func (m *Machine) applyNextLevel(c *fsmpb.Command) Result {
 	if !ok {
 		panic(fmt.Sprintf("command of kind %T", c.Kind))
 	}
-	return m.led(k.Led)
+	return m.recordLeaderTerm(k.Led)
 }
 
-// led stores in a member's record the last term in which it has led.
-func (m *Machine) led(c *fsmpb.Led) Result {
+// recordLeaderTerm stores in a member's record the last term in which it has led.
+func (m *Machine) recordLeaderTerm(c *fsmpb.Led) Result {
 	old, ok := m.members.Get(c.GetName())
 	if !ok {
 		return Result{Outcome: Accepted} // it is gone

@@ -121,8 +121,8 @@ type StepTry struct {
 	Elapsed int64  // nanoseconds from the call to the report; 0: not known
 }
 
-// describe fills in what the event says of its task.
-func (e *Event) describe() {
+// fillTaskFields fills in what the event says of its task.
+func (e *Event) fillTaskFields() {
 	t := e.Task
 	e.ID, e.Options = t.ID, t.Options
 	state, attempts := Succeeded, uint32(1)

@@ -9,8 +9,8 @@ import (
 )
 
 // callerWithToken adds a token, and returns a function that makes a command its own.
-func callerWithToken(w *table, name string) func(*fsmpb.Command) *fsmpb.Command {
-	w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"admin"}, Secrets: []*fsmpb.TokenSecret{secretOf(name, 0)}}))
+func callerWithToken(w *testMachine, name string) func(*fsmpb.Command) *fsmpb.Command {
+	w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"admin"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(name, 0)}}))
 	token := w.m.Tokens().Named(name)
 	return func(c *fsmpb.Command) *fsmpb.Command {
 		c.Token, c.TokenRevision = token.Number, token.Revision
@@ -26,7 +26,7 @@ func TestSchedulesLeaveRoomForOthers(t *testing.T) {
 		return scheduleCmd(&fsmpb.SetSchedule{Schedule: name, Task: &fsmpb.TaskSpec{Queue: queue}})
 	}
 	for level, forOthers := range map[uint32]Outcome{5: SchedulesFull, 6: Accepted} {
-		w := tableAtLevel(t, level)
+		w := newMachineAtLevel(t, level)
 		greedy, other := callerWithToken(w, "greedy"), callerWithToken(w, "other")
 		for i := range MaxSchedules {
 			if r := w.do(greedy(schedule(fmt.Sprint(i), "a"))); r.Outcome != Accepted {
@@ -40,7 +40,7 @@ func TestSchedulesLeaveRoomForOthers(t *testing.T) {
 		if want := []Outcome{SchedulesFull, SchedulesFull, forOthers, forOthers}; !slices.Equal(got, want) {
 			t.Errorf("level %d: the same token, the same queue, another token and none: %v, want %v", level, got, want)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestStagedDataLeavesRoomForOthers(t *testing.T) {
 	}
 	payload := make([]byte, 1<<20-1<<10)
 	for level, want := range map[uint32][]uint64{5: {256, 0, 0, 0, 0}, 6: {256, 0, 0, 128, 64}} {
-		w := tableAtLevel(t, level)
+		w := newMachineAtLevel(t, level)
 		greedy, other := callerWithToken(w, "greedy"), callerWithToken(w, "other")
 		// fill returns how many chunks of almost 1 MiB a new batch gets. It bypasses the log, so they share their payload.
 		fill := func(as func(*fsmpb.Command) *fsmpb.Command, queue string) (chunks uint64) {
@@ -70,8 +70,8 @@ func TestStagedDataLeavesRoomForOthers(t *testing.T) {
 			t.Errorf("level %d: staged %v MiB, want %v", level, got, want)
 		}
 		w.advance(KeepStaging)
-		if x := &w.m.batches; len(x.stagedByQueue)+len(x.stagedByMaker) > 0 {
-			t.Errorf("level %d: %v and %v are left", level, x.stagedByQueue, x.stagedByMaker)
+		if x := &w.m.batches; len(x.stagedByQueue)+len(x.stagedByCreator) > 0 {
+			t.Errorf("level %d: %v and %v are left", level, x.stagedByQueue, x.stagedByCreator)
 		}
 	}
 }
@@ -80,14 +80,14 @@ func TestUnfinishedBatchesLeaveRoomForOthers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	w := tableAtLevel(t, 5)
+	w := newMachineAtLevel(t, 5)
 	for range MaxBatches / 1000 {
 		w.apply(slices.Repeat([]*fsmpb.Command{submitBatchCmd(new(fsmpb.BatchSpec), &fsmpb.TaskSpec{Queue: "stuck"})}, 1000)...)
 	}
 	if r := w.do(submitBatchCmd(new(fsmpb.BatchSpec))); r.Outcome != BatchesFull {
 		t.Errorf("one more at level 5: %v", r.Outcome)
 	}
-	w.raise()
+	w.raiseLevel()
 	finished := w.do(submitBatchCmd(new(fsmpb.BatchSpec))).Batch
 	if r := w.do(submitBatchCmd(new(fsmpb.BatchSpec))); r.Outcome != Accepted || w.m.Batch(finished) == nil {
 		t.Errorf("two more at level 6: %v, and the first is %+v", r.Outcome, w.m.Batch(finished))
@@ -96,7 +96,7 @@ func TestUnfinishedBatchesLeaveRoomForOthers(t *testing.T) {
 
 func TestSmallCancellationOvertakesPurges(t *testing.T) {
 	for level, want := range map[uint32]Outcome{5: SweepsFull, 6: Accepted} {
-		w := tableAtLevel(t, level)
+		w := newMachineAtLevel(t, level)
 		for range 10 {
 			w.do(submitCmd(benchSpecs(1000)...))
 		}
@@ -107,7 +107,7 @@ func TestSmallCancellationOvertakesPurges(t *testing.T) {
 		if results[0].Outcome != SweepsFull || results[1].Outcome != want {
 			t.Fatalf("level %d: one more purge is %v, and a small cancellation %v", level, results[0].Outcome, results[1].Outcome)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 		w.do(limitedTickCmd(10))
 		if cancelled := w.task(id).State == Cancelled; cancelled != (want == Accepted) || len(w.m.sweeps.active) != MaxSweeps {
 			t.Errorf("level %d: after a short tick the task is %v, and %d sweeps are unfinished", level, w.task(id).State, len(w.m.sweeps.active))

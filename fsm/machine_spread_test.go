@@ -12,21 +12,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// spread is a load in batches of 500 over several queues and concurrency keys. Its payloads cannot
+// spreadLoad is a load in batches of 500 over several queues and concurrency keys. Its payloads cannot
 // be compressed.
-type spread struct {
-	*table
-	specs []*fsmpb.TaskSpec
-	d     Decoder
-	buf   []byte
-	done  int64
-	step  int64 // of the clock, with each entry
+type spreadLoad struct {
+	*testMachine
+	specs    []*fsmpb.TaskSpec
+	d        Decoder
+	buf      []byte
+	done     int64
+	interval int64 // of the clock, with each entry
 }
 
-func newSpread(tb testing.TB, queues, keys int) *spread {
-	s := &spread{table: newTable(tb), step: Millisecond}
+func newSpreadLoad(tb testing.TB, queues, keys int) *spreadLoad {
+	s := &spreadLoad{testMachine: newTestMachine(tb), interval: Millisecond}
 	for i := range loadWorkers {
-		o := &fsmpb.OpenSession{Worker: "bench-" + strconv.Itoa(i), Boot: "0123456789abcdef", Slots: benchBatch}
+		o := &fsmpb.OpenSession{Worker: "bench-" + strconv.Itoa(i), Boot: "0123456789abcdef", Slots: benchBatchSize}
 		for j := range queues {
 			if queues < loadWorkers || j%loadWorkers == i { // a session names at most 64 queues
 				o.Queues = append(o.Queues, &fsmpb.QueueWeight{Queue: "q" + strconv.Itoa(j)})
@@ -35,7 +35,7 @@ func newSpread(tb testing.TB, queues, keys int) *spread {
 		s.do(openCmd(o))
 	}
 	rnd := rand.New(rand.NewPCG(1, 2))
-	for i := range max(benchBatch, keys) {
+	for i := range max(benchBatchSize, keys) {
 		spec := &fsmpb.TaskSpec{Queue: "q" + strconv.Itoa(i%queues), Kind: "noop", Payload: make([]byte, 256)}
 		for j := 0; j < len(spec.Payload); j += 8 {
 			binary.LittleEndian.PutUint64(spec.Payload[j:], rnd.Uint64())
@@ -49,7 +49,7 @@ func newSpread(tb testing.TB, queues, keys int) *spread {
 }
 
 // apply applies a command as a master does, from its encoded form.
-func (s *spread) apply(tb testing.TB, commands ...*fsmpb.Command) *Applied {
+func (s *spreadLoad) apply(tb testing.TB, commands ...*fsmpb.Command) *Applied {
 	e, err := EncodeEntry(s.buf[:0], &Entry{Header: Header{Level: 1, Term: 1, Now: s.now}, Commands: commands})
 	if err != nil {
 		tb.Fatal(err)
@@ -65,16 +65,16 @@ func (s *spread) apply(tb testing.TB, commands ...*fsmpb.Command) *Applied {
 	return a
 }
 
-// batch submits, assigns and completes one batch.
-func (s *spread) batch(tb testing.TB) {
+// runBatch submits, assigns and completes one batch.
+func (s *spreadLoad) runBatch(tb testing.TB) {
 	at := int(s.done) % len(s.specs)
-	s.now += s.step
-	s.apply(tb, submitCmd(s.specs[at:at+benchBatch]...))
+	s.now += s.interval
+	s.apply(tb, submitCmd(s.specs[at:at+benchBatchSize]...))
 	var assign, complete []*fsmpb.Command
 	for i := range loadWorkers {
-		assign = append(assign, assignCmd(uint64(i+1), benchBatch/loadWorkers))
+		assign = append(assign, assignCmd(uint64(i+1), benchBatchSize/loadWorkers))
 	}
-	s.now += s.step
+	s.now += s.interval
 	for i, r := range s.apply(tb, assign...).Results {
 		items := make([]*fsmpb.Completion, len(r.Tasks))
 		for j, t := range r.Tasks {
@@ -83,7 +83,7 @@ func (s *spread) batch(tb testing.TB) {
 		s.done += int64(len(items))
 		complete = append(complete, completeCmd("bench-"+strconv.Itoa(i)+"/0123456789abcdef", items...))
 	}
-	s.now += s.step
+	s.now += s.interval
 	s.apply(tb, complete...)
 }
 
@@ -97,22 +97,22 @@ func BenchmarkSpread(b *testing.B) {
 		step         int64
 	}{{"one", 1, 0, Millisecond}, {"queues", 100, 0, Millisecond}, {"keys", 1, 10_000, Millisecond}, {"packed", 1, 0, Second}, {"packed-queues", 100, 0, Second}} {
 		b.Run(tt.name, func(b *testing.B) {
-			s := newSpread(b, tt.queues, tt.keys)
-			s.step = tt.step
+			s := newSpreadLoad(b, tt.queues, tt.keys)
+			s.interval = tt.step
 			for i := range tt.queues {
 				kept := &fsmpb.QueueSettings{RetainCount: new(uint64(DefaultRetainCount / tt.queues))}
 				s.apply(b, queueCmd(&fsmpb.SetQueue{Queue: "q" + strconv.Itoa(i), Settings: kept}))
 			}
-			for range 5 * DefaultRetainCount / 4 / benchBatch {
-				s.batch(b)
+			for range 5 * DefaultRetainCount / 4 / benchBatchSize {
+				s.runBatch(b)
 			}
 			b.ReportAllocs()
 			runtime.GC()
-			before := cpu()
+			before := cpuNanos()
 			for b.Loop() {
-				s.batch(b)
+				s.runBatch(b)
 			}
-			b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
+			b.ReportMetric(float64(cpuNanos()-before)/float64(b.N*benchBatchSize), "cpu-ns/task")
 			if s.done != int64(s.m.lastTask) {
 				b.Fatalf("%d of %d tasks are done", s.done, s.m.lastTask)
 			}
@@ -134,12 +134,12 @@ func TestFinishedMemory(t *testing.T) {
 		{1, 476, "256 payload, 160 in its head, 16 in its summary, 10 for where that is, 10 in the indexes"},
 		{100, 516, "40 more in the index of its queue, where no other task has its time"},
 	} {
-		s := newSpread(t, tt.queues, 0)
-		s.step = Second
-		s.batch(t)
+		s := newSpreadLoad(t, tt.queues, 0)
+		s.interval = Second
+		s.runBatch(t)
 		before := liveHeap()
 		for s.done < tasks {
-			s.batch(t)
+			s.runBatch(t)
 		}
 		per := float64(liveHeap()-before) / tasks
 		t.Logf("%.0f bytes of heap for each of %d succeeded tasks with 256 bytes of payload in %d queues", per, tasks, tt.queues)
@@ -147,7 +147,7 @@ func TestFinishedMemory(t *testing.T) {
 			t.Errorf("%.0f bytes for each task in %d queues, want at most %.0f: %s", per, tt.queues, tt.most, tt.why)
 		}
 		runtime.KeepAlive(s)
-		r := restored(t, snapshotBytes(t, s.m))
+		r := mustRestore(t, snapshotBytes(t, s.m))
 		if left := r.tasks.Len() - r.tasks.Stats().Items; left > packed.BlockBytes/(256+256) {
 			t.Errorf("after a restart %d tasks in %d queues are not packed", left, tt.queues)
 		}

@@ -12,28 +12,28 @@ import (
 // tick. So do attempts that timed out up to spareBefore: no master led then, and their workers
 // could not report. The leader may keep a part of the budget for the commands behind it.
 func (m *Machine) tick(c *fsmpb.Tick) Result {
-	spareBefore, kept := c.GetSpareBefore(), 0
-	most := MaxTransitions
+	spareBefore, reserved := c.GetSpareBefore(), 0
+	limit := MaxTransitions
 	if c.GetMost() > 0 {
-		most = int(min(c.GetMost(), MaxTransitions))
-		kept = max(m.budget-most, 0)
+		limit = int(min(c.GetMost(), MaxTransitions))
+		reserved = max(m.budget-limit, 0)
 	}
-	m.budget -= kept
+	m.budget -= reserved
 	m.admission.shortage, m.admission.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
 	m.expireTokens() // whatever is left of the budget
 	if m.atLevel(feature.KeyWindows) {
-		m.expireRequests(most)
+		m.expireRequests(limit)
 	}
-	for left := -1; m.budget > 0 && m.budget != left; {
+	for previousBudget := -1; m.budget > 0 && m.budget != previousBudget; {
 		if due := m.NextDueSparing(spareBefore); due == 0 || due > m.now {
 			break
 		}
-		left = m.budget
+		previousBudget = m.budget
 		m.tickOnce(spareBefore)
 	}
-	m.releaseHolds()
+	m.releaseGrowthHolds()
 	m.reviewStartHolds(c.GetExhausted())
-	m.budget += kept
+	m.budget += reserved
 	return Result{Outcome: Accepted}
 }
 
@@ -47,17 +47,17 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		if !ok {
 			break
 		}
-		m.returnHeld(s, m.budget)
+		m.returnHeldTasks(s, m.budget)
 	}
-	m.continueUnfinished()
+	m.continuePendingWork()
 	for m.budget > 0 {
-		it, ok := m.nextTask(spareBefore)
+		it, ok := m.nextDueTask(spareBefore)
 		if !ok || it.At > m.now {
 			break
 		}
 		m.handleDueTask(it)
 	}
-	m.continueRoomReview()
+	m.continueCapacityReview()
 	m.admitDeferred()
 	m.balanceFanOuts()
 	m.continueVisits()
@@ -69,16 +69,16 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		if !ok || it.at > m.now {
 			break
 		}
-		left := m.budget
+		previousBudget := m.budget
 		m.handleDueName(it)
-		if next, _ := m.nextDueName(); next == it && m.budget == left {
+		if next, _ := m.nextDueName(); next == it && m.budget == previousBudget {
 			break // a queue that waits for the end of this entry: see finishDeletion
 		}
 	}
-	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimAll(1) > 0 { // a large record costs more than 1
+	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimCluster(1) > 0 { // a large record costs more than 1
 		m.budget--
 	}
-	m.budget -= m.trimAll(m.budget)
+	m.budget -= m.trimCluster(m.budget)
 	m.dropIdleQueues()
 	m.releaseDueResults()
 	for m.budget > 0 {
@@ -91,8 +91,8 @@ func (m *Machine) tickOnce(spareBefore int64) {
 	}
 }
 
-// continueUnfinished continues what exceeded the budget of earlier entries.
-func (m *Machine) continueUnfinished() {
+// continuePendingWork continues what exceeded the budget of earlier entries.
+func (m *Machine) continuePendingWork() {
 	for m.budget > 0 {
 		_, b, ok := m.batches.active.Min()
 		if !ok {
@@ -112,24 +112,24 @@ func (m *Machine) HasPendingWork() bool {
 		m.dead.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
 }
 
-// nextTask returns the task that is due next; timeouts up to spareBefore do not count.
-func (m *Machine) nextTask(spareBefore int64) (index.Key, bool) {
+// nextDueTask returns the task that is due next; timeouts up to spareBefore do not count.
+func (m *Machine) nextDueTask(spareBefore int64) (index.Key, bool) {
 	next, ok := m.due.First()
-	it, runs := m.timeouts.after(spareBefore)
-	if runs && (!ok || it.Before(next)) {
+	it, hasTimeout := m.timeouts.firstAfter(spareBefore)
+	if hasTimeout && (!ok || it.Before(next)) {
 		return it, true
 	}
 	return next, ok
 }
 
-// packedToStart returns the head of a due task if it is packed and only has to become ready, or else nil. A packed
+// duePackedHead returns the head of a due task if it is packed and only has to become ready, or else nil. A packed
 // task has no attempt, and is no broadcast.
-func (m *Machine) packedToStart(it index.Key) *Task {
+func (m *Machine) duePackedHead(it index.Key) *Task {
 	switch outline, isPacked := m.tasks.Outline(it.ID); {
 	case !isPacked || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
 		return nil
 	case outline != nil:
-		return new(delayedTask(it.ID, it.At, outline.(*Options)))
+		return new(delayedTaskStub(it.ID, it.At, outline.(*Options)))
 	}
 	if t := m.entryBuffers.read(m.tasks, it.ID); !t.HasExpired(m.now) && !t.Steps().Parked {
 		return t
@@ -139,29 +139,29 @@ func (m *Machine) packedToStart(it index.Key) *Task {
 
 // handleDueTask does what a task is due for.
 func (m *Machine) handleDueTask(it index.Key) {
-	if t := m.packedToStart(it); t != nil {
-		m.startWaitingPacked(m.queueNamed(t.Queue), t)
+	if t := m.duePackedHead(it); t != nil {
+		m.makePackedReady(m.cachedQueue(t.Queue), t)
 		return
 	}
 	t, _ := m.tasks.Get(it.ID)
-	q := m.queueNamed(t.Queue)
+	q := m.cachedQueue(t.Queue)
 	switch at := t.Expiry(); {
 	case t.State == Running && t.Broadcast() != nil:
-		m.broadcastDeadline(q, t)
+		m.onBroadcastDeadline(q, t)
 	case t.State == Running:
-		m.timeOut(q, t)
+		m.timeOutAttempt(q, t)
 	case t.State == Stopping:
-		m.void(t, t.StopCause)
-		m.stopped(q, t)
+		m.emitVoid(t, t.StopCause)
+		m.finishStopping(q, t)
 	case at != 0 && at <= m.now:
-		m.expire(q, t)
+		m.expireTask(q, t)
 	case t.Steps().Parked:
 		m.wakeDue(t)
 	case base.Mutated("M25") && base.AddTime(t.SubmittedAt, t.Retain) <= m.now:
 		m.cancelTask(q, t, ReasonExpired)
-		m.trim(q, ordinaryRecord)
+		m.trimNext(q, ordinaryRecord)
 	default:
-		m.startWaiting(q, t)
+		m.makeReady(q, t)
 	}
 }
 
@@ -171,15 +171,15 @@ func (m *Machine) handleDueName(it dueName) {
 	case dueQueue:
 		m.trimDue(m.queueStates[it.name])
 	case dueWorker:
-		m.forgetWorker(it.name)
+		m.expireWorker(it.name)
 	case dueRequest:
 		m.forgetRequest(it.name)
 	case dueClient:
-		m.forgetClient(it.name)
+		m.expireClient(it.name)
 	case dueToken:
-		m.announceToken(m.queueStates[it.name])
+		m.announceRateToken(m.queueStates[it.name])
 	case dueSchedule:
-		m.continueCancelOld(it.name)
+		m.continueCancelOldRuns(it.name)
 	}
 }
 
@@ -189,12 +189,12 @@ func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
 // NextDueSparing is NextDue for Ticks that spare the timeouts up to that time.
 func (m *Machine) NextDueSparing(before int64) int64 {
-	if m.HasPendingWork() || len(m.endedHolds()) > 0 ||
-		m.keepsTooMany(ordinaryRecord) || m.keepsTooMany(deadLetter) || m.keepsTooMany(deadDependent) || m.keepsTooMany(retryInput) {
+	if m.HasPendingWork() || len(m.releasableGrowthHolds()) > 0 ||
+		m.exceedsClusterRetention(ordinaryRecord) || m.exceedsClusterRetention(deadLetter) || m.exceedsClusterRetention(deadDependent) || m.exceedsClusterRetention(retryInput) {
 		return m.now
 	}
 	next := int64(0)
-	if it, ok := m.nextTask(before); ok {
+	if it, ok := m.nextDueTask(before); ok {
 		next = it.At
 	}
 	if it, ok := m.nextDueName(); ok && (next == 0 || it.at < next) {
@@ -203,7 +203,7 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	next = base.Earliest(next, m.requests.nextDeadline())
 	next = base.Earliest(next, m.admissionDue())
 	next = base.Earliest(next, m.startHoldsDue())
-	if it, ok := m.dryKeys.Min(); ok && (next == 0 || it.at < next) {
+	if it, ok := m.throttledKeys.Min(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
 	next = base.Earliest(next, m.batches.nextDeadline())

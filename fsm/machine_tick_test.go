@@ -8,10 +8,10 @@ import (
 
 // TestTickLeavesBudget: however much is due, a tick with a limit lets the assignment behind it happen.
 func TestTickLeavesBudget(t *testing.T) {
-	w := newTable(t)
-	w.raise()
-	for range 2 * MaxTransitions / benchBatch {
-		specs := benchSpecs(benchBatch)
+	w := newTestMachine(t)
+	w.raiseLevel()
+	for range 2 * MaxTransitions / benchBatchSize {
+		specs := benchSpecs(benchBatchSize)
 		for _, s := range specs {
 			s.Delay, s.Payload = Minute, nil
 		}

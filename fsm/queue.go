@@ -56,24 +56,24 @@ type Demand struct {
 // queueRecord is a queue's record in the table. The epoch that created it may change it in place;
 // see Machine.editQueue.
 type queueRecord struct {
-	epoch     uint64
-	name      string
-	paused    bool
-	settings  *fsmpb.QueueSettings // never nil; replaced, not changed
-	submitted uint64
-	trimmed   uint64
-	rateAt    int64                      // when the bucket of tokens is full again; see queue_rate.go
-	rateDry   int64                      // there is no token before this time; 0: there is one
-	idleSince int64                      // see queue_idle.go
-	named     bool                       // see queue_named.go
-	deleting  bool                       // see queue_delete.go
-	trimmedBy [TrimDeleted + 1]uint64    // of trimmed, except TrimAge
-	rounds    []rounds                   // by priority, the highest first; see queue_share.go
-	spent     ordered.Map[string, int64] // see queue_keyrate.go
+	epoch       uint64
+	name        string
+	paused      bool
+	settings    *fsmpb.QueueSettings // never nil; replaced, not changed
+	submitted   uint64
+	trimmed     uint64
+	rateFullAt  int64                      // when the bucket of tokens is full again; see queue_rate.go
+	nextTokenAt int64                      // there is no token before this time; 0: there is one
+	idleSince   int64                      // see queue_idle.go
+	named       bool                       // see queue_named.go
+	deleting    bool                       // see queue_delete.go
+	trimmedBy   [TrimDeleted + 1]uint64    // of trimmed, except TrimAge
+	rounds      []roundState               // by priority, the highest first; see queue_share.go
+	keyFullAt   ordered.Map[string, int64] // see queue_keyrate.go
 
 	deadEvicted   uint64 // see Queue.DeadEvicted
 	deadEvictedAt int64
-	moved         int64 // tasks that were moved into the queue, less those that were moved out
+	netMoved      int64 // tasks that were moved into the queue, less those that were moved out
 
 	retentionPaused bool // see pauseRetention
 }
@@ -81,44 +81,44 @@ type queueRecord struct {
 // queueState is a queue in memory: its record, its settings in a form that is fast to use, and the
 // indexes over its tasks, which are rebuilt from the tasks and never copied.
 type queueState struct {
-	m          *Machine // that it belongs to
-	rec        *queueRecord
-	maxRunning int // math.MaxInt: no limit
-	perKey     int
-	mostPerKey int // for keys that carry their own limit
-	rate       rate
-	keyRate    rate
-	ageing     int64
-	shares     bool                    // concurrency keys take turns
-	left       map[waitingKey]struct{} // keys with a turn, but without waiting tasks
+	m               *Machine // that it belongs to
+	rec             *queueRecord
+	maxRunning      int // math.MaxInt: no limit
+	defaultKeyLimit int
+	maxKeyLimit     int // for keys that carry their own limit
+	rate            tokenRate
+	keyRate         tokenRate
+	ageing          int64
+	fairShare       bool                     // concurrency keys take turns
+	departedKeys    map[priorityKey]struct{} // keys with a turn, but without waiting tasks
 
-	unrestricted  pool             // ready tasks that require no labels and no amounts
-	pools         map[string]*pool // those that do, by poolKey
-	avoidingPools int
-	poolsByLabel  map[string][]*pool
-	keys          map[string]*concurrencyKey
-	eligible      int // ready tasks that may start by the limits per key,
-	restricted    int // and of these the ones that require labels or amounts
-	surplus       int // how many of the eligible ones are too many for their keys: each lane counts by itself
-	dry           int // keys whose tasks wait for a token
-	gains         uint64
+	unrestricted      readyPool             // ready tasks that require no labels and no amounts
+	pools             map[string]*readyPool // those that do, by poolKey
+	avoidingPools     int
+	poolsByLabel      map[string][]*readyPool
+	keys              map[string]*concurrencyKey
+	eligible          int // ready tasks that may start by the limits per key,
+	restricted        int // and of these the ones that require labels or amounts
+	surplus           int // how many of the eligible ones are too many for their keys: each lane counts by itself
+	throttledKeyCount int // keys whose tasks wait for a token
+	gains             uint64
 
-	ordering     Ordering    // see queue_order.go
-	failedFirsts index.IDSet // first tasks of keys that have failed
-	deadFirsts   int64       // how many of them are Dead
+	ordering      Ordering    // see queue_order.go
+	failedHeads   index.IDSet // first tasks of keys that have failed
+	deadHeadCount int64       // how many of them are Dead
 
-	kept              [recordClasses]keptRecords
+	retained          [numRecordClasses]retentionList
 	blobBytes         [Cancelled + 1]int64 // see Queue
 	liveBytes         int64                // see Queue.LiveBytes
 	counts            [Cancelled + 1]int64
 	deferred          int64         // tasks of batches without records yet; see batch_stage.go
 	ids               index.IDSet   // of all its tasks
-	largeCount        int64         // its key in retentionState.largeQueues; 0: not there
+	largeRetainLimit  int64         // its key in retentionState.largeQueues; 0: not there
 	runningBroadcasts int64         // broadcasts and their targets that run
 	targets           queueLength   // unfinished targets of broadcasts
-	called            []queueLength // unfinished child tasks, by depth from 1
+	childLengths      []queueLength // unfinished child tasks, by depth from 1
 	readByCallers     int64         // see countReadByCaller
-	interned          interned
+	interned          optionsInterner
 }
 
 func newQueueState(m *Machine, rec *queueRecord) *queueState {
@@ -136,42 +136,42 @@ func (q *queueState) applySettings() {
 	}
 	q.applyKeyLimits()
 	q.ageing = min(max(s.GetAgeing(), 0), MaxAgeing)
-	q.shares = s.GetShare()
+	q.fairShare = s.GetShare()
 }
 
-// room returns how many tasks may start now by the queue's own limits.
-func (m *Machine) room(q *queueState) int {
-	if q.rec.paused || m.admission.heldForGrowth(q) {
+// allowedStarts returns how many tasks may start now by the queue's own limits.
+func (m *Machine) allowedStarts(q *queueState) int {
+	if q.rec.paused || m.admission.isHeldForGrowth(q) {
 		return 0
 	}
-	room := q.maxRunning
-	if room != math.MaxInt {
-		room = max(room-q.running(), 0)
+	allowed := q.maxRunning
+	if allowed != math.MaxInt {
+		allowed = max(allowed-q.runningCount(), 0)
 	}
-	if q.rate.every != 0 {
-		room = min(room, m.tokens(q))
+	if q.rate.interval != 0 {
+		allowed = min(allowed, m.availableRateTokens(q))
 	}
-	return room
+	return allowed
 }
 
-// running is the number of tasks that count against the queue's limit.
-func (q *queueState) running() int {
+// runningCount is the number of tasks that count against the queue's limit.
+func (q *queueState) runningCount() int {
 	return int(q.counts[Running] + q.counts[Stopping] - q.runningBroadcasts)
 }
 
-// heldBy returns what keeps all tasks of the queue from starting now.
-func (m *Machine) heldBy(q *queueState) HoldReason {
+// queueHoldReason returns what keeps all tasks of the queue from starting now.
+func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	switch {
 	case q.rec.paused:
 		return HeldByPause
-	case m.admission.heldForGrowth(q):
+	case m.admission.isHeldForGrowth(q):
 		return m.admission.shortage
-	case q.running() >= q.maxRunning:
+	case q.runningCount() >= q.maxRunning:
 		return HeldByConcurrency
-	case q.rate.every != 0 && m.tokens(q) == 0:
+	case q.rate.interval != 0 && m.availableRateTokens(q) == 0:
 		return HeldByRate
-	case q.eligible > 0 && m.heldTasks(q) == q.eligible:
-		return m.admission.starts.holdsNew(q)
+	case q.eligible > 0 && m.countHeldTasks(q) == q.eligible:
+		return m.admission.starts.newTaskHoldReason(q)
 	}
 	return NotHeld
 }
@@ -180,19 +180,19 @@ func (m *Machine) heldBy(q *queueState) HoldReason {
 func (m *Machine) viewQueue(q *queueState) *Queue {
 	v := &Queue{
 		Name: q.rec.name, Paused: q.rec.paused, Settings: q.rec.settings, Counts: q.counts, BlobBytes: q.blobBytes,
-		BlobCharge:    m.blobs.accounts.charged(q.rec.name),
-		TerminalBytes: q.keptBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submitted, TrimmedTotal: q.rec.trimmed,
-		HeldBy: m.heldBy(q), Wanted: m.wanted(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
+		BlobCharge:    m.blobs.accounts.chargedBytes(q.rec.name),
+		TerminalBytes: q.retainedBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submitted, TrimmedTotal: q.rec.trimmed,
+		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
-		BlockedKeys: int64(q.failedFirsts.Len()), DeadKeys: q.deadFirsts, RetentionPaused: q.rec.retentionPaused,
-		RequestIDs: m.requests.countOf(q.rec.name),
+		BlockedKeys: int64(q.failedHeads.Len()), DeadKeys: q.deadHeadCount, RetentionPaused: q.rec.retentionPaused,
+		RequestIDs: m.requests.countInQueue(q.rec.name),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.deferred
 	v.SubmittedTotal += uint64(q.deferred)
-	oldest := func(p *pool) {
-		for _, it := range p.firstOfAll(q) {
-			if at := m.waitsSince(q, it); it.ID != 0 && (v.OldestReadyAt == 0 || at < v.OldestReadyAt) {
+	oldest := func(p *readyPool) {
+		for _, it := range p.firstTasks(q) {
+			if at := m.eligibleSince(q, it); it.ID != 0 && (v.OldestReadyAt == 0 || at < v.OldestReadyAt) {
 				v.OldestReadyAt = at
 			}
 		}
@@ -204,9 +204,9 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 	return v
 }
 
-// queueNamed returns a queue, or nil. The items of a command are mostly of one queue, so it remembers
+// cachedQueue returns a queue, or nil. The items of a command are mostly of one queue, so it remembers
 // the last one, and is for Apply alone.
-func (m *Machine) queueNamed(name string) *queueState {
+func (m *Machine) cachedQueue(name string) *queueState {
 	if m.recentQueue == nil || m.recentQueue.rec.name != name {
 		m.recentQueue = m.queueStates[name]
 	}
@@ -223,7 +223,7 @@ func (m *Machine) ensureQueue(name string) *queueState {
 	q := newQueueState(m, rec)
 	m.queueStates[name] = q
 	m.queues.Set(name, rec)
-	m.nameQueue(q)
+	m.markNamedQueue(q)
 	return q
 }
 
@@ -236,8 +236,8 @@ func (m *Machine) editQueue(q *queueState) *queueRecord {
 		for i := range c.rounds {
 			c.rounds[i].turns = ordered.Copy(c.rounds[i].turns)
 		}
-		if c.spent != nil {
-			c.spent = ordered.Copy(c.spent)
+		if c.keyFullAt != nil {
+			c.keyFullAt = ordered.Copy(c.keyFullAt)
 		}
 		q.rec = &c
 		m.queues.Set(c.name, q.rec)

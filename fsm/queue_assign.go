@@ -9,13 +9,13 @@ func (m *Machine) assign(c *fsmpb.Assign) Result {
 	if s == nil || s.rec.Ending != CauseNone {
 		return Result{Outcome: NoSession}
 	}
-	got := m.startTarget(s)
-	if more := m.startTasks(s, int(min(c.GetN(), MaxSlots))); got == nil {
-		got = more
+	assigned := m.startTarget(s)
+	if more := m.startTasks(s, int(min(c.GetN(), MaxSlots))); assigned == nil {
+		assigned = more
 	} else {
-		got = append(got, more...)
+		assigned = append(assigned, more...)
 	}
-	return Result{Outcome: Accepted, Tasks: got}
+	return Result{Outcome: Accepted, Tasks: assigned}
 }
 
 // startTasks starts at most n tasks in the session, the best first, within its free slots.
@@ -26,62 +26,62 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 	}
 	m.wakeReserved(s.rec.ID, n)
 	m.resolveQueues(s)
-	var got []*Task
+	var assigned []*Task
 	heads := &m.queueHeads
-	heads.find(m, s, n)
-	for len(got) < n && m.budget > 0 {
-		c := m.choose(s, heads.contenders())
+	heads.refresh(m, s, n)
+	for len(assigned) < n && m.budget > 0 {
+		c := m.chooseTask(s, heads.contenders())
 		if c.queue == nil {
 			break
 		}
 		t, _ := m.tasks.Get(c.task.ID)
 		if at := t.Expiry(); at != 0 && at <= m.now {
-			m.expire(c.queue, t)
-			heads.find(m, s, 0) // the end of a task may change other queues
+			m.expireTask(c.queue, t)
+			heads.refresh(m, s, 0) // the end of a task may change other queues
 			continue
 		}
 		if m.cancelIfMarked(c.queue, t) || m.visitBeforeStart(t) {
-			heads.find(m, s, 0)
+			heads.refresh(m, s, 0)
 			continue
 		}
-		if got == nil {
-			got = make([]*Task, 0, min(n, c.queue.eligible+1))
+		if assigned == nil {
+			assigned = make([]*Task, 0, min(n, c.queue.eligible+1))
 		}
-		alone := runsAlone(t)
+		solo := runsAlone(t)
 		needs := t.Needs()
 		m.chargeStart(s, c, t)
-		started := m.start(s, c.queue, t, alone)
-		got = append(got, started)
+		started := m.startAttempt(s, c.queue, t, solo)
+		assigned = append(assigned, started)
 		m.limitStarts(started)
 		if c.task.ID == s.rec.RoomFor {
-			m.setMakesRoom(s, makingRoom{})
+			m.setMakesRoom(s, roomTarget{})
 		}
-		if alone || len(got) == n {
+		if solo || len(assigned) == n {
 			break
 		}
 		if len(needs) > 0 {
-			heads.find(m, s, 0) // less is free for the tasks of all queues
+			heads.refresh(m, s, 0) // less is free for the tasks of all queues
 			continue
 		}
 		heads.advance(m, s, c.queue)
 	}
 	clear(heads.all)
-	if len(got) > 0 {
-		m.sessions.edit(s).AssignedTotal += uint64(len(got))
+	if len(assigned) > 0 {
+		m.sessions.edit(s).AssignedTotal += uint64(len(assigned))
 	}
-	return got
+	return assigned
 }
 
-// choose returns the session's next task, if there is one. A task that may only run alone waits
+// chooseTask returns the session's next task, if there is one. A task that may only run alone waits
 // for a session without any task. One session at a time is cleared for it and gets nothing new;
 // the others continue with the next tasks.
-func (m *Machine) choose(s *sessionState, heads []queueHead) candidate {
+func (m *Machine) chooseTask(s *sessionState, heads []queueHead) taskCandidate {
 	if len(heads) == 1 && len(s.rec.Has) == 0 && !s.rec.MakesRoom && !s.rec.Clearing {
-		if h := &heads[0]; h.beside.ID != 0 && h.alone.ID == 0 { // there is no choice, as for most tasks
-			return candidate{h.queue, h.beside, h.index}
+		if h := &heads[0]; h.shared.ID != 0 && h.exclusive.ID == 0 { // there is no choice, as for most tasks
+			return taskCandidate{h.queue, h.shared, h.index}
 		}
 	}
-	best, solo, soloWaits, makeRoom := m.candidates(s, heads)
+	best, solo, soloWaits, makeRoom := m.findCandidates(s, heads)
 	m.setMakesRoom(s, makeRoom)
 	if !soloWaits {
 		m.sessions.setClearing(s, false)
@@ -95,11 +95,11 @@ func (m *Machine) choose(s *sessionState, heads []queueHead) candidate {
 		return best
 	}
 	if s.rec.Clearing {
-		return candidate{}
+		return taskCandidate{}
 	}
-	if m.startsBefore(s, solo, best) && !m.sessions.alreadyClearing(solo.queue) {
+	if m.startsBefore(s, solo, best) && !m.sessions.isClearingFor(solo.queue) {
 		m.sessions.setClearing(s, true)
-		return candidate{}
+		return taskCandidate{}
 	}
 	return best
 }

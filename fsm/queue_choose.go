@@ -12,8 +12,8 @@ import (
 // the tasks whose required labels it has, whose needs fit into what is free of its amounts, and whose
 // concurrency keys have room.
 
-// candidate is the first task of a queue for a session; a nil queue means none.
-type candidate struct {
+// taskCandidate is the first task of a queue for a session; a nil queue means none.
+type taskCandidate struct {
 	queue *queueState
 	task  index.Key
 	index int // of the queue in the session's list
@@ -23,43 +23,43 @@ type candidate struct {
 // and the one that must run alone. Of tasks that need amounts, it has the first that fits and the
 // first that does not.
 type queueHead struct {
-	queue         *queueState
-	beside, alone index.Key
-	index         int // of the queue in the session's list
-	fits, large   index.Key
+	queue             *queueState
+	shared, exclusive index.Key
+	index             int // of the queue in the session's list
+	fitting, tooLarge index.Key
 }
 
 // findHead looks up the first tasks of the head's queue for a session.
 func (m *Machine) findHead(s *sessionState, h *queueHead) {
 	q := h.queue
-	h.beside, h.alone, h.fits, h.large = index.Key{}, index.Key{}, index.Key{}, index.Key{}
+	h.shared, h.exclusive, h.fitting, h.tooLarge = index.Key{}, index.Key{}, index.Key{}, index.Key{}
 	if q.eligible == 0 {
 		return
 	}
-	open := m.mayStartIn(s, q)
-	if !open && !(len(s.rec.Has) > 0 && m.atLevel(feature.Reservations) && m.opensSoon(q)) {
+	mayStart := m.mayStartIn(s, q)
+	if !mayStart && !(len(s.rec.Has) > 0 && m.atLevel(feature.Reservations) && m.canStartSoon(q)) {
 		return
 	}
-	h.beside, h.alone = m.firstFor(s, q, &q.unrestricted)
-	q.eachMatchingPool(s, func(p *pool) {
-		x, y := m.firstFor(s, q, p)
-		h.alone = q.earlier(y, h.alone)
+	h.shared, h.exclusive = m.firstInPool(s, q, &q.unrestricted)
+	q.forEachMatchingPool(s, func(p *readyPool) {
+		x, y := m.firstInPool(s, q, p)
+		h.exclusive = q.earlier(y, h.exclusive)
 		switch {
 		case len(p.needs) == 0:
-			h.beside = q.earlier(x, h.beside)
-		case s.fitting(p.needs, 1) > 0:
-			h.fits = q.earlier(x, h.fits)
+			h.shared = q.earlier(x, h.shared)
+		case s.countFitting(p.needs, 1) > 0:
+			h.fitting = q.earlier(x, h.fitting)
 		default:
-			h.large = q.earlier(x, h.large)
+			h.tooLarge = q.earlier(x, h.tooLarge)
 		}
 	})
-	if !open { // only a reservation can begin
-		h.beside, h.alone, h.fits = index.Key{}, index.Key{}, index.Key{}
+	if !mayStart { // only a reservation can begin
+		h.shared, h.exclusive, h.fitting = index.Key{}, index.Key{}, index.Key{}
 	}
 }
 
-// heads appends the first tasks of those of the session's queues that have any.
-func (m *Machine) heads(s *sessionState, to []queueHead) []queueHead {
+// appendQueueHeads appends the first tasks of those of the session's queues that have any.
+func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead {
 	for i, q := range s.queues {
 		if q == nil {
 			q = m.queueStates[s.rec.Queues[i].Queue]
@@ -72,68 +72,68 @@ func (m *Machine) heads(s *sessionState, to []queueHead) []queueHead {
 	return to
 }
 
-// candidates returns the first task of the session's queues that may run beside others, and the
+// findCandidates returns the first task of the session's queues that may run beside others, and the
 // first that must run alone and leads its queue. soloWaits says whether any task waits to run alone.
-// With makeRoom, tasks that need amounts are held back for a larger one.
+// With evictUntilFits, tasks that need amounts are held back for a larger one.
 //
 // The tasks of one queue are compared first. Keys take turns within a queue while age decides between
 // queues, so one pass over all tasks could pick a key out of turn (S24).
-func (m *Machine) candidates(s *sessionState, heads []queueHead) (best, solo candidate, soloWaits bool, makeRoom makingRoom) {
-	shares := len(s.rec.Has) > 0
+func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo taskCandidate, soloWaits bool, makeRoom roomTarget) {
+	hasResources := len(s.rec.Has) > 0
 	var reserved reservation
 	switch {
-	case !shares:
+	case !hasResources:
 	case m.atLevel(feature.Reservations):
-		if reserved = m.reservationOf(s); reserved.queue == nil {
+		if reserved = m.currentReservation(s); reserved.queue == nil {
 			reserved = m.newReservation(s, heads)
 		}
-		makeRoom = makingRoom{reserved.queue != nil, reserved.task.ID}
+		makeRoom = roomTarget{reserved.queue != nil, reserved.task.ID}
 	default:
 		makeRoom.on = m.shouldMakeRoom(s, heads)
 	}
-	reservedNext := shares && m.reservedIsNext(s, heads, reserved)
+	reservedNext := hasResources && m.isReservedTaskNext(s, heads, reserved)
 	for i := range heads {
 		h := &heads[i]
-		beside := h.beside
+		shared := h.shared
 		switch {
 		case reservedNext && h.queue == reserved.queue:
-			beside = reserved.task
+			shared = reserved.task
 		case reservedNext:
-			beside = index.Key{}
-		case shares && (!makeRoom.on || m.outranks(s, h, reserved)):
-			beside = h.queue.earlier(beside, h.fits)
+			shared = index.Key{}
+		case hasResources && (!makeRoom.on || m.outranksReservation(s, h, reserved)):
+			shared = h.queue.earlier(shared, h.fitting)
 		}
-		if c := (candidate{h.queue, beside, h.index}); beside.ID != 0 && m.startsBefore(s, c, best) {
+		if c := (taskCandidate{h.queue, shared, h.index}); shared.ID != 0 && m.startsBefore(s, c, best) {
 			best = c
 		}
-		if h.alone.ID == 0 {
+		if h.exclusive.ID == 0 {
 			continue
 		}
 		soloWaits = true
-		leads := !m.atLevel(feature.SoloTurns) || h.queue.startsBefore(h.alone, beside)
-		if c := (candidate{h.queue, h.alone, h.index}); leads && m.startsBefore(s, c, solo) {
+		isFirst := !m.atLevel(feature.SoloTurns) || h.queue.startsBefore(h.exclusive, shared)
+		if c := (taskCandidate{h.queue, h.exclusive, h.index}); isFirst && m.startsBefore(s, c, solo) {
 			solo = c
 		}
 	}
 	return best, solo, soloWaits, makeRoom
 }
 
-// firstFor returns the first task of a pool that may run beside others in the session, and the
+// firstInPool returns the first task of a pool that may run beside others in the session, and the
 // first that must run alone, among the classes that the session runs.
-func (m *Machine) firstFor(s *sessionState, q *queueState, p *pool) (beside, alone index.Key) {
-	held := m.admission.starts.holdsNew(q) != NotHeld
+func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (firstShared, firstExclusive index.Key) {
+	held := m.admission.starts.newTaskHoldReason(q) != NotHeld
 	switch c := p.recent; {
 	case p.tasks == 0:
-		return beside, alone
+		return firstShared, firstExclusive
 	case held:
 	case len(p.inUse) == 1:
-		if s.ability.Runs(c.class.Class) {
+		if s.capabilities.Runs(c.class.Class) {
 			return q.first(&c.shared), q.first(&c.exclusive)
 		}
-		return beside, alone
-	case s.ability == nil:
+		return firstShared, firstExclusive
+	case s.capabilities == nil:
 		return q.firstIn(&p.shared), q.firstIn(&p.exclusive)
-	case !s.ability.fewerThan(&p.classes):
+	case !s.capabilities.hasFewerClassesThan(&p.classIndex):
 		reads := len(p.inUse) / classesPerRead
 		shared, foundShared := m.firstRunnable(s, q, &p.shared, reads)
 		exclusive, foundExclusive := m.firstRunnable(s, q, &p.exclusive, reads)
@@ -141,11 +141,11 @@ func (m *Machine) firstFor(s *sessionState, q *queueState, p *pool) (beside, alo
 			return shared, exclusive
 		}
 	}
-	for c := range p.runnable(s.ability, held) {
-		beside = q.earlier(q.first(&c.shared), beside)
-		alone = q.earlier(q.first(&c.exclusive), alone)
+	for c := range p.runnableClasses(s.capabilities, held) {
+		firstShared = q.earlier(q.first(&c.shared), firstShared)
+		firstExclusive = q.earlier(q.first(&c.exclusive), firstExclusive)
 	}
-	return beside, alone
+	return firstShared, firstExclusive
 }
 
 // classesPerRead is how many classes can be looked at in the time that reading a task takes.
@@ -159,7 +159,7 @@ func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.So
 		if reads == 0 {
 			return best, false
 		}
-		if !s.ability.Runs(m.tasks.Head(it.ID).Class()) {
+		if !s.capabilities.Runs(m.tasks.Head(it.ID).Class()) {
 			it, ok = merged.Next(index.Key{Priority: it.Priority, At: it.At, ID: it.ID + 1})
 			continue
 		}
@@ -175,7 +175,7 @@ func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.So
 // startsBefore reports whether a comes before b. With equal weights, queues are served as one: by
 // priority, raised by ageing, then by the time of eligibility. With unequal weights, the queue
 // that was served least in proportion to its weight comes first.
-func (m *Machine) startsBefore(s *sessionState, a, b candidate) bool {
+func (m *Machine) startsBefore(s *sessionState, a, b taskCandidate) bool {
 	switch {
 	case a.queue == nil || b.queue == nil:
 		return a.queue != nil
@@ -188,7 +188,7 @@ func (m *Machine) startsBefore(s *sessionState, a, b candidate) bool {
 	case a.queue == b.queue:
 		return a.queue.startsBefore(a.task, b.task)
 	case s.weighted:
-		if x, y := s.rec.turnOf(a.index), s.rec.turnOf(b.index); x != y {
+		if x, y := s.rec.queueTurn(a.index), s.rec.queueTurn(b.index); x != y {
 			return x < y
 		}
 		return a.index < b.index
@@ -196,45 +196,45 @@ func (m *Machine) startsBefore(s *sessionState, a, b candidate) bool {
 	if x, y := a.queue.agedPriority(a.task, m.now), b.queue.agedPriority(b.task, m.now); x != y {
 		return x > y
 	}
-	if x, y := m.waitsSince(a.queue, a.task), m.waitsSince(b.queue, b.task); x != y {
+	if x, y := m.eligibleSince(a.queue, a.task), m.eligibleSince(b.queue, b.task); x != y {
 		return x < y
 	}
 	return a.task.ID < b.task.ID
 }
 
-// waitsSince returns when a task of a ready list became eligible.
-func (m *Machine) waitsSince(q *queueState, it index.Key) int64 {
-	if !q.shares || it.ID == 0 {
+// eligibleSince returns when a task of a ready list became eligible.
+func (m *Machine) eligibleSince(q *queueState, it index.Key) int64 {
+	if !q.fairShare || it.ID == 0 {
 		return it.At
 	}
 	return m.tasks.Head(it.ID).EligibleAt
 }
 
-// stride is how far the turn of a queue of weight 1 advances with each task.
-const stride = 1 << 20
+// queueStride is how far the turn of a queue of weight 1 advances with each task.
+const queueStride = 1 << 20
 
-// turnOf returns when it is a queue's turn, on the session's own scale: the least comes first. A
+// queueTurn returns when it is a queue's turn, on the session's own scale: the least comes first. A
 // queue that had no tasks for a while does not catch up.
-func (rec *sessionRecord) turnOf(seat int) uint64 {
+func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
 	if base.Mutated("W5") {
-		return rec.served[seat]
+		return rec.served[queueIndex]
 	}
-	return max(rec.served[seat], rec.servedAll)
+	return max(rec.served[queueIndex], rec.servedAll)
 }
 
 // chargeStart accounts for a start: one token of the queue and of the task's key, one turn of that
 // key, and one of the session.
-func (m *Machine) chargeStart(s *sessionState, c candidate, t *Task) {
+func (m *Machine) chargeStart(s *sessionState, c taskCandidate, t *Task) {
 	m.takeTurn(c.queue, t)
 	m.takeKeyToken(c.queue, t)
-	if c.queue.rate.every != 0 {
-		m.takeToken(c.queue)
+	if c.queue.rate.interval != 0 {
+		m.takeRateToken(c.queue)
 	}
 	if s.weighted {
 		rec := m.sessions.edit(s)
-		at := rec.turnOf(c.index)
+		at := rec.queueTurn(c.index)
 		rec.servedAll = at
-		rec.served[c.index] = at + stride/uint64(min(rec.Queues[c.index].Weight, stride))
+		rec.served[c.index] = at + queueStride/uint64(min(rec.Queues[c.index].Weight, queueStride))
 	}
 }
 
@@ -246,27 +246,27 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 		return Demand{Room: math.MaxInt}
 	}
 	d := Demand{
-		Ready: q.eligible, Restricted: q.restricted, Room: m.room(q), Gains: q.gains,
-		Unfinished: q.unfinished(), Avoiding: q.avoidingPools > 0,
+		Ready: q.eligible, Restricted: q.restricted, Room: m.allowedStarts(q), Gains: q.gains,
+		Unfinished: q.unfinishedCount(), Avoiding: q.avoidingPools > 0,
 	}
 	if a != nil {
-		d.Ready += q.unrestricted.eligibleFor(a, false) - q.unrestricted.eligible
+		d.Ready += q.unrestricted.countEligible(a, false) - q.unrestricted.eligible
 		if d.Ready == 0 && d.Unfinished == q.counts[Ready] {
-			d.Unfinished -= q.notRunnable(a)
+			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
-	if m.admission.starts.holdsNew(q) != NotHeld { // at most so many, since Assignable decides
-		d.Ready = min(d.Ready, q.eligible-m.heldTasks(q))
+	if m.admission.starts.newTaskHoldReason(q) != NotHeld { // at most so many, since Assignable decides
+		d.Ready = min(d.Ready, q.eligible-m.countHeldTasks(q))
 		d.Restricted = min(d.Restricted, d.Ready)
 	}
 	return d
 }
 
-// notRunnable returns how many ready tasks of the queue are of classes that a does not run.
-func (q *queueState) notRunnable(a *Capabilities) int64 {
-	n := q.unrestricted.notRunnable(a)
+// countNotRunnable returns how many ready tasks of the queue are of classes that a does not run.
+func (q *queueState) countNotRunnable(a *Capabilities) int64 {
+	n := q.unrestricted.countNotRunnable(a)
 	for _, p := range q.pools { // order-free: the sum
-		n += p.notRunnable(a)
+		n += p.countNotRunnable(a)
 	}
 	return int64(n)
 }
@@ -282,30 +282,30 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	if s == nil {
 		return 0
 	}
-	room := max(min(limit, s.freeSlots()), 0)
-	if room == 0 {
+	freeSlots := max(min(limit, s.freeSlots()), 0)
+	if freeSlots == 0 {
 		return 0
 	}
-	best, solo, soloWaits, makeRoom := m.candidates(s, m.heads(s, make([]queueHead, 0, 4)))
-	least := int(base.Bit(makeRoom != makingRoom{s.rec.MakesRoom, s.rec.RoomFor}))
+	best, solo, soloWaits, makeRoom := m.findCandidates(s, m.appendQueueHeads(s, make([]queueHead, 0, 4)))
+	minResult := int(base.Bit(makeRoom != roomTarget{s.rec.MakesRoom, s.rec.RoomFor}))
 	switch {
 	case !soloWaits:
 	case s.held.Len() == 0 && m.startsBefore(s, solo, best):
 		return 1
 	case s.held.Len() == 0:
 	case s.rec.Clearing:
-		return least
-	case m.startsBefore(s, solo, best) && !m.sessions.alreadyClearing(solo.queue):
+		return minResult
+	case m.startsBefore(s, solo, best) && !m.sessions.isClearingFor(solo.queue):
 		return 1
 	}
 	if best.queue == nil {
-		return least
+		return minResult
 	}
-	return max(min(m.countMatching(s, room, makeRoom.on && !m.atLevel(feature.Reservations)), room), least)
+	return max(min(m.countMatching(s, freeSlots, makeRoom.on && !m.atLevel(feature.Reservations)), freeSlots), minResult)
 }
 
 // countMatching counts the tasks that may run beside others in the session, until there are
-// enough. With makeRoom, those that need amounts do not count.
+// enough. With evictUntilFits, those that need amounts do not count.
 func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int {
 	n := 0
 	for i, q := range s.queues {
@@ -315,18 +315,18 @@ func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int 
 		if q == nil || q.eligible == 0 {
 			continue
 		}
-		held := m.admission.starts.holdsNew(q) != NotHeld
-		of := q.unrestricted.eligibleFor(s.ability, held)
-		q.eachMatchingPool(s, func(p *pool) {
+		held := m.admission.starts.newTaskHoldReason(q) != NotHeld
+		matching := q.unrestricted.countEligible(s.capabilities, held)
+		q.forEachMatchingPool(s, func(p *readyPool) {
 			switch {
 			case len(p.needs) == 0:
-				of += p.eligibleFor(s.ability, held)
+				matching += p.countEligible(s.capabilities, held)
 			case !makeRoom:
-				of += s.fitting(p.needs, p.eligibleFor(s.ability, held))
+				matching += s.countFitting(p.needs, p.countEligible(s.capabilities, held))
 			}
 		})
-		if of > 0 {
-			n += min(of, m.room(q))
+		if matching > 0 {
+			n += min(matching, m.allowedStarts(q))
 		}
 		if n >= enough {
 			break

@@ -14,39 +14,39 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// naiveChoice is S9 written down directly: it computes which tasks a session with room for n
+// naiveDispatcher is S9 written down directly: it computes which tasks a session with room for n
 // should get, one after the other, from a scan of all tasks each time.
-type naiveChoice struct {
-	m        *Machine
-	s        *sessionState
-	running  map[string]int // by queue, and by queue and key
-	free     map[string]uint64
-	rateAt   map[string]int64
-	served   []uint64
-	all      uint64
-	ready    []*Task
-	weighted bool
-	turns    map[waitingTenant]int64 // in queues that share
-	keyAt    map[waitingTenant]int64
+type naiveDispatcher struct {
+	m         *Machine
+	s         *sessionState
+	running   map[string]int // by queue, and by queue and key
+	free      map[string]uint64
+	rateAt    map[string]int64
+	served    []uint64
+	servedAll uint64
+	ready     []*Task
+	weighted  bool
+	turns     map[tenantKey]int64 // in queues that share
+	keyAt     map[tenantKey]int64
 }
 
-// waitingTenant is a key of a queue among the tasks of one priority.
-type waitingTenant struct {
+// tenantKey is a key of a queue among the tasks of one priority.
+type tenantKey struct {
 	queue, key string
 	priority   int32
 }
 
-// naiveTasks returns the ids in order. It does not know the rule for tasks that run
+// naiveAssignment returns the ids in order. It does not know the rule for tasks that run
 // alone, nor for large ones that have waited for long, nor what the end of a batch brings: then it
 // says so.
-func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
+func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	s := m.sessions.states[id]
 	if s == nil || s.rec.Draining || s.drained || s.rec.Ending != CauseNone {
 		return nil, true
 	}
-	c := naiveChoice{
-		m: m, s: s, running: map[string]int{}, rateAt: map[string]int64{}, served: slices.Clone(s.rec.served), all: s.rec.servedAll,
-		turns: map[waitingTenant]int64{}, keyAt: map[waitingTenant]int64{},
+	c := naiveDispatcher{
+		m: m, s: s, running: map[string]int{}, rateAt: map[string]int64{}, served: slices.Clone(s.rec.served), servedAll: s.rec.servedAll,
+		turns: map[tenantKey]int64{}, keyAt: map[tenantKey]int64{},
 		weighted: slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight }),
 	}
 	c.free = make(map[string]uint64)
@@ -54,7 +54,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		c.free[has.Name] = has.N
 	}
 	for t := range m.HeldTasks(id) {
-		c.takes(t)
+		c.takeResources(t)
 	}
 	for _, k := range s.rec.Keeps {
 		if _, held := s.held.Get(k.Fence); !held {
@@ -65,13 +65,13 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	}
 	for t := range m.TasksBefore(0) {
 		switch {
-		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.seat(t) >= 0:
+		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.queueIndex(t) >= 0:
 			return nil, false // tasks that need less may be held back for it
 		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.makingRoom.Len() > 0:
 			return nil, false // a reservation may have passed to it
 		case t.Target() != nil && t.State == Ready && t.Target().Until <= m.now:
 			return nil, false // with it its broadcast may end, and with that a batch
-		case slices.ContainsFunc(t.Steps().Calls, func(w *Wait) bool { return expiredReady(m, w.Task) }):
+		case slices.ContainsFunc(t.Steps().Calls, func(w *Wait) bool { return isReadyButExpired(m, w.Task) }):
 			return nil, false // the end of the task that it has called makes it ready
 		case t.State == Ready && t.IsPastTimeLimit(m.now):
 			return nil, false // its death may submit others
@@ -79,12 +79,12 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		case t.IsHeldBySession() && t.Session == id && t.Solo:
 			return nil, true
 		case t.IsHeldBySession():
-			c.runs(t)
-		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweeps.cancelling(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.cancelling(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
+			c.countRunning(t)
+		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweeps.pendingCancellation(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.pendingCancellation(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
 			return nil, false // its end may be its batch's, with which others are submitted
-		case t.State == Ready && t.Crashes >= SoloAfterCrashes && c.seat(t) >= 0:
+		case t.State == Ready && t.Crashes >= SoloAfterCrashes && c.queueIndex(t) >= 0:
 			return nil, false
-		case t.State == Ready && (t.Attempts > 0 || t.ExpiresAt == 0 || t.ExpiresAt > m.now) && c.seat(t) >= 0:
+		case t.State == Ready && (t.Attempts > 0 || t.ExpiresAt == 0 || t.ExpiresAt > m.now) && c.queueIndex(t) >= 0:
 			c.ready = append(c.ready, t)
 		}
 	}
@@ -95,7 +95,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		}
 	}
 	for room := min(n, s.rec.Slots-(s.held.Len()-s.targets)-stuck); room > 0; room-- {
-		t := c.next()
+		t := c.startNext()
 		if t == nil {
 			break
 		}
@@ -104,39 +104,39 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	return want, true
 }
 
-// expiredReady reports whether a task ends as soon as it would start.
-func expiredReady(m *Machine, id uint64) bool {
+// isReadyButExpired reports whether a task ends as soon as it would start.
+func isReadyButExpired(m *Machine, id uint64) bool {
 	t, _ := m.Task(id)
 	return t != nil && t.State == Ready && t.Expiry() != 0 && t.Expiry() <= m.now
 }
 
-func (c *naiveChoice) seat(t *Task) int {
+func (c *naiveDispatcher) queueIndex(t *Task) int {
 	return slices.IndexFunc(c.s.rec.Queues, func(q QueueWeight) bool { return q.Queue == t.Queue })
 }
 
-func (c *naiveChoice) runs(t *Task) {
+func (c *naiveDispatcher) countRunning(t *Task) {
 	c.running[t.Queue]++
-	if key := keyOf(t); key != "" {
+	if key := concurrencyKeyOf(t); key != "" {
 		c.running[t.Queue+"/"+key]++
 	}
 }
 
-// takes takes what a task of the session needs from what is free there.
-func (c *naiveChoice) takes(t *Task) {
+// takeResources takes what a task of the session needs from what is free there.
+func (c *naiveDispatcher) takeResources(t *Task) {
 	for _, need := range t.Needs() {
 		c.free[need.Name] -= need.N
 	}
 }
 
-func keyOf(t *Task) string {
+func concurrencyKeyOf(t *Task) string {
 	if t.Extras == nil {
 		return ""
 	}
 	return t.Extras.ConcurrencyKey
 }
 
-// may reports whether labels and limits let a task start.
-func (c *naiveChoice) may(t *Task) bool {
+// mayStart reports whether labels and limits let a task start.
+func (c *naiveDispatcher) mayStart(t *Task) bool {
 	rec := c.m.queueStates[t.Queue].rec
 	set := rec.settings
 	if t.Extras != nil {
@@ -146,113 +146,115 @@ func (c *naiveChoice) may(t *Task) bool {
 			}
 		}
 	}
-	if !mayRun(c.s.rec, t) || slices.ContainsFunc(t.Needs(), func(a Amount) bool { return c.free[a.Name] < a.N }) {
+	if !sessionCanRun(c.s.rec, t) || slices.ContainsFunc(t.Needs(), func(a Amount) bool { return c.free[a.Name] < a.N }) {
 		return false
 	}
 	perKey := uint32(1)
 	if set.MaxRunningPerKey != nil {
 		perKey = *set.MaxRunningPerKey
 	}
-	switch key := keyOf(t); {
+	switch key := concurrencyKeyOf(t); {
 	case rec.paused,
 		set.MaxRunning != nil && c.running[t.Queue] >= int(*set.MaxRunning),
 		key != "" && c.running[t.Queue+"/"+key] >= int(perKey),
-		key != "" && set.RatePerKey != nil && c.keyEarned(t) > 0,
-		set.GetShare() && slices.ContainsFunc(c.ready, func(o *Task) bool { return behind(t, o) }):
+		key != "" && set.RatePerKey != nil && c.timeUntilKeyToken(t) > 0,
+		set.GetShare() && slices.ContainsFunc(c.ready, func(o *Task) bool { return isBehindInLane(t, o) }):
 		return false
 	}
-	return set.Rate == nil || c.earned(t.Queue) <= 0
+	return set.Rate == nil || c.timeUntilToken(t.Queue) <= 0
 }
 
-// mayRun reports whether the session's process has said that it runs the task, and never that it
+// sessionCanRun reports whether the session's process has said that it runs the task, and never that it
 // cannot.
-func mayRun(s *sessionRecord, t *Task) bool {
+func sessionCanRun(s *sessionRecord, t *Task) bool {
 	if len(s.Kinds) > 0 && !slices.Contains(s.Kinds, t.Kind) || slices.Contains(s.Refused, Class{Kind: t.Kind, Program: t.Program}) || t.HasSteps && !s.Steps {
 		return false
 	}
 	return t.Program == "" || len(s.Programs) == 0 || slices.Contains(s.Programs, t.Program)
 }
 
-// earned is how long until the queue has a token.
-func (c *naiveChoice) earned(queue string) int64 {
+// timeUntilToken is how long until the queue has a token.
+func (c *naiveDispatcher) timeUntilToken(queue string) int64 {
 	rec := c.m.queueStates[queue].rec
 	at, ok := c.rateAt[queue]
 	if !ok {
-		at = rec.rateAt
+		at = rec.rateFullAt
 	}
-	_, burst := interval(rec)
+	_, burst := queueRateIntervals(rec)
 	return at - c.m.now - burst
 }
 
-// behind reports whether o comes before t in its key's own order, and needs the same.
-func behind(t, o *Task) bool {
+// isBehindInLane reports whether o comes before t in its key's own order, and needs the same.
+func isBehindInLane(t, o *Task) bool {
 	pool := func(t *Task) string {
 		if t.Extras == nil {
 			return ""
 		}
 		return t.Extras.PoolName()
 	}
-	return o.Queue == t.Queue && o.Priority == t.Priority && keyOf(o) == keyOf(t) && o.Class() == t.Class() && pool(o) == pool(t) &&
+	return o.Queue == t.Queue && o.Priority == t.Priority && concurrencyKeyOf(o) == concurrencyKeyOf(t) && o.Class() == t.Class() && pool(o) == pool(t) &&
 		cmp.Or(cmp.Compare(o.EligibleAt, t.EligibleAt), cmp.Compare(o.ID, t.ID)) < 0
 }
 
-// keyEarned is how long until the task's key has a token.
-func (c *naiveChoice) keyEarned(t *Task) int64 {
-	rec, key := c.m.queueStates[t.Queue].rec, waitingTenant{queue: t.Queue, key: keyOf(t)}
+// timeUntilKeyToken is how long until the task's key has a token.
+func (c *naiveDispatcher) timeUntilKeyToken(t *Task) int64 {
+	rec, key := c.m.queueStates[t.Queue].rec, tenantKey{queue: t.Queue, key: concurrencyKeyOf(t)}
 	at, ok := c.keyAt[key]
-	if !ok && rec.spent != nil {
-		at, _ = rec.spent.Get(key.key)
+	if !ok && rec.keyFullAt != nil {
+		at, _ = rec.keyFullAt.Get(key.key)
 	}
-	_, burst := intervalOf(rec.settings.RatePerKey)
+	_, burst := rateIntervals(rec.settings.RatePerKey)
 	return at - c.m.now - burst
 }
 
-// turn is the next one of the task's key.
-func (c *naiveChoice) turn(t *Task) int64 {
-	key := waitingTenant{t.Queue, keyOf(t), t.Priority}
+// keyTurn is the next one of the task's key.
+func (c *naiveDispatcher) keyTurn(t *Task) int64 {
+	key := tenantKey{t.Queue, concurrencyKeyOf(t), t.Priority}
 	if at, ok := c.turns[key]; ok {
 		return at
 	}
 	rec := c.m.queueStates[t.Queue].rec
-	i, _ := rec.roundsOf(t.Priority)
+	i, _ := rec.findRounds(t.Priority)
 	at, _ := rec.rounds[i].turns.Get(key.key)
 	return at
 }
 
-// turnTaken finds the key's next turn by trying all of the present and the next round.
-func (c *naiveChoice) turnTaken(t *Task) {
-	all := waitingTenant{t.Queue, "all keys", t.Priority}
+// advanceTurn finds the key's next turn by trying all of the present and the next round.
+func (c *naiveDispatcher) advanceTurn(t *Task) {
+	all := tenantKey{t.Queue, "all keys", t.Priority}
 	rec := c.m.queueStates[t.Queue].rec
 	if _, ok := c.turns[all]; !ok {
-		i, _ := rec.roundsOf(t.Priority)
-		c.turns[all] = rec.rounds[i].at
+		i, _ := rec.findRounds(t.Priority)
+		c.turns[all] = rec.rounds[i].lastTurn
 	}
-	c.turns[all] = max(c.turns[all], c.turn(t))
-	weight := int64(max(rec.settings.Weights[keyOf(t)], 1))
+	c.turns[all] = max(c.turns[all], c.keyTurn(t))
+	weight := int64(max(rec.settings.Weights[concurrencyKeyOf(t)], 1))
 	begin := c.turns[all] - c.turns[all]%roundLength
 	for n := int64(1); ; n++ {
 		if at := begin + (n*roundLength+weight-1)/weight; at > c.turns[all] {
-			c.turns[waitingTenant{t.Queue, keyOf(t), t.Priority}] = at
+			c.turns[tenantKey{t.Queue, concurrencyKeyOf(t), t.Priority}] = at
 			return
 		}
 	}
 }
 
-// interval returns what a token and what all but one of a burst cost in time.
-func interval(rec *queueRecord) (every, burst int64) { return intervalOf(rec.settings.Rate) }
+// queueRateIntervals returns what a token and what all but one of a burst cost in time.
+func queueRateIntervals(rec *queueRecord) (every, burst int64) {
+	return rateIntervals(rec.settings.Rate)
+}
 
-func intervalOf(limit *fsmpb.RateLimit) (every, burst int64) {
+func rateIntervals(limit *fsmpb.RateLimit) (every, burst int64) {
 	r := proto.CloneOf(limit)
 	r.Tokens, r.Period, r.Burst = max(r.Tokens, 1), max(r.Period, 1), max(r.Burst, 1)
 	every = (r.Period + int64(r.Tokens) - 1) / int64(r.Tokens)
 	return every, every * int64(r.Burst-1)
 }
 
-// next takes the best of what may start.
-func (c *naiveChoice) next() *Task {
+// startNext takes the best of what may start.
+func (c *naiveDispatcher) startNext() *Task {
 	var best *Task
 	for _, t := range c.ready {
-		if c.may(t) && (best == nil || c.compare(t, best) < 0) {
+		if c.mayStart(t) && (best == nil || c.compare(t, best) < 0) {
 			best = t
 		}
 	}
@@ -260,34 +262,34 @@ func (c *naiveChoice) next() *Task {
 		return nil
 	}
 	c.ready = slices.DeleteFunc(c.ready, func(t *Task) bool { return t == best })
-	c.runs(best)
-	c.takes(best)
+	c.countRunning(best)
+	c.takeResources(best)
 	if rec := c.m.queueStates[best.Queue].rec; rec.settings.Rate != nil {
-		every, burst := interval(rec)
-		c.rateAt[best.Queue] = c.m.now + burst + c.earned(best.Queue)
+		every, burst := queueRateIntervals(rec)
+		c.rateAt[best.Queue] = c.m.now + burst + c.timeUntilToken(best.Queue)
 		c.rateAt[best.Queue] = max(c.rateAt[best.Queue], c.m.now) + every
 	}
-	if set := c.m.queueStates[best.Queue].rec.settings; set.RatePerKey != nil && keyOf(best) != "" {
-		every, burst := intervalOf(set.RatePerKey)
-		c.keyAt[waitingTenant{queue: best.Queue, key: keyOf(best)}] = max(c.m.now+burst+c.keyEarned(best), c.m.now) + every
+	if set := c.m.queueStates[best.Queue].rec.settings; set.RatePerKey != nil && concurrencyKeyOf(best) != "" {
+		every, burst := rateIntervals(set.RatePerKey)
+		c.keyAt[tenantKey{queue: best.Queue, key: concurrencyKeyOf(best)}] = max(c.m.now+burst+c.timeUntilKeyToken(best), c.m.now) + every
 	}
-	if c.m.queueStates[best.Queue].shares {
-		c.turnTaken(best)
+	if c.m.queueStates[best.Queue].fairShare {
+		c.advanceTurn(best)
 	}
-	if i := c.seat(best); c.weighted {
-		c.all = max(c.served[i], c.all)
-		c.served[i] = c.all + stride/uint64(c.s.rec.Queues[i].Weight)
+	if i := c.queueIndex(best); c.weighted {
+		c.servedAll = max(c.served[i], c.servedAll)
+		c.served[i] = c.servedAll + queueStride/uint64(c.s.rec.Queues[i].Weight)
 	}
 	return best
 }
 
 // compare is negative when a starts before b.
-func (c *naiveChoice) compare(a, b *Task) int {
+func (c *naiveDispatcher) compare(a, b *Task) int {
 	place := func() int { return cmp.Or(cmp.Compare(a.EligibleAt, b.EligibleAt), cmp.Compare(a.ID, b.ID)) }
 	ageing := func(t *Task) int64 { return c.m.queueStates[t.Queue].rec.settings.GetAgeing() }
 	if a.Queue != b.Queue {
-		if i, j := c.seat(a), c.seat(b); c.weighted {
-			return cmp.Or(cmp.Compare(max(c.served[i], c.all), max(c.served[j], c.all)), cmp.Compare(i, j))
+		if i, j := c.queueIndex(a), c.queueIndex(b); c.weighted {
+			return cmp.Or(cmp.Compare(max(c.served[i], c.servedAll), max(c.served[j], c.servedAll)), cmp.Compare(i, j))
 		}
 		grown := func(t *Task) int64 {
 			if ageing(t) == 0 {
@@ -298,7 +300,7 @@ func (c *naiveChoice) compare(a, b *Task) int {
 		return cmp.Or(cmp.Compare(grown(b), grown(a)), place())
 	}
 	if c.m.queueStates[a.Queue].rec.settings.GetShare() {
-		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(c.turn(a), c.turn(b)), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(c.keyTurn(a), c.keyTurn(b)), cmp.Compare(a.ID, b.ID))
 	}
 	if ageing(a) == 0 || a.Priority == b.Priority {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), place())
@@ -320,7 +322,7 @@ func checkLimits(tb reporter, m *Machine, events []Event) {
 		for t := range m.TasksBefore(0) {
 			if t.IsHeldBySession() && t.Target() == nil && t.Queue == e.Task.Queue {
 				queue++
-				if keyOf(t) == keyOf(e.Task) {
+				if concurrencyKeyOf(t) == concurrencyKeyOf(e.Task) {
 					key++
 				}
 			}
@@ -333,17 +335,17 @@ func checkLimits(tb reporter, m *Machine, events []Event) {
 		if set.MaxRunningPerKey != nil {
 			perKey = *set.MaxRunningPerKey
 		}
-		if keyOf(e.Task) != "" && key > int(perKey) {
-			tb.Fatalf("S9: key %s of queue %s runs %d of at most %d", keyOf(e.Task), e.Task.Queue, key, perKey)
+		if concurrencyKeyOf(e.Task) != "" && key > int(perKey) {
+			tb.Fatalf("S9: key %s of queue %s runs %d of at most %d", concurrencyKeyOf(e.Task), e.Task.Queue, key, perKey)
 		}
 	}
 }
 
-// rateChecks holds when tasks of each queue started since its rate limit changed.
-type rateChecks map[string][]int64
+// rateChecker holds when tasks of each queue started since its rate limit changed.
+type rateChecker map[string][]int64
 
-// events checks the limit over every window that ends with the newest start (S9).
-func (w rateChecks) events(tb reporter, m *Machine, events []Event) {
+// checkEvents checks the limit over every window that ends with the newest start (S9).
+func (w rateChecker) checkEvents(tb reporter, m *Machine, events []Event) {
 	for _, e := range events {
 		switch {
 		case e.Kind == QueueChanged:
@@ -351,7 +353,7 @@ func (w rateChecks) events(tb reporter, m *Machine, events []Event) {
 		case e.Kind == TaskAssigned && e.Cause == CauseNone && e.Task.Target() == nil && m.queueStates[e.Task.Queue].rec.settings.Rate != nil:
 			queue := e.Task.Queue
 			w[queue] = append(w[queue], m.now)
-			every, burst := interval(m.queueStates[queue].rec)
+			every, burst := queueRateIntervals(m.queueStates[queue].rec)
 			for i, from := range w[queue] {
 				if n := int64(len(w[queue]) - i); n > (m.now-from+burst)/every+1 && n < math.MaxInt32 {
 					tb.Fatalf("S9: queue %s started %d tasks in %d ns, one every %d, burst %d", queue, n, m.now-from, every, burst)
@@ -389,7 +391,7 @@ func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 // TestChoiceAmongManyKinds: the order is the same whether the merged list has a runnable task near its front or not.
 func TestChoiceAmongManyKinds(t *testing.T) {
 	const kinds = 100
-	w := newTable(t)
+	w := newTestMachine(t)
 	var specs []*fsmpb.TaskSpec
 	var runs []string
 	for i := range 3 * kinds {

@@ -11,21 +11,21 @@ import (
 // changesClass reports whether a transition from old to t does.
 func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs }
 
-// classes are the ready tasks of a pool, by class. Most queues have one class. With more, the first
+// classIndex are the ready tasks of a pool, by class. Most queues have one class. With more, the first
 // task of each priority of each class is also in a merged list, so that a session that runs
 // everything finds its next task in O(log n), however many classes there are.
-type classes struct {
+type classIndex struct {
 	inUse             []*classPool              // in no particular order
 	byClass           map[readyClass]*classPool // the same; nil while there are few
 	recent            *classPool                // the one that was used last; the only one if there is one
-	emptied           []*classPool              // some that were dropped, to be used again
+	freeList          []*classPool              // some that were dropped, to be used again
 	shared, exclusive index.Sorted
 	eligible          int // shared tasks that may start by the limits per key
 }
 
-// fewClasses is how many classes are searched without a map. In a short queue with several kinds, classes come and go
+// maxClassesWithoutMap is how many classes are searched without a map. In a short queue with several kinds, classes come and go
 // with nearly every task.
-const fewClasses = 8
+const maxClassesWithoutMap = 8
 
 // readyClass separates the ready tasks that not every session can run, or that a held queue starts while others wait.
 type readyClass struct {
@@ -36,7 +36,7 @@ type readyClass struct {
 // readyClassOf returns the class of a ready task. Classes affect the order within a key, so children from before level 6 stay in
 // the class of other tasks.
 func (m *Machine) readyClassOf(t *Task) readyClass {
-	return readyClass{t.Class(), t.IsChild() && m.sinceLevel6(t.SubmittedAt)}
+	return readyClass{t.Class(), t.IsChild() && m.isSinceLevel6(t.SubmittedAt)}
 }
 
 // continuesWork reports whether the tasks of the class belong to workflows that have begun.
@@ -45,17 +45,17 @@ func (c readyClass) continuesWork() bool { return c.Steps || c.child }
 // classPool holds the ready tasks of one class. It is empty only while it is the only one.
 type classPool struct {
 	class             readyClass
-	place             int // in classes.inUse
+	position          int // in classIndex.inUse
 	tasks             int
 	shared, exclusive readyList
 }
 
-// of returns the tasks of a class, and creates it if needed.
-func (s *classes) of(class readyClass) *classPool {
+// ensureClass returns the tasks of a class, and creates it if needed.
+func (s *classIndex) ensureClass(class readyClass) *classPool {
 	if c := s.recent; c != nil && c.class == class {
 		return c
 	}
-	c := s.find(class)
+	c := s.findClass(class)
 	if c == nil {
 		c = s.addClass(class)
 	}
@@ -63,8 +63,8 @@ func (s *classes) of(class readyClass) *classPool {
 	return c
 }
 
-// find returns the tasks of a class, or nil.
-func (s *classes) find(class readyClass) *classPool {
+// findClass returns the tasks of a class, or nil.
+func (s *classIndex) findClass(class readyClass) *classPool {
 	if s.byClass != nil {
 		return s.byClass[class]
 	}
@@ -77,7 +77,7 @@ func (s *classes) find(class readyClass) *classPool {
 }
 
 // addClass adds a class, in place of the only one if that is empty.
-func (s *classes) addClass(class readyClass) *classPool {
+func (s *classIndex) addClass(class readyClass) *classPool {
 	if len(s.inUse) == 1 {
 		only := s.inUse[0]
 		if only.tasks == 0 {
@@ -87,14 +87,14 @@ func (s *classes) addClass(class readyClass) *classPool {
 		only.merge(s)
 	}
 	var c *classPool
-	if last := len(s.emptied) - 1; last >= 0 {
-		c = s.emptied[last]
-		s.emptied = s.emptied[:last]
+	if last := len(s.freeList) - 1; last >= 0 {
+		c = s.freeList[last]
+		s.freeList = s.freeList[:last]
 	} else {
-		c = &classPool{exclusive: readyList{alone: true}}
+		c = &classPool{exclusive: readyList{exclusive: true}}
 	}
 	c.class = class
-	c.place = len(s.inUse)
+	c.position = len(s.inUse)
 	s.inUse = append(s.inUse, c)
 	if len(s.inUse) > 1 {
 		c.merge(s)
@@ -102,7 +102,7 @@ func (s *classes) addClass(class readyClass) *classPool {
 	switch {
 	case s.byClass != nil:
 		s.byClass[class] = c
-	case len(s.inUse) > fewClasses:
+	case len(s.inUse) > maxClassesWithoutMap:
 		s.byClass = make(map[readyClass]*classPool)
 		for _, c := range s.inUse {
 			s.byClass[c.class] = c
@@ -112,31 +112,31 @@ func (s *classes) addClass(class readyClass) *classPool {
 }
 
 // countTask notes that a task was added to the class that was used last, or removed from it.
-func (p *pool) countTask(n int) {
+func (p *readyPool) countTask(n int) {
 	p.tasks += n
 	p.recent.tasks += n
 }
 
 // merge makes the first tasks of a class part of the merged lists.
-func (c *classPool) merge(s *classes) {
+func (c *classPool) merge(s *classIndex) {
 	c.shared.merge(&s.shared)
 	c.exclusive.merge(&s.exclusive)
 }
 
 // dropEmptyClass drops the class that was used last if it is empty, unless it is the only one.
-func (s *classes) dropEmptyClass() {
+func (s *classIndex) dropEmptyClass() {
 	c := s.recent
 	if c == nil || c.tasks > 0 || len(s.inUse) == 1 {
 		return
 	}
 	last := s.inUse[len(s.inUse)-1]
-	last.place = c.place
-	s.inUse[c.place] = last
+	last.position = c.position
+	s.inUse[c.position] = last
 	s.inUse = slices.Delete(s.inUse, len(s.inUse)-1, len(s.inUse))
 	delete(s.byClass, c.class)
 	c.shared.merged, c.exclusive.merged = nil, nil
-	if len(s.emptied) < fewClasses/2 {
-		s.emptied = append(s.emptied, c)
+	if len(s.freeList) < maxClassesWithoutMap/2 {
+		s.freeList = append(s.freeList, c)
 	}
 	s.recent = s.inUse[0]
 	if len(s.inUse) == 1 {
@@ -147,7 +147,7 @@ func (s *classes) dropEmptyClass() {
 }
 
 // mergeAll makes the first tasks of all classes part of the merged lists, if there are several.
-func (s *classes) mergeAll() {
+func (s *classIndex) mergeAll() {
 	if len(s.inUse) > 1 {
 		for _, c := range s.inUse { // order-free: the lists are sorted
 			c.merge(s)
@@ -156,7 +156,7 @@ func (s *classes) mergeAll() {
 }
 
 // unmergeAll is the inverse of mergeAll.
-func (s *classes) unmergeAll() {
+func (s *classIndex) unmergeAll() {
 	if len(s.inUse) > 1 {
 		for _, c := range s.inUse { // order-free: the lists are sorted
 			c.shared.unmerge()
@@ -168,45 +168,45 @@ func (s *classes) unmergeAll() {
 // merge adds the first task of each priority to a merged list, and keeps it up to date.
 func (f *readyList) merge(into *index.Sorted) {
 	f.merged = into
-	for it := range f.firsts {
+	for it := range f.firstPerPriority {
 		into.Add(it)
 	}
 }
 
 func (f *readyList) unmerge() {
-	for it := range f.firsts {
+	for it := range f.firstPerPriority {
 		f.merged.Remove(it)
 	}
 	f.merged = nil
 }
 
-// firsts yields the first task of each priority.
-func (f *readyList) firsts(yield func(index.Key) bool) {
+// firstPerPriority yields the first task of each priority.
+func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
 	if f.plain.Len()+f.firstPerLane.Len() == 0 {
 		return
 	}
 	next := index.Key{Priority: math.MaxInt32, At: math.MinInt64}
 	for {
-		a, some := f.plain.Next(next)
-		b, more := f.firstPerLane.Next(next)
-		if more && (!some || b.Before(a)) {
-			a, some = b, true
+		a, hasA := f.plain.Next(next)
+		b, hasB := f.firstPerLane.Next(next)
+		if hasB && (!hasA || b.Before(a)) {
+			a, hasA = b, true
 		}
-		if !some || !yield(a) || a.Priority == math.MinInt32 {
+		if !hasA || !yield(a) || a.Priority == math.MinInt32 {
 			return
 		}
 		next.Priority = a.Priority - 1
 	}
 }
 
-// firstOf returns the first task with that priority.
-func (f *readyList) firstOf(priority int32) (index.Key, bool) {
-	a, some := f.plain.FirstWithPriority(priority)
-	b, more := f.firstPerLane.FirstWithPriority(priority)
-	if more && (!some || b.Before(a)) {
+// firstWithPriority returns the first task with that priority.
+func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
+	a, hasA := f.plain.FirstWithPriority(priority)
+	b, hasB := f.firstPerLane.FirstWithPriority(priority)
+	if hasB && (!hasA || b.Before(a)) {
 		return b, true
 	}
-	return a, some
+	return a, hasA
 }
 
 // add adds a task to one of the two lists of f.
@@ -215,10 +215,10 @@ func (f *readyList) add(to *index.Sorted, it index.Key) {
 		to.Add(it)
 		return
 	}
-	first, some := f.firstOf(it.Priority)
+	first, found := f.firstWithPriority(it.Priority)
 	to.Add(it)
 	switch {
-	case !some:
+	case !found:
 		f.merged.Add(it)
 	case it.Before(first):
 		f.merged.Remove(first)
@@ -232,19 +232,19 @@ func (f *readyList) remove(from *index.Sorted, it index.Key) {
 		from.Remove(it)
 		return
 	}
-	first, _ := f.firstOf(it.Priority)
+	first, _ := f.firstWithPriority(it.Priority)
 	from.Remove(it)
 	if first != it {
 		return
 	}
 	f.merged.Remove(it)
-	if next, ok := f.firstOf(it.Priority); ok {
+	if next, ok := f.firstWithPriority(it.Priority); ok {
 		f.merged.Add(next)
 	}
 }
 
-// firstOfAll returns the first shared and the first exclusive task of the pool.
-func (p *pool) firstOfAll(q *queueState) [2]index.Key {
+// firstTasks returns the first shared and the first exclusive task of the pool.
+func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
 	switch len(p.inUse) {
 	case 0:
 		return [2]index.Key{}
@@ -255,15 +255,15 @@ func (p *pool) firstOfAll(q *queueState) [2]index.Key {
 	}
 }
 
-// runnable yields the classes that a runs, in no particular order. With held, it leaves out those of new tasks.
-func (s *classes) runnable(a *Capabilities, held bool) iter.Seq[*classPool] {
+// runnableClasses yields the classes that a runs, in no particular order. With held, it leaves out those of new tasks.
+func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*classPool] {
 	return func(yield func(*classPool) bool) {
 		visit := func(c *classPool) bool {
 			return c == nil || !a.Runs(c.class.Class) || (held && !c.class.continuesWork()) || yield(c)
 		}
-		if a != nil && a.fewerThan(s) {
+		if a != nil && a.hasFewerClassesThan(s) {
 			for _, class := range a.classes {
-				if !visit(s.find(readyClass{class, false})) || !visit(s.find(readyClass{class, true})) {
+				if !visit(s.findClass(readyClass{class, false})) || !visit(s.findClass(readyClass{class, true})) {
 					return
 				}
 			}
@@ -277,41 +277,41 @@ func (s *classes) runnable(a *Capabilities, held bool) iter.Seq[*classPool] {
 	}
 }
 
-// eligibleFor returns how many tasks can be run that may run beside others. held is as for runnable.
-func (s *classes) eligibleFor(a *Capabilities, held bool) (n int) {
+// countEligible returns how many tasks can be run that may run beside others. held is as for runnable.
+func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
 	if a == nil && !held {
 		return s.eligible
 	}
-	for c := range s.runnable(a, held) {
-		n += c.shared.n
+	for c := range s.runnableClasses(a, held) {
+		n += c.shared.eligible
 	}
 	return n
 }
 
-// heldTasks returns how many of the queue's eligible tasks wait because it lacks room.
-func (m *Machine) heldTasks(q *queueState) int {
-	if m.admission.starts.holdsNew(q) == NotHeld {
+// countHeldTasks returns how many of the queue's eligible tasks wait because it lacks room.
+func (m *Machine) countHeldTasks(q *queueState) int {
+	if m.admission.starts.newTaskHoldReason(q) == NotHeld {
 		return 0
 	}
-	n := q.unrestricted.newTasks()
+	n := q.unrestricted.countNewTasks()
 	for _, p := range q.pools { // order-free: the sum
-		n += p.newTasks()
+		n += p.countNewTasks()
 	}
 	return n
 }
 
-// newTasks returns how many eligible tasks do not continue a workflow.
-func (s *classes) newTasks() (n int) {
+// countNewTasks returns how many eligible tasks do not continue a workflow.
+func (s *classIndex) countNewTasks() (n int) {
 	for _, c := range s.inUse {
 		if !c.class.continuesWork() {
-			n += c.shared.n + c.exclusive.n
+			n += c.shared.eligible + c.exclusive.eligible
 		}
 	}
 	return n
 }
 
-// notRunnable returns how many ready tasks are of classes that a does not run.
-func (s *classes) notRunnable(a *Capabilities) (n int) {
+// countNotRunnable returns how many ready tasks are of classes that a does not run.
+func (s *classIndex) countNotRunnable(a *Capabilities) (n int) {
 	for _, c := range s.inUse {
 		if !a.Runs(c.class.Class) {
 			n += c.tasks
@@ -320,7 +320,7 @@ func (s *classes) notRunnable(a *Capabilities) (n int) {
 	return n
 }
 
-// fewerThan reports whether it is quicker to look up the classes of a than to look at all of s.
-func (a *Capabilities) fewerThan(s *classes) bool {
+// hasFewerClassesThan reports whether it is quicker to look up the classes of a than to look at all of s.
+func (a *Capabilities) hasFewerClassesThan(s *classIndex) bool {
 	return len(a.classes) > 0 && len(a.classes) < len(s.inUse)
 }

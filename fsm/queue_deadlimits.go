@@ -16,12 +16,12 @@ type deadLimits struct {
 	count uint64
 	bytes byteLimit
 
-	oversizeFirst bool // see lastNeverFits
+	oversizeFirst bool // see lastExceedsByteLimit
 }
 
-// deadLimitsOf returns the limits that settings mean at a feature level. The ordinary limits can raise a
+// deadLimitsFromSettings returns the limits that settings mean at a feature level. The ordinary limits can raise a
 // limit that is not set, and never lower it.
-func deadLimitsOf(s *fsmpb.QueueSettings, level uint16) deadLimits {
+func deadLimitsFromSettings(s *fsmpb.QueueSettings, level uint16) deadLimits {
 	age := firstSet(nil, s.Retain, DefaultRetainDead)
 	count, bytes := uint64(DefaultRetainCount), uint64(DefaultRetainBytes)
 	if level >= feature.DeadLetterFloor {
@@ -32,13 +32,15 @@ func deadLimitsOf(s *fsmpb.QueueSettings, level uint16) deadLimits {
 	return deadLimits{
 		age:   max(firstSet(nil, s.RetainDead, age), 0),
 		count: firstSet(nil, s.RetainDeadCount, count),
-		bytes: byteLimitOf(s.RetainDeadBytes, bytes),
+		bytes: newByteLimit(s.RetainDeadBytes, bytes),
 
 		oversizeFirst: s.RetainDeadBytes != nil && level >= feature.Weights,
 	}
 }
 
-func (q *queueState) deadLimits() deadLimits { return deadLimitsOf(q.rec.settings, q.m.level) }
+func (q *queueState) deadLimits() deadLimits {
+	return deadLimitsFromSettings(q.rec.settings, q.m.level)
+}
 
 // ageLimit returns how long after its end a dead letter is kept.
 func (l deadLimits) ageLimit(o *Options) int64 {
@@ -54,38 +56,38 @@ func (l deadLimits) expiry(t *Task) int64 { return base.AddTime(t.FinishedAt, l.
 // The rest of this file predicts how many dead letters a change deletes. It changes nothing. It counts a called
 // task by its own age, although that one stays as long as its caller.
 
-// deadLetters are a queue's DEAD tasks, and its tasks that were cancelled with a parent.
-type deadLetters [2][]deadRecord
+// deadLetterLists are a queue's DEAD tasks, and its tasks that were cancelled with a parent.
+type deadLetterLists [2][]deadRecord
 
 type deadRecord struct {
 	index.Key        // its time is the expiry
 	count     uint64 // with the targets of a broadcast
-	size      keptSize
+	size      retainedSize
 }
 
-func (m *Machine) addDeadLetter(to *deadLetters, t *Task, l deadLimits) {
-	r := deadRecord{index.Key{At: l.expiry(t), ID: t.ID}, 1, m.keptSizeOf(t)}
+func (m *Machine) addDeadLetter(to *deadLetterLists, t *Task, l deadLimits) {
+	r := deadRecord{index.Key{At: l.expiry(t), ID: t.ID}, 1, m.retainedSizeOf(t)}
 	if t.Broadcast() != nil {
 		for target := range m.Targets(t.ID, 0) {
 			r.count++
-			r.size = r.size.plus(m.keptSizeOf(target))
+			r.size = r.size.plus(m.retainedSizeOf(target))
 		}
 	}
 	list := &to[base.Bit(t.State != Dead)]
 	*list = append(*list, r)
 }
 
-// loss returns how many of each list exceed the limits at a time.
-func (d *deadLetters) loss(l deadLimits, now int64) (lost [2]uint64) {
+// countLost returns how many of each list exceed the limits at a time.
+func (d *deadLetterLists) countLost(l deadLimits, now int64) (lost [2]uint64) {
 	for i, list := range d {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.ID, a.ID)) })
 		var count uint64
-		var size keptSize
-		last := l.oversizeFirst // no later record stays
+		var size retainedSize
+		trailingOversize := l.oversizeFirst // no later record stays
 		for _, r := range list {
 			count += r.count
-			last = last && !l.bytes.allows(r.size)
-			if last {
+			trailingOversize = trailingOversize && !l.bytes.allows(r.size)
+			if trailingOversize {
 				lost[i]++
 				continue
 			}
@@ -104,41 +106,41 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 	if q == nil {
 		return 0
 	}
-	was, is := q.deadLimits(), deadLimitsOf(changedSettings(q.rec.settings, c.GetSettings(), c.GetUnset()), m.level)
+	before, after := q.deadLimits(), deadLimitsFromSettings(mergeSettings(q.rec.settings, c.GetSettings(), c.GetUnset()), m.level)
 	if q.rec.retentionPaused {
 		if c.Paused == nil || *c.Paused {
 			return 0
 		}
-	} else if is.age >= was.age && is.count >= was.count && is.bytes.covers(was.bytes) {
+	} else if after.age >= before.age && after.count >= before.count && after.bytes.covers(before.bytes) {
 		return 0
 	}
-	var dead deadLetters
+	var dead deadLetterLists
 	for class := deadLetter; class <= deadDependent; class++ {
-		for it := range q.kept[class].order.From(index.Key{}) {
+		for it := range q.retained[class].order.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)
-			m.addDeadLetter(&dead, t, is)
+			m.addDeadLetter(&dead, t, after)
 		}
 	}
-	return m.lossOverAll(dead.loss(is, now), m.RetainCount(), q)
+	return m.lossWithClusterLimit(dead.countLost(after, now), m.RetainCount(), q)
 }
 
 // DeadLossOfRetention returns how many dead letters retention deletes after a SetRetention.
 func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
-	return m.lossOverAll([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
+	return m.lossWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
 }
 
-// lossOverAll adds the effect of the limit over all queues to the loss of one queue, which may be nil. The
+// lossWithClusterLimit adds the effect of the limit over all queues to the loss of one queue, which may be nil. The
 // records of other queues with paused retention count towards that limit, and stay.
-func (m *Machine) lossOverAll(ofQueue [2]uint64, limit uint64, changed *queueState) (lost uint64) {
+func (m *Machine) lossWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
 	for i, class := range [...]recordClass{deadLetter, deadDependent} {
 		all, paused := uint64(m.retention.counts[class]), uint64(0)
 		m.queues.Scan(func(name string, rec *queueRecord) bool {
 			if rec.retentionPaused && m.queueStates[name] != changed {
-				paused += uint64(m.queueStates[name].kept[class].count)
+				paused += uint64(m.queueStates[name].retained[class].count)
 			}
 			return all > limit
 		})
-		lost += max(ofQueue[i], all-min(all, max(limit, paused)))
+		lost += max(queueLoss[i], all-min(all, max(limit, paused)))
 	}
 	return lost
 }
@@ -146,23 +148,23 @@ func (m *Machine) lossOverAll(ofQueue [2]uint64, limit uint64, changed *queueSta
 // DeadLossAt returns, by queue, how many dead letters retention deletes once the table is at a feature level
 // and a time. The level must be at least feature.DeadRetention. At time 0 none is too old.
 func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
-	dead := make(map[string]*deadLetters)
+	dead := make(map[string]*deadLetterLists)
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
 			t, _ := m.tasks.Get(id)
-			if t.Target() != nil || state == Cancelled && !cancelledWithParent(t) || m.classOf(t) == neededRecord {
+			if t.Target() != nil || state == Cancelled && !wasCancelledWithParent(t) || m.recordClassOf(t) == neededRecord {
 				continue
 			}
 			if dead[t.Queue] == nil {
-				dead[t.Queue] = new(deadLetters)
+				dead[t.Queue] = new(deadLetterLists)
 			}
-			m.addDeadLetter(dead[t.Queue], t, deadLimitsOf(m.queueStates[t.Queue].rec.settings, level))
+			m.addDeadLetter(dead[t.Queue], t, deadLimitsFromSettings(m.queueStates[t.Queue].rec.settings, level))
 		}
 	}
 	lost := make(map[string]uint64)
 	for name, d := range dead { // order-free: each queue has its own count
 		if rec := m.queueStates[name].rec; !rec.retentionPaused {
-			if n := d.loss(deadLimitsOf(rec.settings, level), now); n[0]+n[1] > 0 {
+			if n := d.countLost(deadLimitsFromSettings(rec.settings, level), now); n[0]+n[1] > 0 {
 				lost[name] = n[0] + n[1]
 			}
 		}

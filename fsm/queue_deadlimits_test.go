@@ -10,54 +10,54 @@ import (
 
 const oneDay int64 = 24 * Hour
 
-// tableAtLevel returns a table whose only member knows the newest level.
-func tableAtLevel(tb reporter, level uint32) *table {
-	w := newTable(tb)
+// newMachineAtLevel returns a table whose only member knows the newest level.
+func newMachineAtLevel(tb reporter, level uint32) *testMachine {
+	w := newTestMachine(tb)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(level))
 	return w
 }
 
-func (w *table) addDead(n, size int) {
+func (w *testMachine) addDead(n, size int) {
 	for range n {
 		w.do(killCmd("", w.do(submitCmd(&fsmpb.TaskSpec{Payload: make([]byte, size)})).IDs...))
 	}
 }
 
-func (w *table) dead() int { return int(w.m.Queue("default").Counts[Dead]) }
+func (w *testMachine) deadCount() int { return int(w.m.Queue("default").Counts[Dead]) }
 
 func TestShortRetainKeepsDeadLetters(t *testing.T) {
 	for _, level := range []uint32{3, Level} {
-		w := tableAtLevel(t, level)
+		w := newMachineAtLevel(t, level)
 		w.addDead(2, 0)
 		w.do(queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Retain: new(int64(Minute)), RetainCount: new(uint64(0)), RetainBytes: new(uint64(0))}}))
 		w.addDead(1, 0)
-		w.raise()
-		check(t, w.m)
-		if w.advance(13 * oneDay); w.dead() != 3 {
-			t.Errorf("from level %d: %d of 3 dead letters after 13 days", level, w.dead())
+		w.raiseLevel()
+		checkMachine(t, w.m)
+		if w.advance(13 * oneDay); w.deadCount() != 3 {
+			t.Errorf("from level %d: %d of 3 dead letters after 13 days", level, w.deadCount())
 		}
-		if w.advance(oneDay); w.dead() != 0 {
-			t.Errorf("from level %d: %d dead letters after 14 days", level, w.dead())
+		if w.advance(oneDay); w.deadCount() != 0 {
+			t.Errorf("from level %d: %d dead letters after 14 days", level, w.deadCount())
 		}
 	}
 }
 
 func TestUpgradeKeepsWhatTheQueueAllowed(t *testing.T) {
-	w := tableAtLevel(t, 2)
+	w := newMachineAtLevel(t, 2)
 	w.do(queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{RetainBytes: new(uint64(1 << 30))}}))
 	w.addDead(130, 512<<10)
 	if at3, at4 := w.m.DeadLossAt(3, 0), w.m.DeadLossAt(Level, 0); at3["default"] < 2 || len(at4) != 0 {
 		t.Errorf("predicted losses: %v at level 3 and %v at the newest, want some and none", at3, at4)
 	}
-	w.raise()
-	if w.advance(Hour); w.dead() != 130 {
-		t.Errorf("%d of 130 dead letters after the upgrade", w.dead())
+	w.raiseLevel()
+	if w.advance(Hour); w.deadCount() != 130 {
+		t.Errorf("%d of 130 dead letters after the upgrade", w.deadCount())
 	}
 }
 
 func TestDeadLossIsPredicted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := tableAtLevel(t, rapid.Uint32Range(3, Level).Draw(t, "level"))
+		w := newMachineAtLevel(t, rapid.Uint32Range(3, Level).Draw(t, "level"))
 		for range 12 {
 			w.addDead(1, rapid.IntRange(0, 50).Draw(t, "size"))
 			w.advance(rapid.Int64Range(0, 2).Draw(t, "hours") * Hour)
@@ -72,14 +72,14 @@ func TestDeadLossIsPredicted(t *testing.T) {
 			c = retentionCmd(rapid.Uint64Max(14).Draw(t, "limit"))
 			predicted = w.m.DeadLossOfRetention(c.GetSetRetention())
 		}
-		if w.apply(c, tickCmd()); 12-w.dead() != int(predicted) {
-			t.Fatalf("%d were deleted, and %d predicted", 12-w.dead(), predicted)
+		if w.apply(c, tickCmd()); 12-w.deadCount() != int(predicted) {
+			t.Fatalf("%d were deleted, and %d predicted", 12-w.deadCount(), predicted)
 		}
 	})
 }
 
-func TestDeadLossBesidePausedQueues(t *testing.T) {
-	w := tableAtLevel(t, Level)
+func TestDeadLossWithPausedQueues(t *testing.T) {
+	w := newMachineAtLevel(t, Level)
 	w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "other"}), killCmd("", 1))
 	w.addDead(5, 0)
 	w.m.Rebase(RebasePoint{Index: w.index, Term: 1, Now: w.now, Level: Level, Paused: true})
@@ -87,24 +87,24 @@ func TestDeadLossBesidePausedQueues(t *testing.T) {
 	byLimit := w.m.DeadLossOfRetention(limit.GetSetRetention())
 	w.apply(limit, tickCmd())
 	byResume := w.m.DeadLossOfQueue(resume, w.now)
-	if w.apply(queueCmd(resume), tickCmd()); byLimit != 0 || byResume != 3 || w.dead() != 2 {
-		t.Errorf("predicted %d for the limit and %d for the resume, and %d are left; want 0, 3 and 2", byLimit, byResume, w.dead())
+	if w.apply(queueCmd(resume), tickCmd()); byLimit != 0 || byResume != 3 || w.deadCount() != 2 {
+		t.Errorf("predicted %d for the limit and %d for the resume, and %d are left; want 0, 3 and 2", byLimit, byResume, w.deadCount())
 	}
 }
 
 func TestPausedRestorePausesRetention(t *testing.T) {
-	w := tableAtLevel(t, 3)
+	w := newMachineAtLevel(t, 3)
 	w.addDead(3, 0)
 	w.now += 20 * oneDay
 	if lost := w.m.DeadLossAt(Level, w.now); lost["default"] != 3 {
 		t.Errorf("expired dead letters: %v, want 3", lost)
 	}
 	w.m.Rebase(RebasePoint{Index: w.index, Term: 1, Now: w.now, Level: Level, Paused: true})
-	check(t, w.m)
-	w.m = restored(t, snapshotBytes(t, w.m))
+	checkMachine(t, w.m)
+	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.apply(queueCmd(&fsmpb.SetQueue{Paused: new(true), Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(2))}}))
-	if w.advance(Hour); w.dead() != 3 || w.m.KeptUntil(w.task(1)) != 0 {
-		t.Fatalf("%d of 3 dead letters while the queue is paused, or one has an expiry", w.dead())
+	if w.advance(Hour); w.deadCount() != 3 || w.m.KeptUntil(w.task(1)) != 0 {
+		t.Fatalf("%d of 3 dead letters while the queue is paused, or one has an expiry", w.deadCount())
 	}
 	resume := &fsmpb.SetQueue{Paused: new(false)}
 	all := w.m.DeadLossOfQueue(resume, w.now)
@@ -112,7 +112,7 @@ func TestPausedRestorePausesRetention(t *testing.T) {
 	if one := w.m.DeadLossOfQueue(resume, w.now); all != 3 || one != 1 {
 		t.Errorf("a resume would delete %d, and %d with a longer retention; want 3 and 1", all, one)
 	}
-	if w.apply(queueCmd(resume), queueCmd(&fsmpb.SetQueue{Paused: new(true)}), tickCmd()); w.dead() != 2 {
-		t.Errorf("%d dead letters after a resume and an ordinary pause, want 2", w.dead())
+	if w.apply(queueCmd(resume), queueCmd(&fsmpb.SetQueue{Paused: new(true)}), tickCmd()); w.deadCount() != 2 {
+		t.Errorf("%d dead letters after a resume and an ordinary pause, want 2", w.deadCount())
 	}
 }

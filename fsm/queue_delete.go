@@ -22,14 +22,14 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	case q == nil:
 		return Result{Outcome: NoQueue}
 	}
-	unfinished, schedules := uint64(q.unfinished())+m.stagedFor(name), uint64(0)
+	unfinished, schedules := uint64(q.unfinishedCount())+m.countStagedForQueue(name), uint64(0)
 	m.schedules.records.Scan(func(_ string, s *Schedule) bool {
 		if queueName(s.Task.GetQueue()) == name {
 			schedules++
 		}
 		return true
 	})
-	records := uint64(q.records())
+	records := uint64(q.finishedCount())
 	if unfinished+schedules > 0 || records > 0 && !c.GetRecords() {
 		return Result{Outcome: QueueInUse, IDs: []uint64{unfinished, schedules, records}}
 	}
@@ -41,7 +41,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	}
 	rec := m.editQueue(q)
 	rec.deleting, rec.paused, rec.retentionPaused = true, false, false
-	m.applyChanged(q, &fsmpb.QueueSettings{})
+	m.replaceSettings(q, &fsmpb.QueueSettings{})
 	m.trimDue(q)
 	return Result{Outcome: Accepted, Count: records}
 }
@@ -51,11 +51,11 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 // is to change targets of a broadcast, and the next tick goes on.
 func (m *Machine) finishDeletion(q *queueState) {
 	switch {
-	case q.unfinished() > 0 || m.stagedFor(q.rec.name) > 0:
+	case q.unfinishedCount() > 0 || m.countStagedForQueue(q.rec.name) > 0:
 		m.editQueue(q).deleting = false
 		m.retention.indexQueue(q)
 		m.updateIdle(q)
-	case q.records() == 0:
+	case q.finishedCount() == 0:
 		m.dropQueue(q)
 	}
 }
@@ -70,8 +70,8 @@ func (m *Machine) IsDeletingQueue() bool {
 	return false
 }
 
-// stagedFor counts the tasks of open batches that will go into a queue.
-func (m *Machine) stagedFor(name string) (n uint64) {
+// countStagedForQueue counts the tasks of open batches that will go into a queue.
+func (m *Machine) countStagedForQueue(name string) (n uint64) {
 	if m.queueUsers[name] == 0 {
 		return 0
 	}

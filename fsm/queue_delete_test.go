@@ -9,8 +9,8 @@ import (
 // TestBroadcastInDeletedQueue: a queue stays if it gets a broadcast while its records are removed, though
 // some targets have ended by then.
 func TestBroadcastInDeletedQueue(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	for _, name := range []string{"w1", "w2"} {
 		w.do(openCmd(&fsmpb.OpenSession{Worker: name, Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
 	}
@@ -26,28 +26,28 @@ func TestBroadcastInDeletedQueue(t *testing.T) {
 		run()
 	}
 	w.do(deleteQueueCmd("bench", true))
-	whole := w.do(submitCmd(&fsmpb.TaskSpec{Queue: "bench", Broadcast: &fsmpb.BroadcastSpec{}})).IDs[0]
+	broadcast := w.do(submitCmd(&fsmpb.TaskSpec{Queue: "bench", Broadcast: &fsmpb.BroadcastSpec{}})).IDs[0]
 	run()
 	w.do(tickCmd())
 	w.do(tickCmd())
 	q := w.m.queueStates["bench"]
-	if q == nil || q.rec.deleting || q.records() != 1 || w.task(whole).Broadcast().Acked != 1 {
+	if q == nil || q.rec.deleting || q.finishedCount() != 1 || w.task(broadcast).Broadcast().Acked != 1 {
 		t.Fatalf("the queue is %+v, want it to stay with the target that has ended", q)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-// queueWithPinnedInput returns a table whose queue "bench" has a dead task, the succeeded parent that its
+// newMachineWithPinnedInput returns a table whose queue "bench" has a dead task, the succeeded parent that its
 // retry would need, and that many full batches of cancelled tasks.
-func queueWithPinnedInput(t *testing.T, batches int) *table {
+func newMachineWithPinnedInput(t *testing.T, batches int) *testMachine {
 	const parent, child = 1, 2
-	w := tableAtLevel(t, Level)
+	w := newMachineAtLevel(t, Level)
 	w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "bench"}, &fsmpb.TaskSpec{Queue: "bench", AfterItems: []uint32{0}}))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
 	w.do(assignCmd(1, 1))
 	w.do(completeCmd("w1/a", &fsmpb.Completion{Task: parent, Fence: w.task(parent).Fence}))
 	w.do(killCmd("", child))
-	if class := w.m.classOf(w.task(parent)); class != retryInput {
+	if class := w.m.recordClassOf(w.task(parent)); class != retryInput {
 		t.Fatalf("the parent is in list %d, want it kept for a retry", class)
 	}
 	for range batches {
@@ -57,22 +57,22 @@ func queueWithPinnedInput(t *testing.T, batches int) *table {
 }
 
 func TestDeletionRemovesPinnedInputs(t *testing.T) {
-	w := queueWithPinnedInput(t, 0)
+	w := newMachineWithPinnedInput(t, 0)
 	w.do(deleteQueueCmd("bench", true))
 	if q := w.m.queueStates["bench"]; q != nil {
-		t.Errorf("the queue remains with %d records", q.records())
+		t.Errorf("the queue remains with %d records", q.finishedCount())
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 func TestNewTaskSavesNoRecordFromDeletion(t *testing.T) {
-	w := queueWithPinnedInput(t, MaxTransitions/MaxBatch+1)
+	w := newMachineWithPinnedInput(t, MaxTransitions/MaxBatch+1)
 	w.do(deleteQueueCmd("bench", true))
 	w.do(submitCmd(benchSpecs(1)...))
 	w.do(tickCmd())
 	w.do(tickCmd())
-	if q := w.m.queueStates["bench"]; q.rec.deleting || q.records() != 0 || q.unfinished() != 1 {
-		t.Errorf("deleting: %t, %d records and %d unfinished tasks, want only the new task", q.rec.deleting, q.records(), q.unfinished())
+	if q := w.m.queueStates["bench"]; q.rec.deleting || q.finishedCount() != 0 || q.unfinishedCount() != 1 {
+		t.Errorf("deleting: %t, %d records and %d unfinished tasks, want only the new task", q.rec.deleting, q.finishedCount(), q.unfinishedCount())
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }

@@ -13,11 +13,11 @@ import (
 //
 // A pipeline thus drains from its end, and a chain that multiplies within its own queues stops.
 
-// recordSize stands for what a task takes beside its payload.
-const recordSize = 512
+// recordOverheadBytes stands for what a task takes beside its payload.
+const recordOverheadBytes = 512
 
-// growth is empty unless there is a shortage.
-type growth struct {
+// growthLimits is empty unless there is a shortage.
+type growthLimits struct {
 	headroom int64
 	ceilings ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, and the headroom
 	holds    ordered.Map[string, []string] // held queue → the queues that it waits for
@@ -28,63 +28,63 @@ func (m *Machine) queueSize(name string) int64 {
 	if q == nil {
 		return 0
 	}
-	return q.unfinished()*recordSize + q.liveBytes
+	return q.unfinishedCount()*recordOverheadBytes + q.liveBytes
 }
 
-func (m *Machine) aboveCeiling(queue string) bool {
+func (m *Machine) isAboveCeiling(queue string) bool {
 	ceiling, _ := m.admission.growth.ceilings.Get(queue)
 	return m.queueSize(queue) > ceiling
 }
 
-// eachWithCallbacks calls do for specs, and for the callbacks that they bring along.
-func eachWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec)) {
+// forEachSpecWithCallbacks calls do for specs, and for the callbacks that they bring along.
+func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec)) {
 	for _, s := range specs {
 		do(s)
-		eachWithCallbacks(s.GetOnSuccess(), do)
-		eachWithCallbacks(s.GetOnDead(), do)
+		forEachSpecWithCallbacks(s.GetOnSuccess(), do)
+		forEachSpecWithCallbacks(s.GetOnDead(), do)
 	}
 }
 
 // limitGrowth holds the queue of a finished task if the follow-ups that it has just submitted pass growth on to a
 // queue above its ceiling. They do if they take more room than the task has freed, or if they leave a queue that
 // has grown: otherwise a chain could multiply in one queue and pile up in the next.
-func (m *Machine) limitGrowth(t *Task, next []*fsmpb.TaskSpec) {
+func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	if m.admission.shortage == NotHeld {
 		return
 	}
-	g, gain := &m.admission.growth, -recordSize-len(t.Payload)
-	eachWithCallbacks(next, func(s *fsmpb.TaskSpec) { gain += recordSize + len(s.GetPayload()) })
+	g, gain := &m.admission.growth, -recordOverheadBytes-len(t.Payload)
+	forEachSpecWithCallbacks(followUps, func(s *fsmpb.TaskSpec) { gain += recordOverheadBytes + len(s.GetPayload()) })
 	_, hasGrown := g.ceilings.Get(t.Queue)
-	eachWithCallbacks(next, func(s *fsmpb.TaskSpec) {
+	forEachSpecWithCallbacks(followUps, func(s *fsmpb.TaskSpec) {
 		name := queueName(s.GetQueue())
 		awaited, _ := g.holds.Get(t.Queue)
 		switch _, known := g.ceilings.Get(name); {
 		case gain <= 0 && (!hasGrown || name == t.Queue):
 		case !known:
 			g.ceilings.Set(name, m.queueSize(name)+g.headroom)
-		case m.aboveCeiling(name) && !slices.Contains(awaited, name):
+		case m.isAboveCeiling(name) && !slices.Contains(awaited, name):
 			g.holds.Set(t.Queue, append(slices.Clip(awaited), name))
 		}
 	})
 }
 
-// endedHolds returns the held queues that may start tasks again.
-func (m *Machine) endedHolds() []string {
+// releasableGrowthHolds returns the held queues that may start tasks again.
+func (m *Machine) releasableGrowthHolds() []string {
 	if m.admission.growth.holds.Len() == 0 {
 		return nil
 	}
 	var queues []string
 	for queue, grown := range m.admission.growth.holds.Scan {
-		if m.admission.shortage == NotHeld || !slices.ContainsFunc(grown, m.aboveCeiling) {
+		if m.admission.shortage == NotHeld || !slices.ContainsFunc(grown, m.isAboveCeiling) {
 			queues = append(queues, queue)
 		}
 	}
 	return queues
 }
 
-// releaseHolds is the end of every tick.
-func (m *Machine) releaseHolds() {
-	for _, name := range m.endedHolds() {
+// releaseGrowthHolds is the end of every tick.
+func (m *Machine) releaseGrowthHolds() {
+	for _, name := range m.releasableGrowthHolds() {
 		m.admission.growth.holds.Delete(name)
 		if m.queueStates[name] != nil {
 			m.emit(Event{Kind: QueueOpened, Name: name})

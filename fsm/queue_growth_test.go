@@ -23,22 +23,22 @@ func TestAShortageHoldsQueuesThatMultiply(t *testing.T) {
 		"a pipeline":          {next{"a": {b, b}, "b": {c, c}}, 7 * backlog},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flows{newTable(t), t}
-			w.raise()
+			w := workflowTest{newTestMachine(t), t}
+			w.raiseLevel()
 			queues := []*fsmpb.QueueWeight{{Queue: "a", Weight: 1}, {Queue: "b", Weight: 1}, {Queue: "c", Weight: 1}}
 			w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Slots: 1, Queues: queues}))
 			for range backlog {
 				w.submit(a)
 			}
 			short, ran := tickCmd(), 0
-			short.GetTick().Shortage, short.GetTick().Headroom = uint32(HeldByMemory), 4*recordSize
+			short.GetTick().Shortage, short.GetTick().Headroom = uint32(HeldByMemory), 4*recordOverheadBytes
 			for range rounds {
 				for _, task := range w.apply(short, assignCmd(1, 1)).Results[1].Tasks {
 					w.do(completeCmd("w01", &fsmpb.Completion{Task: task.ID, Fence: task.Fence, FollowUp: tt.next[task.Queue]}))
 					ran++
 				}
 			}
-			w.m = restored(t, snapshotBytes(t, w.m))
+			w.m = mustRestore(t, snapshotBytes(t, w.m))
 			q := w.m.Queue("a")
 			if tt.ran > 0 {
 				if ran != tt.ran {

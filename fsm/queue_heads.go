@@ -13,12 +13,12 @@ type queueHeads struct {
 // minSortedStarts is from how many starts on sorting takes fewer comparisons than searching.
 const minSortedStarts = 4
 
-// find looks the heads up, for about so many starts.
-func (h *queueHeads) find(m *Machine, s *sessionState, starts int) {
+// refresh looks the heads up, for about so many starts.
+func (h *queueHeads) refresh(m *Machine, s *sessionState, starts int) {
 	clear(h.all)
-	h.all, h.order = m.heads(s, h.all[:0]), h.order[:0]
+	h.all, h.order = m.appendQueueHeads(s, h.all[:0]), h.order[:0]
 	if starts < minSortedStarts || len(h.all) < 2 || len(s.rec.Has) > 0 ||
-		slices.ContainsFunc(h.all, func(x queueHead) bool { return x.alone.ID != 0 }) {
+		slices.ContainsFunc(h.all, func(x queueHead) bool { return x.exclusive.ID != 0 }) {
 		return
 	}
 	for i := range h.all {
@@ -36,16 +36,16 @@ func (h *queueHeads) contenders() []queueHead {
 
 // advance looks up the head of the queue whose task has started.
 func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
-	for i, of := 0, h.contenders(); i < len(of); i++ {
-		if of[i].queue == q {
-			m.findHead(s, &of[i])
+	for i, heads := 0, h.contenders(); i < len(heads); i++ {
+		if heads[i].queue == q {
+			m.findHead(s, &heads[i])
 		}
 	}
 	if len(h.order) == 0 {
 		return
 	}
 	best := h.order[0]
-	if h.all[best].alone.ID != 0 { // it was behind the other one of its key
+	if h.all[best].exclusive.ID != 0 { // it was behind the other one of its key
 		h.order = h.order[:0]
 		return
 	}
@@ -56,14 +56,14 @@ func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 // insert gives a head its place in the order, if it has a task. Where queues get tasks by turns, that
 // is the last place.
 func (h *queueHeads) insert(m *Machine, s *sessionState, i int) {
-	of := func(i int) candidate { return candidate{h.all[i].queue, h.all[i].beside, h.all[i].index} }
-	c := of(i)
+	candidateAt := func(i int) taskCandidate { return taskCandidate{h.all[i].queue, h.all[i].shared, h.all[i].index} }
+	c := candidateAt(i)
 	if c.task.ID == 0 {
 		return
 	}
 	low, high := 0, len(h.order)
 	for mid := high - 1; low < high; mid = (low + high) / 2 {
-		if m.startsBefore(s, c, of(h.order[mid])) {
+		if m.startsBefore(s, c, candidateAt(h.order[mid])) {
 			high = mid
 		} else {
 			low = mid + 1

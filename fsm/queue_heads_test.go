@@ -14,24 +14,24 @@ func TestSortedHeads(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	const queues, starts = 12, 200
-	started := func(seed uint64, atOnce uint32) (ids []uint64) {
+	started := func(seed uint64, perAssign uint32) (ids []uint64) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		w := newTable(t)
-		w.raise()
+		w := newTestMachine(t)
+		w.raiseLevel()
 		open := &fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: starts}
 		for i := range queues {
-			open.Queues = append(open.Queues, &fsmpb.QueueWeight{Queue: loadQueue(i), Weight: uint32(1 + seed%2*rnd.Uint64N(4))})
+			open.Queues = append(open.Queues, &fsmpb.QueueWeight{Queue: loadQueueName(i), Weight: uint32(1 + seed%2*rnd.Uint64N(4))})
 			settings := []*fsmpb.QueueSettings{{}, {Share: new(true)}, {Ageing: new(int64(Second))}, {MaxRunning: new(uint32(5))}}
-			w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: loadQueue(i), Settings: settings[rnd.IntN(len(settings))]}}})
+			w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: loadQueueName(i), Settings: settings[rnd.IntN(len(settings))]}}})
 		}
 		w.apply(openCmd(open))
 		for range 2 * starts {
 			w.apply(submitCmd(&fsmpb.TaskSpec{
-				Queue: loadQueue(rnd.IntN(queues)), Priority: new(rnd.Int32N(3)), ConcurrencyKey: []string{"", "", "a", "b"}[rnd.IntN(4)],
+				Queue: loadQueueName(rnd.IntN(queues)), Priority: new(rnd.Int32N(3)), ConcurrencyKey: []string{"", "", "a", "b"}[rnd.IntN(4)],
 			}))
 			w.now += rnd.Int64N(2) * 20 * Millisecond
 		}
-		for _, r := range w.apply(slices.Repeat([]*fsmpb.Command{assignCmd(1, atOnce)}, int(starts/atOnce))...).Results {
+		for _, r := range w.apply(slices.Repeat([]*fsmpb.Command{assignCmd(1, perAssign)}, int(starts/perAssign))...).Results {
 			for _, task := range r.Tasks {
 				ids = append(ids, task.ID)
 			}

@@ -26,11 +26,11 @@ func (m *Machine) maxQueues() int {
 
 // isIdle reports whether nothing uses the queue.
 func (m *Machine) isIdle(q *queueState) bool {
-	return q.unfinished() == 0 && q.records() == 0 && m.queueUsers[q.rec.name] == 0 && !q.rec.paused && proto.Size(q.rec.settings) == 0
+	return q.unfinishedCount() == 0 && q.finishedCount() == 0 && m.queueUsers[q.rec.name] == 0 && !q.rec.paused && proto.Size(q.rec.settings) == 0
 }
 
-// records counts the ended tasks that the queue has records of.
-func (q *queueState) records() int64 {
+// finishedCount counts the ended tasks that the queue has records of.
+func (q *queueState) finishedCount() int64 {
 	return q.counts[Succeeded] + q.counts[Dead] + q.counts[Cancelled]
 }
 
@@ -58,18 +58,18 @@ func (m *Machine) setIdleSince(q *queueState, at int64) {
 	m.editQueue(q).idleSince = at
 }
 
-// countUsers changes how many sessions, schedules and staged tasks name a queue.
-func (m *Machine) countUsers(name string, n int) {
+// countQueueUsers changes how many sessions, schedules and staged tasks name a queue.
+func (m *Machine) countQueueUsers(name string, n int) {
 	if m.queueUsers[name] += n; m.queueUsers[name] == 0 {
 		delete(m.queueUsers, name)
 	}
 	m.updateIdle(m.queueStates[name])
 }
 
-// countServed adds the queues of a session to the users, or removes them.
-func (m *Machine) countServed(queues []QueueWeight, sign int) {
+// countServedQueues adds the queues of a session to the users, or removes them.
+func (m *Machine) countServedQueues(queues []QueueWeight, sign int) {
 	for _, q := range queues {
-		m.countUsers(q.Queue, sign)
+		m.countQueueUsers(q.Queue, sign)
 	}
 }
 
@@ -78,9 +78,9 @@ func (m *Machine) beginLevel2() {
 	for _, name := range m.queues.Keys() {
 		q := m.queueStates[name]
 		m.updateIdle(q)
-		if m.nameQueue(q); !q.rec.named {
-			m.unnamed.submitted += q.rec.submitted
-			m.unnamed.trimmed += q.rec.trimmed
+		if m.markNamedQueue(q); !q.rec.named {
+			m.unnamedQueueTotals.submitted += q.rec.submitted
+			m.unnamedQueueTotals.trimmed += q.rec.trimmed
 		}
 	}
 }
@@ -113,19 +113,19 @@ func (m *Machine) dropQueue(q *queueState) {
 	}
 	name, rec := q.rec.name, q.rec
 	if m.queueUsers[name] > 0 {
-		m.sessions.forgetCachedQueue(q)
+		m.sessions.evictCachedQueue(q)
 	}
-	m.setNameDue(dueToken, name, rec.rateDry, 0)
-	for class := range recordClasses {
+	m.setNameDue(dueToken, name, rec.nextTokenAt, 0)
+	for class := range numRecordClasses {
 		m.retention.setDue(q, class, 0)
 	}
 	q.clearRounds()
-	m.changeKeyRate(q, rate{})
+	m.changeKeyRate(q, tokenRate{})
 	m.requests.setWindow(name, KeepRequestID)
-	m.removed.submitted += rec.submitted
-	m.removed.trimmed += rec.trimmed
+	m.removedQueueTotals.submitted += rec.submitted
+	m.removedQueueTotals.trimmed += rec.trimmed
 	if rec.named {
-		m.namedQueues--
+		m.namedQueueCount--
 	}
 	m.queues.Delete(name)
 	delete(m.queueStates, name)
@@ -133,9 +133,9 @@ func (m *Machine) dropQueue(q *queueState) {
 	m.emit(Event{Kind: QueueRemoved, Name: name})
 }
 
-// hasRoomForQueues reports whether n more queues can be added. Idle ones make room, the one that
+// makeRoomForQueues reports whether n more queues can be added. Idle ones make room, the one that
 // is idle longest first, except keep and those that the tasks go to.
-func (m *Machine) hasRoomForQueues(n int, keep *queueState, specs []*fsmpb.TaskSpec) bool {
+func (m *Machine) makeRoomForQueues(n int, keep *queueState, specs []*fsmpb.TaskSpec) bool {
 	over := len(m.queueStates) + n - m.maxQueues()
 	if over <= 0 {
 		return true

@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// atLatestLevel returns a table of the newest feature level.
-func atLatestLevel(tb reporter) *table {
-	w := newTable(tb)
+// newMachineAtLatestLevel returns a table of the newest feature level.
+func newMachineAtLatestLevel(tb reporter) *testMachine {
+	w := newTestMachine(tb)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(Level))
 	return w
 }
@@ -20,10 +20,10 @@ func TestIdleQueuesMakeRoom(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	w := atLatestLevel(t)
+	w := newMachineAtLatestLevel(t)
 	for i := range MaxQueues {
 		w.m.now++
-		w.m.command(queueCmd(&fsmpb.SetQueue{Queue: fmt.Sprint("q", i)}))
+		w.m.applyCommand(queueCmd(&fsmpb.SetQueue{Queue: fmt.Sprint("q", i)}))
 	}
 	r := w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q0"}, &fsmpb.TaskSpec{Queue: "new1"}, &fsmpb.TaskSpec{Queue: "new2"}))
 	if r.Outcome != Accepted || w.m.Queue("q0") == nil || w.m.Queue("q1") != nil || w.m.Queue("q2") != nil || w.m.Queue("q3") == nil {
@@ -34,7 +34,7 @@ func TestIdleQueuesMakeRoom(t *testing.T) {
 	}
 	for w.m.idleQueues.Len() > 0 {
 		it, _ := w.m.idleQueues.Min()
-		w.m.command(queueCmd(&fsmpb.SetQueue{Queue: it.name, Paused: new(true)}))
+		w.m.applyCommand(queueCmd(&fsmpb.SetQueue{Queue: it.name, Paused: new(true)}))
 	}
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{Queue: "new3"})); r.Outcome != QueuesFull {
 		t.Errorf("with all queues in use: %+v", r)
@@ -46,7 +46,7 @@ func TestIdleQueuesMakeRoom(t *testing.T) {
 
 // The counters that monitoring adds up never go back, whatever comes and goes.
 func TestUnnamedTotalsOnlyGrow(t *testing.T) {
-	w := atLatestLevel(t)
+	w := newMachineAtLatestLevel(t)
 	submitted, trimmed := uint64(0), uint64(0)
 	for i := range 3 * MaxNamedQueues {
 		w.do(submitCmd(&fsmpb.TaskSpec{Queue: fmt.Sprint("q", i), Retain: new(int64(Second))}))
@@ -59,8 +59,8 @@ func TestUnnamedTotalsOnlyGrow(t *testing.T) {
 		submitted, trimmed = s, n
 	}
 	w.advance(2 * KeepQueue)
-	check(t, w.m)
-	if s, _ := w.m.UnnamedTotals(); s != submitted || w.m.queues.Len() != 0 || w.m.namedQueues != 0 {
+	checkMachine(t, w.m)
+	if s, _ := w.m.UnnamedTotals(); s != submitted || w.m.queues.Len() != 0 || w.m.namedQueueCount != 0 {
 		t.Errorf("%d submitted, was %d; %d queues are left", s, submitted, w.m.queues.Len())
 	}
 	if s, n := w.m.RemovedTotals(); s != 3*MaxNamedQueues || n != s {
@@ -74,7 +74,7 @@ func TestLargeRetryAndDeletion(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	const children = 2*MaxTransitions + 10
-	w := atLatestLevel(t)
+	w := newMachineAtLatestLevel(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q"}))
 	for n := 0; n < children; n += 1000 {
 		specs := make([]*fsmpb.TaskSpec, min(1000, children-n))
@@ -92,18 +92,18 @@ func TestLargeRetryAndDeletion(t *testing.T) {
 	if n := w.m.Queue("q").Counts[Scheduled]; n == 0 || n > MaxTransitions || w.m.NextDue() != w.now {
 		t.Errorf("the first entry has retried %d dependents", n)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.advance(0)
 	if n := w.m.Queue("q").Counts[Scheduled]; n != children {
 		t.Errorf("%d dependents wait again, want %d", n, children)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.do(cancelCmd("", 1))
 	w.advance(0)
 	if r := w.do(deleteQueueCmd("q", true)); r.Outcome != Accepted || r.Count != children+1 || w.m.Queue("q") == nil {
 		t.Errorf("delete: %+v", r)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.advance(0)
 	if w.m.Queue("q") != nil {
 		t.Errorf("the queue is still there: %+v", w.m.Queue("q"))

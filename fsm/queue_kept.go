@@ -24,21 +24,21 @@ const (
 	// neededRecord is for what an unfinished task needs, and for Dead tasks that block their keys. Only
 	// the deletion of its queue removes one.
 	neededRecord
-	recordClasses
+	numRecordClasses
 )
 
-// keptRecords are a queue's records of one class.
-type keptRecords struct {
+// retentionList are a queue's records of one class.
+type retentionList struct {
 	order    index.Sorted // those that retention may remove, in the order in which it does
 	count    int64
-	size     keptSize
+	size     retainedSize
 	byDue    heapSlot // in retentionState.dueQueues
 	byLength heapSlot // in retentionState.longestQueues
 }
 
-// classOf returns the class of a task's record. Targets are removed with their broadcast, so they
+// recordClassOf returns the class of a task's record. Targets are removed with their broadcast, so they
 // have its class.
-func (m *Machine) classOf(t *Task) recordClass {
+func (m *Machine) recordClassOf(t *Task) recordClass {
 	if !m.atLevel(feature.DeadRetention) {
 		return ordinaryRecord
 	}
@@ -48,12 +48,12 @@ func (m *Machine) classOf(t *Task) recordClass {
 	if !t.State.Terminal() {
 		return ordinaryRecord
 	}
-	switch pin := m.retention.pinOf(t); {
+	switch pin := m.retention.strongestPin(t); {
 	case pin == firmPin, m.blocksKey(t):
 		return neededRecord
 	case t.State == Dead:
 		return deadLetter
-	case cancelledWithParent(t):
+	case wasCancelledWithParent(t):
 		return deadDependent
 	case pin == loosePin:
 		return retryInput
@@ -61,15 +61,15 @@ func (m *Machine) classOf(t *Task) recordClass {
 	return ordinaryRecord
 }
 
-// keptKey returns a record's place in its list: its time is when retention removes the record.
-func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
+// retentionKey returns a record's place in its list: its time is when retention removes the record.
+func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
 	retain := q.listedOrdinaryAge(t.Options, t.ID)
 	switch {
 	case class == ordinaryRecord:
 	case class == neededRecord:
 		return index.Key{ID: t.ID}
 	case q.m.retention.awaitsRetry(class, t):
-		retain = whileNeeded
+		retain = unlimitedAge
 	case class != retryInput:
 		return index.Key{At: q.deadLimitsFor(t).expiry(t), ID: t.ID}
 	default: // it must expire: a cancelled task and its batch keep each other
@@ -78,9 +78,9 @@ func (q *queueState) keptKey(class recordClass, t *Task) index.Key {
 	return index.Key{At: base.AddTime(t.FinishedAt, retain), ID: t.ID}
 }
 
-// whileNeeded is the age at which something expires that a retry needs. In effect only a limit on its number or
+// unlimitedAge is the age at which something expires that a retry needs. In effect only a limit on its number or
 // size removes it, oldest first.
-const whileNeeded = 100 * 365 * 24 * Hour
+const unlimitedAge = 100 * 365 * 24 * Hour
 
 // KeptUntil returns when retention removes the record of a finished task at the latest. It returns 0 for an
 // unfinished task, a record that another task needs, the target of a broadcast, and while retention is paused.
@@ -88,20 +88,20 @@ func (m *Machine) KeptUntil(t *Task) int64 {
 	if !t.State.Terminal() || t.Target() != nil {
 		return 0
 	}
-	q, class := m.queueStates[t.Queue], m.classOf(t)
+	q, class := m.queueStates[t.Queue], m.recordClassOf(t)
 	if q.rec.retentionPaused || m.retention.awaitsRetry(class, t) {
 		return 0
 	}
-	return q.keptKey(class, t).At
+	return q.retentionKey(class, t).At
 }
 
-// indexKept updates the lists from old to t, of which at least one has finished.
-func (m *Machine) indexKept(q *queueState, old, t *Task) {
-	was, is := m.classOf(old), m.classOf(t)
-	m.unkeep(q, was, old)
-	m.keep(q, is, t)
-	if was != is && t.Broadcast() != nil {
-		m.moveTargets(q, t, was, is)
+// indexRetained updates the lists from old to t, of which at least one has finished.
+func (m *Machine) indexRetained(q *queueState, old, t *Task) {
+	oldClass, newClass := m.recordClassOf(old), m.recordClassOf(t)
+	m.removeRetained(q, oldClass, old)
+	m.addRetained(q, newClass, t)
+	if oldClass != newClass && t.Broadcast() != nil {
+		m.moveTargets(q, t, oldClass, newClass)
 	}
 }
 
@@ -109,14 +109,14 @@ func (m *Machine) indexKept(q *queueState, old, t *Task) {
 func (m *Machine) moveRecord(t *Task, from, to recordClass) {
 	if from != to {
 		q := m.queueStates[t.Queue]
-		m.unkeep(q, from, t)
-		m.rekeep(q, t, from, to)
+		m.removeRetained(q, from, t)
+		m.readdRetained(q, t, from, to)
 	}
 }
 
-// rekeep adds a record that was taken out of one list to the same or another one.
-func (m *Machine) rekeep(q *queueState, t *Task, from, to recordClass) {
-	m.keep(q, to, t)
+// readdRetained adds a record that was taken out of one list to the same or another one.
+func (m *Machine) readdRetained(q *queueState, t *Task, from, to recordClass) {
+	m.addRetained(q, to, t)
 	if from != to && t.Broadcast() != nil {
 		m.moveTargets(q, t, from, to)
 	}
@@ -126,39 +126,39 @@ func (m *Machine) rekeep(q *queueState, t *Task, from, to recordClass) {
 // moveTargets moves the finished targets of a broadcast to another list.
 func (m *Machine) moveTargets(q *queueState, broadcast *Task, from, to recordClass) {
 	for target := range m.Targets(broadcast.ID, 0) {
-		m.unkeep(q, from, target)
-		m.keep(q, to, target)
+		m.removeRetained(q, from, target)
+		m.addRetained(q, to, target)
 	}
 }
 
-// keep adds a task to a list, if it has finished.
-func (m *Machine) keep(q *queueState, class recordClass, t *Task) {
+// addRetained adds a task to a list, if it has finished.
+func (m *Machine) addRetained(q *queueState, class recordClass, t *Task) {
 	if !t.State.Terminal() {
 		return
 	}
-	k := &q.kept[class]
+	k := &q.retained[class]
 	m.retention.counts[class]++
 	k.count++
-	k.size = k.size.plus(m.keptSizeOf(t))
-	if trimmable(t) {
-		k.order.Add(q.keptKey(class, t))
-		m.blobs.listSpare(t, class)
+	k.size = k.size.plus(m.retainedSizeOf(t))
+	if isTrimmable(t) {
+		k.order.Add(q.retentionKey(class, t))
+		m.blobs.addEvictable(t, class)
 	}
 	q.countReadByCaller(class, t, 1)
 }
 
-// unkeep is the inverse of keep.
-func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
+// removeRetained is the inverse of keep.
+func (m *Machine) removeRetained(q *queueState, class recordClass, t *Task) {
 	if !t.State.Terminal() {
 		return
 	}
-	k := &q.kept[class]
+	k := &q.retained[class]
 	m.retention.counts[class]--
 	k.count--
-	k.size = k.size.minus(m.keptSizeOf(t))
-	if trimmable(t) {
-		k.order.Remove(q.keptKey(class, t))
-		m.blobs.unlistSpare(t, class)
+	k.size = k.size.minus(m.retainedSizeOf(t))
+	if isTrimmable(t) {
+		k.order.Remove(q.retentionKey(class, t))
+		m.blobs.removeEvictable(t, class)
 	}
 	q.countReadByCaller(class, t, -1)
 }
@@ -167,11 +167,11 @@ func (m *Machine) unkeep(q *queueState, class recordClass, t *Task) {
 func (m *Machine) reorderDeadLetters(q *queueState) {
 	for class := deadLetter; class < neededRecord; class++ {
 		var order index.Sorted
-		for it := range q.kept[class].order.From(index.Key{}) {
+		for it := range q.retained[class].order.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)
-			order.Add(q.keptKey(class, t))
+			order.Add(q.retentionKey(class, t))
 		}
-		q.kept[class].order = order
+		q.retained[class].order = order
 	}
 }
 
@@ -181,17 +181,17 @@ func (m *Machine) separateDeadLetters() {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
 			if t, _ := m.tasks.Get(id); t.Target() == nil {
-				m.moveRecord(t, ordinaryRecord, m.classOf(t))
+				m.moveRecord(t, ordinaryRecord, m.recordClassOf(t))
 			}
 		}
 	}
 }
 
 // raiseDeadLimits applies feature.DeadLetterFloor to the dead letters that the table already has.
-func (m *Machine) raiseDeadLimits(was uint16) {
+func (m *Machine) raiseDeadLimits(oldLevel uint16) {
 	m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := m.queueStates[name]
-		if deadLimitsOf(rec.settings, was).age != q.deadLimits().age {
+		if deadLimitsFromSettings(rec.settings, oldLevel).age != q.deadLimits().age {
 			m.reorderDeadLetters(q)
 		}
 		m.retention.indexQueue(q)
@@ -199,17 +199,17 @@ func (m *Machine) raiseDeadLimits(was uint16) {
 	})
 }
 
-// keptBytes is the size of all the queue's records of finished tasks.
-func (q *queueState) keptBytes() (n int64) {
-	for i := range q.kept {
-		n += q.kept[i].size.records + q.kept[i].size.blobs
+// retainedBytes is the size of all the queue's records of finished tasks.
+func (q *queueState) retainedBytes() (n int64) {
+	for i := range q.retained {
+		n += q.retained[i].size.records + q.retained[i].size.blobs
 	}
 	return n
 }
 
-// trimmable reports whether retention may remove the record on its own: targets are removed with
+// isTrimmable reports whether retention may remove the record on its own: targets are removed with
 // their broadcast, and that only when all its targets have ended.
-func trimmable(t *Task) bool {
+func isTrimmable(t *Task) bool {
 	if b := t.Broadcast(); b != nil && (b.Open() > 0 || b.HasWork()) {
 		return false
 	}

@@ -20,20 +20,20 @@ func KeyWithLimit(name string, limit int) string {
 	return keyLimitPrefix + strconv.Itoa(limit) + ":" + name
 }
 
-// limitOf returns how many tasks of a key may run at a time.
-func (q *queueState) limitOf(key string) int {
+// keyLimit returns how many tasks of a key may run at a time.
+func (q *queueState) keyLimit(key string) int {
 	if s := q.rec.settings; len(s.KeyLimits) > 0 && s.KeyLimits[key] > 0 && Ordering(s.GetOrdered()) == Unordered {
 		return int(s.KeyLimits[key])
 	}
 	if !strings.HasPrefix(key, keyLimitPrefix) || !q.m.atLevel(feature.KeyLimits) {
-		return q.perKey
+		return q.defaultKeyLimit
 	}
 	number, _, named := strings.Cut(key[len(keyLimitPrefix):], ":")
 	limit, err := strconv.ParseUint(number, 10, 31)
 	if !named || err != nil || limit == 0 {
-		return q.perKey
+		return q.defaultKeyLimit
 	}
-	return min(int(limit), q.mostPerKey)
+	return min(int(limit), q.maxKeyLimit)
 }
 
 // applyKeyLimits derives the limits per key from the queue's settings.
@@ -41,12 +41,12 @@ func (q *queueState) applyKeyLimits() {
 	s := q.rec.settings
 	switch {
 	case s.MaxRunningPerKey != nil:
-		q.perKey = int(*s.MaxRunningPerKey)
-		q.mostPerKey = q.perKey
+		q.defaultKeyLimit = int(*s.MaxRunningPerKey)
+		q.maxKeyLimit = q.defaultKeyLimit
 	case Ordering(s.GetOrdered()) != Unordered:
-		q.perKey, q.mostPerKey = DefaultRunningPerKey, DefaultRunningPerKey
+		q.defaultKeyLimit, q.maxKeyLimit = DefaultRunningPerKey, DefaultRunningPerKey
 	default:
-		q.perKey, q.mostPerKey = DefaultRunningPerKey, math.MaxInt
+		q.defaultKeyLimit, q.maxKeyLimit = DefaultRunningPerKey, math.MaxInt
 	}
 }
 
@@ -72,16 +72,16 @@ func (m *Machine) HeldBy(t *Task) HoldReason {
 	if t.State != Ready || q == nil || t.Target() != nil {
 		return NotHeld
 	}
-	if why := m.heldBy(q); why != NotHeld {
-		return why
+	if reason := m.queueHoldReason(q); reason != NotHeld {
+		return reason
 	}
-	if why := m.admission.starts.holdsNew(q); why != NotHeld && !m.continuesWork(t) {
-		return why
+	if reason := m.admission.starts.newTaskHoldReason(q); reason != NotHeld && !m.continuesWork(t) {
+		return reason
 	}
 	switch k := q.keys[t.ConcurrencyKey()]; {
 	case k == nil || k.name == "":
 		return NotHeld
-	case k.held >= q.limitOf(k.name):
+	case k.held >= q.keyLimit(k.name):
 		return HeldByKeyConcurrency
 	case q.keyOpensAt(k.name) > m.now:
 		return HeldByKeyRate

@@ -32,115 +32,115 @@ func newKeyTimes() ordered.Set[keyTime] {
 
 // keyOpensAt returns since when a key has a token, or when it gets one.
 func (q *queueState) keyOpensAt(key string) int64 {
-	if q.keyRate.every == 0 || key == "" || q.rec.spent == nil {
+	if q.keyRate.interval == 0 || key == "" || q.rec.keyFullAt == nil {
 		return 0
 	}
-	at, _ := q.rec.spent.Get(key)
-	return at - q.keyRate.ahead
+	at, _ := q.rec.keyFullAt.Get(key)
+	return at - q.keyRate.burstWindow
 }
 
 // takeKeyToken takes a token for a start from the bucket of the task's key.
 func (m *Machine) takeKeyToken(q *queueState, t *Task) {
 	key := t.ConcurrencyKey()
-	if q.keyRate.every == 0 || key == "" {
+	if q.keyRate.interval == 0 || key == "" {
 		return
 	}
 	rec := m.editQueue(q)
-	if rec.spent == nil {
-		rec.spent = ordered.NewMap[string, int64]()
+	if rec.keyFullAt == nil {
+		rec.keyFullAt = ordered.NewMap[string, int64]()
 	}
-	at, _ := rec.spent.Get(key)
-	m.setSpent(q, key, base.AddTime(max(at, m.now), q.keyRate.every))
+	at, _ := rec.keyFullAt.Get(key)
+	m.setKeyFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.interval))
 }
 
-// setSpent changes when the tokens that a key has taken are earned. From then on, or with 0, it is
+// setKeyFullAt changes when the tokens that a key has taken are earned. From then on, or with 0, it is
 // as if the key had never started anything.
-func (m *Machine) setSpent(q *queueState, key string, at int64) {
-	spent, name := m.editQueue(q).spent, q.rec.name
-	if old, had := spent.Delete(key); had {
-		m.sum -= q.spentHash(key, old)
-		m.fullKeys.Delete(keyTime{old, name, key})
+func (m *Machine) setKeyFullAt(q *queueState, key string, at int64) {
+	fullAt, name := m.editQueue(q).keyFullAt, q.rec.name
+	if old, had := fullAt.Delete(key); had {
+		m.hashSum -= q.keyBucketHash(key, old)
+		m.refillingKeys.Delete(keyTime{old, name, key})
 	}
 	if at > m.now {
-		m.noteSpent(q, key, at)
+		m.addKeyFullAt(q, key, at)
 	}
 }
 
-func (m *Machine) noteSpent(q *queueState, key string, at int64) {
-	q.rec.spent.Set(key, at)
-	m.sum += q.spentHash(key, at)
-	m.fullKeys.Set(keyTime{at, q.rec.name, key})
+func (m *Machine) addKeyFullAt(q *queueState, key string, at int64) {
+	q.rec.keyFullAt.Set(key, at)
+	m.hashSum += q.keyBucketHash(key, at)
+	m.refillingKeys.Set(keyTime{at, q.rec.name, key})
 }
 
-func (q *queueState) spentHash(key string, at int64) base.Hash {
+func (q *queueState) keyBucketHash(key string, at int64) base.Hash {
 	return base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(at))
 }
 
-// setKeyDue updates when a key opens for which tasks wait.
-func (m *Machine) setKeyDue(q *queueState, k *concurrencyKey, at int64) {
+// setKeyOpensAt updates when a key opens for which tasks wait.
+func (m *Machine) setKeyOpensAt(q *queueState, k *concurrencyKey, at int64) {
 	if at == k.opensAt {
 		return
 	}
 	if k.opensAt != 0 {
-		m.dryKeys.Delete(keyTime{k.opensAt, q.rec.name, k.name})
-		q.dry--
+		m.throttledKeys.Delete(keyTime{k.opensAt, q.rec.name, k.name})
+		q.throttledKeyCount--
 	}
 	if at != 0 {
-		m.dryKeys.Set(keyTime{at, q.rec.name, k.name})
-		q.dry++
+		m.throttledKeys.Set(keyTime{at, q.rec.name, k.name})
+		q.throttledKeyCount++
 	}
 	k.opensAt = at
 }
 
-// maxForgotten is how many keys with full buckets an entry forgets. It changes nothing else: after an
+// maxDroppedBucketsPerEntry is how many keys with full buckets an entry forgets. It changes nothing else: after an
 // hour without entries there may be any number of them.
-const maxForgotten = 1 << 10
+const maxDroppedBucketsPerEntry = 1 << 10
 
-// openKeys opens the keys that have a token again, and forgets those whose buckets are full.
-func (m *Machine) openKeys() {
-	last := ""
+// openThrottledKeys opens the keys that have a token again, and forgets those whose buckets are full.
+func (m *Machine) openThrottledKeys() {
+	lastQueue := ""
 	for {
-		it, some := m.dryKeys.Min()
-		if !some || it.at > m.now {
+		it, found := m.throttledKeys.Min()
+		if !found || it.at > m.now {
 			break
 		}
 		q := m.queueStates[it.queue]
 		q.updateKey(q.keys[it.key])
-		if it.queue != last {
+		if it.queue != lastQueue {
 			m.emit(Event{Kind: QueueOpened, Name: it.queue})
 		}
-		last = it.queue
+		lastQueue = it.queue
 	}
-	for range maxForgotten {
-		it, some := m.fullKeys.Min()
-		if !some || it.at > m.now {
+	for range maxDroppedBucketsPerEntry {
+		it, found := m.refillingKeys.Min()
+		if !found || it.at > m.now {
 			break
 		}
-		m.setSpent(m.queueStates[it.queue], it.key, 0)
+		m.setKeyFullAt(m.queueStates[it.queue], it.key, 0)
 	}
 }
 
 // changeKeyRate applies a new limit, and reports whether it is another one. However far ahead the
 // old one was, the buckets are at worst empty.
-func (m *Machine) changeKeyRate(q *queueState, r rate) bool {
+func (m *Machine) changeKeyRate(q *queueState, r tokenRate) bool {
 	if r == q.keyRate {
 		return false
 	}
 	q.keyRate = r
-	if q.rec.spent == nil {
+	if q.rec.keyFullAt == nil {
 		return true
 	}
-	for _, key := range q.rec.spent.Keys() {
-		at, _ := q.rec.spent.Get(key)
-		if r.every == 0 {
+	for _, key := range q.rec.keyFullAt.Keys() {
+		at, _ := q.rec.keyFullAt.Get(key)
+		if r.interval == 0 {
 			at = 0
 		}
-		m.setSpent(q, key, min(at, base.AddTime(base.AddTime(m.now, r.ahead), r.every)))
+		m.setKeyFullAt(q, key, min(at, base.AddTime(base.AddTime(m.now, r.burstWindow), r.interval)))
 	}
 	return true
 }
 
-func recordOfKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
+func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
 	if times != nil {
 		times.Scan(func(key string, at int64) bool {
 			out = append(out, &fsmpb.KeyTimeRecord{Key: key, At: at})
@@ -150,16 +150,16 @@ func recordOfKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRec
 	return out
 }
 
-// loadSpent sets which tokens keys have taken, from a snapshot.
-func (m *Machine) loadSpent(q *queueState, records []*fsmpb.KeyTimeRecord) error {
+// loadKeyBuckets sets which tokens keys have taken, from a snapshot.
+func (m *Machine) loadKeyBuckets(q *queueState, records []*fsmpb.KeyTimeRecord) error {
 	if len(records) > 0 {
-		q.rec.spent = ordered.NewMap[string, int64]()
+		q.rec.keyFullAt = ordered.NewMap[string, int64]()
 	}
 	for i, r := range records {
-		if i > 0 && records[i-1].Key >= r.Key || r.Key == "" || q.keyRate.every == 0 {
+		if i > 0 && records[i-1].Key >= r.Key || r.Key == "" || q.keyRate.interval == 0 {
 			return base.ErrInconsistent
 		}
-		m.noteSpent(q, r.Key, r.At)
+		m.addKeyFullAt(q, r.Key, r.At)
 	}
 	return nil
 }

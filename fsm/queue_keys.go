@@ -9,27 +9,27 @@ import (
 
 // Concurrency keys limit how many tasks of a queue with the same key run at once.
 
-// spareKeys are keys that were dropped, to be used again: where each task has a key of its own, a key
+// keyFreeList are keys that were dropped, to be used again: where each task has a key of its own, a key
 // and its lane come and go with every task.
-type spareKeys []*concurrencyKey
+type keyFreeList []*concurrencyKey
 
-// maxSpareKeys covers what a few large batches hold, and takes less than 1 MiB.
-const maxSpareKeys = 1 << 12
+// maxFreeKeys covers what a few large batches hold, and takes less than 1 MiB.
+const maxFreeKeys = 1 << 12
 
-// keyOf returns a key, and creates it if it is not in use.
-func (q *queueState) keyOf(name string) *concurrencyKey {
+// ensureKey returns a key, and creates it if it is not in use.
+func (q *queueState) ensureKey(name string) *concurrencyKey {
 	if k := q.keys[name]; k != nil {
 		return k
 	}
 	var k *concurrencyKey
-	if last := len(q.m.spareKeys) - 1; last >= 0 {
-		k = q.m.spareKeys[last]
-		q.m.spareKeys[last] = nil
-		q.m.spareKeys = q.m.spareKeys[:last]
+	if last := len(q.m.freeKeys) - 1; last >= 0 {
+		k = q.m.freeKeys[last]
+		q.m.freeKeys[last] = nil
+		q.m.freeKeys = q.m.freeKeys[:last]
 	} else {
 		k = new(concurrencyKey)
 	}
-	k.name, k.queue, k.atLimit = name, q, q.perKey == 0 && name != ""
+	k.name, k.queue, k.atLimit = name, q, q.defaultKeyLimit == 0 && name != ""
 	if q.keys == nil {
 		q.keys = make(map[string]*concurrencyKey)
 	}
@@ -37,19 +37,19 @@ func (q *queueState) keyOf(name string) *concurrencyKey {
 	return k
 }
 
-// keyOfTask is keyOf for a task's key. The number of shared extras finds the one that was used last
+// taskKey is keyOf for a task's key. The number of shared extras finds the one that was used last
 // without hashing its name.
-func (q *queueState) keyOfTask(t *Task) *concurrencyKey {
+func (q *queueState) taskKey(t *Task) *concurrencyKey {
 	x := t.Extras
 	if x == nil || x.SharedNumber() == 0 {
-		return q.keyOf(t.ConcurrencyKey())
+		return q.ensureKey(t.ConcurrencyKey())
 	}
 	for len(q.m.recentKeys) <= int(x.SharedNumber()) {
 		q.m.recentKeys = append(q.m.recentKeys, nil)
 	}
 	recent := &q.m.recentKeys[x.SharedNumber()]
 	if k := *recent; k == nil || k.queue != q || k.name != x.ConcurrencyKey {
-		*recent = q.keyOf(x.ConcurrencyKey)
+		*recent = q.ensureKey(x.ConcurrencyKey)
 	}
 	return *recent
 }
@@ -58,25 +58,25 @@ func (q *queueState) keyOfTask(t *Task) *concurrencyKey {
 func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
 	k.queue = nil // recentKeys may keep it
-	k.own.ready.Free()
+	k.inlineLane.ready.Free()
 	k.line.Free()
-	if len(q.m.spareKeys) < maxSpareKeys {
+	if len(q.m.freeKeys) < maxFreeKeys {
 		k.name = ""
-		q.m.spareKeys = append(q.m.spareKeys, k)
+		q.m.freeKeys = append(q.m.freeKeys, k)
 	}
 }
 
-// laneOf returns the key's lane in a ready list, and creates it if needed. A key has as many lanes
+// ensureLane returns the key's lane in a ready list, and creates it if needed. A key has as many lanes
 // as its tasks have different requirements.
-func (k *concurrencyKey) laneOf(p *pool, f *readyList) *lane {
+func (k *concurrencyKey) ensureLane(p *readyPool, f *readyList) *keyLane {
 	for _, ln := range k.lanes {
 		if ln.list == f {
 			return ln
 		}
 	}
-	ln := &k.own
+	ln := &k.inlineLane
 	if ln.list != nil {
-		ln = new(lane)
+		ln = new(keyLane)
 	}
 	ln.pool, ln.list = p, f
 	k.lanes = append(k.lanes, ln)
@@ -85,46 +85,48 @@ func (k *concurrencyKey) laneOf(p *pool, f *readyList) *lane {
 
 // add adds a task to its lane. If it is the first of its priority there, the ready list gets it,
 // too.
-func (ln *lane) add(q *queueState, k *concurrencyKey, it index.Key) {
-	head, some := ln.first(it.Priority)
+func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
+	head, found := ln.first(it.Priority)
 	ln.ready.Add(it)
-	if q.shares && !some {
+	if q.fairShare && !found {
 		q.joinRounds(k, it.Priority)
 	}
-	if k.atLimit || some && head.Before(it) {
+	if k.atLimit || found && head.Before(it) {
 		return
 	}
-	if some {
-		ln.list.remove(&ln.list.firstPerLane, q.placeOf(k, head))
+	if found {
+		ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, head))
 	}
-	ln.list.add(&ln.list.firstPerLane, q.placeOf(k, it))
+	ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, it))
 }
 
 // remove removes a task from its lane. The next one of its priority takes its place in the ready
 // list.
-func (ln *lane) remove(q *queueState, k *concurrencyKey, it index.Key) {
+func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 	head, _ := ln.first(it.Priority)
 	ln.ready.Remove(it)
 	if head.ID != it.ID {
 		return
 	}
-	next, some := ln.first(it.Priority)
+	next, found := ln.first(it.Priority)
 	if !k.atLimit {
-		ln.list.remove(&ln.list.firstPerLane, q.placeOf(k, it))
-		if some {
-			ln.list.add(&ln.list.firstPerLane, q.placeOf(k, next))
+		ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, it))
+		if found {
+			ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, next))
 		}
 	}
-	if q.shares && !some {
-		q.noteLeft(k, it.Priority)
+	if q.fairShare && !found {
+		q.markIfDeparted(k, it.Priority)
 	}
 }
 
 // first returns the first task of that priority in the lane.
-func (ln *lane) first(priority int32) (index.Key, bool) { return ln.ready.FirstWithPriority(priority) }
+func (ln *keyLane) first(priority int32) (index.Key, bool) {
+	return ln.ready.FirstWithPriority(priority)
+}
 
-// eachFirst calls f with the first task of every priority in the lane.
-func (ln *lane) eachFirst(f func(index.Key)) {
+// forEachFirst calls f with the first task of every priority in the lane.
+func (ln *keyLane) forEachFirst(f func(index.Key)) {
 	it, ok := ln.ready.First()
 	for ok {
 		f(it)
@@ -135,54 +137,54 @@ func (ln *lane) eachFirst(f func(index.Key)) {
 // updateKey applies a key's limit to its lanes: when it is reached, they are taken out of their
 // ready lists. A key that is no longer used is dropped.
 func (q *queueState) updateKey(k *concurrencyKey) {
-	room := max(q.limitOf(k.name)-k.held, 0)
+	freeSlots := max(q.keyLimit(k.name)-k.held, 0)
 	if base.Mutated("S9") {
-		room = max(q.limitOf(k.name)+1-k.held, 0)
+		freeSlots = max(q.keyLimit(k.name)+1-k.held, 0)
 	}
 	opensAt := q.keyOpensAt(k.name)
 	switch {
 	case k.name == "": // a lane of a queue that shares; no limit per key holds it back
-		room = math.MaxInt
+		freeSlots = math.MaxInt
 	case opensAt > q.m.now:
-		room = 0
+		freeSlots = 0
 	default:
 		opensAt = 0
 	}
-	if shut := room == 0; shut != k.atLimit {
-		k.atLimit = shut
+	if blocked := freeSlots == 0; blocked != k.atLimit {
+		k.atLimit = blocked
 		for _, ln := range k.lanes {
-			ln.eachFirst(func(it index.Key) {
-				if shut {
-					ln.list.remove(&ln.list.firstPerLane, q.placeOf(k, it))
+			ln.forEachFirst(func(it index.Key) {
+				if blocked {
+					ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, it))
 				} else {
-					ln.list.add(&ln.list.firstPerLane, q.placeOf(k, it))
+					ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, it))
 				}
 			})
 		}
 	}
-	left, eligible := k.lanes[:0], 0
+	remaining, eligible := k.lanes[:0], 0
 	for _, ln := range k.lanes {
-		n := min(ln.ready.Len(), room)
+		n := min(ln.ready.Len(), freeSlots)
 		eligible += n
-		if n != ln.n {
-			q.count(ln.pool, ln.list, n-ln.n)
-			ln.n = n
+		if n != ln.eligible {
+			q.countEligible(ln.pool, ln.list, n-ln.eligible)
+			ln.eligible = n
 		}
 		if ln.ready.Len() > 0 {
-			left = append(left, ln)
+			remaining = append(remaining, ln)
 		} else {
 			ln.pool, ln.list = nil, nil
 		}
 	}
-	clear(k.lanes[len(left):])
-	k.lanes = left
+	clear(k.lanes[len(remaining):])
+	k.lanes = remaining
 	q.surplus -= k.surplus
-	k.surplus = max(eligible-room, 0)
+	k.surplus = max(eligible-freeSlots, 0)
 	q.surplus += k.surplus
 	if len(k.lanes) == 0 {
 		opensAt = 0
 	}
-	q.m.setKeyDue(q, k, opensAt)
+	q.m.setKeyOpensAt(q, k, opensAt)
 	if len(k.lanes) == 0 && k.held == 0 && k.line.Len() == 0 {
 		q.dropKey(k)
 	}
@@ -195,18 +197,18 @@ func (q *queueState) updateKeys() {
 	}
 }
 
-// hasRoomFor reports whether one more task, t, may run within the queue's limits, which do not
+// isWithinLimits reports whether one more task, t, may run within the queue's limits, which do not
 // apply to targets of broadcasts.
-func (q *queueState) hasRoomFor(t *Task) bool {
+func (q *queueState) isWithinLimits(t *Task) bool {
 	if t.Target() != nil {
 		return true
 	}
-	if q.running() >= q.maxRunning {
+	if q.runningCount() >= q.maxRunning {
 		return false
 	}
 	if t.Extras == nil || t.Extras.ConcurrencyKey == "" {
 		return true
 	}
 	k := q.keys[t.Extras.ConcurrencyKey]
-	return k == nil || k.held < q.limitOf(k.name)
+	return k == nil || k.held < q.keyLimit(k.name)
 }

@@ -24,30 +24,30 @@ type retentionPolicy struct {
 	archiveFor int64 // 0: there is no archive
 }
 
-// policyOf returns the retention policy of a queue with these settings.
-func (m *Machine) policyOf(s *fsmpb.QueueSettings) retentionPolicy {
+// retentionPolicyFor returns the retention policy of a queue with these settings.
+func (m *Machine) retentionPolicyFor(s *fsmpb.QueueSettings) retentionPolicy {
 	return retentionPolicy{settings: s, level: m.level, archiveFor: m.archive.Retain}
 }
 
-func (q *queueState) policy() retentionPolicy { return q.m.policyOf(q.rec.settings) }
+func (q *queueState) policy() retentionPolicy { return q.m.retentionPolicyFor(q.rec.settings) }
 
-// taskEnding is how a task has finished, as far as retention depends on that.
-type taskEnding uint8
+// finishKind is how a task has finished, as far as retention depends on that.
+type finishKind uint8
 
 const (
-	endedSucceeded  taskEnding = iota
-	endedCancelled             // except for tasks that were cancelled with a parent
-	endedDeadLetter            // Dead, or cancelled with a parent
+	finishedSucceeded  finishKind = iota
+	finishedCancelled             // except for tasks that were cancelled with a parent
+	finishedDeadLetter            // Dead, or cancelled with a parent
 )
 
-func endingOf(t *Task) taskEnding {
+func classifyFinish(t *Task) finishKind {
 	switch {
 	case t.State == Succeeded:
-		return endedSucceeded
-	case t.State == Dead, cancelledWithParent(t):
-		return endedDeadLetter
+		return finishedSucceeded
+	case t.State == Dead, wasCancelledWithParent(t):
+		return finishedDeadLetter
 	}
-	return endedCancelled
+	return finishedCancelled
 }
 
 // minOrdinaryAge returns the least time for which the table keeps an ordinary record that names no period itself. Below
@@ -68,65 +68,65 @@ func ordinaryAge(o *Options, minAge int64) int64 {
 }
 
 // ageLimit returns how long after its end the table keeps a task that no other task needs.
-func (p retentionPolicy) ageLimit(o *Options, ending taskEnding) int64 {
-	if ending == endedDeadLetter {
-		return deadLimitsOf(p.settings, p.level).ageLimit(o)
+func (p retentionPolicy) ageLimit(o *Options, finish finishKind) int64 {
+	if finish == finishedDeadLetter {
+		return deadLimitsFromSettings(p.settings, p.level).ageLimit(o)
 	}
 	return ordinaryAge(o, p.minOrdinaryAge())
 }
 
-// limitsOf returns how many records of a class the queue keeps, and how large they may be together.
-func (p retentionPolicy) limitsOf(class recordClass) (count uint64, bytes byteLimit) {
+// classLimits returns how many records of a class the queue keeps, and how large they may be together.
+func (p retentionPolicy) classLimits(class recordClass) (count uint64, bytes byteLimit) {
 	if class != ordinaryRecord {
-		dead := deadLimitsOf(p.settings, p.level)
+		dead := deadLimitsFromSettings(p.settings, p.level)
 		return dead.count, dead.bytes
 	}
-	return firstSet(nil, p.settings.RetainCount, DefaultRetainCount), byteLimitOf(p.settings.RetainBytes, DefaultRetainBytes)
+	return firstSet(nil, p.settings.RetainCount, DefaultRetainCount), newByteLimit(p.settings.RetainBytes, DefaultRetainBytes)
 }
 
 // archives reports whether the archive takes a task that retention removes. A queue's own choice overrides the promise
 // of a named period.
-func (p retentionPolicy) archives(o *Options, ending taskEnding) bool {
+func (p retentionPolicy) archives(o *Options, finish finishKind) bool {
 	s := p.settings
 	switch {
 	case p.archiveFor == 0:
 		return false
 	case s.Archive != nil:
 		choice := Archiving(*s.Archive)
-		return choice == ArchiveAll || (choice == ArchiveFailed && ending != endedSucceeded)
+		return choice == ArchiveAll || (choice == ArchiveFailed && finish != finishedSucceeded)
 	case s.RetainCount != nil && *s.RetainCount == 0:
 		return false
-	case !p.namesPeriod(o, ending):
+	case !p.hasExplicitPeriod(o, finish):
 		return true
 	}
-	return p.level >= feature.Lifetimes && p.ageLimit(o, ending) > DefaultRetain
+	return p.level >= feature.Lifetimes && p.ageLimit(o, finish) > DefaultRetain
 }
 
 // archiveLimit returns the Options.ArchiveLimit of a task that the archive takes.
-func (p retentionPolicy) archiveLimit(o *Options, ending taskEnding) int64 {
-	if p.settings.Archive != nil || !p.namesPeriod(o, ending) {
+func (p retentionPolicy) archiveLimit(o *Options, finish finishKind) int64 {
+	if p.settings.Archive != nil || !p.hasExplicitPeriod(o, finish) {
 		return 0
 	}
-	return p.ageLimit(o, ending)
+	return p.ageLimit(o, finish)
 }
 
 // archivePeriod returns how long after its end the archive keeps a task, or 0 if the task is not archived.
-func (p retentionPolicy) archivePeriod(o *Options, ending taskEnding) int64 {
-	if !p.archives(o, ending) {
+func (p retentionPolicy) archivePeriod(o *Options, finish finishKind) int64 {
+	if !p.archives(o, finish) {
 		return 0
 	}
-	return min(cmp.Or(p.archiveLimit(o, ending), p.archiveFor), p.archiveFor)
+	return min(cmp.Or(p.archiveLimit(o, finish), p.archiveFor), p.archiveFor)
 }
 
-// namesPeriod reports whether a task or its queue has set the task's retention period.
-func (p retentionPolicy) namesPeriod(o *Options, ending taskEnding) bool {
+// hasExplicitPeriod reports whether a task or its queue has set the task's retention period.
+func (p retentionPolicy) hasExplicitPeriod(o *Options, finish finishKind) bool {
 	if !o.QueueRetain || p.settings.Retain != nil {
 		return true
 	}
 	if p.level < feature.Lifetimes { // the period for dead letters counted for every cancelled task
-		return p.settings.RetainDead != nil && ending != endedSucceeded
+		return p.settings.RetainDead != nil && finish != finishedSucceeded
 	}
-	return p.settings.RetainDead != nil && ending == endedDeadLetter
+	return p.settings.RetainDead != nil && finish == finishedDeadLetter
 }
 
 // archivesValues reports whether archived tasks keep their payloads, results and steps.
@@ -137,7 +137,7 @@ func (p retentionPolicy) archivesValues() bool {
 // archivesNow reports whether the archive takes a task that retention removes at this time. From level 7 on, it takes no
 // task that has already expired there, because a longer period would later make that task readable again.
 func (p retentionPolicy) archivesNow(t *Task, now int64) bool {
-	period := p.archivePeriod(t.Options, endingOf(t))
+	period := p.archivePeriod(t.Options, classifyFinish(t))
 	if p.level >= feature.Lifetimes && base.AddTime(t.FinishedAt, period) <= now {
 		return false
 	}

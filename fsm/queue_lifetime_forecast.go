@@ -40,11 +40,11 @@ func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
 	hasTasks := false
 	if q := m.queueStates[queueName(c.GetQueue())]; q != nil {
 		settings = q.rec.settings
-		hasTasks = q.records() > 0
+		hasTasks = q.finishedCount() > 0
 	}
-	before := m.policyOf(settings)
-	after := m.policyOf(changedSettings(settings, c.GetSettings(), c.GetUnset()))
-	return shorteningsOf(before, after, hasTasks)
+	before := m.retentionPolicyFor(settings)
+	after := m.retentionPolicyFor(mergeSettings(settings, c.GetSettings(), c.GetUnset()))
+	return findShortenings(before, after, hasTasks)
 }
 
 // LowersLimit reports whether a change lowers the limit over all queues that it sets.
@@ -55,18 +55,18 @@ func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
 	return cmp.Or(c.Count, m.retention.defaultMaxCount()) < m.RetainCount()
 }
 
-// shorteningsOf compares two policies for each way in which a task can finish. States with the same loss share an entry.
-func shorteningsOf(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
-	states := [...]State{endedSucceeded: Succeeded, endedCancelled: Cancelled, endedDeadLetter: Dead}
-	for ending, state := range states {
-		s, shortens := shorteningOf(before, after, after.newTaskOptions(), taskEnding(ending))
+// findShortenings compares two policies for each way in which a task can finish. States with the same loss share an entry.
+func findShortenings(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
+	states := [...]State{finishedSucceeded: Succeeded, finishedCancelled: Cancelled, finishedDeadLetter: Dead}
+	for finish, state := range states {
+		s, shortens := findShortening(before, after, after.newTaskOptions(), finishKind(finish))
 		if !shortens && hasTasks {
-			s, shortens = shorteningOf(before, after, before.newTaskOptions(), taskEnding(ending))
+			s, shortens = findShortening(before, after, before.newTaskOptions(), finishKind(finish))
 			s.OnlyExisting = true
 		}
 		switch {
 		case !shortens:
-		case len(all) > 0 && all[len(all)-1].sameLoss(s):
+		case len(all) > 0 && all[len(all)-1].hasSameLoss(s):
 			all[len(all)-1].States = append(all[len(all)-1].States, state)
 		default:
 			s.States = []State{state}
@@ -76,24 +76,24 @@ func shorteningsOf(before, after retentionPolicy, hasTasks bool) (all []Shorteni
 	return all
 }
 
-// shorteningOf compares the lifetime of a task under the policy before with that of a task with these options afterwards.
-func shorteningOf(before, after retentionPolicy, o *Options, ending taskEnding) (_ Shortening, shortens bool) {
-	was, valuesWere := before.lifetimes(before.newTaskOptions(), ending)
-	is, valuesAre := after.lifetimes(o, ending)
-	byNamedPeriod := is.Archive < after.archiveFor && after.settings.Archive == nil
-	lowerLimits := !after.coversLimitsOf(before, ending) && valuesAre.Archive < valuesWere.Memory
+// findShortening compares the lifetime of a task under the policy before with that of a task with these options afterwards.
+func findShortening(before, after retentionPolicy, o *Options, finish finishKind) (_ Shortening, shortens bool) {
+	taskBefore, valuesBefore := before.lifetimes(before.newTaskOptions(), finish)
+	taskAfter, valuesAfter := after.lifetimes(o, finish)
+	byNamedPeriod := taskAfter.Archive < after.archiveFor && after.settings.Archive == nil
+	lowerLimits := !after.coversLimits(before, finish) && valuesAfter.Archive < valuesBefore.Memory
 	switch {
-	case !is.covers(was):
-		return Shortening{Before: was, After: is, LowerLimits: lowerLimits && is.Archive == 0, ByNamedPeriod: byNamedPeriod}, true
-	case !valuesAre.covers(valuesWere):
-		return Shortening{Before: valuesWere, After: valuesAre, OnlyValues: true}, true
+	case !taskAfter.covers(taskBefore):
+		return Shortening{Before: taskBefore, After: taskAfter, LowerLimits: lowerLimits && taskAfter.Archive == 0, ByNamedPeriod: byNamedPeriod}, true
+	case !valuesAfter.covers(valuesBefore):
+		return Shortening{Before: valuesBefore, After: valuesAfter, OnlyValues: true}, true
 	case lowerLimits:
-		return Shortening{Before: valuesWere, After: valuesAre, LowerLimits: true, ByNamedPeriod: byNamedPeriod}, true
+		return Shortening{Before: valuesBefore, After: valuesAfter, LowerLimits: true, ByNamedPeriod: byNamedPeriod}, true
 	}
 	return Shortening{}, false
 }
 
-func (s *Shortening) sameLoss(other Shortening) bool {
+func (s *Shortening) hasSameLoss(other Shortening) bool {
 	return s.Before == other.Before && s.After == other.After && s.OnlyValues == other.OnlyValues &&
 		s.OnlyExisting == other.OnlyExisting && s.LowerLimits == other.LowerLimits && s.ByNamedPeriod == other.ByNamedPeriod
 }
@@ -104,23 +104,23 @@ func (p retentionPolicy) newTaskOptions() *Options {
 }
 
 // lifetimes returns how long a task is readable, and how long its payload, result and steps are.
-func (p retentionPolicy) lifetimes(o *Options, ending taskEnding) (task, values Lifetime) {
-	task.Memory = p.ageLimit(o, ending)
+func (p retentionPolicy) lifetimes(o *Options, finish finishKind) (task, values Lifetime) {
+	task.Memory = p.ageLimit(o, finish)
 	values = task
-	task.Archive = p.archivePeriod(o, ending)
+	task.Archive = p.archivePeriod(o, finish)
 	if p.archivesValues() {
 		values = task
 	}
 	return task, values
 }
 
-// coversLimitsOf reports whether the limits of p on counts and bytes allow everything that those of other allow.
-func (p retentionPolicy) coversLimitsOf(other retentionPolicy, ending taskEnding) bool {
+// coversLimits reports whether the limits of p on counts and bytes allow everything that those of other allow.
+func (p retentionPolicy) coversLimits(other retentionPolicy, finish finishKind) bool {
 	class := ordinaryRecord
-	if ending == endedDeadLetter {
+	if finish == finishedDeadLetter {
 		class = deadLetter
 	}
-	count, bytes := p.limitsOf(class)
-	otherCount, otherBytes := other.limitsOf(class)
+	count, bytes := p.classLimits(class)
+	otherCount, otherBytes := other.classLimits(class)
 	return count >= otherCount && bytes.covers(otherBytes)
 }

@@ -10,29 +10,29 @@ import "github.com/taskraft/taskraft/fsm/feature"
 // queueTotals are counters of several queues.
 type queueTotals struct{ submitted, trimmed uint64 }
 
-// nameQueue decides whether a new queue is counted by name.
-func (m *Machine) nameQueue(q *queueState) {
-	if m.atLevel(feature.NamedQueues) && m.namedQueues < MaxNamedQueues {
+// markNamedQueue decides whether a new queue is counted by name.
+func (m *Machine) markNamedQueue(q *queueState) {
+	if m.atLevel(feature.NamedQueues) && m.namedQueueCount < MaxNamedQueues {
 		m.editQueue(q).named = true
-		m.namedQueues++
+		m.namedQueueCount++
 	}
 }
 
 // countUnnamed adds to the sum if the queue is not counted by name.
 func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
 	if m.atLevel(feature.NamedQueues) && !q.rec.named {
-		m.unnamed.submitted += submitted
-		m.unnamed.trimmed += trimmed
+		m.unnamedQueueTotals.submitted += submitted
+		m.unnamedQueueTotals.trimmed += trimmed
 	}
 }
 
 // UnnamedTotals returns how many tasks were ever submitted to queues that are not Named, and how
 // many of their records were trimmed.
 func (m *Machine) UnnamedTotals() (submitted, trimmed uint64) {
-	return m.unnamed.submitted, m.unnamed.trimmed
+	return m.unnamedQueueTotals.submitted, m.unnamedQueueTotals.trimmed
 }
 
 // RemovedTotals is the same for queues that are gone.
 func (m *Machine) RemovedTotals() (submitted, trimmed uint64) {
-	return m.removed.submitted, m.removed.trimmed
+	return m.removedQueueTotals.submitted, m.removedQueueTotals.trimmed
 }

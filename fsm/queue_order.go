@@ -17,26 +17,26 @@ import (
 //
 // The lines are an index, a function of the records.
 
-// takesTurns reports whether t has a place in a line if its queue is ordered. A nested child
+// followsKeyOrder reports whether t has a place in a line if its queue is ordered. A nested child
 // (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
-func takesTurns(t *Task) bool {
+func followsKeyOrder(t *Task) bool {
 	x := t.Extras
 	return x != nil && x.ConcurrencyKey != "" && (x.IsPlain() || !x.Nested && x.Broadcast == nil)
 }
 
-// specTakesTurns is takesTurns for a task of a batch.
-func specTakesTurns(spec *fsmpb.TaskSpec) bool {
+// specFollowsKeyOrder is followsKeyOrder for a task of a batch.
+func specFollowsKeyOrder(spec *fsmpb.TaskSpec) bool {
 	return spec.GetConcurrencyKey() != "" && spec.GetBroadcast() == nil
 }
 
 // blocksKey reports whether t is Dead and stays in its line.
 func (m *Machine) blocksKey(t *Task) bool {
-	return t.State == Dead && takesTurns(t) && m.queueStates[t.Queue].placeInLine(t).ID != 0
+	return t.State == Dead && followsKeyOrder(t) && m.queueStates[t.Queue].linePosition(t).ID != 0
 }
 
-// placeInLine returns where a task that takes turns stands; the id is 0 if it is in no line. A Dead task
+// linePosition returns where a task that takes turns stands; the id is 0 if it is in no line. A Dead task
 // that a newer version has replaced blocks nothing, since nobody can retry it.
-func (q *queueState) placeInLine(t *Task) index.Key {
+func (q *queueState) linePosition(t *Task) index.Key {
 	switch {
 	case q.ordering == Unordered, base.Mutated("S27") && t.State == Scheduled && t.Attempts > 0:
 	case t.Unfinished() && t.Attempts > 0:
@@ -47,8 +47,8 @@ func (q *queueState) placeInLine(t *Task) index.Key {
 	return index.Key{}
 }
 
-// firstOf returns the id of a key's first task; 0: none.
-func (q *queueState) firstOf(k *concurrencyKey) uint64 {
+// lineHead returns the id of a key's first task; 0: none.
+func (q *queueState) lineHead(k *concurrencyKey) uint64 {
 	if q.m.loading {
 		return 0
 	}
@@ -58,94 +58,94 @@ func (q *queueState) firstOf(k *concurrencyKey) uint64 {
 
 // indexLine is indexReady for a task that takes turns in an ordered queue.
 func (q *queueState) indexLine(old, t *Task) {
-	from, to := q.placeInLine(old), q.placeInLine(t)
+	from, to := q.linePosition(old), q.linePosition(t)
 	if from.ID|to.ID == 0 {
 		return
 	}
-	k := q.keyOfTask(t)
-	was := q.firstOf(k)
+	k := q.taskKey(t)
+	oldHead := q.lineHead(k)
 	if to.ID != 0 && to != from {
 		k.line.Add(to)
 	}
 	if from.ID != 0 && to != from {
 		k.line.Remove(from)
 	}
-	is := q.firstOf(k)
-	if was == t.ID {
-		q.countFailed(old, -1)
+	newHead := q.lineHead(k)
+	if oldHead == t.ID {
+		q.countFailedHead(old, -1)
 	}
-	if is == t.ID {
-		q.countFailed(t, 1)
+	if newHead == t.ID {
+		q.countFailedHead(t, 1)
 	}
-	q.indexReadyExtras(old, t, was == t.ID && old.State == Ready, is == t.ID && t.State == Ready)
-	q.passTurn(k, t.ID, was, is)
+	q.indexReadyExtras(old, t, oldHead == t.ID && old.State == Ready, newHead == t.ID && t.State == Ready)
+	q.updateLineHead(k, t.ID, oldHead, newHead)
 }
 
 // indexDeferred adds a deferred task of a batch to its line, or removes it.
 func (q *queueState) indexDeferred(id uint64, key string, add bool) {
-	k := q.keyOf(key)
-	was := q.firstOf(k)
+	k := q.ensureKey(key)
+	oldHead := q.lineHead(k)
 	if add {
 		k.line.Add(index.Key{ID: id})
 	} else {
 		k.line.Remove(index.Key{ID: id})
 	}
-	q.passTurn(k, id, was, q.firstOf(k))
+	q.updateLineHead(k, id, oldHead, q.lineHead(k))
 }
 
-// passTurn follows a change of one task, by which the key's first task may have become another one.
+// updateLineHead follows a change of one task, by which the key's first task may have become another one.
 // The key is dropped with its last task.
-func (q *queueState) passTurn(k *concurrencyKey, changed, was, is uint64) {
-	if was != is && was != changed {
-		q.countFirst(was, -1)
+func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead uint64) {
+	if oldHead != newHead && oldHead != changed {
+		q.indexLineHead(oldHead, -1)
 	}
-	if was != is && is != changed {
-		q.countFirst(is, 1)
+	if oldHead != newHead && newHead != changed {
+		q.indexLineHead(newHead, 1)
 	}
 	if k.queue != nil && k.line.Len() == 0 {
 		q.updateKey(k)
 	}
 }
 
-// countFirst adds a task to the indexes of first tasks, or removes it. A deferred task is in none.
-func (q *queueState) countFirst(id uint64, sign int) {
+// indexLineHead adds a task to the indexes of first tasks, or removes it. A deferred task is in none.
+func (q *queueState) indexLineHead(id uint64, sign int) {
 	if id == 0 {
 		return
 	}
 	if t, ok := q.m.tasks.Get(id); ok {
-		q.countFailed(t, sign)
-		q.offer(t, sign)
+		q.countFailedHead(t, sign)
+		q.indexInLane(t, sign)
 	}
 }
 
-// offer adds a task to its lane if it is Ready, or removes it.
-func (q *queueState) offer(t *Task, sign int) {
+// indexInLane adds a task to its lane if it is Ready, or removes it.
+func (q *queueState) indexInLane(t *Task, sign int) {
 	if t.State == Ready {
 		q.indexReadyExtras(t, t, sign < 0, sign > 0)
 	}
 }
 
-// countFailed adds a first task to those that have failed, if it has, or removes it.
-func (q *queueState) countFailed(t *Task, sign int) {
+// countFailedHead adds a first task to those that have failed, if it has, or removes it.
+func (q *queueState) countFailedHead(t *Task, sign int) {
 	if t.State == Dead {
-		q.deadFirsts += int64(sign)
+		q.deadHeadCount += int64(sign)
 	}
 	switch {
 	case t.State != Dead && t.Failures == 0:
 	case sign > 0:
-		q.failedFirsts.Add(t.ID)
+		q.failedHeads.Add(t.ID)
 	default:
-		q.failedFirsts.Remove(t.ID)
+		q.failedHeads.Remove(t.ID)
 	}
 }
 
-// countFirsts is countFirst for all keys.
-func (q *queueState) countFirsts(sign int) {
+// indexAllLineHeads is indexLineHead for all keys.
+func (q *queueState) indexAllLineHeads(sign int) {
 	if q.ordering == Unordered {
 		return
 	}
 	for _, k := range q.keys { // order-free: each has a line and lanes of its own
-		q.countFirst(q.firstOf(k), sign)
+		q.indexLineHead(q.lineHead(k), sign)
 	}
 }
 
@@ -159,7 +159,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	if from == Unordered {
 		m.admission.beginReview()
 	}
-	q.countFirsts(-1)
+	q.indexAllLineHeads(-1)
 	for _, k := range q.keys { // order-free: each by itself
 		k.line = index.Sorted{}
 	}
@@ -167,68 +167,68 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	if len(q.keys) > 0 { // else no ready task has a key
 		states = append(states, uint32(Ready))
 	}
-	s := m.searchFor(&fsmpb.TaskFilter{Queue: q.rec.name, States: states})
+	s := m.buildQuery(&fsmpb.TaskFilter{Queue: q.rec.name, States: states})
 	for id := range s.IDs().From(0) {
-		t := m.head(id)
-		if !takesTurns(t) {
+		t := m.taskHead(id)
+		if !followsKeyOrder(t) {
 			continue
 		}
 		q.ordering = from
-		class := m.classOf(t)
+		class := m.recordClassOf(t)
 		q.ordering = to
 		if t.State == Dead {
 			t, _ = m.tasks.Get(id) // its payload counts towards the size of its list
-			m.moveRecord(t, class, m.classOf(t))
+			m.moveRecord(t, class, m.recordClassOf(t))
 		}
-		if place := q.placeInLine(t); place.ID != 0 {
-			q.keyOfTask(t).line.Add(place)
+		if position := q.linePosition(t); position.ID != 0 {
+			q.taskKey(t).line.Add(position)
 		}
 		switch {
 		case from == Unordered:
-			q.offer(t, -1)
+			q.indexInLane(t, -1)
 		case to == Unordered:
-			q.offer(t, 1)
+			q.indexInLane(t, 1)
 		}
 	}
 	q.ordering = to
-	q.countFirsts(1)
+	q.indexAllLineHeads(1)
 	q.updateKeys()
 }
 
-// cycleInOrder returns the indexes of tasks of a batch that wait for each other in a cycle, or nil. Ids
+// findCycleWithKeyOrder returns the indexes of tasks of a batch that wait for each other in a cycle, or nil. Ids
 // follow the indexes, so beside its parents a task of an ordered queue waits for the one before it.
-func (m *Machine) cycleInOrder(n int, spec func(int) *fsmpb.TaskSpec) []uint64 {
+func (m *Machine) findCycleWithKeyOrder(n int, spec func(int) *fsmpb.TaskSpec) []uint64 {
 	last, previous := make(map[*queueState]map[string]uint32), make(map[int]uint32)
 	for i := range n {
 		s := spec(i)
 		q := m.queueStates[queueName(s.GetQueue())]
-		if q == nil || q.ordering == Unordered || !specTakesTurns(s) {
+		if q == nil || q.ordering == Unordered || !specFollowsKeyOrder(s) {
 			continue
 		}
 		if last[q] == nil {
 			last[q] = make(map[string]uint32)
 		}
-		if before, some := last[q][s.GetConcurrencyKey()]; some {
+		if before, found := last[q][s.GetConcurrencyKey()]; found {
 			previous[i] = before
 		}
 		last[q][s.GetConcurrencyKey()] = uint32(i)
 	}
-	_, circle := sortByParents(n, func(i int) []uint32 {
-		if before, some := previous[i]; some {
+	_, cycle := sortByParents(n, func(i int) []uint32 {
+		if before, found := previous[i]; found {
 			return append(slices.Clip(spec(i).GetAfterItems()), before)
 		}
 		return spec(i).GetAfterItems()
 	})
-	return circle
+	return cycle
 }
 
 // WaitsBehind returns the first task of t's key if that is another one and t waits for it, else 0.
 func (m *Machine) WaitsBehind(t *Task) uint64 {
 	q := m.queueStates[t.Queue]
-	if q.ordering == Unordered || !t.IsPending() || !takesTurns(t) {
+	if q.ordering == Unordered || !t.IsPending() || !followsKeyOrder(t) {
 		return 0
 	}
-	if first := q.firstOf(q.keys[t.ConcurrencyKey()]); first != t.ID {
+	if first := q.lineHead(q.keys[t.ConcurrencyKey()]); first != t.ID {
 		return first
 	}
 	return 0
@@ -237,11 +237,11 @@ func (m *Machine) WaitsBehind(t *Task) uint64 {
 // overtakesByMove reports whether a bulk update would move t away from a task that it waits behind. The
 // update goes by id, so a first task that is older or does not wait is one that stays.
 func (m *Machine) overtakesByMove(t *Task, c *fsmpb.Change) bool {
-	if c == nil || !moves(t, c) {
+	if c == nil || !changesQueue(t, c) {
 		return false
 	}
 	id := m.WaitsBehind(t)
-	return id != 0 && (id < t.ID || !m.head(id).IsPending())
+	return id != 0 && (id < t.ID || !m.taskHead(id).IsPending())
 }
 
 // BlockedKey is a key of an ordered queue whose first task has failed.
@@ -257,7 +257,7 @@ func (p Presence) BlockedKeys(queue string, n int) (out []BlockedKey) {
 	if q == nil {
 		return nil
 	}
-	for id := range q.failedFirsts.From(0) {
+	for id := range q.failedHeads.From(0) {
 		if len(out) == n {
 			break
 		}

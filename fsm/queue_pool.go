@@ -22,60 +22,60 @@ import (
 // and there in the classes that it runs (queue_class.go). Tasks that a limit holds back are not in
 // these lists.
 
-// pool holds the ready tasks that require the same labels and need the same amounts.
-type pool struct {
+// readyPool holds the ready tasks that require the same labels and need the same amounts.
+type readyPool struct {
 	name    string
 	require []Label
 	needs   []Amount
 	avoids  avoidance
 	label   string // its key in queueState.poolsByLabel; "": it requires none
 	tasks   int
-	classes
+	classIndex
 }
 
 // readyList holds the ready tasks of a class in the order in which they start.
 type readyList struct {
 	plain        index.Sorted
 	firstPerLane index.Sorted
-	alone        bool          // its tasks may only run alone
-	n            int           // tasks that may start by the limits per key
+	exclusive    bool          // its tasks may only run alone
+	eligible     int           // tasks that may start by the limits per key
 	merged       *index.Sorted // where the first of each priority is, too; nil: the pool has no other class
 }
 
 // concurrencyKey is a key in use: by a task that is ready or running, or in its line.
 type concurrencyKey struct {
-	name    string
-	queue   *queueState // nil: it was dropped
-	held    int         // RUNNING + STOPPING
-	atLimit bool
-	opensAt int64   // its time in Machine.dryKeys; 0: not there
-	surplus int     // its part of queueState.surplus
-	lanes   []*lane // none is empty
-	own     lane    // one of lanes, unless its list is nil: most keys have one at a time
+	name       string
+	queue      *queueState // nil: it was dropped
+	held       int         // RUNNING + STOPPING
+	atLimit    bool
+	opensAt    int64      // its time in Machine.throttledKeys; 0: not there
+	surplus    int        // its part of queueState.surplus
+	lanes      []*keyLane // none is empty
+	inlineLane keyLane    // one of lanes, unless its list is nil: most keys have one at a time
 
 	line index.Sorted // see queue_order.go
 }
 
-// lane holds the ready tasks of one ready list with one concurrency key.
-type lane struct {
-	pool  *pool
-	list  *readyList
-	ready index.Sorted
-	n     int // its part of list.n
+// keyLane holds the ready tasks of one ready list with one concurrency key.
+type keyLane struct {
+	pool     *readyPool
+	list     *readyList
+	ready    index.Sorted
+	eligible int // its part of list.n
 }
 
-// readyAt is a task's key among the ready tasks.
-func readyAt(t *Task) index.Key {
-	p := index.Key{Priority: t.Priority, At: t.EligibleAt, ID: t.ID}
-	if base.Mutated("M26") && p.Priority < 0 {
-		p.Priority = -p.Priority
+// readyKey is a task's key among the ready tasks.
+func readyKey(t *Task) index.Key {
+	key := index.Key{Priority: t.Priority, At: t.EligibleAt, ID: t.ID}
+	if base.Mutated("M26") && key.Priority < 0 {
+		key.Priority = -key.Priority
 	}
-	return p
+	return key
 }
 
 // listFor returns the ready list of a pool that t belongs to.
-func (q *queueState) listFor(p *pool, t *Task) *readyList {
-	c := p.of(q.m.readyClassOf(t))
+func (q *queueState) listFor(p *readyPool, t *Task) *readyList {
+	c := p.ensureClass(q.m.readyClassOf(t))
 	if runsAlone(t) {
 		return &c.exclusive
 	}
@@ -85,9 +85,9 @@ func (q *queueState) listFor(p *pool, t *Task) *readyList {
 // indexReady updates the ready lists, and the number of running tasks per concurrency key.
 func (q *queueState) indexReady(old, t *Task) {
 	switch {
-	case t.Extras.IsPlain() && t.ConcurrencyKey() == "" && !q.shares:
+	case t.Extras.IsPlain() && t.ConcurrencyKey() == "" && !q.fairShare:
 		q.reindexReady(&q.unrestricted, old, t)
-	case q.ordering != Unordered && takesTurns(t):
+	case q.ordering != Unordered && followsKeyOrder(t):
 		q.indexLine(old, t)
 	default:
 		q.indexReadyExtras(old, t, old.State == Ready, t.State == Ready)
@@ -96,48 +96,48 @@ func (q *queueState) indexReady(old, t *Task) {
 
 // unindexReady is indexReady for a task that leaves the queue.
 func (q *queueState) unindexReady(t *Task) {
-	gone := *t
-	gone.State = 0
-	q.indexReady(t, &gone)
+	removed := *t
+	removed.State = 0
+	q.indexReady(t, &removed)
 }
 
 // reindexReady updates the ready list of a pool for a task without a concurrency key.
-func (q *queueState) reindexReady(p *pool, old, t *Task) {
-	was, is := old.State == Ready, t.State == Ready
-	if was && is && old.EligibleAt == t.EligibleAt && runsAlone(old) == runsAlone(t) && !changesClass(old, t) {
+func (q *queueState) reindexReady(p *readyPool, old, t *Task) {
+	wasReady, isReady := old.State == Ready, t.State == Ready
+	if wasReady && isReady && old.EligibleAt == t.EligibleAt && runsAlone(old) == runsAlone(t) && !changesClass(old, t) {
 		return
 	}
-	if was {
+	if wasReady {
 		q.removeReady(p, old)
 		if changesClass(old, t) {
 			p.dropEmptyClass()
 		}
 	}
-	if is {
+	if isReady {
 		q.addReady(p, t)
 	}
 	p.dropEmptyClass()
 }
 
-func (q *queueState) addReady(p *pool, t *Task) {
+func (q *queueState) addReady(p *readyPool, t *Task) {
 	f := q.listFor(p, t)
-	f.add(&f.plain, readyAt(t))
+	f.add(&f.plain, readyKey(t))
 	p.countTask(1)
-	q.count(p, f, 1)
+	q.countEligible(p, f, 1)
 }
 
-func (q *queueState) removeReady(p *pool, t *Task) {
+func (q *queueState) removeReady(p *readyPool, t *Task) {
 	f := q.listFor(p, t)
-	f.remove(&f.plain, readyAt(t))
+	f.remove(&f.plain, readyKey(t))
 	p.countTask(-1)
-	q.count(p, f, -1)
+	q.countEligible(p, f, -1)
 }
 
-// count adds n to the tasks of a ready list that may start by the limits per key.
-func (q *queueState) count(p *pool, f *readyList, n int) {
-	f.n += n
+// countEligible adds n to the tasks of a ready list that may start by the limits per key.
+func (q *queueState) countEligible(p *readyPool, f *readyList, n int) {
+	f.eligible += n
 	q.eligible += n
-	if !f.alone {
+	if !f.exclusive {
 		p.eligible += n
 	}
 	if n > 0 {
@@ -150,35 +150,35 @@ func (q *queueState) count(p *pool, f *readyList, n int) {
 
 // indexReadyExtras is indexReady for tasks that require labels or have a concurrency key, and for
 // all tasks of a queue that shares. was and is tell whether old and t belong in a ready list.
-func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
-	held := 0
+func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
+	heldDelta := 0
 	if old.IsHeldBySession() != t.IsHeldBySession() {
-		held = 1
+		heldDelta = 1
 		if old.IsHeldBySession() {
-			held = -1
+			heldDelta = -1
 		}
 	}
-	if !was && !is && held == 0 {
+	if !wasListed && !isListed && heldDelta == 0 {
 		return
 	}
-	p := q.poolOf(t)
-	if key := t.ConcurrencyKey(); key == "" && !q.shares {
+	p := q.ensurePool(t)
+	if key := t.ConcurrencyKey(); key == "" && !q.fairShare {
 		q.reindexReady(p, old, t)
 	} else {
-		k := q.keyOfTask(t)
-		if was {
-			k.laneOf(p, q.listFor(p, old)).remove(q, k, readyAt(old))
+		k := q.taskKey(t)
+		if wasListed {
+			k.ensureLane(p, q.listFor(p, old)).remove(q, k, readyKey(old))
 			p.countTask(-1)
 			if changesClass(old, t) {
 				p.dropEmptyClass()
 			}
 		}
-		if is {
-			k.laneOf(p, q.listFor(p, t)).add(q, k, readyAt(t))
+		if isListed {
+			k.ensureLane(p, q.listFor(p, t)).add(q, k, readyKey(t))
 			p.countTask(1)
 		}
 		if key != "" {
-			k.held += held
+			k.held += heldDelta
 		}
 		q.updateKey(k)
 		p.dropEmptyClass()
@@ -188,10 +188,10 @@ func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
 	}
 }
 
-// poolOf returns the pool of a task's labels and needs, and creates it if needed. Of its labels it is listed
+// ensurePool returns the pool of a task's labels and needs, and creates it if needed. Of its labels it is listed
 // under the one with the fewest pools: a session looks under each of its own labels, and so meets
 // few pools that it does not match.
-func (q *queueState) poolOf(t *Task) *pool {
+func (q *queueState) ensurePool(t *Task) *readyPool {
 	x, name := t.Extras, poolKey(t)
 	if name == "" {
 		return &q.unrestricted
@@ -199,7 +199,7 @@ func (q *queueState) poolOf(t *Task) *pool {
 	if p := q.pools[name]; p != nil {
 		return p
 	}
-	p := &pool{name: name, require: x.Require, needs: x.Needs, avoids: avoidanceOf(t)}
+	p := &readyPool{name: name, require: x.Require, needs: x.Needs, avoids: taskAvoidance(t)}
 	q.avoidingPools += min(len(x.Avoids), 1)
 	fewest := math.MaxInt
 	for _, label := range x.Require {
@@ -209,7 +209,7 @@ func (q *queueState) poolOf(t *Task) *pool {
 		}
 	}
 	if q.pools == nil {
-		q.pools, q.poolsByLabel = make(map[string]*pool), make(map[string][]*pool)
+		q.pools, q.poolsByLabel = make(map[string]*readyPool), make(map[string][]*readyPool)
 	}
 	q.pools[p.name] = p
 	q.poolsByLabel[p.label] = append(q.poolsByLabel[p.label], p)
@@ -217,7 +217,7 @@ func (q *queueState) poolOf(t *Task) *pool {
 }
 
 // dropPool removes an empty pool, except the unrestricted one.
-func (q *queueState) dropPool(p *pool) {
+func (q *queueState) dropPool(p *readyPool) {
 	if p == &q.unrestricted {
 		return
 	}
@@ -231,24 +231,24 @@ func (q *queueState) dropPool(p *pool) {
 	}
 }
 
-// eachMatchingPool calls f with every pool of restricted tasks that the session could take if nothing
+// forEachMatchingPool calls f with every pool of restricted tasks that the session could take if nothing
 // else ran in it.
-func (q *queueState) eachMatchingPool(s *sessionState, f func(*pool)) {
+func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	if len(q.pools) == 0 {
 		return
 	}
-	in := func(pools []*pool) {
+	visit := func(pools []*readyPool) {
 		for _, p := range pools {
-			if s.hasLabels(p.require) && s.canHold(p.needs) && !q.passesOver(s, p.avoids, p.require, p.needs) {
+			if s.hasLabels(p.require) && s.canEverFit(p.needs) && !q.shouldSkipSession(s, p.avoids, p.require, p.needs) {
 				f(p)
 			}
 		}
 	}
 	for _, pair := range s.labelKeys {
-		in(q.poolsByLabel[pair])
+		visit(q.poolsByLabel[pair])
 	}
 	if len(s.rec.Has) > 0 || q.avoidingPools > 0 {
-		in(q.poolsByLabel[""])
+		visit(q.poolsByLabel[""])
 	}
 }
 

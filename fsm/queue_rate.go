@@ -12,72 +12,72 @@ import (
 // rateAt is when all tokens taken so far are earned, each after the one before. A task may start
 // while rateAt is at most burst−1 tokens ahead of now.
 
-// rate is a rate limit in a form that is fast to use; every is 0 if there is none.
-type rate struct {
-	every int64 // time that earns one token, rounded up so that there are never too many
-	ahead int64 // what burst−1 tokens earn
+// tokenRate is a rate limit in a form that is fast to use; every is 0 if there is none.
+type tokenRate struct {
+	interval    int64 // time that earns one token, rounded up so that there are never too many
+	burstWindow int64 // what burst−1 tokens earn
 }
 
-func rateOf(r *fsmpb.RateLimit) rate {
+func newTokenRate(r *fsmpb.RateLimit) tokenRate {
 	if r == nil {
-		return rate{}
+		return tokenRate{}
 	}
 	tokens, period := int64(max(r.GetTokens(), 1)), max(r.GetPeriod(), 1)
-	every := (period-1)/tokens + 1
-	return rate{every: every, ahead: times(every, int64(max(r.GetBurst(), 1))-1)}
+	interval := (period-1)/tokens + 1
+	return tokenRate{interval: interval, burstWindow: saturatingMul(interval, int64(max(r.GetBurst(), 1))-1)}
 }
 
-// tokens returns how many tasks may start now by a queue's rate limit.
-func (m *Machine) tokens(q *queueState) int {
-	left := base.AddTime(m.now, q.rate.ahead) - max(q.rec.rateAt, m.now)
-	if left < 0 {
+// availableRateTokens returns how many tasks may start now by a queue's rate limit.
+func (m *Machine) availableRateTokens(q *queueState) int {
+	credit := base.AddTime(m.now, q.rate.burstWindow) - max(q.rec.rateFullAt, m.now)
+	if credit < 0 {
 		return 0
 	}
-	return int(min(left/q.rate.every+1, math.MaxInt32))
+	return int(min(credit/q.rate.interval+1, math.MaxInt32))
 }
 
-// takeToken takes a token for a start. When the bucket is empty, a tick announces the next token:
+// takeRateToken takes a token for a start. When the bucket is empty, a tick announces the next token:
 // without it, nothing else might make the leader look at the queue again.
-func (m *Machine) takeToken(q *queueState) {
+func (m *Machine) takeRateToken(q *queueState) {
 	rec := m.editQueue(q)
-	rec.rateAt = base.AddTime(max(rec.rateAt, m.now), q.rate.every)
-	m.setTokenDue(q)
+	rec.rateFullAt = base.AddTime(max(rec.rateFullAt, m.now), q.rate.interval)
+	m.updateRateTokenDue(q)
 }
 
-// setTokenDue updates when a tick must announce the queue's next token.
-func (m *Machine) setTokenDue(q *queueState) {
-	dry := int64(0)
-	if q.rate.every != 0 && m.tokens(q) == 0 {
-		dry = q.rec.rateAt - q.rate.ahead
+// updateRateTokenDue updates when a tick must announce the queue's next token.
+func (m *Machine) updateRateTokenDue(q *queueState) {
+	nextTokenAt := int64(0)
+	if q.rate.interval != 0 && m.availableRateTokens(q) == 0 {
+		nextTokenAt = q.rec.rateFullAt - q.rate.burstWindow
 	}
-	if dry != q.rec.rateDry {
-		m.setNameDue(dueToken, q.rec.name, q.rec.rateDry, dry)
-		m.editQueue(q).rateDry = dry
+	if nextTokenAt != q.rec.nextTokenAt {
+		m.setNameDue(dueToken, q.rec.name, q.rec.nextTokenAt, nextTokenAt)
+		m.editQueue(q).nextTokenAt = nextTokenAt
 	}
 }
 
-// announceToken emits the event that a queue has a token again.
-func (m *Machine) announceToken(q *queueState) {
+// announceRateToken emits the event that a queue has a token again.
+func (m *Machine) announceRateToken(q *queueState) {
 	m.budget--
-	m.setNameDue(dueToken, q.rec.name, q.rec.rateDry, 0)
-	m.editQueue(q).rateDry = 0
+	m.setNameDue(dueToken, q.rec.name, q.rec.nextTokenAt, 0)
+	m.editQueue(q).nextTokenAt = 0
 	m.emit(Event{Kind: QueueOpened, Name: q.rec.name})
 }
 
 // changeRate applies a new limit. However far ahead the old one was, the bucket is at worst empty.
-func (m *Machine) changeRate(q *queueState, r rate) {
+func (m *Machine) changeRate(q *queueState, r tokenRate) {
 	if r == q.rate {
 		return
 	}
 	q.rate = r
-	if r.every != 0 {
-		m.editQueue(q).rateAt = min(q.rec.rateAt, base.AddTime(base.AddTime(m.now, r.ahead), r.every))
+	if r.interval != 0 {
+		m.editQueue(q).rateFullAt = min(q.rec.rateFullAt, base.AddTime(base.AddTime(m.now, r.burstWindow), r.interval))
 	}
-	m.setTokenDue(q)
+	m.updateRateTokenDue(q)
 }
 
-// times multiplies two numbers ≥ 0 and stays within int64.
-func times(a, b int64) int64 {
+// saturatingMul multiplies two numbers ≥ 0 and stays within int64.
+func saturatingMul(a, b int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	if hi != 0 || lo > math.MaxInt64 {
 		return math.MaxInt64

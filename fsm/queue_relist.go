@@ -99,25 +99,25 @@ func (m *Machine) continueRelistings() {
 
 // advanceRelisting moves records until all are listed by the present value, or the budget has fallen to floor.
 func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
-	present, states := r.New, []uint32{uint32(Dead), uint32(Cancelled)}
+	current, states := r.New, []uint32{uint32(Dead), uint32(Cancelled)}
 	switch q := m.queueStates[r.Queue]; {
 	case r.Batch != 0:
-		present = int64(m.retention.pinnedBatches[r.Batch].strongest())
+		current = int64(m.retention.pinnedBatches[r.Batch].strongest())
 		states = append(states, uint32(Succeeded))
 	case q == nil:
 	case r.Ordinary:
-		present = q.policy().minOrdinaryAge()
+		current = q.policy().minOrdinaryAge()
 		states = []uint32{uint32(Succeeded), uint32(Cancelled)}
 		r.Last = m.lastTask
 	default:
-		present = q.deadLimits().age
+		current = q.deadLimits().age
 		r.Last = m.lastTask
 	}
-	for r.Next != 0 || r.New != present {
+	for r.Next != 0 || r.New != current {
 		if r.Next == 0 {
-			r.Old, r.New, r.Next = r.New, present, r.Last
+			r.Old, r.New, r.Next = r.New, current, r.Last
 		}
-		s := m.searchFor(&fsmpb.TaskFilter{Queue: r.Queue, States: states, First: r.First, Last: r.Next})
+		s := m.buildQuery(&fsmpb.TaskFilter{Queue: r.Queue, States: states, First: r.First, Last: r.Next})
 		for id := range s.Descending {
 			if m.budget <= floor {
 				return
@@ -131,14 +131,14 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 
 // relistRecord makes a change on which the place of a finished task's record depends.
 func (m *Machine) relistRecord(id uint64, change func()) {
-	m.spend(1)
+	m.spendBudget(1)
 	t, _ := m.tasks.Get(id)
 	if t.Target() != nil { // it is listed with its broadcast
 		change()
 		return
 	}
-	q, from := m.queueStates[t.Queue], m.classOf(t)
-	m.unkeep(q, from, t)
+	q, from := m.queueStates[t.Queue], m.recordClassOf(t)
+	m.removeRetained(q, from, t)
 	change()
-	m.rekeep(q, t, from, m.classOf(t))
+	m.readdRetained(q, t, from, m.recordClassOf(t))
 }

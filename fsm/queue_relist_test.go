@@ -13,7 +13,7 @@ func TestRelistingIsSpreadOverEntries(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	const n = 30_000
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	batch := w.do(openBatchCmd(&fsmpb.BatchSpec{KeepResults: Hour})).Batch
 	for at := uint64(0); at < n; at += MaxBatch {
 		w.do(stageCmd(&fsmpb.StageBatch{Batch: batch, Offset: at, Tasks: slices.Repeat([]*fsmpb.TaskSpec{{Deadline: Second}}, MaxBatch)}))
@@ -25,7 +25,7 @@ func TestRelistingIsSpreadOverEntries(t *testing.T) {
 		if w.apply(commands...); w.m.TaskAccesses() > n/2 || !w.m.HasPendingWork() {
 			t.Fatalf("one entry has touched %d of %d records (S36)", w.m.TaskAccesses(), n)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 	dead := func(want int64) {
 		t.Helper()
@@ -53,7 +53,7 @@ func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
 	const n = 20_000
 	longer := queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Retain: new(int64(48 * Hour))}})
 	for _, level := range []uint32{6, Level} {
-		w := newTable(t)
+		w := newTestMachine(t)
 		w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(level))
 		for range n / MaxBatch {
 			w.do(cancelCmd("", w.do(submitCmd(slices.Repeat([]*fsmpb.TaskSpec{{}}, MaxBatch)...)).IDs...))
@@ -68,7 +68,7 @@ func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
 		if !w.m.HasPendingWork() {
 			t.Fatalf("level %d: one entry has moved all %d records (S36)", level, n)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 		w.advance(47 * Hour)
 		if left, _ := w.m.Task(own); w.m.FinishedTasks() != n || left != nil {
 			t.Errorf("level %d: after 47 hours there are %d records, want all but the one with its own period", level, w.m.FinishedTasks())
@@ -84,7 +84,7 @@ func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
 func TestLongerRetentionWarnsBeforeFinalize(t *testing.T) {
 	longer := &fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Retain: new(int64(90 * 24 * Hour))}}
 	for level, want := range map[uint32]bool{6: true, Level: false} {
-		w := newTable(t)
+		w := newTestMachine(t)
 		w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(level))
 		w.apply(archiveCmd(DefaultArchiveFor), submitCmd(&fsmpb.TaskSpec{}))
 		if got := w.m.ShorteningsOfQueue(longer); (len(got) > 0) != want {

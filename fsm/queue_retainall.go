@@ -33,28 +33,28 @@ func (m *Machine) RetainCount() uint64 {
 
 // FinishedTasks returns how many records of ended tasks the table has.
 func (m *Machine) FinishedTasks() (n int) {
-	for _, kept := range m.retention.counts {
-		n += int(kept)
+	for _, count := range m.retention.counts {
+		n += int(count)
 	}
 	return n
 }
 
-// keepsTooMany reports whether there are more records of a class than are kept over all queues, and
+// exceedsClusterRetention reports whether there are more records of a class than are kept over all queues, and
 // one that can be removed.
-func (m *Machine) keepsTooMany(class recordClass) bool {
+func (m *Machine) exceedsClusterRetention(class recordClass) bool {
 	return m.retention.counts[class] > 0 && uint64(m.retention.counts[class]) > m.RetainCount() &&
 		m.atLevel(feature.ClusterRetention) && class != neededRecord && m.retention.dueQueues[class].Len() > 0
 }
 
-// trimAll removes at most n records above what is kept over all queues, and returns how many.
-func (m *Machine) trimAll(n int) (removed int) {
-	for class := range recordClasses {
-		for ; removed < n && m.keepsTooMany(class); removed++ {
+// trimCluster removes at most n records above what is kept over all queues, and returns how many.
+func (m *Machine) trimCluster(n int) (removed int) {
+	for class := range numRecordClasses {
+		for ; removed < n && m.exceedsClusterRetention(class); removed++ {
 			q := m.queueToTrim(class)
-			if q.kept[class].order.Len() == 0 { // a tick is to delete the queue
+			if q.retained[class].order.Len() == 0 { // a tick is to delete the queue
 				break
 			}
-			m.trim(q, class)
+			m.trimNext(q, class)
 			m.retention.indexQueue(q)
 		}
 	}

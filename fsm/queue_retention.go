@@ -13,19 +13,19 @@ import (
 // full a queue is.
 const trimsPerFinish = 4
 
-// retain removes records above the limits of the queue and of all queues, oldest first.
-func (m *Machine) retain(q *queueState) {
+// trimOverLimits removes records above the limits of the queue and of all queues, oldest first.
+func (m *Machine) trimOverLimits(q *queueState) {
 	if m.retention.relistings.Len() > 0 { // a record that is needed may still be in a list of those that are not
 		m.retention.indexQueue(q)
 		return
 	}
-	for class := range recordClasses {
-		for n := 0; n < trimsPerFinish && q.overfull(class); n++ {
-			m.trim(q, class)
+	for class := range numRecordClasses {
+		for n := 0; n < trimsPerFinish && q.isOverLimit(class); n++ {
+			m.trimNext(q, class)
 		}
 	}
 	m.retention.indexQueue(q)
-	m.trimAll(trimsPerFinish)
+	m.trimCluster(trimsPerFinish)
 }
 
 // trimDue removes the queue's records that exceed its limits or are past their time, within the
@@ -44,13 +44,13 @@ func (m *Machine) trimDue(q *queueState) {
 
 // trimLists is one pass of trimDue over the queue's lists. It reports whether it removed a record.
 func (m *Machine) trimLists(q *queueState) (removed bool) {
-	for class := range recordClasses {
-		for m.budget > 0 && q.kept[class].order.Len() > 0 {
-			if at := q.trimAt(class); at == 0 || at > m.now {
+	for class := range numRecordClasses {
+		for m.budget > 0 && q.retained[class].order.Len() > 0 {
+			if at := q.nextTrimAt(class); at == 0 || at > m.now {
 				break
 			}
 			m.budget--
-			m.trim(q, class)
+			m.trimNext(q, class)
 			removed = true
 		}
 	}
@@ -59,35 +59,35 @@ func (m *Machine) trimLists(q *queueState) (removed bool) {
 
 // hasTrimmable reports whether any of the queue's lists has a record that can be removed.
 func (q *queueState) hasTrimmable() bool {
-	for class := range recordClasses {
-		if q.kept[class].order.Len() > 0 {
+	for class := range numRecordClasses {
+		if q.retained[class].order.Len() > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// trim removes the record of a class whose time comes first; for a broadcast, first its targets
+// trimNext removes the record of a class whose time comes first; for a broadcast, first its targets
 // one by one, then the broadcast.
-func (m *Machine) trim(q *queueState, class recordClass) {
-	why := q.trimReason(class)
-	it, _ := q.kept[class].order.First()
-	if why == TrimBytes && m.lastNeverFits(q, class) {
-		it = q.kept[class].order.Last()
+func (m *Machine) trimNext(q *queueState, class recordClass) {
+	reason := q.trimReason(class)
+	it, _ := q.retained[class].order.First()
+	if reason == TrimBytes && m.lastExceedsByteLimit(q, class) {
+		it = q.retained[class].order.Last()
 	}
 	t := m.taskToTrim(q, class, it)
 	if last := m.lastTarget(t); last != nil {
 		t = last
 	}
-	if why == TrimAge && q.keptKey(class, t).At > m.now {
-		why = TrimCount // over all queues
+	if reason == TrimAge && q.retentionKey(class, t).At > m.now {
+		reason = TrimCount // over all queues
 	}
-	if (class == deadLetter || class == deadDependent) && why != TrimDeleted && it.At > m.now {
+	if (class == deadLetter || class == deadDependent) && reason != TrimDeleted && it.At > m.now {
 		rec := m.editQueue(q)
 		rec.deadEvicted++
 		rec.deadEvictedAt = m.now
 	}
-	m.discard(q, t, why)
+	m.discardRecord(q, t, reason)
 }
 
 // taskToTrim returns what removal needs of the task at a place in a list. Most tasks have a summary, and are not read.
@@ -100,14 +100,14 @@ func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Ta
 	return m.summarizer.StandIn(it.ID, summary, finishedAt, m.entryBuffers.next())
 }
 
-// lastNeverFits reports whether the last record of a list, which is usually the newest, exceeds a limit in bytes by itself.
+// lastExceedsByteLimit reports whether the last record of a list, which is usually the newest, exceeds a limit in bytes by itself.
 // It then goes first, because removing the others would not save it.
-func (m *Machine) lastNeverFits(q *queueState, class recordClass) bool {
-	_, limit := q.policy().limitsOf(class)
+func (m *Machine) lastExceedsByteLimit(q *queueState, class recordClass) bool {
+	_, limit := q.policy().classLimits(class)
 	if !limit.countsBlobs || !m.atLevel(feature.Weights) { // no record reaches the default
 		return false
 	}
-	return !limit.allows(m.keptSizeOf(m.tasks.Head(q.kept[class].order.Last().ID)))
+	return !limit.allows(m.retainedSizeOf(m.tasks.Head(q.retained[class].order.Last().ID)))
 }
 
 // TrimReason is why retention removed a record.
@@ -123,8 +123,8 @@ const (
 
 // trimReason is why the queue's next record of a class is removed.
 func (q *queueState) trimReason(class recordClass) TrimReason {
-	k := &q.kept[class]
-	count, bytes := q.policy().limitsOf(class)
+	k := &q.retained[class]
+	count, bytes := q.policy().classLimits(class)
 	switch {
 	case q.rec.deleting:
 		return TrimDeleted
@@ -139,46 +139,46 @@ func (q *queueState) trimReason(class recordClass) TrimReason {
 	}
 }
 
-// discard drops the record of an ended task, and counts it as trimmed.
-func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
+// discardRecord drops the record of an ended task, and counts it as trimmed.
+func (m *Machine) discardRecord(q *queueState, t *Task, reason TrimReason) {
 	m.retention.trimmed++
 	rec := m.editQueue(q)
 	rec.trimmed++
 	m.countUnnamed(q, 0, 1)
-	if why != TrimAge && m.atLevel(feature.ClusterRetention) {
-		rec.trimmedBy[why]++
+	if reason != TrimAge && m.atLevel(feature.ClusterRetention) {
+		rec.trimmedBy[reason]++
 	}
 	held := m.entryBuffers.hold(m.tasks, t.ID)
 	m.drop(q, t)
 	if !t.Extras.IsPlain() {
-		m.blobs.taskRemoved(t, why)
+		m.blobs.onTaskRemoved(t, reason)
 	}
-	if why == TrimDeleted {
-		m.recordDeleted(t)
+	if reason == TrimDeleted {
+		m.onTaskDeleted(t)
 	}
-	e := Event{Kind: TaskTrimmed, Task: t, Trim: why, held: held}
-	m.archiveTrimmed(q, &e)
+	e := Event{Kind: TaskTrimmed, Task: t, Trim: reason, held: held}
+	m.markForArchive(q, &e)
 	m.emit(e)
-	if q.records() == 0 {
+	if q.finishedCount() == 0 {
 		m.updateIdle(q)
 	}
 }
 
-// overfull reports whether the queue keeps more records of a class than its limits.
-func (q *queueState) overfull(class recordClass) bool {
-	return q.kept[class].order.Len() > 0 && q.trimReason(class) != TrimAge
+// isOverLimit reports whether the queue keeps more records of a class than its limits.
+func (q *queueState) isOverLimit(class recordClass) bool {
+	return q.retained[class].order.Len() > 0 && q.trimReason(class) != TrimAge
 }
 
-// trimAt is when the queue next has a record of a class to remove; 0: never. For a queue above its
+// nextTrimAt is when the queue next has a record of a class to remove; 0: never. For a queue above its
 // limits, or one that is deleted, it is 1, the earliest time there is.
-func (q *queueState) trimAt(class recordClass) int64 {
+func (q *queueState) nextTrimAt(class recordClass) int64 {
 	if q.rec.retentionPaused {
 		return 0
 	}
-	if q.overfull(class) || q.rec.deleting && class == ordinaryRecord {
+	if q.isOverLimit(class) || q.rec.deleting && class == ordinaryRecord {
 		return 1
 	}
-	it, _ := q.kept[class].order.First()
+	it, _ := q.retained[class].order.First()
 	return it.At
 }
 

@@ -22,11 +22,11 @@ func (e *queueHeapEntry) dueName() dueName { return dueName{e.key, dueQueue, e.q
 
 // set changes the key of a queue. 0 removes the queue.
 func (h *queueHeap) set(q *queueState, slot *heapSlot, key int64) {
-	was := slot.key
+	oldKey := slot.key
 	slot.key = key
 	switch {
-	case was == key:
-	case was == 0:
+	case oldKey == key:
+	case oldKey == 0:
 		heap.Push(h, queueHeapEntry{key, q, slot})
 	case key == 0:
 		heap.Remove(h, slot.index)

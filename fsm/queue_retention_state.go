@@ -15,20 +15,20 @@ type retentionState struct {
 	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
 
 	// Indexes.
-	counts        [recordClasses]int64     // finished tasks over all queues
-	dueQueues     [recordClasses]queueHeap // by when their next record is removed
-	longestQueues [recordClasses]queueHeap // the same queues, by the negated number of records that they can lose
-	largeQueues   ordered.Set[dueName]     // the queues that may keep more than DefaultRetainAll, by that number
-	pinnedTasks   map[uint64]pins          // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches map[uint64]pins          // pins on all tasks of a batch
+	counts        [numRecordClasses]int64     // finished tasks over all queues
+	dueQueues     [numRecordClasses]queueHeap // by when their next record is removed
+	longestQueues [numRecordClasses]queueHeap // the same queues, by the negated number of records that they can lose
+	largeQueues   ordered.Set[dueName]        // the queues that may keep more than DefaultRetainAll, by that number
+	pinnedTasks   map[uint64]pinCounts        // reference counts of the tasks whose records others need; see task_inputs.go
+	pinnedBatches map[uint64]pinCounts        // pins on all tasks of a batch
 }
 
 func newRetentionState() retentionState {
 	return retentionState{
 		relistings:    ordered.NewMap[string, *fsmpb.Relisting](),
 		largeQueues:   newDueNames(),
-		pinnedTasks:   make(map[uint64]pins),
-		pinnedBatches: make(map[uint64]pins),
+		pinnedTasks:   make(map[uint64]pinCounts),
+		pinnedBatches: make(map[uint64]pinCounts),
 	}
 }
 
@@ -79,15 +79,15 @@ func (x *retentionState) finishedTasks() (n int64) {
 	return n
 }
 
-// pinOf returns how strongly a task's record is needed.
-func (x *retentionState) pinOf(t *Task) pin {
+// strongestPin returns how strongly a task's record is needed.
+func (x *retentionState) strongestPin(t *Task) pinStrength {
 	p := noPin
 	if len(x.pinnedTasks) > 0 {
 		p = x.pinnedTasks[t.ID].strongest()
 	}
 	if !t.Extras.IsPlain() && t.Extras.Batch != 0 {
 		batchPin := x.pinnedBatches[t.Extras.Batch].strongest()
-		p = max(p, pin(x.effectiveValue(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
+		p = max(p, pinStrength(x.effectiveValue(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
 	}
 	return p
 }
@@ -95,7 +95,7 @@ func (x *retentionState) pinOf(t *Task) pin {
 // awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
 // that task's input, or a child task that the retry would resume.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
-	return (class == retryInput && t.State == Succeeded) || (t.IsChild() && x.pinOf(t) == loosePin)
+	return (class == retryInput && t.State == Succeeded) || (t.IsChild() && x.strongestPin(t) == loosePin)
 }
 
 // effectiveValue returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
@@ -116,11 +116,11 @@ func (x *retentionState) effectiveValue(v relistedValue, id uint64, current int6
 
 // defaultMaxCount returns DefaultRetainAll, or the limit of a single queue if that is higher.
 func (x *retentionState) defaultMaxCount() uint64 {
-	most := uint64(DefaultRetainAll)
+	limit := uint64(DefaultRetainAll)
 	if it, ok := x.largeQueues.Max(); ok {
-		most = max(most, uint64(it.at))
+		limit = max(limit, uint64(it.at))
 	}
-	return most
+	return limit
 }
 
 // indexQueueLimit updates largeQueues after a change of a queue's settings.
@@ -129,30 +129,30 @@ func (x *retentionState) indexQueueLimit(q *queueState) {
 	if n := min(max(q.rec.settings.GetRetainCount(), q.rec.settings.GetRetainDeadCount()), 1<<63-1); n > DefaultRetainAll {
 		limit = int64(n)
 	}
-	if limit == q.largeCount {
+	if limit == q.largeRetainLimit {
 		return
 	}
-	if q.largeCount != 0 {
-		x.largeQueues.Delete(dueName{at: q.largeCount, name: q.rec.name})
+	if q.largeRetainLimit != 0 {
+		x.largeQueues.Delete(dueName{at: q.largeRetainLimit, name: q.rec.name})
 	}
 	if limit != 0 {
 		x.largeQueues.Set(dueName{at: limit, name: q.rec.name})
 	}
-	q.largeCount = limit
+	q.largeRetainLimit = limit
 }
 
 // indexQueue updates the heaps after a change of a queue's finished tasks or settings.
 func (x *retentionState) indexQueue(q *queueState) {
-	for class := range recordClasses {
-		if k := &q.kept[class]; class == ordinaryRecord || k.byDue.key != 0 || k.order.Len() > 0 {
-			x.setDue(q, class, q.trimAt(class))
+	for class := range numRecordClasses {
+		if k := &q.retained[class]; class == ordinaryRecord || k.byDue.key != 0 || k.order.Len() > 0 {
+			x.setDue(q, class, q.nextTrimAt(class))
 		}
 	}
 }
 
 // setDue sets when a queue next has a record of a class to remove. 0 means never.
 func (x *retentionState) setDue(q *queueState, class recordClass, at int64) {
-	k := &q.kept[class]
+	k := &q.retained[class]
 	removable := int64(k.order.Len())
 	if at == 0 {
 		removable = 0

@@ -10,19 +10,19 @@ import (
 type admissionState struct {
 	shortage HoldReason       // what the leader was low on at the last tick
 	admitAt  int64            // when room may be offered again; see Machine.admitDeferred
-	growth   growth           // limits how far follow-ups grow queues during a shortage; see queue_growth.go
+	growth   growthLimits     // limits how far follow-ups grow queues during a shortage; see queue_growth.go
 	starts   startLimits      // limits how many tasks a queue without room starts; see queue_starts.go
 	review   *fsmpb.RoomPlace // the cursor of the deadlock check in queue_room_review.go, or nil; immutable
 
 	// An index.
-	waiting ordered.Set[roomRequest] // the tasks that wait for room, in one line per queue and depth
+	waiting ordered.Set[capacityRequest] // the tasks that wait for room, in one line per queue and depth
 }
 
 func newAdmissionState() admissionState {
 	return admissionState{
-		growth:  growth{ceilings: ordered.NewMap[string, int64](), holds: ordered.NewMap[string, []string]()},
+		growth:  growthLimits{ceilings: ordered.NewMap[string, int64](), holds: ordered.NewMap[string, []string]()},
 		starts:  newStartLimits(),
-		waiting: ordered.NewSet(roomRequest.before),
+		waiting: ordered.NewSet(capacityRequest.before),
 	}
 }
 
@@ -61,26 +61,26 @@ func (x *admissionState) hasWork() bool { return x.review != nil }
 
 // indexTask updates the indexes for the change of a task from old to t. Either may be absent.
 func (x *admissionState) indexTask(old, t *Task) {
-	if was, is := roomRequestOf(old), roomRequestOf(t); was != is {
-		x.waiting.Delete(was)
-		if is.task != 0 {
-			x.waiting.Set(is)
+	if oldRequest, newRequest := capacityRequestOf(old), capacityRequestOf(t); oldRequest != newRequest {
+		x.waiting.Delete(oldRequest)
+		if newRequest.task != 0 {
+			x.waiting.Set(newRequest)
 		}
 	}
 }
 
 // firstFrom returns the first request in a line, or in the next line that has one, or the zero value.
-func (x *admissionState) firstFrom(line roomLine) roomRequest {
-	return x.requestFrom(roomRequest{roomLine: line})
+func (x *admissionState) firstFrom(line capacityLine) capacityRequest {
+	return x.requestFrom(capacityRequest{capacityLine: line})
 }
 
 // requestFrom returns the first waiting request that is not before from, or the zero value.
-func (x *admissionState) requestFrom(from roomRequest) roomRequest {
+func (x *admissionState) requestFrom(from capacityRequest) capacityRequest {
 	if x.waiting.Len() == 0 {
-		return roomRequest{}
+		return capacityRequest{}
 	}
-	var first roomRequest
-	x.waiting.Ascend(from, func(r roomRequest) bool {
+	var first capacityRequest
+	x.waiting.Ascend(from, func(r capacityRequest) bool {
 		first = r
 		return false
 	})
@@ -88,18 +88,20 @@ func (x *admissionState) requestFrom(from roomRequest) roomRequest {
 }
 
 // hasWaiters reports whether any task waits in this line.
-func (x *admissionState) hasWaiters(line roomLine) bool { return x.firstFrom(line).roomLine == line }
+func (x *admissionState) hasWaiters(line capacityLine) bool {
+	return x.firstFrom(line).capacityLine == line
+}
 
 // lineHeads yields the first request of each line.
-func (x *admissionState) lineHeads(yield func(roomRequest) bool) {
-	for r := x.firstFrom(roomLine{}); r.task != 0 && yield(r); {
-		r = x.firstFrom(roomLine{r.queue, r.depth + 1})
+func (x *admissionState) lineHeads(yield func(capacityRequest) bool) {
+	for r := x.firstFrom(capacityLine{}); r.task != 0 && yield(r); {
+		r = x.firstFrom(capacityLine{r.queue, r.depth + 1})
 	}
 }
 
-// heldForGrowth reports whether a queue may start no task, because it has grown during a shortage, or its follow-ups
+// isHeldForGrowth reports whether a queue may start no task, because it has grown during a shortage, or its follow-ups
 // have filled another queue.
-func (x *admissionState) heldForGrowth(q *queueState) bool {
+func (x *admissionState) isHeldForGrowth(q *queueState) bool {
 	if x.shortage == NotHeld {
 		return false
 	}

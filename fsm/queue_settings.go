@@ -19,7 +19,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	}
 	changes := c.Settings != nil || len(c.GetUnset()) > 0
 	if changes {
-		settings = changedSettings(settings, c.GetSettings(), c.GetUnset())
+		settings = mergeSettings(settings, c.GetSettings(), c.GetUnset())
 	}
 	switch {
 	case settings.GetShare() && settings.GetAgeing() > 0:
@@ -28,9 +28,9 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		return Result{Outcome: OrderedPerKey}
 	case len(settings.GetWeights()) > MaxWeights, len(settings.GetKeyLimits()) > MaxWeights:
 		return Result{Outcome: WeightsFull}
-	case m.queueStates[name] == nil && !m.hasRoomForQueues(1, nil, nil):
+	case m.queueStates[name] == nil && !m.makeRoomForQueues(1, nil, nil):
 		return Result{Outcome: QueuesFull}
-	case m.atLevel(feature.Cascades) && m.queueStates[name].rearrangedBy(settings) > MaxRearranged:
+	case m.atLevel(feature.Cascades) && m.queueStates[name].countRearranged(settings) > MaxRearranged:
 		return Result{Outcome: BacklogTooLarge}
 	}
 	q := m.ensureQueue(name)
@@ -40,7 +40,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		rec.paused, rec.retentionPaused = *c.Paused, rec.retentionPaused && !resumesRetention
 	}
 	if changes {
-		m.applyChanged(q, settings)
+		m.replaceSettings(q, settings)
 	}
 	if changes || resumesRetention {
 		m.retention.indexQueue(q)
@@ -50,38 +50,38 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	return Result{Outcome: Accepted}
 }
 
-// rearrangedBy returns how many tasks or keys of a queue, which may be nil, other settings would arrange again. That
+// countRearranged returns how many tasks or keys of a queue, which may be nil, other settings would arrange again. That
 // cannot continue in later entries, because dispatch needs all of a queue's indexes in one form (S36).
-func (q *queueState) rearrangedBy(s *fsmpb.QueueSettings) (n int64) {
+func (q *queueState) countRearranged(s *fsmpb.QueueSettings) (n int64) {
 	if q == nil {
 		return 0
 	}
 	if Ordering(s.GetOrdered()) != q.ordering {
-		n = q.unfinished() + q.counts[Dead]
+		n = q.unfinishedCount() + q.counts[Dead]
 	}
-	if s.GetShare() != q.shares {
+	if s.GetShare() != q.fairShare {
 		n = max(n, int64(len(q.keys)))
 	}
 	return n
 }
 
-// applyChanged replaces a queue's settings. Its tasks may be waiting and running.
-func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
-	perKey, mostPerKey, retainDead := q.perKey, q.mostPerKey, q.deadLimits().age
+// replaceSettings replaces a queue's settings. Its tasks may be waiting and running.
+func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) {
+	defaultKeyLimit, maxKeyLimit, retainDead := q.defaultKeyLimit, q.maxKeyLimit, q.deadLimits().age
 	minOrdinaryAge := q.policy().minOrdinaryAge()
 	limits := q.rec.settings.KeyLimits
 	apply := func() {
 		m.editQueue(q).settings = settings
 		q.applySettings()
 	}
-	m.dropLeft(q)
-	if settings.GetShare() == q.shares {
+	m.dropDepartedKeys(q)
+	if settings.GetShare() == q.fairShare {
 		apply()
 	} else {
 		q.changeShare(apply)
 	}
-	m.changeRate(q, rateOf(settings.GetRate()))
-	if m.changeKeyRate(q, rateOf(settings.GetRatePerKey())) || q.perKey != perKey || q.mostPerKey != mostPerKey {
+	m.changeRate(q, newTokenRate(settings.GetRate()))
+	if m.changeKeyRate(q, newTokenRate(settings.GetRatePerKey())) || q.defaultKeyLimit != defaultKeyLimit || q.maxKeyLimit != maxKeyLimit {
 		q.updateKeys()
 	}
 	q.updateLimitedKeys(limits)
@@ -99,25 +99,25 @@ func (m *Machine) applyChanged(q *queueState, settings *fsmpb.QueueSettings) {
 	m.requests.setWindow(q.rec.name, m.requestWindow(q.rec.name))
 }
 
-// changedSettings returns settings with some fields unset and others set.
-func changedSettings(old, set *fsmpb.QueueSettings, unset []uint32) *fsmpb.QueueSettings {
-	now := proto.CloneOf(old)
-	m := now.ProtoReflect()
+// mergeSettings returns settings with some fields unset and others set.
+func mergeSettings(old, set *fsmpb.QueueSettings, unset []uint32) *fsmpb.QueueSettings {
+	merged := proto.CloneOf(old)
+	m := merged.ProtoReflect()
 	for _, n := range unset {
 		if field := m.Descriptor().Fields().ByNumber(protoreflect.FieldNumber(n)); field != nil {
 			m.Clear(field)
 		}
 	}
 	if set.GetRate() != nil {
-		now.Rate = nil // set as a whole
+		merged.Rate = nil // set as a whole
 	}
 	if set.GetRatePerKey() != nil {
-		now.RatePerKey = nil
+		merged.RatePerKey = nil
 	}
-	proto.Merge(now, set)
-	maps.DeleteFunc(now.Weights, func(_ string, weight uint32) bool { return weight <= 1 })
-	maps.DeleteFunc(now.KeyLimits, func(_ string, limit uint32) bool { return limit == 0 })
-	return now
+	proto.Merge(merged, set)
+	maps.DeleteFunc(merged.Weights, func(_ string, weight uint32) bool { return weight <= 1 })
+	maps.DeleteFunc(merged.KeyLimits, func(_ string, limit uint32) bool { return limit == 0 })
+	return merged
 }
 
 // setMember stores where a master can be reached and which feature level it supports.
@@ -155,41 +155,41 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 
 // raiseLevel sets the feature level, and converts the table for each level that it passes.
 func (m *Machine) raiseLevel(level uint16) {
-	was := m.level
-	passes := func(needed uint16) bool { return was < needed && needed <= level }
-	if passes(feature.ErrorTitles) {
+	oldLevel := m.level
+	crosses := func(needed uint16) bool { return oldLevel < needed && needed <= level }
+	if crosses(feature.ErrorTitles) {
 		m.finishDeadRetries()
 	}
 	m.level = level
 	var relistings []*fsmpb.Relisting
-	if passes(feature.Lifetimes) { // before any conversion moves a record
+	if crosses(feature.Lifetimes) { // before any conversion moves a record
 		relistings = m.registerRelistings(m.relistingsForLifetimes())
 	}
-	if passes(feature.QueueRemoval) {
+	if crosses(feature.QueueRemoval) {
 		m.beginLevel2()
 	}
-	if passes(feature.DeadRetention) {
+	if crosses(feature.DeadRetention) {
 		m.separateDeadLetters()
 	}
-	if passes(feature.DeadLetterFloor) {
-		m.raiseDeadLimits(was)
+	if crosses(feature.DeadLetterFloor) {
+		m.raiseDeadLimits(oldLevel)
 	}
-	if passes(feature.LateRetries) {
-		m.setBatchesDue()
+	if crosses(feature.LateRetries) {
+		m.updateAllBatchesDue()
 	}
-	if passes(feature.KeyLimits) {
+	if crosses(feature.KeyLimits) {
 		m.beginKeyLimits()
 	}
-	if passes(feature.ErrorTitles) {
+	if crosses(feature.ErrorTitles) {
 		m.regroupDead()
 	}
-	if passes(feature.Cascades) {
-		m.beginFanOuts()
+	if crosses(feature.Cascades) {
+		m.startFanOutUpgrade()
 	}
-	if passes(feature.Weights) {
-		m.beginLevel6()
+	if crosses(feature.Weights) {
+		m.recordLevel6Start()
 	}
-	if passes(feature.KeyWindows) {
+	if crosses(feature.KeyWindows) {
 		m.unqueueDueRequests()
 	}
 	m.startRelistings(relistings)

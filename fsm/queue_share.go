@@ -22,15 +22,15 @@ import (
 // unless they are the same fraction of a round.
 const roundLength = 1 << 20
 
-// rounds says whose turn it is among the tasks of one priority.
-type rounds struct {
+// roundState says whose turn it is among the tasks of one priority.
+type roundState struct {
 	priority int32
-	at       int64                      // the latest turn that was taken
+	lastTurn int64                      // the latest turn that was taken
 	turns    ordered.Map[string, int64] // the next ones, by key
 }
 
-// waitingKey names a concurrency key among the tasks of one priority.
-type waitingKey struct {
+// priorityKey names a concurrency key among the tasks of one priority.
+type priorityKey struct {
 	priority int32
 	key      string
 }
@@ -42,14 +42,14 @@ func turnAfter(at, weight int64) int64 {
 	return round*roundLength + (next*roundLength+weight-1)/weight
 }
 
-// weightOf returns how many turns a key has in each round.
-func (q *queueState) weightOf(key string) int64 {
+// keyWeight returns how many turns a key has in each round.
+func (q *queueState) keyWeight(key string) int64 {
 	return int64(min(max(q.rec.settings.GetWeights()[key], 1), MaxWeight))
 }
 
-// roundsOf returns the index of a priority's rounds, or where to insert them.
-func (rec *queueRecord) roundsOf(priority int32) (int, bool) {
-	return slices.BinarySearchFunc(rec.rounds, priority, func(r rounds, priority int32) int {
+// findRounds returns the index of a priority's rounds, or where to insert them.
+func (rec *queueRecord) findRounds(priority int32) (int, bool) {
+	return slices.BinarySearchFunc(rec.rounds, priority, func(r roundState, priority int32) int {
 		switch {
 		case r.priority > priority:
 			return -1
@@ -60,111 +60,111 @@ func (rec *queueRecord) roundsOf(priority int32) (int, bool) {
 	})
 }
 
-// placeOf returns where the first task of a lane stands in the ready list.
-func (q *queueState) placeOf(k *concurrencyKey, it index.Key) index.Key {
-	if !q.shares {
+// readyListKey returns where the first task of a lane stands in the ready list.
+func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
+	if !q.fairShare {
 		return it
 	}
-	i, _ := q.rec.roundsOf(it.Priority)
+	i, _ := q.rec.findRounds(it.Priority)
 	it.At, _ = q.rec.rounds[i].turns.Get(k.name)
 	return it
 }
 
 // joinRounds gives a key its first turn, unless it has one.
 func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
-	delete(q.left, waitingKey{priority, k.name})
-	i, some := q.rec.roundsOf(priority)
-	if some {
+	delete(q.departedKeys, priorityKey{priority, k.name})
+	i, found := q.rec.findRounds(priority)
+	if found {
 		if _, has := q.rec.rounds[i].turns.Get(k.name); has {
 			return
 		}
 	}
 	rec := q.m.editQueue(q)
-	if !some {
-		rec.rounds = slices.Insert(rec.rounds, i, rounds{priority: priority, turns: ordered.NewMap[string, int64]()})
-		q.m.sum += q.roundsHash(&rec.rounds[i])
+	if !found {
+		rec.rounds = slices.Insert(rec.rounds, i, roundState{priority: priority, turns: ordered.NewMap[string, int64]()})
+		q.m.hashSum += q.roundsHash(&rec.rounds[i])
 	}
-	q.setTurn(&rec.rounds[i], k.name, turnAfter(rec.rounds[i].at, q.weightOf(k.name)))
+	q.setTurn(&rec.rounds[i], k.name, turnAfter(rec.rounds[i].lastTurn, q.keyWeight(k.name)))
 }
 
 // setTurn changes the next turn of a key. The record is the present epoch's own.
-func (q *queueState) setTurn(r *rounds, key string, at int64) {
+func (q *queueState) setTurn(r *roundState, key string, at int64) {
 	if old, had := r.turns.Set(key, at); had {
-		q.m.sum -= q.turnHash(r.priority, key, old)
+		q.m.hashSum -= q.turnHash(r.priority, key, old)
 	}
-	q.m.sum += q.turnHash(r.priority, key, at)
+	q.m.hashSum += q.turnHash(r.priority, key, at)
 }
 
 func (q *queueState) turnHash(priority int32, key string, at int64) base.Hash {
 	return base.Hash(0).Text(q.rec.name).Word(uint64(uint32(priority))).Text(key).Word(uint64(at))
 }
 
-func (q *queueState) roundsHash(r *rounds) base.Hash {
-	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.at))
+func (q *queueState) roundsHash(r *roundState) base.Hash {
+	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastTurn))
 }
 
-// noteLeft notes that a key may have no waiting task of that priority any more. It keeps its turn
+// markIfDeparted notes that a key may have no waiting task of that priority any more. It keeps its turn
 // until the next start: a task that is replaced by another one loses nothing.
-func (q *queueState) noteLeft(k *concurrencyKey, priority int32) {
+func (q *queueState) markIfDeparted(k *concurrencyKey, priority int32) {
 	for _, ln := range k.lanes {
-		if _, some := ln.first(priority); some {
+		if _, found := ln.first(priority); found {
 			return
 		}
 	}
-	if q.left == nil {
-		q.left = make(map[waitingKey]struct{})
+	if q.departedKeys == nil {
+		q.departedKeys = make(map[priorityKey]struct{})
 	}
-	q.left[waitingKey{priority, k.name}] = struct{}{}
+	q.departedKeys[priorityKey{priority, k.name}] = struct{}{}
 }
 
-// dropLeft drops the turns of the keys that have no waiting tasks.
-func (m *Machine) dropLeft(q *queueState) {
-	if len(q.left) == 0 {
+// dropDepartedKeys drops the turns of the keys that have no waiting tasks.
+func (m *Machine) dropDepartedKeys(q *queueState) {
+	if len(q.departedKeys) == 0 {
 		return
 	}
 	rec := m.editQueue(q)
-	for k := range q.left { // order-free: each by itself
-		i, _ := rec.roundsOf(k.priority)
+	for k := range q.departedKeys { // order-free: each by itself
+		i, _ := rec.findRounds(k.priority)
 		r := &rec.rounds[i]
 		at, _ := r.turns.Delete(k.key)
-		m.sum -= q.turnHash(k.priority, k.key, at)
+		m.hashSum -= q.turnHash(k.priority, k.key, at)
 		if r.turns.Len() == 0 {
-			m.sum -= q.roundsHash(r)
+			m.hashSum -= q.roundsHash(r)
 			rec.rounds = slices.Delete(rec.rounds, i, i+1)
 		}
 	}
-	clear(q.left)
+	clear(q.departedKeys)
 }
 
 // takeTurn gives the key of a task that is about to start its next turn, in all lanes. A key that
 // no worker could serve for a while may have a turn that is long past: it does not catch up.
 func (m *Machine) takeTurn(q *queueState, t *Task) {
-	if !q.shares {
+	if !q.fairShare {
 		return
 	}
-	m.dropLeft(q)
-	k := q.keyOf(t.ConcurrencyKey())
-	k.eachFirstOf(q, t.Priority, (*readyList).remove)
+	m.dropDepartedKeys(q)
+	k := q.ensureKey(t.ConcurrencyKey())
+	k.updateLaneHeads(q, t.Priority, (*readyList).remove)
 	rec := m.editQueue(q)
-	i, _ := rec.roundsOf(t.Priority)
+	i, _ := rec.findRounds(t.Priority)
 	r := &rec.rounds[i]
 	turn, _ := r.turns.Get(k.name)
-	m.sum -= q.roundsHash(r)
-	r.at = max(r.at, turn)
-	m.sum += q.roundsHash(r)
-	q.setTurn(r, k.name, turnAfter(r.at, q.weightOf(k.name)))
-	k.eachFirstOf(q, t.Priority, (*readyList).add)
+	m.hashSum -= q.roundsHash(r)
+	r.lastTurn = max(r.lastTurn, turn)
+	m.hashSum += q.roundsHash(r)
+	q.setTurn(r, k.name, turnAfter(r.lastTurn, q.keyWeight(k.name)))
+	k.updateLaneHeads(q, t.Priority, (*readyList).add)
 }
 
-// eachFirstOf adds the first tasks of a priority to the ready lists of the key's lanes, or removes
+// updateLaneHeads adds the first tasks of a priority to the ready lists of the key's lanes, or removes
 // them.
-func (k *concurrencyKey) eachFirstOf(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
+func (k *concurrencyKey) updateLaneHeads(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
 	if k.atLimit {
 		return
 	}
 	for _, ln := range k.lanes {
-		if it, some := ln.first(priority); some {
-			change(ln.list, &ln.list.firstPerLane, q.placeOf(k, it))
+		if it, found := ln.first(priority); found {
+			change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it))
 		}
 	}
 }
@@ -172,55 +172,55 @@ func (k *concurrencyKey) eachFirstOf(q *queueState, priority int32, change func(
 // changeShare changes whether the queue shares: all its ready tasks are arranged anew, behind the
 // settings that apply sets. It costs O(keys), whatever the backlog.
 func (q *queueState) changeShare(apply func()) {
-	pools := []*pool{&q.unrestricted}
+	pools := []*readyPool{&q.unrestricted}
 	for _, p := range q.pools { // order-free: each by itself
 		pools = append(pools, p)
 	}
 	for _, p := range pools {
 		p.unmergeAll()
 	}
-	q.eachFirst((*readyList).remove)
-	if q.shares {
+	q.updateAllLaneHeads((*readyList).remove)
+	if q.fairShare {
 		q.moveToPlain()
 	}
 	q.clearRounds()
 	apply()
-	if q.shares {
+	if q.fairShare {
 		for _, p := range pools {
 			q.movePlainToLanes(p)
 		}
 		for _, k := range q.keys { // order-free: each has a turn and lanes of its own
 			for _, ln := range k.lanes {
-				ln.eachFirst(func(it index.Key) { q.joinRounds(k, it.Priority) })
+				ln.forEachFirst(func(it index.Key) { q.joinRounds(k, it.Priority) })
 			}
 		}
 	}
-	q.eachFirst((*readyList).add)
+	q.updateAllLaneHeads((*readyList).add)
 	for _, p := range pools {
 		p.mergeAll()
 	}
 }
 
-// eachFirst adds the first tasks of all lanes that are not at their limit to the ready lists, or
+// updateAllLaneHeads adds the first tasks of all lanes that are not at their limit to the ready lists, or
 // removes them.
-func (q *queueState) eachFirst(change func(*readyList, *index.Sorted, index.Key)) {
+func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, index.Key)) {
 	for _, k := range q.keys { // order-free: each has lanes of its own
 		for _, ln := range k.lanes {
 			if !k.atLimit {
-				ln.eachFirst(func(it index.Key) { change(ln.list, &ln.list.firstPerLane, q.placeOf(k, it)) })
+				ln.forEachFirst(func(it index.Key) { change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it)) })
 			}
 		}
 	}
 }
 
 // movePlainToLanes makes lanes of the tasks without a concurrency key.
-func (q *queueState) movePlainToLanes(p *pool) {
+func (q *queueState) movePlainToLanes(p *readyPool) {
 	for _, c := range p.inUse { // order-free: each has lanes of its own
 		for _, f := range []*readyList{&c.shared, &c.exclusive} {
 			if f.plain.Len() > 0 {
-				ln := q.keyOf("").laneOf(p, f)
+				ln := q.ensureKey("").ensureLane(p, f)
 				ln.ready, f.plain = f.plain, index.Sorted{}
-				ln.n = ln.ready.Len()
+				ln.eligible = ln.ready.Len()
 			}
 		}
 	}
@@ -245,18 +245,18 @@ func (q *queueState) clearRounds() {
 	rec := q.m.editQueue(q)
 	for i := range rec.rounds {
 		r := &rec.rounds[i]
-		q.m.sum -= q.roundsHash(r)
+		q.m.hashSum -= q.roundsHash(r)
 		r.turns.Scan(func(key string, at int64) bool {
-			q.m.sum -= q.turnHash(r.priority, key, at)
+			q.m.hashSum -= q.turnHash(r.priority, key, at)
 			return true
 		})
 	}
-	rec.rounds, q.left = nil, nil
+	rec.rounds, q.departedKeys = nil, nil
 }
 
-func recordOfRounds(all []rounds) (out []*fsmpb.RoundsRecord) {
+func encodeRounds(all []roundState) (out []*fsmpb.RoundsRecord) {
 	for _, r := range all {
-		out = append(out, &fsmpb.RoundsRecord{Priority: r.priority, At: r.at, Turns: recordOfKeyTimes(r.turns)})
+		out = append(out, &fsmpb.RoundsRecord{Priority: r.priority, At: r.lastTurn, Turns: encodeKeyTimes(r.turns)})
 	}
 	return out
 }
@@ -264,8 +264,8 @@ func recordOfRounds(all []rounds) (out []*fsmpb.RoundsRecord) {
 // loadRounds sets whose turn it is, from a snapshot. The tasks are loaded later.
 func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
-		r := rounds{priority: from.Priority, at: from.At, turns: ordered.NewMap[string, int64]()}
-		if i > 0 && records[i-1].Priority <= r.priority || r.at < 0 || len(from.Turns) == 0 || !q.shares {
+		r := roundState{priority: from.Priority, lastTurn: from.At, turns: ordered.NewMap[string, int64]()}
+		if i > 0 && records[i-1].Priority <= r.priority || r.lastTurn < 0 || len(from.Turns) == 0 || !q.fairShare {
 			return base.ErrInconsistent
 		}
 		for j, t := range from.Turns {
@@ -274,14 +274,14 @@ func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 			}
 			q.setTurn(&r, t.Key, t.At)
 		}
-		q.m.sum += q.roundsHash(&r)
+		q.m.hashSum += q.roundsHash(&r)
 		q.rec.rounds = append(q.rec.rounds, r)
 	}
 	return nil
 }
 
-// findLeft finds the keys that have a turn, but no waiting tasks, after the tasks are loaded.
-func (q *queueState) findLeft() {
+// findDepartedKeys finds the keys that have a turn, but no waiting tasks, after the tasks are loaded.
+func (q *queueState) findDepartedKeys() {
 	for i := range q.rec.rounds {
 		r := &q.rec.rounds[i]
 		r.turns.Scan(func(key string, _ int64) bool {
@@ -289,7 +289,7 @@ func (q *queueState) findLeft() {
 			if k == nil {
 				k = &concurrencyKey{name: key}
 			}
-			q.noteLeft(k, r.priority)
+			q.markIfDeparted(k, r.priority)
 			return true
 		})
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestShares (S24) starts task after task of keys with different weights and backlogs. While two keys
+// TestKeysGetTheirFairShare (S24) starts task after task of keys with different weights and backlogs. While two keys
 // have tasks, neither is ahead of its share by more than one turn of each, whatever else comes and
 // goes, and whether the table is restored from a snapshot in between.
-func TestShares(t *testing.T) {
+func TestKeysGetTheirFairShare(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 24))
-		w := newTable(t)
+		w := newTestMachine(t)
 		set := &fsmpb.QueueSettings{Share: new(true), MaxRunningPerKey: new(uint32(MaxSlots)), Weights: map[string]uint32{}}
 		weights := make(map[string]int)
 		for i := range 2 + rnd.IntN(6) {
@@ -41,7 +41,7 @@ func TestShares(t *testing.T) {
 				w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q", ConcurrencyKey: fmt.Sprint("visitor-", n)}))
 			}
 			if n%100 == 50 {
-				w.m = restored(t, snapshotBytes(t, w.m))
+				w.m = mustRestore(t, snapshotBytes(t, w.m))
 			}
 			key := w.do(assignCmd(1, 1)).Tasks[0].Extras.ConcurrencyKey
 			if weights[key] == 0 {
@@ -62,29 +62,29 @@ func TestShares(t *testing.T) {
 func BenchmarkShare(b *testing.B) {
 	for _, keys := range []int{10, 1000, 10_000} {
 		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
-			s := newSpread(b, 1, keys)
+			s := newSpreadLoad(b, 1, keys)
 			s.apply(b, queueCmd(&fsmpb.SetQueue{Queue: "q0", Settings: &fsmpb.QueueSettings{
 				Share: new(true), MaxRunningPerKey: new(uint32(MaxSlots)), RetainCount: new(uint64(0)),
 			}}))
-			for n := 0; n < 50_000; n += benchBatch {
+			for n := 0; n < 50_000; n += benchBatchSize {
 				at := n % len(s.specs)
-				s.apply(b, submitCmd(s.specs[at:at+benchBatch]...))
+				s.apply(b, submitCmd(s.specs[at:at+benchBatchSize]...))
 			}
 			b.ReportAllocs()
 			runtime.GC()
-			before := cpu()
+			before := cpuNanos()
 			for b.Loop() {
-				s.batch(b)
+				s.runBatch(b)
 			}
-			b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
+			b.ReportMetric(float64(cpuNanos()-before)/float64(b.N*benchBatchSize), "cpu-ns/task")
 		})
 	}
 }
 
 // After an idle time an entry forgets some of the keys with full buckets, and a snapshot has the rest.
-func TestManyFullKeys(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+func TestFullBucketsAreDroppedGradually(t *testing.T) {
+	w := newTestMachine(t)
+	w.raiseLevel()
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: "q", Settings: &fsmpb.QueueSettings{RatePerKey: &fsmpb.RateLimit{Tokens: 1, Period: Second, Burst: 1}}}))
 	session := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "q"}}})).Session.ID
 	specs := make([]*fsmpb.TaskSpec, 1000)
@@ -96,12 +96,12 @@ func TestManyFullKeys(t *testing.T) {
 		w.do(assignCmd(session, 1000))
 	}
 	w.now += Hour
-	for want := 3000 - maxForgotten; want > 0; want -= maxForgotten {
+	for want := 3000 - maxDroppedBucketsPerEntry; want > 0; want -= maxDroppedBucketsPerEntry {
 		w.apply()
-		if got := w.m.fullKeys.Len(); got != want {
+		if got := w.m.refillingKeys.Len(); got != want {
 			t.Errorf("%d keys are left, want %d", got, want)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestManyFullKeys(t *testing.T) {
 // key has the turn (S24). Level 3 starts it first, as its release does.
 func TestSoloTaskWaitsForItsTurn(t *testing.T) {
 	for level, want := range map[uint32][]string{3: {"solo", "other queue", "other key"}, 4: {"other queue", "other key", "solo"}} {
-		w := tableAtLevel(t, level)
+		w := newMachineAtLevel(t, level)
 		open := func(worker string) uint64 {
 			return w.do(openCmd(&fsmpb.OpenSession{Worker: worker, Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "fair"}, {Queue: "plain"}}})).Session.ID
 		}

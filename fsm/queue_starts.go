@@ -14,18 +14,18 @@ import (
 //   - its attempts have made it grow by more than the headroom while the leader is low on disk or memory.
 //
 // Such a queue is held, and so is one whose workflows start children with blobs in it. A held queue starts one new task at a
-// time: the next one when the last has finished, or after startEvery. Workflows that have begun, and their children, are
+// time: the next one when the last has finished, or after heldStartInterval. Workflows that have begun, and their children, are
 // not held, because they free room when they finish. Neither are new tasks stopped altogether, because a batch or a signal
 // may wait for them. Only when the disk is nearly full does a queue that has grown start nothing.
 
-// startEvery is how long a held queue waits for the new task that it has started last.
-const startEvery = 10 * Second
+// heldStartInterval is how long a held queue waits for the new task that it has started last.
+const heldStartInterval = 10 * Second
 
 // continuesWork reports whether t belongs to a workflow that has begun.
 func (m *Machine) continuesWork(t *Task) bool { return m.readyClassOf(t).continuesWork() }
 
-// lackOfRoom returns what a queue lacks, or NotHeld.
-func (m *Machine) lackOfRoom(queue string) HoldReason {
+// capacityShortage returns what a queue lacks, or NotHeld.
+func (m *Machine) capacityShortage(queue string) HoldReason {
 	ceiling, known := m.admission.starts.ceilings.Get(queue)
 	switch {
 	case known && m.admission.shortage != NotHeld && m.storedBytes(queue) > ceiling:
@@ -43,7 +43,7 @@ func (m *Machine) storedBytes(queue string) int64 {
 	if q == nil {
 		return 0
 	}
-	needed := max(q.kept[neededRecord].size.records-DefaultRetainBytes, 0)
+	needed := max(q.retained[neededRecord].size.records-DefaultRetainBytes, 0)
 	return q.liveBytes + q.blobBytes[Succeeded] + q.blobBytes[Dead] + q.blobBytes[Cancelled] + needed
 }
 
@@ -68,23 +68,23 @@ func (m *Machine) exemptFromGrowth(t *Task) {
 
 // limitStarts follows the start of a task, and holds its queue if that lacks room.
 func (m *Machine) limitStarts(t *Task) {
-	if (m.blobs.used == 0 && m.admission.shortage == NotHeld) || !m.atLevel(feature.Shares) {
+	if (m.blobs.usedBytes == 0 && m.admission.shortage == NotHeld) || !m.atLevel(feature.Shares) {
 		return
 	}
 	if m.admission.shortage != NotHeld {
 		m.lowerCeiling(t.Queue)
 	}
-	m.holdFor(t, t.Queue)
+	m.holdIfShort(t, t.Queue)
 	if h, held := m.admission.starts.holds.Get(t.Queue); held && !m.continuesWork(t) {
 		h.task, h.since = t.ID, m.now
 		m.admission.starts.holds.Set(t.Queue, h)
 	}
 }
 
-// holdFor holds the queue of t if another one, or that queue itself, lacks room even without its spare tasks.
-func (m *Machine) holdFor(t *Task, lacking string) {
-	m.makeRoom(lacking, 0, m.blobs.fitsReserve)
-	reason := m.lackOfRoom(lacking)
+// holdIfShort holds the queue of t if another one, or that queue itself, lacks room even without its spare tasks.
+func (m *Machine) holdIfShort(t *Task, shortQueue string) {
+	m.evictUntilFits(shortQueue, 0, m.blobs.fitsReserve)
+	reason := m.capacityShortage(shortQueue)
 	if reason == NotHeld {
 		return
 	}
@@ -92,18 +92,18 @@ func (m *Machine) holdFor(t *Task, lacking string) {
 	if !held {
 		h.task, h.since = t.ID, m.now
 	}
-	h.lacking, h.reason = lacking, reason
+	h.shortQueue, h.reason = shortQueue, reason
 	m.admission.starts.holds.Set(t.Queue, h)
 }
 
-// limitCalls follows the creation of child tasks, and holds the queue of the outermost workflow if their blobs lack room.
-func (m *Machine) limitCalls(caller *Task, calls []*fsmpb.Park) {
-	if m.blobs.used == 0 || !m.atLevel(feature.Shares) {
+// limitChildBlobs follows the creation of child tasks, and holds the queue of the outermost workflow if their blobs lack room.
+func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
+	if m.blobs.usedBytes == 0 || !m.atLevel(feature.Shares) {
 		return
 	}
 	for _, p := range calls {
 		if record.BlobsFromSpec(p.GetCall()) != nil {
-			m.holdFor(m.outermostCaller(caller), queueName(p.Call.GetQueue()))
+			m.holdIfShort(m.outermostCaller(caller), queueName(p.Call.GetQueue()))
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (m *Machine) limitCalls(caller *Task, calls []*fsmpb.Park) {
 // outermostCaller returns the workflow that waits for caller, through any others, or caller itself.
 func (m *Machine) outermostCaller(caller *Task) *Task {
 	for n := 0; caller.IsChild() && n < maxAncestors; n++ {
-		above, _ := m.openCall(caller.Extras.Follows, caller.ID)
+		above, _ := m.findOpenCall(caller.Extras.Follows, caller.ID)
 		if above == nil {
 			break
 		}
@@ -120,10 +120,10 @@ func (m *Machine) outermostCaller(caller *Task) *Task {
 	return caller
 }
 
-// reviewed returns what a hold should be now. Its reason is NotHeld if it has ended.
-func (m *Machine) reviewed(h startHold) startHold {
-	h.reason = m.lackOfRoom(h.lacking)
-	waited := base.AddTime(h.since, startEvery) <= m.now && !base.Mutated("S51b")
+// reviewHold returns what a hold should be now. Its reason is NotHeld if it has ended.
+func (m *Machine) reviewHold(h startHold) startHold {
+	h.reason = m.capacityShortage(h.shortQueue)
+	waited := base.AddTime(h.since, heldStartInterval) <= m.now && !base.Mutated("S51b")
 	if waited || !m.searchIndex.IsUnfinished(h.task) {
 		h.task, h.since = 0, 0
 	}
@@ -136,11 +136,11 @@ func (m *Machine) startHoldsDue() (due int64) {
 		return 0
 	}
 	for _, h := range m.admission.starts.holds.Scan {
-		if m.reviewed(h) != h {
+		if m.reviewHold(h) != h {
 			return m.now
 		}
 		if h.task != 0 {
-			due = base.Earliest(due, base.AddTime(h.since, startEvery))
+			due = base.Earliest(due, base.AddTime(h.since, heldStartInterval))
 		}
 	}
 	return due
@@ -156,7 +156,7 @@ func (m *Machine) reviewStartHolds(exhausted bool) {
 	}
 	for _, queue := range starts.holds.Keys() {
 		old, _ := starts.holds.Get(queue)
-		h := m.reviewed(old)
+		h := m.reviewHold(old)
 		if h.reason == NotHeld {
 			starts.holds.Delete(queue)
 		} else {

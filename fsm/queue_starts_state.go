@@ -15,10 +15,10 @@ type startLimits struct {
 
 // startHold makes a queue start one new task at a time.
 type startHold struct {
-	lacking string // the queue that lacks room: the held one, or that of its children
-	reason  HoldReason
-	task    uint64 // the task that it waits for; 0: it may start the next
-	since   int64  // when it began to wait for that task
+	shortQueue string // the queue that lacks room: the held one, or that of its children
+	reason     HoldReason
+	task       uint64 // the task that it waits for; 0: it may start the next
+	since      int64  // when it began to wait for that task
 }
 
 func newStartLimits() startLimits {
@@ -32,7 +32,7 @@ func (x *startLimits) snapshot(meta *fsmpb.Meta) {
 		meta.StartCeilings = append(meta.StartCeilings, &fsmpb.QueueCeiling{Queue: queue, Size: size})
 	}
 	for queue, h := range x.holds.Scan {
-		meta.StartHolds = append(meta.StartHolds, &fsmpb.StartHold{Queue: queue, Lacking: h.lacking, Reason: uint32(h.reason), Task: h.task, Since: h.since})
+		meta.StartHolds = append(meta.StartHolds, &fsmpb.StartHold{Queue: queue, Lacking: h.shortQueue, Reason: uint32(h.reason), Task: h.task, Since: h.since})
 	}
 }
 
@@ -54,8 +54,8 @@ func (x *startLimits) addToHash(h base.Hash) base.Hash {
 	return h
 }
 
-// holdsNew returns why a queue starts no new task now, or NotHeld.
-func (x *startLimits) holdsNew(q *queueState) HoldReason {
+// newTaskHoldReason returns why a queue starts no new task now, or NotHeld.
+func (x *startLimits) newTaskHoldReason(q *queueState) HoldReason {
 	if x.holds.Len() == 0 {
 		return NotHeld
 	}
@@ -71,11 +71,11 @@ func (x *startLimits) holdsAll(q *queueState) bool {
 		return false
 	}
 	h, _ := x.holds.Get(q.rec.name)
-	return h.reason == HeldByDisk && h.lacking == q.rec.name
+	return h.reason == HeldByDisk && h.shortQueue == q.rec.name
 }
 
-// heldForBlobs returns how many queues are held by the limit for blobs.
-func (x *startLimits) heldForBlobs() (n int) {
+// countHeldForBlobs returns how many queues are held by the limit for blobs.
+func (x *startLimits) countHeldForBlobs() (n int) {
 	for _, h := range x.holds.Scan {
 		if h.reason == HeldByBlobs {
 			n++

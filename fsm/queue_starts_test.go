@@ -6,21 +6,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func (w *shareTest) recordStep(t *Task, name string, units int) {
-	w.want(Accepted, stepCmd("x/b", &fsmpb.StepDone{Task: t.ID, Fence: t.Fence, Name: name, ResultBlob: w.produced(t, units)}))
+func (w *blobShareTest) recordStep(t *Task, name string, units int) {
+	w.want(Accepted, stepCmd("x/b", &fsmpb.StepDone{Task: t.ID, Fence: t.Fence, Name: name, ResultBlob: w.uploadFromAttempt(t, units)}))
 }
 
-func (w *shareTest) park(t *Task, p *fsmpb.Park) { w.want(Accepted, parkCmd("x/b", t.ID, t.Fence, p)) }
+func (w *blobShareTest) park(t *Task, p *fsmpb.Park) {
+	w.want(Accepted, parkCmd("x/b", t.ID, t.Fence, p))
+}
 
 func awaitSignal() *fsmpb.Park { return &fsmpb.Park{Kind: uint32(StepSignal), Name: "go"} }
 
 func shortageCmd(exhausted bool) *fsmpb.Command {
-	tick := &fsmpb.Tick{Shortage: uint32(HeldByDisk), Headroom: unit, Exhausted: exhausted}
+	tick := &fsmpb.Tick{Shortage: uint32(HeldByDisk), Headroom: blobUnitBytes, Exhausted: exhausted}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}}
 }
 
 func TestAQueueWithoutRoomStartsOneNewTaskAtATime(t *testing.T) {
-	w := newShareTest(t, Level, 4)
+	w := newBlobShareTest(t, Level, 4)
 	w.submit("a", 1)
 	oldest := w.wantStarts(1)[0]
 	w.recordStep(oldest, "large", 6)
@@ -34,7 +36,7 @@ func TestAQueueWithoutRoomStartsOneNewTaskAtATime(t *testing.T) {
 
 	w.succeed(first, "")
 	w.park(w.wantStarts(1)[0], awaitSignal())
-	w.advance(startEvery - 1)
+	w.advance(heldStartInterval - 1)
 	w.wantStarts(0)
 	w.advance(1)
 	w.wantStarts(1)
@@ -52,10 +54,10 @@ func TestAQueueWithoutRoomStartsOneNewTaskAtATime(t *testing.T) {
 }
 
 func TestChildrenWithoutRoomHoldTheirCallersQueue(t *testing.T) {
-	w := newShareTest(t, Level, 4)
+	w := newBlobShareTest(t, Level, 4)
 	w.submit("a", 1)
 	caller := w.wantStarts(1)[0]
-	w.park(caller, &fsmpb.Park{Kind: uint32(StepCall), Name: "child", Call: &fsmpb.TaskSpec{Queue: "b", PayloadBlob: w.produced(caller, 6)}})
+	w.park(caller, &fsmpb.Park{Kind: uint32(StepCall), Name: "child", Call: &fsmpb.TaskSpec{Queue: "b", PayloadBlob: w.uploadFromAttempt(caller, 6)}})
 	w.submit("a", 5)
 	child := w.wantStarts(1)[0]
 	w.succeed(child, "")
@@ -65,15 +67,15 @@ func TestChildrenWithoutRoomHoldTheirCallersQueue(t *testing.T) {
 }
 
 func TestAQueueThatFillsALowDiskIsHeld(t *testing.T) {
-	w := newShareTest(t, Level, 1000)
+	w := newBlobShareTest(t, Level, 1000)
 	w.do(shortageCmd(false))
 	w.submit("a", 1)
 	growing := w.wantStarts(1)[0]
-	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{Queue: "a", Payload: make([]byte, 2*unit)}))
+	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{Queue: "a", Payload: make([]byte, 2*blobUnitBytes)}))
 	w.submit("a", 1)
 	w.wantStarts(2) // what a queue is fed is no growth
 
-	w.want(Accepted, stepCmd("x/b", &fsmpb.StepDone{Task: growing.ID, Fence: growing.Fence, Name: "inline", Result: make([]byte, 2*unit)}))
+	w.want(Accepted, stepCmd("x/b", &fsmpb.StepDone{Task: growing.ID, Fence: growing.Fence, Name: "inline", Result: make([]byte, 2*blobUnitBytes)}))
 	w.park(growing, awaitSignal())
 	w.submit("a", 5)
 	w.wantStarts(1)
@@ -93,22 +95,22 @@ func TestAQueueThatFillsALowDiskIsHeld(t *testing.T) {
 }
 
 func TestWaitingForTheDiskUsesNoTimeout(t *testing.T) {
-	w := newShareTest(t, Level, 10)
+	w := newBlobShareTest(t, Level, 10)
 	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{Queue: "a", Timeout: new(int64(Second))}))
 	task := w.wantStarts(1)[0]
 	for range 10 {
-		w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: unit, Task: task.ID, Fence: task.Fence, NoDisk: true}))
-		w.advance(minDiskWait - 1)
+		w.want(BlobsFull, openBlobCmd(&fsmpb.OpenBlob{Size: blobUnitBytes, Task: task.ID, Fence: task.Fence, NoDisk: true}))
+		w.advance(minUploadRetryTimeout - 1)
 	}
-	w.succeed(task, w.produced(task, 1))
+	w.succeed(task, w.uploadFromAttempt(task, 1))
 	if got := w.task(task.ID); got.State != Succeeded || got.Attempts != 1 {
 		t.Errorf("the task is %v after %d attempts", got.State, got.Attempts)
 	}
 }
 
 func TestAChildThatNeverFitsBlocksNoOther(t *testing.T) {
-	w := newShareTest(t, Level, 100)
-	w.do(queueCmd(&fsmpb.SetQueue{Queue: "b", Settings: &fsmpb.QueueSettings{MaxBytes: new(uint64(unit))}}))
+	w := newBlobShareTest(t, Level, 100)
+	w.do(queueCmd(&fsmpb.SetQueue{Queue: "b", Settings: &fsmpb.QueueSettings{MaxBytes: new(uint64(blobUnitBytes))}}))
 	w.submit("a", 4)
 	callers := w.wantStarts(4)
 	call := func(caller *Task, size int) {
@@ -116,9 +118,9 @@ func TestAChildThatNeverFitsBlocksNoOther(t *testing.T) {
 	}
 	call(callers[0], 1)
 	w.park(w.wantStarts(1)[0], awaitSignal())
-	call(callers[1], 2*unit)
+	call(callers[1], 2*blobUnitBytes)
 	large := w.wantStarts(1)[0]
-	call(callers[2], 2*unit)
+	call(callers[2], 2*blobUnitBytes)
 	if w.task(callers[2].ID).WaitsForRoom() == nil {
 		t.Error("a second child was admitted to a queue above its limit")
 	}

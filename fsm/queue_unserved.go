@@ -31,15 +31,15 @@ func (s *sessionState) takesTasks() bool {
 	return s.rec.Ending == CauseNone && !s.rec.Draining && !s.drained
 }
 
-// served reports whether a session runs tasks of this class of a queue that require these labels and
+// isServed reports whether a session runs tasks of this class of a queue that require these labels and
 // need these amounts.
-func (p Presence) served(queue string, class Class, require []Label, needs []Amount) bool {
+func (p Presence) isServed(queue string, class Class, require []Label, needs []Amount) bool {
 	return slices.ContainsFunc(p.serving[queue], func(s *sessionState) bool { return s.couldRun(class, require, needs) })
 }
 
 // couldRun reports whether the session could run a task if nothing else ran in it.
 func (s *sessionState) couldRun(class Class, require []Label, needs []Amount) bool {
-	return s.ability.Runs(class) && s.hasLabels(require) && s.canHold(needs)
+	return s.capabilities.Runs(class) && s.hasLabels(require) && s.canEverFit(needs)
 }
 
 // Unserved are ready tasks of a queue that wait for a worker: no session that serves the queue has
@@ -58,9 +58,9 @@ func (p Presence) Unserved(queue string) []Unserved {
 	if q == nil || q.counts[Ready] == 0 {
 		return nil
 	}
-	out := p.unservedIn(nil, queue, &q.unrestricted)
+	out := p.appendUnserved(nil, queue, &q.unrestricted)
 	for _, pool := range q.pools { // order-free: sorted below
-		out = p.unservedIn(out, queue, pool)
+		out = p.appendUnserved(out, queue, pool)
 	}
 	slices.SortFunc(out, func(a, b Unserved) int {
 		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Program, b.Program),
@@ -69,10 +69,10 @@ func (p Presence) Unserved(queue string) []Unserved {
 	return out
 }
 
-func (p Presence) unservedIn(out []Unserved, queue string, of *pool) []Unserved {
-	for _, c := range of.inUse { // order-free: the caller sorts
+func (p Presence) appendUnserved(out []Unserved, queue string, pool *readyPool) []Unserved {
+	for _, c := range pool.inUse { // order-free: the caller sorts
 		class := c.class
-		other := of.find(readyClass{class.Class, !class.child})
+		other := pool.findClass(readyClass{class.Class, !class.child})
 		if other != nil && class.child { // it is counted with the other
 			continue
 		}
@@ -80,8 +80,8 @@ func (p Presence) unservedIn(out []Unserved, queue string, of *pool) []Unserved 
 		if other != nil {
 			tasks += other.tasks
 		}
-		if tasks > 0 && !p.served(queue, class.Class, of.require, of.needs) {
-			out = append(out, Unserved{class.Class, of.require, of.needs, tasks})
+		if tasks > 0 && !p.isServed(queue, class.Class, pool.require, pool.needs) {
+			out = append(out, Unserved{class.Class, pool.require, pool.needs, tasks})
 		}
 	}
 	return out

@@ -7,16 +7,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestWanted has a worker of two slots, and tasks that wait behind its first ones.
-func TestWanted(t *testing.T) {
+// TestWantedSlots has a worker of two slots, and tasks that wait behind its first ones.
+func TestWantedSlots(t *testing.T) {
 	limited := func(s *fsmpb.QueueSettings) *fsmpb.SetQueue { return &fsmpb.SetQueue{Queue: DefaultQueue, Settings: s} }
-	some := func(n int, spec *fsmpb.TaskSpec) (all []*fsmpb.TaskSpec) {
+	repeat := func(n int, spec *fsmpb.TaskSpec) (all []*fsmpb.TaskSpec) {
 		for range n {
 			all = append(all, spec)
 		}
 		return all
 	}
-	plain := some(5, &fsmpb.TaskSpec{})
+	plain := repeat(5, &fsmpb.TaskSpec{})
 	for _, x := range []struct {
 		name   string
 		set    *fsmpb.SetQueue
@@ -24,17 +24,17 @@ func TestWanted(t *testing.T) {
 		wanted int64
 		later  int64 // with two of them running
 	}{
-		{"nothing", nil, some(1, &fsmpb.TaskSpec{Delay: Hour}), 0, 0},
+		{"nothing", nil, repeat(1, &fsmpb.TaskSpec{Delay: Hour}), 0, 0},
 		{"no limit", nil, plain, 5, 5},
 		{"room for all", limited(&fsmpb.QueueSettings{MaxRunning: new(uint32(7))}), plain, 5, 5},
 		{"room for three", limited(&fsmpb.QueueSettings{MaxRunning: new(uint32(3))}), plain, 3, 3},
 		{"paused", &fsmpb.SetQueue{Queue: DefaultQueue, Paused: new(true)}, plain, 0, 0},
-		{"one of a key", nil, append(some(4, &fsmpb.TaskSpec{ConcurrencyKey: "a"}), some(2, &fsmpb.TaskSpec{ConcurrencyKey: "b"})...), 2, 2},
+		{"one of a key", nil, append(repeat(4, &fsmpb.TaskSpec{ConcurrencyKey: "a"}), repeat(2, &fsmpb.TaskSpec{ConcurrencyKey: "b"})...), 2, 2},
 		{"one of a key, of many kinds", nil, []*fsmpb.TaskSpec{{ConcurrencyKey: "a", Kind: "1"}, {ConcurrencyKey: "a", Kind: "2"}, {ConcurrencyKey: "a", Kind: "3"}}, 1, 1},
 		{"two tokens", limited(&fsmpb.QueueSettings{Rate: &fsmpb.RateLimit{Tokens: 1, Period: Second, Burst: 2}}), plain, 2, 3},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			w := newTable(t)
+			w := newTestMachine(t)
 			if x.set != nil {
 				w.do(queueCmd(x.set))
 			}
@@ -57,7 +57,7 @@ func TestWanted(t *testing.T) {
 
 // Broadcasts take no slots.
 func TestBroadcastsWantNothing(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{Broadcast: &fsmpb.BroadcastSpec{Late: true, Patience: Hour}}))
 	if q := w.m.Queue(DefaultQueue); q.Counts[Running] != 1 || q.Wanted != 0 {
 		t.Errorf("with %d broadcasts it wants %d slots, want none", q.Counts[Running], q.Wanted)
@@ -66,8 +66,8 @@ func TestBroadcastsWantNothing(t *testing.T) {
 
 // Between two tokens of its only key a queue still wants a slot, so that nobody ends its last worker.
 func TestWantedBetweenTokens(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: DefaultQueue, Settings: &fsmpb.QueueSettings{RatePerKey: &fsmpb.RateLimit{Tokens: 1, Period: Minute, Burst: 1}}}))
 	w.do(submitCmd(&fsmpb.TaskSpec{ConcurrencyKey: "a"}, &fsmpb.TaskSpec{ConcurrencyKey: "a"}))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 2}))
@@ -83,7 +83,7 @@ func TestWantedBetweenTokens(t *testing.T) {
 
 // BenchmarkQueue looks at a queue with a million waiting tasks of 10,000 concurrency keys.
 func BenchmarkQueue(b *testing.B) {
-	w := newTable(b)
+	w := newTestMachine(b)
 	specs := make([]*fsmpb.TaskSpec, MaxBatch)
 	for n := range 1000 {
 		for i := range specs {

@@ -9,60 +9,62 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// generator draws one entry's commands from a seed. It draws what hits: few
+// commandGenerator draws one entry's commands from a seed. It draws what hits: few
 // workers, few queues, ids and fences that exist or nearly do. (rapid draws the
 // seeds and removes entries to shrink; its own ranges favour small numbers and
 // would seldom get far.)
-type generator struct {
+type commandGenerator struct {
 	seed uint64
 	m    *Machine
 }
 
-// n draws a number from lo to hi.
-func (c *generator) n(lo, hi int64) int64 {
+// between draws a number from lo to hi.
+func (c *commandGenerator) between(lo, hi int64) int64 {
 	c.seed++
 	return lo + int64(splitmix64(splitmix64(c.seed))%uint64(hi-lo+1))
 }
 
-// one is true once in so many times.
-func (c *generator) one(in int64) bool { return c.n(1, in) == 1 }
+// oneIn is true once in so many times.
+func (c *commandGenerator) oneIn(n int64) bool { return c.between(1, n) == 1 }
 
-func (c *generator) pick(of ...string) string { return of[c.n(0, int64(len(of))-1)] }
+func (c *commandGenerator) pick(choices ...string) string {
+	return choices[c.between(0, int64(len(choices))-1)]
+}
 
-func (c *generator) queue() string { return c.pick("", "mail", "news") }
+func (c *commandGenerator) queue() string { return c.pick("", "mail", "news") }
 
 // worker draws a process: mostly the present one of its worker, or else one
 // that was replaced or is new.
-func (c *generator) worker() (worker, boot string) {
+func (c *commandGenerator) worker() (worker, boot string) {
 	worker = c.pick("w1", "w2", "w3")
 	w := c.m.sessions.workerStates[worker]
 	switch {
 	case w == nil:
 		return worker, "b0"
-	case !c.one(6):
+	case !c.oneIn(6):
 		return worker, w.rec.boot
 	default:
-		return worker, fmt.Sprint("b", c.n(0, int64(len(w.rec.retired))+1))
+		return worker, fmt.Sprint("b", c.between(0, int64(len(w.rec.retiredBoots))+1))
 	}
 }
 
-func (c *generator) id() uint64 { return uint64(c.n(0, int64(c.m.lastTask)+1)) }
+func (c *commandGenerator) id() uint64 { return uint64(c.between(0, int64(c.m.lastTask)+1)) }
 
-func (c *generator) fence() uint64 { return uint64(c.n(0, int64(c.m.lastFence)+1)) }
+func (c *commandGenerator) fence() uint64 { return uint64(c.between(0, int64(c.m.lastFence)+1)) }
 
-// givenFence draws one that a process can name as stuck: none that is yet to come.
-func (c *generator) givenFence() uint64 { return uint64(c.n(0, int64(c.m.lastFence))) }
+// issuedFence draws one that a process can name as stuck: none that is yet to come.
+func (c *commandGenerator) issuedFence() uint64 { return uint64(c.between(0, int64(c.m.lastFence))) }
 
-func (c *generator) session() uint64 {
-	if ids := c.m.sessions.records.Keys(); len(ids) > 0 && !c.one(10) {
-		return ids[c.n(0, int64(len(ids))-1)]
+func (c *commandGenerator) session() uint64 {
+	if ids := c.m.sessions.records.Keys(); len(ids) > 0 && !c.oneIn(10) {
+		return ids[c.between(0, int64(len(ids))-1)]
 	}
-	return uint64(c.n(0, int64(c.m.sessions.lastID)+1))
+	return uint64(c.between(0, int64(c.m.sessions.lastID)+1))
 }
 
 // attempt draws a report's worker and attempt: mostly a current one.
-func (c *generator) attempt() (worker, boot string, task, fence uint64) {
-	if c.one(10) || c.m.lastTask == 0 {
+func (c *commandGenerator) attempt() (worker, boot string, task, fence uint64) {
+	if c.oneIn(10) || c.m.lastTask == 0 {
 		worker, boot = c.worker()
 		return worker, boot, c.id(), c.fence()
 	}
@@ -78,187 +80,187 @@ func (c *generator) attempt() (worker, boot string, task, fence uint64) {
 	if t == nil {
 		return "w1", "a", c.id(), c.fence()
 	}
-	if len(t.Ended) > 0 && (t.Fence == 0 || c.one(3)) {
-		e := t.Ended[c.n(0, int64(len(t.Ended))-1)]
+	if len(t.Ended) > 0 && (t.Fence == 0 || c.oneIn(3)) {
+		e := t.Ended[c.between(0, int64(len(t.Ended))-1)]
 		return e.Worker, e.Boot, t.ID, e.Fence
 	}
 	return t.Worker, t.Boot, t.ID, t.Fence
 }
 
-func (c *generator) spec() *fsmpb.TaskSpec {
+func (c *commandGenerator) spec() *fsmpb.TaskSpec {
 	s := &fsmpb.TaskSpec{
-		Queue: c.queue(), Payload: make([]byte, c.n(0, 3)), RequestId: c.pick("", "", "", "r1", "r2"),
-		ContentDigest: uint64(c.n(0, 1)), Timeout: new(c.n(1, 20) * Second),
-		Priority: new(int32(c.n(-1, 1))), MaxAttempts: new(uint32(c.n(1, 4))),
-		BackoffBase: new(c.n(0, 3) * Second),
+		Queue: c.queue(), Payload: make([]byte, c.between(0, 3)), RequestId: c.pick("", "", "", "r1", "r2"),
+		ContentDigest: uint64(c.between(0, 1)), Timeout: new(c.between(1, 20) * Second),
+		Priority: new(int32(c.between(-1, 1))), MaxAttempts: new(uint32(c.between(1, 4))),
+		BackoffBase: new(c.between(0, 3) * Second),
 	}
-	switch c.n(0, 5) {
+	switch c.between(0, 5) {
 	case 0:
-		s.Delay = c.n(0, 20) * Second
+		s.Delay = c.between(0, 20) * Second
 	case 1:
-		s.ExpiresIn = c.n(1, 20) * Second
+		s.ExpiresIn = c.between(1, 20) * Second
 	}
-	if c.one(5) {
-		s.Broadcast = &fsmpb.BroadcastSpec{Require: uint32(c.n(0, 3)), Patience: c.n(1, 40) * Second, Late: c.one(3)}
-		if c.one(2) {
+	if c.oneIn(5) {
+		s.Broadcast = &fsmpb.BroadcastSpec{Require: uint32(c.between(0, 3)), Patience: c.between(1, 40) * Second, Late: c.oneIn(3)}
+		if c.oneIn(2) {
 			s.Broadcast.Selector = []*fsmpb.Label{{Key: "b", Value: c.pick("2", "3")}}
 		}
 	}
-	if c.one(2) {
+	if c.oneIn(2) {
 		s.Kind = c.pick("mail", "sum", KindCommand, KindCommand)
 	}
-	if s.Kind == KindCommand && c.m.atLevel(2) && !c.one(4) {
+	if s.Kind == KindCommand && c.m.atLevel(2) && !c.oneIn(4) {
 		s.Program = c.pick("ls", "cp")
 	}
-	if c.one(2) {
-		s.Retain = new(c.n(0, 60) * Second)
+	if c.oneIn(2) {
+		s.Retain = new(c.between(0, 60) * Second)
 	}
-	if c.one(3) {
+	if c.oneIn(3) {
 		s.Require = c.require()
 	}
-	if c.m.atLevel(2) && c.one(3) && s.Broadcast == nil {
+	if c.m.atLevel(2) && c.oneIn(3) && s.Broadcast == nil {
 		s.Needs = c.amounts(3)
 	}
-	if c.one(3) {
+	if c.oneIn(3) {
 		s.ConcurrencyKey = c.pick("k1", "k2")
 	}
-	if c.one(4) {
-		s.After, s.AfterRun = []uint64{c.id(), c.id()}[:c.n(1, 2)], c.one(2)
+	if c.oneIn(4) {
+		s.After, s.AfterRun = []uint64{c.id(), c.id()}[:c.between(1, 2)], c.oneIn(2)
 	}
-	if c.one(6) {
+	if c.oneIn(6) {
 		s.OnSuccess, s.OnDead = []*fsmpb.TaskSpec{{Kind: "succeeded", RequestId: "r1"}}, []*fsmpb.TaskSpec{{Kind: "dead", Queue: "new", UniqueKey: "u1"}}
 	}
-	if c.one(4) {
-		s.Labels = labelsIn(c.pick("a", "b"), c.pick("1", "2"))
+	if c.oneIn(4) {
+		s.Labels = singleLabel(c.pick("a", "b"), c.pick("1", "2"))
 	}
-	if c.one(4) {
-		s.UniqueKey, s.UniqueUntilStart = c.pick("u1", "u2"), c.one(2)
-		if c.m.atLevel(2) && c.one(2) {
-			s.Replace, s.AtLatest = true, c.n(0, 20)*Second
+	if c.oneIn(4) {
+		s.UniqueKey, s.UniqueUntilStart = c.pick("u1", "u2"), c.oneIn(2)
+		if c.m.atLevel(2) && c.oneIn(2) {
+			s.Replace, s.AtLatest = true, c.between(0, 20)*Second
 		}
 	}
-	if c.one(5) {
+	if c.oneIn(5) {
 		s.Traceparent, s.Tracestate = []byte(c.pick("t1", "t2")), c.pick("", "v=1")
 	}
 	return s
 }
 
 // amounts draws what a task needs, or a session has: at most so much of each.
-func (c *generator) amounts(most int64) []*fsmpb.Amount {
-	all := []*fsmpb.Amount{{Name: "mem", Amount: uint64(c.n(1, most))}, {Name: "gpu", Amount: uint64(c.n(0, most))}, {Name: "mem", Amount: 1}}
-	return all[c.n(0, 1):c.n(1, 3)]
+func (c *commandGenerator) amounts(limit int64) []*fsmpb.Amount {
+	all := []*fsmpb.Amount{{Name: "mem", Amount: uint64(c.between(1, limit))}, {Name: "gpu", Amount: uint64(c.between(0, limit))}, {Name: "mem", Amount: 1}}
+	return all[c.between(0, 1):c.between(1, 3)]
 }
 
-func (c *generator) require() []*fsmpb.Label {
+func (c *commandGenerator) require() []*fsmpb.Label {
 	labels := []*fsmpb.Label{{Key: "b", Value: c.pick("1", "2")}, {Key: "a", Value: "1"}, {Key: "b", Value: c.pick("1", "2")}}
-	return labels[c.n(0, 2):c.n(2, 3)]
+	return labels[c.between(0, 2):c.between(2, 3)]
 }
 
 // labels are those of a session; a Go map.
-func (c *generator) labels() map[string]string {
+func (c *commandGenerator) labels() map[string]string {
 	return map[string]string{"a": c.pick("1", "1", "2"), "b": c.pick("1", "2"), "c": "3"}
 }
 
 // settings change some of a queue's and unset others.
-func (c *generator) settings() *fsmpb.SetQueue {
+func (c *commandGenerator) settings() *fsmpb.SetQueue {
 	q := &fsmpb.SetQueue{Queue: c.queue()}
-	if c.one(2) {
-		q.Paused = new(c.one(3))
+	if c.oneIn(2) {
+		q.Paused = new(c.oneIn(3))
 	}
-	if c.one(2) {
+	if c.oneIn(2) {
 		return q
 	}
 	q.Settings = &fsmpb.QueueSettings{}
-	if c.m.atLevel(feature.OrderedQueues) && c.one(4) {
-		q.Settings.Ordered, q.Unset = new(uint32(c.n(0, 2))), []uint32{10}
+	if c.m.atLevel(feature.OrderedQueues) && c.oneIn(4) {
+		q.Settings.Ordered, q.Unset = new(uint32(c.between(0, 2))), []uint32{10}
 		return q
 	}
-	if c.m.atLevel(feature.KeyWindows) && c.one(4) {
-		q.Settings.IdempotencyWindow = new(c.n(0, 60) * Second)
+	if c.m.atLevel(feature.KeyWindows) && c.oneIn(4) {
+		q.Settings.IdempotencyWindow = new(c.between(0, 60) * Second)
 		return q
 	}
-	switch c.n(0, 11) {
+	switch c.between(0, 11) {
 	case 8, 9:
-		q.Settings.Share = new(!c.one(4))
+		q.Settings.Share = new(!c.oneIn(4))
 		q.Unset = []uint32{12}
 	case 10:
-		q.Settings.Weights = map[string]uint32{c.pick("k1", "k2"): uint32(c.n(0, 4)), "": uint32(c.n(0, 2))}
+		q.Settings.Weights = map[string]uint32{c.pick("k1", "k2"): uint32(c.between(0, 4)), "": uint32(c.between(0, 2))}
 	case 11:
-		q.Settings.RatePerKey = &fsmpb.RateLimit{Tokens: uint32(c.n(0, 3)), Period: c.n(0, 20) * Second, Burst: uint32(c.n(0, 3))}
+		q.Settings.RatePerKey = &fsmpb.RateLimit{Tokens: uint32(c.between(0, 3)), Period: c.between(0, 20) * Second, Burst: uint32(c.between(0, 3))}
 	case 6:
-		q.Settings.SelfFence = new(c.one(2))
+		q.Settings.SelfFence = new(c.oneIn(2))
 	case 5:
-		q.Settings.MaxTasks, q.Settings.MaxBytes = new(uint64(c.n(3, 12))), new(uint64(c.n(0, 20)))
+		q.Settings.MaxTasks, q.Settings.MaxBytes = new(uint64(c.between(3, 12))), new(uint64(c.between(0, 20)))
 	case 0:
-		q.Settings.RetainCount, q.Settings.RetainBytes = new(uint64(c.n(0, 5))), proto.Uint64(9)
-		if c.m.atLevel(feature.DeadRetention) && c.one(2) {
-			q.Settings.RetainDead, q.Settings.RetainDeadCount, q.Settings.RetainDeadBytes = new(c.n(0, 60)*Second), new(uint64(c.n(0, 5))), new(uint64(c.n(0, 60)))
+		q.Settings.RetainCount, q.Settings.RetainBytes = new(uint64(c.between(0, 5))), proto.Uint64(9)
+		if c.m.atLevel(feature.DeadRetention) && c.oneIn(2) {
+			q.Settings.RetainDead, q.Settings.RetainDeadCount, q.Settings.RetainDeadBytes = new(c.between(0, 60)*Second), new(uint64(c.between(0, 5))), new(uint64(c.between(0, 60)))
 		}
 	case 1:
-		q.Settings.MaxRunning = new(uint32(c.n(0, 3)))
+		q.Settings.MaxRunning = new(uint32(c.between(0, 3)))
 	case 2:
-		q.Settings.MaxRunningPerKey = new(uint32(c.n(0, 2)))
+		q.Settings.MaxRunningPerKey = new(uint32(c.between(0, 2)))
 	case 3:
-		q.Settings.Rate = &fsmpb.RateLimit{Tokens: uint32(c.n(0, 3)), Period: c.n(0, 20) * Second, Burst: uint32(c.n(0, 3))}
+		q.Settings.Rate = &fsmpb.RateLimit{Tokens: uint32(c.between(0, 3)), Period: c.between(0, 20) * Second, Burst: uint32(c.between(0, 3))}
 	case 4:
-		q.Settings.Ageing = new(c.n(0, 10) * Second)
+		q.Settings.Ageing = new(c.between(0, 10) * Second)
 	default:
-		q.Unset = []uint32{uint32(c.n(7, 18)), uint32(c.n(7, 18))}
+		q.Unset = []uint32{uint32(c.between(7, 18)), uint32(c.between(7, 18))}
 	}
 	return q
 }
 
 // change draws new options of a task.
-func (c *generator) change() *fsmpb.Change {
-	like := c.spec()
-	change := &fsmpb.Change{Priority: like.Priority, Timeout: like.Timeout, MaxAttempts: like.MaxAttempts}
-	if c.one(2) {
-		change.Queue = &like.Queue
+func (c *commandGenerator) change() *fsmpb.Change {
+	spec := c.spec()
+	change := &fsmpb.Change{Priority: spec.Priority, Timeout: spec.Timeout, MaxAttempts: spec.MaxAttempts}
+	if c.oneIn(2) {
+		change.Queue = &spec.Queue
 	}
-	if c.one(2) {
-		change.Delay = new(c.n(0, 2) * Second)
+	if c.oneIn(2) {
+		change.Delay = new(c.between(0, 2) * Second)
 	}
-	if c.one(4) {
-		change.Payload = like.Payload
+	if c.oneIn(4) {
+		change.Payload = spec.Payload
 	}
 	return change
 }
 
 // specs draws tasks of one call, some of which wait for others of it.
-func (c *generator) specs(most int64) []*fsmpb.TaskSpec {
-	specs := make([]*fsmpb.TaskSpec, c.n(1, most))
+func (c *commandGenerator) specs(limit int64) []*fsmpb.TaskSpec {
+	specs := make([]*fsmpb.TaskSpec, c.between(1, limit))
 	for i := range specs {
 		specs[i] = c.spec()
-		if c.one(3) {
-			specs[i].AfterItems, specs[i].AfterRun = []uint32{uint32(c.n(0, int64(len(specs))))}, c.one(2)
+		if c.oneIn(3) {
+			specs[i].AfterItems, specs[i].AfterRun = []uint32{uint32(c.between(0, int64(len(specs))))}, c.oneIn(2)
 		}
 	}
 	return specs
 }
 
-func (c *generator) batch() *fsmpb.BatchSpec {
+func (c *commandGenerator) batch() *fsmpb.BatchSpec {
 	return &fsmpb.BatchSpec{
-		RequestId: c.pick("", "", "b1", "b2"), ContentDigest: uint64(c.n(0, 1)),
+		RequestId: c.pick("", "", "b1", "b2"), ContentDigest: uint64(c.between(0, 1)),
 		FollowUp: []*fsmpb.TaskSpec{{Kind: "ended"}}, OnSuccess: []*fsmpb.TaskSpec{{Kind: "all succeeded", After: []uint64{1}}},
 	}
 }
 
 // batchCommand draws one command about a batch: mostly what comes next for an open one.
-func (c *generator) batchCommand() *fsmpb.Command {
-	id := uint64(c.n(0, int64(c.m.batches.lastID)+1))
+func (c *commandGenerator) batchCommand() *fsmpb.Command {
+	id := uint64(c.between(0, int64(c.m.batches.lastID)+1))
 	total := uint64(0)
 	if b := c.m.Batch(id); b != nil {
 		total = b.Total
 	}
-	switch c.n(0, 7) {
+	switch c.between(0, 7) {
 	case 0:
 		return openBatchCmd(c.batch())
 	case 1, 2, 3:
-		return stageCmd(&fsmpb.StageBatch{Batch: id, Offset: total - min(total, uint64(c.n(0, 8)/8)), Digest: uint64(c.n(0, 1)), Tasks: c.specs(4)})
+		return stageCmd(&fsmpb.StageBatch{Batch: id, Offset: total - min(total, uint64(c.between(0, 8)/8)), Digest: uint64(c.between(0, 1)), Tasks: c.specs(4)})
 	case 4, 5:
-		return commitCmd(id, total, uint64(c.n(0, 1)))
+		return commitCmd(id, total, uint64(c.between(0, 1)))
 	case 6:
-		if c.one(8) {
+		if c.oneIn(8) {
 			return submitBatchCmd(c.batch())
 		}
 		return submitBatchCmd(c.batch(), c.specs(3)...)
@@ -267,68 +269,68 @@ func (c *generator) batchCommand() *fsmpb.Command {
 	}
 }
 
-func (c *generator) open() *fsmpb.OpenSession {
+func (c *commandGenerator) open() *fsmpb.OpenSession {
 	worker, boot := c.worker()
 	o := &fsmpb.OpenSession{
-		Worker: worker, Boot: boot, Slots: uint32(c.n(1, 4)), Takeover: c.one(3), Push: c.pick("", "", "a:1"),
+		Worker: worker, Boot: boot, Slots: uint32(c.between(1, 4)), Takeover: c.oneIn(3), Push: c.pick("", "", "a:1"),
 		Labels: c.labels(),
-		Queues: []*fsmpb.QueueWeight{{Queue: c.queue(), Weight: 1}, {Queue: c.queue(), Weight: uint32(c.n(0, 3))}},
+		Queues: []*fsmpb.QueueWeight{{Queue: c.queue(), Weight: 1}, {Queue: c.queue(), Weight: uint32(c.between(0, 3))}},
 	}
-	for range c.n(0, 4) {
+	for range c.between(0, 4) {
 		_, _, _, fence := c.attempt()
 		o.Held = append(o.Held, fence)
 	}
 	if !c.m.atLevel(2) {
 		return o
 	}
-	if c.one(2) {
-		o.Kinds = []string{c.pick("mail", "sum"), c.pick(KindCommand, "sum"), ""}[:c.n(1, 3)]
+	if c.oneIn(2) {
+		o.Kinds = []string{c.pick("mail", "sum"), c.pick(KindCommand, "sum"), ""}[:c.between(1, 3)]
 	}
-	if c.one(3) {
+	if c.oneIn(3) {
 		o.Programs = []string{c.pick("ls", "cp")}
 	}
-	o.Steps = !c.one(4)
+	o.Steps = !c.oneIn(4)
 	if worker != "w3" { // always the same: what a session holds always fits
 		o.Has = []*fsmpb.Amount{{Name: "mem", Amount: 4}, {Name: "gpu", Amount: 2}}
 	}
-	if c.one(4) {
-		o.Stuck = []uint64{c.givenFence()}
+	if c.oneIn(4) {
+		o.Stuck = []uint64{c.issuedFence()}
 	}
 	return o
 }
 
 // handback draws a task that is returned, and from level 2 on why.
-func (c *generator) handback(task, fence uint64) *fsmpb.Handback {
+func (c *commandGenerator) handback(task, fence uint64) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: task, Fence: fence}
-	if c.m.atLevel(2) && !c.one(3) {
-		h.Reason, h.Detail, h.Program = uint32(c.n(0, int64(HandbackUnwell))), "why", c.pick("", "ls", "cp")
+	if c.m.atLevel(2) && !c.oneIn(3) {
+		h.Reason, h.Detail, h.Program = uint32(c.between(0, int64(HandbackUnwell))), "why", c.pick("", "ls", "cp")
 	}
 	return h
 }
 
 // steps draws what a handler records or waits for, and what others send to it.
-func (c *generator) steps(who string, task, fence uint64) *fsmpb.Command {
+func (c *commandGenerator) steps(workerAndBoot string, task, fence uint64) *fsmpb.Command {
 	name := c.pick("a", "b", "c")
-	switch c.n(0, 10) {
+	switch c.between(0, 10) {
 	case 0, 1:
-		return stepCmd(who, &fsmpb.StepDone{Task: task, Fence: fence, Name: name, Result: make([]byte, c.n(0, 1)), Error: c.pick("", "", "no"), Index: uint32(c.n(0, 1))})
+		return stepCmd(workerAndBoot, &fsmpb.StepDone{Task: task, Fence: fence, Name: name, Result: make([]byte, c.between(0, 1)), Error: c.pick("", "", "no"), Index: uint32(c.between(0, 1))})
 	case 2, 3:
-		return signalCmd(&fsmpb.Signal{Task: c.id(), Name: name, Payload: make([]byte, c.n(0, 1)), RequestId: c.pick("", "once")})
+		return signalCmd(&fsmpb.Signal{Task: c.id(), Name: name, Payload: make([]byte, c.between(0, 1)), RequestId: c.pick("", "once")})
 	case 4:
-		return stepCmd(who, &fsmpb.StepDone{Task: task, Fence: fence, Start: c.waits()})
+		return stepCmd(workerAndBoot, &fsmpb.StepDone{Task: task, Fence: fence, Start: c.waits()})
 	case 5, 6, 7:
-		return failCmd(who, &fsmpb.Failure{Task: task, Fence: fence, Suspend: &fsmpb.Suspend{Start: c.waits(), Cancel: c.waits()}})
+		return failCmd(workerAndBoot, &fsmpb.Failure{Task: task, Fence: fence, Suspend: &fsmpb.Suspend{Start: c.waits(), Cancel: c.waits()}})
 	case 8:
-		return failCmd(who, &fsmpb.Failure{Task: task, Fence: fence, Restart: &fsmpb.Restart{Received: []*fsmpb.Amount{{Name: name, Amount: 1}}}})
+		return failCmd(workerAndBoot, &fsmpb.Failure{Task: task, Fence: fence, Restart: &fsmpb.Restart{Received: []*fsmpb.Amount{{Name: name, Amount: 1}}}})
 	}
-	return parkCmd(who, task, fence, c.waits()[0])
+	return parkCmd(workerAndBoot, task, fence, c.waits()[0])
 }
 
-func (c *generator) waits() (all []*fsmpb.Park) {
-	for range c.n(1, 3) {
-		p := &fsmpb.Park{Kind: uint32(min(c.n(2, 5), int64(StepCall))), Name: c.pick("a", "b", "c"), Patience: c.n(0, 20) * Second}
+func (c *commandGenerator) waits() (all []*fsmpb.Park) {
+	for range c.between(1, 3) {
+		p := &fsmpb.Park{Kind: uint32(min(c.between(2, 5), int64(StepCall))), Name: c.pick("a", "b", "c"), Patience: c.between(0, 20) * Second}
 		if StepKind(p.Kind) == StepCall {
-			p.Call, p.Patience, p.Group, p.Limit = c.spec(), 0, c.pick("", "g", "g"), uint32(c.n(0, 2))
+			p.Call, p.Patience, p.Group, p.Limit = c.spec(), 0, c.pick("", "g", "g"), uint32(c.between(0, 2))
 			p.Call.Kind = "completed"
 		}
 		all = append(all, p)
@@ -337,20 +339,20 @@ func (c *generator) waits() (all []*fsmpb.Park) {
 }
 
 // stuck draws the slots that a process says are stuck; some say nothing.
-func (c *generator) stuck() *fsmpb.StuckSlots {
-	if !c.m.atLevel(2) || c.one(2) {
+func (c *commandGenerator) stuck() *fsmpb.StuckSlots {
+	if !c.m.atLevel(2) || c.oneIn(2) {
 		return nil
 	}
-	return &fsmpb.StuckSlots{Fences: []uint64{c.givenFence(), c.givenFence()}[:c.n(0, 2)]}
+	return &fsmpb.StuckSlots{Fences: []uint64{c.issuedFence(), c.issuedFence()}[:c.between(0, 2)]}
 }
 
 // running draws what a process says that it runs; some say nothing.
-func (c *generator) running() *fsmpb.PollHeld {
-	if c.one(3) {
+func (c *commandGenerator) running() *fsmpb.PollHeld {
+	if c.oneIn(3) {
 		return nil
 	}
 	held := &fsmpb.PollHeld{}
-	for range c.n(0, 3) {
+	for range c.between(0, 3) {
 		_, _, _, fence := c.attempt()
 		held.Fences = append(held.Fences, fence)
 	}
@@ -359,27 +361,27 @@ func (c *generator) running() *fsmpb.PollHeld {
 
 // fire draws what a leader, or one that was deposed, would propose: mostly what
 // the table waits for.
-func (c *generator) fire() *fsmpb.FireItem {
+func (c *commandGenerator) fire() *fsmpb.FireItem {
 	it := &fsmpb.FireItem{Schedule: c.pick("s1", "s2")}
 	s := c.m.Schedule(it.Schedule)
 	if s == nil {
 		return it
 	}
 	it.SpecVersion, it.FireTime = s.Version, s.NextFire
-	if c.one(8) {
+	if c.oneIn(8) {
 		it.SpecVersion--
 	}
-	if c.one(8) {
+	if c.oneIn(8) {
 		it.FireTime = c.m.now
 	}
-	it.NextFire = max(s.PlanFrom, s.NextFire) + c.n(-1, 40)*Second
-	it.Skip = c.one(4)
+	it.NextFire = max(s.PlanFrom, s.NextFire) + c.between(-1, 40)*Second
+	it.Skip = c.oneIn(4)
 	return it
 }
 
-func (c *generator) schedule() *fsmpb.Command {
+func (c *commandGenerator) schedule() *fsmpb.Command {
 	name := c.pick("s1", "s2")
-	switch c.n(0, 9) {
+	switch c.between(0, 9) {
 	case 0:
 		return pauseScheduleCmd(name, true)
 	case 1, 2:
@@ -390,76 +392,76 @@ func (c *generator) schedule() *fsmpb.Command {
 		return triggerCmd(name)
 	}
 	return scheduleCmd(&fsmpb.SetSchedule{
-		Schedule: name, Task: c.spec(), Misfire: uint32(c.n(0, 2)), MaxMisfires: uint32(c.n(0, 3)), Overlap: uint32(c.n(0, 2)), Replace: c.one(2),
+		Schedule: name, Task: c.spec(), Misfire: uint32(c.between(0, 2)), MaxMisfires: uint32(c.between(0, 3)), Overlap: uint32(c.between(0, 2)), Replace: c.oneIn(2),
 	})
 }
 
 // command draws one command of any kind, for any caller.
-func (c *generator) command() *fsmpb.Command {
-	if c.m.atLevel(5) && c.one(12) {
-		return c.caller(c.signOn())
+func (c *commandGenerator) command() *fsmpb.Command {
+	if c.m.atLevel(5) && c.oneIn(12) {
+		return c.withCaller(c.signOn())
 	}
-	if c.m.atLevel(2) && c.one(15) {
-		return c.caller(c.token())
+	if c.m.atLevel(2) && c.oneIn(15) {
+		return c.withCaller(c.token())
 	}
-	if c.m.atLevel(2) && c.one(12) {
+	if c.m.atLevel(2) && c.oneIn(12) {
 		worker, boot, task, fence := c.attempt()
-		return c.caller(c.steps(worker+"/"+boot, task, fence))
+		return c.withCaller(c.steps(worker+"/"+boot, task, fence))
 	}
-	return c.caller(c.anyCommand())
+	return c.withCaller(c.anyCommand())
 }
 
-func (c *generator) anyCommand() *fsmpb.Command {
+func (c *commandGenerator) anyCommand() *fsmpb.Command {
 	worker, boot, task, fence := c.attempt()
-	who := worker + "/" + boot
-	digest := uint64(c.n(0, 1))
+	workerAndBoot := worker + "/" + boot
+	digest := uint64(c.between(0, 1))
 	var cmd *fsmpb.Command
-	switch c.n(0, 39) {
+	switch c.between(0, 39) {
 	case 0, 1, 2, 3:
 		cmd = submitCmd(c.specs(3)...)
-		if c.m.atLevel(2) && c.one(10) {
-			cmd.GetSubmit().Until = c.m.now + c.n(-1, 2)*Second
+		if c.m.atLevel(2) && c.oneIn(10) {
+			cmd.GetSubmit().Until = c.m.now + c.between(-1, 2)*Second
 		}
 	case 4, 5, 6, 7, 8:
-		return assignCmd(c.session(), uint32(c.n(0, 3)))
+		return assignCmd(c.session(), uint32(c.between(0, 3)))
 	case 9, 10, 11:
-		done := &fsmpb.Completion{Task: task, Fence: fence, Digest: digest, Result: make([]byte, c.n(0, 3))}
-		if c.one(5) {
+		done := &fsmpb.Completion{Task: task, Fence: fence, Digest: digest, Result: make([]byte, c.between(0, 3))}
+		if c.oneIn(5) {
 			done.FollowUp = []*fsmpb.TaskSpec{{Kind: "completed", Queue: c.queue(), RequestId: "r2"}}
 		}
-		cmd = completeCmd(who, done)
+		cmd = completeCmd(workerAndBoot, done)
 	case 12, 13:
-		cmd = failCmd(who, &fsmpb.Failure{
-			Task: task, Fence: fence, Digest: digest, Error: "e", Permanent: c.one(4),
-			Snooze: c.one(4), RetryAfter: c.n(0, 2) * Second,
+		cmd = failCmd(workerAndBoot, &fsmpb.Failure{
+			Task: task, Fence: fence, Digest: digest, Error: "e", Permanent: c.oneIn(4),
+			Snooze: c.oneIn(4), RetryAfter: c.between(0, 2) * Second,
 		})
 	case 14:
-		cmd = releaseCmd(who, c.handback(task, fence))
+		cmd = releaseCmd(workerAndBoot, c.handback(task, fence))
 	case 15:
 		cmd = cancelCmd(c.pick("", "x"), c.id())
-		if c.m.atLevel(2) && c.one(3) {
+		if c.m.atLevel(2) && c.oneIn(3) {
 			cmd = killCmd(c.pick("", "x"), c.id())
 		}
 	case 16:
-		cmd = &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{c.id()}, Dependents: c.one(2), AtOnce: c.one(4)}}}
-		if c.m.atLevel(feature.Updates) && c.one(2) {
+		cmd = &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{c.id()}, Dependents: c.oneIn(2), AtOnce: c.oneIn(4)}}}
+		if c.m.atLevel(feature.Updates) && c.oneIn(2) {
 			cmd.GetRetry().Change = c.change()
-			if c.one(2) {
+			if c.oneIn(2) {
 				cmd = changeCmd(c.change(), c.id(), c.id())
 			}
 		}
-		if c.one(3) {
+		if c.oneIn(3) {
 			cmd = deleteCmd(c.id(), c.id())
 		}
-		if c.m.atLevel(2) && c.one(5) {
+		if c.m.atLevel(2) && c.oneIn(5) {
 			cmd = forgetCmd(c.pick("r1", "r2", "r3"), "r2")
 		}
 	case 17, 18:
 		return openCmd(c.open())
 	case 19:
 		return updateCmd(&fsmpb.UpdateSession{
-			Session: c.session(), Slots: uint32(c.n(0, 4)), Draining: c.one(5),
-			PollSeq: uint64(c.n(0, 4)), PollMax: 2, PollHeld: c.running(), Beats: c.one(3), Queues: []*fsmpb.QueueWeight{{Queue: c.queue(), Weight: 1}, {Queue: c.queue(), Weight: uint32(c.n(1, 2))}},
+			Session: c.session(), Slots: uint32(c.between(0, 4)), Draining: c.oneIn(5),
+			PollSeq: uint64(c.between(0, 4)), PollMax: 2, PollHeld: c.running(), Beats: c.oneIn(3), Queues: []*fsmpb.QueueWeight{{Queue: c.queue(), Weight: 1}, {Queue: c.queue(), Weight: uint32(c.between(1, 2))}},
 			Labels: c.labels(), Stuck: c.stuck(),
 		})
 	case 20:
@@ -469,44 +471,44 @@ func (c *generator) anyCommand() *fsmpb.Command {
 	case 24, 25, 26, 27, 28, 29:
 		cmd = c.batchCommand()
 	case 30:
-		cmd = retryDeadCmd(&fsmpb.RetryDead{Queue: c.pick("", "mail"), Dependents: c.one(2)})
+		cmd = retryDeadCmd(&fsmpb.RetryDead{Queue: c.pick("", "mail"), Dependents: c.oneIn(2)})
 	case 31, 32, 33:
 		return fireCmd(c.fire(), c.fire())
 	case 34:
 		cmd = c.schedule()
 	case 35:
 		cmd = sweepCmd(&fsmpb.Sweep{What: c.filter(), Reason: c.pick("", "swept")})
-		if c.m.atLevel(feature.Updates) && c.one(2) {
-			cmd.GetSweep().Action, cmd.GetSweep().Change = uint32(c.n(1, 2)), c.change()
+		if c.m.atLevel(feature.Updates) && c.oneIn(2) {
+			cmd.GetSweep().Action, cmd.GetSweep().Change = uint32(c.between(1, 2)), c.change()
 		}
 	case 36:
-		cmd = drainCmd(worker, c.one(2))
+		cmd = drainCmd(worker, c.oneIn(2))
 	case 37:
-		cmd = removeCmd(worker, c.one(2))
+		cmd = removeCmd(worker, c.oneIn(2))
 	case 38:
-		cmd = pushCmd(&fsmpb.SetPush{Addr: c.pick("a:1", "a:2"), Fixed: c.one(2), Remove: c.one(3)})
+		cmd = pushCmd(&fsmpb.SetPush{Addr: c.pick("a:1", "a:2"), Fixed: c.oneIn(2), Remove: c.oneIn(3)})
 	case 23:
-		return spareCmd(c.m.now - c.n(-2, 20)*Second)
+		return sparingTickCmd(c.m.now - c.between(-2, 20)*Second)
 	default:
 		cmd = queueCmd(c.settings())
-		if c.one(3) {
-			cmd = deleteQueueCmd(c.queue(), c.one(2))
+		if c.oneIn(3) {
+			cmd = deleteQueueCmd(c.queue(), c.oneIn(2))
 		}
-		if c.one(20) {
-			cmd = lockCmd(c.one(2))
+		if c.oneIn(20) {
+			cmd = lockCmd(c.oneIn(2))
 		}
-		if c.one(10) {
-			cmd = retentionCmd(uint64(c.n(0, 30)))
+		if c.oneIn(10) {
+			cmd = retentionCmd(uint64(c.between(0, 30)))
 		}
-		if c.one(20) {
-			cmd = archiveCmd(int64(c.n(0, 3)) * Hour)
+		if c.oneIn(20) {
+			cmd = archiveCmd(int64(c.between(0, 3)) * Hour)
 		}
 	}
-	if c.one(5) {
-		seq := uint64(c.n(1, 6))
+	if c.oneIn(5) {
+		seq := uint64(c.between(1, 6))
 		cmd.Call = &fsmpb.Call{
 			Client: []byte(c.pick("c1", "c2")), Seq: seq,
-			AckedBelow: uint64(c.n(0, int64(seq))), Repeat: c.one(2),
+			AckedBelow: uint64(c.between(0, int64(seq))), Repeat: c.oneIn(2),
 		}
 	}
 	return cmd

@@ -12,67 +12,67 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// logChecks checks what must hold over a whole log.
-type logChecks struct {
-	fence uint64             // the last one given
-	ends  map[[2]uint64]bool // task and generation that ended
-	after map[string]bool    // what was submitted with an end
-	fired map[firing]bool    // schedule and nominal time that made a task
+// logChecker checks what must hold over a whole log.
+type logChecker struct {
+	lastFence uint64                  // the last one given
+	finished  map[[2]uint64]bool      // task and generation that ended
+	followUps map[string]bool         // what was submitted with an end
+	fired     map[scheduleFiring]bool // schedule and nominal time that made a task
 }
 
-// firing is one nominal time of a schedule.
-type firing struct {
+// scheduleFiring is one nominal time of a schedule.
+type scheduleFiring struct {
 	schedule string
 	at       int64
 }
 
-// events checks fences (S6), one end per generation (S4) and one task per schedule
+// checkEvents checks fences (S6), one end per generation (S4) and one task per schedule
 // and time (S11).
-func (w *logChecks) events(tb reporter, events []Event) {
+func (w *logChecker) checkEvents(tb reporter, events []Event) {
 	for _, e := range events {
 		switch {
 		case e.Kind == TaskAssigned && e.Cause == CauseNone:
-			if e.Fence <= w.fence {
-				tb.Fatalf("S6: fence %d after %d", e.Fence, w.fence)
+			if e.Fence <= w.lastFence {
+				tb.Fatalf("S6: fence %d after %d", e.Fence, w.lastFence)
 			}
-			w.fence = e.Fence
+			w.lastFence = e.Fence
 		case e.Kind == TaskSubmitted && e.Task.Extras != nil && e.Task.Extras.FireTime != 0:
-			f := firing{e.Task.Extras.Schedule, e.Task.Extras.FireTime}
+			f := scheduleFiring{e.Task.Extras.Schedule, e.Task.Extras.FireTime}
 			if w.fired[f] {
 				tb.Fatalf("S11: schedule %s fired twice for %d", f.schedule, f.at)
 			}
 			w.fired[f] = true
 		case e.Kind == TaskFinished:
 			k := [2]uint64{e.Task.ID, uint64(e.Task.Generation)}
-			if w.ends[k] {
+			if w.finished[k] {
 				tb.Fatalf("S4: task %d ended twice in generation %d", k[0], k[1])
 			}
-			w.ends[k] = true
+			w.finished[k] = true
 		case e.Kind == TaskSubmitted && e.Task.Extras != nil:
-			w.followed(tb, e.Task)
+			w.checkFollowUp(tb, e.Task)
 		}
 	}
 }
 
-// followed checks that what was asked for with an end is submitted once. The kind
+// checkFollowUp checks that what was asked for with an end is submitted once. The kind
 // says what it was asked for with; a completion asks for as much as it likes.
-func (w *logChecks) followed(tb reporter, t *Task) {
+func (w *logChecker) checkFollowUp(tb reporter, t *Task) {
 	x := t.Extras
 	if x.Follows|x.FollowsBatch == 0 || t.Kind == "completed" {
 		return
 	}
 	k := fmt.Sprint(x.Follows, x.FollowsBatch, t.Kind)
-	if w.after[k] {
+	if w.followUps[k] {
 		tb.Fatalf("%s of task %d, batch %d is submitted twice", t.Kind, x.Follows, x.FollowsBatch)
 	}
-	w.after[k] = true
+	w.followUps[k] = true
 }
 
 // checkAssign applies an assignment and compares it with the naive choice.
-func checkAssign(t *rapid.T, w *table, c *fsmpb.Assign) *Applied {
-	m := restored(t, snapshotBytes(t, w.m)) // at the entry's now, as Apply will see it
+func checkAssign(t *rapid.T, w *testMachine, c *fsmpb.Assign) *Applied {
+	m := mustRestore(t, snapshotBytes(t, w.m)) // at the entry's now, as Apply will see it
 	m.now = w.now
-	want, known := naiveTasks(m, c.Session, int(c.N))
+	want, known := naiveAssignment(m, c.Session, int(c.N))
 	count := m.Assignable(c.Session, int(c.N))
 	held := 0
 	if s := w.m.Session(c.Session); s != nil {
@@ -88,7 +88,7 @@ func checkAssign(t *rapid.T, w *table, c *fsmpb.Assign) *Applied {
 		}
 		got = append(got, task.ID)
 	}
-	expired := expiredTargets(m)
+	expired := hasExpiredTarget(m)
 	if delivers := delivered > 0; delivers != m.CanStartTarget(c.Session) && !expired {
 		t.Fatalf("deliverable said %v, delivered %d", !delivers, delivered)
 	}
@@ -107,7 +107,7 @@ func checkAssign(t *rapid.T, w *table, c *fsmpb.Assign) *Applied {
 // checkPoll applies a poll, or another change of a session, and checks that an old seq
 // assigns nothing, and that a new one leaves nothing running that the process
 // neither lists nor is told of, unless it has no room for it.
-func checkPoll(t *rapid.T, w *table, cmd *fsmpb.Command) *Applied {
+func checkPoll(t *rapid.T, w *testMachine, cmd *fsmpb.Command) *Applied {
 	c := cmd.GetUpdateSession()
 	before := w.m.Session(c.Session)
 	a := w.apply(cmd)
@@ -123,17 +123,17 @@ func checkPoll(t *rapid.T, w *table, cmd *fsmpb.Command) *Applied {
 		return a
 	}
 	for task := range w.m.HeldTasks(c.Session) {
-		told := func(x *Task) bool { return x.Fence == task.Fence }
-		if task.State == Running && !slices.Contains(c.PollHeld.Fences, task.Fence) && !slices.ContainsFunc(got, told) {
+		hasSameFence := func(x *Task) bool { return x.Fence == task.Fence }
+		if task.State == Running && !slices.Contains(c.PollHeld.Fences, task.Fence) && !slices.ContainsFunc(got, hasSameFence) {
 			t.Fatalf("poll %d leaves task %d running, and its process does not know of it", c.PollSeq, task.ID)
 		}
 	}
 	return a
 }
 
-// expiredTargets reports whether a target waits beyond its deadline: it is not
+// hasExpiredTarget reports whether a target waits beyond its deadline: it is not
 // delivered any more.
-func expiredTargets(m *Machine) bool {
+func hasExpiredTarget(m *Machine) bool {
 	for t := range m.TasksBefore(0) {
 		if x := t.Target(); x != nil && t.State == Ready && x.Until <= m.now {
 			return true
@@ -144,14 +144,14 @@ func expiredTargets(m *Machine) bool {
 
 // checkNextDue checks NextDueSparing: nothing is due before it, something is at it,
 // and a tick spares what it is told to.
-func checkNextDue(t *rapid.T, w *table, spare int64) []Event {
+func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	due := w.m.NextDueSparing(spare)
 	if due == 0 {
 		return nil
 	}
 	if due > w.now {
-		early := restored(t, snapshotBytes(t, w.m))
-		a := early.Apply(w.index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: due - 1}, Commands: []*fsmpb.Command{spareCmd(spare)}})
+		early := mustRestore(t, snapshotBytes(t, w.m))
+		a := early.Apply(w.index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: due - 1}, Commands: []*fsmpb.Command{sparingTickCmd(spare)}})
 		if len(a.Events) > 0 || early.NextDueSparing(spare) != due {
 			t.Fatalf("a tick before %d did %d things", due, len(a.Events))
 		}
@@ -162,7 +162,7 @@ func checkNextDue(t *rapid.T, w *table, spare int64) []Event {
 	}
 	w.now = max(w.now, due)
 	before := records(w.m)
-	a := w.apply(spareCmd(spare))
+	a := w.apply(sparingTickCmd(spare))
 	for _, e := range a.Events {
 		if e.Kind == TaskStopping && base.AddTime(e.Task.StartedAt, e.Task.Timeout) <= spare {
 			t.Fatalf("task %d timed out, though what fell due until %d is spared", e.Task.ID, spare)
@@ -177,14 +177,14 @@ func checkNextDue(t *rapid.T, w *table, spare int64) []Event {
 	return a.Events
 }
 
-// randomLog runs a random log and checks everything along the way.
-func randomLog(t *rapid.T) {
-	w := &table{reporter: t, m: New(), now: epochStart}
+// runRandomLog runs a random log and checks everything along the way.
+func runRandomLog(t *rapid.T) {
+	w := &testMachine{reporter: t, m: New(), now: testStartTime}
 	if rapid.Bool().Draw(t, "at the newest level") {
-		w.raise()
+		w.raiseLevel()
 	}
-	seen := logChecks{ends: map[[2]uint64]bool{}, after: map[string]bool{}, fired: map[firing]bool{}}
-	rates := rateChecks{}
+	seen := logChecker{finished: map[[2]uint64]bool{}, followUps: map[string]bool{}, fired: map[scheduleFiring]bool{}}
+	rates := rateChecker{}
 	var mid []byte // a snapshot somewhere on the way
 	midAt, events := 0, []Event(nil)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: 2}))
@@ -196,16 +196,16 @@ func randomLog(t *rapid.T) {
 		if seed == 0 {
 			continue // what shrinking makes of an entry that does not matter
 		}
-		c := &generator{splitmix64(seed), w.m}
-		switch c.n(0, 9) {
+		c := &commandGenerator{splitmix64(seed), w.m}
+		switch c.between(0, 9) {
 		case 0:
 			spare := int64(0)
-			if c.one(2) {
-				spare = w.now - c.n(-2, 20)*Second
+			if c.oneIn(2) {
+				spare = w.now - c.between(-2, 20)*Second
 			}
 			events = checkNextDue(t, w, spare)
 		case 1:
-			w.now += c.n(0, 30) * Second
+			w.now += c.between(0, 30) * Second
 			continue
 		default:
 			cmd := c.command()
@@ -215,24 +215,24 @@ func randomLog(t *rapid.T) {
 			case *fsmpb.Command_UpdateSession:
 				events = checkPoll(t, w, cmd).Events
 			default:
-				known := knowsCaller(w.m, cmd)
+				known := isCallerTokenCurrent(w.m, cmd)
 				a := w.apply(cmd)
 				checkCaller(t, w.m, known, cmd, a)
 				events = a.Events
 				checkLength(t, w.m, cmd, events)
 			}
 		}
-		seen.events(t, events)
+		seen.checkEvents(t, events)
 		checkLimits(t, w.m, events)
 		checkTokens(t, w.m, events)
 		checkPeople(t, w.m)
-		rates.events(t, w.m, events)
-		if c.one(8) {
-			check(t, w.m)
+		rates.checkEvents(t, w.m, events)
+		if c.oneIn(8) {
+			checkMachine(t, w.m)
 			mid, midAt = snapshotBytes(t, w.m), len(w.log)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	end := snapshotBytes(t, w.m)
 	replay, disk := New(), new(fakeDisk)
 	for i, b := range w.log {
@@ -248,7 +248,7 @@ func randomLog(t *rapid.T) {
 	if mid == nil {
 		return
 	}
-	rest := restored(t, mid)
+	rest := mustRestore(t, mid)
 	for i, b := range w.log[midAt:] {
 		applyBytes(t, rest, uint64(midAt+i+1), b)
 	}
@@ -259,7 +259,7 @@ func randomLog(t *rapid.T) {
 
 // TestRandomLogs runs random logs against everything that must hold: S4, S6, S8, S9,
 // S11, S16, S48, C3, C4 and an honest NextDue.
-func TestRandomLogs(t *testing.T) { rapid.Check(t, randomLog) }
+func TestRandomLogs(t *testing.T) { rapid.Check(t, runRandomLog) }
 
 // FuzzRandomLogs is TestWorld guided by coverage.
-func FuzzRandomLogs(f *testing.F) { f.Fuzz(rapid.MakeFuzz(randomLog)) }
+func FuzzRandomLogs(f *testing.F) { f.Fuzz(rapid.MakeFuzz(runRandomLog)) }

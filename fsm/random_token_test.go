@@ -9,68 +9,68 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// rightsOf draws what a token may do in the few queues that there are.
-func (c *generator) rightsOf() []string {
+// tokenRights draws what a token may do in the few queues that there are.
+func (c *commandGenerator) tokenRights() []string {
 	return [][]string{
 		{"work"}, {"work:mail,news"}, {"work:mail", "submit"}, {"submit:mail", "watch:mail"}, {"admin"}, {"operate:n*", "work:n*"},
-	}[c.n(0, 5)]
+	}[c.between(0, 5)]
 }
 
 // token draws a change of the tokens: mostly one that the table accepts.
-func (c *generator) token() *fsmpb.Command {
+func (c *commandGenerator) token() *fsmpb.Command {
 	name := c.pick("t1", "t2", "t3")
 	old := c.m.Tokens().Named(name)
-	if old != nil && c.one(4) {
-		return removeTokenCmd(name, c.one(2))
+	if old != nil && c.oneIn(4) {
+		return removeTokenCmd(name, c.oneIn(2))
 	}
-	set := &fsmpb.SetToken{Name: name, Rights: c.rightsOf()}
+	set := &fsmpb.SetToken{Name: name, Rights: c.tokenRights()}
 	if old != nil {
-		set.Revision = old.Revision - uint64(c.n(0, 5)/5)
+		set.Revision = old.Revision - uint64(c.between(0, 5)/5)
 	}
-	for range c.n(1, 2) {
+	for range c.between(1, 2) {
 		expires := int64(0)
-		if c.one(4) {
-			expires = c.m.now + c.n(1, 60)*Second
+		if c.oneIn(4) {
+			expires = c.m.now + c.between(1, 60)*Second
 		}
-		set.Secrets = append(set.Secrets, secretOf(name+string(rune('0'+c.n(0, 40))), expires))
+		set.Secrets = append(set.Secrets, newTestSecret(name+string(rune('0'+c.between(0, 40))), expires))
 	}
-	if c.one(3) {
-		set.Expires = c.m.now + c.n(1, 100)*Second
+	if c.oneIn(3) {
+		set.Expires = c.m.now + c.between(1, 100)*Second
 	}
-	if c.one(3) {
-		set.Rate = uint32(c.n(0, 2))
+	if c.oneIn(3) {
+		set.Rate = uint32(c.between(0, 2))
 	}
 	return tokenCmd(set)
 }
 
-// caller gives a command to the holder of a token, at times of one that has changed since. As the
+// withCaller gives a command to the holder of a token, at times of one that has changed since. As the
 // edge does, it asks for no queue that the token may not work on.
-func (c *generator) caller(cmd *fsmpb.Command) *fsmpb.Command {
+func (c *commandGenerator) withCaller(cmd *fsmpb.Command) *fsmpb.Command {
 	all := slices.Collect(c.m.Tokens().All())
 	switch cmd.Kind.(type) {
 	case *fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_Fire, *fsmpb.Command_ExpireSession, *fsmpb.Command_SetLock, *fsmpb.Command_SetRetention,
 		*fsmpb.Command_SetArchive:
 		return cmd
 	}
-	if len(all) == 0 || c.one(3) {
+	if len(all) == 0 || c.oneIn(3) {
 		if u := cmd.GetUpdateSession(); u != nil {
 			u.Queues = nil // nobody without a token changes what one with a token serves
 		}
 		return cmd
 	}
-	t := all[c.n(0, int64(len(all))-1)]
-	foreign := func(q *fsmpb.QueueWeight) bool { return !t.Rights.May(rights.Work, q.Queue) }
-	if open := cmd.GetOpenSession(); open != nil && slices.ContainsFunc(open.Queues, foreign) {
+	t := all[c.between(0, int64(len(all))-1)]
+	forbidden := func(q *fsmpb.QueueWeight) bool { return !t.Rights.May(rights.Work, q.Queue) }
+	if open := cmd.GetOpenSession(); open != nil && slices.ContainsFunc(open.Queues, forbidden) {
 		open.Queues = []*fsmpb.QueueWeight{{Queue: "mail", Weight: 1}}
-		if foreign(open.Queues[0]) {
+		if forbidden(open.Queues[0]) {
 			return cmd
 		}
 	}
 	if u := cmd.GetUpdateSession(); u != nil {
-		u.Queues = slices.DeleteFunc(u.Queues, foreign)
+		u.Queues = slices.DeleteFunc(u.Queues, forbidden)
 	}
 	cmd.Token, cmd.TokenRevision, cmd.Principal = t.Number, t.Revision, "client:"+t.Name
-	switch c.n(0, 11) {
+	switch c.between(0, 11) {
 	case 0:
 		cmd.TokenRevision++
 	case 1:
@@ -108,8 +108,8 @@ func checkCaller(tb reporter, m *Machine, known bool, c *fsmpb.Command, a *Appli
 	}
 }
 
-// knowsCaller reports whether the table has the token of a command in that revision.
-func knowsCaller(m *Machine, c *fsmpb.Command) bool {
+// isCallerTokenCurrent reports whether the table has the token of a command in that revision.
+func isCallerTokenCurrent(m *Machine, c *fsmpb.Command) bool {
 	for t := range m.Tokens().All() {
 		if t.Number == c.Token {
 			return c.TokenRevision == 0 || t.Revision == c.TokenRevision
@@ -125,11 +125,11 @@ func TestManyTokens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	set := func(i int) Outcome {
 		name := tokenName(i)
-		return w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"work"}, Secrets: []*fsmpb.TokenSecret{secretOf(name, w.now+Hour)}})).Outcome
+		return w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"work"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(name, w.now+Hour)}})).Outcome
 	}
 	for i := range MaxTokens {
 		if o := set(i); o != Accepted {
@@ -149,7 +149,7 @@ func TestManyTokens(t *testing.T) {
 	if n := len(w.m.allTokens.Tombstones()); n != MaxTokens {
 		t.Errorf("%d removed tokens are remembered, want %d", n, MaxTokens)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.advance(KeepRemovedToken + Hour)
 	if n := len(w.m.allTokens.Tombstones()); n != 0 || w.m.NextDue() != 0 {
 		t.Errorf("after 30 days %d removed tokens are remembered", n)

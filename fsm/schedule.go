@@ -54,15 +54,15 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	s := &Schedule{
 		Name: c.GetSchedule(), Cron: c.GetCron(), TimeZone: c.GetTimeZone(), Task: m.scheduleTemplate(c.GetTask()),
 		Misfire: Misfire(c.GetMisfire()), MaxMisfires: c.GetMaxMisfires(), Overlap: Overlap(c.GetOverlap()),
-		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(), CreatedAt: m.now, Maker: m.maker(),
+		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(), CreatedAt: m.now, Maker: m.callerToken(),
 	}
 	if exists && m.atLevel(feature.LastingPause) {
 		s.Paused = old.Paused || s.Paused && c.GetReplace()
 	}
 	switch {
-	case exists && s.same(old) && !(c.GetReplace() && m.callerAdopts(old)):
+	case exists && s.hasSameSettings(old) && !(c.GetReplace() && m.callerMayAdopt(old)):
 		return Result{Outcome: Existing}
-	case exists && !(c.GetReplace() && m.callerControls(old)):
+	case exists && !(c.GetReplace() && m.callerMayControl(old)):
 		return Result{Outcome: ScheduleExists}
 	case !exists && !m.hasRoomForSchedule(s):
 		return Result{Outcome: SchedulesFull}
@@ -75,17 +75,17 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		next.Misfire, next.MaxMisfires, next.Overlap, next.Paused = s.Misfire, s.MaxMisfires, s.Overlap, s.Paused
 		s = &next
 	}
-	if exists && s.sameTimes(old) && m.atLevel(feature.KeptFireTimes) {
-		m.putNewVersion(old, s)
+	if exists && s.hasSameFireTimes(old) && m.atLevel(feature.KeptFireTimes) {
+		m.putScheduleVersion(old, s)
 	} else {
-		m.plan(old, s)
+		m.replanSchedule(old, s)
 	}
 	return Result{Outcome: Accepted}
 }
 
 // hasRoomForSchedule reports whether a new schedule fits.
 func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
-	used := roomUse{total: int64(m.schedules.records.Len())}
+	used := sharedUsage{total: int64(m.schedules.records.Len())}
 	if used.total < MaxSchedules { // it fits whoever holds the others
 		return true
 	}
@@ -97,7 +97,7 @@ func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 			used.token++
 		}
 	}
-	return m.hasRoom(used, 1, MaxSchedules)
+	return m.fitsSharedLimit(used, 1, MaxSchedules)
 }
 
 // scheduleTemplate returns the spec of a schedule's tasks, without the fields that only make sense
@@ -118,14 +118,14 @@ func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 	return spec
 }
 
-// same reports whether two schedules have the same settings.
-func (s *Schedule) same(o *Schedule) bool {
-	return s.sameTimes(o) && s.Misfire == o.Misfire && s.MaxMisfires == o.MaxMisfires &&
+// hasSameSettings reports whether two schedules have the same settings.
+func (s *Schedule) hasSameSettings(o *Schedule) bool {
+	return s.hasSameFireTimes(o) && s.Misfire == o.Misfire && s.MaxMisfires == o.MaxMisfires &&
 		s.Overlap == o.Overlap && s.Jitter == o.Jitter && proto.Equal(s.Task, o.Task)
 }
 
-// sameTimes reports whether two schedules have the same fire times.
-func (s *Schedule) sameTimes(o *Schedule) bool {
+// hasSameFireTimes reports whether two schedules have the same fire times.
+func (s *Schedule) hasSameFireTimes(o *Schedule) bool {
 	return s.Cron == o.Cron && s.TimeZone == o.TimeZone && s.Paused == o.Paused
 }
 
@@ -141,19 +141,19 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	}
 	s := *old
 	s.Paused = c.GetPaused()
-	m.plan(old, &s)
+	m.replanSchedule(old, &s)
 	return Result{Outcome: Accepted}
 }
 
-// plan stores a schedule that starts again: a fire time that the leader has computed before no
+// replanSchedule stores a schedule that starts again: a fire time that the leader has computed before no
 // longer counts.
-func (m *Machine) plan(old, s *Schedule) {
+func (m *Machine) replanSchedule(old, s *Schedule) {
 	s.Planned, s.NextFire, s.PlanFrom, s.CaughtUp = false, 0, m.now, 0
-	m.putNewVersion(old, s)
+	m.putScheduleVersion(old, s)
 }
 
-// putNewVersion stores a schedule whose settings have changed. A Fire that is under way no longer counts.
-func (m *Machine) putNewVersion(old, s *Schedule) {
+// putScheduleVersion stores a schedule whose settings have changed. A Fire that is under way no longer counts.
+func (m *Machine) putScheduleVersion(old, s *Schedule) {
 	m.schedules.lastVersion++
 	s.Version, s.UpdatedAt = m.schedules.lastVersion, m.now
 	m.putSchedule(old, s)
@@ -163,7 +163,7 @@ func (m *Machine) putNewVersion(old, s *Schedule) {
 // deleteSchedule removes a schedule; its tasks stay.
 func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 	old, ok := m.schedules.records.Get(c.GetSchedule())
-	if !ok || !m.callerControls(old) {
+	if !ok || !m.callerMayControl(old) {
 		return Result{Outcome: NoSchedule}
 	}
 	m.schedules.records.Delete(old.Name)
@@ -181,24 +181,24 @@ func (m *Machine) putSchedule(old, s *Schedule) {
 
 // indexSchedule updates the indexes from old to s; nil: none.
 func (m *Machine) indexSchedule(old, s *Schedule) {
-	var wasCancel, isCancel int64
+	var oldCancelAt, newCancelAt int64
 	if s != nil {
-		isCancel = s.cancelAt()
+		newCancelAt = s.cancelAt()
 	}
 	if old != nil {
-		wasCancel = old.cancelAt()
+		oldCancelAt = old.cancelAt()
 	}
 	if old == nil || s == nil || old.Task != s.Task {
 		if s != nil {
-			m.countUsers(queueName(s.Task.GetQueue()), 1)
+			m.countQueueUsers(queueName(s.Task.GetQueue()), 1)
 		}
 		if old != nil {
-			m.countUsers(queueName(old.Task.GetQueue()), -1)
+			m.countQueueUsers(queueName(old.Task.GetQueue()), -1)
 		}
 	}
 	m.schedules.indexPlanTime(old, s)
-	if wasCancel != isCancel {
-		m.setNameDue(dueSchedule, cmp.Or(s, old).Name, wasCancel, isCancel)
+	if oldCancelAt != newCancelAt {
+		m.setNameDue(dueSchedule, cmp.Or(s, old).Name, oldCancelAt, newCancelAt)
 	}
 }
 

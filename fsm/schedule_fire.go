@@ -10,18 +10,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// fire applies the fire times that the leader found due. Each item is a compare-and-set on
+// fireSchedules applies the fire times that the leader found due. Each item is a compare-and-set on
 // schedule, version and fire time: with two leaders that overlap, or a repeated entry, the second
 // one has no effect (S11).
-func (m *Machine) fire(c *fsmpb.Fire) Result {
+func (m *Machine) fireSchedules(c *fsmpb.Fire) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetItems())), IDs: make([]uint64, len(c.GetItems()))}
 	for i, it := range c.GetItems() {
-		r.Outcomes[i], r.IDs[i] = m.fireOne(it)
+		r.Outcomes[i], r.IDs[i] = m.fireSchedule(it)
 	}
 	return r
 }
 
-func (m *Machine) fireOne(it *fsmpb.FireItem) (Outcome, uint64) {
+func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	at, next := it.GetFireTime(), it.GetNextFire()
 	old, ok := m.schedules.records.Get(it.GetSchedule())
 	switch {
@@ -56,7 +56,7 @@ func (m *Machine) fireOne(it *fsmpb.FireItem) (Outcome, uint64) {
 		s.PlanFrom = at
 		s.CaughtUp++
 		var ids []uint64
-		o, ids = m.launch(&s, launching{times: []int64{at}, queued: queued})
+		o, ids = m.submitRuns(&s, runRequest{times: []int64{at}, queued: queued})
 		id = ids[0]
 	}
 	if next == 0 || next > m.now {
@@ -78,52 +78,52 @@ func (s *Schedule) catchesUp(next, now int64) bool {
 	}
 }
 
-// launching says why a schedule submits tasks.
-type launching struct {
+// runRequest says why a schedule submits tasks.
+type runRequest struct {
 	times  []int64 // one task for each fire time; 0: a task without one
 	manual bool    // a caller has asked for them, not the clock
 	queued bool    // the overlap policy neither skips them nor cancels others for them
 }
 
-func (l launching) backfill() bool { return l.manual && l.queued }
+func (l runRequest) isBackfill() bool { return l.manual && l.queued }
 
-// launch submits all of the tasks or none, as the schedule's overlap policy allows. It records the
+// submitRuns submits all of the tasks or none, as the schedule's overlap policy allows. It records the
 // result in s, which is not stored yet. Without tasks it returns one id: the task that is in the way,
 // or 0.
-func (m *Machine) launch(s *Schedule, how launching) (Outcome, []uint64) {
-	open := m.schedules.unfinishedRuns[s.Name]
-	if open.Len() > 0 && s.Overlap == OverlapSkip && !how.queued {
-		if !how.manual {
+func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
+	unfinished := m.schedules.unfinishedRuns[s.Name]
+	if unfinished.Len() > 0 && s.Overlap == OverlapSkip && !req.queued {
+		if !req.manual {
 			s.OverlapsTotal++
-			m.recordSkip(s, how.times[0], ScheduleBusy)
+			m.recordSkip(s, req.times[0], ScheduleBusy)
 		}
-		return ScheduleBusy, []uint64{open.Lowest()}
+		return ScheduleBusy, []uint64{unfinished.Lowest()}
 	}
-	n := len(how.times)
+	n := len(req.times)
 	o := TokenChanged
-	if how.manual || m.makerMayFire(s) {
+	if req.manual || m.creatorMayFire(s) {
 		r := Result{Outcomes: make([]Outcome, n), IDs: make([]uint64, n)}
-		o = m.checkSubmit(slices.Repeat([]*fsmpb.TaskSpec{s.Task}, n), nil, &r, &admission{m: m, refuseTakenKeys: true})
+		o = m.checkSubmit(slices.Repeat([]*fsmpb.TaskSpec{s.Task}, n), nil, &r, &admissionCheck{m: m, rejectTakenKeys: true})
 	}
 	if o != Accepted {
-		if !how.manual {
+		if !req.manual {
 			s.RefusedTotal++
-			m.recordSkip(s, how.times[0], o)
+			m.recordSkip(s, req.times[0], o)
 		}
 		s.LastRefusal = o
 		return o, []uint64{0}
 	}
-	if open.Len() > 0 && s.Overlap == OverlapCancelOld && !how.queued {
+	if unfinished.Len() > 0 && s.Overlap == OverlapCancelOld && !req.queued {
 		s.cancelBelow = m.lastTask + 1
-		m.cancelOld(s)
+		m.cancelOldRuns(s)
 	}
 	ids := make([]uint64, n)
-	for i, at := range how.times {
+	for i, at := range req.times {
 		jitter := int64(0)
-		if !how.manual {
-			jitter, s.LastFire = s.jitterOf(m.lastTask+1), max(s.LastFire, at)
+		if !req.manual {
+			jitter, s.LastFire = s.jitterFor(m.lastTask+1), max(s.LastFire, at)
 		}
-		ids[i] = m.create(s.runSpec(jitter, how.backfill()), &origin{schedule: s.Name, fireTime: at, maker: s.Maker, held: m.runMustWait(s)})
+		ids[i] = m.createTask(s.runSpec(jitter, req.isBackfill()), &taskOrigin{schedule: s.Name, fireTime: at, creator: s.Maker, held: m.runMustWait(s)})
 	}
 	s.LastTask = ids[n-1]
 	s.FiredTotal += uint64(n)
@@ -136,8 +136,8 @@ func (m *Machine) HasRoomForRuns(s *Schedule, n int) bool {
 	return q == nil || !q.hasLengthLimit() || q.fitsLength(queueLength{int64(n), int64(n) * int64(len(s.Task.GetPayload()))})
 }
 
-// jitterOf returns the delay that the schedule's jitter gives a task. Every master draws the same.
-func (s *Schedule) jitterOf(task uint64) int64 {
+// jitterFor returns the delay that the schedule's jitter gives a task. Every master draws the same.
+func (s *Schedule) jitterFor(task uint64) int64 {
 	if s.Jitter <= 0 {
 		return 0
 	}
@@ -158,9 +158,9 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 	return spec
 }
 
-// cancelOld cancels the older tasks of a schedule, for its overlap policy, within the entry's
+// cancelOldRuns cancels the older tasks of a schedule, for its overlap policy, within the entry's
 // budget; ticks do the rest. It records in s whether all is done.
-func (m *Machine) cancelOld(s *Schedule) {
+func (m *Machine) cancelOldRuns(s *Schedule) {
 	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) { // below that level, the tasks are then never cancelled
 		return
 	}
@@ -183,11 +183,11 @@ func (m *Machine) cancelOld(s *Schedule) {
 	s.cancelBelow = 0
 }
 
-// continueCancelOld continues cancelOld. Called by ticks.
-func (m *Machine) continueCancelOld(name string) {
+// continueCancelOldRuns continues cancelOldRuns. Called by ticks.
+func (m *Machine) continueCancelOldRuns(name string) {
 	old, _ := m.schedules.records.Get(name)
 	s := *old
-	m.cancelOld(&s)
+	m.cancelOldRuns(&s)
 	m.putSchedule(old, &s)
 }
 
@@ -198,12 +198,12 @@ func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 	if !ok {
 		return Result{Outcome: NoSchedule}
 	}
-	how := launching{times: c.GetFireTimes(), manual: true, queued: c.GetBackfill()}
-	if len(how.times) == 0 {
-		how.times = []int64{0}
+	req := runRequest{times: c.GetFireTimes(), manual: true, queued: c.GetBackfill()}
+	if len(req.times) == 0 {
+		req.times = []int64{0}
 	}
 	s := *old
-	o, ids := m.launch(&s, how)
+	o, ids := m.submitRuns(&s, req)
 	m.putSchedule(old, &s)
 	return Result{Outcome: o, IDs: ids}
 }

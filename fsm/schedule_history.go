@@ -17,8 +17,8 @@ import (
 const (
 	// KeepRuns is the length of a schedule's history.
 	KeepRuns = 20
-	// maxRunError is how many bytes of a task's error the history keeps.
-	maxRunError = 256
+	// maxRunErrorBytes is how many bytes of a task's error the history keeps.
+	maxRunErrorBytes = 256
 	// SkippedMisfire is Run.Skipped for fire times that the misfire policy has left out.
 	SkippedMisfire = FireRefused
 )
@@ -34,34 +34,34 @@ type Run struct {
 	Count    uint64  // how often in a row
 }
 
-// endedRun is a finished task that its schedule does not know of yet.
-type endedRun struct {
+// finishedRun is a finished task that its schedule does not know of yet.
+type finishedRun struct {
 	schedule string
 	Run
 }
 
-// endRun notes that a task of a schedule has finished. The schedule learns of it after the command, which
+// onRunFinished notes that a task of a schedule has finished. The schedule learns of it after the command, which
 // may be changing that very schedule.
-func (m *Machine) endRun(t *Task) {
+func (m *Machine) onRunFinished(t *Task) {
 	if t.Schedule() == "" || !m.atLevel(feature.ScheduleRuns) {
 		return
 	}
-	why := cmp.Or(t.Error, t.Reason)
+	message := cmp.Or(t.Error, t.Reason)
 	if t.State == Cancelled {
-		why = t.Reason // its error is that of an earlier attempt
+		message = t.Reason // its error is that of an earlier attempt
 	}
 	if s := m.Schedule(t.Schedule()); s != nil && queueName(s.Task.GetQueue()) != t.Queue && m.atLevel(feature.DeletionTraces) {
-		why = ""
+		message = ""
 	}
-	run := Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State, At: m.now, Error: strings.Clone(Clip(why, maxRunError))}
-	m.schedules.endedRuns = append(m.schedules.endedRuns, endedRun{t.Schedule(), run})
+	run := Run{FireTime: t.Extras.FireTime, Task: t.ID, State: t.State, At: m.now, Error: strings.Clone(Clip(message, maxRunErrorBytes))}
+	m.schedules.finishedRuns = append(m.schedules.finishedRuns, finishedRun{t.Schedule(), run})
 }
 
-// settleRuns adds the tasks that have finished to the histories, and releases the tasks that waited for
+// processFinishedRuns adds the tasks that have finished to the histories, and releases the tasks that waited for
 // them.
-func (m *Machine) settleRuns() {
-	for i := 0; i < len(m.schedules.endedRuns); i++ { // a released broadcast may finish at once
-		e := m.schedules.endedRuns[i]
+func (m *Machine) processFinishedRuns() {
+	for i := 0; i < len(m.schedules.finishedRuns); i++ { // a released broadcast may finish at once
+		e := m.schedules.finishedRuns[i]
 		if old := m.Schedule(e.schedule); old != nil {
 			s := *old
 			s.History, s.LastRun = record.AppendCopy(s.History, e.Run, KeepRuns), e.Run
@@ -69,21 +69,21 @@ func (m *Machine) settleRuns() {
 		}
 		m.releaseRun(e.schedule)
 	}
-	m.schedules.endedRuns = nil
+	m.schedules.finishedRuns = nil
 }
 
 // recordSkip adds a fire time without a task to the history of s, which is not stored yet.
-func (m *Machine) recordSkip(s *Schedule, at int64, why Outcome) {
+func (m *Machine) recordSkip(s *Schedule, at int64, reason Outcome) {
 	if !m.atLevel(feature.ScheduleRuns) {
 		return
 	}
-	if n := len(s.History); n > 0 && s.History[n-1].Skipped == why {
+	if n := len(s.History); n > 0 && s.History[n-1].Skipped == reason {
 		s.History = slices.Clone(s.History)
 		s.History[n-1].At = m.now
 		s.History[n-1].Count++
 		return
 	}
-	s.History = record.AppendCopy(s.History, Run{FireTime: at, At: m.now, Skipped: why, Count: 1}, KeepRuns)
+	s.History = record.AppendCopy(s.History, Run{FireTime: at, At: m.now, Skipped: reason, Count: 1}, KeepRuns)
 }
 
 // ActiveRuns returns the oldest unfinished tasks of a schedule, at most limit, and how many there are in
@@ -100,18 +100,18 @@ func (m *Machine) ActiveRuns(name string, limit int) (oldest []*Task, total int)
 	return oldest, ids.Len()
 }
 
-func (r Run) record() *fsmpb.RunRecord {
+func (r Run) toRecord() *fsmpb.RunRecord {
 	return &fsmpb.RunRecord{FireTime: r.FireTime, Task: r.Task, State: uint32(r.State), At: r.At, Error: r.Error, Skipped: uint32(r.Skipped), Count: r.Count}
 }
 
-func runOf(r *fsmpb.RunRecord) Run {
+func decodeRun(r *fsmpb.RunRecord) Run {
 	return Run{
 		FireTime: r.GetFireTime(), Task: r.GetTask(), State: State(r.GetState()), At: r.GetAt(), Error: r.GetError(),
 		Skipped: Outcome(r.GetSkipped()), Count: r.GetCount(),
 	}
 }
 
-// newerInRun reports whether a record has a field, state or outcome that this binary does not know.
-func newerInRun(r *fsmpb.RunRecord) bool {
+// isRunRecordNewer reports whether a record has a field, state or outcome that this binary does not know.
+func isRunRecordNewer(r *fsmpb.RunRecord) bool {
 	return r != nil && (logcodec.HasUnknownFields(r) || r.State > uint32(Cancelled) || r.Skipped > uint32(record.LastOutcome))
 }

@@ -31,17 +31,17 @@ func (m *Machine) releaseRun(name string) {
 	}
 	if s := m.Schedule(name); held.Len() == m.schedules.unfinishedRuns[name].Len() || s != nil && s.Overlap == OverlapAllow {
 		t, _ := m.tasks.Get(held.Lowest())
-		m.parentsEnded(m.queueStates[t.Queue], t)
+		m.unblockTask(m.queueStates[t.Queue], t)
 	}
 }
 
-func indexRun(runs map[string]*index.IDSet, name string, id uint64, was, is bool) {
+func indexRun(runs map[string]*index.IDSet, name string, id uint64, wasMember, isMember bool) {
 	switch ids := runs[name]; {
-	case was == is:
-	case is && ids == nil:
+	case wasMember == isMember:
+	case isMember && ids == nil:
 		runs[name] = new(index.IDSet)
 		runs[name].Add(id)
-	case is:
+	case isMember:
 		ids.Add(id)
 	default:
 		if ids.Remove(id); ids.Len() == 0 {

@@ -8,8 +8,8 @@ import (
 
 // TestCancelOldInAFullEntry: the old run is cancelled by a tick if earlier commands have overdrawn the entry's budget.
 func TestCancelOldInAFullEntry(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	w.do(scheduleCmd(&fsmpb.SetSchedule{Schedule: "s", Overlap: uint32(OverlapCancelOld)}))
 	old := w.do(triggerCmd("s")).IDs[0]
 	others := make([]*fsmpb.TaskSpec, MaxTransitions+1)
@@ -17,9 +17,9 @@ func TestCancelOldInAFullEntry(t *testing.T) {
 		others[i] = &fsmpb.TaskSpec{Queue: "other"}
 	}
 	newer := w.apply(submitCmd(others...), triggerCmd("s")).Results[1].IDs[0]
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.do(tickCmd())
-	check(t, w.m)
+	checkMachine(t, w.m)
 	if a, b := w.task(old).State, w.task(newer).State; a != Cancelled || b != Ready {
 		t.Errorf("the old run is %v and the new one %v, want Cancelled and Ready", a, b)
 	}

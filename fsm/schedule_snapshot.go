@@ -24,7 +24,7 @@ func (x *scheduleTable) snapshot(meta *fsmpb.Meta) scheduleSnapshot {
 
 func (s scheduleSnapshot) write(b *snapshotWriter) {
 	s.records.Scan(func(_ string, c *Schedule) bool {
-		return b.record(scheduleKind, &fsmpb.Record{Kind: &fsmpb.Record_Schedule{Schedule: recordOfSchedule(c)}})
+		return b.writeRecord(scheduleKind, &fsmpb.Record{Kind: &fsmpb.Record_Schedule{Schedule: encodeSchedule(c)}})
 	})
 }
 
@@ -35,25 +35,25 @@ func (x *scheduleTable) loadMeta(meta *fsmpb.Meta) { x.lastVersion = meta.LastVe
 func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
 	if r.Misfire > uint32(logcodec.LastMisfire) || r.Overlap > uint32(logcodec.LastOverlap) ||
 		r.LastRefusal > uint32(record.LastOutcome) ||
-		newerInRun(r.LastRun) || slices.ContainsFunc(r.History, newerInRun) {
+		isRunRecordNewer(r.LastRun) || slices.ContainsFunc(r.History, isRunRecordNewer) {
 		return fmt.Errorf("schedule %s: unknown policy or outcome: %w", r.Name, ErrNewer)
 	}
-	last, _, some := x.records.Max()
-	s := scheduleOf(r)
+	last, _, found := x.records.Max()
+	s := decodeSchedule(r)
 	switch {
-	case (some && last >= s.Name) || s.Name == "" || s.Task == nil,
+	case (found && last >= s.Name) || s.Name == "" || s.Task == nil,
 		s.Version == 0 || s.Version > x.lastVersion,
 		s.Jitter < 0 || len(s.History) > KeepRuns,
 		s.NextFire < 0 || (s.NextFire > 0 && !s.Planned),
 		s.cancelBelow > lastTask+1,
-		x.records.Len() >= 2*MaxSchedules: // see hasRoom
+		x.records.Len() >= 2*MaxSchedules: // see fitsSharedLimit
 		return base.ErrInconsistent
 	}
 	x.records.Set(s.Name, s)
 	return nil
 }
 
-func recordOfSchedule(s *Schedule) *fsmpb.ScheduleRecord {
+func encodeSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 	r := &fsmpb.ScheduleRecord{
 		Name: s.Name, Cron: s.Cron, TimeZone: s.TimeZone, Task: s.Task,
 		Misfire: uint32(s.Misfire), MaxMisfires: s.MaxMisfires, Overlap: uint32(s.Overlap), Paused: s.Paused,
@@ -64,15 +64,15 @@ func recordOfSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 		CancelBelow: s.cancelBelow, Maker: s.Maker, Jitter: s.Jitter,
 	}
 	for _, run := range s.History {
-		r.History = append(r.History, run.record())
+		r.History = append(r.History, run.toRecord())
 	}
 	if s.LastRun.Task != 0 {
-		r.LastRun = s.LastRun.record()
+		r.LastRun = s.LastRun.toRecord()
 	}
 	return r
 }
 
-func scheduleOf(r *fsmpb.ScheduleRecord) *Schedule {
+func decodeSchedule(r *fsmpb.ScheduleRecord) *Schedule {
 	s := &Schedule{
 		Name: r.Name, Cron: r.Cron, TimeZone: r.TimeZone, Task: r.Task,
 		Misfire: Misfire(r.Misfire), MaxMisfires: r.MaxMisfires, Overlap: Overlap(r.Overlap), Paused: r.Paused,
@@ -80,10 +80,10 @@ func scheduleOf(r *fsmpb.ScheduleRecord) *Schedule {
 		CreatedAt: r.CreatedAt, UpdatedAt: r.UpdatedAt,
 		LastFire: r.LastFire, LastTask: r.LastTask, LastRefusal: Outcome(r.LastRefusal),
 		FiredTotal: r.FiredTotal, MisfiresTotal: r.MisfiresTotal, OverlapsTotal: r.OverlapsTotal, RefusedTotal: r.RefusedTotal,
-		cancelBelow: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: runOf(r.LastRun),
+		cancelBelow: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: decodeRun(r.LastRun),
 	}
 	for _, run := range r.History {
-		s.History = append(s.History, runOf(run))
+		s.History = append(s.History, decodeRun(run))
 	}
 	return s
 }

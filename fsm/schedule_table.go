@@ -19,7 +19,7 @@ type scheduleTable struct {
 	heldRuns       map[string]*index.IDSet // schedule → its tasks that wait for an earlier run
 
 	// Of the command being applied.
-	endedRuns []endedRun // the finished tasks that Machine.settleRuns has yet to add to the histories
+	finishedRuns []finishedRun // the finished tasks that Machine.processFinishedRuns has yet to add to the histories
 }
 
 func newScheduleTable() scheduleTable {

@@ -26,10 +26,10 @@ import (
 // The records stand in the order of recordKind and in it by key (request ids: snapshot_requests.go), which makes the
 // bytes a function of the table (C3): equal tables, equal bytes.
 const (
-	snapshotMagic   = "taskraft"
-	snapshotVersion = 1
-	frameSize       = 256 << 10 // a block is flushed when it is this long
-	maxFrame        = 1 << 30
+	snapshotMagic    = "taskraft"
+	snapshotVersion  = 1
+	targetFrameBytes = 256 << 10 // a block is flushed when it is this long
+	maxFrameBytes    = 1 << 30
 )
 
 // recordKind numbers the tables in the order in which they are in a snapshot.
@@ -52,13 +52,13 @@ const (
 	pushKind
 	blobKind
 	blobChunkKind
-	recordKinds
+	numRecordKinds
 
-	// countedKinds have a place in the trailer. Later kinds count with the last of them.
-	countedKinds = pushKind + 1
+	// numCountedKinds have a place in the trailer. Later kinds count with the last of them.
+	numCountedKinds = pushKind + 1
 )
 
-func (k recordKind) counted() recordKind { return min(k, countedKinds-1) }
+func (k recordKind) trailerIndex() recordKind { return min(k, numCountedKinds-1) }
 
 // Snapshot is a frozen copy of the table, taken in an instant under the write lock
 // and written outside it.
@@ -67,9 +67,9 @@ type Snapshot struct {
 	tokens   *Tokens
 	members  ordered.Map[string, *fsmpb.SetMember]
 	queues   ordered.Map[string, *queueRecord]
-	clients  ordered.Map[string, *client]
+	clients  ordered.Map[string, *clientRecord]
 	tasks    taskTable
-	requests packed.Store[request]
+	requests packed.Store[requestRecord]
 
 	valueOwners ordered.Map[string, *fsmpb.ValueOwner]
 
@@ -92,11 +92,11 @@ func (m *Machine) Snapshot() *Snapshot {
 	meta := &fsmpb.Meta{
 		Index: m.index, Term: m.term, Now: m.now, Level: uint32(m.level),
 		LastTask: m.lastTask, LastFence: m.lastFence, LastToken: m.lastToken,
-		HashChain: uint64(m.chain), HashSum: uint64(m.totalSum()),
-		RemovedSubmitted: m.removed.submitted, RemovedTrimmed: m.removed.trimmed,
-		UnnamedSubmitted: m.unnamed.submitted, UnnamedTrimmed: m.unnamed.trimmed,
+		HashChain: uint64(m.hashChain), HashSum: uint64(m.totalSum()),
+		RemovedSubmitted: m.removedQueueTotals.submitted, RemovedTrimmed: m.removedQueueTotals.trimmed,
+		UnnamedSubmitted: m.unnamedQueueTotals.submitted, UnnamedTrimmed: m.unnamedQueueTotals.trimmed,
 		Locked: m.lock.Locked, LockChanges: m.lock.Changes,
-		RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.record(), Level6From: m.level6From,
+		RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.toRecord(), Level6From: m.level6From,
 	}
 	m.admission.snapshot(meta)
 	m.dead.snapshot(meta)
@@ -110,7 +110,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		tasks:    m.tasks.Copy(),
 		requests: m.requests.Copy(),
 
-		valueOwners: ordered.Copy(m.blobs.archived.byBlob),
+		valueOwners: ordered.Copy(m.blobs.archivedOwners.byBlob),
 
 		batches:      m.batches.snapshot(meta),
 		blobs:        m.blobs.snapshot(meta),
@@ -132,23 +132,23 @@ func (s *Snapshot) Position() (index, term uint64) { return s.meta.Index, s.meta
 func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	b := &snapshotWriter{w: w}
 	defer func() {
-		if lost := recovered(recover()); lost != nil {
-			n, err = b.n, lost
+		if spillErr := asSpillError(recover()); spillErr != nil {
+			n, err = b.written, spillErr
 		}
 	}()
 	s.write(b, snapshotVersion, func() {
-		s.tasks.Scan(func(_ uint64, t *Task) bool { return b.task(t) })
-		sorter := requestSorter{to: b, byTime: s.meta.Level >= feature.PackedStorage}
-		s.requests.Scan(func(_ uint64, r *request) bool { return sorter.add(r) })
+		s.tasks.Scan(func(_ uint64, t *Task) bool { return b.writeTask(t) })
+		sorter := requestSorter{writer: b, byTime: s.meta.Level >= feature.PackedStorage}
+		s.requests.Scan(func(_ uint64, r *requestRecord) bool { return sorter.add(r) })
 		sorter.flush()
 	})
-	s.blobs.chunks.Scan(func(_ uint64, c *blobChunk) bool { return b.blobChunk(c) })
-	b.trailer()
-	return b.n, b.Err
+	s.blobs.chunks.Scan(func(_ uint64, c *blobChunk) bool { return b.writeBlobChunk(c) })
+	b.writeTrailer()
+	return b.written, b.Err
 }
 
 // write writes a snapshot up to the chunks of blobs. stores writes the records of tasks and request ids.
-func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
+func (s *Snapshot) write(b *snapshotWriter, version uint16, writeStores func()) {
 	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
 	s.tokens.AddToSnapshot(meta)
@@ -158,19 +158,19 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, stores func()) {
 	s.childTasks.addToMeta(meta)
 	s.dependencies.addToMeta(meta)
 	s.uniqueKeys.addToMeta(meta)
-	b.record(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
+	b.writeRecord(metaKind, &fsmpb.Record{Kind: &fsmpb.Record_Meta{Meta: meta}})
 	s.members.Scan(func(_ string, c *fsmpb.SetMember) bool {
-		return b.record(memberKind, &fsmpb.Record{Kind: &fsmpb.Record_Member{Member: &fsmpb.MemberRecord{Member: c}}})
+		return b.writeRecord(memberKind, &fsmpb.Record{Kind: &fsmpb.Record_Member{Member: &fsmpb.MemberRecord{Member: c}}})
 	})
 	s.queues.Scan(func(_ string, q *queueRecord) bool {
-		return b.record(queueKind, &fsmpb.Record{Kind: &fsmpb.Record_Queue{Queue: recordOfQueue(q)}})
+		return b.writeRecord(queueKind, &fsmpb.Record{Kind: &fsmpb.Record_Queue{Queue: queueToProto(q)}})
 	})
 	s.sessions.write(b)
 	s.batches.write(b)
 	s.dependencies.write(b)
-	stores()
-	s.clients.Scan(func(_ string, c *client) bool {
-		return b.record(clientKind, &fsmpb.Record{Kind: &fsmpb.Record_Client{Client: recordOfClient(c)}})
+	writeStores()
+	s.clients.Scan(func(_ string, c *clientRecord) bool {
+		return b.writeRecord(clientKind, &fsmpb.Record{Kind: &fsmpb.Record_Client{Client: clientToProto(c)}})
 	})
 	s.schedules.write(b)
 	s.sweeps.write(b)
@@ -183,8 +183,8 @@ type snapshotWriter struct {
 	record.SnapshotEncoder
 	w        io.Writer
 	lastTask Task // the task written last
-	counts   [countedKinds]uint64
-	n        int64
+	counts   [numCountedKinds]uint64
+	written  int64
 }
 
 func (b *snapshotWriter) write(p []byte) {
@@ -192,21 +192,21 @@ func (b *snapshotWriter) write(p []byte) {
 		return
 	}
 	n, err := b.w.Write(p)
-	b.n += int64(n)
+	b.written += int64(n)
 	b.Err = err
 }
 
-// record adds one record and reports whether to go on.
-func (b *snapshotWriter) record(k recordKind, r *fsmpb.Record) bool {
+// writeRecord adds one record and reports whether to go on.
+func (b *snapshotWriter) writeRecord(k recordKind, r *fsmpb.Record) bool {
 	start := b.Begin()
 	b.Message(r)
-	return b.end(k, start)
+	return b.finishRecord(k, start)
 }
 
-// task adds the record of a task. There may be millions of them.
-func (b *snapshotWriter) task(t *Task) bool {
+// writeTask adds the record of a task. There may be millions of them.
+func (b *snapshotWriter) writeTask(t *Task) bool {
 	start := b.Begin()
-	kind := b.Open(recordTask)
+	kind := b.Open(taskFieldNumber)
 	if t.IsContinuationOf(&b.lastTask) {
 		b.NextTask(t, &b.lastTask)
 	} else {
@@ -214,13 +214,13 @@ func (b *snapshotWriter) task(t *Task) bool {
 	}
 	b.Close(kind)
 	b.lastTask = *t
-	return b.end(taskKind, start)
+	return b.finishRecord(taskKind, start)
 }
 
-func (b *snapshotWriter) end(k recordKind, start int) bool {
+func (b *snapshotWriter) finishRecord(k recordKind, start int) bool {
 	b.Close(start)
-	b.counts[k.counted()]++
-	if len(b.Buf) >= frameSize {
+	b.counts[k.trailerIndex()]++
+	if len(b.Buf) >= targetFrameBytes {
 		b.flush()
 	}
 	return b.Err == nil
@@ -230,21 +230,21 @@ func (b *snapshotWriter) flush() {
 	if b.Err != nil || len(b.Buf) == 0 {
 		return
 	}
-	b.frame(uint32(len(b.Buf)), b.Buf)
+	b.writeFrame(uint32(len(b.Buf)), b.Buf)
 	b.Buf = b.Buf[:0]
 }
 
-func (b *snapshotWriter) frame(length uint32, payload []byte) {
+func (b *snapshotWriter) writeFrame(length uint32, payload []byte) {
 	head := binary.BigEndian.AppendUint32(make([]byte, 0, 8), length)
 	b.write(binary.BigEndian.AppendUint32(head, crc32.Checksum(payload, base.Castagnoli)))
 	b.write(payload)
 }
 
-func (b *snapshotWriter) trailer() {
+func (b *snapshotWriter) writeTrailer() {
 	b.flush()
-	counts := make([]byte, 0, 8*countedKinds)
+	counts := make([]byte, 0, 8*numCountedKinds)
 	for _, n := range b.counts {
 		counts = binary.BigEndian.AppendUint64(counts, n)
 	}
-	b.frame(0, counts)
+	b.writeFrame(0, counts)
 }

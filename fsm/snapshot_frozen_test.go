@@ -32,7 +32,7 @@ func TestFrozenLocalSnapshots(t *testing.T) {
 			b = b[size+int(n):]
 			return p
 		}
-		local, whole, disk := next(), next(), new(fakeDisk)
+		local, full, disk := next(), next(), new(fakeDisk)
 		for len(b) > 0 {
 			disk.pieces = append(disk.pieces, next())
 		}
@@ -40,11 +40,11 @@ func TestFrozenLocalSnapshots(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
-		if old := restored(t, whole); m.Hash() != old.Hash() || !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, old)) {
+		if old := mustRestore(t, full); m.Hash() != old.Hash() || !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, old)) {
 			t.Errorf("%s gives another table than the whole snapshot beside it", file)
 		}
-		var made bytes.Buffer
-		if err := disk.spill(0).Whole(bytes.NewReader(local), &made); err != nil || !bytes.Equal(made.Bytes(), whole) {
+		var converted bytes.Buffer
+		if err := disk.spill(0).Whole(bytes.NewReader(local), &converted); err != nil || !bytes.Equal(converted.Bytes(), full) {
 			t.Errorf("%s made whole has other bytes than the snapshot beside it, %v", file, err)
 		}
 		for i, piece := range disk.pieces {
@@ -61,9 +61,9 @@ func TestFrozenLocalSnapshots(t *testing.T) {
 // the whole one of the same table, and the pieces.
 func freezeLocalSnapshot(t *testing.T, dir string) {
 	t.Helper()
-	w := newTable(t)
-	w.raise()
-	specs := benchSpecs(2 * pageIDs)
+	w := newTestMachine(t)
+	w.raiseLevel()
+	specs := benchSpecs(2 * idsPerPage)
 	for i, s := range specs {
 		s.Payload = binary.BigEndian.AppendUint64(nil, uint64(i))
 		if i%50 == 7 {
@@ -74,15 +74,15 @@ func freezeLocalSnapshot(t *testing.T, dir string) {
 	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
 	w.now += Second
 	var items []*fsmpb.Completion
-	for _, task := range w.apply(assignCmd(1, pageIDs)).Results[0].Tasks {
+	for _, task := range w.apply(assignCmd(1, idsPerPage)).Results[0].Tasks {
 		items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 7 * task.ID, Result: []byte("ok")})
 	}
 	w.apply(completeCmd("w/a", items...))
 	disk := new(fakeDisk)
 	w.m.Spill(disk.spill(0))
 	packAll(w.m)
-	w.apply(cancelCmd("", 2*pageIDs-1))
-	local := disk.local(t, w.m)
+	w.apply(cancelCmd("", 2*idsPerPage-1))
+	local := disk.writeLocal(t, w.m)
 	var b []byte
 	for _, p := range append([][]byte{local, snapshotBytes(t, w.m)}, disk.pieces...) {
 		b = append(binary.AppendUvarint(b, uint64(len(p))), p...)

@@ -23,35 +23,35 @@ import (
 // container, or with the meaning of an index that it has.
 const indexCacheVersion = "taskraft indexes 4"
 
-// itemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
+// minCachedItemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
 // takes time for each queue, with the write lock held.
-const itemsPerQueue = 100
+const minCachedItemsPerQueue = 100
 
 // frozenIndexes are the indexes of a table at the time of a snapshot.
 type frozenIndexes struct {
 	search *search.Index
 	due    index.Sorted
 	queues []frozenQueue
-	groups []frozenGroup
+	groups []frozenRequestGroup
 
 	requestsByID *index.HashTable // the table's own, which keeps changing
 }
 
 // frozenQueue is the part of frozenIndexes for one queue.
 type frozenQueue struct {
-	name   string
-	totals queueIndexTotals
-	ids    index.IDSet
-	kept   index.Sorted
-	ready  []frozenClass
+	name     string
+	totals   queueIndexTotals
+	ids      index.IDSet
+	retained index.Sorted
+	ready    []frozenClass
 }
 
 // queueIndexTotals are the counters of a queue to which simple tasks add.
 type queueIndexTotals struct {
-	counts    [Cancelled + 1]int64
-	liveBytes int64
-	keptCount int64
-	keptSize  keptSize
+	counts        [Cancelled + 1]int64
+	liveBytes     int64
+	retainedCount int64
+	retainedSize  retainedSize
 }
 
 type frozenClass struct {
@@ -59,7 +59,7 @@ type frozenClass struct {
 	tasks index.Sorted
 }
 
-type frozenGroup struct {
+type frozenRequestGroup struct {
 	queue string
 	count int
 	free  index.IDList
@@ -68,7 +68,7 @@ type frozenGroup struct {
 // SnapshotWithIndexes is Snapshot, and also freezes the indexes if that is worth it. See Snapshot.HasIndexes.
 func (m *Machine) SnapshotWithIndexes() *Snapshot {
 	s := m.Snapshot()
-	if m.tasks.Len()+m.requests.Len() >= itemsPerQueue*m.queues.Len() {
+	if m.tasks.Len()+m.requests.Len() >= minCachedItemsPerQueue*m.queues.Len() {
 		s.indexes = m.freezeIndexes()
 	}
 	return s
@@ -83,18 +83,18 @@ func (m *Machine) freezeIndexes() *frozenIndexes {
 		x.queues = append(x.queues, q.freezeIndexes())
 	}
 	for queue, g := range m.requests.groups { // order-free: they are read into a map
-		x.groups = append(x.groups, frozenGroup{queue, g.count, g.free.Freeze()})
+		x.groups = append(x.groups, frozenRequestGroup{queue, g.count, g.free.Freeze()})
 	}
 	return x
 }
 
 func (q *queueState) freezeIndexes() frozenQueue {
-	kept := &q.kept[ordinaryRecord]
+	retained := &q.retained[ordinaryRecord]
 	frozen := frozenQueue{
-		name:   q.rec.name,
-		totals: queueIndexTotals{q.counts, q.liveBytes, kept.count, kept.size},
-		ids:    q.ids.Freeze(),
-		kept:   kept.order.Freeze(),
+		name:     q.rec.name,
+		totals:   queueIndexTotals{q.counts, q.liveBytes, retained.count, retained.size},
+		ids:      q.ids.Freeze(),
+		retained: retained.order.Freeze(),
 	}
 	for _, c := range q.unrestricted.inUse {
 		if !c.class.child {
@@ -154,7 +154,7 @@ func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 			runs.add(id, outline)
 		}
 	}
-	runs.end()
+	runs.finish()
 }
 
 // encode writes the lists with their simple tasks only, and adds those to listed.
@@ -164,7 +164,7 @@ func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Bitmap) {
 		e.Varint(*n)
 	}
 	q.ids.Encode(e)
-	q.kept.Encode(e, simple, listed)
+	q.retained.Encode(e, simple, listed)
 	e.Len(len(q.ready))
 	for _, c := range q.ready {
 		e.Text(c.class.Kind)
@@ -177,7 +177,7 @@ func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Bitmap) {
 
 // fields returns the totals in the order in which they are stored.
 func (t *queueIndexTotals) fields() []*int64 {
-	fields := []*int64{&t.liveBytes, &t.keptCount, &t.keptSize.records, &t.keptSize.blobs}
+	fields := []*int64{&t.liveBytes, &t.retainedCount, &t.retainedSize.records, &t.retainedSize.blobs}
 	for state := range t.counts {
 		fields = append(fields, &t.counts[state])
 	}

@@ -46,7 +46,7 @@ func (w *cachedRunWriter) flush() {
 	w.length = 0
 }
 
-func (w *cachedRunWriter) end() {
+func (w *cachedRunWriter) finish() {
 	w.flush()
 	w.e.Uvarint(0)
 }
@@ -56,8 +56,8 @@ type cachedRunReader struct {
 	d        *index.Decoder
 	outlines []any // by number
 
-	next, left uint64 // of the current run; left is 0 after the last
-	outline    any
+	next, remaining uint64 // of the current run; left is 0 after the last
+	outline         any
 }
 
 func newCachedRunReader(d *index.Decoder) *cachedRunReader {
@@ -67,8 +67,8 @@ func newCachedRunReader(d *index.Decoder) *cachedRunReader {
 }
 
 func (r *cachedRunReader) readRun() {
-	r.left = r.d.Uvarint()
-	if r.left == 0 {
+	r.remaining = r.d.Uvarint()
+	if r.remaining == 0 {
 		return
 	}
 	r.next += r.d.Uvarint()
@@ -79,19 +79,19 @@ func (r *cachedRunReader) readRun() {
 	}
 	r.outline = r.outlines[number]
 	if r.d.Err() != nil {
-		r.left = 0
+		r.remaining = 0
 	}
 }
 
 // take implements packed.LoadOptions.Cached. The ids must ascend.
 func (r *cachedRunReader) take(id uint64) (outline any, ok bool) {
-	if r.left == 0 || id != r.next {
+	if r.remaining == 0 || id != r.next {
 		return nil, false
 	}
 	outline = r.outline
 	r.next++
-	r.left--
-	if r.left == 0 {
+	r.remaining--
+	if r.remaining == 0 {
 		r.readRun()
 	}
 	return outline, true

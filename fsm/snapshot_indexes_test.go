@@ -9,14 +9,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// frozenWithIndexes is SnapshotWithIndexes for a table of any size.
-func frozenWithIndexes(m *Machine) *Snapshot {
+// snapshotWithForcedIndexes is SnapshotWithIndexes for a table of any size.
+func snapshotWithForcedIndexes(m *Machine) *Snapshot {
 	s := m.Snapshot()
 	s.indexes = m.freezeIndexes()
 	return s
 }
 
-func indexCacheOf(t reporter, s *Snapshot) []byte {
+func writeIndexCache(t reporter, s *Snapshot) []byte {
 	t.Helper()
 	var cache bytes.Buffer
 	if err := s.WriteIndexes(&cache, func(read func()) { read() }); err != nil {
@@ -31,17 +31,17 @@ func (d *fakeDisk) restoreCached(local, cache []byte, above int64) (*Machine, er
 	return spill.Restore(bytes.NewReader(local))
 }
 
-func sameIndexes(t reporter, rebuilt, cached *Machine) {
+func checkSameIndexes(t reporter, rebuilt, cached *Machine) {
 	t.Helper()
-	if diff := diffIndexes(indexesOf(rebuilt), indexesOf(cached)); diff != "" || rebuilt.Hash() != cached.Hash() {
+	if diff := diffIndexes(dumpIndexes(rebuilt), dumpIndexes(cached)); diff != "" || rebuilt.Hash() != cached.Hash() {
 		t.Fatalf("the index cache gives another table (-rebuilt +cached):\n%s", diff)
 	}
 }
 
-// busyTable has packed tasks that wait, are delayed and have finished, in several queues, and a few with a key.
-func busyTable(t *testing.T, disk *fakeDisk) *table {
-	w := newTable(t)
-	w.raise()
+// newBusyMachine has packed tasks that wait, are delayed and have finished, in several queues, and a few with a key.
+func newBusyMachine(t *testing.T, disk *fakeDisk) *testMachine {
+	w := newTestMachine(t)
+	w.raiseLevel()
 	w.m.Spill(disk.spill(0))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "q0"}, {Queue: "q1"}}}))
 	for _, shape := range []string{"keyed", "delayed", "ordinary", "keyed"} {
@@ -52,7 +52,7 @@ func busyTable(t *testing.T, disk *fakeDisk) *table {
 	return w
 }
 
-func submitAndWork(w *table, shape string) {
+func submitAndWork(w *testMachine, shape string) {
 	specs := shapedSpecs(shape, int(w.m.lastTask), 900)
 	for i, s := range specs {
 		s.Queue = "q" + strconv.Itoa(i%3)
@@ -68,15 +68,15 @@ func submitAndWork(w *table, shape string) {
 
 func TestRestartWithAnIndexCacheReadsFewTasks(t *testing.T) {
 	disk := new(fakeDisk)
-	w := busyTable(t, disk)
+	w := newBusyMachine(t, disk)
 	s := w.m.SnapshotWithIndexes()
-	local, cache := disk.localOf(t, s), indexCacheOf(t, s)
-	disk.calls = 0
+	local, cache := disk.writeLocalSnapshot(t, s), writeIndexCache(t, s)
+	disk.readCalls = 0
 	m, err := disk.restoreCached(local, cache, 0)
-	if err != nil || disk.calls > 6 { // the task with a key, and the first request id to expire in each queue
-		t.Fatalf("%d reads, %v", disk.calls, err)
+	if err != nil || disk.readCalls > 6 { // the task with a key, and the first request id to expire in each queue
+		t.Fatalf("%d reads, %v", disk.readCalls, err)
 	}
-	sameIndexes(t, w.m, m)
+	checkSameIndexes(t, w.m, m)
 	for id := range m.searchIndex.InState(Scheduled).From(0) {
 		if outline, _ := m.tasks.Outline(id); outline == nil || *outline.(*Options) != *w.task(id).Options {
 			t.Fatalf("delayed task %d has the outline %v", id, outline)
@@ -84,12 +84,12 @@ func TestRestartWithAnIndexCacheReadsFewTasks(t *testing.T) {
 	}
 }
 
-func TestIndexCacheIsWrittenWhileTheTableChanges(t *testing.T) {
+func TestIndexCacheIsWrittenWhileTheStateChanges(t *testing.T) {
 	disk := new(fakeDisk)
-	w := busyTable(t, disk)
+	w := newBusyMachine(t, disk)
 	submitAndWork(w, "keyed") // these stay records
 	s := w.m.SnapshotWithIndexes()
-	want := restored(t, snapshotBytes(t, w.m))
+	want := mustRestore(t, snapshotBytes(t, w.m))
 	var cache bytes.Buffer
 	views := 0
 	err := s.WriteIndexes(&cache, func(read func()) {
@@ -104,38 +104,38 @@ func TestIndexCacheIsWrittenWhileTheTableChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := disk.restoreCached(disk.localOf(t, s), cache.Bytes(), 0)
+	m, err := disk.restoreCached(disk.writeLocalSnapshot(t, s), cache.Bytes(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sameIndexes(t, want, m)
+	checkSameIndexes(t, want, m)
 	for task := range want.TasksBefore(0) {
 		if got := m.TaskOfRequest(task.RequestID); task.RequestID != "" && got != task.ID {
 			t.Fatalf("the request id of task %d stands for task %d", task.ID, got)
 		}
 	}
-	check(t, m)
+	checkMachine(t, m)
 }
 
-// testIndexesAreFrozen is a part of TestSnapshotIsFrozen, which runs with the race detector.
+// testIndexesAreFrozen is a part of TestSnapshotIsImmutable, which runs with the race detector.
 func testIndexesAreFrozen(t *testing.T, start func(func())) {
 	disk := new(fakeDisk)
-	w := busyTable(t, disk)
+	w := newBusyMachine(t, disk)
 	s := w.m.SnapshotWithIndexes()
-	local := disk.localOf(t, s)
-	var table sync.Mutex
+	local := disk.writeLocalSnapshot(t, s)
+	var mu sync.Mutex
 	var cache bytes.Buffer
 	written := make(chan error)
 	start(func() {
 		written <- s.WriteIndexes(&cache, func(read func()) {
-			table.Lock()
-			defer table.Unlock()
+			mu.Lock()
+			defer mu.Unlock()
 			read()
 		})
 	})
-	table.Lock()
+	mu.Lock()
 	submitAndWork(w, "keyed")
-	table.Unlock()
+	mu.Unlock()
 	submitAndWork(w, "ordinary") // without request ids, so the lock is not needed
 	if err := <-written; err != nil {
 		t.Fatal(err)
@@ -148,16 +148,16 @@ func testIndexesAreFrozen(t *testing.T, start func(func())) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sameIndexes(t, rebuilt, cached)
+	checkSameIndexes(t, rebuilt, cached)
 }
 
-func TestDamagedOrForeignIndexCacheIsRejected(t *testing.T) {
+func TestCorruptOrStaleIndexCacheIsRejected(t *testing.T) {
 	disk := new(fakeDisk)
-	w := busyTable(t, disk)
-	older := indexCacheOf(t, w.m.SnapshotWithIndexes())
+	w := newBusyMachine(t, disk)
+	older := writeIndexCache(t, w.m.SnapshotWithIndexes())
 	w.do(tickCmd())
 	s := w.m.SnapshotWithIndexes()
-	local, cache := disk.localOf(t, s), indexCacheOf(t, s)
+	local, cache := disk.writeLocalSnapshot(t, s), writeIndexCache(t, s)
 	bad := [][]byte{nil, older, cache[:len(cache)-1]}
 	for at := 0; at < len(cache); at += 1 + at/2 {
 		flipped := bytes.Clone(cache)

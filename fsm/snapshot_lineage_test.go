@@ -8,42 +8,42 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// rebased restores a backup of w, and reads the result back from its own snapshot.
-func (w *table) rebased(f RebasePoint) *table {
+// restoreBackup restores a backup of w, and reads the result back from its own snapshot.
+func (w *testMachine) restoreBackup(f RebasePoint) *testMachine {
 	w.Helper()
-	m := restored(w, snapshotBytes(w, w.m))
+	m := mustRestore(w, snapshotBytes(w, w.m))
 	f.Index, f.Term = 1, 1
 	m.Rebase(f)
-	check(w, m)
-	again := restored(w, snapshotBytes(w, m))
+	checkMachine(w, m)
+	again := mustRestore(w, snapshotBytes(w, m))
 	if again.Hash() != m.Hash() {
 		w.Fatal("a snapshot changes the hash of a restored table (C3)")
 	}
-	return &table{reporter: w.reporter, m: again, index: 1, now: max(w.now, f.Now)}
+	return &testMachine{reporter: w.reporter, m: again, index: 1, now: max(w.now, f.Now)}
 }
 
 func TestRestoresShareNoNumbers(t *testing.T) {
 	for name, clocks := range map[string][2]int64{
-		"a second apart":      {epochStart + Hour, epochStart + Hour + Second},
-		"behind the backup":   {epochStart - Hour, epochStart - Minute},
+		"a second apart":      {testStartTime + Hour, testStartTime + Hour + Second},
+		"behind the backup":   {testStartTime - Hour, testStartTime - Minute},
 		"never set":           {0, 0},
-		"after two centuries": {epochStart + Hour, epochStart + 200*365*24*Hour},
+		"after two centuries": {testStartTime + Hour, testStartTime + 200*365*24*Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			old := newTable(t)
-			old.raise()
+			old := newTestMachine(t)
+			old.raiseLevel()
 			old.do(submitCmd(&fsmpb.TaskSpec{}))
 			for generation := range int64(3) { // the later backups are of restored clusters
-				var both [2]*table
+				var both [2]*testMachine
 				for i, now := range clocks {
-					w := old.rebased(RebasePoint{Now: now + generation*Minute, RestoreID: fmt.Sprint(generation, i)})
+					w := old.restoreBackup(RebasePoint{Now: now + generation*Minute, RestoreID: fmt.Sprint(generation, i)})
 					id := w.do(submitCmd(&fsmpb.TaskSpec{})).IDs[0]
-					if id <= old.m.lastTask || w.m.lastFence <= old.m.lastFence || max(id, w.m.lastFence) > largestExactFence {
+					if id <= old.m.lastTask || w.m.lastFence <= old.m.lastFence || max(id, w.m.lastFence) > maxExactFence {
 						t.Errorf("id %d and fence %d follow %d and %d (S6)", id, w.m.lastFence, old.m.lastTask, old.m.lastFence)
 					}
 					for task, want := range map[uint64]bool{1: true, 2: false, old.m.lastTask: true, old.m.lastTask + 1: false, id - 1: false, id: true} {
 						_, known := w.m.Task(task)
-						if _, o := w.m.find(task); known != want || (o != UnknownTask) != want {
+						if _, o := w.m.findTask(task); known != want || (o != UnknownTask) != want {
 							t.Errorf("task %d is known: %v, with outcome %v", task, known, o)
 						}
 					}
@@ -54,7 +54,7 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 				}
 				a, b := both[0].m, both[1].m
 				for _, n := range [][2]uint64{{a.lastTask, b.lastTask}, {a.lastFence, b.lastFence}, {a.batches.lastID, b.batches.lastID}, {a.sessions.lastID, b.sessions.lastID}, {a.sweeps.lastID, b.sweeps.lastID}} {
-					if max(n[0], n[1])-min(n[0], n[1]) < 1_000_000 || clocks[0] > epochStart && n[1] < n[0] {
+					if max(n[0], n[1])-min(n[0], n[1]) < 1_000_000 || clocks[0] > testStartTime && n[1] < n[0] {
 						t.Errorf("two restores continue at %d", n)
 					}
 				}
@@ -66,22 +66,22 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 
 // A restore of level 3 is in released logs, so its result is frozen.
 func TestRestoreWithoutIdentity(t *testing.T) {
-	m := newTable(t).rebased(RebasePoint{Now: fenceOrigin + 24*Hour, Level: feature.LoggedRestore, RestoreID: "a", Pushes: []*Push{{Addr: "a:1"}}}).m
+	m := newTestMachine(t).restoreBackup(RebasePoint{Now: fenceOrigin + 24*Hour, Level: feature.LoggedRestore, RestoreID: "a", Pushes: []*Push{{Addr: "a:1"}}}).m
 	if _, known := m.Task(7); !known || m.lastTask != 1_000_000_000 || m.lastFence != 86_400_000_000 || m.restores != nil || m.sessions.pushes.Len() > 0 {
 		t.Errorf("ids continue at %d and fences at %d, with the lineage %v", m.lastTask, m.lastFence, m.restores)
 	}
 }
 
 func TestRetriedCallsAfterRestore(t *testing.T) {
-	send := func(w *table, client byte, repeat bool) Result {
+	send := func(w *testMachine, client byte, repeat bool) Result {
 		c := submitCmd(&fsmpb.TaskSpec{})
 		c.Call = &fsmpb.Call{Client: []byte{15: client}, Seq: 5, AckedBelow: 5, Repeat: repeat}
 		return w.do(c)
 	}
-	old := newTable(t)
-	old.raise()
+	old := newTestMachine(t)
+	old.raiseLevel()
 	first := send(old, 1, false)
-	w := old.rebased(RebasePoint{Now: epochStart + 24*Hour})
+	w := old.restoreBackup(RebasePoint{Now: testStartTime + 24*Hour})
 	w.advance(KeepClient - Second)
 	if got := send(w, 1, true); len(got.IDs) != 1 || got.IDs[0] != first.IDs[0] {
 		t.Errorf("a call that the backup has: %+v, want %+v (S3)", got, first)
@@ -96,17 +96,17 @@ func TestRetriedCallsAfterRestore(t *testing.T) {
 }
 
 func TestPushWorkersAfterRestore(t *testing.T) {
-	with := func(name string) *table {
-		w := newTable(t)
-		w.raise()
-		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"work"}, Secrets: []*fsmpb.TokenSecret{secretOf(name, 0)}}))
-		w.do(w.as(&fsmpb.Command{Kind: &fsmpb.Command_SetPush{SetPush: &fsmpb.SetPush{Addr: name + ":1"}}}, name, 0))
+	with := func(name string) *testMachine {
+		w := newTestMachine(t)
+		w.raiseLevel()
+		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"work"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(name, 0)}}))
+		w.do(w.asToken(&fsmpb.Command{Kind: &fsmpb.Command_SetPush{SetPush: &fsmpb.SetPush{Addr: name + ":1"}}}, name, 0))
 		return w
 	}
 	for keep, want := range map[bool]string{false: "[new:1 new]", true: "[new:1 new old:1 old]"} {
 		f := with("new").m.RebasePoint()
 		f.KeepTokens = keep
-		m := with("old").rebased(f).m
+		m := with("old").restoreBackup(f).m
 		var got []string
 		for p := range m.Pushes() {
 			got = append(got, p.Addr, m.Tokens().Numbered(p.Token).Name)

@@ -24,12 +24,12 @@ var LocalHeaders = [...]string{snapshotMagic + "\x00\x02", snapshotMagic + "\x00
 func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 	b := &snapshotWriter{w: w}
 	s.write(b, localVersion, func() {
-		writeStore(b, l, s.tasks, taskKind, b.task)
-		writeStore(b, l, s.requests, requestKind, b.request)
+		writeStore(b, l, s.tasks, taskKind, b.writeTask)
+		writeStore(b, l, s.requests, requestKind, b.writeRequest)
 	})
-	writeStore(b, l, s.blobs.chunks, blobChunkKind, b.blobChunk)
-	b.trailer()
-	return b.n, b.Err
+	writeStore(b, l, s.blobs.chunks, blobChunkKind, b.writeBlobChunk)
+	b.writeTrailer()
+	return b.written, b.Err
 }
 
 // LocalBytes returns the size of the blocks that a local snapshot would only name.
@@ -74,11 +74,11 @@ func writeStore[T any](w *snapshotWriter, l Local, s packed.Store[T], kind recor
 		Block: func(r *fsmpb.BlockRecord) bool {
 			r.Requests = requests
 			r.Blobs = blobs
-			return w.record(kind, &fsmpb.Record{Kind: &fsmpb.Record_Block{Block: r}})
+			return w.writeRecord(kind, &fsmpb.Record{Kind: &fsmpb.Record_Block{Block: r}})
 		},
 		Locations: func(run []byte) bool {
 			rows := &fsmpb.RowsRecord{Requests: requests, Blobs: blobs, Rows: run}
-			return w.record(kind, &fsmpb.Record{Kind: &fsmpb.Record_Rows{Rows: rows}})
+			return w.writeRecord(kind, &fsmpb.Record{Kind: &fsmpb.Record_Rows{Rows: rows}})
 		},
 		Record: writeItem,
 	})

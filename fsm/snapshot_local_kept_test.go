@@ -10,11 +10,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// finishedTable returns a table of succeeded tasks, a few with a label.
-func finishedTable(tb testing.TB) *table {
+// newStateWithSucceededTasks returns a table of succeeded tasks, a few with a label.
+func newStateWithSucceededTasks(tb testing.TB) *testMachine {
 	tb.Helper()
-	w := newTable(tb)
-	w.raise()
+	w := newTestMachine(tb)
+	w.raiseLevel()
 	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
 	for range 32 {
 		specs := benchSpecs(500)
@@ -35,7 +35,7 @@ func finishedTable(tb testing.TB) *table {
 
 // TestBlocksShareABuffer: a snapshot allocates much less than its new blocks have.
 func TestBlocksShareABuffer(t *testing.T) {
-	s, piece, kept := finishedTable(t).m.Snapshot(), bytes.NewReader(nil), uint64(0)
+	s, piece, kept := newStateWithSucceededTasks(t).m.Snapshot(), bytes.NewReader(nil), uint64(0)
 	if _, err := s.WriteTo(io.Discard); err != nil { // protobuf sets itself up
 		t.Fatal(err)
 	}
@@ -54,24 +54,24 @@ func TestBlocksShareABuffer(t *testing.T) {
 	}
 }
 
-// TestDamagedBlocksAreKeptAnew: each snapshot reads a few blocks back, and in the end none names a
+// TestCorruptDiskCopiesAreRewritten: each snapshot reads a few blocks back, and in the end none names a
 // damaged one.
-func TestDamagedBlocksAreKeptAnew(t *testing.T) {
-	disk, w := new(fakeDisk), finishedTable(t)
-	disk.local(t, w.m)
-	size, damaged := disk.kept, 0
+func TestCorruptDiskCopiesAreRewritten(t *testing.T) {
+	disk, w := new(fakeDisk), newStateWithSucceededTasks(t)
+	disk.writeLocal(t, w.m)
+	size, damaged := disk.bytesWritten, 0
 	for _, piece := range disk.pieces[10:] {
 		piece[100] ^= 1
 		damaged += len(piece)
 	}
 	for disk.turn = range packed.SnapshotsPerCheck {
-		disk.read = 0
-		if disk.local(t, w.m); disk.read > size/4 {
-			t.Errorf("snapshot %d read %d of %d bytes", disk.turn, disk.read, size)
+		disk.bytesRead = 0
+		if disk.writeLocal(t, w.m); disk.bytesRead > size/4 {
+			t.Errorf("snapshot %d read %d of %d bytes", disk.turn, disk.bytesRead, size)
 		}
 	}
-	if disk.kept != size+damaged {
-		t.Errorf("%d bytes were kept anew, want %d", disk.kept-size, damaged)
+	if disk.bytesWritten != size+damaged {
+		t.Errorf("%d bytes were kept anew, want %d", disk.bytesWritten-size, damaged)
 	}
 	disk.restore(t, w.m, 0)
 }

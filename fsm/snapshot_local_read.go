@@ -11,8 +11,8 @@ import (
 // The records that only local snapshots have. Of the blocks that they name, the heads are read to build
 // the indexes, unless an index cache stands for them. The payloads are not read.
 
-// open opens a piece.
-func (l *loader) open(name []byte) (io.ReaderAt, error) {
+// openPiece opens a piece.
+func (l *snapshotLoader) openPiece(name []byte) (io.ReaderAt, error) {
 	piece, err := l.spill.Open(name)
 	return piece, packed.WrapCorrupt(err)
 }
@@ -20,15 +20,15 @@ func (l *loader) open(name []byte) (io.ReaderAt, error) {
 // packedLoaders load the packed items of the three stores.
 type packedLoaders struct {
 	tasks    *packed.Loader[Task]
-	requests *packed.Loader[request]
+	requests *packed.Loader[requestRecord]
 	chunks   *packed.Loader[blobChunk]
 }
 
-// beginPacked prepares the loading of packed items, when the queues are loaded.
-func (l *loader) beginPacked() error {
-	options := packed.LoadOptions{Stream: l.whole != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
+// initPackedLoaders prepares the loading of packed items, when the queues are loaded.
+func (l *snapshotLoader) initPackedLoaders() error {
+	options := packed.LoadOptions{Stream: l.fullWriter != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
 	forTasks, forRequests := options, options
-	if l.spill.Indexes != nil && l.whole == nil {
+	if l.spill.Indexes != nil && l.fullWriter == nil {
 		if err := l.loadIndexes(); err != nil {
 			return err
 		}
@@ -43,21 +43,21 @@ func (l *loader) beginPacked() error {
 	return nil
 }
 
-// storedBlock loads a block, to which later records point.
-func (l *loader) storedBlock(r *fsmpb.BlockRecord) error {
-	if l.version != localVersion || r.Size > maxFrame {
+// loadPackedBlock loads a block, to which later records point.
+func (l *snapshotLoader) loadPackedBlock(r *fsmpb.BlockRecord) error {
+	if l.version != localVersion || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
 	}
-	return l.m.stores()[storeOf(r)].LoadBlock(r, l.open)
+	return l.m.stores()[storeKindOf(r)].LoadBlock(r, l.openPiece)
 }
 
-// rows loads the packed items of a store.
-func (l *loader) rows(r *fsmpb.RowsRecord) error {
+// loadRows loads the packed items of a store.
+func (l *snapshotLoader) loadRows(r *fsmpb.RowsRecord) error {
 	switch {
 	case l.version != localVersion:
 		return base.ErrInconsistent
 	case r.Requests:
-		return l.packed.requests.LoadRun(r.Rows, &l.m.requests.last, l.addRequest)
+		return l.packed.requests.LoadRun(r.Rows, &l.m.requests.lastNumber, l.addRequest)
 	case r.Blobs:
 		return l.packed.chunks.LoadRun(r.Rows, &l.lastChunk, l.addBlobChunk)
 	}
@@ -65,13 +65,13 @@ func (l *loader) rows(r *fsmpb.RowsRecord) error {
 }
 
 // addPackedTask is addTask for a task that has its row. t is valid until the next one is read.
-func (l *loader) addPackedTask(t *Task) error {
-	if l.whole != nil {
+func (l *snapshotLoader) addPackedTask(t *Task) error {
+	if l.fullWriter != nil {
 		return l.addTask(t)
 	}
 	if (taskFormat{}).MemorySize(t) == 0 || !l.acceptTask(t) {
 		return base.ErrInconsistent
 	}
-	l.m.sum += t.Hash()
-	return l.index(t)
+	l.m.hashSum += t.Hash()
+	return l.indexTask(t)
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// localTable returns a table with spilled tasks, of which some have changed since, and with
+// newStateWithSpilledTasks returns a table with spilled tasks, of which some have changed since, and with
 // succeeded ones in memory. Some have a label and a request id.
-func localTable(tb testing.TB, disk *fakeDisk) *table {
+func newStateWithSpilledTasks(tb testing.TB, disk *fakeDisk) *testMachine {
 	tb.Helper()
-	const tasks = 64 * pageIDs
-	w := newTable(tb)
-	w.raise()
+	const tasks = 64 * idsPerPage
+	w := newTestMachine(tb)
+	w.raiseLevel()
 	w.m.Spill(disk.spill(0))
 	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
-	for n := 0; n < tasks; n += benchBatch {
-		specs := benchSpecs(benchBatch)
+	for n := 0; n < tasks; n += benchBatchSize {
+		specs := benchSpecs(benchBatchSize)
 		for i, s := range specs {
 			s.Payload, s.Retain = binary.BigEndian.AppendUint64(nil, uint64(n+i)), new(int64(Hour))
 			if i%100 == 7 {
@@ -45,7 +45,7 @@ func localTable(tb testing.TB, disk *fakeDisk) *table {
 	}
 	w.apply(assignCmd(1, 10))
 	for back := range uint64(20) {
-		w.apply(cancelCmd("", w.m.lastTask-40*pageIDs-7*back))
+		w.apply(cancelCmd("", w.m.lastTask-40*idsPerPage-7*back))
 	}
 	return w
 }
@@ -57,29 +57,29 @@ func TestLocalSnapshot(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	disk := new(fakeDisk)
-	w := localTable(t, disk)
-	spilled := disk.kept
+	w := newStateWithSpilledTasks(t, disk)
+	spilled := disk.bytesWritten
 	if w.m.Snapshot().LocalBytes() < int64(spilled) || spilled == 0 {
 		t.Fatalf("%d bytes are named, %d spilled", w.m.Snapshot().LocalBytes(), spilled)
 	}
 	m := disk.restore(t, w.m, 0)
-	blocks := disk.kept - spilled
+	blocks := disk.bytesWritten - spilled
 	if blocks == 0 {
 		t.Fatal("no block of succeeded tasks was kept")
 	}
-	check(t, m)
+	checkMachine(t, m)
 	want := snapshotBytes(t, w.m)
 	if !bytes.Equal(snapshotBytes(t, m), want) || m.Hash() != w.m.Hash() {
 		t.Fatal("the restored table differs")
 	}
 	for _, m := range []*Machine{w.m, m} {
-		if b := disk.local(t, m); disk.kept != spilled+blocks || len(b) > len(want)/2 {
-			t.Errorf("the next snapshot has %d bytes of %d, and %d more on disk", len(b), len(want), disk.kept-spilled-blocks)
+		if b := disk.writeLocal(t, m); disk.bytesWritten != spilled+blocks || len(b) > len(want)/2 {
+			t.Errorf("the next snapshot has %d bytes of %d, and %d more on disk", len(b), len(want), disk.bytesWritten-spilled-blocks)
 		}
 	}
 	other := *w
 	other.m = m
-	for _, w := range []*table{w, &other} {
+	for _, w := range []*testMachine{w, &other} {
 		for range 40 {
 			var items []*fsmpb.Completion
 			for _, task := range w.apply(assignCmd(1, MaxSlots)).Results[0].Tasks {
@@ -95,25 +95,25 @@ func TestLocalSnapshot(t *testing.T) {
 	}
 }
 
-// probe is a writer that finds out how much memory is in use at most while it is written to.
-type probe struct{ most uint64 }
+// heapProbe is a writer that finds out how much memory is in use at most while it is written to.
+type heapProbe struct{ peakBytes uint64 }
 
-func (p *probe) Write(b []byte) (int, error) {
+func (p *heapProbe) Write(b []byte) (int, error) {
 	var s runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&s)
-	p.most = max(p.most, s.HeapAlloc)
+	p.peakBytes = max(p.peakBytes, s.HeapAlloc)
 	return len(b), nil
 }
 
-// TestWholeSnapshotTakesLittleMemory: who makes a snapshot whole has the table in memory already.
-func TestWholeSnapshotTakesLittleMemory(t *testing.T) {
+// TestFullSnapshotConversionUsesLittleMemory: who makes a snapshot whole has the table in memory already.
+func TestFullSnapshotConversionUsesLittleMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	const tasks, size = MaxSlots, 1900
-	disk, w := new(fakeDisk), newTable(t)
-	w.raise()
+	disk, w := new(fakeDisk), newTestMachine(t)
+	w.raiseLevel()
 	w.apply(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
 	for range 4 {
 		specs := benchSpecs(tasks / 4)
@@ -128,42 +128,42 @@ func TestWholeSnapshotTakesLittleMemory(t *testing.T) {
 	}
 	w.apply(completeCmd("w/a", items...))
 	packAll(w.m)
-	local := disk.local(t, w.m)
-	if disk.kept < tasks*size*9/10 {
-		t.Fatalf("%d bytes of blocks are on disk, want those of %d tasks", disk.kept, tasks)
+	local := disk.writeLocal(t, w.m)
+	if disk.bytesWritten < tasks*size*9/10 {
+		t.Fatalf("%d bytes of blocks are on disk, want those of %d tasks", disk.bytesWritten, tasks)
 	}
-	var before, during probe
+	var before, during heapProbe
 	_, _ = before.Write(nil)
-	disk.read = 0
+	disk.bytesRead = 0
 	if err := disk.spill(0).Whole(bytes.NewReader(local), &during); err != nil {
 		t.Fatal(err)
 	}
-	if took := int64(during.most) - int64(before.most); took > tasks*size/2 {
-		t.Errorf("it took %d bytes of memory for %d of succeeded tasks", took, disk.kept)
+	if took := int64(during.peakBytes) - int64(before.peakBytes); took > tasks*size/2 {
+		t.Errorf("it took %d bytes of memory for %d of succeeded tasks", took, disk.bytesWritten)
 	}
-	if disk.read > disk.kept*5/4 {
-		t.Errorf("%d bytes were read for %d", disk.read, disk.kept)
+	if disk.bytesRead > disk.bytesWritten*5/4 {
+		t.Errorf("%d bytes were read for %d", disk.bytesRead, disk.bytesWritten)
 	}
 	runtime.KeepAlive(w)
 }
 
-// TestLocalSnapshotWithoutRoom: blocks that cannot be kept are a part of the snapshot.
-func TestLocalSnapshotWithoutRoom(t *testing.T) {
+// TestLocalSnapshotOnFullDisk: blocks that cannot be kept are a part of the snapshot.
+func TestLocalSnapshotOnFullDisk(t *testing.T) {
 	disk := new(fakeDisk)
-	w := localTable(t, disk)
+	w := newStateWithSpilledTasks(t, disk)
 	disk.full = true
 	if m := disk.restore(t, w.m, 0); !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, w.m)) {
 		t.Error("the restored table differs")
 	}
 }
 
-// TestDamagedLocalSnapshot: what is missing or has changed on disk is found out before the table is
+// TestCorruptLocalSnapshot: what is missing or has changed on disk is found out before the table is
 // used, except for payloads, which are not read.
-func TestDamagedLocalSnapshot(t *testing.T) {
+func TestCorruptLocalSnapshot(t *testing.T) {
 	disk := new(fakeDisk)
-	w := localTable(t, disk)
+	w := newStateWithSpilledTasks(t, disk)
 	waiting := len(disk.pieces) - 3
-	b := disk.local(t, w.m)
+	b := disk.writeLocal(t, w.m)
 	if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrNewer) {
 		t.Errorf("a local snapshot without its files: %v, want ErrNewer", err)
 	}
@@ -178,7 +178,7 @@ func TestDamagedLocalSnapshot(t *testing.T) {
 		disk.pieces[i] = whole
 	}
 	full := errors.New("disk full")
-	if _, err := localTable(t, disk).m.Snapshot().WriteLocal(io.Discard, Local{
+	if _, err := newStateWithSpilledTasks(t, disk).m.Snapshot().WriteLocal(io.Discard, Local{
 		Keep: disk.keep, Name: func(io.ReaderAt) ([]byte, error) { return nil, full },
 	}); !errors.Is(err, full) {
 		t.Errorf("a piece without a name: %v", err)

@@ -18,39 +18,39 @@ import (
 // tasks become records, which are packed anew.
 const localVersion2 = 2
 
-// v2PageIDs is how many consecutive task IDs form a page in that version.
-const v2PageIDs = 256
+// v2IDsPerPage is how many consecutive task IDs form a page in that version.
+const v2IDsPerPage = 256
 
 // v2Loader loads them. The records of one page do not come in the order of their tasks' ids.
 type v2Loader struct {
-	page   [v2PageIDs]*Task // what has come of the present page
-	number uint64           // of that page
-	groups []*fsmpb.GroupRecord
-	cached map[uint32]*v2Group // by number
+	page       [v2IDsPerPage]*Task // what has come of the present page
+	pageNumber uint64              // of that page
+	groups     []*fsmpb.GroupRecord
+	groupCache map[uint32]*v2Group // by number
 }
 
 // v2Group is a group of tasks that have succeeded in their first attempt.
 type v2Group struct {
 	*fsmpb.Group
-	common []*Task // with options, the worker and the type of the result
-	extras []*TaskExtras
+	templates []*Task // with options, the worker and the type of the result
+	extras    []*TaskExtras
 }
 
 // add takes a task in any order within its page.
-func (v *v2Loader) add(l *loader, t *Task) error {
-	if t.ID/v2PageIDs != v.number {
+func (v *v2Loader) add(l *snapshotLoader, t *Task) error {
+	if t.ID/v2IDsPerPage != v.pageNumber {
 		if err := v.flush(l); err != nil {
 			return err
 		}
-		v.number = t.ID / v2PageIDs
+		v.pageNumber = t.ID / v2IDsPerPage
 	}
-	twice := v.page[uint8(t.ID)] != nil
+	isDuplicate := v.page[uint8(t.ID)] != nil
 	v.page[uint8(t.ID)] = t
-	return consistentIf(!twice)
+	return consistentIf(!isDuplicate)
 }
 
 // flush adds the tasks of the present page.
-func (v *v2Loader) flush(l *loader) error {
+func (v *v2Loader) flush(l *snapshotLoader) error {
 	if v == nil {
 		return nil
 	}
@@ -66,16 +66,16 @@ func (v *v2Loader) flush(l *loader) error {
 	return nil
 }
 
-// spilled loads tasks that are ready and differ only in payload and time. Their piece has the payloads,
+// loadSpilled loads tasks that are ready and differ only in payload and time. Their piece has the payloads,
 // then 257 offsets of 4 bytes, then for each task its time, its hash and the CRC32C of its payload, and
 // last the CRC32C of all that is behind the payloads.
-func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
-	const offsets, each = 4 * (v2PageIDs + 1), 8 + 8 + 4
-	const tailBytes = offsets + each*v2PageIDs + 4
-	if v == nil || r.First%v2PageIDs != 0 || len(r.Tasks) != v2PageIDs/8 || r.Payloads > maxFrame || l.m.queueStates[r.Like.GetQueue()] == nil {
+func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error {
+	const offsets, bytesPerTask = 4 * (v2IDsPerPage + 1), 8 + 8 + 4
+	const tailBytes = offsets + bytesPerTask*v2IDsPerPage + 4
+	if v == nil || r.First%v2IDsPerPage != 0 || len(r.Tasks) != v2IDsPerPage/8 || r.Payloads > maxFrameBytes || l.m.queueStates[r.Like.GetQueue()] == nil {
 		return base.ErrInconsistent
 	}
-	piece, err := l.open(r.Piece)
+	piece, err := l.openPiece(r.Piece)
 	if err != nil {
 		return err
 	}
@@ -87,19 +87,19 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 	if err := packed.VerifyChecksum(tail[:tailBytes-4], le.Uint32(tail[tailBytes-4:])); err != nil {
 		return packed.WrapCorrupt(err)
 	}
-	options := taskOf(r.Like, l.m.queueStates[r.Like.Queue]).Options
-	for i := range v2PageIDs {
+	options := taskFromProto(r.Like, l.m.queueStates[r.Like.Queue]).Options
+	for i := range v2IDsPerPage {
 		if r.Tasks[i/8]>>(i%8)&1 == 0 {
 			continue
 		}
-		from, to, own := le.Uint32(tail[4*i:]), le.Uint32(tail[4*i+4:]), tail[offsets+each*i:]
+		from, to, entry := le.Uint32(tail[4*i:]), le.Uint32(tail[4*i+4:]), tail[offsets+bytesPerTask*i:]
 		if from > to || to > r.Payloads {
 			return base.ErrInconsistent
 		}
-		if err := packed.VerifyChecksum(b[from:to], le.Uint32(own[16:])); err != nil {
+		if err := packed.VerifyChecksum(b[from:to], le.Uint32(entry[16:])); err != nil {
 			return packed.WrapCorrupt(err)
 		}
-		at := int64(le.Uint64(own))
+		at := int64(le.Uint64(entry))
 		if err := v.add(l, &Task{
 			ID: r.First + uint64(i), Generation: 1, State: Ready, Options: options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
 			Payload: record.CloneBytes(b[from:to]), SubmittedAt: at, EligibleAt: at,
@@ -110,18 +110,18 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 	return nil
 }
 
-// group takes up a group, of which the next records name the tasks.
-func (v *v2Loader) group(r *fsmpb.GroupRecord) error {
-	if v == nil || r.Size > maxFrame {
+// addGroup takes up a group, of which the next records name the tasks.
+func (v *v2Loader) addGroup(r *fsmpb.GroupRecord) error {
+	if v == nil || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
 	}
 	v.groups = append(v.groups, r)
 	return nil
 }
 
-// grouped loads the tasks of one page that are in groups.
-func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
-	if v == nil || r.First%v2PageIDs != 0 || len(r.Groups) > v2PageIDs {
+// loadGrouped loads the tasks of one page that are in groups.
+func (v *v2Loader) loadGrouped(l *snapshotLoader, r *fsmpb.GroupedRecord) error {
+	if v == nil || r.First%v2IDsPerPage != 0 || len(r.Groups) > v2IDsPerPage {
 		return base.ErrInconsistent
 	}
 	indexes := r.At
@@ -132,11 +132,11 @@ func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
 		if int(number) > len(v.groups) || len(indexes) == 0 {
 			return base.ErrInconsistent
 		}
-		g, err := v.load(l, number)
+		g, err := v.readGroup(l, number)
 		if err != nil {
 			return err
 		}
-		t := g.task(int(indexes[0]), r.First+uint64(i))
+		t := g.decodeTask(int(indexes[0]), r.First+uint64(i))
 		if indexes = indexes[1:]; t == nil {
 			return base.ErrInconsistent
 		}
@@ -147,15 +147,15 @@ func (v *v2Loader) grouped(l *loader, r *fsmpb.GroupedRecord) error {
 	return nil
 }
 
-// load returns a group. As many stay in memory as the tasks of one page can be in.
-func (v *v2Loader) load(l *loader, number uint32) (*v2Group, error) {
-	if g := v.cached[number]; g != nil {
+// readGroup returns a group. As many stay in memory as the tasks of one page can be in.
+func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2Group, error) {
+	if g := v.groupCache[number]; g != nil {
 		return g, nil
 	}
 	r := v.groups[number-1]
 	b := r.Group
 	if len(b) == 0 {
-		piece, err := l.open(r.Piece)
+		piece, err := l.openPiece(r.Piece)
 		if err != nil {
 			return nil, err
 		}
@@ -165,10 +165,10 @@ func (v *v2Loader) load(l *loader, number uint32) (*v2Group, error) {
 		}
 	}
 	g, err := decodeV2Group(l.m, b)
-	if v.cached == nil || len(v.cached) == v2PageIDs {
-		v.cached = make(map[uint32]*v2Group)
+	if v.groupCache == nil || len(v.groupCache) == v2IDsPerPage {
+		v.groupCache = make(map[uint32]*v2Group)
 	}
-	v.cached[number] = g
+	v.groupCache[number] = g
 	return g, err
 }
 
@@ -188,17 +188,17 @@ func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 		return nil, base.ErrInconsistent
 	}
 	for _, c := range g.Common {
-		g.common = append(g.common, taskOf(c, q))
+		g.templates = append(g.templates, taskFromProto(c, q))
 	}
 	for _, x := range g.Extras {
-		g.extras = append(g.extras, q.extrasOf(x))
+		g.extras = append(g.extras, q.extrasFromProto(x))
 	}
 	return g, nil
 }
 
-// task returns the task with this index and id; nil: the group is malformed. Behind the tasks, from the
+// decodeTask returns the task with this index and id; nil: the group is malformed. Behind the tasks, from the
 // end on, are 2 bytes for each: where it starts.
-func (g *v2Group) task(at int, id uint64) *Task {
+func (g *v2Group) decodeTask(at int, id uint64) *Task {
 	n := int(g.Tasks)
 	start := func(at int) int {
 		if at == n {
@@ -206,12 +206,12 @@ func (g *v2Group) task(at int, id uint64) *Task {
 		}
 		return int(binary.LittleEndian.Uint16(g.Packed[len(g.Packed)-2*(at+1):]))
 	}
-	if at >= n || start(at) >= start(at+1) || start(at+1) > len(g.Packed) || int(g.Packed[start(at)]) >= len(g.common) {
+	if at >= n || start(at) >= start(at+1) || start(at+1) > len(g.Packed) || int(g.Packed[start(at)]) >= len(g.templates) {
 		return nil
 	}
-	like, c := g.common[g.Packed[start(at)]], packed.NewHeadReader(g.Packed[start(at)+1:start(at+1)])
-	t := &Task{ID: id, Generation: 1, State: Succeeded, Attempts: 1, Options: like.Options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields}
-	e := EndedAttempt{Worker: like.Worker, Boot: like.Boot, Cause: CauseCompleted, Verb: VerbComplete}
+	template, c := g.templates[g.Packed[start(at)]], packed.NewHeadReader(g.Packed[start(at)+1:start(at+1)])
+	t := &Task{ID: id, Generation: 1, State: Succeeded, Attempts: 1, Options: template.Options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields}
+	e := EndedAttempt{Worker: template.Worker, Boot: template.Boot, Cause: CauseCompleted, Verb: VerbComplete}
 	t.SubmittedAt = g.At + c.Varint()
 	t.EligibleAt = t.SubmittedAt + c.Varint()
 	e.StartedAt = t.EligibleAt + c.Varint()
@@ -223,8 +223,8 @@ func (g *v2Group) task(at int, id uint64) *Task {
 		return nil
 	}
 	t.FinishedAt, t.Ended, t.RequestID = e.At, []EndedAttempt{e}, string(c.Take(int(requestID)))
-	if result > 0 || like.ResultContentType != "" {
-		t.ResultFields = &ResultFields{Result: record.CloneBytes(c.Take(int(result))), ResultContentType: like.ResultContentType}
+	if result > 0 || template.ResultContentType != "" {
+		t.ResultFields = &ResultFields{Result: record.CloneBytes(c.Take(int(result))), ResultContentType: template.ResultContentType}
 	}
 	t.Payload = record.CloneBytes(c.Rest())
 	if len(g.ExtrasOf) > 0 {

@@ -19,34 +19,34 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
-// loader builds a machine from the records of a snapshot.
-type loader struct {
-	m        *Machine
-	last     recordKind // kind of the last record; -1 before the first
-	counts   [countedKinds]uint64
-	lastTask *Task    // of the last task record; its id is 0 before the first
-	lastID   uint64   // of the last task that was added
-	attempts []*Task  // those with an attempt: indexed last, in the order of their fences
-	waiting  []uint64 // for parents: added to the parents' lists last
+// snapshotLoader builds a machine from the records of a snapshot.
+type snapshotLoader struct {
+	m          *Machine
+	lastKind   recordKind // kind of the last record; -1 before the first
+	counts     [numCountedKinds]uint64
+	lastTask   *Task    // of the last task record; its id is 0 before the first
+	lastID     uint64   // of the last task that was added
+	attempts   []*Task  // those with an attempt: indexed last, in the order of their fences
+	blockedIDs []uint64 // for parents: added to the parents' lists last
 
 	broadcasts []*Task
 
-	sum base.Hash // of all tasks and blobs, from the snapshot
+	wantSum base.Hash // of all tasks and blobs, from the snapshot
 
-	unfinished  index.IDSet // tasks with a request id that have not ended
-	replaceable index.IDSet // those of them with a unique key
-	requests    []*request  // that still have to be sorted
-	lastRequest *request
+	unfinished  index.IDSet      // tasks with a request id that have not ended
+	replaceable index.IDSet      // those of them with a unique key
+	requests    []*requestRecord // that still have to be sorted
+	lastRequest *requestRecord
 
 	lastChunk    uint64
 	missingBytes int64 // of blobs, which later chunks must have
 
-	version uint16
-	spill   *Spill
-	packed  packedLoaders  // only for a local snapshot
-	cache   *cachedIndexes // nil: there is no index cache
-	v2      *v2Loader      // nil: the snapshot has another version
-	whole   *wholeWriter   // nil: the table is wanted
+	version    uint16
+	spill      *Spill
+	packed     packedLoaders       // only for a local snapshot
+	cache      *cachedIndexes      // nil: there is no index cache
+	v2         *v2Loader           // nil: the snapshot has another version
+	fullWriter *fullSnapshotWriter // nil: the table is wanted
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
 	// for each would be most of what a restore allocates. The table keeps what the fields point
@@ -55,22 +55,22 @@ type loader struct {
 	taskRecord *fsmpb.Record_Task
 }
 
-func newLoader(s *Spill) *loader {
+func newSnapshotLoader(s *Spill) *snapshotLoader {
 	m := New()
 	if s != nil { // without Lost: what cannot be read now is an error of the snapshot
 		m.Spill(&Spill{Above: s.Above, Eager: s.Eager, Keep: s.Keep})
 	}
 	m.loading = true
-	m.holdStores(true)
-	m.due.loading = new(dueLoad)
-	return &loader{
-		m: m, last: -1, lastTask: new(Task), spill: s,
+	m.setStoresExclusive(true)
+	m.due.loading = new(dueTimeSorter)
+	return &snapshotLoader{
+		m: m, lastKind: -1, lastTask: new(Task), spill: s,
 		taskRecord: &fsmpb.Record_Task{Task: new(fsmpb.TaskRecord)},
 	}
 }
 
-// block loads the records of one block.
-func (l *loader) block(b []byte) error {
+// loadFrame loads the records of one block.
+func (l *snapshotLoader) loadFrame(b []byte) error {
 	for len(b) > 0 {
 		raw, n := protowire.ConsumeBytes(b)
 		if n < 0 {
@@ -88,45 +88,45 @@ func (l *loader) block(b []byte) error {
 			return fmt.Errorf("snapshot record: unknown kind or field: %w", ErrNewer)
 		}
 		k := kindOf(r)
-		err := l.begin(k)
+		err := l.beginKind(k)
 		if err != nil {
 			return err
 		}
-		if l.whole == nil {
-			err = l.record(r)
+		if l.fullWriter == nil {
+			err = l.loadRecord(r)
 		} else {
-			err = l.whole.copy(l, k, r, raw)
+			err = l.fullWriter.copyRecord(l, k, r, raw)
 		}
-		if err == nil && (k < l.last || l.last < 0 && k != metaKind || k == metaKind && l.last == metaKind) {
+		if err == nil && (k < l.lastKind || l.lastKind < 0 && k != metaKind || k == metaKind && l.lastKind == metaKind) {
 			err = fmt.Errorf("out of order: %w", ErrCorrupt)
 		}
 		if err != nil {
-			return fmt.Errorf("snapshot record %d of kind %d: %w", l.counts[k.counted()], k, err)
+			return fmt.Errorf("snapshot record %d of kind %d: %w", l.counts[k.trailerIndex()], k, err)
 		}
-		l.last = k
-		l.counts[k.counted()]++
+		l.lastKind = k
+		l.counts[k.trailerIndex()]++
 	}
 	return nil
 }
 
-// begin prepares a record of this kind, and adds what was held back of the records before it.
-func (l *loader) begin(k recordKind) error {
-	if k >= taskKind && l.last < taskKind && l.version == localVersion {
-		if err := l.beginPacked(); err != nil {
+// beginKind prepares a record of this kind, and adds what was held back of the records before it.
+func (l *snapshotLoader) beginKind(k recordKind) error {
+	if k >= taskKind && l.lastKind < taskKind && l.version == localVersion {
+		if err := l.initPackedLoaders(); err != nil {
 			return err
 		}
 	}
-	if k > taskKind && l.last <= taskKind {
+	if k > taskKind && l.lastKind <= taskKind {
 		if err := l.v2.flush(l); err != nil {
 			return fmt.Errorf("snapshot's last tasks: %w", err)
 		}
 	}
-	if k > requestKind && l.last <= requestKind {
-		if err := l.endRequests(); err != nil {
+	if k > requestKind && l.lastKind <= requestKind {
+		if err := l.finishRequests(); err != nil {
 			return fmt.Errorf("snapshot's request ids: %w", err)
 		}
-		if l.whole != nil {
-			l.whole.requests.flush()
+		if l.fullWriter != nil {
+			l.fullWriter.requests.flush()
 		}
 	}
 	return nil
@@ -156,9 +156,9 @@ func kindOf(r *fsmpb.Record) recordKind {
 	case *fsmpb.Record_Request:
 		return requestKind
 	case *fsmpb.Record_Block:
-		return itemKinds[storeOf(r.GetBlock())]
+		return storeRecordKinds[storeKindOf(r.GetBlock())]
 	case *fsmpb.Record_Rows:
-		return itemKinds[storeOf(r.GetRows())]
+		return storeRecordKinds[storeKindOf(r.GetRows())]
 	case *fsmpb.Record_Blob:
 		return blobKind
 	case *fsmpb.Record_BlobChunk:
@@ -176,33 +176,33 @@ func kindOf(r *fsmpb.Record) recordKind {
 	}
 }
 
-// record loads one record.
-func (l *loader) record(r *fsmpb.Record) error {
+// loadRecord loads one record.
+func (l *snapshotLoader) loadRecord(r *fsmpb.Record) error {
 	switch k := r.Kind.(type) {
 	case *fsmpb.Record_Meta:
-		return l.meta(k.Meta)
+		return l.loadMeta(k.Meta)
 	case *fsmpb.Record_Member:
-		return l.member(k.Member)
+		return l.loadMember(k.Member)
 	case *fsmpb.Record_Queue:
-		return l.queue(k.Queue)
+		return l.loadQueue(k.Queue)
 	case *fsmpb.Record_Worker:
 		return l.m.sessions.loadWorker(k.Worker)
 	case *fsmpb.Record_Session:
-		return l.session(k.Session)
+		return l.loadSession(k.Session)
 	case *fsmpb.Record_Batch:
-		return l.batch(k.Batch)
+		return l.loadBatch(k.Batch)
 	case *fsmpb.Record_Chunk:
-		return l.chunk(k.Chunk)
+		return l.loadBatchChunk(k.Chunk)
 	case *fsmpb.Record_Release:
 		return l.m.dependencies.load(k.Release)
 	case *fsmpb.Record_Task:
-		return l.task(k.Task)
+		return l.loadTask(k.Task)
 	case *fsmpb.Record_Request:
-		return l.request(k.Request)
+		return l.loadRequest(k.Request)
 	case *fsmpb.Record_Client:
-		return l.client(k.Client)
+		return l.loadClient(k.Client)
 	case *fsmpb.Record_Schedule:
-		return l.schedule(k.Schedule)
+		return l.loadSchedule(k.Schedule)
 	case *fsmpb.Record_Sweep:
 		return l.m.sweeps.load(k.Sweep, l.m.lastTask)
 	case *fsmpb.Record_Push:
@@ -211,23 +211,23 @@ func (l *loader) record(r *fsmpb.Record) error {
 		l.missingBytes += int64(k.Blob.Written)
 		return l.m.blobs.load(k.Blob)
 	case *fsmpb.Record_BlobChunk:
-		return l.blobChunk(k.BlobChunk)
+		return l.loadBlobChunk(k.BlobChunk)
 	case *fsmpb.Record_Block:
-		return l.storedBlock(k.Block)
+		return l.loadPackedBlock(k.Block)
 	case *fsmpb.Record_Rows:
-		return l.rows(k.Rows)
+		return l.loadRows(k.Rows)
 	case *fsmpb.Record_Spilled:
-		return l.v2.spilled(l, k.Spilled)
+		return l.v2.loadSpilled(l, k.Spilled)
 	case *fsmpb.Record_Group:
-		return l.v2.group(k.Group)
+		return l.v2.addGroup(k.Group)
 	case *fsmpb.Record_Grouped:
-		return l.v2.grouped(l, k.Grouped)
+		return l.v2.loadGrouped(l, k.Grouped)
 	default:
 		return fmt.Errorf("no kind: %w", ErrCorrupt)
 	}
 }
 
-func (l *loader) meta(r *fsmpb.Meta) error {
+func (l *snapshotLoader) loadMeta(r *fsmpb.Meta) error {
 	if r.Level > Level {
 		return fmt.Errorf("feature level %d: %w", r.Level, ErrNewer)
 	}
@@ -240,8 +240,8 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 	m.lastTask = r.LastTask
 	m.lastFence = r.LastFence
 	m.lastToken = r.LastToken
-	m.removed = queueTotals{r.RemovedSubmitted, r.RemovedTrimmed}
-	m.unnamed = queueTotals{r.UnnamedSubmitted, r.UnnamedTrimmed}
+	m.removedQueueTotals = queueTotals{r.RemovedSubmitted, r.RemovedTrimmed}
+	m.unnamedQueueTotals = queueTotals{r.UnnamedSubmitted, r.UnnamedTrimmed}
 	m.lock = Lock{r.Locked, r.LockChanges}
 	m.restoreID = string(r.RestoreId)
 	m.level6From = r.Level6From
@@ -260,32 +260,32 @@ func (l *loader) meta(r *fsmpb.Meta) error {
 
 	allTokens, tokensOK := tokens.FromSnapshot(r)
 	m.allTokens = allTokens
-	m.chain, l.sum = base.Hash(r.HashChain), base.Hash(r.HashSum)
-	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.restores(r.Restores) && tokensOK && l.archive(r.Archive))
+	m.hashChain, l.wantSum = base.Hash(r.HashChain), base.Hash(r.HashSum)
+	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.loadLineage(r.Restores) && tokensOK && l.loadArchive(r.Archive))
 }
 
-func (l *loader) member(r *fsmpb.MemberRecord) error {
+func (l *snapshotLoader) loadMember(r *fsmpb.MemberRecord) error {
 	if r.Member == nil {
 		return base.ErrInconsistent
 	}
-	last, _, some := l.m.members.Max()
+	last, _, found := l.m.members.Max()
 	l.m.members.Set(r.Member.GetName(), r.Member)
-	return consistentIf(!some || last < r.Member.GetName())
+	return consistentIf(!found || last < r.Member.GetName())
 }
 
-func (l *loader) queue(r *fsmpb.QueueRecord) error {
-	last, _, some := l.m.queues.Max()
-	if some && last >= r.Name || r.Name == "" || r.Settings == nil || l.m.queues.Len() >= l.m.maxQueues() {
+func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
+	last, _, found := l.m.queues.Max()
+	if found && last >= r.Name || r.Name == "" || r.Settings == nil || l.m.queues.Len() >= l.m.maxQueues() {
 		return base.ErrInconsistent
 	}
 	q := l.m.ensureQueue(r.Name)
 	if q.rec.named && !r.Named {
-		l.m.namedQueues--
+		l.m.namedQueueCount--
 	}
 	q.rec.named = r.Named
 	q.rec.paused, q.rec.settings = r.Paused, r.Settings
 	q.rec.submitted, q.rec.trimmed = r.SubmittedTotal, r.TrimmedTotal
-	q.rec.rateAt, q.rec.rateDry = r.RateAt, r.RateDry
+	q.rec.rateFullAt, q.rec.nextTokenAt = r.RateAt, r.RateDry
 	q.rec.deleting, q.rec.retentionPaused = r.Deleting, r.RetentionPaused
 	q.rec.deadEvicted, q.rec.deadEvictedAt = r.DeadEvicted, r.DeadEvictedAt
 	q.rec.trimmedBy = [...]uint64{TrimCount: r.TrimmedCount, TrimBytes: r.TrimmedBytes, TrimDeleted: r.TrimmedDeleted}
@@ -293,25 +293,25 @@ func (l *loader) queue(r *fsmpb.QueueRecord) error {
 		l.m.setIdleSince(q, r.IdleSince)
 	}
 	q.applySettings()
-	q.rec.moved, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
+	q.rec.netMoved, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
 	l.m.retention.indexQueueLimit(q)
-	q.rate, q.keyRate = rateOf(r.Settings.GetRate()), rateOf(r.Settings.GetRatePerKey())
+	q.rate, q.keyRate = newTokenRate(r.Settings.GetRate()), newTokenRate(r.Settings.GetRatePerKey())
 	l.m.setNameDue(dueToken, r.Name, 0, r.RateDry)
-	if err := cmp.Or(q.loadRounds(r.Rounds), l.m.loadSpent(q, r.Spent)); err != nil {
+	if err := cmp.Or(q.loadRounds(r.Rounds), l.m.loadKeyBuckets(q, r.Spent)); err != nil {
 		return err
 	}
 	return consistentIf(r.RateAt >= 0 && r.RateDry >= 0 && r.IdleSince >= 0 &&
 		r.TrimmedTotal >= r.TrimmedCount+r.TrimmedBytes+r.TrimmedDeleted)
 }
 
-func (l *loader) session(r *fsmpb.SessionRecord) error {
+func (l *snapshotLoader) loadSession(r *fsmpb.SessionRecord) error {
 	for _, q := range r.Queues {
 		l.m.queueUsers[q.Queue]++
 	}
 	return l.m.sessions.loadSession(r)
 }
 
-func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
+func (l *snapshotLoader) loadSchedule(r *fsmpb.ScheduleRecord) error {
 	if err := l.m.schedules.load(r, l.m.lastTask); err != nil {
 		return err
 	}
@@ -319,29 +319,29 @@ func (l *loader) schedule(r *fsmpb.ScheduleRecord) error {
 	return nil
 }
 
-func (l *loader) client(r *fsmpb.ClientRecord) error {
-	last, _, some := l.m.clients.Max()
-	c := &client{epoch: l.m.epoch, id: string(r.Client), ackedBelow: r.AckedBelow, usedAt: r.UsedAt}
-	if some && last >= c.id || r.UsedAt < 0 || len(r.Calls) > MaxCallsPerClient {
+func (l *snapshotLoader) loadClient(r *fsmpb.ClientRecord) error {
+	last, _, found := l.m.clients.Max()
+	c := &clientRecord{epoch: l.m.epoch, id: string(r.Client), ackedBelow: r.AckedBelow, usedAt: r.UsedAt}
+	if found && last >= c.id || r.UsedAt < 0 || len(r.Calls) > MaxCallsPerClient {
 		return base.ErrInconsistent
 	}
 	for i, a := range r.Calls {
 		if i > 0 && r.Calls[i-1].Seq >= a.Seq {
 			return base.ErrInconsistent
 		}
-		if err := outcomeFault(a.Outcome); err != nil {
+		if err := validateOutcome(a.Outcome); err != nil {
 			return err
 		}
-		c.calls = append(c.calls, call{a.Seq, a.Digest, a.Outcome})
+		c.calls = append(c.calls, callResult{a.Seq, a.Digest, a.Outcome})
 	}
 	l.m.clients.Set(c.id, c)
-	l.m.setNameDue(dueClient, c.id, 0, c.due())
+	l.m.setNameDue(dueClient, c.id, 0, c.expiresAt())
 	return nil
 }
 
 // finish checks the trailer's counts and that no bytes follow, and builds the indexes that need
 // the whole table.
-func (l *loader) finish(counts []byte, r io.Reader) error {
+func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	for k, n := range l.counts {
 		if want := binary.BigEndian.Uint64(counts[8*k:]); n != want {
 			return fmt.Errorf("snapshot has %d records of kind %d, its trailer says %d: %w", n, k, want, ErrCorrupt)
@@ -357,12 +357,12 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 	if l.counts[metaKind] != 1 {
 		return fmt.Errorf("snapshot without meta: %w", ErrCorrupt)
 	}
-	if err := l.begin(recordKinds); err != nil {
+	if err := l.beginKind(numRecordKinds); err != nil {
 		return err
 	}
-	if l.whole != nil {
-		l.whole.trailer()
-		return l.whole.Err
+	if l.fullWriter != nil {
+		l.fullWriter.writeTrailer()
+		return l.fullWriter.Err
 	}
 	l.m.due.loading.mergeInto(&l.m.due.Sorted)
 	l.m.due.loading = nil
@@ -373,10 +373,10 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt) // S49
 	}
 	if l.cache != nil { // the cached tasks were not read, so only their number is checked
-		l.m.sum = l.sum - l.m.blobs.sum
+		l.m.hashSum = l.wantSum - l.m.blobs.recordsHash
 	}
-	if l.m.totalSum() != l.sum {
-		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalSum(), l.sum, ErrCorrupt)
+	if l.m.totalSum() != l.wantSum {
+		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalSum(), l.wantSum, ErrCorrupt)
 	}
 	slices.SortFunc(l.attempts, func(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) })
 	last := uint64(0)
@@ -390,11 +390,11 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 		}
 	}
 	for _, t := range l.broadcasts {
-		if !t.State.Terminal() && !l.consistentTargets(t) {
+		if !t.State.Terminal() && !l.areTargetsConsistent(t) {
 			return fmt.Errorf("snapshot's broadcast %d miscounts its targets: %w", t.ID, ErrCorrupt)
 		}
 	}
-	if err := l.endBatches(); err != nil {
+	if err := l.finishBatches(); err != nil {
 		return err
 	}
 	if l.cache != nil {
@@ -402,31 +402,31 @@ func (l *loader) finish(counts []byte, r io.Reader) error {
 			return err
 		}
 	}
-	trimmed := l.m.retention.trimmed - l.m.removed.trimmed
+	trimmed := l.m.retention.trimmed - l.m.removedQueueTotals.trimmed
 	conserved := true
 	l.m.loading = false
 	l.m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := l.m.queueStates[name]
 		l.m.retention.indexQueue(q)
-		q.countFirsts(1)
-		q.findLeft()
+		q.indexAllLineHeads(1)
+		q.findDepartedKeys()
 		trimmed -= rec.trimmed
 		total := rec.trimmed
 		for _, n := range q.counts {
 			total += uint64(n)
 		}
-		conserved = conserved && total == rec.submitted+uint64(rec.moved) // S16
+		conserved = conserved && total == rec.submitted+uint64(rec.netMoved) // S16
 		conserved = conserved && (rec.idleSince != 0) == (l.m.atLevel(feature.QueueRemoval) && l.m.isIdle(q))
 		return true
 	})
 	if !conserved || trimmed != 0 {
 		return fmt.Errorf("snapshot's queues miss tasks: %w", ErrCorrupt)
 	}
-	if l.m.totalSum() != l.sum { // a waiting key had no turn, and has got one
+	if l.m.totalSum() != l.wantSum { // a waiting key had no turn, and has got one
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
 	l.m.sessions.workers.Scan(func(name string, _ *workerRecord) bool {
-		l.m.setNameDue(dueWorker, name, 0, l.m.sessions.workerStates[name].due())
+		l.m.setNameDue(dueWorker, name, 0, l.m.sessions.workerStates[name].expiresAt())
 		return true
 	})
 	return nil

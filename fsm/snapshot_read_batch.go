@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-func (l *loader) batch(r *fsmpb.BatchRecord) error {
+func (l *snapshotLoader) loadBatch(r *fsmpb.BatchRecord) error {
 	if err := l.m.batches.load(r, l.m.lastTask, l.m.atLevel(feature.EmptyBatches)); err != nil {
 		return err
 	}
@@ -18,9 +18,9 @@ func (l *loader) batch(r *fsmpb.BatchRecord) error {
 	return nil
 }
 
-// chunk adds a chunk to its batch. Chunks come in order and without gaps; the first one contains
+// loadBatchChunk adds a chunk to its batch. Chunks come in order and without gaps; the first one contains
 // the first deferred task.
-func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
+func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 	b := l.m.batches.states[r.Batch]
 	if b == nil {
 		return base.ErrInconsistent
@@ -28,14 +28,14 @@ func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
 	if len(r.Tasks) == 0 { // old snapshots have some
 		return nil
 	}
-	c := newChunk(r.Offset, r.Digest, r.Tasks)
-	next := b.rec.created
+	c := newBatchChunk(r.Offset, r.Digest, r.Tasks)
+	next := b.rec.createdCount
 	if n := len(b.rec.chunks); n > 0 {
 		next = b.rec.chunks[n-1].end()
 	} else if r.Offset <= next {
 		next = r.Offset
 	}
-	if r.Offset != next || c.end() <= b.rec.created || c.end() > b.rec.total {
+	if r.Offset != next || c.end() <= b.rec.createdCount || c.end() > b.rec.total {
 		return base.ErrInconsistent
 	}
 	for _, spec := range r.Tasks {
@@ -53,20 +53,20 @@ func (l *loader) chunk(r *fsmpb.ChunkRecord) error {
 	return nil
 }
 
-// endBatches builds the indexes that need the whole table, and checks that every task of a batch
+// finishBatches builds the indexes that need the whole table, and checks that every task of a batch
 // has a record or is in a chunk.
-func (l *loader) endBatches() error {
-	for _, id := range l.waiting {
+func (l *snapshotLoader) finishBatches() error {
+	for _, id := range l.blockedIDs {
 		t := l.m.tasks.Head(id)
 		l.m.waitForParents(t)
 		if l.m.dependencies.pendingParents[t.ID] == 0 {
 			return fmt.Errorf("snapshot task %d waits for nothing: %w", t.ID, ErrCorrupt)
 		}
 	}
-	l.m.setBatchesDue()
-	whole, ends := true, make(map[uint64]uint64) // first → end of the ids of deferred tasks
+	l.m.updateAllBatchesDue()
+	complete, ends := true, make(map[uint64]uint64) // first → end of the ids of deferred tasks
 	l.m.batches.records.Scan(func(id uint64, r *batchRecord) bool {
-		b, staged, count := l.m.batches.states[id], r.created, uint64(0)
+		b, staged, count := l.m.batches.states[id], r.createdCount, uint64(0)
 		if n := len(r.chunks); n > 0 {
 			staged = r.chunks[n-1].end()
 		}
@@ -74,35 +74,35 @@ func (l *loader) endBatches() error {
 			count += uint64(b.counts[s] + r.trimmed[s])
 		}
 		if r.committedAt != 0 {
-			whole = l.m.countDeferred(b) && whole
+			complete = l.m.indexDeferredTasks(b) && complete
 		}
-		whole = whole && staged == r.total && count == r.created && (r.finishedAt == 0 || b.unfinished() == 0)
-		if b.hasWork() && r.created < r.total {
-			_, twice := ends[r.first+r.created]
-			whole = whole && !twice && !l.anyTask(r.first+r.created, r.first+r.total)
-			ends[r.first+r.created] = r.first + r.total
+		complete = complete && staged == r.total && count == r.createdCount && (r.finishedAt == 0 || b.unfinishedCount() == 0)
+		if b.hasWork() && r.createdCount < r.total {
+			_, isDuplicate := ends[r.first+r.createdCount]
+			complete = complete && !isDuplicate && !l.hasTaskInRange(r.first+r.createdCount, r.first+r.total)
+			ends[r.first+r.createdCount] = r.first + r.total
 		}
-		return whole
+		return complete
 	})
 	end := uint64(0)
 	for _, first := range slices.Sorted(maps.Keys(ends)) {
-		whole = whole && first >= end
+		complete = complete && first >= end
 		end = ends[first]
 	}
-	if !whole {
+	if !complete {
 		return fmt.Errorf("snapshot's batches miss tasks: %w", ErrCorrupt) // S16
 	}
 	return nil
 }
 
-// anyTask reports whether a task has a record with an id from first on below end.
-func (l *loader) anyTask(first, end uint64) bool {
+// hasTaskInRange reports whether a task has a record with an id from first on below end.
+func (l *snapshotLoader) hasTaskInRange(first, end uint64) bool {
 	t := l.m.tasks.Next(first)
 	return t != nil && t.ID < end
 }
 
-// inBatch checks that a task's id is in the range of its batch.
-func (l *loader) inBatch(t *Task) bool {
+// isInBatchRange checks that a task's id is in the range of its batch.
+func (l *snapshotLoader) isInBatchRange(t *Task) bool {
 	if t.Extras == nil || t.Extras.Batch == 0 {
 		return true
 	}
@@ -110,5 +110,5 @@ func (l *loader) inBatch(t *Task) bool {
 	if b == nil { // long finished and forgotten
 		return t.Extras.Batch <= l.m.batches.lastID
 	}
-	return b.rec.first <= t.ID && t.ID < b.rec.first+b.rec.created
+	return b.rec.first <= t.ID && t.ID < b.rec.first+b.rec.createdCount
 }

@@ -6,25 +6,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// dueLoad collects the due times of a snapshot's tasks, which come in the order of their ids. Inserting
+// dueTimeSorter collects the due times of a snapshot's tasks, which come in the order of their ids. Inserting
 // millions of them at random places would be most of the time of a restart, and leave the list a third
 // empty. So they are sorted in runs that fit the processor's cache, and merged at the end.
-type dueLoad struct {
+type dueTimeSorter struct {
 	runs []*index.Sorted // none is empty
 }
 
-// dueRun is how many tasks a run has at most.
-const dueRun = 1 << 16
+// maxDueRunLen is how many tasks a run has at most.
+const maxDueRunLen = 1 << 16
 
-func (d *dueLoad) add(at int64, id uint64) {
-	if n := len(d.runs); n == 0 || d.runs[n-1].Len() == dueRun {
+func (d *dueTimeSorter) add(at int64, id uint64) {
+	if n := len(d.runs); n == 0 || d.runs[n-1].Len() == maxDueRunLen {
 		d.runs = append(d.runs, new(index.Sorted))
 	}
 	d.runs[len(d.runs)-1].Add(index.Key{At: at, ID: id})
 }
 
 // mergeInto moves all to a list. The runs give back their memory as it takes it.
-func (d *dueLoad) mergeInto(list *index.Sorted) {
+func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
 	for heap.Init(d); len(d.runs) > 0; {
 		first, _ := d.runs[0].First()
 		list.Add(first)
@@ -38,12 +38,12 @@ func (d *dueLoad) mergeInto(list *index.Sorted) {
 
 // These implement heap.Interface.
 
-func (d *dueLoad) Len() int           { return len(d.runs) }
-func (d *dueLoad) Less(i, j int) bool { return d.runs[i].Before(d.runs[j]) }
-func (d *dueLoad) Swap(i, j int)      { d.runs[i], d.runs[j] = d.runs[j], d.runs[i] }
-func (d *dueLoad) Push(run any)       { d.runs = append(d.runs, run.(*index.Sorted)) }
+func (d *dueTimeSorter) Len() int           { return len(d.runs) }
+func (d *dueTimeSorter) Less(i, j int) bool { return d.runs[i].Before(d.runs[j]) }
+func (d *dueTimeSorter) Swap(i, j int)      { d.runs[i], d.runs[j] = d.runs[j], d.runs[i] }
+func (d *dueTimeSorter) Push(run any)       { d.runs = append(d.runs, run.(*index.Sorted)) }
 
-func (d *dueLoad) Pop() any {
+func (d *dueTimeSorter) Pop() any {
 	last := d.runs[len(d.runs)-1]
 	d.runs = d.runs[:len(d.runs)-1]
 	return last

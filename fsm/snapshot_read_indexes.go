@@ -30,11 +30,11 @@ type cachedQueue struct {
 var errForeignCache = errors.New("it belongs to another snapshot or version")
 
 // loadIndexes reads the index cache up to its list of tasks. The queues are loaded, and no item is.
-func (l *loader) loadIndexes() error {
+func (l *snapshotLoader) loadIndexes() error {
 	m := l.m
 	d := index.NewDecoder(l.spill.Indexes)
-	if d.Text() != indexCacheVersion || d.Uvarint() != m.index || d.Uvarint() != uint64(m.chain) {
-		return cacheError(cmp.Or(d.Err(), errForeignCache))
+	if d.Text() != indexCacheVersion || d.Uvarint() != m.index || d.Uvarint() != uint64(m.hashChain) {
+		return wrapCacheError(cmp.Or(d.Err(), errForeignCache))
 	}
 	cache := &cachedIndexes{groupCounts: map[string]int{}}
 	m.requests.byID = index.DecodeHashTable(d, &cache.requests)
@@ -48,16 +48,16 @@ func (l *loader) loadIndexes() error {
 	for range d.Items() {
 		q := m.queueStates[d.Text()]
 		if q == nil {
-			return cacheError(cmp.Or(d.Err(), errForeignCache))
+			return wrapCacheError(cmp.Or(d.Err(), errForeignCache))
 		}
 		cache.queues = append(cache.queues, q.loadIndexes(d))
 	}
 	cache.tasks = newCachedRunReader(d)
 	l.cache = cache
-	return cacheError(d.Err())
+	return wrapCacheError(d.Err())
 }
 
-func cacheError(err error) error {
+func wrapCacheError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 		*n = d.Varint()
 	}
 	cached.ids = index.DecodeIDSet(d)
-	q.kept[ordinaryRecord].order = index.DecodeSorted(d)
+	q.retained[ordinaryRecord].order = index.DecodeSorted(d)
 	for range d.Items() {
 		class := Class{Kind: d.Text(), Program: d.Text(), Steps: d.Bool(), Blobs: d.Bool()}
 		if tasks := index.DecodeSorted(d); tasks.Len() > 0 {
@@ -84,17 +84,17 @@ func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 // addReadyList is addReady for all tasks of a class that has none yet.
 func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
 	p := &q.unrestricted
-	list := &p.of(readyClass{Class: class}).shared
+	list := &p.ensureClass(readyClass{Class: class}).shared
 	list.plain = tasks
 	if list.merged != nil {
 		list.merge(list.merged)
 	}
 	p.countTask(tasks.Len())
-	q.count(p, list, tasks.Len())
+	q.countEligible(p, list, tasks.Len())
 }
 
 // finishIndexes replaces the sets and counters that lack the cached items, once all others are indexed.
-func (l *loader) finishIndexes() error {
+func (l *snapshotLoader) finishIndexes() error {
 	m, cache := l.m, l.cache
 	tasks, requests := int64(0), 0
 	m.retention.counts[ordinaryRecord] = 0
@@ -104,9 +104,9 @@ func (l *loader) finishIndexes() error {
 		q.ids = cached.ids
 		q.counts = totals.counts
 		q.liveBytes = totals.liveBytes
-		q.kept[ordinaryRecord].count = totals.keptCount
-		q.kept[ordinaryRecord].size = totals.keptSize
-		m.retention.counts[ordinaryRecord] += totals.keptCount
+		q.retained[ordinaryRecord].count = totals.retainedCount
+		q.retained[ordinaryRecord].size = totals.retainedSize
+		m.retention.counts[ordinaryRecord] += totals.retainedCount
 		for _, n := range totals.counts {
 			tasks += n
 		}
@@ -117,10 +117,10 @@ func (l *loader) finishIndexes() error {
 		m.requests.findFirstFree(queue, g)
 		m.requests.setWindow(queue, m.requestWindow(queue))
 	}
-	tasksMatch := cache.tasks.left == 0 && tasks == int64(m.tasks.Len())
+	tasksMatch := cache.tasks.remaining == 0 && tasks == int64(m.tasks.Len())
 	requestsMatch := requests == m.requests.Len() && requests == m.requests.byID.Len()
 	if !tasksMatch || !requestsMatch {
-		return cacheError(cmp.Or(cache.tasks.d.Err(), errForeignCache))
+		return wrapCacheError(cmp.Or(cache.tasks.d.Err(), errForeignCache))
 	}
-	return cacheError(cache.tasks.d.Err())
+	return wrapCacheError(cache.tasks.d.Err())
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// task loads the record of a task.
-func (l *loader) task(r *fsmpb.TaskRecord) error {
-	if err := newerInTask(r); err != nil {
+// loadTask loads the record of a task.
+func (l *snapshotLoader) loadTask(r *fsmpb.TaskRecord) error {
+	if err := checkTaskEnums(r); err != nil {
 		return err
 	}
-	switch q := l.m.queueNamed(r.Queue); {
+	switch q := l.m.cachedQueue(r.Queue); {
 	case r.Next && l.lastTask.IsAsSubmitted():
 		l.lastTask = record.NextFromProto(l.lastTask, r)
 	case r.Next || q == nil:
 		return base.ErrInconsistent
 	default:
-		l.lastTask = taskOf(r, q)
+		l.lastTask = taskFromProto(r, q)
 	}
 	if l.v2 != nil {
 		return l.v2.add(l, l.lastTask)
@@ -28,9 +28,9 @@ func (l *loader) task(r *fsmpb.TaskRecord) error {
 }
 
 // addTask adds a task behind all others.
-func (l *loader) addTask(t *Task) error {
-	if l.whole != nil {
-		l.whole.task(t)
+func (l *snapshotLoader) addTask(t *Task) error {
+	if l.fullWriter != nil {
+		l.fullWriter.writeTask(t)
 		return nil
 	}
 	if !l.acceptTask(t) {
@@ -41,26 +41,26 @@ func (l *loader) addTask(t *Task) error {
 	}
 	l.m.rehash(nil, t)
 	l.m.tasks.Set(t.ID, t)
-	err := l.index(t)
+	err := l.indexTask(t)
 	l.m.tasks.PackAndCompact()
 	return err
 }
 
 // acceptTask reports whether t can be the next task.
-func (l *loader) acceptTask(t *Task) bool {
+func (l *snapshotLoader) acceptTask(t *Task) bool {
 	last := l.lastID
 	l.lastID = t.ID
-	return last < t.ID && t.ID <= l.m.lastTask && l.m.queueNamed(t.Queue) != nil &&
-		l.consistent(t) && l.inBatch(t) && (t.Extras == nil || l.consistentExtras(t))
+	return last < t.ID && t.ID <= l.m.lastTask && l.m.cachedQueue(t.Queue) != nil &&
+		l.isTaskConsistent(t) && l.isInBatchRange(t) && (t.Extras == nil || l.isBroadcastConsistent(t))
 }
 
-// index adds a task to the indexes. If it was packed, its memory is used again for the next one.
-func (l *loader) index(t *Task) error {
+// indexTask adds a task to the indexes. If it was packed, its memory is used again for the next one.
+func (l *snapshotLoader) indexTask(t *Task) error {
 	if t.Broadcast() != nil {
 		l.broadcasts = append(l.broadcasts, t)
 	}
 	if t.IsBlocked() && len(t.Extras.After) > 0 {
-		l.waiting = append(l.waiting, t.ID)
+		l.blockedIDs = append(l.blockedIDs, t.ID)
 	}
 	if t.Unfinished() && t.RequestID != "" {
 		l.unfinished.Add(t.ID)
@@ -76,10 +76,10 @@ func (l *loader) index(t *Task) error {
 	return l.reindex(t)
 }
 
-func (l *loader) reindex(t *Task) error {
+func (l *snapshotLoader) reindex(t *Task) error {
 	if key := heldUniqueKey(t); key != "" && l.m.TaskOfUniqueKey(key) != 0 {
 		return fmt.Errorf("task %d has the unique key of another one: %w", t.ID, ErrCorrupt)
 	}
-	l.m.reindex(l.m.queueNamed(t.Queue), nil, t)
+	l.m.reindex(l.m.cachedQueue(t.Queue), nil, t)
 	return nil
 }

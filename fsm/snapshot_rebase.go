@@ -35,14 +35,14 @@ func (m *Machine) RebasePoint() RebasePoint {
 func (m *Machine) RestoreID() string { return m.restoreID }
 
 const (
-	// fenceStep is the least by which a restore raises the fences.
-	fenceStep = 1 << 32
+	// minFenceStep is the least by which a restore raises the fences.
+	minFenceStep = 1 << 32
 	// Before level 3, a restore put the number of fenceEpochs since fenceOrigin above the low
-	// fenceEpochBits. Those fences are above largestExactFence.
+	// fenceEpochBits. Those fences are above maxExactFence.
 	fenceEpochBits = 40
 	fenceEpoch     = 5 * Minute
-	// largestExactFence is the largest integer that JavaScript, and much that reads JSON, holds exactly.
-	largestExactFence = 1<<53 - 1
+	// maxExactFence is the largest integer that JavaScript, and much that reads JSON, holds exactly.
+	maxExactFence = 1<<53 - 1
 	// fenceOrigin is 2025-01-01 00:00 UTC.
 	fenceOrigin = 1735689600 * Second
 	// rebaseIDStep: token numbers, and before feature.RestoreIdentity all ids, continue at its next multiple.
@@ -54,37 +54,37 @@ const (
 // continue far above, every attempt is void and its task back in its
 // place in the queue, and its sessions, members and tokens are removed. Every master does
 // this at the same log entry, so the result depends on nothing but the copy and f (C1).
-func (m *Machine) Rebase(f RebasePoint) {
-	copiedAt := m.index
-	m.index, m.term, m.lock, m.restoreID = f.Index, f.Term, f.Lock, f.RestoreID
-	m.raiseLevel(max(m.level, f.Level))
+func (m *Machine) Rebase(point RebasePoint) {
+	backupIndex := m.index
+	m.index, m.term, m.lock, m.restoreID = point.Index, point.Term, point.Lock, point.RestoreID
+	m.raiseLevel(max(m.level, point.Level))
 	if m.atLevel(feature.RestoreIdentity) {
-		m.beginLineage(f)
+		m.extendLineage(point)
 	} else {
-		m.lastFence = rebasedFence(m.lastFence, f.Now)
+		m.lastFence = rebasedFence(m.lastFence, point.Now)
 		for _, last := range []*uint64{&m.lastTask, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
 			*last = (*last/rebaseIDStep + 1) * rebaseIDStep
 		}
 	}
-	m.rebaseArchive(f.Origin, copiedAt)
-	m.rebaseTokens(f.Tokens, f.KeepTokens)
+	m.rebaseArchive(point.Origin, backupIndex)
+	m.rebaseTokens(point.Tokens, point.KeepTokens)
 	m.budget = MaxTransitions
 	m.members = ordered.NewMap[string, *fsmpb.SetMember]()
-	for _, member := range f.Members {
+	for _, member := range point.Members {
 		m.members.Set(member.GetName(), member)
 	}
 	for _, s := range m.sessions.all() {
-		m.endSession(s, CauseClosed)
-		m.returnHeld(s, s.held.Len())
+		m.markSessionClosed(s, CauseClosed)
+		m.returnHeldTasks(s, s.held.Len())
 	}
 	for _, t := range m.redeemableTasks() {
 		m.voidRedeemable(m.queueStates[t.Queue], t)
 	}
 	if m.atLevel(feature.RestoreIdentity) {
-		m.rebasePushes(f)
+		m.rebasePushes(point)
 	}
-	m.settle()
-	if f.Paused {
+	m.propagateChanges()
+	if point.Paused {
 		m.pauseAll()
 	}
 	m.events = nil
@@ -92,13 +92,13 @@ func (m *Machine) Rebase(f RebasePoint) {
 
 // rebasedFence returns a fence above all that the old cluster can have given out: the microseconds
 // since fenceOrigin, because no cluster starts a million attempts a second on average. That stays
-// within largestExactFence for 285 years. A table that is already above it continues by epochs.
+// within maxExactFence for 285 years. A table that is already above it continues by epochs.
 func rebasedFence(last uint64, now int64) uint64 {
 	since := uint64(max(now-fenceOrigin, 0))
-	if last > largestExactFence {
+	if last > maxExactFence {
 		return max(last>>fenceEpochBits+1, since/uint64(fenceEpoch)) << fenceEpochBits
 	}
-	return max(last+fenceStep, since/1000)
+	return max(last+minFenceStep, since/1000)
 }
 
 // pauseAll pauses every queue with its retention, and every schedule.

@@ -12,7 +12,7 @@ import (
 // new life: no fence of the old one is worth anything (S6), no number comes again, and
 // every task that ran waits in its place.
 func TestRebaseVoidsOldNumbers(t *testing.T) {
-	m, err := Restore(bytes.NewReader(snapshotBytes(t, fullTable(t).m)))
+	m, err := Restore(bytes.NewReader(snapshotBytes(t, newPopulatedState(t).m)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestRebaseVoidsOldNumbers(t *testing.T) {
 		t.Errorf("the new table is not what its snapshot restores (C3): %v", err)
 	}
 	m.Rebase(RebasePoint{Index: 9000, Term: 9}) // a clock of 1970 does not take the fences back
-	if m.lastFence != day+fenceStep {
+	if m.lastFence != day+minFenceStep {
 		t.Errorf("the fence is %d", m.lastFence)
 	}
 	if m.NeverUsed() || !New().NeverUsed() {
@@ -73,16 +73,16 @@ func TestRebaseVoidsOldNumbers(t *testing.T) {
 // TestRebaseTokens: a cluster keeps its own tokens when it gets another one's table, with whose
 // numbers nothing of it can be confused. Those of the copy come only if they are asked for.
 func TestRebaseTokens(t *testing.T) {
-	set := func(w *table, name, line string) {
-		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{secretOf(line, 0)}}))
+	set := func(w *testMachine, name, line string) {
+		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(line, 0)}}))
 	}
-	old, own := newTable(t), newTable(t)
-	old.raise()
-	own.raise()
+	old, own := newTestMachine(t), newTestMachine(t)
+	old.raiseLevel()
+	own.raiseLevel()
 	set(old, "ci", "a")
 	set(old, "moved", "x")
 	set(old, "gone", "b")
-	old.do(old.as(submitCmd(&fsmpb.TaskSpec{}), "gone", 0))
+	old.do(old.asToken(submitCmd(&fsmpb.TaskSpec{}), "gone", 0))
 	set(own, "ci", "c")
 	set(own, "admin", "x")
 	copied := snapshotBytes(t, old.m)
@@ -91,7 +91,7 @@ func TestRebaseTokens(t *testing.T) {
 		keep bool
 		want string
 	}{{false, "[admin ci]"}, {true, "[admin ci gone]"}} {
-		m := restored(t, copied)
+		m := mustRestore(t, copied)
 		m.Rebase(RebasePoint{Index: 5000, Term: 9, Tokens: own.m.Tokens(), KeepTokens: tt.keep})
 		var names []string
 		for token := range m.Tokens().All() {
@@ -103,17 +103,17 @@ func TestRebaseTokens(t *testing.T) {
 		if got := fmt.Sprint(names); got != tt.want {
 			t.Errorf("keep %v: tokens %s, want %s", tt.keep, got, tt.want)
 		}
-		if a, c := secretOf("a", 0), secretOf("c", 0); m.Tokens().WithID([16]byte(a.Id)) != nil || m.Tokens().WithID([16]byte(c.Id)) == nil {
+		if a, c := newTestSecret("a", 0), newTestSecret("c", 0); m.Tokens().WithID([16]byte(a.Id)) != nil || m.Tokens().WithID([16]byte(c.Id)) == nil {
 			t.Errorf("keep %v: ci has the old cluster's line", tt.keep)
 		}
-		check(t, m)
+		checkMachine(t, m)
 	}
 }
 
 // Fences stay exact as JavaScript numbers, and those of a table that an older version restored still rise.
 func TestRebasedFence(t *testing.T) {
 	const century = 100 * 365 * 24 * Hour
-	if got := rebasedFence(1<<40, fenceOrigin+century); got > largestExactFence {
+	if got := rebasedFence(1<<40, fenceOrigin+century); got > maxExactFence {
 		t.Errorf("after a century the fences continue at %d", got)
 	}
 	const old = 200_000<<fenceEpochBits + 17

@@ -8,26 +8,26 @@ import (
 
 // Conversion between the records of a snapshot and those of the table.
 
-// recordTask is the field number of Record.task.
-const recordTask = 2
+// taskFieldNumber is the field number of Record.task.
+const taskFieldNumber = 2
 
-// taskOf decodes a task of a snapshot. It shares options and strings with the queue's other tasks.
-func taskOf(r *fsmpb.TaskRecord, q *queueState) *Task {
-	return record.FromProto(r, q.internOptions(record.OptionsFromProto(r, q.rec.name)), q.extrasOf(r))
+// taskFromProto decodes a task of a snapshot. It shares options and strings with the queue's other tasks.
+func taskFromProto(r *fsmpb.TaskRecord, q *queueState) *Task {
+	return record.FromProto(r, q.internOptions(record.OptionsFromProto(r, q.rec.name)), q.extrasFromProto(r))
 }
 
-func recordOfQueue(q *queueRecord) *fsmpb.QueueRecord {
+func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 	return &fsmpb.QueueRecord{
 		Name: q.name, Paused: q.paused, Settings: q.settings,
-		SubmittedTotal: q.submitted, TrimmedTotal: q.trimmed, RateAt: q.rateAt, RateDry: q.rateDry,
+		SubmittedTotal: q.submitted, TrimmedTotal: q.trimmed, RateAt: q.rateFullAt, RateDry: q.nextTokenAt,
 		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.named,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
-		Rounds: recordOfRounds(q.rounds), Spent: recordOfKeyTimes(q.spent), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
-		Moved: q.moved, RetentionPaused: q.retentionPaused,
+		Rounds: encodeRounds(q.rounds), Spent: encodeKeyTimes(q.keyFullAt), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
+		Moved: q.netMoved, RetentionPaused: q.retentionPaused,
 	}
 }
 
-func recordOfClient(c *client) *fsmpb.ClientRecord {
+func clientToProto(c *clientRecord) *fsmpb.ClientRecord {
 	r := &fsmpb.ClientRecord{Client: []byte(c.id), AckedBelow: c.ackedBelow, UsedAt: c.usedAt}
 	for _, a := range c.calls {
 		r.Calls = append(r.Calls, &fsmpb.CallRecord{Seq: a.seq, Digest: a.digest, Outcome: a.outcome})

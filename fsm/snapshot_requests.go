@@ -14,50 +14,50 @@ import (
 // needs all of them in memory. From level 4 on there may be many more, and they are in the order
 // of their creation, as the table has them: only those of one instant are sorted by id.
 
-// recordRequest is the field number of Record.request.
-const recordRequest = 6
+// requestFieldNumber is the field number of Record.request.
+const requestFieldNumber = 6
 
-// request adds the record of a request.
-func (w *snapshotWriter) request(r *request) bool {
+// writeRequest adds the record of a request.
+func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 	start := w.Begin()
-	kind := w.Open(recordRequest)
+	kind := w.Open(requestFieldNumber)
 	w.Text(1, r.id)
 	w.Number(2, r.task)
 	w.Fixed(3, r.digest)
 	w.Number(4, uint64(r.createdAt))
-	w.Number(5, r.maker)
+	w.Number(5, r.creator)
 	w.Text(6, r.queue)
 	w.Close(kind)
-	return w.end(requestKind, start)
+	return w.finishRecord(requestKind, start)
 }
 
 // requestSorter takes requests in the order of their creation, and writes them in that of a whole
 // snapshot.
 type requestSorter struct {
-	to     *snapshotWriter
-	byTime bool
-	held   []*request
+	writer   *snapshotWriter
+	byTime   bool
+	buffered []*requestRecord
 }
 
-func (s *requestSorter) add(r *request) bool {
-	if s.byTime && len(s.held) > 0 && s.held[0].createdAt != r.createdAt {
+func (s *requestSorter) add(r *requestRecord) bool {
+	if s.byTime && len(s.buffered) > 0 && s.buffered[0].createdAt != r.createdAt {
 		s.flush()
 	}
-	s.held = append(s.held, r)
-	return s.to.Err == nil
+	s.buffered = append(s.buffered, r)
+	return s.writer.Err == nil
 }
 
 func (s *requestSorter) flush() {
-	slices.SortFunc(s.held, func(a, b *request) int { return strings.Compare(a.id, b.id) })
-	for _, r := range s.held {
-		s.to.request(r)
+	slices.SortFunc(s.buffered, func(a, b *requestRecord) int { return strings.Compare(a.id, b.id) })
+	for _, r := range s.buffered {
+		s.writer.writeRequest(r)
 	}
-	s.held = s.held[:0]
+	s.buffered = s.buffered[:0]
 }
 
-// request loads the record of a request.
-func (l *loader) request(record *fsmpb.RequestRecord) error {
-	r := &request{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, maker: record.Maker, queue: record.Queue}
+// loadRequest loads the record of a request.
+func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
+	r := &requestRecord{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, creator: record.Maker, queue: record.Queue}
 	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(feature.PackedStorage)) {
 		sorted := len(l.requests) == 0 || l.requests[len(l.requests)-1].id < r.id
 		l.requests = append(l.requests, r)
@@ -69,9 +69,9 @@ func (l *loader) request(record *fsmpb.RequestRecord) error {
 	return l.addRequest(r)
 }
 
-// endRequests adds the requests that came in alphabetical order.
-func (l *loader) endRequests() error {
-	slices.SortStableFunc(l.requests, func(a, b *request) int { return cmp.Compare(a.createdAt, b.createdAt) })
+// finishRequests adds the requests that came in alphabetical order.
+func (l *snapshotLoader) finishRequests() error {
+	slices.SortStableFunc(l.requests, func(a, b *requestRecord) int { return cmp.Compare(a.createdAt, b.createdAt) })
 	for i, r := range l.requests {
 		if err := l.addRequest(r); err != nil {
 			return err
@@ -83,42 +83,42 @@ func (l *loader) endRequests() error {
 }
 
 // addRequest adds a request behind all older ones. If it has a number, it has its row already.
-func (l *loader) addRequest(r *request) error {
-	last, all := l.lastRequest, &l.m.requests
+func (l *snapshotLoader) addRequest(r *requestRecord) error {
+	last, requests := l.lastRequest, &l.m.requests
 	l.lastRequest = r
 	switch {
 	case r.id == "" || r.task == 0 || r.task > l.m.lastTask || r.createdAt < 0 || last != nil && last.createdAt > r.createdAt:
 		return base.ErrInconsistent
 	case r.queue != "" && !l.m.atLevel(feature.KeyWindows):
 		return base.ErrInconsistent
-	case l.whole != nil:
-		l.whole.requests.add(r)
+	case l.fullWriter != nil:
+		l.fullWriter.requests.add(r)
 		return nil
 	case r.number != 0:
-		all.index(r)
-	case !l.consistentRequest(r):
+		requests.addToIndexes(r)
+	case !l.isRequestConsistent(r):
 		return base.ErrInconsistent
 	case base.Mutated("M14") && r.task%7 == 0:
 		return nil
 	default:
-		all.add(r)
-		all.PackAndCompact()
+		requests.add(r)
+		requests.PackAndCompact()
 	}
-	if !l.holdsRequest(r) {
-		all.setFree(r, l.m.requestWindow(r.queue))
+	if !l.isRequestHeld(r) {
+		requests.setFree(r, l.m.requestWindow(r.queue))
 	}
 	return nil
 }
 
-// consistentRequest checks that a request is new, and that its task has it or can have been replaced.
-func (l *loader) consistentRequest(r *request) bool {
+// isRequestConsistent checks that a request is new, and that its task has it or can have been replaced.
+func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	t := l.m.tasks.Head(r.task)
 	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || t.Extras != nil && t.Extras.UniqueKey != "")
 }
 
-// holdsRequest reports whether the task of a request has not ended, and was not replaced by a later
+// isRequestHeld reports whether the task of a request has not ended, and was not replaced by a later
 // submit. Most tasks need not be read for that.
-func (l *loader) holdsRequest(r *request) bool {
+func (l *snapshotLoader) isRequestHeld(r *requestRecord) bool {
 	if l.cache != nil { // the loader has not seen all tasks, and asks for few requests
 		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id
 	}

@@ -20,21 +20,21 @@ func Restore(r io.Reader) (*Machine, error) { return (*Spill)(nil).Restore(r) }
 // Restore is the function Restore for a table that spills, already while it is read.
 func (s *Spill) Restore(r io.Reader) (_ *Machine, err error) {
 	defer func() {
-		if lost := recovered(recover()); lost != nil {
+		if lost := asSpillError(recover()); lost != nil {
 			err = packed.WrapCorrupt(lost.Err)
 		}
 	}()
-	l := newLoader(s)
+	l := newSnapshotLoader(s)
 	if err := l.read(r); err != nil {
 		return nil, err
 	}
 	l.m.Spill(s)
-	l.m.holdStores(false)
+	l.m.setStoresExclusive(false)
 	return l.m, nil
 }
 
 // read reads a whole snapshot, or a local one if its files can be opened.
-func (l *loader) read(r io.Reader) (err error) {
+func (l *snapshotLoader) read(r io.Reader) (err error) {
 	if l.version, err = readVersion(r); err != nil {
 		return err
 	}
@@ -49,14 +49,14 @@ func (l *loader) read(r io.Reader) (err error) {
 	}
 	var b bytes.Buffer
 	for {
-		payload, end, err := readBlock(r, &b)
+		payload, isTrailer, err := readFrame(r, &b)
 		switch {
 		case err != nil:
 			return err
-		case end:
+		case isTrailer:
 			return l.finish(payload, r)
 		}
-		if err := l.block(payload); err != nil {
+		if err := l.loadFrame(payload); err != nil {
 			return err
 		}
 	}
@@ -74,38 +74,38 @@ func readVersion(r io.Reader) (uint16, error) {
 	return binary.BigEndian.Uint16(head[len(snapshotMagic):]), nil
 }
 
-// readBlock returns the payload of the next block, or the counts of the trailer. It is in b, and
+// readFrame returns the payload of the next block, or the counts of the trailer. It is in b, and
 // valid until the next call.
-func readBlock(r io.Reader, b *bytes.Buffer) (payload []byte, end bool, err error) {
+func readFrame(r io.Reader, b *bytes.Buffer) (payload []byte, isTrailer bool, err error) {
 	var head [8]byte
 	if err := readFull(r, head[:]); err != nil {
 		return nil, false, err
 	}
 	n, sum := binary.BigEndian.Uint32(head[:]), binary.BigEndian.Uint32(head[4:])
-	end = n == 0
-	if end {
-		n = 8 * uint32(countedKinds)
+	isTrailer = n == 0
+	if isTrailer {
+		n = 8 * uint32(numCountedKinds)
 	}
-	if n > maxFrame {
+	if n > maxFrameBytes {
 		return nil, false, fmt.Errorf("snapshot block of %d bytes: %w", n, ErrCorrupt)
 	}
 	b.Reset() // it grows with what arrives, not with what n claims
 	if _, err := io.CopyN(b, r, int64(n)); err != nil {
-		return nil, false, endsEarly(err)
+		return nil, false, wrapTruncated(err)
 	}
 	if crc32.Checksum(b.Bytes(), base.Castagnoli) != sum {
 		return nil, false, fmt.Errorf("snapshot block checksum: %w", ErrCorrupt)
 	}
-	return b.Bytes(), end, nil
+	return b.Bytes(), isTrailer, nil
 }
 
 func readFull(r io.Reader, b []byte) error {
 	_, err := io.ReadFull(r, b)
-	return endsEarly(err)
+	return wrapTruncated(err)
 }
 
-// endsEarly turns an early end of the input into ErrCorrupt.
-func endsEarly(err error) error {
+// wrapTruncated turns an early end of the input into ErrCorrupt.
+func wrapTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("snapshot ends early: %w", ErrCorrupt)
 	}

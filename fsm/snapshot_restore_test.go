@@ -17,9 +17,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// TestRestoreRefuses flips every bit pattern that matters and cuts at every length.
-func TestRestoreRefuses(t *testing.T) {
-	good := snapshotBytes(t, fullTable(t).m)
+// TestRestoreRejectsCorruptSnapshots flips every bit pattern that matters and cuts at every length.
+func TestRestoreRejectsCorruptSnapshots(t *testing.T) {
+	good := snapshotBytes(t, newPopulatedState(t).m)
 	for i := range good {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x40
@@ -53,8 +53,8 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// recordsOf cuts a snapshot of one block into its records.
-func recordsOf(tb reporter, b []byte) []*fsmpb.Record {
+// decodeSnapshotRecords cuts a snapshot of one block into its records.
+func decodeSnapshotRecords(tb reporter, b []byte) []*fsmpb.Record {
 	tb.Helper()
 	n := binary.BigEndian.Uint32(b[10:])
 	var records []*fsmpb.Record
@@ -73,8 +73,8 @@ func recordsOf(tb reporter, b []byte) []*fsmpb.Record {
 	return records
 }
 
-// snapshotOf is the inverse of recordsOf, with right checksums and counts.
-func snapshotOf(tb reporter, records []*fsmpb.Record) []byte {
+// encodeSnapshotRecords is the inverse of decodeSnapshotRecords, with right checksums and counts.
+func encodeSnapshotRecords(tb reporter, records []*fsmpb.Record) []byte {
 	tb.Helper()
 	var body []byte
 	kinds := map[protoreflect.Name]recordKind{
@@ -82,7 +82,7 @@ func snapshotOf(tb reporter, records []*fsmpb.Record) []byte {
 		"session": sessionKind, "batch": batchKind, "chunk": chunkKind, "release": releaseKind, "task": taskKind, "request": requestKind, "client": clientKind,
 		"schedule": scheduleKind, "sweep": sweepKind, "push": pushKind,
 	}
-	counts := make([]byte, 8*countedKinds)
+	counts := make([]byte, 8*numCountedKinds)
 	for _, r := range records {
 		raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
 		if err != nil {
@@ -108,8 +108,8 @@ func snapshotOf(tb reporter, records []*fsmpb.Record) []byte {
 
 // TestRestoreChecksRecords gives right checksums to wrong records.
 func TestRestoreChecksRecords(t *testing.T) {
-	good := snapshotBytes(t, fullTable(t).m)
-	if !bytes.Equal(snapshotOf(t, recordsOf(t, good)), good) {
+	good := snapshotBytes(t, newPopulatedState(t).m)
+	if !bytes.Equal(encodeSnapshotRecords(t, decodeSnapshotRecords(t, good)), good) {
 		t.Fatal("the test does not write what the table writes")
 	}
 	held := func(r *fsmpb.TaskRecord) bool { return r.Session != 0 }
@@ -126,7 +126,7 @@ func TestRestoreChecksRecords(t *testing.T) {
 		}
 	}
 	last := uint64(0)
-	for _, r := range recordsOf(t, good) {
+	for _, r := range decodeSnapshotRecords(t, good) {
 		last = max(last, r.GetTask().GetFence())
 	}
 	any1 := func(*fsmpb.TaskRecord) bool { return true }
@@ -156,18 +156,18 @@ func TestRestoreChecksRecords(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			b := snapshotOf(t, c.change(recordsOf(t, good)))
+			b := encodeSnapshotRecords(t, c.change(decodeSnapshotRecords(t, good)))
 			if m, err := Restore(bytes.NewReader(b)); m != nil || !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 		})
 	}
-	for i, r := range recordsOf(t, good) {
-		eachMessage(r.ProtoReflect(), func(m protoreflect.Message) {
-			rs := recordsOf(t, good)
+	for i, r := range decodeSnapshotRecords(t, good) {
+		forEachMessage(r.ProtoReflect(), func(m protoreflect.Message) {
+			rs := decodeSnapshotRecords(t, good)
 			rs[i] = r
 			m.SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 2000, protowire.VarintType), 1))
-			b := snapshotOf(t, rs)
+			b := encodeSnapshotRecords(t, rs)
 			m.SetUnknown(nil)
 			if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrNewer) {
 				t.Errorf("unknown field in %s: %v", m.Descriptor().FullName(), err)
@@ -180,7 +180,7 @@ func TestRestoreChecksRecords(t *testing.T) {
 // that was read writes a snapshot that reads as itself and goes on working.
 func FuzzRestore(f *testing.F) {
 	f.Add(snapshotBytes(f, New()))
-	f.Add(snapshotBytes(f, fullTable(f).m))
+	f.Add(snapshotBytes(f, newPopulatedState(f).m))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := Restore(bytes.NewReader(b))
 		if err != nil {
@@ -189,18 +189,18 @@ func FuzzRestore(f *testing.F) {
 			}
 			return
 		}
-		exercise(t, m)
+		exerciseRestoredState(t, m)
 	})
 }
 
 // FuzzRestoreRecords does the same behind the checksums: the bytes are the block.
 func FuzzRestoreRecords(f *testing.F) {
-	good := snapshotBytes(f, fullTable(f).m)
+	good := snapshotBytes(f, newPopulatedState(f).m)
 	n := binary.BigEndian.Uint32(good[10:])
 	f.Add(good[18 : 18+n])
 	f.Fuzz(func(t *testing.T, block []byte) {
-		l := newLoader(nil)
-		if err := l.block(block); err != nil {
+		l := newSnapshotLoader(nil)
+		if err := l.loadFrame(block); err != nil {
 			return
 		}
 		var counts []byte
@@ -210,13 +210,13 @@ func FuzzRestoreRecords(f *testing.F) {
 		if err := l.finish(counts, bytes.NewReader(nil)); err != nil {
 			return
 		}
-		exercise(t, l.m)
+		exerciseRestoredState(t, l.m)
 	})
 }
 
-// exercise uses a restored table: it must hold together whatever was in the file.
-func exercise(t *testing.T, m *Machine) {
-	check(t, m)
+// exerciseRestoredState uses a restored table: it must hold together whatever was in the file.
+func exerciseRestoredState(t *testing.T, m *Machine) {
+	checkMachine(t, m)
 	index, term, now := m.Position()
 	if index > 1<<62 || now > 1<<60 {
 		return
@@ -229,5 +229,5 @@ func exercise(t *testing.T, m *Machine) {
 		now += Hour
 		m.Apply(index+uint64(i)+1, term, &Entry{Header: Header{Level: 1, Term: term, Now: now}, Commands: []*fsmpb.Command{c}})
 	}
-	check(t, m)
+	checkMachine(t, m)
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// fullTable holds at least one record of every kind and a task in every state.
-func fullTable(tb reporter) *table {
-	w := newTable(tb)
+// newPopulatedState holds at least one record of every kind and a task in every state.
+func newPopulatedState(tb reporter) *testMachine {
+	w := newTestMachine(tb)
 	w.do(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Raft: "a:1", Grpc: "a:2", Level: 1}))
 	w.do(memberCmd(&fsmpb.SetMember{Name: "n2", Level: 1}))
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: "mail", Paused: new(true), Settings: &fsmpb.QueueSettings{Priority: proto.Int32(2)}}))
@@ -65,7 +65,7 @@ func fullTable(tb reporter) *table {
 		&fsmpb.TaskSpec{Queue: "slow", Traceparent: []byte{0xab}, Tracestate: "vendor=1"},
 	))
 	w.do(assignCmd(6, 8)) // the first and the last; the key and the labels hold the others back
-	w.batches()
+	w.addSampleBatches()
 	w.do(scheduleCmd(&fsmpb.SetSchedule{
 		Schedule: "nightly", Cron: "0 3 * * *", TimeZone: "Europe/Berlin", Task: spec, Misfire: uint32(MisfireAll), MaxMisfires: 7, Overlap: uint32(OverlapSkip),
 	}))
@@ -83,9 +83,9 @@ func fullTable(tb reporter) *table {
 	return w
 }
 
-// batches adds a batch that has ended, one with a trimmed first task, an open one, one with tasks
+// addSampleBatches adds a batch that has ended, one with a trimmed first task, an open one, one with tasks
 // that wait, and an ended task whose children are still being notified.
-func (w *table) batches() {
+func (w *testMachine) addSampleBatches() {
 	after := []*fsmpb.TaskSpec{{Kind: "after"}}
 	w.do(submitBatchCmd(&fsmpb.BatchSpec{Name: "one", RequestId: "b1", ContentDigest: 3}, &fsmpb.TaskSpec{Queue: "mail"}))
 	w.do(cancelBatchCmd(1, "unwanted"))
@@ -111,7 +111,7 @@ func (w *table) batches() {
 	ended.SetReason(ReasonCancelled)
 	w.m.put(w.m.queueStates[t.Queue], t, &ended)
 	w.m.retention.indexQueue(w.m.queueStates[t.Queue])
-	w.m.endParent(&ended)
+	w.m.onParentFinished(&ended)
 	w.m.notifyChildrenOf(parent, 1)
 	w.m.dead.retries = append(w.m.dead.retries, &fsmpb.DeadRetry{What: &fsmpb.RetryDead{Queue: "gone"}, Until: 1, Cursor: 2})
 }
@@ -119,8 +119,8 @@ func (w *table) batches() {
 // TestSnapshotGolden keeps the format of a snapshot and that its bytes are a
 // function of the table: the labels of a session are a Go map.
 func TestSnapshotGolden(t *testing.T) {
-	w := fullTable(t)
-	check(t, w.m)
+	w := newPopulatedState(t)
+	checkMachine(t, w.m)
 	got := hex.Dump(snapshotBytes(t, w.m))
 	file := filepath.Join("testdata", "golden", "snapshot.hex")
 	if *update {
@@ -136,16 +136,16 @@ func TestSnapshotGolden(t *testing.T) {
 		t.Errorf("the snapshot changed (-golden +now):\n%s", diff)
 	}
 	for range 20 {
-		if hex.Dump(snapshotBytes(t, fullTable(t).m)) != got {
+		if hex.Dump(snapshotBytes(t, newPopulatedState(t).m)) != got {
 			t.Fatal("the same log wrote another snapshot")
 		}
 	}
 }
 
-// TestSnapshotIsFrozen writes a snapshot while later entries apply; run it with -race.
-func TestSnapshotIsFrozen(t *testing.T) {
+// TestSnapshotIsImmutable writes a snapshot while later entries apply; run it with -race.
+func TestSnapshotIsImmutable(t *testing.T) {
 	t.Run("indexes", func(t *testing.T) { testIndexesAreFrozen(t, func(f func()) { go f() }) })
-	w := fullTable(t)
+	w := newPopulatedState(t)
 	for i := range 20 {
 		w.do(openCmd(&fsmpb.OpenSession{Worker: "w6", Boot: "a"}))
 		w.do(submitCmd(&fsmpb.TaskSpec{Priority: proto.Int32(99)}))
@@ -185,14 +185,14 @@ func TestSnapshotIsFrozen(t *testing.T) {
 			t.Fatalf("its position moved from %d/%d to %d/%d", index, term, i, tm)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // TestSnapshotWriteFails passes the writer's error on.
 func TestSnapshotWriteFails(t *testing.T) {
-	s := fullTable(t).m.Snapshot()
+	s := newPopulatedState(t).m.Snapshot()
 	for n := range int64(600) {
-		if _, err := s.WriteTo(&shortWriter{left: n}); !errors.Is(err, errFull) {
+		if _, err := s.WriteTo(&shortWriter{remaining: n}); !errors.Is(err, errFull) {
 			t.Fatalf("after %d bytes: %v", n, err)
 		}
 	}
@@ -201,12 +201,12 @@ func TestSnapshotWriteFails(t *testing.T) {
 var errFull = errors.New("full")
 
 // shortWriter takes so many bytes.
-type shortWriter struct{ left int64 }
+type shortWriter struct{ remaining int64 }
 
 func (w *shortWriter) Write(p []byte) (int, error) {
-	if int64(len(p)) > w.left {
-		return int(w.left), errFull
+	if int64(len(p)) > w.remaining {
+		return int(w.remaining), errFull
 	}
-	w.left -= int64(len(p))
+	w.remaining -= int64(len(p))
 	return len(p), nil
 }

@@ -17,14 +17,14 @@ func consistentIf(ok bool) error {
 	return nil
 }
 
-// consistent checks what the commands rely on.
-func (l *loader) consistent(t *Task) bool {
+// isTaskConsistent checks what the commands rely on.
+func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 	ok := t.State != 0 && t.Generation > 0 && t.Timeout > 0 && t.MaxAttempts > 0 && t.Retain >= 0 &&
 		t.FinishedAt >= 0 && t.EligibleAt >= 0 && t.ExpiresAt >= 0 &&
 		len(t.Ended) <= KeepEnded && len(t.Superseded()) <= KeepSuperseded &&
 		t.Failures <= t.MaxAttempts && t.SoloCrashes <= PoisonCrashes && (t.FinishedAt != 0) == t.State.Terminal()
 	if x := t.Extras; !x.IsPlain() {
-		ok = ok && l.consistentSteps(t) && (!x.Waiting || t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != "")) &&
+		ok = ok && l.areStepsConsistent(t) && (!x.Waiting || t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != "")) &&
 			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
 	}
 	for _, e := range t.Ended {
@@ -47,8 +47,8 @@ func (l *loader) consistent(t *Task) bool {
 	}
 }
 
-// consistentExtras checks a broadcast, or a target against its broadcast.
-func (l *loader) consistentExtras(t *Task) bool {
+// isBroadcastConsistent checks a broadcast, or a target against its broadcast.
+func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	if b := t.Broadcast(); b != nil {
 		return t.Target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&
 			(b.Patience > 0 || b.Until == 0) && (b.Until > 0 || t.State != Running && t.State != Stopping) && t.Fence == 0 &&
@@ -58,16 +58,16 @@ func (l *loader) consistentExtras(t *Task) bool {
 	if x == nil {
 		return true
 	}
-	whole, _ := l.m.tasks.Get(x.Broadcast)
-	if whole == nil || whole.Broadcast() == nil || whole.Queue != t.Queue || x.Until <= 0 || l.m.broadcasts.targets[x.Broadcast].of(x.Worker) != 0 {
+	broadcast, _ := l.m.tasks.Get(x.Broadcast)
+	if broadcast == nil || broadcast.Broadcast() == nil || broadcast.Queue != t.Queue || x.Until <= 0 || l.m.broadcasts.targets[x.Broadcast].forWorker(x.Worker) != 0 {
 		return false
 	}
-	t.Payload = whole.Payload
+	t.Payload = broadcast.Payload
 	return true
 }
 
-// consistentTargets checks the counters of an unfinished broadcast by its targets.
-func (l *loader) consistentTargets(t *Task) bool {
+// areTargetsConsistent checks the counters of an unfinished broadcast by its targets.
+func (l *snapshotLoader) areTargetsConsistent(t *Task) bool {
 	var n, acked, failed uint32
 	for target := range l.m.Targets(t.ID, 0) {
 		n++
@@ -82,9 +82,9 @@ func (l *loader) consistentTargets(t *Task) bool {
 	return b.Targets == n && b.Acked == acked && b.Failed == failed
 }
 
-// newerInTask refuses numbers of states, causes, verbs and outcomes that this binary does not
+// checkTaskEnums refuses numbers of states, causes, verbs and outcomes that this binary does not
 // know.
-func newerInTask(r *fsmpb.TaskRecord) error {
+func checkTaskEnums(r *fsmpb.TaskRecord) error {
 	newer := r.State > uint32(Cancelled) || r.StopCause > uint32(record.LastCause) || r.Broadcast.GetPursuit() > uint32(ActionRetry)
 	for _, e := range r.Ended {
 		newer = newer || e.Cause > uint32(record.LastCause) || e.Verb > uint32(VerbRelease)
@@ -98,10 +98,10 @@ func newerInTask(r *fsmpb.TaskRecord) error {
 	return nil
 }
 
-// consistentSteps checks what the commands rely on.
-func (l *loader) consistentSteps(t *Task) bool {
+// areStepsConsistent checks what the commands rely on.
+func (l *snapshotLoader) areStepsConsistent(t *Task) bool {
 	s := t.Steps()
-	ok := l.m.historyUse(s).steps <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || t.State == Scheduled && !t.IsBlocked())
+	ok := l.m.historyUsage(s).steps <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || t.State == Scheduled && !t.IsBlocked())
 	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxLapses
 	ok = ok && (s.Handler.ReplayAt == 0 || (s.Handler.ReplayAt > 0 && s.Parked && !s.Handler.Reserved))
 	for _, w := range s.Waits {

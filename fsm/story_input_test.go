@@ -14,50 +14,50 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// options are the words of an input: k=v pairs, bare flags, and the rest.
-type options struct {
+// storyArgs are the words of an input: k=v pairs, bare flags, and the rest.
+type storyArgs struct {
 	*story
-	set  map[string]string
-	rest []string
+	values     map[string]string
+	positional []string
 }
 
-func (s *story) options(words []string) options {
-	o := options{s, map[string]string{}, nil}
+func (s *story) parseArgs(words []string) storyArgs {
+	o := storyArgs{s, map[string]string{}, nil}
 	for _, w := range words {
 		if k, v, ok := strings.Cut(w, "="); ok {
-			o.set[k] = v
+			o.values[k] = v
 		} else {
-			o.rest = append(o.rest, w)
+			o.positional = append(o.positional, w)
 		}
 	}
 	return o
 }
 
-func (o options) flag(name string) bool {
-	return slices.Contains(o.rest, name)
+func (o storyArgs) flag(name string) bool {
+	return slices.Contains(o.positional, name)
 }
 
-func (o options) num(name string) uint64 { return o.number(cmp.Or(o.set[name], "0")) }
+func (o storyArgs) num(name string) uint64 { return o.parseNumber(cmp.Or(o.values[name], "0")) }
 
-func (o options) dur(name string) int64 { return o.duration(cmp.Or(o.set[name], "0s")) }
+func (o storyArgs) dur(name string) int64 { return o.parseDuration(cmp.Or(o.values[name], "0s")) }
 
 // optDur and optNum return nil when the option is not there.
-func (o options) optDur(name string) *int64 {
-	if _, ok := o.set[name]; !ok {
+func (o storyArgs) optDur(name string) *int64 {
+	if _, ok := o.values[name]; !ok {
 		return nil
 	}
 	return new(o.dur(name))
 }
 
-func (o options) optNum(name string) *uint32 {
-	if _, ok := o.set[name]; !ok {
+func (o storyArgs) optNum(name string) *uint32 {
+	if _, ok := o.values[name]; !ok {
 		return nil
 	}
 	return new(uint32(o.num(name)))
 }
 
-func (o options) optPriority() *int32 {
-	text, ok := o.set["priority"]
+func (o storyArgs) optPriority() *int32 {
+	text, ok := o.values["priority"]
 	if !ok {
 		return nil
 	}
@@ -69,30 +69,30 @@ func (o options) optPriority() *int32 {
 }
 
 // numbers reads "3,5".
-func (o options) numbers(name string) (out []uint64) {
-	if o.set[name] == "" {
+func (o storyArgs) numbers(name string) (out []uint64) {
+	if o.values[name] == "" {
 		return nil
 	}
-	for text := range strings.SplitSeq(o.set[name], ",") {
-		out = append(out, o.number(text))
+	for text := range strings.SplitSeq(o.values[name], ",") {
+		out = append(out, o.parseNumber(text))
 	}
 	return out
 }
 
-func (o options) queues() (out []*fsmpb.QueueWeight) {
-	if o.set["queues"] == "" {
+func (o storyArgs) queues() (out []*fsmpb.QueueWeight) {
+	if o.values["queues"] == "" {
 		return nil
 	}
-	for text := range strings.SplitSeq(o.set["queues"], ",") {
+	for text := range strings.SplitSeq(o.values["queues"], ",") {
 		name, weight, _ := strings.Cut(text, ":")
-		out = append(out, &fsmpb.QueueWeight{Queue: name, Weight: uint32(o.number(cmp.Or(weight, "1")))})
+		out = append(out, &fsmpb.QueueWeight{Queue: name, Weight: uint32(o.parseNumber(cmp.Or(weight, "1")))})
 	}
 	return out
 }
 
-// session reads a worker's name as its session, also one that this entry opens,
+// parseSession reads a worker's name as its session, also one that this entry opens,
 // or a number.
-func (s *story) session(word string) uint64 {
+func (s *story) parseSession(word string) uint64 {
 	if id, ok := s.opening[word]; ok {
 		return id
 	}
@@ -106,110 +106,110 @@ func (s *story) session(word string) uint64 {
 	return n
 }
 
-// attempt reads "3#7": task 3, fence 7.
-func (s *story) attempt(word string) (task, fence uint64) {
+// parseAttempt reads "3#7": task 3, fence 7.
+func (s *story) parseAttempt(word string) (task, fence uint64) {
 	a, b, ok := strings.Cut(word, "#")
 	if !ok {
 		s.Fatalf("want task#fence, got %s", word)
 	}
-	return s.number(a), s.number(b)
+	return s.parseNumber(a), s.parseNumber(b)
 }
 
-// command reads one command; "call=client/seq/acked_below[/repeat]" may stand in it, and
+// parseCommand reads one command; "call=client/seq/acked_below[/repeat]" may stand in it, and
 // "as=token[/revision]" or "by=principal".
-func (s *story) command(words []string) *fsmpb.Command {
-	o := s.options(words[1:])
-	c := s.verb(words[0], o)
-	if name, ok := o.set["as"]; ok {
+func (s *story) parseCommand(words []string) *fsmpb.Command {
+	o := s.parseArgs(words[1:])
+	c := s.buildCommand(words[0], o)
+	if name, ok := o.values["as"]; ok {
 		name, revision, _ := strings.Cut(name, "/")
-		s.as(c, name, s.number(cmp.Or(revision, "0")))
+		s.asToken(c, name, s.parseNumber(cmp.Or(revision, "0")))
 	}
-	c.Principal = cmp.Or(o.set["by"], c.Principal)
-	if text, ok := o.set["call"]; ok {
+	c.Principal = cmp.Or(o.values["by"], c.Principal)
+	if text, ok := o.values["call"]; ok {
 		parts := strings.Split(text, "/")
 		c.Call = &fsmpb.Call{
-			Client: fmt.Appendf(nil, "%16s", parts[0]), Seq: s.number(parts[1]),
-			AckedBelow: s.number(parts[2]), Repeat: len(parts) > 3, Digest: o.num("asks"),
+			Client: fmt.Appendf(nil, "%16s", parts[0]), Seq: s.parseNumber(parts[1]),
+			AckedBelow: s.parseNumber(parts[2]), Repeat: len(parts) > 3, Digest: o.num("asks"),
 		}
 	}
 	return c
 }
 
-func (s *story) verb(verb string, o options) *fsmpb.Command {
+func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 	switch verb {
 	case "submit":
-		if _, ok := o.set["batch"]; ok {
-			return submitBatchCmd(o.batch(o.set["batch"]), o.specs()...)
+		if _, ok := o.values["batch"]; ok {
+			return submitBatchCmd(o.batch(o.values["batch"]), o.specs()...)
 		}
 		c := submitCmd(o.specs()...)
-		if _, ok := o.set["until"]; ok {
-			c.GetSubmit().Until = epochStart + o.dur("until")
+		if _, ok := o.values["until"]; ok {
+			c.GetSubmit().Until = testStartTime + o.dur("until")
 		}
 		return c
 	case "openbatch":
-		return openBatchCmd(o.batch(o.rest[0]))
+		return openBatchCmd(o.batch(o.positional[0]))
 	case "stage":
-		return stageCmd(&fsmpb.StageBatch{Batch: s.number(o.rest[0]), Offset: o.num("offset"), Digest: o.num("digest"), Tasks: o.specs()})
+		return stageCmd(&fsmpb.StageBatch{Batch: s.parseNumber(o.positional[0]), Offset: o.num("offset"), Digest: o.num("digest"), Tasks: o.specs()})
 	case "commit":
-		return commitCmd(s.number(o.rest[0]), o.num("total"), o.num("digest"))
+		return commitCmd(s.parseNumber(o.positional[0]), o.num("total"), o.num("digest"))
 	case "cancelbatch":
-		return cancelBatchCmd(s.number(o.rest[0]), o.set["reason"])
+		return cancelBatchCmd(s.parseNumber(o.positional[0]), o.values["reason"])
 	case "retrydead":
-		c := &fsmpb.RetryDead{Queue: o.set["queue"], Dependents: o.flag("dependents")}
-		if kind, ok := o.set["kind"]; ok {
+		c := &fsmpb.RetryDead{Queue: o.values["queue"], Dependents: o.flag("dependents")}
+		if kind, ok := o.values["kind"]; ok {
 			c.Kind = &kind
 		}
 		return retryDeadCmd(c)
 	case "assign":
-		return assignCmd(s.session(o.rest[0]), uint32(s.number(o.rest[1])))
+		return assignCmd(s.parseSession(o.positional[0]), uint32(s.parseNumber(o.positional[1])))
 	case "complete":
 		var items []*fsmpb.Completion
-		for _, w := range o.rest[1:] {
-			task, fence := s.attempt(w)
+		for _, w := range o.positional[1:] {
+			task, fence := s.parseAttempt(w)
 			items = append(items, &fsmpb.Completion{
-				Task: task, Fence: fence, Digest: o.num("digest"), Result: []byte(o.set["result"]), FollowUp: o.kinds("follow_up"),
+				Task: task, Fence: fence, Digest: o.num("digest"), Result: []byte(o.values["result"]), FollowUp: o.specsByKind("follow_up"),
 			})
 		}
-		return completeCmd(o.rest[0], items...)
+		return completeCmd(o.positional[0], items...)
 	case "fail":
-		task, fence := s.attempt(o.rest[1])
-		return failCmd(o.rest[0], &fsmpb.Failure{
-			Task: task, Fence: fence, Digest: o.num("digest"), Error: o.set["error"], Permanent: o.flag("permanent"),
-			RetryAfter: o.dur("after"), Snooze: o.flag("snooze"), Result: []byte(o.set["result"]),
+		task, fence := s.parseAttempt(o.positional[1])
+		return failCmd(o.positional[0], &fsmpb.Failure{
+			Task: task, Fence: fence, Digest: o.num("digest"), Error: o.values["error"], Permanent: o.flag("permanent"),
+			RetryAfter: o.dur("after"), Snooze: o.flag("snooze"), Result: []byte(o.values["result"]),
 		})
 	case "step":
-		task, fence := s.attempt(o.rest[1])
-		return stepCmd(o.rest[0], &fsmpb.StepDone{
-			Task: task, Fence: fence, Name: o.set["name"], Result: []byte(o.set["result"]), Publish: uint32(o.num("publish")), Answers: o.set["answers"],
+		task, fence := s.parseAttempt(o.positional[1])
+		return stepCmd(o.positional[0], &fsmpb.StepDone{
+			Task: task, Fence: fence, Name: o.values["name"], Result: []byte(o.values["result"]), Publish: uint32(o.num("publish")), Answers: o.values["answers"],
 		})
 	case "park":
-		task, fence := s.attempt(o.rest[1])
+		task, fence := s.parseAttempt(o.positional[1])
 		kinds := map[string]StepKind{"sleep": StepSleep, "signal": StepSignal, "call": StepCall}
-		p := &fsmpb.Park{Kind: uint32(kinds[o.rest[2]]), Name: o.set["name"], Patience: o.dur("for")}
+		p := &fsmpb.Park{Kind: uint32(kinds[o.positional[2]]), Name: o.values["name"], Patience: o.dur("for")}
 		if p.Kind == uint32(StepCall) {
 			p.Call = o.specs()[0]
 		}
-		return parkCmd(o.rest[0], task, fence, p)
+		return parkCmd(o.positional[0], task, fence, p)
 	case "signal":
 		return signalCmd(&fsmpb.Signal{
-			Task: s.number(o.rest[0]), Name: o.set["name"], Payload: []byte(o.set["payload"]), RequestId: o.set["request"], Ask: o.flag("ask"),
+			Task: s.parseNumber(o.positional[0]), Name: o.values["name"], Payload: []byte(o.values["payload"]), RequestId: o.values["request"], Ask: o.flag("ask"),
 		})
 	case "release":
-		task, fence := s.attempt(o.rest[1])
+		task, fence := s.parseAttempt(o.positional[1])
 		reasons := map[string]HandbackReason{"cannot": HandbackCannotRun, "unwell": HandbackUnwell}
-		return releaseCmd(o.rest[0], &fsmpb.Handback{
-			Task: task, Fence: fence, Reason: uint32(reasons[o.set["why"]]), Detail: o.set["detail"], Program: o.set["program"],
+		return releaseCmd(o.positional[0], &fsmpb.Handback{
+			Task: task, Fence: fence, Reason: uint32(reasons[o.values["why"]]), Detail: o.values["detail"], Program: o.values["program"],
 		})
 	case "kill":
-		return killCmd(o.set["reason"], o.ids()...)
+		return killCmd(o.values["reason"], o.ids()...)
 	case "cancel":
-		return cancelCmd(o.set["reason"], o.ids()...)
+		return cancelCmd(o.values["reason"], o.ids()...)
 	case "retry":
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{
 			Tasks: o.ids(), Dependents: o.flag("dependents"), AtOnce: o.flag("at_once"), Change: o.change(),
 		}}}
 	case "sweep":
-		return sweepCmd(&fsmpb.Sweep{Reason: o.set["reason"], What: o.filter()})
+		return sweepCmd(&fsmpb.Sweep{Reason: o.values["reason"], What: o.filter()})
 	case "change":
 		return changeCmd(o.change(), o.ids()...)
 	case "change-all":
@@ -219,7 +219,7 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 	case "delete":
 		return deleteCmd(o.ids()...)
 	case "forget":
-		return forgetCmd(o.rest...)
+		return forgetCmd(o.positional...)
 	case "open":
 		open := o.open()
 		if ses := s.m.SessionOf(open.Worker); ses == nil || ses.Boot != open.Boot && open.Takeover {
@@ -228,73 +228,73 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 		return openCmd(open)
 	case "update":
 		up := &fsmpb.UpdateSession{
-			Session: s.session(o.rest[0]), Queues: o.queues(), Slots: uint32(o.num("slots")), Draining: o.flag("draining"),
+			Session: s.parseSession(o.positional[0]), Queues: o.queues(), Slots: uint32(o.num("slots")), Draining: o.flag("draining"),
 			PollSeq: o.num("poll"), PollMax: uint32(o.num("max")), Beats: o.flag("beats"), Labels: o.labels("labels"),
 		}
-		if _, ok := o.set["held"]; ok {
+		if _, ok := o.values["held"]; ok {
 			up.PollHeld = &fsmpb.PollHeld{Fences: o.numbers("held")}
 		}
-		if _, ok := o.set["stuck"]; ok {
+		if _, ok := o.values["stuck"]; ok {
 			up.Stuck = &fsmpb.StuckSlots{Fences: o.numbers("stuck")}
 		}
 		return updateCmd(up)
 	case "close":
-		return closeCmd(s.session(o.rest[0]))
+		return closeCmd(s.parseSession(o.positional[0]))
 	case "expire":
-		return expireCmd(s.session(o.rest[0]))
+		return expireCmd(s.parseSession(o.positional[0]))
 	case "tick":
-		if _, ok := o.set["spare"]; ok {
-			return spareCmd(epochStart + o.dur("spare"))
+		if _, ok := o.values["spare"]; ok {
+			return sparingTickCmd(testStartTime + o.dur("spare"))
 		}
 		return tickCmd()
 	case "delete-queue":
-		return deleteQueueCmd(o.rest[0], o.flag("records"))
+		return deleteQueueCmd(o.positional[0], o.flag("records"))
 	case "queue":
 		return queueCmd(o.queue())
 	case "schedule":
 		return scheduleCmd(o.schedule())
 	case "pause":
-		return pauseScheduleCmd(o.rest[0], true)
+		return pauseScheduleCmd(o.positional[0], true)
 	case "resume":
-		return pauseScheduleCmd(o.rest[0], false)
+		return pauseScheduleCmd(o.positional[0], false)
 	case "unschedule":
-		return deleteScheduleCmd(o.rest[0])
+		return deleteScheduleCmd(o.positional[0])
 	case "trigger":
 		return o.trigger()
 	case "fire":
 		return fireCmd(o.fire())
 	case "member":
-		return memberCmd(&fsmpb.SetMember{Name: o.rest[0], ServerId: o.set["id"], Level: uint32(o.num("level"))})
+		return memberCmd(&fsmpb.SetMember{Name: o.positional[0], ServerId: o.values["id"], Level: uint32(o.num("level"))})
 	case "remove-member":
-		return removeMemberCmd(o.rest[0], o.rest[1])
+		return removeMemberCmd(o.positional[0], o.positional[1])
 	case "drain":
-		return drainCmd(o.rest[0], o.flag("undo"))
+		return drainCmd(o.positional[0], o.flag("undo"))
 	case "push":
-		return pushCmd(&fsmpb.SetPush{Addr: o.rest[0], Fixed: o.flag("fixed"), Remove: o.flag("off")})
+		return pushCmd(&fsmpb.SetPush{Addr: o.positional[0], Fixed: o.flag("fixed"), Remove: o.flag("off")})
 	case "remove":
-		return removeCmd(o.rest[0], o.flag("force"))
+		return removeCmd(o.positional[0], o.flag("force"))
 	case "finalize":
 		return finalizeCmd(uint32(o.num("level")))
 	case "token":
 		return tokenCmd(o.token())
 	case "remove-token":
-		return removeTokenCmd(o.rest[0], o.flag("pause"))
+		return removeTokenCmd(o.positional[0], o.flag("pause"))
 	case "issuer":
 		return o.issuer()
 	case "remove-issuer":
-		return removeIssuerCmd(o.rest[0])
+		return removeIssuerCmd(o.positional[0])
 	case "login":
 		return o.login()
 	case "upload":
-		return openBlobCmd(&fsmpb.OpenBlob{Size: uint32(o.num("size")), Blob: o.set["blob"], Task: o.num("task"), Fence: o.num("fence"), Prepare: o.flag("prepare")})
+		return openBlobCmd(&fsmpb.OpenBlob{Size: uint32(o.num("size")), Blob: o.values["blob"], Task: o.num("task"), Fence: o.num("fence"), Prepare: o.flag("prepare")})
 	case "chunk":
-		return writeBlobCmd(&fsmpb.WriteBlob{Upload: s.number(o.rest[0]), Data: []byte(o.set["data"]), Blob: o.set["blob"]})
+		return writeBlobCmd(&fsmpb.WriteBlob{Upload: s.parseNumber(o.positional[0]), Data: []byte(o.values["data"]), Blob: o.values["blob"]})
 	case "detach":
 		return releaseAttachmentsCmd(o.numbers("tasks")...)
 	case "logout":
-		return logoutCmd(o.rest[0])
+		return logoutCmd(o.positional[0])
 	case "retention":
-		return retentionCmd(s.number(o.rest[0]))
+		return retentionCmd(s.parseNumber(o.positional[0]))
 	case "archive":
 		return archiveCmd(int64(o.num("days")) * oneDay)
 	case "lock":
@@ -307,44 +307,44 @@ func (s *story) verb(verb string, o options) *fsmpb.Command {
 }
 
 // token reads "ci lines=a,b may=work:mail+submit"; a line may have an end, as in "a:1h".
-func (o options) token() *fsmpb.SetToken {
-	t := &fsmpb.SetToken{Name: o.rest[0], Revision: o.num("revision"), Rights: strings.Split(o.set["may"], "+"), From: o.names("from"), Rate: uint32(o.num("rate"))}
-	t.Issuer, t.Subject = o.set["issuer"], o.set["subject"]
-	if _, ok := o.set["expires"]; ok {
+func (o storyArgs) token() *fsmpb.SetToken {
+	t := &fsmpb.SetToken{Name: o.positional[0], Revision: o.num("revision"), Rights: strings.Split(o.values["may"], "+"), From: o.names("from"), Rate: uint32(o.num("rate"))}
+	t.Issuer, t.Subject = o.values["issuer"], o.values["subject"]
+	if _, ok := o.values["expires"]; ok {
 		t.Expires = o.now + o.dur("expires")
 	}
 	for _, line := range o.names("lines") {
 		line, end, limited := strings.Cut(line, ":")
 		expires := int64(0)
 		if limited {
-			expires = o.now + o.duration(end)
+			expires = o.now + o.parseDuration(end)
 		}
-		t.Secrets = append(t.Secrets, secretOf(line, expires))
+		t.Secrets = append(t.Secrets, newTestSecret(line, expires))
 	}
 	return t
 }
 
-func (o options) ids() (ids []uint64) {
-	for _, w := range o.rest {
+func (o storyArgs) ids() (ids []uint64) {
+	for _, w := range o.positional {
 		if w[0] >= '0' && w[0] <= '9' {
-			ids = append(ids, o.number(w))
+			ids = append(ids, o.parseNumber(w))
 		}
 	}
 	return ids
 }
 
-func (o options) open() *fsmpb.OpenSession {
-	worker, boot := splitWorker(o.rest[0])
+func (o storyArgs) open() *fsmpb.OpenSession {
+	worker, boot := splitWorker(o.positional[0])
 	return &fsmpb.OpenSession{
 		Worker: worker, Boot: boot, Queues: o.queues(), Slots: uint32(o.num("slots")),
-		Labels: o.labels("labels"), Held: o.numbers("held"), Takeover: o.flag("takeover"), Pull: o.flag("pull"), Push: o.set["push"],
+		Labels: o.labels("labels"), Held: o.numbers("held"), Takeover: o.flag("takeover"), Pull: o.flag("pull"), Push: o.values["push"],
 		Kinds: o.names("kinds"), Programs: o.names("programs"), Stuck: o.numbers("stuck"), Steps: o.flag("steps"),
 		Has: o.amounts("has"), Blobs: o.flag("blobs"),
 	}
 }
 
-func (o options) queue() *fsmpb.SetQueue {
-	q := &fsmpb.SetQueue{Queue: o.rest[0]}
+func (o storyArgs) queue() *fsmpb.SetQueue {
+	q := &fsmpb.SetQueue{Queue: o.positional[0]}
 	if o.flag("pause") || o.flag("resume") {
 		q.Paused = new(o.flag("pause"))
 	}
@@ -352,59 +352,59 @@ func (o options) queue() *fsmpb.SetQueue {
 		Priority: o.optPriority(), Timeout: o.optDur("timeout"), MaxAttempts: o.optNum("attempts"), Retain: o.optDur("retain"),
 		MaxRunning: o.optNum("running"), MaxRunningPerKey: o.optNum("per_key"), Ageing: o.optDur("ageing"),
 	}
-	if _, ok := o.set["retain_count"]; ok {
+	if _, ok := o.values["retain_count"]; ok {
 		d.RetainCount = new(o.num("retain_count"))
 	}
 	d.RetainDead = o.optDur("retain_dead")
 	d.IdempotencyWindow = o.optDur("window")
-	if _, ok := o.set["retain_dead_count"]; ok {
+	if _, ok := o.values["retain_dead_count"]; ok {
 		d.RetainDeadCount = new(o.num("retain_dead_count"))
 	}
-	if _, ok := o.set["retain_dead_bytes"]; ok {
+	if _, ok := o.values["retain_dead_bytes"]; ok {
 		d.RetainDeadBytes = new(o.num("retain_dead_bytes"))
 	}
-	if _, ok := o.set["retain_bytes"]; ok {
+	if _, ok := o.values["retain_bytes"]; ok {
 		d.RetainBytes = new(o.num("retain_bytes"))
 	}
-	if s, ok := o.set["self_fence"]; ok {
+	if s, ok := o.values["self_fence"]; ok {
 		d.SelfFence = new(s == "true")
 	}
-	if _, ok := o.set["max_tasks"]; ok {
+	if _, ok := o.values["max_tasks"]; ok {
 		d.MaxTasks = new(o.num("max_tasks"))
 	}
-	if _, ok := o.set["max_bytes"]; ok {
+	if _, ok := o.values["max_bytes"]; ok {
 		d.MaxBytes = new(o.num("max_bytes"))
 	}
 	d.Rate, d.RatePerKey = o.rate("rate"), o.rate("rate_per_key")
-	if s, ok := o.set["ordered"]; ok {
+	if s, ok := o.values["ordered"]; ok {
 		d.Ordered = new(uint32(slices.Index([]string{"off", "on", "strict"}, s)))
 	}
-	if s, ok := o.set["share"]; ok {
+	if s, ok := o.values["share"]; ok {
 		d.Share = new(s == "true")
 	}
 	for key, weight := range o.labels("weights") {
 		if d.Weights == nil {
 			d.Weights = make(map[string]uint32)
 		}
-		d.Weights[key] = uint32(o.number(weight))
+		d.Weights[key] = uint32(o.parseNumber(weight))
 	}
 	if proto.Size(d) > 0 {
 		q.Settings = d
 	}
 	fields := d.ProtoReflect().Descriptor().Fields()
-	for name := range strings.FieldsFuncSeq(o.set["unset"], func(r rune) bool { return r == ',' }) {
+	for name := range strings.FieldsFuncSeq(o.values["unset"], func(r rune) bool { return r == ',' }) {
 		q.Unset = append(q.Unset, uint32(fields.ByName(protoreflect.Name(name)).Number()))
 	}
 	return q
 }
 
 // change reads new options of a task, with "to=QUEUE"; nil: there are none.
-func (o options) change() *fsmpb.Change {
+func (o storyArgs) change() *fsmpb.Change {
 	c := &fsmpb.Change{Priority: o.optPriority(), Timeout: o.optDur("timeout"), MaxAttempts: o.optNum("attempts"), Delay: o.optDur("delay")}
-	if queue, ok := o.set["to"]; ok {
+	if queue, ok := o.values["to"]; ok {
 		c.Queue = &queue
 	}
-	if payload, ok := o.set["payload"]; ok {
+	if payload, ok := o.values["payload"]; ok {
 		c.Payload = []byte(payload)
 	}
 	c.KeepStart = o.flag("keep_start")
@@ -415,24 +415,24 @@ func (o options) change() *fsmpb.Change {
 }
 
 // rate reads "tokens/period/burst".
-func (o options) rate(name string) *fsmpb.RateLimit {
-	text, ok := o.set[name]
+func (o storyArgs) rate(name string) *fsmpb.RateLimit {
+	text, ok := o.values[name]
 	if !ok {
 		return nil
 	}
 	parts := strings.Split(text, "/")
-	return &fsmpb.RateLimit{Tokens: uint32(o.number(parts[0])), Period: o.duration(parts[1]), Burst: uint32(o.number(parts[2]))}
+	return &fsmpb.RateLimit{Tokens: uint32(o.parseNumber(parts[0])), Period: o.parseDuration(parts[1]), Burst: uint32(o.parseNumber(parts[2]))}
 }
 
 // names reads "mail,sum".
-func (o options) names(name string) []string {
-	return strings.FieldsFunc(o.set[name], func(r rune) bool { return r == ',' })
+func (o storyArgs) names(name string) []string {
+	return strings.FieldsFunc(o.values[name], func(r rune) bool { return r == ',' })
 }
 
 // labels reads "gpu:1,zone:b".
-func (o options) labels(name string) map[string]string {
+func (o storyArgs) labels(name string) map[string]string {
 	labels := make(map[string]string)
-	for pair := range strings.FieldsFuncSeq(o.set[name], func(r rune) bool { return r == ',' }) {
+	for pair := range strings.FieldsFuncSeq(o.values[name], func(r rune) bool { return r == ',' }) {
 		key, value, _ := strings.Cut(pair, ":")
 		labels[key] = value
 	}
@@ -440,12 +440,12 @@ func (o options) labels(name string) map[string]string {
 }
 
 // filter reads what a sweep is about, as in "queue=mail state=READY,RUNNING".
-func (o options) filter() *fsmpb.TaskFilter {
+func (o storyArgs) filter() *fsmpb.TaskFilter {
 	f := &fsmpb.TaskFilter{
-		Queue: o.set["queue"], Kind: o.set["kind"], Labels: o.pairs("labels"), Batch: o.num("batch"), Worker: o.set["worker"], WaitsFor: o.set["waits_for"],
+		Queue: o.values["queue"], Kind: o.values["kind"], Labels: o.sortedLabels("labels"), Batch: o.num("batch"), Worker: o.values["worker"], WaitsFor: o.values["waits_for"],
 		First: o.num("first"), Last: o.num("last"),
 	}
-	for name := range strings.FieldsFuncSeq(o.set["state"], func(r rune) bool { return r == ',' }) {
+	for name := range strings.FieldsFuncSeq(o.values["state"], func(r rune) bool { return r == ',' }) {
 		state := Scheduled
 		for state <= Cancelled && state.String() != name {
 			state++
@@ -455,8 +455,8 @@ func (o options) filter() *fsmpb.TaskFilter {
 	return f
 }
 
-// pairs reads labels in the order of their names.
-func (o options) pairs(name string) (out []*fsmpb.Label) {
+// sortedLabels reads labels in the order of their names.
+func (o storyArgs) sortedLabels(name string) (out []*fsmpb.Label) {
 	labels := o.labels(name)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		out = append(out, &fsmpb.Label{Key: key, Value: labels[key]})
@@ -465,104 +465,104 @@ func (o options) pairs(name string) (out []*fsmpb.Label) {
 }
 
 // amounts reads "gpu:2,mem:64".
-func (o options) amounts(name string) (out []*fsmpb.Amount) {
-	for _, a := range o.pairs(name) {
-		out = append(out, &fsmpb.Amount{Name: a.Key, Amount: o.number(a.Value)})
+func (o storyArgs) amounts(name string) (out []*fsmpb.Amount) {
+	for _, a := range o.sortedLabels(name) {
+		out = append(out, &fsmpb.Amount{Name: a.Key, Amount: o.parseNumber(a.Value)})
 	}
 	return out
 }
 
-func (o options) schedule() *fsmpb.SetSchedule {
+func (o storyArgs) schedule() *fsmpb.SetSchedule {
 	misfire := map[string]Misfire{"": MisfireLast, "last": MisfireLast, "skip": MisfireSkip, "all": MisfireAll}
 	overlap := map[string]Overlap{"": OverlapAllow, "allow": OverlapAllow, "skip": OverlapSkip, "cancel_old": OverlapCancelOld, "queue": OverlapQueue}
 	task := o.specs()[0]
 	task.Replace = false // it is the schedule that is replaced
 	return &fsmpb.SetSchedule{
-		Schedule: o.rest[0], Cron: o.set["cron"], TimeZone: o.set["zone"], Task: task, Misfire: uint32(misfire[o.set["misfire"]]),
-		MaxMisfires: uint32(o.num("max")), Overlap: uint32(overlap[o.set["overlap"]]), Replace: o.flag("replace"), Paused: o.flag("paused"),
+		Schedule: o.positional[0], Cron: o.values["cron"], TimeZone: o.values["zone"], Task: task, Misfire: uint32(misfire[o.values["misfire"]]),
+		MaxMisfires: uint32(o.num("max")), Overlap: uint32(overlap[o.values["overlap"]]), Replace: o.flag("replace"), Paused: o.flag("paused"),
 		Jitter: o.dur("jitter"),
 	}
 }
 
 // trigger reads "trigger NAME times=1m,2m backfill": times count from the beginning.
-func (o options) trigger() *fsmpb.Command {
-	c := triggerCmd(o.rest[0])
+func (o storyArgs) trigger() *fsmpb.Command {
+	c := triggerCmd(o.positional[0])
 	c.GetTriggerSchedule().Backfill = o.flag("backfill")
-	for at := range strings.FieldsSeq(strings.ReplaceAll(o.set["times"], ",", " ")) {
-		c.GetTriggerSchedule().FireTimes = append(c.GetTriggerSchedule().FireTimes, epochStart+o.duration(at))
+	for at := range strings.FieldsSeq(strings.ReplaceAll(o.values["times"], ",", " ")) {
+		c.GetTriggerSchedule().FireTimes = append(c.GetTriggerSchedule().FireTimes, testStartTime+o.parseDuration(at))
 	}
 	return c
 }
 
 // fire reads "fire NAME at=1m next=2m": times count from the beginning, an absent
 // one is 0, and the version is the table's unless given.
-func (o options) fire() *fsmpb.FireItem {
-	it := &fsmpb.FireItem{Schedule: o.rest[0], SpecVersion: o.num("version"), Skip: o.flag("skip")}
-	if s := o.m.Schedule(o.rest[0]); s != nil && it.SpecVersion == 0 {
+func (o storyArgs) fire() *fsmpb.FireItem {
+	it := &fsmpb.FireItem{Schedule: o.positional[0], SpecVersion: o.num("version"), Skip: o.flag("skip")}
+	if s := o.m.Schedule(o.positional[0]); s != nil && it.SpecVersion == 0 {
 		it.SpecVersion = s.Version
 	}
-	if at, ok := o.set["at"]; ok {
-		it.FireTime = epochStart + o.duration(at)
+	if at, ok := o.values["at"]; ok {
+		it.FireTime = testStartTime + o.parseDuration(at)
 	}
-	if at, ok := o.set["next"]; ok {
-		it.NextFire = epochStart + o.duration(at)
+	if at, ok := o.values["next"]; ok {
+		it.NextFire = testStartTime + o.parseDuration(at)
 	}
 	return it
 }
 
 // specs reads a task's options; "n=5" submits five of them, "requests=a,b" one per
 // id, and with "links=1>0,2>1" item 1 waits for item 0 and item 2 for item 1.
-func (o options) specs() []*fsmpb.TaskSpec {
+func (o storyArgs) specs() []*fsmpb.TaskSpec {
 	spec := &fsmpb.TaskSpec{
-		Queue: o.set["queue"], Kind: o.set["kind"], Payload: []byte(o.set["payload"]), PayloadBlob: o.set["blob"], Attachments: o.names("attach"),
-		ContentType: o.set["type"], Priority: o.optPriority(),
+		Queue: o.values["queue"], Kind: o.values["kind"], Payload: []byte(o.values["payload"]), PayloadBlob: o.values["blob"], Attachments: o.names("attach"),
+		ContentType: o.values["type"], Priority: o.optPriority(),
 		Delay: o.dur("delay"), Timeout: o.optDur("timeout"), MaxAttempts: o.optNum("attempts"),
 		BackoffBase: o.optDur("backoff"), BackoffMax: o.optDur("backoff_max"), ExpiresIn: o.dur("expires_in"),
-		RequestId: o.set["request"], ContentDigest: o.num("content"), Retain: o.optDur("retain"),
-		After: o.numbers("after"), AfterRun: o.flag("run"), OnSuccess: o.kinds("on_success"), OnDead: o.kinds("on_dead"),
-		Require: o.pairs("require"), Needs: o.amounts("needs"), Labels: o.pairs("labels"), ConcurrencyKey: o.set["key"], UniqueKey: o.set["unique"], UniqueUntilStart: o.flag("until_start"),
+		RequestId: o.values["request"], ContentDigest: o.num("content"), Retain: o.optDur("retain"),
+		After: o.numbers("after"), AfterRun: o.flag("run"), OnSuccess: o.specsByKind("on_success"), OnDead: o.specsByKind("on_dead"),
+		Require: o.sortedLabels("require"), Needs: o.amounts("needs"), Labels: o.sortedLabels("labels"), ConcurrencyKey: o.values["key"], UniqueKey: o.values["unique"], UniqueUntilStart: o.flag("until_start"),
 		Replace: o.flag("replace"), AtLatest: o.dur("at_latest"),
-		Traceparent: []byte(o.set["trace"]), Tracestate: o.set["tracestate"], Program: o.set["program"],
+		Traceparent: []byte(o.values["trace"]), Tracestate: o.values["tracestate"], Program: o.values["program"],
 	}
-	if _, ok := o.set["broadcast"]; ok {
+	if _, ok := o.values["broadcast"]; ok {
 		spec.Broadcast = &fsmpb.BroadcastSpec{
-			Selector: o.pairs("broadcast"), Require: uint32(o.num("required")), Patience: o.dur("patience"), Late: o.flag("late"),
+			Selector: o.sortedLabels("broadcast"), Require: uint32(o.num("required")), Patience: o.dur("patience"), Late: o.flag("late"),
 		}
 	}
-	if at, ok := o.set["run_at"]; ok {
-		spec.RunAt = epochStart + o.duration(at)
+	if at, ok := o.values["run_at"]; ok {
+		spec.RunAt = testStartTime + o.parseDuration(at)
 	}
 	var specs []*fsmpb.TaskSpec
-	if o.set["n"] == "0" {
+	if o.values["n"] == "0" {
 		return nil
 	}
 	for range max(o.num("n"), 1) {
 		specs = append(specs, proto.CloneOf(spec))
 	}
-	for i, id := range strings.FieldsFunc(o.set["requests"], func(r rune) bool { return r == ',' }) {
+	for i, id := range strings.FieldsFunc(o.values["requests"], func(r rune) bool { return r == ',' }) {
 		if i > 0 {
 			specs = append(specs, proto.CloneOf(spec))
 		}
 		specs[i].RequestId = id
 	}
-	for _, link := range strings.FieldsFunc(o.set["links"], func(r rune) bool { return r == ',' }) {
+	for _, link := range strings.FieldsFunc(o.values["links"], func(r rune) bool { return r == ',' }) {
 		child, parent, _ := strings.Cut(link, ">")
-		i := o.number(child)
-		specs[i].AfterItems = append(specs[i].AfterItems, uint32(o.number(parent)))
+		i := o.parseNumber(child)
+		specs[i].AfterItems = append(specs[i].AfterItems, uint32(o.parseNumber(parent)))
 	}
 	return specs
 }
 
 // batch reads what a batch is named and followed by.
-func (o options) batch(name string) *fsmpb.BatchSpec {
+func (o storyArgs) batch(name string) *fsmpb.BatchSpec {
 	return &fsmpb.BatchSpec{
-		Name: name, RequestId: o.set["batch_request"], ContentDigest: o.num("digest"), FollowUp: o.kinds("follow_up"), OnSuccess: o.kinds("all_success"),
+		Name: name, RequestId: o.values["batch_request"], ContentDigest: o.num("digest"), FollowUp: o.specsByKind("follow_up"), OnSuccess: o.specsByKind("all_success"),
 	}
 }
 
-// kinds reads "mail,sum": a task of each kind.
-func (o options) kinds(name string) (specs []*fsmpb.TaskSpec) {
-	for _, kind := range strings.FieldsFunc(o.set[name], func(r rune) bool { return r == ',' }) {
+// specsByKind reads "mail,sum": a task of each kind.
+func (o storyArgs) specsByKind(name string) (specs []*fsmpb.TaskSpec) {
+	for _, kind := range strings.FieldsFunc(o.values[name], func(r rune) bool { return r == ',' }) {
 		specs = append(specs, &fsmpb.TaskSpec{Kind: kind})
 	}
 	return specs

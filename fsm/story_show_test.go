@@ -21,14 +21,14 @@ func (s *story) show(words []string) {
 			s.printf("%s", s.taskText(t))
 		}
 	case "task":
-		s.showTask(s.number(words[1]))
+		s.showTask(s.parseNumber(words[1]))
 	case "payload":
-		t := s.task(s.number(words[1]))
+		t := s.task(s.parseNumber(words[1]))
 		s.printf("payload %q, %d bytes in the queue", t.Payload, s.m.Queue(t.Queue).LiveBytes)
 	case "queue":
 		s.showQueue(words[1])
 	case "session":
-		ses := s.m.Session(s.session(words[1]))
+		ses := s.m.Session(s.parseSession(words[1]))
 		if ses == nil {
 			s.printf("none")
 			return
@@ -55,63 +55,63 @@ func (s *story) show(words []string) {
 			s.printf("  runs kinds=%v programs=%v refused=%q stuck=%v", ses.Kinds, ses.Programs, ses.Refused, ses.Stuck)
 		}
 	case "batch":
-		s.showBatch(s.number(words[1]))
+		s.showBatch(s.parseNumber(words[1]))
 	case "sweeps":
 		for c := range s.m.Sweeps() {
 			s.printf("sweep %d matched=%d cancelled=%d ended=%d left=%d done=%v", c.ID, c.Matched, c.Cancelled, c.Ended, c.Left, c.FinishedAt != 0)
 		}
 	case "find":
 		var ids []uint64
-		for t := range s.m.Find(s.options(words[1:]).filter(), 0) {
+		for t := range s.m.Find(s.parseArgs(words[1:]).filter(), 0) {
 			ids = append(ids, t.ID)
 		}
 		s.printf("found %v", ids)
 	case "dead":
 		for g := range s.m.DeadGroups(&fsmpb.RetryDead{}, 0) {
-			s.printf("group %s/%s %q count=%d first=%s last=%s example=%d", g.Queue, g.Kind, g.Error, g.Count, s.clock(g.FirstAt), s.clock(g.LastAt), g.Example)
+			s.printf("group %s/%s %q count=%d first=%s last=%s example=%d", g.Queue, g.Kind, g.Error, g.Count, s.formatTime(g.FirstAt), s.formatTime(g.LastAt), g.Example)
 		}
 	case "pushes":
 		for p := range s.m.Pushes() {
-			s.printf("%s worker=%q fixed=%v%s", p.Addr, p.Worker, p.Fixed, numbered(" token", p.Token))
+			s.printf("%s worker=%q fixed=%v%s", p.Addr, p.Worker, p.Fixed, formatNonZero(" token", p.Token))
 		}
 	case "broadcast":
-		s.showBroadcast(s.number(words[1]))
+		s.showBroadcast(s.parseNumber(words[1]))
 	case "worker":
 		w := s.m.Worker(words[1])
 		if w == nil {
 			s.printf("none")
 			return
 		}
-		s.printf("worker %s/%s seen=%s drained=%v%s", w.Name, w.Boot, s.clock(w.SeenAt), w.Drained, numbered(" token", w.Token))
+		s.printf("worker %s/%s seen=%s drained=%v%s", w.Name, w.Boot, s.formatTime(w.SeenAt), w.Drained, formatNonZero(" token", w.Token))
 		if ses := w.Session; ses != nil {
 			s.printf("  session %d held=%d assigned=%d completed=%d failed=%d", ses.ID, ses.Held, ses.AssignedTotal, ses.CompletedTotal, ses.FailedTotal)
 		}
 	case "due":
 		if len(words) > 1 {
-			s.printf("next due %s, sparing until %s", s.clock(s.m.NextDueSparing(epochStart+s.duration(words[1]))), words[1])
+			s.printf("next due %s, sparing until %s", s.formatTime(s.m.NextDueSparing(testStartTime+s.parseDuration(words[1]))), words[1])
 			return
 		}
-		s.printf("next due %s", s.clock(s.m.NextDue()))
+		s.printf("next due %s", s.formatTime(s.m.NextDue()))
 	case "counts":
 		tasks, sessions, queues := s.m.Counts()
 		s.printf("tasks=%d sessions=%d queues=%d workers=%d requests=%d clients=%d level=%d", tasks, sessions, queues,
 			s.m.sessions.workers.Len(), s.m.requests.Len(), s.m.clients.Len(), s.m.FeatureLevel())
 	case "tokens":
 		for t := range s.m.Tokens().All() {
-			s.printf("%s number=%d revision=%d secrets=%d may %v expires=%s by %q%s", t.Name, t.Number, t.Revision, len(t.Secrets), t.Rights.Strings(), s.clock(t.Expires), t.MadeBy, numbered(" rate", uint64(t.Rate)))
+			s.printf("%s number=%d revision=%d secrets=%d may %v expires=%s by %q%s", t.Name, t.Number, t.Revision, len(t.Secrets), t.Rights.Strings(), s.formatTime(t.Expires), t.MadeBy, formatNonZero(" rate", uint64(t.Rate)))
 			if t.Person != nil && len(t.Person.Addresses) > 0 {
 				s.printf("  addresses %v", t.Person.Addresses)
 			}
 		}
 	case "line":
-		line := secretOf(words[1], 0)
+		line := newTestSecret(words[1], 0)
 		t := s.m.Tokens().WithSum([32]byte(line.Sum))
 		gone := s.m.Tokens().RemovedWithID([16]byte(line.Id))
 		switch {
 		case t != nil:
 			s.printf("that of %s", t.Name)
 		case gone != nil:
-			s.printf("that of %s until %s, by %q, expired=%v renewed=%v", gone.Name, s.clock(gone.At), gone.By, gone.Expired, gone.Renewed)
+			s.printf("that of %s until %s, by %q, expired=%v renewed=%v", gone.Name, s.formatTime(gone.At), gone.By, gone.Expired, gone.Renewed)
 		default:
 			s.printf("nobody's")
 		}
@@ -138,7 +138,7 @@ func (s *story) showBroadcast(id uint64) {
 	}
 	b := t.Broadcast()
 	s.printf("broadcast %d %s %q targets=%d acked=%d failed=%d until=%s audience=%v sweep=%d/%d generation=%d %s", id, t.State, t.Reason, b.Targets, b.Acked,
-		b.Failed, s.clock(b.Until), b.Audience, b.Action, b.ActionDone, t.Generation, t.Error)
+		b.Failed, s.formatTime(b.Until), b.Audience, b.Action, b.ActionDone, t.Generation, t.Error)
 	for target := range s.m.Targets(id, 0) {
 		s.printf("  %s: %s", target.Target().Worker, s.taskText(target))
 	}
@@ -152,17 +152,17 @@ func (s *story) showTask(id uint64) {
 	}
 	s.printf("%s", s.taskText(t))
 	for _, e := range t.Ended {
-		s.printf("  ended #%d %s/%s %s verb=%d at %s %s", e.Fence, e.Worker, e.Boot, e.Cause, e.Verb, s.clock(e.At), e.Error)
+		s.printf("  ended #%d %s/%s %s verb=%d at %s %s", e.Fence, e.Worker, e.Boot, e.Cause, e.Verb, s.formatTime(e.At), e.Error)
 	}
 	for _, p := range t.Superseded() {
-		s.printf("  superseded #%d %s %s %q truncated=%v at %s", p.Fence, p.Worker, p.Outcome, p.Result, p.Truncated, s.clock(p.At))
+		s.printf("  superseded #%d %s %s %q truncated=%v at %s", p.Fence, p.Worker, p.Outcome, p.Result, p.Truncated, s.formatTime(p.At))
 	}
 }
 
 func (s *story) taskText(t *Task) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "task %d %s queue=%s attempts=%d failures=%d crashes=%d/%d eligible=%s", t.ID, t.State, t.Queue,
-		t.Attempts, t.Failures, t.Crashes, t.SoloCrashes, s.clock(t.EligibleAt))
+		t.Attempts, t.Failures, t.Crashes, t.SoloCrashes, s.formatTime(t.EligibleAt))
 	if first := s.m.WaitsBehind(t); first != 0 {
 		fmt.Fprintf(&b, " behind=%d", first)
 	}
@@ -189,18 +189,18 @@ func (s *story) taskText(t *Task) string {
 			}
 		}
 	}
-	b.WriteString(numbered(" maker", t.Maker))
+	b.WriteString(formatNonZero(" maker", t.Maker))
 	if t.Priority != 0 {
 		fmt.Fprintf(&b, " priority=%d", t.Priority)
 	}
 	if t.Fence != 0 {
-		fmt.Fprintf(&b, " fence=%d worker=%s/%s session=%d deadline=%s", t.Fence, t.Worker, t.Boot, t.Session, s.clock(t.Deadline))
+		fmt.Fprintf(&b, " fence=%d worker=%s/%s session=%d deadline=%s", t.Fence, t.Worker, t.Boot, t.Session, s.formatTime(t.Deadline))
 		if t.SelfFence {
 			b.WriteString(" self_fence")
 		}
 	}
 	if x := t.Extras; x != nil && x.Schedule != "" {
-		fmt.Fprintf(&b, " schedule=%s@%s", x.Schedule, s.clock(x.FireTime))
+		fmt.Fprintf(&b, " schedule=%s@%s", x.Schedule, s.formatTime(x.FireTime))
 	}
 	if x := t.Extras; x != nil && x.Trace != nil {
 		fmt.Fprintf(&b, " trace=%s/%s", x.Trace.Parent, x.Trace.State)
@@ -212,16 +212,16 @@ func (s *story) taskText(t *Task) string {
 		b.WriteString(" solo")
 	}
 	for _, d := range t.Steps().Done {
-		fmt.Fprintf(&b, " step=%d/%s:%q%s", d.Kind, d.Name, cmp.Or(string(d.Result), d.Error), numbered("#", d.Fence))
+		fmt.Fprintf(&b, " step=%d/%s:%q%s", d.Kind, d.Name, cmp.Or(string(d.Result), d.Error), formatNonZero("#", d.Fence))
 	}
 	if w := t.Steps().BlockingWait(); w != nil {
-		fmt.Fprintf(&b, " waits_for=%d/%s until=%s%s", w.Kind, w.Name, s.clock(w.Until), numbered(" of", w.Task))
+		fmt.Fprintf(&b, " waits_for=%d/%s until=%s%s", w.Kind, w.Name, s.formatTime(w.Until), formatNonZero(" of", w.Task))
 	}
 	if t.Reason != "" {
 		fmt.Fprintf(&b, " reason=%q", t.Reason)
 	}
 	if t.FinishedAt != 0 {
-		fmt.Fprintf(&b, " finished=%s", s.clock(t.FinishedAt))
+		fmt.Fprintf(&b, " finished=%s", s.formatTime(t.FinishedAt))
 	}
 	if len(t.Result) > 0 {
 		fmt.Fprintf(&b, " result=%q", t.Result)
@@ -232,8 +232,8 @@ func (s *story) taskText(t *Task) string {
 	return b.String()
 }
 
-// numbered returns " name=n", or nothing for 0.
-func numbered(name string, n uint64) string {
+// formatNonZero returns " name=n", or nothing for 0.
+func formatNonZero(name string, n uint64) string {
 	if n == 0 {
 		return ""
 	}
@@ -246,8 +246,8 @@ func (s *story) showBatch(id uint64) {
 		s.printf("none")
 		return
 	}
-	s.printf("batch %d %q%s first=%d total=%d committed=%s finished=%s cancelled=%s %s", b.ID, b.Name, numbered(" maker", b.Maker), b.First, b.Total,
-		s.clock(b.CommittedAt), s.clock(b.FinishedAt), s.clock(b.CancelledAt), b.Reason)
+	s.printf("batch %d %q%s first=%d total=%d committed=%s finished=%s cancelled=%s %s", b.ID, b.Name, formatNonZero(" maker", b.Maker), b.First, b.Total,
+		s.formatTime(b.CommittedAt), s.formatTime(b.FinishedAt), s.formatTime(b.CancelledAt), b.Reason)
 	for st := Scheduled; st <= Cancelled; st++ {
 		if b.Counts[st] > 0 {
 			s.printf("  %s %d", st, b.Counts[st])
@@ -263,16 +263,16 @@ func (s *story) showSchedule(name string) {
 	}
 	next := "not known"
 	if c.Planned {
-		next = s.clock(c.NextFire)
+		next = s.formatTime(c.NextFire)
 	}
 	s.printf("schedule %s version=%d%s paused=%v next=%s after=%s last=%s last_task=%d fired=%d misfires=%d overlaps=%d refused=%d %s", c.Name,
-		c.Version, numbered(" maker", c.Maker), c.Paused, next, s.clock(c.PlanFrom), s.clock(c.LastFire), c.LastTask, c.FiredTotal, c.MisfiresTotal, c.OverlapsTotal,
+		c.Version, formatNonZero(" maker", c.Maker), c.Paused, next, s.formatTime(c.PlanFrom), s.formatTime(c.LastFire), c.LastTask, c.FiredTotal, c.MisfiresTotal, c.OverlapsTotal,
 		c.RefusedTotal, c.LastRefusal)
 	for _, r := range c.History {
 		if r.Task == 0 {
-			s.printf("  %s skipped %s count=%d", s.clock(r.FireTime), r.Skipped, r.Count)
+			s.printf("  %s skipped %s count=%d", s.formatTime(r.FireTime), r.Skipped, r.Count)
 		} else {
-			s.printf("  %s task %d %s %q", s.clock(r.FireTime), r.Task, r.State, r.Error)
+			s.printf("  %s task %d %s %q", s.formatTime(r.FireTime), r.Task, r.State, r.Error)
 		}
 	}
 }
@@ -284,12 +284,12 @@ func (s *story) showQueue(name string) {
 		return
 	}
 	s.printf("queue %s paused=%v submitted=%d trimmed=%d terminal_bytes=%d oldest_ready=%s unfinished=%d", q.Name, q.Paused,
-		q.SubmittedTotal, q.TrimmedTotal, q.TerminalBytes, s.clock(q.OldestReadyAt), q.Unfinished())
+		q.SubmittedTotal, q.TrimmedTotal, q.TerminalBytes, s.formatTime(q.OldestReadyAt), q.Unfinished())
 	for _, k := range s.m.Presence().BlockedKeys(name, 10) {
 		s.printf("  key %s: task %d is %s, %d behind it", k.Key, k.First.ID, k.First.State, k.Behind)
 	}
 	if q.DeadEvicted > 0 {
-		s.printf("dead_evicted=%d last=%s", q.DeadEvicted, s.clock(q.DeadEvictedAt))
+		s.printf("dead_evicted=%d last=%s", q.DeadEvicted, s.formatTime(q.DeadEvictedAt))
 	}
 	if d := s.m.Demand(name, nil); q.HeldBy != NotHeld || int64(min(d.Ready, d.Room)) != q.Counts[Ready] {
 		s.printf("  held by %q, %d could start", q.HeldBy, min(d.Ready, d.Room))
@@ -300,6 +300,6 @@ func (s *story) showQueue(name string) {
 		}
 	}
 	if q.TrimmedBy[TrimAge] != q.TrimmedTotal || q.IdleSince != 0 {
-		s.printf("  trimmed by %v %v, idle since %s", trimReasonNames, q.TrimmedBy, s.clock(q.IdleSince))
+		s.printf("  trimmed by %v %v, idle since %s", trimReasonNames, q.TrimmedBy, s.formatTime(q.IdleSince))
 	}
 }

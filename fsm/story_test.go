@@ -29,15 +29,15 @@ func TestStories(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
 	}
-	var told []*story
+	var stories []*story
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			b, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := tellStory(t, string(b))
-			told = append(told, s)
+			s := runStory(t, string(b))
+			stories = append(stories, s)
 			got := s.out.String()
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
@@ -50,24 +50,24 @@ func TestStories(t *testing.T) {
 			}
 		})
 	}
-	if len(told) == len(files) { // -run may have selected some
-		checkEveryCommand(t, told)
+	if len(stories) == len(files) { // -run may have selected some
+		checkEveryCommand(t, stories)
 	}
 }
 
-// tellStory carries out all inputs.
-func tellStory(t *testing.T, in string) *story {
-	s := &story{table: newTable(t)}
-	answering := false
+// runStory carries out all inputs.
+func runStory(t *testing.T, in string) *story {
+	s := &story{testMachine: newTestMachine(t)}
+	inOutput := false
 	for line := range strings.Lines(in) {
 		line = strings.TrimSuffix(line, "\n")
 		if input, ok := strings.CutPrefix(line, "> "); ok {
 			s.out.WriteString(line + "\n")
-			s.input(input)
-			answering = true
+			s.runLine(input)
+			inOutput = true
 			continue
 		}
-		if answering = answering && line != ""; answering {
+		if inOutput = inOutput && line != ""; inOutput {
 			continue // the old answer
 		}
 		s.out.WriteString(line + "\n")
@@ -77,7 +77,7 @@ func tellStory(t *testing.T, in string) *story {
 
 // story is a table with a transcript.
 type story struct {
-	*table
+	*testMachine
 	out     strings.Builder
 	opening map[string]uint64 // sessions that the entry being read opens, by worker
 }
@@ -86,12 +86,12 @@ func (s *story) printf(format string, args ...any) {
 	fmt.Fprintf(&s.out, "  "+format+"\n", args...)
 }
 
-// input carries out one input line.
-func (s *story) input(line string) {
+// runLine carries out one input line.
+func (s *story) runLine(line string) {
 	words := strings.Fields(line)
 	s.opening = nil
 	if d, ok := strings.CutPrefix(words[0], "+"); ok {
-		s.now += s.duration(d)
+		s.now += s.parseDuration(d)
 		words = words[1:]
 	}
 	switch {
@@ -99,24 +99,24 @@ func (s *story) input(line string) {
 	case words[0] == "show":
 		s.show(words[1:])
 	case words[0] == "wait":
-		s.wait(s.duration(words[1]))
+		s.wait(s.parseDuration(words[1]))
 	default:
 		var commands []*fsmpb.Command
 		s.opening = make(map[string]uint64)
 		for part := range strings.SplitSeq(strings.Join(words, " "), " ; ") {
-			commands = append(commands, s.command(strings.Fields(part)))
+			commands = append(commands, s.parseCommand(strings.Fields(part)))
 		}
-		s.entry(commands...)
+		s.applyAndPrint(commands...)
 	}
 }
 
-// entry applies one entry here and on a restored copy, and prints what it did.
-func (s *story) entry(commands ...*fsmpb.Command) {
+// applyAndPrint applies one entry here and on a restored copy, and prints what it did.
+func (s *story) applyAndPrint(commands ...*fsmpb.Command) {
 	s.Helper()
-	other := restored(s, snapshotBytes(s, s.m))
+	other := mustRestore(s, snapshotBytes(s, s.m))
 	a := s.apply(commands...)
-	sameApplied(s, a, applyBytes(s, other, s.index, s.log[len(s.log)-1]))
-	check(s, s.m)
+	checkSameApplied(s, a, applyBytes(s, other, s.index, s.log[len(s.log)-1]))
+	checkMachine(s, s.m)
 	for _, r := range a.Results {
 		s.printf("%s", resultText(&r))
 	}
@@ -125,7 +125,7 @@ func (s *story) entry(commands ...*fsmpb.Command) {
 	}
 }
 
-// wait is table.advance with a transcript.
+// wait is testMachine.advance with a transcript.
 func (s *story) wait(d int64) {
 	until := s.now + d
 	for {
@@ -134,21 +134,21 @@ func (s *story) wait(d int64) {
 			break
 		}
 		s.now = due
-		s.printf("at %s", s.clock(due))
-		s.entry(tickCmd())
+		s.printf("at %s", s.formatTime(due))
+		s.applyAndPrint(tickCmd())
 	}
 	s.now = until
 }
 
-// clock prints a time as the time since the story began.
-func (s *story) clock(at int64) string {
+// formatTime prints a time as the time since the story began.
+func (s *story) formatTime(at int64) string {
 	if at == 0 {
 		return "-"
 	}
-	return time.Duration(at - epochStart).String()
+	return time.Duration(at - testStartTime).String()
 }
 
-func (s *story) duration(text string) int64 {
+func (s *story) parseDuration(text string) int64 {
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		s.Fatal(err)
@@ -156,7 +156,7 @@ func (s *story) duration(text string) int64 {
 	return int64(d)
 }
 
-func (s *story) number(text string) uint64 {
+func (s *story) parseNumber(text string) uint64 {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
 		s.Fatal(err)

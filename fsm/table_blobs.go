@@ -12,11 +12,11 @@ type blobChunk struct {
 	data []byte
 }
 
-// chunkBits are the low bits of a chunk's id, which count the chunks of its upload.
-const chunkBits = 9
+// chunkIndexBits are the low bits of a chunk's id, which count the chunks of its upload.
+const chunkIndexBits = 9
 
 func chunkID(upload uint64, offset uint32) uint64 {
-	return upload<<chunkBits | uint64(offset/BlobChunk)
+	return upload<<chunkIndexBits | uint64(offset/BlobChunk)
 }
 
 // chunkFormat packs chunks.

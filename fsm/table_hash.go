@@ -14,15 +14,15 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 func (m *Machine) rehash(old, t *Task) {
 	if old == nil {
 		t.RehashSubmitted()
-		m.sum += t.Hash()
+		m.hashSum += t.Hash()
 		return
 	}
-	m.sum += t.HashChanging() - old.HashChanging()
+	m.hashSum += t.HashChanging() - old.HashChanging()
 }
 
-// extendChain adds the decisions of an entry to the chain.
-func (m *Machine) extendChain(a *Applied) {
-	h := m.chain.Word(a.Index).Word(a.Term)
+// extendHashChain adds the decisions of an entry to the chain.
+func (m *Machine) extendHashChain(a *Applied) {
+	h := m.hashChain.Word(a.Index).Word(a.Term)
 	for i := range a.Results {
 		r := &a.Results[i]
 		h = h.Word(uint64(r.Outcome) | uint64(len(r.Tasks))<<8 | uint64(len(r.Aborts))<<32).Word(r.Batch ^ r.Count<<32)
@@ -41,16 +41,16 @@ func (m *Machine) extendChain(a *Applied) {
 		}
 		h = h.Word(uint64(e.Kind) | uint64(e.Cause)<<8).Word(id).Word(e.Fence ^ e.Session<<32)
 	}
-	m.chain = h
+	m.hashChain = h
 }
 
 // totalSum is the part of the state hash that Restore recomputes.
-func (m *Machine) totalSum() base.Hash { return m.sum + m.blobs.sum }
+func (m *Machine) totalSum() base.Hash { return m.hashSum + m.blobs.recordsHash }
 
 // Hash is the state hash after the last entry. Its order is frozen, and interleaves the counters of the older subjects. A
 // new subject appends an addToHash that changes nothing while the subject is unused.
 func (m *Machine) Hash() uint64 {
-	h := m.chain.Word(uint64(m.totalSum())).Word(uint64(m.now)).
+	h := m.hashChain.Word(uint64(m.totalSum())).Word(uint64(m.now)).
 		Word(m.lastTask).Word(m.lastFence).Word(m.sessions.lastID).Word(m.batches.lastID).Word(m.retention.trimmed)
 	for _, n := range []int{
 		m.tasks.Len(), m.queues.Len(), m.sessions.records.Len(), m.sessions.workers.Len(), m.requests.Len(), m.clients.Len(),
@@ -69,10 +69,10 @@ func (m *Machine) Hash() uint64 {
 	h = m.blobs.addToHash(h)
 	h = m.retention.addToHash(h)
 	h = m.admission.starts.addToHash(h)
-	if a := &m.archive; !a.unused() {
+	if a := &m.archive; !a.isUnused() {
 		h = h.Word(uint64(a.Retain)).Word(a.Counts[SeriesSucceeded]).Word(a.Counts[SeriesFailed]).Word(a.Erased)
 	}
-	if parts, owners := m.archive.Counts[SeriesValues], m.blobs.archived.byBlob.Len(); parts > 0 || owners > 0 {
+	if parts, owners := m.archive.Counts[SeriesValues], m.blobs.archivedOwners.byBlob.Len(); parts > 0 || owners > 0 {
 		h = h.Word(parts).Word(uint64(owners))
 	}
 	return uint64(h)

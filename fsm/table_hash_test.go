@@ -10,11 +10,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// TestHashChains: one other decision shows in every later hash, though the tables
+// TestHashReflectsEarlierOutcomes: one other decision shows in every later hash, though the tables
 // are equal again.
-func TestHashChains(t *testing.T) {
+func TestHashReflectsEarlierOutcomes(t *testing.T) {
 	run := func(missed bool) *Machine {
-		w := newTable(t)
+		w := newTestMachine(t)
 		w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "a"}))
 		if missed {
 			w.apply(cancelCmd("", 9))
@@ -33,10 +33,10 @@ func TestHashChains(t *testing.T) {
 	}
 }
 
-// TestRestoreCountsTheHash: a snapshot with valid checksums is refused if one of its tasks has
+// TestRestoreVerifiesHashSum: a snapshot with valid checksums is refused if one of its tasks has
 // changed (C3).
-func TestRestoreCountsTheHash(t *testing.T) {
-	w := newTable(t)
+func TestRestoreVerifiesHashSum(t *testing.T) {
+	w := newTestMachine(t)
 	w.apply(submitCmd(&fsmpb.TaskSpec{Payload: []byte("as it was")}))
 	changed := *w.task(1)
 	changed.Payload = []byte("AS IT WAS")
@@ -51,8 +51,8 @@ func TestRestoreCountsTheHash(t *testing.T) {
 	}
 }
 
-// freshHash is Task.Hash without its cache.
-func freshHash(t *Task) base.Hash {
+// uncachedHash is Task.Hash without its cache.
+func uncachedHash(t *Task) base.Hash {
 	c := *t
 	c.RehashSubmitted()
 	return c.Hash()

@@ -16,11 +16,11 @@ import (
 // the queue.
 func (m *Machine) put(q *queueState, old, t *Task) {
 	m.tasks.Set(t.ID, t)
-	m.changed(q, old, t)
+	m.afterTaskChange(q, old, t)
 }
 
-// changed is put for a change that the table of tasks has already.
-func (m *Machine) changed(q *queueState, old, t *Task) {
+// afterTaskChange is put for a change that the table of tasks has already.
+func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	m.budget--
 	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
 		m.spendOnSize(old)
@@ -30,7 +30,7 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 	}
 	m.rehash(old, t)
 	m.reindex(q, old, t)
-	if len(m.blobs.attempts) > 0 && old != nil && old.Fence != t.Fence && !(base.Mutated("S49") && t.State == Ready) {
+	if len(m.blobs.byAttempt) > 0 && old != nil && old.Fence != t.Fence && !(base.Mutated("S49") && t.State == Ready) {
 		m.blobs.releaseUploads(old.Fence)
 	}
 }
@@ -44,38 +44,38 @@ const _ = uint(bytesPerTransition - record.MaxSummarizedBytes)
 // spendOnSize charges for a task that may have been read from disk, and stays in memory until the entry is applied.
 func (m *Machine) spendOnSize(t *Task) {
 	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil { // targets share a payload
-		m.spend(n)
+		m.spendBudget(n)
 	}
 }
 
 // spendOnHistory is spendOnSize for the steps and waits of a task.
 func (m *Machine) spendOnHistory(t *Task) {
 	if s := t.Steps(); s.Len() > 0 && m.atLevel(feature.LongHistories) {
-		m.spend(s.Size()/bytesPerTransition + s.Len()/partsPerTransition)
+		m.spendBudget(s.Size()/bytesPerTransition + s.Len()/partsPerTransition)
 	}
 }
 
-// exchange stores t in place of old, which has another queue, other options, other extras or another
+// exchangeTask stores t in place of old, which has another queue, other options, other extras or another
 // payload. Both are unfinished. They have the same attempt, waits and parents, and in a batch the same state.
-func (m *Machine) exchange(old, t *Task) {
+func (m *Machine) exchangeTask(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.budget--
 	m.spendOnSize(old)
 	m.spendOnHistory(old)
 	m.tasks.Set(t.ID, t)
-	m.sum -= old.Hash()
+	m.hashSum -= old.Hash()
 	m.rehash(nil, t)
 
 	from.counts[old.State]--
 	q.counts[t.State]++
 	from.liveBytes -= m.liveBytes(old)
 	q.liveBytes += m.liveBytes(t)
-	q.countCalled(t, 1)
-	from.countCalled(old, -1)
+	q.countChildTask(t, 1)
+	from.countChildTask(old, -1)
 	from.unindexReady(old)
 	q.indexReady(&record.Absent, t)
-	m.dueIn(old).remove(old.NextDeadline(), t.ID)
-	m.dueIn(t).add(t.NextDeadline(), t.ID)
+	m.dueIndexFor(old).remove(old.NextDeadline(), t.ID)
+	m.dueIndexFor(t).add(t.NextDeadline(), t.ID)
 	m.searchIndex.Remove(&from.ids, old)
 	m.searchIndex.Update(&q.ids, &record.Absent, t)
 	m.searchIndex.ChangeLabels(old, t, m.labelTerms)
@@ -87,14 +87,14 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	m.spendOnSize(t)
 	m.spendOnHistory(t)
 	m.tasks.Delete(t.ID)
-	m.sum -= t.Hash()
+	m.hashSum -= t.Hash()
 	q.counts[t.State]--
 	if !t.Extras.IsPlain() {
 		m.broadcasts.removeTask(t)
 		m.uniqueKeys.removeTask(t)
-		m.dependencies.indexCancelled(cancelledWithParent(t), false, t)
+		m.dependencies.indexCancelled(wasCancelledWithParent(t), false, t)
 	}
-	m.indexKept(q, t, &record.Absent)
+	m.indexRetained(q, t, &record.Absent)
 	if t.State == Dead {
 		m.dead.remove(t)
 		q.unindexReady(t)
@@ -102,14 +102,14 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	m.searchIndex.Remove(&q.ids, t)
 	m.searchIndex.RemoveLabels(t.ID)
 	if !t.Extras.IsPlain() {
-		m.trimmedFromBatch(t)
+		m.countTrimmedInBatch(t)
 		m.indexPins(t, &record.Absent)
 		m.dependencies.indexNeededParents(t, &record.Absent)
-		m.dropDeferred(t)
+		m.onDeferredChildDeleted(t)
 		m.indexBlobs(t, &record.Absent)
 	}
 	if t.State != Succeeded {
-		m.loseParent(t.ID)
+		m.markParentLost(t.ID)
 	}
 }
 
@@ -136,24 +136,24 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if t.Target() == nil {
 		q.indexReady(old, t)
 	}
-	if was, is := old.NextDeadline(), t.NextDeadline(); was != is || (old.State == Running) != (t.State == Running) {
-		m.dueIn(old).remove(was, t.ID)
-		m.dueIn(t).add(is, t.ID)
+	if oldDue, newDue := old.NextDeadline(), t.NextDeadline(); oldDue != newDue || (old.State == Running) != (t.State == Running) {
+		m.dueIndexFor(old).remove(oldDue, t.ID)
+		m.dueIndexFor(t).add(newDue, t.ID)
 	}
 	m.sessions.indexHeld(old, t)
 	if old.Redeemable != t.Redeemable {
 		m.sessions.indexLost(old, t)
 	}
 	if old.State.Terminal() || t.State.Terminal() {
-		m.indexKept(q, old, t)
+		m.indexRetained(q, old, t)
 	}
 	if old.State == Dead || t.State == Dead {
-		m.indexDead(old, t)
+		m.indexDeadTask(old, t)
 	}
 	m.searchIndex.Update(&q.ids, old, t)
 	if !t.Extras.IsPlain() {
-		q.countCalled(t, 1)
-		q.countCalled(old, -1)
+		q.countChildTask(t, 1)
+		q.countChildTask(old, -1)
 		m.indexExtras(old, t)
 	}
 }
@@ -170,7 +170,7 @@ func (m *Machine) indexExtras(old, t *Task) {
 	m.indexPins(old, t)
 	m.indexBlobs(old, t)
 	m.dependencies.indexNeededParents(old, t)
-	m.dependencies.indexCancelled(cancelledWithParent(old), cancelledWithParent(t), t)
+	m.dependencies.indexCancelled(wasCancelledWithParent(old), wasCancelledWithParent(t), t)
 	if old.IsBlocked() && !t.IsBlocked() {
 		delete(m.dependencies.pendingParents, t.ID)
 	}
@@ -179,11 +179,11 @@ func (m *Machine) indexExtras(old, t *Task) {
 // dueIndex is a list of tasks or batches by when a tick must look at them.
 type dueIndex struct {
 	index.Sorted
-	loading *dueLoad // while a snapshot is read
+	loading *dueTimeSorter // while a snapshot is read
 }
 
-// dueIn returns the index that t is in.
-func (m *Machine) dueIn(t *Task) *dueIndex {
+// dueIndexFor returns the index that t is in.
+func (m *Machine) dueIndexFor(t *Task) *dueIndex {
 	if t.State == Running {
 		return &m.timeouts
 	}
@@ -224,8 +224,8 @@ func (x *dueIndex) next() int64 {
 	return 0
 }
 
-// after returns the earliest that is due after a time.
-func (x *dueIndex) after(at int64) (index.Key, bool) {
+// firstAfter returns the earliest that is due after a time.
+func (x *dueIndex) firstAfter(at int64) (index.Key, bool) {
 	if at <= 0 {
 		return x.First()
 	}
@@ -262,26 +262,26 @@ func (a dueName) before(b dueName) bool {
 }
 
 // setNameDue changes a name's due time; 0 means none.
-func (m *Machine) setNameDue(kind dueKind, name string, was, is int64) {
-	setDue(m.dueNames, kind, name, was, is)
+func (m *Machine) setNameDue(kind dueKind, name string, oldTime, newTime int64) {
+	updateDueName(m.dueNames, kind, name, oldTime, newTime)
 }
 
-func setDue(of ordered.Set[dueName], kind dueKind, name string, was, is int64) {
-	if was == is {
+func updateDueName(names ordered.Set[dueName], kind dueKind, name string, oldTime, newTime int64) {
+	if oldTime == newTime {
 		return
 	}
-	if was != 0 {
-		of.Delete(dueName{was, kind, name})
+	if oldTime != 0 {
+		names.Delete(dueName{oldTime, kind, name})
 	}
-	if is != 0 {
-		of.Set(dueName{is, kind, name})
+	if newTime != 0 {
+		names.Set(dueName{newTime, kind, name})
 	}
 }
 
 // nextDueName returns the name that is due next.
 func (m *Machine) nextDueName() (dueName, bool) {
 	next, ok := m.dueNames.Min()
-	if q, some := m.retention.nextDue(); some && (!ok || q.before(next)) {
+	if q, found := m.retention.nextDue(); found && (!ok || q.before(next)) {
 		return q, true
 	}
 	return next, ok

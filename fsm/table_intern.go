@@ -7,12 +7,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// maxInterned limits how many different options a queue interns.
-const maxInterned = 256
+// maxInternedOptions limits how many different options a queue interns.
+const maxInternedOptions = 256
 
-// interned makes equal options of a queue's tasks share one copy in memory: a backlog usually has
+// optionsInterner makes equal options of a queue's tasks share one copy in memory: a backlog usually has
 // few different ones. It is no part of the table: dropping it changes nothing but memory use.
-type interned struct {
+type optionsInterner struct {
 	byKind []*Options // the latest of a few kinds, which are found without hashing
 	all    map[Options]*Options
 }
@@ -26,7 +26,7 @@ func (q *queueState) internOptions(o Options) *Options {
 	}
 	known := s.all[o]
 	if known == nil {
-		if s.all == nil || len(s.all) >= maxInterned {
+		if s.all == nil || len(s.all) >= maxInternedOptions {
 			s.all = make(map[Options]*Options)
 		}
 		c := o // only new options are allocated
@@ -36,7 +36,7 @@ func (q *queueState) internOptions(o Options) *Options {
 	switch {
 	case i >= 0:
 		s.byKind[i] = known
-	case len(s.byKind) < fewClasses:
+	case len(s.byKind) < maxClassesWithoutMap:
 		s.byKind = append(s.byKind, known)
 	default:
 		s.byKind[0] = known
@@ -58,8 +58,8 @@ func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 	return x
 }
 
-// extrasOf is ExtrasFromProto for a task of the queue: nil if it has none.
-func (q *queueState) extrasOf(r *fsmpb.TaskRecord) *TaskExtras {
+// extrasFromProto is ExtrasFromProto for a task of the queue: nil if it has none.
+func (q *queueState) extrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	if record.IsPlainProto(r) && len(r.Labels)+len(r.Traceparent) == 0 {
 		if x, ok := q.m.keyExtras.ForKey(r.ConcurrencyKey); ok {
 			return x

@@ -12,9 +12,9 @@ import (
 
 // StaleBlock names a block that is worth repacking. It does not keep the block.
 type StaleBlock struct {
-	number uint32
-	store  storeKind
-	live   int // the percentage of its items that are still in it
+	number      uint32
+	store       storeKind
+	livePercent int // the percentage of its items that are still in it
 }
 
 // StaleBlocks returns the blocks that items have left, emptiest first. The blocks in memory follow if there are too
@@ -26,15 +26,15 @@ func (m *Machine) StaleBlocks() []StaleBlock {
 			list = append(list, StaleBlock{number, storeKind(kind), live})
 		}
 	}
-	slices.SortStableFunc(list, func(a, b StaleBlock) int { return cmp.Compare(a.live, b.live) })
+	slices.SortStableFunc(list, func(a, b StaleBlock) int { return cmp.Compare(a.livePercent, b.livePercent) })
 	return list
 }
 
 // Repack replaces those of the blocks that are still stale, and packs all records. It needs the write lock. A
 // block that cannot be read stays, and is reported.
 func (m *Machine) Repack(blocks []StaleBlock) (err error) {
-	m.holdStores(true)
-	defer m.holdStores(false)
+	m.setStoresExclusive(true)
+	defer m.setStoresExclusive(false)
 	for _, b := range blocks {
 		err = cmp.Or(m.stores()[b.store].CompactIfStale(b.number), err)
 	}

@@ -32,33 +32,33 @@ func (w *Wanted) Len() int { return len(w.Tasks) + len(w.Chunks) + len(w.Keys) }
 func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	w := &Wanted{Format: localVersion}
 	switch d.store {
-	case storeOfTasks:
+	case storeKindTasks:
 		w.Tasks = m.tasks.Salvage(d.DiskBlock)
-	case storeOfChunks:
+	case storeKindChunks:
 		w.Chunks = m.blobs.chunks.Salvage(d.DiskBlock)
 	default:
 		for _, number := range m.requests.Salvage(d.DiskBlock) {
-			w.Keys = append(w.Keys, m.requests.createdAround(number, m.now))
+			w.Keys = append(w.Keys, m.requests.creationTimeRange(number, m.now))
 		}
 		w.Keys = slices.Compact(w.Keys)
 	}
 	return w
 }
 
-// createdFrom returns when the first readable request from a number on was created, or else now.
-func (x *requestTable) createdFrom(number uint64, now int64) int64 {
-	x.ScanIntact(number, func(_ uint64, r *request) bool {
+// firstCreationTime returns when the first readable request from a number on was created, or else now.
+func (x *requestTable) firstCreationTime(number uint64, now int64) int64 {
+	x.ScanIntact(number, func(_ uint64, r *requestRecord) bool {
 		now = r.createdAt
 		return false
 	})
 	return now
 }
 
-// createdAround returns the times of the readable requests before and after one.
-func (x *requestTable) createdAround(number uint64, now int64) (span [2]int64) {
-	span[1] = x.createdFrom(number, now)
+// creationTimeRange returns the times of the readable requests before and after one.
+func (x *requestTable) creationTimeRange(number uint64, now int64) (span [2]int64) {
+	span[1] = x.firstCreationTime(number, now)
 	for back := uint64(1); span[0] == 0 && back/2 < number; back *= 2 {
-		x.ScanIntact(number-min(back, number), func(n uint64, r *request) bool {
+		x.ScanIntact(number-min(back, number), func(n uint64, r *requestRecord) bool {
 			if n < number {
 				span[0] = r.createdAt
 			}
@@ -77,8 +77,8 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	out := m.blobs.chunks.Export(m.tasks.Export(nil, w.Tasks), w.Chunks)
 	x := &m.requests
 	for _, span := range w.Keys {
-		first := sort.Search(int(x.last)+1, func(n int) bool { return x.createdFrom(uint64(n), m.now) >= span[0] })
-		x.ScanIntact(uint64(first), func(number uint64, r *request) bool {
+		first := sort.Search(int(x.lastNumber)+1, func(n int) bool { return x.firstCreationTime(uint64(n), m.now) >= span[0] })
+		x.ScanIntact(uint64(first), func(number uint64, r *requestRecord) bool {
 			if r.createdAt <= span[1] {
 				out = x.ExportItem(out, number, r)
 			}
@@ -93,9 +93,9 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 // write lock.
 func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	switch d.store {
-	case storeOfTasks:
+	case storeKindTasks:
 		return m.tasks.Repair(d.DiskBlock, items)
-	case storeOfChunks:
+	case storeKindChunks:
 		return m.blobs.chunks.Repair(d.DiskBlock, items)
 	}
 	m.requests.repair(d, items)
@@ -105,8 +105,8 @@ func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 // repair recognizes a lost request by the part of its hash that the index has. If two match, it takes neither.
 func (x *requestTable) repair(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
-	matches := make([][]request, len(lost))
-	x.ScanExported(items, func(_ uint64, r *request) {
+	matches := make([][]requestRecord, len(lost))
+	x.ScanExported(items, func(_ uint64, r *requestRecord) {
 		for number := range x.byID.Find(x.byID.HashKey(r.id)) {
 			i := slices.Index(lost, number)
 			if r.number = number; i >= 0 && !slices.Contains(matches[i], *r) {

@@ -10,14 +10,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// exposedTable has all of its tasks and idempotency keys in blocks whose bytes a test can change.
-type exposedTable struct {
+// corruptibleState has all of its tasks and idempotency keys in blocks whose bytes a test can change.
+type corruptibleState struct {
 	*Machine
 	pieces [][]byte
 }
 
-func newExposedTable(entries int) *exposedTable {
-	s := &exposedTable{Machine: New()}
+func newCorruptibleState(entries int) *corruptibleState {
+	s := &corruptibleState{Machine: New()}
 	s.Spill(&Spill{Eager: true, Keep: func(b []byte) io.ReaderAt {
 		s.pieces = append(s.pieces, bytes.Clone(b))
 		return bytes.NewReader(s.pieces[len(s.pieces)-1])
@@ -33,11 +33,11 @@ func newExposedTable(entries int) *exposedTable {
 	return s
 }
 
-func (s *exposedTable) apply(c *fsmpb.Command) {
+func (s *corruptibleState) apply(c *fsmpb.Command) {
 	s.Apply(s.index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: s.now + Second}, Commands: []*fsmpb.Command{c}})
 }
 
-func (s *exposedTable) damaged() (all []DiskBlock) {
+func (s *corruptibleState) corruptBlocks() (all []DiskBlock) {
 	var buf []byte
 	for b, at, ok := s.NextDiskBlock(0); ok; b, at, ok = s.NextDiskBlock(at) {
 		if b.Check(&buf) != nil {
@@ -47,7 +47,7 @@ func (s *exposedTable) damaged() (all []DiskBlock) {
 	return all
 }
 
-func (s *exposedTable) whole(t *testing.T) []byte {
+func (s *corruptibleState) fullSnapshot(t *testing.T) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	if _, err := s.Snapshot().WriteTo(&b); err != nil {
@@ -58,16 +58,16 @@ func (s *exposedTable) whole(t *testing.T) []byte {
 
 // A flipped bit in any byte of any block is found, and another table's copy repairs it.
 func TestEveryByteOfABlockIsRepaired(t *testing.T) {
-	peer := newExposedTable(3)
-	want := peer.whole(t)
+	peer := newCorruptibleState(3)
+	want := peer.fullSnapshot(t)
 	if len(peer.pieces) != 6 {
 		t.Fatalf("%d blocks, want one of tasks and one of keys for each entry", len(peer.pieces))
 	}
 	for piece, content := range peer.pieces {
 		for at := range content {
-			s := newExposedTable(3)
+			s := newCorruptibleState(3)
 			s.pieces[piece][at] ^= 1 << (at % 8)
-			found := s.damaged()
+			found := s.corruptBlocks()
 			if len(found) != 1 {
 				t.Fatalf("byte %d of block %d: %d blocks are found damaged", at, piece, len(found))
 			}
@@ -76,7 +76,7 @@ func TestEveryByteOfABlockIsRepaired(t *testing.T) {
 			if err != nil || wanted.Len() != 1 || !s.Repair(found[0], items) {
 				t.Fatalf("byte %d of block %d: %+v is not repaired: %v", at, piece, wanted, err)
 			}
-			if len(s.damaged()) > 0 || s.Hash() != peer.Hash() || !bytes.Equal(s.whole(t), want) {
+			if len(s.corruptBlocks()) > 0 || s.Hash() != peer.Hash() || !bytes.Equal(s.fullSnapshot(t), want) {
 				t.Fatalf("byte %d of block %d: the tables differ after the repair", at, piece)
 			}
 		}
@@ -85,10 +85,10 @@ func TestEveryByteOfABlockIsRepaired(t *testing.T) {
 
 // A table supplies nothing that it cannot read itself, and damage on the way is noticed.
 func TestRepairTakesOnlyIntactCopies(t *testing.T) {
-	s, peer, intact := newExposedTable(2), newExposedTable(2), newExposedTable(2)
+	s, peer, intact := newCorruptibleState(2), newCorruptibleState(2), newCorruptibleState(2)
 	s.pieces[0][10] ^= 1
 	peer.pieces[0][10] ^= 1
-	block := s.damaged()[0]
+	block := s.corruptBlocks()[0]
 	wanted := s.Salvage(block)
 	if items, err := peer.Supply(wanted); err != nil || s.Repair(block, items) {
 		t.Fatalf("repaired from a table with the same damage: %v", err)
@@ -100,13 +100,13 @@ func TestRepairTakesOnlyIntactCopies(t *testing.T) {
 			t.Fatalf("repaired from a copy whose byte %d is wrong", at)
 		}
 	}
-	if !s.Repair(block, items) || !bytes.Equal(s.whole(t), intact.whole(t)) {
+	if !s.Repair(block, items) || !bytes.Equal(s.fullSnapshot(t), intact.fullSnapshot(t)) {
 		t.Error("not repaired from an intact copy")
 	}
 }
 
 func TestCheckReadsTheBlocksOfALocalSnapshot(t *testing.T) {
-	s := newExposedTable(2)
+	s := newCorruptibleState(2)
 	var named []io.ReaderAt
 	var local bytes.Buffer
 	_, err := s.Snapshot().WriteLocal(&local, Local{Name: func(piece io.ReaderAt) ([]byte, error) {

@@ -9,11 +9,11 @@ import (
 // requestTable holds the request ids, which the API calls idempotency keys. It numbers them in the order
 // in which they were created. The numbers are this master's own: no result depends on them.
 type requestTable struct {
-	packed.Store[request]
-	last uint64          // the last number
-	byID index.HashTable // numbers
+	packed.Store[requestRecord]
+	lastNumber uint64          // the last number
+	byID       index.HashTable // numbers
 
-	groups map[string]*requestGroup // by request.queue; none is empty
+	groups map[string]*requestGroup // by requestRecord.queue; none is empty
 	due    ordered.Set[dueName]     // the groups that have free requests, by requestGroup.due
 }
 
@@ -24,24 +24,24 @@ type requestGroup struct {
 
 	// free has those that may be dropped when they expire, unless Machine.dueNames has them already.
 	free      index.IDList
-	firstFree *request // nil: there is none
-	window    int64    // valid while there is one
-	due       int64    // when firstFree expires; 0: never
+	firstFree *requestRecord // nil: there is none
+	window    int64          // valid while there is one
+	due       int64          // when firstFree expires; 0: never
 }
 
 func newRequestTable() requestTable {
 	return requestTable{
-		Store:  packed.New[request](requestFormat{}, requestPart),
+		Store:  packed.New[requestRecord](requestFormat{}, requestMemoryDivisor),
 		groups: make(map[string]*requestGroup),
 		due:    newDueNames(),
 	}
 }
 
-// requestPart is which part of the memory for tasks the request ids get.
-const requestPart = 4
+// requestMemoryDivisor is which part of the memory for tasks the request ids get.
+const requestMemoryDivisor = 4
 
 // get returns the request with this id, or nil.
-func (x *requestTable) get(id string) *request {
+func (x *requestTable) get(id string) *requestRecord {
 	for number := range x.byID.Find(x.byID.HashKey(id)) {
 		if r := x.Head(number); r != nil && r.id == id { // a cached index is loaded before the requests
 			return r
@@ -51,14 +51,14 @@ func (x *requestTable) get(id string) *request {
 }
 
 // add adds a request that is not older than any other, and gives it its number.
-func (x *requestTable) add(r *request) {
-	r.number = x.last + 1
+func (x *requestTable) add(r *requestRecord) {
+	r.number = x.lastNumber + 1
 	x.Set(r.number, r)
-	x.index(r)
+	x.addToIndexes(r)
 }
 
-func (x *requestTable) index(r *request) {
-	x.last = r.number
+func (x *requestTable) addToIndexes(r *requestRecord) {
+	x.lastNumber = r.number
 	x.byID.Add(x.byID.HashKey(r.id), r.number)
 	g := x.groups[r.queue]
 	if g == nil {
@@ -69,7 +69,7 @@ func (x *requestTable) index(r *request) {
 }
 
 // remove removes a request that is not free.
-func (x *requestTable) remove(r *request) {
+func (x *requestTable) remove(r *requestRecord) {
 	x.byID.Remove(x.byID.HashKey(r.id), r.number)
 	x.Delete(r.number)
 	g := x.groups[r.queue]
@@ -79,8 +79,8 @@ func (x *requestTable) remove(r *request) {
 	}
 }
 
-// countOf returns how many requests follow a queue's window.
-func (x *requestTable) countOf(queue string) int {
+// countInQueue returns how many requests follow a queue's window.
+func (x *requestTable) countInQueue(queue string) int {
 	if g := x.groups[queue]; g != nil {
 		return g.count
 	}
@@ -88,7 +88,7 @@ func (x *requestTable) countOf(queue string) int {
 }
 
 // setFree lets a request expire at the end of its queue's window.
-func (x *requestTable) setFree(r *request, window int64) {
+func (x *requestTable) setFree(r *requestRecord, window int64) {
 	g := x.groups[r.queue]
 	g.free.Add(r.number)
 	if g.firstFree == nil || r.number < g.firstFree.number {
@@ -99,7 +99,7 @@ func (x *requestTable) setFree(r *request, window int64) {
 }
 
 // unsetFree is the inverse, for a request that may or may not be free.
-func (x *requestTable) unsetFree(r *request) {
+func (x *requestTable) unsetFree(r *requestRecord) {
 	g := x.groups[r.queue]
 	g.free.Remove(r.number)
 	if g.firstFree != nil && r.number == g.firstFree.number {
@@ -126,12 +126,12 @@ func (x *requestTable) setWindow(queue string, window int64) {
 
 // indexGroup updates a group's due time.
 func (x *requestTable) indexGroup(queue string, g *requestGroup) {
-	was := g.due
+	oldDue := g.due
 	g.due = 0
 	if g.firstFree != nil {
 		g.due = g.firstFree.expiry(g.window)
 	}
-	setDue(x.due, dueRequest, queue, was, g.due)
+	updateDueName(x.due, dueRequest, queue, oldDue, g.due)
 }
 
 // nextDeadline returns when the next free request expires, or 0.
@@ -141,7 +141,7 @@ func (x *requestTable) nextDeadline() int64 {
 }
 
 // nextToExpire returns the request that expires at nextDeadline. There must be one.
-func (x *requestTable) nextToExpire() *request {
+func (x *requestTable) nextToExpire() *requestRecord {
 	it, _ := x.due.Min()
 	return x.groups[it.name].firstFree
 }
@@ -149,31 +149,31 @@ func (x *requestTable) nextToExpire() *request {
 // requestFormat packs requests.
 type requestFormat struct{}
 
-func (requestFormat) MemorySize(r *request) int   { return 112 + len(r.id) }
-func (requestFormat) IsLong(*request) bool        { return false }
-func (requestFormat) Class(*request) packed.Class { return packed.Waiting }
-func (requestFormat) IsSimple(*request) bool      { return true }
-func (requestFormat) ApplyMark(*request)          {}
-func (requestFormat) Outline(*request) any        { return nil }
-func (requestFormat) Payload(*request) []byte     { return nil }
+func (requestFormat) MemorySize(r *requestRecord) int   { return 112 + len(r.id) }
+func (requestFormat) IsLong(*requestRecord) bool        { return false }
+func (requestFormat) Class(*requestRecord) packed.Class { return packed.Waiting }
+func (requestFormat) IsSimple(*requestRecord) bool      { return true }
+func (requestFormat) ApplyMark(*requestRecord)          {}
+func (requestFormat) Outline(*requestRecord) any        { return nil }
+func (requestFormat) Payload(*requestRecord) []byte     { return nil }
 
-func (f requestFormat) NewEncoder() packed.Encoder[request] { return f }
-func (f requestFormat) NewDecoder() packed.Decoder[request] { return f }
+func (f requestFormat) NewEncoder() packed.Encoder[requestRecord] { return f }
+func (f requestFormat) NewDecoder() packed.Decoder[requestRecord] { return f }
 
-func (requestFormat) AppendHead(w *packed.HeadWriter, r *request) {
+func (requestFormat) AppendHead(w *packed.HeadWriter, r *requestRecord) {
 	w.String(r.id)
 	w.Uvarint(r.task)
 	w.Uint64(r.digest)
 	w.Uint64(uint64(r.createdAt))
-	w.Uvarint(r.maker)
+	w.Uvarint(r.creator)
 	if r.queue != "" { // older levels have no such field
 		w.String(r.queue)
 	}
 }
 
-func (requestFormat) Decode(number uint64, head, _ []byte, _ int) *request {
+func (requestFormat) Decode(number uint64, head, _ []byte, _ int) *requestRecord {
 	c := packed.NewHeadReader(head)
-	r := &request{number: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), maker: c.Uvarint()}
+	r := &requestRecord{number: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), creator: c.Uvarint()}
 	if len(c.Rest()) > 0 {
 		r.queue = c.String("")
 	}

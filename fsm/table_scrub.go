@@ -23,7 +23,7 @@ type DiskBlock struct {
 // NextDiskBlock returns the first block on disk from a position on, and the position after it. The first
 // position is 0. A caller that continues from there sees every block that the table has all that time.
 func (m *Machine) NextDiskBlock(from int) (b DiskBlock, next int, ok bool) {
-	const n = int(storeKinds)
+	const n = int(numStoreKinds)
 	stores := m.stores()
 	for i := from; i/n < max(m.tasks.BlockNumbers(), m.requests.BlockNumbers(), m.blobs.chunks.BlockNumbers()); i++ {
 		if block, ok := stores[i%n].DiskBlock(i / n); ok {
@@ -41,13 +41,13 @@ func (m *Machine) PackedBytes() (n int64) {
 	return n
 }
 
-// recordBlock is the field number of Record.block.
-const recordBlock = 1004
+// blockFieldNumber is the field number of Record.block.
+const blockFieldNumber = 1004
 
 // Check verifies the checksums of an uncompressed snapshot without building a table. For a local snapshot it
 // also reads the blocks that s.Open finds, and calls read with the size of each. An error of read ends it.
 // Damage is ErrCorrupt.
-func (s *Spill) Check(r io.Reader, read func(bytes int) error) error {
+func (s *Spill) Check(r io.Reader, onRead func(bytes int) error) error {
 	version, err := readVersion(r)
 	if err != nil {
 		return err
@@ -55,8 +55,8 @@ func (s *Spill) Check(r io.Reader, read func(bytes int) error) error {
 	var frame bytes.Buffer
 	var buf []byte
 	for {
-		records, end, err := readBlock(r, &frame)
-		if err != nil || end {
+		records, isTrailer, err := readFrame(r, &frame)
+		if err != nil || isTrailer {
 			return err
 		}
 		for version == localVersion && len(records) > 0 {
@@ -67,7 +67,7 @@ func (s *Spill) Check(r io.Reader, read func(bytes int) error) error {
 			records = records[n:]
 			size, err := s.checkRecord(raw, &buf)
 			if err == nil && size > 0 {
-				err = read(size)
+				err = onRead(size)
 			}
 			if err != nil {
 				return err
@@ -78,7 +78,7 @@ func (s *Spill) Check(r io.Reader, read func(bytes int) error) error {
 
 // checkRecord verifies the block that a record names, and returns its size: 0 if it names none.
 func (s *Spill) checkRecord(raw []byte, buf *[]byte) (size int, err error) {
-	if kind, _, _ := protowire.ConsumeTag(raw); kind != recordBlock {
+	if kind, _, _ := protowire.ConsumeTag(raw); kind != blockFieldNumber {
 		return 0, nil
 	}
 	var r fsmpb.Record
@@ -89,7 +89,7 @@ func (s *Spill) checkRecord(raw []byte, buf *[]byte) (size int, err error) {
 	switch {
 	case len(b.GetBytes()) > 0:
 		return 0, nil
-	case s.Open == nil || b.GetHeads() > b.GetSize() || b.GetSize() > maxFrame:
+	case s.Open == nil || b.GetHeads() > b.GetSize() || b.GetSize() > maxFrameBytes:
 		return 0, base.ErrInconsistent
 	}
 	piece, err := s.Open(b.GetPiece())

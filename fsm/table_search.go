@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// searchFor translates a filter into a query; what is unset matches all tasks.
-func (m *Machine) searchFor(f *fsmpb.TaskFilter) search.Query {
+// buildQuery translates a filter into a query; what is unset matches all tasks.
+func (m *Machine) buildQuery(f *fsmpb.TaskFilter) search.Query {
 	s := m.searchIndex.Query(f, m.lastTask, m.labelTerms)
 	if f.GetQueue() != "" {
 		if q := m.queueStates[f.GetQueue()]; q != nil {
@@ -26,21 +26,21 @@ func (m *Machine) searchFor(f *fsmpb.TaskFilter) search.Query {
 			s.Require(nil)
 		}
 	}
-	m.narrowSearch(&s, f)
+	m.narrowIDRange(&s, f)
 	return s
 }
 
 // labelTerms implements index.TermsFunc.
 func (m *Machine) labelTerms(id uint64) [][]byte {
-	if t := m.head(id); t != nil {
+	if t := m.taskHead(id); t != nil {
 		return search.Terms(t.Labels())
 	}
 	return nil
 }
 
-// narrowSearch narrows the ids by batch and by time of submission: both are ranges, since
+// narrowIDRange narrows the ids by batch and by time of submission: both are ranges, since
 // ids are given in the order of submission.
-func (m *Machine) narrowSearch(s *search.Query, f *fsmpb.TaskFilter) {
+func (m *Machine) narrowIDRange(s *search.Query, f *fsmpb.TaskFilter) {
 	if f.GetBatch() != 0 {
 		b := m.batches.states[f.GetBatch()]
 		if b == nil || b.rec.committedAt == 0 {
@@ -64,7 +64,7 @@ func (m *Machine) firstSubmittedAt(at int64) uint64 {
 	low, high := uint64(1), m.lastTask+1
 	for low < high {
 		mid := low + (high-low)/2
-		if t, ok := m.nextSubmit(mid); ok && t < at {
+		if t, ok := m.nextSubmitTime(mid); ok && t < at {
 			low = mid + 1
 		} else {
 			high = mid
@@ -73,15 +73,15 @@ func (m *Machine) firstSubmittedAt(at int64) uint64 {
 	return low
 }
 
-// nextSubmit returns when the first task there is with at least this id was submitted.
-func (m *Machine) nextSubmit(id uint64) (at int64, ok bool) {
+// nextSubmitTime returns when the first task there is with at least this id was submitted.
+func (m *Machine) nextSubmitTime(id uint64) (at int64, ok bool) {
 	next := uint64(math.MaxUint64)
 	if t := m.tasks.Next(id); t != nil {
 		next, at, ok = t.ID, t.SubmittedAt, true
 	}
 	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
 		r := b.rec
-		if first := max(id, r.first+r.created); first < r.first+r.total && first < next {
+		if first := max(id, r.first+r.createdCount); first < r.first+r.total && first < next {
 			next, at, ok = first, r.committedAt, true
 		}
 		return true
@@ -93,7 +93,7 @@ func (m *Machine) nextSubmit(id uint64) (at int64, ok bool) {
 // depends on the results, hardly on the number of tasks.
 func (m *Machine) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		s := m.searchFor(f)
+		s := m.buildQuery(f)
 		if before > 0 {
 			s.UpTo(before - 1)
 		}
@@ -106,7 +106,7 @@ func (m *Machine) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*Task] {
 
 // Count returns how many tasks match.
 func (m *Machine) Count(f *fsmpb.TaskFilter) int {
-	s := m.searchFor(f)
+	s := m.buildQuery(f)
 	return s.Count()
 }
 

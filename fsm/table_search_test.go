@@ -11,22 +11,22 @@ import (
 )
 
 // filter draws what a search may ask for.
-func (c *generator) filter() *fsmpb.TaskFilter {
+func (c *commandGenerator) filter() *fsmpb.TaskFilter {
 	f := new(fsmpb.TaskFilter)
-	for range c.n(0, 2) {
-		f.States = append(f.States, uint32(c.n(1, int64(Cancelled))))
+	for range c.between(0, 2) {
+		f.States = append(f.States, uint32(c.between(1, int64(Cancelled))))
 	}
-	switch c.n(0, 9) {
+	switch c.between(0, 9) {
 	case 0:
 		f.Queue = c.queue()
 	case 1:
 		f.Kind = c.pick("succeeded", "dead", "completed", "none")
 	case 2:
-		f.Labels = labelsIn(c.pick("a", "b"), c.pick("1", "2"))
+		f.Labels = singleLabel(c.pick("a", "b"), c.pick("1", "2"))
 	case 3:
-		f.Labels = slices.Concat(labelsIn("a", "1"), labelsIn("b", "2"))
+		f.Labels = slices.Concat(singleLabel("a", "1"), singleLabel("b", "2"))
 	case 4:
-		f.Batch = uint64(c.n(1, 4))
+		f.Batch = uint64(c.between(1, 4))
 	case 5:
 		f.Worker, _ = c.worker()
 	case 6:
@@ -34,29 +34,29 @@ func (c *generator) filter() *fsmpb.TaskFilter {
 	case 7:
 		f.Last = c.id()
 	case 8:
-		f.Since = c.m.now - c.n(0, 60)*Second
+		f.Since = c.m.now - c.between(0, 60)*Second
 	case 9:
-		f.Until = c.m.now - c.n(-1, 60)*Second
+		f.Until = c.m.now - c.between(-1, 60)*Second
 	}
-	if c.one(4) {
+	if c.oneIn(4) {
 		f.Queue = c.queue()
 	}
-	if c.m.atLevel(2) && c.one(8) {
+	if c.m.atLevel(2) && c.oneIn(8) {
 		f.WaitsFor = c.pick("a", "b", "c")
 	}
 	return f
 }
 
-func labelsIn(key, value string) []*fsmpb.Label { return []*fsmpb.Label{{Key: key, Value: value}} }
+func singleLabel(key, value string) []*fsmpb.Label { return []*fsmpb.Label{{Key: key, Value: value}} }
 
 // matchesFilter is a filter by the book.
 func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
-	var keeper string
+	var lastWorker string
 	if n := len(t.Ended); n > 0 {
-		keeper = t.Ended[n-1].Worker
+		lastWorker = t.Ended[n-1].Worker
 	}
 	if t.IsHeldBySession() || t.Redeemable {
-		keeper = t.Worker
+		lastWorker = t.Worker
 	}
 	b := m.Batch(f.Batch)
 	for _, want := range f.Labels {
@@ -65,9 +65,9 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 		}
 	}
 	return (len(f.States) == 0 || slices.Contains(f.States, uint32(t.State))) &&
-		(f.Queue == "" || f.Queue == t.Queue) && (f.Kind == "" || f.Kind == t.Kind) && (f.Worker == "" || f.Worker == keeper) &&
+		(f.Queue == "" || f.Queue == t.Queue) && (f.Kind == "" || f.Kind == t.Kind) && (f.Worker == "" || f.Worker == lastWorker) &&
 		(f.WaitsFor == "" || t.Steps().Parked && slices.ContainsFunc(slices.Collect(t.Steps().Open()), func(w *Wait) bool { return w.Name == f.WaitsFor })) &&
-		(f.Group == 0 || t.State == Dead && f.Group == m.groupOf(t)) && (f.Batch == 0 || b != nil && t.Extras != nil && t.Extras.Batch == f.Batch) &&
+		(f.Group == 0 || t.State == Dead && f.Group == m.deadGroupID(t)) && (f.Batch == 0 || b != nil && t.Extras != nil && t.Extras.Batch == f.Batch) &&
 		(f.Since == 0 || t.SubmittedAt >= f.Since) && (f.Until == 0 || t.SubmittedAt < f.Until) &&
 		t.ID >= f.First && (f.Last == 0 || t.ID <= f.Last)
 }
@@ -76,7 +76,7 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 // index.
 func checkSearches(tb reporter, m *Machine) {
 	tb.Helper()
-	c := &generator{seed: m.index, m: m}
+	c := &commandGenerator{seed: m.index, m: m}
 	filters := []*fsmpb.TaskFilter{{}, c.filter(), c.filter()}
 	if key, _, ok := m.dead.groups.Min(); ok {
 		filters = append(filters, &fsmpb.TaskFilter{Group: key})
@@ -107,10 +107,10 @@ func checkSearches(tb reporter, m *Machine) {
 
 // TestIDRuns writes sets as runs and back, and refuses what is none.
 func TestIDRuns(t *testing.T) {
-	c := &generator{seed: 5}
+	c := &commandGenerator{seed: 5}
 	s := new(index.IDSet)
 	for range 5000 {
-		s.Add(uint64(c.n(1, 20_000)))
+		s.Add(uint64(c.between(1, 20_000)))
 	}
 	for _, set := range []*index.IDSet{new(index.IDSet), s, s.Clone()} {
 		back, ok := index.IDSetFromRuns(set.Runs(), 20_000)
@@ -129,13 +129,13 @@ func TestIDRuns(t *testing.T) {
 // one is of another kind and label, and one in ten thousand is DEAD.
 func BenchmarkSearch(b *testing.B) {
 	for _, n := range []int{10_000, 1_000_000} {
-		w := newTable(b)
+		w := newTestMachine(b)
 		w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}, {Queue: "rare"}}}))
-		for at := 0; at < n; at += benchBatch {
-			specs := benchSpecs(benchBatch)
+		for at := 0; at < n; at += benchBatchSize {
+			specs := benchSpecs(benchBatchSize)
 			for i := range specs {
 				if (at+i)%1000 == 0 {
-					specs[i].Kind, specs[i].Labels = "odd", labelsIn("tenant", "7")
+					specs[i].Kind, specs[i].Labels = "odd", singleLabel("tenant", "7")
 				}
 			}
 			w.do(submitCmd(specs...))
@@ -146,7 +146,7 @@ func BenchmarkSearch(b *testing.B) {
 		}{
 			{"all", &fsmpb.TaskFilter{}},
 			{"state", &fsmpb.TaskFilter{States: []uint32{uint32(Ready)}}},
-			{"label", &fsmpb.TaskFilter{Labels: labelsIn("tenant", "7")}},
+			{"label", &fsmpb.TaskFilter{Labels: singleLabel("tenant", "7")}},
 			{"kind+queue+state", &fsmpb.TaskFilter{States: []uint32{uint32(Ready)}, Queue: "bench", Kind: "odd"}},
 			{"time", &fsmpb.TaskFilter{Until: w.now + 1, Since: 1}},
 			{"nothing", &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}, Queue: "bench"}},
@@ -167,8 +167,8 @@ func BenchmarkSearch(b *testing.B) {
 
 // TestLabelsInOlderBlocks: replaced tasks get other labels, on both sides of the end of a block of ids.
 func TestLabelsInOlderBlocks(t *testing.T) {
-	w, disk := newTable(t), new(fakeDisk)
-	w.raise()
+	w, disk := newTestMachine(t), new(fakeDisk)
+	w.raiseLevel()
 	w.m.Spill(disk.spill(0))
 	label := func(n int) []*fsmpb.Label { return []*fsmpb.Label{{Key: "tenant", Value: strconv.Itoa(n % 4)}} }
 	submit := func(from, to, shift int) {
@@ -176,7 +176,7 @@ func TestLabelsInOlderBlocks(t *testing.T) {
 		for i, s := range specs {
 			s.UniqueKey, s.Replace, s.Delay, s.Labels = strconv.Itoa(from+i), true, Hour, label((from+i)*shift)
 		}
-		w.step(&Entry{Header: Header{Level: Level, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
+		w.applyDecoded(&Entry{Header: Header{Level: Level, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 		packAll(w.m)
 	}
 	for n := 0; n < 5000; n += 1000 {

@@ -50,24 +50,24 @@ func (m *Machine) Spill(s *Spill) {
 	}
 }
 
-// holdStores says whether the caller has the table to itself, so that reads may share buffers.
-func (m *Machine) holdStores(exclusive bool) {
+// setStoresExclusive says whether the caller has the table to itself, so that reads may share buffers.
+func (m *Machine) setStoresExclusive(exclusive bool) {
 	m.tasks.SetExclusive(exclusive)
 	m.requests.SetExclusive(exclusive)
 	m.tasks.SharePayloads(m.atLevel(feature.LargePayloads)) // older versions cannot open joined pieces
 	m.tasks.PackLong(m.atLevel(feature.LongHistories))      // nor load long tasks from a block
 }
 
-// tidyStores packs and compacts what is due. It changes nothing that can be observed.
-func (m *Machine) tidyStores() {
+// packAndCompactStores packs and compacts what is due. It changes nothing that can be observed.
+func (m *Machine) packAndCompactStores() {
 	m.tasks.SetFinished(m.now, m.retention.finishedTasks())
 	m.tasks.PackAndCompact()
 	m.requests.PackAndCompact()
 	m.blobs.chunks.PackAndCompact()
 }
 
-// recovered returns the result of recover if that is a *SpillError or nil. Any other panic goes on.
-func recovered(p any) *SpillError {
+// asSpillError returns the result of recover if that is a *SpillError or nil. Any other panic goes on.
+func asSpillError(p any) *SpillError {
 	lost, ok := p.(*SpillError)
 	if !ok && p != nil {
 		panic(p)

@@ -21,11 +21,11 @@ import (
 
 // fakeDisk keeps payloads for a Spill.
 type fakeDisk struct {
-	pieces     [][]byte
-	kept, read int // bytes
-	calls      int // of ReadAt
-	full       bool
-	turn       uint32
+	pieces                  [][]byte
+	bytesWritten, bytesRead int // bytes
+	readCalls               int // of ReadAt
+	full                    bool
+	turn                    uint32
 }
 
 func (d *fakeDisk) keep(b []byte) io.ReaderAt {
@@ -33,7 +33,7 @@ func (d *fakeDisk) keep(b []byte) io.ReaderAt {
 		return nil
 	}
 	d.pieces = append(d.pieces, bytes.Clone(b))
-	d.kept += len(b)
+	d.bytesWritten += len(b)
 	return d.piece(len(d.pieces) - 1)
 }
 
@@ -59,13 +59,13 @@ func (d *fakeDisk) spill(above int64) *Spill {
 	}}
 }
 
-// local returns a table's local snapshot.
-func (d *fakeDisk) local(t reporter, m *Machine) []byte {
+// writeLocal returns a table's local snapshot.
+func (d *fakeDisk) writeLocal(t reporter, m *Machine) []byte {
 	t.Helper()
-	return d.localOf(t, m.Snapshot())
+	return d.writeLocalSnapshot(t, m.Snapshot())
 }
 
-func (d *fakeDisk) localOf(t reporter, s *Snapshot) []byte {
+func (d *fakeDisk) writeLocalSnapshot(t reporter, s *Snapshot) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	n, err := s.WriteLocal(&b, Local{Turn: d.turn, Keep: d.keep, Name: func(piece io.ReaderAt) ([]byte, error) {
@@ -80,17 +80,17 @@ func (d *fakeDisk) localOf(t reporter, s *Snapshot) []byte {
 // restore returns the table that a table's local snapshot gives.
 func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 	t.Helper()
-	s := frozenWithIndexes(m)
-	local := d.localOf(t, s)
+	s := snapshotWithForcedIndexes(m)
+	local := d.writeLocalSnapshot(t, s)
 	rebuilt, err := d.spill(above).Restore(bytes.NewReader(local))
 	if err != nil {
 		t.Fatalf("restore a local snapshot: %v", err)
 	}
-	restored, err := d.restoreCached(local, indexCacheOf(t, s), above)
+	restored, err := d.restoreCached(local, writeIndexCache(t, s), above)
 	if err != nil {
 		t.Fatalf("restore a local snapshot with its index cache: %v", err)
 	}
-	sameIndexes(t, rebuilt, restored)
+	checkSameIndexes(t, rebuilt, restored)
 	var whole bytes.Buffer
 	if err := d.spill(above).Whole(bytes.NewReader(local), &whole); err != nil || !bytes.Equal(whole.Bytes(), snapshotBytes(t, m)) {
 		t.Fatalf("a local snapshot made whole has %d bytes, the table's other ones, %v", whole.Len(), err)
@@ -99,8 +99,8 @@ func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 }
 
 func (r countingReader) ReadAt(b []byte, at int64) (int, error) {
-	r.disk.calls++
-	r.disk.read += len(b)
+	r.disk.readCalls++
+	r.disk.bytesRead += len(b)
 	return r.ReaderAt.ReadAt(b, at)
 }
 
@@ -113,14 +113,14 @@ func packAll(m *Machine) {
 
 // The tests place their sizes around these thresholds of package packed.
 const (
-	pageIDs          = 256
-	minRead          = 320
-	minSharedPayload = 512
-	rowsAhead        = 512
-	readGap          = 8 << 10
-	largePayload     = 32 << 10
-	sparseBlocks     = 64
-	finishedGrace    = 5 * Second
+	idsPerPage            = 256
+	minReadBytes          = 320
+	minSharedPayloadBytes = 512
+	rowsAhead             = 512
+	maxReadGapBytes       = 8 << 10
+	largePayloadBytes     = 32 << 10
+	maxSparseBlocks       = 64
+	finishedGracePeriod   = 5 * Second
 )
 
 // watchFirstBlock returns a pointer that becomes nil when nothing refers to the first block of a store any more.
@@ -151,16 +151,16 @@ func shapedSpecs(shape string, n, count int) []*fsmpb.TaskSpec {
 	return specs
 }
 
-// spilledTable returns a table whose tasks have payloads of this size that begin with the id, all
+// newSpilledState returns a table whose tasks have payloads of this size that begin with the id, all
 // of them packed with a spill to disk.
-func spilledTable(t *testing.T, disk *fakeDisk, size int) *table {
+func newSpilledState(t *testing.T, disk *fakeDisk, size int) *testMachine {
 	t.Helper()
-	w := newTable(t)
-	specs := benchSpecs(pageIDs)
+	w := newTestMachine(t)
+	specs := benchSpecs(idsPerPage)
 	for i, s := range specs {
 		s.Payload = binary.BigEndian.AppendUint64(make([]byte, 0, size), uint64(i+1))[:size]
 	}
-	for some := range slices.Chunk(specs, pageIDs/4) {
+	for some := range slices.Chunk(specs, idsPerPage/4) {
 		w.apply(submitCmd(some...))
 	}
 	w.m.Spill(disk.spill(0))
@@ -169,7 +169,7 @@ func spilledTable(t *testing.T, disk *fakeDisk, size int) *table {
 }
 
 // drain runs the tasks of a queue that are ready, and returns their ids.
-func (w *table) drain(queue string) (ids []uint64) {
+func (w *testMachine) drain(queue string) (ids []uint64) {
 	session := w.apply(openCmd(&fsmpb.OpenSession{Worker: queue, Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: queue}}})).Results[0].Session.ID
 	for {
 		var items []*fsmpb.Completion
@@ -203,10 +203,10 @@ func TestLongQueue(t *testing.T) {
 		"local":     func(m *Machine) (*Machine, error) { return disk.restore(t, m, 0), nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTable(t)
+			w := newTestMachine(t)
 			w.m.Spill(disk.spill(1 << 20))
-			for n := 0; n < tasks; n += benchBatch {
-				w.apply(submitCmd(shapedSpecs("keyed", n, benchBatch)...))
+			for n := 0; n < tasks; n += benchBatchSize {
+				w.apply(submitCmd(shapedSpecs("keyed", n, benchBatchSize)...))
 				w.now++
 			}
 			w.apply(cancelCmd("", tasks/2))
@@ -218,14 +218,14 @@ func TestLongQueue(t *testing.T) {
 				t.Fatalf("%d tasks and %d request ids are packed, want most", w.m.tasks.Stats().Items, w.m.requests.Stats().Items)
 			}
 			frozen, before := w.m.Snapshot(), snapshotBytes(t, w.m)
-			again := w.apply(submitCmd(shapedSpecs("keyed", benchBatch, benchBatch)...)).Results[0]
-			if again.Outcomes[7] != Existing || again.IDs[7] != benchBatch+8 {
+			again := w.apply(submitCmd(shapedSpecs("keyed", benchBatchSize, benchBatchSize)...)).Results[0]
+			if again.Outcomes[7] != Existing || again.IDs[7] != benchBatchSize+8 {
 				t.Errorf("a repeated submit is %v with task %d", again.Outcomes[7], again.IDs[7])
 			}
 			if ids := w.drain("bench"); len(ids) != tasks-1 || !slices.IsSorted(ids) {
 				t.Errorf("%d tasks have started, in order: %t", len(ids), slices.IsSorted(ids))
 			}
-			check(t, w.m)
+			checkMachine(t, w.m)
 			var after bytes.Buffer
 			if _, err := frozen.WriteTo(&after); err != nil || !bytes.Equal(after.Bytes(), before) {
 				t.Errorf("the snapshot changed after it was taken, %v", err)
@@ -237,12 +237,12 @@ func TestLongQueue(t *testing.T) {
 // TestSpilledPayloads: payloads of any size are spilled, and who reads a single task gets its own and
 // little else. Without room on disk they stay in memory.
 func TestSpilledPayloads(t *testing.T) {
-	for _, size := range []int{8, 1 << 10, 12 << 10, largePayload} {
+	for _, size := range []int{8, 1 << 10, 12 << 10, largePayloadBytes} {
 		for _, full := range []bool{false, true} {
 			disk := &fakeDisk{full: full}
-			w := spilledTable(t, disk, size)
-			if full != (disk.kept < pageIDs*size) || w.m.tasks.Stats().Items != pageIDs {
-				t.Errorf("%d bytes of %d packed tasks are on disk, full: %t", disk.kept, w.m.tasks.Stats().Items, full)
+			w := newSpilledState(t, disk, size)
+			if full != (disk.bytesWritten < idsPerPage*size) || w.m.tasks.Stats().Items != idsPerPage {
+				t.Errorf("%d bytes of %d packed tasks are on disk, full: %t", disk.bytesWritten, w.m.tasks.Stats().Items, full)
 			}
 			ids := []uint64{100, 17, 101, 250}
 			for _, id := range ids {
@@ -250,12 +250,12 @@ func TestSpilledPayloads(t *testing.T) {
 					t.Errorf("task %d has a payload of %d bytes that begins with %x", id, len(p), p[:8])
 				}
 			}
-			if most := len(ids) * (size + 2*minRead); disk.read > most {
-				t.Errorf("%d bytes were read for %d tasks, want at most %d", disk.read, len(ids), most)
+			if limit := len(ids) * (size + 2*minReadBytes); disk.bytesRead > limit {
+				t.Errorf("%d bytes were read for %d tasks, want at most %d", disk.bytesRead, len(ids), limit)
 			}
-			disk.read = 0
-			if head := w.m.tasks.Head(100); disk.read > minRead || head.EligibleAt != w.now || len(head.Payload) != size {
-				t.Errorf("%d bytes were read for the head %+v", disk.read, head)
+			disk.bytesRead = 0
+			if head := w.m.tasks.Head(100); disk.bytesRead > minReadBytes || head.EligibleAt != w.now || len(head.Payload) != size {
+				t.Errorf("%d bytes were read for the head %+v", disk.bytesRead, head)
 			}
 		}
 	}
@@ -265,11 +265,11 @@ func TestSpilledPayloads(t *testing.T) {
 // sizes. Whatever it has buffered for one task must not change another.
 func TestReadingInAnyOrder(t *testing.T) {
 	const tasks = 2000
-	w, rnd := newTable(t), rand.New(rand.NewPCG(4, 8))
+	w, rnd := newTestMachine(t), rand.New(rand.NewPCG(4, 8))
 	want := make([]*Task, tasks+1)
 	for n := range tasks {
 		spec := shapedSpecs("keyed", n, 1)[0]
-		spec.Payload = make([]byte, []int{0, 1, 100, 300, 1000, readGap - 1, readGap, largePayload}[rnd.IntN(8)])
+		spec.Payload = make([]byte, []int{0, 1, 100, 300, 1000, maxReadGapBytes - 1, maxReadGapBytes, largePayloadBytes}[rnd.IntN(8)])
 		for i := range spec.Payload {
 			spec.Payload[i] = byte(n + i)
 		}
@@ -279,7 +279,7 @@ func TestReadingInAnyOrder(t *testing.T) {
 			packAll(w.m)
 		}
 	}
-	w.m.holdStores(true)
+	w.m.setStoresExclusive(true)
 	id := 1
 	for range 20 * tasks {
 		if id = id%tasks + 1; rnd.IntN(3) == 0 {
@@ -287,7 +287,7 @@ func TestReadingInAnyOrder(t *testing.T) {
 		}
 		if rnd.IntN(3) == 0 {
 			w.m.tasks.Head(uint64(id))
-		} else if got, _ := w.m.tasks.Get(uint64(id)); freshHash(got) != freshHash(want[id]) || got.Hash() != want[id].Hash() {
+		} else if got, _ := w.m.tasks.Get(uint64(id)); uncachedHash(got) != uncachedHash(want[id]) || got.Hash() != want[id].Hash() {
 			t.Fatalf("task %d is %+v, want %+v", id, got, want[id])
 		}
 	}
@@ -297,23 +297,23 @@ func TestReadingInAnyOrder(t *testing.T) {
 func TestSweepOfSpilledTasks(t *testing.T) {
 	const size = 100
 	disk := new(fakeDisk)
-	w := spilledTable(t, disk, size)
+	w := newSpilledState(t, disk, size)
 	w.apply(sweepCmd(&fsmpb.Sweep{What: &fsmpb.TaskFilter{Queue: "bench"}}))
-	if disk.read == 0 || disk.read > disk.kept+4*minRead {
-		t.Errorf("%d bytes were read to cancel tasks that have %d", disk.read, disk.kept)
+	if disk.bytesRead == 0 || disk.bytesRead > disk.bytesWritten+4*minReadBytes {
+		t.Errorf("%d bytes were read to cancel tasks that have %d", disk.bytesRead, disk.bytesWritten)
 	}
-	for id := uint64(1); id <= pageIDs; id++ {
+	for id := uint64(1); id <= idsPerPage; id++ {
 		if task := w.task(id); task.State != Cancelled || len(task.Payload) != size || binary.BigEndian.Uint64(task.Payload) != id {
 			t.Errorf("task %d is %v with a payload of %x", id, task.State, task.Payload)
 		}
 	}
 }
 
-// TestLostPayloads: a table whose payloads have changed on disk does not go on, and says so before it
+// TestCorruptSpilledPayloadPanics: a table whose payloads have changed on disk does not go on, and says so before it
 // panics. A snapshot of it returns the error.
-func TestLostPayloads(t *testing.T) {
+func TestCorruptSpilledPayloadPanics(t *testing.T) {
 	disk := new(fakeDisk)
-	w := spilledTable(t, disk, 300)
+	w := newSpilledState(t, disk, 300)
 	disk.pieces[0][len(disk.pieces[0])-1] ^= 1
 	w.task(17)
 	var lost *SpillError
@@ -326,16 +326,16 @@ func TestLostPayloads(t *testing.T) {
 			t.Errorf("a damaged payload: %v, before it %v", err, lost)
 		}
 	}()
-	w.task(pageIDs)
+	w.task(idsPerPage)
 }
 
-// TestStragglersKeepNoBlocks: a few tasks that stay among many that go do not keep the blocks of those.
-func TestStragglersKeepNoBlocks(t *testing.T) {
+// TestStragglersDoNotPinBlocks: a few tasks that stay among many that go do not keep the blocks of those.
+func TestStragglersDoNotPinBlocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	const tasks, stays = 4 * sparseBlocks * packed.BlockItems, 50
-	w := newTable(t)
+	const tasks, stays = 4 * maxSparseBlocks * packed.BlockItems, 50
+	w := newTestMachine(t)
 	w.m.Spill(new(Spill))
 	for n := 0; n < tasks; n += packed.BlockItems {
 		specs := shapedSpecs("bare", n, packed.BlockItems)
@@ -352,7 +352,7 @@ func TestStragglersKeepNoBlocks(t *testing.T) {
 	for w.m.tasks.Len() > tasks/stays+1 {
 		w.apply(tickCmd())
 	}
-	if left := w.m.tasks.Stats().Blocks; left > sparseBlocks+tasks/stays/packed.BlockItems*4 {
+	if left := w.m.tasks.Stats().Blocks; left > maxSparseBlocks+tasks/stays/packed.BlockItems*4 {
 		t.Errorf("%d blocks are left for %d tasks", left, w.m.tasks.Len())
 	}
 	if runtime.GC(); first.Value() != nil {
@@ -365,8 +365,8 @@ func TestStragglersKeepNoBlocks(t *testing.T) {
 
 // TestFinishedTasksArePacked: they answer all that they did before, and their memory is free when they go.
 func TestFinishedTasksArePacked(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	w.do(submitCmd(shapedSpecs("keyed", 0, 200)...))
 	w.drain("bench")
 	before := snapshotBytes(t, w.m)
@@ -388,9 +388,9 @@ func TestFinishedTasksArePacked(t *testing.T) {
 	runtime.KeepAlive(w)
 }
 
-// TestDetachedTasksStay: the memory of trimmed tasks is used again, but not that of their copies.
-func TestDetachedTasksStay(t *testing.T) {
-	w := newTable(t)
+// TestTrimmedTaskCopiesSurviveBufferReuse: the memory of trimmed tasks is used again, but not that of their copies.
+func TestTrimmedTaskCopiesSurviveBufferReuse(t *testing.T) {
+	w := newTestMachine(t)
 	var kept, want []*Task
 	for n := range 2 {
 		w.apply(submitCmd(shapedSpecs("ordinary", n, 1)...))
@@ -404,22 +404,22 @@ func TestDetachedTasksStay(t *testing.T) {
 			}
 		}
 	}
-	if len(w.m.entryBuffers.all) != 1 || !reflect.DeepEqual(kept, want) {
-		t.Errorf("with %d buffers the tasks are %+v, want %+v", len(w.m.entryBuffers.all), kept, want)
+	if len(w.m.entryBuffers.buffers) != 1 || !reflect.DeepEqual(kept, want) {
+		t.Errorf("with %d buffers the tasks are %+v, want %+v", len(w.m.entryBuffers.buffers), kept, want)
 	}
 }
 
-// TestFinishedTasksGetAGrace: they are packed when it has passed, or at once if they do not all fit.
-func TestFinishedTasksGetAGrace(t *testing.T) {
+// TestFinishedTasksArePackedAfterGracePeriod: they are packed when it has passed, or at once if they do not all fit.
+func TestFinishedTasksArePackedAfterGracePeriod(t *testing.T) {
 	for above, atOnce := range map[int64]int{32 << 20: 0, 1 << 20: 3000} {
-		w := newTable(t)
+		w := newTestMachine(t)
 		w.m.Spill(&Spill{Above: above})
 		for n := 0; n < 3000; n += 1000 {
 			w.apply(submitCmd(shapedSpecs("ordinary", n, 1000)...))
 		}
 		w.drain("bench")
 		first := w.m.tasks.Stats().Items
-		w.now += 2 * finishedGrace
+		w.now += 2 * finishedGracePeriod
 		w.apply(tickCmd())
 		if later := w.m.tasks.Stats().Items; first != atOnce || later < 2700 {
 			t.Errorf("with %d bytes, %d tasks are packed at once and %d later, want %d and nearly all", above, first, later, atOnce)

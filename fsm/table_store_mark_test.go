@@ -27,16 +27,16 @@ func TestDueTasksStayPacked(t *testing.T) {
 		"has expired":     {change: func(_ int, s *fsmpb.TaskSpec) { s.ExpiresIn = Second / 2 }, reads: true, writes: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			records, packed, disk := newTable(t), newTable(t), new(fakeDisk)
-			records.raise()
-			packed.raise()
+			records, packed, disk := newTestMachine(t), newTestMachine(t), new(fakeDisk)
+			records.raiseLevel()
+			packed.raiseLevel()
 			packed.m.Spill(disk.spill(0))
 			both := func(c *fsmpb.Command) {
 				t.Helper()
 				records.now += Second
 				e := &Entry{Header: Header{Level: 1, Term: 1, Now: records.now}, Commands: []*fsmpb.Command{c}}
-				records.step(e)
-				packed.step(e)
+				records.applyDecoded(e)
+				packed.applyDecoded(e)
 				if packAll(packed.m); records.m.Hash() != packed.m.Hash() || records.m.budget != packed.m.budget {
 					t.Fatal("the tables differ")
 				}
@@ -48,9 +48,9 @@ func TestDueTasksStayPacked(t *testing.T) {
 			}
 			both(submitCmd(specs...))
 			packed.m = disk.restore(t, packed.m, 0)
-			read, kept := disk.read, disk.kept
+			read, kept := disk.bytesRead, disk.bytesWritten
 			both(tickCommand())
-			if reads, writes := disk.read > read, disk.kept > kept; reads != tt.reads || writes != tt.writes || packed.m.tasks.Stats().Outlines > 0 {
+			if reads, writes := disk.bytesRead > read, disk.bytesWritten > kept; reads != tt.reads || writes != tt.writes || packed.m.tasks.Stats().Outlines > 0 {
 				t.Errorf("read: %t, written: %t, outlines: %v", reads, writes, packed.m.tasks.Stats().Outlines)
 			}
 			packed.m = disk.restore(t, packed.m, 0)
@@ -65,28 +65,28 @@ func TestDueTasksStayPacked(t *testing.T) {
 
 // TestRepairKeepsTheMark: a damaged task becomes ready after a peer has supplied it.
 func TestRepairKeepsTheMark(t *testing.T) {
-	s, peer := newExposedTable(0), newExposedTable(0)
-	for _, x := range []*exposedTable{s, peer} {
+	s, peer := newCorruptibleState(0), newCorruptibleState(0)
+	for _, x := range []*corruptibleState{s, peer} {
 		x.level = Level
 		x.apply(submitCmd(&fsmpb.TaskSpec{Delay: 1}))
 	}
 	s.pieces[0][10] ^= 1
-	block := s.damaged()[0]
+	block := s.corruptBlocks()[0]
 	items, _ := peer.Supply(s.Salvage(block))
 	s.apply(tickCommand())
 	peer.apply(tickCommand())
-	if !s.Repair(block, items) || s.head(1).State != Ready || !bytes.Equal(s.whole(t), peer.whole(t)) {
+	if !s.Repair(block, items) || s.taskHead(1).State != Ready || !bytes.Equal(s.fullSnapshot(t), peer.fullSnapshot(t)) {
 		t.Error("the tables differ after the repair")
 	}
 }
 
-// TestNoMarksBelowTheirLevel: an older version may have to read the local snapshot.
-func TestNoMarksBelowTheirLevel(t *testing.T) {
-	s := newExposedTable(0)
+// TestNoMarksBelowFeatureLevel: an older version may have to read the local snapshot.
+func TestNoMarksBelowFeatureLevel(t *testing.T) {
+	s := newCorruptibleState(0)
 	s.level = feature.MarkedRows - 1
 	s.apply(submitCmd(&fsmpb.TaskSpec{Delay: 1}))
 	s.apply(tickCommand())
-	if len(s.pieces) != 2 || s.head(1).State != Ready {
-		t.Errorf("the task is %s after %d writes, want that it is rewritten as ready", s.head(1).State, len(s.pieces))
+	if len(s.pieces) != 2 || s.taskHead(1).State != Ready {
+		t.Errorf("the task is %s after %d writes, want that it is rewritten as ready", s.taskHead(1).State, len(s.pieces))
 	}
 }

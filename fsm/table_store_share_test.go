@@ -21,17 +21,17 @@ func (d *fakeDisk) join(sections []*io.SectionReader) io.ReaderAt {
 
 // TestChangesSharePayloads: from level 5 on, only a payload that has changed is written again.
 func TestChangesSharePayloads(t *testing.T) {
-	for _, size := range []int{minSharedPayload, largePayload} {
+	for _, size := range []int{minSharedPayloadBytes, largePayloadBytes} {
 		for _, raised := range []bool{false, true} {
 			disk := new(fakeDisk)
-			w := spilledTable(t, disk, size)
+			w := newSpilledState(t, disk, size)
 			w.m.Spill(&Spill{Keep: disk.keep, Join: disk.join})
 			if raised {
-				w.raise()
+				w.raiseLevel()
 			}
-			w.m.holdStores(true)
-			before, want := disk.kept, map[uint64][]byte{}
-			for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(pageIDs / 4) {
+			w.m.setStoresExclusive(true)
+			before, want := disk.bytesWritten, map[uint64][]byte{}
+			for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(idsPerPage / 4) {
 				for id := uint64(4*i + 1); id <= uint64(4*i+3); id++ {
 					task := *w.task(id)
 					if id == 6 {
@@ -44,7 +44,7 @@ func TestChangesSharePayloads(t *testing.T) {
 			if err := w.m.Repack(w.m.StaleBlocks()); err != nil || len(w.m.StaleBlocks())+w.m.tasks.Stats().SharedPayloads > 0 {
 				t.Errorf("stale blocks or origins are left: %v", err)
 			}
-			if written := disk.kept - before; raised != (written < pageIDs*size/2) {
+			if written := disk.bytesWritten - before; raised != (written < idsPerPage*size/2) {
 				t.Errorf("%d bytes were written for payloads of %d, at the newest level: %t", written, size, raised)
 			}
 			for id, payload := range want {
@@ -59,7 +59,7 @@ func TestChangesSharePayloads(t *testing.T) {
 // TestRepackEmptiesMemory: blocks that found no room on disk go there later.
 func TestRepackEmptiesMemory(t *testing.T) {
 	disk := &fakeDisk{full: true}
-	w := spilledTable(t, disk, largePayload)
+	w := newSpilledState(t, disk, largePayloadBytes)
 	disk.full = false
 	if err := w.m.Repack(w.m.StaleBlocks()); err != nil || w.m.tasks.Stats().MemoryBytes > 2*MaxPayload {
 		t.Errorf("%d bytes are still in memory: %v", w.m.tasks.Stats().MemoryBytes, err)
@@ -68,10 +68,10 @@ func TestRepackEmptiesMemory(t *testing.T) {
 
 // TestEntriesReadBoundedBytes: bulk work on large tasks is spread over entries.
 func TestEntriesReadBoundedBytes(t *testing.T) {
-	const most = MaxTransitions * bytesPerTransition / MaxPayload
-	w, payload := newTable(t), make([]byte, MaxPayload)
-	w.raise()
-	for range most + 2 {
+	const maxPerEntry = MaxTransitions * bytesPerTransition / MaxPayload
+	w, payload := newTestMachine(t), make([]byte, MaxPayload)
+	w.raiseLevel()
+	for range maxPerEntry + 2 {
 		w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "q", Kind: "k", Payload: payload, Delay: Hour}))
 	}
 	w.now += Hour

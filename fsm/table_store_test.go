@@ -19,7 +19,7 @@ func TestTaskTable(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	configs := []*packed.Config{nil, {Keep: new(fakeDisk).keep}}
-	for _, ids := range []uint64{40, 3 * pageIDs, 100_000} {
+	for _, ids := range []uint64{40, 3 * idsPerPage, 100_000} {
 		rnd := rand.New(rand.NewPCG(2, ids))
 		table, want := New().tasks, map[uint64]*Task{}
 		copies := map[taskTable]map[uint64]*Task{table: want}
@@ -38,7 +38,7 @@ func TestTaskTable(t *testing.T) {
 				table.PackAll(class)
 				table.PackAndCompact()
 			case rnd.IntN(5) > 0:
-				want[id] = someTask(id, rnd)
+				want[id] = randomTask(id, rnd)
 				table.Set(id, want[id])
 			case want[id] != nil:
 				delete(want, id)
@@ -46,13 +46,13 @@ func TestTaskTable(t *testing.T) {
 			}
 		}
 		for table, want := range copies {
-			compareTable(t, table, want, 1+rnd.Uint64N(ids))
+			checkTaskTable(t, table, want, 1+rnd.Uint64N(ids))
 		}
 	}
 }
 
-// someTask returns a task that waits, runs or has succeeded.
-func someTask(id uint64, rnd *rand.Rand) *Task {
+// randomTask returns a task that waits, runs or has succeeded.
+func randomTask(id uint64, rnd *rand.Rand) *Task {
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Options: &Options{Queue: "q", Priority: rnd.Int32N(3) - 1}, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
 		Payload: bytes.Repeat([]byte{byte(id)}, int(1+id%4)), SubmittedAt: 1 + rnd.Int64N(9), EligibleAt: rnd.Int64N(9),
@@ -60,7 +60,7 @@ func someTask(id uint64, rnd *rand.Rand) *Task {
 	t.RehashSubmitted()
 	switch rnd.IntN(200) {
 	case 0:
-		t.Payload = bytes.Repeat([]byte{byte(id)}, rnd.IntN(2*largePayload)+1)
+		t.Payload = bytes.Repeat([]byte{byte(id)}, rnd.IntN(2*largePayloadBytes)+1)
 	case 1, 2, 3:
 		t.State, t.Attempt = Running, &Attempt{Fence: id}
 		return t
@@ -71,16 +71,16 @@ func someTask(id uint64, rnd *rand.Rand) *Task {
 	if rnd.IntN(2) == 0 {
 		t.State, t.Attempts, t.FinishedAt = Succeeded, 1, 20
 		t.Ended = []EndedAttempt{{Fence: id, Worker: "w" + strconv.Itoa(rnd.IntN(3)), Boot: "b", Digest: rnd.Uint64(), At: 20, StartedAt: 19}}
-		t.ResultFields = &ResultFields{Result: make([]byte, 1+rnd.IntN(2*minRead)), ResultContentType: "text/plain"}
+		t.ResultFields = &ResultFields{Result: make([]byte, 1+rnd.IntN(2*minReadBytes)), ResultContentType: "text/plain"}
 	}
 	return t
 }
 
-func compareTable(t *testing.T, table taskTable, want map[uint64]*Task, from uint64) {
+func checkTaskTable(t *testing.T, table taskTable, want map[uint64]*Task, from uint64) {
 	t.Helper()
 	ids := slices.Sorted(maps.Keys(want))
 	var up, down []uint64
-	note := func(to *[]uint64) func(uint64, *Task) bool {
+	collectInto := func(to *[]uint64) func(uint64, *Task) bool {
 		return func(id uint64, task *Task) bool {
 			if !reflect.DeepEqual(task, want[id]) {
 				t.Errorf("task %d is another one", id)
@@ -89,8 +89,8 @@ func compareTable(t *testing.T, table taskTable, want map[uint64]*Task, from uin
 			return true
 		}
 	}
-	table.Scan(note(&up))
-	table.Descend(from, note(&down))
+	table.Scan(collectInto(&up))
+	table.Descend(from, collectInto(&down))
 	slices.Reverse(down)
 	if !slices.Equal(up, ids) || table.Len() != len(ids) {
 		t.Errorf("%d tasks, counted as %d, want %d", len(up), table.Len(), len(ids))
@@ -107,20 +107,20 @@ func compareTable(t *testing.T, table taskTable, want map[uint64]*Task, from uin
 	}
 }
 
-// TestBlockInNoOrder: retention over many queues does not read a block task by task.
-func TestBlockInNoOrder(t *testing.T) {
-	w, disk := newTable(t), new(fakeDisk)
+// TestOutOfOrderReadsShareDiskReads: retention over many queues does not read a block task by task.
+func TestOutOfOrderReadsShareDiskReads(t *testing.T) {
+	w, disk := newTestMachine(t), new(fakeDisk)
 	w.m.Spill(disk.spill(0))
 	w.do(submitCmd(shapedSpecs("ordinary", 0, packed.BlockItems)...))
 	want := slices.Collect(w.m.TasksBefore(0))
 	packAll(w.m)
-	w.m.holdStores(true)
+	w.m.setStoresExclusive(true)
 	for _, task := range want { // backwards
-		if got, _ := w.m.tasks.Get(task.ID); freshHash(got) != freshHash(task) {
+		if got, _ := w.m.tasks.Get(task.ID); uncachedHash(got) != uncachedHash(task) {
 			t.Fatalf("task %d has changed", task.ID)
 		}
 	}
-	if disk.calls == 0 || disk.calls > 30 {
-		t.Errorf("%d tasks took %d reads", len(want), disk.calls)
+	if disk.readCalls == 0 || disk.readCalls > 30 {
+		t.Errorf("%d tasks took %d reads", len(want), disk.readCalls)
 	}
 }

@@ -6,34 +6,34 @@ import "github.com/taskraft/taskraft/fsm/internal/packed"
 type storeKind uint8
 
 const (
-	storeOfTasks storeKind = iota
-	storeOfRequests
-	storeOfChunks
-	storeKinds
+	storeKindTasks storeKind = iota
+	storeKindRequests
+	storeKindChunks
+	numStoreKinds
 )
 
-func (m *Machine) stores() [storeKinds]packed.Blocks {
+func (m *Machine) stores() [numStoreKinds]packed.Blocks {
 	return [...]packed.Blocks{m.tasks, m.requests.Store, m.blobs.chunks}
 }
 
-func (s *Snapshot) stores() [storeKinds]packed.Blocks {
+func (s *Snapshot) stores() [numStoreKinds]packed.Blocks {
 	return [...]packed.Blocks{s.tasks, s.requests, s.blobs.chunks}
 }
 
-// storeOf returns the store that a fsmpb.BlockRecord or a fsmpb.RowsRecord belongs to.
-func storeOf(r interface {
+// storeKindOf returns the store that a fsmpb.BlockRecord or a fsmpb.RowsRecord belongs to.
+func storeKindOf(r interface {
 	GetRequests() bool
 	GetBlobs() bool
 },
 ) storeKind {
 	switch {
 	case r.GetRequests():
-		return storeOfRequests
+		return storeKindRequests
 	case r.GetBlobs():
-		return storeOfChunks
+		return storeKindChunks
 	}
-	return storeOfTasks
+	return storeKindTasks
 }
 
-// itemKinds has the kind of each store's records in a snapshot.
-var itemKinds = [storeKinds]recordKind{taskKind, requestKind, blobChunkKind}
+// storeRecordKinds has the kind of each store's records in a snapshot.
+var storeRecordKinds = [numStoreKinds]recordKind{taskKind, requestKind, blobChunkKind}

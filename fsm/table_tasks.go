@@ -31,7 +31,7 @@ func (taskFormat) Outline(t *Task) any {
 	if t.State != Scheduled || !t.Extras.IsPlain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil
 	}
-	if like := delayedTask(t.ID, t.EligibleAt, t.Options); like.HashChanging() != t.HashChanging() {
+	if like := delayedTaskStub(t.ID, t.EligibleAt, t.Options); like.HashChanging() != t.HashChanging() {
 		return nil
 	}
 	return t.Options

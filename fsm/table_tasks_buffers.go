@@ -8,7 +8,7 @@ import (
 // entryBuffers is the memory of packed tasks that are needed only to be removed, or to become ready. Under load
 // that happens to every task, and nothing keeps them but the events of that entry.
 type entryBuffers struct {
-	all      []*record.Buffer
+	buffers  []*record.Buffer
 	used     int
 	unpacker record.Unpacker
 
@@ -16,8 +16,8 @@ type entryBuffers struct {
 }
 
 const (
-	maxEntryBuffers = MaxTransitions
-	heldAtOnce      = 32
+	maxEntryBuffers   = MaxTransitions
+	heldPerAllocation = 32
 )
 
 // read returns a task without its payload, which is valid until the next entry is applied.
@@ -35,17 +35,17 @@ func (b *entryBuffers) next() *record.Buffer {
 	if b.used == maxEntryBuffers {
 		return new(record.Buffer)
 	}
-	if b.used == len(b.all) {
-		b.all = append(b.all, new(record.Buffer))
+	if b.used == len(b.buffers) {
+		b.buffers = append(b.buffers, new(record.Buffer))
 	}
 	b.used++
-	return b.all[b.used-1]
+	return b.buffers[b.used-1]
 }
 
 // hold keeps the record of a task that is about to be removed.
 func (b *entryBuffers) hold(tasks taskTable, id uint64) *packed.Held[Task] {
 	if len(b.held) == cap(b.held) {
-		b.held = make([]packed.Held[Task], 0, heldAtOnce)
+		b.held = make([]packed.Held[Task], 0, heldPerAllocation)
 	}
 	b.held = append(b.held, tasks.Hold(id))
 	return &b.held[len(b.held)-1]
@@ -53,7 +53,7 @@ func (b *entryBuffers) hold(tasks taskTable, id uint64) *packed.Held[Task] {
 
 // reset takes the buffers back.
 func (b *entryBuffers) reset() {
-	for _, buffer := range b.all[:b.used] {
+	for _, buffer := range b.buffers[:b.used] {
 		buffer.Task = Task{}
 	}
 	b.used = 0

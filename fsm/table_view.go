@@ -25,17 +25,17 @@ func (m *Machine) atLevel(n uint16) bool { return m.level >= n }
 func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	t, ok := m.tasks.Get(id)
 	if !ok && m.batches.active.Len() > 0 {
-		t = m.preview(id)
+		t = m.previewDeferredTask(id)
 	}
-	return t, m.issued(id)
+	return t, m.wasIssued(id)
 }
 
-// head is store.Head for a task that may be deferred.
-func (m *Machine) head(id uint64) *Task {
+// taskHead is store.Head for a task that may be deferred.
+func (m *Machine) taskHead(id uint64) *Task {
 	if t := m.tasks.Head(id); t != nil {
 		return t
 	}
-	return m.preview(id)
+	return m.previewDeferredTask(id)
 }
 
 // IsReady reports whether a task is ready to start. Unlike Task it reads nothing from disk.
@@ -49,20 +49,20 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 			return
 		}
 		at, more := before-1, true
-		previews := func(down uint64) { // yields deferred tasks with ids from at down to above down
+		yieldDeferred := func(down uint64) { // yields deferred tasks with ids from at down to above down
 			for id := m.batches.lastDeferredUpTo(at); id > down && more; id = m.batches.lastDeferredUpTo(id - 1) {
-				more = yield(m.preview(id))
+				more = yield(m.previewDeferredTask(id))
 			}
 		}
 		m.tasks.Descend(at, func(id uint64, t *Task) bool {
-			if previews(id); more {
+			if yieldDeferred(id); more {
 				more = yield(t)
 			}
 			at = id - 1
 			return more
 		})
 		if more {
-			previews(0)
+			yieldDeferred(0)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (m *Machine) QueuesAfter(after string) iter.Seq[*Queue] {
 // Batch returns a batch's progress, or nil.
 func (m *Machine) Batch(id uint64) *Batch {
 	if b := m.batches.states[id]; b != nil {
-		return b.view()
+		return b.toBatch()
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (m *Machine) Batch(id uint64) *Batch {
 // BatchesBefore yields batches with id < before (0: from the newest), newest first.
 func (m *Machine) BatchesBefore(before uint64) iter.Seq[*Batch] {
 	return func(yield func(*Batch) bool) {
-		m.batches.records.Descend(before-1, func(id uint64, _ *batchRecord) bool { return yield(m.batches.states[id].view()) })
+		m.batches.records.Descend(before-1, func(id uint64, _ *batchRecord) bool { return yield(m.batches.states[id].toBatch()) })
 	}
 }
 
@@ -200,12 +200,12 @@ func (m *Machine) Members() iter.Seq[*fsmpb.SetMember] {
 
 // Counts returns the number of records in the table.
 func (m *Machine) Counts() (tasks, sessions, queues int) {
-	packed := uint64(0)
+	deferred := uint64(0)
 	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
-		packed += b.rec.total - b.rec.created
+		deferred += b.rec.total - b.rec.createdCount
 		return true
 	})
-	return m.tasks.Len() + int(packed), m.sessions.records.Len(), m.queues.Len()
+	return m.tasks.Len() + int(deferred), m.sessions.records.Len(), m.queues.Len()
 }
 
 // RequestIDs returns how many request ids are remembered.

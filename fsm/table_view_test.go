@@ -9,7 +9,7 @@ import (
 
 // TestViews reads the table as the edges do.
 func TestViews(t *testing.T) {
-	w := fullTable(t)
+	w := newPopulatedState(t)
 	var b bytes.Buffer
 	for task := range w.m.TasksBefore(4) {
 		fmt.Fprint(&b, task.ID, " ")
@@ -47,9 +47,9 @@ func TestViews(t *testing.T) {
 	}
 }
 
-// TestApplyPanics on a programmer's error only: an index applied before.
-func TestApplyPanics(t *testing.T) {
-	w := newTable(t)
+// TestApplyPanicsOnRepeatedIndex on a programmer's error only: an index applied before.
+func TestApplyPanicsOnRepeatedIndex(t *testing.T) {
+	w := newTestMachine(t)
 	w.do(tickCmd())
 	defer func() {
 		if recover() == nil {
@@ -59,8 +59,8 @@ func TestApplyPanics(t *testing.T) {
 	w.m.Apply(1, 1, &Entry{})
 }
 
-// TestNames: every number of the closed sets has a name.
-func TestNames(t *testing.T) {
+// TestEnumsHaveNames: every number of the closed sets has a name.
+func TestEnumsHaveNames(t *testing.T) {
 	if len(eventNames) != int(IssuerRemoved)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
 		t.Error("a number without a name, or a name without a number")
 	}

@@ -6,11 +6,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// admission checks tasks that are to be added together: which of their unique keys are taken, by
+// admissionCheck checks tasks that are to be added together: which of their unique keys are taken, by
 // the table or by an earlier one of them, and how full their queues become.
-type admission struct {
+type admissionCheck struct {
 	m               *Machine
-	refuseTakenKeys bool                       // a taken key refuses the task; otherwise the task that holds it is returned instead
+	rejectTakenKeys bool                       // a taken key refuses the task; otherwise the task that holds it is returned instead
 	keys            map[string]*fsmpb.TaskSpec // what the tasks of these keys become by the earlier ones
 	queues          map[*queueState]queueLength
 }
@@ -26,41 +26,41 @@ func (a queueLength) minus(b queueLength) queueLength {
 	return queueLength{a.tasks - b.tasks, a.bytes - b.bytes}
 }
 
-// admits checks one more task: Accepted, UniqueKeyTaken with the task that holds the key (0: an
+// checkTask checks one more task: Accepted, UniqueKeyTaken with the task that holds the key (0: an
 // earlier one of these), KeyTaken if the caller may not learn of that task, or QueueFull. A task
 // that is not created because its key is taken needs no room, unless it replaces a smaller one.
-func (e *admission) admits(spec *fsmpb.TaskSpec) (o Outcome, holder uint64) {
+func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint64) {
 	if e == nil {
 		return Accepted, 0
 	}
 	if key := spec.GetUniqueKey(); key != "" {
 		holder := e.m.TaskOfUniqueKey(key)
 		taken := holder != 0
-		if taken && !e.m.callerSees(holder, 0) {
+		if taken && !e.m.callerMaySee(holder, 0) {
 			return KeyTaken, 0
 		}
 		earlier := e.keys[key]
-		if (taken || earlier != nil) && e.refuseTakenKeys {
+		if (taken || earlier != nil) && e.rejectTakenKeys {
 			return UniqueKeyTaken, holder
 		}
 		if taken || earlier != nil {
-			return e.admitsAgain(spec, earlier, holder)
+			return e.checkTakenKey(spec, earlier, holder)
 		}
-		e.note(spec)
+		e.recordKey(spec)
 	}
-	if o = e.outcome(spec, queueLength{1, e.m.sizeOf(spec)}); o != Accepted {
+	if o = e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)}); o != Accepted {
 		return o, 0
 	}
-	return e.m.callbackOutcome(spec.GetOnSuccess()), 0
+	return e.m.checkCallbackQueues(spec.GetOnSuccess()), 0
 }
 
-// callbackOutcome checks the queues of callbacks when these are declared. Later a callback is part of a
+// checkCallbackQueues checks the queues of callbacks when these are declared. Later a callback is part of a
 // completion, which nothing may reject, so this is where a full queue slows down those who feed it.
-func (m *Machine) callbackOutcome(lists ...[]*fsmpb.TaskSpec) Outcome {
+func (m *Machine) checkCallbackQueues(lists ...[]*fsmpb.TaskSpec) Outcome {
 	for _, specs := range lists {
 		for _, spec := range specs {
 			q := m.queueStates[queueName(spec.GetQueue())]
-			if q != nil && m.atLevel(feature.Admission) && !q.fitsLength(queueLength{1, m.sizeOf(spec)}) {
+			if q != nil && m.atLevel(feature.Admission) && !q.fitsLength(queueLength{1, m.specBytes(spec)}) {
 				return CallbackQueueFull
 			}
 		}
@@ -68,16 +68,16 @@ func (m *Machine) callbackOutcome(lists ...[]*fsmpb.TaskSpec) Outcome {
 	return Accepted
 }
 
-// admitsAgain checks a task whose unique key is taken by an earlier one of these or, if that is nil,
+// checkTakenKey checks a task whose unique key is taken by an earlier one of these or, if that is nil,
 // by a task of the table.
-func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (Outcome, uint64) {
-	queue, frees := earlier.GetQueue(), queueLength{1, e.m.sizeOf(earlier)}
+func (e *admissionCheck) checkTakenKey(spec, earlier *fsmpb.TaskSpec, holder uint64) (Outcome, uint64) {
+	queue, frees := earlier.GetQueue(), queueLength{1, e.m.specBytes(earlier)}
 	if earlier == nil {
-		t := e.m.replacedBy(spec)
+		t := e.m.holderToReplace(spec)
 		if t == nil {
 			return Accepted, 0
 		}
-		if !e.m.callerOperates(t) {
+		if !e.m.callerMayOperate(t) {
 			return KeyTaken, 0
 		}
 		queue, frees = t.Queue, queueLength{1, int64(len(t.Payload)) + int64(t.Extras.FollowUpBytes) + record.InputBlobBytes(t.Blobs())}
@@ -91,26 +91,26 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 	case queueName(queue) != queueName(spec.GetQueue()):
 		return UniqueKeyTaken, holder
 	}
-	e.note(spec)
-	return e.outcome(spec, queueLength{1, e.m.sizeOf(spec)}.minus(frees)), 0
+	e.recordKey(spec)
+	return e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)}.minus(frees)), 0
 }
 
-// sizeOf is what a task counts towards its queue's max_bytes.
-func (m *Machine) sizeOf(spec *fsmpb.TaskSpec) int64 {
+// specBytes is what a task counts towards its queue's max_bytes.
+func (m *Machine) specBytes(spec *fsmpb.TaskSpec) int64 {
 	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsFromSpec(spec))
 }
 
-// note keeps what the task of a unique key becomes.
-func (e *admission) note(spec *fsmpb.TaskSpec) {
+// recordKey keeps what the task of a unique key becomes.
+func (e *admissionCheck) recordKey(spec *fsmpb.TaskSpec) {
 	if e.keys == nil {
 		e.keys = make(map[string]*fsmpb.TaskSpec)
 	}
 	e.keys[spec.GetUniqueKey()] = spec
 }
 
-// outcome reports whether the queue of a spec has room for what it adds.
-func (e *admission) outcome(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
-	q := e.m.queueNamed(queueName(spec.GetQueue()))
+// reserveLength reports whether the queue of a spec has room for what it adds.
+func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
+	q := e.m.cachedQueue(queueName(spec.GetQueue()))
 	if q == nil || !q.hasLengthLimit() {
 		return Accepted
 	}
@@ -118,11 +118,11 @@ func (e *admission) outcome(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
 		e.queues = make(map[*queueState]queueLength)
 	}
 	e.queues[q] = e.queues[q].plus(adds)
-	all := e.queues[q]
+	total := e.queues[q]
 	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) { // max_tasks is no reason to keep an older payload
-		all.tasks = -(q.unfinished() - q.targets.tasks)
+		total.tasks = -(q.unfinishedCount() - q.targets.tasks)
 	}
-	if adds.tasks == 0 && adds.bytes <= 0 || q.fitsLength(all) {
+	if adds.tasks == 0 && adds.bytes <= 0 || q.fitsLength(total) {
 		return Accepted
 	}
 	return QueueFull
@@ -134,40 +134,42 @@ func (q *queueState) hasLengthLimit() bool {
 }
 
 // fitsLength reports whether the queue has room for more, by its limits of length.
-func (q *queueState) fitsLength(more queueLength) bool { return q.allows(q.lengthFrom(0).plus(more)) }
+func (q *queueState) fitsLength(more queueLength) bool {
+	return q.allowsLength(q.lengthAtDepth(0).plus(more))
+}
 
-// lengthFrom returns the length of the queue as a task of some depth sees it: only tasks that are at least as
+// lengthAtDepth returns the length of the queue as a task of some depth sees it: only tasks that are at least as
 // deep count. Callers wait for their children, so a queue that is full of callers must still admit children.
-func (q *queueState) lengthFrom(depth uint32) (n queueLength) {
+func (q *queueState) lengthAtDepth(depth uint32) (n queueLength) {
 	if depth == 0 {
-		return queueLength{q.unfinished(), q.liveBytes}.minus(q.targets)
+		return queueLength{q.unfinishedCount(), q.liveBytes}.minus(q.targets)
 	}
-	for _, one := range q.called[min(int(depth)-1, len(q.called)):] {
-		n = n.plus(one)
+	for _, length := range q.childLengths[min(int(depth)-1, len(q.childLengths)):] {
+		n = n.plus(length)
 	}
 	return n
 }
 
-// countCalled adds a task to queueState.called, or removes it.
-func (q *queueState) countCalled(t *Task, sign int64) {
+// countChildTask adds a task to queueState.childLengths, or removes it.
+func (q *queueState) countChildTask(t *Task, sign int64) {
 	if !t.IsChild() || !t.Unfinished() {
 		return
 	}
 	i := int(t.Depth()) - 1
-	q.called = append(q.called, make([]queueLength, max(i+1-len(q.called), 0))...)
-	q.called[i] = q.called[i].plus(queueLength{sign, sign * q.m.liveBytes(t)})
-	for n := len(q.called); n > 0 && q.called[n-1].tasks == 0; n-- {
-		q.called = q.called[:n-1]
+	q.childLengths = append(q.childLengths, make([]queueLength, max(i+1-len(q.childLengths), 0))...)
+	q.childLengths[i] = q.childLengths[i].plus(queueLength{sign, sign * q.m.liveBytes(t)})
+	for n := len(q.childLengths); n > 0 && q.childLengths[n-1].tasks == 0; n-- {
+		q.childLengths = q.childLengths[:n-1]
 	}
 }
 
-// allows reports whether a length is within the queue's limits.
-func (q *queueState) allows(all queueLength) bool {
+// allowsLength reports whether a length is within the queue's limits.
+func (q *queueState) allowsLength(length queueLength) bool {
 	s := q.rec.settings
-	return (s.MaxTasks == nil || uint64(all.tasks) <= *s.MaxTasks) && (s.MaxBytes == nil || uint64(all.bytes) <= *s.MaxBytes)
+	return (s.MaxTasks == nil || uint64(length.tasks) <= *s.MaxTasks) && (s.MaxBytes == nil || uint64(length.bytes) <= *s.MaxBytes)
 }
 
-// unfinished counts the queue's tasks that have not ended.
-func (q *queueState) unfinished() int64 {
+// unfinishedCount counts the queue's tasks that have not ended.
+func (q *queueState) unfinishedCount() int64 {
 	return q.deferred + q.counts[Scheduled] + q.counts[Ready] + q.counts[Running] + q.counts[Stopping]
 }

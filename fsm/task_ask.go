@@ -9,14 +9,14 @@ import (
 // answered, finished and left the table before a caller repeats its request, which must then not reach or start another
 // one (S55). So a request by unique key is an idempotency key, like that of a submit (task_requests.go).
 
-// maySend returns the test of whether the caller may send a signal to a task. To ask, it must also read the task.
-func (m *Machine) maySend(c *fsmpb.Signal) func(*Task) bool {
+// signalPermission returns the test of whether the caller may send a signal to a task. To ask, it must also read the task.
+func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
 	if !c.GetAsk() {
-		return m.callerSignals
+		return m.callerMaySignal
 	}
 	return func(t *Task) bool {
-		reads := m.callerMay(rights.Read, t.Queue) || t.Maker == m.maker()
-		return reads && m.callerSignals(t)
+		reads := m.callerMay(rights.Read, t.Queue) || t.Maker == m.callerToken()
+		return reads && m.callerMaySignal(t)
 	}
 }
 
@@ -26,11 +26,11 @@ func askKey(c *fsmpb.Signal) string {
 	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
 		return ""
 	}
-	return "\x01" + receiptOf(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
+	return "\x01" + signalReceipt(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// askedBefore returns the idempotency key of a request that was delivered, or nil. Its task's record may be removed.
-func (m *Machine) askedBefore(c *fsmpb.Signal) *request {
+// findDeliveredAsk returns the idempotency key of a request that was delivered, or nil. Its task's record may be removed.
+func (m *Machine) findDeliveredAsk(c *fsmpb.Signal) *requestRecord {
 	key := askKey(c)
 	if key == "" {
 		return nil
@@ -38,9 +38,9 @@ func (m *Machine) askedBefore(c *fsmpb.Signal) *request {
 	return m.requests.get(key)
 }
 
-// askRemoved repeats a request whose task has left the table. The archive may have the answer.
-func (m *Machine) askRemoved(r *request) Result {
-	if r.maker != m.maker() && !m.callerMay(rights.Read, r.queue) {
+// repeatAskOfRemovedTask repeats a request whose task has left the table. The archive may have the answer.
+func (m *Machine) repeatAskOfRemovedTask(r *requestRecord) Result {
+	if r.creator != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
 		return Result{Outcome: NotPermitted}
 	}
 	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
@@ -49,21 +49,21 @@ func (m *Machine) askRemoved(r *request) Result {
 // TaskOfAsk returns the task that has received a request by unique key, even if its record is removed, or 0.
 func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 	c := &fsmpb.Signal{UniqueKey: uniqueKey, Name: name, RequestId: requestID, Ask: true}
-	id := m.signalled(c, func(*Task) bool { return true })
+	id := m.signalRecipient(c, func(*Task) bool { return true })
 	if t := m.tasks.Head(id); t != nil && !HasReceived(t, name, requestID) {
 		return 0
 	}
 	return id
 }
 
-// rememberAsk keeps the idempotency key of a request that was delivered to t. It may expire while t runs, whose
+// recordAsk keeps the idempotency key of a request that was delivered to t. It may expire while t runs, whose
 // history has the request too.
-func (m *Machine) rememberAsk(t *Task, c *fsmpb.Signal) {
+func (m *Machine) recordAsk(t *Task, c *fsmpb.Signal) {
 	key := askKey(c)
 	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.requests.get(key) != nil {
 		return
 	}
-	r := &request{id: key, task: t.ID, createdAt: m.now, maker: m.maker(), queue: t.Queue}
+	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creator: m.callerToken(), queue: t.Queue}
 	m.requests.add(r)
 	m.requests.setFree(r, m.requestWindow(r.queue))
 }

@@ -22,7 +22,7 @@ type attemptReport struct {
 
 // complete ends attempts successfully.
 func (m *Machine) complete(c *fsmpb.Complete) Result {
-	if m.isForeign(c.GetWorker()) {
+	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
 	outcomes := make([]Outcome, len(c.GetItems()))
@@ -31,10 +31,10 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 		t, o := m.checkFence(r)
 		switch {
 		case o == Accepted && !(m.blobs.attemptOwns(t, it.GetResultBlob()) && m.blobs.attemptOwns(t, it.GetAttachments()...)):
-			m.failForBlob(t, r.digest)
+			m.failForUnownedBlob(t, r.digest)
 			o = Conflict
 		case o == Accepted:
-			o = m.succeed(m.queueNamed(t.Queue), t, it)
+			o = m.completeAttempt(m.cachedQueue(t.Queue), t, it)
 		case o == SignalPending:
 		case base.Mutated("M18") && o == AlreadyTerminal:
 			late := *t
@@ -42,42 +42,42 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 			m.tasks.Set(t.ID, &late)
 			m.rehash(t, &late)
 		case t != nil:
-			m.recordRefusedReport(t, r, o, it.GetResult())
+			m.recordRejectedReport(t, r, o, it.GetResult())
 		}
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// failed ends attempts without success.
-func (m *Machine) failed(c *fsmpb.Fail) Result {
-	if m.isForeign(c.GetWorker()) {
+// failAttempts ends attempts without success.
+func (m *Machine) failAttempts(c *fsmpb.Fail) Result {
+	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
 	outcomes := make([]Outcome, len(c.GetItems()))
 	for i, it := range c.GetItems() {
 		r := attemptReport{c.GetWorker(), c.GetBoot(), it.GetTask(), it.GetFence(), VerbFail, it.GetDigest()}
 		t, o := m.checkFence(r)
-		earlier := len(m.events)
+		firstEvent := len(m.events)
 		switch {
 		case o == Accepted && !m.blobs.attemptOwns(t, it.GetResultBlob(), it.GetRestart().GetPayloadBlob()):
-			m.failForBlob(t, r.digest)
+			m.failForUnownedBlob(t, r.digest)
 		case o == Accepted:
 			m.endWithoutSuccess(t, it)
 		case t != nil:
-			m.recordRefusedReport(t, r, o, it.GetResult())
+			m.recordRejectedReport(t, r, o, it.GetResult())
 		}
 		if it.GetStep() != "" {
-			nameFailedStep(m.events[earlier:], it)
+			setFailedStep(m.events[firstEvent:], it)
 		}
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// nameFailedStep copies the step of a report into the event with which it has ended its attempt. The report of an
+// setFailedStep copies the step of a report into the event with which it has ended its attempt. The report of an
 // attempt that has timed out is refused, but ends it too.
-func nameFailedStep(caused []Event, c *fsmpb.Failure) {
+func setFailedStep(caused []Event, c *fsmpb.Failure) {
 	for i := range caused {
 		e := &caused[i]
 		if e.Fence == c.GetFence() && (e.Cause == CauseFailed || e.Cause == CauseTimedOut) {
@@ -93,18 +93,18 @@ func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 	case !m.atLevel(feature.Workflows):
 		m.endWithoutSuccessLevel3(q, t, c)
 	case c.GetRestart() != nil:
-		m.restart(q, t, c.GetDigest(), c.GetRestart())
+		m.restartWorkflow(q, t, c.GetDigest(), c.GetRestart())
 	case c.GetSuspend() != nil:
-		m.park(q, t, c.GetDigest(), c.GetSuspend())
+		m.parkAttempt(q, t, c.GetDigest(), c.GetSuspend())
 	case c.GetPark() != nil:
-		m.park(q, t, c.GetDigest(), &fsmpb.Suspend{Start: []*fsmpb.Park{c.GetPark()}})
+		m.parkAttempt(q, t, c.GetDigest(), &fsmpb.Suspend{Start: []*fsmpb.Park{c.GetPark()}})
 	default:
-		m.fail(q, t, reportedFailure(c))
+		m.failAttempt(q, t, reportedFailure(c))
 	}
 }
 
-func reportedFailure(c *fsmpb.Failure) failure {
-	return failure{
+func reportedFailure(c *fsmpb.Failure) failureReport {
+	return failureReport{
 		verb: VerbFail, digest: c.GetDigest(), err: Clip(c.GetError(), MaxError),
 		permanent: c.GetPermanent(), snooze: c.GetSnooze(), elsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
 		result: c.GetResult(), blob: c.GetResultBlob(), contentType: c.GetContentType(),
@@ -114,7 +114,7 @@ func reportedFailure(c *fsmpb.Failure) failure {
 // release returns tasks to their queue unfinished. If the fence is redeemable, the task is there
 // already.
 func (m *Machine) release(c *fsmpb.Release) Result {
-	if m.isForeign(c.GetWorker()) {
+	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
 	outcomes := make([]Outcome, len(c.GetItems()))
@@ -125,7 +125,7 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 		case o == Accepted && t.State == Running:
 			m.handBack(m.queueStates[t.Queue], t, it)
 		case o != Accepted && t != nil:
-			m.recordRefusedReport(t, r, o, nil)
+			m.recordRejectedReport(t, r, o, nil)
 		}
 		outcomes[i] = o
 	}
@@ -135,7 +135,7 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 // checkFence checks a report's fence (S6). Accepted: the attempt is valid, and t is Running, or
 // Ready and redeemable. Otherwise t is non-nil if the worker has had that fence.
 func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
-	t, o = m.find(r.task)
+	t, o = m.findTask(r.task)
 	if t == nil {
 		return nil, o
 	}
@@ -196,9 +196,9 @@ func staleOutcome(t *Task) Outcome {
 	}
 }
 
-// recordRefusedReport keeps the result of a refused report. A report on an attempt that should
+// recordRejectedReport keeps the result of a refused report. A report on an attempt that should
 // stop also confirms that it has stopped.
-func (m *Machine) recordRefusedReport(old *Task, r attemptReport, o Outcome, result []byte) {
+func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, result []byte) {
 	q := m.queueStates[old.Queue]
 	confirms := old.State == Stopping && old.Fence == r.fence
 	if o != Duplicate && (r.verb == VerbComplete || !confirms) {
@@ -216,20 +216,20 @@ func (m *Machine) recordRefusedReport(old *Task, r attemptReport, o Outcome, res
 		old = &t
 	}
 	if confirms {
-		m.stopped(q, old)
+		m.finishStopping(q, old)
 	}
 }
 
-// find returns a task, or why there is none.
-func (m *Machine) find(id uint64) (*Task, Outcome) {
+// findTask returns a task, or why there is none.
+func (m *Machine) findTask(id uint64) (*Task, Outcome) {
 	if t, ok := m.tasks.Get(id); ok {
 		return t, OutcomeNone
 	}
-	if !m.issued(id) {
+	if !m.wasIssued(id) {
 		return nil, UnknownTask
 	}
 	if m.batches.active.Len() > 0 {
-		if t := m.createUpTo(id); t != nil {
+		if t := m.createDeferredUpTo(id); t != nil {
 			return t, OutcomeNone
 		}
 	}

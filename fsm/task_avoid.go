@@ -12,7 +12,7 @@ import (
 // Ready tasks of one class that avoid the same sessions form a pool.
 
 const (
-	maxAvoided = 32 // sessions of one task
+	maxAvoidedSessions = 32 // sessions of one task
 	// maxAvoidingPools keeps many failures on many workers from slowing down the choice of a queue's next task.
 	maxAvoidingPools = 256
 )
@@ -23,7 +23,7 @@ type avoidance struct {
 	class    Class // with steps, which a ready task can gain
 }
 
-func avoidanceOf(t *Task) avoidance {
+func taskAvoidance(t *Task) avoidance {
 	class := t.Class()
 	class.Steps, class.Blobs = true, false
 	return avoidance{t.Extras.Avoids, class}
@@ -45,22 +45,22 @@ func poolKey(t *Task) string {
 	return string(Label{Key: t.Kind, Value: t.Program}.Append(key)) + x.PoolName()
 }
 
-// avoid has t, a copy of a running task, avoid its session. It reports whether that is new, and another session could run it.
-func (m *Machine) avoid(q *queueState, t *Task) bool {
+// avoidSession has t, a copy of a running task, avoid its session. It reports whether that is new, and another session could run it.
+func (m *Machine) avoidSession(q *queueState, t *Task) bool {
 	if t.State != Running || t.Target() != nil || q.avoidingPools >= maxAvoidingPools {
 		return false
 	}
 	x := t.EditExtras()
 	i, known := slices.BinarySearch(x.Avoids, t.Session)
-	if known || len(x.Avoids) == maxAvoided {
+	if known || len(x.Avoids) == maxAvoidedSessions {
 		return false
 	}
 	x.Avoids = slices.Insert(slices.Clone(x.Avoids), i, t.Session)
-	return q.hasOtherSession(m.sessions.states[t.Session], avoidanceOf(t), x.Require, x.Needs)
+	return q.hasOtherSession(m.sessions.states[t.Session], taskAvoidance(t), x.Require, x.Needs)
 }
 
-// passesOver reports whether tasks wait for another session than s.
-func (q *queueState) passesOver(s *sessionState, a avoidance, require []Label, needs []Amount) bool {
+// shouldSkipSession reports whether tasks wait for another session than s.
+func (q *queueState) shouldSkipSession(s *sessionState, a avoidance, require []Label, needs []Amount) bool {
 	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !base.Mutated("S47")
 }
 

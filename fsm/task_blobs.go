@@ -14,23 +14,23 @@ const errorNoBlob = "the worker has reported a blob that this attempt has not up
 func (q *queueState) setAttachments(t *Task, refs []string) {
 	b := t.Blobs()
 	t.EditExtras().Blobs = record.NewBlobs(b.GetPayload(), b.GetResult(), refs)
-	q.classSteps(t)
+	q.updateTaskClass(t)
 }
 
-// callerMayName reports whether a producer has uploaded these blobs, and notes that its command needs them.
-func (m *Machine) callerMayName(b *fsmpb.BlobsRecord) bool {
+// callerMayUseBlobs reports whether a producer has uploaded these blobs, and notes that its command needs them.
+func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	for _, ref := range record.BlobRefs(b) {
 		if !m.callerHasBlob(ref) {
 			return false
 		}
-		m.blobs.needed = append(m.blobs.needed, ref)
+		m.blobs.commandRefs = append(m.blobs.commandRefs, ref)
 	}
 	return true
 }
 
 // missingBlobsOutcome refines NoBlob for tasks that are to be added together. If their blobs can never fit, the producer
 // learns that before it uploads any, and nothing is removed in vain. staged are the batch's earlier chunks.
-func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged []*chunk) Outcome {
+func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged []*batchChunk) Outcome {
 	if o != NoBlob || !m.atLevel(feature.Shares) {
 		return o
 	}
@@ -55,31 +55,31 @@ func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged
 	return NoBlob
 }
 
-func (m *Machine) failForBlob(t *Task, digest uint64) {
-	m.fail(m.queueStates[t.Queue], t, failure{verb: VerbFail, digest: digest, err: errorNoBlob})
+func (m *Machine) failForUnownedBlob(t *Task, digest uint64) {
+	m.failAttempt(m.queueStates[t.Queue], t, failureReport{verb: VerbFail, digest: digest, err: errorNoBlob})
 }
 
 // indexBlobs updates the owners of blobs from old to t; either may be absent.
 func (m *Machine) indexBlobs(old, t *Task) {
-	m.countBlobs(old, -1)
-	m.countBlobs(t, 1)
+	m.countBlobBytes(old, -1)
+	m.countBlobBytes(t, 1)
 	moved := old.Queue != t.Queue
-	if was, is := old.Blobs(), t.Blobs(); was != is || moved {
-		m.blobs.addRefs(t.Queue, record.BlobRefs(is), 1)
-		m.blobs.addRefs(old.Queue, record.BlobRefs(was), -1)
+	if oldBlobs, newBlobs := old.Blobs(), t.Blobs(); oldBlobs != newBlobs || moved {
+		m.blobs.addRefs(t.Queue, record.BlobRefs(newBlobs), 1)
+		m.blobs.addRefs(old.Queue, record.BlobRefs(oldBlobs), -1)
 	}
 	if base.Mutated("S49b") {
 		return
 	}
-	gone, added := old.Steps().OwnedBlobs(), t.Steps().OwnedBlobs()
+	removed, added := old.Steps().OwnedBlobs(), t.Steps().OwnedBlobs()
 	if !moved {
-		gone, added = sinceAppend(gone, added)
+		removed, added = diffAppended(removed, added)
 	}
 	m.blobs.addRefs(t.Queue, added, 1)
-	m.blobs.addRefs(old.Queue, gone, -1)
+	m.blobs.addRefs(old.Queue, removed, -1)
 }
 
-func (m *Machine) countBlobs(t *Task, sign int64) {
+func (m *Machine) countBlobBytes(t *Task, sign int64) {
 	if large := t.Weight().Large; large > 0 {
 		m.queueStates[t.Queue].blobBytes[t.State] += sign * large
 	}
@@ -88,7 +88,7 @@ func (m *Machine) countBlobs(t *Task, sign int64) {
 // releaseAttachments frees the files of tasks whose client has collected them.
 func (m *Machine) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
 	for _, id := range c.GetTasks() {
-		if old, ok := m.tasks.Get(id); ok && old.State == Succeeded && len(old.Blobs().GetAttachments()) > 0 && m.callerOperates(old) {
+		if old, ok := m.tasks.Get(id); ok && old.State == Succeeded && len(old.Blobs().GetAttachments()) > 0 && m.callerMayOperate(old) {
 			q, t := m.queueStates[old.Queue], *old
 			q.setAttachments(&t, nil)
 			m.put(q, old, &t)

@@ -14,12 +14,12 @@ import (
 func (m *Machine) doCallWork(work callWork) {
 	switch t, ok := m.tasks.Get(work.task); {
 	case !ok || t.State.Terminal() || t.Cancelling():
-	case work.what == cancelCalled:
+	case work.action == actionCancelChild:
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
-	case work.what == resumeCalls:
+	case work.action == actionResumeCalls:
 		m.resumeCalls(t)
 	case t.IsBlocked():
-		m.parentsEnded(m.queueStates[t.Queue], t)
+		m.unblockTask(m.queueStates[t.Queue], t)
 	}
 }
 
@@ -35,11 +35,11 @@ func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, 
 		}
 		spec := childSpec(from[i])
 		if !from[i].GetNoInherit() {
-			inherit(spec, caller)
+			inheritFromCaller(spec, caller)
 		}
 		key := spec.GetConcurrencyKey()
-		m.enter(w.Task, spec, &origin{
-			follows: caller.ID, called: true, maker: m.maker(), fallback: q, held: held[w.Task],
+		m.createTaskWithID(w.Task, spec, &taskOrigin{
+			follows: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q, held: held[w.Task],
 			nested: key != "" && key == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue,
 		})
 	}
@@ -57,8 +57,8 @@ func heldCalls(s *Steps) map[uint64]bool {
 	return held
 }
 
-// releaseNext releases the task that takes the place of a call that was just closed.
-func (m *Machine) releaseNext(s *Steps, closed *Wait) {
+// releaseNextHeldCall releases the task that takes the place of a call that was just closed.
+func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 	if closed.Limit == 0 || m.atLevel(feature.Cascades) {
 		return
 	}
@@ -68,7 +68,7 @@ func (m *Machine) releaseNext(s *Steps, closed *Wait) {
 			continue
 		}
 		if n++; n == closed.Limit {
-			m.childTasks.work = append(m.childTasks.work, callWork{releaseCalled, w.Task})
+			m.childTasks.work = append(m.childTasks.work, callWork{actionReleaseChild, w.Task})
 			return
 		}
 	}
@@ -78,33 +78,33 @@ func (m *Machine) releaseNext(s *Steps, closed *Wait) {
 // have succeeded meanwhile, and those that are Dead or Cancelled are retried.
 func (m *Machine) resumeCalls(old *Task) {
 	t, s := m.editForArrival(old)
-	var again []uint64
+	var toRetry []uint64
 	s.Calls = slices.Clone(s.Calls)
-	var ended []*Wait
+	var finished []*Wait
 	for i, w := range s.Calls {
-		called, _ := m.tasks.Get(w.Task)
-		stopping := called != nil && called.Cancelling()
+		child, _ := m.tasks.Get(w.Task)
+		stopping := child != nil && child.Cancelling()
 		if stopping != w.Resume {
 			s.SetResume(i, stopping)
 			w = s.Calls[i]
 		}
 		switch {
-		case called != nil && called.Unfinished():
-		case called == nil || called.State == Succeeded || m.retryOutcome(called) == Forgotten:
-			ended = append(ended, w)
+		case child != nil && child.Unfinished():
+		case child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten:
+			finished = append(finished, w)
 		default:
-			again = append(again, w.Task)
+			toRetry = append(toRetry, w.Task)
 		}
 	}
-	for _, w := range ended {
-		called, _ := m.tasks.Get(w.Task)
-		m.endCall(s, w, called)
+	for _, w := range finished {
+		child, _ := m.tasks.Get(w.Task)
+		m.closeCall(s, w, child)
 	}
 	held := heldCalls(s)
 	m.storeArrivals(old, t)
-	for _, id := range again {
-		if called, ok := m.tasks.Get(id); ok && called.State.Terminal() {
-			m.retryTask(m.queueStates[called.Queue], called, retrying{held: held[id]})
+	for _, id := range toRetry {
+		if child, ok := m.tasks.Get(id); ok && child.State.Terminal() {
+			m.retryTask(m.queueStates[child.Queue], child, retryOptions{held: held[id]})
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // A history owns the results of its child tasks, so that a replay sees what the first run saw (S53). There are two
-// exceptions, whose steps are Omitted: small results that a history beyond copiedBytes has not copied, and large results
+// exceptions, whose steps are Omitted: small results that a history beyond maxCopiedResultBytes has not copied, and large results
 // from before level 6. From level 6 on, such a child cannot be deleted while its caller is unfinished, and a caller that
 // has lost one cannot be retried.
 
@@ -24,8 +24,8 @@ func (q *queueState) countReadByCaller(class recordClass, t *Task, sign int64) {
 	}
 }
 
-// lacksChildResult reports whether a retry of t, from a step or with all of them, would replay a result that is gone.
-func (m *Machine) lacksChildResult(t *Task, from string) bool {
+// isMissingChildResult reports whether a retry of t, from a step or with all of them, would replay a result that is gone.
+func (m *Machine) isMissingChildResult(t *Task, from string) bool {
 	s := t.Steps()
 	if len(s.NeededChildren()) == 0 || !m.atLevel(feature.OwnedResults) {
 		return false

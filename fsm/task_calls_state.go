@@ -8,13 +8,13 @@ import (
 
 // childTaskState holds the pending work of cascades over child tasks, and the state of fan-outs.
 type childTaskState struct {
-	visits     ordered.Map[uint64, uint64] // child that a cascade has yet to check → the caller that may resume it, or 0
-	oldCallers uint64                      // the highest caller ID whose fan-outs are not upgraded to level 5 yet, or 0
+	visits        ordered.Map[uint64, uint64] // child that a cascade has yet to check → the caller that may resume it, or 0
+	upgradeCursor uint64                      // the highest caller ID whose fan-outs are not upgraded to level 5 yet, or 0
 
 	// Indexes.
 	fanOuts    map[fanOutKey]*fanOutState        // the groups of child tasks with a concurrency limit; see task_fanout.go
 	unbalanced ordered.Map[uint64, *fanOutState] // the fan-outs in which a held child should get a place, by that child
-	unhandled  unhandledCalls                    // caches the failed children that a retry of one caller would resume
+	unhandled  unhandledCallCache                // caches the failed children that a retry of one caller would resume
 
 	// Of the entry being applied.
 	work     []callWork // the changes of children that Machine.settleCalls makes after the command
@@ -32,39 +32,39 @@ func newChildTaskState() childTaskState {
 
 // childTaskSnapshot is the childTaskState's part of a Snapshot.
 type childTaskSnapshot struct {
-	visits     ordered.Map[uint64, uint64]
-	oldCallers uint64
+	visits        ordered.Map[uint64, uint64]
+	upgradeCursor uint64
 }
 
 // snapshot returns a copy of the replicated fields in constant time.
 func (x *childTaskState) snapshot() childTaskSnapshot {
-	return childTaskSnapshot{ordered.Copy(x.visits), x.oldCallers}
+	return childTaskSnapshot{ordered.Copy(x.visits), x.upgradeCursor}
 }
 
 func (s childTaskSnapshot) addToMeta(meta *fsmpb.Meta) {
 	meta.Visits = flattenPairs(s.visits)
-	meta.OldCallers = s.oldCallers
+	meta.OldCallers = s.upgradeCursor
 }
 
 func (x *childTaskState) loadMeta(meta *fsmpb.Meta) {
 	loadPairs(x.visits, meta.Visits)
-	x.oldCallers = meta.OldCallers
+	x.upgradeCursor = meta.OldCallers
 }
 
 // hasWork reports whether ticks have to continue a cascade, the balancing of a fan-out, or the upgrade to level 5.
 func (x *childTaskState) hasWork() bool {
-	return x.visits.Len() > 0 || x.unbalanced.Len() > 0 || x.oldCallers != 0
+	return x.visits.Len() > 0 || x.unbalanced.Len() > 0 || x.upgradeCursor != 0
 }
 
 // planVisit queues a child task to be compared with its caller. resumer is that caller's ID if the visit may retry the
 // child, and otherwise 0.
 func (x *childTaskState) planVisit(child, resumer uint64) {
 	x.visits.Set(child, resumer)
-	x.work = append(x.work, callWork{visitCalled, child})
+	x.work = append(x.work, callWork{actionVisitChild, child})
 }
 
-// fanOutIsFull reports whether a new child in a caller's fan-out, which may be nil, has to wait for a place.
-func (x *childTaskState) fanOutIsFull(caller uint64, f *FanOut) bool {
+// isFanOutFull reports whether a new child in a caller's fan-out, which may be nil, has to wait for a place.
+func (x *childTaskState) isFanOutFull(caller uint64, f *FanOut) bool {
 	if f == nil {
 		return false
 	}
@@ -74,7 +74,7 @@ func (x *childTaskState) fanOutIsFull(caller uint64, f *FanOut) bool {
 
 // retriedCallMustWait reports whether t is a child task whose retry has to wait for a place in its fan-out.
 func (x *childTaskState) retriedCallMustWait(t *Task) bool {
-	return t.IsChild() && x.fanOutIsFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
+	return t.IsChild() && x.isFanOutFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
 }
 
 // indexTask updates the fan-out of a task from old, which may be absent, to t.
@@ -105,10 +105,10 @@ func (x *childTaskState) indexTask(old, t *Task) {
 		}
 	}
 	last, _, _ := s.unstarted.Max()
-	switch first, limit, some := s.held.Min(); {
-	case some && (s.placed < int(limit) || last > first):
+	switch first, limit, hasHeld := s.held.Min(); {
+	case hasHeld && (s.placed < int(limit) || last > first):
 		x.unbalanced.Set(first, s)
-	case !some && s.placed == 0:
+	case !hasHeld && s.placed == 0:
 		delete(x.fanOuts, key)
 	}
 }

@@ -13,7 +13,7 @@ func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	}
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
-		t, o := m.find(id)
+		t, o := m.findTask(id)
 		switch {
 		case t == nil:
 			outcomes[i] = o

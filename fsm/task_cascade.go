@@ -21,28 +21,28 @@ const maxAncestors = 64
 // callWork is what a change of one task means for another one. It is done after the command, in
 // order, so that no transition begins inside another.
 type callWork struct {
-	what callAction
-	task uint64
+	action callAction
+	task   uint64
 }
 
 type callAction uint8
 
 const (
-	visitCalled callAction = iota
+	actionVisitChild callAction = iota
 
 	// Below level 5.
-	cancelCalled  // its caller no longer waits for it
-	releaseCalled // there is room for it in its group
-	resumeCalls   // it is a caller whose called tasks are to go on
+	actionCancelChild  // its caller no longer waits for it
+	actionReleaseChild // there is room for it in its group
+	actionResumeCalls  // it is a caller whose called tasks are to go on
 )
 
-// abandon has the tasks of these calls cancelled.
-func (m *Machine) abandon(calls []*Wait) {
+// abandonCalls has the tasks of these calls cancelled.
+func (m *Machine) abandonCalls(calls []*Wait) {
 	for _, w := range calls {
 		if m.atLevel(feature.Cascades) {
 			m.childTasks.planVisit(w.Task, 0)
 		} else {
-			m.childTasks.work = append(m.childTasks.work, callWork{cancelCalled, w.Task})
+			m.childTasks.work = append(m.childTasks.work, callWork{actionCancelChild, w.Task})
 		}
 	}
 }
@@ -50,8 +50,8 @@ func (m *Machine) abandon(calls []*Wait) {
 // resumeChildren follows the first start of a retried caller. Whatever has kept the caller waiting until then, such
 // as a delay, the order of its key or the limit of its own fan-out, has thus applied to its children too.
 func (m *Machine) resumeChildren(caller *Task) {
-	m.handDownLimits(caller)
-	m.spend(len(caller.Steps().Calls) / partsPerTransition)
+	m.copyLimitsToChildren(caller)
+	m.spendBudget(len(caller.Steps().Calls) / partsPerTransition)
 	for _, w := range caller.Steps().Calls {
 		m.childTasks.planVisit(w.Task, caller.ID)
 	}
@@ -62,8 +62,8 @@ func (m *Machine) renestTree(t *Task) {
 	if !m.atLevel(feature.Cascades) {
 		return
 	}
-	m.renest(t)
-	m.spend(len(t.Steps().Calls) / partsPerTransition)
+	m.updateNested(t)
+	m.spendBudget(len(t.Steps().Calls) / partsPerTransition)
 	for _, w := range t.Steps().Calls {
 		resumer, _ := m.childTasks.visits.Get(w.Task)
 		m.childTasks.planVisit(w.Task, resumer)
@@ -73,10 +73,10 @@ func (m *Machine) renestTree(t *Task) {
 // settleCalls does the work that the last command has planned. A small cascade thus never waits behind a large one.
 func (m *Machine) settleCalls() {
 	for i := 0; i < len(m.childTasks.work); i++ { // it grows meanwhile
-		if work := m.childTasks.work[i]; work.what != visitCalled {
+		if work := m.childTasks.work[i]; work.action != actionVisitChild {
 			m.doCallWork(work)
 		} else if m.budget > 0 || base.Mutated("S36") {
-			m.visit(work.task)
+			m.visitChild(work.task)
 		}
 	}
 	m.childTasks.work = nil
@@ -88,7 +88,7 @@ func (m *Machine) continueVisits() {
 	planned := len(m.childTasks.work)
 	for m.budget > 0 && m.childTasks.visits.Len() > 0 {
 		id, _, _ := m.childTasks.visits.Max()
-		m.visit(id)
+		m.visitChild(id)
 	}
 	m.childTasks.work = m.childTasks.work[:planned] // else settleCalls would exceed the tick's part of the budget
 }
@@ -96,16 +96,16 @@ func (m *Machine) continueVisits() {
 // visitBeforeStart makes a visit that could keep t from starting, and reports whether there was one (S14).
 func (m *Machine) visitBeforeStart(t *Task) bool {
 	for n := 0; m.childTasks.visits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
-		if m.visit(t.ID) {
+		if m.visitChild(t.ID) {
 			return true
 		}
-		t, _ = m.openCall(t.Extras.Follows, t.ID)
+		t, _ = m.findOpenCall(t.Extras.Follows, t.ID)
 	}
 	return false
 }
 
-// visit makes the planned visit of a child, and reports whether there was one.
-func (m *Machine) visit(id uint64) bool {
+// visitChild makes the planned visit of a child, and reports whether there was one.
+func (m *Machine) visitChild(id uint64) bool {
 	resumer, planned := m.childTasks.visits.Delete(id)
 	if !planned {
 		return false
@@ -114,10 +114,10 @@ func (m *Machine) visit(id uint64) bool {
 	m.childTasks.visited++
 	t, ok := m.tasks.Get(id)
 	if !ok || t.State.Terminal() || t.Cancelling() {
-		if caller, w := m.openCall(resumer, id); w != nil && caller.Attempts > 0 {
+		if caller, w := m.findOpenCall(resumer, id); w != nil && caller.Attempts > 0 {
 			m.resumeCall(caller, w, t)
 		}
-	} else if _, w := m.openCall(t.Extras.Follows, id); w != nil {
+	} else if _, w := m.findOpenCall(t.Extras.Follows, id); w != nil {
 		m.renestTree(t)
 	} else {
 		m.dismissChild(t)
@@ -128,16 +128,16 @@ func (m *Machine) visit(id uint64) bool {
 // resumeCall takes the result of a child that has succeeded or is gone (nil), and retries any other (S25). A
 // child that is still stopping is visited again when it has stopped.
 func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
-	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten || m.lacksChildResult(child, "") {
-		m.deliverEnd(caller, w, child)
+	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten || m.isMissingChildResult(child, "") {
+		m.deliverChildOutcome(caller, w, child)
 		return
 	}
 	m.setResume(caller, w, child.Cancelling())
-	q, size := m.queueStates[child.Queue], m.reentrySize(child)
-	switch reason := m.lacksRoom(roomLine{child.Queue, child.Depth()}, queueLength{1, size}, m.admission.shortage); {
+	q, size := m.queueStates[child.Queue], m.reentryBytes(child)
+	switch reason := m.childHoldReason(capacityLine{child.Queue, child.Depth()}, queueLength{1, size}, m.admission.shortage); {
 	case child.Cancelling():
-	case reason == NotHeld, !child.IsChild(), m.mayBlockRoom(caller, child.Queue):
-		m.retryTask(q, child, retrying{})
+	case reason == NotHeld, !child.IsChild(), m.mayDeadlockOnCapacity(caller, child.Queue):
+		m.retryTask(q, child, retryOptions{})
 	default:
 		t := *child
 		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: &fsmpb.Deferral{Reason: uint32(reason), Queue: t.Queue, Bytes: size}}

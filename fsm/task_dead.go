@@ -30,31 +30,31 @@ type DeadGroup struct {
 	Message     string // its own error, or else the reason
 }
 
-// deadGroup is a group in memory: an index over the tasks.
-type deadGroup struct {
+// deadGroupIndex is a group in memory: an index over the tasks.
+type deadGroupIndex struct {
 	queue, kind string
 	tasks       index.Sorted // by the time of death
 	ids         index.IDSet
 }
 
-// deadText is DeadTitle at the table's feature level.
-func (m *Machine) deadText(t *Task) string {
+// deadTitle is DeadTitle at the table's feature level.
+func (m *Machine) deadTitle(t *Task) string {
 	if t.Error != "" && !m.atLevel(feature.ErrorTitles) {
 		return Fingerprint(t.Error)
 	}
 	return record.DeadTitle(t)
 }
 
-// groupOf is Task.DeadGroup at the table's feature level.
-func (m *Machine) groupOf(t *Task) uint64 { return GroupID(t.Queue, t.Kind, m.deadText(t)) }
+// deadGroupID is Task.DeadGroup at the table's feature level.
+func (m *Machine) deadGroupID(t *Task) uint64 { return GroupID(t.Queue, t.Kind, m.deadTitle(t)) }
 
-// indexDead updates the groups.
-func (m *Machine) indexDead(old, t *Task) {
+// indexDeadTask updates the groups.
+func (m *Machine) indexDeadTask(old, t *Task) {
 	if old.State == Dead {
 		m.dead.remove(old)
 	}
 	if t.State == Dead {
-		m.dead.add(t, m.groupOf(t))
+		m.dead.add(t, m.deadGroupID(t))
 	}
 }
 
@@ -71,12 +71,12 @@ func (m *Machine) finishDeadRetries() {
 func (m *Machine) regroupDead() {
 	for _, id := range m.dead.groupOfTask.Keys() {
 		t, _ := m.tasks.Get(id)
-		m.indexDead(t, t)
+		m.indexDeadTask(t, t)
 	}
 }
 
 // matches reports whether a command applies to the group; what is unset matches all.
-func (g *deadGroup) matches(key uint64, c *fsmpb.RetryDead) bool {
+func (g *deadGroupIndex) matches(key uint64, c *fsmpb.RetryDead) bool {
 	return (c.GetGroup() == 0 || c.GetGroup() == key) && (c.GetQueue() == "" || c.GetQueue() == g.queue) &&
 		(c.Kind == nil || *c.Kind == g.kind)
 }
@@ -84,18 +84,18 @@ func (g *deadGroup) matches(key uint64, c *fsmpb.RetryDead) bool {
 // DeadGroups yields the groups that a RetryDead would retry, by id from after on.
 func (m *Machine) DeadGroups(c *fsmpb.RetryDead, after uint64) iter.Seq[*DeadGroup] {
 	return func(yield func(*DeadGroup) bool) {
-		m.dead.groups.Ascend(after, func(key uint64, g *deadGroup) bool {
+		m.dead.groups.Ascend(after, func(key uint64, g *deadGroupIndex) bool {
 			return key == after || !g.matches(key, c) || yield(m.viewDead(key, g))
 		})
 	}
 }
 
-func (m *Machine) viewDead(key uint64, g *deadGroup) *DeadGroup {
+func (m *Machine) viewDead(key uint64, g *deadGroupIndex) *DeadGroup {
 	first, _ := g.tasks.First()
 	last := g.tasks.Last()
 	t, _ := m.tasks.Get(last.ID)
 	return &DeadGroup{
-		ID: key, Queue: g.queue, Kind: g.kind, Error: m.deadText(t), Count: g.tasks.Len(),
+		ID: key, Queue: g.queue, Kind: g.kind, Error: m.deadTitle(t), Count: g.tasks.Len(),
 		FirstAt: first.At, LastAt: last.At, Example: last.ID, Message: cmp.Or(t.Error, t.Reason),
 	}
 }
@@ -114,9 +114,9 @@ func (m *Machine) DeadBefore(c *fsmpb.RetryDead, before uint64) iter.Seq[*Task] 
 	}
 }
 
-// after returns the group's first task that a bulk retry has not handled yet; its id is 0 if there
+// nextToRetry returns the group's first task that a bulk retry has not handled yet; its id is 0 if there
 // is none.
-func (g *deadGroup) after(r *fsmpb.DeadRetry) index.Key {
+func (g *deadGroupIndex) nextToRetry(r *fsmpb.DeadRetry) index.Key {
 	for it := range g.tasks.From(index.Key{At: r.DoneAt, ID: r.DoneId + 1}) {
 		if _, again := slices.BinarySearch(r.Again, it.ID); !again || it.At > r.Until {
 			return it
@@ -163,13 +163,13 @@ func (m *Machine) continueDeadRetries() {
 			next.DoneAt, next.DoneId = r.DoneAt, r.DoneId
 		}
 		for m.budget > 0 {
-			it := g.after(next)
+			it := g.nextToRetry(next)
 			if it.ID == 0 || it.At > r.Until {
 				break
 			}
 			next.DoneAt, next.DoneId = it.At, it.ID
 			t, _ := m.tasks.Get(it.ID)
-			if m.retryInBulk(t, retrying{dependents: r.What.GetDependents()}, r, &next.Full) {
+			if m.retryInBulk(t, retryOptions{dependents: r.What.GetDependents()}, r, &next.Full) {
 				if now, _ := m.tasks.Get(it.ID); now != nil && now.State == Dead && now.FinishedAt <= r.Until && now.Generation != t.Generation {
 					i, _ := slices.BinarySearch(next.Again, it.ID)
 					next.Again = slices.Insert(slices.Clip(next.Again), i, it.ID)

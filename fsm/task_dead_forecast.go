@@ -14,10 +14,10 @@ type DeadForecast struct {
 	group uint64    // that was read last
 	last  index.Key // of that group
 
-	tasks index.IDSet            // that are retried
-	keys  map[string]bool        // unique keys that the retried tasks take
-	added map[string]queueLength // what they add to queues with a length limit
-	full  []string               // see retryInBulk
+	retriedIDs index.IDSet            // that are retried
+	keys       map[string]bool        // unique keys that the retried tasks take
+	added      map[string]queueLength // what they add to queues with a length limit
+	fullQueues []string               // see retryInBulk
 }
 
 // ForecastDead continues a forecast with at most limit tasks, in the order of continueDeadRetries. It
@@ -26,8 +26,8 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	if f.keys == nil {
 		f.keys, f.added = map[string]bool{}, map[string]queueLength{}
 	}
-	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.tasks.Has(p.Task) }
-	m.dead.groups.Ascend(f.group, func(key uint64, g *deadGroup) bool {
+	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.retriedIDs.Has(p.Task) }
+	m.dead.groups.Ascend(f.group, func(key uint64, g *deadGroupIndex) bool {
 		if !g.matches(key, c) {
 			return true
 		}
@@ -35,8 +35,8 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 			f.group, f.last = key, index.Key{}
 		}
 		for it := range g.tasks.From(index.Key{At: f.last.At, ID: f.last.ID + 1}) {
-			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsOfRetry(t), failed) && f.admit(m.queueStates[t.Queue], t) {
-				f.tasks.Add(t.ID)
+			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsRequiredForRetry(t), failed) && f.admit(m.queueStates[t.Queue], t) {
+				f.retriedIDs.Add(t.ID)
 				f.Retried++
 			} else {
 				f.Skipped++
@@ -54,11 +54,11 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 // admit reports whether t can be retried, and the tasks before it leave its key free and room in its queue. If
 // so, t takes both. A target needs neither.
 func (f *DeadForecast) admit(q *queueState, t *Task) bool {
-	if slices.Contains(f.full, t.Queue) {
+	if slices.Contains(f.fullQueues, t.Queue) {
 		return false
 	}
 	if o := q.m.retryOutcome(t); o != Accepted {
-		q.m.noteFull(&f.full, t.Queue, o)
+		q.m.recordFullQueue(&f.fullQueues, t.Queue, o)
 		return false
 	}
 	if t.Target() != nil {
@@ -71,9 +71,9 @@ func (f *DeadForecast) admit(q *queueState, t *Task) bool {
 	if q.hasLengthLimit() {
 		added := f.added[t.Queue]
 		added.tasks++
-		added.bytes += q.m.reentrySize(t)
+		added.bytes += q.m.reentryBytes(t)
 		if !q.fitsLength(added) {
-			q.m.noteFull(&f.full, t.Queue, QueueFull)
+			q.m.recordFullQueue(&f.fullQueues, t.Queue, QueueFull)
 			return false
 		}
 		f.added[t.Queue] = added

@@ -11,13 +11,13 @@ type deadLetterTable struct {
 	retries []*fsmpb.DeadRetry // in progress, oldest first; snapshots share the slice, so it is replaced instead of changed
 
 	// Indexes.
-	groups      ordered.Map[uint64, *deadGroup] // by GroupID
-	groupOfTask ordered.Map[uint64, uint64]     // task → GroupID
+	groups      ordered.Map[uint64, *deadGroupIndex] // by GroupID
+	groupOfTask ordered.Map[uint64, uint64]          // task → GroupID
 }
 
 func newDeadLetterTable() deadLetterTable {
 	return deadLetterTable{
-		groups:      ordered.NewMap[uint64, *deadGroup](),
+		groups:      ordered.NewMap[uint64, *deadGroupIndex](),
 		groupOfTask: ordered.NewMap[uint64, uint64](),
 	}
 }
@@ -35,7 +35,7 @@ func (x *deadLetterTable) hasWork() bool { return len(x.retries) > 0 }
 func (x *deadLetterTable) add(t *Task, key uint64) {
 	g, ok := x.groups.Get(key)
 	if !ok {
-		g = &deadGroup{queue: t.Queue, kind: t.Kind}
+		g = &deadGroupIndex{queue: t.Queue, kind: t.Kind}
 		x.groups.Set(key, g)
 	}
 	g.tasks.Add(index.Key{At: t.FinishedAt, ID: t.ID})
@@ -56,13 +56,13 @@ func (x *deadLetterTable) remove(t *Task) {
 }
 
 // nextGroup returns the first group that a bulk retry still has tasks in, or nil.
-func (x *deadLetterTable) nextGroup(r *fsmpb.DeadRetry) (key uint64, found *deadGroup) {
-	x.groups.Ascend(r.Cursor, func(k uint64, g *deadGroup) bool {
+func (x *deadLetterTable) nextGroup(r *fsmpb.DeadRetry) (key uint64, found *deadGroupIndex) {
+	x.groups.Ascend(r.Cursor, func(k uint64, g *deadGroupIndex) bool {
 		from := r
 		if k != r.Cursor {
 			from = &fsmpb.DeadRetry{Until: r.Until, Again: r.Again}
 		}
-		if first := g.after(from); g.matches(k, r.What) && first.ID != 0 && first.At <= r.Until {
+		if first := g.nextToRetry(from); g.matches(k, r.What) && first.ID != 0 && first.At <= r.Until {
 			key = k
 			found = g
 		}

@@ -11,7 +11,7 @@ import (
 // TestLevel4RegroupsDeadTasks raises the level while a bulk retry refers to a group by its old id.
 func TestLevel4RegroupsDeadTasks(t *testing.T) {
 	const many = MaxTransitions + 500
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 500, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue, Weight: 1}}}))
 	id := uint64(0)
 	kill := func(texts ...string) {
@@ -39,9 +39,9 @@ func TestLevel4RegroupsDeadTasks(t *testing.T) {
 	if got := groups(); len(got) != 3 {
 		t.Fatalf("before level 4, and during the retry: got the groups %q, want three", got)
 	}
-	w.raise()
+	w.raiseLevel()
 	if got, want := groups(), []string{"2 cannot read #"}; !slices.Equal(got, want) {
 		t.Errorf("at level 4: got the groups %q, want %q", got, want)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }

@@ -24,25 +24,25 @@ const (
 	rateBackoffBase, rateBackoffMax = 100 * Millisecond, 30 * Second
 )
 
-// deferredNow returns the deferral of t's present attempt, or nil.
-func deferredNow(t *Task) *fsmpb.Deferral {
+// currentDeferral returns the deferral of t's present attempt, or nil.
+func currentDeferral(t *Task) *fsmpb.Deferral {
 	if d := t.Deferral(); d != nil && d.Fence == t.Fence {
 		return d.What
 	}
 	return nil
 }
 
-// endDeferralDelay lets t, a copy, ask for room if its time has come.
-func endDeferralDelay(t *Task, now int64) {
+// expireDeferralDelay lets t, a copy, ask for room if its time has come.
+func expireDeferralDelay(t *Task, now int64) {
 	if d := t.Deferral(); d.GetUntil() != 0 && d.Until <= now {
 		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
 }
 
-// callsBegan returns when t's handler began the new calls of a message. If they are exactly those that were deferred,
+// callsStartPoint returns when t's handler began the new calls of a message. If they are exactly those that were deferred,
 // that was earlier: they must not pass for its reaction to a child's failure, which a retry would then keep (S25).
-func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) record.StartPoint {
-	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(fresh)+leaders.GetCalls() {
+func (m *Machine) callsStartPoint(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral) record.StartPoint {
+	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(fresh)+leaderDeferral.GetCalls() {
 		return record.StartPoint{Fence: d.FirstFence, At: d.Since}
 	}
 	return record.StartPoint{Fence: t.Fence, At: m.now}
@@ -50,24 +50,24 @@ func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 
 // admitCalls returns the new waits of t, a copy, without the calls that are deferred, and whether its attempt
 // has any. leaders is what the leader has left out already, or nil.
-func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral, began record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
+func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral, start record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
 	}
-	left, why := m.withoutRoom(t, fresh, m.admission.shortage)
-	admitted = left.removeFrom(fresh)
-	if why = cmp.Or(why, leaders); why == nil || deferredNow(t) != nil {
-		return admitted, deferredNow(t) != nil
+	omitted, deferral := m.findDeferredCalls(t, fresh, m.admission.shortage)
+	admitted = omitted.removeFrom(fresh)
+	if deferral = cmp.Or(deferral, leaderDeferral); deferral == nil || currentDeferral(t) != nil {
+		return admitted, currentDeferral(t) != nil
 	}
-	if len(left) > 0 {
-		why.Calls = fsmpb.HashCalls(fresh) - fsmpb.HashCalls(admitted) + leaders.GetCalls()
+	if len(omitted) > 0 {
+		deferral.Calls = fsmpb.HashCalls(fresh) - fsmpb.HashCalls(admitted) + leaderDeferral.GetCalls()
 	}
-	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.Deferral().GetTries() + 1, FirstFence: began.Fence, Since: began.At}
+	d := &fsmpb.DeferralRecord{What: deferral, Fence: t.Fence, Tries: t.Deferral().GetTries() + 1, FirstFence: start.Fence, Since: start.At}
 	if len(t.Steps().Calls)+len(fsmpb.ChildSpecs(admitted)) > 0 {
 		d.Until, d.Tries = base.AddTime(m.now, deferralDelay), 1
 	}
-	if why.Wait > 0 {
-		d.Until = base.AddTime(base.AddTime(m.now, why.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
+	if deferral.Wait > 0 {
+		d.Until = base.AddTime(base.AddTime(m.now, deferral.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
 	}
 	t.EditExtras().Deferral = d
 	return admitted, true
@@ -80,12 +80,12 @@ func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, short
 	if t == nil || t.Fence != fence {
 		return start, nil
 	}
-	if _, why := m.withoutRoom(t, start, shortage); why == nil { // saves reading the steps
+	if _, deferral := m.findDeferredCalls(t, start, shortage); deferral == nil { // saves reading the steps
 		return start, nil
 	}
-	fresh, _ := newWaits(t.Steps(), start)
-	left, why := m.withoutRoom(t, fresh, shortage)
-	return left.removeFrom(start), why
+	fresh, _ := filterNewWaits(t.Steps(), start)
+	omitted, deferral := m.findDeferredCalls(t, fresh, shortage)
+	return omitted.removeFrom(start), deferral
 }
 
 // callSet has calls by their names and indexes.
@@ -98,41 +98,41 @@ func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
 	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[StepKey{Name: p.Name, Index: p.Index}] })
 }
 
-// withoutRoom returns the new calls that are deferred, and why the first of them is.
-func (m *Machine) withoutRoom(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (left callSet, why *fsmpb.Deferral) {
+// findDeferredCalls returns the new calls that are deferred, and why the first of them is.
+func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (omitted callSet, deferral *fsmpb.Deferral) {
 	added, open := make(map[string]queueLength), len(caller.Steps().Calls)
 	for _, p := range fresh {
 		if p.GetCall() == nil {
 			continue
 		}
-		line, size := roomLine{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.sizeOf(p.Call)
+		line, size := capacityLine{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.specBytes(p.Call)
 		added[line.queue] = added[line.queue].plus(queueLength{1, size}) // even if it is deferred, so that none overtakes it
-		reason := m.lacksRoom(line, added[line.queue], shortage)
+		reason := m.childHoldReason(line, added[line.queue], shortage)
 		switch {
-		case open == 0 && m.mayBlockRoom(caller, line.queue):
+		case open == 0 && m.mayDeadlockOnCapacity(caller, line.queue):
 			reason = NotHeld
 		case reason != NotHeld:
-		case open >= shortageTasks && shortage != NotHeld: // each call may have a queue of its own
+		case open >= shortageMaxTasks && shortage != NotHeld: // each call may have a queue of its own
 			reason = shortage
 		case caller.Deferral() == nil && m.admission.hasWaiters(line): // others have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
 		}
-		if reason == NotHeld && deferredNow(caller) == nil {
+		if reason == NotHeld && currentDeferral(caller) == nil {
 			open++
 			continue
 		}
-		if left == nil {
-			left, why = make(callSet), cmp.Or(deferredNow(caller), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
+		if omitted == nil {
+			omitted, deferral = make(callSet), cmp.Or(currentDeferral(caller), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
 		}
-		left[StepKey{Name: p.Name, Index: p.Index}] = true
+		omitted[StepKey{Name: p.Name, Index: p.Index}] = true
 	}
-	return left, why
+	return omitted, deferral
 }
 
-// asksAgain reports whether a caller with deferred calls runs again at once. old is the attempt that has suspended,
+// shouldRerunImmediately reports whether a caller with deferred calls runs again at once. old is the attempt that has suspended,
 // with the steps s. The calls that it has cancelled were still counted. And if it went on after a deferral, its
 // later calls were not even checked. Either records a step, so this does not repeat forever.
-func asksAgain(old *Task, s *Steps) bool {
+func shouldRerunImmediately(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
-		deferredNow(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue })
+		currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue })
 }

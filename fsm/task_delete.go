@@ -10,7 +10,7 @@ import (
 func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
-		t, o := m.find(id)
+		t, o := m.findTask(id)
 		switch {
 		case o == Forgotten && c.GetArchived():
 			m.eraseTask(id, c.GetRequestId())
@@ -19,38 +19,38 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			}
 			outcomes[i] = Accepted
 		case o == Forgotten:
-			m.eraseCopies(id)
+			m.eraseExternalCopies(id)
 			outcomes[i] = o
 		case t == nil:
 			outcomes[i] = o
 		case !t.State.Terminal():
 			outcomes[i] = NotTerminal
-		case m.dependencies.awaited(id), t.Extras != nil && m.heldByBroadcast(t):
+		case m.dependencies.isAwaited(id), t.Extras != nil && m.isHeldByBroadcast(t):
 			outcomes[i] = TaskAwaited
-		case isReadByCaller(m.classOf(t), t) && m.atLevel(feature.OwnedResults):
+		case isReadByCaller(m.recordClassOf(t), t) && m.atLevel(feature.OwnedResults):
 			outcomes[i] = TaskAwaited
-		case m.batches.inUnfinished(t) && !m.blocksKey(t): // else the batch could not finish
+		case m.batches.isInUnfinishedBatch(t) && !m.blocksKey(t): // else the batch could not finish
 			outcomes[i] = BatchUnfinished
 		default:
-			m.remove(m.queueStates[t.Queue], t)
+			m.deleteTask(m.queueStates[t.Queue], t)
 			outcomes[i] = Accepted
 		}
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// remove drops the record of an ended task before its time.
-func (m *Machine) remove(q *queueState, t *Task) {
+// deleteTask drops the record of an ended task before its time.
+func (m *Machine) deleteTask(q *queueState, t *Task) {
 	m.budget--
 	if r := m.requestOf(t); r != nil {
 		m.dropRequest(r)
 	}
 	for last := m.lastTarget(t); last != nil; last = m.lastTarget(t) {
 		m.budget--
-		m.eraseCopies(last.ID)
-		m.discard(q, last, TrimDeleted)
+		m.eraseExternalCopies(last.ID)
+		m.discardRecord(q, last, TrimDeleted)
 	}
-	m.eraseCopies(t.ID)
-	m.discard(q, t, TrimDeleted)
+	m.eraseExternalCopies(t.ID)
+	m.discardRecord(q, t, TrimDeleted)
 	m.retention.indexQueue(q)
 }

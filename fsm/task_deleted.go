@@ -17,19 +17,19 @@ func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
 	return id > t.ID
 }
 
-// recordDeleted follows the deletion of a record.
-func (m *Machine) recordDeleted(t *Task) {
+// onTaskDeleted follows the deletion of a record.
+func (m *Machine) onTaskDeleted(t *Task) {
 	if !m.atLevel(feature.DeletionTraces) || t.Extras.IsPlain() {
 		return
 	}
-	m.uniqueKeys.noteDeleted(t.KeySlot(), t.ID)
+	m.uniqueKeys.recordDeletion(t.KeySlot(), t.ID)
 	if s := m.Schedule(t.Schedule()); s != nil {
 		m.schedules.eraseRunErrors(s, func(id uint64) bool { return id == t.ID })
 	}
 }
 
-// archivedDeleted follows a command that may have deleted tasks without a record, whose schedules are not known.
-func (m *Machine) archivedDeleted(c *fsmpb.Delete, outcomes []Outcome) {
+// onArchivedTasksDeleted follows a command that may have deleted tasks without a record, whose schedules are not known.
+func (m *Machine) onArchivedTasksDeleted(c *fsmpb.Delete, outcomes []Outcome) {
 	if !m.atLevel(feature.DeletionTraces) || !c.GetArchived() && !slices.Contains(outcomes, Forgotten) {
 		return
 	}
@@ -38,7 +38,7 @@ func (m *Machine) archivedDeleted(c *fsmpb.Delete, outcomes []Outcome) {
 		deleted[c.Tasks[i]] = o == Accepted || o == Forgotten
 	}
 	if len(c.Tasks) > 0 && deleted[c.Tasks[0]] {
-		m.uniqueKeys.noteDeleted(c.KeySlot, c.Tasks[0])
+		m.uniqueKeys.recordDeletion(c.KeySlot, c.Tasks[0])
 	}
 	m.budget -= m.schedules.records.Len() / partsPerTransition
 	for _, s := range m.schedules.records.Values() {

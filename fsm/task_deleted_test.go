@@ -26,7 +26,7 @@ func TestAHistoryLosesTheErrorsOfDeletedAndMovedRuns(t *testing.T) {
 		"moved":                    {early: []*fsmpb.Command{changeCmd(&fsmpb.Change{Queue: new("b")}, 1), kill}},
 		"its schedule moved":       {early: []*fsmpb.Command{kill, in("b")}},
 	} {
-		w := newFlows(t)
+		w := newWorkflowTest(t)
 		w.apply(in("a"), triggerCmd("s"))
 		w.apply(c.early...)
 		w.advance(2 * DefaultRetainDead)
@@ -37,17 +37,17 @@ func TestAHistoryLosesTheErrorsOfDeletedAndMovedRuns(t *testing.T) {
 	}
 }
 
-func TestADeletedVersionIsRemembered(t *testing.T) {
-	w := newFlows(t)
+func TestDeletedSuccessorOfUniqueKeyIsTracked(t *testing.T) {
+	w := newWorkflowTest(t)
 	var tasks []*Task
 	for _, key := range []string{"other", "u", "u", "u"} {
 		id := w.submit(&fsmpb.TaskSpec{UniqueKey: key})
-		w.die(id)
+		w.failPermanently(id)
 		tasks = append(tasks, w.task(id))
 	}
 	w.advance(2 * DefaultRetainDead)
 	w.do(eraseCmd(tasks[2]))
-	m := restored(t, snapshotBytes(t, w.m))
+	m := mustRestore(t, snapshotBytes(t, w.m))
 	for i, task := range tasks {
 		if got := m.MayHaveDeletedSuccessor(task); got != (i == 1) {
 			t.Errorf("task %d: %t", task.ID, got)

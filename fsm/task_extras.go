@@ -9,37 +9,37 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// origin is where a new task comes from, beside its spec.
-type origin struct {
-	batch        uint64 // 0: no batch
-	first        uint64 // of a batch: the id of its first task
-	at           int64  // when it was submitted; 0: now
-	items        []uint64
-	follows      uint64
-	followsBatch *batchRecord
-	called, held bool // follows is its caller; it waits for its turn
-	nested       bool // TaskExtras.Nested
-	depth        uint32
-	fanOut       *FanOut
-	cancelSignal string
-	schedule     string
-	fireTime     int64
-	maker        uint64      // Options.Maker
-	fallback     *queueState // its queue if no more queues can be added; nil: there is room for one
+// taskOrigin is where a new task comes from, beside its spec.
+type taskOrigin struct {
+	batch         uint64 // 0: no batch
+	batchFirstID  uint64 // of a batch: the id of its first task
+	submittedAt   int64  // when it was submitted; 0: now
+	itemIDs       []uint64
+	follows       uint64
+	followsBatch  *batchRecord
+	called, held  bool // follows is its caller; it waits for its turn
+	nested        bool // TaskExtras.Nested
+	depth         uint32
+	fanOut        *FanOut
+	cancelSignal  string
+	schedule      string
+	fireTime      int64
+	creator       uint64      // Options.Maker
+	fallbackQueue *queueState // its queue if no more queues can be added; nil: there is room for one
 
 	releasesRequests bool // its submit has a deadline, so the caller can release its request id
 }
 
-// parent returns the id of an item of the same call or batch.
-func (o *origin) parent(item uint32) uint64 {
-	if o.first != 0 {
-		return o.first + uint64(item)
+// itemID returns the id of an item of the same call or batch.
+func (o *taskOrigin) itemID(item uint32) uint64 {
+	if o.batchFirstID != 0 {
+		return o.batchFirstID + uint64(item)
 	}
-	return o.items[item]
+	return o.itemIDs[item]
 }
 
 // newExtras returns the extras of a new task: nil for most. It changes nothing.
-func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *TaskExtras {
+func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
 	blobs := record.BlobsFromSpec(spec)
 	plain := blobs == nil && from.batch|from.follows == 0 && from.followsBatch == nil && from.schedule == "" &&
@@ -65,7 +65,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 	}
 	if parents > 0 {
 		x.AfterRun = spec.GetAfterRun()
-		x.After = m.parents(spec, from)
+		x.After = m.resolveParents(spec, from)
 	}
 	if from.followsBatch != nil {
 		x.FollowsBatch = from.followsBatch.id
@@ -77,7 +77,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 			x.BatchFirst, x.BatchTotal = b.first, uint32(b.total)
 		}
 		if spec.GetDeadline() > 0 && x.Broadcast == nil {
-			x.TimeLimit, x.TimeLimitAt = spec.GetDeadline(), base.AddTime(cmp.Or(from.at, m.now), spec.GetDeadline())
+			x.TimeLimit, x.TimeLimitAt = spec.GetDeadline(), base.AddTime(cmp.Or(from.submittedAt, m.now), spec.GetDeadline())
 		}
 	}
 	return q.internExtras(x)

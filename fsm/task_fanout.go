@@ -26,22 +26,22 @@ type fanOutState struct {
 }
 
 // joinGroups gives new calls the limit of their group's first call. If calls were deferred, they also count as begun
-// with that call, as in callsBegan, because a group can take many messages.
+// with that call, as in callsStartPoint, because a group can take many messages.
 func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
 	}
 	first := make(map[string]*Wait)
-	note := func(w *Wait) {
+	consider := func(w *Wait) {
 		if w != nil && w.Group != "" && (first[w.Group] == nil || w.Task < first[w.Group].Task) {
 			first[w.Group] = w
 		}
 	}
 	for i := range s.Done {
-		note(s.Done[i].Ends)
+		consider(s.Done[i].Ends)
 	}
 	for _, w := range s.Calls {
-		note(w)
+		consider(w)
 	}
 	for _, w := range added {
 		if f := first[w.Group]; f != nil {
@@ -58,11 +58,11 @@ func (m *Machine) balanceFanOuts() {
 		m.childTasks.balanced++
 		first, s, _ := m.childTasks.unbalanced.Min()
 		if t, _ := m.tasks.Get(first); s.placed < int(t.Extras.FanOut.Limit) {
-			m.parentsEnded(m.queueStates[t.Queue], t)
+			m.unblockTask(m.queueStates[t.Queue], t)
 			continue
 		}
 		last, _, _ := s.unstarted.Max()
 		t, _ := m.tasks.Get(last)
-		m.holdBack(m.queueStates[t.Queue], t)
+		m.holdBackChild(m.queueStates[t.Queue], t)
 	}
 }

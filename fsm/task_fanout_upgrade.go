@@ -11,37 +11,37 @@ import (
 // down to the children, newest caller first (S36). Until its turn a fan-out releases no held child. A caller that
 // starts or resumes children meanwhile hands its limits down first.
 
-// beginFanOuts begins the upgrade. Callers have pinned all children that can still run.
-func (m *Machine) beginFanOuts() {
+// startFanOutUpgrade begins the upgrade. Callers have pinned all children that can still run.
+func (m *Machine) startFanOutUpgrade() {
 	if len(m.retention.pinnedTasks) > 0 {
-		m.childTasks.oldCallers = m.lastTask
+		m.childTasks.upgradeCursor = m.lastTask
 		m.continueFanOutUpgrade()
 	}
 }
 
 // continueFanOutUpgrade continues the upgrade within the entry's budget.
 func (m *Machine) continueFanOutUpgrade() {
-	if m.childTasks.oldCallers == 0 {
+	if m.childTasks.upgradeCursor == 0 {
 		return
 	}
 	states := []uint32{uint32(Scheduled), uint32(Ready), uint32(Running), uint32(Stopping), uint32(Dead), uint32(Cancelled)}
-	s := m.searchFor(&fsmpb.TaskFilter{States: states, Last: m.childTasks.oldCallers})
+	s := m.buildQuery(&fsmpb.TaskFilter{States: states, Last: m.childTasks.upgradeCursor})
 	for id := range s.Descending {
 		if m.budget <= 0 {
 			return
 		}
 		m.budget--
 		if t := m.tasks.Head(id); t != nil {
-			m.handDownLimits(t)
+			m.copyLimitsToChildren(t)
 		}
-		m.childTasks.oldCallers = id - 1
+		m.childTasks.upgradeCursor = id - 1
 	}
-	m.childTasks.oldCallers = 0
+	m.childTasks.upgradeCursor = 0
 }
 
-// handDownLimits gives the children that can still run the limits of their calls, unless that has been done.
-func (m *Machine) handDownLimits(caller *Task) {
-	if caller.ID > m.childTasks.oldCallers {
+// copyLimitsToChildren gives the children that can still run the limits of their calls, unless that has been done.
+func (m *Machine) copyLimitsToChildren(caller *Task) {
+	if caller.ID > m.childTasks.upgradeCursor {
 		return
 	}
 	m.budget -= caller.Steps().Len() / partsPerTransition

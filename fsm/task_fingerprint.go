@@ -2,58 +2,58 @@ package fsm
 
 import "strings"
 
-// maxFingerprint is how many bytes of an error are compared.
-const maxFingerprint = 256
+// maxFingerprintBytes is how many bytes of an error are compared.
+const maxFingerprintBytes = 256
 
 // Fingerprint returns what dead tasks are grouped by below feature level 4: in their error, numbers,
 // hexadecimal words of eight digits or more and quoted parts become "#", and white space becomes one
 // blank. It looks only at the first bytes, in one pass.
 func Fingerprint(text string) string {
-	text = Clip(text, maxFingerprint)
+	text = Clip(text, maxFingerprintBytes)
 	var b strings.Builder
 	b.Grow(len(text))
 	for i := 0; i < len(text); {
-		n, mark := span(text[i:], i > 0 && isWord(text[i-1]))
+		n, replacement := scanErrorToken(text[i:], i > 0 && isWordByte(text[i-1]))
 		switch {
-		case mark == 0:
+		case replacement == 0:
 			b.WriteString(text[i : i+n])
-		case mark != ' ' || b.Len() > 0:
-			b.WriteByte(mark)
+		case replacement != ' ' || b.Len() > 0:
+			b.WriteByte(replacement)
 		}
 		i += n
 	}
 	return strings.TrimRight(b.String(), " ")
 }
 
-// span returns the length of the first part of text and the character that replaces it; 0: it
+// scanErrorToken returns the length of the first part of text and the character that replaces it; 0: it
 // stays. inside reports that a word began before text.
-func span(text string, inside bool) (n int, mark byte) {
+func scanErrorToken(text string, inWord bool) (n int, replacement byte) {
 	switch c := text[0]; {
 	case c <= ' ':
-		return run(text, func(c byte) bool { return c <= ' ' }), ' '
-	case c == '"' || c == '`' || c == '\'' && !inside:
+		return prefixLen(text, func(c byte) bool { return c <= ' ' }), ' '
+	case c == '"' || c == '`' || c == '\'' && !inWord:
 		if end := strings.IndexByte(text[1:], c); end >= 0 {
 			return end + 2, '#'
 		}
 		return 1, 0
-	case !inside && isWord(c):
-		if n = run(text, isHexWord); n >= 8 && (n == len(text) || !isWord(text[n])) && strings.ContainsAny(text[:n], "0123456789") {
+	case !inWord && isWordByte(c):
+		if n = prefixLen(text, isHexWordByte); n >= 8 && (n == len(text) || !isWordByte(text[n])) && strings.ContainsAny(text[:n], "0123456789") {
 			return n, '#'
 		}
 	}
 	if isDigit(text[0]) {
 		if strings.HasPrefix(text, "0x") {
-			return 2 + run(text[2:], isWord), '#'
+			return 2 + prefixLen(text[2:], isWordByte), '#'
 		}
-		return run(text, isDigit), '#'
+		return prefixLen(text, isDigit), '#'
 	}
 	return 1, 0
 }
 
-// run returns how many bytes at the beginning of text satisfy is.
-func run(text string, is func(byte) bool) int {
+// prefixLen returns how many bytes at the beginning of text satisfy is.
+func prefixLen(text string, match func(byte) bool) int {
 	n := 0
-	for n < len(text) && is(text[n]) {
+	for n < len(text) && match(text[n]) {
 		n++
 	}
 	return n
@@ -61,11 +61,11 @@ func run(text string, is func(byte) bool) int {
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-func isWord(c byte) bool {
+func isWordByte(c byte) bool {
 	return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c >= 0x80
 }
 
-// isHexWord includes the dashes of a UUID.
-func isHexWord(c byte) bool {
+// isHexWordByte includes the dashes of a UUID.
+func isHexWordByte(c byte) bool {
 	return isDigit(c) || 'a' <= c && c <= 'f' || 'A' <= c && c <= 'F' || c == '-'
 }

@@ -19,7 +19,7 @@ func TestFingerprint(t *testing.T) {
 		"defaced facade":         "defaced facade",
 		"worker7 lost":           "worker# lost",
 		`an open " quote`:        `an open " quote`,
-		strings.Repeat("é", 200): strings.Repeat("é", maxFingerprint/2),
+		strings.Repeat("é", 200): strings.Repeat("é", maxFingerprintBytes/2),
 	} {
 		if got := Fingerprint(in); got != want {
 			t.Errorf("%q: got %q, want %q", in, got, want)
@@ -33,7 +33,7 @@ func FuzzFingerprint(f *testing.F) {
 	f.Add("dial tcp 10.0.0.7:5432: refused 'x'", uint8(3))
 	f.Fuzz(func(t *testing.T, text string, n uint8) {
 		got := Fingerprint(text)
-		if len(got) > maxFingerprint || got != Fingerprint(text) {
+		if len(got) > maxFingerprintBytes || got != Fingerprint(text) {
 			t.Fatalf("%q gives %q", text, got)
 		}
 		plain := strings.Map(func(r rune) rune {

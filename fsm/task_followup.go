@@ -7,41 +7,41 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// follow submits the follow-up tasks of a task or batch that has ended, in the same entry. Nothing
+// submitFollowUps submits the follow-up tasks of a task or batch that has ended, in the same entry. Nothing
 // refuses them: if no more queues can be added the task goes into q, and a queue's limit of length
 // does not apply.
-func (m *Machine) follow(q *queueState, from *origin, specs []*fsmpb.TaskSpec) {
-	from.fallback = q
+func (m *Machine) submitFollowUps(q *queueState, from *taskOrigin, specs []*fsmpb.TaskSpec) {
+	from.fallbackQueue = q
 	for _, spec := range specs {
 		clearTaskIdentity(spec)
 		spec.After, spec.AfterItems = nil, nil
-		m.create(spec, from)
+		m.createTask(spec, from)
 	}
 }
 
-// keepFor keeps retention from removing a task that is about to finish, until followTask has submitted
+// pinForFollowUps keeps retention from removing a task that is about to finish, until submitTaskFollowUps has submitted
 // these follow-ups, which then need it themselves.
-func (m *Machine) keepFor(t *Task, next []*fsmpb.TaskSpec) {
+func (m *Machine) pinForFollowUps(t *Task, next []*fsmpb.TaskSpec) {
 	if len(next) > 0 && m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, noPin, firmPin)
 	}
 }
 
-// followTask submits the follow-ups of a task that has finished.
-func (m *Machine) followTask(q *queueState, t *Task, maker uint64, next []*fsmpb.TaskSpec) {
+// submitTaskFollowUps submits the follow-ups of a task that has finished.
+func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next []*fsmpb.TaskSpec) {
 	if len(next) == 0 {
 		return
 	}
-	m.follow(q, &origin{follows: t.ID, maker: maker}, next)
+	m.submitFollowUps(q, &taskOrigin{follows: t.ID, creator: maker}, next)
 	m.limitGrowth(t, next)
 	if m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, firmPin, noPin)
 	}
 }
 
-// hasRoomForFollowUps reports whether the queues of follow-up tasks exist or can be added. Where no
+// canAddFollowUpQueues reports whether the queues of follow-up tasks exist or can be added. Where no
 // task has ended, they have no other queue to go to.
-func (m *Machine) hasRoomForFollowUps(lists ...[]*fsmpb.TaskSpec) bool {
+func (m *Machine) canAddFollowUpQueues(lists ...[]*fsmpb.TaskSpec) bool {
 	specs := slices.Concat(lists...)
 	names := make(map[string]bool)
 	for _, spec := range specs {
@@ -49,7 +49,7 @@ func (m *Machine) hasRoomForFollowUps(lists ...[]*fsmpb.TaskSpec) bool {
 			names[name] = true
 		}
 	}
-	return m.hasRoomForQueues(len(names), nil, specs)
+	return m.makeRoomForQueues(len(names), nil, specs)
 }
 
 // clearTaskIdentity removes from a spec what could get it refused, or identify it as an existing

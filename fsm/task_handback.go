@@ -1,8 +1,8 @@
 package fsm
 
-// unwellInARow returns how many of the last attempts ended because their workers were unwell.
+// consecutiveUnhealthy returns how many of the last attempts ended because their workers were unwell.
 // Attempts whose ends say nothing about the task do not count.
-func unwellInARow(t *Task) (n int) {
+func consecutiveUnhealthy(t *Task) (n int) {
 	for i := len(t.Ended) - 1; i >= 0; i-- {
 		switch t.Ended[i].Cause {
 		case CauseUnwell:
@@ -24,7 +24,7 @@ func (m *Machine) learnProgram(q *queueState, t *Task, program string) {
 	o := *t.Options
 	o.Program = program
 	t.Options = q.internOptions(o)
-	was := t.Hash()
+	oldHash := t.Hash()
 	t.RehashSubmitted()
-	m.sum += t.Hash() - was
+	m.hashSum += t.Hash() - oldHash
 }

@@ -11,15 +11,15 @@ import (
 // need. So when a history has no room for another step, its inline results move into one blob, a bundle. That happens
 // only where a step was rejected below level 6, so workers that know no blobs can run every history that they could before.
 
-// maxUnbundled is the size of the results that stay in their steps, where they take less room than a reference.
-const maxUnbundled = 32
+// maxUnbundledBytes is the size of the results that stay in their steps, where they take less room than a reference.
+const maxUnbundledBytes = 32
 
 // bundleResults returns a copy of a history whose inline results are in a bundle, and the bytes of that bundle.
 func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	done = slices.Clone(s.Done)
 	var moved []*Step
 	for i := range done {
-		if d := &done[i]; d.Kind == StepRun && len(d.Result) > maxUnbundled {
+		if d := &done[i]; d.Kind == StepRun && len(d.Result) > maxUnbundledBytes {
 			d.Blob = record.BlobRef(d.Result)
 			d.BundleOffset = uint32(len(bundle))
 			bundle = append(bundle, d.Result...)
@@ -34,12 +34,12 @@ func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	return done, bundle
 }
 
-// makeRoomByBundling bundles the results of the draft t, and reports whether that makes room for a step. If not, the
+// bundleToFitStep bundles the results of the draft t, and reports whether that makes room for a step. If not, the
 // caller must discard t.
-func (m *Machine) makeRoomByBundling(t *Task) bool {
+func (m *Machine) bundleToFitStep(t *Task) bool {
 	before := t.Steps()
 	done, bundle := bundleResults(before)
-	if m.historyUse(before).inline-len(bundle) > m.historyByteLimit() {
+	if m.historyUsage(before).inline-len(bundle) > m.historyByteLimit() {
 		return false
 	}
 	if len(bundle) == 0 {
@@ -58,7 +58,7 @@ func (m *Machine) storeBundle(queue string, data []byte) {
 	}
 	m.blobs.lastUpload++
 	size := uint32(len(data))
-	b := &fsmpb.BlobRecord{Upload: m.blobs.lastUpload, Blob: ref, Size: size, Written: size, Tokens: []uint64{m.maker()}, Queue: queue}
+	b := &fsmpb.BlobRecord{Upload: m.blobs.lastUpload, Blob: ref, Size: size, Written: size, Tokens: []uint64{m.callerToken()}, Queue: queue}
 	for offset := uint32(0); offset < size; offset += BlobChunk {
 		id := chunkID(b.Upload, offset)
 		m.blobs.chunks.Set(id, &blobChunk{id, slices.Clone(data[offset:min(offset+BlobChunk, size)])})

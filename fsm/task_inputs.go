@@ -17,19 +17,19 @@ import (
 //
 // The pins are an index, a function of the records.
 
-// pin is how strongly a record is needed.
-type pin uint8
+// pinStrength is how strongly a record is needed.
+type pinStrength uint8
 
 const (
-	noPin pin = iota
+	noPin pinStrength = iota
 	loosePin
 	firmPin
 )
 
-// pins count who needs a record.
-type pins [firmPin + 1]int32
+// pinCounts count who needs a record.
+type pinCounts [firmPin + 1]int32
 
-func (p pins) strongest() pin {
+func (p pinCounts) strongest() pinStrength {
 	switch {
 	case p[firmPin] > 0:
 		return firmPin
@@ -40,7 +40,7 @@ func (p pins) strongest() pin {
 }
 
 // pinHeldBy is how strongly t needs its inputs and its called tasks.
-func pinHeldBy(t *Task) pin {
+func pinHeldBy(t *Task) pinStrength {
 	switch t.State {
 	case 0, Succeeded:
 		return noPin
@@ -51,94 +51,94 @@ func pinHeldBy(t *Task) pin {
 }
 
 // replace returns p with another pin in place of one.
-func (p pins) replace(was, is pin) pins {
-	p[was]--
-	p[is]++
+func (p pinCounts) replace(oldPin, newPin pinStrength) pinCounts {
+	p[oldPin]--
+	p[newPin]++
 	p[noPin] = 0
 	return p
 }
 
-func setPins(counts map[uint64]pins, key uint64, p pins) {
-	if counts[key] = p; p == (pins{}) {
+func setPins(counts map[uint64]pinCounts, key uint64, p pinCounts) {
+	if counts[key] = p; p == (pinCounts{}) {
 		delete(counts, key)
 	}
 }
 
 // repinTask replaces one pin on a task.
-func (m *Machine) repinTask(id uint64, was, is pin) {
+func (m *Machine) repinTask(id uint64, oldPin, newPin pinStrength) {
 	before := m.retention.pinnedTasks[id]
-	after := before.replace(was, is)
+	after := before.replace(oldPin, newPin)
 	set := func() { setPins(m.retention.pinnedTasks, id, after) }
 	if before.strongest() != after.strongest() && m.searchIndex.HasFinished(id) {
 		m.relistRecord(id, set)
-	} else if was != is {
+	} else if oldPin != newPin {
 		set()
 	}
 }
 
-// repinTasksOf replaces one pin on the n tasks of a batch.
-func (m *Machine) repinTasksOf(batch, first, n uint64, was, is pin) {
-	if was == is || n == 0 {
+// repinBatchTasks replaces one pin on the n tasks of a batch.
+func (m *Machine) repinBatchTasks(batch, first, n uint64, oldPin, newPin pinStrength) {
+	if oldPin == newPin || n == 0 {
 		return
 	}
 	before := m.retention.pinnedBatches[batch]
-	setPins(m.retention.pinnedBatches, batch, before.replace(was, is))
+	setPins(m.retention.pinnedBatches, batch, before.replace(oldPin, newPin))
 	m.relist(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
 }
 
 // indexPins updates the pins of a task, from old to t; either may be absent.
 func (m *Machine) indexPins(old, t *Task) {
-	was, is := pinHeldBy(old), pinHeldBy(t)
+	oldPin, newPin := pinHeldBy(old), pinHeldBy(t)
 	x := cmp.Or(t.Extras, old.Extras)
-	if was != is {
-		m.spend((len(x.After) + old.Steps().Len()) / partsPerTransition)
+	if oldPin != newPin {
+		m.spendBudget((len(x.After) + old.Steps().Len()) / partsPerTransition)
 	}
-	if x.ReadsInputs && was != is && !base.Mutated("S26") {
+	if x.ReadsInputs && oldPin != newPin && !base.Mutated("S26") {
 		for _, p := range x.After {
-			m.repinTask(p.Task, was, is)
+			m.repinTask(p.Task, oldPin, newPin)
 		}
 		if x.Follows != 0 {
-			m.repinTask(x.Follows, was, is)
+			m.repinTask(x.Follows, oldPin, newPin)
 		}
 		if x.FollowsBatch != 0 {
-			m.repinTasksOf(x.FollowsBatch, x.BatchFirst, uint64(x.BatchTotal), was, is)
+			m.repinBatchTasks(x.FollowsBatch, x.BatchFirst, uint64(x.BatchTotal), oldPin, newPin)
 		}
 	}
 	a, b := old.Steps(), t.Steps()
-	if a == b && was == is {
+	if a == b && oldPin == newPin {
 		return
 	}
-	gone, added := a.NeededChildren(), b.NeededChildren()
-	goneCalls, addedCalls := a.Calls, b.Calls
-	if was == is { // few of them differ
-		gone, added = sinceAppend(gone, added)
-		goneCalls, addedCalls = withoutCommon(goneCalls, addedCalls)
+	removed, added := a.NeededChildren(), b.NeededChildren()
+	removedCalls, addedCalls := a.Calls, b.Calls
+	if oldPin == newPin { // few of them differ
+		removed, added = diffAppended(removed, added)
+		removedCalls, addedCalls = trimCommonEnds(removedCalls, addedCalls)
 	}
-	m.repinCalled(added, addedCalls, noPin, is)
-	m.repinCalled(gone, goneCalls, was, noPin)
+	m.repinChildren(added, addedCalls, noPin, newPin)
+	m.repinChildren(removed, removedCalls, oldPin, noPin)
 }
 
-func (m *Machine) repinCalled(ended []uint64, open []*Wait, was, is pin) {
-	for _, id := range ended {
-		m.repinTask(id, was, is)
+func (m *Machine) repinChildren(finished []uint64, open []*Wait, oldPin, newPin pinStrength) {
+	for _, id := range finished {
+		m.repinTask(id, oldPin, newPin)
 	}
 	for _, w := range open {
 		if w.Fence != 0 { // else it was started before level 4
-			m.repinTask(w.Task, was, is)
+			m.repinTask(w.Task, oldPin, newPin)
 		}
 	}
 }
 
-// sinceAppend returns only the new items if b was made by appending to a in place, and otherwise both lists.
-func sinceAppend[E any](a, b []E) (gone, added []E) {
+// diffAppended returns only the new items if b was made by appending to a in place, and otherwise both lists.
+func diffAppended[E any](a, b []E) (removed, added []E) {
 	if len(a) <= len(b) && (len(a) == 0 || &a[0] == &b[0]) {
 		return nil, b[len(a):]
 	}
 	return a, b
 }
 
-// withoutCommon returns two lists without what both begin and end with.
-func withoutCommon(a, b []*Wait) (restOfA, restOfB []*Wait) {
+// trimCommonEnds returns two lists without what both begin and end with.
+func trimCommonEnds(a, b []*Wait) (restOfA, restOfB []*Wait) {
 	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
 		a, b = a[1:], b[1:]
 	}
@@ -148,14 +148,14 @@ func withoutCommon(a, b []*Wait) (restOfA, restOfB []*Wait) {
 	return a, b
 }
 
-// needs is how strongly a batch needs the records of its own tasks: for follow-ups that it has not
+// requiredPin is how strongly a batch needs the records of its own tasks: for follow-ups that it has not
 // submitted yet, for dependents that have no records yet, and for a client that collects its results.
-func (r *batchRecord) needs() pin {
+func (r *batchRecord) requiredPin() pinStrength {
 	followed := len(r.followUp)+len(r.onSuccess) > 0
 	switch {
-	case !r.keepsTasks || r.committedAt == 0:
+	case !r.pinsInputs || r.committedAt == 0:
 		return noPin
-	case r.holdsResults(), followed && r.finishedAt == 0, r.created < r.total && r.maxParentItem > 0:
+	case r.holdsResults(), followed && r.finishedAt == 0, r.createdCount < r.total && r.maxParentItem > 0:
 		return firmPin
 	case followed:
 		return loosePin
@@ -164,9 +164,9 @@ func (r *batchRecord) needs() pin {
 }
 
 // repinBatch replaces a batch's own pin on its tasks.
-func (m *Machine) repinBatch(b *batchState, is pin) {
-	m.repinTasksOf(b.rec.id, b.rec.first, b.rec.total, b.pin, is)
-	b.pin = is
+func (m *Machine) repinBatch(b *batchState, newPin pinStrength) {
+	m.repinBatchTasks(b.rec.id, b.rec.first, b.rec.total, b.pin, newPin)
+	b.pin = newPin
 }
 
 // MayRead reports whether a task may read one of its inputs. Whoever may submit to a queue can name

@@ -16,7 +16,7 @@ import (
 
 const (
 	// A task waits for a busy worker for several times as long as a replay elsewhere would take.
-	reserveBase, reservePerStep = 100 * Millisecond, Millisecond / 2
+	baseReservation, reservationPerStep = 100 * Millisecond, Millisecond / 2
 	// maxLapses bounds the backoff after lapses at 64 attempts.
 	maxLapses = 7
 )
@@ -30,7 +30,7 @@ func backOffKeeping(k *record.HandlerState, attempt uint32) {
 
 // suspendHandler notes in s what becomes of the handler of the attempt old, and reports whether that has already asked
 // to be resumed.
-func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (asked bool) {
+func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeRequested bool) {
 	k := &s.Handler
 	if old.WasKeptNeedlessly() {
 		backOffKeeping(k, old.Attempts)
@@ -41,7 +41,7 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (asked b
 	k.TimedOut = false
 	switch {
 	case k.Reported:
-		m.awaitReports(k, old.Fence, c.GetHandler())
+		m.recordSuspendedHandler(k, old.Fence, c.GetHandler())
 	case c.GetKeep() > 0:
 		m.wakeAfterKeep(s, c.GetKeep())
 	default:
@@ -51,9 +51,9 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (asked b
 	return k.Asked == old.Fence
 }
 
-// reserve reports whether t, a copy with steps of its own that should wake, stays parked for its kept handler. The
+// reserveForKeptHandler reports whether t, a copy with steps of its own that should wake, stays parked for its kept handler. The
 // handler runs either way, so it needs no other replay.
-func (m *Machine) reserve(t *Task) bool {
+func (m *Machine) reserveForKeptHandler(t *Task) bool {
 	s := t.Steps()
 	if s.Handler.Reserved {
 		return s.WakeAt > m.now && t.KeptAttempt() != nil
@@ -63,17 +63,17 @@ func (m *Machine) reserve(t *Task) bool {
 	if t.KeptAttempt() == nil || session == nil || session.rec.Draining || session.drained {
 		return false
 	}
-	s.Handler.Reserved, s.WakeAt = true, base.AddTime(m.now, reserveBase+reservePerStep*int64(len(s.Done)))
+	s.Handler.Reserved, s.WakeAt = true, base.AddTime(m.now, baseReservation+reservationPerStep*int64(len(s.Done)))
 	m.emit(Event{Kind: SessionAwaited, Session: s.Handler.Session})
 	return true
 }
 
 // wakeOrReserve stores t, a copy of a parked task with steps of its own, whose handler has to run.
 func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
-	if m.reserve(t) {
+	if m.reserveForKeptHandler(t) {
 		m.put(q, old, t)
 	} else {
-		m.wake(q, old, t)
+		m.wakeTask(q, old, t)
 	}
 }
 
@@ -90,6 +90,6 @@ func (m *Machine) wakeReserved(session uint64, n int) {
 	for ; n > 0 && m.budget > 0 && m.sessions.reserved[session] != nil; n-- {
 		id, _ := m.sessions.reserved[session].First()
 		old, _ := m.tasks.Get(id)
-		m.wake(m.queueStates[old.Queue], old, new(*old))
+		m.wakeTask(m.queueStates[old.Queue], old, new(*old))
 	}
 }

@@ -13,21 +13,21 @@ import (
 // MaxReplayAfter is the longest such timer.
 const MaxReplayAfter = 15 * Minute
 
-// workerCheckEvery is how often a long timer checks that the worker still has its session. If not, it ends early.
-const workerCheckEvery = 75 * Second
+// workerCheckInterval is how often a long timer checks that the worker still has its session. If not, it ends early.
+const workerCheckInterval = 75 * Second
 
-// awaitReports notes the state in which the attempt with this fence leaves its handler.
-func (m *Machine) awaitReports(k *record.HandlerState, fence uint64, c *fsmpb.SuspendedHandler) {
+// recordSuspendedHandler notes the state in which the attempt with this fence leaves its handler.
+func (m *Machine) recordSuspendedHandler(k *record.HandlerState, fence uint64, c *fsmpb.SuspendedHandler) {
 	k.Apply(fence, &fsmpb.HandlerReport{Dropped: !c.GetKept(), CutOff: c.GetCutOff()})
 	if c.GetReplayAfter() > 0 && k.Settled != fence {
 		k.ReplayLimit = base.AddTime(m.now, min(c.GetReplayAfter(), MaxReplayAfter))
-		k.ReplayAt = min(k.ReplayLimit, base.AddTime(m.now, workerCheckEvery))
+		k.ReplayAt = min(k.ReplayLimit, base.AddTime(m.now, workerCheckInterval))
 	}
 }
 
-// reportHandler applies a report on a handler, or its request to be resumed. old and o are what checkFence says of its
+// applyHandlerReport applies a report on a handler, or its request to be resumed. old and o are what checkFence says of its
 // attempt, whose suspension may still be on its way.
-func (m *Machine) reportHandler(old *Task, o Outcome, c *fsmpb.StepDone) Outcome {
+func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Outcome {
 	fence := c.GetFence()
 	switch {
 	case old == nil:
@@ -50,7 +50,7 @@ func (m *Machine) reportHandler(old *Task, o Outcome, c *fsmpb.StepDone) Outcome
 	case s.Handler.Reserved:
 		m.wakeOrReserve(q, old, &t)
 	case s.Parked && c.GetResume():
-		m.yieldPlace(&t)
+		m.moveToBackOfQueue(&t)
 		m.wakeOrReserve(q, old, &t)
 	default:
 		m.put(q, old, &t)
@@ -58,28 +58,28 @@ func (m *Machine) reportHandler(old *Task, o Outcome, c *fsmpb.StepDone) Outcome
 	return Accepted
 }
 
-// yieldPlace is for t, a copy that wakes although no wait has ended. Unless its handler can continue, it goes behind the
+// moveToBackOfQueue is for t, a copy that wakes although no wait has ended. Unless its handler can continue, it goes behind the
 // tasks that are ready.
-func (m *Machine) yieldPlace(t *Task) {
+func (m *Machine) moveToBackOfQueue(t *Task) {
 	if t.KeptAttempt() == nil {
 		t.EligibleAt = m.now
 	}
 }
 
-// endReplayTimer reports whether the timer of t, a parked copy with steps of its own, has ended. Its handler then counts
+// checkReplayTimer reports whether the timer of t, a parked copy with steps of its own, has ended. Its handler then counts
 // as lost.
-func (m *Machine) endReplayTimer(t *Task) bool {
+func (m *Machine) checkReplayTimer(t *Task) bool {
 	k := &t.Steps().Handler
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {
 		return false
 	}
 	if k.ReplayLimit > m.now && m.sessions.states[k.Session] != nil {
-		k.ReplayAt = min(k.ReplayLimit, base.AddTime(m.now, workerCheckEvery))
+		k.ReplayAt = min(k.ReplayLimit, base.AddTime(m.now, workerCheckInterval))
 		return false
 	}
 	k.Dropped = k.Fence
 	k.TimedOut = true
-	m.yieldPlace(t)
+	m.moveToBackOfQueue(t)
 	return true
 }
 

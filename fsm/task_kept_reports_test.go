@@ -23,8 +23,8 @@ func TestHandlerReports(t *testing.T) {
 		"a late request":        {report: &report{Dropped: true, Settled: true}, resume: true, want: "has a second run behind new work"},
 	} {
 		for _, overtakes := range []bool{false, true} {
-			w, id := longWorkflow(t)
-			fence := w.attempt(id)
+			w, id := startLongWorkflow(t)
+			fence := w.startAttempt(id)
 			w.advance(Millisecond)
 			newer := w.submit(&fsmpb.TaskSpec{})
 			w.advance(Millisecond)
@@ -37,9 +37,9 @@ func TestHandlerReports(t *testing.T) {
 			}
 			w.do(commands[base.Bit(overtakes)])
 			w.do(commands[base.Bit(!overtakes)])
-			w.m = restored(t, snapshotBytes(t, w.m))
+			w.m = mustRestore(t, snapshotBytes(t, w.m))
 			if c.signal {
-				w.send(id, "a")
+				w.sendSignal(id, "a")
 			}
 			w.advance(2 * Second)
 			started := w.do(assignCmd(1, 2)).Tasks
@@ -64,18 +64,18 @@ func TestHandlerReports(t *testing.T) {
 
 func TestALongReplayTimerEndsWithItsWorker(t *testing.T) {
 	for lost, want := range map[bool]int{false: 8, true: 3} {
-		w, id := longWorkflow(t)
-		w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.attempt(id), Suspend: &fsmpb.Suspend{
+		w, id := startLongWorkflow(t)
+		w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.startAttempt(id), Suspend: &fsmpb.Suspend{
 			Start:   []*fsmpb.Park{{Kind: uint32(StepSignal), Name: "a"}},
-			Handler: &fsmpb.SuspendedHandler{Kept: true, ReplayAfter: 8 * workerCheckEvery},
+			Handler: &fsmpb.SuspendedHandler{Kept: true, ReplayAfter: 8 * workerCheckInterval},
 		}}))
 		checks := 0
 		for ; w.task(id).Steps().Parked && checks < 20; checks++ {
 			if lost && checks == 2 {
 				w.do(expireCmd(1))
 			}
-			w.m = restored(t, snapshotBytes(t, w.m))
-			w.advance(workerCheckEvery)
+			w.m = mustRestore(t, snapshotBytes(t, w.m))
+			w.advance(workerCheckInterval)
 		}
 		if checks != want {
 			t.Errorf("worker lost: %t: the task has woken at check %d, want %d", lost, checks, want)

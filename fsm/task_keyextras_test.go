@@ -9,14 +9,14 @@ import (
 // TestTasksShareExtras: tasks that have nothing but the same key share their extras, also with one that
 // has ended, and after a restore. A task with more has its own.
 func TestTasksShareExtras(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 9, Queues: []*fsmpb.QueueWeight{{Queue: "q"}}}))
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q", ConcurrencyKey: "k"}))
 	started := w.do(assignCmd(1, 1)).Tasks[0]
 	w.do(completeCmd("w", &fsmpb.Completion{Task: started.ID, Fence: started.Fence}))
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q", ConcurrencyKey: "k"}, &fsmpb.TaskSpec{Queue: "r", ConcurrencyKey: "k"}))
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q", ConcurrencyKey: "k", Labels: []*fsmpb.Label{{Key: "a"}}}, &fsmpb.TaskSpec{Queue: "q"}))
-	for name, m := range map[string]*Machine{"kept": w.m, "restored": restored(t, snapshotBytes(t, w.m))} {
+	for name, m := range map[string]*Machine{"kept": w.m, "restored": mustRestore(t, snapshotBytes(t, w.m))} {
 		x := make([]*TaskExtras, 6)
 		for id := range x[1:] {
 			task, _ := m.tasks.Get(uint64(id + 1))

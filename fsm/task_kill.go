@@ -11,7 +11,7 @@ func (m *Machine) kill(c *fsmpb.Kill) Result {
 	reason := cmp.Or(Clip(c.GetReason(), MaxError), ReasonKilled)
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
-		t, o := m.find(id)
+		t, o := m.findTask(id)
 		switch {
 		case t == nil:
 		case t.State == Dead:

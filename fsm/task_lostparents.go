@@ -10,23 +10,23 @@ import (
 // A task must not run because the record of a parent that failed is gone (S34). So the table keeps the ids
 // of such parents, however they were removed, for as long as a task that could still run depends on them.
 
-// needsParents reports whether t runs only if its parents succeed, and can still run or be retried.
-func needsParents(t *Task) bool {
+// requiresParentSuccess reports whether t runs only if its parents succeed, and can still run or be retried.
+func requiresParentSuccess(t *Task) bool {
 	return t.State != Succeeded && t.Extras != nil && len(t.Extras.After) > 0 && !t.Extras.AfterRun
 }
 
-// loseParent notes that a task has no record and has not succeeded.
-func (m *Machine) loseParent(id uint64) {
+// markParentLost notes that a task has no record and has not succeeded.
+func (m *Machine) markParentLost(id uint64) {
 	if m.dependencies.neededParents[id] > 0 && m.atLevel(feature.LateRetries) {
 		m.dependencies.lostParents.Set(id, struct{}{})
 	}
 }
 
-// loseMissingParents notes the parents whose records were removed before t was added to depend on them.
-func (m *Machine) loseMissingParents(t *Task) {
+// markMissingParentsLost notes the parents whose records were removed before t was added to depend on them.
+func (m *Machine) markMissingParentsLost(t *Task) {
 	for _, p := range t.Extras.After {
 		if m.isMissing(p.Task) {
-			m.loseParent(p.Task)
+			m.markParentLost(p.Task)
 		}
 	}
 }
@@ -40,19 +40,19 @@ func (m *Machine) hasFailed(parent uint64) bool {
 	return lost && !base.Mutated("S34")
 }
 
-// parentsOfRetry returns the parents that must not have failed if t is to be retried. Before level 2 a
+// parentsRequiredForRetry returns the parents that must not have failed if t is to be retried. Before level 2 a
 // retried task did not wait.
-func (m *Machine) parentsOfRetry(t *Task) []Parent {
+func (m *Machine) parentsRequiredForRetry(t *Task) []Parent {
 	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
-	if !needsParents(t) || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
+	if !requiresParentSuccess(t) || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
 		return nil
 	}
 	return t.Extras.After
 }
 
-// unsuccessfulParent returns a parent that keeps t from being retried; 0: none.
-func (m *Machine) unsuccessfulParent(t *Task) uint64 {
-	parents := m.parentsOfRetry(t)
+// parentBlockingRetry returns a parent that keeps t from being retried; 0: none.
+func (m *Machine) parentBlockingRetry(t *Task) uint64 {
+	parents := m.parentsRequiredForRetry(t)
 	if i := slices.IndexFunc(parents, func(p Parent) bool { return m.hasFailed(p.Task) }); i >= 0 {
 		return parents[i].Task
 	}

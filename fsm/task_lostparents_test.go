@@ -8,7 +8,7 @@ import (
 )
 
 // succeedReady has a new worker complete the ready tasks of the default queue.
-func (w *table) succeedReady() {
+func (w *testMachine) succeedReady() {
 	name := fmt.Sprint("w", w.index)
 	s := w.do(openCmd(&fsmpb.OpenSession{Worker: name, Boot: "a", Slots: 9, Queues: []*fsmpb.QueueWeight{{Queue: "default"}}})).Session
 	for _, t := range w.do(assignCmd(s.ID, 9)).Tasks {
@@ -16,7 +16,7 @@ func (w *table) succeedReady() {
 	}
 }
 
-func TestLateRetryKnowsItsParents(t *testing.T) {
+func TestLateRetryIsRejectedAfterParentFailed(t *testing.T) {
 	const approve, prepare, pay = 1, 2, 3
 	for name, remove := range map[string]*fsmpb.Command{
 		"kept":          tickCmd(),
@@ -26,14 +26,14 @@ func TestLateRetryKnowsItsParents(t *testing.T) {
 	} {
 		for _, level := range []uint32{3, Level} {
 			for _, end := range []*fsmpb.Command{tickCmd(), killCmd("", pay)} {
-				w := tableAtLevel(t, level)
+				w := newMachineAtLevel(t, level)
 				w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "approvals"}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{AfterItems: []uint32{0, 1}}))
 				w.apply(end, cancelCmd("", approve), killCmd("", prepare))
-				w.raise()
+				w.raiseLevel()
 				w.apply(remove)
 				w.advance(3 * oneDay)
-				check(t, w.m)
-				w.m = restored(t, snapshotBytes(t, w.m))
+				checkMachine(t, w.m)
+				w.m = mustRestore(t, snapshotBytes(t, w.m))
 				w.apply(retryDeadCmd(&fsmpb.RetryDead{Dependents: true}))
 				if r := w.do(retryCmd(pay)); r.Outcomes[0] != ParentFailed || r.IDs[0] != approve {
 					t.Errorf("%s, from level %d: the retry gives %v %v, want PARENT_FAILED (S34)", name, level, r.Outcomes, r.IDs)
@@ -49,12 +49,12 @@ func TestLateRetryKnowsItsParents(t *testing.T) {
 // TestParentRemovedWithinTheSubmit: the second parent is cancelled and evicted before its dependent is added.
 func TestParentRemovedWithinTheSubmit(t *testing.T) {
 	const prepare, approve, pay = 1, 2, 3
-	w := tableAtLevel(t, Level)
+	w := newMachineAtLevel(t, Level)
 	w.apply(queueCmd(&fsmpb.SetQueue{Queue: "approvals", Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}))
 	w.apply(submitCmd(&fsmpb.TaskSpec{}), killCmd("", prepare))
 	w.apply(submitCmd(&fsmpb.TaskSpec{Queue: "approvals", After: []uint64{prepare}}, &fsmpb.TaskSpec{After: []uint64{prepare}, AfterItems: []uint32{0}}))
-	check(t, w.m)
-	w.m = restored(t, snapshotBytes(t, w.m))
+	checkMachine(t, w.m)
+	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.apply(retryCmd(prepare))
 	if r := w.do(retryCmd(pay)); r.Outcomes[0] != ParentFailed || r.IDs[0] != approve {
 		t.Errorf("the retry gives %v %v, want PARENT_FAILED (S34)", r.Outcomes, r.IDs)
@@ -63,11 +63,11 @@ func TestParentRemovedWithinTheSubmit(t *testing.T) {
 
 func TestLateRepairOfABatch(t *testing.T) {
 	for _, level := range []uint32{3, Level} {
-		w := tableAtLevel(t, level)
+		w := newMachineAtLevel(t, level)
 		w.apply(submitBatchCmd(&fsmpb.BatchSpec{OnSuccess: []*fsmpb.TaskSpec{{Queue: "reports"}}}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}), killCmd("", 2))
 		w.succeedReady()
-		w.raise()
-		check(t, w.m)
+		w.raiseLevel()
+		checkMachine(t, w.m)
 		w.advance(13 * oneDay)
 		w.apply(retryCmd(2), killCmd("", 2))
 		w.advance(13 * oneDay)
@@ -81,8 +81,8 @@ func TestLateRepairOfABatch(t *testing.T) {
 	}
 }
 
-func TestBatchGoesWithItsDeadLetters(t *testing.T) {
-	w := tableAtLevel(t, Level)
+func TestBatchIsRemovedWithItsDeadLetters(t *testing.T) {
+	w := newMachineAtLevel(t, Level)
 	w.apply(submitBatchCmd(&fsmpb.BatchSpec{OnSuccess: []*fsmpb.TaskSpec{{}}}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}), killCmd("", 2), cancelCmd("", 3))
 	w.succeedReady()
 	if w.advance(14 * oneDay); w.m.batches.records.Len()+w.m.tasks.Len() > 0 {

@@ -26,7 +26,7 @@ func TestEveryOptionIsSubmitted(t *testing.T) {
 		}
 		var spec fsmpb.TaskSpec
 		o.Describe(&spec)
-		if got := New().optionsOf(&spec, &queueRecord{name: spec.Queue, settings: new(fsmpb.QueueSettings)}, o.Maker); got != o && !o.QueueRetain {
+		if got := New().resolveOptions(&spec, &queueRecord{name: spec.Queue, settings: new(fsmpb.QueueSettings)}, o.Maker); got != o && !o.QueueRetain {
 			t.Errorf("%s is not taken from a spec, or not shown in one", field.Name)
 		}
 	}

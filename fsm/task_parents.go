@@ -15,26 +15,26 @@ import (
 //	parent ends ──► endedParents ──► its pending edges are counted, by ticks if many
 //	last edge counted ──► the child is ready
 //
-// Which edges are pending is a function of the records (see edgePending): the lists of children
+// Which edges are pending is a function of the records (see isEdgePending): the lists of children
 // and the counts are indexes.
 
-// parentEnd is an ended task whose children are being notified. Frozen.
-type parentEnd struct {
-	generation uint32
-	state      State
-	after      uint64 // the last child that was notified; 0: none
-	last       uint64 // the last child to notify
+// finishedParent is an ended task whose children are being notified. Frozen.
+type finishedParent struct {
+	generation   uint32
+	state        State
+	lastNotified uint64 // the last child that was notified; 0: none
+	lastToNotify uint64 // the last child to notify
 }
 
-// parents returns the parents of a new task by id, without duplicates. A parent that does not
+// resolveParents returns the parents of a new task by id, without duplicates. A parent that does not
 // exist counts as one that did not succeed: how it ended is no longer known.
-func (m *Machine) parents(spec *fsmpb.TaskSpec, from *origin) []Parent {
+func (m *Machine) resolveParents(spec *fsmpb.TaskSpec, from *taskOrigin) []Parent {
 	all := make([]Parent, 0, len(spec.GetAfter())+len(spec.GetAfterItems()))
 	for _, id := range spec.GetAfter() {
 		all = append(all, Parent{Task: id})
 	}
 	for _, item := range spec.GetAfterItems() {
-		all = append(all, Parent{Task: from.parent(item)})
+		all = append(all, Parent{Task: from.itemID(item)})
 	}
 	slices.SortFunc(all, func(a, b Parent) int { return cmp.Compare(a.Task, b.Task) })
 	all = slices.Compact(all)
@@ -47,22 +47,22 @@ func (m *Machine) parents(spec *fsmpb.TaskSpec, from *origin) []Parent {
 	return all
 }
 
-// edgePending reports whether an edge is not counted yet, and whether it belongs to a parent whose
+// isEdgePending reports whether an edge is not counted yet, and whether it belongs to a parent whose
 // children are being notified.
-func (m *Machine) edgePending(p Parent, child uint64) (pending, telling bool) {
+func (m *Machine) isEdgePending(p Parent, child uint64) (pending, notifying bool) {
 	if r, ok := m.dependencies.endedParents.Get(p.Task); ok && r.generation == p.Generation {
-		pending = r.after < child && child <= r.last
+		pending = r.lastNotified < child && child <= r.lastToNotify
 		return pending, pending
 	}
 	if t, ok := m.tasks.Get(p.Task); ok {
 		return t.Generation == p.Generation && !t.State.Terminal(), false
 	}
-	return m.batches.deferredIn(p.Task) != nil, false
+	return m.batches.findDeferred(p.Task) != nil, false
 }
 
 // failedParent returns a parent that ended without success, if there is one and t must not run
 // then.
-func (m *Machine) failedParent(t *Task) (parent uint64, state State, hopeless bool) {
+func (m *Machine) failedParent(t *Task) (parent uint64, state State, found bool) {
 	if t.Extras.AfterRun {
 		return 0, 0, false
 	}
@@ -80,7 +80,7 @@ func (m *Machine) failedParent(t *Task) (parent uint64, state State, hopeless bo
 // countPendingEdges counts the pending edges of t.
 func (m *Machine) countPendingEdges(t *Task) (n int) {
 	for _, p := range t.Extras.After {
-		if ok, _ := m.edgePending(p, t.ID); ok {
+		if ok, _ := m.isEdgePending(p, t.ID); ok {
 			n++
 		}
 	}
@@ -91,12 +91,12 @@ func (m *Machine) countPendingEdges(t *Task) (n int) {
 func (m *Machine) waitForParents(t *Task) {
 	n := 0
 	for _, p := range t.Extras.After {
-		pending, telling := m.edgePending(p, t.ID)
+		pending, notifying := m.isEdgePending(p, t.ID)
 		switch {
-		case telling:
-			m.dependencies.notifying[p.Task] = enter(m.dependencies.notifying[p.Task], t.ID)
+		case notifying:
+			m.dependencies.notifying[p.Task] = insertSortedID(m.dependencies.notifying[p.Task], t.ID)
 		case pending:
-			m.dependencies.waiting[p.Task] = enter(m.dependencies.waiting[p.Task], t.ID)
+			m.dependencies.waiting[p.Task] = insertSortedID(m.dependencies.waiting[p.Task], t.ID)
 		default:
 			continue
 		}
@@ -105,9 +105,9 @@ func (m *Machine) waitForParents(t *Task) {
 	m.dependencies.pendingParents[t.ID] = n
 }
 
-// enter adds an id to a sorted list of children. It is usually the last. Only a task that was
+// insertSortedID adds an id to a sorted list of children. It is usually the last. Only a task that was
 // submitted while a batch got its records has a greater id than some that are added after it.
-func enter(ids []uint64, id uint64) []uint64 {
+func insertSortedID(ids []uint64, id uint64) []uint64 {
 	i, found := slices.BinarySearch(ids, id)
 	if found { // it was cancelled and retried meanwhile
 		return ids
@@ -115,28 +115,28 @@ func enter(ids []uint64, id uint64) []uint64 {
 	return slices.Insert(ids, i, id)
 }
 
-// endParent begins to notify the children of a task that has ended. The last child stored is one
+// onParentFinished begins to notify the children of a task that has ended. The last child stored is one
 // that still waits: a restored table does not know about the others.
-func (m *Machine) endParent(t *Task) {
+func (m *Machine) onParentFinished(t *Task) {
 	if len(m.dependencies.waiting) == 0 && m.dependencies.endedParents.Len() == 0 {
 		return
 	}
 	if _, busy := m.dependencies.endedParents.Get(t.ID); busy { // for its previous generation
 		m.notifyChildrenOf(t.ID, len(m.dependencies.notifying[t.ID]))
 	}
-	kids := m.dependencies.waiting[t.ID]
+	children := m.dependencies.waiting[t.ID]
 	delete(m.dependencies.waiting, t.ID)
-	for len(kids) > 0 && m.waitingTask(kids[len(kids)-1]) == nil {
-		kids = kids[:len(kids)-1]
+	for len(children) > 0 && m.waitingTask(children[len(children)-1]) == nil {
+		children = children[:len(children)-1]
 	}
-	if len(kids) == 0 {
+	if len(children) == 0 {
 		return
 	}
-	m.dependencies.notifying[t.ID] = kids
-	m.dependencies.endedParents.Set(t.ID, &parentEnd{generation: t.Generation, state: t.State, last: kids[len(kids)-1]})
+	m.dependencies.notifying[t.ID] = children
+	m.dependencies.endedParents.Set(t.ID, &finishedParent{generation: t.Generation, state: t.State, lastToNotify: children[len(children)-1]})
 }
 
-// notifyChildren continues what endParent began, within the entry's budget.
+// notifyChildren continues what onParentFinished began, within the entry's budget.
 func (m *Machine) notifyChildren() {
 	for m.budget > 0 {
 		parent, _, ok := m.dependencies.endedParents.Min()
@@ -158,21 +158,21 @@ func (m *Machine) notifyChildren() {
 // n.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 	r, _ := m.dependencies.endedParents.Get(parent)
-	kids, after := m.dependencies.notifying[parent], r.after
-	for i, child := range kids {
+	children, after := m.dependencies.notifying[parent], r.lastNotified
+	for i, child := range children {
 		t := m.waitingTask(child)
 		if t == nil {
 			continue
 		}
 		if n == 0 {
-			m.dependencies.notifying[parent] = kids[i:]
-			m.dependencies.endedParents.Set(parent, &parentEnd{generation: r.generation, state: r.state, after: after, last: r.last})
+			m.dependencies.notifying[parent] = children[i:]
+			m.dependencies.endedParents.Set(parent, &finishedParent{generation: r.generation, state: r.state, lastNotified: after, lastToNotify: r.lastToNotify})
 			return
 		}
 		n--
 		m.budget--
 		after = child
-		m.countEdge(t, parent, r.state)
+		m.resolveEdge(t, parent, r.state)
 	}
 	m.dependencies.endedParents.Delete(parent)
 	delete(m.dependencies.notifying, parent)
@@ -186,8 +186,8 @@ func (m *Machine) waitingTask(id uint64) *Task {
 	return nil
 }
 
-// countEdge applies the end of one parent to a waiting task.
-func (m *Machine) countEdge(t *Task, parent uint64, state State) {
+// resolveEdge applies the end of one parent to a waiting task.
+func (m *Machine) resolveEdge(t *Task, parent uint64, state State) {
 	q := m.queueStates[t.Queue]
 	if state != Succeeded && !t.Extras.AfterRun {
 		m.cancelWithParent(q, t, parent, state)
@@ -195,18 +195,18 @@ func (m *Machine) countEdge(t *Task, parent uint64, state State) {
 	}
 	m.dependencies.pendingParents[t.ID]--
 	if m.dependencies.pendingParents[t.ID] == 0 {
-		m.parentsEnded(q, t)
+		m.unblockTask(q, t)
 	}
 }
 
 // isMissing reports whether a task has no record, and no batch is about to create one.
 func (m *Machine) isMissing(id uint64) bool {
 	_, ok := m.tasks.Get(id)
-	return !ok && m.batches.deferredIn(id) == nil
+	return !ok && m.batches.findDeferred(id) == nil
 }
 
-// noParent returns a parent of the spec that does not exist, if there is one.
-func (m *Machine) noParent(spec *fsmpb.TaskSpec) (id uint64, missing bool) {
+// findMissingParent returns a parent of the spec that does not exist, if there is one.
+func (m *Machine) findMissingParent(spec *fsmpb.TaskSpec) (id uint64, missing bool) {
 	for _, id = range spec.GetAfter() {
 		if m.isMissing(id) {
 			return id, true
@@ -218,7 +218,7 @@ func (m *Machine) noParent(spec *fsmpb.TaskSpec) (id uint64, missing bool) {
 // sortByParents returns the indexes of n items so that each comes after its parents; otherwise the
 // order is kept. If there is a cycle, it returns that instead: from an item, each waiting for the
 // next, back to the same item. Indexes of parents must be below n.
-func sortByParents(n int, parents func(int) []uint32) (order []int, circle []uint64) {
+func sortByParents(n int, parents func(int) []uint32) (order []int, cycle []uint64) {
 	const open, done = 1, 2
 	mark := make([]uint8, n)
 	order = make([]int, 0, n)
@@ -231,23 +231,23 @@ func sortByParents(n int, parents func(int) []uint32) (order []int, circle []uin
 		path = append(path[:0], step{item: i})
 		mark[i] = open
 		for len(path) > 0 {
-			at := &path[len(path)-1]
-			waits := parents(at.item)
-			if at.next == len(waits) {
-				mark[at.item] = done
-				order = append(order, at.item)
+			top := &path[len(path)-1]
+			waits := parents(top.item)
+			if top.next == len(waits) {
+				mark[top.item] = done
+				order = append(order, top.item)
 				path = path[:len(path)-1]
 				continue
 			}
-			p := int(waits[at.next])
-			at.next++
+			p := int(waits[top.next])
+			top.next++
 			switch mark[p] {
 			case open:
 				from := slices.IndexFunc(path, func(s step) bool { return s.item == p })
 				for _, s := range path[from:] {
-					circle = append(circle, uint64(s.item))
+					cycle = append(cycle, uint64(s.item))
 				}
-				return nil, append(circle, uint64(p))
+				return nil, append(cycle, uint64(p))
 			case 0:
 				mark[p] = open
 				path = append(path, step{item: p})
@@ -260,21 +260,21 @@ func sortByParents(n int, parents func(int) []uint32) (order []int, circle []uin
 // orderWithinCall returns the order in which the tasks of one call are added; nil: as given. If
 // there is none, r says why.
 func orderWithinCall(specs []*fsmpb.TaskSpec, r *Result) (order []int) {
-	within := false
+	hasEdges := false
 	for i, spec := range specs {
 		for _, item := range spec.GetAfterItems() {
-			if within = true; int(item) >= len(specs) {
+			if hasEdges = true; int(item) >= len(specs) {
 				r.Outcome, r.Outcomes[i] = NoParent, NoParent
 				return nil
 			}
 		}
 	}
-	if !within {
+	if !hasEdges {
 		return nil
 	}
-	order, circle := sortByParents(len(specs), func(i int) []uint32 { return specs[i].GetAfterItems() })
-	if circle != nil {
-		r.Outcome, r.IDs = DependencyCycle, circle
+	order, cycle := sortByParents(len(specs), func(i int) []uint32 { return specs[i].GetAfterItems() })
+	if cycle != nil {
+		r.Outcome, r.IDs = DependencyCycle, cycle
 	}
 	return order
 }

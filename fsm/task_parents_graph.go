@@ -11,9 +11,9 @@ import (
 
 // dependencyGraph holds the edges between tasks and the parents that they depend on. task_parents.go has the rules.
 type dependencyGraph struct {
-	endedParents   ordered.Map[uint64, *parentEnd] // the finished tasks whose dependents are being notified
-	retriedParents ordered.Map[uint64, uint64]     // retried task → the last of its dependents that was considered for a retry
-	lostParents    ordered.Map[uint64, struct{}]   // failed parents whose records are gone; see task_lostparents.go
+	endedParents   ordered.Map[uint64, *finishedParent] // the finished tasks whose dependents are being notified
+	retriedParents ordered.Map[uint64, uint64]          // retried task → the last of its dependents that was considered for a retry
+	lostParents    ordered.Map[uint64, struct{}]        // failed parents whose records are gone; see task_lostparents.go
 
 	// Indexes.
 	waiting        map[uint64][]uint64     // unfinished parent → the tasks that wait for it, ascending
@@ -26,7 +26,7 @@ type dependencyGraph struct {
 
 func newDependencyGraph() dependencyGraph {
 	return dependencyGraph{
-		endedParents:   ordered.NewMap[uint64, *parentEnd](),
+		endedParents:   ordered.NewMap[uint64, *finishedParent](),
 		retriedParents: ordered.NewMap[uint64, uint64](),
 		lostParents:    ordered.NewMap[uint64, struct{}](),
 		waiting:        make(map[uint64][]uint64),
@@ -40,7 +40,7 @@ func newDependencyGraph() dependencyGraph {
 
 // dependencySnapshot is the dependencyGraph's part of a Snapshot.
 type dependencySnapshot struct {
-	endedParents   ordered.Map[uint64, *parentEnd]
+	endedParents   ordered.Map[uint64, *finishedParent]
 	retriedParents ordered.Map[uint64, uint64]
 	lostParents    ordered.Map[uint64, struct{}]
 }
@@ -54,18 +54,18 @@ func (x *dependencyGraph) snapshot() dependencySnapshot {
 func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) { meta.LostParents = s.lostParents.Keys() }
 
 func (s dependencySnapshot) write(b *snapshotWriter) {
-	s.endedParents.Scan(func(parent uint64, r *parentEnd) bool {
-		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: recordOfRelease(parent, r)}})
+	s.endedParents.Scan(func(parent uint64, r *finishedParent) bool {
+		return b.writeRecord(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: finishedParentToProto(parent, r)}})
 	})
 	s.retriedParents.Scan(func(parent, after uint64) bool {
 		r := &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}
-		return b.record(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: r}})
+		return b.writeRecord(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: r}})
 	})
 }
 
-// recordOfRelease returns the snapshot record of a finished parent whose dependents are being notified.
-func recordOfRelease(parent uint64, r *parentEnd) *fsmpb.ReleaseRecord {
-	return &fsmpb.ReleaseRecord{Parent: parent, Generation: r.generation, State: uint32(r.state), After: r.after, Last: r.last}
+// finishedParentToProto returns the snapshot record of a finished parent whose dependents are being notified.
+func finishedParentToProto(parent uint64, r *finishedParent) *fsmpb.ReleaseRecord {
+	return &fsmpb.ReleaseRecord{Parent: parent, Generation: r.generation, State: uint32(r.state), After: r.lastNotified, Last: r.lastToNotify}
 }
 
 func (x *dependencyGraph) loadMeta(meta *fsmpb.Meta) {
@@ -85,7 +85,7 @@ func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
 		return fmt.Errorf("state %d: %w", r.State, ErrNewer)
 	}
 	last, _, _ := x.endedParents.Max()
-	x.endedParents.Set(r.Parent, &parentEnd{generation: r.Generation, state: State(r.State), after: r.After, last: r.Last})
+	x.endedParents.Set(r.Parent, &finishedParent{generation: r.Generation, state: State(r.State), lastNotified: r.After, lastToNotify: r.Last})
 	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
 }
 
@@ -102,22 +102,22 @@ func (x *dependencyGraph) hasWork() bool {
 	return x.endedParents.Len() > 0 || x.retriedParents.Len() > 0
 }
 
-// awaited reports whether another task still waits for this ended one, or will do so when its
+// isAwaited reports whether another task still waits for this ended one, or will do so when its
 // batch is committed.
-func (x *dependencyGraph) awaited(id uint64) bool {
+func (x *dependencyGraph) isAwaited(id uint64) bool {
 	_, notifying := x.endedParents.Get(id)
 	return notifying || x.stagedRefs[id] > 0
 }
 
 // indexCancelled adds t to the cancelled dependents of its parents, or removes it. was and is say whether it belongs
 // there before and after a change.
-func (x *dependencyGraph) indexCancelled(was, is bool, t *Task) {
-	if was == is {
+func (x *dependencyGraph) indexCancelled(wasCancelled, isCancelled bool, t *Task) {
+	if wasCancelled == isCancelled {
 		return
 	}
 	for _, p := range t.Extras.After {
 		ids := x.cancelled[p.Task]
-		if is {
+		if isCancelled {
 			if ids == nil {
 				ids = new(index.IDSet)
 				x.cancelled[p.Task] = ids
@@ -134,9 +134,9 @@ func (x *dependencyGraph) indexCancelled(was, is bool, t *Task) {
 
 // indexNeededParents updates neededParents for the change of a task from old to t. Either may be absent.
 func (x *dependencyGraph) indexNeededParents(old, t *Task) {
-	switch was, is := needsParents(old), needsParents(t); {
-	case was == is:
-	case is:
+	switch wasRequired, isRequired := requiresParentSuccess(old), requiresParentSuccess(t); {
+	case wasRequired == isRequired:
+	case isRequired:
 		for _, p := range t.Extras.After {
 			x.neededParents[p.Task]++
 		}

@@ -13,7 +13,7 @@ import (
 // reentryOutcome decides whether an existing task may enter a queue, by a retry or by a move. c may be nil.
 // mover is the number of the token that has asked for it, or 0.
 func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
-	name, size := destination(t, c), m.reentrySize(t)
+	name, size := destinationQueue(t, c), m.reentryBytes(t)
 	if c != nil && c.Payload != nil {
 		size += int64(len(c.Payload)-len(t.Payload)) + record.BlobSize(c.PayloadBlob) - record.BlobSize(t.Blobs().GetPayload())
 	}
@@ -21,7 +21,7 @@ func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome
 		return o
 	}
 	switch q := m.queueStates[name]; {
-	case q == nil && !m.hasRoomForQueues(1, nil, nil):
+	case q == nil && !m.makeRoomForQueues(1, nil, nil):
 		return QueuesFull
 	case q != nil && !q.fitsLength(queueLength{1, size}):
 		return QueueFull
@@ -29,16 +29,16 @@ func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome
 	return Accepted
 }
 
-// destination returns the queue of a task after a change, which may be nil.
-func destination(t *Task, c *fsmpb.Change) string {
+// destinationQueue returns the queue of a task after a change, which may be nil.
+func destinationQueue(t *Task, c *fsmpb.Change) string {
 	if c != nil && c.Queue != nil {
 		return queueName(*c.Queue)
 	}
 	return t.Queue
 }
 
-// reentrySize is how much of max_bytes a task needs in the queue that it enters.
-func (m *Machine) reentrySize(t *Task) int64 {
+// reentryBytes is how much of max_bytes a task needs in the queue that it enters.
+func (m *Machine) reentryBytes(t *Task) int64 {
 	if !m.atLevel(feature.Admission) {
 		return int64(len(t.Payload))
 	}

@@ -14,18 +14,18 @@ func TestEveryRetryKeepsTheLimitOfAFanOut(t *testing.T) {
 		"a filter":       sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flows{newTable(t), t} // it fails at level 4, and is retried after the upgrade
+			w := workflowTest{newTestMachine(t), t} // it fails at level 4, and is retried after the upgrade
 			w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: 4}), finalizeCmd(4), openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: 9}))
-			w.suspend(w.submit(&fsmpb.TaskSpec{}), groupOf(5, 2, &fsmpb.TaskSpec{})...)
+			w.suspend(w.submit(&fsmpb.TaskSpec{}), fanOutCalls(5, 2, &fsmpb.TaskSpec{})...)
 			for _, id := range []uint64{2, 3, 4, 5, 6, 1} {
-				w.die(id)
+				w.failPermanently(id)
 			}
-			w.raise()
+			w.raiseLevel()
 			w.apply(retry, assignCmd(1, 9))
 			for child := uint64(2); child <= 6; child++ {
-				if check(t, w.m); child+2 <= 6 {
-					w.attempt(child + 1)
-					w.is(child+2, Scheduled)
+				if checkMachine(t, w.m); child+2 <= 6 {
+					w.startAttempt(child + 1)
+					w.wantState(child+2, Scheduled)
 				}
 				w.succeed(child, "")
 			}
@@ -33,27 +33,27 @@ func TestEveryRetryKeepsTheLimitOfAFanOut(t *testing.T) {
 	}
 }
 
-func TestAChildRunsOnlyInTheTurnOfItsCaller(t *testing.T) {
-	w, keyed := newFlows(t), &fsmpb.TaskSpec{ConcurrencyKey: "k"}
-	w.set(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
+func TestChildInheritsOrderPositionOfItsCaller(t *testing.T) {
+	w, keyed := newWorkflowTest(t), &fsmpb.TaskSpec{ConcurrencyKey: "k"}
+	w.setQueueSettings(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
 	first, second, child := w.submit(keyed), w.submit(keyed), uint64(3)
 	behind := func(id, want uint64) {
 		t.Helper()
-		if check(t, w.m); w.m.WaitsBehind(w.task(id)) != want {
+		if checkMachine(t, w.m); w.m.WaitsBehind(w.task(id)) != want {
 			t.Fatalf("task %d waits behind task %d, want %d (S27)", id, w.m.WaitsBehind(w.task(id)), want)
 		}
 	}
-	w.suspend(first, groupOf(1, 0, keyed)...)
-	w.die(child)
-	w.die(first)
-	w.attempt(second)
+	w.suspend(first, fanOutCalls(1, 0, keyed)...)
+	w.failPermanently(child)
+	w.failPermanently(first)
+	w.startAttempt(second)
 	w.do(retryCmd(child, first))
 	behind(child, second)
 	w.succeed(second, "")
 	w.suspend(first)
 	behind(child, 0)
 
-	w.set("other", &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
+	w.setQueueSettings("other", &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
 	later := w.submit(&fsmpb.TaskSpec{Queue: "other", ConcurrencyKey: "k"})
 	w.do(changeCmd(&fsmpb.Change{Queue: new("other")}, child))
 	behind(later, child)
@@ -63,9 +63,9 @@ func TestAChildRunsOnlyInTheTurnOfItsCaller(t *testing.T) {
 }
 
 func TestASignalByKeyReachesTheVersionThatWaits(t *testing.T) {
-	w, version := newFlows(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
+	w, version := newWorkflowTest(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
 	older := w.submit(version)
-	w.suspend(older, signalOf("approve", 0))
+	w.suspend(older, signalWait("approve", 0))
 	newer := w.submit(version)
 	send := func(name, request string, to uint64, want Outcome) {
 		t.Helper()
@@ -81,22 +81,22 @@ func TestASignalByKeyReachesTheVersionThatWaits(t *testing.T) {
 }
 
 func TestASignalByKeyReachesATaskThatHasReleasedIt(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{UniqueKey: "u", UniqueUntilStart: true})
-	w.attempt(id)
+	w.startAttempt(id)
 	if r := w.do(signalCmd(&fsmpb.Signal{UniqueKey: "u", Name: "go"})); r.Outcome != Accepted || r.IDs[0] != id {
 		t.Errorf("%v by task %v", r.Outcome, r.IDs)
 	}
 }
 
 func TestTheChildOfAReplacedWorkflowIsNotRetried(t *testing.T) {
-	w, version := newFlows(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
-	w.suspend(w.submit(version), groupOf(1, 0, &fsmpb.TaskSpec{})...)
-	w.die(2)
-	w.die(1)
+	w, version := newWorkflowTest(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
+	w.suspend(w.submit(version), fanOutCalls(1, 0, &fsmpb.TaskSpec{})...)
+	w.failPermanently(2)
+	w.failPermanently(1)
 	w.submit(version)
 	w.apply(retryCmd(2), retryDeadCmd(new(fsmpb.RetryDead)))
-	w.is(2, Dead)
+	w.wantState(2, Dead)
 }
 
 func TestABulkRetryKeepsTheOrderInAFullQueue(t *testing.T) {
@@ -104,18 +104,18 @@ func TestABulkRetryKeepsTheOrderInAFullQueue(t *testing.T) {
 		retryDeadCmd(new(fsmpb.RetryDead)),
 		sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
 	} {
-		w := newFlows(t)
-		w.set(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered)), MaxBytes: new(uint64(10))})
+		w := newWorkflowTest(t)
+		w.setQueueSettings(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered)), MaxBytes: new(uint64(10))})
 		for _, size := range []int{6, 6, 1} {
-			w.die(w.submit(&fsmpb.TaskSpec{ConcurrencyKey: "k", Payload: make([]byte, size)}))
+			w.failPermanently(w.submit(&fsmpb.TaskSpec{ConcurrencyKey: "k", Payload: make([]byte, size)}))
 		}
 		var forecast DeadForecast
 		if w.m.ForecastDead(new(fsmpb.RetryDead), &forecast, 9); forecast.Retried != 1 {
 			t.Errorf("the forecast is %d tasks, want 1", forecast.Retried)
 		}
 		w.do(retry)
-		w.is(1, Ready)
-		w.is(3, Dead)
+		w.wantState(1, Ready)
+		w.wantState(3, Dead)
 	}
 }
 
@@ -124,18 +124,18 @@ func TestABulkRetryLeavesChildrenToTheirCaller(t *testing.T) {
 		retryDeadCmd(new(fsmpb.RetryDead)),
 		sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
 	} {
-		w := newFlows(t)
-		w.suspend(w.submit(&fsmpb.TaskSpec{}), groupOf(2, 1, &fsmpb.TaskSpec{})...)
+		w := newWorkflowTest(t)
+		w.suspend(w.submit(&fsmpb.TaskSpec{}), fanOutCalls(2, 1, &fsmpb.TaskSpec{})...)
 		for child := uint64(2); child <= 3; child++ {
-			w.suspend(child, groupOf(1, 1, &fsmpb.TaskSpec{})...)
-			w.die(child + 2)
-			w.die(child)
+			w.suspend(child, fanOutCalls(1, 1, &fsmpb.TaskSpec{})...)
+			w.failPermanently(child + 2)
+			w.failPermanently(child)
 		}
-		w.die(1)
+		w.failPermanently(1)
 		w.do(retry)
 		w.suspend(1)
 		for child := uint64(2); child <= 3; child++ {
-			w.is(5, Dead)
+			w.wantState(5, Dead)
 			w.suspend(child)
 			w.succeed(child+2, "")
 			w.succeed(child, "")
@@ -145,23 +145,23 @@ func TestABulkRetryLeavesChildrenToTheirCaller(t *testing.T) {
 }
 
 func TestABulkRetryChangesChildrenWithoutStartingThem(t *testing.T) {
-	w := flows{newTable(t), t}
-	w.raise()
+	w := workflowTest{newTestMachine(t), t}
+	w.raiseLevel()
 	queues := []*fsmpb.QueueWeight{{Queue: DefaultQueue, Weight: 1}, {Queue: "other", Weight: 1}}
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: 9, Queues: queues}))
-	w.set("other", &fsmpb.QueueSettings{Ordered: new(uint32(OrderedStrictly))})
+	w.setQueueSettings("other", &fsmpb.QueueSettings{Ordered: new(uint32(OrderedStrictly))})
 	keyed := &fsmpb.TaskSpec{ConcurrencyKey: "k", Payload: []byte("p")}
-	w.suspend(w.submit(keyed), groupOf(1, 0, keyed)...)
-	w.die(2)
-	w.die(1)
+	w.suspend(w.submit(keyed), fanOutCalls(1, 0, keyed)...)
+	w.failPermanently(2)
+	w.failPermanently(1)
 	change := &fsmpb.Change{Queue: new("other"), MaxAttempts: new(uint32(1)), Delay: new(int64(Minute))}
 	w.do(sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), Change: change, What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}))
-	check(t, w.m)
+	checkMachine(t, w.m)
 	w.advance(Minute)
-	w.is(2, Dead)
+	w.wantState(2, Dead)
 	w.suspend(1)
 	if w.succeed(2, ""); w.task(2).Queue != "other" || w.task(2).MaxAttempts != 1 {
 		t.Errorf("the child has the options %+v", w.task(2).Options)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }

@@ -28,48 +28,48 @@ func ArchivedTaskToProto(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
 }
 
 // retryWithArchived is retryByID with the records that a command has brought.
-func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, how retrying) (_ Outcome, cause uint64) {
-	brought, o := m.archivedTasksOf(c)
+func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions) (_ Outcome, cause uint64) {
+	archived, o := m.decodeArchivedTasks(c)
 	if o != Accepted && m.isMissing(id) { // else an equal retry may have loaded the task, and used up the blobs
 		return o, 0
 	}
-	records, callers := m.currentRecords(brought.GetTasks()), m.currentRecords(brought.GetCallers())
-	how.callers = make(map[uint64]*Task)
+	records, callers := m.currentRecords(archived.GetTasks()), m.currentRecords(archived.GetCallers())
+	opts.callers = make(map[uint64]*Task)
 	for _, t := range callers {
-		how.callers[t.ID] = t
+		opts.callers[t.ID] = t
 	}
 	if len(records) == 0 || records[0].ID != id {
-		return m.retryByID(id, how)
+		return m.retryByID(id, opts)
 	}
-	t, o := m.reload(WithoutDiscarded(records[0], how.from, how.change))
+	t, o := m.reloadTask(WithoutDiscarded(records[0], opts.fromStep, opts.change))
 	if t == nil {
 		return o, 0
 	}
 	loaded := map[uint64]*Task{id: t}
 	all := []*Task{t}
 	for _, r := range records[1:] {
-		if other, _ := m.reload(r); other != nil {
+		if other, _ := m.reloadTask(r); other != nil {
 			loaded[other.ID] = other
 			all = append(all, other)
 		}
 	}
-	o, cause = NotChangeable, m.lackingRecord(t, how, loaded)
+	o, cause = NotChangeable, m.findMissingRecord(t, opts, loaded)
 	if cause == 0 {
-		o, cause = m.retryByID(id, how)
+		o, cause = m.retryByID(id, opts)
 	}
 	for _, t := range slices.Backward(all) {
 		if o == Accepted {
-			m.keepReloaded(t)
+			m.commitReload(t)
 		} else {
-			m.unload(t)
+			m.unloadTask(t)
 		}
 	}
 	return o, cause
 }
 
-// archivedTasksOf decodes what a retry has brought.
-func (m *Machine) archivedTasksOf(c *fsmpb.Retry) (*fsmpb.ArchivedTasks, Outcome) {
-	if !m.needBlobs(c.ArchivedBlobs) {
+// decodeArchivedTasks decodes what a retry has brought.
+func (m *Machine) decodeArchivedTasks(c *fsmpb.Retry) (*fsmpb.ArchivedTasks, Outcome) {
+	if !m.requireBlobs(c.ArchivedBlobs) {
 		return nil, NoBlob
 	}
 	encoded := slices.Clip(c.Archived)
@@ -78,24 +78,24 @@ func (m *Machine) archivedTasksOf(c *fsmpb.Retry) (*fsmpb.ArchivedTasks, Outcome
 			encoded = append(encoded, m.ReadBlob(ref, at)...)
 		}
 	}
-	m.spend(len(encoded) / bytesPerTransition)
-	brought := new(fsmpb.ArchivedTasks)
-	if proto.Unmarshal(encoded, brought) != nil || len(brought.Tasks)+len(brought.Callers) > MaxReloaded {
+	m.spendBudget(len(encoded) / bytesPerTransition)
+	archived := new(fsmpb.ArchivedTasks)
+	if proto.Unmarshal(encoded, archived) != nil || len(archived.Tasks)+len(archived.Callers) > MaxReloaded {
 		return nil, Forgotten
 	}
-	if _, remembered := m.archive.ErasuresSince(brought.Erased); !remembered {
+	if _, remembered := m.archive.ErasuresSince(archived.Erased); !remembered {
 		return nil, Forgotten
 	}
-	return brought, Accepted
+	return archived, Accepted
 }
 
-// needBlobs reports whether these blobs exist, and notes that the command needs them. The leader has uploaded them, so
+// requireBlobs reports whether these blobs exist, and notes that the command needs them. The leader has uploaded them, so
 // the caller need not have shown their bytes.
-func (m *Machine) needBlobs(refs []string) bool {
+func (m *Machine) requireBlobs(refs []string) bool {
 	if slices.ContainsFunc(refs, func(ref string) bool { return m.blobs.byRef[ref] == nil }) {
 		return false
 	}
-	m.blobs.needed = append(m.blobs.needed, refs...)
+	m.blobs.commandRefs = append(m.blobs.commandRefs, refs...)
 	return true
 }
 
@@ -113,7 +113,7 @@ func (m *Machine) currentRecords(list []*fsmpb.ArchivedTask) (current []*Task) {
 	}
 	for _, a := range list {
 		r := a.GetTask()
-		if r == nil || newerInTask(r) != nil || !State(r.State).Terminal() {
+		if r == nil || checkTaskEnums(r) != nil || !State(r.State).Terminal() {
 			continue
 		}
 		t := record.FromProto(r, new(record.OptionsFromProto(r, r.Queue)), record.ExtrasFromProto(r))
@@ -126,29 +126,29 @@ func (m *Machine) currentRecords(list []*fsmpb.ArchivedTask) (current []*Task) {
 	return current
 }
 
-// reload adds the record of a finished task to the table, and returns it, or nil and why not. It undoes the counting of
+// reloadTask adds the record of a finished task to the table, and returns it, or nil and why not. It undoes the counting of
 // discard by moving the task into its queue, because the totals never decrease (S16).
-func (m *Machine) reload(r *Task) (*Task, Outcome) {
-	_, twice := m.tasks.Get(r.ID)
+func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
+	_, exists := m.tasks.Get(r.ID)
 	var batch *batchState
 	if r.Extras != nil {
 		batch = m.batches.states[r.Extras.Batch]
 	}
-	check := loader{m: m}
+	check := snapshotLoader{m: m}
 	switch {
 	case r.Broadcast() != nil || r.Target() != nil:
 		return nil, NotChangeable
-	case twice || !check.consistent(r) || !check.inBatch(r) || (batch != nil && batch.rec.trimmed[r.State] == 0):
+	case exists || !check.isTaskConsistent(r) || !check.isInBatchRange(r) || (batch != nil && batch.rec.trimmed[r.State] == 0):
 		return nil, Forgotten
-	case !m.needBlobs(r.OwnedBlobs()):
+	case !m.requireBlobs(r.OwnedBlobs()):
 		return nil, NoBlob
-	case m.queueStates[r.Queue] == nil && !m.hasRoomForQueues(1, nil, nil):
+	case m.queueStates[r.Queue] == nil && !m.makeRoomForQueues(1, nil, nil):
 		return nil, QueuesFull
 	}
 	q, t := m.ensureQueue(r.Queue), *r
 	t.Options = q.internOptions(*t.Options)
 	t.ClearDeferral()
-	q.classSteps(&t)
+	q.updateTaskClass(&t)
 	if base.Mutated("S54b") && t.Steps().Len() > 0 {
 		t.ReplaceSteps(nil, nil)
 	}
@@ -156,38 +156,38 @@ func (m *Machine) reload(r *Task) (*Task, Outcome) {
 	m.put(q, nil, &t)
 	if batch != nil {
 		m.batches.edit(batch).trimmed[t.State]--
-		m.setBatchDue(batch)
+		m.updateBatchDue(batch)
 	}
-	m.editQueue(q).moved++
+	m.editQueue(q).netMoved++
 	m.retention.indexQueue(q)
 	m.updateIdle(q)
 	return &t, Accepted
 }
 
-// unload undoes reload, so a rejected retry leaves its records in the archive.
-func (m *Machine) unload(t *Task) {
+// unloadTask undoes reload, so a rejected retry leaves its records in the archive.
+func (m *Machine) unloadTask(t *Task) {
 	q := m.queueStates[t.Queue]
 	m.drop(q, t)
-	m.editQueue(q).moved--
+	m.editQueue(q).netMoved--
 	m.retention.indexQueue(q)
 	m.updateIdle(q)
 }
 
-// keepReloaded erases the archive's copy of a record that stays in the table. How its absent parents have finished is
+// commitReload erases the archive's copy of a record that stays in the table. How its absent parents have finished is
 // no longer known (S34).
-func (m *Machine) keepReloaded(t *Task) {
-	m.erase(&fsmpb.Erasure{Task: t.ID, Counts: storedCounts(m.archive.Counts)})
-	if needsParents(t) {
-		m.loseMissingParents(t)
+func (m *Machine) commitReload(t *Task) {
+	m.recordErasure(&fsmpb.Erasure{Task: t.ID, Counts: encodeSeriesCounts(m.archive.Counts)})
+	if requiresParentSuccess(t) {
+		m.markMissingParentsLost(t)
 	}
 }
 
-// lackingRecord returns a task without a record that the retry of t cannot do without, or 0.
-func (m *Machine) lackingRecord(t *Task, how retrying, loaded map[uint64]*Task) uint64 {
+// findMissingRecord returns a task without a record that the retry of t cannot do without, or 0.
+func (m *Machine) findMissingRecord(t *Task, opts retryOptions, loaded map[uint64]*Task) uint64 {
 	if t.State == Succeeded {
 		return 0
 	}
-	for id, needed := range RecordsForRetry(t, how.from, how.atOnce, loaded) {
+	for id, needed := range RecordsForRetry(t, opts.fromStep, opts.atOnce, loaded) {
 		if needed && m.isMissing(id) {
 			return id
 		}

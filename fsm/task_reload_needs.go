@@ -16,7 +16,7 @@ import (
 func RecordsForRetry(t *Task, from string, atOnce bool, archived map[uint64]*Task) iter.Seq2[uint64, bool] {
 	return func(yield func(uint64, bool) bool) {
 		w := retryWalk{archived: archived, seen: map[uint64]bool{t.ID: true}, yield: yield}
-		w.below(t, from, true, !atOnce)
+		w.walkDependencies(t, from, true, !atOnce)
 	}
 }
 
@@ -27,7 +27,7 @@ type retryWalk struct {
 	yield    func(id uint64, needed bool) bool
 }
 
-func (w *retryWalk) below(t *Task, from string, resumed, needsInputs bool) bool {
+func (w *retryWalk) walkDependencies(t *Task, from string, resumed, needsInputs bool) bool {
 	needed, handled := childrenForRetry(t, from)
 	for _, id := range needed {
 		if !w.yield(id, resumed) || !w.descend(id, resumed) {
@@ -53,7 +53,7 @@ func (w *retryWalk) descend(id uint64, resumed bool) bool {
 		return true
 	}
 	w.seen[id] = true
-	return w.below(t, "", resumed, false)
+	return w.walkDependencies(t, "", resumed, false)
 }
 
 // childrenForRetry returns the children that a retry of t would resume or read, and the other failed ones, which a
@@ -64,7 +64,7 @@ func childrenForRetry(t *Task, from string) (needed, handled []uint64) {
 		draft := *t
 		s = draft.ReplaceSteps(s.Before(from))
 	}
-	unhandled := new(unhandledCalls).of(s)
+	unhandled := new(unhandledCallCache).lookup(s)
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Task == 0:

@@ -39,9 +39,9 @@ func (r readCounter) ReadAt(b []byte, at int64) (int, error) {
 }
 
 // finishOnDisk runs tasks on a table that keeps about above bytes of them in memory, and returns their records.
-func finishOnDisk(t *testing.T, tasks int, above int64, reads *int) (*table, map[uint64]*Task) {
+func finishOnDisk(t *testing.T, tasks int, above int64, reads *int) (*testMachine, map[uint64]*Task) {
 	t.Helper()
-	w := newTable(t)
+	w := newTestMachine(t)
 	w.m.Spill(&Spill{Above: above, Keep: func(b []byte) io.ReaderAt { return readCounter{bytes.NewReader(bytes.Clone(b)), reads} }})
 	records := make(map[uint64]*Task)
 	for n := 0; n < tasks; n += 100 {
@@ -64,8 +64,8 @@ func TestRetentionReadsNoOrdinaryTask(t *testing.T) {
 	reads = 0
 	index, _, _ := w.m.Position()
 	done := w.m.Apply(index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now + 2*DefaultRetain}, Commands: []*fsmpb.Command{tickCmd()}})
-	if reads != 0 || w.m.tasks.Len() != 0 || w.m.sum != 0 {
-		t.Errorf("after %d reads, %d tasks and the hash %x are left, want none", reads, w.m.tasks.Len(), w.m.sum)
+	if reads != 0 || w.m.tasks.Len() != 0 || w.m.hashSum != 0 {
+		t.Errorf("after %d reads, %d tasks and the hash %x are left, want none", reads, w.m.tasks.Len(), w.m.hashSum)
 	}
 	if bytes, shared := w.m.tasks.Stats().SummaryBytes, w.m.summarizer.Shared(); bytes != 0 || shared != 0 {
 		t.Errorf("%d bytes of summaries and %d shared values are left", bytes, shared)

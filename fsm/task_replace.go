@@ -27,9 +27,9 @@ func mayReplace(spec *fsmpb.TaskSpec) bool {
 	return spec.GetReplace() && len(spec.GetAfter())+len(spec.GetAfterItems()) == 0 && spec.GetBroadcast() == nil
 }
 
-// isVersion reports whether a later submit may take the place of t, which has a unique key. A task of a
+// isReplaceable reports whether a later submit may take the place of t, which has a unique key. A task of a
 // batch stays what its batch was submitted with, and a broadcast what its audience gets.
-func isVersion(t *Task) bool { return t.Broadcast() == nil && t.Extras.Batch == 0 }
+func isReplaceable(t *Task) bool { return t.Broadcast() == nil && t.Extras.Batch == 0 }
 
 // neverStarted reports whether t waits, and has started in no generation.
 func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len(t.Ended) == 0 }
@@ -40,47 +40,47 @@ func mustFinish(t *Task) bool { return t.IsHeldBySession() || t.IsWorkflow() && 
 // isOlderVersion reports whether t has released its unique key, and could still run or be retried.
 func isOlderVersion(t *Task) bool {
 	return t.Extras != nil && t.Extras.UniqueKey != "" && t.State != 0 && t.State != Succeeded && heldUniqueKey(t) == "" &&
-		isVersion(t) && (t.Unfinished() || !t.IsReplaced())
+		isReplaceable(t) && (t.Unfinished() || !t.IsReplaced())
 }
 
-// olderThan returns the older versions that a spec replaces, by id. Those that the caller may not
+// olderVersionsOf returns the older versions that a spec replaces, by id. Those that the caller may not
 // cancel are none of its business.
-func (m *Machine) olderThan(spec *fsmpb.TaskSpec) (older []*Task) {
+func (m *Machine) olderVersionsOf(spec *fsmpb.TaskSpec) (older []*Task) {
 	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
 	}
 	for id := range m.uniqueKeys.olderVersions[spec.GetUniqueKey()].From(0) {
-		if t, _ := m.tasks.Get(id); m.callerOperates(t) {
+		if t, _ := m.tasks.Get(id); m.callerMayOperate(t) {
 			older = append(older, t)
 		}
 	}
 	return older
 }
 
-// replacedBy returns the holder of a spec's unique key, if the spec replaces it; else nil.
-func (m *Machine) replacedBy(spec *fsmpb.TaskSpec) *Task {
+// holderToReplace returns the holder of a spec's unique key, if the spec replaces it; else nil.
+func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	if !mayReplace(spec) {
 		return nil
 	}
 	t, ok := m.tasks.Get(m.TaskOfUniqueKey(spec.GetUniqueKey()))
-	if !ok || !isVersion(t) || !m.atLevel(feature.LastVersionWins) && !neverStarted(t) {
+	if !ok || !isReplaceable(t) || !m.atLevel(feature.LastVersionWins) && !neverStarted(t) {
 		return nil
 	}
 	return t
 }
 
-// cancelSwept cancels at once the tasks that specs would replace and that a sweep is still to cancel:
+// cancelSweptVersions cancels at once the tasks that specs would replace and that a sweep is still to cancel:
 // what is submitted after a sweep is no part of it (S14).
-func (m *Machine) cancelSwept(specs []*fsmpb.TaskSpec) {
+func (m *Machine) cancelSweptVersions(specs []*fsmpb.TaskSpec) {
 	if len(m.sweeps.active) == 0 {
 		return
 	}
 	for _, spec := range specs {
-		for _, t := range append(m.olderThan(spec), m.replacedBy(spec)) {
+		for _, t := range append(m.olderVersionsOf(spec), m.holderToReplace(spec)) {
 			switch {
-			case t == nil || !t.IsPending() || m.sweeps.cancelling(t.ID) == 0:
+			case t == nil || !t.IsPending() || m.sweeps.pendingCancellation(t.ID) == 0:
 			case t.HasExpired(m.now):
-				m.expire(m.queueStates[t.Queue], t)
+				m.expireTask(m.queueStates[t.Queue], t)
 			default:
 				m.cancelIfMarked(m.queueStates[t.Queue], t)
 			}
@@ -90,14 +90,14 @@ func (m *Machine) cancelSwept(specs []*fsmpb.TaskSpec) {
 
 // debounce makes a spec the last version of its unique key: Replaced, with the task that has become it,
 // or Accepted, with a new one. OutcomeNone means that the spec is an ordinary submit.
-func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64) {
-	holder := m.replacedBy(spec)
+func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uint64) {
+	holder := m.holderToReplace(spec)
 	if holder == nil && (!m.atLevel(feature.LastVersionWins) || !mayReplace(spec) || m.TaskOfUniqueKey(spec.GetUniqueKey()) != 0) {
 		return OutcomeNone, 0
 	}
-	older := m.olderThan(spec)
-	if holder != nil && neverStarted(holder) && waitsForAll(holder, older) {
-		m.replace(holder, spec, from)
+	older := m.olderVersionsOf(spec)
+	if holder != nil && neverStarted(holder) && waitsForOlderVersions(holder, older) {
+		m.replaceWaitingTask(holder, spec, from)
 		m.markReplaced(older, holder.ID)
 		m.cancelReplaced(older)
 		return Replaced, holder.ID
@@ -112,13 +112,13 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *origin) (Outcome, uint64)
 			spec.After, spec.AfterRun = append(spec.After, t.ID), true
 		}
 	}
-	id := m.create(spec, from)
+	id := m.createTask(spec, from)
 	m.cancelReplaced(older)
 	return Accepted, id
 }
 
-// waitsForAll reports whether t cannot start before those of the older versions that go on.
-func waitsForAll(t *Task, older []*Task) bool {
+// waitsForOlderVersions reports whether t cannot start before those of the older versions that go on.
+func waitsForOlderVersions(t *Task, older []*Task) bool {
 	return !slices.ContainsFunc(older, func(o *Task) bool {
 		return mustFinish(o) && !(t.IsBlocked() && slices.Contains(t.Extras.After, Parent{Task: o.ID, Generation: o.Generation}))
 	})
@@ -158,27 +158,27 @@ func (m *Machine) cancelReplaced(older []*Task) {
 	}
 }
 
-// replace gives the waiting task old what a spec says. The request id of the submit before still
+// replaceWaitingTask gives the waiting task old what a spec says. The request id of the submit before still
 // stands for the task, for as long as if that one had ended.
-func (m *Machine) replace(old *Task, spec *fsmpb.TaskSpec, from *origin) {
+func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *taskOrigin) {
 	q := m.queueStates[old.Queue]
-	t := m.build(old.ID, spec, q, &origin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime}) // no follow-up has a unique key
-	t.Options = q.internOptions(m.optionsOf(spec, q.rec, old.Maker))
+	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime}) // no follow-up has a unique key
+	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, old.Maker))
 	t.Generation, t.SubmittedAt = old.Generation, old.SubmittedAt
 	x := t.Extras
 	x.After, x.AfterRun, x.Waiting, x.Steps = old.Extras.After, old.Extras.AfterRun, old.Extras.Waiting, old.Extras.Steps
 	x.ReadsInputs = old.Extras.ReadsInputs
-	if t.EligibleAt = notAfter(t.EligibleAt, old.SubmittedAt, spec); t.EligibleAt <= m.now {
+	if t.EligibleAt = capStartTime(t.EligibleAt, old.SubmittedAt, spec); t.EligibleAt <= m.now {
 		t.EligibleAt = min(old.EligibleAt, m.now) // who waits for a worker keeps his place
 	}
 	m.freeRequest(old)
-	m.nameRequest(t, spec, m.maker(), from)
-	m.admitInstead(old, t)
+	m.registerRequestID(t, spec, m.callerToken(), from)
+	m.admitReplacement(old, t)
 }
 
-// notAfter returns the earliest start of a task, which a spec bounds by the time since its first
+// capStartTime returns the earliest start of a task, which a spec bounds by the time since its first
 // submit.
-func notAfter(start, submitted int64, spec *fsmpb.TaskSpec) int64 {
+func capStartTime(start, submitted int64, spec *fsmpb.TaskSpec) int64 {
 	if spec.GetAtLatest() <= 0 {
 		return start
 	}

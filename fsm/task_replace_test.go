@@ -10,8 +10,8 @@ import (
 
 // What is submitted after a purge is no part of it (S14), also while the purge still has tasks to cancel.
 func TestReplaceAfterSweep(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	for range 2 * MaxTransitions / 1024 {
 		w.do(submitCmd(benchSpecs(1024)...))
 	}
@@ -27,20 +27,20 @@ func TestReplaceAfterSweep(t *testing.T) {
 	if r.Outcomes[0] != Accepted || w.task(old).State != Cancelled || w.task(r.IDs[0]).State != Ready {
 		t.Errorf("outcome %v: the old task is %v, the new one %v", r.Outcomes[0], w.task(old).State, w.task(r.IDs[0]).State)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 // Who repeats the submit that has replaced another's task is told of the task, also when that is gone.
-func TestOwnReplaceRepeated(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+func TestRepeatedReplaceReturnsExistingTask(t *testing.T) {
+	w := newTestMachine(t)
+	w.raiseLevel()
 	for name, rights := range map[string][]string{"a": {"submit:q"}, "b": {"submit:q", "operate:q"}} {
-		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: rights, Secrets: []*fsmpb.TokenSecret{secretOf(name, 0)}}))
+		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: rights, Secrets: []*fsmpb.TokenSecret{newTestSecret(name, 0)}}))
 	}
 	session := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 8, Queues: []*fsmpb.QueueWeight{{Queue: "q"}}})).Session.ID
-	submit := func(id, who string) Outcome {
+	submit := func(id, token string) Outcome {
 		spec := &fsmpb.TaskSpec{Queue: "q", UniqueKey: "u", Replace: true, RequestId: id, Retain: new(int64(0))}
-		return w.do(w.as(submitCmd(spec), who, 0)).Outcomes[0]
+		return w.do(w.asToken(submitCmd(spec), token, 0)).Outcomes[0]
 	}
 	if first, second := submit("r1", "a"), submit("r2", "b"); first != Accepted || second != Replaced {
 		t.Fatalf("outcomes %v and %v", first, second)
@@ -48,18 +48,18 @@ func TestOwnReplaceRepeated(t *testing.T) {
 	task := w.do(assignCmd(session, 1)).Tasks[0]
 	w.do(completeCmd("w/a", &fsmpb.Completion{Task: task.ID, Fence: task.Fence}))
 	w.advance(Minute)
-	for id, who := range map[string]string{"r1": "a", "r2": "b"} {
-		if got := submit(id, who); got != Existing {
-			t.Errorf("%s repeats %s: %v, want Existing", who, id, got)
+	for id, token := range map[string]string{"r1": "a", "r2": "b"} {
+		if got := submit(id, token); got != Existing {
+			t.Errorf("%s repeats %s: %v, want Existing", token, id, got)
 		}
 	}
 }
 
-// TestBurst: a thousand submits of one unique key within ten seconds run once, with what the last of
+// TestBurstOfReplacesIsDebounced: a thousand submits of one unique key within ten seconds run once, with what the last of
 // them said. A shorter at_latest makes a few runs of them, each no later than that after its first
 // submit.
-func TestBurst(t *testing.T) {
-	const submits, every = 1000, 10 * Millisecond
+func TestBurstOfReplacesIsDebounced(t *testing.T) {
+	const submits, interval = 1000, 10 * Millisecond
 	for _, tt := range []struct {
 		atLatest int64
 		want     []string // the payloads that ran
@@ -68,7 +68,7 @@ func TestBurst(t *testing.T) {
 		{0, []string{"1000"}},
 		{4 * Second, []string{"400", "800", "1000"}},
 	} {
-		w := newTable(t)
+		w := newTestMachine(t)
 		session := w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a"})).Session.ID
 		var ran []string
 		run := func() {
@@ -81,7 +81,7 @@ func TestBurst(t *testing.T) {
 			w.do(submitCmd(&fsmpb.TaskSpec{
 				UniqueKey: "reindex", Replace: true, Delay: Second, AtLatest: tt.atLatest, Payload: fmt.Append(nil, n+1),
 			}))
-			w.advance(every)
+			w.advance(interval)
 			run()
 		}
 		w.advance(Second)
@@ -92,15 +92,15 @@ func TestBurst(t *testing.T) {
 		if q := w.m.Queue(DefaultQueue); q.LiveBytes != 0 || q.SubmittedTotal != uint64(len(tt.want)) {
 			t.Errorf("%d tasks were made, and %d bytes of payloads are left", q.SubmittedTotal, q.LiveBytes)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 }
 
 // TestReplaceAmongSpilled: a task that is replaced in the midst of a long queue, whose payloads are on
 // disk, has the new payload only, also in a snapshot.
 func TestReplaceAmongSpilled(t *testing.T) {
-	w := newTable(t)
-	specs := benchSpecs(pageIDs)
+	w := newTestMachine(t)
+	specs := benchSpecs(idsPerPage)
 	specs[99].UniqueKey = "reindex"
 	w.do(submitCmd(specs...))
 	disk := new(fakeDisk)
@@ -108,14 +108,14 @@ func TestReplaceAmongSpilled(t *testing.T) {
 	packAll(w.m)
 	before := w.m.Queue("bench").LiveBytes
 	spec := &fsmpb.TaskSpec{Queue: "bench", UniqueKey: "reindex", Replace: true, Payload: []byte("new")}
-	if r := w.do(submitCmd(spec)); r.Outcomes[0] != Replaced || r.IDs[0] != 100 || disk.kept == 0 {
-		t.Fatalf("%v, task %d, %d bytes on disk, want task 100 replaced", r.Outcomes, r.IDs[0], disk.kept)
+	if r := w.do(submitCmd(spec)); r.Outcomes[0] != Replaced || r.IDs[0] != 100 || disk.bytesWritten == 0 {
+		t.Fatalf("%v, task %d, %d bytes on disk, want task 100 replaced", r.Outcomes, r.IDs[0], disk.bytesWritten)
 	}
 	if now := w.m.Queue("bench").LiveBytes; now != before+int64(len(spec.Payload)-len(specs[99].Payload)) {
 		t.Errorf("%d bytes wait, before it were %d", now, before)
 	}
-	for _, m := range []*Machine{w.m, restored(t, snapshotBytes(t, w.m))} {
-		check(t, m)
+	for _, m := range []*Machine{w.m, mustRestore(t, snapshotBytes(t, w.m))} {
+		checkMachine(t, m)
 		if task, _ := m.Task(100); string(task.Payload) != "new" {
 			t.Errorf("task 100 has the payload %q", task.Payload)
 		}

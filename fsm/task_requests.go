@@ -7,19 +7,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// request is the task that a request id has created, or replaced (S3). Frozen.
-type request struct {
+// requestRecord is the task that a request id has created, or replaced (S3). Frozen.
+type requestRecord struct {
 	id        string
 	number    uint64 // see requestTable
 	task      uint64
 	digest    uint64
 	createdAt int64
-	maker     uint64 // who submitted that; the task may have another maker, or no record any more
+	creator   uint64 // who submitted that; the task may have another maker, or no record any more
 	queue     string // whose window applies, even if the task moves or the queue is removed; "": KeepRequestID
 }
 
 // expiry is when a request id may be dropped, if its task has ended or is trimmed by then.
-func (r *request) expiry(window int64) int64 { return base.AddTime(r.createdAt, window) }
+func (r *requestRecord) expiry(window int64) int64 { return base.AddTime(r.createdAt, window) }
 
 // requestWindow returns for how long the request ids of a queue are kept. A change applies to the stored ids too:
 // otherwise nothing could free the memory that they take.
@@ -31,7 +31,7 @@ func (m *Machine) requestWindow(queue string) int64 {
 	return max(firstSet(nil, q.rec.settings.IdempotencyWindow, KeepRequestID), 1)
 }
 
-func (m *Machine) requestHasExpired(r *request) bool {
+func (m *Machine) isRequestExpired(r *requestRecord) bool {
 	return r.expiry(m.requestWindow(r.queue)) <= m.now
 }
 
@@ -44,12 +44,12 @@ func (m *Machine) TaskOfRequest(id string) uint64 {
 	return 0
 }
 
-// nameRequest has the request id of a maker's spec stand for t, whose task it is.
-func (m *Machine) nameRequest(t *Task, spec *fsmpb.TaskSpec, maker uint64, from *origin) {
+// registerRequestID has the request id of a maker's spec stand for t, whose task it is.
+func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint64, from *taskOrigin) {
 	if t.RequestID == "" {
 		return
 	}
-	r := &request{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, maker: maker}
+	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creator: creator}
 	// Outbox relays resend a row for almost KeepRequestID, whatever its queue, and release its id themselves.
 	needsFullDay := from.releasesRequests && m.requestWindow(t.Queue) <= KeepRequestID
 	if m.atLevel(feature.KeyWindows) && !needsFullDay {
@@ -62,7 +62,7 @@ func (m *Machine) nameRequest(t *Task, spec *fsmpb.TaskSpec, maker uint64, from 
 // passed.
 func (m *Machine) freeRequest(t *Task) {
 	if r := m.requestOf(t); r != nil {
-		if m.requestHasExpired(r) {
+		if m.isRequestExpired(r) {
 			m.dropRequest(r)
 			return
 		}
@@ -79,7 +79,7 @@ func (m *Machine) holdRequest(t *Task) {
 
 // requestOf returns the request that created t, if it is still there. Its id may have been dropped
 // and used again for another task.
-func (m *Machine) requestOf(t *Task) *request {
+func (m *Machine) requestOf(t *Task) *requestRecord {
 	if t.RequestID == "" {
 		return nil
 	}
@@ -95,21 +95,21 @@ func (m *Machine) requestOf(t *Task) *request {
 // them. Others' ids he may free where he may submit; of a task without a record nobody knows the
 // queue. The result counts what is free now.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
-	done := Result{Outcome: Accepted}
+	result := Result{Outcome: Accepted}
 	for _, id := range c.GetRequestIds() {
 		r := m.requests.get(id)
 		if r == nil || !m.callerMayForget(r) {
 			continue
 		}
 		m.forgetRequest(id)
-		done.Count++
+		result.Count++
 	}
-	done.Count += m.releaseBatches(c)
-	return done
+	result.Count += m.releaseBatches(c)
+	return result
 }
 
-func (m *Machine) callerMayForget(r *request) bool {
-	if m.caller == nil || r.maker == m.caller.Number {
+func (m *Machine) callerMayForget(r *requestRecord) bool {
+	if m.caller == nil || r.creator == m.caller.Number {
 		return true
 	}
 	t, _ := m.Task(r.task)
@@ -125,13 +125,13 @@ func (m *Machine) forgetRequest(id string) {
 	m.dropRequest(m.requests.get(id))
 }
 
-func (m *Machine) dropRequest(r *request) {
+func (m *Machine) dropRequest(r *requestRecord) {
 	m.stopExpiry(r)
 	m.requests.remove(r)
 }
 
 // stopExpiry undoes freeRequest.
-func (m *Machine) stopExpiry(r *request) {
+func (m *Machine) stopExpiry(r *requestRecord) {
 	m.requests.unsetFree(r)
 	if !m.atLevel(feature.KeyWindows) {
 		m.setNameDue(dueRequest, r.id, r.expiry(KeepRequestID), 0)

@@ -4,9 +4,9 @@ import "github.com/taskraft/taskraft/fsm/feature"
 
 // Before level 6 the number of request ids is limited, and they expire among the due names.
 
-// hasRoomForRequests reports whether n more request ids can be stored. From level 6 on only the leader's memory and
+// canAddRequests reports whether n more request ids can be stored. From level 6 on only the leader's memory and
 // disk limit them.
-func (m *Machine) hasRoomForRequests(n int) bool {
+func (m *Machine) canAddRequests(n int) bool {
 	switch {
 	case m.atLevel(feature.KeyWindows):
 		return true

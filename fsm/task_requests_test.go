@@ -13,11 +13,11 @@ func TestRequestIDsExpireInOrder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	const each = MaxTransitions * 3 / 4
+	const perInstant = MaxTransitions * 3 / 4
 	name := func(instant, i int) string { return fmt.Sprintf("%d-%05d", 9-instant, i) }
-	w := newTable(t)
+	w := newTestMachine(t)
 	for instant := range 2 {
-		for from := each; from > 0; from -= 512 {
+		for from := perInstant; from > 0; from -= 512 {
 			var specs []*fsmpb.TaskSpec
 			var ids []uint64
 			for i := range 512 {
@@ -31,21 +31,21 @@ func TestRequestIDsExpireInOrder(t *testing.T) {
 	}
 	packAll(w.m)
 	w.now += KeepRequestID
-	for _, m := range []*Machine{restored(t, snapshotBytes(t, w.m)), new(fakeDisk).restore(t, w.m, 0), w.m} {
+	for _, m := range []*Machine{mustRestore(t, snapshotBytes(t, w.m)), new(fakeDisk).restore(t, w.m, 0), w.m} {
 		other := *w
 		other.m = m
 		other.apply(tickCmd())
-		for i := range 2 * each {
-			if id := name(i/each, i%each); (m.TaskOfRequest(id) == 0) != (i < MaxTransitions) {
+		for i := range 2 * perInstant {
+			if id := name(i/perInstant, i%perInstant); (m.TaskOfRequest(id) == 0) != (i < MaxTransitions) {
 				t.Fatalf("%s, number %d in the order, stands for task %d", id, i, m.TaskOfRequest(id))
 			}
 		}
-		check(t, m)
+		checkMachine(t, m)
 	}
 }
 
 // submitFinished submits and cancels n tasks with request ids in one entry. The ids descend, so a snapshot reorders them.
-func submitFinished(w *table, queue string, n int) {
+func submitFinished(w *testMachine, queue string, n int) {
 	var specs []*fsmpb.TaskSpec
 	var ids []uint64
 	for i := range n {
@@ -60,15 +60,15 @@ func windowCmd(queue string, window int64) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: set}}
 }
 
-func limitedTickCmd(most uint32) *fsmpb.Command {
-	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{Most: most}}}
+func limitedTickCmd(limit uint32) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{Most: limit}}}
 }
 
 // TestShorterWindowExpiresInSteps: each tick drops a bounded part of the ids that a shorter window has made due, the
 // same part on every master, and still does its other work.
 func TestShorterWindowExpiresInSteps(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+	w := newTestMachine(t)
+	w.raiseLevel()
 	for range 10 {
 		w.now++
 		submitFinished(w, "q", 30)
@@ -78,7 +78,7 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 	w.now += Hour
 	w.do(windowCmd("q", Minute))
 	packAll(w.m)
-	for _, m := range []*Machine{restored(t, snapshotBytes(t, w.m)), new(fakeDisk).restore(t, w.m, 0), w.m} {
+	for _, m := range []*Machine{mustRestore(t, snapshotBytes(t, w.m)), new(fakeDisk).restore(t, w.m, 0), w.m} {
 		other := *w
 		other.m = m
 		for _, left := range []int{180, 60, 0} {
@@ -86,7 +86,7 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 			if m.RequestIDs() != left || !m.IsReady(delayed) {
 				t.Fatalf("%d request ids are left, want %d; the delayed task is ready: %v", m.RequestIDs(), left, m.IsReady(delayed))
 			}
-			check(t, m)
+			checkMachine(t, m)
 		}
 		if len(m.requests.groups) != 0 {
 			t.Errorf("%d groups are left", len(m.requests.groups))
@@ -96,11 +96,11 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 
 // TestUpgradeAmidExpiry: the level rises while a tick has stopped among the request ids of one instant.
 func TestUpgradeAmidExpiry(t *testing.T) {
-	w := tableAtLevel(t, 5)
+	w := newMachineAtLevel(t, 5)
 	submitFinished(w, "q", 30)
 	w.now += KeepRequestID
 	w.apply(limitedTickCmd(10))
-	for _, m := range []*Machine{restored(t, snapshotBytes(t, w.m)), w.m} {
+	for _, m := range []*Machine{mustRestore(t, snapshotBytes(t, w.m)), w.m} {
 		other := *w
 		other.m = m
 		before := m.RequestIDs()
@@ -108,17 +108,17 @@ func TestUpgradeAmidExpiry(t *testing.T) {
 		if before != 20 || m.RequestIDs() != 0 {
 			t.Errorf("%d request ids before the upgrade and %d after it, want 20 and 0", before, m.RequestIDs())
 		}
-		check(t, m)
+		checkMachine(t, m)
 	}
 }
 
 func TestNoLimitOnRequestIDsAtLevel6(t *testing.T) {
-	w := tableAtLevel(t, 5)
-	if !w.m.hasRoomForRequests(MaxRequestIDs) || w.m.hasRoomForRequests(MaxRequestIDs+1) {
+	w := newMachineAtLevel(t, 5)
+	if !w.m.canAddRequests(MaxRequestIDs) || w.m.canAddRequests(MaxRequestIDs+1) {
 		t.Error("level 5 has another limit than MaxRequestIDs")
 	}
-	w.raise()
-	if !w.m.hasRoomForRequests(100 * MaxRequestIDs) {
+	w.raiseLevel()
+	if !w.m.canAddRequests(100 * MaxRequestIDs) {
 		t.Error("level 6 has a limit")
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// retrying is how a task is retried.
-type retrying struct {
+// retryOptions is how a task is retried.
+type retryOptions struct {
 	atOnce     bool          // not after its parents
 	held       bool          // at level 4: it is a called task beyond the limit of its group
-	from       string        // the step that is done again; "": none
+	fromStep   string        // the step that is done again; "": none
 	dependents bool          // with the tasks that its failure has cancelled
 	change     *fsmpb.Change // nil: none
 	mover      uint64        // the token that has asked for the change
@@ -24,16 +24,16 @@ type retrying struct {
 // retry starts the next generation of Dead and Cancelled tasks.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
-	how := retrying{atOnce: c.GetAtOnce(), dependents: c.GetDependents(), change: c.GetChange(), mover: m.maker()}
+	opts := retryOptions{atOnce: c.GetAtOnce(), dependents: c.GetDependents(), change: c.GetChange(), mover: m.callerToken()}
 	if m.atLevel(feature.Workflows) {
-		how.from = c.GetFromStep()
+		opts.fromStep = c.GetFromStep()
 	}
 	for i, id := range c.GetTasks() {
 		var cause uint64
 		if i == 0 && len(c.Archived)+len(c.ArchivedBlobs) > 0 {
-			r.Outcomes[i], cause = m.retryWithArchived(id, c, how)
+			r.Outcomes[i], cause = m.retryWithArchived(id, c, opts)
 		} else {
-			r.Outcomes[i], cause = m.retryByID(id, how)
+			r.Outcomes[i], cause = m.retryByID(id, opts)
 		}
 		if cause != 0 {
 			r.IDs = slices.Grow(r.IDs, len(c.GetTasks()))[:len(c.GetTasks())]
@@ -45,43 +45,43 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 }
 
 // retryByID returns the outcome of a task's retry, and the parent that has caused ParentFailed.
-func (m *Machine) retryByID(id uint64, how retrying) (_ Outcome, cause uint64) {
-	t, o := m.find(id)
+func (m *Machine) retryByID(id uint64, opts retryOptions) (_ Outcome, cause uint64) {
+	t, o := m.findTask(id)
 	if t != nil {
-		o = m.retryOne(t, how)
+		o = m.retryOne(t, opts)
 	}
 	if o == ParentFailed {
-		return o, m.unsuccessfulParent(t)
+		return o, m.parentBlockingRetry(t)
 	}
 	return o, 0
 }
 
 // retryOne retries a task if it can be retried. It is the path of every retry that a caller asks for: by
 // id, by filter, of dead letters and of dependents.
-func (m *Machine) retryOne(t *Task, how retrying) Outcome {
+func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	switch {
 	case t.State != Dead && t.State != Cancelled:
 		return NotTerminal
-	case how.from != "" && !t.Steps().Has(how.from):
+	case opts.fromStep != "" && !t.Steps().Has(opts.fromStep):
 		return NoStep
-	case !how.atOnce && m.isAbandoned(t, how.callers):
+	case !opts.atOnce && m.isAbandoned(t, opts.callers):
 		return Abandoned
-	case !how.atOnce && m.unsuccessfulParent(t) != 0:
+	case !opts.atOnce && m.parentBlockingRetry(t) != 0:
 		return ParentFailed
 	}
-	if o := m.retryOutcomeWith(t, how); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
+	if o := m.retryOutcomeWith(t, opts); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
 		return o
 	}
-	if !m.callerMayName(record.NewBlobs(how.change.GetPayloadBlob(), "", nil)) {
+	if !m.callerMayUseBlobs(record.NewBlobs(opts.change.GetPayloadBlob(), "", nil)) {
 		return NoBlob
 	}
-	how.atOnce = how.atOnce && !m.followsOlderVersion(t)
-	m.retryTask(m.queueStates[t.Queue], t, how)
-	if how.change != nil {
+	opts.atOnce = opts.atOnce && !m.followsOlderVersion(t)
+	m.retryTask(m.queueStates[t.Queue], t, opts)
+	if opts.change != nil {
 		retried, _ := m.tasks.Get(t.ID)
-		m.change(retried, m.resolveKeptStart(how.change, t))
+		m.applyChange(retried, m.resolveKeptStart(opts.change, t))
 	}
-	if how.dependents {
+	if opts.dependents {
 		m.dependencies.planRetry(t.ID)
 	}
 	return Accepted
@@ -91,23 +91,23 @@ func (m *Machine) retryOne(t *Task, how retrying) Outcome {
 // is checked if it has ended without success, since it opens again with it. While a broadcast is
 // being cancelled, its targets cannot be retried; once retention has begun to remove them, neither
 // can the broadcast.
-func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, retrying{}) }
+func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, retryOptions{}) }
 
 // retryOutcomeWith is retryOutcome for a retry that may also change the task.
-func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
+func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	switch {
 	case t.IsReplaced() && !base.Mutated("S28"):
 		return Outdated
-	case how.change != nil && !allowsChange(t, how.change):
+	case opts.change != nil && !allowsChange(t, opts.change):
 		return NotChangeable
-	case m.lacksChildResult(t, how.from):
+	case m.isMissingChildResult(t, opts.fromStep):
 		return ResultGone
 	}
 	target := t.Target() != nil
 	if target {
 		t = m.broadcastOfTarget(t)
 	}
-	if t.Broadcast() != nil && m.broadcasts.targetsTrimmed(t) {
+	if t.Broadcast() != nil && m.broadcasts.hasTrimmedTargets(t) {
 		return Forgotten
 	}
 	if target {
@@ -118,20 +118,20 @@ func (m *Machine) retryOutcomeWith(t *Task, how retrying) Outcome {
 			return Accepted
 		}
 	}
-	if !m.uniqueKeyFree(t) {
+	if !m.isUniqueKeyFree(t) {
 		return UniqueKeyTaken
 	}
-	return m.reentryOutcome(t, how.change, how.mover)
+	return m.reentryOutcome(t, opts.change, opts.mover)
 }
 
-// cancelledWithParent reports whether t never started since a parent did not succeed.
-func cancelledWithParent(t *Task) bool {
+// wasCancelledWithParent reports whether t never started since a parent did not succeed.
+func wasCancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 
-// waitAgain has t, a copy that is retried, wait for the present generations of its parents. It
+// waitForParentsAgain has t, a copy that is retried, wait for the present generations of its parents. It
 // reports whether one of them has not finished.
-func (m *Machine) waitAgain(t *Task) bool {
+func (m *Machine) waitForParentsAgain(t *Task) bool {
 	if !m.atLevel(feature.RetryDependents) || t.Extras == nil || len(t.Extras.After) == 0 {
 		return false
 	}
@@ -142,9 +142,9 @@ func (m *Machine) waitAgain(t *Task) bool {
 		if u, ok := m.tasks.Get(p.Task); ok {
 			p.Generation = u.Generation
 		}
-		if kids := m.dependencies.notifying[p.Task]; len(kids) > 0 { // as a child of an earlier generation, cancelled since
-			if at, found := slices.BinarySearch(kids, t.ID); found {
-				m.dependencies.notifying[p.Task] = slices.Delete(kids, at, at+1)
+		if children := m.dependencies.notifying[p.Task]; len(children) > 0 { // as a child of an earlier generation, cancelled since
+			if at, found := slices.BinarySearch(children, t.ID); found {
+				m.dependencies.notifying[p.Task] = slices.Delete(children, at, at+1)
 			}
 		}
 	}
@@ -172,6 +172,6 @@ func (m *Machine) continueDependentRetries() {
 		m.budget--
 		m.dependencies.retriedParents.Set(parent, id)
 		t, _ := m.tasks.Get(id)
-		m.retryOne(t, retrying{dependents: true})
+		m.retryOne(t, retryOptions{dependents: true})
 	}
 }

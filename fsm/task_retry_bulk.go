@@ -11,35 +11,35 @@ import (
 //
 // full has the ordered queues in which the bulk retry has skipped a task for lack of room. Their later tasks are
 // skipped too, because they would overtake it (S27).
-func (m *Machine) retryInBulk(t *Task, how retrying, dead *fsmpb.DeadRetry, full *[]string) bool {
+func (m *Machine) retryInBulk(t *Task, opts retryOptions, dead *fsmpb.DeadRetry, full *[]string) bool {
 	if m.resumesWithCaller(t, dead) {
 		m.budget--
-		return how.change == nil || m.changeBeforeResume(t, how)
+		return opts.change == nil || m.changeBeforeResume(t, opts)
 	}
-	name := destination(t, how.change)
+	name := destinationQueue(t, opts.change)
 	if slices.Contains(*full, name) {
 		return false
 	}
-	o := m.retryOne(t, how)
-	m.noteFull(full, name, o)
+	o := m.retryOne(t, opts)
+	m.recordFullQueue(full, name, o)
 	return o == Accepted
 }
 
 // changeBeforeResume changes a finished child that its caller will resume, and reports whether it could. A full
 // queue is no obstacle, because the child waits for room then.
-func (m *Machine) changeBeforeResume(t *Task, how retrying) bool {
-	if o := m.retryOutcomeWith(t, how); o != Accepted && o != QueueFull {
+func (m *Machine) changeBeforeResume(t *Task, opts retryOptions) bool {
+	if o := m.retryOutcomeWith(t, opts); o != Accepted && o != QueueFull {
 		return false
 	}
 	if t.Deferral() != nil { // its line may be that of another queue now
-		m.endWaitForRoom(t)
+		m.endCapacityWait(t)
 		t, _ = m.tasks.Get(t.ID)
 	}
-	m.change(t, how.change)
+	m.applyChange(t, opts.change)
 	return true
 }
 
-func (m *Machine) noteFull(full *[]string, queue string, o Outcome) {
+func (m *Machine) recordFullQueue(full *[]string, queue string, o Outcome) {
 	if o == QueueFull && m.atLevel(feature.Admission) && m.isOrdered(queue) {
 		*full = append(slices.Clip(*full), queue)
 	}

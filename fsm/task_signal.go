@@ -18,18 +18,18 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalLevel3(c)
 	}
-	if r := m.askedBefore(c); r != nil && m.tasks.Head(r.task) == nil {
-		return m.askRemoved(r)
+	if r := m.findDeliveredAsk(c); r != nil && m.tasks.Head(r.task) == nil {
+		return m.repeatAskOfRemovedTask(r)
 	}
-	return m.signalTask(m.signalled(c, m.maySend(c)), c)
+	return m.signalTask(m.signalRecipient(c, m.signalPermission(c)), c)
 }
 
 func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
-	t, o := m.find(id)
+	t, o := m.findTask(id)
 	switch {
 	case t == nil:
 		return Result{Outcome: o}
-	case !m.maySend(c)(t):
+	case !m.signalPermission(c)(t):
 		return Result{Outcome: NotPermitted}
 	case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 		o = Duplicate
@@ -43,10 +43,10 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
 
-// recipientOf returns the task that a signal by unique key is for. That is the key's holder, unless an older
+// findRecipientByKey returns the task that a signal by unique key is for. That is the key's holder, unless an older
 // version waits for this signal: the holder cannot start before that version has finished. A repeated signal
 // finds the version that has received it. Without a holder, it is the last task that released the key by starting.
-func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
+func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	key := c.GetUniqueKey()
 	holder, _ := m.Task(m.TaskOfUniqueKey(key))
 	var older []uint64
@@ -79,23 +79,23 @@ func (m *Machine) recipientOf(c *fsmpb.Signal, permitted func(*Task) bool) uint6
 	return cmp.Or(waiting, last)
 }
 
-// signalled returns the id of the task that a signal is for; 0: its unique key has none.
-func (m *Machine) signalled(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
+// signalRecipient returns the id of the task that a signal is for; 0: its unique key has none.
+func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	switch {
 	case c.GetUniqueKey() == "":
 		return c.GetTask()
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
 	}
-	if r := m.askedBefore(c); r != nil {
+	if r := m.findDeliveredAsk(c); r != nil {
 		return r.task
 	}
-	return m.recipientOf(c, permitted)
+	return m.findRecipientByKey(c, permitted)
 }
 
 // IsAwaited reports whether the task of a signal waits for it.
 func (m *Machine) IsAwaited(c *fsmpb.Signal) bool {
-	t := m.tasks.Head(m.signalled(c, func(*Task) bool { return true }))
+	t := m.tasks.Head(m.signalRecipient(c, func(*Task) bool { return true }))
 	return t != nil && m.waitsForSignal(t, c.GetName())
 }
 
@@ -105,10 +105,10 @@ func (m *Machine) waitsForSignal(t *Task, name string) bool {
 	})
 }
 
-// callerSignals reports whether the caller may signal a task.
-func (m *Machine) callerSignals(t *Task) bool {
+// callerMaySignal reports whether the caller may signal a task.
+func (m *Machine) callerMaySignal(t *Task) bool {
 	return m.callerMay(rights.Signal, t.Queue) ||
-		(m.callerOperates(t) && !m.requiresSignalRole(t.Queue))
+		(m.callerMayOperate(t) && !m.requiresSignalRole(t.Queue))
 }
 
 func (m *Machine) requiresSignalRole(queue string) bool {
@@ -120,7 +120,7 @@ func (m *Machine) requiresSignalRole(queue string) bool {
 func hasSignal(s *Steps, name, requestID string) bool {
 	return requestID != "" && slices.ContainsFunc(s.Done, func(d Step) bool {
 		if d.Kind == StepRestart {
-			return strings.Contains(d.RequestID, receiptOf(name, requestID))
+			return strings.Contains(d.RequestID, signalReceipt(name, requestID))
 		}
 		return d.RequestID == requestID && d.Name == name
 	})
@@ -128,14 +128,14 @@ func hasSignal(s *Steps, name, requestID string) bool {
 
 const (
 	// maxReceipts is how many request ids of received signals a restart keeps: the newest.
-	maxReceipts = 1000
-	receiptSize = 24
+	maxReceipts  = 1000
+	receiptBytes = 24
 )
 
-// receiptOf returns the digest by which a signal is still known when a restart has dropped its step.
-func receiptOf(name, requestID string) string {
+// signalReceipt returns the digest by which a signal is still known when a restart has dropped its step.
+func signalReceipt(name, requestID string) string {
 	sum := sha256.Sum256([]byte(name + "\x00" + requestID))
-	return hex.EncodeToString(sum[:receiptSize/2])
+	return hex.EncodeToString(sum[:receiptBytes/2])
 }
 
 // signalStep returns the step of a signal, without its index. sender may be nil.
@@ -149,29 +149,29 @@ func signalStep(c *fsmpb.Signal, sender *Token) Step {
 
 func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	s, step := old.Steps(), signalStep(c, m.caller)
-	step.Index = nextSignal(s, step.Name, m.now)
+	step.Index = nextSignalIndex(s, step.Name, m.now)
 	w, q := s.FindWait(step.StepKey), m.queueStates[old.Queue]
 	switch limit := q.rec.settings.MaxBytes; {
-	case w != nil && m.hasRoomForAwaitedSignal(s, step.Size()): // a full queue needs its signals to drain
-	case w != nil, !m.hasRoomForEarlySignal(s, step.Size()):
+	case w != nil && m.canAddAwaitedSignal(s, step.Size()): // a full queue needs its signals to drain
+	case w != nil, !m.canAddEarlySignal(s, step.Size()):
 		return StepsFull
 	case limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
 		return QueueFull
 	}
-	m.rememberAsk(old, c)
+	m.recordAsk(old, c)
 	m.deliverSignal(old, step)
 	return Accepted
 }
 
 func (m *Machine) deliverSignal(old *Task, step Step) {
 	t, s := m.editForArrival(old)
-	m.arrive(s, step, s.FindWait(step.StepKey))
+	m.recordArrival(s, step, s.FindWait(step.StepKey))
 	m.storeArrivals(old, t)
 	m.emit(Event{Kind: StepRecorded, Task: t, Name: step.Name})
 }
 
-// nextSignal returns the lowest index that no signal of a name has, and no timeout up to now.
-func nextSignal(s *Steps, name string, now int64) (next uint32) {
+// nextSignalIndex returns the lowest index that no signal of a name has, and no timeout up to now.
+func nextSignalIndex(s *Steps, name string, now int64) (next uint32) {
 	for i := len(s.Done) - 1; i >= 0 && next == 0; i-- {
 		if d := &s.Done[i]; d.IsSignal() && d.Name == name { // all lower indexes were taken when it got its own
 			next = d.Index + 1

@@ -17,15 +17,15 @@ import (
 // result is the signal's, with the item Accepted if the task is new. If the submit is rejected, it is the submit's.
 func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
 	specs := []*fsmpb.TaskSpec{spec}
-	m.cancelSwept(specs)
-	if m.signalled(c, m.maySend(c)) != 0 {
+	m.cancelSweptVersions(specs)
+	if m.signalRecipient(c, m.signalPermission(c)) != 0 {
 		return m.signal(c)
 	}
 	queue, step := queueName(spec.GetQueue()), signalStep(c, m.caller)
 	if m.requiresSignalRole(queue) && !m.callerMay(rights.Signal, queue) {
 		return Result{Outcome: NotPermitted}
 	}
-	if q := m.queueStates[queue]; q != nil && !q.fitsLength(queueLength{1, m.sizeOf(spec) + int64(step.Size())}) {
+	if q := m.queueStates[queue]; q != nil && !q.fitsLength(queueLength{1, m.specBytes(spec) + int64(step.Size())}) {
 		return Result{Outcome: QueueFull, Outcomes: []Outcome{QueueFull}, IDs: []uint64{0}}
 	}
 	r := m.submit(&fsmpb.Submit{Tasks: specs})
@@ -36,14 +36,14 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() { // an earlier task has the spec's request id
 		return m.signalTask(r.IDs[0], c)
 	}
-	m.rememberAsk(t, c)
+	m.recordAsk(t, c)
 	m.deliverSignal(t, step)
 	return r
 }
 
-// unreceived returns the positions of the signals that t's attempt has not received, and whether one of them keeps it
+// findUnreceivedSignals returns the positions of the signals that t's attempt has not received, and whether one of them keeps it
 // from succeeding. Of a name that the worker does not list, only those are known that arrived during the attempt.
-func (m *Machine) unreceived(t *Task, listed []*fsmpb.ReceivedSignals) (positions []int, pending bool) {
+func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals) (positions []int, pending bool) {
 	done := t.Steps().Done
 	if len(done) == 0 || !m.atLevel(feature.PendingSignals) {
 		return nil, false
@@ -84,15 +84,15 @@ func (m *Machine) dismissChild(t *Task) {
 	sender, s := m.allTokens.Numbered(t.Maker), t.Steps()
 	restricted := m.requiresSignalRole(t.Queue)
 	step := signalStep(&fsmpb.Signal{Name: t.Extras.CancelSignal, RequestId: "cancellation " + strconv.Itoa(int(t.Generation))}, sender)
-	step.Index = nextSignal(s, step.Name, m.now)
+	step.Index = nextSignalIndex(s, step.Name, m.now)
 	switch {
 	case t.Maker != 0 && sender == nil && (restricted || !m.atLevel(feature.CancelSenders)),
 		sender != nil && restricted && !sender.May(rights.Signal, t.Queue):
-		m.cancelUnsignalled(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
+		m.cancelWithoutSignal(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
 	case hasSignal(s, step.Name, step.RequestID):
 		m.renestTree(t)
-	case !m.hasRoomForCancelSignal(s, &step):
-		m.cancelUnsignalled(t, "its history is full")
+	case !m.canAddCancelSignal(s, &step):
+		m.cancelWithoutSignal(t, "its history is full")
 	default:
 		m.deliverSignal(t, step)
 		t, _ = m.tasks.Get(t.ID)
@@ -100,8 +100,8 @@ func (m *Machine) dismissChild(t *Task) {
 	}
 }
 
-// cancelUnsignalled cancels a child task that cannot get its cancel signal, with the cause in its error.
-func (m *Machine) cancelUnsignalled(t *Task, cause string) {
+// cancelWithoutSignal cancels a child task that cannot get its cancel signal, with the cause in its error.
+func (m *Machine) cancelWithoutSignal(t *Task, cause string) {
 	q := m.queueStates[t.Queue]
 	if m.atLevel(feature.CancelSenders) {
 		explained := *t

@@ -16,8 +16,8 @@ import (
 // ErrorNotInTime is the error of a signal that a task did not want to wait for any longer.
 const ErrorNotInTime = "not in time"
 
-// setInput gives t, a copy that is not parked, the input that a retry has set as its payload.
-func setInput(t *Task, c *fsmpb.Change) {
+// setRestartInput gives t, a copy that is not parked, the input that a retry has set as its payload.
+func setRestartInput(t *Task, c *fsmpb.Change) {
 	if s := t.Steps(); t.HasRestarted() {
 		done := slices.Clone(s.Done)
 		done[0].Result, done[0].Blob, done[0].ContentType = c.Payload, c.PayloadBlob, firstSet(c.ContentType, nil, t.ContentType)
@@ -25,10 +25,10 @@ func setInput(t *Task, c *fsmpb.Change) {
 	}
 }
 
-// classSteps notes for whom the steps of t, a copy, are. Only sessions that know steps get a task that
+// updateTaskClass notes for whom the steps of t, a copy, are. Only sessions that know steps get a task that
 // has some: others would do them again. A signal alone may have been meant for another task. Likewise, only sessions that
 // know blobs get a task that needs some.
-func (q *queueState) classSteps(t *Task) {
+func (q *queueState) updateTaskClass(t *Task) {
 	if has := t.Steps().HasMoreThanSignals(); has != t.HasSteps || t.NeedsBlobs() != t.HasBlobs {
 		o := *t.Options
 		o.HasSteps, o.HasBlobs = has, t.NeedsBlobs()
@@ -36,11 +36,11 @@ func (q *queueState) classSteps(t *Task) {
 	}
 }
 
-// endSteps ends what t, a copy that has just finished, waits for, and drops what it needs no more.
+// finishHistory ends what t, a copy that has just finished, waits for, and drops what it needs no more.
 // From level 4 on, a task that can be retried remembers its open calls.
-func (m *Machine) endSteps(q *queueState, t *Task) {
+func (m *Machine) finishHistory(q *queueState, t *Task) {
 	s := t.Steps()
-	m.abandon(s.Calls)
+	m.abandonCalls(s.Calls)
 	switch {
 	case t.State == Succeeded && s.Len() > 0:
 		done := s.Done
@@ -49,7 +49,7 @@ func (m *Machine) endSteps(q *queueState, t *Task) {
 		}
 		t.ReplaceSteps(done, nil)
 		if t.HasBlobs {
-			q.classSteps(t)
+			q.updateTaskClass(t)
 		}
 	case len(s.Waits)+len(s.Calls) == 0 && !s.Parked && s.Handler == (record.HandlerState{}):
 	case m.atLevel(feature.Workflows):
@@ -74,7 +74,7 @@ func withoutResults(s *Steps) []Step {
 // checkpoint records the steps that attempts have done, and starts their waits. Their fences are
 // judged as those of completions are. A refused step does not end an attempt that should stop.
 func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
-	if m.isForeign(c.GetWorker()) {
+	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
 	if !m.atLevel(feature.Workflows) {
@@ -86,9 +86,9 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 		starts := len(it.GetStart()) > 0 || it.GetDeferral() != nil
 		switch {
 		case it.GetResume() || it.GetHandler() != nil:
-			o = m.reportHandler(t, o, it)
+			o = m.applyHandlerReport(t, o, it)
 		case o == Accepted && starts:
-			o = m.startWaitsBeside(t, it)
+			o = m.startWaitsWhileRunning(t, it)
 		case o == Accepted:
 			o = m.recordStep(t, it)
 		case o == Conflict: // the attempt has ended by a report
@@ -117,7 +117,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	if o := compareStep(steps, &s); o != Accepted {
 		return o
 	}
-	use := m.historyUse(steps)
+	use := m.historyUsage(steps)
 	if use.steps >= MaxSteps+stepSlack || use.bytes > m.historyByteLimit() {
 		return StepsFull
 	}
@@ -127,11 +127,11 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	case steps.BlobBytes()-steps.Published().Large > MaxStepBlobs+stepBlobSlack:
 		return StepsFull
 	}
-	s.Ends = beganBefore(steps, &s, c.GetConcurrentFailures())
+	s.Ends = concurrentStepStart(steps, &s, c.GetConcurrentFailures())
 	q, t := m.queueStates[old.Queue], *old
-	bundles := use.inline > maxInlineHistory
-	if bundles {
-		if ok := m.makeRoomByBundling(&t); !ok {
+	mustBundle := use.inline > maxInlineHistoryBytes
+	if mustBundle {
+		if ok := m.bundleToFitStep(&t); !ok {
 			return StepsFull
 		}
 	}
@@ -140,15 +140,15 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		t.Failures = 0
 	}
 	t.EditSteps().Add(s)
-	q.classSteps(&t)
+	q.updateTaskClass(&t)
 	m.put(q, old, &t)
 	recorded := Event{Kind: StepRecorded, Task: &t, Fence: s.Fence, Name: s.Name}
 	if c.GetElapsed() > 0 {
 		recorded.Try = &StepTry{Elapsed: c.GetElapsed()}
 	}
 	m.emit(recorded)
-	if bundles { // as for an upload of the attempt
-		m.makeRoom(t.Queue, 0, m.blobs.fitsReserve)
+	if mustBundle { // as for an upload of the attempt
+		m.evictUntilFits(t.Queue, 0, m.blobs.fitsReserve)
 	}
 	return Accepted
 }
@@ -158,14 +158,14 @@ func compareStep(s *Steps, step *Step) Outcome {
 	switch done := s.Find(step.StepKey); {
 	case done == nil:
 		return Accepted
-	case done.Error == step.Error && done.ContentType == step.ContentType && sameResult(done, step):
+	case done.Error == step.Error && done.ContentType == step.ContentType && hasSameResult(done, step):
 		return Duplicate
 	}
 	return Conflict
 }
 
-// sameResult reports whether a repeated step has the result of the recorded one, which may have been bundled since.
-func sameResult(recorded, repeated *Step) bool {
+// hasSameResult reports whether a repeated step has the result of the recorded one, which may have been bundled since.
+func hasSameResult(recorded, repeated *Step) bool {
 	if recorded.Bundle != "" {
 		return recorded.Blob == record.BlobRef(repeated.Result)
 	}

@@ -13,12 +13,12 @@ import (
 
 // The limits of a history.
 const (
-	maxBasicSteps     = 1000
-	maxBasicStepBytes = 1 << 20
+	maxStepsLevel3     = 1000
+	maxStepBytesLevel3 = 1 << 20
 )
 
-func hasRoomForStepLevel3(s *Steps, size int) bool {
-	return len(s.Done) < maxBasicSteps && s.Size()+size <= maxBasicStepBytes
+func canAddStepLevel3(s *Steps, size int) bool {
+	return len(s.Done) < maxStepsLevel3 && s.Size()+size <= maxStepBytesLevel3
 }
 
 func (m *Machine) checkpointLevel3(c *fsmpb.Checkpoint) Result {
@@ -44,7 +44,7 @@ func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
 	if o := compareStep(old.Steps(), &step); o != Accepted {
 		return o
 	}
-	if !hasRoomForStepLevel3(old.Steps(), step.Size()) {
+	if !canAddStepLevel3(old.Steps(), step.Size()) {
 		return StepsFull
 	}
 	q := m.queueStates[old.Queue]
@@ -52,7 +52,7 @@ func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
 	t.Crashes = 0
 	t.SoloCrashes = 0
 	t.EditSteps().Add(step)
-	q.classSteps(&t)
+	q.updateTaskClass(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
 	return Accepted
@@ -62,13 +62,13 @@ func (m *Machine) endWithoutSuccessLevel3(q *queueState, t *Task, c *fsmpb.Failu
 	if c.GetPark() != nil {
 		m.parkLevel3(q, t, c.GetDigest(), c.GetPark())
 	} else {
-		m.fail(q, t, reportedFailure(c))
+		m.failAttempt(q, t, reportedFailure(c))
 	}
 }
 
 // parkLevel3 ends an attempt and suspends its task for one wait. If the awaited step has arrived, it requeues the task.
 func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
-	if !hasRoomForStepLevel3(old.Steps(), 0) {
+	if !canAddStepLevel3(old.Steps(), 0) {
 		m.failForFullHistory(q, old, digest)
 		return
 	}
@@ -88,30 +88,30 @@ func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.P
 		w.Until = base.AddTime(m.now, max(p.GetPatience(), 0))
 	}
 	s.AddWaits([]*Wait{w})
-	m.suspend(q, old, &t)
+	m.suspendTask(q, old, &t)
 	if w.Task != 0 {
-		m.enter(w.Task, childSpec(p), &origin{follows: t.ID, maker: t.Maker, fallback: q})
+		m.createTaskWithID(w.Task, childSpec(p), &taskOrigin{follows: t.ID, creator: t.Maker, fallbackQueue: q})
 	}
 }
 
-// endCallLevel3 records the result or error of a finished child task, which is never nil at this level.
-func (m *Machine) endCallLevel3(s *Steps, w *Wait, child *Task) {
+// closeCallLevel3 records the result or error of a finished child task, which is never nil at this level.
+func (m *Machine) closeCallLevel3(s *Steps, w *Wait, child *Task) {
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {
 	case child.State != Succeeded:
 		step.Error = childError(child)
-	case s.Size()+len(child.Result) <= copiedBytes:
+	case s.Size()+len(child.Result) <= maxCopiedResultBytes:
 		step.Result = child.Result
 		step.ContentType = child.ResultContentType
 	default:
 		step.Error = ErrorTooLarge
 	}
-	m.arrive(s, step, w)
+	m.recordArrival(s, step, w)
 }
 
 // signalLevel3 checks no permissions, which only package rpc does at this level.
 func (m *Machine) signalLevel3(c *fsmpb.Signal) Result {
-	t, o := m.find(c.GetTask())
+	t, o := m.findTask(c.GetTask())
 	switch {
 	case t == nil:
 	case t.State.Terminal(), t.Cancelling():
@@ -130,7 +130,7 @@ func (m *Machine) recordSignalLevel3(t *Task, c *fsmpb.Signal) Outcome {
 	if o := compareStep(s, &step); o != Accepted {
 		return o
 	}
-	if s.FindWait(step.StepKey) == nil && !hasRoomForStepLevel3(s, step.Size()) {
+	if s.FindWait(step.StepKey) == nil && !canAddStepLevel3(s, step.Size()) {
 		return StepsFull
 	}
 	m.deliverSignal(t, step)
@@ -141,5 +141,5 @@ func (m *Machine) recordSignalLevel3(t *Task, c *fsmpb.Signal) Outcome {
 func prepareStepsLevel3(q *queueState, t *Task) {
 	failed := func(s Step) bool { return s.Error != "" }
 	t.ReplaceSteps(slices.DeleteFunc(slices.Clone(t.Steps().Done), failed), nil)
-	q.classSteps(t)
+	q.updateTaskClass(t)
 }

@@ -14,8 +14,8 @@ import (
 // again, and never an effect (S25). A retry from a step, and a restart by its handler, drop effects
 // too; they begin a new round, which gives the steps new idempotency keys.
 
-// prepareSteps readies the steps of t, a copy that is retried by hand.
-func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
+// prepareStepsForRetry readies the steps of t, a copy that is retried by hand.
+func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	s := t.Steps()
 	if s.Len() == 0 {
 		return
@@ -30,21 +30,21 @@ func (m *Machine) prepareSteps(q *queueState, t *Task, from string) {
 	if from != "" {
 		t.ReplaceSteps(s.Before(from)).Round++
 	}
-	if s = t.ReplaceSteps(m.withoutFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
-		m.childTasks.work = append(m.childTasks.work, callWork{resumeCalls, t.ID})
+	if s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
+		m.childTasks.work = append(m.childTasks.work, callWork{actionResumeCalls, t.ID})
 	}
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil }) // the handler may not have seen the others
-	q.classSteps(t)
+	q.updateTaskClass(t)
 }
 
-// withoutFailures returns the steps without the failures that the handler has not handled, and the
+// withoutUnhandledFailures returns the steps without the failures that the handler has not handled, and the
 // open calls with those among them. A failure is handled if an effect has followed it, such as a refund
 // or a fallback: trying it again would add a second effect to that one.
-func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
+func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait) {
 	calls = slices.Clone(s.Calls)
-	effects, tries := effectsOf(s), failingSteps(s)
+	effects, tries := findLatestEffects(s), failingSteps(s)
 	for name, last := range tries { // order-free: each is decided by itself
-		if effects.follow(s, last) {
+		if effects.anyFollows(s, last) {
 			delete(tries, name)
 		}
 	}
@@ -54,10 +54,10 @@ func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
 		case (d.Kind == StepFailure || d.Kind == StepBackoff) && failing:
 			continue
 		case d.Error == "" || d.Fence != 0:
-		case d.Kind != StepCall && !effects.follow(s, i):
+		case d.Kind != StepCall && !effects.anyFollows(s, i):
 			continue
 		case d.Kind == StepCall:
-			if _, ok := m.tasks.Get(d.Task); ok && !effects.follow(s, i) {
+			if _, ok := m.tasks.Get(d.Task); ok && !effects.anyFollows(s, i) {
 				calls = append(calls, cmp.Or(d.Ends, &Wait{StepKey: d.StepKey, Since: d.At, Task: d.Task}))
 				continue
 			}
@@ -66,7 +66,7 @@ func (m *Machine) withoutFailures(s *Steps) (done []Step, calls []*Wait) {
 	}
 	renumberSignals(done)
 	slices.SortFunc(calls, func(a, b *Wait) int { return cmp.Compare(a.Task, b.Task) })
-	shareLimits(nil, calls)
+	unifyGroupLimits(nil, calls)
 	return done, calls
 }
 
@@ -85,7 +85,7 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 			return caller.Steps().FindCall(t.ID) == nil
 		case caller.IsReplaced() && m.atLevel(feature.Cascades): // it cannot be retried (S28)
 			return true
-		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandled.of(caller.Steps())[t.ID]:
+		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandled.lookup(caller.Steps())[t.ID]:
 			return true
 		}
 		t = caller
@@ -93,19 +93,19 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 	return false
 }
 
-// unhandledCalls caches the failed calls that a retry of one caller would resume, so that a bulk retry
+// unhandledCallCache caches the failed calls that a retry of one caller would resume, so that a bulk retry
 // of its many called tasks does not read its steps for each.
-type unhandledCalls struct {
+type unhandledCallCache struct {
 	steps *Steps
 	tasks map[uint64]bool
 }
 
-func (u *unhandledCalls) of(s *Steps) map[uint64]bool {
+func (u *unhandledCallCache) lookup(s *Steps) map[uint64]bool {
 	if u.steps != s {
 		u.steps, u.tasks = s, make(map[uint64]bool)
-		effects := effectsOf(s)
+		effects := findLatestEffects(s)
 		for i := range s.Done {
-			if d := &s.Done[i]; d.Kind == StepCall && d.Error != "" && d.Fence == 0 && !effects.follow(s, i) {
+			if d := &s.Done[i]; d.Kind == StepCall && d.Error != "" && d.Fence == 0 && !effects.anyFollows(s, i) {
 				u.tasks[d.Task] = true
 			}
 		}
@@ -128,9 +128,9 @@ func failingSteps(s *Steps) map[string]int {
 	return last
 }
 
-// beganBefore returns the beginning of a step that was running while its attempt's last n failures were
+// concurrentStepStart returns the beginning of a step that was running while its attempt's last n failures were
 // recorded, or nil. By its position alone, the step would look like the handler's reaction to them.
-func beganBefore(s *Steps, step *Step, n uint32) (began *Wait) {
+func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 	for i := len(s.Done) - 1; i >= 0 && n > 0; i-- {
 		if d := &s.Done[i]; d.Kind == StepFailure && d.Fence == step.Fence {
 			began = &Wait{StepKey: step.StepKey, Since: d.At - 1, Fence: step.Fence}
@@ -140,15 +140,15 @@ func beganBefore(s *Steps, step *Step, n uint32) (began *Wait) {
 	return began
 }
 
-// effects are the latest of what a handler began that acts on the world: steps, calls and answers.
-type effects struct {
+// latestEffects are the latest of what a handler began that acts on the world: steps, calls and answers.
+type latestEffects struct {
 	byFence, byTime, byPosition record.StartPoint
 }
 
-func effectsOf(s *Steps) effects {
+func findLatestEffects(s *Steps) latestEffects {
 	none := record.StartPoint{Position: -1}
-	e := effects{none, none, none}
-	note := func(a record.StartPoint) {
+	e := latestEffects{none, none, none}
+	consider := func(a record.StartPoint) {
 		if a.Fence > e.byFence.Fence {
 			e.byFence = a
 		}
@@ -163,26 +163,26 @@ func effectsOf(s *Steps) effects {
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Kind == StepCall, d.Kind == StepAnswer:
-			note(s.StartPointAt(i))
+			consider(s.StartPointAt(i))
 		case (d.Kind == StepRun || d.Kind == StepFailure) && !tried[d.Name]:
 			tried[d.Name] = true
-			note(s.StartPointAt(i))
+			consider(s.StartPointAt(i))
 		}
 	}
 	for _, w := range s.Calls {
-		note(w.StartPoint())
+		consider(w.StartPoint())
 	}
 	return e
 }
 
-// follow reports whether an effect has followed the step at a position.
-func (e *effects) follow(s *Steps, i int) bool {
+// anyFollows reports whether an effect has followed the step at a position.
+func (e *latestEffects) anyFollows(s *Steps, i int) bool {
 	return e.byFence.Follows(s, i) || e.byTime.Follows(s, i) || e.byPosition.Follows(s, i)
 }
 
-// restart ends an attempt whose handler begins anew with another input, and without its steps. The
+// restartWorkflow ends an attempt whose handler begins anew with another input, and without its steps. The
 // signals that it has not received stay, and the receipts of the others. So do its latest values and answers.
-func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Restart) {
+func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fsmpb.Restart) {
 	received := make(map[string]uint64, len(c.GetReceived()))
 	for _, r := range c.GetReceived() {
 		received[r.GetName()] = r.GetAmount()
@@ -200,17 +200,17 @@ func (m *Machine) restart(q *queueState, old *Task, digest uint64, c *fsmpb.Rest
 			d.Ends = nil
 			done = append(done, d)
 		case d.RequestID != "":
-			receipts = append(receipts, receiptOf(d.Name, d.RequestID)...)
+			receipts = append(receipts, signalReceipt(d.Name, d.RequestID)...)
 		}
 	}
-	done[0].RequestID = string(receipts[max(len(receipts)-maxReceipts*receiptSize, 0):])
+	done[0].RequestID = string(receipts[max(len(receipts)-maxReceipts*receiptBytes, 0):])
 	renumberSignals(done)
-	m.abandon(old.Steps().Calls)
+	m.abandonCalls(old.Steps().Calls)
 	t := *old
 	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.SetResult(&record.NoResultFields, "")
 	t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0
 	t.ReplaceSteps(done, nil).Round++
-	q.classSteps(&t)
-	m.wait(q, old, &t, 0, CauseParked) // at the end of its queue, so that a loop starves nobody
+	q.updateTaskClass(&t)
+	m.requeueAfter(q, old, &t, 0, CauseParked) // at the end of its queue, so that a loop starves nobody
 }

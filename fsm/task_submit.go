@@ -20,16 +20,16 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.Batch != nil {
 		return m.submitBatch(c, r)
 	}
-	m.cancelSwept(specs)
+	m.cancelSweptVersions(specs)
 	order := orderWithinCall(specs, &r)
 	if r.Outcome == Accepted {
-		r.Outcome = m.missingBlobsOutcome(m.checkSubmit(specs, order, &r, &admission{m: m}), specs, nil)
+		r.Outcome = m.missingBlobsOutcome(m.checkSubmit(specs, order, &r, &admissionCheck{m: m}), specs, nil)
 	}
 	if r.Outcome != Accepted {
 		return r
 	}
-	from := &origin{items: r.IDs, maker: firstSet(c.Maker, nil, m.maker()), releasesRequests: c.GetUntil() != 0}
-	if f := c.FanOut; f != nil && m.issued(f.Caller) { // like a child that is retried after its caller has gone on
+	from := &taskOrigin{itemIDs: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
+	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) { // like a child that is retried after its caller has gone on
 		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, record.NewFanOut(f.Group, f.Limit)
 	}
 	m.createAll(specs, order, &r, from)
@@ -39,8 +39,8 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 // createAll adds the tasks, in order or as given, and returns their ids in r. Of several tasks
 // with the same unique key only the first is created, even if it is a broadcast that ends at once:
 // checkSubmit has counted one. Later ones may replace it.
-func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, from *origin) {
-	var entered map[string]uint64 // unique key → task
+func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, from *taskOrigin) {
+	var created map[string]uint64 // unique key → task
 	for n := range specs {
 		i := n
 		if order != nil {
@@ -61,20 +61,20 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 			id := m.TaskOfUniqueKey(key)
 			taken := id != 0
 			if !taken {
-				id, taken = entered[key]
+				id, taken = created[key]
 			}
 			if taken {
 				r.Outcomes[i], r.IDs[i] = Existing, id
 				continue
 			}
 		}
-		from.held = m.childTasks.fanOutIsFull(from.follows, from.fanOut)
-		r.Outcomes[i], r.IDs[i] = Accepted, m.create(spec, from)
+		from.held = m.childTasks.isFanOutFull(from.follows, from.fanOut)
+		r.Outcomes[i], r.IDs[i] = Accepted, m.createTask(spec, from)
 		if key := spec.GetUniqueKey(); key != "" && len(specs) > 1 {
-			if entered == nil {
-				entered = make(map[string]uint64)
+			if created == nil {
+				created = make(map[string]uint64)
 			}
-			entered[key] = r.IDs[i]
+			created[key] = r.IDs[i]
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 // repeat; its tasks have none of their own.
 func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	specs := c.GetTasks()
-	if b := m.requestedBatch(c.Batch.GetRequestId()); b != nil {
+	if b := m.batchByRequestID(c.Batch.GetRequestId()); b != nil {
 		if b.rec.committedAt == 0 || b.rec.digest != c.Batch.GetContentDigest() || b.rec.total != uint64(len(specs)) {
 			return Result{Outcome: RequestIDConflict, Batch: b.rec.id}
 		}
@@ -97,19 +97,19 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		spec.RequestId = ""
 	}
 	if orderWithinCall(specs, &r) != nil || r.Outcome == DependencyCycle {
-		if circle := m.cycleInOrder(len(specs), func(i int) *fsmpb.TaskSpec { return specs[i] }); circle != nil {
-			r.Outcome, r.IDs = DependencyCycle, circle
+		if cycle := m.findCycleWithKeyOrder(len(specs), func(i int) *fsmpb.TaskSpec { return specs[i] }); cycle != nil {
+			r.Outcome, r.IDs = DependencyCycle, cycle
 		}
 	}
 	if r.Outcome == Accepted {
-		r.Outcome = m.checkSubmit(specs, nil, &r, &admission{m: m, refuseTakenKeys: true})
+		r.Outcome = m.checkSubmit(specs, nil, &r, &admissionCheck{m: m, rejectTakenKeys: true})
 	}
 	switch r.Outcome {
 	case Accepted:
 		r.Outcome = m.admitBatch(c.Batch)
 	case NoBlob: // admitBatch may evict a batch
 		r.Outcome = m.missingBlobsOutcome(NoBlob, specs, nil)
-		if o := m.callbackOutcome(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
+		if o := m.checkCallbackQueues(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
 			r.Outcome = o
 		}
 	}
@@ -117,7 +117,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		if !m.atLevel(feature.EmptyBatches) {
 			return r
 		}
-		if !m.hasRoomForFollowUps(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
+		if !m.canAddFollowUpQueues(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()) {
 			r.Outcome = QueuesFull
 		}
 	}
@@ -128,7 +128,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if len(specs) > 0 {
 		m.addChunk(b, 0, specs)
 	}
-	m.commit(b, c.Batch.GetContentDigest())
+	m.commitStagedTasks(b, c.Batch.GetContentDigest())
 	for i := range r.IDs {
 		r.Outcomes[i], r.IDs[i] = Accepted, b.rec.first+uint64(i)
 	}
@@ -139,8 +139,8 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 // checkSubmit decides whether all the tasks can be added, in order or as given. If not, it marks
 // the items that prevent it, with the id of the task that has their request id or unique key. If
 // in is nil, unique keys and lengths are checked later.
-func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, in *admission) Outcome {
-	whole := Accepted
+func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, admission *admissionCheck) Outcome {
+	outcome := Accepted
 	noBlob := false
 	var newQueues map[string]bool
 	var newIDs map[string]uint64 // request id → content digest, within this batch
@@ -150,36 +150,36 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 			i = order[n]
 		}
 		spec := specs[i]
-		if name := queueName(spec.GetQueue()); m.queueNamed(name) == nil && !newQueues[name] {
+		if name := queueName(spec.GetQueue()); m.cachedQueue(name) == nil && !newQueues[name] {
 			if newQueues == nil {
 				newQueues = make(map[string]bool)
 			}
 			newQueues[name] = true
-			if !m.hasRoomForQueues(len(newQueues), nil, specs) {
-				r.Outcomes[i], whole = QueuesFull, QueuesFull
+			if !m.makeRoomForQueues(len(newQueues), nil, specs) {
+				r.Outcomes[i], outcome = QueuesFull, QueuesFull
 			}
 		}
-		if b := record.BlobsFromSpec(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
+		if b := record.BlobsFromSpec(spec); b != nil && !m.isRequestStable(spec.GetRequestId()) && !m.callerMayUseBlobs(b) {
 			noBlob = true
 		}
 		if len(spec.GetAfter()) > 0 {
-			if parent, missing := m.noParent(spec); missing {
-				r.Outcomes[i], r.IDs[i], whole = NoParent, parent, NoParent
+			if parent, missing := m.findMissingParent(spec); missing {
+				r.Outcomes[i], r.IDs[i], outcome = NoParent, parent, NoParent
 				continue
 			}
 		}
 		if id := spec.GetRequestId(); id != "" {
 			digest, seen := newIDs[id]
 			if req := m.requests.get(id); req != nil {
-				if !m.callerSees(req.task, req.maker) {
-					r.Outcomes[i], whole = KeyTaken, KeyTaken
+				if !m.callerMaySee(req.task, req.creator) {
+					r.Outcomes[i], outcome = KeyTaken, KeyTaken
 					continue
 				}
 				digest, seen, r.IDs[i] = req.digest, true, req.task
 			}
 			if seen {
 				if digest != spec.GetContentDigest() && !base.Mutated("S3") {
-					r.Outcomes[i], whole = RequestIDConflict, RequestIDConflict
+					r.Outcomes[i], outcome = RequestIDConflict, RequestIDConflict
 				}
 				continue
 			}
@@ -187,66 +187,66 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				newIDs = make(map[string]uint64, len(specs)-n)
 			}
 			newIDs[id] = spec.GetContentDigest()
-			if !m.hasRoomForRequests(len(newIDs)) {
-				r.Outcomes[i], whole = RequestIDsFull, RequestIDsFull
+			if !m.canAddRequests(len(newIDs)) {
+				r.Outcomes[i], outcome = RequestIDsFull, RequestIDsFull
 				continue
 			}
 		}
-		if o, holder := in.admits(spec); o != Accepted {
-			r.Outcomes[i], r.IDs[i], whole = o, holder, o
+		if o, holder := admission.checkTask(spec); o != Accepted {
+			r.Outcomes[i], r.IDs[i], outcome = o, holder, o
 		}
 	}
-	if noBlob && whole == Accepted { // last, so that a client uploads nothing for a call that fails anyway
+	if noBlob && outcome == Accepted { // last, so that a client uploads nothing for a call that fails anyway
 		return NoBlob
 	}
-	return whole
+	return outcome
 }
 
-// staysKnown reports whether a request id is known until the end of the command. An expired one is forgotten as soon as
+// isRequestStable reports whether a request id is known until the end of the command. An expired one is forgotten as soon as
 // an earlier spec replaces its task.
-func (m *Machine) staysKnown(id string) bool {
+func (m *Machine) isRequestStable(id string) bool {
 	if id == "" {
 		return false
 	}
 	r := m.requests.get(id)
-	return r != nil && !m.requestHasExpired(r)
+	return r != nil && !m.isRequestExpired(r)
 }
 
-// create creates the task of a spec.
-func (m *Machine) create(spec *fsmpb.TaskSpec, from *origin) uint64 {
+// createTask creates the task of a spec.
+func (m *Machine) createTask(spec *fsmpb.TaskSpec, from *taskOrigin) uint64 {
 	m.lastTask++
 	id := m.lastTask
-	m.enter(id, spec, from)
+	m.createTaskWithID(id, spec, from)
 	return id
 }
 
-// enter creates the record of a task that has its id already.
-func (m *Machine) enter(id uint64, spec *fsmpb.TaskSpec, from *origin) {
-	q := m.queueNamed(queueName(spec.GetQueue()))
+// createTaskWithID creates the record of a task that has its id already.
+func (m *Machine) createTaskWithID(id uint64, spec *fsmpb.TaskSpec, from *taskOrigin) {
+	q := m.cachedQueue(queueName(spec.GetQueue()))
 	switch {
 	case q != nil:
-	case from.fallback != nil && !m.hasRoomForQueues(1, from.fallback, nil):
-		q = from.fallback
+	case from.fallbackQueue != nil && !m.makeRoomForQueues(1, from.fallbackQueue, nil):
+		q = from.fallbackQueue
 	default:
 		q = m.ensureQueue(queueName(spec.GetQueue()))
 	}
-	t := m.build(id, spec, q, from)
-	t.Options = q.internOptions(m.optionsOf(spec, q.rec, from.maker))
+	t := m.buildTask(id, spec, q, from)
+	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, from.creator))
 	m.keyExtras.Add(t.Extras)
 	m.editQueue(q).submitted++
 	m.countUnnamed(q, 1, 0)
 	if q.rec.idleSince != 0 {
 		m.setIdleSince(q, 0)
 	}
-	m.nameRequest(t, spec, t.Maker, from)
-	m.admit(q, t)
+	m.registerRequestID(t, spec, t.Maker, from)
+	m.admitTask(q, t)
 }
 
-// build returns the task of a spec without its options. It changes nothing.
-func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *origin) *Task {
+// buildTask returns the task of a spec without its options. It changes nothing.
+func (m *Machine) buildTask(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *taskOrigin) *Task {
 	at := m.now
-	if from.at != 0 {
-		at = from.at
+	if from.submittedAt != 0 {
+		at = from.submittedAt
 	}
 	t := &Task{
 		ID: id, Generation: 1,
@@ -261,7 +261,7 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 	case spec.GetRunAt() == 0 && spec.GetDelay() > 0:
 		t.EligibleAt = base.AddTime(at, spec.GetDelay())
 	}
-	t.EligibleAt = notAfter(t.EligibleAt, at, spec)
+	t.EligibleAt = capStartTime(t.EligibleAt, at, spec)
 	if spec.GetExpiresIn() > 0 {
 		t.ExpiresAt = base.AddTime(at, spec.GetExpiresIn())
 	}
@@ -272,19 +272,19 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 }
 
 // firstSet returns the first option that is set.
-func firstSet[T any](own, queue *T, product T) T {
+func firstSet[T any](own, queue *T, fallback T) T {
 	if own != nil {
 		return *own
 	}
 	if queue != nil {
 		return *queue
 	}
-	return product
+	return fallback
 }
 
-// optionsOf returns the options of a new task: from the spec, else from the queue, else the
+// resolveOptions returns the options of a new task: from the spec, else from the queue, else the
 // defaults.
-func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) Options {
+func (m *Machine) resolveOptions(spec *fsmpb.TaskSpec, q *queueRecord, creator uint64) Options {
 	d := q.settings
 	return Options{
 		Queue: q.name, Kind: spec.GetKind(), ContentType: spec.GetContentType(),
@@ -296,7 +296,7 @@ func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) 
 		Retain:      max(firstSet(spec.Retain, d.Retain, DefaultRetain), 0),
 		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
 		Program:     spec.GetProgram(),
-		Maker:       maker,
+		Maker:       creator,
 		HasBlobs:    record.InputBlobBytes(record.BlobsFromSpec(spec)) > 0,
 
 		CompleteOutput: spec.GetCompleteOutput(),

@@ -33,41 +33,41 @@ type Sweep struct {
 
 // sweepRecord is a sweep's record in the table. The epoch that created it may change it in place.
 type sweepRecord struct {
-	epoch uint64
-	id    uint64
-	what  *fsmpb.TaskFilter
+	epoch  uint64
+	id     uint64
+	filter *fsmpb.TaskFilter
 
 	action     SweepAction
 	change     *fsmpb.Change // nil: none
 	dependents bool
 	mover      uint64   // the token that has asked for the change
-	full       []string // see retryInBulk
+	fullQueues []string // see retryInBulk
 
 	reason                    string
 	startedAt, finishedAt     int64
 	matched, cancelled, ended uint64
 
-	left *index.IDSet // ids of the tasks that are still to be handled
+	remaining *index.IDSet // ids of the tasks that are still to be handled
 }
 
 // sweep fixes the set of matching tasks and begins to handle them.
 func (m *Machine) sweep(c *fsmpb.Sweep) Result {
-	s := m.searchFor(c.GetWhat())
+	s := m.buildQuery(c.GetWhat())
 	if len(c.GetWhat().GetStates()) == 0 {
 		s.StatesBefore(Succeeded)
 	}
-	left := s.IDs()
+	remaining := s.IDs()
 	rec := &sweepRecord{
-		epoch: m.sweeps.epoch, id: m.sweeps.lastID + 1, what: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
-		startedAt: m.now, matched: uint64(left.Len()), left: left,
+		epoch: m.sweeps.epoch, id: m.sweeps.lastID + 1, filter: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
+		startedAt: m.now, matched: uint64(remaining.Len()), remaining: remaining,
 		action: SweepAction(c.GetAction()), change: c.GetChange(), dependents: c.GetDependents(),
 	}
-	if len(m.activeSweeps(m.sweepGoesFirst(rec))) >= MaxSweeps {
+	if len(m.activeSweeps(m.isPrioritySweep(rec))) >= MaxSweeps {
 		return Result{Outcome: SweepsFull}
 	}
 	m.sweeps.lastID++
 	if rec.change != nil && m.atLevel(feature.TrustedMoves) {
-		rec.mover = m.maker()
+		rec.mover = m.callerToken()
 	}
 	if rec.reason == "" && rec.action == SweepCancel {
 		rec.reason = ReasonCancelled
@@ -79,16 +79,16 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	return Result{Outcome: Accepted, IDs: []uint64{rec.id}, Count: rec.matched}
 }
 
-// sweepGoesFirst reports whether a sweep overtakes the others, and has a limit apart from theirs. Otherwise purging one
+// isPrioritySweep reports whether a sweep overtakes the others, and has a limit apart from theirs. Otherwise purging one
 // queue's backlog would hold up every application that cancels by a filter. A Cancel of so many tasks can overtake them too.
-func (m *Machine) sweepGoesFirst(rec *sweepRecord) bool {
+func (m *Machine) isPrioritySweep(rec *sweepRecord) bool {
 	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matched <= MaxBatch
 }
 
 // activeSweeps returns the ids of the unfinished sweeps that go first, or of the others, oldest first.
-func (m *Machine) activeSweeps(first bool) (ids []uint64) {
+func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
 	for _, id := range m.sweeps.active {
-		if rec, _ := m.sweeps.records.Get(id); m.sweepGoesFirst(rec) == first {
+		if rec, _ := m.sweeps.records.Get(id); m.isPrioritySweep(rec) == priority {
 			ids = append(ids, id)
 		}
 	}
@@ -103,7 +103,7 @@ func (m *Machine) continueSweeps() {
 	for m.budget > 0 && len(order) > 0 && m.batches.active.Len() == 0 {
 		rec := m.sweeps.edit(order[0])
 		retried = retried || rec.action == SweepRetry
-		id, ok := rec.left.First()
+		id, ok := rec.remaining.First()
 		if !ok {
 			m.sweeps.finish(rec, m.now)
 			order = order[1:]
@@ -111,11 +111,11 @@ func (m *Machine) continueSweeps() {
 		}
 		t, _ := m.tasks.Get(id)
 		if rec.action == SweepCancel {
-			m.sweepOne(rec, id, t)
+			m.cancelSweptTask(rec, id, t)
 			continue
 		}
-		rec.left.Remove(id)
-		if t != nil && m.changeOne(rec, t) {
+		rec.remaining.Remove(id)
+		if t != nil && m.changeSweptTask(rec, t) {
 			rec.cancelled++
 		} else {
 			m.budget--
@@ -127,17 +127,17 @@ func (m *Machine) continueSweeps() {
 	}
 }
 
-// changeOne updates or retries one task of a sweep, and reports whether it could.
-func (m *Machine) changeOne(rec *sweepRecord, t *Task) bool {
+// changeSweptTask updates or retries one task of a sweep, and reports whether it could.
+func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
 		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
 	}
-	return m.retryInBulk(t, retrying{dependents: rec.dependents, change: rec.change, mover: rec.mover}, nil, &rec.full)
+	return m.retryInBulk(t, retryOptions{dependents: rec.dependents, change: rec.change, mover: rec.mover}, nil, &rec.fullQueues)
 }
 
-// sweepOne cancels one task of a sweep, unless it has ended or is gone.
-func (m *Machine) sweepOne(rec *sweepRecord, id uint64, t *Task) {
-	rec.left.Remove(id)
+// cancelSweptTask cancels one task of a sweep, unless it has ended or is gone.
+func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
+	rec.remaining.Remove(id)
 	if t == nil || t.State.Terminal() || t.Cancelling() || base.Mutated("W2") && t.State == Running {
 		m.budget--
 		rec.ended++
@@ -150,12 +150,12 @@ func (m *Machine) sweepOne(rec *sweepRecord, id uint64, t *Task) {
 // cancelIfMarked cancels a Ready task that a cancelled batch or a sweep is still to cancel, and
 // reports whether it was one: it must not start.
 func (m *Machine) cancelIfMarked(q *queueState, t *Task) bool {
-	if s := m.sweeps.cancelling(t.ID); s != 0 {
-		m.sweepOne(m.sweeps.edit(s), t.ID, t)
+	if s := m.sweeps.pendingCancellation(t.ID); s != 0 {
+		m.cancelSweptTask(m.sweeps.edit(s), t.ID, t)
 		return true
 	}
 	if m.batches.isCancelling(t) {
-		m.cancelTask(q, t, m.batches.states[t.Extras.Batch].rec.reason)
+		m.cancelTask(q, t, m.batches.states[t.Extras.Batch].rec.cancelReason)
 		return true
 	}
 	return false
@@ -178,7 +178,7 @@ func (m *Machine) Sweeps() iter.Seq[*Sweep] {
 
 func (r *sweepRecord) view() *Sweep {
 	return &Sweep{
-		ID: r.id, Action: r.action, What: r.what, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
-		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: uint64(r.left.Len()),
+		ID: r.id, Action: r.action, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
+		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: uint64(r.remaining.Len()),
 	}
 }

@@ -40,40 +40,40 @@ func (x *sweepTable) snapshot(meta *fsmpb.Meta) sweepSnapshot {
 
 func (s sweepSnapshot) write(b *snapshotWriter) {
 	s.records.Scan(func(_ uint64, r *sweepRecord) bool {
-		return b.record(sweepKind, &fsmpb.Record{Kind: &fsmpb.Record_Sweep{Sweep: recordOfSweep(r)}})
+		return b.writeRecord(sweepKind, &fsmpb.Record{Kind: &fsmpb.Record_Sweep{Sweep: sweepToProto(r)}})
 	})
 }
 
 // loadMeta loads what snapshot has added to meta.
 func (x *sweepTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSweep }
 
-func recordOfSweep(r *sweepRecord) *fsmpb.SweepRecord {
+func sweepToProto(r *sweepRecord) *fsmpb.SweepRecord {
 	return &fsmpb.SweepRecord{
-		Id: r.id, What: r.what, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
-		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: r.left.Runs(),
-		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover, Full: r.full,
+		Id: r.id, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
+		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: r.remaining.Runs(),
+		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover, Full: r.fullQueues,
 	}
 }
 
 // load loads the next sweep of a snapshot.
 func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	last, _, _ := x.records.Max()
-	left, ok := index.IDSetFromRuns(r.Left, lastTask)
+	remaining, ok := index.IDSetFromRuns(r.Left, lastTask)
 	rec := &sweepRecord{
-		epoch: x.epoch, id: r.Id, what: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
-		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, left: left,
-		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover, full: r.Full,
+		epoch: x.epoch, id: r.Id, filter: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
+		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, remaining: remaining,
+		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover, fullQueues: r.Full,
 	}
-	if !ok || r.Id <= last || r.Id > x.lastID || r.Matched != r.Cancelled+r.Ended+uint64(left.Len()) ||
-		(r.FinishedAt != 0 && left.Len() > 0) {
+	if !ok || r.Id <= last || r.Id > x.lastID || r.Matched != r.Cancelled+r.Ended+uint64(remaining.Len()) ||
+		(r.FinishedAt != 0 && remaining.Len() > 0) {
 		return base.ErrInconsistent
 	}
 	x.records.Set(r.Id, rec)
 	if r.FinishedAt == 0 {
 		x.active = append(x.active, r.Id)
 	}
-	const mostActive = 2 * MaxSweeps // see sweepGoesFirst
-	return consistentIf(len(x.active) <= mostActive && x.records.Len() <= KeepSweeps+mostActive && slices.IsSorted(x.active))
+	const maxActive = 2 * MaxSweeps // see isPrioritySweep
+	return consistentIf(len(x.active) <= maxActive && x.records.Len() <= KeepSweeps+maxActive && slices.IsSorted(x.active))
 }
 
 // hasWork reports whether ticks have to continue a sweep.
@@ -85,7 +85,7 @@ func (x *sweepTable) edit(id uint64) *sweepRecord {
 	if rec.epoch != x.epoch {
 		c := *rec
 		c.epoch = x.epoch
-		c.left = rec.left.Clone()
+		c.remaining = rec.remaining.Clone()
 		rec = &c
 		x.records.Set(id, rec)
 	}
@@ -106,10 +106,10 @@ func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 	}
 }
 
-// cancelling returns the ID of a sweep that has yet to cancel a task, or 0. Such a task must not start.
-func (x *sweepTable) cancelling(id uint64) (sweep uint64) {
+// pendingCancellation returns the ID of a sweep that has yet to cancel a task, or 0. Such a task must not start.
+func (x *sweepTable) pendingCancellation(id uint64) (sweep uint64) {
 	for _, s := range x.active {
-		if rec, _ := x.records.Get(s); rec.action == SweepCancel && rec.left.Has(id) {
+		if rec, _ := x.records.Get(s); rec.action == SweepCancel && rec.remaining.Has(id) {
 			return s
 		}
 	}
@@ -119,9 +119,9 @@ func (x *sweepTable) cancelling(id uint64) (sweep uint64) {
 // removeTask removes a retried task from the sweeps that were about its earlier generation.
 func (x *sweepTable) removeTask(id uint64) {
 	for _, s := range x.active {
-		if rec, _ := x.records.Get(s); rec.left.Has(id) {
+		if rec, _ := x.records.Get(s); rec.remaining.Has(id) {
 			rec = x.edit(s)
-			rec.left.Remove(id)
+			rec.remaining.Remove(id)
 			rec.ended++
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestSweepInPieces cancels more than one entry may: each does a bounded part, none
+// TestLargeSweepSpansEntries cancels more than one entry may: each does a bounded part, none
 // of what is left starts, a snapshot in the middle goes on the same, and in the end
 // exactly what was there at the index of the sweep is cancelled.
-func TestSweepInPieces(t *testing.T) {
-	w := newTable(t)
+func TestLargeSweepSpansEntries(t *testing.T) {
+	w := newTestMachine(t)
 	const n, later = 3 * MaxTransitions, 10
 	for range n / 1024 {
 		w.do(submitCmd(benchSpecs(1024)...))
@@ -61,7 +61,7 @@ func TestSweepInPieces(t *testing.T) {
 // TestSweepsFull: a bounded number of sweeps is under way, and a bounded number of
 // those that are done is remembered.
 func TestSweepsFull(t *testing.T) {
-	w := newTable(t)
+	w := newTestMachine(t)
 	for range 5 {
 		w.do(submitCmd(benchSpecs(1000)...))
 	}

@@ -22,7 +22,7 @@ func heldUniqueKey(t *Task) string {
 // TaskOfUniqueKey returns the task that holds a unique key, 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
 	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashKey(key)) {
-		if t := m.head(id); t != nil && t.Extras.UniqueKey == key { // nil: its batch is being committed
+		if t := m.taskHead(id); t != nil && t.Extras.UniqueKey == key { // nil: its batch is being committed
 			return id
 		}
 	}
@@ -63,15 +63,15 @@ func (m *Machine) KeyHolder(id uint64) *Task {
 	if t != nil && t.Target() != nil {
 		t = m.broadcastOfTarget(t)
 	}
-	if t == nil || m.uniqueKeyFree(t) {
+	if t == nil || m.isUniqueKeyFree(t) {
 		return nil
 	}
 	holder, _ := m.Task(m.TaskOfUniqueKey(t.Extras.UniqueKey))
 	return holder
 }
 
-// uniqueKeyFree reports whether no other task holds the unique key of t.
-func (m *Machine) uniqueKeyFree(t *Task) bool {
+// isUniqueKeyFree reports whether no other task holds the unique key of t.
+func (m *Machine) isUniqueKeyFree(t *Task) bool {
 	if t.Extras == nil {
 		return true
 	}
@@ -79,13 +79,13 @@ func (m *Machine) uniqueKeyFree(t *Task) bool {
 	return id == 0 || id == t.ID
 }
 
-// batchConflict checks the tasks of a staged batch as its commit would add them. It returns the
+// checkStagedTasks checks the tasks of a staged batch as its commit would add them. It returns the
 // index of the first one that is refused, and the task that holds its key.
-func (m *Machine) batchConflict(b *batchState) (o Outcome, place, holder uint64) {
-	in := admission{m: m, refuseTakenKeys: true}
+func (m *Machine) checkStagedTasks(b *batchState) (o Outcome, position, holder uint64) {
+	admission := admissionCheck{m: m, rejectTakenKeys: true}
 	for _, c := range b.rec.chunks {
 		for i, spec := range c.tasks {
-			if o, holder := in.admits(spec); o != Accepted {
+			if o, holder := admission.checkTask(spec); o != Accepted {
 				return o, c.offset + uint64(i), holder
 			}
 		}

@@ -45,13 +45,13 @@ func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) { loadPairs(x.lastDeleted, m
 func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	x.indexVersion(old, t)
 	x.indexFinished(old, t)
-	was, is := heldUniqueKey(old), heldUniqueKey(t)
+	oldKey, newKey := heldUniqueKey(old), heldUniqueKey(t)
 	switch {
-	case was == is:
-	case is != "":
-		x.holders.Add(x.holders.HashKey(is), t.ID)
+	case oldKey == newKey:
+	case newKey != "":
+		x.holders.Add(x.holders.HashKey(newKey), t.ID)
 	default:
-		x.holders.Remove(x.holders.HashKey(was), t.ID)
+		x.holders.Remove(x.holders.HashKey(oldKey), t.ID)
 	}
 }
 
@@ -99,8 +99,8 @@ func (x *uniqueKeyTable) indexVersion(old, t *Task) {
 	}
 }
 
-// noteDeleted remembers the deletion of a task with this Task.KeySlot. It ignores the slot 0.
-func (x *uniqueKeyTable) noteDeleted(slot uint32, id uint64) {
+// recordDeletion remembers the deletion of a task with this Task.KeySlot. It ignores the slot 0.
+func (x *uniqueKeyTable) recordDeletion(slot uint32, id uint64) {
 	if newest, _ := x.lastDeleted.Get(uint64(slot)); slot != 0 && id > newest {
 		x.lastDeleted.Set(uint64(slot), id)
 	}

@@ -32,9 +32,9 @@ const (
 func (m *Machine) update(c *fsmpb.Update) Result {
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
-		t, o := m.find(id)
+		t, o := m.findTask(id)
 		if t != nil {
-			o = m.updateTask(t, c.GetChange(), m.maker())
+			o = m.updateTask(t, c.GetChange(), m.callerToken())
 		}
 		outcomes[i] = o
 	}
@@ -47,12 +47,12 @@ func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	if c == nil || !t.IsPending() || !allowsChange(t, c) || t.Steps().Parked && changesStart(c) {
 		return NotChangeable
 	}
-	if moves(t, c) {
+	if changesQueue(t, c) {
 		if o := m.reentryOutcome(t, c, mover); o != Accepted {
 			return o
 		}
 	}
-	m.change(t, c)
+	m.applyChange(t, c)
 	return Accepted
 }
 
@@ -63,7 +63,7 @@ const SealedType = "application/vnd.taskraft.sealed"
 // allowsChange reports whether a task of this sort can take a change. The targets of a broadcast share its
 // options and its payload.
 func allowsChange(t *Task, c *fsmpb.Change) bool {
-	return t.Broadcast() == nil && t.Target() == nil && !(moves(t, c) && t.ContentType == SealedType)
+	return t.Broadcast() == nil && t.Target() == nil && !(changesQueue(t, c) && t.ContentType == SealedType)
 }
 
 // StartsEarlyOnRetry reports whether a finished task has never started, and a retry at this time would start it before it
@@ -82,13 +82,15 @@ func (m *Machine) resolveKeptStart(c *fsmpb.Change, t *Task) *fsmpb.Change {
 
 func changesStart(c *fsmpb.Change) bool { return c.Delay != nil || c.RunAt != 0 }
 
-func moves(t *Task, c *fsmpb.Change) bool { return c.Queue != nil && queueName(*c.Queue) != t.Queue }
+func changesQueue(t *Task, c *fsmpb.Change) bool {
+	return c.Queue != nil && queueName(*c.Queue) != t.Queue
+}
 
-// change applies a change to a waiting task, or to a finished child, whose start is left to its caller.
-func (m *Machine) change(old *Task, c *fsmpb.Change) {
+// applyChange applies a change to a waiting task, or to a finished child, whose start is left to its caller.
+func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
 	q, start := from, cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
-	if moves(old, c) {
+	if changesQueue(old, c) {
 		q = m.ensureQueue(queueName(*c.Queue))
 	}
 	if old.Redeemable && (q != from || start > m.now) { // its worker must not take the lost attempt back
@@ -108,7 +110,7 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 			t.EditExtras().Revision++
 		}
 		if m.atLevel(feature.RestartPayloads) && !t.Steps().Parked {
-			setInput(t, c)
+			setRestartInput(t, c)
 		}
 		if b := t.Blobs(); b.GetPayload() != c.PayloadBlob {
 			t.EditExtras().Blobs = record.NewBlobs(c.PayloadBlob, b.GetResult(), b.GetAttachments())
@@ -118,7 +120,7 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 	}
 	t.Options = q.internOptions(o)
 	if t.Unfinished() {
-		m.exchange(old, t)
+		m.exchangeTask(old, t)
 	} else {
 		m.exchangeFinished(old, t)
 	}
@@ -127,13 +129,13 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 		t = m.reschedule(q, t, start)
 	}
 	if q != from {
-		m.editQueue(from).moved--
-		m.editQueue(q).moved++
+		m.editQueue(from).netMoved--
+		m.editQueue(q).netMoved++
 		m.updateIdle(from)
 		m.updateIdle(q)
 		if t.ConcurrencyKey() != "" && t.Unfinished() {
 			m.renestTree(t)
-			m.reviewRoomBelow(t)
+			m.reviewCapacityWaits(t)
 		}
 	}
 	set := base.Bit(q != from) | base.Bit(c.Priority != nil)<<1 | base.Bit(c.Timeout != nil)<<2 | base.Bit(c.MaxAttempts != nil)<<3 |
@@ -144,10 +146,10 @@ func (m *Machine) change(old *Task, c *fsmpb.Change) {
 // exchangeFinished is exchange for a finished task, which is also listed for retention and among the dead letters.
 func (m *Machine) exchangeFinished(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
-	m.unkeep(from, m.classOf(old), old)
-	m.exchange(old, t)
-	m.keep(q, m.classOf(t), t)
-	m.indexDead(old, t)
+	m.removeRetained(from, m.recordClassOf(old), old)
+	m.exchangeTask(old, t)
+	m.addRetained(q, m.recordClassOf(t), t)
+	m.indexDeadTask(old, t)
 	m.retention.indexQueue(from)
 	m.retention.indexQueue(q)
 }

@@ -21,15 +21,15 @@ const (
 	KeptAnswers     = 1000
 	KeptAnswerBytes = 16 << 20
 
-	maxRejection = 1 << 10 // bytes of a handler's reason
+	maxRejectionBytes = 1 << 10 // bytes of a handler's reason
 
 	// Pruning rewrites the history, so it waits until there is this much to drop.
 	maxOutdatedBytes = 256 << 10
 	spareAnswers     = 250
 
-	// A record must stay small. Beyond maxInlinePublished, a result of more than maxSmallPublished bytes becomes a blob.
-	maxInlinePublished = 256 << 10
-	maxSmallPublished  = 256
+	// A record must stay small. Beyond maxInlinePublishedBytes, a result of more than maxSmallPublishedBytes bytes becomes a blob.
+	maxInlinePublishedBytes = 256 << 10
+	maxSmallPublishedBytes  = 256
 )
 
 // publishValue records a value that a task's present attempt has published.
@@ -79,7 +79,7 @@ func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	}
 	answer := m.publishedStep(StepAnswer, c)
 	answer.RequestID = c.GetAnswers()
-	answer.Error = Clip(c.GetError(), maxRejection)
+	answer.Error = Clip(c.GetError(), maxRejectionBytes)
 	return m.addPublished(old, answer)
 }
 
@@ -95,8 +95,8 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	if !m.blobs.attemptOwns(old, step.Blob) {
 		return NoBlob
 	}
-	spills := len(step.Result) > maxSmallPublished && old.Steps().Published().Inline > maxInlinePublished
-	if spills {
+	storeAsBlob := len(step.Result) > maxSmallPublishedBytes && old.Steps().Published().Inline > maxInlinePublishedBytes
+	if storeAsBlob {
 		m.storeBundle(old.Queue, step.Result)
 		step.Blob = record.BlobRef(step.Result)
 		step.Result = nil
@@ -105,13 +105,13 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	t.EditSteps().Add(step)
 	use := t.Steps().Published()
 	if use.Outdated > maxOutdatedBytes || use.Answers > KeptAnswers+spareAnswers || use.AnswerBytes > 2*KeptAnswerBytes {
-		t.RewriteSteps(pruned(t.Steps().Done, step.Fence))
+		t.RewriteSteps(prunePublished(t.Steps().Done, step.Fence))
 	}
-	q.classSteps(&t)
+	q.updateTaskClass(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
-	if spills { // as for an upload of the attempt
-		m.makeRoom(t.Queue, 0, m.blobs.fitsReserve)
+	if storeAsBlob { // as for an upload of the attempt
+		m.evictUntilFits(t.Queue, 0, m.blobs.fitsReserve)
 	}
 	return Accepted
 }
@@ -123,9 +123,9 @@ type keptVersions struct {
 	settled  bool // the latest that it skips even if the present attempt fails
 }
 
-// pruned returns a history without old answers and replaced values. A replaced value that a replay needs stays, without
+// prunePublished returns a history without old answers and replaced values. A replaced value that a replay needs stays, without
 // its result. fence is that of the present attempt.
-func pruned(done []Step, fence uint64) []Step {
+func prunePublished(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
 	values := make(map[string]keptVersions)
 	answered := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
@@ -171,5 +171,5 @@ func prunedForReaders(s *Steps) []Step {
 	for i := range done {
 		done[i].Ordinal = 0
 	}
-	return pruned(done, 0)
+	return prunePublished(done, 0)
 }

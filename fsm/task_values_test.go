@@ -9,7 +9,7 @@ import (
 )
 
 // sendSteps sends steps of a running task, and returns the outcome of the last one.
-func (w flows) sendSteps(id uint64, steps ...*fsmpb.StepDone) Outcome {
+func (w workflowTest) sendSteps(id uint64, steps ...*fsmpb.StepDone) Outcome {
 	for _, s := range steps {
 		s.Task, s.Fence = id, w.task(id).Fence
 	}
@@ -21,9 +21,9 @@ func askCmd(key, requestID string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{UniqueKey: key}}, Signal: signal}}}
 }
 
-func (w flows) ask(key, requestID string) Result { return w.do(askCmd(key, requestID)) }
+func (w workflowTest) ask(key, requestID string) Result { return w.do(askCmd(key, requestID)) }
 
-func (w flows) resultOf(step *Step) []byte {
+func (w workflowTest) readResult(step *Step) []byte {
 	if step.Blob != "" {
 		return w.m.ReadBlob(step.Blob, 0)
 	}
@@ -31,9 +31,9 @@ func (w flows) resultOf(step *Step) []byte {
 }
 
 func TestValuesNeverFillAHistory(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{MaxAttempts: new(uint32(5))})
-	w.attempt(id)
+	w.startAttempt(id)
 	w.sendSteps(id, &fsmpb.StepDone{Name: "status", Publish: 1}, &fsmpb.StepDone{Name: "charge"})
 	var batch []*fsmpb.StepDone
 	for n := uint32(2); n <= 2*MaxSteps; n++ {
@@ -62,9 +62,9 @@ func TestValuesNeverFillAHistory(t *testing.T) {
 }
 
 func TestLargeValuesNeedNoBlobsOfAWorker(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{})
-	w.attempt(id)
+	w.startAttempt(id)
 	for n := range 8 {
 		w.sendSteps(id, &fsmpb.StepDone{Name: fmt.Sprint(n), Publish: 1, Result: bytes.Repeat([]byte{byte(n)}, 60<<10)})
 	}
@@ -85,9 +85,9 @@ func TestLargeValuesNeedNoBlobsOfAWorker(t *testing.T) {
 }
 
 func TestLimitOfValueNames(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{})
-	w.attempt(id)
+	w.startAttempt(id)
 	var all []*fsmpb.StepDone
 	for n := range MaxValueNames {
 		all = append(all, &fsmpb.StepDone{Name: fmt.Sprint(n), Publish: 1})
@@ -104,9 +104,9 @@ func TestLimitOfValueNames(t *testing.T) {
 func TestOldAnswersDoNotPileUp(t *testing.T) {
 	const requests = KeptAnswers + spareAnswers + 10
 	answerTo := func(n int) []byte { return append(bytes.Repeat([]byte("x"), 2000), fmt.Sprint(n)...) }
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.ask("cart", "0").IDs[0]
-	w.attempt(id)
+	w.startAttempt(id)
 	for n := range requests {
 		w.ask("cart", fmt.Sprint(n))
 		w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: fmt.Sprint(n), Result: answerTo(n)})
@@ -114,11 +114,11 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		task := w.task(id)
-		if use := task.Steps().Published(); use.Answers > KeptAnswers+spareAnswers || use.Inline > 2*maxInlinePublished {
+		if use := task.Steps().Published(); use.Answers > KeptAnswers+spareAnswers || use.Inline > 2*maxInlinePublishedBytes {
 			t.Errorf("%s: %+v", when, use)
 		}
 		for n := requests - KeptAnswers; n < requests; n++ {
-			if got, _ := (ValueQuery{Name: "add", RequestID: fmt.Sprint(n)}).Find(task); got == nil || !bytes.Equal(w.resultOf(got), answerTo(n)) {
+			if got, _ := (ValueQuery{Name: "add", RequestID: fmt.Sprint(n)}).Find(task); got == nil || !bytes.Equal(w.readResult(got), answerTo(n)) {
 				t.Fatalf("%s: request %d has the answer %+v (S55)", when, n, got)
 			}
 		}
@@ -138,20 +138,20 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 }
 
 func TestRetryFromASignalForgetsItsAnswers(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.ask("cart", "a").IDs[0]
-	w.step(id, "price")
+	w.recordStep(id, "price")
 	w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: "a", Result: []byte("5")})
 	answer := func() *Step {
 		found, _ := ValueQuery{Name: "add", RequestID: "a"}.Find(w.task(id))
 		return found
 	}
-	w.die(id)
+	w.failPermanently(id)
 	w.do(retryFromCmd(id, "price"))
 	if r := w.ask("cart", "a"); r.Outcome != Duplicate || answer() == nil {
 		t.Errorf("a request that has stayed: %v, with the answer %+v (S55)", r.Outcome, answer())
 	}
-	w.die(id)
+	w.failPermanently(id)
 	w.do(retryFromCmd(id, "add"))
 	if r := w.ask("cart", "a"); r.Outcome != Accepted || answer() != nil {
 		t.Errorf("a request that was undone: %v, with the answer %+v; want it delivered and unanswered", r.Outcome, answer())
@@ -159,7 +159,7 @@ func TestRetryFromASignalForgetsItsAnswers(t *testing.T) {
 }
 
 func TestRepeatedRequestOutlastsItsTask(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	var ids []uint64
 	for n := range 20 {
 		ids = append(ids, w.ask("cart", fmt.Sprint(n)).IDs[0])
@@ -188,15 +188,15 @@ func TestRepeatedRequestOutlastsItsTask(t *testing.T) {
 }
 
 func TestAnotherTokenCannotRepeatARequest(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	for _, name := range []string{"first", "second"} {
-		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{secretOf(name, 0)}}))
+		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(name, 0)}}))
 	}
-	id := w.do(w.as(askCmd("cart", "a"), "first", 0)).IDs[0]
+	id := w.do(w.asToken(askCmd("cart", "a"), "first", 0)).IDs[0]
 	repeat := func(when string) {
 		t.Helper()
-		first := w.do(w.as(askCmd("cart", "a"), "first", 0)).Outcome
-		second := w.do(w.as(askCmd("cart", "a"), "second", 0)).Outcome
+		first := w.do(w.asToken(askCmd("cart", "a"), "first", 0)).Outcome
+		second := w.do(w.asToken(askCmd("cart", "a"), "second", 0)).Outcome
 		if first != Duplicate || second != NotPermitted || w.m.TaskOfAsk("cart", "add", "a") != id {
 			t.Errorf("%s: its sender gets %v and another token %v; want that it reaches no other task (S55)", when, first, second)
 		}
@@ -210,9 +210,9 @@ func TestAnotherTokenCannotRepeatARequest(t *testing.T) {
 }
 
 func TestAReaderFollowsARestore(t *testing.T) {
-	w := newFlows(t)
+	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{})
-	w.attempt(id)
+	w.startAttempt(id)
 	w.sendSteps(id, &fsmpb.StepDone{Name: "status", Publish: 1}, &fsmpb.StepDone{Name: "status", Publish: 2})
 	for version, want := range map[uint32]bool{0: true, 1: true, 2: false, 3: true} {
 		if found, _ := (ValueQuery{Name: "status", After: version}).Find(w.task(id)); (found != nil) != want {

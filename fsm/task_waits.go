@@ -14,15 +14,15 @@ import (
 // do is parked: it takes no slot until one of its waits ends.
 
 const (
-	// manyCalls is how many open calls a task may have and still wake as soon as one succeeds. With
+	// manyCallsThreshold is how many open calls a task may have and still wake as soon as one succeeds. With
 	// more, each replay is long, and one for each call would take quadratic time.
-	manyCalls = 64
-	// wakeDelay is how long such a task goes on collecting results, for each step and wait of its next assignment.
-	wakeDelay = Millisecond / 10
+	manyCallsThreshold = 64
+	// wakeDelayPerStep is how long such a task goes on collecting results, for each step and wait of its next assignment.
+	wakeDelayPerStep = Millisecond / 10
 )
 
-// arrive records a step from outside, and closes the wait for it, which may be nil.
-func (m *Machine) arrive(s *Steps, step Step, w *Wait) {
+// recordArrival records a step from outside, and closes the wait for it, which may be nil.
+func (m *Machine) recordArrival(s *Steps, step Step, w *Wait) {
 	step.At = m.now
 	if w != nil {
 		s.RemoveWait(w)
@@ -33,15 +33,15 @@ func (m *Machine) arrive(s *Steps, step Step, w *Wait) {
 	s.Add(step)
 }
 
-// endTimers ends the waits whose time has passed, in the order of their times. No tick does that for
+// fireDueTimers ends the waits whose time has passed, in the order of their times. No tick does that for
 // a task that is not parked, so this comes before any other arrival, which would overtake them.
-func (m *Machine) endTimers(s *Steps) {
+func (m *Machine) fireDueTimers(s *Steps) {
 	for w := s.NextTimer(); w != nil && w.Until <= m.now; w = s.NextTimer() {
 		step := Step{StepKey: w.StepKey}
 		if w.Kind == StepSignal {
 			step.Error = ErrorNotInTime
 		}
-		m.arrive(s, step, w)
+		m.recordArrival(s, step, w)
 	}
 }
 
@@ -50,7 +50,7 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	t := *old
 	s := t.EditSteps()
 	if m.atLevel(feature.Workflows) {
-		m.endTimers(s)
+		m.fireDueTimers(s)
 	}
 	return &t, s
 }
@@ -58,8 +58,8 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 // storeArrivals stores t, a copy with new steps from outside, and wakes it if it is parked for them.
 func (m *Machine) storeArrivals(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
-	q.classSteps(t)
-	if s.Parked && (m.shouldWake(t, s.Done[len(old.Steps().Done):]) || m.endReplayTimer(t)) {
+	q.updateTaskClass(t)
+	if s.Parked && (m.shouldWake(t, s.Done[len(old.Steps().Done):]) || m.checkReplayTimer(t)) {
 		m.wakeOrReserve(q, old, t)
 		return
 	}
@@ -73,22 +73,22 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	if len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil || s.WakeAt != 0 && s.WakeAt <= m.now {
 		return true
 	}
-	unfinished := "" // a group that has open calls
+	openGroup := "" // a group that has open calls
 	for i := range arrivals {
 		switch step, w := &arrivals[i], arrivals[i].Ends; {
 		case w == nil || step.Fence != 0:
 		case w.Group != "":
-			if w.Group != unfinished && !slices.ContainsFunc(s.Calls, func(c *Wait) bool { return c.Group == w.Group }) {
+			if w.Group != openGroup && !slices.ContainsFunc(s.Calls, func(c *Wait) bool { return c.Group == w.Group }) {
 				return true
 			}
-			unfinished = w.Group
-		case w.Kind == StepCall && step.Error == "" && len(s.Calls) > manyCalls:
-			sent := s.Len()
+			openGroup = w.Group
+		case w.Kind == StepCall && step.Error == "" && len(s.Calls) > manyCallsThreshold:
+			stepsToSend := s.Len()
 			if t.KeptAttempt() != nil {
-				sent = len(s.Calls)
+				stepsToSend = len(s.Calls)
 			}
 			if !s.Handler.Reserved && (s.WakeAt == 0 || t.KeptAttempt() != nil) {
-				s.WakeAt = base.Earliest(s.WakeAt, base.AddTime(m.now, wakeDelay*int64(sent)))
+				s.WakeAt = base.Earliest(s.WakeAt, base.AddTime(m.now, wakeDelayPerStep*int64(stepsToSend)))
 			}
 		default:
 			return true
@@ -100,14 +100,14 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 // wakeDue wakes a parked task whose time has come.
 func (m *Machine) wakeDue(old *Task) {
 	t := *old
-	m.endTimers(t.EditSteps())
-	endDeferralDelay(&t, m.now)
+	m.fireDueTimers(t.EditSteps())
+	expireDeferralDelay(&t, m.now)
 	m.storeArrivals(old, &t)
 }
 
-// newWaits returns those of a request's waits that a task has not started yet, and whether the step
+// filterNewWaits returns those of a request's waits that a task has not started yet, and whether the step
 // of one of the others is there already. A wait that cannot exist is left out.
-func newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
+func filterNewWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
 	const unknown, open, done = 0, 1, 2
 	state := make(map[StepKey]uint8, len(start))
 	for _, p := range start {
@@ -121,7 +121,7 @@ func newWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool)
 	for w := range s.Open() {
 		mark(w.StepKey, open)
 	}
-	if len(start) > manyCalls {
+	if len(start) > manyCallsThreshold {
 		for i := range s.Done {
 			mark(s.Done[i].StepKey, done)
 		}
@@ -161,7 +161,7 @@ func waitKey(p *fsmpb.Park) StepKey {
 
 // startWaits opens waits of t, a copy with steps of its own, for the attempt with this fence. The
 // called tasks get their ids; submitCalls creates them once t is stored.
-func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan record.StartPoint) []*Wait {
+func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsStart record.StartPoint) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
 		w := &Wait{StepKey: waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}
@@ -174,7 +174,7 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 		}
 		w.Fence, t.Failures = fence, 0
 		if w.Task != 0 {
-			w.Fence, w.Since = callsBegan.Fence, callsBegan.At
+			w.Fence, w.Since = callsStart.Fence, callsStart.At
 		}
 		if w.Task != 0 && p.GetGroup() != "" {
 			w.Group, w.Limit = p.GetGroup(), p.GetLimit()
@@ -184,28 +184,28 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBe
 	if m.atLevel(feature.Cascades) {
 		joinGroups(t.Steps(), waits, t.Deferral() != nil)
 	}
-	shareLimits(t.Steps().Calls, waits)
+	unifyGroupLimits(t.Steps().Calls, waits)
 	t.Steps().AddWaits(waits)
 	return waits
 }
 
-// startWaitsBeside starts waits of an attempt that goes on running.
-func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
-	fresh, _ := newWaits(old.Steps(), c.GetStart())
-	if !m.hasRoomForWaits(old.Steps(), fresh) {
+// startWaitsWhileRunning starts waits of an attempt that goes on running.
+func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
+	fresh, _ := filterNewWaits(old.Steps(), c.GetStart())
+	if !m.canAddWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
 	if !m.blobs.attemptOwnsCalls(old, fresh) {
 		return NoBlob
 	}
 	q, t := m.queueStates[old.Queue], *old
-	began := m.callsBegan(old, fresh, c.GetDeferral())
-	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
+	start := m.callsStartPoint(old, fresh, c.GetDeferral())
+	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), start)
 	if len(fresh) == 0 && !deferred {
 		return Duplicate
 	}
 	t.EditSteps()
-	waits := m.startWaits(&t, old.Fence, fresh, began)
+	waits := m.startWaits(&t, old.Fence, fresh, start)
 	m.put(q, old, &t)
 	m.submitCalls(q, &t, waits, fresh)
 	if deferred {
@@ -214,56 +214,56 @@ func (m *Machine) startWaitsBeside(old *Task, c *fsmpb.StepDone) Outcome {
 	return Accepted
 }
 
-// park ends an attempt that waits. That is no failure. If something that it waits for has arrived
+// parkAttempt ends an attempt that waits. That is no failure. If something that it waits for has arrived
 // meanwhile, the task is ready again at once.
-func (m *Machine) park(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
+func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
 	if !m.blobs.attemptOwnsCalls(old, c.GetStart()) {
-		if fresh, _ := newWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsCalls(old, fresh) {
-			m.failForBlob(old, digest)
+		if fresh, _ := filterNewWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsCalls(old, fresh) {
+			m.failForUnownedBlob(old, digest)
 			return
 		}
 	}
 	t := *old
 	s := t.EditSteps()
 	m.cancelWaits(s, old.Fence, c.GetCancel()) // first: a wait that is cancelled and started gets a new timer
-	fresh, arrived := newWaits(s, c.GetStart())
-	if !m.hasRoomForWaits(s, fresh) {
+	fresh, arrived := filterNewWaits(s, c.GetStart())
+	if !m.canAddWaits(s, fresh) {
 		m.failForFullHistory(q, old, digest)
 		return
 	}
-	began := m.callsBegan(old, fresh, c.GetDeferral())
-	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), began)
-	asked := m.suspendHandler(old, s, c)
-	arrived = arrived || (deferred && asksAgain(old, s))
+	start := m.callsStartPoint(old, fresh, c.GetDeferral())
+	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), start)
+	resumeRequested := m.suspendHandler(old, s, c)
+	arrived = arrived || (deferred && shouldRerunImmediately(old, s))
 	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.SetResult(&record.NoResultFields, "")
-	waits := m.startWaits(&t, old.Fence, fresh, began)
+	waits := m.startWaits(&t, old.Fence, fresh, start)
 	if !deferred {
 		t.ClearDeferral()
-	} else if m.mustNotWait(&t) { // since its calls were deferred
+	} else if m.isExemptFromCapacityWait(&t) { // since its calls were deferred
 		arrived = true
 	}
 	if len(fresh) > 0 {
 		t.Crashes, t.SoloCrashes = 0, 0
 	}
-	m.endTimers(s)
-	q.classSteps(&t)
+	m.fireDueTimers(s)
+	q.updateTaskClass(&t)
 	arrived = arrived || m.shouldWake(&t, s.AddedSince(old.Fence))
-	if asked && !arrived {
-		m.yieldPlace(&t)
+	if resumeRequested && !arrived {
+		m.moveToBackOfQueue(&t)
 	}
-	if (arrived || asked) && !m.reserve(&t) {
+	if (arrived || resumeRequested) && !m.reserveForKeptHandler(&t) {
 		s.WakeAt = 0
 		m.requeue(q, old, &t, CauseParked)
 	} else {
-		m.suspend(q, old, &t)
+		m.suspendTask(q, old, &t)
 	}
 	m.submitCalls(q, &t, waits, fresh)
 }
 
 // failForFullHistory makes a task dead whose history has no room for its new waits.
 func (m *Machine) failForFullHistory(q *queueState, t *Task, digest uint64) {
-	m.fail(q, t, failure{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
+	m.failAttempt(q, t, failureReport{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
 }
 
 // cancelWaits closes the waits that the attempt with this fence has given up. A call stays as a
@@ -277,8 +277,8 @@ func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 		s.RemoveWait(w)
 		if w.Kind == StepCall {
 			s.Add(Step{StepKey: w.StepKey, Error: Cancelled.String() + ": " + ReasonCaller, At: m.now, Fence: fence, Task: w.Task, Ends: w})
-			m.abandon([]*Wait{w})
-			m.releaseNext(s, w)
+			m.abandonCalls([]*Wait{w})
+			m.releaseNextHeldCall(s, w)
 		}
 	}
 }

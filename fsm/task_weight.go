@@ -6,16 +6,16 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // failed attempt, and retention left out blobs. What was stored then is still counted in that way, so that finalizing
 // deletes nothing and reads no record.
 
-// beginLevel6 follows the upgrade to level 6.
-func (m *Machine) beginLevel6() {
+// recordLevel6Start follows the upgrade to level 6.
+func (m *Machine) recordLevel6Start() {
 	m.level6From = 1
 	if m.tasks.Len() > 0 {
 		m.level6From = m.now + 1
 	}
 }
 
-// sinceLevel6 reports whether something that was stored at this time was stored at level 6 or later.
-func (m *Machine) sinceLevel6(at int64) bool { return m.level6From != 0 && at >= m.level6From }
+// isSinceLevel6 reports whether something that was stored at this time was stored at level 6 or later.
+func (m *Machine) isSinceLevel6(at int64) bool { return m.level6From != 0 && at >= m.level6From }
 
 // liveBytes returns what t counts towards its queue's max_bytes, which is 0 unless it is unfinished.
 func (m *Machine) liveBytes(t *Task) int64 {
@@ -32,38 +32,38 @@ func (m *Machine) bytesInQueue(t *Task) int64 {
 	if base.Mutated("S50") {
 		return n - w.Large
 	}
-	if w.Result > 0 && (t.State.Terminal() || !m.hasWeighedAttempt(t)) {
+	if w.Result > 0 && (t.State.Terminal() || !m.hasAttemptSinceLevel6(t)) {
 		n -= w.Result
 	}
 	return n
 }
 
-// hasWeighedAttempt reports whether a worker has reported on t since the upgrade to level 6.
-func (m *Machine) hasWeighedAttempt(t *Task) bool {
-	return len(t.Ended) > 0 && m.sinceLevel6(t.Ended[len(t.Ended)-1].At)
+// hasAttemptSinceLevel6 reports whether a worker has reported on t since the upgrade to level 6.
+func (m *Machine) hasAttemptSinceLevel6(t *Task) bool {
+	return len(t.Ended) > 0 && m.isSinceLevel6(t.Ended[len(t.Ended)-1].At)
 }
 
-// keptSize is what finished tasks count towards the limits of retention.
-type keptSize struct {
+// retainedSize is what finished tasks count towards the limits of retention.
+type retainedSize struct {
 	records int64 // bytes without blobs
 	blobs   int64
 }
 
-// keptSizeOf returns the size of a finished task.
-func (m *Machine) keptSizeOf(t *Task) keptSize {
-	size := keptSize{records: t.RecordBytes()}
-	if !t.Extras.IsPlain() && m.sinceLevel6(t.FinishedAt) {
+// retainedSizeOf returns the size of a finished task.
+func (m *Machine) retainedSizeOf(t *Task) retainedSize {
+	size := retainedSize{records: t.RecordBytes()}
+	if !t.Extras.IsPlain() && m.isSinceLevel6(t.FinishedAt) {
 		size.blobs = t.Weight().Large
 	}
 	return size
 }
 
-func (a keptSize) plus(b keptSize) keptSize {
-	return keptSize{a.records + b.records, a.blobs + b.blobs}
+func (a retainedSize) plus(b retainedSize) retainedSize {
+	return retainedSize{a.records + b.records, a.blobs + b.blobs}
 }
 
-func (a keptSize) minus(b keptSize) keptSize {
-	return keptSize{a.records - b.records, a.blobs - b.blobs}
+func (a retainedSize) minus(b retainedSize) retainedSize {
+	return retainedSize{a.records - b.records, a.blobs - b.blobs}
 }
 
 // byteLimit is a limit on the size of finished tasks. One that an operator has set counts everything. The default only
@@ -73,13 +73,13 @@ type byteLimit struct {
 	countsBlobs bool
 }
 
-// byteLimitOf returns the limit that a setting means.
-func byteLimitOf(setting *uint64, unset uint64) byteLimit {
-	return byteLimit{firstSet(setting, nil, unset), setting != nil}
+// newByteLimit returns the limit that a setting means.
+func newByteLimit(setting *uint64, defaultBytes uint64) byteLimit {
+	return byteLimit{firstSet(setting, nil, defaultBytes), setting != nil}
 }
 
 // allows reports whether a size is within the limit.
-func (l byteLimit) allows(size keptSize) bool {
+func (l byteLimit) allows(size retainedSize) bool {
 	if l.countsBlobs {
 		return uint64(size.records+size.blobs) <= l.bytes
 	}

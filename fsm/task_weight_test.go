@@ -6,17 +6,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func (w *shareTest) killDocuments(n, units int) {
+func (w *blobShareTest) killDocuments(n, units int) {
 	for range n {
-		w.do(killCmd("", w.document("a", units)))
+		w.do(killCmd("", w.submitDocument("a", units)))
 		w.advance(Second)
 	}
 }
 
-func (w *shareTest) wantDead(n int64) {
+func (w *blobShareTest) wantDead(n int64) {
 	w.Helper()
-	check(w, w.m)
-	w.m = restored(w, snapshotBytes(w, w.m))
+	checkMachine(w, w.m)
+	w.m = mustRestore(w, snapshotBytes(w, w.m))
 	w.advance(Second)
 	if got := w.m.Queue("a").Counts[Dead]; got != n {
 		w.Fatalf("the queue keeps %d dead letters, want %d", got, n)
@@ -24,10 +24,10 @@ func (w *shareTest) wantDead(n int64) {
 }
 
 func TestRetentionCountsLargeValuesFromLevel6On(t *testing.T) {
-	w := newShareTest(t, 5, 100)
-	w.do(queueCmd(&fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{RetainDeadBytes: new(uint64(3*unit + 100))}}))
+	w := newBlobShareTest(t, 5, 100)
+	w.do(queueCmd(&fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{RetainDeadBytes: new(uint64(3*blobUnitBytes + 100))}}))
 	w.killDocuments(10, 1)
-	w.raise()
+	w.raiseLevel()
 	w.wantDead(10)
 	w.killDocuments(3, 1)
 	w.wantDead(13)
@@ -38,9 +38,9 @@ func TestRetentionCountsLargeValuesFromLevel6On(t *testing.T) {
 }
 
 func TestDefaultLimitsKeepLargeDeadLetters(t *testing.T) {
-	w := newShareTest(t, Level, 100)
-	shared := w.value(&fsmpb.OpenBlob{Queue: "a"}, 6)
-	const n = DefaultRetainBytes/(6*unit) + 1
+	w := newBlobShareTest(t, Level, 100)
+	shared := w.uploadUnits(&fsmpb.OpenBlob{Queue: "a"}, 6)
+	const n = DefaultRetainBytes/(6*blobUnitBytes) + 1
 	for range n {
 		w.do(killCmd("", w.do(submitCmd(&fsmpb.TaskSpec{Queue: "a", PayloadBlob: shared})).IDs[0]))
 	}
@@ -54,11 +54,11 @@ func TestDefaultLimitsKeepLargeDeadLetters(t *testing.T) {
 }
 
 func TestMaxBytesCountsTheResultOfAFailedAttempt(t *testing.T) {
-	for level, want := range map[uint32]int64{5: 0, Level: 2 * unit} {
-		w := newShareTest(t, level, 100)
+	for level, want := range map[uint32]int64{5: 0, Level: 2 * blobUnitBytes} {
+		w := newBlobShareTest(t, level, 100)
 		w.submit("a", 1)
 		task := w.wantStarts(1)[0]
-		w.do(failCmd("x/b", &fsmpb.Failure{Task: task.ID, Fence: task.Fence, Error: "no", ResultBlob: w.produced(task, 2)}))
+		w.do(failCmd("x/b", &fsmpb.Failure{Task: task.ID, Fence: task.Fence, Error: "no", ResultBlob: w.uploadFromAttempt(task, 2)}))
 		if got := w.m.Queue("a").LiveBytes; got != want {
 			t.Errorf("level %d: the queue has %d bytes, want %d", level, got, want)
 		}
@@ -66,11 +66,11 @@ func TestMaxBytesCountsTheResultOfAFailedAttempt(t *testing.T) {
 }
 
 // callChild has a new workflow call a child with a large result, and then wait for a signal.
-func (w *shareTest) callChild() (caller, child uint64, result string) {
+func (w *blobShareTest) callChild() (caller, child uint64, result string) {
 	w.submit("a", 1)
 	w.park(w.wantStarts(1)[0], &fsmpb.Park{Kind: uint32(StepCall), Name: "child", Call: &fsmpb.TaskSpec{Queue: "b"}})
 	called := w.wantStarts(1)[0]
-	result = w.produced(called, 1)
+	result = w.uploadFromAttempt(called, 1)
 	w.succeed(called, result)
 	resumed := w.wantStarts(1)[0]
 	w.park(resumed, awaitSignal())
@@ -78,7 +78,7 @@ func (w *shareTest) callChild() (caller, child uint64, result string) {
 }
 
 func TestAHistoryOwnsTheResultsOfItsChildren(t *testing.T) {
-	w := newShareTest(t, Level, 100)
+	w := newBlobShareTest(t, Level, 100)
 	caller, _, result := w.callChild()
 	w.want(Accepted, deleteQueueCmd("b", true))
 	w.do(killCmd("", caller))
@@ -89,10 +89,10 @@ func TestAHistoryOwnsTheResultsOfItsChildren(t *testing.T) {
 	}
 }
 
-func TestAResultThatAHistoryOnlyNamesIsNeverMissed(t *testing.T) {
-	w := newShareTest(t, 5, 100)
+func TestOmittedChildResultIsProtectedOrBlocksRetry(t *testing.T) {
+	w := newBlobShareTest(t, 5, 100)
 	caller, child, _ := w.callChild()
-	w.raise()
+	w.raiseLevel()
 	w.want(TaskAwaited, deleteCmd(child))
 	w.want(QueueInUse, deleteQueueCmd("b", true))
 	w.do(killCmd("", caller))

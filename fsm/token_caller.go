@@ -16,9 +16,9 @@ import (
 // the command names the revision of the token that was looked at. Here is what only the table can
 // decide: whom a worker or an id belongs to.
 
-// identify finds out who the caller of a command is. It returns false if the table no longer has
+// identifyCaller finds out who the caller of a command is. It returns false if the table no longer has
 // his token as it was when his rights were looked up.
-func (m *Machine) identify(c *fsmpb.Command) bool {
+func (m *Machine) identifyCaller(c *fsmpb.Command) bool {
 	m.principal, m.caller = c.Principal, nil
 	if c.Token == 0 {
 		return true
@@ -27,8 +27,8 @@ func (m *Machine) identify(c *fsmpb.Command) bool {
 	return m.caller != nil && (c.TokenRevision == 0 || c.TokenRevision == m.caller.Revision)
 }
 
-// maker is the number of the caller's token; 0: he has none.
-func (m *Machine) maker() uint64 {
+// callerToken is the number of the caller's token; 0: he has none.
+func (m *Machine) callerToken() uint64 {
 	if m.caller == nil {
 		return 0
 	}
@@ -36,19 +36,19 @@ func (m *Machine) maker() uint64 {
 }
 
 // callerMay reports whether the caller has a right in a queue.
-func (m *Machine) callerMay(need rights.Role, queue string) bool {
-	return m.caller == nil || m.caller.Rights.May(need, queue)
+func (m *Machine) callerMay(role rights.Role, queue string) bool {
+	return m.caller == nil || m.caller.Rights.May(role, queue)
 }
 
-// callerOperates reports whether the caller may cancel a task, or replace what it is.
-func (m *Machine) callerOperates(t *Task) bool {
+// callerMayOperate reports whether the caller may cancel a task, or replace what it is.
+func (m *Machine) callerMayOperate(t *Task) bool {
 	return m.caller == nil || t.Maker == m.caller.Number || m.callerMay(rights.Operate, t.Queue)
 }
 
-// callerSees reports whether the caller may learn of the task with this id, which its maker has
+// callerMaySee reports whether the caller may learn of the task with this id, which its maker has
 // submitted. Of a task without a record nobody knows the queue any more.
-func (m *Machine) callerSees(id, maker uint64) bool {
-	if m.caller == nil || maker == m.caller.Number {
+func (m *Machine) callerMaySee(id, creator uint64) bool {
+	if m.caller == nil || creator == m.caller.Number {
 		return true
 	}
 	t, _ := m.Task(id)
@@ -58,8 +58,8 @@ func (m *Machine) callerSees(id, maker uint64) bool {
 	return t.Maker == m.caller.Number || m.caller.Rights.May(rights.Watch, t.Queue)
 }
 
-// clientOf returns the key of a call's client, which counts within the caller's token.
-func clientOf(call *fsmpb.Call, token uint64) string {
+// clientKey returns the key of a call's client, which counts within the caller's token.
+func clientKey(call *fsmpb.Call, token uint64) string {
 	if token == 0 {
 		return string(call.GetClient())
 	}
@@ -73,15 +73,15 @@ func (m *Machine) BelongsToOther(worker string, token uint64) bool {
 	return token != 0 && w != nil && w.rec.token != 0 && w.rec.token != token && m.allTokens.Numbered(w.rec.token) != nil
 }
 
-// isForeign reports whether a worker belongs to the holder of another token than the caller.
-func (m *Machine) isForeign(worker string) bool {
+// isForeignWorker reports whether a worker belongs to the holder of another token than the caller.
+func (m *Machine) isForeignWorker(worker string) bool {
 	return m.caller != nil && m.BelongsToOther(worker, m.caller.Number)
 }
 
-// ownWorker makes a session's worker the caller's.
-func (m *Machine) ownWorker(s *sessionState) {
-	if s.token = m.maker(); m.sessions.workerStates[s.rec.Worker].rec.token != s.token {
-		m.setWorker(m.sessions.workerStates[s.rec.Worker], func(_ *workerState, rec *workerRecord) { rec.token = s.token })
+// claimWorker makes a session's worker the caller's.
+func (m *Machine) claimWorker(s *sessionState) {
+	if s.token = m.callerToken(); m.sessions.workerStates[s.rec.Worker].rec.token != s.token {
+		m.updateWorker(m.sessions.workerStates[s.rec.Worker], func(_ *workerState, rec *workerRecord) { rec.token = s.token })
 	}
 }
 
@@ -94,20 +94,20 @@ func (m *Machine) mayWork(s *sessionState, queue string) bool {
 	return t != nil && t.Rights.May(rights.Work, queue)
 }
 
-// reaches reports whether a broadcast, or its target, may run in a session. The worker's token must
+// broadcastMayReach reports whether a broadcast, or its target, may run in a session. The worker's token must
 // allow the broadcast's queue. From level 4 on, the token that submitted it must not get further than
 // its ordinary tasks could: the worker serves the broadcast's queue, or another one in which that token
 // may submit such a task now.
-func (m *Machine) reaches(t *Task, s *sessionState) bool {
+func (m *Machine) broadcastMayReach(t *Task, s *sessionState) bool {
 	if !m.mayWork(s, t.Queue) {
 		return false
 	}
 	if t.Maker == 0 || !m.atLevel(feature.TokenReach) {
 		return true
 	}
-	role, maker := roleToSubmit(t.Kind), m.allTokens.Numbered(t.Maker)
+	role, creator := roleToSubmit(t.Kind), m.allTokens.Numbered(t.Maker)
 	return slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool {
-		return q.Queue == t.Queue || maker != nil && maker.Rights.May(role, q.Queue)
+		return q.Queue == t.Queue || creator != nil && creator.Rights.May(role, q.Queue)
 	})
 }
 
@@ -118,35 +118,35 @@ func roleToSubmit(kind string) rights.Role {
 	return rights.Submit
 }
 
-// callerAdopts reports whether a schedule has lost its token, and the caller may become its owner.
-func (m *Machine) callerAdopts(s *Schedule) bool {
-	return m.atLevel(feature.OrphanAdoption) && s.Maker != 0 && m.allTokens.Numbered(s.Maker) == nil && m.callerControls(s)
+// callerMayAdopt reports whether a schedule has lost its token, and the caller may become its owner.
+func (m *Machine) callerMayAdopt(s *Schedule) bool {
+	return m.atLevel(feature.OrphanAdoption) && s.Maker != 0 && m.allTokens.Numbered(s.Maker) == nil && m.callerMayControl(s)
 }
 
-// makerMayFire reports whether a schedule's token may still submit its task and the follow-ups. For a
+// creatorMayFire reports whether a schedule's token may still submit its task and the follow-ups. For a
 // token that is gone, its removal has decided whether its schedules continue.
-func (m *Machine) makerMayFire(s *Schedule) bool {
-	maker := m.allTokens.Numbered(s.Maker)
-	return maker == nil || m.mayFire(maker, s)
+func (m *Machine) creatorMayFire(s *Schedule) bool {
+	creator := m.allTokens.Numbered(s.Maker)
+	return creator == nil || m.mayFire(creator, s)
 }
 
-func (m *Machine) mayFire(maker *Token, s *Schedule) bool {
+func (m *Machine) mayFire(token *Token, s *Schedule) bool {
 	return !m.atLevel(feature.TokenReach) || !slices.ContainsFunc(
 		slices.Concat([]*fsmpb.TaskSpec{s.Task}, s.Task.GetOnSuccess(), s.Task.GetOnDead()),
 		func(spec *fsmpb.TaskSpec) bool {
-			return !maker.Rights.May(roleToSubmit(spec.GetKind()), queueName(spec.GetQueue()))
+			return !token.Rights.May(roleToSubmit(spec.GetKind()), queueName(spec.GetQueue()))
 		})
 }
 
-// callerControls reports whether the caller may replace or delete a schedule. The edge has checked that
+// callerMayControl reports whether the caller may replace or delete a schedule. The edge has checked that
 // too, but the name may have passed to another token's schedule since.
-func (m *Machine) callerControls(s *Schedule) bool {
+func (m *Machine) callerMayControl(s *Schedule) bool {
 	return !m.atLevel(feature.TokenReach) || m.callerMay(rights.Operate, queueName(s.Task.GetQueue())) || s.Maker == m.caller.Number
 }
 
-// mayGoOn reports whether the token of a session's worker may work on all queues that the session
+// isSessionAuthorized reports whether the token of a session's worker may work on all queues that the session
 // serves or has tasks of: a target may be of another queue.
-func (m *Machine) mayGoOn(s *sessionState) bool {
+func (m *Machine) isSessionAuthorized(s *sessionState) bool {
 	for _, q := range s.rec.Queues {
 		if !m.mayWork(s, q.Queue) {
 			return false
@@ -160,17 +160,17 @@ func (m *Machine) mayGoOn(s *sessionState) bool {
 	return true
 }
 
-// endUnrightful ends the sessions of tokens that have lost a right which they need. Their tasks
+// closeUnauthorizedSessions ends the sessions of tokens that have lost a right which they need. Their tasks
 // return as if an operator had removed the workers.
-func (m *Machine) endUnrightful(tokens ...*Token) {
+func (m *Machine) closeUnauthorizedSessions(tokens ...*Token) {
 	changed := make(map[uint64]bool, len(tokens))
 	for _, t := range tokens {
 		changed[t.Number] = true
 	}
-	var over []*sessionState
+	var unauthorized []*sessionState
 	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
-		if s := m.sessions.states[id]; changed[s.token] && rec.Ending == CauseNone && !m.mayGoOn(s) {
-			over = append(over, s)
+		if s := m.sessions.states[id]; changed[s.token] && rec.Ending == CauseNone && !m.isSessionAuthorized(s) {
+			unauthorized = append(unauthorized, s)
 		}
 		return true
 	})
@@ -179,9 +179,9 @@ func (m *Machine) endUnrightful(tokens ...*Token) {
 			m.dropPushesOf(t.Number)
 		}
 	}
-	for _, s := range over {
-		m.endSession(s, CauseRevoked)
-		m.returnHeld(s, m.budget)
+	for _, s := range unauthorized {
+		m.markSessionClosed(s, CauseRevoked)
+		m.returnHeldTasks(s, m.budget)
 	}
 }
 
@@ -192,7 +192,7 @@ func (m *Machine) pauseSchedulesOf(token *Token, all bool) {
 		if old.Maker == token.Number && !old.Paused && (all || !m.mayFire(token, old)) {
 			s := *old
 			s.Paused = true
-			m.plan(old, &s)
+			m.replanSchedule(old, &s)
 		}
 	}
 }

@@ -14,39 +14,39 @@ func (m *Machine) expireTokens() {
 	if at := m.allTokens.NextExpiry(); at == 0 || at > m.now {
 		return
 	}
-	over := func(at int64) bool { return at != 0 && at <= m.now }
+	isExpired := func(at int64) bool { return at != 0 && at <= m.now }
 	draft := m.allTokens.Clone()
 	var changed []Event
 	var touched, expired []*Token
 	owners := m.schedules.owners()
 	for t := range m.allTokens.All() {
 		next := *t
-		next.Secrets = slices.DeleteFunc(slices.Clone(t.Secrets), func(s TokenSecret) bool { return over(s.Expires) })
-		gone := over(t.Expires)
+		next.Secrets = slices.DeleteFunc(slices.Clone(t.Secrets), func(s TokenSecret) bool { return isExpired(s.Expires) })
+		remove := isExpired(t.Expires)
 		switch p := t.Person; {
 		case p == nil:
-			gone = gone || len(next.Secrets) == 0 && len(t.Secrets) > 0
-		case over(p.KeepUntil) && owners[t.Number]:
+			remove = remove || len(next.Secrets) == 0 && len(t.Secrets) > 0
+		case isExpired(p.KeepUntil) && owners[t.Number]:
 			next.Person = new(*p)
 			next.Person.KeepUntil = base.AddTime(m.now, 24*Hour)
 			draft.Put(new(next))
-		case over(p.KeepUntil):
-			gone = true
+		case isExpired(p.KeepUntil):
+			remove = true
 		}
-		if !gone && len(next.Secrets) == len(t.Secrets) {
+		if !remove && len(next.Secrets) == len(t.Secrets) {
 			continue
 		}
-		kind, ended := TokenExpired, t.Secrets
-		if gone {
+		kind, expiredSecrets := TokenExpired, t.Secrets
+		if remove {
 			expired = append(expired, t)
 			draft.Remove(t.Name)
 		} else {
-			kind, ended = TokenSet, slices.DeleteFunc(slices.Clone(t.Secrets), next.HasSecret)
+			kind, expiredSecrets = TokenSet, slices.DeleteFunc(slices.Clone(t.Secrets), next.HasSecret)
 			next.Revision++
 			draft.Put(&next)
 		}
 		if t.Person == nil { // daily logins would push revoked tokens out of the list
-			draft.AddTombstone(tokens.NewTombstone(t.Name, ended, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !gone}))
+			draft.AddTombstone(tokens.NewTombstone(t.Name, expiredSecrets, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !remove}))
 		}
 		touched, changed = append(touched, t), append(changed, Event{Kind: kind, Name: t.Name})
 	}
@@ -54,7 +54,7 @@ func (m *Machine) expireTokens() {
 	m.replaceTokens(draft)
 	for i, e := range changed {
 		m.emit(e)
-		m.endUnrightful(touched[i])
+		m.closeUnauthorizedSessions(touched[i])
 	}
 	for _, t := range expired {
 		m.pauseSchedulesOf(t, false)

@@ -9,35 +9,35 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// rebasedOnto restores a backup into a cluster.
-func rebasedOnto(backup, cluster *table, keepTokens bool) *Machine {
+// restoreInto restores a backup into a cluster.
+func restoreInto(backup, cluster *testMachine, keepTokens bool) *Machine {
 	backup.Helper()
-	m, point := restored(backup, snapshotBytes(backup, backup.m)), cluster.m.RebasePoint()
+	m, point := mustRestore(backup, snapshotBytes(backup, backup.m)), cluster.m.RebasePoint()
 	point.Index, point.Term, point.Now, point.KeepTokens = 5000, 9, cluster.now, keepTokens
 	m.Rebase(point)
-	check(backup, m)
+	checkMachine(backup, m)
 	checkPeople(backup, m)
 	return m
 }
 
 func TestIssuerLimit(t *testing.T) {
-	w := tableWithIssuer(t)
+	w := newStateWithIssuer(t)
 	for i := 1; i < MaxIssuers; i++ {
 		w.wantOutcome(Accepted, issuerCmd(w.m, fmt.Sprint("i", i)))
 	}
 	w.wantOutcome(IssuersFull, issuerCmd(w.m, "ninth"))
 	w.wantOutcome(Accepted, issuerCmd(w.m, "corp", "dev/submit"))
 
-	backup := tableWithIssuer(t)
+	backup := newStateWithIssuer(t)
 	backup.wantOutcome(Accepted, issuerCmd(backup.m, "ninth"))
-	if n := len(rebasedOnto(backup, w, true).Tokens().Issuers()); n != MaxIssuers+1 {
+	if n := len(restoreInto(backup, w, true).Tokens().Issuers()); n != MaxIssuers+1 {
 		t.Errorf("%d issuers after a restore, want those of the backup and of the cluster", n)
 	}
 }
 
 // TestRebaseIssuers: the cluster's issuers and tokens take precedence over those of a backup.
 func TestRebaseIssuers(t *testing.T) {
-	backup := tableWithIssuer(t, "dev/submit", "ops/admin")
+	backup := newStateWithIssuer(t, "dev/submit", "ops/admin")
 	backup.do(loginCmd("corp", "ada", "ada", "dev", "ops"))
 	backup.do(loginCmd("corp", "bob", "bob", "ops"))
 	backup.do(tokenCmd(&fsmpb.SetToken{Name: "pod", Issuer: "corp", Subject: "pod", Rights: []string{"work"}}))
@@ -60,14 +60,14 @@ func TestRebaseIssuers(t *testing.T) {
 			[]string{corp, "ada2 [watch] 1", "bob [] 0", "pod [work] 0"},
 		},
 	} {
-		cluster := newTable(t)
-		cluster.raise()
+		cluster := newTestMachine(t)
+		cluster.raiseLevel()
 		for _, c := range tt.cluster {
 			cluster.wantOutcome(Accepted, c)
 		}
 		for keep, want := range map[bool][]string{false: tt.dropped, true: tt.kept} {
 			var got []string
-			tokens := rebasedOnto(backup, cluster, keep).Tokens()
+			tokens := restoreInto(backup, cluster, keep).Tokens()
 			for _, issuer := range tokens.Issuers() {
 				got = append(got, issuer.Name+" at "+issuer.Url)
 			}
@@ -85,28 +85,28 @@ func TestRebaseIssuers(t *testing.T) {
 }
 
 func TestRebaseKeepsAnIssuerWithoutTokens(t *testing.T) {
-	if rebasedOnto(newTable(t), tableWithIssuer(t), false).Tokens().Issuer("corp") == nil {
+	if restoreInto(newTestMachine(t), newStateWithIssuer(t), false).Tokens().Issuer("corp") == nil {
 		t.Error("the issuer is gone")
 	}
 }
 
 // A restore that drops a token must not restart the schedules for which the token had lost the role.
 func TestRebaseKeepsForbiddenSchedulesStopped(t *testing.T) {
-	backup := tableWithIssuer(t, "stays/submit", "leaves/submit")
+	backup := newStateWithIssuer(t, "stays/submit", "leaves/submit")
 	for _, name := range []string{"stays", "leaves"} {
 		backup.do(loginCmd("corp", name, name, name))
-		backup.scheduleOf(name)
+		backup.addScheduleAs(name)
 	}
 	backup.do(issuerCmd(backup.m, "corp", "stays/submit"))
-	ci := &fsmpb.SetToken{Name: "ci", Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{secretOf("ci", 0)}}
+	ci := &fsmpb.SetToken{Name: "ci", Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{newTestSecret("ci", 0)}}
 	backup.wantOutcome(Accepted, tokenCmd(ci))
-	backup.scheduleOf("ci")
+	backup.addScheduleAs("ci")
 	ci.Revision, ci.Rights = backup.m.Tokens().Named("ci").Revision, []string{"watch"}
 	backup.wantOutcome(Accepted, tokenCmd(ci))
 	for _, keep := range []bool{false, true} {
-		m := rebasedOnto(backup, newTable(t), keep)
+		m := restoreInto(backup, newTestMachine(t), keep)
 		for s := range m.SchedulesAfter("") {
-			if runs := !s.Paused && m.makerMayFire(s); runs != (s.Name == "stays") {
+			if runs := !s.Paused && m.creatorMayFire(s); runs != (s.Name == "stays") {
 				t.Errorf("keep %t: schedule %s runs: %t", keep, s.Name, runs)
 			}
 		}

@@ -34,7 +34,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 		return Result{Outcome: NotPermitted}
 	}
 	if next.Number == 0 {
-		if !m.makeRoomForToken() {
+		if !m.ensureTokenCapacity() {
 			return Result{Outcome: TokensFull}
 		}
 		m.lastToken++
@@ -60,9 +60,9 @@ func (m *Machine) logout(secretID []byte) Result {
 	return Result{Outcome: Accepted}
 }
 
-// makeRoomForToken reports whether a token can be added. At the limit, it removes the person who has been inactive
+// ensureTokenCapacity reports whether a token can be added. At the limit, it removes the person who has been inactive
 // for the longest time.
-func (m *Machine) makeRoomForToken() bool {
+func (m *Machine) ensureTokenCapacity() bool {
 	if m.allTokens.Len() < MaxTokens {
 		return true
 	}

@@ -8,46 +8,46 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// tableWithIssuer returns a table with the issuer corp.
-func tableWithIssuer(t *testing.T, rules ...string) *table {
-	w := newTable(t)
-	w.raise()
+// newStateWithIssuer returns a table with the issuer corp.
+func newStateWithIssuer(t *testing.T, rules ...string) *testMachine {
+	w := newTestMachine(t)
+	w.raiseLevel()
 	w.wantOutcome(Accepted, issuerCmd(w.m, "corp", rules...))
 	return w
 }
 
-func (w *table) wantOutcome(want Outcome, c *fsmpb.Command) {
+func (w *testMachine) wantOutcome(want Outcome, c *fsmpb.Command) {
 	w.Helper()
 	if got := w.do(c).Outcome; got != want {
 		w.Fatalf("%v: %v, want %v", c, got, want)
 	}
 }
 
-// scheduleOf gives a token a schedule of the token's name.
-func (w *table) scheduleOf(name string) {
+// addScheduleAs gives a token a schedule of the token's name.
+func (w *testMachine) addScheduleAs(name string) {
 	w.Helper()
-	w.wantOutcome(Accepted, w.as(scheduleCmd(&fsmpb.SetSchedule{Schedule: name, Task: new(fsmpb.TaskSpec)}), name, 0))
+	w.wantOutcome(Accepted, w.asToken(scheduleCmd(&fsmpb.SetSchedule{Schedule: name, Task: new(fsmpb.TaskSpec)}), name, 0))
 }
 
-func signedIn(m *Machine, line string) bool {
-	return m.Tokens().WithID([16]byte(secretOf(line, 0).Id)) != nil
+func isSignedIn(m *Machine, line string) bool {
+	return m.Tokens().WithID([16]byte(newTestSecret(line, 0).Id)) != nil
 }
 
 func TestNinthLoginEndsTheOldest(t *testing.T) {
-	w := tableWithIssuer(t, "dev/submit")
+	w := newStateWithIssuer(t, "dev/submit")
 	for i := range MaxLogins + 1 {
 		w.wantOutcome(Accepted, loginCmd("corp", "ada", fmt.Sprint(i), "dev"))
 	}
 	for i := range MaxLogins + 1 {
-		if got := signedIn(w.m, fmt.Sprint(i)); got != (i > 0) {
+		if got := isSignedIn(w.m, fmt.Sprint(i)); got != (i > 0) {
 			t.Errorf("login %d is valid: %t", i, got)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
-func TestSignedOutPeopleMakeRoom(t *testing.T) {
-	w := tableWithIssuer(t, "dev/submit")
+func TestSignedOutPeopleAreEvictedAtTokenLimit(t *testing.T) {
+	w := newStateWithIssuer(t, "dev/submit")
 	for _, together := range [][]string{{"active", "owner", "back"}, {"zoe"}, {"bob", "ada"}, {"back"}} {
 		w.now += Second
 		for _, name := range together {
@@ -56,7 +56,7 @@ func TestSignedOutPeopleMakeRoom(t *testing.T) {
 			}
 		}
 	}
-	w.scheduleOf("owner")
+	w.addScheduleAs("owner")
 	tokens := w.m.allTokens.Clone() // thousands of commands would take seconds
 	for i := tokens.Len(); i < MaxTokens; i++ {
 		w.m.lastToken++
@@ -78,11 +78,11 @@ func TestSignedOutPeopleMakeRoom(t *testing.T) {
 	w.wantOutcome(TokensFull, loginCmd("corp", "late", "late", "dev"))
 	w.wantOutcome(TokensFull, workload("late"))
 	w.wantOutcome(Accepted, loginCmd("corp", "owner", "again", "dev"))
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 func TestPeopleAreKeptFor90Days(t *testing.T) {
-	w := tableWithIssuer(t, "dev/submit")
+	w := newStateWithIssuer(t, "dev/submit")
 	after := func(d int64, want string) {
 		t.Helper()
 		w.advance(d)
@@ -91,14 +91,14 @@ func TestPeopleAreKeptFor90Days(t *testing.T) {
 			names = append(names, token.Name)
 		}
 		if fmt.Sprint(names) != want {
-			t.Fatalf("on day %d: %v, want %s", (w.now-epochStart)/oneDay, names, want)
+			t.Fatalf("on day %d: %v, want %s", (w.now-testStartTime)/oneDay, names, want)
 		}
-		check(t, w.m)
+		checkMachine(t, w.m)
 	}
 	for _, name := range []string{"ada", "back", "owner"} {
 		w.wantOutcome(Accepted, loginCmd("corp", name, name, "dev"))
 	}
-	w.scheduleOf("owner")
+	w.addScheduleAs("owner")
 	after(2*oneDay, "[ada back owner]")
 	w.wantOutcome(Accepted, loginCmd("corp", "back", "again", "dev"))
 	after(88*oneDay-1, "[ada back owner]")
@@ -109,8 +109,8 @@ func TestPeopleAreKeptFor90Days(t *testing.T) {
 }
 
 // Logins that end must not push revoked tokens out of the bounded list of removed ones.
-func TestEndedLoginsAreNotRemembered(t *testing.T) {
-	w := tableWithIssuer(t, "dev/submit")
+func TestExpiredLoginsLeaveNoTombstones(t *testing.T) {
+	w := newStateWithIssuer(t, "dev/submit")
 	w.wantOutcome(Accepted, loginCmd("corp", "revoked", "revoked", "dev"))
 	w.wantOutcome(Accepted, removeTokenCmd("revoked", false))
 	for i := range MaxLogins + 1 {
@@ -133,28 +133,28 @@ func TestRolesInManyQueues(t *testing.T) {
 	for i := range 70 {
 		groups, rules = append(groups, fmt.Sprint(i)), append(rules, fmt.Sprintf("%d/work:q%d", i, i))
 	}
-	w := tableWithIssuer(t, rules...)
+	w := newStateWithIssuer(t, rules...)
 	w.wantOutcome(Accepted, loginCmd("corp", "ada", "a", groups...))
 	limited := w.m.Tokens().Named("ada").Spec()
 	limited.Rate = 5
 	w.wantOutcome(Accepted, tokenCmd(limited))
-	roles := restored(t, snapshotBytes(t, w.m)).Tokens().Named("ada").Rights
+	roles := mustRestore(t, snapshotBytes(t, w.m)).Tokens().Named("ada").Rights
 	for i := range len(rules) + 1 {
 		if got := roles.May(rights.Work, fmt.Sprint("q", i)); got != (i < len(rules)) {
 			t.Errorf("work in q%d: %t", i, got)
 		}
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }
 
 func TestAdoptingASchedule(t *testing.T) {
-	w := tableWithIssuer(t, "dev/submit", "ops/admin")
+	w := newStateWithIssuer(t, "dev/submit", "ops/admin")
 	for name, group := range map[string]string{"ada": "dev", "bob": "dev", "olga": "ops"} {
 		w.wantOutcome(Accepted, loginCmd("corp", name, name, group))
 	}
-	w.scheduleOf("ada")
+	w.addScheduleAs("ada")
 	same := func(by string, replace bool) *fsmpb.Command {
-		return w.as(scheduleCmd(&fsmpb.SetSchedule{Schedule: "ada", Task: new(fsmpb.TaskSpec), Replace: replace}), by, 0)
+		return w.asToken(scheduleCmd(&fsmpb.SetSchedule{Schedule: "ada", Task: new(fsmpb.TaskSpec), Replace: replace}), by, 0)
 	}
 	w.wantOutcome(Existing, same("olga", true))
 	w.wantOutcome(Accepted, removeTokenCmd("ada", true))
@@ -165,5 +165,5 @@ func TestAdoptingASchedule(t *testing.T) {
 	if s := w.m.Schedule("ada"); s.Maker != w.m.Tokens().Named("olga").Number || !s.Paused {
 		t.Errorf("got %+v, want a paused schedule of olga", s)
 	}
-	check(t, w.m)
+	checkMachine(t, w.m)
 }

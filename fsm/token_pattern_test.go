@@ -7,7 +7,7 @@ import (
 )
 
 func TestTokenForSubject(t *testing.T) {
-	w := tableWithIssuer(t)
+	w := newStateWithIssuer(t)
 	w.do(issuerCmd(w.m, "partner"))
 	for _, set := range []*fsmpb.SetToken{
 		{Name: "any", Issuer: "corp", Subject: "repo:shop/*", Pattern: true},
@@ -20,7 +20,7 @@ func TestTokenForSubject(t *testing.T) {
 		w.wantOutcome(Accepted, tokenCmd(set))
 	}
 	w.wantOutcome(TokenExists, tokenCmd(&fsmpb.SetToken{Name: "old", Revision: 1, Issuer: "corp", Subject: "repo:lab/*", Pattern: true}))
-	for _, m := range []*Machine{w.m, restored(w, snapshotBytes(w, w.m)), rebasedOnto(w, newTable(t), true)} {
+	for _, m := range []*Machine{w.m, mustRestore(w, snapshotBytes(w, w.m)), restoreInto(w, newTestMachine(t), true)} {
 		for subject, want := range map[string]string{
 			"repo:shop/web:tag:v1": "exact", "repo:shop/web:tag:v2": "tags", "repo:shop/web:main": "any", "repo:shop/*": "literal",
 			"repo:lab/*": "old", "repo:lab/web": "", "repo:shopping/web": "",
@@ -38,12 +38,12 @@ func TestTokenForSubject(t *testing.T) {
 
 // A person who has matched a pattern in a backup has not matched the cluster's literal rule with the same text.
 func TestRebaseOntoALiteralRule(t *testing.T) {
-	backup := tableWithIssuer(t)
+	backup := newStateWithIssuer(t)
 	pattern := issuerCmd(backup.m, "corp", "team-*/watch")
 	pattern.GetSetIssuer().Rules[0].Pattern = true
 	backup.wantOutcome(Accepted, pattern)
 	backup.wantOutcome(Accepted, loginCmd("corp", "ada", "a", "team-*"))
-	known := rebasedOnto(backup, tableWithIssuer(t, "team-*/admin"), true).Tokens()
+	known := restoreInto(backup, newStateWithIssuer(t, "team-*/admin"), true).Tokens()
 	if roles := known.Named("ada").Rights.Strings(); len(roles) > 0 || known.Issuer("corp").Rules[0].Pattern {
 		t.Errorf("ada has the roles %v by the rules %v", roles, known.Issuer("corp").Rules)
 	}

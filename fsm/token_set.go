@@ -24,7 +24,7 @@ func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 		return Result{Outcome: TokenExists}
 	case next.Binding != Binding{} && m.allTokens.Issuer(next.Issuer) == nil:
 		return Result{Outcome: NoIssuer}
-	case old == nil && !m.makeRoomForToken():
+	case old == nil && !m.ensureTokenCapacity():
 		return Result{Outcome: TokensFull}
 	}
 	draft := m.allTokens.Clone()
@@ -50,19 +50,19 @@ func (m *Machine) storeTokens(draft *Tokens, changed ...*Token) {
 		m.emit(Event{Kind: TokenSet, Name: t.Name})
 	}
 	m.replaceTokens(draft)
-	m.endUnrightful(changed...)
+	m.closeUnauthorizedSessions(changed...)
 }
 
 // dropTokens is storeTokens for tokens that end.
-func (m *Machine) dropTokens(draft *Tokens, why EventKind, pauseSchedules bool, gone ...*Token) {
-	for _, t := range gone {
+func (m *Machine) dropTokens(draft *Tokens, kind EventKind, pauseSchedules bool, removed ...*Token) {
+	for _, t := range removed {
 		draft.Remove(t.Name)
-		m.emit(Event{Kind: why, Name: t.Name})
+		m.emit(Event{Kind: kind, Name: t.Name})
 	}
 	m.replaceTokens(draft)
-	m.endUnrightful(gone...)
+	m.closeUnauthorizedSessions(removed...)
 	owners := m.schedules.owners()
-	for _, t := range gone {
+	for _, t := range removed {
 		if owners[t.Number] {
 			m.pauseSchedulesOf(t, pauseSchedules)
 		}

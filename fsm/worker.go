@@ -21,13 +21,13 @@ type Worker struct {
 // workerRecord is what the table knows about a worker id beyond its sessions: the current boot id
 // and the ones that it replaced. The epoch that created it changes it in place.
 type workerRecord struct {
-	epoch   uint64
-	name    string
-	boot    string
-	retired []string // oldest first, at most MaxRetiredBoots; replaced, not changed
-	seenAt  int64    // when its last session opened or ended
-	drained bool     // it gets no tasks but targets of broadcasts
-	token   uint64   // its last process's; 0: that had none
+	epoch        uint64
+	name         string
+	boot         string
+	retiredBoots []string // oldest first, at most MaxRetiredBoots; replaced, not changed
+	seenAt       int64    // when its last session opened or ended
+	drained      bool     // it gets no tasks but targets of broadcasts
+	token        uint64   // its last process's; 0: that had none
 }
 
 // workerState is a worker in memory: its record and its session, if it has one.
@@ -45,17 +45,17 @@ func (w *workerState) view() *Worker {
 	return v
 }
 
-// due returns when a worker without a session is dropped; 0: never.
-func (w *workerState) due() int64 {
+// expiresAt returns when a worker without a session is dropped; 0: never.
+func (w *workerState) expiresAt() int64 {
 	if w.session != nil {
 		return 0
 	}
 	return base.AddTime(w.rec.seenAt, KeepWorker)
 }
 
-// setWorker changes a worker's record (a copy if a snapshot shares it) and updates the index.
-func (m *Machine) setWorker(w *workerState, change func(*workerState, *workerRecord)) {
-	was := w.due()
+// updateWorker changes a worker's record (a copy if a snapshot shares it) and updates the index.
+func (m *Machine) updateWorker(w *workerState, change func(*workerState, *workerRecord)) {
+	oldDue := w.expiresAt()
 	if w.rec.epoch != m.sessions.epoch {
 		c := *w.rec
 		c.epoch = m.sessions.epoch
@@ -63,7 +63,7 @@ func (m *Machine) setWorker(w *workerState, change func(*workerState, *workerRec
 		m.sessions.workers.Set(c.name, w.rec)
 	}
 	change(w, w.rec)
-	m.setNameDue(dueWorker, w.rec.name, was, w.due())
+	m.setNameDue(dueWorker, w.rec.name, oldDue, w.expiresAt())
 }
 
 // registerProcess makes boot the worker's current process. The boot id that it replaces is refused
@@ -73,10 +73,10 @@ func (m *Machine) registerProcess(w *workerState, name, boot string) *workerStat
 		w = &workerState{rec: &workerRecord{epoch: m.sessions.epoch, name: name, boot: boot, seenAt: m.now}}
 		m.sessions.workerStates[name] = w
 		m.sessions.workers.Set(name, w.rec)
-		m.setNameDue(dueWorker, name, 0, w.due())
+		m.setNameDue(dueWorker, name, 0, w.expiresAt())
 	}
 	if w.rec.boot != boot {
-		m.setWorker(w, func(_ *workerState, rec *workerRecord) {
+		m.updateWorker(w, func(_ *workerState, rec *workerRecord) {
 			rec.retire(rec.boot)
 			rec.boot = boot
 		})
@@ -87,8 +87,8 @@ func (m *Machine) registerProcess(w *workerState, name, boot string) *workerStat
 
 // retire makes the table refuse a process of the worker from now on.
 func (w *workerRecord) retire(boot string) {
-	if !slices.Contains(w.retired, boot) {
-		w.retired = record.AppendCopy(w.retired, boot, MaxRetiredBoots)
+	if !slices.Contains(w.retiredBoots, boot) {
+		w.retiredBoots = record.AppendCopy(w.retiredBoots, boot, MaxRetiredBoots)
 	}
 }
 
@@ -96,7 +96,7 @@ func (w *workerRecord) retire(boot string) {
 // has removed it: it is refused for ever.
 func (m *Machine) IsBootRetired(name, boot string) bool {
 	w := m.sessions.workerStates[name]
-	return w != nil && slices.Contains(w.rec.retired, boot)
+	return w != nil && slices.Contains(w.rec.retiredBoots, boot)
 }
 
 // voidOtherProcesses expires the redeemable fences of the worker's other processes.
@@ -112,11 +112,11 @@ func (m *Machine) voidOtherProcesses(name, boot string) {
 	}
 }
 
-// forgetWorker drops a worker that has had no session for long.
-func (m *Machine) forgetWorker(name string) {
+// expireWorker drops a worker that has had no session for long.
+func (m *Machine) expireWorker(name string) {
 	m.budget--
-	m.unregister(name, false)
-	m.setNameDue(dueWorker, name, m.sessions.workerStates[name].due(), 0)
+	m.removeWorkerPushes(name, false)
+	m.setNameDue(dueWorker, name, m.sessions.workerStates[name].expiresAt(), 0)
 	delete(m.sessions.workerStates, name)
 	m.sessions.workers.Delete(name)
 }
@@ -136,7 +136,7 @@ func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 }
 
 func (m *Machine) setDrained(w *workerState, on bool) {
-	m.setWorker(w, func(_ *workerState, rec *workerRecord) { rec.drained = on })
+	m.updateWorker(w, func(_ *workerState, rec *workerRecord) { rec.drained = on })
 	changed := Event{Kind: WorkerChanged, Name: w.rec.name}
 	if w.session != nil {
 		w.session.drained = on
@@ -153,7 +153,7 @@ func (m *Machine) setDrained(w *workerState, on bool) {
 func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	w := m.sessions.workerStates[c.GetWorker()]
 	if w == nil {
-		if m.unregister(c.GetWorker(), true) { // by its address
+		if m.removeWorkerPushes(c.GetWorker(), true) { // by its address
 			return Result{Outcome: Accepted}
 		}
 		return Result{Outcome: NoWorker}
@@ -162,15 +162,15 @@ func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	if s != nil && s.held.Len() > 0 && !c.GetForce() {
 		return Result{Outcome: WorkerBusy}
 	}
-	m.unregister(w.rec.name, true)
-	m.setWorker(w, func(_ *workerState, rec *workerRecord) {
+	m.removeWorkerPushes(w.rec.name, true)
+	m.updateWorker(w, func(_ *workerState, rec *workerRecord) {
 		rec.retire(rec.boot)
 		rec.drained = false
 	})
 	m.emit(Event{Kind: WorkerChanged, Name: w.rec.name})
 	if s != nil {
-		m.endSession(s, CauseRemoved)
-		m.returnHeld(s, MaxSlots)
+		m.markSessionClosed(s, CauseRemoved)
+		m.returnHeldTasks(s, MaxSlots)
 	}
 	m.voidOtherProcesses(w.rec.name, "")
 	return Result{Outcome: Accepted}

@@ -17,28 +17,28 @@ type Capabilities struct {
 	kinds, programs []string // sorted; none: all
 	steps           bool     // it goes on with tasks that have recorded steps
 	blobs           bool
-	refused         map[Class]bool
+	rejected        map[Class]bool
 	classes         []Class // all that it runs, except what is refused; nil: there is no such list
 	key             string
 }
 
-// abilityOf returns the ability that a session's record describes, nil if it runs everything.
-func abilityOf(rec *sessionRecord) *Capabilities {
+// newCapabilities returns the ability that a session's record describes, nil if it runs everything.
+func newCapabilities(rec *sessionRecord) *Capabilities {
 	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs {
 		return nil
 	}
 	a := &Capabilities{kinds: rec.Kinds, programs: rec.Programs, steps: rec.Steps, blobs: rec.Blobs}
 	refused := make([]string, 0, len(rec.Refused))
 	for _, class := range rec.Refused {
-		if a.refused == nil {
-			a.refused = make(map[Class]bool, len(rec.Refused))
+		if a.rejected == nil {
+			a.rejected = make(map[Class]bool, len(rec.Refused))
 		}
-		a.refused[class] = true
+		a.rejected[class] = true
 		refused = append(refused, class.Encode())
 	}
 	slices.Sort(refused)
 	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted: a kind may be empty
-	a.classes = classesOf(rec.Kinds, rec.Programs)
+	a.classes = listClasses(rec.Kinds, rec.Programs)
 	if a.steps {
 		for _, c := range a.classes {
 			c.Steps = true
@@ -54,8 +54,8 @@ func abilityOf(rec *sessionRecord) *Capabilities {
 	return a
 }
 
-// classesOf lists the classes of these kinds and programs, nil if they are not limited.
-func classesOf(kinds, programs []string) (all []Class) {
+// listClasses lists the classes of these kinds and programs, nil if they are not limited.
+func listClasses(kinds, programs []string) (all []Class) {
 	for _, kind := range kinds {
 		all = append(all, Class{Kind: kind})
 		if kind != KindCommand {
@@ -82,12 +82,12 @@ func (a *Capabilities) Key() string {
 // Runs reports whether tasks of this class can be run. A task whose program is not known goes to
 // every session that runs commands.
 func (a *Capabilities) Runs(c Class) bool {
-	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && contains(a.kinds, c.Kind) &&
-		(c.Program == "" || contains(a.programs, c.Program)) && !a.refused[Class{Kind: c.Kind, Program: c.Program}]
+	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
+		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.rejected[Class{Kind: c.Kind, Program: c.Program}]
 }
 
-// contains reports whether a name is among sorted ones, of which none means all.
-func contains(sorted []string, name string) bool {
+// allowsName reports whether a name is among sorted ones, of which none means all.
+func allowsName(sorted []string, name string) bool {
 	if len(sorted) == 0 {
 		return true
 	}
@@ -112,7 +112,7 @@ func sortedNames(names []string) []string {
 // Capabilities returns what a session can run, nil if that is everything.
 func (m *Machine) Capabilities(session uint64) *Capabilities {
 	if s := m.sessions.states[session]; s != nil {
-		return s.ability
+		return s.capabilities
 	}
 	return nil
 }

@@ -2,8 +2,8 @@ package fsm
 
 import "testing"
 
-// TestAbilityKeys: the leader takes abilities with one key for the same.
-func TestAbilityKeys(t *testing.T) {
+// TestCapabilitiesKeysAreDistinct: the leader takes abilities with one key for the same.
+func TestCapabilitiesKeysAreDistinct(t *testing.T) {
 	lists := [][]string{nil, {""}, {"a"}, {"", "a"}, {"a", "b"}, {"a b"}, {`a" "b`}, {"a\x00b"}, {"a\x01"}}
 	refusals := [][]Class{nil, {{}}, {{Kind: "a"}}, {{Kind: "a", Program: "b"}}, {{Kind: "a"}, {Kind: "b"}}}
 	seen := make(map[string]Session)
@@ -12,7 +12,7 @@ func TestAbilityKeys(t *testing.T) {
 			for _, refused := range refusals {
 				for _, steps := range []bool{false, true} {
 					s := Session{Kinds: kinds, Programs: programs, Refused: refused, Steps: steps}
-					key := abilityOf(&sessionRecord{Session: s}).Key()
+					key := newCapabilities(&sessionRecord{Session: s}).Key()
 					if other, ok := seen[key]; ok {
 						t.Fatalf("one key, %q, for\n%+v and\n%+v", key, s, other)
 					}

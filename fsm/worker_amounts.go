@@ -22,29 +22,29 @@ const ClearAfter = Minute
 // gets no tasks that need amounts, so that a large one will fit: that one is first and has waited for
 // long, and no other session of its queue does the same. The tasks that need nothing go on.
 func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
-	var fits, large candidate
+	var fits, large taskCandidate
 	for i := range heads {
 		h := &heads[i]
-		if c := (candidate{h.queue, h.fits, h.index}); h.fits.ID != 0 && m.startsBefore(s, c, fits) {
+		if c := (taskCandidate{h.queue, h.fitting, h.index}); h.fitting.ID != 0 && m.startsBefore(s, c, fits) {
 			fits = c
 		}
-		if c := (candidate{h.queue, h.large, h.index}); h.large.ID != 0 && m.startsBefore(s, c, large) {
+		if c := (taskCandidate{h.queue, h.tooLarge, h.index}); h.tooLarge.ID != 0 && m.startsBefore(s, c, large) {
 			large = c
 		}
 	}
-	if large.queue == nil || m.waitsSince(large.queue, large.task) > m.now-ClearAfter || !m.startsBefore(s, large, fits) {
+	if large.queue == nil || m.eligibleSince(large.queue, large.task) > m.now-ClearAfter || !m.startsBefore(s, large, fits) {
 		return false
 	}
-	return s.rec.MakesRoom || fits.queue != nil && !m.sessions.alreadyMakingRoom(large.queue)
+	return s.rec.MakesRoom || fits.queue != nil && !m.sessions.isMakingRoomFor(large.queue)
 }
 
-// makingRoom is whether a session makes room and, from level 4 on, for which task.
-type makingRoom struct {
+// roomTarget is whether a session makes room and, from level 4 on, for which task.
+type roomTarget struct {
 	on   bool
 	task uint64
 }
 
-func (m *Machine) setMakesRoom(s *sessionState, to makingRoom) {
+func (m *Machine) setMakesRoom(s *sessionState, to roomTarget) {
 	m.setRoomFor(s, to.task)
 	on := to.on
 	if s.rec.MakesRoom == on {
@@ -69,10 +69,10 @@ func (m *Machine) setAmounts(s *sessionState, has []Amount) {
 		return
 	}
 	m.sessions.edit(s).Has = has
-	s.taken = make([]uint64, len(has))
+	s.usedByAttempts = make([]uint64, len(has))
 	for _, id := range s.held.Tasks() {
 		t, _ := m.tasks.Get(id)
-		s.take(t.Needs())
+		s.acquireAmounts(t.Needs())
 	}
 }
 
@@ -86,29 +86,29 @@ type StuckNeeds struct {
 // setStuck sets the fences whose handlers do not return, and notes what those keep that the session still
 // holds: they are reported before it has to give them up.
 func (m *Machine) setStuck(s *sessionState, fences []uint64) {
-	var keeps []StuckNeeds
+	var stuck []StuckNeeds
 	for _, fence := range fences {
 		if id, held := s.held.Get(fence); held {
 			if t, _ := m.tasks.Get(id); len(t.Needs()) > 0 {
-				keeps = append(keeps, StuckNeeds{fence, t.Needs(), t.GPUs()})
+				stuck = append(stuck, StuckNeeds{fence, t.Needs(), t.GPUs()})
 			}
 		} else if i := slices.IndexFunc(s.rec.Keeps, func(k StuckNeeds) bool { return k.Fence == fence }); i >= 0 {
-			keeps = append(keeps, s.rec.Keeps[i])
+			stuck = append(stuck, s.rec.Keeps[i])
 		}
 	}
 	rec := m.sessions.edit(s)
-	rec.Stuck, rec.Keeps = fences, keeps
+	rec.Stuck, rec.Keeps = fences, stuck
 }
 
-// takenOf returns how much is taken of one of rec.Has, by the held attempts and by handlers that do not
+// usedAmount returns how much is taken of one of rec.Has, by the held attempts and by handlers that do not
 // return.
-func (s *sessionState) takenOf(i int) uint64 {
-	kept := s.keptOf(i)
-	return s.taken[i] + min(kept, math.MaxUint64-s.taken[i])
+func (s *sessionState) usedAmount(i int) uint64 {
+	stuck := s.stuckAmount(i)
+	return s.usedByAttempts[i] + min(stuck, math.MaxUint64-s.usedByAttempts[i])
 }
 
-// keptOf returns how much the handlers keep that do not return though their fences are void.
-func (s *sessionState) keptOf(i int) (n uint64) {
+// stuckAmount returns how much the handlers keep that do not return though their fences are void.
+func (s *sessionState) stuckAmount(i int) (n uint64) {
 	for _, k := range s.rec.Keeps {
 		if _, held := s.held.Get(k.Fence); held {
 			continue
@@ -122,31 +122,31 @@ func (s *sessionState) keptOf(i int) (n uint64) {
 	return n
 }
 
-func (s *sessionState) allTaken() []uint64 {
-	if len(s.taken) == 0 {
+func (s *sessionState) usedAmounts() []uint64 {
+	if len(s.usedByAttempts) == 0 {
 		return nil
 	}
-	out := make([]uint64, len(s.taken))
+	out := make([]uint64, len(s.usedByAttempts))
 	for i := range out {
-		out[i] = s.takenOf(i)
+		out[i] = s.usedAmount(i)
 	}
 	return out
 }
 
-// take takes needs from what is free.
-func (s *sessionState) take(needs []Amount) {
+// acquireAmounts takes needs from what is free.
+func (s *sessionState) acquireAmounts(needs []Amount) {
 	for _, a := range needs {
 		if i := s.indexOfAmount(a.Name); i >= 0 {
-			s.taken[i] += a.N
+			s.usedByAttempts[i] += a.N
 		}
 	}
 }
 
-// giveBack is the inverse of take.
-func (s *sessionState) giveBack(needs []Amount) {
+// releaseAmounts is the inverse of take.
+func (s *sessionState) releaseAmounts(needs []Amount) {
 	for _, a := range needs {
 		if i := s.indexOfAmount(a.Name); i >= 0 {
-			s.taken[i] -= a.N
+			s.usedByAttempts[i] -= a.N
 		}
 	}
 }
@@ -155,23 +155,23 @@ func (s *sessionState) indexOfAmount(name string) int {
 	return slices.IndexFunc(s.rec.Has, func(a Amount) bool { return a.Name == name })
 }
 
-// canHold reports whether the session has enough for these needs once all has ended that will end.
-func (s *sessionState) canHold(needs []Amount) bool {
+// canEverFit reports whether the session has enough for these needs once all has ended that will end.
+func (s *sessionState) canEverFit(needs []Amount) bool {
 	return !slices.ContainsFunc(needs, func(a Amount) bool {
 		i := s.indexOfAmount(a.Name)
-		return i < 0 || s.rec.Has[i].N < a.N || len(s.rec.Keeps) > 0 && s.rec.Has[i].N-a.N < s.keptOf(i)
+		return i < 0 || s.rec.Has[i].N < a.N || len(s.rec.Keeps) > 0 && s.rec.Has[i].N-a.N < s.stuckAmount(i)
 	})
 }
 
-// fitting returns how many tasks with these needs fit into what is free, at most limit.
-func (s *sessionState) fitting(needs []Amount, limit int) int {
+// countFitting returns how many tasks with these needs fit into what is free, at most limit.
+func (s *sessionState) countFitting(needs []Amount, limit int) int {
 	n := uint64(max(limit, 0))
 	for _, a := range needs {
 		i := s.indexOfAmount(a.Name)
 		if i < 0 {
 			return 0
 		}
-		has, taken := s.rec.Has[i].N, s.takenOf(i)
+		has, taken := s.rec.Has[i].N, s.usedAmount(i)
 		if has <= taken { // it may have less than before
 			return 0
 		}

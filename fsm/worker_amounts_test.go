@@ -38,7 +38,7 @@ func checkAmounts(tb reporter, m *Machine) {
 	}
 }
 
-func TestAmountsOf(t *testing.T) {
+func TestAmountsFromProto(t *testing.T) {
 	in := []*fsmpb.Amount{{Name: "mem", Amount: 8}, {Name: "disk"}, {Name: "gpu", Amount: 2}, {Name: "mem", Amount: 9}}
 	want := []Amount{{Name: "gpu", N: 2}, {Name: "mem", N: 8}}
 	if got := record.AmountsFromProto(in); !slices.Equal(got, want) {
@@ -46,11 +46,11 @@ func TestAmountsOf(t *testing.T) {
 	}
 }
 
-// TestLessThanBefore: a process that attaches with less than it had keeps what it runs, and gets
+// TestAttachWithFewerResources: a process that attaches with less than it had keeps what it runs, and gets
 // nothing more until that fits.
-func TestLessThanBefore(t *testing.T) {
-	w := newTable(t)
-	w.raise()
+func TestAttachWithFewerResources(t *testing.T) {
+	w := newTestMachine(t)
+	w.raiseLevel()
 	open := func(n uint64) uint64 {
 		return w.do(openCmd(&fsmpb.OpenSession{
 			Worker: "w1", Boot: "a", Slots: 8, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue}}, Held: []uint64{1, 2},
@@ -77,16 +77,16 @@ func TestLessThanBefore(t *testing.T) {
 func BenchmarkNeeds(b *testing.B) {
 	for _, different := range []int{1, 100, 10_000} {
 		b.Run("different="+strconv.Itoa(different), func(b *testing.B) {
-			w := newTable(b)
-			w.raise()
+			w := newTestMachine(b)
+			w.raiseLevel()
 			w.do(openCmd(&fsmpb.OpenSession{
 				Worker: "w", Boot: "a", Slots: 8, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}, Has: []*fsmpb.Amount{{Name: "mem", Amount: 1 << 20}},
 			}))
-			specs := benchSpecs(benchBatch)
+			specs := benchSpecs(benchBatchSize)
 			for n := range 10_000 {
-				spec := specs[n%benchBatch]
+				spec := specs[n%benchBatchSize]
 				spec.Needs = []*fsmpb.Amount{{Name: "mem", Amount: uint64(1 + n%different)}}
-				if n%benchBatch == benchBatch-1 {
+				if n%benchBatchSize == benchBatchSize-1 {
 					w.apply(submitCmd(specs...))
 				}
 			}
@@ -100,29 +100,29 @@ func BenchmarkNeeds(b *testing.B) {
 	}
 }
 
-// stuckSession has a worker with one card that a handler keeps which does not return.
-func stuckSession(w *table, worker string, cards uint64) uint64 {
+// openStuckSession has a worker with one card that a handler keeps which does not return.
+func openStuckSession(w *testMachine, worker string, cards uint64) uint64 {
 	s := w.do(openCmd(&fsmpb.OpenSession{
 		Worker: worker, Boot: "a", Slots: 8, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue}}, Has: []*fsmpb.Amount{{Name: "gpu", Amount: cards}},
 	})).Session.ID
-	w.do(submitCmd(&fsmpb.TaskSpec{Priority: new(int32(9)), Needs: cardsOf(1)}))
+	w.do(submitCmd(&fsmpb.TaskSpec{Priority: new(int32(9)), Needs: gpuAmounts(1)}))
 	t := w.do(assignCmd(s, 1)).Tasks[0]
 	w.do(&fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: s, Stuck: &fsmpb.StuckSlots{Fences: []uint64{t.Fence}}}}})
 	w.do(completeCmd(worker+"/a", &fsmpb.Completion{Task: t.ID, Fence: t.Fence}))
 	return s
 }
 
-func cardsOf(n uint64) []*fsmpb.Amount { return []*fsmpb.Amount{{Name: "gpu", Amount: n}} }
+func gpuAmounts(n uint64) []*fsmpb.Amount { return []*fsmpb.Amount{{Name: "gpu", Amount: n}} }
 
 // A worker whose handler never returns a card does not make room for a task that needs them all: it
 // would do so for ever, and keep others from it.
 func TestStuckWorkerMakesNoRoom(t *testing.T) {
-	w := newTable(t)
-	w.raise()
-	stuck := stuckSession(w, "stuck", 2)
-	w.do(submitCmd(&fsmpb.TaskSpec{Needs: cardsOf(2)}))
+	w := newTestMachine(t)
+	w.raiseLevel()
+	stuck := openStuckSession(w, "stuck", 2)
+	w.do(submitCmd(&fsmpb.TaskSpec{Needs: gpuAmounts(2)}))
 	w.advance(2 * Minute)
-	w.do(submitCmd(&fsmpb.TaskSpec{Needs: cardsOf(1)}))
+	w.do(submitCmd(&fsmpb.TaskSpec{Needs: gpuAmounts(1)}))
 	if got := w.do(assignCmd(stuck, 8)).Tasks; len(got) != 1 || got[0].ID != 3 || w.m.Session(stuck).MakesRoom {
 		t.Errorf("it gets %v, makes room: %t; want the small task", got, w.m.Session(stuck).MakesRoom)
 	}
@@ -130,16 +130,16 @@ func TestStuckWorkerMakesNoRoom(t *testing.T) {
 
 // A task that runs alone after crashes needs its amounts, too.
 func TestSoloTaskNeedsItsAmounts(t *testing.T) {
-	w := newTable(t)
-	w.raise()
-	w.do(submitCmd(&fsmpb.TaskSpec{Needs: cardsOf(1), MaxAttempts: new(uint32(9))}))
+	w := newTestMachine(t)
+	w.raiseLevel()
+	w.do(submitCmd(&fsmpb.TaskSpec{Needs: gpuAmounts(1), MaxAttempts: new(uint32(9))}))
 	for i := range 2 {
-		s := w.do(openCmd(&fsmpb.OpenSession{Worker: strconv.Itoa(i), Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue}}, Has: cardsOf(1)})).Session.ID
+		s := w.do(openCmd(&fsmpb.OpenSession{Worker: strconv.Itoa(i), Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue}}, Has: gpuAmounts(1)})).Session.ID
 		w.do(assignCmd(s, 1))
 		w.do(expireCmd(s))
 		w.advance(Hour)
 	}
-	if got := w.do(assignCmd(stuckSession(w, "stuck", 1), 8)).Tasks; len(got) != 0 {
+	if got := w.do(assignCmd(openStuckSession(w, "stuck", 1), 8)).Tasks; len(got) != 0 {
 		t.Errorf("%v starts without a free card", got)
 	}
 }

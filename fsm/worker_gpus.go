@@ -16,22 +16,22 @@ const (
 	MaxGPUs = 64
 )
 
-// giveGPUs gives t, a copy that is about to start in the session, the lowest free numbers. There are
+// assignGPUs gives t, a copy that is about to start in the session, the lowest free numbers. There are
 // enough, because its needs fit.
-func (m *Machine) giveGPUs(s *sessionState, t *Task) {
+func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 	i := slices.IndexFunc(t.Needs(), func(a Amount) bool { return a.Name == GPU })
 	if i < 0 || !m.atLevel(feature.GPUs) {
 		return
 	}
-	var given GPUs
+	var assigned GPUs
 	if s.rec.Has[s.indexOfAmount(GPU)].N <= MaxGPUs {
 		free := ^m.gpusInUse(s)
 		for range t.Needs()[i].N {
-			given |= free & -free
+			assigned |= free & -free
 			free &= free - 1
 		}
 	}
-	t.EditExtras().GPUs = given
+	t.EditExtras().GPUs = assigned
 }
 
 // gpusInUse returns the GPUs of the session's attempts, and of its handlers that do not return.
@@ -46,7 +46,7 @@ func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	return used
 }
 
-// mayRestore reports whether the session still has what a lost attempt was given.
-func (m *Machine) mayRestore(s *sessionState, t *Task) bool {
-	return s.fitting(t.Needs(), 1) > 0 && (t.GPUs() == 0 || t.GPUs()&m.gpusInUse(s) == 0)
+// hasResourcesToRestore reports whether the session still has what a lost attempt was given.
+func (m *Machine) hasResourcesToRestore(s *sessionState, t *Task) bool {
+	return s.countFitting(t.Needs(), 1) > 0 && (t.GPUs() == 0 || t.GPUs()&m.gpusInUse(s) == 0)
 }

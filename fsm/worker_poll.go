@@ -15,13 +15,13 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 		return nil
 	}
 	if seq == s.rec.PollSeq && len(s.rec.PollTasks) > 0 {
-		var again []*Task
+		var repeated []*Task
 		for _, id := range s.rec.PollTasks {
 			if t, ok := m.tasks.Get(id); ok && t.State == Running && t.Session == s.rec.ID {
-				again = append(again, t)
+				repeated = append(repeated, t)
 			}
 		}
-		return again
+		return repeated
 	}
 	var got []*Task
 	if held := c.GetPollHeld(); held != nil && s.held.Len() > 0 {
@@ -45,18 +45,18 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 // fences stay valid, an older request that arrives later does no harm, and no attempt is lost.
 // Attempts that should stop are left to StopGrace: a late request may have reopened the session,
 // and its list is then older than what the process does.
-func (m *Machine) unlistedAttempts(s *sessionState, listed []uint64, n int) (again []*Task) {
+func (m *Machine) unlistedAttempts(s *sessionState, listed []uint64, n int) (unlisted []*Task) {
 	listed = slices.Sorted(slices.Values(listed))
 	for fence, id := range s.held.All() {
-		if len(again) == n {
+		if len(unlisted) == n {
 			break
 		}
 		if _, ok := slices.BinarySearch(listed, fence); ok {
 			continue
 		}
 		if t, _ := m.tasks.Get(id); t.State == Running {
-			again = append(again, t)
+			unlisted = append(unlisted, t)
 		}
 	}
-	return again
+	return unlisted
 }

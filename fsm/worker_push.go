@@ -32,7 +32,7 @@ func (m *Machine) setPush(c *fsmpb.SetPush) Result {
 	}
 	p := Push{Addr: c.GetAddr(), Fixed: c.GetFixed(), AddedAt: m.now}
 	if !p.Fixed {
-		p.Token = m.maker()
+		p.Token = m.callerToken()
 	}
 	if ok {
 		p.Worker, p.AddedAt, p.Token = old.Worker, old.AddedAt, old.Token
@@ -56,20 +56,20 @@ func (m *Machine) dropPushesOf(token uint64) {
 	}
 }
 
-// unregister removes the addresses that a worker registered by itself; with fixed also those that
+// removeWorkerPushes removes the addresses that a worker registered by itself; with fixed also those that
 // an operator added for it.
-func (m *Machine) unregister(worker string, fixed bool) (any bool) {
-	var gone []string
+func (m *Machine) removeWorkerPushes(worker string, includeFixed bool) (removedAny bool) {
+	var addrs []string
 	m.sessions.pushes.Scan(func(addr string, p *Push) bool {
-		if (p.Worker == worker || addr == worker) && (fixed || !p.Fixed) {
-			gone = append(gone, addr)
+		if (p.Worker == worker || addr == worker) && (includeFixed || !p.Fixed) {
+			addrs = append(addrs, addr)
 		}
 		return true
 	})
-	for _, addr := range gone {
+	for _, addr := range addrs {
 		m.removePush(addr)
 	}
-	return len(gone) > 0
+	return len(addrs) > 0
 }
 
 // Pushes yields the addresses that the leader dials, sorted.

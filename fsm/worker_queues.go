@@ -20,22 +20,22 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 	rec := m.sessions.edit(s)
 	old := rec.Queues
 	rec.Queues = served
-	m.countServed(served, 1)
-	m.countServed(old, -1)
+	m.countServedQueues(served, 1)
+	m.countServedQueues(old, -1)
 	s.queues = make([]*queueState, len(served))
-	s.compareWeights()
-	rec.carryOver(old, s.weighted)
+	s.updateWeighted()
+	rec.carryOverServed(old, s.weighted)
 }
 
-// compareWeights sets whether the queues' weights differ. Only then do they matter.
-func (s *sessionState) compareWeights() {
+// updateWeighted sets whether the queues' weights differ. Only then do they matter.
+func (s *sessionState) updateWeighted() {
 	s.weighted = slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight })
 }
 
-// carryOver keeps how far each queue was served when the session's queues change. A new queue
+// carryOverServed keeps how far each queue was served when the session's queues change. A new queue
 // starts level with the others.
-func (rec *sessionRecord) carryOver(old []QueueWeight, weighted bool) {
-	was := rec.served
+func (rec *sessionRecord) carryOverServed(old []QueueWeight, weighted bool) {
+	oldServed := rec.served
 	rec.served = nil
 	if !weighted {
 		rec.servedAll = 0
@@ -44,8 +44,8 @@ func (rec *sessionRecord) carryOver(old []QueueWeight, weighted bool) {
 	rec.served = make([]uint64, len(rec.Queues))
 	for i, q := range rec.Queues {
 		j := slices.IndexFunc(old, func(o QueueWeight) bool { return o.Queue == q.Queue })
-		if j >= 0 && j < len(was) {
-			rec.served[i] = was[j]
+		if j >= 0 && j < len(oldServed) {
+			rec.served[i] = oldServed[j]
 		}
 	}
 }

@@ -23,33 +23,33 @@ const minRoomWait = ClearAfter / 2
 
 // reservation is the task that a session makes room for; a nil queue means none.
 type reservation struct {
-	candidate
+	taskCandidate
 	needs   []Amount
 	blocked bool // by its concurrency key, for now
 }
 
-// reservationOf returns the reservation that the session has, if it still holds.
-func (m *Machine) reservationOf(s *sessionState) reservation {
+// currentReservation returns the reservation that the session has, if it still holds.
+func (m *Machine) currentReservation(s *sessionState) reservation {
 	if s.rec.RoomFor == 0 {
 		return reservation{}
 	}
 	t, ok := m.tasks.Get(s.rec.RoomFor)
-	if !ok || t.State != Ready || runsAlone(t) || len(t.Needs()) == 0 || !s.canHold(t.Needs()) || !s.hasLabels(t.Extras.Require) {
+	if !ok || t.State != Ready || runsAlone(t) || len(t.Needs()) == 0 || !s.canEverFit(t.Needs()) || !s.hasLabels(t.Extras.Require) {
 		return reservation{}
 	}
 	q := m.queueStates[t.Queue]
 	i := slices.IndexFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == t.Queue })
-	if i < 0 || q.rec.paused || !s.ability.Runs(t.Class()) || q.passesOver(s, avoidanceOf(t), t.Extras.Require, t.Needs()) {
+	if i < 0 || q.rec.paused || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, taskAvoidance(t), t.Extras.Require, t.Needs()) {
 		return reservation{}
 	}
 	if p := q.pools[poolKey(t)]; p != nil {
-		if first, _ := m.firstFor(s, q, p); first.ID != 0 {
-			return reservation{candidate{q, first, i}, t.Needs(), false}
+		if first, _ := m.firstInPool(s, q, p); first.ID != 0 {
+			return reservation{taskCandidate{q, first, i}, t.Needs(), false}
 		}
 	}
 	// The session stays idle only for a key that it will be the first to see open.
 	if key := t.ConcurrencyKey(); key != "" && (q.keyOpensAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
-		return reservation{candidate{q, readyAt(t), i}, t.Needs(), true}
+		return reservation{taskCandidate{q, readyKey(t), i}, t.Needs(), true}
 	}
 	return reservation{}
 }
@@ -68,17 +68,17 @@ func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservation) {
 	for i := range heads {
 		h := &heads[i]
-		large := candidate{h.queue, h.large, h.index}
-		if h.large.ID == 0 || m.waitsSince(h.queue, h.large) > m.now-ClearAfter || !m.startsBefore(s, large, r.candidate) {
+		large := taskCandidate{h.queue, h.tooLarge, h.index}
+		if h.tooLarge.ID == 0 || m.eligibleSince(h.queue, h.tooLarge) > m.now-ClearAfter || !m.startsBefore(s, large, r.taskCandidate) {
 			continue
 		}
-		t, _ := m.tasks.Get(h.large.ID)
+		t, _ := m.tasks.Get(h.tooLarge.ID)
 		// Under a limit, the task may never be able to start at a moment when a smaller one fits.
 		contested, first := h.queue.limitsStarts() || t.ConcurrencyKey() != "", true
 		for j := range heads {
-			if small := (candidate{heads[j].queue, heads[j].fits, heads[j].index}); small.task.ID != 0 {
+			if small := (taskCandidate{heads[j].queue, heads[j].fitting, heads[j].index}); small.task.ID != 0 {
 				contested = true
-				first = first && !(s.ranks(small, large) && m.startsBefore(s, small, large))
+				first = first && !(s.ordersByPriority(small, large) && m.startsBefore(s, small, large))
 			}
 		}
 		if contested && first && m.makesRoomSooner(s, t) {
@@ -88,9 +88,11 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 	return r
 }
 
-// ranks reports whether the session orders two tasks by their priorities and ages, and not by the turns
+// ordersByPriority reports whether the session orders two tasks by their priorities and ages, and not by the turns
 // of their queues.
-func (s *sessionState) ranks(a, b candidate) bool { return a.queue == b.queue || !s.weighted }
+func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
+	return a.queue == b.queue || !s.weighted
+}
 
 // makesRoomSooner reports whether no other session is reserved for t, or this one is likely to have room
 // much sooner: twice as soon as one other, four times as soon as two. The others stay reserved, because
@@ -98,78 +100,80 @@ func (s *sessionState) ranks(a, b candidate) bool { return a.queue == b.queue ||
 func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
 	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
-		if o != s && o.rec.RoomFor == t.ID && m.reservationOf(o).queue != nil {
+		if o != s && o.rec.RoomFor == t.ID && m.currentReservation(o).queue != nil {
 			others++
-			soonest = base.Earliest(soonest, m.timeToRoom(o, t.Needs()))
+			soonest = base.Earliest(soonest, m.estimateTimeToFit(o, t.Needs()))
 		}
 		return true
 	})
-	return others == 0 || m.timeToRoom(s, t.Needs()) < soonest>>others
+	return others == 0 || m.estimateTimeToFit(s, t.Needs()) < soonest>>others
 }
 
-// timeToRoom estimates how long it takes until needs fit into the session. An attempt is assumed to run
+// estimateTimeToFit estimates how long it takes until needs fit into the session. An attempt is assumed to run
 // for as long again as it has, but not beyond its timeout.
-func (m *Machine) timeToRoom(s *sessionState, needs []Amount) int64 {
+func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 	var running []*Task
 	for _, id := range s.held.All() {
 		if t, _ := m.tasks.Get(id); len(t.Needs()) > 0 {
 			running = append(running, t)
 		}
 	}
-	left := func(t *Task) int64 { return min(m.now-t.StartedAt, t.Deadline-m.now) }
-	slices.SortFunc(running, func(a, b *Task) int { return cmp.Compare(left(a), left(b)) })
-	later := sessionState{rec: s.rec, held: s.held, taken: slices.Clone(s.taken)}
+	remaining := func(t *Task) int64 { return min(m.now-t.StartedAt, t.Deadline-m.now) }
+	slices.SortFunc(running, func(a, b *Task) int { return cmp.Compare(remaining(a), remaining(b)) })
+	later := sessionState{rec: s.rec, held: s.held, usedByAttempts: slices.Clone(s.usedByAttempts)}
 	wait := int64(minRoomWait)
 	for _, t := range running {
-		if later.fitting(needs, 1) > 0 {
+		if later.countFitting(needs, 1) > 0 {
 			break
 		}
-		later.giveBack(t.Needs())
-		wait = max(wait, left(t))
+		later.releaseAmounts(t.Needs())
+		wait = max(wait, remaining(t))
 	}
 	return wait
 }
 
-// outranks reports whether the first task of a queue that fits may take the room that is being made.
-func (m *Machine) outranks(s *sessionState, h *queueHead, r reservation) bool {
-	return r.queue != nil && h.fits.ID != 0 && s.ranks(candidate{h.queue, h.fits, h.index}, r.candidate) &&
-		h.queue.agedPriority(h.fits, m.now) > r.queue.agedPriority(r.task, m.now)
+// outranksReservation reports whether the first task of a queue that fits may take the room that is being made.
+func (m *Machine) outranksReservation(s *sessionState, h *queueHead, r reservation) bool {
+	return r.queue != nil && h.fitting.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.fitting, h.index}, r.taskCandidate) &&
+		h.queue.agedPriority(h.fitting, m.now) > r.queue.agedPriority(r.task, m.now)
 }
 
-// reservedIsNext reports whether the task that the session is reserved for can start, and none outranks it.
-func (m *Machine) reservedIsNext(s *sessionState, heads []queueHead, r reservation) bool {
-	return r.queue != nil && r.fitsIn(s) && m.room(r.queue) > 0 &&
-		!slices.ContainsFunc(heads, func(h queueHead) bool { return m.outranks(s, &h, r) })
+// isReservedTaskNext reports whether the task that the session is reserved for can start, and none outranks it.
+func (m *Machine) isReservedTaskNext(s *sessionState, heads []queueHead, r reservation) bool {
+	return r.queue != nil && r.fitsIn(s) && m.allowedStarts(r.queue) > 0 &&
+		!slices.ContainsFunc(heads, func(h queueHead) bool { return m.outranksReservation(s, &h, r) })
 }
 
-func (r reservation) fitsIn(s *sessionState) bool { return !r.blocked && s.fitting(r.needs, 1) > 0 }
+func (r reservation) fitsIn(s *sessionState) bool {
+	return !r.blocked && s.countFitting(r.needs, 1) > 0
+}
 
 // mayStartIn reports whether the limits of a queue let the session start one of its tasks now.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
-	room := m.room(q)
+	room := m.allowedStarts(q)
 	if room != 1 || m.sessions.makingRoom.Len() == 0 {
 		return room > 0
 	}
-	kept := false
+	reserved := false
 	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s {
-			r := m.reservationOf(o)
-			kept = r.queue == q && r.fitsIn(o)
+			r := m.currentReservation(o)
+			reserved = r.queue == q && r.fitsIn(o)
 		}
-		return !kept
+		return !reserved
 	})
-	return !kept
+	return !reserved
 }
 
-// opensSoon reports whether a task of the queue may start now, or lacks only a token that comes within
+// canStartSoon reports whether a task of the queue may start now, or lacks only a token that comes within
 // ClearAfter. Other tasks could take every token the moment it comes.
-func (m *Machine) opensSoon(q *queueState) bool {
-	return !q.rec.paused && !m.admission.heldForGrowth(q) && q.running() < q.maxRunning &&
-		(q.rate.every == 0 || q.rec.rateAt-q.rate.ahead <= base.AddTime(m.now, ClearAfter))
+func (m *Machine) canStartSoon(q *queueState) bool {
+	return !q.rec.paused && !m.admission.isHeldForGrowth(q) && q.runningCount() < q.maxRunning &&
+		(q.rate.interval == 0 || q.rec.rateFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
 }
 
 func (q *queueState) limitsStarts() bool {
-	return q.rate.every != 0 || q.rec.settings.MaxRunning != nil
+	return q.rate.interval != 0 || q.rec.settings.MaxRunning != nil
 }
 
 // setRoomFor changes the task that a session is reserved for; 0: none. If a start of the former task's
@@ -178,7 +182,7 @@ func (m *Machine) setRoomFor(s *sessionState, id uint64) {
 	if s.rec.RoomFor == id {
 		return
 	}
-	if t, ok := m.tasks.Get(s.rec.RoomFor); ok && t.State == Ready && m.room(m.queueStates[t.Queue]) == 1 {
+	if t, ok := m.tasks.Get(s.rec.RoomFor); ok && t.State == Ready && m.allowedStarts(m.queueStates[t.Queue]) == 1 {
 		m.queueStates[t.Queue].gains++
 		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
 	}

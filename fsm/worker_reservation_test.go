@@ -7,32 +7,32 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// farm has workers that finish each task after the seconds in its payload, and ask for more every second.
-type farm struct {
-	*table
+// workerFarm has workers that finish each task after the seconds in its payload, and ask for more every second.
+type workerFarm struct {
+	*testMachine
 	sessions []uint64
 }
 
-func newFarm(t *testing.T) *farm {
-	f := &farm{table: newTable(t)}
-	f.raise()
+func newWorkerFarm(t *testing.T) *workerFarm {
+	f := &workerFarm{testMachine: newTestMachine(t)}
+	f.raiseLevel()
 	return f
 }
 
-// add opens a session that serves "training" and, with a weight above 0, "rendering".
-func (f *farm) add(worker string, cards uint64, rendering uint32) uint64 {
+// addWorker opens a session that serves "training" and, with a weight above 0, "rendering".
+func (f *workerFarm) addWorker(worker string, cards uint64, rendering uint32) uint64 {
 	queues := []*fsmpb.QueueWeight{{Queue: "training", Weight: 1}}
 	if rendering > 0 {
 		queues = append(queues, &fsmpb.QueueWeight{Queue: "rendering", Weight: rendering})
 	}
-	s := f.do(openCmd(&fsmpb.OpenSession{Worker: worker, Boot: "a", Slots: 8, Queues: queues, Has: cardsOf(cards)})).Session.ID
+	s := f.do(openCmd(&fsmpb.OpenSession{Worker: worker, Boot: "a", Slots: 8, Queues: queues, Has: gpuAmounts(cards)})).Session.ID
 	f.sessions = append(f.sessions, s)
 	return s
 }
 
-func (f *farm) submit(n int, queue, key string, cards uint64, seconds byte) (first uint64) {
+func (f *workerFarm) submit(n int, queue, key string, cards uint64, seconds byte) (first uint64) {
 	for i := range n {
-		spec := &fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: cardsOf(cards), Payload: []byte{seconds}, Timeout: new(int64(Hour))}
+		spec := &fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: gpuAmounts(cards), Payload: []byte{seconds}, Timeout: new(int64(Hour))}
 		if seconds > 0 {
 			spec.Payload[0] += byte(i % 3) // so that they do not end together
 		}
@@ -45,7 +45,7 @@ func (f *farm) submit(n int, queue, key string, cards uint64, seconds byte) (fir
 
 // runUntilStarted runs the workers until a task has started, at most for a time, and reports whether it has.
 // A task without a duration never ends.
-func (f *farm) runUntilStarted(id uint64, limit int64) bool {
+func (f *workerFarm) runUntilStarted(id uint64, limit int64) bool {
 	for end := f.now + limit; f.now < end; f.advance(Second) {
 		for _, s := range f.sessions {
 			for _, t := range slices.Collect(f.m.HeldTasks(s)) {
@@ -79,12 +79,12 @@ func TestLargeTaskDoesNotStarve(t *testing.T) {
 		"a queue of greater weight": {settings: &fsmpb.QueueSettings{MaxRunning: new(uint32(3))}, weight: 9},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFarm(t)
+			f := newWorkerFarm(t)
 			f.do(queueCmd(&fsmpb.SetQueue{Queue: "training", Settings: c.settings}))
 			if c.rival {
-				f.add("cpu", 0, 0)
+				f.addWorker("cpu", 0, 0)
 			}
-			s := f.add("gpu", 2, c.weight)
+			s := f.addWorker("gpu", 2, c.weight)
 			f.submit(1, "rendering", "", 1, 20)
 			f.do(assignCmd(s, 8))
 			large := f.submit(1, "training", c.key, 2, 1)
@@ -97,10 +97,10 @@ func TestLargeTaskDoesNotStarve(t *testing.T) {
 	}
 }
 
-// TestRoomIsMadeWhereItComesSoon: the first worker that is asked has a task that never ends.
-func TestRoomIsMadeWhereItComesSoon(t *testing.T) {
-	f := newFarm(t)
-	slow, quick, spare := f.add("slow", 2, 0), f.add("quick", 2, 0), f.add("spare", 2, 0)
+// TestSessionThatFreesResourcesSoonerIsReserved: the first worker that is asked has a task that never ends.
+func TestSessionThatFreesResourcesSoonerIsReserved(t *testing.T) {
+	f := newWorkerFarm(t)
+	slow, quick, spare := f.addWorker("slow", 2, 0), f.addWorker("quick", 2, 0), f.addWorker("spare", 2, 0)
 	f.submit(1, "training", "", 1, 0)
 	f.do(assignCmd(slow, 1))
 	f.advance(10 * Minute)
@@ -120,12 +120,12 @@ func TestRoomIsMadeWhereItComesSoon(t *testing.T) {
 	}
 }
 
-// TestReservedSessionKeepsTheTurnsOfKeys: the oldest task does not start before its key's turn, although
+// TestReservedSessionKeepsKeyRotation: the oldest task does not start before its key's turn, although
 // another queue has a task that is older than the one whose turn it is (S24).
-func TestReservedSessionKeepsTheTurnsOfKeys(t *testing.T) {
-	f := newFarm(t)
+func TestReservedSessionKeepsKeyRotation(t *testing.T) {
+	f := newWorkerFarm(t)
 	f.do(queueCmd(&fsmpb.SetQueue{Queue: "rendering", Settings: &fsmpb.QueueSettings{Share: new(true), Weights: map[string]uint32{"heavy": 2}}}))
-	s := f.add("gpu", 2, 1)
+	s := f.addWorker("gpu", 2, 1)
 	f.submit(1, "training", "", 1, 0)
 	f.do(assignCmd(s, 1))
 	large := f.submit(1, "training", "k", 2, 1)
@@ -136,7 +136,7 @@ func TestReservedSessionKeepsTheTurnsOfKeys(t *testing.T) {
 	}
 	urgent := func(queue, key string, cards uint64) uint64 {
 		f.advance(Second)
-		return f.do(submitCmd(&fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: cardsOf(cards), Priority: new(int32(1))})).IDs[0]
+		return f.do(submitCmd(&fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: gpuAmounts(cards), Priority: new(int32(1))})).IDs[0]
 	}
 	light, other, heavy := urgent("rendering", "light", 0), urgent("training", "", 0), urgent("rendering", "heavy", 1)
 	var got []uint64
@@ -151,12 +151,12 @@ func TestReservedSessionKeepsTheTurnsOfKeys(t *testing.T) {
 // TestGPUsAreDistinct: attempts get the lowest free numbers, and a handler that does not return keeps
 // its own (S32).
 func TestGPUsAreDistinct(t *testing.T) {
-	w := newTable(t)
-	w.raise()
-	s := stuckSession(w, "w", 5)
+	w := newTestMachine(t)
+	w.raiseLevel()
+	s := openStuckSession(w, "w", 5)
 	start := func(cards uint64, want ...uint32) *Task {
 		t.Helper()
-		w.do(submitCmd(&fsmpb.TaskSpec{Needs: cardsOf(cards)}))
+		w.do(submitCmd(&fsmpb.TaskSpec{Needs: gpuAmounts(cards)}))
 		got := w.do(assignCmd(s, 1)).Tasks[0]
 		if numbers := got.Extras.GPUs.Numbers(); !slices.Equal(numbers, want) {
 			t.Errorf("task %d has the GPUs %v, want %v", got.ID, numbers, want)

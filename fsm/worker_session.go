@@ -86,8 +86,8 @@ type sessionState struct {
 	weighted  bool     // the queues' weights are not all equal
 	labelKeys []string // the labels, as Label.Append writes them; sorted
 
-	ability *Capabilities // nil: it runs everything
-	taken   []uint64      // what the held attempts take, for each of rec.Has
+	capabilities   *Capabilities // nil: it runs everything
+	usedByAttempts []uint64      // what the held attempts take, for each of rec.Has
 }
 
 // freeSlots returns how many more tasks the session may get. One more slot is reserved for targets
@@ -102,7 +102,7 @@ func (s *sessionState) freeSlots() int {
 func (s *sessionState) view() *Session {
 	c := s.rec.Session
 	c.Held, c.StuckSlots, c.Drained, c.Token = s.held.Len(), s.stuckSlots(), s.drained, s.token
-	c.Taken = s.allTaken()
+	c.Taken = s.usedAmounts()
 	return &c
 }
 
@@ -119,22 +119,22 @@ func (m *Machine) resolveQueues(s *sessionState) {
 // another boot id takes the worker over only if the leader has confirmed that the old one is gone.
 func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	w := m.sessions.workerStates[c.GetWorker()]
-	if m.isForeign(c.GetWorker()) {
+	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
 	if m.IsBootRetired(c.GetWorker(), c.GetBoot()) {
 		return Result{Outcome: BootReplaced}
 	}
 	if w != nil && w.session != nil {
-		same, open := w.rec.boot == c.GetBoot(), w.session.rec.Ending == CauseNone
+		sameBoot, isOpen := w.rec.boot == c.GetBoot(), w.session.rec.Ending == CauseNone
 		switch {
-		case open && same:
+		case isOpen && sameBoot:
 			return m.attach(w.session, c)
-		case open && !c.GetTakeover():
+		case isOpen && !c.GetTakeover():
 			return Result{Outcome: WorkerIDInUse}
 		default:
-			m.endSession(w.session, CauseTakenOver)
-			m.returnHeld(w.session, MaxSlots)
+			m.markSessionClosed(w.session, CauseTakenOver)
+			m.returnHeldTasks(w.session, MaxSlots)
 		}
 	}
 	w = m.registerProcess(w, c.GetWorker(), c.GetBoot())
@@ -144,7 +144,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	}}}
 	m.sessions.records.Set(s.rec.ID, s.rec)
 	m.sessions.states[s.rec.ID] = s
-	m.setWorker(w, func(w *workerState, rec *workerRecord) { w.session, rec.seenAt = s, m.now })
+	m.updateWorker(w, func(w *workerState, rec *workerRecord) { w.session, rec.seenAt = s, m.now })
 	m.emit(Event{Kind: SessionOpened, Session: s.rec.ID, Name: s.rec.Worker})
 	return m.attach(s, c)
 }
@@ -152,7 +152,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 // attach updates the session from what its process reports, and compares the attempts that it runs
 // with those that the table has.
 func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
-	m.ownWorker(s)
+	m.claimWorker(s)
 	rec := m.sessions.edit(s)
 	rec.Labels, rec.Draining, rec.Pull = c.GetLabels(), false, c.GetPull()
 	rec.Slots, rec.TTL = clampSlots(c.GetSlots()), c.GetTtl()
@@ -165,26 +165,26 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	}
 	m.setStuck(s, c.GetStuck())
 	s.indexLabels()
-	m.sessions.setAbility(s, c)
+	m.sessions.setCapabilities(s, c)
 	m.setAmounts(s, record.AmountsFromProto(c.GetHas()))
 	m.setSessionQueues(s, c.GetQueues())
 	if m.broadcasts.joinable.Len() > 0 {
-		m.joinLate(s)
+		m.joinOpenBroadcasts(s)
 	}
 	r := Result{Outcome: Accepted}
-	m.reconcile(s, c.GetHeld(), &r)
+	m.reconcileAttempts(s, c.GetHeld(), &r)
 	r.Session = s.view()
 	return r
 }
 
-// reconcile compares the fences that a process lists with those that the session holds.
+// reconcileAttempts compares the fences that a process lists with those that the session holds.
 //
 //	listed, lost with an earlier session    restored, unless a limit or what the session has is
 //	                                        used up by other tasks now; its result still counts then
 //	listed, expired                         the process must abort it
 //	held, not listed                        the assignment never arrived: it is sent again;
 //	                                        if it should stop, it has stopped
-func (m *Machine) reconcile(s *sessionState, listed []uint64, r *Result) {
+func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result) {
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	for _, fence := range listed {
 		if id, ok := s.held.Get(fence); ok {
@@ -193,9 +193,9 @@ func (m *Machine) reconcile(s *sessionState, listed []uint64, r *Result) {
 			}
 			continue
 		}
-		if id, ok := m.sessions.lostBy(s.rec.Worker, fence); ok {
+		if id, ok := m.sessions.findLostAttempt(s.rec.Worker, fence); ok {
 			t, _ := m.tasks.Get(id)
-			if q := m.queueStates[t.Queue]; q.hasRoomFor(t) && m.mayRestore(s, t) && m.callerMay(rights.Work, t.Queue) {
+			if q := m.queueStates[t.Queue]; q.isWithinLimits(t) && m.hasResourcesToRestore(s, t) && m.callerMay(rights.Work, t.Queue) {
 				m.restoreAttempt(s, q, t)
 				continue
 			}
@@ -208,7 +208,7 @@ func (m *Machine) reconcile(s *sessionState, listed []uint64, r *Result) {
 			continue
 		}
 		if t.State == Stopping {
-			m.stopped(m.queueStates[t.Queue], t)
+			m.finishStopping(m.queueStates[t.Queue], t)
 			continue
 		}
 		r.Tasks = append(r.Tasks, t)
@@ -223,7 +223,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	if s == nil || s.rec.Ending != CauseNone {
 		return Result{Outcome: NoSession}
 	}
-	if m.isForeign(s.rec.Worker) {
+	if m.isForeignWorker(s.rec.Worker) {
 		return Result{Outcome: OtherToken}
 	}
 	if len(c.GetQueues()) > 0 {
@@ -236,7 +236,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	if len(c.GetLabels()) > 0 && !maps.Equal(c.GetLabels(), s.rec.Labels) {
 		m.sessions.edit(s).Labels = c.GetLabels()
 		s.indexLabels()
-		m.joinLate(s)
+		m.joinOpenBroadcasts(s)
 	}
 	if c.GetSlots() > 0 {
 		m.sessions.edit(s).Slots = clampSlots(c.GetSlots())

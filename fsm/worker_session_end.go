@@ -8,20 +8,20 @@ func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	if s == nil {
 		return Result{Outcome: NoSession}
 	}
-	if m.isForeign(s.rec.Worker) {
+	if m.isForeignWorker(s.rec.Worker) {
 		return Result{Outcome: OtherToken}
 	}
 	if cause == CauseExpired && s.rec.Draining && m.atLevel(feature.TaskMatching) {
 		cause = CauseLeft
 	}
-	m.endSession(s, cause)
-	m.returnHeld(s, m.budget)
+	m.markSessionClosed(s, cause)
+	m.returnHeldTasks(s, m.budget)
 	return Result{Outcome: Accepted}
 }
 
-// endSession marks a session as ended: it gets no more tasks, and those that it holds are
+// markSessionClosed marks a session as ended: it gets no more tasks, and those that it holds are
 // returned. The first cause stays.
-func (m *Machine) endSession(s *sessionState, cause Cause) {
+func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 	if s.rec.Ending != CauseNone {
 		return
 	}
@@ -29,26 +29,26 @@ func (m *Machine) endSession(s *sessionState, cause Cause) {
 	m.sessions.edit(s).Ending = cause
 	m.sessions.ending.Set(s.rec.ID, s)
 	if cause == CauseClosed && s.rec.Push != "" {
-		m.unregister(s.rec.Worker, false)
+		m.removeWorkerPushes(s.rec.Worker, false)
 	}
 	m.emit(Event{Kind: SessionClosed, Cause: cause, Session: s.rec.ID, Name: s.rec.Worker})
 }
 
-// returnHeld returns at most n tasks of an ended session to their queues, by fence, and removes
+// returnHeldTasks returns at most n tasks of an ended session to their queues, by fence, and removes
 // the session when none is left. Ticks do the rest.
-func (m *Machine) returnHeld(s *sessionState, n int) {
+func (m *Machine) returnHeldTasks(s *sessionState, n int) {
 	for i, id := range s.held.Tasks() {
 		if i >= n {
 			return
 		}
 		t, _ := m.tasks.Get(id)
-		m.lose(m.queueStates[t.Queue], t, s.rec.Ending)
+		m.loseAttempt(m.queueStates[t.Queue], t, s.rec.Ending)
 	}
 	m.sessions.ending.Delete(s.rec.ID)
-	m.countServed(s.rec.Queues, -1)
+	m.countServedQueues(s.rec.Queues, -1)
 	m.sessions.records.Delete(s.rec.ID)
 	delete(m.sessions.states, s.rec.ID)
-	m.setWorker(m.sessions.workerStates[s.rec.Worker], func(w *workerState, rec *workerRecord) {
+	m.updateWorker(m.sessions.workerStates[s.rec.Worker], func(w *workerState, rec *workerRecord) {
 		w.session, rec.seenAt = nil, m.now
 	})
 }
@@ -56,5 +56,5 @@ func (m *Machine) returnHeld(s *sessionState, n int) {
 // stopClearing ends both kinds of waiting for a task that needs the session, or much of it.
 func (m *Machine) stopClearing(s *sessionState) {
 	m.sessions.setClearing(s, false)
-	m.setMakesRoom(s, makingRoom{})
+	m.setMakesRoom(s, roomTarget{})
 }

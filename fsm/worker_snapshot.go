@@ -26,16 +26,16 @@ func (x *sessionTable) snapshot(meta *fsmpb.Meta) sessionSnapshot {
 // write writes the workers and the sessions. The push addresses come later in a snapshot.
 func (s sessionSnapshot) write(b *snapshotWriter) {
 	s.workers.Scan(func(_ string, wk *workerRecord) bool {
-		return b.record(workerKind, &fsmpb.Record{Kind: &fsmpb.Record_Worker{Worker: recordOfWorker(wk)}})
+		return b.writeRecord(workerKind, &fsmpb.Record{Kind: &fsmpb.Record_Worker{Worker: workerToProto(wk)}})
 	})
 	s.sessions.Scan(func(_ uint64, r *sessionRecord) bool {
-		return b.record(sessionKind, &fsmpb.Record{Kind: &fsmpb.Record_Session{Session: recordOfSession(r)}})
+		return b.writeRecord(sessionKind, &fsmpb.Record{Kind: &fsmpb.Record_Session{Session: sessionToProto(r)}})
 	})
 }
 
 func (s sessionSnapshot) writePushes(b *snapshotWriter) {
 	s.pushes.Scan(func(addr string, p *Push) bool {
-		return b.record(pushKind, &fsmpb.Record{Kind: &fsmpb.Record_Push{Push: &fsmpb.PushRecord{
+		return b.writeRecord(pushKind, &fsmpb.Record{Kind: &fsmpb.Record_Push{Push: &fsmpb.PushRecord{
 			Addr: addr, Worker: p.Worker, Fixed: p.Fixed, AddedAt: p.AddedAt, Token: p.Token,
 		}}})
 	})
@@ -46,13 +46,13 @@ func (x *sessionTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSession 
 
 // loadWorker loads the next worker of a snapshot.
 func (x *sessionTable) loadWorker(r *fsmpb.WorkerRecord) error {
-	last, _, some := x.workers.Max()
+	last, _, found := x.workers.Max()
 	rec := &workerRecord{
-		epoch: x.epoch, name: r.Worker, boot: r.Boot, retired: r.RetiredBoots, seenAt: r.SeenAt, drained: r.Drained, token: r.Token,
+		epoch: x.epoch, name: r.Worker, boot: r.Boot, retiredBoots: r.RetiredBoots, seenAt: r.SeenAt, drained: r.Drained, token: r.Token,
 	}
 	x.workers.Set(r.Worker, rec)
 	x.workerStates[r.Worker] = &workerState{rec: rec}
-	return consistentIf((!some || last < r.Worker) && r.SeenAt >= 0 && len(r.RetiredBoots) <= MaxRetiredBoots)
+	return consistentIf((!found || last < r.Worker) && r.SeenAt >= 0 && len(r.RetiredBoots) <= MaxRetiredBoots)
 }
 
 // loadSession loads the next session of a snapshot, whose worker must be loaded already.
@@ -66,12 +66,12 @@ func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
 		w.rec.boot != r.Boot || r.Ending != (r.EndingCause != 0) {
 		return base.ErrInconsistent
 	}
-	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionOf(r, x.epoch)}
+	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionFromProto(r, x.epoch)}
 	s.queues = make([]*queueState, len(s.rec.Queues))
-	s.compareWeights()
+	s.updateWeighted()
 	s.indexLabels()
-	s.ability = abilityOf(s.rec)
-	s.taken = make([]uint64, len(s.rec.Has))
+	s.capabilities = newCapabilities(s.rec)
+	s.usedByAttempts = make([]uint64, len(s.rec.Has))
 	if s.weighted != (len(r.Served) > 0) || (s.weighted && len(r.Served) != len(r.Queues)) {
 		return base.ErrInconsistent
 	}
@@ -92,12 +92,12 @@ func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
 
 // loadPush loads the next push address of a snapshot.
 func (x *sessionTable) loadPush(r *fsmpb.PushRecord) error {
-	last, _, some := x.pushes.Max()
+	last, _, found := x.pushes.Max()
 	x.pushes.Set(r.Addr, &Push{Addr: r.Addr, Worker: r.Worker, Fixed: r.Fixed, AddedAt: r.AddedAt, Token: r.Token})
-	return consistentIf((!some || last < r.Addr) && r.AddedAt >= 0 && x.pushes.Len() <= MaxPushes)
+	return consistentIf((!found || last < r.Addr) && r.AddedAt >= 0 && x.pushes.Len() <= MaxPushes)
 }
 
-func recordOfSession(s *sessionRecord) *fsmpb.SessionRecord {
+func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 	r := &fsmpb.SessionRecord{
 		Id: s.ID, Worker: s.Worker, Boot: s.Boot, Labels: s.Labels, Slots: uint32(s.Slots), Ttl: s.TTL,
 		Draining: s.Draining, Pull: s.Pull, Beats: s.Beats, Clearing: s.Clearing,
@@ -121,7 +121,7 @@ func recordOfSession(s *sessionRecord) *fsmpb.SessionRecord {
 	return r
 }
 
-func sessionOf(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
+func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 	s := &sessionRecord{epoch: epoch, served: r.Served, servedAll: r.ServedAll, Session: Session{
 		ID: r.Id, Worker: r.Worker, Boot: r.Boot, Labels: r.Labels, Slots: int(r.Slots), TTL: r.Ttl,
 		Draining: r.Draining, Pull: r.Pull, Beats: r.Beats, Clearing: r.Clearing,
@@ -144,6 +144,6 @@ func sessionOf(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 	return s
 }
 
-func recordOfWorker(w *workerRecord) *fsmpb.WorkerRecord {
-	return &fsmpb.WorkerRecord{Worker: w.name, Boot: w.boot, RetiredBoots: w.retired, SeenAt: w.seenAt, Drained: w.drained, Token: w.token}
+func workerToProto(w *workerRecord) *fsmpb.WorkerRecord {
+	return &fsmpb.WorkerRecord{Worker: w.name, Boot: w.boot, RetiredBoots: w.retiredBoots, SeenAt: w.seenAt, Drained: w.drained, Token: w.token}
 }

@@ -70,14 +70,14 @@ func (x *sessionTable) all() []*sessionState {
 
 // indexHeld updates the sessions' lists of the attempts that they hold.
 func (x *sessionTable) indexHeld(old, t *Task) {
-	was, is := old.IsHeldBySession(), t.IsHeldBySession()
-	if was == is && old.Session == t.Session && old.Fence == t.Fence {
+	wasHeld, isHeld := old.IsHeldBySession(), t.IsHeldBySession()
+	if wasHeld == isHeld && old.Session == t.Session && old.Fence == t.Fence {
 		return
 	}
-	if was {
+	if wasHeld {
 		s := x.states[old.Session]
 		s.held.Remove(old.Fence)
-		s.giveBack(old.Needs())
+		s.releaseAmounts(old.Needs())
 		if old.Solo {
 			s.solo--
 		}
@@ -85,10 +85,10 @@ func (x *sessionTable) indexHeld(old, t *Task) {
 			s.targets--
 		}
 	}
-	if is {
+	if isHeld {
 		s := x.states[t.Session]
 		s.held.Add(t.Fence, t.ID)
-		s.take(t.Needs())
+		s.acquireAmounts(t.Needs())
 		if t.Solo {
 			s.solo++
 		}
@@ -118,24 +118,24 @@ func (x *sessionTable) indexLost(old, t *Task) {
 
 // indexReserved updates reserved for the change of a task from old to t.
 func (x *sessionTable) indexReserved(old, t *Task) {
-	switch was, is := &old.Steps().Handler, &t.Steps().Handler; {
-	case was.Reserved == is.Reserved:
-	case is.Reserved:
-		if x.reserved[is.Session] == nil {
-			x.reserved[is.Session] = new(index.IDSet)
+	switch before, after := &old.Steps().Handler, &t.Steps().Handler; {
+	case before.Reserved == after.Reserved:
+	case after.Reserved:
+		if x.reserved[after.Session] == nil {
+			x.reserved[after.Session] = new(index.IDSet)
 		}
-		x.reserved[is.Session].Add(t.ID)
+		x.reserved[after.Session].Add(t.ID)
 	default:
-		ids := x.reserved[was.Session]
+		ids := x.reserved[before.Session]
 		ids.Remove(t.ID)
 		if ids.Len() == 0 {
-			delete(x.reserved, was.Session)
+			delete(x.reserved, before.Session)
 		}
 	}
 }
 
-// lostBy returns the task whose lost attempt a worker may continue under that fence.
-func (x *sessionTable) lostBy(worker string, fence uint64) (task uint64, ok bool) {
+// findLostAttempt returns the task whose lost attempt a worker may continue under that fence.
+func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64, ok bool) {
 	f := x.lostFences[worker]
 	if f == nil {
 		return 0, false
@@ -157,8 +157,8 @@ func (x *sessionTable) setClearing(s *sessionState, on bool) {
 	}
 }
 
-// alreadyClearing reports whether a session that serves the queue is being cleared already.
-func (x *sessionTable) alreadyClearing(q *queueState) bool {
+// isClearingFor reports whether a session that serves the queue is being cleared already.
+func (x *sessionTable) isClearingFor(q *queueState) bool {
 	found := false
 	x.clearing.Scan(func(_ uint64, s *sessionState) bool {
 		for _, served := range s.rec.Queues {
@@ -169,8 +169,8 @@ func (x *sessionTable) alreadyClearing(q *queueState) bool {
 	return found
 }
 
-// alreadyMakingRoom reports whether a session that serves the queue already keeps resources free for a large task.
-func (x *sessionTable) alreadyMakingRoom(q *queueState) bool {
+// isMakingRoomFor reports whether a session that serves the queue already keeps resources free for a large task.
+func (x *sessionTable) isMakingRoomFor(q *queueState) bool {
 	found := false
 	x.makingRoom.Scan(func(_ uint64, s *sessionState) bool {
 		found = slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name })
@@ -179,26 +179,26 @@ func (x *sessionTable) alreadyMakingRoom(q *queueState) bool {
 	return found
 }
 
-// setAbility stores the kinds, programs and features that a session's worker supports, and forgets the classes that it
+// setCapabilities stores the kinds, programs and features that a session's worker supports, and forgets the classes that it
 // has rejected.
-func (x *sessionTable) setAbility(s *sessionState, c *fsmpb.OpenSession) {
+func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 	rec := x.edit(s)
 	rec.Kinds = sortedNames(c.GetKinds())
 	rec.Programs = sortedNames(c.GetPrograms())
 	rec.Refused = nil
 	rec.Steps = c.GetSteps()
 	rec.Blobs = c.GetBlobs()
-	s.ability = abilityOf(rec)
+	s.capabilities = newCapabilities(rec)
 }
 
-// refuse makes a session get no more tasks of a class, until its process attaches again.
-func (x *sessionTable) refuse(s *sessionState, class Class) {
+// rejectClass makes a session get no more tasks of a class, until its process attaches again.
+func (x *sessionTable) rejectClass(s *sessionState, class Class) {
 	class.Steps = false
 	class.Blobs = false
-	if s.ability.Runs(class) {
+	if s.capabilities.Runs(class) {
 		rec := x.edit(s)
 		rec.Refused = record.AppendCopy(rec.Refused, class, MaxRefused)
-		s.ability = abilityOf(rec)
+		s.capabilities = newCapabilities(rec)
 	}
 }
 
@@ -211,9 +211,9 @@ func (x *sessionTable) recordPushWorker(s *sessionState) {
 	}
 }
 
-// forgetCachedQueue removes a deleted queue from the caches of its sessions, because a later queue can have the same
+// evictCachedQueue removes a deleted queue from the caches of its sessions, because a later queue can have the same
 // name.
-func (x *sessionTable) forgetCachedQueue(q *queueState) {
+func (x *sessionTable) evictCachedQueue(q *queueState) {
 	x.records.Scan(func(id uint64, _ *sessionRecord) bool {
 		if s := x.states[id]; slices.Contains(s.queues, q) {
 			s.queues[slices.Index(s.queues, q)] = nil

@@ -23,8 +23,8 @@ const (
 	Admin   Role = "admin"   // everything, also members, backups and tokens
 )
 
-// includes lists what each role may do.
-var includes = map[Role][]Role{
+// impliedRoles lists what each role may do.
+var impliedRoles = map[Role][]Role{
 	Watch:   {Watch},
 	Read:    {Watch, Read},
 	Operate: {Watch, Read, Operate},
@@ -37,11 +37,11 @@ var includes = map[Role][]Role{
 }
 
 const (
-	// every is the pattern of all queues.
-	every = "*"
-	// maxPatterns bounds the queues that a role may name.
-	maxPatterns = 64
-	maxPattern  = 64 // bytes: those of a queue's name
+	// allQueues is the pattern of all queues.
+	allQueues = "*"
+	// maxPatternsPerRole bounds the queues that a role may name.
+	maxPatternsPerRole = 64
+	maxPatternBytes    = 64 // bytes: those of a queue's name
 )
 
 // Grant is a role in some queues.
@@ -62,10 +62,10 @@ func Parse(grants []string) (Rights, error) {
 	for _, g := range grants {
 		name, list, limited := strings.Cut(g, ":")
 		role := Role(strings.TrimSpace(name))
-		if includes[role] == nil {
+		if impliedRoles[role] == nil {
 			return nil, fmt.Errorf("%q is no role: want watch, read, operate, submit, command, work, signal, backup or admin", name)
 		}
-		queues := []string{every}
+		queues := []string{allQueues}
 		if limited {
 			queues = strings.Split(list, ",")
 		}
@@ -75,18 +75,18 @@ func Parse(grants []string) (Rights, error) {
 				return nil, fmt.Errorf("%s: %w", g, err)
 			}
 		}
-		if role == Admin && !slices.Equal(queues, []string{every}) {
+		if role == Admin && !slices.Equal(queues, []string{allQueues}) {
 			return nil, fmt.Errorf("%s: who may do everything is not limited to queues: want admin, or operate:%s", g, list)
 		}
-		if role == Backup && !slices.Equal(queues, []string{every}) {
+		if role == Backup && !slices.Equal(queues, []string{allQueues}) {
 			return nil, fmt.Errorf("%s: a backup holds all queues: want backup", g)
 		}
 		all = append(all, Grant{role, queues})
 	}
 	out := Union(all)
 	for _, g := range out {
-		if len(g.Queues) > maxPatterns {
-			return nil, fmt.Errorf("%s: %d queues, at most %d may be named: a name that ends in * stands for many", g.Role, len(g.Queues), maxPatterns)
+		if len(g.Queues) > maxPatternsPerRole {
+			return nil, fmt.Errorf("%s: %d queues, at most %d may be named: a name that ends in * stands for many", g.Role, len(g.Queues), maxPatternsPerRole)
 		}
 	}
 	return out, nil
@@ -102,8 +102,8 @@ func Union(grants []Grant) Rights {
 	for role, queues := range byRole {
 		slices.Sort(queues)
 		queues = slices.Compact(queues)
-		if slices.Contains(queues, every) {
-			queues = []string{every}
+		if slices.Contains(queues, allQueues) {
+			queues = []string{allQueues}
 		}
 		out = append(out, Grant{role, queues})
 	}
@@ -116,8 +116,8 @@ func checkPattern(p string) error {
 	switch {
 	case p == "":
 		return errors.New("the name of a queue is missing after the colon or a comma")
-	case len(p) > maxPattern:
-		return fmt.Errorf("the name of a queue has at most %d bytes", maxPattern)
+	case len(p) > maxPatternBytes:
+		return fmt.Errorf("the name of a queue has at most %d bytes", maxPatternBytes)
 	case strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_.-") != "":
 		return fmt.Errorf("%q names no queue: want small letters, digits, _ . - and perhaps a * at the end", p)
 	}
@@ -129,7 +129,7 @@ func (r Rights) Strings() []string {
 	out := make([]string, len(r))
 	for i, g := range r {
 		out[i] = string(g.Role)
-		if !slices.Equal(g.Queues, []string{every}) {
+		if !slices.Equal(g.Queues, []string{allQueues}) {
 			out[i] += ":" + strings.Join(g.Queues, ",")
 		}
 	}
@@ -137,22 +137,22 @@ func (r Rights) Strings() []string {
 }
 
 // May reports whether the rights include a role in a queue.
-func (r Rights) May(need Role, queue string) bool {
+func (r Rights) May(required Role, queue string) bool {
 	return slices.ContainsFunc(r, func(g Grant) bool {
-		return slices.Contains(includes[g.Role], need) && slices.ContainsFunc(g.Queues, func(p string) bool { return matches(p, queue) })
+		return slices.Contains(impliedRoles[g.Role], required) && slices.ContainsFunc(g.Queues, func(p string) bool { return matchesPattern(p, queue) })
 	})
 }
 
 // Everywhere reports whether the rights include a role in all queues that there may ever be.
-func (r Rights) Everywhere(need Role) bool {
+func (r Rights) Everywhere(required Role) bool {
 	return slices.ContainsFunc(r, func(g Grant) bool {
-		return slices.Contains(includes[g.Role], need) && slices.Contains(g.Queues, every)
+		return slices.Contains(impliedRoles[g.Role], required) && slices.Contains(g.Queues, allQueues)
 	})
 }
 
 // Somewhere reports whether the rights include a role in any queue.
-func (r Rights) Somewhere(need Role) bool {
-	return slices.ContainsFunc(r, func(g Grant) bool { return slices.Contains(includes[g.Role], need) })
+func (r Rights) Somewhere(required Role) bool {
+	return slices.ContainsFunc(r, func(g Grant) bool { return slices.Contains(impliedRoles[g.Role], required) })
 }
 
 // Covers reports whether there is any role in a queue.
@@ -160,9 +160,9 @@ func (r Rights) Covers(queue string) bool {
 	return slices.ContainsFunc([]Role{Watch, Submit, Command, Work, Signal}, func(role Role) bool { return r.May(role, queue) })
 }
 
-func matches(pattern, queue string) bool {
-	if start, ok := strings.CutSuffix(pattern, "*"); ok {
-		return strings.HasPrefix(queue, start)
+func matchesPattern(pattern, queue string) bool {
+	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
+		return strings.HasPrefix(queue, prefix)
 	}
 	return pattern == queue
 }

@@ -26,7 +26,7 @@ func TestParse(t *testing.T) {
 		{"admin:mail", "who may do everything is not limited to queues"},
 		{"watch:" + strings.Repeat("a", 3) + manyQueues(65), "at most 64 may be named"},
 	} {
-		got, err := Parse(split(c.in))
+		got, err := Parse(splitGrants(c.in))
 		text := strings.Join(got.Strings(), " ")
 		if err != nil {
 			text = err.Error()
@@ -37,8 +37,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// split separates grants at blanks that a role's name follows.
-func split(s string) (out []string) {
+// splitGrants separates grants at blanks that a role's name follows.
+func splitGrants(s string) (out []string) {
 	for word := range strings.FieldsSeq(s) {
 		if n := len(out); n > 0 && (strings.HasSuffix(out[n-1], ":") || word == "," || strings.HasSuffix(out[n-1], ",")) {
 			out[n-1] += " " + word
@@ -57,7 +57,7 @@ func manyQueues(n int) string {
 	return b.String()
 }
 
-func TestMay(t *testing.T) {
+func TestRolesApplyToMatchingQueues(t *testing.T) {
 	r, err := Parse([]string{"operate:a.*", "submit:mail", "work"})
 	if err != nil {
 		t.Fatal(err)
@@ -83,9 +83,9 @@ func TestMay(t *testing.T) {
 			t.Errorf("%s in %s: %v", c.need, c.queue, got)
 		}
 	}
-	for need, want := range map[Role][2]bool{Work: {true, true}, Watch: {false, true}, Submit: {false, true}, Admin: {false, false}} {
-		if got := [2]bool{r.Everywhere(need), r.Somewhere(need)}; got != want {
-			t.Errorf("%s everywhere and somewhere: %v", need, got)
+	for required, want := range map[Role][2]bool{Work: {true, true}, Watch: {false, true}, Submit: {false, true}, Admin: {false, false}} {
+		if got := [2]bool{r.Everywhere(required), r.Somewhere(required)}; got != want {
+			t.Errorf("%s everywhere and somewhere: %v", required, got)
 		}
 	}
 }

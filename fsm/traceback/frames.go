@@ -23,7 +23,7 @@ type Part struct {
 	File     string   // without its directory
 	Library  bool     // of the language's runtime, a dependency or the SDK
 
-	sdk bool // of the TypeScript SDK, whose errors may have no frame of the application
+	fromSDK bool // of the TypeScript SDK, whose errors may have no frame of the application
 }
 
 // Parse splits an error into parts. Their texts add up to the error.
@@ -31,12 +31,12 @@ func Parse(text string) []Part {
 	var parts []Part
 	lines := slices.Collect(strings.Lines(text))
 	for len(lines) > 0 {
-		p, n := pythonFrame(lines)
+		p, n := parsePythonFrame(lines)
 		if n == 0 {
-			p, n = nodeFrame(lines[0])
+			p, n = parseNodeFrame(lines[0])
 		}
 		if n == 0 {
-			p, n = goFrame(lines)
+			p, n = parseGoFrame(lines)
 		}
 		n = max(n, 1)
 		p.Text = strings.Join(lines[:n], "")
@@ -45,9 +45,9 @@ func Parse(text string) []Part {
 	return parts
 }
 
-// pythonFrame reads `  File "FILE", line N, in FUNCTION` and the source lines below it, and returns the
+// parsePythonFrame reads `  File "FILE", line N, in FUNCTION` and the source lines below it, and returns the
 // number of lines.
-func pythonFrame(lines []string) (Part, int) {
+func parsePythonFrame(lines []string) (Part, int) {
 	rest, ok := strings.CutPrefix(lines[0], `  File "`)
 	file, rest, hasLine := strings.Cut(rest, `", line `)
 	if !ok || !hasLine {
@@ -60,41 +60,41 @@ func pythonFrame(lines []string) (Part, int) {
 	}
 	generated := strings.HasPrefix(file, "<") // <string>, <template> and <frozen os> identify no code of the application
 	library := generated || containsAny(file, "/site-packages/", "/dist-packages/", "/lib/python3", "/lib64/python3", `\Lib\`)
-	return Part{Language: Python, Function: strings.TrimSpace(function), File: base(file), Library: library}, n
+	return Part{Language: Python, Function: strings.TrimSpace(function), File: baseName(file), Library: library}, n
 }
 
-// nodeFrame reads `    at FUNCTION (FILE:LINE:COLUMN)` or `    at FILE:LINE:COLUMN`.
-func nodeFrame(line string) (Part, int) {
+// parseNodeFrame reads `    at FUNCTION (FILE:LINE:COLUMN)` or `    at FILE:LINE:COLUMN`.
+func parseNodeFrame(line string) (Part, int) {
 	rest, ok := strings.CutPrefix(line, "    at ")
 	if !ok {
 		return Part{}, 0
 	}
 	rest = strings.TrimPrefix(strings.TrimSpace(rest), "async ")
-	function, place, named := strings.Cut(rest, " (")
+	function, location, named := strings.Cut(rest, " (")
 	if !named {
-		function, place = "", rest
+		function, location = "", rest
 	}
 	function, _, _ = strings.Cut(strings.TrimPrefix(function, "Object."), " [as ")
-	file, hasColumn := cutNumber(strings.TrimSuffix(place, ")"))
-	file, hasLine := cutNumber(file)
-	placed := hasColumn && hasLine
-	if !placed && !named {
+	file, hasColumn := cutNumberSuffix(strings.TrimSuffix(location, ")"))
+	file, hasLine := cutNumberSuffix(file)
+	hasLocation := hasColumn && hasLine
+	if !hasLocation && !named {
 		return Part{}, 0
 	}
 	// npm links a checkout, and Node.js prints the link's target.
 	sdk := containsAny(strings.ReplaceAll(file, `\`, "/"), "/node_modules/taskraft/", "/sdk/typescript/dist/")
-	library := sdk || !placed || strings.HasPrefix(file, "node:") || containsAny(file, "/node_modules/", `\node_modules\`)
-	return Part{Language: Node, Function: function, File: base(file), Library: library, sdk: sdk}, 1
+	library := sdk || !hasLocation || strings.HasPrefix(file, "node:") || containsAny(file, "/node_modules/", `\node_modules\`)
+	return Part{Language: Node, Function: function, File: baseName(file), Library: library, fromSDK: sdk}, 1
 }
 
-// standard are the first path elements of Go's standard library. The missing dot does not tell: an
+// goStdlibRoots are the first path elements of Go's standard library. The missing dot does not tell: an
 // application's module path may lack one too.
-var standard = strings.Fields(`archive bufio bytes cmp compress container context crypto database encoding errors fmt go hash html
+var goStdlibRoots = strings.Fields(`archive bufio bytes cmp compress container context crypto database encoding errors fmt go hash html
 	image internal io iter log maps math mime net os panic path reflect regexp runtime slices sort strconv strings sync syscall
 	testing text time unicode unique`)
 
-// goFrame reads `FUNCTION(ARGUMENTS)` and, on the next line after a tab, `FILE.go:LINE +0x1d`.
-func goFrame(lines []string) (Part, int) {
+// parseGoFrame reads `FUNCTION(ARGUMENTS)` and, on the next line after a tab, `FILE.go:LINE +0x1d`.
+func parseGoFrame(lines []string) (Part, int) {
 	if len(lines) < 2 || !strings.HasPrefix(lines[1], "\t") {
 		return Part{}, 0
 	}
@@ -111,13 +111,13 @@ func goFrame(lines []string) (Part, int) {
 		root, _, _ = strings.Cut(function, ".")
 	}
 	const sdk = "github.com/taskraft/taskraft/"
-	library := root != "main" && (slices.Contains(standard, root) || containsAny(file, "@v", "/vendor/") ||
+	library := root != "main" && (slices.Contains(goStdlibRoots, root) || containsAny(file, "@v", "/vendor/") ||
 		containsAny(function, "created by ", sdk+"worker", sdk+"task.", sdk+"client."))
-	return Part{Language: Go, Function: base(function), File: base(file) + ".go", Library: library}, 2
+	return Part{Language: Go, Function: baseName(function), File: baseName(file) + ".go", Library: library}, 2
 }
 
-// cutNumber removes a colon and a number from the end of s.
-func cutNumber(s string) (string, bool) {
+// cutNumberSuffix removes a colon and a number from the end of s.
+func cutNumberSuffix(s string) (string, bool) {
 	rest := strings.TrimRight(s, digits)
 	if before, ok := strings.CutSuffix(rest, ":"); ok && rest != s {
 		return before, true
@@ -125,7 +125,7 @@ func cutNumber(s string) (string, bool) {
 	return s, false
 }
 
-func base(path string) string { return path[strings.LastIndexAny(path, `/\`)+1:] }
+func baseName(path string) string { return path[strings.LastIndexAny(path, `/\`)+1:] }
 
 func containsAny(s string, parts ...string) bool {
 	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(s, part) })

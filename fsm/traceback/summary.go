@@ -8,7 +8,7 @@ import (
 // Summary returns the message of an error as one line of at most 256 bytes, for lists. The first line alone
 // is often useless: validation errors and the causes of "fetch failed" are on the next lines.
 func Summary(text string) string {
-	text, _, _ = strings.Cut(firstMember(strings.TrimSpace(text)), "\n\n")
+	text, _, _ = strings.Cut(unwrapExceptionGroup(strings.TrimSpace(text)), "\n\n")
 	parts := Parse(text)
 	if strings.HasPrefix(text, pythonHeader) {
 		if i := slices.IndexFunc(parts[1:], func(p Part) bool { return !isFrame(p) }); i >= 0 {
@@ -23,8 +23,8 @@ func Summary(text string) string {
 		words = append(words, strings.Fields(p.Text)...)
 	}
 	line := strings.Join(words, " ")
-	if len(line) > maxTitle {
-		return clip(line[:maxTitle-len("…")]) + "…"
+	if len(line) > maxTitleBytes {
+		return truncateTitle(line[:maxTitleBytes-len("…")]) + "…"
 	}
 	return line
 }

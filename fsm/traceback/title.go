@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// maxTitle is the length of a title in bytes, at most.
-const maxTitle = 256
+// maxTitleBytes is the length of a title in bytes, at most.
+const maxTitleBytes = 256
 
 const pythonHeader = "Traceback (most recent call last)"
 
@@ -19,25 +19,25 @@ const pythonHeader = "Traceback (most recent call last)"
 //
 // Line numbers and directories are left out, because deployments change them.
 func Title(text string) string {
-	text = firstMember(text)
+	text = unwrapExceptionGroup(text)
 	parts := Parse(text)
 	start := slices.IndexFunc(parts, isFrame)
 	if start < 0 {
-		return clip(messageTitle(Headline(text)))
+		return truncateTitle(messageTitle(Headline(text)))
 	}
 	end := start
 	for end < len(parts) && isFrame(parts[end]) {
 		end++
 	}
-	name := typeOf(parts[start].Language, parts[:start], parts[end:])
-	f := culprit(parts[start:end])
-	if f.sdk {
-		return clip(messageTitle(Headline(text)))
+	name := findErrorType(parts[start].Language, parts[:start], parts[end:])
+	f := culpritFrame(parts[start:end])
+	if f.fromSDK {
+		return truncateTitle(messageTitle(Headline(text)))
 	}
 	if f.Function == "" {
-		return clip(name + " in " + f.File)
+		return truncateTitle(name + " in " + f.File)
 	}
-	return clip(name + " in " + f.Function + " (" + f.File + ")")
+	return truncateTitle(name + " in " + f.Function + " (" + f.File + ")")
 }
 
 // Headline returns the first line of an error that is not empty.
@@ -46,9 +46,9 @@ func Headline(text string) string {
 	return strings.TrimSpace(line)
 }
 
-// firstMember returns a Python exception group from its first member on, and any other error as it is.
+// unwrapExceptionGroup returns a Python exception group from its first member on, and any other error as it is.
 // A group's own type and stack are the same whatever went wrong inside it.
-func firstMember(text string) string {
+func unwrapExceptionGroup(text string) string {
 	for strings.HasSuffix(leadingType(text), "ExceptionGroup") {
 		_, rest, _ := strings.Cut(text, "\n\nMember 1 of ")
 		member, ok := strings.CutPrefix(strings.TrimLeft(rest, digits), ": ")
@@ -62,24 +62,24 @@ func firstMember(text string) string {
 
 func isFrame(p Part) bool { return p.Language != 0 }
 
-// culprit returns the innermost frame of the application, or else the innermost frame. It reorders frames.
-func culprit(frames []Part) Part {
+// culpritFrame returns the innermost frame of the application, or else the innermost frame. It reorders frames.
+func culpritFrame(frames []Part) Part {
 	if frames[0].Language == Python {
 		slices.Reverse(frames)
 	}
 	return frames[max(slices.IndexFunc(frames, func(p Part) bool { return !p.Library }), 0)]
 }
 
-// typeOf finds the type of an error in the lines before and after its first stack.
-func typeOf(l Language, before, after []Part) string {
+// findErrorType finds the type of an error in the lines before and after its first stack.
+func findErrorType(l Language, before, after []Part) string {
 	if len(before) > 0 && strings.HasPrefix(before[0].Text, pythonHeader) {
 		before = after // Python's own format
 	}
 	for _, p := range before {
 		line := strings.TrimSpace(p.Text)
 		if l == Go {
-			if _, what, ok := strings.Cut(line, "runtime error: "); ok {
-				return "panic: " + mask(what)
+			if _, message, ok := strings.Cut(line, "runtime error: "); ok {
+				return "panic: " + maskVariableParts(message)
 			}
 			break
 		}
@@ -96,15 +96,15 @@ func typeOf(l Language, before, after []Part) string {
 
 // leadingType returns the name with which a line such as "KeyError: 'id'" begins, or "".
 func leadingType(line string) string {
-	n := span(line, func(c byte) bool { return isAlphanumeric(c) || c == '_' || c == '.' })
+	n := prefixLen(line, func(c byte) bool { return isAlphanumeric(c) || c == '_' || c == '.' })
 	if rest := line[n:]; rest == "" || strings.HasPrefix(rest, ": ") || strings.HasPrefix(rest, " (") {
 		return line[:n]
 	}
 	return ""
 }
 
-// generic are the types of errors that say nothing without their message.
-var generic = []string{"Error", "Exception", "RuntimeError", "RuntimeException", "StandardError"}
+// genericTypes are the types of errors that say nothing without their message.
+var genericTypes = []string{"Error", "Exception", "RuntimeError", "RuntimeException", "StandardError"}
 
 // messageTitle returns the title of an error that has no stack.
 func messageTitle(line string) string {
@@ -115,8 +115,8 @@ func messageTitle(line string) string {
 	}
 	command := ""
 	if name, rest, ok := strings.Cut(line, ": exit status "); ok && !strings.Contains(name, " ") {
-		n := span(rest, isDigit)
-		command, line = base(name)+": exit status "+rest[:n], rest[n:]
+		n := prefixLen(rest, isDigit)
+		command, line = baseName(name)+": exit status "+rest[:n], rest[n:]
 		if line, ok = strings.CutPrefix(line, ": "); ok {
 			command += ": "
 		} else if line != "" {
@@ -124,10 +124,10 @@ func messageTitle(line string) string {
 		}
 	}
 	name := leadingType(line)
-	if slices.Contains(generic, name) || !strings.HasSuffix(name, "Error") && !strings.HasSuffix(name, "Exception") {
+	if slices.Contains(genericTypes, name) || !strings.HasSuffix(name, "Error") && !strings.HasSuffix(name, "Exception") {
 		name = ""
 	}
-	return command + cmp.Or(name, mask(line))
+	return command + cmp.Or(name, maskVariableParts(line))
 }
 
-func clip(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxTitle)], "") }
+func truncateTitle(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxTitleBytes)], "") }

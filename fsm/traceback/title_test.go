@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// titles returns errors by the title that they must have. The model of the state machine reads them too.
-func titles(tb testing.TB) (out map[string][]string) {
+// loadTitleCases returns errors by the title that they must have. The model of the state machine reads them too.
+func loadTitleCases(tb testing.TB) (out map[string][]string) {
 	data, err := os.ReadFile("testdata/titles.json")
 	if err == nil {
 		err = json.Unmarshal(data, &out)
@@ -21,7 +21,7 @@ func titles(tb testing.TB) (out map[string][]string) {
 }
 
 func TestTitle(t *testing.T) {
-	for want, texts := range titles(t) {
+	for want, texts := range loadTitleCases(t) {
 		for _, text := range texts {
 			if got := Title(text); got != want {
 				t.Errorf("%q:\n got %q\nwant %q", text, got, want)
@@ -32,10 +32,10 @@ func TestTitle(t *testing.T) {
 
 // FuzzParse checks that parts add up to the error, and that a title is short and valid UTF-8.
 func FuzzParse(f *testing.F) {
-	for _, texts := range titles(f) {
+	for _, texts := range loadTitleCases(f) {
 		f.Add(texts[0])
 	}
-	f.Add(strings.Repeat("é", maxTitle))
+	f.Add(strings.Repeat("é", maxTitleBytes))
 	f.Fuzz(func(t *testing.T, text string) {
 		var whole strings.Builder
 		for _, p := range Parse(text) {
@@ -44,7 +44,7 @@ func FuzzParse(f *testing.F) {
 		if whole.String() != text {
 			t.Errorf("the parts of %q add up to %q", text, &whole)
 		}
-		if title := Title(text); len(title) > maxTitle || !utf8.ValidString(title) {
+		if title := Title(text); len(title) > maxTitleBytes || !utf8.ValidString(title) {
 			t.Errorf("%q has the title %q", text, title)
 		}
 	})

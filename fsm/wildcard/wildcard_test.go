@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestMatch compares all short patterns and texts with regular expressions.
-func TestMatch(t *testing.T) {
+// TestMatchAgreesWithRegexp compares all short patterns and texts with regular expressions.
+func TestMatchAgreesWithRegexp(t *testing.T) {
 	all := []string{""}
 	for i := 0; len(all[i]) < 5; i++ {
 		all = append(all, all[i]+"a", all[i]+"?", all[i]+"*")
@@ -23,7 +23,7 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-func TestCompare(t *testing.T) {
+func TestCompareOrdersMostSpecificFirst(t *testing.T) {
 	want := []string{"repo:*:main", "repo:shop*", "repo:*:tag", "repo:*main", "repo:*"}
 	got := slices.Clone(want)
 	slices.Reverse(got)

@@ -2,8 +2,8 @@ package base
 
 import "testing"
 
-// TestHashOfBytes: neither lengths nor the bytes behind the last whole word are lost.
-func TestHashOfBytes(t *testing.T) {
+// TestHashBytesCoversLengthAndEveryByte: neither lengths nor the bytes behind the last whole word are lost.
+func TestHashBytesCoversLengthAndEveryByte(t *testing.T) {
 	seen := map[Hash]int{}
 	for n := range 40 {
 		h := Hash(0).Bytes(make([]byte, n))

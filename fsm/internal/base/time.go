@@ -10,9 +10,9 @@ const (
 
 // AddTime adds a duration to a time. Both must be at least 0. The sum saturates instead of overflowing.
 func AddTime(at, d int64) int64 {
-	const last = 1<<63 - 1
-	if d > last-at {
-		return last
+	const maxTime = 1<<63 - 1
+	if d > maxTime-at {
+		return maxTime
 	}
 	return at + d
 }

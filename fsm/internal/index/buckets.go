@@ -9,22 +9,22 @@ type bucketList struct {
 	chunks []bucketChunk // none is empty, unless it is the only one
 
 	// Where the last search of a change ended: the next one is mostly for the same bucket.
-	chunk, at int
+	recentChunk, recentIndex int
 
 	shared bool // a frozen copy has the same chunks
 }
 
-// chunkBuckets is how many buckets a chunk has at most: 3 KiB.
-const chunkBuckets = 128
+// maxChunkBuckets is how many buckets a chunk has at most: 3 KiB.
+const maxChunkBuckets = 128
 
 // bucketChunk is a part of a bucketList.
 type bucketChunk struct {
 	all    []idBucket
-	taken  int32 // so many at the front are no longer in the list
+	start  int32 // so many at the front are no longer in the list
 	shared bool  // a frozen copy has the same buckets
 }
 
-func (c *bucketChunk) buckets() []idBucket { return c.all[c.taken:] }
+func (c *bucketChunk) buckets() []idBucket { return c.all[c.start:] }
 
 func (c *bucketChunk) last() *idBucket { return &c.all[len(c.all)-1] }
 
@@ -43,9 +43,9 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 			high = mid
 		}
 	}
-	in := l.chunks[chunk].buckets()
-	for high := len(in) - 1; at < high; {
-		if mid := (at + high) / 2; in[mid].before(b) {
+	buckets := l.chunks[chunk].buckets()
+	for high := len(buckets) - 1; at < high; {
+		if mid := (at + high) / 2; buckets[mid].before(b) {
 			at = mid + 1
 		} else {
 			high = mid
@@ -56,58 +56,58 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 
 // isRecent reports whether the bucket that was searched for last has the place of b.
 func (l *bucketList) isRecent(b *idBucket) bool {
-	if l.chunk >= len(l.chunks) {
+	if l.recentChunk >= len(l.chunks) {
 		return false
 	}
-	in := l.chunks[l.chunk].buckets()
-	return l.at < len(in) && in[l.at].same(b)
+	buckets := l.chunks[l.recentChunk].buckets()
+	return l.recentIndex < len(buckets) && buckets[l.recentIndex].hasSameKey(b)
 }
 
-// ensure returns the bucket that has the place of b, valid until the next change. If there was none,
+// findOrInsert returns the bucket that has the place of b, valid until the next change. If there was none,
 // it has no ids and must get some.
-func (l *bucketList) ensure(b *idBucket) *idBucket {
+func (l *bucketList) findOrInsert(b *idBucket) *idBucket {
 	if l.shared {
-		l.ownChunks()
+		l.unshareChunks()
 	}
 	if l.isRecent(b) {
-		return &l.writable(l.chunk).buckets()[l.at]
+		return &l.writableChunk(l.recentChunk).buckets()[l.recentIndex]
 	}
 	if l.empty() || l.last().before(b) {
-		c := l.tail()
-		l.chunk, l.at = len(l.chunks)-1, len(c.buckets())
-		return c.insert(l.at, b)
+		c := l.chunkForAppend()
+		l.recentChunk, l.recentIndex = len(l.chunks)-1, len(c.buckets())
+		return c.insert(l.recentIndex, b)
 	}
 	chunk, at := l.find(b)
-	l.chunk, l.at = chunk, at
-	c := l.writable(chunk)
-	if there := &c.buckets()[at]; there.same(b) {
-		return there
+	l.recentChunk, l.recentIndex = chunk, at
+	c := l.writableChunk(chunk)
+	if found := &c.buckets()[at]; found.hasSameKey(b) {
+		return found
 	}
-	if len(c.buckets()) < chunkBuckets {
+	if len(c.buckets()) < maxChunkBuckets {
 		return c.insert(at, b)
 	}
-	half := c.taken + chunkBuckets/2
+	half := c.start + maxChunkBuckets/2
 	upper := bucketChunk{all: slices.Clone(c.all[half:])}
 	c.all = c.all[:half]
 	l.chunks = slices.Insert(l.chunks, chunk+1, upper)
-	return l.ensure(b)
+	return l.findOrInsert(b)
 }
 
-// tail returns the last chunk, a new one unless that has room.
-func (l *bucketList) tail() *bucketChunk {
+// chunkForAppend returns the last chunk, a new one unless that has room.
+func (l *bucketList) chunkForAppend() *bucketChunk {
 	switch n := len(l.chunks); {
 	case n == 0:
 		l.chunks = append(l.chunks, bucketChunk{})
-	case len(l.chunks[n-1].buckets()) == chunkBuckets:
-		l.chunks = append(l.chunks, bucketChunk{all: make([]idBucket, 0, chunkBuckets)})
+	case len(l.chunks[n-1].buckets()) == maxChunkBuckets:
+		l.chunks = append(l.chunks, bucketChunk{all: make([]idBucket, 0, maxChunkBuckets)})
 	}
-	return l.writable(len(l.chunks) - 1)
+	return l.writableChunk(len(l.chunks) - 1)
 }
 
 // insert inserts a bucket without ids that has the place of b.
 func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
-	if len(c.all) == cap(c.all) && int(c.taken) > len(c.all)/4 {
-		c.all, c.taken = c.all[:copy(c.all, c.buckets())], 0
+	if len(c.all) == cap(c.all) && int(c.start) > len(c.all)/4 {
+		c.all, c.start = c.all[:copy(c.all, c.buckets())], 0
 	}
 	c.all = append(c.all, idBucket{})
 	from := c.buckets()[at:]
@@ -127,46 +127,46 @@ func (l *bucketList) remove(b *idBucket) bool {
 		if l.empty() || l.last().before(b) {
 			return false
 		}
-		l.chunk, l.at = l.find(b)
+		l.recentChunk, l.recentIndex = l.find(b)
 	}
 	if l.shared {
-		l.ownChunks()
+		l.unshareChunks()
 	}
-	chunk, at := l.chunk, l.at
-	c := l.writable(chunk)
-	there := &c.buckets()[at]
-	if !there.same(b) || there.ids&b.ids == 0 {
+	chunk, at := l.recentChunk, l.recentIndex
+	c := l.writableChunk(chunk)
+	found := &c.buckets()[at]
+	if !found.hasSameKey(b) || found.ids&b.ids == 0 {
 		return false
 	}
-	if there.ids &^= b.ids; there.ids != 0 {
+	if found.ids &^= b.ids; found.ids != 0 {
 		return true
 	}
-	c.all = slices.Delete(c.all, int(c.taken)+at, int(c.taken)+at+1)
-	switch left := len(c.buckets()); {
-	case left == 0:
-		l.drop(chunk)
-	case left < cap(c.all)/8 && len(l.chunks) > 1: // a few that stay must not keep the memory of many
+	c.all = slices.Delete(c.all, int(c.start)+at, int(c.start)+at+1)
+	switch remaining := len(c.buckets()); {
+	case remaining == 0:
+		l.removeChunk(chunk)
+	case remaining < cap(c.all)/8 && len(l.chunks) > 1: // a few that stay must not keep the memory of many
 		*c = bucketChunk{all: slices.Clone(c.buckets())}
 	}
 	return true
 }
 
-// takeFirst removes the first bucket; there must be one.
-func (l *bucketList) takeFirst() idBucket {
+// popFirst removes the first bucket; there must be one.
+func (l *bucketList) popFirst() idBucket {
 	if l.shared {
-		l.ownChunks()
+		l.unshareChunks()
 	}
 	c := &l.chunks[0]
-	b := c.all[c.taken]
-	c.taken++
-	if int(c.taken) == len(c.all) {
-		l.drop(0)
+	b := c.all[c.start]
+	c.start++
+	if int(c.start) == len(c.all) {
+		l.removeChunk(0)
 	}
 	return b
 }
 
-// drop removes a chunk without buckets. The only one keeps its memory.
-func (l *bucketList) drop(chunk int) {
+// removeChunk removes a chunk without buckets. The only one keeps its memory.
+func (l *bucketList) removeChunk(chunk int) {
 	switch {
 	case len(l.chunks) == 1:
 		l.chunks[0] = bucketChunk{all: l.chunks[0].all[:0], shared: l.chunks[0].shared}
@@ -184,8 +184,8 @@ func (l *bucketList) ascend(b *idBucket, f func(*idBucket) bool) {
 		return
 	}
 	for chunk, at := l.find(b); chunk < len(l.chunks); chunk, at = chunk+1, 0 {
-		for in := l.chunks[chunk].buckets(); at < len(in); at++ {
-			if !f(&in[at]) {
+		for buckets := l.chunks[chunk].buckets(); at < len(buckets); at++ {
+			if !f(&buckets[at]) {
 				return
 			}
 		}

@@ -13,14 +13,14 @@ import (
 // of length, 4 bytes of CRC32C, and whole values. A Decoder uses no value before it has verified its frame.
 
 const (
-	frameBytes  = 64 << 10 // a frame ends with the value that reaches this size
-	frameHeader = 8
-	maxFrame    = 1 << 20 // no value is nearly as large
+	targetFrameBytes = 64 << 10 // a frame ends with the value that reaches this size
+	frameHeaderBytes = 8
+	maxFrameBytes    = 1 << 20 // no value is nearly as large
 )
 
 var (
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	errDamaged = errors.New("wrong length or checksum")
+	castagnoli      = crc32.MakeTable(crc32.Castagnoli)
+	errCorruptFrame = errors.New("wrong length or checksum")
 )
 
 // Encoder writes values to a stream. Its first error ends the writing, and Flush returns it.
@@ -32,14 +32,14 @@ type Encoder struct {
 
 // NewEncoder returns an Encoder that writes to w.
 func NewEncoder(w io.Writer) *Encoder {
-	return &Encoder{w: w, frame: make([]byte, frameHeader, 2*frameBytes)}
+	return &Encoder{w: w, frame: make([]byte, frameHeaderBytes, 2*targetFrameBytes)}
 }
 
 // Uvarint writes an unsigned number.
-func (e *Encoder) Uvarint(v uint64) { e.wrote(binary.AppendUvarint(e.frame, v)) }
+func (e *Encoder) Uvarint(v uint64) { e.updateFrame(binary.AppendUvarint(e.frame, v)) }
 
 // Varint writes a signed number.
-func (e *Encoder) Varint(v int64) { e.wrote(binary.AppendVarint(e.frame, v)) }
+func (e *Encoder) Varint(v int64) { e.updateFrame(binary.AppendVarint(e.frame, v)) }
 
 // Len writes the length of a list; see Decoder.Items.
 func (e *Encoder) Len(n int) { e.Uvarint(uint64(n)) }
@@ -55,37 +55,37 @@ func (e *Encoder) Bool(v bool) {
 
 // Text writes a short string.
 func (e *Encoder) Text(s string) {
-	e.wrote(append(binary.AppendUvarint(e.frame, uint64(len(s))), s...))
+	e.updateFrame(append(binary.AppendUvarint(e.frame, uint64(len(s))), s...))
 }
 
-func (e *Encoder) uint16(v uint16) { e.wrote(binary.LittleEndian.AppendUint16(e.frame, v)) }
-func (e *Encoder) uint32(v uint32) { e.wrote(binary.LittleEndian.AppendUint32(e.frame, v)) }
-func (e *Encoder) uint64(v uint64) { e.wrote(binary.LittleEndian.AppendUint64(e.frame, v)) }
+func (e *Encoder) uint16(v uint16) { e.updateFrame(binary.LittleEndian.AppendUint16(e.frame, v)) }
+func (e *Encoder) uint32(v uint32) { e.updateFrame(binary.LittleEndian.AppendUint32(e.frame, v)) }
+func (e *Encoder) uint64(v uint64) { e.updateFrame(binary.LittleEndian.AppendUint64(e.frame, v)) }
 
-func (e *Encoder) wrote(frame []byte) {
+func (e *Encoder) updateFrame(frame []byte) {
 	e.frame = frame
-	if len(frame) >= frameBytes {
+	if len(frame) >= targetFrameBytes {
 		_ = e.Flush() // the last call returns the error again
 	}
 }
 
 // Flush writes the values that are buffered.
 func (e *Encoder) Flush() error {
-	if values := e.frame[frameHeader:]; len(values) > 0 && e.err == nil {
+	if values := e.frame[frameHeaderBytes:]; len(values) > 0 && e.err == nil {
 		binary.LittleEndian.PutUint32(e.frame, uint32(len(values)))
 		binary.LittleEndian.PutUint32(e.frame[4:], crc32.Checksum(values, castagnoli))
 		_, e.err = e.w.Write(e.frame)
 	}
-	e.frame = e.frame[:frameHeader]
+	e.frame = e.frame[:frameHeaderBytes]
 	return e.err
 }
 
 // Decoder reads what an Encoder has written. After an error it returns zeros.
 type Decoder struct {
-	r     io.Reader
-	frame []byte
-	at    int // in frame
-	err   error
+	r      io.Reader
+	frame  []byte
+	offset int // in frame
+	err    error
 }
 
 // NewDecoder returns a Decoder that reads from r.
@@ -96,12 +96,12 @@ func (d *Decoder) Err() error { return d.err }
 
 // Uvarint reads an unsigned number.
 func (d *Decoder) Uvarint() uint64 {
-	v, n := binary.Uvarint(d.rest())
+	v, n := binary.Uvarint(d.unread())
 	if n <= 0 {
-		d.fail(errDamaged)
+		d.fail(errCorruptFrame)
 		return 0
 	}
-	d.at += n
+	d.offset += n
 	return v
 }
 
@@ -120,7 +120,7 @@ func (d *Decoder) Text() string {
 	if n == 0 {
 		return ""
 	}
-	return string(d.take(int(min(n, maxFrame))))
+	return string(d.readBytes(int(min(n, maxFrameBytes))))
 }
 
 // Items reads the length of a list, and yields once for each element, or until an error.
@@ -135,46 +135,46 @@ func (d *Decoder) Items() iter.Seq[int] {
 	}
 }
 
-func (d *Decoder) uint16() uint16 { return binary.LittleEndian.Uint16(d.take(2)) }
-func (d *Decoder) uint32() uint32 { return binary.LittleEndian.Uint32(d.take(4)) }
-func (d *Decoder) uint64() uint64 { return binary.LittleEndian.Uint64(d.take(8)) }
+func (d *Decoder) uint16() uint16 { return binary.LittleEndian.Uint16(d.readBytes(2)) }
+func (d *Decoder) uint32() uint32 { return binary.LittleEndian.Uint32(d.readBytes(4)) }
+func (d *Decoder) uint64() uint64 { return binary.LittleEndian.Uint64(d.readBytes(8)) }
 
-func (d *Decoder) take(n int) []byte {
-	rest := d.rest()
+func (d *Decoder) readBytes(n int) []byte {
+	rest := d.unread()
 	if len(rest) < n {
-		d.fail(errDamaged)
+		d.fail(errCorruptFrame)
 		return make([]byte, n)
 	}
-	d.at += n
+	d.offset += n
 	return rest[:n]
 }
 
-// rest returns the unread part of the current frame, which is empty only after an error.
-func (d *Decoder) rest() []byte {
-	if d.at == len(d.frame) && d.err == nil {
+// unread returns the unread part of the current frame, which is empty only after an error.
+func (d *Decoder) unread() []byte {
+	if d.offset == len(d.frame) && d.err == nil {
 		if err := d.readFrame(); err != nil {
 			d.fail(err)
 		}
 	}
-	return d.frame[d.at:]
+	return d.frame[d.offset:]
 }
 
 func (d *Decoder) readFrame() error {
-	var header [frameHeader]byte
+	var header [frameHeaderBytes]byte
 	if _, err := io.ReadFull(d.r, header[:]); err != nil {
 		return err
 	}
 	size := int(binary.LittleEndian.Uint32(header[:]))
-	if size == 0 || size > maxFrame {
-		return errDamaged
+	if size == 0 || size > maxFrameBytes {
+		return errCorruptFrame
 	}
 	d.frame = slices.Grow(d.frame[:0], size)[:size]
-	d.at = 0
+	d.offset = 0
 	if _, err := io.ReadFull(d.r, d.frame); err != nil {
 		return err
 	}
 	if crc32.Checksum(d.frame, castagnoli) != binary.LittleEndian.Uint32(header[4:]) {
-		return errDamaged
+		return errCorruptFrame
 	}
 	return nil
 }
@@ -183,5 +183,5 @@ func (d *Decoder) fail(err error) {
 	if d.err == nil {
 		d.err = err
 	}
-	d.at = len(d.frame)
+	d.offset = len(d.frame)
 }

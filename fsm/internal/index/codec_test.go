@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func encoded(t *testing.T, encode func(*Encoder)) *Decoder {
+func encodeForDecoding(t *testing.T, encode func(*Encoder)) *Decoder {
 	var b bytes.Buffer
 	e := NewEncoder(&b)
 	encode(e)
@@ -18,8 +18,8 @@ func encoded(t *testing.T, encode func(*Encoder)) *Decoder {
 	return NewDecoder(&b)
 }
 
-// TestFrozenCopiesOutliveChanges freezes containers again and again, and encodes each copy after further changes.
-func TestFrozenCopiesOutliveChanges(t *testing.T) {
+// TestFrozenCopiesIgnoreLaterChanges freezes containers again and again, and encodes each copy after further changes.
+func TestFrozenCopiesIgnoreLaterChanges(t *testing.T) {
 	for _, ids := range []uint64{200, 20_000, 400_000} {
 		rnd := rand.New(rand.NewPCG(ids, 1))
 		var set IDSet
@@ -28,7 +28,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 		of := func(id uint64) [][]byte { return [][]byte{strconv.AppendUint(nil, id%3, 10)} }
 		for round := range 30 {
 			frozenSet, frozenList, frozenTerms := set.Freeze(), list.Freeze(), terms.Freeze()
-			wantSet, wantList, wantFound := slices.Collect(set.From(0)), list.keys(), search(&terms, of(1)[0], of)
+			wantSet, wantList, wantFound := slices.Collect(set.From(0)), list.keys(), findIDs(&terms, of(1)[0], of)
 			for range rnd.IntN(2000) {
 				id := 1 + rnd.Uint64N(ids)
 				if first, ok := list.First(); ok && round%4 == 3 {
@@ -45,7 +45,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 					terms.Add(id, of(id)[0], of)
 				}
 			}
-			d := encoded(t, func(e *Encoder) {
+			d := encodeForDecoding(t, func(e *Encoder) {
 				frozenSet.Encode(e)
 				frozenList.Encode(e, nil, nil)
 				frozenTerms.Encode(e)
@@ -54,7 +54,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 			if d.Err() != nil || !slices.Equal(slices.Collect(gotSet.From(0)), wantSet) || gotSet.Len() != len(wantSet) {
 				t.Fatalf("%d ids, round %d: the set has changed: %v", ids, round, d.Err())
 			}
-			if !slices.Equal(gotList.keys(), wantList) || !slices.Equal(search(&gotTerms, of(1)[0], of), wantFound) {
+			if !slices.Equal(gotList.keys(), wantList) || !slices.Equal(findIDs(&gotTerms, of(1)[0], of), wantFound) {
 				t.Fatalf("%d ids, round %d: the list or the terms have changed", ids, round)
 			}
 			if round%5 == 4 {
@@ -77,8 +77,8 @@ func TestRemovedTermsAreNotStored(t *testing.T) {
 	}
 }
 
-func TestStoredHashesSurviveTheirProcess(t *testing.T) {
-	x := HashTable{seed: seed{1, 2}}
+func TestDecodedHashTableKeepsSeed(t *testing.T) {
+	x := HashTable{seed: hashSeed{1, 2}}
 	var only, decoded Bitmap
 	for id := uint64(1); id <= 5000; id++ {
 		x.Add(x.HashKey(strconv.FormatUint(id, 10)), id)
@@ -87,7 +87,7 @@ func TestStoredHashesSurviveTheirProcess(t *testing.T) {
 		}
 	}
 	later := uint64(5000)
-	y := DecodeHashTable(encoded(t, func(e *Encoder) {
+	y := DecodeHashTable(encodeForDecoding(t, func(e *Encoder) {
 		x.Encode(e, &only, func(read func()) {
 			later++
 			x.Add(x.HashKey("later"), later)
@@ -105,7 +105,7 @@ func TestStoredHashesSurviveTheirProcess(t *testing.T) {
 func TestSimilarKeysSpreadEvenly(t *testing.T) {
 	var shards, tops [256]int
 	for n := range 256_000 {
-		h := hashOf(seed{0x243f6a8885a308d3, 0x13198a2e03707344}, "order-with-a-long-prefix-"+strconv.Itoa(n))
+		h := seededHash(hashSeed{0x243f6a8885a308d3, 0x13198a2e03707344}, "order-with-a-long-prefix-"+strconv.Itoa(n))
 		shards[h%256]++
 		tops[h>>56]++
 	}

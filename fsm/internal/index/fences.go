@@ -9,16 +9,16 @@ import (
 // FenceList is a list of attempts by fence. New fences are the greatest, so adding is an append.
 // Removing leaves a gap that is compacted later. Both cost O(log n) amortised and no allocation.
 type FenceList struct {
-	items []fencedTask
-	live  int
-	next  int // index after the one removed last: attempts often end in order
+	items      []fencedTask
+	liveCount  int
+	removeHint int // index after the one removed last: attempts often end in order
 }
 
 // fencedTask is one attempt; task 0 is a gap.
 type fencedTask struct{ fence, task uint64 }
 
 // Len returns the number of attempts.
-func (f *FenceList) Len() int { return f.live }
+func (f *FenceList) Len() int { return f.liveCount }
 
 func (f *FenceList) find(fence uint64) (int, bool) {
 	return slices.BinarySearchFunc(f.items, fence, func(a fencedTask, fence uint64) int {
@@ -37,7 +37,7 @@ func (f *FenceList) Get(fence uint64) (task uint64, ok bool) {
 
 // Add adds an attempt.
 func (f *FenceList) Add(fence, task uint64) {
-	f.live++
+	f.liveCount++
 	if n := len(f.items); n == 0 || f.items[n-1].fence < fence {
 		f.items = append(f.items, fencedTask{fence, task})
 		return
@@ -52,16 +52,16 @@ func (f *FenceList) Add(fence, task uint64) {
 
 // Remove removes an attempt; it may be missing.
 func (f *FenceList) Remove(fence uint64) {
-	i := f.next
+	i := f.removeHint
 	if i >= len(f.items) || f.items[i].fence != fence {
 		i, _ = f.find(fence)
 	}
 	f.items[i].task = 0
-	f.live--
-	f.next = i + 1
-	if len(f.items) >= 32 && len(f.items) > 2*f.live {
+	f.liveCount--
+	f.removeHint = i + 1
+	if len(f.items) >= 32 && len(f.items) > 2*f.liveCount {
 		f.items = slices.DeleteFunc(f.items, func(a fencedTask) bool { return a.task == 0 })
-		f.next = 0
+		f.removeHint = 0
 	}
 }
 
@@ -79,7 +79,7 @@ func (f *FenceList) All() iter.Seq2[uint64, uint64] {
 
 // Tasks returns the tasks in the order of fences, as a copy.
 func (f *FenceList) Tasks() []uint64 {
-	ids := make([]uint64, 0, f.live)
+	ids := make([]uint64, 0, f.liveCount)
 	for _, id := range f.All() {
 		ids = append(ids, id)
 	}

@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestFences compares the list with a map.
-func TestFences(t *testing.T) {
+// TestFenceListMatchesMap compares the list with a map.
+func TestFenceListMatchesMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var f FenceList
 		want := map[uint64]uint64{}

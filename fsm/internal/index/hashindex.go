@@ -7,9 +7,9 @@ import "iter"
 // gets. One key may have a few ids. The zero value is ready for use.
 type HashTable struct {
 	shards *[hashShards]hashShard // each grows by itself, so that no entry waits for all of them
-	last   uint64                 // the greatest id so far
+	maxID  uint64                 // the greatest id so far
 	n      int
-	seed   seed
+	seed   hashSeed
 }
 
 // hashShard is a table with linear probing. A slot has bits of the hash above the low bits of an id,
@@ -20,32 +20,32 @@ type hashShard struct {
 }
 
 const (
-	hashShards = 2048 // each doubling halves the ids that Find yields in vain, and so reads from disk
-	slotIDBits = 44   // the ids in one index differ by less
-	slotIDMask = 1<<slotIDBits - 1
-	leastSlots = 8
+	hashShards    = 2048 // each doubling halves the ids that Find yields in vain, and so reads from disk
+	slotIDBits    = 44   // the ids in one index differ by less
+	slotIDMask    = 1<<slotIDBits - 1
+	minShardSlots = 8
 )
 
 // Hash is the hash of a key of a Hashed.
 type Hash uint64
 
 // HashKey hashes a key. The result is valid only for this index.
-func (x *HashTable) HashKey(key string) Hash { return Hash(hashOf(x.seed, key)) }
+func (x *HashTable) HashKey(key string) Hash { return Hash(seededHash(x.seed, key)) }
 
-// idOfSlot returns the id in a slot of an index whose greatest id is last.
-func idOfSlot(slot, last uint64) uint64 { return last - (last-slot)&slotIDMask }
+// decodeSlotID returns the id in a slot of an index whose greatest id is last.
+func decodeSlotID(slot, maxID uint64) uint64 { return maxID - (maxID-slot)&slotIDMask }
 
 // slot returns the slot of an id with this hash.
 func (h Hash) slot(id uint64) uint64 {
 	return max(uint64(h)&^slotIDMask, 1<<slotIDBits) | id&slotIDMask
 }
 
-// home returns where the search for a slot begins.
-func (s *hashShard) home(slot uint64) int {
+// homeIndex returns where the search for a slot begins.
+func (s *hashShard) homeIndex(slot uint64) int {
 	return int(slot >> slotIDBits * uint64(len(s.slots)) >> (64 - slotIDBits))
 }
 
-func (s *hashShard) after(i int) int {
+func (s *hashShard) nextIndex(i int) int {
 	if i++; i == len(s.slots) {
 		return 0
 	}
@@ -53,16 +53,16 @@ func (s *hashShard) after(i int) int {
 }
 
 func (s *hashShard) insert(slot uint64) {
-	i := s.home(slot)
+	i := s.homeIndex(slot)
 	for s.slots[i] != 0 {
-		i = s.after(i)
+		i = s.nextIndex(i)
 	}
 	s.slots[i] = slot
 }
 
 func (s *hashShard) resize(slots int) {
 	old := s.slots
-	s.slots = make([]uint64, max(slots, leastSlots))
+	s.slots = make([]uint64, max(slots, minShardSlots))
 	for _, slot := range old {
 		if slot != 0 {
 			s.insert(slot)
@@ -80,7 +80,7 @@ func (x *HashTable) Add(h Hash, id uint64) {
 		s.resize(len(s.slots) * 5 / 4)
 	}
 	s.insert(h.slot(id))
-	x.last = max(x.last, id)
+	x.maxID = max(x.maxID, id)
 	x.n++
 }
 
@@ -90,20 +90,20 @@ func (x *HashTable) Remove(h Hash, id uint64) {
 		return
 	}
 	s, slot := &x.shards[h%hashShards], h.slot(id)
-	hole := s.home(slot)
-	for ; s.slots[hole] != slot; hole = s.after(hole) {
+	hole := s.homeIndex(slot)
+	for ; s.slots[hole] != slot; hole = s.nextIndex(hole) {
 		if s.slots[hole] == 0 {
 			return
 		}
 	}
-	for i := s.after(hole); s.slots[i] != 0; i = s.after(i) { // no search may end at the hole
-		if home := s.home(s.slots[i]); home <= hole != (home <= i) == (hole > i) {
+	for i := s.nextIndex(hole); s.slots[i] != 0; i = s.nextIndex(i) { // no search may end at the hole
+		if home := s.homeIndex(s.slots[i]); home <= hole != (home <= i) == (hole > i) {
 			s.slots[hole], hole = s.slots[i], i
 		}
 	}
 	s.slots[hole] = 0
 	x.n--
-	if s.n--; 6*s.n < len(s.slots) && len(s.slots) > leastSlots {
+	if s.n--; 6*s.n < len(s.slots) && len(s.slots) > minShardSlots {
 		s.resize(len(s.slots) / 2)
 	}
 }
@@ -115,8 +115,8 @@ func (x *HashTable) Find(h Hash) iter.Seq[uint64] {
 			return
 		}
 		s, want := &x.shards[h%hashShards], h.slot(0)
-		for i := s.home(want); s.slots[i] != 0; i = s.after(i) {
-			if slot := s.slots[i]; slot&^slotIDMask == want && !yield(idOfSlot(slot, x.last)) {
+		for i := s.homeIndex(want); s.slots[i] != 0; i = s.nextIndex(i) {
+			if slot := s.slots[i]; slot&^slotIDMask == want && !yield(decodeSlotID(slot, x.maxID)) {
 				return
 			}
 		}

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestHashIndex compares an index with a map while it grows and shrinks. Few hashes in few shards make
+// TestHashTableMatchesMap compares an index with a map while it grows and shrinks. Few hashes in few shards make
 // long runs that wrap around.
-func TestHashIndex(t *testing.T) {
+func TestHashTableMatchesMap(t *testing.T) {
 	const first = 5<<slotIDBits - 1000 // the low bits of ids wrap around, too
 	rnd := rand.New(rand.NewPCG(1, 2))
 	hashes := []Hash{0, ^Hash(0) &^ (hashShards - 1)}
@@ -35,7 +35,7 @@ func TestHashIndex(t *testing.T) {
 			t.Fatalf("step %d: %v of %d, want %v of %d", i, got, x.n, ids, len(want))
 		}
 	}
-	if n := len(x.shards[0].slots); n > 10*max(x.shards[0].n, leastSlots) {
+	if n := len(x.shards[0].slots); n > 10*max(x.shards[0].n, minShardSlots) {
 		t.Errorf("%d slots are left for %d ids", n, x.shards[0].n)
 	}
 }

@@ -15,9 +15,9 @@ type IDList struct {
 
 // idRange holds the ids that differ only in their low rangeBits.
 type idRange struct {
-	base   uint64   // the other bits
-	low    []uint16 // sorted
-	shared bool     // a frozen copy has the same low bits
+	base    uint64   // the other bits
+	lowBits []uint16 // sorted
+	shared  bool     // a frozen copy has the same low bits
 }
 
 const rangeBits = 16
@@ -26,13 +26,13 @@ func (r *idRange) id(low uint16) uint64 { return r.base<<rangeBits | uint64(low)
 
 // find returns the index of a value in r.low, or where to insert it.
 func (r *idRange) find(low uint16) (at int, ok bool) {
-	switch n := len(r.low); {
-	case n == 0 || r.low[n-1] < low:
+	switch n := len(r.lowBits); {
+	case n == 0 || r.lowBits[n-1] < low:
 		return n, false
-	case r.low[0] == low:
+	case r.lowBits[0] == low:
 		return 0, true
 	}
-	return slices.BinarySearch(r.low, low)
+	return slices.BinarySearch(r.lowBits, low)
 }
 
 // find returns the index of the range of an id, or where to insert it.
@@ -49,15 +49,15 @@ func (l *IDList) find(id uint64) (i int, ok bool) {
 
 // Add adds an id; it may be there already.
 func (l *IDList) Add(id uint64) {
-	l.ownRanges()
+	l.unshareRanges()
 	i, ok := l.find(id)
 	if !ok {
 		l.ranges = slices.Insert(l.ranges, i, idRange{base: id >> rangeBits})
 	}
 	r := &l.ranges[i]
 	if at, ok := r.find(uint16(id)); !ok {
-		r.ownIDs()
-		r.low = slices.Insert(r.low, at, uint16(id))
+		r.unshareIDs()
+		r.lowBits = slices.Insert(r.lowBits, at, uint16(id))
 	}
 }
 
@@ -71,15 +71,15 @@ func (l *IDList) Remove(id uint64) {
 	if !ok {
 		return
 	}
-	l.ownRanges()
+	l.unshareRanges()
 	switch r := &l.ranges[i]; {
-	case len(r.low) == 1:
+	case len(r.lowBits) == 1:
 		l.ranges = slices.Delete(l.ranges, i, i+1)
 	case at == 0:
-		r.low = r.low[1:]
+		r.lowBits = r.lowBits[1:]
 	default:
-		r.ownIDs()
-		r.low = slices.Delete(r.low, at, at+1)
+		r.unshareIDs()
+		r.lowBits = slices.Delete(r.lowBits, at, at+1)
 	}
 }
 
@@ -89,13 +89,13 @@ func (l *IDList) First() (id uint64, ok bool) {
 		return 0, false
 	}
 	r := &l.ranges[0]
-	return r.id(r.low[0]), true
+	return r.id(r.lowBits[0]), true
 }
 
 // All yields the ids in order. The list must not change meanwhile.
 func (l *IDList) All(yield func(id uint64) bool) {
 	for _, r := range l.ranges {
-		for _, low := range r.low {
+		for _, low := range r.lowBits {
 			if !yield(r.id(low)) {
 				return
 			}

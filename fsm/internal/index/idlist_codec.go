@@ -8,8 +8,8 @@ func (l *IDList) Freeze() IDList {
 	return *l
 }
 
-// ownRanges copies the list of ranges after a Freeze. Each range's ids are copied when they change.
-func (l *IDList) ownRanges() {
+// unshareRanges copies the list of ranges after a Freeze. Each range's ids are copied when they change.
+func (l *IDList) unshareRanges() {
 	if !l.shared {
 		return
 	}
@@ -20,29 +20,29 @@ func (l *IDList) ownRanges() {
 	l.shared = false
 }
 
-func (r *idRange) ownIDs() {
+func (r *idRange) unshareIDs() {
 	if r.shared {
-		r.low = slices.Clone(r.low)
+		r.lowBits = slices.Clone(r.lowBits)
 		r.shared = false
 	}
 }
 
 // Encode writes the ids that are also in only.
-func (l *IDList) Encode(e *Encoder, only *Bitmap) {
-	var kept []uint16
+func (l *IDList) Encode(e *Encoder, include *Bitmap) {
+	var included []uint16
 	for _, r := range l.ranges {
-		kept = kept[:0]
-		for _, low := range r.low {
-			if only.Has(r.id(low)) {
-				kept = append(kept, low)
+		included = included[:0]
+		for _, low := range r.lowBits {
+			if include.Has(r.id(low)) {
+				included = append(included, low)
 			}
 		}
-		if len(kept) == 0 {
+		if len(included) == 0 {
 			continue
 		}
-		e.Len(len(kept))
+		e.Len(len(included))
 		e.Uvarint(r.base)
-		for _, low := range kept {
+		for _, low := range included {
 			e.uint16(low)
 		}
 	}
@@ -52,9 +52,9 @@ func (l *IDList) Encode(e *Encoder, only *Bitmap) {
 // DecodeIDList reads what Encode has written.
 func DecodeIDList(d *Decoder) (l IDList) {
 	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
-		r := idRange{base: d.Uvarint(), low: make([]uint16, n)}
-		for i := range r.low {
-			r.low[i] = d.uint16()
+		r := idRange{base: d.Uvarint(), lowBits: make([]uint16, n)}
+		for i := range r.lowBits {
+			r.lowBits[i] = d.uint16()
 		}
 		l.ranges = append(l.ranges, r)
 	}

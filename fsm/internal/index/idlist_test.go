@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestIDList compares the list with a map over random changes. It encodes frozen copies after further changes, and
+// TestIDListMatchesMap compares the list with a map over random changes. It encodes frozen copies after further changes, and
 // continues with some of them.
-func TestIDList(t *testing.T) {
+func TestIDListMatchesMap(t *testing.T) {
 	for _, ids := range []uint64{3, 300, 200_000, 1 << 40} {
 		rnd := rand.New(rand.NewPCG(ids, 2))
 		var list IDList
@@ -46,7 +46,7 @@ func TestIDList(t *testing.T) {
 			for _, id := range wantFrozen {
 				only.Add(id)
 			}
-			d := encoded(t, func(e *Encoder) { frozen.Encode(e, &only) })
+			d := encodeForDecoding(t, func(e *Encoder) { frozen.Encode(e, &only) })
 			decoded := DecodeIDList(d)
 			if d.Err() != nil || !slices.Equal(slices.Collect(decoded.All), wantFrozen) {
 				t.Fatalf("%d ids, round %d: the frozen copy has changed: %v", ids, round, d.Err())
@@ -62,8 +62,8 @@ func TestIDList(t *testing.T) {
 	}
 }
 
-// BenchmarkCollect times a garbage collection beside ten million ids that 100 containers share at random.
-func BenchmarkCollect(b *testing.B) {
+// BenchmarkGarbageCollection times a garbage collection beside ten million ids that 100 containers share at random.
+func BenchmarkGarbageCollection(b *testing.B) {
 	type container interface{ Add(id uint64) }
 	for name, create := range map[string]func() container{
 		"IDSet":  func() container { return new(IDSet) },

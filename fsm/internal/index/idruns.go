@@ -8,7 +8,7 @@ import "math/bits"
 func (s *IDSet) Block(base uint64, m *BlockMask) bool {
 	i, ok := s.find(base)
 	if ok {
-		s.blocks[i].mask(m)
+		s.blocks[i].writeMask(m)
 	}
 	return ok
 }
@@ -31,14 +31,14 @@ func (s *IDSet) Append(base uint64, m *BlockMask) {
 		return
 	}
 	b := idBlock{base: base, n: int32(n), bits: m}
-	if n <= listIDs/2 {
-		b.toList()
+	if n <= maxListIDs/2 {
+		b.convertToList()
 	} else {
 		c := *m
 		b.bits = &c
 	}
 	if s.shared {
-		s.ownBlocks()
+		s.unshareBlocks()
 	}
 	s.blocks = append(s.blocks, b)
 	s.n += n
@@ -70,7 +70,7 @@ func (s *IDSet) Runs() (out []uint64) {
 }
 
 // IDSetFromRuns is the inverse. It is ok only for what runs returns for ids from 1 to last.
-func IDSetFromRuns(runs []uint64, last uint64) (s *IDSet, ok bool) {
+func IDSetFromRuns(runs []uint64, maxID uint64) (s *IDSet, ok bool) {
 	s = new(IDSet)
 	if len(runs)%2 != 0 {
 		return s, false
@@ -78,7 +78,7 @@ func IDSetFromRuns(runs []uint64, last uint64) (s *IDSet, ok bool) {
 	id := uint64(0)
 	for i := 0; i < len(runs); i += 2 {
 		gap, n := runs[i], runs[i+1]
-		if gap == 0 || n == 0 || gap > last || id > last-gap || n > last-gap-id+1 {
+		if gap == 0 || n == 0 || gap > maxID || id > maxID-gap || n > maxID-gap-id+1 {
 			return s, false
 		}
 		for id += gap; n > 0; n-- {

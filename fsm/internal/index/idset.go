@@ -9,16 +9,16 @@ import (
 // sorted list or a bitmap: a set of all of a million tasks takes 140 KiB, a set of one task 60
 // bytes. Adding and removing cost about as much as a look-up in a sorted list of blocks.
 type IDSet struct {
-	blocks []idBlock // by base, none empty but the last
-	n      int
-	at     int32 // index of the block changed last
-	shared bool  // a frozen copy has the same blocks
+	blocks      []idBlock // by base, none empty but the last
+	n           int
+	recentBlock int32 // index of the block changed last
+	shared      bool  // a frozen copy has the same blocks
 }
 
 const (
-	BlockIDs  = 4096 // how many ids a block covers
-	BlockBits = 12   // the low bits of an id: its index in its block
-	listIDs   = 128
+	BlockIDs   = 4096 // how many ids a block covers
+	BlockBits  = 12   // the low bits of an id: its index in its block
+	maxListIDs = 128
 
 	blockWords = BlockIDs / 64
 )
@@ -28,7 +28,7 @@ type idBlock struct {
 	base   uint64
 	n      int32
 	shared bool     // a frozen copy has the same list or bits
-	list   []uint16 // sorted; at most listIDs
+	list   []uint16 // sorted; at most maxListIDs
 	bits   *BlockMask
 }
 
@@ -67,16 +67,16 @@ func (s *IDSet) find(base uint64) (int, bool) {
 	return low, s.blocks[low].base == base
 }
 
-// locate is find for changes, which often hit the same block several times in a row.
-func (s *IDSet) locate(base uint64) (int, bool) {
-	if int(s.at) < len(s.blocks) && s.blocks[s.at].base == base {
-		return int(s.at), true
+// findCached is find for changes, which often hit the same block several times in a row.
+func (s *IDSet) findCached(base uint64) (int, bool) {
+	if int(s.recentBlock) < len(s.blocks) && s.blocks[s.recentBlock].base == base {
+		return int(s.recentBlock), true
 	}
 	if len(s.blocks) > 0 && s.blocks[0].base == base { // where the oldest go, while the newest come
 		return 0, true
 	}
 	i, ok := s.find(base)
-	s.at = int32(i)
+	s.recentBlock = int32(i)
 	return i, ok
 }
 
@@ -97,37 +97,37 @@ func (b *idBlock) has(i uint16) bool {
 // Add adds an id; it may be there already.
 func (s *IDSet) Add(id uint64) {
 	if s.shared {
-		s.ownBlocks()
+		s.unshareBlocks()
 	}
-	base, in := id>>BlockBits, uint16(id%BlockIDs)
-	i, ok := s.locate(base)
+	base, offset := id>>BlockBits, uint16(id%BlockIDs)
+	i, ok := s.findCached(base)
 	if last := len(s.blocks) - 1; !ok && i > last && last >= 0 && s.blocks[last].n == 0 {
-		i, s.at = last, int32(last)
+		i, s.recentBlock = last, int32(last)
 		s.blocks[i].base = base
 	} else if !ok {
 		s.blocks = slices.Insert(s.blocks, i, idBlock{base: base})
 	}
-	b := s.writable(i)
+	b := s.writableBlock(i)
 	if b.bits == nil {
 		at := len(b.list)
-		if at > 0 && b.list[at-1] >= in {
-			if at, ok = slices.BinarySearch(b.list, in); ok {
+		if at > 0 && b.list[at-1] >= offset {
+			if at, ok = slices.BinarySearch(b.list, offset); ok {
 				return
 			}
 		}
-		if len(b.list) < listIDs {
-			if b.list = append(b.list, in); at < len(b.list)-1 {
+		if len(b.list) < maxListIDs {
+			if b.list = append(b.list, offset); at < len(b.list)-1 {
 				copy(b.list[at+1:], b.list[at:])
-				b.list[at] = in
+				b.list[at] = offset
 			}
 			b.n++
 			s.n++
 			return
 		}
-		b.toBits()
+		b.convertToBitmap()
 	}
-	if !b.bits.has(in) {
-		b.bits[in/64] |= 1 << (in % 64)
+	if !b.bits.has(offset) {
+		b.bits[offset/64] |= 1 << (offset % 64)
 		b.n++
 		s.n++
 	}
@@ -135,23 +135,23 @@ func (s *IDSet) Add(id uint64) {
 
 // Remove removes an id; it may be missing.
 func (s *IDSet) Remove(id uint64) {
-	i, ok := s.locate(id >> BlockBits)
+	i, ok := s.findCached(id >> BlockBits)
 	if !ok {
 		return
 	}
 	if s.shared {
-		s.ownBlocks()
+		s.unshareBlocks()
 	}
-	b, in := s.writable(i), uint16(id%BlockIDs)
+	b, offset := s.writableBlock(i), uint16(id%BlockIDs)
 	if b.bits != nil {
-		if !b.bits.has(in) {
+		if !b.bits.has(offset) {
 			return
 		}
-		b.bits[in/64] &^= 1 << (in % 64)
-	} else if len(b.list) > 1 && b.list[0] == in {
+		b.bits[offset/64] &^= 1 << (offset % 64)
+	} else if len(b.list) > 1 && b.list[0] == offset {
 		b.list = b.list[1:]
 	} else {
-		at, ok := slices.BinarySearch(b.list, in)
+		at, ok := slices.BinarySearch(b.list, offset)
 		if !ok {
 			return
 		}
@@ -166,20 +166,20 @@ func (s *IDSet) Remove(id uint64) {
 		s.blocks = s.blocks[1:]
 	case b.n == 0:
 		s.blocks = slices.Delete(s.blocks, i, i+1)
-	case b.bits != nil && b.n <= listIDs/2 && i > 0: // the first one is about to go, or to fill again
-		b.toList()
+	case b.bits != nil && b.n <= maxListIDs/2 && i > 0: // the first one is about to go, or to fill again
+		b.convertToList()
 	}
 }
 
-func (b *idBlock) toBits() {
+func (b *idBlock) convertToBitmap() {
 	b.bits = new(BlockMask)
-	for _, in := range b.list {
-		b.bits[in/64] |= 1 << (in % 64)
+	for _, offset := range b.list {
+		b.bits[offset/64] |= 1 << (offset % 64)
 	}
 	b.list = nil
 }
 
-func (b *idBlock) toList() {
+func (b *idBlock) convertToList() {
 	b.list = make([]uint16, 0, b.n)
 	for i, word := range b.bits {
 		for ; word != 0; word &= word - 1 {
@@ -189,15 +189,15 @@ func (b *idBlock) toList() {
 	b.bits = nil
 }
 
-// mask writes the block as a bitmap.
-func (b *idBlock) mask(m *BlockMask) {
+// writeMask writes the block as a bitmap.
+func (b *idBlock) writeMask(m *BlockMask) {
 	if b.bits != nil {
 		*m = *b.bits
 		return
 	}
 	*m = BlockMask{}
-	for _, in := range b.list {
-		m[in/64] |= 1 << (in % 64)
+	for _, offset := range b.list {
+		m[offset/64] |= 1 << (offset % 64)
 	}
 }
 
@@ -211,7 +211,7 @@ func (s *IDSet) From(id uint64) func(yield func(uint64) bool) {
 		var m BlockMask
 		for ; i < len(s.blocks); i++ {
 			b := &s.blocks[i]
-			b.mask(&m)
+			b.writeMask(&m)
 			for w, word := range m {
 				for ; word != 0; word &= word - 1 {
 					got := b.base<<BlockBits | uint64(64*w+bits.TrailingZeros64(word))
@@ -238,9 +238,9 @@ func (s *IDSet) Lowest() uint64 {
 	return 0
 }
 
-// lenOfBlock returns how many ids a block has. Like a change, it must not run beside other calls.
-func (s *IDSet) lenOfBlock(base uint64) int {
-	if i, ok := s.locate(base); ok {
+// blockLen returns how many ids a block has. Like a change, it must not run beside other calls.
+func (s *IDSet) blockLen(base uint64) int {
+	if i, ok := s.findCached(base); ok {
 		return int(s.blocks[i].n)
 	}
 	return 0

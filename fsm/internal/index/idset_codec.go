@@ -11,8 +11,8 @@ func (s *IDSet) Freeze() IDSet {
 	return *s
 }
 
-// writable returns the i-th block for a change. The set must own its list of blocks.
-func (s *IDSet) writable(i int) *idBlock {
+// writableBlock returns the i-th block for a change. The set must own its list of blocks.
+func (s *IDSet) writableBlock(i int) *idBlock {
 	b := &s.blocks[i]
 	if b.shared {
 		b.copyIDs()
@@ -28,8 +28,8 @@ func (b *idBlock) copyIDs() {
 	b.shared = false
 }
 
-// ownBlocks copies the list of blocks after a Freeze. Each block's ids are copied when they change.
-func (s *IDSet) ownBlocks() {
+// unshareBlocks copies the list of blocks after a Freeze. Each block's ids are copied when they change.
+func (s *IDSet) unshareBlocks() {
 	s.blocks = slices.Clone(s.blocks)
 	for i := range s.blocks {
 		s.blocks[i].shared = true
@@ -42,7 +42,7 @@ func (s *IDSet) Encode(e *Encoder) {
 	var mask BlockMask
 	for i := range s.blocks {
 		b := &s.blocks[i]
-		b.mask(&mask)
+		b.writeMask(&mask)
 		encodeBlock(e, b.base, &mask)
 	}
 	e.Len(0)
@@ -59,7 +59,7 @@ func encodeBlock(e *Encoder, base uint64, mask *BlockMask) {
 	e.Len(n)
 	e.Uvarint(base)
 	for w, word := range mask {
-		if n > listIDs {
+		if n > maxListIDs {
 			e.uint64(word)
 			continue
 		}
@@ -73,7 +73,7 @@ func encodeBlock(e *Encoder, base uint64, mask *BlockMask) {
 func DecodeIDSet(d *Decoder) (s IDSet) {
 	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
 		b := idBlock{base: d.Uvarint(), n: int32(n)}
-		if n > listIDs {
+		if n > maxListIDs {
 			b.bits = new(BlockMask)
 			for w := range b.bits {
 				b.bits[w] = d.uint64()

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestIDSet compares the set with a map over random changes: dense, sparse, and
+// TestIDSetMatchesMap compares the set with a map over random changes: dense, sparse, and
 // back.
-func TestIDSet(t *testing.T) {
+func TestIDSetMatchesMap(t *testing.T) {
 	c := rand.New(rand.NewPCG(3, 0))
 	s, want := new(IDSet), map[uint64]bool{}
 	for i := range 40_000 {

@@ -9,14 +9,14 @@ type Bitmap struct {
 	recent     *BlockMask // nil: there is none
 }
 
-var noMarks BlockMask
+var emptyMask BlockMask
 
-// block returns the bitmap of a block, which is noMarks if it has no ids.
+// block returns the bitmap of a block, which is emptyMask if it has no ids.
 func (m *Bitmap) block(base uint64) *BlockMask {
 	if m.recent == nil || m.recentBase != base {
 		found := m.blocks[base]
 		if found == nil {
-			return &noMarks
+			return &emptyMask
 		}
 		m.recent, m.recentBase = found, base
 	}
@@ -34,7 +34,7 @@ func (m *Bitmap) word(n uint64) uint64 { return m.block(n / blockWords)[n%blockW
 
 func (m *Bitmap) addWord(n, ids uint64) {
 	b := m.block(n / blockWords)
-	if b == &noMarks {
+	if b == &emptyMask {
 		if m.blocks == nil {
 			m.blocks = make(map[uint64]*BlockMask)
 		}

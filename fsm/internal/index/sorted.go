@@ -29,9 +29,9 @@ func (a Key) Before(b Key) bool {
 // together have the same time and neighbouring ids, so up to 32 of them share one bucket: most
 // changes set a bit in the last bucket or clear one in the first. The zero value is ready for use.
 type Sorted struct {
-	lowest idBucket    // the first one; without ids: the list is empty
-	rest   *bucketList // the others; nil until used
-	n      int
+	first idBucket    // the first one; without ids: the list is empty
+	rest  *bucketList // the others; nil until used
+	n     int
 }
 
 // idBucket is a bitmap of the ids from bucketIDs*base on that have the same priority and time. It is in
@@ -45,17 +45,17 @@ type idBucket struct {
 
 const bucketIDs = 32
 
-// bucketOf returns a bucket with one task.
-func bucketOf(p Key) idBucket {
-	return idBucket{priority: p.Priority, ids: 1 << (p.ID % bucketIDs), at: p.At, base: p.ID / bucketIDs}
+// newBucket returns a bucket with one task.
+func newBucket(key Key) idBucket {
+	return idBucket{priority: key.Priority, ids: 1 << (key.ID % bucketIDs), at: key.At, base: key.ID / bucketIDs}
 }
 
 func (b *idBucket) before(t *idBucket) bool {
 	return Key{b.priority, b.at, b.base}.Before(Key{t.priority, t.at, t.base})
 }
 
-// same reports whether both have the same place in a list.
-func (b *idBucket) same(t *idBucket) bool {
+// hasSameKey reports whether both have the same place in a list.
+func (b *idBucket) hasSameKey(t *idBucket) bool {
 	return b.base == t.base && b.at == t.at && b.priority == t.priority
 }
 
@@ -68,21 +68,21 @@ func (b *idBucket) key(bit int) Key {
 func (s *Sorted) Len() int { return s.n }
 
 // Add adds a task; it may be there already.
-func (s *Sorted) Add(p Key) {
-	b, into := bucketOf(p), &s.lowest
+func (s *Sorted) Add(key Key) {
+	b, into := newBucket(key), &s.first
 	switch {
 	case s.n == 0:
-		s.lowest, s.n = b, 1
+		s.first, s.n = b, 1
 		return
-	case b.same(into):
+	case b.hasSameKey(into):
 	default:
 		if s.rest == nil {
 			s.rest = new(bucketList)
 		}
 		if b.before(into) {
-			s.lowest, b = b, s.lowest
+			s.first, b = b, s.first
 		}
-		into = s.rest.ensure(&b)
+		into = s.rest.findOrInsert(&b)
 	}
 	if into.ids&b.ids == 0 {
 		into.ids |= b.ids
@@ -91,40 +91,40 @@ func (s *Sorted) Add(p Key) {
 }
 
 // Remove removes a task; it may be missing.
-func (s *Sorted) Remove(p Key) {
-	switch b := bucketOf(p); {
-	case !b.same(&s.lowest):
+func (s *Sorted) Remove(key Key) {
+	switch b := newBucket(key); {
+	case !b.hasSameKey(&s.first):
 		if s.rest.remove(&b) {
 			s.n--
 		}
-	case s.lowest.ids&b.ids != 0:
+	case s.first.ids&b.ids != 0:
 		s.n--
-		if s.lowest.ids &^= b.ids; s.lowest.ids == 0 && s.n > 0 {
-			s.lowest = s.rest.takeFirst()
+		if s.first.ids &^= b.ids; s.first.ids == 0 && s.n > 0 {
+			s.first = s.rest.popFirst()
 		}
 	}
 }
 
 // First returns the first key; its id is 0 if there is none.
-func (s *Sorted) First() (p Key, ok bool) {
+func (s *Sorted) First() (key Key, ok bool) {
 	if s.n == 0 {
 		return Key{}, false
 	}
-	return s.lowest.key(bits.TrailingZeros32(s.lowest.ids)), true
+	return s.first.key(bits.TrailingZeros32(s.first.ids)), true
 }
 
 // FirstWithPriority returns the first key with that priority.
-func (s *Sorted) FirstWithPriority(priority int32) (p Key, ok bool) {
-	p, ok = s.First()
-	if ok && p.Priority > priority {
-		p, ok = s.Next(Key{Priority: priority, At: math.MinInt64})
+func (s *Sorted) FirstWithPriority(priority int32) (key Key, ok bool) {
+	key, ok = s.First()
+	if ok && key.Priority > priority {
+		key, ok = s.Next(Key{Priority: priority, At: math.MinInt64})
 	}
-	return p, ok && p.Priority == priority
+	return key, ok && key.Priority == priority
 }
 
 // Last returns the last key; there must be one.
 func (s *Sorted) Last() Key {
-	b := &s.lowest
+	b := &s.first
 	if !s.rest.empty() {
 		b = s.rest.last()
 	}
@@ -132,49 +132,49 @@ func (s *Sorted) Last() Key {
 }
 
 // From yields the keys from p on. The list must not change meanwhile.
-func (s *Sorted) From(p Key) iter.Seq[Key] {
+func (s *Sorted) From(from Key) iter.Seq[Key] {
 	return func(yield func(Key) bool) {
 		if s.n == 0 {
 			return
 		}
-		each := func(b *idBucket) bool {
-			for left := b.ids; left != 0; left &= left - 1 {
-				if it := b.key(bits.TrailingZeros32(left)); !it.Before(p) && !yield(it) {
+		yieldBucket := func(b *idBucket) bool {
+			for remaining := b.ids; remaining != 0; remaining &= remaining - 1 {
+				if key := b.key(bits.TrailingZeros32(remaining)); !key.Before(from) && !yield(key) {
 					return false
 				}
 			}
 			return true
 		}
-		if b := bucketOf(p); s.lowest.before(&b) || each(&s.lowest) {
-			s.rest.ascend(&b, each)
+		if b := newBucket(from); s.first.before(&b) || yieldBucket(&s.first) {
+			s.rest.ascend(&b, yieldBucket)
 		}
 	}
 }
 
 // Next returns the first key from p on.
-func (s *Sorted) Next(p Key) (found Key, ok bool) {
-	if first, some := s.First(); !some || !first.Before(p) {
-		return first, some
+func (s *Sorted) Next(from Key) (found Key, ok bool) {
+	if first, nonEmpty := s.First(); !nonEmpty || !first.Before(from) {
+		return first, nonEmpty
 	}
 	if s.n == 1 {
 		return Key{}, false
 	}
-	for found = range s.From(p) {
+	for found = range s.From(from) {
 		return found, true
 	}
 	return Key{}, false
 }
 
 // NextPriority returns the first key with a lower priority than p.
-func (s *Sorted) NextPriority(p Key) (Key, bool) {
-	if p.Priority == math.MinInt32 {
+func (s *Sorted) NextPriority(key Key) (Key, bool) {
+	if key.Priority == math.MinInt32 {
 		return Key{}, false
 	}
-	return s.Next(Key{Priority: p.Priority - 1, At: math.MinInt64})
+	return s.Next(Key{Priority: key.Priority - 1, At: math.MinInt64})
 }
 
 // Before orders two lists that are not empty by their first buckets.
-func (s *Sorted) Before(t *Sorted) bool { return s.lowest.before(&t.lowest) }
+func (s *Sorted) Before(t *Sorted) bool { return s.first.before(&t.first) }
 
 // Free releases the memory of an empty list.
 func (s *Sorted) Free() { s.rest = nil }

@@ -8,7 +8,7 @@ import (
 
 // Freeze returns a copy in constant time, which another goroutine may encode while s changes.
 func (s *Sorted) Freeze() Sorted {
-	frozen := Sorted{lowest: s.lowest, n: s.n}
+	frozen := Sorted{first: s.first, n: s.n}
 	if !s.rest.empty() {
 		s.rest.shared = true
 		frozen.rest = &bucketList{chunks: s.rest.chunks}
@@ -16,8 +16,8 @@ func (s *Sorted) Freeze() Sorted {
 	return frozen
 }
 
-// ownChunks copies the list of chunks after a Freeze. Each chunk's buckets are copied when they change.
-func (l *bucketList) ownChunks() {
+// unshareChunks copies the list of chunks after a Freeze. Each chunk's buckets are copied when they change.
+func (l *bucketList) unshareChunks() {
 	l.chunks = slices.Clone(l.chunks)
 	for i := range l.chunks {
 		l.chunks[i].shared = true
@@ -25,8 +25,8 @@ func (l *bucketList) ownChunks() {
 	l.shared = false
 }
 
-// writable returns the i-th chunk for a change. The list must own its chunks.
-func (l *bucketList) writable(i int) *bucketChunk {
+// writableChunk returns the i-th chunk for a change. The list must own its chunks.
+func (l *bucketList) writableChunk(i int) *bucketChunk {
 	c := &l.chunks[i]
 	if c.shared {
 		*c = bucketChunk{all: slices.Clone(c.buckets())}
@@ -35,27 +35,27 @@ func (l *bucketList) writable(i int) *bucketChunk {
 }
 
 // Encode writes the list. If only is not nil, it leaves out the tasks that are not in there, and adds the others to written.
-func (s *Sorted) Encode(e *Encoder, only, written *Bitmap) {
-	var last idBucket
+func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
+	var previous idBucket
 	encode := func(b *idBucket) bool {
 		ids := b.ids
-		if only != nil {
+		if include != nil {
 			word, shift := b.base*bucketIDs/64, b.base*bucketIDs%64
-			ids &= uint32(only.word(word) >> shift)
+			ids &= uint32(include.word(word) >> shift)
 			written.addWord(word, uint64(ids)<<shift)
 		}
 		if ids != 0 {
 			first := bits.TrailingZeros32(ids)
 			e.Uvarint(uint64(ids>>first)<<5 | uint64(first)) // short for a single task
 			e.Varint(int64(b.priority))
-			e.Varint(b.at - last.at)
-			e.Varint(int64(b.base - last.base))
-			last = *b
+			e.Varint(b.at - previous.at)
+			e.Varint(int64(b.base - previous.base))
+			previous = *b
 		}
 		return true
 	}
 	if s.n > 0 {
-		encode(&s.lowest)
+		encode(&s.first)
 		s.rest.ascend(&idBucket{priority: math.MaxInt32, at: math.MinInt64}, encode)
 	}
 	e.Uvarint(0)
@@ -70,12 +70,12 @@ func DecodeSorted(d *Decoder) (s Sorted) {
 		b.at += d.Varint()
 		b.base += uint64(d.Varint())
 		if s.n == 0 {
-			s.lowest = b
+			s.first = b
 		} else {
 			if s.rest == nil {
 				s.rest = new(bucketList)
 			}
-			c := s.rest.tail()
+			c := s.rest.chunkForAppend()
 			c.all = append(c.all, b)
 		}
 		s.n += bits.OnesCount32(b.ids)

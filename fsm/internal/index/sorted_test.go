@@ -16,9 +16,9 @@ func (s *Sorted) keys() []Key {
 	return all
 }
 
-// TestSortedTasks compares the list with a sorted slice, with changes that are close to each other
+// TestSortedTasksMatchSlice compares the list with a sorted slice, with changes that are close to each other
 // and far apart.
-func TestSortedTasks(t *testing.T) {
+func TestSortedTasksMatchSlice(t *testing.T) {
 	for _, ids := range []uint64{100, 100_000} {
 		rnd := rand.New(rand.NewPCG(1, ids))
 		var o Sorted
@@ -75,7 +75,7 @@ func TestSortedTasksAsQueue(t *testing.T) {
 	var o Sorted
 	var want []Key
 	for round := range 20 {
-		for i := range rnd.IntN(40 * chunkBuckets) {
+		for i := range rnd.IntN(40 * maxChunkBuckets) {
 			id := uint64(round*10_000 + i + 1)
 			p := Key{At: int64(id) - int64(rnd.IntN(1+round%3*500)), ID: id}
 			o.Add(p)
@@ -83,18 +83,18 @@ func TestSortedTasksAsQueue(t *testing.T) {
 		}
 		slices.SortFunc(want, Key.compare)
 		want = slices.DeleteFunc(want, func(p Key) bool {
-			goes := round%2 == 1 && rnd.IntN(50) > 0
-			if goes {
+			remove := round%2 == 1 && rnd.IntN(50) > 0
+			if remove {
 				o.Remove(p)
 			}
-			return goes
+			return remove
 		})
-		room := 0
+		capacity := 0
 		for _, c := range o.rest.chunks {
-			room += cap(c.all)
+			capacity += cap(c.all)
 		}
-		if room > 9*len(want)+4*chunkBuckets {
-			t.Fatalf("round %d: room for %d buckets with %d tasks", round, room, len(want))
+		if capacity > 9*len(want)+4*maxChunkBuckets {
+			t.Fatalf("round %d: room for %d buckets with %d tasks", round, capacity, len(want))
 		}
 		for n := min(rnd.IntN(2*len(want)+1), len(want)); n > 0; n, want = n-1, want[1:] {
 			if first, _ := o.First(); first != want[0] {

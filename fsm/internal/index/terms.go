@@ -15,7 +15,7 @@ import (
 // The index keeps only 19 bits of a term's hash, but it knows which ids of a block have the same term. A search
 // reads the terms of one id of each such group, and is exact.
 type TermIndex struct {
-	seed   seed
+	seed   hashSeed
 	ids    IDSet
 	blocks []termBlock // by base
 	open   openBlock
@@ -28,22 +28,22 @@ type TermsFunc func(id uint64) [][]byte
 type termBlock struct {
 	base     uint64
 	postings []posting // by fingerprint; also of ids that were removed
-	ids      int       // how many ids they belong to
+	idCount  int       // how many ids they belong to
 	shared   bool      // a frozen copy has the same postings
 }
 
-// posting is, from its highest bit down, the fingerprint of a term, the bit sameTerm, and an id's index in its block.
+// posting is, from its highest bit down, the fingerprint of a term, the bit sameTermBit, and an id's index in its block.
 type posting uint32
 
 const (
-	sameTerm        posting = 1 << BlockBits // as the posting before
+	sameTermBit     posting = 1 << BlockBits // as the posting before
 	fingerprintBits         = 32 - BlockBits - 1
 )
 
-func (p posting) in() uint16           { return uint16(p % BlockIDs) }
-func (p posting) fingerprint() posting { return p &^ (2*sameTerm - 1) }
+func (p posting) offset() uint16       { return uint16(p % BlockIDs) }
+func (p posting) fingerprint() posting { return p &^ (2*sameTermBit - 1) }
 
-func (s seed) fingerprintOf(term []byte) posting { return posting(hashOf(s, term)).fingerprint() }
+func (s hashSeed) fingerprint(term []byte) posting { return posting(seededHash(s, term)).fingerprint() }
 
 // Has reports whether an id has a term.
 func (x *TermIndex) Has(id uint64) bool { return x.ids.Has(id) }
@@ -56,22 +56,22 @@ func (x *TermIndex) find(base uint64) (int, bool) {
 }
 
 // Add gives an id a term that it does not have. That is cheapest in the order of the ids.
-func (x *TermIndex) Add(id uint64, term []byte, of TermsFunc) {
-	base, p := id>>BlockBits, x.seed.fingerprintOf(term)|posting(id%BlockIDs)
-	if x.ids.Add(id); !x.open.is(base) {
+func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
+	base, p := id>>BlockBits, x.seed.fingerprint(term)|posting(id%BlockIDs)
+	if x.ids.Add(id); !x.open.isOpenFor(base) {
 		if i, ok := x.find(base); ok {
 			b := &x.blocks[i]
 			at := b.search(p.fingerprint())
-			x.match(b, term, of, func(_, to int, group bool) {
+			x.match(b, term, getTerms, func(_, to int, group bool) {
 				if group {
-					at, p = to, p|sameTerm
+					at, p = to, p|sameTermBit
 				}
 			})
-			b.ownPostings()
-			b.postings, b.ids = slices.Insert(b.postings, at, p), max(b.ids, x.ids.lenOfBlock(base))
+			b.unsharePostings()
+			b.postings, b.idCount = slices.Insert(b.postings, at, p), max(b.idCount, x.ids.blockLen(base))
 			return
 		}
-		x.seal()
+		x.sealOpenBlock()
 		x.open.base = base
 	}
 	x.open.add(p, term)
@@ -81,40 +81,40 @@ func (x *TermIndex) Add(id uint64, term []byte, of TermsFunc) {
 func (x *TermIndex) Remove(id uint64) {
 	base := id >> BlockBits
 	x.ids.Remove(id)
-	left := x.ids.lenOfBlock(base)
-	if left&(left-1) != 0 { // looking at each power of two is often enough
+	remaining := x.ids.blockLen(base)
+	if remaining&(remaining-1) != 0 { // looking at each power of two is often enough
 		return
 	}
 	switch i, ok := x.find(base); {
 	case !ok:
-	case left == 0:
+	case remaining == 0:
 		x.blocks = slices.Delete(x.blocks, i, i+1)
-	case 4*left <= x.blocks[i].ids:
+	case 4*remaining <= x.blocks[i].idCount:
 		x.compact(&x.blocks[i])
 	}
 }
 
 // Update follows an id that had other terms before.
-func (x *TermIndex) Update(id uint64, before [][]byte, of TermsFunc) {
-	now, changed := of(id), map[posting]bool{}
-	for _, term := range slices.Concat(before, now) {
+func (x *TermIndex) Update(id uint64, before [][]byte, getTerms TermsFunc) {
+	after, changed := getTerms(id), map[posting]bool{}
+	for _, term := range slices.Concat(before, after) {
 		same := func(other []byte) bool { return bytes.Equal(other, term) }
-		if slices.ContainsFunc(before, same) != slices.ContainsFunc(now, same) {
-			changed[x.seed.fingerprintOf(term)] = true
+		if slices.ContainsFunc(before, same) != slices.ContainsFunc(after, same) {
+			changed[x.seed.fingerprint(term)] = true
 		}
 	}
-	gone := func(p posting) bool { return p.in() == uint16(id%BlockIDs) && changed[p.fingerprint()] }
+	isStale := func(p posting) bool { return p.offset() == uint16(id%BlockIDs) && changed[p.fingerprint()] }
 	if i, ok := x.find(id >> BlockBits); ok {
-		x.blocks[i].drop(gone)
-	} else if x.open.is(id >> BlockBits) {
-		x.open.drop(gone)
+		x.blocks[i].deletePostings(isStale)
+	} else if x.open.isOpenFor(id >> BlockBits) {
+		x.open.deletePostings(isStale)
 	}
-	for _, term := range now {
-		if changed[x.seed.fingerprintOf(term)] {
-			x.Add(id, term, of)
+	for _, term := range after {
+		if changed[x.seed.fingerprint(term)] {
+			x.Add(id, term, getTerms)
 		}
 	}
-	if len(now) == 0 {
+	if len(after) == 0 {
 		x.Remove(id)
 	}
 }
@@ -123,29 +123,29 @@ func (x *TermIndex) Update(id uint64, before [][]byte, of TermsFunc) {
 func (x *TermIndex) compact(b *termBlock) {
 	var live BlockMask
 	x.ids.Block(b.base, &live)
-	b.drop(func(p posting) bool { return !live.has(p.in()) })
-	b.postings, b.ids = slices.Clone(b.postings), x.ids.lenOfBlock(b.base)
+	b.deletePostings(func(p posting) bool { return !live.has(p.offset()) })
+	b.postings, b.idCount = slices.Clone(b.postings), x.ids.blockLen(b.base)
 }
 
-func (b *termBlock) drop(gone func(posting) bool) {
-	b.ownPostings()
-	kept, begins := b.postings[:0], posting(0)
+func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
+	b.unsharePostings()
+	kept, groupStart := b.postings[:0], posting(0)
 	for _, p := range b.postings {
-		if begins |= ^p & sameTerm; !gone(p) {
-			kept, begins = append(kept, p&^begins), 0
+		if groupStart |= ^p & sameTermBit; !shouldDelete(p) {
+			kept, groupStart = append(kept, p&^groupStart), 0
 		}
 	}
 	b.postings = kept
 }
 
-// seal finishes the open block.
-func (x *TermIndex) seal() {
+// sealOpenBlock finishes the open block.
+func (x *TermIndex) sealOpenBlock() {
 	var live BlockMask
 	base := x.open.base
-	if n := x.ids.lenOfBlock(base); n > 0 && x.open.is(base) {
+	if n := x.ids.blockLen(base); n > 0 && x.open.isOpenFor(base) {
 		x.ids.Block(base, &live)
 		i, _ := x.find(base)
-		x.blocks = slices.Insert(x.blocks, i, termBlock{base: base, postings: x.open.postings(&live), ids: n})
+		x.blocks = slices.Insert(x.blocks, i, termBlock{base: base, postings: x.open.buildPostings(&live), idCount: n})
 	}
 	x.open.reset()
 }
@@ -168,22 +168,22 @@ func (b *termBlock) search(fingerprint posting) int {
 
 // match calls f with the ranges of postings whose ids have a term, unless they were removed. An id speaks for the
 // rest of its group only if no other term of that id has the same fingerprint.
-func (x *TermIndex) match(b *termBlock, term []byte, of TermsFunc, f func(from, to int, group bool)) {
-	all, fingerprint := b.postings, x.seed.fingerprintOf(term)
+func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(from, to int, group bool)) {
+	all, fingerprint := b.postings, x.seed.fingerprint(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {
-		to, alike, has := from+1, 0, false
-		if id := b.base<<BlockBits | uint64(all[from].in()); x.ids.Has(id) {
-			for _, own := range of(id) {
-				if x.seed.fingerprintOf(own) == fingerprint {
-					alike, has = alike+1, has || bytes.Equal(own, term)
+		to, collisions, hasTerm := from+1, 0, false
+		if id := b.base<<BlockBits | uint64(all[from].offset()); x.ids.Has(id) {
+			for _, idTerm := range getTerms(id) {
+				if x.seed.fingerprint(idTerm) == fingerprint {
+					collisions, hasTerm = collisions+1, hasTerm || bytes.Equal(idTerm, term)
 				}
 			}
 		}
-		for alike == 1 && to < len(all) && all[to]&sameTerm != 0 {
+		for collisions == 1 && to < len(all) && all[to]&sameTermBit != 0 {
 			to++
 		}
-		if has {
-			f(from, to, alike == 1)
+		if hasTerm {
+			f(from, to, collisions == 1)
 		}
 		from = to
 	}
@@ -191,14 +191,14 @@ func (x *TermIndex) match(b *termBlock, term []byte, of TermsFunc, f func(from, 
 
 // CandidateBlocks returns the blocks from low to high in which an id may have a term, in order.
 func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint64) {
-	fingerprint := x.seed.fingerprintOf(term)
+	fingerprint := x.seed.fingerprint(term)
 	for i, _ := x.find(low); i < len(x.blocks) && x.blocks[i].base <= high; i++ {
 		b := &x.blocks[i]
 		if at := b.search(fingerprint); at < len(b.postings) && b.postings[at].fingerprint() == fingerprint {
 			bases = append(bases, b.base)
 		}
 	}
-	if base := x.open.base; x.open.is(base) && low <= base && base <= high {
+	if base := x.open.base; x.open.isOpenFor(base) && low <= base && base <= high {
 		at, _ := slices.BinarySearch(bases, base)
 		bases = slices.Insert(bases, at, base)
 	}
@@ -206,18 +206,18 @@ func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint
 }
 
 // Block returns the ids of a block that have a term.
-func (x *TermIndex) Block(term []byte, base uint64, of TermsFunc) (found BlockMask) {
+func (x *TermIndex) Block(term []byte, base uint64, getTerms TermsFunc) (found BlockMask) {
 	var live BlockMask
 	x.ids.Block(base, &live)
-	add := func(p posting) { found[p.in()/64] |= live[p.in()/64] & (1 << (p.in() % 64)) }
+	add := func(p posting) { found[p.offset()/64] |= live[p.offset()/64] & (1 << (p.offset() % 64)) }
 	if i, ok := x.find(base); ok {
-		x.match(&x.blocks[i], term, of, func(from, to int, _ bool) {
+		x.match(&x.blocks[i], term, getTerms, func(from, to int, _ bool) {
 			for _, p := range x.blocks[i].postings[from:to] {
 				add(p)
 			}
 		})
-	} else if x.open.is(base) {
-		x.open.match(term, x.seed.fingerprintOf(term), add)
+	} else if x.open.isOpenFor(base) {
+		x.open.match(term, x.seed.fingerprint(term), add)
 	}
 	return found
 }

@@ -12,8 +12,8 @@ func (x *TermIndex) Freeze() TermIndex {
 	return TermIndex{seed: x.seed, ids: x.ids.Freeze(), blocks: slices.Clone(x.blocks), open: open}
 }
 
-// ownPostings prepares a change of the postings.
-func (b *termBlock) ownPostings() {
+// unsharePostings prepares a change of the postings.
+func (b *termBlock) unsharePostings() {
 	if b.shared {
 		b.postings = slices.Clone(b.postings)
 		b.shared = false
@@ -27,7 +27,7 @@ func (x *TermIndex) Encode(e *Encoder) {
 	e.Len(len(x.blocks))
 	for _, b := range x.blocks {
 		e.Uvarint(b.base)
-		e.Len(b.ids)
+		e.Len(b.idCount)
 		e.Len(len(b.postings))
 		for _, p := range b.postings {
 			e.uint32(uint32(p))
@@ -36,7 +36,7 @@ func (x *TermIndex) Encode(e *Encoder) {
 	e.Uvarint(x.open.base)
 	// The terms of removed ids must not reach the disk, because a deletion promises to erase them.
 	live := slices.DeleteFunc(slices.Clone(x.open.entries), func(entry termEntry) bool {
-		return !x.ids.Has(x.open.base<<BlockBits | uint64(entry.in()))
+		return !x.ids.Has(x.open.base<<BlockBits | uint64(entry.offset()))
 	})
 	e.Len(len(live))
 	for _, entry := range live {
@@ -50,7 +50,7 @@ func DecodeTermIndex(d *Decoder) (x TermIndex) {
 	x.seed = decodeSeed(d)
 	x.ids = DecodeIDSet(d)
 	for range d.Items() {
-		b := termBlock{base: d.Uvarint(), ids: int(d.Uvarint())}
+		b := termBlock{base: d.Uvarint(), idCount: int(d.Uvarint())}
 		b.postings = make([]posting, d.Uvarint())
 		for i := range b.postings {
 			b.postings[i] = posting(d.uint32())

@@ -7,9 +7,9 @@ import (
 
 // openBlock collects the terms of the block of ids that Terms is filling.
 type openBlock struct {
-	base           uint64
-	entries, spare []termEntry
-	text           []byte
+	base                uint64
+	entries, sortBuffer []termEntry
+	text                []byte
 }
 
 // termEntry is a posting with the place of its term in openBlock.text.
@@ -18,20 +18,20 @@ type termEntry struct {
 	from, to uint32
 }
 
-// keptText is how much memory for terms the next block takes over.
-const keptText = 1 << 20
+// maxReusedTextBytes is how much memory for terms the next block takes over.
+const maxReusedTextBytes = 1 << 20
 
-func (o *openBlock) is(base uint64) bool     { return o.base == base && len(o.entries) > 0 }
-func (o *openBlock) term(e termEntry) []byte { return o.text[e.from:e.to] }
+func (o *openBlock) isOpenFor(base uint64) bool { return o.base == base && len(o.entries) > 0 }
+func (o *openBlock) term(e termEntry) []byte    { return o.text[e.from:e.to] }
 
 func (o *openBlock) add(p posting, term []byte) {
 	o.entries = append(o.entries, termEntry{p, uint32(len(o.text)), uint32(len(o.text) + len(term))})
 	o.text = append(o.text, term...)
 }
 
-// drop removes postings, and their text once that is most of it.
-func (o *openBlock) drop(gone func(posting) bool) {
-	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return gone(e.posting) })
+// deletePostings removes postings, and their text once that is most of it.
+func (o *openBlock) deletePostings(shouldDelete func(posting) bool) {
+	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return shouldDelete(e.posting) })
 	used := 0
 	for _, e := range o.entries {
 		used += int(e.to - e.from)
@@ -52,9 +52,9 @@ func (o *openBlock) match(term []byte, fingerprint posting, f func(posting)) {
 	}
 }
 
-// postings returns the postings of the live ids, sorted and in groups. Only reset may follow.
-func (o *openBlock) postings(live *BlockMask) []posting {
-	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return !live.has(e.in()) })
+// buildPostings returns the postings of the live ids, sorted and in groups. Only reset may follow.
+func (o *openBlock) buildPostings(live *BlockMask) []posting {
+	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return !live.has(e.offset()) })
 	o.sort()
 	out := make([]posting, 0, len(o.entries))
 	for rest := o.entries; len(rest) > 0; {
@@ -62,7 +62,7 @@ func (o *openBlock) postings(live *BlockMask) []posting {
 		out = append(out, first.posting)
 		for i := 1; i < len(rest) && rest[i].fingerprint() == first.fingerprint(); i++ {
 			if bytes.Equal(o.term(rest[i]), o.term(first)) {
-				out = append(out, rest[i].posting|sameTerm)
+				out = append(out, rest[i].posting|sameTermBit)
 				rest[i] = rest[n]
 				n++
 			}
@@ -75,7 +75,7 @@ func (o *openBlock) postings(live *BlockMask) []posting {
 // sort is a radix sort by fingerprint. With comparisons, sorting would be most of the index's cost.
 func (o *openBlock) sort() {
 	const digitBits = (fingerprintBits + 1) / 2
-	o.spare = slices.Grow(o.spare[:0], len(o.entries))[:len(o.entries)]
+	o.sortBuffer = slices.Grow(o.sortBuffer[:0], len(o.entries))[:len(o.entries)]
 	for shift := 32 - 2*digitBits; shift < 32; shift += digitBits {
 		var next [1 << digitBits]uint32
 		for _, e := range o.entries {
@@ -87,15 +87,15 @@ func (o *openBlock) sort() {
 		}
 		for _, e := range o.entries {
 			at := &next[e.posting>>shift%(1<<digitBits)]
-			o.spare[*at] = e
+			o.sortBuffer[*at] = e
 			*at++
 		}
-		o.entries, o.spare = o.spare, o.entries
+		o.entries, o.sortBuffer = o.sortBuffer, o.entries
 	}
 }
 
 func (o *openBlock) reset() {
-	if o.entries, o.text = o.entries[:0], o.text[:0]; cap(o.text) > keptText {
+	if o.entries, o.text = o.entries[:0], o.text[:0]; cap(o.text) > maxReusedTextBytes {
 		*o = openBlock{}
 	}
 }

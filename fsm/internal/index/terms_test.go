@@ -8,19 +8,19 @@ import (
 	"testing"
 )
 
-// colliding returns three terms with one fingerprint.
-func colliding() [][]byte {
+// collidingTerms returns three terms with one fingerprint.
+func collidingTerms() [][]byte {
 	seen := map[posting][][]byte{}
 	for n := 0; ; n++ {
 		term := []byte(strconv.Itoa(n))
-		f := seed{}.fingerprintOf(term)
+		f := hashSeed{}.fingerprint(term)
 		if seen[f] = append(seen[f], term); len(seen[f]) == 3 {
 			return seen[f]
 		}
 	}
 }
 
-func search(x *TermIndex, term []byte, of TermsFunc) []uint64 {
+func findIDs(x *TermIndex, term []byte, of TermsFunc) []uint64 {
 	var found IDSet
 	for _, base := range x.CandidateBlocks(term, 0, 1<<40) {
 		found.Append(base, new(x.Block(term, base, of)))
@@ -28,9 +28,9 @@ func search(x *TermIndex, term []byte, of TermsFunc) []uint64 {
 	return slices.Collect(found.From(0))
 }
 
-// TestTermsAreExact compares the index with a scan, for terms that collide also within one id.
-func TestTermsAreExact(t *testing.T) {
-	terms := append(colliding(), []byte("a"), []byte("b"))
+// TestTermSearchIsExact compares the index with a scan, for terms that collide also within one id.
+func TestTermSearchIsExact(t *testing.T) {
+	terms := append(collidingTerms(), []byte("a"), []byte("b"))
 	for seed := range uint64(6) {
 		var x TermIndex
 		rnd, has, ids := rand.New(rand.NewPCG(seed, 1)), map[uint64][][]byte{}, []uint64{}
@@ -63,7 +63,7 @@ func TestTermsAreExact(t *testing.T) {
 			want := slices.DeleteFunc(slices.Sorted(slices.Values(ids)), func(id uint64) bool {
 				return !slices.ContainsFunc(has[id], func(own []byte) bool { return bytes.Equal(own, term) })
 			})
-			if got := search(&x, term, of); !slices.Equal(got, want) {
+			if got := findIDs(&x, term, of); !slices.Equal(got, want) {
 				t.Fatalf("seed %d, step %d: %q is found for %v, want %v", seed, step, term, got, want)
 			}
 		}
@@ -73,15 +73,15 @@ func TestTermsAreExact(t *testing.T) {
 	}
 }
 
-// TestTermsCost: a search reads one id of a block, and survivors do not keep the memory of their neighbours.
-func TestTermsCost(t *testing.T) {
+// TestTermIndexBoundsReadsAndMemory: a search reads one id of a block, and survivors do not keep the memory of their neighbours.
+func TestTermIndexBoundsReadsAndMemory(t *testing.T) {
 	var x TermIndex
 	reads, term := 0, []byte("tenant")
 	of := func(uint64) [][]byte { reads++; return [][]byte{term} }
 	for id := range uint64(3*BlockIDs + 1) {
 		x.Add(id, term, of)
 	}
-	if n := len(search(&x, term, of)); n != 3*BlockIDs+1 || reads != 3 {
+	if n := len(findIDs(&x, term, of)); n != 3*BlockIDs+1 || reads != 3 {
 		t.Errorf("found %d ids with %d reads", n, reads)
 	}
 	for id := range uint64(2*BlockIDs - 1) {

@@ -61,7 +61,7 @@ func assignCmd(session uint64, n uint32) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: n}}}
 }
 
-func completeCmd(who string, items ...*fsmpb.Completion) *fsmpb.Command {
-	worker, boot, _ := strings.Cut(who, "/")
+func completeCmd(workerAndBoot string, items ...*fsmpb.Completion) *fsmpb.Command {
+	worker, boot, _ := strings.Cut(workerAndBoot, "/")
 	return &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: worker, Boot: boot, Items: items}}}
 }

@@ -32,8 +32,8 @@ func (d *Decoder) Reset() {
 	d.labelLists.Reset()
 }
 
-// commands decodes the body of an entry.
-func (d *Decoder) commands(b []byte) ([]*fsmpb.Command, error) {
+// decodeCommands decodes the body of an entry.
+func (d *Decoder) decodeCommands(b []byte) ([]*fsmpb.Command, error) {
 	n, ok := protofast.Count(b, 1)
 	if !ok {
 		return decodeWithProtobuf(b)
@@ -44,7 +44,7 @@ func (d *Decoder) commands(b []byte) ([]*fsmpb.Command, error) {
 		var body []byte
 		body, b = protofast.Item(b)
 		cmds[i] = &all[i]
-		if d.command(body, &all[i]) {
+		if d.decodeFastCommand(body, &all[i]) {
 			continue
 		}
 		all[i].Reset()
@@ -67,9 +67,9 @@ func decodeWithProtobuf(b []byte) ([]*fsmpb.Command, error) {
 	return body.Commands, rejectUnknownFields(&body)
 }
 
-// command decodes a Submit, an Assign or a Complete with the generated code. If it returns false, protobuf must decode
+// decodeFastCommand decodes a Submit, an Assign or a Complete with the generated code. If it returns false, protobuf must decode
 // the command.
-func (d *Decoder) command(b []byte, c *fsmpb.Command) bool {
+func (d *Decoder) decodeFastCommand(b []byte, c *fsmpb.Command) bool {
 	return d.readCommand(b, c) && c.Kind != nil
 }
 

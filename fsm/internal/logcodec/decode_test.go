@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// ordinary are commands that the quick decoder is meant for.
-func ordinary() []*fsmpb.Command {
+// fastPathCommands are commands that the quick decoder is meant for.
+func fastPathCommands() []*fsmpb.Command {
 	call := &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: 9, AckedBelow: 7, Repeat: true}
 	submit := submitCmd(
 		&fsmpb.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain"},
@@ -32,15 +32,15 @@ func ordinary() []*fsmpb.Command {
 	return []*fsmpb.Command{submit, assignCmd(3, 16), complete, assignCmd(0, 0), completeCmd("w01/b1")}
 }
 
-// TestQuickDecoder: the ordinary commands are decoded by it, and as protobuf does.
-func TestQuickDecoder(t *testing.T) {
-	for _, want := range ordinary() {
+// TestFastDecoderMatchesProtobuf: the ordinary commands are decoded by it, and as protobuf does.
+func TestFastDecoderMatchesProtobuf(t *testing.T) {
+	for _, want := range fastPathCommands() {
 		b, err := proto.Marshal(want)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got fsmpb.Command
-		if !new(Decoder).command(b, &got) {
+		if !new(Decoder).decodeFastCommand(b, &got) {
 			t.Errorf("not decoded quickly: %v", want)
 		} else if !proto.Equal(&got, want) {
 			t.Errorf("decoded %v, want %v", &got, want)
@@ -58,10 +58,10 @@ func FuzzDecodeCommands(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	add(ordinary()...)
+	add(fastPathCommands()...)
 	for _, c := range goldenCommands(f) {
 		add(c)
-		add(append(ordinary(), c)...)
+		add(append(fastPathCommands(), c)...)
 	}
 	complete := []byte("\x9a\x00\x02\x08\x05\x1a\x03\x08\x80\x01\x1a\x00") // with a tag longer than it needs to be
 	command := protowire.AppendBytes(protowire.AppendTag(nil, 18, protowire.BytesType), complete)
@@ -70,7 +70,7 @@ func FuzzDecodeCommands(f *testing.F) {
 	apart.ProtoReflect().SetUnknown([]byte("\xa2\x01\x03\x0a\x01b"))
 	add(submitCmd(apart))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		quick, err := new(Decoder).commands(b)
+		fast, err := new(Decoder).decodeCommands(b)
 		slow, slowErr := decodeWithProtobuf(b)
 		if (err == nil) != (slowErr == nil) {
 			t.Fatalf("error = %v, protobuf's %v", err, slowErr)
@@ -78,26 +78,26 @@ func FuzzDecodeCommands(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !proto.Equal(&fsmpb.Commands{Commands: quick}, &fsmpb.Commands{Commands: slow}) {
-			t.Fatalf("decoded %v, protobuf has %v", quick, slow)
+		if !proto.Equal(&fsmpb.Commands{Commands: fast}, &fsmpb.Commands{Commands: slow}) {
+			t.Fatalf("decoded %v, protobuf has %v", fast, slow)
 		}
-		sameBytes(t, slow)
+		checkEncodesLikeProtobuf(t, slow)
 	})
 }
 
-// TestDecoderReuse: what is taken back is given out again, zeroed, and what was
+// TestDecoderReusesMemorySafely: what is taken back is given out again, zeroed, and what was
 // given out before a slab grew stays as it was.
-func TestDecoderReuse(t *testing.T) {
+func TestDecoderReusesMemorySafely(t *testing.T) {
 	var d Decoder
 	for round := range 3 {
-		for _, want := range ordinary() {
+		for _, want := range fastPathCommands() {
 			var decoded []*fsmpb.Command
 			for range 40 { // more than the memory that a decoder begins with
 				b, err := proto.Marshal(&fsmpb.Commands{Commands: []*fsmpb.Command{want}})
 				if err != nil {
 					t.Fatal(err)
 				}
-				got, err := d.commands(b)
+				got, err := d.decodeCommands(b)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -108,7 +108,7 @@ func TestDecoderReuse(t *testing.T) {
 					t.Fatalf("round %d: decoded %v, want %v", round, got, want)
 				}
 			}
-			d.overwrite()
+			d.poisonSlabs()
 			d.Reset()
 		}
 	}
@@ -118,7 +118,7 @@ func TestDecoderReuse(t *testing.T) {
 // entry that was read is written and read again as the same.
 func FuzzDecodeEntry(f *testing.F) {
 	for _, c := range goldenCommands(f) {
-		b, err := EncodeEntry(nil, entryOf(c))
+		b, err := EncodeEntry(nil, newTestEntry(c))
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -146,8 +146,8 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// overwrite writes over everything that Reset would take back.
-func (d *Decoder) overwrite() {
+// poisonSlabs writes over everything that Reset would take back.
+func (d *Decoder) poisonSlabs() {
 	specs, completions := d.specs.Taken(), d.completions.Taken()
 	for i := range specs {
 		s := &specs[i]

@@ -10,7 +10,7 @@ import (
 )
 
 // encoder writes the three most frequent commands with generated code. The bytes are those of protobuf's own encoder,
-// which TestQuickEncoder and FuzzDecodeCommands check.
+// which TestFastEncoderMatchesProtobuf and FuzzDecodeCommands check.
 type encoder struct{ protofast.Writer }
 
 // appendCommands appends the body of an entry.

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// sameBytes checks that an entry's body is what protobuf makes of it, and as long as
+// checkEncodesLikeProtobuf checks that an entry's body is what protobuf makes of it, and as long as
 // EncodedSize says.
-func sameBytes(tb testing.TB, cmds []*fsmpb.Command) {
+func checkEncodesLikeProtobuf(tb testing.TB, cmds []*fsmpb.Command) {
 	tb.Helper()
 	want, err := proto.MarshalOptions{Deterministic: true}.Marshal(&fsmpb.Commands{Commands: cmds})
 	if err != nil {
@@ -29,10 +29,10 @@ func sameBytes(tb testing.TB, cmds []*fsmpb.Command) {
 	}
 }
 
-// TestQuickEncoder puts each field alone into each message that the encoder writes, and leaves
+// TestFastEncoderMatchesProtobuf puts each field alone into each message that the encoder writes, and leaves
 // it out of the full one: one that it forgets, or takes for rare, is found whatever it is beside.
-func TestQuickEncoder(t *testing.T) {
-	sameBytes(t, ordinary())
+func TestFastEncoderMatchesProtobuf(t *testing.T) {
+	checkEncodesLikeProtobuf(t, fastPathCommands())
 	all := goldenCommands(t)
 	submit, complete, assign := all["submit"].GetSubmit(), all["complete"].GetComplete(), all["assign"].GetAssign()
 	for _, c := range []struct {
@@ -57,21 +57,21 @@ func TestQuickEncoder(t *testing.T) {
 		c.full.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			alone := c.full.ProtoReflect().New()
 			alone.Set(f, v)
-			sameBytes(t, []*fsmpb.Command{c.in(alone.Interface())})
+			checkEncodesLikeProtobuf(t, []*fsmpb.Command{c.in(alone.Interface())})
 			without := proto.Clone(c.full)
 			without.ProtoReflect().Clear(f)
-			sameBytes(t, []*fsmpb.Command{c.in(without)})
+			checkEncodesLikeProtobuf(t, []*fsmpb.Command{c.in(without)})
 			return true
 		})
 	}
 	for _, c := range all {
-		sameBytes(t, []*fsmpb.Command{c, c})
+		checkEncodesLikeProtobuf(t, []*fsmpb.Command{c, c})
 	}
 }
 
-// TestQuickEncoderNil: what is missing in a list, or a kind without its message, is encoded like an empty one.
-func TestQuickEncoderNil(t *testing.T) {
-	sameBytes(t, []*fsmpb.Command{
+// TestFastEncoderTreatsNilAsEmpty: what is missing in a list, or a kind without its message, is encoded like an empty one.
+func TestFastEncoderTreatsNilAsEmpty(t *testing.T) {
+	checkEncodesLikeProtobuf(t, []*fsmpb.Command{
 		submitCmd(nil, &fsmpb.TaskSpec{Queue: "mail"}), completeCmd("w/b", nil),
 		{Kind: &fsmpb.Command_Submit{}},
 		{Kind: &fsmpb.Command_Assign{}},

@@ -79,7 +79,7 @@ func (d *Decoder) Entry(b []byte) (*Entry, error) {
 	if e.Level == 0 || e.Now <= 0 { // a time of zero means none
 		return nil, fmt.Errorf("entry header: %w", base.ErrCorrupt)
 	}
-	cmds, err := d.commands(b[headerSize:])
+	cmds, err := d.decodeCommands(b[headerSize:])
 	if err != nil {
 		return nil, err
 	}

@@ -10,13 +10,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-func entryOf(c *fsmpb.Command) *Entry {
+func newTestEntry(c *fsmpb.Command) *Entry {
 	return &Entry{Header{Level: 1, Term: 1, Now: 1}, []*fsmpb.Command{c}}
 }
 
-// TestDecodeRefuses holds what must stop a master rather than be half understood (D07).
-func TestDecodeRefuses(t *testing.T) {
-	good, err := EncodeEntry(nil, entryOf(assignCmd(1, 1)))
+// TestDecodeRejectsInvalidEntries holds what must stop a master rather than be half understood (D07).
+func TestDecodeRejectsInvalidEntries(t *testing.T) {
+	good, err := EncodeEntry(nil, newTestEntry(assignCmd(1, 1)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestDecodeRefuses(t *testing.T) {
 
 // TestEncodeAppends checks that dst is kept.
 func TestEncodeAppends(t *testing.T) {
-	b, err := EncodeEntry([]byte("head"), entryOf(assignCmd(1, 1)))
+	b, err := EncodeEntry([]byte("head"), newTestEntry(assignCmd(1, 1)))
 	if err != nil || !strings.HasPrefix(string(b), "head\x01\x00\x01") {
 		t.Errorf("got %q, %v", b, err)
 	}

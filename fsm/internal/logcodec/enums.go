@@ -12,7 +12,7 @@ const (
 	HandbackUnwell                          // it lacks memory, processes, file descriptors or disk
 )
 
-const lastHandback = HandbackUnwell
+const lastHandbackReason = HandbackUnwell
 
 // SweepAction is what a bulk operation (a sweep) does to the tasks that match its filter.
 type SweepAction uint8

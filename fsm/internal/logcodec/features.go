@@ -35,8 +35,8 @@ func valueRequirement(c *fsmpb.Command) (r Requirement) {
 	case *fsmpb.Command_SetQueue:
 		fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
 		for _, n := range k.SetQueue.GetUnset() {
-			if f := fields.ByNumber(protoreflect.FieldNumber(n)); f != nil && levelOfField(f) > r.Level {
-				r = Requirement{string(f.Name()), levelOfField(f)}
+			if f := fields.ByNumber(protoreflect.FieldNumber(n)); f != nil && requiredLevel(f) > r.Level {
+				r = Requirement{string(f.Name()), requiredLevel(f)}
 			}
 		}
 	case *fsmpb.Command_SetSchedule:
@@ -59,10 +59,10 @@ func valueRequirement(c *fsmpb.Command) (r Requirement) {
 	return r
 }
 
-// levelOfField returns the level that added a field, which its comment in log.proto names. A master stops at a field
+// requiredLevel returns the level that added a field, which its comment in log.proto names. A master stops at a field
 // that it does not know, so no leader may write one below its level. The fields of a new message need no level of
-// their own. TestFieldsOfReleases compares the levels with each release.
-func levelOfField(f protoreflect.FieldDescriptor) uint16 {
+// their own. TestFieldLevelsMatchReleases compares the levels with each release.
+func requiredLevel(f protoreflect.FieldDescriptor) uint16 {
 	return max(addedFields[string(f.Parent().Name()+"."+f.Name())], 1)
 }
 
@@ -77,30 +77,30 @@ type fieldLevel struct {
 	nested *messageLevels // of the field's message type; nil: it has no added fields
 }
 
-var commandLevels = levelsOf((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*messageLevels{})
+var commandLevels = buildMessageLevels((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*messageLevels{})
 
-// levelsOf builds the messageLevels of a message type, or returns nil if no level has added anything to it. known
+// buildMessageLevels builds the messageLevels of a message type, or returns nil if no level has added anything to it. known
 // caches the results, because TaskSpec is recursive.
-func levelsOf(d protoreflect.MessageDescriptor, known map[protoreflect.FullName]*messageLevels) *messageLevels {
-	if l, ok := known[d.FullName()]; ok {
+func buildMessageLevels(d protoreflect.MessageDescriptor, cache map[protoreflect.FullName]*messageLevels) *messageLevels {
+	if l, ok := cache[d.FullName()]; ok {
 		return l
 	}
 	l := new(messageLevels)
-	known[d.FullName()] = l
+	cache[d.FullName()] = l
 	for i := range d.Fields().Len() {
 		f := fieldLevel{FieldDescriptor: d.Fields().Get(i)}
-		f.level = levelOfField(f)
+		f.level = requiredLevel(f)
 		if f.Message() != nil && !f.IsMap() {
-			f.nested = levelsOf(f.Message(), known)
+			f.nested = buildMessageLevels(f.Message(), cache)
 		}
 		if f.level > 1 || f.nested != nil {
 			l.fields = append(l.fields, f)
 		}
 	}
 	if len(l.fields) == 0 {
-		known[d.FullName()] = nil
+		cache[d.FullName()] = nil
 	}
-	return known[d.FullName()]
+	return cache[d.FullName()]
 }
 
 // exceeds returns the first field that is set in m, at any depth, and that a feature level lacks.

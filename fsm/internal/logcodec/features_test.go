@@ -14,9 +14,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// TestFieldsOfReleases sets each field of the log alone, wherever it can occur. It must be allowed at a
+// TestFieldLevelsMatchReleases sets each field of the log alone, wherever it can occur. It must be allowed at a
 // released level exactly if that release knows it.
-func TestFieldsOfReleases(t *testing.T) {
+func TestFieldLevelsMatchReleases(t *testing.T) {
 	for level := uint16(1); level <= feature.Newest; level++ {
 		text, err := os.ReadFile(fmt.Sprintf("../../testdata/v%d/fields.txt", level))
 		if err != nil && level == feature.Newest {
@@ -29,7 +29,7 @@ func TestFieldsOfReleases(t *testing.T) {
 		try = func(m protoreflect.Message, path []string) {
 			for i := range m.Descriptor().Fields().Len() {
 				f := m.Descriptor().Fields().Get(i)
-				name, inside := string(f.Parent().Name()+"."+f.Name()), setSomehow(m, f)
+				name, inside := string(f.Parent().Name()+"."+f.Name()), setArbitraryValue(m, f)
 				switch _, exceeds := Exceeds(c, level); {
 				case exceeds == slices.Contains(known, name):
 					t.Errorf("%s in %v exceeds level %d: %t; begin the comment behind it in log.proto with feature.NAME (C5)", name, path, level, exceeds)
@@ -43,8 +43,8 @@ func TestFieldsOfReleases(t *testing.T) {
 	}
 }
 
-// setSomehow gives a field a value, and returns it if that is a message.
-func setSomehow(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect.Message {
+// setArbitraryValue gives a field a value, and returns it if that is a message.
+func setArbitraryValue(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect.Message {
 	switch {
 	case f.IsMap():
 		entries := m.Mutable(f).Map()
@@ -66,7 +66,7 @@ func setSomehow(m protoreflect.Message, f protoreflect.FieldDescriptor) protoref
 	return nil
 }
 
-func TestNewValuesOfOldFields(t *testing.T) {
+func TestNewValuesInOldFieldsExceedLevel(t *testing.T) {
 	for what, c := range map[string]*fsmpb.Command{
 		"ordered":                  {Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Unset: []uint32{1, 30, 19}}}},
 		"the overlap policy queue": {Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{Overlap: uint32(OverlapQueue)}}},

@@ -57,7 +57,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 		})
 	case *fsmpb.Command_Release:
 		return HasUnknownFields(k.Release) || slices.ContainsFunc(k.Release.Items, func(h *fsmpb.Handback) bool {
-			return HasUnknownFields(h) || h.Reason > uint32(lastHandback)
+			return HasUnknownFields(h) || h.Reason > uint32(lastHandbackReason)
 		})
 	case *fsmpb.Command_OpenSession:
 		return HasUnknownFields(k.OpenSession) || AnyHasUnknownFields(k.OpenSession.Queues) || AnyHasUnknownFields(k.OpenSession.Has)
@@ -67,7 +67,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 			(u.Stuck != nil && HasUnknownFields(u.Stuck))
 	case *fsmpb.Command_SetQueue:
 		return HasUnknownFields(k.SetQueue) || unknownInSettings(k.SetQueue.Settings) ||
-			slices.ContainsFunc(k.SetQueue.Unset, unknownSetting)
+			slices.ContainsFunc(k.SetQueue.Unset, isUnknownSetting)
 	case *fsmpb.Command_DeleteQueue:
 		return HasUnknownFields(k.DeleteQueue)
 	case *fsmpb.Command_Cancel:
@@ -194,8 +194,8 @@ func unknownInSettings(s *fsmpb.QueueSettings) bool {
 		(s.RatePerKey != nil && HasUnknownFields(s.RatePerKey)))
 }
 
-// unknownSetting reports whether a queue's settings have no field of that number.
-func unknownSetting(n uint32) bool {
+// isUnknownSetting reports whether a queue's settings have no field of that number.
+func isUnknownSetting(n uint32) bool {
 	fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
 	return fields.ByNumber(protoreflect.FieldNumber(n)) == nil
 }

@@ -23,28 +23,28 @@ type block struct {
 	heads, payloads []byte      // if it is in memory
 	extent          io.ReaderAt // if it is on disk
 	headBytes, size uint32
-	items           uint16
+	itemCount       uint16
 	class           Class
 	summaries       []summaryRow // by place
 
-	live     uint16    // how many locations point into it; copies of the store must not read this
-	diskCopy *diskCopy // only Store.WriteLocal, Extents and ForgetDiskCopies use it, one at a time
+	liveCount uint16    // how many locations point into it; copies of the store must not read this
+	diskCopy  *diskCopy // only Store.WriteLocal, Extents and ForgetDiskCopies use it, one at a time
 }
 
 const (
 	BlockItems = 256       // the most items in one block
 	BlockBytes = 256 << 10 // a block accepts no more items once it has this size
-	// largePayload is the size from which a payload gets a block of its own, and so is never copied.
-	largePayload = 32 << 10
-	headPrefix   = 8 // size and checksum
+	// largePayloadBytes is the size from which a payload gets a block of its own, and so is never copied.
+	largePayloadBytes = 32 << 10
+	headPrefixBytes   = 8 // size and checksum
 )
 
-func (b *block) memory() int64 { return int64(len(b.heads) + len(b.payloads)) }
+func (b *block) memoryBytes() int64 { return int64(len(b.heads) + len(b.payloads)) }
 
 // blockItem is an item of a block, with the offset of its head.
 type blockItem struct {
-	id uint64
-	at uint32
+	id     uint64
+	offset uint32
 }
 
 // blockWriter builds one block at a time, and reuses its memory for the next.
@@ -57,14 +57,14 @@ type blockWriter struct {
 	class        Class
 }
 
-// hasRoom reports whether an item with a payload of this size may be added.
-func (w *blockWriter) hasRoom(payload int) bool {
+// canAdd reports whether an item with a payload of this size may be added.
+func (w *blockWriter) canAdd(payloadSize int) bool {
 	return len(w.items) < BlockItems && len(w.Buf)+w.payloadBytes < BlockBytes &&
-		payload < largePayload && (len(w.items) != 1 || w.payloadBytes < largePayload)
+		payloadSize < largePayloadBytes && (len(w.items) != 1 || w.payloadBytes < largePayloadBytes)
 }
 
-// begin starts the head of an item. The caller appends the item's fields, and then calls end.
-func (w *blockWriter) begin(id uint64, payload []byte) {
+// beginItem starts the head of an item. The caller appends the item's fields, and then calls end.
+func (w *blockWriter) beginItem(id uint64, payload []byte) {
 	w.items = append(w.items, blockItem{id, uint32(len(w.Buf))})
 	w.Buf = binary.LittleEndian.AppendUint64(w.Buf, 0)
 	w.Uvarint(id)
@@ -75,24 +75,24 @@ func (w *blockWriter) begin(id uint64, payload []byte) {
 	w.payloadBytes += len(payload)
 }
 
-// end fills in the size and checksum of the head that begin has started.
-func (w *blockWriter) end() {
-	head := w.Buf[w.items[len(w.items)-1].at:]
-	binary.LittleEndian.PutUint32(head, uint32(len(head)-headPrefix))
-	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefix:], base.Castagnoli))
+// finishItem fills in the size and checksum of the head that begin has started.
+func (w *blockWriter) finishItem() {
+	head := w.Buf[w.items[len(w.items)-1].offset:]
+	binary.LittleEndian.PutUint32(head, uint32(len(head)-headPrefixBytes))
+	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefixBytes:], base.Castagnoli))
 }
 
-// describe returns a block with the sizes of what was written, but without its bytes.
-func (w *blockWriter) describe() *block {
+// newBlockWithoutData returns a block with the sizes of what was written, but without its bytes.
+func (w *blockWriter) newBlockWithoutData() *block {
 	if w.Err != nil {
 		panic(w.Err) // the fields were decoded from protobuf, so it can encode them
 	}
-	return &block{headBytes: uint32(len(w.Buf)), size: uint32(len(w.Buf) + w.payloadBytes), items: uint16(len(w.items))}
+	return &block{headBytes: uint32(len(w.Buf)), size: uint32(len(w.Buf) + w.payloadBytes), itemCount: uint16(len(w.items))}
 }
 
 // toMemory returns what was written as a block in memory.
 func (w *blockWriter) toMemory() *block {
-	b := w.describe()
+	b := w.newBlockWithoutData()
 	b.heads = bytes.Clone(w.Buf)
 	b.payloads = w.payloads[0]
 	if len(w.payloads) > 1 {
@@ -103,7 +103,7 @@ func (w *blockWriter) toMemory() *block {
 
 // toDisk stores what was written by calling keep, and returns it as a block on disk, or nil if the disk is full.
 func (w *blockWriter) toDisk(keep func([]byte) io.ReaderAt) *block {
-	b := w.describe()
+	b := w.newBlockWithoutData()
 	for _, payload := range w.payloads {
 		w.Buf = append(w.Buf, payload...)
 	}

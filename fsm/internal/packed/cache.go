@@ -1,7 +1,7 @@
 package packed
 
-// cachedHeadBytes is the average size of a block's heads from which its items are worth caching.
-const cachedHeadBytes = 2 << 10
+// minCachedHeadBytes is the average size of a block's heads from which its items are worth caching.
+const minCachedHeadBytes = 2 << 10
 
 // Locker is a sync.Locker.
 type Locker interface {
@@ -10,11 +10,11 @@ type Locker interface {
 }
 
 // itemCache holds the large packed items that were read lately, so that they are not decoded for each read. It is
-// emptied when it is full, and after busyGrace.
+// emptied when it is full, and after longRecordGracePeriod.
 type itemCache[T any] struct {
-	items map[uint64]cachedItem[T]
-	bytes int64
-	since int64 // when it was last emptied
+	items     map[uint64]cachedItem[T]
+	bytes     int64
+	clearedAt int64 // when it was last emptied
 }
 
 type cachedItem[T any] struct {
@@ -22,20 +22,20 @@ type cachedItem[T any] struct {
 	part Part
 }
 
-func (c *itemCache[T]) empty(now int64) { *c = itemCache[T]{since: now} }
+func (c *itemCache[T]) clear(now int64) { *c = itemCache[T]{clearedAt: now} }
 
-// forget drops an item that has changed.
-func (c *itemCache[T]) forget(id uint64) {
+// evict drops an item that has changed.
+func (c *itemCache[T]) evict(id uint64) {
 	if len(c.items) > 0 {
 		delete(c.items, id)
 	}
 }
 
 // unpackCached is mustUnpack with the cache.
-func (s *pagedStore[T]) unpackCached(id uint64, at location, part Part) *T {
-	b := s.blocks[at.block]
-	if b.headBytes < cachedHeadBytes*uint32(b.items) || !s.lockCache() {
-		return s.mustUnpack(s.reader(), id, at, part)
+func (s *pagedStore[T]) unpackCached(id uint64, loc location, part Part) *T {
+	b := s.blocks[loc.block]
+	if b.headBytes < minCachedHeadBytes*uint32(b.itemCount) || !s.lockCache() {
+		return s.mustUnpack(s.reader(), id, loc, part)
 	}
 	found := s.cache.items[id]
 	s.unlockCache()
@@ -43,12 +43,12 @@ func (s *pagedStore[T]) unpackCached(id uint64, at location, part Part) *T {
 		return found.item
 	}
 
-	item := s.mustUnpack(s.reader(), id, at, part)
+	item := s.mustUnpack(s.reader(), id, loc, part)
 	size := int64(s.format.MemorySize(item))
 	s.lockCache()
 	defer s.unlockCache()
 	if s.cache.bytes+size > s.packer.recordLimit(longQueue)/2 {
-		s.cache.empty(s.packer.now)
+		s.cache.clear(s.packer.now)
 	}
 	if s.cache.items == nil {
 		s.cache.items = make(map[uint64]cachedItem[T])

@@ -6,17 +6,17 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 
 // compact decodes a block's live items and frees the block. The items are packed again later.
 func (s *pagedStore[T]) compact(number uint32) error {
-	items, err := s.sharedReader.items(s.blocks[number])
+	items, err := s.sharedReader.listItems(s.blocks[number])
 	if err != nil {
 		return err
 	}
 	for _, it := range items {
-		i, ok := s.findPage(it.id >> idBits)
+		i, ok := s.findPage(it.id >> pageIDBits)
 		if !ok {
 			continue
 		}
-		if at, ok := s.pages[i].locations.get(uint8(it.id)); ok && at.block == number && at.offset() == it.at {
-			item, err := s.unpack(s.sharedReader, it.id, at, WithPayload)
+		if loc, ok := s.pages[i].locations.get(uint8(it.id)); ok && loc.block == number && loc.offset() == it.offset {
+			item, err := s.unpack(s.sharedReader, it.id, loc, WithPayload)
 			if err != nil {
 				return err
 			}
@@ -31,13 +31,13 @@ func (p *packer) isStale(b *block) bool {
 	if b == nil {
 		return false
 	}
-	return b.live < b.items || (b.extent == nil && p.spills(b.class, p.inMemory[b.class]-2*base.MaxPayload))
+	return b.liveCount < b.itemCount || (b.extent == nil && p.shouldSpill(b.class, p.memoryBytes[b.class]-2*base.MaxPayload))
 }
 
 // StaleBlocks yields the number of each block that is worth compacting, and the percentage of its items that are live.
 func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
 	for number, b := range s.blocks {
-		if s.packer.isStale(b) && !yield(uint32(number), 100*int(b.live)/int(b.items)) {
+		if s.packer.isStale(b) && !yield(uint32(number), 100*int(b.liveCount)/int(b.itemCount)) {
 			return
 		}
 	}

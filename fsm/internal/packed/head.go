@@ -41,25 +41,25 @@ func (w *HeadWriter) Bytes(b []byte) {
 // HeadReader reads the values that a HeadWriter has written. After malformed input it returns zeros, and Failed reports
 // true.
 type HeadReader struct {
-	b   []byte
-	at  int
-	bad bool
+	buf    []byte
+	offset int
+	failed bool
 }
 
 // NewHeadReader returns a reader at the start of b.
-func NewHeadReader(b []byte) HeadReader { return HeadReader{b: b} }
+func NewHeadReader(b []byte) HeadReader { return HeadReader{buf: b} }
 
 // Uvarint reads an unsigned varint. Unlike binary.Uvarint it is small enough to be inlined.
 func (r *HeadReader) Uvarint() (v uint64) {
-	for shift := uint(0); uint(r.at) < uint(len(r.b)) && shift < 64; shift += 7 {
-		b := r.b[r.at]
-		r.at++
+	for shift := uint(0); uint(r.offset) < uint(len(r.buf)) && shift < 64; shift += 7 {
+		b := r.buf[r.offset]
+		r.offset++
 		v |= uint64(b&0x7f) << shift
 		if b < 0x80 {
 			return v
 		}
 	}
-	r.bad = true
+	r.failed = true
 	return 0
 }
 
@@ -72,8 +72,8 @@ func (r *HeadReader) Varint() int64 {
 // Count reads the length of a list. It fails if fewer bytes remain than the list has elements.
 func (r *HeadReader) Count() int {
 	n := r.Uvarint()
-	if n > uint64(len(r.b)-r.at) {
-		r.bad = true
+	if n > uint64(len(r.buf)-r.offset) {
+		r.failed = true
 		return 0
 	}
 	return int(n)
@@ -81,12 +81,12 @@ func (r *HeadReader) Count() int {
 
 // Take reads n bytes, without copying them.
 func (r *HeadReader) Take(n int) []byte {
-	if n > len(r.b)-r.at {
-		r.bad = true
+	if n > len(r.buf)-r.offset {
+		r.failed = true
 		return make([]byte, n)
 	}
-	r.at += n
-	return r.b[r.at-n : r.at]
+	r.offset += n
+	return r.buf[r.offset-n : r.offset]
 }
 
 // Uint64 reads 8 little-endian bytes.
@@ -96,18 +96,18 @@ func (r *HeadReader) Uint64() uint64 { return binary.LittleEndian.Uint64(r.Take(
 func (r *HeadReader) Bytes() []byte { return r.Take(r.Count()) }
 
 // String reads a string. It allocates nothing if the string equals last.
-func (r *HeadReader) String(last string) string {
-	if b := r.Bytes(); string(b) != last {
+func (r *HeadReader) String(previous string) string {
+	if b := r.Bytes(); string(b) != previous {
 		return string(b)
 	}
-	return last
+	return previous
 }
 
 // Done reports whether the whole input was read without failure.
-func (r *HeadReader) Done() bool { return !r.bad && r.at == len(r.b) }
+func (r *HeadReader) Done() bool { return !r.failed && r.offset == len(r.buf) }
 
 // Failed reports whether a read has met malformed input.
-func (r *HeadReader) Failed() bool { return r.bad }
+func (r *HeadReader) Failed() bool { return r.failed }
 
 // Rest returns the unread bytes, without consuming them.
-func (r *HeadReader) Rest() []byte { return r.b[r.at:] }
+func (r *HeadReader) Rest() []byte { return r.buf[r.offset:] }

@@ -5,7 +5,7 @@ type Held[T any] struct {
 	record *T // nil: the item is packed
 	block  *block
 	id     uint64
-	at     uint32
+	offset uint32
 }
 
 // HoldRecord returns an item that is in no store as a Held.
@@ -13,12 +13,12 @@ func HoldRecord[T any](item *T) Held[T] { return Held[T]{record: item} }
 
 // Hold returns an item, which must exist, without reading it. It must not be marked.
 func (s *pagedStore[T]) Hold(id uint64) Held[T] {
-	i, _ := s.findPage(id >> idBits)
+	i, _ := s.findPage(id >> pageIDBits)
 	if item, ok := s.pages[i].records.get(uint8(id)); ok {
 		return HoldRecord(item)
 	}
-	at, _ := s.pages[i].locations.get(uint8(id))
-	return Held[T]{block: s.blocks[at.block], id: id, at: at.offset()}
+	loc, _ := s.pages[i].locations.get(uint8(id))
+	return Held[T]{block: s.blocks[loc.block], id: id, offset: loc.offset()}
 }
 
 // HeldReader reads held items, for any one goroutine. The zero value is ready for use.
@@ -29,8 +29,8 @@ func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byt
 	if h.record != nil {
 		return h.record, nil, nil
 	}
-	r.blocks.lends = true
-	head, payload, err := r.blocks.item(h.block, h.id, int(h.at), WithPayload)
+	r.blocks.lendsPayloads = true
+	head, payload, err := r.blocks.readItem(h.block, h.id, int(h.offset), WithPayload)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -43,8 +43,8 @@ func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byt
 
 // Release lets go of the blocks that were read, and keeps the buffers.
 func (r *HeldReader[T]) Release() {
-	for i := range r.blocks.heads.all {
-		r.blocks.heads.all[i].block = nil
-		r.blocks.payloads.all[i].block = nil
+	for i := range r.blocks.heads.windows {
+		r.blocks.heads.windows[i].block = nil
+		r.blocks.payloads.windows[i].block = nil
 	}
 }

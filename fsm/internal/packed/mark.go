@@ -4,30 +4,30 @@ package packed
 // ready without being rewritten: its location gets a mark, which is applied whenever the task is read. Most are not even
 // read, because their outline, a summary in memory, tells the indexes all that they need.
 
-// The offset of a head is below BlockBytes, which leaves these bits of location.at free.
+// The offset of a head is below BlockBytes, which leaves these bits of location.offsetAndFlags free.
 const (
 	markBit     = 1 << 31                // the item is marked; local snapshots store this bit
 	simpleBit   = 1 << 30                // Format.IsSimple holds for the item; local snapshots do not store it
-	outlineBits = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
+	outlineMask = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
 )
 
-const maxOutlines = outlineBits / BlockBytes
+const maxOutlines = outlineMask / BlockBytes
 
 // offset returns where the item's head starts in its block.
-func (loc location) offset() uint32 { return loc.at % BlockBytes }
+func (loc location) offset() uint32 { return loc.offsetAndFlags % BlockBytes }
 
-// outline returns the number of the item's Format.Outline in packer.outlines, or 0 if it has none.
-func (loc location) outline() uint32 { return loc.at & outlineBits / BlockBytes }
+// outlineNumber returns the number of the item's Format.Outline in packer.outlines, or 0 if it has none.
+func (loc location) outlineNumber() uint32 { return loc.offsetAndFlags & outlineMask / BlockBytes }
 
-// marked reports whether Store.Mark was called for the item.
-func (loc location) marked() bool { return loc.at&markBit != 0 }
+// isMarked reports whether Store.Mark was called for the item.
+func (loc location) isMarked() bool { return loc.offsetAndFlags&markBit != 0 }
 
 // Outline reports whether an existing item is packed, and returns its Format.Outline without reading it. The outline
 // can be nil for any item, because a store remembers only a limited number.
 func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
-	i, _ := s.findPage(id >> idBits)
-	at, packed := s.pages[i].locations.get(uint8(id))
-	if n := at.outline(); n > 0 {
+	i, _ := s.findPage(id >> pageIDBits)
+	loc, packed := s.pages[i].locations.get(uint8(id))
+	if n := loc.outlineNumber(); n > 0 {
 		o = s.packer.outlines.Value(n)
 	}
 	return o, packed
@@ -35,9 +35,9 @@ func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
 
 // Mark changes a packed item without rewriting it: from now on, every read applies Format.ApplyMark to it.
 func (s *pagedStore[T]) Mark(id uint64) {
-	s.cache.forget(id)
+	s.cache.evict(id)
 	locations := &s.pageFor(id).locations
 	loc := &locations.items[locations.used.rank(uint8(id))]
-	s.packer.outlines.Release(loc.outline())
-	loc.at = loc.at&^outlineBits | markBit
+	s.packer.outlines.Release(loc.outlineNumber())
+	loc.offsetAndFlags = loc.offsetAndFlags&^outlineMask | markBit
 }

@@ -2,10 +2,10 @@ package packed
 
 import "testing"
 
-func TestOutlinesRunOut(t *testing.T) {
+func TestOutlineNumbersAreBoundedAndReused(t *testing.T) {
 	var x Interner[any]
-	for n := range uint32(outlineBits / BlockBytes) {
-		if r := (location{at: BlockBytes - 1 | x.Acquire(new(int), maxOutlines)*BlockBytes}); r.outline() != n+1 || r.marked() || r.offset() != BlockBytes-1 {
+	for n := range uint32(outlineMask / BlockBytes) {
+		if r := (location{offsetAndFlags: BlockBytes - 1 | x.Acquire(new(int), maxOutlines)*BlockBytes}); r.outlineNumber() != n+1 || r.isMarked() || r.offset() != BlockBytes-1 {
 			t.Fatalf("outline %d makes the row %+v", n+1, r)
 		}
 	}

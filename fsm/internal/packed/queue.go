@@ -4,8 +4,8 @@ package packed
 type queueKind uint8
 
 const (
-	longQueue  = queueKind(NumClasses) // the records of all classes for which Format.IsLong holds
-	queueKinds = longQueue + 1
+	longQueue     = queueKind(NumClasses) // the records of all classes for which Format.IsLong holds
+	numQueueKinds = longQueue + 1
 )
 
 // staleEntryBytes is the weight of an entry whose record has left its queue. It bounds the number of such entries.
@@ -13,7 +13,7 @@ const staleEntryBytes = 256
 
 // packQueue lists the records that wait to be packed.
 type packQueue struct {
-	all   []queuedRecord // oldest first; at least one entry for each record
+	fifo  []queuedRecord // oldest first; at least one entry for each record
 	array []queuedRecord // the backing array of all
 
 	records int64
@@ -22,26 +22,26 @@ type packQueue struct {
 
 // queuedRecord is an entry of a packQueue, with the time at which it was added.
 type queuedRecord struct {
-	id uint64
-	at int64
+	id      uint64
+	addedAt int64
 }
 
 // weight returns the memory that packing the whole queue would free.
-func (q *packQueue) weight() int64 { return q.bytes + staleEntryBytes*(int64(len(q.all))-q.records) }
+func (q *packQueue) weight() int64 { return q.bytes + staleEntryBytes*(int64(len(q.fifo))-q.records) }
 
 // add appends an entry. It reuses the memory of those that have left the front of the queue.
-func (q *packQueue) add(one queuedRecord) {
-	if n := len(q.all); n == cap(q.all) {
+func (q *packQueue) add(entry queuedRecord) {
+	if n := len(q.fifo); n == cap(q.fifo) {
 		if len(q.array) <= n*3/2 || len(q.array) > 8*(n+BlockItems) {
 			q.array = make([]queuedRecord, 2*(n+1))
 		}
-		q.all = q.array[:copy(q.array, q.all)]
+		q.fifo = q.array[:copy(q.array, q.fifo)]
 	}
-	q.all = append(q.all, one)
+	q.fifo = append(q.fifo, entry)
 }
 
-// weigh returns the queue and the size of a record. The size is 0 if the record cannot be packed.
-func (s *pagedStore[T]) weigh(item *T) (queueKind, int64) {
+// classifyRecord returns the queue and the size of a record. The size is 0 if the record cannot be packed.
+func (s *pagedStore[T]) classifyRecord(item *T) (queueKind, int64) {
 	size := int64(s.format.MemorySize(item))
 	switch {
 	case size == 0:
@@ -54,7 +54,7 @@ func (s *pagedStore[T]) weigh(item *T) (queueKind, int64) {
 
 // enqueue counts a new record in its queue. If an earlier version has an entry there, the record gets a second turn.
 func (s *pagedStore[T]) enqueue(p *page[T], id uint64, item *T) {
-	kind, size := s.weigh(item)
+	kind, size := s.classifyRecord(item)
 	if size == 0 {
 		return
 	}
@@ -70,9 +70,9 @@ func (s *pagedStore[T]) enqueue(p *page[T], id uint64, item *T) {
 	queue.add(queuedRecord{id, s.packer.now})
 }
 
-// uncount undoes the counting of enqueue for a record that is replaced or deleted.
-func (s *pagedStore[T]) uncount(item *T) {
-	if kind, size := s.weigh(item); size > 0 {
+// subtractFromQueue undoes the counting of enqueue for a record that is replaced or deleted.
+func (s *pagedStore[T]) subtractFromQueue(item *T) {
+	if kind, size := s.classifyRecord(item); size > 0 {
 		s.packer.queues[kind].records--
 		s.packer.queues[kind].bytes -= size
 	}
@@ -82,9 +82,9 @@ func (s *pagedStore[T]) uncount(item *T) {
 // changed since its entry was added goes to the back instead, because it will probably change again.
 func (s *pagedStore[T]) dequeue(kind queueKind) (id uint64, item *T) {
 	queue := &s.packer.queues[kind]
-	id = queue.all[0].id
-	queue.all = queue.all[1:]
-	i, ok := s.findPage(id >> idBits)
+	id = queue.fifo[0].id
+	queue.fifo = queue.fifo[1:]
+	i, ok := s.findPage(id >> pageIDBits)
 	if !ok || !s.pages[i].queued[kind].has(uint8(id)) {
 		return id, nil
 	}
@@ -94,8 +94,8 @@ func (s *pagedStore[T]) dequeue(kind queueKind) (id uint64, item *T) {
 	if !ok {
 		return id, nil
 	}
-	present, size := s.weigh(item)
-	if present != kind || size == 0 {
+	currentKind, size := s.classifyRecord(item)
+	if currentKind != kind || size == 0 {
 		return id, nil
 	}
 	queue.records--

@@ -8,13 +8,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// checkWeights compares the counters of the queues with the records.
-func checkWeights(t *testing.T, s *pagedStore[note]) {
+// checkQueueTotals compares the counters of the queues with the records.
+func checkQueueTotals(t *testing.T, s *pagedStore[testItem]) {
 	t.Helper()
-	var want [queueKinds]packQueue
-	s.each(0, func(_ uint64, item *note, _ location) bool {
+	var want [numQueueKinds]packQueue
+	s.forEachEntry(0, func(_ uint64, item *testItem, _ location) bool {
 		if item != nil && !item.pinned {
-			kind, size := s.weigh(item)
+			kind, size := s.classifyRecord(item)
 			want[kind].records++
 			want[kind].bytes += size
 		}
@@ -27,7 +27,7 @@ func checkWeights(t *testing.T, s *pagedStore[note]) {
 	}
 }
 
-func isPacked(s *pagedStore[note], id uint64) bool {
+func isPacked(s *pagedStore[testItem], id uint64) bool {
 	_, packed := s.Outline(id)
 	return packed
 }
@@ -36,39 +36,39 @@ func TestGrownRecordsArePacked(t *testing.T) {
 	const notes, size = 100, 1 << 20
 	text := strings.Repeat("x", size)
 	for _, long := range []bool{false, true} {
-		s := newNotes(&Config{Keep: keepCopy})
+		s := newTestStore(&Config{Keep: keepInMemory})
 		for id := range uint64(notes) {
-			s.Set(id, &note{long: long})
+			s.Set(id, &testItem{long: long})
 		}
 		for id := range uint64(notes) {
-			s.Set(id, &note{title: text, long: long})
+			s.Set(id, &testItem{title: text, long: long})
 			s.PackAndCompact()
 		}
-		if left := notes - s.Stats().Items; left*size > longBytes {
+		if left := notes - s.Stats().Items; left*size > minLongLimitBytes {
 			t.Errorf("long %t: %d records of 1 MiB are left", long, left)
 		}
 	}
 }
 
 func TestLongRecordIsPackedWhenIdle(t *testing.T) {
-	s := newNotes(&Config{Keep: keepCopy})
+	s := newTestStore(&Config{Keep: keepInMemory})
 	now := int64(0)
-	pass := func() {
+	advanceOneSecond := func() {
 		now += base.Second
 		s.SetFinished(now, 0)
 		s.PackAndCompact()
 	}
 	for i := range uint64(20) {
-		s.Set(1, &note{long: true})
-		s.Set(2+i, &note{body: make([]byte, base.MaxPayload)})
-		pass()
+		s.Set(1, &testItem{long: true})
+		s.Set(2+i, &testItem{body: make([]byte, base.MaxPayload)})
+		advanceOneSecond()
 		if isPacked(s, 1) {
 			t.Fatalf("a record that changes every second is packed after %d s", i)
 		}
 	}
 	s.PackLong(false)
 	for range 20 {
-		pass()
+		advanceOneSecond()
 	}
 	s.PackAll(Waiting)
 	if isPacked(s, 1) {
@@ -76,7 +76,7 @@ func TestLongRecordIsPackedWhenIdle(t *testing.T) {
 	}
 	s.PackLong(true)
 	for range 10 {
-		pass()
+		advanceOneSecond()
 	}
 	if !isPacked(s, 1) {
 		t.Error("an idle long record is not packed")
@@ -85,10 +85,10 @@ func TestLongRecordIsPackedWhenIdle(t *testing.T) {
 
 func TestLargeItemIsDecodedOnce(t *testing.T) {
 	for _, exclusive := range []bool{false, true} {
-		s := newNotes(&Config{Keep: keepCopy, CacheLock: new(sync.Mutex)})
+		s := newTestStore(&Config{Keep: keepInMemory, CacheLock: new(sync.Mutex)})
 		s.SetExclusive(exclusive)
 		store := func(letter string) {
-			s.Set(1, &note{title: strings.Repeat(letter, cachedHeadBytes), body: []byte("body")})
+			s.Set(1, &testItem{title: strings.Repeat(letter, minCachedHeadBytes), body: []byte("body")})
 			s.PackAll(Waiting)
 		}
 		store("a")

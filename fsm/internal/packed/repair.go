@@ -12,12 +12,12 @@ func (s *pagedStore[T]) liveItems(d DiskBlock) (items []blockItem) {
 		return nil
 	}
 	for _, p := range s.pages { // the ids in the block itself may be damaged
-		if !slices.ContainsFunc(p.locations.items, func(at location) bool { return at.block == d.number }) {
+		if !slices.ContainsFunc(p.locations.items, func(loc location) bool { return loc.block == d.number }) {
 			continue
 		}
-		for low := range uint64(pageIDs) {
-			if at, ok := p.locations.get(uint8(low)); ok && at.block == d.number {
-				items = append(items, blockItem{p.number<<idBits | low, at.at})
+		for low := range uint64(idsPerPage) {
+			if loc, ok := p.locations.get(uint8(low)); ok && loc.block == d.number {
+				items = append(items, blockItem{p.number<<pageIDBits | low, loc.offsetAndFlags})
 			}
 		}
 	}
@@ -36,7 +36,7 @@ func (s *pagedStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 func (s *pagedStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 	r := s.newReader()
 	for _, it := range s.liveItems(d) {
-		if item, err := s.unpack(r, it.id, location{d.number, it.at}, WithPayload); err == nil {
+		if item, err := s.unpack(r, it.id, location{d.number, it.offset}, WithPayload); err == nil {
 			s.Set(it.id, item)
 		} else {
 			lost = append(lost, it.id)
@@ -48,9 +48,9 @@ func (s *pagedStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 // ScanIntact calls f with each item from an ID on, until f returns false. It skips the items that cannot be read.
 func (s *pagedStore[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
 	r := s.newReader()
-	s.each(from, func(id uint64, item *T, at location) bool {
+	s.forEachEntry(from, func(id uint64, item *T, loc location) bool {
 		if item == nil {
-			item, _ = s.unpack(r, id, at, WithPayload)
+			item, _ = s.unpack(r, id, loc, WithPayload)
 		}
 		return item == nil || f(id, item)
 	})
@@ -77,10 +77,10 @@ func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 		return out
 	}
 	var w blockWriter
-	w.begin(id, s.format.Payload(item))
+	w.beginItem(id, s.format.Payload(item))
 	s.format.NewEncoder().AppendHead(&w.HeadWriter, item)
-	w.end()
-	b := w.describe()
+	w.finishItem()
+	b := w.newBlockWithoutData()
 	for _, n := range [...]uint64{id, uint64(b.headBytes), uint64(b.size)} {
 		out = binary.AppendUvarint(out, n)
 	}
@@ -89,16 +89,16 @@ func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 
 // ScanExported calls f with each intact item that ExportItem has written.
 func (s *pagedStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
-	for r := (HeadReader{b: items}); !r.Done(); {
+	for r := (HeadReader{buf: items}); !r.Done(); {
 		id := r.Uvarint()
 		headBytes := r.Uvarint()
 		size := r.Count()
-		if r.bad || headBytes > uint64(size) {
+		if r.failed || headBytes > uint64(size) {
 			return
 		}
-		b := &block{extent: bytes.NewReader(r.Take(size)), headBytes: uint32(headBytes), size: uint32(size), items: 1}
-		alone := pagedStore[T]{format: s.format, blocks: []*block{b}}
-		if item, err := alone.unpack(s.newReader(), id, location{}, WithPayload); err == nil {
+		b := &block{extent: bytes.NewReader(r.Take(size)), headBytes: uint32(headBytes), size: uint32(size), itemCount: 1}
+		singleBlockStore := pagedStore[T]{format: s.format, blocks: []*block{b}}
+		if item, err := singleBlockStore.unpack(s.newReader(), id, location{}, WithPayload); err == nil {
 			f(id, item)
 		}
 	}
@@ -110,7 +110,7 @@ func (s *pagedStore[T]) Repair(d DiskBlock, items []byte) bool {
 	lost := s.liveItems(d)
 	s.ScanExported(items, func(id uint64, item *T) {
 		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {
-			if (location{at: lost[i].at}).marked() {
+			if (location{offsetAndFlags: lost[i].offset}).isMarked() {
 				s.format.ApplyMark(item)
 			}
 			s.Set(id, item)

@@ -40,24 +40,24 @@ func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
 	}
 	payloads := (*buf)[headBytes:]
 	for heads := (*buf)[:headBytes]; len(heads) > 0; {
-		if len(heads) < headPrefix || uint64(binary.LittleEndian.Uint32(heads)) > uint64(len(heads)-headPrefix) {
+		if len(heads) < headPrefixBytes || uint64(binary.LittleEndian.Uint32(heads)) > uint64(len(heads)-headPrefixBytes) {
 			return errMalformed
 		}
-		fields := HeadReader{b: heads[headPrefix:][:binary.LittleEndian.Uint32(heads)]}
-		if err := VerifyChecksum(fields.b, binary.LittleEndian.Uint32(heads[4:])); err != nil {
+		fields := HeadReader{buf: heads[headPrefixBytes:][:binary.LittleEndian.Uint32(heads)]}
+		if err := VerifyChecksum(fields.buf, binary.LittleEndian.Uint32(heads[4:])); err != nil {
 			return err
 		}
 		fields.Uvarint() // the ID
-		from := fields.Uvarint()
-		n := fields.Uvarint()
+		payloadOffset := fields.Uvarint()
+		payloadSize := fields.Uvarint()
 		sum := binary.LittleEndian.Uint32(fields.Take(4))
-		if all := uint64(len(payloads)); fields.bad || from > all || n > all-from {
+		if payloadBytes := uint64(len(payloads)); fields.failed || payloadOffset > payloadBytes || payloadSize > payloadBytes-payloadOffset {
 			return errMalformed
 		}
-		if err := VerifyChecksum(payloads[from:][:n], sum); err != nil {
+		if err := VerifyChecksum(payloads[payloadOffset:][:payloadSize], sum); err != nil {
 			return err
 		}
-		heads = heads[headPrefix+len(fields.b):]
+		heads = heads[headPrefixBytes+len(fields.buf):]
 	}
 	return nil
 }

@@ -12,13 +12,13 @@ import (
 // items are read while the previous ones are added.
 
 const (
-	// itemsAhead is how many items are read at a time, and up to eight times as many in a long run. Waking another core
+	// minBatchItems is how many items are read at a time, and up to eight times as many in a long run. Waking another core
 	// can take as long as reading a few hundred.
-	itemsAhead = 512
-	// bytesAhead ends a batch of large items earlier.
-	bytesAhead = 8 << 20
-	// blocksAhead is how many blocks are requested from the disk together.
-	blocksAhead = 32
+	minBatchItems = 512
+	// maxBatchBytes ends a batch of large items earlier.
+	maxBatchBytes = 8 << 20
+	// prefetchGroupBlocks is how many blocks are requested from the disk together.
+	prefetchGroupBlocks = 32
 )
 
 // LoadBlock adds the next block of a local snapshot to a store that is being loaded. open returns the extent of a name.
@@ -26,7 +26,7 @@ func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (
 	if r.Items == 0 || r.Items > BlockItems || r.Heads == 0 || r.Heads > r.Size {
 		return base.ErrInconsistent
 	}
-	b := &block{headBytes: r.Heads, size: r.Size, items: uint16(r.Items)}
+	b := &block{headBytes: r.Heads, size: r.Size, itemCount: uint16(r.Items)}
 	if r.Finished {
 		b.class = Finished
 	}
@@ -50,8 +50,8 @@ func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (
 // FinishLoad queues the loaded blocks that are at least half empty for compaction.
 func (s *pagedStore[T]) FinishLoad() {
 	for number, b := range s.blocks {
-		if b != nil && 2*b.live <= b.items {
-			s.packer.sparse = append(s.packer.sparse, uint32(number))
+		if b != nil && 2*b.liveCount <= b.itemCount {
+			s.packer.sparseBlocks = append(s.packer.sparseBlocks, uint32(number))
 		}
 	}
 }
@@ -77,7 +77,7 @@ type Loader[T any] struct {
 	// readItems changes only these fields, so it can run beside addItems.
 	reader     *itemReader[T]
 	run        HeadReader
-	id         uint64 // of the item that was read last
+	lastReadID uint64 // of the item that was read last
 	readErr    error
 	lastBlock  *block          // of that item
 	prefetched map[*block]bool // the first blocks of the groups that were requested
@@ -86,7 +86,7 @@ type Loader[T any] struct {
 // loadedItem is an item that was read, and is not added yet.
 type loadedItem[T any] struct {
 	id      uint64
-	at      location
+	loc     location
 	item    *T  // nil: it is cached
 	outline any // of a cached item
 }
@@ -103,32 +103,32 @@ func NewLoader[T any](store Store[T], options LoadOptions) *Loader[T] {
 // LoadRun loads what SnapshotSink.Locations has received, and calls visit with each item, which is valid only during that
 // call. Each ID must be above *lastID, which visit has to advance.
 func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) error {
-	n := itemsAhead * min(1+8*len(run)/runBytes, 8)
-	beside := l.options.Beside
-	if l.options.Stream || beside == nil {
-		n = 1
-		beside = func(other, own func()) {
+	batchSize := minBatchItems * min(1+8*len(run)/maxRunBytes, 8)
+	runConcurrently := l.options.Beside
+	if l.options.Stream || runConcurrently == nil {
+		batchSize = 1
+		runConcurrently = func(other, own func()) {
 			own()
 			other()
 		}
 	}
 	l.run = NewHeadReader(run)
-	l.id = 0
-	ready := l.readItems(nil, 0, n)
-	freeBuffers := n // the two batches take turns with the buffers from 0 and from n
+	l.lastReadID = 0
+	ready := l.readItems(nil, 0, batchSize)
+	freeBuffers := batchSize // the two batches take turns with the buffers from 0 and from n
 	var next []loadedItem[T]
 	var err error
-	readNext := func() { next = l.readItems(next[:0], freeBuffers, n) }
+	readNext := func() { next = l.readItems(next[:0], freeBuffers, batchSize) }
 	addReady := func() { err = l.addItems(ready, lastID, visit) }
 	for err == nil && l.readErr == nil {
 		if l.run.Done() {
 			addReady()
 			break
 		}
-		beside(readNext, addReady)
+		runConcurrently(readNext, addReady)
 		clear(ready)
 		ready, next = next, ready
-		freeBuffers = n - freeBuffers
+		freeBuffers = batchSize - freeBuffers
 	}
 	return cmp.Or(err, l.readErr)
 }
@@ -136,28 +136,28 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 // readItems appends up to n items of the run to the empty out. It decodes them into the buffers from firstBuffer on.
 func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedItem[T] {
 	blocks := l.store.blocks
-	for bytes := 0; len(out) < n && bytes < bytesAhead && !l.run.Done(); {
-		l.id += l.run.Uvarint()
+	for bytes := 0; len(out) < n && bytes < maxBatchBytes && !l.run.Done(); {
+		l.lastReadID += l.run.Uvarint()
 		number := l.run.Uvarint()
 		offset := l.run.Uvarint()
 		if l.run.Failed() || number >= uint64(len(blocks)) || blocks[number] == nil || offset&^markBit >= BlockBytes {
 			l.readErr = base.ErrInconsistent
 			break
 		}
-		at := location{uint32(number), uint32(offset)}
-		if outline, ok := l.options.Cached(l.id); ok {
-			out = append(out, loadedItem[T]{id: l.id, at: at, outline: outline})
+		loc := location{uint32(number), uint32(offset)}
+		if outline, ok := l.options.Cached(l.lastReadID); ok {
+			out = append(out, loadedItem[T]{id: l.lastReadID, loc: loc, outline: outline})
 			continue
 		}
 		l.prefetch(blocks, int(number))
 		l.reader.buffer = firstBuffer + len(out)
-		item, err := l.store.unpack(l.reader, l.id, at, Part(l.options.Stream))
+		item, err := l.store.unpack(l.reader, l.lastReadID, loc, Part(l.options.Stream))
 		if err != nil {
 			l.readErr = WrapCorrupt(err)
 			break
 		}
 		bytes += l.store.format.MemorySize(item) - len(l.store.format.Payload(item))
-		out = append(out, loadedItem[T]{id: l.id, at: at, item: item})
+		out = append(out, loadedItem[T]{id: l.lastReadID, loc: loc, item: item})
 	}
 	return out
 }
@@ -170,13 +170,13 @@ func (l *Loader[T]) addItems(items []loadedItem[T], lastID *uint64, visit func(*
 			return base.ErrInconsistent
 		}
 		if it.item == nil {
-			s.addLocation(s.pageFor(it.id), it.id, it.at, it.outline, true)
+			s.addLocation(s.pageFor(it.id), it.id, it.loc, it.outline, true)
 			s.count++
 			*lastID = it.id
 			continue
 		}
 		if !stream {
-			s.addLocation(s.pageFor(it.id), it.id, it.at, s.format.Outline(it.item), s.format.IsSimple(it.item))
+			s.addLocation(s.pageFor(it.id), it.id, it.loc, s.format.Outline(it.item), s.format.IsSimple(it.item))
 			s.count++
 		}
 		if err := visit(it.item); err != nil {
@@ -193,12 +193,12 @@ func (l *Loader[T]) prefetch(blocks []*block, number int) {
 		return
 	}
 	l.lastBlock = blocks[number]
-	for group := number / blocksAhead * blocksAhead; group <= number+blocksAhead && group < len(blocks); group += blocksAhead {
+	for group := number / prefetchGroupBlocks * prefetchGroupBlocks; group <= number+prefetchGroupBlocks && group < len(blocks); group += prefetchGroupBlocks {
 		if l.prefetched[blocks[group]] {
 			continue
 		}
 		l.prefetched[blocks[group]] = true
-		for _, b := range blocks[group:min(group+blocksAhead, len(blocks))] {
+		for _, b := range blocks[group:min(group+prefetchGroupBlocks, len(blocks))] {
 			if b != nil && b.extent != nil {
 				l.options.Prefetch(b.extent, int64(b.headBytes))
 			}

@@ -29,12 +29,12 @@ type Local struct {
 
 // diskCopy is the copy that a local snapshot has made of a block in memory, with its CRC32C.
 type diskCopy struct {
-	extent io.ReaderAt
-	sum    uint32
+	extent   io.ReaderAt
+	checksum uint32
 }
 
-// runBytes is how many bytes of locations fill one snapshot record. A restart uses two cores only within a record.
-const runBytes = 512 << 10
+// maxRunBytes is how many bytes of locations fill one snapshot record. A restart uses two cores only within a record.
+const maxRunBytes = 512 << 10
 
 // SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
 type SnapshotSink[T any] struct {
@@ -57,7 +57,7 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 		}
 		positions[number] = written
 		written++
-		r, err := w.describe(b)
+		r, err := w.blockRecord(b)
 		if err != nil || !sink.Block(r) {
 			return err
 		}
@@ -70,15 +70,15 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 		lastID = 0
 		return more
 	}
-	s.each(0, func(id uint64, item *T, at location) bool {
+	s.forEachEntry(0, func(id uint64, item *T, loc location) bool {
 		if item != nil {
 			return flush() && sink.Record(item)
 		}
-		for _, n := range [...]uint64{id - lastID, positions[at.block], uint64(at.at &^ (simpleBit | outlineBits))} {
+		for _, n := range [...]uint64{id - lastID, positions[loc.block], uint64(loc.offsetAndFlags &^ (simpleBit | outlineMask))} {
 			run = binary.AppendUvarint(run, n)
 		}
 		lastID = id
-		return len(run) < runBytes || flush()
+		return len(run) < maxRunBytes || flush()
 	})
 	flush()
 	return nil
@@ -88,12 +88,12 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 // outlines. It reads none of them.
 func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 	for _, p := range s.pages {
-		for low, at := range p.locations.all {
+		for low, loc := range p.locations.all {
 			var outline any
-			if n := at.outline(); n > 0 {
-				outline = s.frozenOutlines[n-1].value
+			if n := loc.outlineNumber(); n > 0 {
+				outline = s.copiedOutlines[n-1].value
 			}
-			if at.at&simpleBit != 0 && !yield(p.number<<idBits|uint64(low), outline) {
+			if loc.offsetAndFlags&simpleBit != 0 && !yield(p.number<<pageIDBits|uint64(low), outline) {
 				return
 			}
 		}
@@ -127,9 +127,9 @@ type localWriter struct {
 	scratch []byte
 }
 
-// describe returns the snapshot record of a block. It names the block's extent or, if the disk is full, has its bytes.
-func (w *localWriter) describe(b *block) (r *fsmpb.BlockRecord, err error) {
-	r = &fsmpb.BlockRecord{Finished: b.class == Finished, Items: uint32(b.items), Heads: b.headBytes, Size: b.size}
+// blockRecord returns the snapshot record of a block. It names the block's extent or, if the disk is full, has its bytes.
+func (w *localWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err error) {
+	r = &fsmpb.BlockRecord{Finished: b.class == Finished, Items: uint32(b.itemCount), Heads: b.headBytes, Size: b.size}
 	extent := b.extent
 	if extent == nil {
 		extent = w.copyToDisk(b)
@@ -145,7 +145,7 @@ func (w *localWriter) describe(b *block) (r *fsmpb.BlockRecord, err error) {
 // copyToDisk returns the disk copy of a block that is in memory, and writes it if necessary. If the disk is full it
 // returns nil, and w.scratch has the block's bytes.
 func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
-	if b.diskCopy != nil && !w.foundDamaged(b) {
+	if b.diskCopy != nil && !w.isCopyCorrupt(b) {
 		return b.diskCopy.extent
 	}
 	w.scratch = append(append(w.scratch[:0], b.heads...), b.payloads...)
@@ -157,14 +157,14 @@ func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
 	return extent
 }
 
-// foundDamaged verifies the disk copy of a block if it is the copy's turn, and reports whether that has failed. The
+// isCopyCorrupt verifies the disk copy of a block if it is the copy's turn, and reports whether that has failed. The
 // turn depends on the checksum, which unlike the block's number is the same in each snapshot.
-func (w *localWriter) foundDamaged(b *block) bool {
-	if !w.CheckAll && b.diskCopy.sum%SnapshotsPerCheck != w.Turn%SnapshotsPerCheck {
+func (w *localWriter) isCopyCorrupt(b *block) bool {
+	if !w.CheckAll && b.diskCopy.checksum%SnapshotsPerCheck != w.Turn%SnapshotsPerCheck {
 		return false
 	}
 	w.scratch = slices.Grow(w.scratch[:0], int(b.size))[:b.size]
-	err := ReadChecked(b.diskCopy.extent, w.scratch, 0, b.diskCopy.sum)
+	err := ReadChecked(b.diskCopy.extent, w.scratch, 0, b.diskCopy.checksum)
 	if err != nil && w.Damaged != nil {
 		w.Damaged(err)
 	}

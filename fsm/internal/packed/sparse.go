@@ -6,7 +6,7 @@ import (
 )
 
 // pageBits has a bit for each of the 256 ids of a page.
-type pageBits [pageIDs / 64]uint64
+type pageBits [idsPerPage / 64]uint64
 
 func (p *pageBits) has(i uint8) bool { return p[i/64]>>(i%64)&1 != 0 }
 func (p *pageBits) set(i uint8)      { p[i/64] |= 1 << (i % 64) }
@@ -37,39 +37,39 @@ func (s *sparseArray[T]) get(i uint8) (item T, ok bool) {
 
 // set fills a slot, and returns the item that it held.
 func (s *sparseArray[T]) set(i uint8, item T) (old T, ok bool) {
-	at := s.used.rank(i)
+	pos := s.used.rank(i)
 	if s.used.has(i) {
-		old = s.items[at]
-		s.items[at] = item
+		old = s.items[pos]
+		s.items[pos] = item
 		return old, true
 	}
 	s.used.set(i)
 	s.items = append(s.items, item)
-	if at < len(s.items)-1 {
-		copy(s.items[at+1:], s.items[at:])
-		s.items[at] = item
+	if pos < len(s.items)-1 {
+		copy(s.items[pos+1:], s.items[pos:])
+		s.items[pos] = item
 	}
 	return old, false
 }
 
-// take empties a slot, and returns the item that it held.
-func (s *sparseArray[T]) take(i uint8) (item T, ok bool) {
+// remove empties a slot, and returns the item that it held.
+func (s *sparseArray[T]) remove(i uint8) (item T, ok bool) {
 	if !s.used.has(i) {
 		return item, false
 	}
-	at := s.used.rank(i)
+	pos := s.used.rank(i)
 	s.used.clear(i)
-	item = s.items[at]
-	if at == 0 { // the oldest items are usually removed first
+	item = s.items[pos]
+	if pos == 0 { // the oldest items are usually removed first
 		clear(s.items[:1])
 		s.items = s.items[1:]
 	} else {
-		s.items = slices.Delete(s.items, at, at+1)
+		s.items = slices.Delete(s.items, pos, pos+1)
 	}
 	switch len(s.items) {
 	case 0:
 		s.items = nil
-	case pageIDs / 4, pageIDs / 32:
+	case idsPerPage / 4, idsPerPage / 32:
 		s.items = slices.Clone(s.items)
 	}
 	return item, true
@@ -77,13 +77,13 @@ func (s *sparseArray[T]) take(i uint8) (item T, ok bool) {
 
 // all yields the slots in use, in order.
 func (s *sparseArray[T]) all(yield func(i uint8, item T) bool) {
-	at := 0
+	pos := 0
 	for w, word := range s.used {
 		for ; word != 0; word &= word - 1 {
-			if !yield(uint8(64*w+bits.TrailingZeros64(word)), s.items[at]) {
+			if !yield(uint8(64*w+bits.TrailingZeros64(word)), s.items[pos]) {
 				return
 			}
-			at++
+			pos++
 		}
 	}
 }

@@ -15,7 +15,7 @@ type pagedStore[T any] struct {
 	owner  *pageOwner
 	packer *packer // nil in a copy, which is only read
 
-	frozenOutlines []numberedValue[any] // of a copy
+	copiedOutlines []internedValue[any] // of a copy
 
 	format       Format[T]
 	encoder      Encoder[T]     // nil in a copy
@@ -29,45 +29,45 @@ const NoMemory = math.MaxInt64
 
 // New returns an empty store. Its memory limits, such as Config.Above, are divided by divisor.
 func New[T any](format Format[T], divisor int64) Store[T] {
-	s := &pagedStore[T]{format: format, encoder: format.NewEncoder(), packer: &packer{divisor: divisor}}
+	s := &pagedStore[T]{format: format, encoder: format.NewEncoder(), packer: &packer{limitDivisor: divisor}}
 	s.sharedReader = s.newReader()
 	return s
 }
 
 const (
-	idBits  = 8 // low bits of an id: its place in its page
-	pageIDs = 1 << idBits
+	pageIDBits = 8 // low bits of an id: its place in its page
+	idsPerPage = 1 << pageIDBits
 )
 
 // pageOwner identifies the version of a store that may change a page in place. Other versions copy the page first.
 type pageOwner struct{ _ byte }
 
-// numberedPage is a page with its number: the part of its ids above idBits.
+// numberedPage is a page with its number: the part of its ids above pageIDBits.
 type numberedPage[T any] struct {
 	number uint64
 	*page[T]
 }
 
-// page holds the items whose IDs differ only in the low idBits. An item has either a record or a location.
+// page holds the items whose IDs differ only in the low pageIDBits. An item has either a record or a location.
 type page[T any] struct {
 	owner     *pageOwner
 	records   sparseArray[*T]
 	locations sparseArray[location]
-	queued    [queueKinds]pageBits // the IDs that are in packer.queues
-	changed   pageBits             // the IDs whose records are newer than their entries there
+	queued    [numQueueKinds]pageBits // the IDs that are in packer.queues
+	changed   pageBits                // the IDs whose records are newer than their entries there
 }
 
 // location says where a packed item is: the number of its block, and the offset of its head there. The high bits of the
 // offset have other uses (mark.go).
-type location struct{ block, at uint32 }
+type location struct{ block, offsetAndFlags uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
 func (s *pagedStore[T]) Copy() Store[T] {
 	s.owner = new(pageOwner)
-	s.packer.origins = nil // so later blocks share only what the copy has, and a long attempt keeps no old file
+	s.packer.payloadOrigins = nil // so later blocks share only what the copy has, and a long attempt keeps no old file
 	return &pagedStore[T]{
 		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format,
-		frozenOutlines: slices.Clone(s.packer.outlines.all),
+		copiedOutlines: slices.Clone(s.packer.outlines.entries),
 	}
 }
 
@@ -97,9 +97,9 @@ func (s *pagedStore[T]) writablePage(i int) *page[T] {
 
 // pageFor returns the writable page of an ID. If that page is new, the caller must add an item to it.
 func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
-	i, ok := s.findPage(id >> idBits)
+	i, ok := s.findPage(id >> pageIDBits)
 	if !ok {
-		s.pages = slices.Insert(s.pages, i, numberedPage[T]{id >> idBits, &page[T]{owner: s.owner}})
+		s.pages = slices.Insert(s.pages, i, numberedPage[T]{id >> pageIDBits, &page[T]{owner: s.owner}})
 	}
 	return s.writablePage(i)
 }
@@ -108,10 +108,10 @@ func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
 func (s *pagedStore[T]) Set(id uint64, item *T) {
 	s.countAccess()
 	p := s.pageFor(id)
-	s.noteOrigin(p, id, item)
+	s.recordPayloadOrigin(p, id, item)
 	if old, ok := p.records.set(uint8(id), item); ok {
-		s.uncount(old)
-	} else if !s.dropLocation(p, id) {
+		s.subtractFromQueue(old)
+	} else if !s.removeLocation(p, id) {
 		s.count++
 	}
 	s.enqueue(p, id, item)
@@ -119,15 +119,15 @@ func (s *pagedStore[T]) Set(id uint64, item *T) {
 
 // Delete removes an item, which must exist.
 func (s *pagedStore[T]) Delete(id uint64) {
-	i, _ := s.findPage(id >> idBits)
+	i, _ := s.findPage(id >> pageIDBits)
 	p := s.writablePage(i)
-	if old, ok := p.records.take(uint8(id)); ok {
-		s.uncount(old)
+	if old, ok := p.records.remove(uint8(id)); ok {
+		s.subtractFromQueue(old)
 	} else {
-		s.dropLocation(p, id)
+		s.removeLocation(p, id)
 	}
-	if len(s.packer.origins) > 0 {
-		delete(s.packer.origins, id)
+	if len(s.packer.payloadOrigins) > 0 {
+		delete(s.packer.payloadOrigins, id)
 	}
 	s.count--
 	switch {
@@ -161,13 +161,13 @@ func (s *pagedStore[T]) Stats() (stats Stats) {
 		if b != nil {
 			stats.Blocks++
 			stats.Bytes += int64(b.size)
-			stats.MemoryBytes += b.memory()
+			stats.MemoryBytes += b.memoryBytes()
 			stats.SummaryBytes += b.summaryBytes()
 		}
 	}
 	if s.packer != nil {
 		stats.Outlines = s.packer.outlines.Len()
-		stats.SharedPayloads = len(s.packer.origins)
+		stats.SharedPayloads = len(s.packer.payloadOrigins)
 	}
 	return stats
 }

@@ -46,42 +46,42 @@ func (s *pagedStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 // ReadWith is Get or Head with the caller's decoder, which can put a packed item into memory of its choice. It requires
 // exclusive use.
 func (s *pagedStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
-	own := s.sharedReader.decoder
+	saved := s.sharedReader.decoder
 	s.sharedReader.decoder = decoder
-	item, at, packed := s.find(id)
+	item, loc, packed := s.find(id)
 	if packed {
-		item = s.mustUnpack(s.sharedReader, id, at, part)
+		item = s.mustUnpack(s.sharedReader, id, loc, part)
 	}
-	s.sharedReader.decoder = own
+	s.sharedReader.decoder = saved
 	return item
 }
 
 func (s *pagedStore[T]) read(id uint64, part Part) *T {
-	item, at, packed := s.find(id)
+	item, loc, packed := s.find(id)
 	if packed {
-		return s.unpackCached(id, at, part)
+		return s.unpackCached(id, loc, part)
 	}
 	return item
 }
 
 // find returns the record or the location of an item, or neither.
-func (s *pagedStore[T]) find(id uint64) (record *T, at location, packed bool) {
+func (s *pagedStore[T]) find(id uint64) (record *T, loc location, packed bool) {
 	s.countAccess()
-	i, ok := s.findPage(id >> idBits)
+	i, ok := s.findPage(id >> pageIDBits)
 	if !ok {
-		return nil, at, false
+		return nil, loc, false
 	}
 	p := s.pages[i].page
 	if item, ok := p.records.get(uint8(id)); ok {
-		return item, at, false
+		return item, loc, false
 	}
-	at, packed = p.locations.get(uint8(id))
-	return nil, at, packed
+	loc, packed = p.locations.get(uint8(id))
+	return nil, loc, packed
 }
 
 // unpack reads and decodes an item.
-func (s *pagedStore[T]) unpack(r *itemReader[T], id uint64, at location, part Part) (*T, error) {
-	head, payload, err := r.item(s.blocks[at.block], id, int(at.offset()), part)
+func (s *pagedStore[T]) unpack(r *itemReader[T], id uint64, loc location, part Part) (*T, error) {
+	head, payload, err := r.readItem(s.blocks[loc.block], id, int(loc.offset()), part)
 	if err != nil {
 		return nil, err
 	}
@@ -89,24 +89,24 @@ func (s *pagedStore[T]) unpack(r *itemReader[T], id uint64, at location, part Pa
 	if item == nil {
 		return nil, errMalformed
 	}
-	if at.marked() {
+	if loc.isMarked() {
 		s.format.ApplyMark(item)
 	}
 	return item, nil
 }
 
-func (s *pagedStore[T]) mustUnpack(r *itemReader[T], id uint64, at location, part Part) *T {
-	item, err := s.unpack(r, id, at, part)
-	s.packer.mustRead(err)
+func (s *pagedStore[T]) mustUnpack(r *itemReader[T], id uint64, loc location, part Part) *T {
+	item, err := s.unpack(r, id, loc, part)
+	s.packer.panicOnReadError(err)
 	return item
 }
 
-// each calls f for each item from an ID on, until f returns false. For a packed item, record is nil and at is its
+// forEachEntry calls f for each item from an ID on, until f returns false. For a packed item, record is nil and at is its
 // location.
-func (s *pagedStore[T]) each(from uint64, f func(id uint64, record *T, at location) bool) {
-	i, _ := s.findPage(from >> idBits)
+func (s *pagedStore[T]) forEachEntry(from uint64, f func(id uint64, record *T, loc location) bool) {
+	i, _ := s.findPage(from >> pageIDBits)
 	for _, p := range s.pages[i:] {
-		for id := max(from, p.number<<idBits); id>>idBits == p.number; id++ {
+		for id := max(from, p.number<<pageIDBits); id>>pageIDBits == p.number; id++ {
 			if !p.visit(id, f) {
 				return
 			}
@@ -115,19 +115,19 @@ func (s *pagedStore[T]) each(from uint64, f func(id uint64, record *T, at locati
 }
 
 // visit calls f if the page has this id.
-func (p *page[T]) visit(id uint64, f func(id uint64, record *T, at location) bool) bool {
+func (p *page[T]) visit(id uint64, f func(id uint64, record *T, loc location) bool) bool {
 	if record, ok := p.records.get(uint8(id)); ok {
 		return f(id, record, location{})
 	}
-	at, ok := p.locations.get(uint8(id))
-	return !ok || f(id, nil, at)
+	loc, ok := p.locations.get(uint8(id))
+	return !ok || f(id, nil, loc)
 }
 
-// unpacking adapts f, which takes items, to each, which yields records and locations.
-func (s *pagedStore[T]) unpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
-	return func(id uint64, item *T, at location) bool {
+// withUnpacking adapts f, which takes items, to each, which yields records and locations.
+func (s *pagedStore[T]) withUnpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
+	return func(id uint64, item *T, loc location) bool {
 		if item == nil {
-			item = s.mustUnpack(r, id, at, part)
+			item = s.mustUnpack(r, id, loc, part)
 		}
 		return f(id, item)
 	}
@@ -137,12 +137,12 @@ func (s *pagedStore[T]) unpacking(r *itemReader[T], part Part, f func(uint64, *T
 func (s *pagedStore[T]) Scan(f func(id uint64, item *T) bool) {
 	r := s.newReader()
 	r.buffer = 0
-	s.each(0, s.unpacking(r, WithPayload, f))
+	s.forEachEntry(0, s.withUnpacking(r, WithPayload, f))
 }
 
 // Next returns the first item whose ID is at least from, or nil. As with Head, its payload is not read.
 func (s *pagedStore[T]) Next(from uint64) (next *T) {
-	s.each(from, s.unpacking(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
+	s.forEachEntry(from, s.withUnpacking(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
 		next = item
 		return false
 	}))
@@ -151,13 +151,13 @@ func (s *pagedStore[T]) Next(from uint64) (next *T) {
 
 // Descend calls f with each item from an id down, until it returns false.
 func (s *pagedStore[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
-	i, ok := s.findPage(from >> idBits)
+	i, ok := s.findPage(from >> pageIDBits)
 	if ok {
 		i++
 	}
-	visit := s.unpacking(s.reader(), WithPayload, f)
+	visit := s.withUnpacking(s.reader(), WithPayload, f)
 	for _, p := range slices.Backward(s.pages[:i]) {
-		for id := min(from, p.number<<idBits|(pageIDs-1)); id>>idBits == p.number; id-- {
+		for id := min(from, p.number<<pageIDBits|(idsPerPage-1)); id>>pageIDBits == p.number; id-- {
 			if !p.visit(id, visit) {
 				return
 			}

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// note is an item for tests.
-type note struct {
+// testItem is an item for tests.
+type testItem struct {
 	title  string
 	body   []byte
 	class  Class
@@ -25,60 +25,60 @@ type note struct {
 	pinned bool // it is never packed
 }
 
-type noteFormat struct{}
+type testFormat struct{}
 
-func (noteFormat) MemorySize(n *note) int {
+func (testFormat) MemorySize(n *testItem) int {
 	if n.pinned {
 		return 0
 	}
 	return 64 + len(n.title) + len(n.body)
 }
 
-func (noteFormat) IsLong(n *note) bool         { return n.long }
-func (noteFormat) Class(n *note) Class         { return n.class }
-func (noteFormat) Payload(n *note) []byte      { return n.body }
-func (noteFormat) ApplyMark(n *note)           { n.title = "marked" }
-func (noteFormat) IsSimple(*note) bool         { return true }
-func (noteFormat) Outline(*note) any           { return nil }
-func (f noteFormat) NewEncoder() Encoder[note] { return f }
-func (f noteFormat) NewDecoder() Decoder[note] { return f }
+func (testFormat) IsLong(n *testItem) bool         { return n.long }
+func (testFormat) Class(n *testItem) Class         { return n.class }
+func (testFormat) Payload(n *testItem) []byte      { return n.body }
+func (testFormat) ApplyMark(n *testItem)           { n.title = "marked" }
+func (testFormat) IsSimple(*testItem) bool         { return true }
+func (testFormat) Outline(*testItem) any           { return nil }
+func (f testFormat) NewEncoder() Encoder[testItem] { return f }
+func (f testFormat) NewDecoder() Decoder[testItem] { return f }
 
-func (noteFormat) AppendHead(w *HeadWriter, n *note) {
+func (testFormat) AppendHead(w *HeadWriter, n *testItem) {
 	w.String(n.title)
 	w.Uvarint(uint64(n.class))
 	w.Uvarint(base.Bit(n.long))
 }
 
-func (noteFormat) Decode(_ uint64, head, payload []byte, _ int) *note {
+func (testFormat) Decode(_ uint64, head, payload []byte, _ int) *testItem {
 	r := NewHeadReader(head)
-	return &note{title: r.String(""), class: Class(r.Uvarint()), long: r.Uvarint() == 1, body: payload}
+	return &testItem{title: r.String(""), class: Class(r.Uvarint()), long: r.Uvarint() == 1, body: payload}
 }
 
-func newNotes(config *Config) *pagedStore[note] {
-	s := New[note](noteFormat{}, 1)
+func newTestStore(config *Config) *pagedStore[testItem] {
+	s := New[testItem](testFormat{}, 1)
 	s.Configure(config)
 	s.PackLong(true)
-	return s.(*pagedStore[note])
+	return s.(*pagedStore[testItem])
 }
 
-func keepCopy(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }
+func keepInMemory(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }
 
-// reload returns the store that a local snapshot of s gives.
-func reload(t *testing.T, s *pagedStore[note]) *pagedStore[note] {
+// reloadFromSnapshot returns the store that a local snapshot of s gives.
+func reloadFromSnapshot(t *testing.T, s *pagedStore[testItem]) *pagedStore[testItem] {
 	var extents []io.ReaderAt
-	local := Local{Keep: keepCopy, Name: func(extent io.ReaderAt) ([]byte, error) {
+	local := Local{Keep: keepInMemory, Name: func(extent io.ReaderAt) ([]byte, error) {
 		extents = append(extents, extent)
 		return nil, nil
 	}}
 	openLast := func([]byte) (io.ReaderAt, error) { return extents[len(extents)-1], nil }
-	loaded := newNotes(nil)
+	loaded := newTestStore(nil)
 	loader := NewLoader(loaded, LoadOptions{Beside: func(other, own func()) { other(); own() }})
-	err := s.WriteLocal(local, SnapshotSink[note]{
+	err := s.WriteLocal(local, SnapshotSink[testItem]{
 		Block: func(r *fsmpb.BlockRecord) bool { return loaded.LoadBlock(r, openLast) == nil },
 		Locations: func(run []byte) bool {
-			return loader.LoadRun(run, new(uint64), func(*note) error { return nil }) == nil
+			return loader.LoadRun(run, new(uint64), func(*testItem) error { return nil }) == nil
 		},
-		Record: func(n *note) bool {
+		Record: func(n *testItem) bool {
 			loaded.Set(binary.BigEndian.Uint64(n.body), n)
 			return true
 		},
@@ -89,27 +89,27 @@ func reload(t *testing.T, s *pagedStore[note]) *pagedStore[note] {
 	return loaded
 }
 
-// TestStoreIsAMap compares a store, its copies and their local snapshots with maps.
-func TestStoreIsAMap(t *testing.T) {
+// TestStoreMatchesMap compares a store, its copies and their local snapshots with maps.
+func TestStoreMatchesMap(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2, 3))
-	s, want := newNotes(nil), map[uint64]*note{}
-	copies := map[Store[note]]map[uint64]*note{s: want}
+	s, want := newTestStore(nil), map[uint64]*testItem{}
+	copies := map[Store[testItem]]map[uint64]*testItem{s: want}
 	for i := range 10_000 {
-		id := 1 + rnd.Uint64N(3*pageIDs)
+		id := 1 + rnd.Uint64N(3*idsPerPage)
 		class := Class(rnd.IntN(int(NumClasses)))
 		switch {
 		case i%1000 == 999:
 			copies[s.Copy()] = maps.Clone(want)
-			copies[reload(t, s)] = maps.Clone(want)
+			copies[reloadFromSnapshot(t, s)] = maps.Clone(want)
 		case i%20 == 19:
-			s.Configure([]*Config{nil, {Keep: keepCopy}}[rnd.IntN(2)])
+			s.Configure([]*Config{nil, {Keep: keepInMemory}}[rnd.IntN(2)])
 			s.SetExclusive(rnd.IntN(2) == 0)
-			checkWeights(t, s)
-			kind := queueKind(rnd.IntN(int(queueKinds)))
+			checkQueueTotals(t, s)
+			kind := queueKind(rnd.IntN(int(numQueueKinds)))
 			s.packDownTo(kind, rnd.Int64N(s.packer.queues[kind].weight()+1))
 			s.PackAndCompact()
 		case want[id] == nil || rnd.IntN(3) > 0:
-			want[id] = &note{title: strconv.Itoa(i), body: binary.BigEndian.AppendUint64(nil, id), class: class, long: i%7 == 0, pinned: i%50 == 0}
+			want[id] = &testItem{title: strconv.Itoa(i), body: binary.BigEndian.AppendUint64(nil, id), class: class, long: i%7 == 0, pinned: i%50 == 0}
 			s.Set(id, want[id])
 		case rnd.IntN(2) == 0:
 			delete(want, id)
@@ -129,37 +129,37 @@ func TestStoreIsAMap(t *testing.T) {
 	}
 }
 
-// TestEachBitIsChecked: whichever bit of an item has changed on disk, the item is not read.
-func TestEachBitIsChecked(t *testing.T) {
+// TestEveryBitFlipIsDetected: whichever bit of an item has changed on disk, the item is not read.
+func TestEveryBitFlipIsDetected(t *testing.T) {
 	var disk []byte
-	s := newNotes(&Config{Keep: func(b []byte) io.ReaderAt {
+	s := newTestStore(&Config{Keep: func(b []byte) io.ReaderAt {
 		disk = bytes.Clone(b)
 		return bytes.NewReader(disk)
 	}})
-	s.Set(1, &note{title: "title", body: []byte("body")})
+	s.Set(1, &testItem{title: "title", body: []byte("body")})
 	s.PackAll(Waiting)
 	for bit := range 8 * s.blocks[0].size {
 		disk[bit/8] ^= 1 << (bit % 8)
-		if _, _, err := new(blockReader).item(s.blocks[0], 1, 0, WithPayload); err == nil {
+		if _, _, err := new(blockReader).readItem(s.blocks[0], 1, 0, WithPayload); err == nil {
 			t.Errorf("bit %d has changed unnoticed", bit)
 		}
 		disk[bit/8] ^= 1 << (bit % 8)
 	}
 }
 
-// TestStoreForgets: replaced items are garbage, even if a copy was taken and dropped before the
+// TestReplacedItemsAreCollected: replaced items are garbage, even if a copy was taken and dropped before the
 // store grew.
-func TestStoreForgets(t *testing.T) {
+func TestReplacedItemsAreCollected(t *testing.T) {
 	const old, more = 100_000, 50_000
-	store := newNotes(nil)
-	replaced := make([]weak.Pointer[note], 0, old)
+	store := newTestStore(nil)
+	replaced := make([]weak.Pointer[testItem], 0, old)
 	for id := range uint64(old) {
-		item := &note{pinned: true}
+		item := &testItem{pinned: true}
 		replaced = append(replaced, weak.Make(item))
 		store.Set(id, item)
 	}
 	store.Copy()
-	next := &note{pinned: true}
+	next := &testItem{pinned: true}
 	for id := range uint64(more) {
 		store.Set(old+id, next)
 	}

@@ -22,28 +22,28 @@ type Summarizer[T any] interface {
 
 // summaryRow is a summary with the place of its item in their block.
 type summaryRow struct {
-	place   uint16
-	summary Summary
+	position uint16
+	summary  Summary
 }
 
 const summaryRowBytes = 16
 
-// placeOf shortens the offset of a head. Each head has a prefix, so their places differ.
-func placeOf(offset uint32) uint16 { return uint16(offset / headPrefix) }
+// headPosition shortens the offset of a head. Each head has a prefix, so their places differ.
+func headPosition(offset uint32) uint16 { return uint16(offset / headPrefixBytes) }
 
 // SetSummarizer applies to the blocks that are made from now on. Call it at most once.
 func (s *pagedStore[T]) SetSummarizer(summarizer Summarizer[T]) { s.summarizer = summarizer }
 
 // Summary returns the summary of an existing item, if it is packed and has one.
 func (s *pagedStore[T]) Summary(id uint64) (summary Summary, ok bool) {
-	_, at, packed := s.find(id)
+	_, loc, packed := s.find(id)
 	if !packed {
 		return summary, false
 	}
-	rows := s.blocks[at.block].summaries
-	place := placeOf(at.offset())
-	i := sort.Search(len(rows), func(i int) bool { return rows[i].place >= place })
-	if i == len(rows) || rows[i].place != place {
+	rows := s.blocks[loc.block].summaries
+	position := headPosition(loc.offset())
+	i := sort.Search(len(rows), func(i int) bool { return rows[i].position >= position })
+	if i == len(rows) || rows[i].position != position {
 		return summary, false
 	}
 	return rows[i].summary, true
@@ -52,16 +52,16 @@ func (s *pagedStore[T]) Summary(id uint64) (summary Summary, ok bool) {
 // summarize notes the summary of the item that the writer has begun last.
 func (s *pagedStore[T]) summarize(item *T) {
 	w := &s.packer.writer
-	if s.summarizer == nil || w.class != Finished || s.packer.spills(Finished, s.packer.summaryBytes) {
+	if s.summarizer == nil || w.class != Finished || s.packer.shouldSpill(Finished, s.packer.summaryBytes) {
 		return
 	}
 	if summary, ok := s.summarizer.Summarize(item); ok {
-		w.summaries = append(w.summaries, summaryRow{placeOf(w.items[len(w.items)-1].at), summary})
+		w.summaries = append(w.summaries, summaryRow{headPosition(w.items[len(w.items)-1].offset), summary})
 	}
 }
 
-// keepSummaries gives a new block the summaries that the writer has collected.
-func (s *pagedStore[T]) keepSummaries(b *block) {
+// attachSummaries gives a new block the summaries that the writer has collected.
+func (s *pagedStore[T]) attachSummaries(b *block) {
 	b.summaries = slices.Clone(s.packer.writer.summaries)
 	s.packer.summaryBytes += b.summaryBytes()
 }

@@ -84,7 +84,7 @@ func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
 		c.EndAttempt(e)
 		return &c
 	}
-	c := new(endedTask)
+	c := new(taskWithEndedAttempt)
 	c.Task = *t
 	c.ended[0] = e
 	t.CopyAttemptTo(&c.ended[0])
@@ -93,8 +93,8 @@ func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
 	return &c.Task
 }
 
-// endedTask lets a task and its first ended attempt share one allocation.
-type endedTask struct {
+// taskWithEndedAttempt lets a task and its first ended attempt share one allocation.
+type taskWithEndedAttempt struct {
 	Task
 	ended [1]EndedAttempt
 }
@@ -153,9 +153,9 @@ func (t *Task) HasSuperseded(fence uint64) bool {
 
 // AppendCopy returns a new slice with the elements of s and then e, so that stored tasks can share s. It keeps only the
 // last keep elements.
-func AppendCopy[E any](s []E, e E, keep int) []E {
-	if len(s) >= keep {
-		s = s[len(s)-keep+1:]
+func AppendCopy[E any](s []E, e E, limit int) []E {
+	if len(s) >= limit {
+		s = s[len(s)-limit+1:]
 	}
 	out := make([]E, len(s)+1)
 	copy(out, s)

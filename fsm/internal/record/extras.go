@@ -16,8 +16,8 @@ type TaskExtras struct {
 	Trace          *Trace  // nil: it is not traced
 	*RareExtras            // never nil: NoRareExtras if there are none
 
-	shared     uint16    // see SharedNumber
-	sharedHash base.Hash // caches hashSubmitted if the extras are shared
+	sharedNumber uint16    // see SharedNumber
+	sharedHash   base.Hash // caches hashSubmitted if the extras are shared
 }
 
 // RareExtras holds the extras that link a task to other tasks, or that have indexes of their own.
@@ -81,17 +81,17 @@ func (x *TaskExtras) IsPlain() bool { return x == nil || x.RareExtras == &NoRare
 
 // EditExtras replaces the extras of the draft t with a copy, which the caller may change.
 func (t *Task) EditExtras() *TaskExtras {
-	own := new(struct {
+	copied := new(struct {
 		x    TaskExtras
 		rare RareExtras
 	})
 	if t.Extras != nil {
-		own.x = *t.Extras
-		own.rare = *t.Extras.RareExtras
+		copied.x = *t.Extras
+		copied.rare = *t.Extras.RareExtras
 	}
-	own.x.RareExtras = &own.rare
-	own.x.shared = 0
-	t.Extras = &own.x
+	copied.x.RareExtras = &copied.rare
+	copied.x.sharedNumber = 0
+	t.Extras = &copied.x
 	return t.Extras
 }
 

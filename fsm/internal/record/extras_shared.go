@@ -19,7 +19,7 @@ func (s SharedExtras) ForKey(key string) (x *TaskExtras, ok bool) {
 
 // Add caches the extras of a new task, if they consist of only a concurrency key.
 func (s *SharedExtras) Add(x *TaskExtras) {
-	if x == nil || x.shared != 0 || !x.isOnlyKey() {
+	if x == nil || x.sharedNumber != 0 || !x.hasOnlyKey() {
 		return
 	}
 	if len(*s) >= maxSharedExtras {
@@ -28,16 +28,16 @@ func (s *SharedExtras) Add(x *TaskExtras) {
 	if *s == nil {
 		*s = make(SharedExtras)
 	}
-	x.shared = uint16(len(*s) + 1)
+	x.sharedNumber = uint16(len(*s) + 1)
 	x.sharedHash = x.hashSubmitted()
 	(*s)[x.ConcurrencyKey] = x
 }
 
-// isOnlyKey reports whether x has a concurrency key and nothing else.
-func (x *TaskExtras) isOnlyKey() bool {
+// hasOnlyKey reports whether x has a concurrency key and nothing else.
+func (x *TaskExtras) hasOnlyKey() bool {
 	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.IsPlain()
 }
 
 // SharedNumber returns the small number that a SharedExtras has given x, or 0 if x is not shared. Numbers are reused, so
 // they can only index a cache.
-func (x *TaskExtras) SharedNumber() uint16 { return x.shared }
+func (x *TaskExtras) SharedNumber() uint16 { return x.sharedNumber }

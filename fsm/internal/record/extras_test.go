@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestKeyExtrasAreBounded: a key for each task does not fill the memory.
-func TestKeyExtrasAreBounded(t *testing.T) {
+// TestSharedExtrasAreBounded: a key for each task does not fill the memory.
+func TestSharedExtrasAreBounded(t *testing.T) {
 	var all SharedExtras
 	for i := range 2*maxSharedExtras + 1 {
 		all.Add(&TaskExtras{RareExtras: &NoRareExtras, ConcurrencyKey: strconv.Itoa(i)})
@@ -17,8 +17,8 @@ func TestKeyExtrasAreBounded(t *testing.T) {
 	}
 }
 
-// TestRareExtrasAreSeen sets each field of the rare extras.
-func TestRareExtrasAreSeen(t *testing.T) {
+// TestIsEmptyCoversEveryRareField sets each field of the rare extras.
+func TestIsEmptyCoversEveryRareField(t *testing.T) {
 	if !reflect.ValueOf(NoRareExtras).IsZero() || !NoRareExtras.isEmpty() {
 		t.Errorf("plain tasks have the extras %+v", NoRareExtras)
 	}

@@ -10,11 +10,11 @@ import (
 // CheapReplaySteps is the number of steps below which a replay is cheaper than keeping the handler in memory.
 const CheapReplaySteps = 20
 
-// keepBase and keepPerStep give the time for which a suspended handler stays in memory. It grows with the history, so
+// baseKeepDuration and keepDurationPerStep give the time for which a suspended handler stays in memory. It grows with the history, so
 // that a replay is short compared with the wait before it.
 const (
-	keepBase    = base.Second
-	keepPerStep = 5 * base.Millisecond
+	baseKeepDuration    = base.Second
+	keepDurationPerStep = 5 * base.Millisecond
 )
 
 // HandlerState describes the latest handler of a task that stayed in its worker's memory during a suspension, or may
@@ -40,14 +40,14 @@ type HandlerReports struct {
 }
 
 // Apply records a report, which may be nil, about the handler of the attempt with this fence.
-func (r *HandlerReports) Apply(fence uint64, c *fsmpb.HandlerReport) {
-	if c.GetDropped() || c.GetCutOff() {
+func (r *HandlerReports) Apply(fence uint64, report *fsmpb.HandlerReport) {
+	if report.GetDropped() || report.GetCutOff() {
 		r.Dropped = fence
 	}
-	if c.GetCutOff() {
+	if report.GetCutOff() {
 		r.CutOff = fence
 	}
-	if c.GetSettled() {
+	if report.GetSettled() {
 		r.Settled = fence
 		r.ReplayAt = 0
 	}
@@ -130,7 +130,7 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	case len(s.Done) < CheapReplaySteps || t.Attempts < s.Handler.AdvisedFrom:
 		return 0, true
 	default:
-		return keepBase + keepPerStep*int64(len(s.Done)), true
+		return baseKeepDuration + keepDurationPerStep*int64(len(s.Done)), true
 	}
 }
 

@@ -24,7 +24,7 @@ func (t *Task) hashSubmitted() base.Hash {
 	if t.Extras == nil {
 		return h
 	}
-	if t.Extras.shared != 0 {
+	if t.Extras.sharedNumber != 0 {
 		return h + t.Extras.sharedHash - noExtrasHash
 	}
 	return h + t.Extras.hashSubmitted() - noExtrasHash
@@ -76,7 +76,7 @@ func (t *Task) HashChanging() base.Hash {
 				Word(uint64(b.Targets) | uint64(len(b.Audience))<<32).Word(uint64(b.ActionDone) | uint64(b.Action)<<32)
 		}
 		if s := x.Steps; s != nil && (s.Len() > 0 || s.Round != 0) {
-			h = h.Word(uint64(s.hash))
+			h = h.Word(uint64(s.doneHash))
 			if w := s.BlockingWait(); w != nil {
 				h = h.Word(uint64(w.Kind) | w.Task<<8).Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name)
 			}

@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// unhashed are fields that follow from hashed ones: the worker of an attempt follows from the
+// unhashedFields are fields that follow from hashed ones: the worker of an attempt follows from the
 // session or the ended attempt. What is behind pointers is hashed through them.
-var unhashed = map[string]bool{
+var unhashedFields = map[string]bool{
 	"Options": true, "Attempt": true, "ResultFields": true, "Extras": true, "Ended": true,
 	"Attempt.Worker": true, "Attempt.Boot": true,
 	"Ended.Worker": true, "Ended.Boot": true, "Ended.Error": true, "Ended.StartedAt": true,
@@ -17,7 +17,7 @@ var unhashed = map[string]bool{
 	"Extras.Require": true, // as pool
 	"Extras.Needs":   true, // the same
 	"Extras.Trace":   true, // decides nothing
-	"Extras.Steps":   true, // see TestHashSeesSteps
+	"Extras.Steps":   true, // see TestHashCoversSteps
 	// From this follows which sessions get the task, and it follows from its steps.
 	"Options.HasSteps": true,
 	"Options.HasBlobs": true,
@@ -27,8 +27,8 @@ var unhashed = map[string]bool{
 	"Broadcast.Selector": true, "Broadcast.Require": true, "Broadcast.Patience": true, "Broadcast.Late": true,
 }
 
-// TestHashSeesEveryField changes each field of a record: the hash must change (C1).
-func TestHashSeesEveryField(t *testing.T) {
+// TestHashCoversEveryField changes each field of a record: the hash must change (C1).
+func TestHashCoversEveryField(t *testing.T) {
 	record := func() *Task {
 		return &Task{
 			ID: 7, State: Running, Options: &Options{}, Attempt: &Attempt{Fence: 3}, ResultFields: &ResultFields{Result: []byte("r")},
@@ -40,7 +40,7 @@ func TestHashSeesEveryField(t *testing.T) {
 		v := reflect.TypeOf(of(record())).Elem()
 		for i := range v.NumField() {
 			name := v.Field(i).Name
-			if unhashed[prefix+name] || !v.Field(i).IsExported() {
+			if unhashedFields[prefix+name] || !v.Field(i).IsExported() {
 				continue
 			}
 			task := record()
@@ -80,8 +80,8 @@ func TestHashSeesEveryField(t *testing.T) {
 	each("Target.", func(t *Task) any { return t.Extras.Target })
 }
 
-// TestHashSeesSteps changes each field of a recorded step, and of what a task waits for.
-func TestHashSeesSteps(t *testing.T) {
+// TestHashCoversSteps changes each field of a recorded step, and of what a task waits for.
+func TestHashCoversSteps(t *testing.T) {
 	record := func(done Step, wait Wait) base.Hash {
 		s := &Steps{Parked: true}
 		done.LastFence++

@@ -21,11 +21,11 @@ func LabelsFromProto(in []*fsmpb.Label) []Label {
 	if len(in) == 0 {
 		return nil
 	}
-	return labelsInto(make([]Label, len(in)), in)
+	return labelsFromProtoInto(make([]Label, len(in)), in)
 }
 
-// labelsInto is LabelsFromProto that writes into out, which must be as long as in.
-func labelsInto(out []Label, in []*fsmpb.Label) []Label {
+// labelsFromProtoInto is LabelsFromProto that writes into out, which must be as long as in.
+func labelsFromProtoInto(out []Label, in []*fsmpb.Label) []Label {
 	canonical := true
 	for i, label := range in {
 		out[i] = Label{label.GetKey(), label.GetValue()}

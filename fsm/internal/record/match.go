@@ -58,13 +58,13 @@ func GroupID(queue, kind, title string) uint64 {
 	return max(h, 1) // 0 stands for any group
 }
 
-const keySlots = 1 << 14
+const numKeySlots = 1 << 14
 
-// KeySlot hashes t's unique key to a number from 1 to keySlots, by which deletions are remembered without the key. It
+// KeySlot hashes t's unique key to a number from 1 to numKeySlots, by which deletions are remembered without the key. It
 // returns 0 if t has no unique key.
 func (t *Task) KeySlot() uint32 {
 	if t.Extras == nil || t.Extras.UniqueKey == "" {
 		return 0
 	}
-	return 1 + uint32(GroupID("", "", t.Extras.UniqueKey)%keySlots)
+	return 1 + uint32(GroupID("", "", t.Extras.UniqueKey)%numKeySlots)
 }

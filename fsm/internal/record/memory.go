@@ -2,16 +2,16 @@ package record
 
 const (
 	// The approximate memory of a Task without its payload, of its TaskExtras, and of its RareExtras.
-	taskBytes   = 256
-	extrasBytes = 256
-	rareBytes   = 384
+	taskBytes       = 256
+	extrasBytes     = 256
+	rareExtrasBytes = 384
 	// The same for a Step with the Wait that it has ended, for an open Wait, and for a Parent.
 	stepBytes   = 320
 	waitBytes   = 128
 	parentBytes = 16
 
-	// longParts is how many steps, waits and parents a task may have before it is long.
-	longParts = 64
+	// longTaskParts is how many steps, waits and parents a task may have before it is long.
+	longTaskParts = 64
 )
 
 // MemorySize estimates the memory of a decoded task. It returns 0 for a task that must not be packed, because it is
@@ -21,7 +21,7 @@ func (t *Task) MemorySize() int {
 		return 0
 	}
 	n := taskBytes + int(t.Weight().Inline)
-	if t.Extras == nil || t.Extras.shared != 0 {
+	if t.Extras == nil || t.Extras.sharedNumber != 0 {
 		return n
 	}
 	n += extrasBytes
@@ -31,15 +31,15 @@ func (t *Task) MemorySize() int {
 	if t.Broadcast() != nil || t.Target() != nil {
 		return 0
 	}
-	return n + rareBytes + t.Steps().overhead() + parentBytes*len(t.Extras.After)
+	return n + rareExtrasBytes + t.Steps().overhead() + parentBytes*len(t.Extras.After)
 }
 
 // MemorySize estimates the memory of a decoded history.
-func (s *Steps) MemorySize() int { return s.bytes + s.overhead() }
+func (s *Steps) MemorySize() int { return s.sizeBytes + s.overhead() }
 
 func (s *Steps) overhead() int { return stepBytes*len(s.Done) + waitBytes*(len(s.Waits)+len(s.Calls)) }
 
 // IsLong reports whether t has many steps, waits and parents. Each of them can cause a read of t.
 func (t *Task) IsLong() bool {
-	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longParts
+	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longTaskParts
 }

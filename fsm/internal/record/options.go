@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// A new option that tasks keep is added in this file, and in Machine.optionsOf of package fsm. TestEveryOptionIsKept and
+// A new option that tasks keep is added in this file, and in Machine.resolveOptions of package fsm. TestEveryOptionIsKept and
 // TestEveryOptionIsSubmitted find an omission.
 
 // Options are the settings of a task, from its submit or else from its queue. Tasks share them, so a change replaces
@@ -70,8 +70,8 @@ func (o *Options) hashSinceLevel2(h base.Hash) base.Hash {
 	return h
 }
 
-// optionsSinceLevel2 appends the options that feature level 1 lacks, as fields of a fsmpb.TaskRecord.
-func (e *SnapshotEncoder) optionsSinceLevel2(o *Options) {
+// writeOptionsSinceLevel2 appends the options that feature level 1 lacks, as fields of a fsmpb.TaskRecord.
+func (e *SnapshotEncoder) writeOptionsSinceLevel2(o *Options) {
 	e.Text(112, o.Program)
 	e.Number(113, o.Maker)
 	e.Bool(114, o.QueueRetain)

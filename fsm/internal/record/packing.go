@@ -22,25 +22,25 @@ const (
 // The fields of ordinary tasks are written one after the other. All others are written as in a snapshot, so a new rare
 // field needs no change here.
 type Packer struct {
-	last  *Options            // the options that were encoded last
-	bytes []byte              // the encoding of last
-	all   map[*Options][]byte // cached encodings
+	lastOptions  *Options            // the options that were encoded last
+	lastEncoding []byte              // the encoding of last
+	cache        map[*Options][]byte // cached encodings
 }
 
 // AppendHead appends the head of t.
 func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
-	var has uint64
-	if !t.noResult() {
-		has |= hasResult
+	var flags uint64
+	if !t.isEmptyResult() {
+		flags |= hasResult
 	}
 	switch x := t.Extras; {
 	case x == nil:
 	case x.IsPlain() || x.isOrdinary():
-		has |= hasOrdinaryExtras
+		flags |= hasOrdinaryExtras
 	default:
-		has |= hasOtherExtras
+		flags |= hasOtherExtras
 	}
-	w.Uvarint(uint64(t.State)<<3 | has)
+	w.Uvarint(uint64(t.State)<<3 | flags)
 	w.Bytes(p.packedOptions(t.Options))
 	w.Uint64(uint64(t.submittedHash))
 	w.Uint64(uint64(t.SubmittedAt))
@@ -64,16 +64,16 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 		w.Varint(e.At - e.StartedAt)
 		w.String(e.Error)
 	}
-	if has&hasResult != 0 {
+	if flags&hasResult != 0 {
 		w.Bytes(t.Result)
 		w.String(t.ResultContentType)
 		w.String(t.Error)
 		w.String(t.Reason)
 	}
 	switch x := t.Extras; {
-	case has&hasOrdinaryExtras != 0:
+	case flags&hasOrdinaryExtras != 0:
 		x.appendOrdinary(w)
-	case has&hasOtherExtras != 0:
+	case flags&hasOtherExtras != 0:
 		w.Message(x.toProto())
 		if x.Steps != nil {
 			w.Message(x.Steps.toProto())
@@ -83,33 +83,33 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 
 // packedOptions is Options.AppendPacked with a cache.
 func (p *Packer) packedOptions(o *Options) []byte {
-	if o == p.last {
-		return p.bytes
+	if o == p.lastOptions {
+		return p.lastEncoding
 	}
-	p.last = o
-	p.bytes = p.all[o]
-	if p.bytes == nil {
-		if p.all == nil || len(p.all) >= maxCachedOptions {
-			p.all = make(map[*Options][]byte)
+	p.lastOptions = o
+	p.lastEncoding = p.cache[o]
+	if p.lastEncoding == nil {
+		if p.cache == nil || len(p.cache) >= maxCachedOptions {
+			p.cache = make(map[*Options][]byte)
 		}
-		p.bytes = o.AppendPacked(nil)
-		p.all[o] = p.bytes
+		p.lastEncoding = o.AppendPacked(nil)
+		p.cache[o] = p.lastEncoding
 	}
-	return p.bytes
+	return p.lastEncoding
 }
 
 // Unpacker decodes what a Packer has written. It caches options and strings, so that neighbouring tasks share them. The
 // zero value is ready for use.
 type Unpacker struct {
-	options                  map[string]*Options
-	last                     *Options
-	lastBytes                []byte
+	cache                    map[string]*Options
+	lastOptions              *Options
+	lastEncoding             []byte
 	worker, boot, resultType string
 }
 
 // Buffer is reusable memory into which an ordinary task is decoded without allocations.
 type Buffer struct {
-	endedTask
+	taskWithEndedAttempt
 	extras ordinaryExtras
 }
 
@@ -117,16 +117,16 @@ type Buffer struct {
 // task refers to payload, but not to head.
 func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	r := packed.NewHeadReader(head)
-	has := r.Uvarint()
-	var own *endedTask
+	flags := r.Uvarint()
+	var storage *taskWithEndedAttempt
 	if into != nil {
-		own = &into.endedTask
+		storage = &into.taskWithEndedAttempt
 	} else {
-		own = new(endedTask)
+		storage = new(taskWithEndedAttempt)
 	}
-	t := &own.Task
-	*t = Task{ID: id, State: State(has >> 3), Payload: payload, Attempt: &NoAttempt, ResultFields: &NoResultFields}
-	t.Options = u.optionsOf(r.Bytes())
+	t := &storage.Task
+	*t = Task{ID: id, State: State(flags >> 3), Payload: payload, Attempt: &NoAttempt, ResultFields: &NoResultFields}
+	t.Options = u.unpackOptions(r.Bytes())
 	t.submittedHash = base.Hash(r.Uint64())
 	t.SubmittedAt = int64(r.Uint64())
 	t.EligibleAt = t.SubmittedAt + r.Varint()
@@ -139,7 +139,7 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	t.SoloCrashes = uint32(r.Uvarint())
 	t.RequestID = r.String("")
 	if n := r.Count(); n == 1 {
-		t.Ended = own.ended[:]
+		t.Ended = storage.ended[:]
 	} else if n > 1 {
 		t.Ended = make([]EndedAttempt, n)
 	}
@@ -157,7 +157,7 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 		u.worker = e.Worker
 		u.boot = e.Boot
 	}
-	if has&hasResult != 0 {
+	if flags&hasResult != 0 {
 		t.ResultFields = &ResultFields{
 			Result:            CloneBytes(r.Bytes()),
 			ResultContentType: r.String(u.resultType),
@@ -167,11 +167,11 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 		u.resultType = t.ResultContentType
 	}
 	switch {
-	case has&hasOrdinaryExtras != 0 && into != nil:
+	case flags&hasOrdinaryExtras != 0 && into != nil:
 		t.Extras = into.extras.decode(&r)
-	case has&hasOrdinaryExtras != 0:
+	case flags&hasOrdinaryExtras != 0:
 		t.Extras = new(ordinaryExtras).decode(&r)
-	case has&hasOtherExtras != 0:
+	case flags&hasOtherExtras != 0:
 		var record fsmpb.TaskRecord
 		if proto.Unmarshal(r.Take(len(r.Rest())), &record) != nil {
 			return nil
@@ -195,22 +195,22 @@ func CloneBytes(b []byte) []byte {
 // maxCachedOptions is how many different options a Packer or an Unpacker caches.
 const maxCachedOptions = 1 << 12
 
-// optionsOf is UnpackOptions with a cache.
-func (u *Unpacker) optionsOf(b []byte) *Options {
-	if u.last != nil && bytes.Equal(b, u.lastBytes) {
-		return u.last
+// unpackOptions is UnpackOptions with a cache.
+func (u *Unpacker) unpackOptions(b []byte) *Options {
+	if u.lastOptions != nil && bytes.Equal(b, u.lastEncoding) {
+		return u.lastOptions
 	}
-	o := u.options[string(b)]
+	o := u.cache[string(b)]
 	if o == nil {
 		o = UnpackOptions(b)
-		if u.last != nil { // most readers read one task
-			if u.options == nil || len(u.options) >= maxCachedOptions {
-				u.options = make(map[string]*Options)
+		if u.lastOptions != nil { // most readers read one task
+			if u.cache == nil || len(u.cache) >= maxCachedOptions {
+				u.cache = make(map[string]*Options)
 			}
-			u.options[string(b)] = o
+			u.cache[string(b)] = o
 		}
 	}
-	u.last = o
-	u.lastBytes = append(u.lastBytes[:0], b...)
+	u.lastOptions = o
+	u.lastEncoding = append(u.lastEncoding[:0], b...)
 	return o
 }

@@ -12,10 +12,10 @@ import (
 // ordinaryExtras lets a TaskExtras share one allocation with its labels and its trace.
 type ordinaryExtras struct {
 	TaskExtras
-	labels [2]Label
-	trace  Trace
-	parent [32]byte
-	rare   *RareExtras // reused by the next decode
+	labels      [2]Label
+	trace       Trace
+	traceParent [32]byte
+	rare        *RareExtras // reused by the next decode
 }
 
 // isOrdinary reports whether x has nothing but what appendOrdinary writes.
@@ -59,19 +59,19 @@ func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	untilStart := r.Uvarint() != 0
 	limit := r.Varint()
 	limitAt := r.Varint()
-	o.trace.Parent = append(o.parent[:0], r.Bytes()...)
-	all := string(r.Rest()) // the strings share one allocation
-	text := func() string {
+	o.trace.Parent = append(o.traceParent[:0], r.Bytes()...)
+	backing := string(r.Rest()) // the strings share one allocation
+	readString := func() string {
 		n := len(r.Bytes())
-		end := len(all) - len(r.Rest())
-		return all[end-n : end]
+		end := len(backing) - len(r.Rest())
+		return backing[end-n : end]
 	}
-	o.trace.State = text()
-	x.ConcurrencyKey = text()
+	o.trace.State = readString()
+	x.ConcurrencyKey = readString()
 	x.Trace = nil
 	x.Labels = nil
 	x.RareExtras = &NoRareExtras
-	key := text()
+	key := readString()
 	if key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
 		if o.rare == nil {
 			o.rare = new(RareExtras)
@@ -91,7 +91,7 @@ func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 		x.Labels = o.allocLabels(n)
 	}
 	for i := range x.Labels {
-		x.Labels[i] = Label{text(), text()}
+		x.Labels[i] = Label{readString(), readString()}
 	}
 	return x
 }
@@ -102,7 +102,7 @@ func PlainExtrasFromSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	o.ConcurrencyKey = spec.GetConcurrencyKey()
 	o.RareExtras = &NoRareExtras
 	if n := len(spec.GetLabels()); n > 0 {
-		o.Labels = labelsInto(o.allocLabels(n), spec.GetLabels())
+		o.Labels = labelsFromProtoInto(o.allocLabels(n), spec.GetLabels())
 	}
 	if parent := spec.GetTraceparent(); len(parent) > 0 {
 		o.trace = Trace{parent, spec.GetTracestate()}

@@ -7,19 +7,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// fill gives v a value that is not zero.
-func fill(v reflect.Value) {
+// setNonZero gives v a value that is not zero.
+func setNonZero(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem())
+		setNonZero(v.Elem())
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0))
+		setNonZero(v.Index(0))
 	case reflect.Struct:
 		for _, field := range v.Fields() {
 			if field.CanSet() {
-				fill(field)
+				setNonZero(field)
 			}
 		}
 	case reflect.String:
@@ -59,7 +59,7 @@ func TestPackingKeepsEachField(t *testing.T) {
 				}
 				continue
 			}
-			fill(field)
+			setNonZero(field)
 			var w packed.HeadWriter
 			new(Packer).AppendHead(&w, task)
 			got := new(Unpacker).Unpack(task.ID, w.Buf, task.Payload, nil)

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestPoolNames: different labels and needs never share a pool.
-func TestPoolNames(t *testing.T) {
+// TestPoolNamesAreDistinct: different labels and needs never share a pool.
+func TestPoolNamesAreDistinct(t *testing.T) {
 	seen := make(map[string]int)
-	for i, of := range []struct {
+	for i, tc := range []struct {
 		require []Label
 		needs   []Amount
 	}{
@@ -22,7 +22,7 @@ func TestPoolNames(t *testing.T) {
 		{[]Label{{Key: "", Value: ""}}, []Amount{{Name: "a", N: 1}}},
 		{nil, []Amount{{Name: "a", N: math.MaxUint64}}},
 	} {
-		name := poolName(of.require, of.needs)
+		name := poolName(tc.require, tc.needs)
 		if other, ok := seen[name]; ok {
 			t.Errorf("cases %d and %d share pool %q", other, i, name)
 		}

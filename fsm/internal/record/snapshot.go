@@ -52,23 +52,23 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	e.Text(35, t.Reason)
 	for i := range t.Ended {
 		start := e.Open(36)
-		e.ended(&t.Ended[i])
+		e.writeEndedAttempt(&t.Ended[i])
 		e.Close(start)
 	}
-	if t.Extras == nil || t.Extras.isOnlyKey() {
+	if t.Extras == nil || t.Extras.hasOnlyKey() {
 		e.Text(41, t.ConcurrencyKey())
 	} else {
 		e.Message(t.Extras.toProto()) // 37 to 102
 	}
 	e.Bool(110, t.SelfFence)
-	e.optionsSinceLevel2(t.Options)
+	e.writeOptionsSinceLevel2(t.Options)
 	if t.Extras != nil && t.Extras.Steps != nil {
 		e.Message(t.Extras.Steps.toProto()) // 120 to 125
 	}
 }
 
-// ended appends the fields of a fsmpb.EndedFence.
-func (e *SnapshotEncoder) ended(a *EndedAttempt) {
+// writeEndedAttempt appends the fields of a fsmpb.EndedFence.
+func (e *SnapshotEncoder) writeEndedAttempt(a *EndedAttempt) {
 	e.Number(1, a.Fence)
 	e.Text(2, a.Worker)
 	e.Text(3, a.Boot)
@@ -99,7 +99,7 @@ func (t *Task) IsContinuationOf(last *Task) bool {
 // of its submit.
 func (t *Task) IsAsSubmitted() bool {
 	return t.State == Ready && t.Generation == 1 && t.Extras == nil && t.RequestID == "" &&
-		t.Attempts|t.Failures|t.Crashes|t.SoloCrashes == 0 && len(t.Ended) == 0 && *t.Attempt == NoAttempt && t.noResult() &&
+		t.Attempts|t.Failures|t.Crashes|t.SoloCrashes == 0 && len(t.Ended) == 0 && *t.Attempt == NoAttempt && t.isEmptyResult() &&
 		t.EligibleAt == t.SubmittedAt && t.SubmittedAt != 0 && t.ExpiresAt == 0
 }
 

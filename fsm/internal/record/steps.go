@@ -89,16 +89,16 @@ type Steps struct {
 	WakeAt int64   // the suspended task wakes at this time, even if no further wait ends; 0: it does not
 	Round  uint32  // how often steps were dropped so that they are done again
 
-	Handler                  HandlerState
-	neededChildren           []uint64  // see NeededChildren
-	hashBytes                []byte    // StepKey.hashByte of each step in Done, which makes Find fast
-	signals                  int       // how many steps are signals or their timeouts
-	bytes                    int       // see Size
-	runBytes                 int       // see RunBytes
-	earlySignals, earlyBytes int       // see EarlySignals
-	hash                     base.Hash // of Done, so that a change of the task need not hash all steps again
-	openHash                 base.Hash // of Waits and Calls
-	published                PublishedUsage
+	Handler                        HandlerState
+	neededChildren                 []uint64  // see NeededChildren
+	keyHashes                      []byte    // StepKey.hashByte of each step in Done, which makes Find fast
+	signalCount                    int       // how many steps are signals or their timeouts
+	sizeBytes                      int       // see Size
+	runBytes                       int       // see RunBytes
+	earlySignals, earlySignalBytes int       // see EarlySignals
+	doneHash                       base.Hash // of Done, so that a change of the task need not hash all steps again
+	openHash                       base.Hash // of Waits and Calls
+	published                      PublishedUsage
 
 	blobs          []string // see OwnedBlobs
 	lastBundle     string   // the steps of one bundle follow each other
@@ -107,12 +107,12 @@ type Steps struct {
 	refersToBlobs  bool     // a step that the handler gets refers to a blob, which a child task may own
 }
 
-var noSteps Steps
+var emptySteps Steps
 
 // Steps returns t's history and open waits, and never nil. Only a caller of EditSteps may change them.
 func (t *Task) Steps() *Steps {
 	if t.Extras == nil || t.Extras.Steps == nil {
-		return &noSteps
+		return &emptySteps
 	}
 	return t.Extras.Steps
 }
@@ -137,7 +137,7 @@ func (s *Steps) Has(name string) bool {
 }
 
 // HasMoreThanSignals reports whether the history has a step that is neither a signal nor the timeout of one.
-func (s *Steps) HasMoreThanSignals() bool { return len(s.Done) > s.signals }
+func (s *Steps) HasMoreThanSignals() bool { return len(s.Done) > s.signalCount }
 
 // NeededChildren returns the finished child tasks whose records the history still needs, because they have failed or
 // their results were not copied. The caller must not change the slice.
@@ -150,7 +150,7 @@ func (s *Steps) OwnedBlobs() []string { return s.blobs }
 func (s *Steps) Find(key StepKey) *Step {
 	want := key.hashByte()
 	for i := 0; ; i++ {
-		skipped := bytes.IndexByte(s.hashBytes[i:], want)
+		skipped := bytes.IndexByte(s.keyHashes[i:], want)
 		if skipped < 0 {
 			return nil
 		}
@@ -168,31 +168,31 @@ func (s *Steps) Add(step Step) {
 		s.countPublished(&step)
 	}
 	s.Done = append(s.Done, step)
-	s.hashBytes = append(s.hashBytes, step.hashByte())
+	s.keyHashes = append(s.keyHashes, step.hashByte())
 	s.addSize(&step)
-	s.signals += int(base.Bit(step.Kind == StepSignal))
-	s.hash = s.hash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
+	s.signalCount += int(base.Bit(step.Kind == StepSignal))
+	s.doneHash = s.doneHash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
 		Text(step.Error).Word(uint64(step.At)).Word(step.Fence).Word(step.Task)
 	if step.LastFence != 0 || step.Index != 0 || step.Sender != "" || step.RequestID != "" {
-		s.hash = s.hash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).
+		s.doneHash = s.doneHash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).
 			Text(step.RequestID)
 	}
 	if step.Blob != "" {
-		s.hash = s.hash.Text(step.Blob)
+		s.doneHash = s.doneHash.Text(step.Blob)
 		s.refersToBlobs = s.refersToBlobs || !step.IsPublished()
 	}
 	if step.Bundle != "" || step.BundleOffset != 0 {
-		s.hash = s.hash.Text(step.Bundle).Word(uint64(step.BundleOffset))
+		s.doneHash = s.doneHash.Text(step.Bundle).Word(uint64(step.BundleOffset))
 	}
 	s.addBlob(&step)
 	if step.Unreceived {
-		s.hash = s.hash.Word(1)
+		s.doneHash = s.doneHash.Word(1)
 	}
 	if step.Ordinal != 0 || step.Answered {
-		s.hash = s.hash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
+		s.doneHash = s.doneHash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
 	}
 	if step.Ends != nil {
-		s.hash = s.hash.Word(uint64(step.Ends.hash()))
+		s.doneHash = s.doneHash.Word(uint64(step.Ends.hash()))
 		if step.Task != 0 && step.Fence == 0 && (step.Omitted || step.Error != "") {
 			s.neededChildren = append(s.neededChildren, step.Task)
 		}

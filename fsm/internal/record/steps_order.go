@@ -40,29 +40,29 @@ func (b StartPoint) Follows(s *Steps, i int) bool {
 // Only the answer to a signal that is dropped goes with it, so that its sender can ask again.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
-	dropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
-	began := make(map[string]StartPoint) // the tries of a step stay or go together
-	undone := make(map[string]bool)      // the request ids of the signals that are dropped
+	isDropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
+	firstStarts := make(map[string]StartPoint) // the tries of a step stay or go together
+	droppedRequests := make(map[string]bool)   // the request ids of the signals that are dropped
 	for i, d := range s.Done {
 		if d.Name == name && d.IsSignal() {
-			undone[d.RequestID] = true
+			droppedRequests[d.RequestID] = true
 		}
-		if d.Name == name && d.Kind == StepAnswer && undone[d.RequestID] {
+		if d.Name == name && d.Kind == StepAnswer && droppedRequests[d.RequestID] {
 			continue
 		}
 		start := s.StartPointAt(i)
 		if d.Kind == StepRun || d.Kind == StepFailure || d.Kind == StepBackoff {
-			if _, tried := began[d.Name]; !tried {
-				began[d.Name] = start
+			if _, tried := firstStarts[d.Name]; !tried {
+				firstStarts[d.Name] = start
 			}
-			start = began[d.Name]
+			start = firstStarts[d.Name]
 		}
-		if d.Kind == StepValue && dropped("", start) {
+		if d.Kind == StepValue && isDropped("", start) {
 			d.Ordinal = 0
 		}
-		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || d.IsPublished() || !dropped(d.Name, start) {
+		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || d.IsPublished() || !isDropped(d.Name, start) {
 			done = append(done, d)
 		}
 	}
-	return done, slices.DeleteFunc(slices.Clone(s.Calls), func(w *Wait) bool { return dropped(w.Name, w.StartPoint()) })
+	return done, slices.DeleteFunc(slices.Clone(s.Calls), func(w *Wait) bool { return isDropped(w.Name, w.StartPoint()) })
 }

@@ -58,7 +58,7 @@ func (s *Steps) countPublished(step *Step) {
 func (s *Steps) versions(name string) iter.Seq[*Step] {
 	return func(yield func(*Step) bool) {
 		want := StepKey{Kind: StepValue, Name: name}.hashByte()
-		for i := bytes.LastIndexByte(s.hashBytes, want); i >= 0; i = bytes.LastIndexByte(s.hashBytes[:i], want) {
+		for i := bytes.LastIndexByte(s.keyHashes, want); i >= 0; i = bytes.LastIndexByte(s.keyHashes[:i], want) {
 			if d := &s.Done[i]; d.Kind == StepValue && d.Name == name && !yield(d) {
 				return
 			}

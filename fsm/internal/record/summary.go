@@ -14,15 +14,15 @@ const (
 	// MaxSummarizedBytes is the RecordBytes from which a task has no summary. Its head is read, which costs little beside
 	// its payload.
 	MaxSummarizedBytes = 4 << 10
-	// maxShared bounds the memory of the options, and of the endings, that only summaries refer to.
-	maxShared = 1 << 14
+	// maxInternedValues bounds the memory of the options, and of the endings, that only summaries refer to.
+	maxInternedValues = 1 << 14
 )
 
-// filler stands for the data of a summarized task. It is never written.
-var filler [MaxSummarizedBytes]byte
+// zeroPayload stands for the data of a summarized task. It is never written.
+var zeroPayload [MaxSummarizedBytes]byte
 
-// ending is how a task has finished, as far as indexes and events need it.
-type ending struct {
+// finalStatus is how a task has finished, as far as indexes and events need it.
+type finalStatus struct {
 	worker               string
 	state                State
 	generation, attempts uint32
@@ -30,8 +30,8 @@ type ending struct {
 
 // Summarizer implements packed.Summarizer for tasks. The zero value is ready for use.
 type Summarizer struct {
-	options packed.Interner[*Options]
-	endings packed.Interner[ending]
+	options  packed.Interner[*Options]
+	statuses packed.Interner[finalStatus]
 }
 
 // Summarize implements packed.Summarizer. Dead letters and tasks with rare extras are in further indexes, so they have no
@@ -44,51 +44,51 @@ func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
 	if size >= MaxSummarizedBytes {
 		return s, false
 	}
-	options := x.options.Acquire(t.Options, maxShared)
-	end := x.endings.Acquire(ending{t.LastWorker(), t.State, t.Generation, t.Attempts}, maxShared)
+	options := x.options.Acquire(t.Options, maxInternedValues)
+	status := x.statuses.Acquire(finalStatus{t.LastWorker(), t.State, t.Generation, t.Attempts}, maxInternedValues)
 	binary.LittleEndian.PutUint64(s[:], uint64(t.Hash()))
 	binary.LittleEndian.PutUint16(s[8:], uint16(size))
 	binary.LittleEndian.PutUint16(s[10:], uint16(options))
-	binary.LittleEndian.PutUint16(s[12:], uint16(end))
-	if options == 0 || end == 0 {
+	binary.LittleEndian.PutUint16(s[12:], uint16(status))
+	if options == 0 || status == 0 {
 		x.Release(s)
 		return s, false
 	}
 	return s, true
 }
 
-func sharedNumbers(s *packed.Summary) (options, end uint32) {
+func internedNumbers(s *packed.Summary) (options, status uint32) {
 	return uint32(binary.LittleEndian.Uint16(s[10:])), uint32(binary.LittleEndian.Uint16(s[12:]))
 }
 
 // Release implements packed.Summarizer.
 func (x *Summarizer) Release(s packed.Summary) {
-	options, end := sharedNumbers(&s)
+	options, status := internedNumbers(&s)
 	x.options.Release(options)
-	x.endings.Release(end)
+	x.statuses.Release(status)
 }
 
 // Shared returns how many options and endings the summaries refer to.
-func (x *Summarizer) Shared() int { return x.options.Len() + x.endings.Len() }
+func (x *Summarizer) Shared() int { return x.options.Len() + x.statuses.Len() }
 
 // OptionsOf returns the options of a summarized task.
 func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
-	number, _ := sharedNumbers(&s)
+	number, _ := internedNumbers(&s)
 	return x.options.Value(number)
 }
 
 // StandIn builds a task in a buffer that has the ID, options, state, generation, attempts, last worker, end time, hash and
 // RecordBytes of a summarized one, and nothing else.
 func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
-	optionsNumber, endNumber := sharedNumbers(&s)
+	optionsNumber, statusNumber := internedNumbers(&s)
 	options := x.options.Value(optionsNumber)
-	end := x.endings.Value(endNumber)
+	status := x.statuses.Value(statusNumber)
 	size := int(binary.LittleEndian.Uint16(s[8:]))
-	into.ended[0] = EndedAttempt{Worker: end.worker}
+	into.ended[0] = EndedAttempt{Worker: status.worker}
 	t := &into.Task
 	*t = Task{
-		ID: id, Generation: end.generation, State: end.state, Options: options, Attempt: &NoAttempt, ResultFields: &NoResultFields,
-		Payload: filler[:size-len(options.Kind)], FinishedAt: finishedAt, Attempts: end.attempts, Ended: into.ended[:],
+		ID: id, Generation: status.generation, State: status.state, Options: options, Attempt: &NoAttempt, ResultFields: &NoResultFields,
+		Payload: zeroPayload[:size-len(options.Kind)], FinishedAt: finishedAt, Attempts: status.attempts, Ended: into.ended[:],
 	}
 	t.submittedHash = base.Hash(binary.LittleEndian.Uint64(s[:])) - t.HashChanging()
 	return t

@@ -55,8 +55,8 @@ type ResultFields struct {
 // NoResultFields are shared by all tasks without a result. They are never written to.
 var NoResultFields ResultFields
 
-// noResult reports whether all fields are empty.
-func (f *ResultFields) noResult() bool {
+// isEmptyResult reports whether all fields are empty.
+func (f *ResultFields) isEmptyResult() bool {
 	return f == &NoResultFields || len(f.Result)+len(f.ResultContentType)+len(f.Error)+len(f.Reason) == 0
 }
 
@@ -111,7 +111,7 @@ func (t *Task) Detach() *Task {
 	if t.Target() == nil { // a target shares the payload of its broadcast
 		c.Payload = slices.Clone(t.Payload)
 	}
-	if t.Extras != nil && t.Extras.shared == 0 {
+	if t.Extras != nil && t.Extras.sharedNumber == 0 {
 		x := new(*t.Extras)
 		c.Extras = x
 		if !x.IsPlain() {

@@ -59,8 +59,8 @@ func (s *Steps) BlockingWait() *Wait {
 	return s.Calls[0]
 }
 
-// listOf returns the list for the waits of a kind.
-func (s *Steps) listOf(kind StepKind) *[]*Wait {
+// waitList returns the list for the waits of a kind.
+func (s *Steps) waitList(kind StepKind) *[]*Wait {
 	if kind == StepCall {
 		return &s.Calls
 	}
@@ -72,29 +72,29 @@ func (s *Steps) AddWaits(waits []*Wait) {
 	s.Waits = slices.Clip(s.Waits)
 	s.Calls = slices.Clip(s.Calls)
 	for _, w := range waits {
-		list := s.listOf(w.Kind)
+		list := s.waitList(w.Kind)
 		*list = append(*list, w)
-		s.bytes += w.size()
+		s.sizeBytes += w.size()
 		s.openHash += w.hash()
 	}
 }
 
 // RemoveWait removes an open wait.
 func (s *Steps) RemoveWait(w *Wait) {
-	list := s.listOf(w.Kind)
+	list := s.waitList(w.Kind)
 	i := slices.Index(*list, w)
 	if i == 0 { // the usual case in a large fan-out, which needs no copy
 		*list = (*list)[1:]
 	} else {
 		*list = slices.Concat((*list)[:i], (*list)[i+1:])
 	}
-	s.bytes -= w.size()
+	s.sizeBytes -= w.size()
 	s.openHash -= w.hash()
 }
 
 // FindWait returns the open wait with this key, or nil.
 func (s *Steps) FindWait(key StepKey) *Wait {
-	for _, w := range *s.listOf(key.Kind) {
+	for _, w := range *s.waitList(key.Kind) {
 		if w.StepKey == key {
 			return w
 		}

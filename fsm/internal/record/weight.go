@@ -25,7 +25,7 @@ func (t *Task) Weight() Weight {
 	}
 	s := t.Steps()
 	largeResult := BlobSize(t.Extras.Blobs.GetResult())
-	w.Inline += int64(s.bytes)
+	w.Inline += int64(s.sizeBytes)
 	w.Large = InputBlobBytes(t.Extras.Blobs) + largeResult + s.blobBytes + s.childBlobBytes
 	w.Result += largeResult
 	return w

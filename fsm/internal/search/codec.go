@@ -42,17 +42,17 @@ func (x *Index) ReplaceWith(decoded *Index) {
 
 func (s *idSets) freeze() idSets {
 	frozen := newIDSets()
-	for key, set := range s.all { // order-free: the keys differ
+	for key, set := range s.sets { // order-free: the keys differ
 		if set.Len() > 0 {
-			frozen.all[key] = new(set.Freeze())
+			frozen.sets[key] = new(set.Freeze())
 		}
 	}
 	return frozen
 }
 
 func (s *idSets) encode(e *index.Encoder) {
-	e.Len(len(s.all))
-	for key, set := range s.all { // order-free: they are read into a map
+	e.Len(len(s.sets))
+	for key, set := range s.sets { // order-free: they are read into a map
 		e.Text(key)
 		set.Encode(e)
 	}
@@ -61,6 +61,6 @@ func (s *idSets) encode(e *index.Encoder) {
 func (s *idSets) decode(d *index.Decoder) {
 	for range d.Items() {
 		key := d.Text()
-		s.all[key] = new(index.DecodeIDSet(d))
+		s.sets[key] = new(index.DecodeIDSet(d))
 	}
 }

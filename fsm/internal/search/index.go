@@ -10,13 +10,13 @@ import (
 // Index has a set of task IDs for each state, kind, worker, label and awaited step. Methods that add or remove a task
 // also take the set of its queue, which the queue owns.
 type Index struct {
-	states  [record.Cancelled + 1]index.IDSet
-	kinds   idSets
-	labels  index.TermIndex // its terms are labels in the form of Label.Append
-	term    []byte          // a buffer for one such term
-	workers idSets          // by the worker that holds a task, or held it last
-	waits   idSets          // by the step that a suspended task waits for
-	empty   index.IDSet     // always empty
+	states     [record.Cancelled + 1]index.IDSet
+	kinds      idSets
+	labels     index.TermIndex // its terms are labels in the form of Label.Append
+	termBuffer []byte          // a buffer for one such term
+	workers    idSets          // by the worker that holds a task, or held it last
+	waits      idSets          // by the step that a suspended task waits for
+	empty      index.IDSet     // always empty
 }
 
 // NewIndex returns an empty index.
@@ -27,21 +27,21 @@ func NewIndex() Index {
 // Update reindexes a task that changes from old to t, apart from its labels. For a new task, old is &record.Absent.
 func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	if old == &record.Absent {
-		x.addFixed(queue, t.ID, t.Kind)
+		x.addQueueAndKind(queue, t.ID, t.Kind)
 		x.states[t.State].Add(t.ID)
 	} else if old.State != t.State {
 		x.states[old.State].Remove(t.ID)
 		x.states[t.State].Add(t.ID)
 	}
-	if was, is := old.LastWorker(), t.LastWorker(); was != is {
-		x.workers.remove(was, t.ID)
-		x.workers.add(is, t.ID)
+	if before, after := old.LastWorker(), t.LastWorker(); before != after {
+		x.workers.remove(before, t.ID)
+		x.workers.add(after, t.ID)
 	}
-	if was, is := old.Steps(), t.Steps(); was != is && (was.Parked || is.Parked) {
-		for _, name := range awaitedNames(was) {
+	if before, after := old.Steps(), t.Steps(); before != after && (before.Parked || after.Parked) {
+		for _, name := range awaitedNames(before) {
 			x.waits.remove(name, t.ID)
 		}
-		for _, name := range awaitedNames(is) {
+		for _, name := range awaitedNames(after) {
 			x.waits.add(name, t.ID)
 		}
 	}
@@ -50,20 +50,20 @@ func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 // Remove removes a task, apart from its labels.
 func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
 	x.states[t.State].Remove(t.ID)
-	x.removeFixed(queue, t.ID, t.Kind)
+	x.removeQueueAndKind(queue, t.ID, t.Kind)
 	x.workers.remove(t.LastWorker(), t.ID)
 }
 
 // AddStaged adds a task of a committed batch that has no record yet. It counts as Scheduled.
 func (x *Index) AddStaged(queue *index.IDSet, id uint64, kind string) {
 	x.states[record.Scheduled].Add(id)
-	x.addFixed(queue, id, kind)
+	x.addQueueAndKind(queue, id, kind)
 }
 
 // RemoveStaged undoes AddStaged.
 func (x *Index) RemoveStaged(queue *index.IDSet, id uint64, kind string) {
 	x.states[record.Scheduled].Remove(id)
-	x.removeFixed(queue, id, kind)
+	x.removeQueueAndKind(queue, id, kind)
 }
 
 // InState returns the IDs of the tasks in a state. The caller must not change the set.
@@ -88,7 +88,7 @@ func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 		sets[record.State(state).String()] = &x.states[state]
 	}
 	add := func(prefix string, from idSets) {
-		for key, set := range from.all { // order-free: the names differ
+		for key, set := range from.sets { // order-free: the names differ
 			sets[prefix+key] = set
 		}
 	}
@@ -98,19 +98,19 @@ func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 	return sets, x.labels.Len()
 }
 
-// addFixed indexes a task by its queue and kind, which no transition changes.
-func (x *Index) addFixed(queue *index.IDSet, id uint64, kind string) {
+// addQueueAndKind indexes a task by its queue and kind, which no transition changes.
+func (x *Index) addQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	queue.Add(id)
 	x.kinds.add(kind, id)
 }
 
-func (x *Index) removeFixed(queue *index.IDSet, id uint64, kind string) {
+func (x *Index) removeQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	queue.Remove(id)
 	x.kinds.remove(kind, id)
 }
 
-// searchedCalls is how many of its open calls a suspended task can be found by.
-const searchedCalls = 16
+// maxIndexedCalls is how many of its open calls a suspended task can be found by.
+const maxIndexedCalls = 16
 
 // awaitedNames returns the sorted names of the waits by which a search finds a suspended task.
 func awaitedNames(s *record.Steps) (names []string) {
@@ -118,7 +118,7 @@ func awaitedNames(s *record.Steps) (names []string) {
 		return nil
 	}
 	for w := range s.Open() {
-		if len(names) == len(s.Waits)+searchedCalls {
+		if len(names) == len(s.Waits)+maxIndexedCalls {
 			break
 		}
 		names = append(names, w.Name)

@@ -17,21 +17,21 @@ func Terms(labels []record.Label) [][]byte {
 }
 
 // AddLabels indexes the labels of a task, unless that was done while it was staged. The index keeps only hashes of
-// labels, so it calls termsOf to get the Terms of other tasks.
-func (x *Index) AddLabels(id uint64, labels []record.Label, termsOf index.TermsFunc) {
+// labels, so it calls getTerms to get the Terms of other tasks.
+func (x *Index) AddLabels(id uint64, labels []record.Label, getTerms index.TermsFunc) {
 	if len(labels) == 0 || x.labels.Has(id) {
 		return
 	}
 	for _, label := range labels {
-		x.term = label.Append(x.term[:0])
-		x.labels.Add(id, x.term, termsOf)
+		x.termBuffer = label.Append(x.termBuffer[:0])
+		x.labels.Add(id, x.termBuffer, getTerms)
 	}
 }
 
-// ChangeLabels updates the indexes for the replacement of old with t. termsOf must already return the labels of t.
-func (x *Index) ChangeLabels(old, t *record.Task, termsOf index.TermsFunc) {
+// ChangeLabels updates the indexes for the replacement of old with t. getTerms must already return the labels of t.
+func (x *Index) ChangeLabels(old, t *record.Task, getTerms index.TermsFunc) {
 	if !slices.Equal(old.Labels(), t.Labels()) {
-		x.labels.Update(t.ID, Terms(old.Labels()), termsOf)
+		x.labels.Update(t.ID, Terms(old.Labels()), getTerms)
 	}
 }
 

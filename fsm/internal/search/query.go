@@ -15,7 +15,7 @@ import (
 // the tasks that it shows.
 type Query struct {
 	index            *Index
-	termsOf          index.TermsFunc
+	getTerms         index.TermsFunc
 	required, states []*index.IDSet
 	labels           [][]byte // the terms of the required labels
 	low, high        uint64
@@ -23,8 +23,8 @@ type Query struct {
 
 // Query translates a filter, in which unset fields match all tasks up to lastID. The caller has to apply the filter's
 // queue, dead-letter group, batch and times, with Require, From and UpTo.
-func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsFunc) Query {
-	q := Query{index: x, termsOf: termsOf, low: max(f.GetFirst(), 1), high: lastID}
+func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFunc) Query {
+	q := Query{index: x, getTerms: getTerms, low: max(f.GetFirst(), 1), high: lastID}
 	if f.GetLast() != 0 {
 		q.UpTo(f.GetLast())
 	}
@@ -37,7 +37,7 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsFun
 		q.StatesBefore(record.Cancelled + 1)
 	}
 	if f.GetKind() != "" {
-		q.Require(x.kinds.all[f.GetKind()])
+		q.Require(x.kinds.sets[f.GetKind()])
 	}
 	for _, label := range f.GetLabels() {
 		if label.GetKey()+label.GetValue() == "" {
@@ -46,10 +46,10 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsFun
 		q.labels = append(q.labels, record.Label{Key: label.GetKey(), Value: label.GetValue()}.Append(nil))
 	}
 	if f.GetWorker() != "" {
-		q.Require(x.workers.all[f.GetWorker()])
+		q.Require(x.workers.sets[f.GetWorker()])
 	}
 	if f.GetWaitsFor() != "" {
-		q.Require(x.waits.all[f.GetWaitsFor()])
+		q.Require(x.waits.sets[f.GetWaitsFor()])
 	}
 	if len(f.GetRuns()) > 0 {
 		ids, _ := index.IDSetFromRuns(f.GetRuns(), lastID) // up to the first run that is invalid
@@ -81,14 +81,14 @@ func (q *Query) StatesBefore(end record.State) {
 func (q *Query) candidateBlocks() []uint64 {
 	var out []uint64
 	for i, label := range q.labels {
-		if in := q.index.labels.CandidateBlocks(label, q.low>>index.BlockBits, q.high>>index.BlockBits); i == 0 || len(in) < len(out) {
-			out = in
+		if blocks := q.index.labels.CandidateBlocks(label, q.low>>index.BlockBits, q.high>>index.BlockBits); i == 0 || len(blocks) < len(out) {
+			out = blocks
 		}
 	}
 	if len(q.labels) > 0 {
 		return out
 	}
-	take := func(set *index.IDSet) {
+	addBlocks := func(set *index.IDSet) {
 		for i := range set.Blocks() {
 			if base := set.BlockBase(i); base >= q.low>>index.BlockBits && base <= q.high>>index.BlockBits {
 				out = append(out, base)
@@ -96,46 +96,46 @@ func (q *Query) candidateBlocks() []uint64 {
 		}
 	}
 	if len(q.required) > 0 {
-		take(slices.MinFunc(q.required, func(a, b *index.IDSet) int { return a.Blocks() - b.Blocks() }))
+		addBlocks(slices.MinFunc(q.required, func(a, b *index.IDSet) int { return a.Blocks() - b.Blocks() }))
 		return out
 	}
 	for _, set := range q.states {
-		take(set)
+		addBlocks(set)
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-// matchesIn returns a bit for each matching ID in a block.
-func (q *Query) matchesIn(base uint64) index.BlockMask {
-	var found, one index.BlockMask
+// matchBlock returns a bit for each matching ID in a block.
+func (q *Query) matchBlock(base uint64) index.BlockMask {
+	var found, mask index.BlockMask
 	for _, set := range q.states {
-		if set.Block(base, &one) {
+		if set.Block(base, &mask) {
 			for w := range found {
-				found[w] |= one[w]
+				found[w] |= mask[w]
 			}
 		}
 	}
 	for _, set := range q.required {
-		if !set.Block(base, &one) {
+		if !set.Block(base, &mask) {
 			return index.BlockMask{}
 		}
 		for w := range found {
-			found[w] &= one[w]
+			found[w] &= mask[w]
 		}
 	}
 	if start := base << index.BlockBits; start < q.low || start+index.BlockIDs-1 > q.high {
 		for w, word := range found {
 			for ; word != 0; word &= word - 1 {
-				in := 64*w + bits.TrailingZeros64(word)
-				if id := start + uint64(in); id < q.low || id > q.high {
-					found[w] &^= 1 << (in % 64)
+				offset := 64*w + bits.TrailingZeros64(word)
+				if id := start + uint64(offset); id < q.low || id > q.high {
+					found[w] &^= 1 << (offset % 64)
 				}
 			}
 		}
 	}
 	for i := 0; i < len(q.labels) && found != (index.BlockMask{}); i++ { // last, because this reads a task
-		for w, word := range q.index.labels.Block(q.labels[i], base, q.termsOf) {
+		for w, word := range q.index.labels.Block(q.labels[i], base, q.getTerms) {
 			found[w] &= word
 		}
 	}
@@ -145,12 +145,12 @@ func (q *Query) matchesIn(base uint64) index.BlockMask {
 // Descending yields the matching IDs, newest first.
 func (q *Query) Descending(yield func(uint64) bool) {
 	for _, base := range slices.Backward(q.candidateBlocks()) {
-		mask := q.matchesIn(base)
+		mask := q.matchBlock(base)
 		for w, word := range slices.Backward(mask[:]) {
 			for word != 0 {
-				in := bits.Len64(word) - 1
-				word &^= 1 << in
-				if !yield(base<<index.BlockBits | uint64(64*w+in)) {
+				bit := bits.Len64(word) - 1
+				word &^= 1 << bit
+				if !yield(base<<index.BlockBits | uint64(64*w+bit)) {
 					return
 				}
 			}
@@ -162,7 +162,7 @@ func (q *Query) Descending(yield func(uint64) bool) {
 func (q *Query) IDs() *index.IDSet {
 	out := new(index.IDSet)
 	for _, base := range q.candidateBlocks() {
-		mask := q.matchesIn(base)
+		mask := q.matchBlock(base)
 		out.Append(base, &mask)
 	}
 	return out
@@ -171,7 +171,7 @@ func (q *Query) IDs() *index.IDSet {
 // Count returns the number of matching IDs.
 func (q *Query) Count() (n int) {
 	for _, base := range q.candidateBlocks() {
-		for _, word := range q.matchesIn(base) {
+		for _, word := range q.matchBlock(base) {
 			n += bits.OnesCount64(word)
 		}
 	}

@@ -14,36 +14,36 @@ func (t *Table) Issuers() []*fsmpb.Issuer { return t.issuers }
 
 // Issuer returns the identity provider with this name, or nil.
 func (t *Table) Issuer(name string) *fsmpb.Issuer {
-	if i, ok := t.issuerPosition(name); ok {
+	if i, ok := t.findIssuer(name); ok {
 		return t.issuers[i]
 	}
 	return nil
 }
 
-// issuerPosition returns the index in t.issuers that a name has or would get, and whether it is there.
-func (t *Table) issuerPosition(name string) (int, bool) {
+// findIssuer returns the index in t.issuers that a name has or would get, and whether it is there.
+func (t *Table) findIssuer(name string) (int, bool) {
 	return slices.BinarySearchFunc(t.issuers, name, func(i *fsmpb.Issuer, name string) int { return cmp.Compare(i.Name, name) })
 }
 
 // PutIssuer adds an issuer, or replaces the issuer with the same name.
 func (t *Table) PutIssuer(issuer *fsmpb.Issuer) {
 	t.RemoveIssuer(issuer.Name)
-	i, _ := t.issuerPosition(issuer.Name)
+	i, _ := t.findIssuer(issuer.Name)
 	t.issuers = slices.Insert(t.issuers, i, issuer)
-	t.contentHash += issuerHash(issuer)
+	t.contentHash += hashIssuer(issuer)
 }
 
 // RemoveIssuer removes an issuer, if it exists. Its tokens are left to the caller.
 func (t *Table) RemoveIssuer(name string) {
-	if i, ok := t.issuerPosition(name); ok {
-		t.contentHash -= issuerHash(t.issuers[i])
+	if i, ok := t.findIssuer(name); ok {
+		t.contentHash -= hashIssuer(t.issuers[i])
 		t.issuers = slices.Delete(t.issuers, i, i+1)
 	}
 }
 
 // TokensOfIssuer returns the tokens that are bound to an issuer.
 func (t *Table) TokensOfIssuer(name string) []*Token {
-	return slices.DeleteFunc(slices.Clone(t.all), func(v *Token) bool { return v.Issuer != name })
+	return slices.DeleteFunc(slices.Clone(t.sorted), func(v *Token) bool { return v.Issuer != name })
 }
 
 // IsEmailClaim reports whether a claim, written as NAME=VALUE, is about the email address.
@@ -66,8 +66,8 @@ func RedefinedClaims(old, next *fsmpb.Issuer) map[string]bool {
 	return redefined
 }
 
-// issuerHash covers all fields of an issuer.
-func issuerHash(i *fsmpb.Issuer) base.Hash {
+// hashIssuer covers all fields of an issuer.
+func hashIssuer(i *fsmpb.Issuer) base.Hash {
 	h := base.Hash(2).Word(i.Revision).Word(uint64(i.LoginFor)).Word(uint64(i.KeysFetched)).List(i.Scopes).List(i.Keys).
 		List([]string{i.Name, i.Url, i.Audience, i.ClientId, i.RedirectUrl, i.Ca, i.AuthorizationUrl, i.TokenUrl, i.UserinfoUrl})
 	for _, r := range i.Rules {

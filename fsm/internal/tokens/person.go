@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// firstAddresses is how many of a person's earliest addresses are kept for good. People can often edit their address
+// numPermanentAddresses is how many of a person's earliest addresses are kept for good. People can often edit their address
 // at the provider, and must not be able to make the token forget the original one.
-const firstAddresses = 4
+const numPermanentAddresses = 4
 
 // Person is the part of a token that single sign-on maintains. It is immutable.
 type Person struct {
@@ -26,7 +26,7 @@ func (p *Person) hasClaim(claim string) bool {
 
 // AddressesAfter returns the person's addresses after a login that has named some.
 func (p *Person) AddressesAfter(login []string) []string {
-	all := slices.Clone(p.Addresses[:min(len(p.Addresses), firstAddresses)])
+	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numPermanentAddresses)])
 	for _, address := range login {
 		if !slices.Contains(all, address) {
 			all = append(all, address)

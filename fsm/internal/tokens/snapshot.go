@@ -52,14 +52,14 @@ func FromSnapshot(r *fsmpb.Meta) (*Table, bool) {
 		}
 		t.PutIssuer(proto.CloneOf(in))
 	}
-	last := ""
+	lastName := ""
 	seen := make(map[uint64]bool)
 	for i, in := range r.Tokens {
 		v := FromSpec(in.GetToken())
-		if (i > 0 && v.Name <= last) || in.Number == 0 || in.Number > r.LastToken || seen[in.Number] || v.Revision == 0 {
+		if (i > 0 && v.Name <= lastName) || in.Number == 0 || in.Number > r.LastToken || seen[in.Number] || v.Revision == 0 {
 			return nil, false
 		}
-		last = v.Name
+		lastName = v.Name
 		seen[in.Number] = true
 		v.Number = in.Number
 		v.MadeAt = in.MadeAt
@@ -70,10 +70,10 @@ func FromSnapshot(r *fsmpb.Meta) (*Table, bool) {
 		}
 		t.Put(v)
 	}
-	at := int64(0)
+	lastRemovedAt := int64(0)
 	for _, in := range r.RemovedTokens {
 		v := &Tombstone{Name: in.Name, At: in.At, By: in.By, Expired: in.Expired, Renewed: in.Renewed}
-		if v.At < at || slices.ContainsFunc(in.Ids, func(id []byte) bool { return len(id) != len(v.IDs[0]) }) ||
+		if v.At < lastRemovedAt || slices.ContainsFunc(in.Ids, func(id []byte) bool { return len(id) != len(v.IDs[0]) }) ||
 			slices.ContainsFunc(in.Sums, func(sum []byte) bool { return len(sum) != len(v.Sums[0]) }) {
 			return nil, false
 		}
@@ -83,7 +83,7 @@ func FromSnapshot(r *fsmpb.Meta) (*Table, bool) {
 		for _, sum := range in.Sums {
 			v.Sums = append(v.Sums, [32]byte(sum))
 		}
-		at = v.At
+		lastRemovedAt = v.At
 		t.AddTombstone(v)
 	}
 	t.UpdateNextExpiry()

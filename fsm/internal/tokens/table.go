@@ -15,29 +15,29 @@ import (
 // Table holds all tokens and issuers at one position of the log. To change it, edit a Clone and call UpdateNextExpiry.
 // After that it is immutable, and any goroutine may read it.
 type Table struct {
-	all         []*Token // by name
-	byNumber    map[uint64]*Token
-	byID        map[[16]byte]*Token
-	bySum       map[[32]byte]*Token
-	byBinding   map[Binding]*Token
-	issuers     []*fsmpb.Issuer // by name
-	removed     []*Tombstone    // oldest first, at most MaxTokens
-	removedID   map[[16]byte]*Tombstone
-	removedSum  map[[32]byte]*Tombstone
-	nextExpiry  int64     // see NextExpiry
-	contentHash base.Hash // see Hash
+	sorted         []*Token // by name
+	byNumber       map[uint64]*Token
+	byID           map[[16]byte]*Token
+	bySum          map[[32]byte]*Token
+	byBinding      map[Binding]*Token
+	issuers        []*fsmpb.Issuer // by name
+	tombstones     []*Tombstone    // oldest first, at most MaxTokens
+	tombstoneByID  map[[16]byte]*Tombstone
+	tombstoneBySum map[[32]byte]*Tombstone
+	nextExpiry     int64     // see NextExpiry
+	contentHash    base.Hash // see Hash
 }
 
 // All yields the tokens, sorted by name.
-func (t *Table) All() iter.Seq[*Token] { return slices.Values(t.all) }
+func (t *Table) All() iter.Seq[*Token] { return slices.Values(t.sorted) }
 
 // Len returns how many tokens there are.
-func (t *Table) Len() int { return len(t.all) }
+func (t *Table) Len() int { return len(t.sorted) }
 
 // Named returns the token with this name, or nil.
 func (t *Table) Named(name string) *Token {
-	if i, ok := t.position(name); ok {
-		return t.all[i]
+	if i, ok := t.findToken(name); ok {
+		return t.sorted[i]
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func (t *Table) ForSubject(issuer, subject string) *Token {
 		return exact
 	}
 	var best *Token
-	for _, v := range t.all {
+	for _, v := range t.sorted {
 		if !v.Pattern || v.Issuer != issuer || !wildcard.Match(v.Subject, subject) {
 			continue
 		}
@@ -72,9 +72,9 @@ func (t *Table) ForSubject(issuer, subject string) *Token {
 	return best
 }
 
-// position returns the index in t.all that a name has or would get, and whether it is there.
-func (t *Table) position(name string) (int, bool) {
-	return slices.BinarySearchFunc(t.all, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
+// findToken returns the index in t.all that a name has or would get, and whether it is there.
+func (t *Table) findToken(name string) (int, bool) {
+	return slices.BinarySearchFunc(t.sorted, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
 }
 
 // UnusedName returns wanted, with a suffix such as "-2" if a token already has that name.
@@ -91,16 +91,16 @@ func (t *Table) UnusedName(wanted string) string {
 func (t *Table) IsSecretTaken(secrets []Secret, old *Token) bool {
 	return slices.ContainsFunc(secrets, func(s Secret) bool {
 		a, b := t.byID[s.ID], t.bySum[s.Sum]
-		return (a != nil && a != old) || (b != nil && b != old) || t.removedID[s.ID] != nil || t.removedSum[s.Sum] != nil
+		return (a != nil && a != old) || (b != nil && b != old) || t.tombstoneByID[s.ID] != nil || t.tombstoneBySum[s.Sum] != nil
 	})
 }
 
 // Clone returns a copy that may be changed until it is shared with other goroutines.
 func (t *Table) Clone() *Table {
 	return &Table{
-		all: slices.Clone(t.all), removed: slices.Clone(t.removed), contentHash: t.contentHash,
+		sorted: slices.Clone(t.sorted), tombstones: slices.Clone(t.tombstones), contentHash: t.contentHash,
 		byNumber: cloneMap(t.byNumber), byID: cloneMap(t.byID), bySum: cloneMap(t.bySum),
-		removedID: cloneMap(t.removedID), removedSum: cloneMap(t.removedSum),
+		tombstoneByID: cloneMap(t.tombstoneByID), tombstoneBySum: cloneMap(t.tombstoneBySum),
 		byBinding: cloneMap(t.byBinding), issuers: slices.Clone(t.issuers),
 	}
 }
@@ -116,8 +116,8 @@ func cloneMap[K comparable, V any](m map[K]V) map[K]V {
 // Put adds a token, or replaces the token with the same name.
 func (t *Table) Put(v *Token) {
 	t.Remove(v.Name)
-	i, _ := t.position(v.Name)
-	t.all = slices.Insert(t.all, i, v)
+	i, _ := t.findToken(v.Name)
+	t.sorted = slices.Insert(t.sorted, i, v)
 	t.byNumber[v.Number] = v
 	if v.Issuer != "" {
 		t.byBinding[v.Binding] = v
@@ -131,12 +131,12 @@ func (t *Table) Put(v *Token) {
 
 // Remove removes the token with this name, if there is one. It adds no tombstone.
 func (t *Table) Remove(name string) {
-	i, ok := t.position(name)
+	i, ok := t.findToken(name)
 	if !ok {
 		return
 	}
-	old := t.all[i]
-	t.all = slices.Delete(t.all, i, i+1)
+	old := t.sorted[i]
+	t.sorted = slices.Delete(t.sorted, i, i+1)
 	delete(t.byNumber, old.Number)
 	delete(t.byBinding, old.Binding)
 	for _, s := range old.Secrets {
@@ -149,18 +149,18 @@ func (t *Table) Remove(name string) {
 // UpdateNextExpiry recomputes NextExpiry after changes.
 func (t *Table) UpdateNextExpiry() {
 	t.nextExpiry = 0
-	soonest := func(at int64) { t.nextExpiry = base.Earliest(t.nextExpiry, at) }
-	for _, v := range t.all {
-		soonest(v.Expires)
+	consider := func(at int64) { t.nextExpiry = base.Earliest(t.nextExpiry, at) }
+	for _, v := range t.sorted {
+		consider(v.Expires)
 		if v.Person != nil {
-			soonest(v.Person.KeepUntil)
+			consider(v.Person.KeepUntil)
 		}
 		for _, s := range v.Secrets {
-			soonest(s.Expires)
+			consider(s.Expires)
 		}
 	}
-	if len(t.removed) > 0 {
-		soonest(base.AddTime(t.removed[0].At, base.KeepRemovedToken))
+	if len(t.tombstones) > 0 {
+		consider(base.AddTime(t.tombstones[0].At, base.KeepRemovedToken))
 	}
 }
 

@@ -19,13 +19,13 @@ type Tombstone struct {
 }
 
 // NewTombstone completes r, which gives the time and the cause, with a token's name and removed secrets.
-func NewTombstone(name string, secrets []Secret, r Tombstone) *Tombstone {
-	r.Name = name
+func NewTombstone(name string, secrets []Secret, details Tombstone) *Tombstone {
+	details.Name = name
 	for _, s := range secrets {
-		r.IDs = append(r.IDs, s.ID)
-		r.Sums = append(r.Sums, s.Sum)
+		details.IDs = append(details.IDs, s.ID)
+		details.Sums = append(details.Sums, s.Sum)
 	}
-	return &r
+	return &details
 }
 
 // hash covers all fields of the tombstone.
@@ -41,40 +41,40 @@ func (t *Tombstone) hash() base.Hash {
 }
 
 // Tombstones returns the tombstones, oldest first. The caller must not change them.
-func (t *Table) Tombstones() []*Tombstone { return t.removed }
+func (t *Table) Tombstones() []*Tombstone { return t.tombstones }
 
 // RemovedWithID returns the tombstone of the secret with this key ID, or nil.
-func (t *Table) RemovedWithID(id [16]byte) *Tombstone { return t.removedID[id] }
+func (t *Table) RemovedWithID(id [16]byte) *Tombstone { return t.tombstoneByID[id] }
 
 // RemovedWithSum returns the tombstone of the credential with this SHA-256, or nil.
-func (t *Table) RemovedWithSum(sum [32]byte) *Tombstone { return t.removedSum[sum] }
+func (t *Table) RemovedWithSum(sum [32]byte) *Tombstone { return t.tombstoneBySum[sum] }
 
 // AddTombstone adds the newest tombstone. Beyond base.MaxTokens the oldest is dropped.
 func (t *Table) AddTombstone(tombstone *Tombstone) {
-	if len(t.removed) >= base.MaxTokens {
+	if len(t.tombstones) >= base.MaxTokens {
 		t.dropOldestTombstone()
 	}
-	t.removed = append(t.removed, tombstone)
+	t.tombstones = append(t.tombstones, tombstone)
 	for _, id := range tombstone.IDs {
-		t.removedID[id] = tombstone
+		t.tombstoneByID[id] = tombstone
 	}
 	for _, sum := range tombstone.Sums {
-		t.removedSum[sum] = tombstone
+		t.tombstoneBySum[sum] = tombstone
 	}
 	t.contentHash += tombstone.hash()
 }
 
 func (t *Table) dropOldestTombstone() {
-	oldest := t.removed[0]
-	t.removed = slices.Delete(t.removed, 0, 1)
+	oldest := t.tombstones[0]
+	t.tombstones = slices.Delete(t.tombstones, 0, 1)
 	for _, id := range oldest.IDs {
-		if t.removedID[id] == oldest {
-			delete(t.removedID, id)
+		if t.tombstoneByID[id] == oldest {
+			delete(t.tombstoneByID, id)
 		}
 	}
 	for _, sum := range oldest.Sums {
-		if t.removedSum[sum] == oldest {
-			delete(t.removedSum, sum)
+		if t.tombstoneBySum[sum] == oldest {
+			delete(t.tombstoneBySum, sum)
 		}
 	}
 	t.contentHash -= oldest.hash()
@@ -82,7 +82,7 @@ func (t *Table) dropOldestTombstone() {
 
 // DropExpiredTombstones drops the tombstones that are at least base.KeepRemovedToken old.
 func (t *Table) DropExpiredTombstones(now int64) {
-	for len(t.removed) > 0 && base.AddTime(t.removed[0].At, base.KeepRemovedToken) <= now {
+	for len(t.tombstones) > 0 && base.AddTime(t.tombstones[0].At, base.KeepRemovedToken) <= now {
 		t.dropOldestTombstone()
 	}
 }
