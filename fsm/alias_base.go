@@ -17,8 +17,9 @@ const (
 )
 
 var (
-	// ErrNewer is returned for an entry or snapshot that a newer version wrote. The master must stop before applying it.
+	// ErrNewer is returned for an entry or snapshot that a newer version has written. The master
+	// must stop without applying it.
 	ErrNewer = base.ErrNewer
-	// ErrCorrupt is returned for bytes that no version has written.
+	// ErrCorrupt is returned for bytes that no version could have written.
 	ErrCorrupt = base.ErrCorrupt
 )

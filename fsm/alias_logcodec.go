@@ -7,27 +7,31 @@ import (
 
 // These types are documented in fsm/internal/logcodec.
 type (
-	// Archiving is a queue's choice of the tasks that are archived.
+	// Archiving is a queue's setting for which finished tasks are archived.
 	Archiving = logcodec.Archiving
 	// Decoder decodes entries.
 	Decoder = logcodec.Decoder
-	// Header opens every entry.
+	// Header is the first part of every entry.
 	Header = logcodec.Header
 	// Entry is one log entry.
 	Entry = logcodec.Entry
-	// Requirement names a field or value in a command, and the feature level that has added it.
+	// Requirement names a field or value in a command, and the feature level that it requires.
 	Requirement = logcodec.Requirement
-	// HoldReason is why tasks cannot start, or why child tasks are not created yet.
+	// HoldReason is the reason why tasks cannot start, or why child tasks have not been created
+	// yet.
 	HoldReason = logcodec.HoldReason
 	// Ordering is a queue's setting for the order within a concurrency key.
 	Ordering = logcodec.Ordering
-	// Misfire is the policy for fire times that are more than MisfireAfter late because no master led.
+	// Misfire is the policy for fire times that are more than MisfireAfter late because the cluster
+	// had no leader.
 	Misfire = logcodec.Misfire
-	// Overlap is the policy for a fire time at which an earlier task of the schedule has not ended.
+	// Overlap is the policy for a fire time at which an earlier task of the schedule has not
+	// finished.
 	Overlap = logcodec.Overlap
-	// HandbackReason is why a worker releases a task without finishing it.
+	// HandbackReason is the reason why a worker releases a task without finishing it.
 	HandbackReason = logcodec.HandbackReason
-	// SweepAction is what a bulk operation (a sweep) does to the tasks that match its filter.
+	// SweepAction is the action that a bulk operation (a sweep) applies to the tasks that match its
+	// filter.
 	SweepAction = logcodec.SweepAction
 )
 
@@ -74,13 +78,15 @@ const (
 	SweepRetry  = logcodec.SweepRetry
 )
 
-// EncodeEntry appends the bytes of an entry to dst. It fails unless DecodeEntry would accept them.
+// EncodeEntry appends the encoding of an entry to dst. It fails if DecodeEntry would reject the
+// result.
 func EncodeEntry(dst []byte, e *Entry) ([]byte, error) { return logcodec.EncodeEntry(dst, e) }
 
-// DecodeEntry returns the entry in b, ErrNewer or ErrCorrupt. The entry does not refer to b.
+// DecodeEntry decodes the entry in b, or returns ErrNewer or ErrCorrupt. The entry shares no memory
+// with b.
 func DecodeEntry(b []byte) (*Entry, error) { return logcodec.DecodeEntry(b) }
 
-// EncodedSize returns how many bytes a command takes in an entry.
+// EncodedSize returns the size of a command within an entry, in bytes.
 func EncodedSize(c *fsmpb.Command) int { return logcodec.EncodedSize(c) }
 
 // AppendSpec appends the deterministic protobuf encoding of a spec.
@@ -88,5 +94,6 @@ func AppendSpec(dst []byte, spec *fsmpb.TaskSpec) ([]byte, error) {
 	return logcodec.AppendSpec(dst, spec)
 }
 
-// Exceeds reports whether a command uses anything that a feature level lacks, and returns the first such requirement.
+// Exceeds reports whether a command requires a higher feature level than level, and returns the
+// first such requirement.
 func Exceeds(c *fsmpb.Command, level uint16) (Requirement, bool) { return logcodec.Exceeds(c, level) }

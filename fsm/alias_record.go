@@ -6,27 +6,27 @@ import "github.com/taskraft/taskraft/fsm/internal/record"
 type (
 	// Broadcast holds the settings and progress of a task that every matching worker runs.
 	Broadcast = record.Broadcast
-	// TargetsAction is a change of all targets of a broadcast.
+	// TargetsAction is an operation on all targets of a broadcast.
 	TargetsAction = record.TargetsAction
-	// Target is the part of a task that makes it a broadcast's task for one worker.
+	// Target holds the fields of a task that a broadcast has created for one worker.
 	Target = record.Target
-	// Outcome is the state machine's answer to a command, or to one of its items.
+	// Outcome is the state machine's response to a command, or to one of its items.
 	Outcome = record.Outcome
-	// Class is what a worker must support to run a task.
+	// Class describes the capabilities that a worker needs to run a task.
 	Class = record.Class
 	// Label is a key and a value.
 	Label = record.Label
 	// State is the state of a task.
 	State = record.State
-	// Cause is why an attempt ended or is stopping.
+	// Cause is the reason why an attempt has finished or is stopping.
 	Cause = record.Cause
-	// Verb is what a worker reported about an attempt.
+	// Verb is the type of a worker's report on an attempt.
 	Verb = record.Verb
 	// Task is one unit of work.
 	Task = record.Task
 	// Attempt is the current attempt of a Running or Stopping task.
 	Attempt = record.Attempt
-	// ResultFields hold what a task's last attempt has reported, and why the task is in its state.
+	// ResultFields holds the report of a task's last attempt, and the reason for the task's state.
 	ResultFields = record.ResultFields
 	// EndedAttempt is an entry in a task's history of attempts.
 	EndedAttempt = record.EndedAttempt
@@ -40,7 +40,7 @@ type (
 	Parent = record.Parent
 	// FanOut is the group of calls that a child task belongs to, with the number that may run at once.
 	FanOut = record.FanOut
-	// Options are the settings of a task, from its submit or else from its queue.
+	// Options holds the settings of a task. Those that its submit omits come from its queue.
 	Options = record.Options
 	// StepKind distinguishes the entries of a workflow's history.
 	StepKind = record.StepKind

@@ -6,7 +6,7 @@ import "github.com/taskraft/taskraft/fsm/internal/tokens"
 type (
 	// Token is a client's identity, with its credentials and permissions.
 	Token = tokens.Token
-	// Binding identifies the account at an identity provider (the issuer) that a token stands for.
+	// Binding identifies the account at an identity provider (the issuer) that a token represents.
 	Binding = tokens.Binding
 	// TokenSecret holds the digest and key ID that identify one credential of a token.
 	TokenSecret = tokens.Secret

@@ -5,23 +5,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// The archive itself is outside the table: every master writes its own from the TaskTrimmed events. The
-// table decides which records go there, and numbers them, so that a master knows exactly which ones it
-// lacks. It also remembers deletions, so that a master which missed them still learns of them.
+// The archive is stored outside the replicated state: each master writes its own copy from the
+// TaskTrimmed events. The state machine decides which records are archived and numbers them, so
+// that a master knows exactly which records it is missing. It also stores the latest deletions
+// (erasures), so that a master that has missed them can still apply them.
 
 const (
-	// DefaultArchiveFor is how long a new cluster archives its tasks.
+	// DefaultArchiveFor is how long the archive of a new cluster retains tasks.
 	DefaultArchiveFor = 30 * 24 * Hour
-	// KeepErasures is how many deletions the table remembers.
+	// KeepErasures is the number of recent erasures that the state retains.
 	KeepErasures = 1 << 16
-	// EveryQueue is the queue of an erasure that deletes the whole archive. No queue can have this name.
+	// EveryQueue is the queue name in an erasure that deletes the entire archive. It is not a valid
+	// name for a queue.
 	EveryQueue = "*"
 )
 
-// Series is a part of the archive. Its records are numbered from 1.
+// Series is one of the archive's sequences of records. The records of each series are numbered from
+// 1.
 type Series uint8
 
-// The series.
+// The series of the archive.
 const (
 	SeriesSucceeded Series = iota
 	SeriesFailed
@@ -29,7 +32,7 @@ const (
 	SeriesCount
 )
 
-// SeriesOf returns the series of a finished task.
+// SeriesOf returns the series in which a finished task is archived.
 func SeriesOf(t *Task) Series {
 	if t.State == Succeeded {
 		return SeriesSucceeded
@@ -37,30 +40,33 @@ func SeriesOf(t *Task) Series {
 	return SeriesFailed
 }
 
-// Archive is what the table knows about the archive.
+// Archive is the replicated metadata of the archive.
 type Archive struct {
-	Retain   int64               // how long after its end a task is kept; 0: there is no archive
-	Counts   [SeriesCount]uint64 // the number of each series' newest record
-	Erased   uint64              // how many erasures there have been
-	Erasures []*fsmpb.Erasure    // the newest of them, oldest first; do not change
+	Retain   int64               // how long a task is retained after it finishes; 0 disables the archive
+	Counts   [SeriesCount]uint64 // the number of the newest record in each series
+	Erased   uint64              // the total number of erasures so far
+	Erasures []*fsmpb.Erasure    // the latest erasures, oldest first; must not be modified
 
-	// After a restore: the id of the cluster that was backed up, its last entry, and its Counts.
+	// These fields are set by a restore. They hold the id of the cluster that was backed up, the
+	// index of its last entry, and its Counts at that entry.
 	Origin      string
 	OriginIndex uint64
 	Inherited   [SeriesCount]uint64
 }
 
-// ErasuresSince returns the erasures after the first n, and whether the table still has them all.
+// ErasuresSince returns the erasures that follow the first n. complete is false if the state has
+// already dropped some of them.
 func (a *Archive) ErasuresSince(n uint64) (list []*fsmpb.Erasure, complete bool) {
 	count, retained := a.Erased-min(n, a.Erased), uint64(len(a.Erasures))
 	return a.Erasures[retained-min(count, retained):], count <= retained
 }
 
-// IsReload reports whether an erasure is no deletion, and only removes the archive's copy of a task that a retry has
-// loaded back.
+// IsReload reports whether an erasure only removes the archived copy of a task that a retry has
+// loaded back into the state. Such an erasure does not delete the task.
 func IsReload(e *fsmpb.Erasure) bool { return e.GetTask() != 0 && len(e.GetCounts()) > 0 }
 
-// erasesRecord reports whether an erasure covers the archived record with this number.
+// erasesRecord reports whether an erasure covers the archived record of t that has the given number
+// in its series.
 func erasesRecord(e *fsmpb.Erasure, t *Task, number uint64) bool {
 	if e.Task != t.ID && e.Queue != t.Queue && e.Queue != EveryQueue {
 		return false
@@ -71,17 +77,19 @@ func erasesRecord(e *fsmpb.Erasure, t *Task, number uint64) bool {
 // Archive returns the state of the archive.
 func (m *Machine) Archive() Archive { return m.archive }
 
-// ArchiveFor returns how many nanoseconds after its end a task is kept in the archive; 0: there is none.
+// ArchiveFor returns how long the archive retains a task after it finishes, in nanoseconds. It
+// returns 0 if the archive is disabled.
 func (m *Machine) ArchiveFor() int64 { return m.archive.Retain }
 
-// ArchivesSuccessOf reports whether the archive would keep a task with the options of t that has succeeded, and do so for
-// its whole period.
+// ArchivesSuccessOf reports whether a task with the queue and options of t would, after succeeding,
+// be archived for the archive's full retention period.
 func (m *Machine) ArchivesSuccessOf(t *Task) bool {
-	q := m.queueStates[t.Queue] // a queue with settings is not removed
+	q := m.queueStates[t.Queue] // a missing queue had no settings, or it would not have been removed
 	return q == nil || (m.archive.Retain > 0 && q.policy().archivePeriod(t.Options, finishedSucceeded) == m.archive.Retain)
 }
 
-// markForArchive marks the event of a record that goes to the archive, and counts the record.
+// markForArchive decides whether the task of a TaskTrimmed event is archived. If so, it fills in
+// the event's archive fields and counts the record in its series.
 func (m *Machine) markForArchive(q *queueState, e *Event) {
 	if policy := q.policy(); e.Trim != TrimDeleted && policy.archivesNow(e.Task, m.now) {
 		e.Archived = true
@@ -94,8 +102,8 @@ func (m *Machine) markForArchive(q *queueState, e *Event) {
 	}
 }
 
-// setArchive erases all records when it turns the archive off. Otherwise turning it on again would bring back
-// the records that some master has not removed yet.
+// setArchive sets the archive's retention period. Disabling the archive erases all records.
+// Otherwise enabling it again would bring back the records that some master has not removed yet.
 func (m *Machine) setArchive(c *fsmpb.SetArchive) Result {
 	if a := &m.archive; c.GetRetain() <= 0 && a.Retain > 0 && a.Counts != [SeriesCount]uint64{} {
 		m.eraseQueue(EveryQueue)
@@ -112,7 +120,7 @@ func (m *Machine) eraseTask(id uint64, requestID string) {
 	m.recordErasure(&fsmpb.Erasure{Task: id})
 }
 
-// eraseQueue deletes the tasks that a queue has in the archive by now.
+// eraseQueue deletes the tasks of a queue that have been archived so far.
 func (m *Machine) eraseQueue(name string) {
 	e := &fsmpb.Erasure{Queue: name, Counts: encodeSeriesCounts(m.archive.Counts)}
 	if m.atLevel(feature.Erasures) {
@@ -121,14 +129,17 @@ func (m *Machine) eraseQueue(name string) {
 	m.recordErasure(e)
 }
 
-// eraseExternalCopies has the masters erase what they keep of a deleted task outside the table.
+// eraseExternalCopies makes the masters erase the data of a deleted task that they store outside
+// the replicated state.
 func (m *Machine) eraseExternalCopies(id uint64) {
 	if m.atLevel(feature.Erasures) {
 		m.recordErasure(&fsmpb.Erasure{Task: id})
 	}
 }
 
-// rebaseArchive continues the archive of the cluster that was backed up at an entry.
+// rebaseArchive prepares the archive of a restored cluster. It continues the numbering of the
+// cluster origin, which was backed up at the log index index. Without an origin, or below
+// feature.KeptHistory, it starts an empty archive.
 func (m *Machine) rebaseArchive(origin string, index uint64) {
 	if a := &m.archive; m.atLevel(feature.KeptHistory) && origin != "" {
 		a.Origin, a.OriginIndex, a.Inherited = origin, index, a.Counts
@@ -138,7 +149,8 @@ func (m *Machine) rebaseArchive(origin string, index uint64) {
 	}
 }
 
-// recordErasure only appends to the array, of which snapshots share the beginning.
+// recordErasure appends an erasure to the list, and drops the oldest if the list is full. It never
+// overwrites an element, because snapshots share the backing array.
 func (m *Machine) recordErasure(e *fsmpb.Erasure) {
 	if m.atLevel(feature.ErasureTimes) {
 		e.At = m.now
@@ -153,7 +165,8 @@ func (a *Archive) isUnused() bool {
 	return a.Retain == 0 && a.Erased == 0 && a.Origin == "" && a.Counts == [SeriesCount]uint64{}
 }
 
-// encodeSeriesCounts leaves out the count of SeriesValues while it is 0, because masters before level 6 do not know it.
+// encodeSeriesCounts returns the counts in their stored form. It omits the count of SeriesValues
+// while that is 0, because masters below level 6 do not know the series.
 func encodeSeriesCounts(counts [SeriesCount]uint64) []uint64 {
 	if counts[SeriesValues] == 0 {
 		return counts[:SeriesValues]
@@ -161,6 +174,7 @@ func encodeSeriesCounts(counts [SeriesCount]uint64) []uint64 {
 	return counts[:]
 }
 
+// toRecord returns the archive's snapshot record, or nil if the archive has never been used.
 func (a *Archive) toRecord() *fsmpb.ArchiveRecord {
 	if a.isUnused() {
 		return nil
@@ -172,6 +186,8 @@ func (a *Archive) toRecord() *fsmpb.ArchiveRecord {
 	return r
 }
 
+// loadArchive loads the archive's snapshot record, which may be nil, and reports whether it is
+// valid.
 func (l *snapshotLoader) loadArchive(r *fsmpb.ArchiveRecord) bool {
 	if r == nil {
 		return true

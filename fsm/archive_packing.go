@@ -5,15 +5,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// The archive stores a task as the table's blocks do: a head, and the payload apart from it.
+// The archive stores a task in the same form as packed blocks do: as a head, which encodes its
+// fields, and a separate payload.
 
-// Packer writes the heads of finished tasks. The zero value is ready.
+// Packer encodes the heads of finished tasks. The zero value is ready to use.
 type Packer struct {
 	w       packed.HeadWriter
 	encoder record.Packer
 }
 
-// AppendHead appends all that t has but its id and its payload.
+// AppendHead appends the encoding of all fields of t except its id and its payload.
 func (p *Packer) AppendHead(b []byte, t *Task) []byte {
 	p.w.Buf = b
 	p.encoder.AppendHead(&p.w, t)
@@ -21,13 +22,14 @@ func (p *Packer) AppendHead(b []byte, t *Task) []byte {
 	return b
 }
 
-// Unpacker reads what a Packer has written. The zero value is ready.
+// Unpacker decodes the heads that a Packer has written. The zero value is ready to use.
 type Unpacker struct {
 	r      record.Unpacker
 	buffer record.Buffer
 }
 
-// Task returns nil if the head is malformed. The task is valid until the next call: see Task.Detach.
+// Task decodes a task, or returns nil if the head is malformed. The task is valid until the next
+// call. Use Task.Detach to retain it.
 func (u *Unpacker) Task(id uint64, head, payload []byte) *Task {
 	if len(payload) == 0 {
 		payload = nil

@@ -10,20 +10,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// A blob goes to the archive when it leaves the table, together with all archived tasks that have owned it. It is
-// therefore stored once, and the archive erases it with the last of these owners. Until then it is read from the table.
+// A blob is archived when it leaves the replicated state, together with the list of all archived
+// tasks that have owned it. It is therefore stored only once, and the archive erases it with the
+// last of those owners. Until the blob is archived, readers get it from the state.
 
 const (
-	// ValuePartBytes is the size of the parts in which the archive stores a blob. The last part has the rest.
+	// ValuePartBytes is the size of the parts in which the archive stores a blob. The last part may
+	// be shorter.
 	ValuePartBytes = 4 * BlobChunk
-	// maxValueOwners bounds valueOwners. Beyond it a blob goes to the archive early, and again for its later owners.
+	// maxValueOwners limits the size of valueOwnerIndex. Above the limit, a blob is archived early,
+	// and is archived again for its later owners.
 	maxValueOwners = 1 << 14
 )
 
 // ValuePart is a record of SeriesValues. It is immutable, and does not depend on the Machine.
 type ValuePart struct {
 	Number       uint64
-	Offset, Size int                 // in its blob
+	Offset, Size int                 // the part's byte range within its blob
 	Owners       []*fsmpb.ValueOwner // at least one; all have the same Blob
 
 	chunks []packed.Held[blobChunk]
@@ -44,12 +47,12 @@ func (p *ValuePart) Read() ([]byte, error) {
 	return data, nil
 }
 
-// valueOwnerIndex lists the archived tasks whose blobs are still in the table.
+// valueOwnerIndex lists the archived tasks whose blobs are still in the replicated state.
 type valueOwnerIndex struct {
-	byBlob ordered.Map[string, *fsmpb.ValueOwner] // by reference, then by task; immutable
-	byTask ordered.Map[string, *fsmpb.ValueOwner] // an index
+	byBlob ordered.Map[string, *fsmpb.ValueOwner] // keyed by blob reference and then task id; the values are immutable
+	byTask ordered.Map[string, *fsmpb.ValueOwner] // the same owners, keyed by task id and then blob reference
 
-	pendingParts []ValuePart // of the command being applied, without numbers
+	pendingParts []ValuePart // archived by the current command, and not numbered yet
 }
 
 func newValueOwnerIndex() valueOwnerIndex {
@@ -68,7 +71,8 @@ func (x *valueOwnerIndex) remove(o *fsmpb.ValueOwner) {
 	x.byTask.Delete(sortableID(o.Task) + o.Blob)
 }
 
-// removePrefix removes and returns the owners whose keys in byBlob or byTask have a prefix.
+// removePrefix removes and returns the owners whose keys start with prefix. from is x.byBlob or
+// x.byTask.
 func (x *valueOwnerIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwner], prefix string) (owners []*fsmpb.ValueOwner) {
 	from.Ascend(prefix, func(key string, o *fsmpb.ValueOwner) bool {
 		matches := strings.HasPrefix(key, prefix)
@@ -83,7 +87,7 @@ func (x *valueOwnerIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwne
 	return owners
 }
 
-// applyErasure removes the owners that an erasure is about.
+// applyErasure removes the owners that an erasure covers.
 func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
 	if e.Task != 0 {
 		x.removePrefix(x.byTask, sortableID(e.Task))
@@ -96,7 +100,8 @@ func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
 	}
 }
 
-// addValueOwner follows the archiving of a record with its payload.
+// addValueOwner registers t as an archived owner of each of its blobs. Call it when t is archived
+// with its payload.
 func (m *Machine) addValueOwner(t *Task, archiveLimit int64) {
 	if t.Extras.IsPlain() || !m.atLevel(feature.ArchivedValues) {
 		return
@@ -106,7 +111,8 @@ func (m *Machine) addValueOwner(t *Task, archiveLimit int64) {
 	}
 }
 
-// archiveBlob hands a blob to the archive, if archived tasks have owned it. It reads no chunk.
+// archiveBlob splits a blob into parts for the archive, if archived tasks have owned it. The parts
+// refer to the blob's chunks, which are not read.
 func (x *blobTable) archiveBlob(ref string) {
 	owners := x.archivedOwners.removePrefix(x.archivedOwners.byBlob, ref+" ")
 	if len(owners) == 0 {
@@ -122,7 +128,9 @@ func (x *blobTable) archiveBlob(ref string) {
 	}
 }
 
-// emitValueParts follows each command, so that the erasure of a queue by the next one covers the command's parts.
+// emitValueParts numbers the pending parts and adds them to a.Values. It first archives blobs early
+// while there are more than maxValueOwners owners. It runs after each command, so that if the next
+// command erases a queue, the erasure covers these parts.
 func (m *Machine) emitValueParts(a *Applied) {
 	x := &m.blobs.archivedOwners
 	for x.byTask.Len() > maxValueOwners {

@@ -6,65 +6,68 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A batch is a set of tasks submitted together, with a counter. Its tasks have the ids first …
-// first+total−1. A small batch comes whole in one Submit. A larger one is staged in chunks
-// (batch_stage.go), which stay invisible until one commit creates all its tasks.
+// A batch is a set of tasks that are submitted together, with counters of their progress. Its tasks
+// have the consecutive ids first … first+total−1. A small batch arrives in a single Submit. A
+// larger batch is staged in chunks (batch_stage.go), which stay invisible until one commit creates
+// all of its tasks.
 
-// Batch is a batch's progress; a copy.
+// Batch is a copy of a batch's settings and progress.
 type Batch struct {
 	ID        uint64
 	Name      string
 	RequestID string
-	Maker     uint64 // the number of the token with which it was submitted; 0: none
+	Maker     uint64 // the number of the token that submitted the batch, or 0
 
 	OpenedAt    int64
-	CommittedAt int64 // 0: open, its tasks do not exist
-	FinishedAt  int64 // 0: some have not ended
-	CancelledAt int64 // 0: not cancelled
+	CommittedAt int64 // 0 while the batch is open and its tasks do not exist yet
+	FinishedAt  int64 // 0 until all tasks have finished
+	CancelledAt int64 // 0 unless the batch is cancelled
 	Reason      string
 
-	HoldsResults bool // retention keeps the records of its tasks for the client that collects them
+	HoldsResults bool // retention keeps the tasks' records until the client collects the results
 
 	First  uint64 // the id of its first task
-	Total  uint64 // tasks; when open: staged so far
+	Total  uint64 // the number of tasks; in an open batch, those staged so far
 	Counts [Cancelled + 1]int64
 
-	FollowUp, OnSuccess []*fsmpb.TaskSpec // frozen; nil once they are submitted
+	FollowUp, OnSuccess []*fsmpb.TaskSpec // immutable; nil once they are submitted
 }
 
-// batchRecord is a batch's record in the table. The epoch that created it may change it in place;
-// its slices are replaced or appended to, never changed.
+// batchRecord is the replicated state of a batch. It may be modified in place during the epoch that
+// created it (see batchTable.edit). Its slices may be replaced or appended to, but their elements
+// must not change.
 type batchRecord struct {
 	epoch     uint64
 	id        uint64
 	name      string
 	requestID string
-	creator   uint64 // a token's number
+	creator   uint64 // the number of the token that submitted the batch
 	digest    uint64
 
 	openedAt, touchedAt, committedAt, finishedAt int64
 
 	first, total uint64
-	createdCount uint64               // of these have records: those with the lowest ids
-	trimmed      [Cancelled + 1]int64 // ended tasks whose records are trimmed, by State
+	createdCount uint64               // how many tasks have records, counting from the lowest id
+	trimmed      [Cancelled + 1]int64 // finished tasks whose records retention has removed, by State
 
-	cancelReason string // why it was cancelled
+	cancelReason string
 	cancelledAt  int64
-	cancelFrom   uint64 // tasks with lower ids are cancelled already
+	cancelFrom   uint64 // tasks with lower ids have already been cancelled
 
 	followUp  []*fsmpb.TaskSpec // nil once they are submitted
 	onSuccess []*fsmpb.TaskSpec
 
-	pinsInputs bool // it was opened at level 4, and pins the inputs of its tasks and follow-ups
+	pinsInputs bool // the batch pins the inputs of its tasks and follow-ups; set if it was opened at level 4 or later
 
 	keepResults     int64 // see batch_results.go
 	resultsReleased bool
 
-	maxParentItem uint64        // 1 + the greatest index of an item that a task waits for
-	chunks        []*batchChunk // those with tasks that have no record yet
+	maxParentItem uint64        // one more than the highest index in any task's AfterItems
+	chunks        []*batchChunk // the chunks that still contain tasks without records
 }
 
-// batchRequestKey is a batch's request id, which counts within the token of its maker.
+// batchRequestKey is the idempotency key of a batch. Request ids are scoped to the token that
+// created the batch.
 type batchRequestKey struct {
 	creator uint64
 	id      string
@@ -77,7 +80,8 @@ func (m *Machine) batchByRequestID(id string) *batchState {
 	return m.batches.states[m.batches.byRequest[batchRequestKey{m.callerToken(), id}]]
 }
 
-// callerBatch returns a batch that the caller may add to, or nil: his own, unless he has no token.
+// callerBatch returns the batch with the given id if the caller may modify it, and otherwise nil. A
+// caller with a token may modify only the batches that the token has created.
 func (m *Machine) callerBatch(id uint64) *batchState {
 	b := m.batches.states[id]
 	if b == nil || m.caller != nil && b.rec.creator != m.caller.Number {
@@ -86,27 +90,28 @@ func (m *Machine) callerBatch(id uint64) *batchState {
 	return b
 }
 
-// batchState is a batch in memory: its record and the counters over its tasks, which are rebuilt
-// from the tasks and never copied.
+// batchState is a batch's record together with its in-memory indexes, such as the counters of its
+// tasks. The indexes are rebuilt on restore, and are never copied.
 type batchState struct {
 	rec    *batchRecord
 	counts [Cancelled + 1]int64 // tasks with records, by State
-	dueAt  int64                // its key in batchTable.due; 0: not there
-	pin    pinStrength          // that it has on its tasks
+	dueAt  int64                // the batch's key in batchTable.due, or 0 if absent
+	pin    pinStrength          // the pin that the batch holds on the records of its tasks
 
-	evictableAt int64 // its key in batchTable.evictable; 0: not there
-	resultsDue  int64 // its key in batchTable.resultsDue; 0: not there
+	evictableAt int64 // the batch's key in batchTable.evictable, or 0 if absent
+	resultsDue  int64 // the batch's key in batchTable.resultsDue, or 0 if absent
 }
 
-// finishedCount returns how many of the batch's tasks have ended in this state.
+// finishedCount returns how many of the batch's tasks have finished in state s, including the
+// trimmed tasks.
 func (b *batchState) finishedCount(s State) uint64 { return uint64(b.counts[s] + b.rec.trimmed[s]) }
 
-// unfinishedCount returns how many of the batch's tasks have not ended.
+// unfinishedCount returns how many of the batch's tasks have not finished.
 func (b *batchState) unfinishedCount() uint64 {
 	return b.rec.total - b.finishedCount(Succeeded) - b.finishedCount(Dead) - b.finishedCount(Cancelled)
 }
 
-// toBatch returns the exported copy. Tasks without records of their own count as Scheduled.
+// toBatch returns an exported copy of the batch. Tasks that have no records yet count as Scheduled.
 func (b *batchState) toBatch() *Batch {
 	r := b.rec
 	out := &Batch{
@@ -124,9 +129,12 @@ func (b *batchState) toBatch() *Batch {
 	return out
 }
 
-// batchDueAt is when a tick must drop a batch; 0: never. An open one goes after KeepStaging without a new chunk.
-// A finished one goes after KeepBatch, but not before its results, nor while one of its tasks can be retried
-// (S34). If that retry can still submit a callback, it does not even make room for another batch.
+// batchDueAt returns the time at which a tick must drop a batch, or 0 for never.
+//
+// An open batch is dropped after KeepStaging without a new chunk. A finished batch is dropped after
+// KeepBatch, but not before its results are due, nor while one of its tasks can be retried (S34).
+// If such a retry could still trigger the OnSuccess callbacks, the result is 0, so that the batch
+// is not even evicted for a new batch.
 func (m *Machine) batchDueAt(b *batchState) int64 {
 	switch r := b.rec; {
 	case r.committedAt == 0:
@@ -162,7 +170,7 @@ func (b *batchState) hasWork() bool {
 	return r.committedAt != 0 && (r.createdCount < r.total || r.cancelledAt != 0 && r.cancelFrom < r.first+r.total)
 }
 
-// addBatch adds a new batch. The caller has made sure that there is room.
+// addBatch creates a batch. The caller must have checked the limit with admitBatch.
 func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 	m.batches.lastID++
 	for _, specs := range [][]*fsmpb.TaskSpec{spec.GetFollowUp(), spec.GetOnSuccess()} {
@@ -179,7 +187,8 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 	return b
 }
 
-// reindexBatch updates the indexes of batches that are due and of those with work.
+// reindexBatch updates a batch's deadlines, its pin on its tasks, and its entry in
+// batchTable.active.
 func (m *Machine) reindexBatch(b *batchState) {
 	m.updateBatchDue(b)
 	m.batches.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
@@ -191,8 +200,9 @@ func (m *Machine) reindexBatch(b *batchState) {
 	}
 }
 
-// admitBatch decides whether one more batch fits. At the limit the oldest finished one is dropped. From level 6 on
-// only those that can be dropped count: the leader's memory bounds the others, as it does their tasks.
+// admitBatch checks whether another batch fits within MaxBatches. At the limit, it evicts the
+// finished batch that is due first. From level 6 on, only evictable batches count toward the limit.
+// The others are bounded by the leader's memory, like their tasks.
 func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 	counted := m.batches.records.Len()
 	if m.atLevel(feature.FairLimits) {
@@ -209,7 +219,7 @@ func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 	return Accepted
 }
 
-// dropBatch removes a batch. Its tasks stay.
+// dropBatch removes a batch, but not the records of its tasks.
 func (m *Machine) dropBatch(b *batchState) {
 	m.batches.due.remove(b.dueAt, b.rec.id)
 	m.batches.evictable.remove(b.evictableAt, b.rec.id)
@@ -226,7 +236,7 @@ func (m *Machine) dropBatch(b *batchState) {
 	m.batches.records.Delete(b.rec.id)
 }
 
-// countTrimmedInBatch counts an ended task whose record is trimmed.
+// countTrimmedInBatch updates the counters of t's batch when retention removes the record of t.
 func (m *Machine) countTrimmedInBatch(t *Task) {
 	if b := m.batches.states[t.Extras.Batch]; b != nil {
 		b.counts[t.State]--
@@ -235,9 +245,9 @@ func (m *Machine) countTrimmedInBatch(t *Task) {
 	}
 }
 
-// finishBatch ends a batch whose last task has ended, and submits its follow-up tasks, each only
-// once: when a batch finishes again because one of its tasks was retried, the follow-ups that were
-// already submitted are not submitted again.
+// finishBatch marks a batch as finished if all of its tasks have finished, and submits its
+// follow-up tasks. Each follow-up is submitted only once, even if the batch finishes again because
+// one of its tasks was retried.
 func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	if b.rec.committedAt == 0 || b.rec.finishedAt != 0 || b.unfinishedCount() > 0 {
 		return
@@ -254,7 +264,7 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	}
 	m.emit(Event{Kind: BatchFinished, Batch: rec.id})
 	m.submitFollowUps(q, &taskOrigin{followsBatch: rec, creator: rec.creator}, specs)
-	m.reindexBatch(b) // after the follow-ups have pinned its tasks
+	m.reindexBatch(b) // only now, because the follow-ups must pin the batch's tasks first
 }
 
 // reopenBatch marks a finished batch as unfinished when one of its tasks is retried.
@@ -268,8 +278,8 @@ func (m *Machine) reopenBatch(t *Task) {
 	m.reindexBatch(b)
 }
 
-// cancelBatch cancels all unfinished tasks of a batch. None of them starts after this log index;
-// what exceeds the entry's budget is cancelled by ticks.
+// cancelBatch cancels all unfinished tasks of a batch. None of them starts after this log index.
+// Later ticks cancel the tasks that exceed the entry's budget.
 func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 	b := m.batches.states[c.GetBatch()]
 	r := Result{Outcome: Accepted, Batch: c.GetBatch()}

@@ -5,13 +5,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A batch can hold its results for the client that collects them. It pins the records of its tasks firmly
-// (task_inputs.go) while it is unfinished, and for keepResults afterwards. A retry that makes a finished batch
-// unfinished again pins the records that are left. A retry in an unfinished batch does not undo a release.
+// A batch can hold its results for the client that collects them. It then has a firm pin
+// (task_inputs.go) on the records of its tasks while it is unfinished, and for keepResults
+// afterwards. A retry that reopens a finished batch pins the remaining records again. A retry in an
+// unfinished batch does not undo a release.
 
 func (r *batchRecord) holdsResults() bool { return r.keepResults > 0 && !r.resultsReleased }
 
-// resultsDueAt is when a tick must release the batch's results; 0: never.
+// resultsDueAt returns the time at which a tick must release the batch's results, or 0 for never.
 func (r *batchRecord) resultsDueAt() int64 {
 	if !r.holdsResults() || r.finishedAt == 0 {
 		return 0
@@ -19,13 +20,15 @@ func (r *batchRecord) resultsDueAt() int64 {
 	return base.AddTime(r.finishedAt, r.keepResults)
 }
 
-// releaseResults leaves the records of a batch's tasks to the retention of their queues.
+// releaseResults stops holding a batch's results, so that the retention settings of their queues
+// apply to the tasks' records.
 func (m *Machine) releaseResults(b *batchState) {
 	m.batches.edit(b).resultsReleased = true
 	m.reindexBatch(b)
 }
 
-// releaseDueResults releases the results whose time has passed, within the entry's budget.
+// releaseDueResults releases the results whose holding period has expired, within the entry's
+// budget.
 func (m *Machine) releaseDueResults() {
 	for m.budget > 0 {
 		it, ok := m.batches.resultsDue.First()
@@ -37,8 +40,9 @@ func (m *Machine) releaseDueResults() {
 	}
 }
 
-// releaseBatches frees the request ids and the results of the caller's batches, and returns the number of
-// request ids. An open batch keeps its request id, by which its upload is resumed.
+// releaseBatches frees the request ids and releases the results of the caller's batches that c
+// lists. It returns the number of freed request ids. An open batch keeps its request id, which the
+// client needs to resume the upload.
 func (m *Machine) releaseBatches(c *fsmpb.ForgetRequests) (freed uint64) {
 	for _, id := range c.GetBatchRequests() {
 		if b := m.callerBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.requestID != "" {

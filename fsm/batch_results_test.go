@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestRetryAfterResultsWereReleased: only a retry that reopens a finished batch makes it hold its results again.
+// TestRetryAfterResultsWereReleased checks that a batch holds its results again only if the retry
+// reopens a finished batch.
 func TestRetryAfterResultsWereReleased(t *testing.T) {
 	for name, c := range map[string]struct {
 		killed []uint64

@@ -30,7 +30,7 @@ func (s batchSnapshot) write(b *snapshotWriter) {
 	})
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta restores the counters that batchTable.snapshot has added to meta.
 func (x *batchTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastBatch }
 
 // load loads the next batch of a snapshot, without its chunks. The caller must then call Machine.reindexBatch.
@@ -64,7 +64,8 @@ func encodeBatch(b *batchRecord) *fsmpb.BatchRecord {
 	}
 }
 
-// decodeBatch is the inverse of encodeBatch. Chunks have records of their own.
+// decodeBatch is the inverse of encodeBatch. It does not restore the chunks, which have separate
+// snapshot records.
 func decodeBatch(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
 	b := &batchRecord{
 		epoch: epoch, id: r.Id, name: r.Name, requestID: r.RequestId, digest: r.ContentDigest,

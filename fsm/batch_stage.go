@@ -12,27 +12,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Staging: open, chunks, commit. A staged task is only a spec in a chunk: it has no id, no queue
-// counts it and no search finds it. The commit gives all tasks their ids at one log index, and
-// from then on they exist. Their records are created in the order of their ids: as many as fit
-// into the entry, the others by ticks. A task whose record is still missing is deferred: reads
-// show it as SCHEDULED, with all that its spec says, and its queue counts it.
+// A large batch is staged in three steps: it is opened, its chunks are added, and it is committed.
+// A staged task is only a spec in a chunk. It has no id, no queue counts it, and no search finds
+// it.
+//
+// The commit assigns ids to all tasks at one log index, and from then on the tasks exist. Their
+// records are created in id order: as many as the entry's budget allows, and the rest by later
+// ticks. A task whose record has not been created yet is called deferred. Reads show it as
+// SCHEDULED with the fields of its spec, and its queue counts it.
 
-// batchChunk is a part of a staged batch. It never changes.
+// batchChunk is a run of consecutive tasks of a staged batch. It is immutable.
 type batchChunk struct {
-	offset uint64 // index of its first task in the batch
-	digest uint64 // of the batch up to and including this chunk
+	offset uint64 // the index of the chunk's first task within the batch
+	digest uint64 // the digest of the batch up to and including this chunk
 	tasks  []*fsmpb.TaskSpec
 	bytes  int64
 }
 
-// end is the index after its last task.
+// end returns the index that follows the chunk's last task.
 func (c *batchChunk) end() uint64 { return c.offset + uint64(len(c.tasks)) }
 
-// stagedSize is the size of all staged tasks.
+// stagedSize is the number and the encoded size of staged tasks.
 type stagedSize struct{ tasks, bytes int64 }
 
-// chunkQueue returns the queue that a whole chunk counts for: that of its first task.
+// chunkQueue returns the queue to which an entire chunk is charged, which is the queue of its first
+// task.
 func chunkQueue(specs []*fsmpb.TaskSpec) string {
 	if len(specs) == 0 {
 		return DefaultQueue
@@ -48,8 +52,8 @@ func newBatchChunk(offset, digest uint64, tasks []*fsmpb.TaskSpec) *batchChunk {
 	return c
 }
 
-// openBatch creates a staged batch, or finds the one with the same request id, which may be open
-// or committed.
+// openBatch creates an open batch. If a batch with the same request id exists, whether open or
+// committed, it returns that batch instead.
 func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 	spec := c.GetBatch()
 	if b := m.batchByRequestID(spec.GetRequestId()); b != nil {
@@ -64,13 +68,13 @@ func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 	return Result{Outcome: Accepted, Batch: m.addBatch(spec).rec.id}
 }
 
-// keepBatchOpen restarts the time after which an open batch is dropped.
+// keepBatchOpen restarts the idle timeout after which an open batch is dropped.
 func (m *Machine) keepBatchOpen(b *batchState) {
 	m.batches.edit(b).touchedAt = m.now
 	m.reindexBatch(b)
 }
 
-// stageBatch adds a chunk to an open batch. A repeated chunk is a duplicate.
+// stageBatch adds a chunk to an open batch. A chunk that is sent again has the outcome Duplicate.
 func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	b := m.callerBatch(c.GetBatch())
 	specs := c.GetTasks()
@@ -82,7 +86,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	r.Count = b.rec.total
 	switch {
 	case b.rec.committedAt != 0:
-		r.Outcome = Duplicate // the commit compares the whole
+		r.Outcome = Duplicate // the commit compares the digest of the entire batch
 	case c.GetOffset() != b.rec.total:
 		r.Outcome = b.checkRepeatedChunk(c)
 	case b.rec.total+uint64(len(specs)) > MaxStagedTasks || len(specs) > MaxBatch:
@@ -97,7 +101,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 		r.Outcome = StagingFull
 		return r
 	}
-	if len(specs) > 0 { // old logs have chunks without tasks
+	if len(specs) > 0 { // old logs contain chunks without tasks
 		m.addChunk(b, c.GetDigest(), specs)
 	}
 	m.keepBatchOpen(b)
@@ -105,9 +109,9 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	return r
 }
 
-// addChunk adds tasks to a batch. Their queues are created now, so that the commit can rely on
-// them. Before level 4, parents that have succeeded are removed from the specs: their records may be
-// gone by the time of the commit.
+// addChunk adds tasks to an open batch. It creates their queues immediately, so that the commit can
+// rely on them. If the batch was opened below level 4, it removes succeeded parents from the specs,
+// because their records may be trimmed before the commit.
 func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec) {
 	rec := m.batches.edit(b)
 	for _, spec := range specs {
@@ -126,7 +130,8 @@ func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec
 	m.countChunk(b, ch, 1)
 }
 
-// checkRepeatedChunk answers a chunk whose offset is not the next one: a duplicate, or a conflict.
+// checkRepeatedChunk returns the outcome for a chunk whose offset is not the next expected offset:
+// Duplicate if it matches a staged chunk, and otherwise RequestIDConflict.
 func (b *batchState) checkRepeatedChunk(c *fsmpb.StageBatch) Outcome {
 	i, found := slices.BinarySearchFunc(b.rec.chunks, c.GetOffset(), func(ch *batchChunk, offset uint64) int { return cmp.Compare(ch.offset, offset) })
 	if found && b.rec.chunks[i].digest == c.GetDigest() && len(b.rec.chunks[i].tasks) == len(c.GetTasks()) {
@@ -140,8 +145,8 @@ func (m *Machine) hasSucceeded(id uint64) bool {
 	return ok && t.State == Succeeded
 }
 
-// commitBatch creates the staged tasks: at this log index they get their ids. A repeated commit
-// with the same content returns the same batch.
+// commitBatch validates the staged tasks and commits them, which assigns their ids at this log
+// index. A repeated commit with the same content returns the same batch.
 func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	b := m.callerBatch(c.GetBatch())
 	r := Result{Outcome: Accepted, Batch: c.GetBatch()}
@@ -179,7 +184,8 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	return r
 }
 
-// findBatchCycle returns the indexes of a batch's tasks that wait for each other in a cycle, or nil.
+// findBatchCycle returns the indexes of a batch's tasks that wait for each other in a cycle, or
+// nil.
 func (m *Machine) findBatchCycle(b *batchState) []uint64 {
 	if b.rec.maxParentItem == 0 {
 		return nil
@@ -187,7 +193,7 @@ func (m *Machine) findBatchCycle(b *batchState) []uint64 {
 	return m.findCycleWithKeyOrder(int(b.rec.total), func(i int) *fsmpb.TaskSpec { return b.specAt(uint64(i)) })
 }
 
-// specAt returns the spec of a deferred task by its index in the batch.
+// specAt returns the spec of a staged or deferred task, given its index within the batch.
 func (b *batchState) specAt(position uint64) *fsmpb.TaskSpec {
 	i, found := slices.BinarySearchFunc(b.rec.chunks, position, func(ch *batchChunk, position uint64) int { return cmp.Compare(ch.offset, position) })
 	if !found {
@@ -197,8 +203,8 @@ func (b *batchState) specAt(position uint64) *fsmpb.TaskSpec {
 	return ch.tasks[position-ch.offset]
 }
 
-// commitStagedTasks gives the tasks of a batch their ids and begins to create their records. An empty batch
-// has succeeded at once.
+// commitStagedTasks assigns ids to the tasks of a batch, and starts to create their records. An
+// empty batch succeeds immediately.
 func (m *Machine) commitStagedTasks(b *batchState, digest uint64) {
 	rec := m.batches.edit(b)
 	rec.digest, rec.committedAt, rec.first = digest, m.now, m.lastTask+1
@@ -212,7 +218,7 @@ func (m *Machine) commitStagedTasks(b *batchState, digest uint64) {
 	}
 }
 
-// createNextBatchTask creates the record of the batch's next task.
+// createNextBatchTask creates the record of the batch's first deferred task.
 func (m *Machine) createNextBatchTask(b *batchState) {
 	rec := m.batches.edit(b)
 	ch := rec.chunks[0]
@@ -220,7 +226,8 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	id := rec.first + rec.createdCount
 	rec.createdCount++
 	if rec.createdCount == ch.end() {
-		// Snapshots share the array, so it cannot be cleared. Even an empty slice would keep all its chunks alive.
+		// Snapshots share the backing array, so it cannot be cleared. Even an empty slice of it
+		// would keep all of its chunks alive.
 		if rec.chunks = rec.chunks[1:]; len(rec.chunks) == 0 {
 			rec.chunks = nil
 		}
@@ -228,7 +235,8 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	}
 	m.countDeferredTask(id, spec, -1)
 	if key := spec.GetUniqueKey(); key != "" {
-		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashKey(key), id) // the record holds it from now on, unless the task starts at once
+		// the record takes over the key, unless the task starts immediately
+		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashKey(key), id)
 	}
 	m.createTaskWithID(id, spec, rec.origin())
 	m.repinBatch(b, b.rec.requiredPin())
@@ -237,13 +245,13 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	}
 }
 
-// origin is where the tasks of a committed batch come from.
+// origin returns the origin that the tasks of a committed batch share.
 func (r *batchRecord) origin() *taskOrigin {
 	return &taskOrigin{batch: r.id, batchFirstID: r.first, submittedAt: r.committedAt, creator: r.creator}
 }
 
-// indexDeferredTasks adds the batch's deferred tasks to the counters of their queues and registers
-// their unique keys. It reports whether these were free.
+// indexDeferredTasks adds the batch's deferred tasks to the counters of their queues, and registers
+// their unique keys. It reports whether all of those keys were free.
 func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
 	keysFree = true
 	for _, c := range b.rec.chunks {
@@ -262,15 +270,15 @@ func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
 	return keysFree
 }
 
-// countDeferredTask adds a deferred task to its queue's counters and the search index, or removes it from
-// them.
+// countDeferredTask adds a deferred task to its queue's counters and to the search index if sign is
+// 1, and removes it if sign is -1.
 func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	q := m.queueStates[queueName(spec.GetQueue())]
 	if sign > 0 {
 		m.searchIndex.AddStaged(&q.ids, id, spec.GetKind())
 		m.searchIndex.AddLabels(id, record.LabelsFromProto(spec.GetLabels()), m.labelTerms)
 	} else {
-		m.searchIndex.RemoveStaged(&q.ids, id, spec.GetKind()) // the labels stay, for its record
+		m.searchIndex.RemoveStaged(&q.ids, id, spec.GetKind()) // the labels stay indexed for the task's record
 	}
 	if q.ordering != Unordered && specFollowsKeyOrder(spec) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
@@ -279,8 +287,9 @@ func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64)
 	q.liveBytes += sign * (int64(len(spec.GetPayload())) + record.InputBlobBytes(record.BlobsFromSpec(spec)))
 }
 
-// countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
-// will wait for, which must not be deleted meanwhile, nor their queues.
+// countChunk adds a chunk to the counters if sign is 1, and removes it if sign is -1. It counts the
+// chunk's size, and its references to blobs, queues and parent tasks, which must not be deleted
+// while the chunk exists.
 func (m *Machine) countChunk(b *batchState, c *batchChunk, sign int) {
 	m.batches.countStaged(b, c, int64(sign))
 	for name, n := range c.queueRuns() {
@@ -303,7 +312,8 @@ func (m *Machine) countChunk(b *batchState, c *batchChunk, sign int) {
 	}
 }
 
-// queueRuns yields the queues of the chunk's tasks, with the length of each run of one queue.
+// queueRuns yields the queue name and length of each run of consecutive tasks that have the same
+// queue.
 func (c *batchChunk) queueRuns() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		run := 0
@@ -319,7 +329,8 @@ func (c *batchChunk) queueRuns() iter.Seq2[string, int] {
 	}
 }
 
-// createDeferredUpTo creates the record of a deferred task, and of all before it in its batch.
+// createDeferredUpTo creates the records of a deferred task and of all earlier tasks in its batch.
+// It returns the task, or nil if no deferred task has the id.
 func (m *Machine) createDeferredUpTo(id uint64) *Task {
 	b := m.batches.findDeferred(id)
 	if b == nil {
@@ -333,7 +344,8 @@ func (m *Machine) createDeferredUpTo(id uint64) *Task {
 	return t
 }
 
-// previewDeferredTask returns a deferred task as its record will be. It changes nothing.
+// previewDeferredTask returns the record that a deferred task will have, without changing the
+// state. It returns nil if no deferred task has the id.
 func (m *Machine) previewDeferredTask(id uint64) *Task {
 	b := m.batches.findDeferred(id)
 	if b == nil {

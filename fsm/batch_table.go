@@ -6,23 +6,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// batchTable holds the batches, with the staged tasks that have no records yet.
+// batchTable holds the batches, including their staged and deferred tasks.
 type batchTable struct {
 	records ordered.Map[uint64, *batchRecord] // by ID
 	lastID  uint64                            // the latest ID that was issued
-	epoch   uint64                            // rises with each snapshot; a record from an earlier epoch is copied before a change
+	epoch   uint64                            // incremented by each snapshot; a record of an earlier epoch is copied before it is modified
 
 	// Indexes.
 	states     map[uint64]*batchState           // by ID
 	byRequest  map[batchRequestKey]uint64       // idempotency key → batch
-	due        dueIndex                         // by when a batch is dropped
+	due        dueIndex                         // ordered by the time at which a batch is dropped
 	evictable  dueIndex                         // the committed batches in due
-	resultsDue dueIndex                         // by when a batch releases its results
+	resultsDue dueIndex                         // ordered by the time at which a batch releases its results
 	active     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
-	staged     stagedSize                       // of all batches
+	staged     stagedSize                       // the total over all batches
 
-	stagedByQueue   map[string]int64 // the bytes of staged, by chunkQueue
-	stagedByCreator map[uint64]int64 // the same by token
+	stagedByQueue   map[string]int64 // staged bytes by queue; see chunkQueue
+	stagedByCreator map[uint64]int64 // staged bytes by token number
 }
 
 func newBatchTable() batchTable {
@@ -66,7 +66,7 @@ func (x *batchTable) edit(b *batchState) *batchRecord {
 	return b.rec
 }
 
-// countStaged adds a chunk of a batch to the staged sizes, or removes it.
+// countStaged adds a batch's chunk to the staged sizes if sign is 1, and removes it if sign is -1.
 func (x *batchTable) countStaged(b *batchState, c *batchChunk, sign int64) {
 	x.staged.tasks += sign * int64(len(c.tasks))
 	x.staged.bytes += sign * c.bytes
@@ -74,7 +74,7 @@ func (x *batchTable) countStaged(b *batchState, c *batchChunk, sign int64) {
 	addCount(x.stagedByCreator, b.rec.creator, sign*c.bytes)
 }
 
-// addCount changes a count in a map that holds no zeros.
+// addCount adds delta to a count in a map, and deletes the key if the count becomes 0.
 func addCount[K comparable](counts map[K]int64, key K, delta int64) {
 	counts[key] += delta
 	if counts[key] == 0 {
@@ -82,16 +82,17 @@ func addCount[K comparable](counts map[K]int64, key K, delta int64) {
 	}
 }
 
-// stagedUsage returns how many bytes are staged.
+// stagedUsage returns the staged bytes in total, for a queue, and for a token.
 func (x *batchTable) stagedUsage(queue string, creator uint64) sharedUsage {
 	return sharedUsage{total: x.staged.bytes, queue: x.stagedByQueue[queue], token: x.stagedByCreator[creator]}
 }
 
-// indexTask updates the counters of a task's batch when its state changes. old may be absent.
+// indexTask updates the counters of a task's batch when the task's state changes. For a new task,
+// old is &record.Absent.
 func (x *batchTable) indexTask(old, t *Task) {
 	b := x.states[t.Extras.Batch]
 	if b == nil {
-		return // dropped
+		return // the batch has been dropped
 	}
 	b.counts[t.State]++
 	if old != &record.Absent {
@@ -99,8 +100,8 @@ func (x *batchTable) indexTask(old, t *Task) {
 	}
 }
 
-// isCancelling reports whether t belongs to a cancelled batch and ticks have not cancelled it
-// yet: it must not start.
+// isCancelling reports whether t belongs to a cancelled batch, but has not been cancelled by a tick
+// yet. Such a task must not start.
 func (x *batchTable) isCancelling(t *Task) bool {
 	if t.Extras.IsPlain() || t.Extras.Batch == 0 {
 		return false
@@ -118,7 +119,8 @@ func (x *batchTable) isInUnfinishedBatch(t *Task) bool {
 	return b != nil && b.rec.finishedAt == 0
 }
 
-// findDeferred returns the committed batch that has yet to create the record of the task with this ID, or nil.
+// findDeferred returns the batch in which the task with this ID is deferred, or nil if the task is
+// not deferred.
 func (x *batchTable) findDeferred(id uint64) *batchState {
 	if x.active.Len() == 0 {
 		return nil
@@ -133,7 +135,7 @@ func (x *batchTable) findDeferred(id uint64) *batchState {
 	return found
 }
 
-// lastDeferredUpTo returns the highest ID up to id of a task whose batch has yet to create its record, or 0.
+// lastDeferredUpTo returns the highest ID of a deferred task that is at most id, or 0.
 func (x *batchTable) lastDeferredUpTo(id uint64) (found uint64) {
 	x.active.Scan(func(_ uint64, b *batchState) bool {
 		if r := b.rec; r.createdCount < r.total && r.first+r.createdCount <= id {

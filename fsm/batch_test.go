@@ -24,7 +24,8 @@ func (w *testMachine) stageMany(n int, spec func(i int) *fsmpb.TaskSpec) (batch 
 	return r.Batch
 }
 
-// TestChunksWithoutTasks: messages of a stream may have none, and old logs have them as chunks.
+// TestChunksWithoutTasks checks that empty chunks are harmless. A message of a stream may have no
+// tasks, and old logs store such messages as chunks.
 func TestChunksWithoutTasks(t *testing.T) {
 	w := newTestMachine(t)
 	b := w.do(openBatchCmd(&fsmpb.BatchSpec{})).Batch
@@ -56,8 +57,8 @@ func TestChunksWithoutTasks(t *testing.T) {
 	}
 }
 
-// TestBatchCommitIsAtomic: the tasks of a committed batch exist from its log index on, though no entry
-// creates more than MaxTransitions of their records.
+// TestBatchCommitIsAtomic checks that all tasks of a batch exist from the log index of its commit,
+// although no entry creates more than MaxTransitions of their records.
 func TestBatchCommitIsAtomic(t *testing.T) {
 	const n = 10_000
 	w := newTestMachine(t)
@@ -85,7 +86,7 @@ func TestBatchCommitIsAtomic(t *testing.T) {
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{Queue: "q", After: []uint64{9000}})); r.IDs[0] != n+1 {
 		t.Errorf("a submit got %v", r)
 	}
-	// A deferred task that is asked for by id gets its record at once.
+	// A command that names a deferred task creates its record immediately.
 	if r := w.do(cancelCmd("", 5000)); r.Outcomes[0] != Accepted || w.task(5000).State != Cancelled || w.m.batches.states[b].rec.createdCount != 5000 {
 		t.Errorf("cancel: %v, %s", r, w.task(5000).State)
 	}
@@ -102,8 +103,8 @@ func TestBatchCommitIsAtomic(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestCancelledBatchStartsNoTask: from the log index of its cancellation on, no task of a batch
-// starts, not even those that ticks have not cancelled yet.
+// TestCancelledBatchStartsNoTask checks that no task of a batch starts after the log index of its
+// cancellation, not even a task that ticks have not cancelled yet.
 func TestCancelledBatchStartsNoTask(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -137,8 +138,9 @@ func TestCancelledBatchStartsNoTask(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestTicksNotifyDependents: when a task ends that very many wait for, ticks notify them. It goes
-// on in the same way from a snapshot taken in the middle, whatever happens to the task meanwhile.
+// TestTicksNotifyDependents checks that ticks notify the dependents of a finished task if there are
+// too many for one entry. A state that is restored from a snapshot taken midway continues in the
+// same way, whatever happens to the parent in between.
 func TestTicksNotifyDependents(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -147,7 +149,7 @@ func TestTicksNotifyDependents(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}, &fsmpb.TaskSpec{Queue: "other"}))
 	b := w.stageMany(n, func(i int) *fsmpb.TaskSpec {
-		after := []uint64{1, 2}[:1+i%2] // every other one waits for a second task
+		after := []uint64{1, 2}[:1+i%2] // every second task has two parents
 		return &fsmpb.TaskSpec{After: after, AfterRun: i%4 < 2, Queue: "q"}
 	})
 	w.do(commitCmd(b, n, 1))
@@ -155,7 +157,7 @@ func TestTicksNotifyDependents(t *testing.T) {
 	w.do(tickCmd())
 	w.do(cancelCmd("", 1))
 	checkMachine(t, w.m)
-	w.do(retryCmd(1)) // another generation, which no task waits for
+	w.do(retryCmd(1)) // starts a new generation, which no task waits for
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{1}, Queue: "late"}))
 	checkMachine(t, w.m)
 	other := mustRestore(t, snapshotBytes(t, w.m))
@@ -185,9 +187,9 @@ func TestTicksNotifyDependents(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestCancelledDependentsUseNoBudget: a restored table does not know the children that were
-// cancelled before their parent ended. In each entry it notifies the same others as a table that
-// does (C1).
+// TestCancelledDependentsUseNoBudget checks that each entry notifies the same dependents in a
+// restored state as in the original (C1), although the restored state has no trace of the
+// dependents that were cancelled before their parent finished.
 func TestCancelledDependentsUseNoBudget(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -214,9 +216,9 @@ func TestCancelledDependentsUseNoBudget(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestDependentsAreNotifiedInIDOrder: a task is submitted while a batch gets its records, so it is added to its
-// parent's list before some of them. All are notified in the order of their ids, as in a restored
-// table (C1, C3).
+// TestDependentsAreNotifiedInIDOrder submits a dependent while a batch is still creating its
+// records, so that the dependent joins its parent's list before some tasks with lower ids. All
+// dependents must be notified in id order, as in a restored state (C1, C3).
 func TestDependentsAreNotifiedInIDOrder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -242,7 +244,8 @@ func TestDependentsAreNotifiedInIDOrder(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestRetryDeadByTicks: a bulk retry applies to the tasks that are dead at its log index.
+// TestRetryDeadByTicks checks that a bulk retry applies to the tasks that are dead at its log
+// index.
 func TestRetryDeadByTicks(t *testing.T) {
 	const n = 6_000
 	w := newTestMachine(t)
@@ -277,7 +280,7 @@ func TestRetryDeadByTicks(t *testing.T) {
 	checkMachine(t, w.m)
 	w.now += Second
 	again := w.do(assignCmd(1, 1)).Tasks[0]
-	w.do(failCmd("w", die(again))) // it is retried only once
+	w.do(failCmd("w", die(again))) // the bulk retry must not retry this task again
 	for len(w.m.dead.retries) > 0 {
 		checkMachine(t, w.m)
 		w.do(tickCmd())
@@ -288,7 +291,7 @@ func TestRetryDeadByTicks(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestStagingIsBounded: what open batches hold is limited, each and in all.
+// TestStagingIsBounded checks the limits on staged tasks, both per batch and in total.
 func TestStagingIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -320,8 +323,8 @@ func TestStagingIsBounded(t *testing.T) {
 	}
 }
 
-// TestDeferredTaskKeepsEligibleTime: a deferred task whose time comes before it has a record gets the
-// place in the queue that its time gives it (S9).
+// TestDeferredTaskKeepsEligibleTime checks that a deferred task whose start time passes before its
+// record is created is still queued by that start time (S9).
 func TestDeferredTaskKeepsEligibleTime(t *testing.T) {
 	w := newTestMachine(t)
 	at := w.now + Second
@@ -343,8 +346,8 @@ func TestDeferredTaskKeepsEligibleTime(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestDeferredBroadcastExpires: a deferred broadcast that expires before it has a record does not
-// open.
+// TestDeferredBroadcastExpires checks that a deferred broadcast does not open if it expires before
+// its record is created.
 func TestDeferredBroadcastExpires(t *testing.T) {
 	w := newTestMachine(t)
 	last := uint64(MaxTransitions + 1)
@@ -367,8 +370,9 @@ func TestDeferredBroadcastExpires(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestBulkRetryOfBroadcasts: broadcasts without matching workers are dead again as soon as they
-// are retried. Each is retried once, and only those of the first entry need to be stored.
+// TestBulkRetryOfBroadcasts retries broadcasts that have no matching workers, and so are dead again
+// immediately. Each must be retried only once, and the bulk retry must store the ids of at most one
+// entry's broadcasts.
 func TestBulkRetryOfBroadcasts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

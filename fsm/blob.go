@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A blob is a large value that tasks name by a reference. It exists while it has an owner or a deadline (S49).
-// fsmpb.OpenBlob states the rules. blob_upload.go creates blobs, task_blobs.go ties them to tasks, and blob_share.go
-// charges them to queues.
+// A blob is a large value that tasks identify by a reference. It exists while it has an owner or an
+// unexpired deadline (S49). The comment of fsmpb.OpenBlob states the rules. blob_upload.go creates
+// blobs, task_blobs.go attaches them to tasks, and blob_share.go charges them to queues.
 
 // blobTable holds the blobs and the uploads in progress.
 type blobTable struct {
@@ -22,21 +22,21 @@ type blobTable struct {
 	chunks          chunkStore
 	archivedOwners  valueOwnerIndex
 	lastUpload      uint64 // the latest upload ID that was issued
-	limit           uint64 // the most bytes for all blobs; 0: DefaultBlobBytes
+	limit           uint64 // the limit on the total size of all blobs, in bytes; 0 means DefaultBlobBytes
 	rejectedUploads uint64 // how many uploads the limit has rejected
 
-	// The indexes.
-	recordsHash  base.Hash // of the hashes of all records
+	// Indexes.
+	recordsHash  base.Hash // the sum of the hashes of all records
 	usedBytes    int64     // bytes that count towards the limit
 	byRef        map[string]*fsmpb.BlobRecord
-	refCounts    map[string]int      // reference → how often tasks and staged tasks name it
+	refCounts    map[string]int      // reference → number of uses by tasks and staged tasks
 	byAttempt    map[uint64][]string // fence → the blobs that the attempt has uploaded
-	unowned      dueIndex            // by deadline
+	unowned      dueIndex            // blobs and uploads without an owner, ordered by deadline
 	accounts     blobAccounts
 	evictable    map[string]*evictionLists // by queue: the finished tasks that can be removed to free their blobs
-	allEvictable evictionLists             // the same over all queues, for tables below level 6
+	allEvictable evictionLists             // the same tasks for all queues together; used below level 6
 
-	commandRefs []string // the blobs that the command being applied refers to
+	commandRefs []string // the blobs that the current command refers to
 }
 
 func newBlobTable() blobTable {
@@ -56,13 +56,13 @@ func (x *blobTable) addToHash(h base.Hash) base.Hash {
 	return h.Word(x.lastUpload).Word(x.limit)
 }
 
-// nextDeadline returns when the next blob without an owner is removed, or 0.
+// nextDeadline returns the time at which the next blob without an owner is removed, or 0.
 func (x *blobTable) nextDeadline() int64 { return x.unowned.next() }
 
 // chargedBlobBytes returns how many bytes a blob of this size counts towards the limit.
 func chargedBlobBytes(size uint32) int64 { return max(int64(size), minBlobChargeBytes) }
 
-// dueAt returns when a blob, which may be nil, is removed; 0: it has an owner.
+// dueAt returns the time at which a blob is removed. It returns 0 if b is nil or has an owner.
 func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
 	if b == nil || len(b.Fences) > 0 || x.refCounts[b.Blob] > 0 {
 		return 0
@@ -70,7 +70,8 @@ func (x *blobTable) dueAt(b *fsmpb.BlobRecord) int64 {
 	return max(b.Deadline, 1)
 }
 
-// addRefs adds n to the reference count of each of these blobs, for the tasks of a queue.
+// addRefs adds n to the reference count of each blob in refs, on behalf of tasks of the given
+// queue.
 func (x *blobTable) addRefs(queue string, refs []string, n int) {
 	for _, ref := range refs {
 		b := x.byRef[ref]
@@ -97,7 +98,8 @@ func hashBlob(b *fsmpb.BlobRecord) base.Hash {
 	return h
 }
 
-// put stores b in place of old, and updates the indexes and the hash. Either may be nil.
+// put replaces the record old with b, and updates the indexes and the hash. Either record may be
+// nil.
 func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 	if old != nil {
 		x.recordsHash -= hashBlob(old)
@@ -120,7 +122,8 @@ func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 	}
 }
 
-// edit replaces a blob's record with a changed copy, if the blob exists.
+// edit applies change to a copy of a blob's record, and stores the copy. It does nothing if the
+// blob does not exist.
 func (x *blobTable) edit(ref string, change func(*fsmpb.BlobRecord)) {
 	if old := x.byRef[ref]; old != nil {
 		b := proto.CloneOf(old)
@@ -129,14 +132,15 @@ func (x *blobTable) edit(ref string, change func(*fsmpb.BlobRecord)) {
 	}
 }
 
-// clearDeadline lets a blob be removed as soon as it has no owner.
+// clearDeadline clears a blob's deadline, so that the blob is removed as soon as it has no owner.
 func (x *blobTable) clearDeadline(ref string) {
 	if x.byRef[ref].GetDeadline() != 0 {
 		x.edit(ref, func(b *fsmpb.BlobRecord) { b.Deadline = 0 })
 	}
 }
 
-// drop removes a blob or an upload with its chunks.
+// drop removes a blob or an unfinished upload, with its chunks. A blob that archived tasks have
+// owned is passed to the archive first.
 func (x *blobTable) drop(b *fsmpb.BlobRecord) {
 	x.archiveBlob(b.Blob)
 	for offset := uint32(0); offset < b.Written; offset += BlobChunk {
@@ -153,8 +157,9 @@ func (x *blobTable) dropUnowned(now int64) {
 	}
 }
 
-// finishCommand removes the blobs that a command has left without an owner. During the command a blob can pass from one
-// owner to the next.
+// finishCommand removes the blobs that a command has left without an owner. This waits for the end
+// of the command, because a blob can pass from one owner to the next during it. If the command was
+// accepted, the blobs that it refers to lose their deadlines first.
 func (x *blobTable) finishCommand(o Outcome, now int64) {
 	if o == Accepted {
 		for _, ref := range x.commandRefs {
@@ -165,7 +170,7 @@ func (x *blobTable) finishCommand(o Outcome, now int64) {
 	x.dropUnowned(now)
 }
 
-// releaseUploads ends an attempt's ownership of the blobs that it has uploaded.
+// releaseUploads removes an attempt from the owners of the blobs that it has uploaded.
 func (x *blobTable) releaseUploads(fence uint64) {
 	for _, ref := range x.byAttempt[fence] {
 		x.edit(ref, func(b *fsmpb.BlobRecord) {
@@ -175,7 +180,8 @@ func (x *blobTable) releaseUploads(fence uint64) {
 	delete(x.byAttempt, fence)
 }
 
-// attemptOwns reports whether t's attempt has uploaded these blobs. References may be empty.
+// attemptOwns reports whether t's current attempt has uploaded all of the given blobs. It ignores
+// empty references.
 func (x *blobTable) attemptOwns(t *Task, refs ...string) bool {
 	for _, ref := range refs {
 		if ref != "" && !slices.Contains(x.byRef[ref].GetFences(), t.Fence) {
@@ -185,15 +191,17 @@ func (x *blobTable) attemptOwns(t *Task, refs ...string) bool {
 	return true
 }
 
-// attemptOwnsCalls is attemptOwns for the blobs of child tasks.
+// attemptOwnsCalls reports whether t's current attempt has uploaded all blobs of the child tasks
+// that the waits start.
 func (x *blobTable) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
 	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
 		return !x.attemptOwns(t, record.BlobRefs(record.BlobsFromSpec(p.GetCall()))...)
 	})
 }
 
-// onTaskRemoved sets the deadlines of the blobs of a task that is removed. Unless the task was deleted, a client that has
-// waited for it gets time to download its result, a value or an answer.
+// onTaskRemoved updates the deadlines of a removed task's blobs. If the task was deleted, it clears
+// them. Otherwise it extends them, so that a waiting client has time to download the task's result,
+// published values and answers.
 func (x *blobTable) onTaskRemoved(t *Task, reason TrimReason) {
 	if reason != TrimDeleted {
 		for _, ref := range t.OutcomeBlobs() {
@@ -210,7 +218,7 @@ func (x *blobTable) onTaskRemoved(t *Task, reason TrimReason) {
 type BlobUsage struct {
 	Used, Limit int64
 	Rejected    uint64 // uploads that the limit has rejected
-	HeldQueues  int    // queues that start fewer tasks because of it
+	HeldQueues  int    // queues that start fewer tasks because of the limit
 }
 
 // BlobUsage returns the storage that blobs use.
@@ -218,12 +226,14 @@ func (m *Machine) BlobUsage() BlobUsage {
 	return BlobUsage{m.blobs.usedBytes, m.blobs.limitBytes(), m.blobs.rejectedUploads, m.admission.starts.countHeldForBlobs()}
 }
 
-// Blobs yields the blobs and the uploads in progress, oldest first. The caller must not change them.
+// Blobs yields the records of the blobs and of the uploads in progress, oldest first. The caller
+// must not modify them.
 func (m *Machine) Blobs(yield func(*fsmpb.BlobRecord) bool) {
 	m.blobs.records.Scan(func(_ uint64, b *fsmpb.BlobRecord) bool { return yield(b) })
 }
 
-// ReadBlob returns the chunk of a blob that begins at an offset, or nil. The caller must not change it.
+// ReadBlob returns the chunk of a blob that starts at offset, or nil. The caller must not modify
+// the chunk.
 func (m *Machine) ReadBlob(ref string, offset int) []byte {
 	b := m.blobs.byRef[ref]
 	if offset >= int(b.GetSize()) {

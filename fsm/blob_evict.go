@@ -6,12 +6,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// When a queue lacks room for blobs, finished tasks that have some are removed early: first those of the queue that holds
-// the most (S52). A queue that holds less than the one that needs the room gives up nothing, because a full archive would
-// not keep the values. Dead letters and what they need are never removed for room.
+// When a queue runs out of space for blobs, finished tasks that own blobs are evicted before their
+// retention expires, starting with the queue that uses the most space (S52). A queue that uses less
+// than the queue in need loses no tasks, because a full archive would not retain their values. Dead
+// letters, and the tasks that they need for a retry, are never evicted.
 
-// evictionKey returns the place of a finished task among those that may make room, if it has one. A task that is kept for a
-// retry is listed too, because its workflow or batch may be cancelled.
+// evictionKey returns a finished task's key in the eviction lists, or false if the task does not
+// belong there. A task that is retained for a retry is listed too, because its workflow or batch
+// may be cancelled later.
 func evictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 	if t.Extras.IsPlain() || (t.Blobs() == nil && len(t.Steps().OwnedBlobs()) == 0) {
 		return index.Key{}, false
@@ -23,7 +25,7 @@ func evictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 	return key, class == ordinaryRecord || (class == retryInput && (t.Extras.Called || t.Extras.Batch != 0))
 }
 
-// addEvictable adds a finished task to the spare ones, if it is one.
+// addEvictable adds a finished task to the eviction lists, if it belongs there.
 func (x *blobTable) addEvictable(t *Task, class recordClass) {
 	if key, ok := evictionKey(t, class); ok {
 		x.ensureEvictionLists(t.Queue)[class].Add(key)
@@ -45,7 +47,8 @@ func (x *blobTable) removeEvictable(t *Task, class recordClass) {
 	x.removeEvictableLevel5(t, class, key)
 }
 
-// evictionLists are a queue's spare tasks, by when they can be removed.
+// evictionLists holds the finished tasks that may be evicted to free their blobs. It has one list
+// for each record class, ordered by the time from which a task may be evicted.
 type evictionLists [numRecordClasses]index.Sorted
 
 func (x *blobTable) ensureEvictionLists(queue string) *evictionLists {
@@ -55,12 +58,12 @@ func (x *blobTable) ensureEvictionLists(queue string) *evictionLists {
 	return x.evictable[queue]
 }
 
-// evictUntilFits removes spare tasks, within the entry's budget, until so many more bytes fit into a queue. It reports whether
-// they do.
+// evictUntilFits evicts finished tasks, within the entry's budget, until fits reports that the
+// given number of additional bytes fits into a queue. It reports whether they fit.
 func (m *Machine) evictUntilFits(queue string, bytes int64, fits func(queue string, bytes int64) bool) bool {
 	for !fits(queue, bytes) {
 		t := m.nextEvictionVictim(queue, bytes)
-		if t == nil || m.retention.hasWork() { // see retain
+		if t == nil || m.retention.hasWork() { // the record classes are not final while a relisting is pending
 			return false
 		}
 		m.evictForBlobs(t)
@@ -76,7 +79,8 @@ func (m *Machine) evictForBlobs(t *Task) {
 	m.blobs.dropUnowned(m.now)
 }
 
-// nextEvictionVictim returns the task to remove next so that a queue gets room for so many bytes, or nil.
+// nextEvictionVictim returns the next task to evict so that a queue can store the given number of
+// additional bytes, or nil.
 func (m *Machine) nextEvictionVictim(queue string, bytes int64) *Task {
 	wanted := m.blobs.accounts.chargedBytes(queue) + bytes
 	for account := range m.blobs.accounts.bySize.Scan {
@@ -92,7 +96,9 @@ func (m *Machine) nextEvictionVictim(queue string, bytes int64) *Task {
 	return nil
 }
 
-// firstEvictionVictim returns the first task that has to go for one of the listed ones, or nil.
+// firstEvictionVictim returns the first task that can be evicted now, or nil. victimFor maps a
+// listed task to the task that must be removed to free it. Each listed task that is examined costs
+// one unit of the entry's budget.
 func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(listed uint64) *Task) *Task {
 	for _, class := range []recordClass{ordinaryRecord, retryInput} {
 		for it := range lists[class].From(index.Key{}) {
@@ -112,7 +118,8 @@ func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(liste
 	return nil
 }
 
-// evictionVictimFor returns the task whose removal frees a spare one, or nil if a retry still needs it.
+// evictionVictimFor returns the task that must be removed to free the listed task id, or nil if a
+// retry still needs the listed task.
 func (m *Machine) evictionVictimFor(id uint64) *Task {
 	t := m.retainingTask(id)
 	if t != nil && (m.recordClassOf(t) == ordinaryRecord || m.isKeptForCancelledBatch(t)) {
@@ -121,7 +128,9 @@ func (m *Machine) evictionVictimFor(id uint64) *Task {
 	return nil
 }
 
-// retainingTask returns a task itself, or the outermost cancelled workflow that keeps it for a retry; nil if another workflow does.
+// retainingTask returns the outermost cancelled workflow that retains the task id for a retry, or
+// the task itself if no workflow retains it. It returns nil if a workflow that is not cancelled
+// retains the task.
 func (m *Machine) retainingTask(id uint64) *Task {
 	t, _ := m.tasks.Get(id)
 	for m.recordClassOf(t) == retryInput && t.IsChild() {
@@ -133,7 +142,8 @@ func (m *Machine) retainingTask(id uint64) *Task {
 	return t
 }
 
-// isKeptForCancelledBatch reports whether only the callback of a cancelled batch keeps a task for a retry.
+// isKeptForCancelledBatch reports whether t is retained for a retry only because of the callback of
+// a cancelled batch.
 func (m *Machine) isKeptForCancelledBatch(t *Task) bool {
 	if m.recordClassOf(t) != retryInput || t.Extras.IsPlain() || m.retention.pinnedTasks[t.ID].strongest() != noPin {
 		return false
@@ -142,8 +152,8 @@ func (m *Machine) isKeptForCancelledBatch(t *Task) bool {
 	return b != nil && b.rec.cancelledAt != 0 && b.counts[Dead] == 0
 }
 
-// isEvictableToArchive reports whether a task makes room for a queue that holds more than its own. At level 6 it does if the
-// archive takes it with its values.
+// isEvictableToArchive reports whether t may be evicted for a queue that uses more blob space than
+// t's own queue. This applies only at level 6, and only if the archive stores t with its values.
 func (m *Machine) isEvictableToArchive(t *Task) bool {
 	if m.atLevel(feature.FairRetention) && !base.Mutated("S56c") {
 		return false

@@ -2,7 +2,8 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/index"
 
-// Below level 6, all queues draw on one limit, attempts can lack room too, and the oldest spare task of any queue is removed.
+// Below level 6, all queues share one limit for blobs, the uploads of attempts can be rejected too,
+// and the oldest evictable task of any queue is evicted first.
 
 func (x *blobTable) addEvictableLevel5(t *Task, class recordClass, key index.Key) {
 	if class == ordinaryRecord || t.Extras.Called {
@@ -16,7 +17,7 @@ func (x *blobTable) removeEvictableLevel5(t *Task, class recordClass, key index.
 	}
 }
 
-// admitBlobLevel5 is admitBlob for such a table.
+// admitBlobLevel5 implements admitBlob below level 6.
 func (m *Machine) admitBlobLevel5(bytes int64, fromAttempt bool) bool {
 	limit := m.blobs.limitBytes()
 	if fromAttempt {

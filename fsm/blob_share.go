@@ -9,19 +9,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Every blob is charged to each queue whose tasks name it, once. While no task does, it is charged to the queue that it
-// was uploaded for. From level 6 on, a queue's share is the limit less four fifths of what the other queues hold (S52).
+// A blob is charged once to each queue whose tasks refer to it. While no task refers to it, it is
+// charged to the queue that it was uploaded for. From level 6 on, a queue's share is the cluster's
+// limit minus four fifths of the other queues' usage (S52).
 //
-// A queue by itself can thus use the whole limit, and still leaves a fifth of it to the next queue, which leaves a fifth of
-// that to a third. Together they stay below the limit and a quarter.
+// A single queue can therefore use the entire limit, and still leaves a fifth of it to the next
+// queue, which leaves a fifth of that to a third queue. The total stays below 1.25 times the limit.
 
-// blobAccount is what one queue is charged. It is an index.
+// blobAccount holds the blob bytes that are charged to one queue. It is derived from the records.
 type blobAccount struct {
 	bytes     int64
-	refCounts map[string]int // reference → how often the queue's tasks and staged tasks name it
+	refCounts map[string]int // reference → number of uses by the queue's tasks and staged tasks
 }
 
-// blobCharge is a queue's place among all accounts.
+// blobCharge is a queue's key in blobAccounts.bySize.
 type blobCharge struct {
 	bytes int64
 	queue string
@@ -31,7 +32,7 @@ func (a blobCharge) isLarger(b blobCharge) bool {
 	return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.queue, b.queue)) < 0
 }
 
-// blobAccounts has an account for each queue that is charged anything.
+// blobAccounts holds an account for each queue with a nonzero charge.
 type blobAccounts struct {
 	byQueue map[string]*blobAccount
 	bySize  ordered.Set[blobCharge] // the largest first
@@ -41,7 +42,7 @@ func newBlobAccounts() blobAccounts {
 	return blobAccounts{make(map[string]*blobAccount), ordered.NewSet(blobCharge.isLarger)}
 }
 
-// ensureAccount returns a queue's account, which it opens if necessary.
+// ensureAccount returns a queue's account, and creates it if necessary.
 func (x *blobAccounts) ensureAccount(queue string) *blobAccount {
 	if x.byQueue[queue] == nil {
 		x.byQueue[queue] = &blobAccount{refCounts: make(map[string]int)}
@@ -49,7 +50,7 @@ func (x *blobAccounts) ensureAccount(queue string) *blobAccount {
 	return x.byQueue[queue]
 }
 
-// chargedBytes returns how many bytes a queue is charged.
+// chargedBytes returns how many bytes are charged to a queue.
 func (x *blobAccounts) chargedBytes(queue string) int64 {
 	if a := x.byQueue[queue]; a != nil {
 		return a.bytes
@@ -69,7 +70,8 @@ func (x *blobAccounts) charge(queue string, bytes int64) {
 	}
 }
 
-// addRef changes how often a queue's tasks name a blob.
+// addRef adds n to a queue's reference count for a blob. The first reference charges the blob to
+// the queue, and removing the last reference refunds it.
 func (x *blobAccounts) addRef(queue, ref string, n int) {
 	counts := x.ensureAccount(queue).refCounts
 	before := counts[ref]
@@ -83,8 +85,9 @@ func (x *blobAccounts) addRef(queue, ref string, n int) {
 	}
 }
 
-// chargeUnreferenced adds (1) or removes (-1) the charge for a blob, which may be nil, that no task names. Uploads from before
-// level 6 have no queue.
+// chargeUnreferenced charges (sign 1) or refunds (sign -1) a blob to the queue that it was uploaded
+// for, if no task refers to the blob. b may be nil. Uploads from before level 6 have no queue, and
+// are not charged.
 func (x *blobTable) chargeUnreferenced(b *fsmpb.BlobRecord, sign int64) {
 	if b.GetQueue() != "" && x.refCounts[b.Blob] == 0 {
 		x.accounts.charge(b.Queue, sign*chargedBlobBytes(b.Size))
@@ -94,14 +97,15 @@ func (x *blobTable) chargeUnreferenced(b *fsmpb.BlobRecord, sign int64) {
 // limitBytes returns the cluster's limit for blobs.
 func (x *blobTable) limitBytes() int64 { return int64(min(cmp.Or(x.limit, DefaultBlobBytes), 1<<62)) }
 
-// shareBytes returns how many bytes a queue's producers can fill. It can be negative.
+// shareBytes returns the total size of the blobs that a queue's producers may fill. The result can
+// be negative.
 func (x *blobTable) shareBytes(queue string) int64 {
 	limit := x.limitBytes()
 	others := x.usedBytes - x.accounts.chargedBytes(queue)
 	if base.Mutated("S52") {
 		return limit - others
 	}
-	for other := range x.accounts.bySize.Scan { // results can take a queue beyond the limit, but not at others' expense
+	for other := range x.accounts.bySize.Scan { // results can take a queue above the limit, but the excess does not reduce the shares of other queues
 		if other.bytes <= limit {
 			break
 		}
@@ -112,13 +116,14 @@ func (x *blobTable) shareBytes(queue string) int64 {
 	return limit - max(others, 0)*4/5
 }
 
-// fitsShare reports whether a queue's producers can add so many bytes.
+// fitsShare reports whether a queue's producers can add the given number of bytes.
 func (x *blobTable) fitsShare(queue string, bytes int64) bool {
 	return x.accounts.chargedBytes(queue)+bytes <= x.shareBytes(queue)
 }
 
-// fitsReserve reports whether a queue's attempts can add so many bytes without slowing it down. They get a quarter of the
-// limit more than its producers, so that a full backlog drains at full speed.
+// fitsReserve reports whether a queue's attempts can add the given number of bytes without the
+// queue being throttled. Attempts may exceed the queue's share by a quarter of the limit, so that a
+// full backlog drains at full speed.
 func (x *blobTable) fitsReserve(queue string, bytes int64) bool {
 	total := x.accounts.chargedBytes(queue) + bytes
 	return total == 0 || total <= x.shareBytes(queue)+x.limitBytes()/4

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// checkBlobCharges recounts what each queue is charged (S52).
+// checkBlobCharges recomputes the bytes that are charged to each queue, and compares them with the
+// accounts (S52).
 func checkBlobCharges(tb reporter, m *Machine) {
 	want, counted := map[string]int64{}, map[[2]string]bool{}
 	charge := func(queue string, refs []string) {
@@ -45,10 +46,11 @@ func checkBlobCharges(tb reporter, m *Machine) {
 	}
 }
 
-// blobUnitBytes is the size of the values in a blobShareTest.
+// blobUnitBytes is the unit in which a blobShareTest measures sizes.
 const blobUnitBytes = 20_000
 
-// blobShareTest is a table with room for so many units, and a worker for the queues a and b.
+// blobShareTest is a state machine with a blob limit of a given number of units, and with a worker
+// for the queues a and b.
 type blobShareTest struct {
 	*blobTest
 	session uint64
@@ -63,7 +65,8 @@ func newBlobShareTest(t *testing.T, level uint32, units uint64) *blobShareTest {
 	return w
 }
 
-// uploadUnits uploads so many units. It returns their reference, or "" if they are rejected.
+// uploadUnits uploads a blob of the given size. It returns the blob's reference, or "" if the
+// upload is rejected.
 func (w *blobShareTest) uploadUnits(open *fsmpb.OpenBlob, units int) string {
 	w.uploads++
 	ref := fmt.Sprintf("v%d-%d", w.uploads, units*blobUnitBytes)
@@ -74,7 +77,7 @@ func (w *blobShareTest) uploadUnits(open *fsmpb.OpenBlob, units int) string {
 	return ref
 }
 
-// uploadFromAttempt uploads a value of a running attempt.
+// uploadFromAttempt uploads a blob for t's running attempt, and fails the test if it is rejected.
 func (w *blobShareTest) uploadFromAttempt(t *Task, units int) string {
 	w.Helper()
 	ref := w.uploadUnits(&fsmpb.OpenBlob{Task: t.ID, Fence: t.Fence}, units)
@@ -84,7 +87,8 @@ func (w *blobShareTest) uploadFromAttempt(t *Task, units int) string {
 	return ref
 }
 
-// submitDocument submits a task with a large payload. It returns its ID, or 0 if there is no room.
+// submitDocument submits a task with a large payload. It returns the task's ID, or 0 if the upload
+// is rejected.
 func (w *blobShareTest) submitDocument(queue string, units int) uint64 {
 	ref := w.uploadUnits(&fsmpb.OpenBlob{Queue: queue}, units)
 	if ref == "" {
@@ -93,7 +97,8 @@ func (w *blobShareTest) submitDocument(queue string, units int) uint64 {
 	return w.want(Accepted, submitCmd(&fsmpb.TaskSpec{Queue: queue, PayloadBlob: ref})).IDs[0]
 }
 
-// fill submits documents until one is rejected, or there are 1,000. It applies end, which may be nil, to each.
+// fill submits documents until one is rejected, up to 1,000, and returns how many were accepted. If
+// finish is not nil, its command is applied to each task.
 func (w *blobShareTest) fill(queue string, finish func(string, ...uint64) *fsmpb.Command) (n int) {
 	for ; n < 1000; n++ {
 		id := w.submitDocument(queue, 1)
@@ -113,7 +118,7 @@ func (w *blobShareTest) submit(queue string, n int) {
 	}
 }
 
-// assign restarts the table from a snapshot, and fills the worker's slots.
+// assign restores the state machine from a snapshot, and fills the worker's slots.
 func (w *blobShareTest) assign() []*Task {
 	w.Helper()
 	checkMachine(w, w.m)

@@ -27,7 +27,7 @@ func (s *blobSnapshot) write(b *snapshotWriter) {
 	})
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta restores the counters that blobTable.snapshot has added to meta.
 func (x *blobTable) loadMeta(meta *fsmpb.Meta) {
 	x.lastUpload = meta.LastUpload
 	x.limit = meta.BlobLimit
@@ -48,7 +48,7 @@ func (x *blobTable) load(b *fsmpb.BlobRecord) error {
 	return nil
 }
 
-// writeBlobChunk adds the record of a chunk.
+// writeBlobChunk writes the snapshot record of a chunk.
 func (b *snapshotWriter) writeBlobChunk(c *blobChunk) bool {
 	return b.writeRecord(blobChunkKind, &fsmpb.Record{Kind: &fsmpb.Record_BlobChunk{BlobChunk: &fsmpb.BlobChunkRecord{Id: c.id, Data: c.data}}})
 }
@@ -63,7 +63,8 @@ func (l *snapshotLoader) loadBlobChunk(r *fsmpb.BlobChunkRecord) error {
 	return err
 }
 
-// addBlobChunk checks the next chunk against its blob.
+// addBlobChunk validates the next chunk against its blob's record. While a local snapshot is
+// converted to a full snapshot, it writes the chunk to the output instead.
 func (l *snapshotLoader) addBlobChunk(c *blobChunk) error {
 	if l.fullWriter != nil {
 		l.fullWriter.writeBlobChunk(c)

@@ -24,7 +24,7 @@ func releaseAttachmentsCmd(ids ...uint64) *fsmpb.Command {
 	return &fsmpb.Command{Principal: "client:c", Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: ids}}}
 }
 
-// checkBlobs recounts the owners of blobs.
+// checkBlobs recomputes the owners of all blobs, and compares them with the indexes.
 func checkBlobs(tb reporter, m *Machine) {
 	owners, fences := map[string]int{}, map[uint64]bool{}
 	sizes := map[string][Cancelled + 1]int64{}
@@ -65,7 +65,7 @@ func checkBlobs(tb reporter, m *Machine) {
 	}
 }
 
-// blobTest is a table on a disk, with a worker that knows blobs.
+// blobTest is a state machine that spills to a fake disk, with a worker that supports blobs.
 type blobTest struct {
 	*testMachine
 	disk   fakeDisk
@@ -99,7 +99,8 @@ func (w *blobTest) want(o Outcome, c *fsmpb.Command) Result {
 
 const testBlobSize = 2*BlobChunk + 1
 
-// upload stores a new value, for an attempt or, with nil, for a producer.
+// upload stores a new blob for an attempt, or for a producer if attempt is nil, and returns its
+// reference.
 func (w *blobTest) upload(attempt *Task) string {
 	w.Helper()
 	data := bytes.Repeat([]byte{byte(len(w.values)), 1, 2}, testBlobSize)[:testBlobSize]
@@ -124,7 +125,8 @@ func (w *blobTest) finish(t *Task, result string) {
 	w.want(Accepted, completeCmd("w/b", &fsmpb.Completion{Task: t.ID, Fence: t.Fence, ResultBlob: result}))
 }
 
-// wantBlobs restarts the table from a local snapshot, and checks that it has exactly these blobs.
+// wantBlobs restores the state machine from a local snapshot, and checks that it has exactly the
+// given blobs.
 func (w *blobTest) wantBlobs(want ...string) {
 	w.Helper()
 	checkMachine(w, w.m)
@@ -161,7 +163,8 @@ func TestBlobIsRemovedWithItsLastOwner(t *testing.T) {
 	w.want(NoBlob, submitCmd(&fsmpb.TaskSpec{PayloadBlob: unused}))
 	w.apply(cancelCmd("", 1, 2), deleteCmd(1))
 	w.wantBlobs(shared)
-	w.want(Existing, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize, Blob: shared})) // its deadline must not delay the erasure
+	// the new deadline must not delay the blob's removal
+	w.want(Existing, openBlobCmd(&fsmpb.OpenBlob{Size: testBlobSize, Blob: shared}))
 	w.do(deleteCmd(2))
 	w.wantBlobs()
 }
@@ -179,7 +182,7 @@ func TestAnAttemptOwnsItsUploads(t *testing.T) {
 	w.finish(task, result)
 	w.want(StaleTimedOut, openBlobCmd(&fsmpb.OpenBlob{Size: 1, Task: 1, Fence: 1}))
 	w.advance(KeepResultBlob - 1)
-	w.wantBlobs(result) // without its record
+	w.wantBlobs(result) // the blob outlives the task's record
 	w.advance(1)
 	w.wantBlobs()
 }
@@ -264,7 +267,8 @@ func TestCorruptChunkIsRepaired(t *testing.T) {
 	}
 }
 
-// A spec that repeats a request id still creates a task if the id names none when its turn comes.
+// TestRepeatedRequestIDNeedsItsBlob checks that a spec with a repeated request id still needs its
+// blob. Such a spec creates a task if the id refers to no task by the time the spec is processed.
 func TestRepeatedRequestIDNeedsItsBlob(t *testing.T) {
 	for name, first := range map[string]*fsmpb.TaskSpec{
 		"new":     {UniqueKey: "u", RequestId: "new"},

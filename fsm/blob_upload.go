@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// openBlob reserves room for a blob, and begins its upload.
+// openBlob reserves space for a blob, and starts its upload.
 func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	queue, fence := queueName(c.GetQueue()), uint64(0)
 	if c.GetTask() != 0 {
@@ -54,8 +54,9 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	return r
 }
 
-// admitBlob makes room for an upload, and reports whether it may begin. What a running attempt has produced is accepted
-// work, so it is never rejected (S51). Its queue starts fewer tasks instead.
+// admitBlob evicts finished tasks to free space for an upload, and reports whether the upload may
+// start. From level 6 on, the output of a running attempt is accepted work, so it is never rejected
+// (S51). Its queue starts fewer tasks instead.
 func (m *Machine) admitBlob(queue string, bytes int64, fromAttempt bool) bool {
 	switch {
 	case !m.atLevel(feature.Shares):
@@ -66,14 +67,15 @@ func (m *Machine) admitBlob(queue string, bytes int64, fromAttempt bool) bool {
 	return bytes <= m.blobs.limitBytes() && m.evictUntilFits(queue, bytes, m.blobs.fitsShare)
 }
 
-// extendTimeoutForDisk restarts the timeout of a task, if there is one, whose attempt has to repeat its upload.
+// extendTimeoutForDisk restarts the timeout of a running task whose attempt must repeat its upload
+// because the leader is short of disk space. It does nothing if no such task is running.
 func (m *Machine) extendTimeoutForDisk(id uint64) {
 	if t, ok := m.tasks.Get(id); ok && t.State == Running && !base.Mutated("S51c") {
 		m.extendAttempt(m.queueStates[t.Queue], t, base.AddTime(m.now, max(t.Timeout, minUploadRetryTimeout)))
 	}
 }
 
-// writeBlob adds a chunk to an upload. The last one makes it a blob.
+// writeBlob adds a chunk to an upload. The last chunk turns the upload into a blob.
 func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	old, _ := m.blobs.records.Get(upload)
 	if old == nil || old.Blob != "" || old.Tokens[0] != m.callerToken() {
@@ -104,7 +106,8 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	return Accepted
 }
 
-// UploadProgress returns how many bytes an unfinished upload has, if it is of this token and size.
+// UploadProgress returns how many bytes an unfinished upload has received. ok is false unless the
+// upload exists with the given token and size.
 func (m *Machine) UploadProgress(upload, token uint64, size uint32) (written int, ok bool) {
 	b, _ := m.blobs.records.Get(upload)
 	if b == nil || b.Blob != "" || b.Tokens[0] != token || b.Size != size {
@@ -113,7 +116,8 @@ func (m *Machine) UploadProgress(upload, token uint64, size uint32) (written int
 	return int(b.Written), true
 }
 
-// ReadUpload returns the chunk of an upload at a multiple of BlobChunk, or nil. Do not change it.
+// ReadUpload returns the chunk of an upload at offset, which is a multiple of BlobChunk, or nil.
+// The caller must not modify the chunk.
 func (m *Machine) ReadUpload(upload uint64, offset int) []byte {
 	if c, ok := m.blobs.chunks.Get(chunkID(upload, uint32(offset))); ok {
 		return c.data
@@ -121,7 +125,9 @@ func (m *Machine) ReadUpload(upload uint64, offset int) []byte {
 	return nil
 }
 
-// registerUploader lets the caller name a blob, and keeps it for the attempt with this fence or, without one, for a producer.
+// registerUploader permits the caller's token to refer to a blob. It also makes the attempt with
+// the given fence an owner of the blob. If fence is 0, the caller is a producer, and the blob is
+// retained for KeepBlob instead.
 func (m *Machine) registerUploader(ref string, fence uint64) {
 	m.blobs.edit(ref, func(b *fsmpb.BlobRecord) {
 		if i, known := slices.BinarySearch(b.Tokens, m.callerToken()); !known {
@@ -136,13 +142,15 @@ func (m *Machine) registerUploader(ref string, fence uint64) {
 	})
 }
 
-// callerRunsAttempt reports whether an attempt is its task's present one, and on a worker of the caller.
+// callerRunsAttempt reports whether fence identifies the task's current attempt, and that attempt
+// runs on a worker of the caller.
 func (m *Machine) callerRunsAttempt(task, fence uint64) bool {
 	t := m.tasks.Head(task)
 	return t != nil && fence != 0 && t.Fence == fence && !m.isForeignWorker(t.Worker)
 }
 
-// callerHasBlob reports whether the caller has shown the bytes of a blob. Knowing its digest grants nothing.
+// callerHasBlob reports whether the blob exists and the caller may refer to it. A caller with a
+// token must have uploaded the blob's bytes, because knowing its digest grants nothing.
 func (m *Machine) callerHasBlob(ref string) bool {
 	b := m.blobs.byRef[ref]
 	return b != nil && (m.caller == nil || slices.Contains(b.Tokens, m.caller.Number))

@@ -6,13 +6,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A broadcast is a task that every matching worker carries out. It is never assigned itself. When
-// its time has come it opens: it is RUNNING without a session, and has one target for each worker
-// of its audience. A target is a task of its own, pinned to its worker, with the broadcast's
-// options: like any task it has attempts and fences, is retried, cancelled and lost
-// (broadcast_target.go). This file decides what the ends of the targets mean for the broadcast.
+// A broadcast is a task that every matching worker runs. The broadcast itself is never assigned.
+// When it is due, it opens: it becomes RUNNING without a session, and gets one target for each
+// worker in its audience.
+//
+// A target is a separate task that is bound to its worker and has the broadcast's options. Like any
+// task, it has attempts and fences, and can be retried, cancelled or lost (broadcast_target.go).
+// This file derives the outcome of the broadcast from the outcomes of its targets.
 
-// hasEnoughAcks reports whether enough targets have acknowledged.
+// hasEnoughAcks reports whether the required number of targets has acknowledged, which by default
+// is all of them.
 func hasEnoughAcks(b *Broadcast) bool {
 	if b.Require > 0 {
 		return b.Acked >= b.Require || base.Mutated("B2") && b.Acked+1 == b.Require
@@ -20,14 +23,16 @@ func hasEnoughAcks(b *Broadcast) bool {
 	return b.Targets > 0 && b.Acked == b.Targets
 }
 
-// acceptsLateJoiners reports whether late joiners may become targets until the deadline.
+// acceptsLateJoiners reports whether t is a broadcast that, until its deadline, adds targets for
+// workers that connect after it has opened.
 func acceptsLateJoiners(t *Task) bool {
 	b := t.Broadcast()
 	return b != nil && b.Late && b.Until != 0 && (t.State == Running || t.State == Succeeded)
 }
 
-// selectAudience lists the workers whose sessions have the labels and may have a task, in the order in
-// which the sessions opened. Draining processes are left out: they are about to end.
+// selectAudience returns the workers whose sessions match the selector and may run t, in the order
+// in which the sessions opened. It skips draining workers, because their processes are about to
+// exit.
 func (m *Machine) selectAudience(selector []Label, t *Task) (workers []string) {
 	class := t.Class()
 	m.sessions.records.Scan(func(_ uint64, rec *sessionRecord) bool {
@@ -40,7 +45,8 @@ func (m *Machine) selectAudience(selector []Label, t *Task) (workers []string) {
 	return workers
 }
 
-// advanceBroadcasts continues the work on targets within the entry's budget; ticks do the rest.
+// advanceBroadcasts continues to create and update targets within the entry's budget. Later ticks
+// do the rest.
 func (m *Machine) advanceBroadcasts() {
 	for m.budget > 0 {
 		id, _, ok := m.broadcasts.active.Min()
@@ -51,7 +57,8 @@ func (m *Machine) advanceBroadcasts() {
 	}
 }
 
-// advanceBroadcast creates targets for the audience, or continues the action on all targets.
+// advanceBroadcast creates targets for the remaining audience of a broadcast. If there is none, it
+// continues the pending action (cancel or retry) on the targets.
 func (m *Machine) advanceBroadcast(id uint64) {
 	old, _ := m.tasks.Get(id)
 	q, b := m.queueStates[old.Queue], old.Broadcast()
@@ -79,13 +86,14 @@ func (m *Machine) advanceBroadcast(id uint64) {
 			m.extendTargetDeadline(q, t, b.Until)
 		}
 		if _, active := m.broadcasts.active.Get(id); !active {
-			return // with this target the broadcast has ended: its record may be gone
+			return // this target has finished the broadcast, whose record may have been removed
 		}
 	}
 	m.saveActionProgress(q, id, position, int(position) == len(targets))
 }
 
-// saveActionProgress stores how far an action is. This may end the broadcast.
+// saveActionProgress stores how many targets the broadcast's pending action has processed, or
+// clears the action if it is done. This may finish the broadcast.
 func (m *Machine) saveActionProgress(q *queueState, id uint64, position uint32, done bool) {
 	old, _ := m.tasks.Get(id)
 	t := *old
@@ -96,7 +104,7 @@ func (m *Machine) saveActionProgress(q *queueState, id uint64, position uint32, 
 	m.decideBroadcast(q, old, &t)
 }
 
-// onTargetFinished counts the end of a target.
+// onTargetFinished counts a finished target in its broadcast, which may finish the broadcast.
 func (m *Machine) onTargetFinished(q *queueState, target *Task) {
 	old, _ := m.tasks.Get(target.Extras.Target.Broadcast)
 	t := *old
@@ -108,9 +116,9 @@ func (m *Machine) onTargetFinished(q *queueState, target *Task) {
 	m.decideBroadcast(q, old, &t)
 }
 
-// decideBroadcast ends the broadcast if its targets decide it: SUCCEEDED as soon as enough have
-// acknowledged; DEAD only when all have ended without that, since a failed target may be retried
-// until then.
+// decideBroadcast stores the updated broadcast t, and finishes it if its targets determine the
+// outcome. It becomes SUCCEEDED as soon as enough targets have acknowledged. It becomes DEAD only
+// once all targets have finished without that, because a failed target may be retried until then.
 func (m *Machine) decideBroadcast(q *queueState, old, t *Task) {
 	m.put(q, old, t)
 	switch b := t.Broadcast(); {
@@ -125,7 +133,8 @@ func (m *Machine) decideBroadcast(q *queueState, old, t *Task) {
 	}
 }
 
-// onBroadcastDeadline ends a broadcast at its deadline, which its targets share.
+// onBroadcastDeadline finishes a broadcast at its deadline, which is also the deadline of its
+// targets.
 func (m *Machine) onBroadcastDeadline(q *queueState, t *Task) {
 	switch b := t.Broadcast(); {
 	case hasEnoughAcks(b) && len(b.Audience) == 0:
@@ -137,7 +146,8 @@ func (m *Machine) onBroadcastDeadline(q *queueState, t *Task) {
 	}
 }
 
-// finishBroadcast ends the broadcast's generation; its targets may go on until the deadline.
+// finishBroadcast finishes the broadcast's current generation in state s. Its targets may continue
+// until the deadline.
 func (m *Machine) finishBroadcast(q *queueState, old *Task, s State, cause Cause, reason string) {
 	t := *old
 	b := t.EditBroadcast()
@@ -145,13 +155,13 @@ func (m *Machine) finishBroadcast(q *queueState, old *Task, s State, cause Cause
 	if s == Dead {
 		t.EditResultFields().Error = deadBroadcastError(b, reason)
 	}
-	if s != Succeeded { // else the rest of the audience still gets its targets
+	if s != Succeeded { // after a success, the rest of the audience still gets its targets
 		b.Audience, b.Action, b.ActionDone = nil, ActionNone, 0
 	}
 	m.finishTask(q, old, &t, s, cause, reason)
 }
 
-// deadBroadcastError is the error of a broadcast that is DEAD.
+// deadBroadcastError returns the error text of a DEAD broadcast.
 func deadBroadcastError(b *Broadcast, reason string) string {
 	switch reason {
 	case ReasonNoTargets:

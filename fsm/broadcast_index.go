@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// broadcastIndex indexes broadcasts and their targets. All of it is derived from the tasks, so no snapshot or hash
-// contains it.
+// broadcastIndex indexes broadcasts and their targets. It is derived from the tasks, so it is not
+// part of snapshots or of the state hash.
 type broadcastIndex struct {
 	targets      map[uint64]*targetList        // by broadcast
 	readyTargets map[string]*index.Sorted      // worker → its Ready targets
@@ -26,7 +26,8 @@ func newBroadcastIndex() broadcastIndex {
 // hasWork reports whether ticks have to continue creating or changing targets.
 func (x *broadcastIndex) hasWork() bool { return x.active.Len() > 0 }
 
-// indexTask updates the indexes for the change of a broadcast or a target from old, which may be absent, to t.
+// indexTask updates the indexes when a broadcast or a target changes from old to t. For a new task,
+// old is &record.Absent.
 func (x *broadcastIndex) indexTask(old, t *Task) {
 	if target := t.Target(); target != nil {
 		x.indexReadyTarget(target.Worker, old, t)
@@ -97,8 +98,8 @@ func (x *broadcastIndex) ensureTargetList(broadcast uint64) *targetList {
 	return list
 }
 
-// hasTrimmedTargets reports whether retention has begun to remove the targets of a broadcast: it is
-// no longer known which workers had one and how each ended.
+// hasTrimmedTargets reports whether retention has started to remove the targets of a broadcast.
+// From then on it is unknown which workers had a target, and how each target finished.
 func (x *broadcastIndex) hasTrimmedTargets(t *Task) bool {
 	return len(x.targets[t.ID].ids) < int(t.Broadcast().Targets)
 }

@@ -15,8 +15,8 @@ func (m *Machine) broadcastOfTarget(t *Task) *Task {
 	return broadcast
 }
 
-// joinOpenBroadcasts makes a worker whose session opened, or whose labels changed, a target of the
-// broadcasts that accept late joiners, unless the worker is draining.
+// joinOpenBroadcasts adds a target for the session's worker to each matching broadcast that accepts
+// late joiners, unless the worker is draining. Call it when a session opens or its labels change.
 func (m *Machine) joinOpenBroadcasts(s *sessionState) {
 	if s.rec.Draining || base.Mutated("B1") {
 		return
@@ -86,7 +86,7 @@ func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
 }
 
 // CanStartTarget reports whether an Assign for this session would start a target of a broadcast,
-// whatever its n.
+// regardless of how many tasks the Assign requests.
 func (m *Machine) CanStartTarget(session uint64) bool {
 	if len(m.broadcasts.readyTargets) == 0 {
 		return false
@@ -105,7 +105,7 @@ type targetList struct {
 	workers map[string]uint64
 }
 
-// forWorker returns the target of a worker, 0 if it has none.
+// forWorker returns the id of a worker's target, or 0 if it has none. r may be nil.
 func (r *targetList) forWorker(worker string) uint64 {
 	if r == nil {
 		return 0
@@ -123,9 +123,10 @@ func (r *targetList) add(id uint64, worker string) {
 	r.ids = slices.Insert(r.ids, i, id)
 }
 
-// countBroadcasts updates two counters: the broadcasts and targets that run, which do not count
-// against the queue's limit of running tasks; and the unfinished targets, which do not count
-// against its limit of length, since no client submitted them.
+// countBroadcasts updates two counters of the queue when a broadcast or target changes from old to
+// t. Running broadcasts and targets are counted because they are exempt from the queue's
+// concurrency limit. Unfinished targets are counted because they are exempt from its length limit,
+// since no client submitted them.
 func (q *queueState) countBroadcasts(old, t *Task) {
 	runs := func(s State) int64 {
 		if s == Running || s == Stopping {
@@ -146,8 +147,8 @@ func (q *queueState) countBroadcasts(old, t *Task) {
 	}
 }
 
-// lastTarget returns the newest target of a broadcast, nil for other tasks: targets are dropped
-// before their broadcast, one after the other.
+// lastTarget returns the newest target of a broadcast. It returns nil if t is not a broadcast or
+// has no targets. Targets are removed one by one, newest first, before their broadcast.
 func (m *Machine) lastTarget(t *Task) *Task {
 	if t.Broadcast() == nil {
 		return nil
@@ -160,9 +161,9 @@ func (m *Machine) lastTarget(t *Task) *Task {
 	return last
 }
 
-// isHeldByBroadcast reports whether the record of an ended task cannot be deleted: a target is
-// deleted with its broadcast, and a broadcast only when all its targets have ended and no task
-// waits for one of them.
+// isHeldByBroadcast reports whether the rules of broadcasts prevent the deletion of a finished
+// task. A target is only deleted with its broadcast. A broadcast is only deleted once all of its
+// targets have finished, and no task waits for any of them.
 func (m *Machine) isHeldByBroadcast(t *Task) bool {
 	if t.Target() != nil {
 		return true
@@ -171,7 +172,7 @@ func (m *Machine) isHeldByBroadcast(t *Task) bool {
 	return t.Broadcast() != nil && (!isTrimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.dependencies.isAwaited))
 }
 
-// Targets yields the targets of a broadcast with ids above after, by id.
+// Targets yields the targets of a broadcast whose ids are greater than after, in id order.
 func (m *Machine) Targets(broadcast, after uint64) func(yield func(*Task) bool) {
 	return func(yield func(*Task) bool) {
 		r := m.broadcasts.targets[broadcast]

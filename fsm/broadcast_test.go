@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestLargeAudience: the audience of a broadcast to more workers than one entry may change is
-// fixed at one log index. Its targets are created over the following entries, and cancelled over
-// several, whichever master continues.
+// TestLargeAudience checks a broadcast to more workers than one entry's budget covers. Its audience
+// is fixed at one log index. Creating and cancelling its targets takes several entries, and
+// continues after a restore.
 func TestLargeAudience(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -26,7 +26,7 @@ func TestLargeAudience(t *testing.T) {
 	if b := broadcast.Broadcast(); b.Targets >= workers || len(b.Audience) != int(workers-b.Targets) {
 		t.Fatalf("the first entry made %d targets, %d are left", b.Targets, len(b.Audience))
 	}
-	w.do(closeCmd(workers)) // it was pinned all the same
+	w.do(closeCmd(workers)) // this worker stays in the audience
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "late", Boot: "a"}))
 	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.advance(Second)
@@ -54,8 +54,8 @@ func TestLargeAudience(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestTargetsAreTrimmedWithTheirBroadcast: retention keeps targets as long as their broadcast, and removes
-// them together.
+// TestTargetsAreTrimmedWithTheirBroadcast checks that retention keeps targets as long as their
+// broadcast, and removes them together.
 func TestTargetsAreTrimmedWithTheirBroadcast(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "a", Slots: 4}))
@@ -67,12 +67,12 @@ func TestTargetsAreTrimmedWithTheirBroadcast(t *testing.T) {
 	if got := w.task(1); got.State != Succeeded {
 		t.Fatalf("the broadcast is %v", got.State)
 	}
-	w.advance(30 * Second) // w2 may still answer
+	w.advance(30 * Second) // w2 can still report
 	checkMachine(t, w.m)
 	if got := w.task(2); string(got.Result) != "up" {
 		t.Errorf("result %q", got.Result)
 	}
-	w.advance(30 * Second) // it is over for w2
+	w.advance(30 * Second) // the deadline of w2's target passes
 	checkMachine(t, w.m)
 	for id := range uint64(3) {
 		if got, _ := w.m.Task(id + 1); got != nil {
@@ -85,7 +85,8 @@ func TestTargetsAreTrimmedWithTheirBroadcast(t *testing.T) {
 	}
 }
 
-// TestTargetsCountForRetention: targets are records that count towards the limit.
+// TestTargetsCountForRetention checks that the records of targets count towards the retention
+// limit.
 func TestTargetsCountForRetention(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: DefaultQueue, Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(4))}}))

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// splitWorker reads "w01" or "w01/b2"; the boot id is "a" unless said.
+// splitWorker parses "w01" or "w01/b2" into a worker id and a boot id. The boot id defaults to "a".
 func splitWorker(s string) (worker, boot string) {
 	worker, boot, ok := strings.Cut(s, "/")
 	if !ok {
@@ -16,7 +16,7 @@ func splitWorker(s string) (worker, boot string) {
 	return worker, boot
 }
 
-// The commands, short.
+// The following functions are shorthand constructors for commands.
 
 func submitCmd(specs ...*fsmpb.TaskSpec) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}}
@@ -100,7 +100,7 @@ func expireCmd(session uint64) *fsmpb.Command {
 
 func tickCmd() *fsmpb.Command { return sparingTickCmd(0) }
 
-// sparingTickCmd is a tick that spares the timeouts due up to a time.
+// sparingTickCmd returns a tick that skips the timeouts that are due up to the given time.
 func sparingTickCmd(before int64) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: before}}}
 }
@@ -185,7 +185,7 @@ func lockCmd(locked bool) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetLock{SetLock: &fsmpb.SetLock{Locked: locked}}}
 }
 
-// submitBatchCmd submits specs as one batch.
+// submitBatchCmd returns a command that submits specs as one batch.
 func submitBatchCmd(b *fsmpb.BatchSpec, specs ...*fsmpb.TaskSpec) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs, Batch: b}}}
 }

@@ -11,8 +11,8 @@ import (
 
 const providerURL = "https://login.example"
 
-// issuerCmd creates or replaces an issuer of a machine. A rule is written as "ops/work:mail+submit", with a group or
-// an address.
+// issuerCmd returns a command that creates or replaces an issuer in m. A rule has the form
+// "ops/work:mail+submit": a group or an email address, followed by its roles.
 func issuerCmd(m *Machine, name string, rules ...string) *fsmpb.Command {
 	issuer := &fsmpb.Issuer{Name: name, Revision: m.Tokens().Issuer(name).GetRevision(), Url: providerURL, LoginFor: 12 * Hour}
 	for _, rule := range rules {
@@ -33,7 +33,7 @@ func removeIssuerCmd(name string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: name}}}
 }
 
-// loginCmd signs in a person whose subject is also the name.
+// loginCmd returns a command that signs in a person whose name equals the subject.
 func loginCmd(issuer, subject, line string, groups ...string) *fsmpb.Command {
 	login := &fsmpb.Login{Issuer: issuer, Url: providerURL, Subject: subject, Name: subject, Secret: newTestSecret(line, 1)}
 	for _, group := range groups {
@@ -46,7 +46,8 @@ func logoutCmd(line string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: newTestSecret(line, 0).Id}}}
 }
 
-// issuer reads "corp ops/operate dev/work:mail+submit". The revision is the present one unless it is given.
+// issuer parses arguments such as "corp ops/operate dev/work:mail+submit". The revision defaults to
+// the issuer's current revision.
 func (o storyArgs) issuer() *fsmpb.Command {
 	c := issuerCmd(o.m, o.positional[0], o.positional[1:]...)
 	issuer := c.GetSetIssuer()
@@ -58,7 +59,7 @@ func (o storyArgs) issuer() *fsmpb.Command {
 	return c
 }
 
-// login reads "corp ada line=a groups=ops,dev".
+// login parses arguments such as "corp ada line=a groups=ops,dev".
 func (o storyArgs) login() *fsmpb.Command {
 	c := loginCmd(o.positional[0], o.positional[1], o.values["line"], o.names("groups")...)
 	c.GetLogin().Url, c.GetLogin().Name = cmp.Or(o.values["url"], providerURL), cmp.Or(o.values["name"], o.positional[1])
@@ -66,7 +67,7 @@ func (o storyArgs) login() *fsmpb.Command {
 	return c
 }
 
-// signOn draws a command about issuers, people or workloads.
+// signOn returns a random command about issuers, people or workloads.
 func (c *commandGenerator) signOn() *fsmpb.Command {
 	issuer, subject, line := c.pick("corp", "corp", "corp", "partner"), c.pick("ada", "bob", "t1"), c.pick("a", "b", "c", "d", "e", "f")
 	groups := slices.DeleteFunc([]string{"ops", "dev", "qa"}, func(string) bool { return c.oneIn(3) })
@@ -86,7 +87,8 @@ func (c *commandGenerator) signOn() *fsmpb.Command {
 	return loginCmd(issuer, subject, line, groups...)
 }
 
-// checkPeople checks that every bound token has its issuer, and every person the roles of the rules (S48).
+// checkPeople checks that the issuer of every bound token exists, and that every person has exactly
+// the roles that the issuer's rules grant (S48).
 func checkPeople(tb reporter, m *Machine) {
 	tb.Helper()
 	for t := range m.Tokens().All() {

@@ -23,17 +23,18 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files from what the code does")
 
-// testStartTime is the table's clock at the beginning of every test.
+// testStartTime is the time of the state machine's clock at the start of every test.
 const testStartTime = 1_750_000_000 * Second
 
-// reporter is what the helpers need of a *testing.T, *testing.B or *rapid.T.
+// reporter is the subset of *testing.T, *testing.B and *rapid.T that the helpers need.
 type reporter interface {
 	Helper()
 	Fatal(args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// testMachine drives a machine as the log does: every entry passes the codec.
+// testMachine drives a Machine as the log does: every entry is encoded and decoded before it is
+// applied.
 type testMachine struct {
 	reporter
 	m     *Machine
@@ -46,7 +47,7 @@ func newTestMachine(tb reporter) *testMachine {
 	return &testMachine{reporter: tb, m: New(), now: testStartTime}
 }
 
-// apply carries out one entry of these commands.
+// apply applies one entry that consists of the given commands.
 func (w *testMachine) apply(commands ...*fsmpb.Command) *Applied {
 	w.Helper()
 	b, err := EncodeEntry(nil, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: commands})
@@ -58,13 +59,13 @@ func (w *testMachine) apply(commands ...*fsmpb.Command) *Applied {
 	return applyBytes(w, w.m, w.index, b)
 }
 
-// do carries out one command and returns its result.
+// do applies one command and returns its result.
 func (w *testMachine) do(c *fsmpb.Command) Result {
 	w.Helper()
 	return w.apply(c).Results[0]
 }
 
-// raiseLevel brings the table to the newest feature level.
+// raiseLevel upgrades the state machine to the newest feature level.
 func (w *testMachine) raiseLevel() {
 	w.Helper()
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(Level))
@@ -83,12 +84,13 @@ func applyBytes(tb reporter, m *Machine, index uint64, b []byte) *Applied {
 	a := m.Apply(index, 1, e)
 	d.Reset()
 	poisonItems(e)
-	a.Events = slices.Clone(a.Events) // tests look at them after the next entry
+	a.Events = slices.Clone(a.Events) // tests inspect the events after the next entry has reused their memory
 	return a
 }
 
-// poisonItems fills the messages that a decoder reuses with garbage, because the table must not refer to them. Only a
-// batch keeps its specs, which protobuf has decoded.
+// poisonItems overwrites the messages that a decoder reuses, to prove that the state does not refer
+// to them. It skips the specs of a batch, which the state may retain because protobuf has allocated
+// them.
 func poisonItems(e *Entry) {
 	for _, c := range e.Commands {
 		for _, s := range c.GetSubmit().GetTasks() {
@@ -102,7 +104,7 @@ func poisonItems(e *Entry) {
 	}
 }
 
-// advance moves the clock by d with a tick at everything that falls due.
+// advance moves the clock forward by d, and applies a tick at each due time on the way.
 func (w *testMachine) advance(d int64) {
 	w.Helper()
 	until := w.now + d
@@ -117,7 +119,7 @@ func (w *testMachine) advance(d int64) {
 	w.now = until
 }
 
-// task returns a record that must exist.
+// task returns a task's record, and fails the test if there is none.
 func (w *testMachine) task(id uint64) *Task {
 	w.Helper()
 	t, _ := w.m.Task(id)
@@ -127,7 +129,7 @@ func (w *testMachine) task(id uint64) *Task {
 	return t
 }
 
-// snapshotBytes returns the table's canonical snapshot.
+// snapshotBytes returns the canonical snapshot of m.
 func snapshotBytes(tb reporter, m *Machine) []byte {
 	tb.Helper()
 	var b bytes.Buffer
@@ -147,18 +149,18 @@ func mustRestore(tb reporter, b []byte) *Machine {
 	return m
 }
 
-// keyDump is a concurrency key, comparable.
+// keyDump is the state of a concurrency key, in a form that tests can compare.
 type keyDump struct {
 	Held    int
 	AtLimit bool
 	Lanes   [][]uint64
 }
 
-// indexDump is everything that Restore rebuilds, comparable.
+// indexDump holds everything that Restore rebuilds, in a form that tests can compare.
 type indexDump struct {
 	Counts         map[string][Cancelled + 1]int64
 	Bytes          map[string]int64
-	Ready          map[string][]uint64 // by queue, labels, ready list and list in it
+	Ready          map[string][]uint64 // keyed by the path of each list: queue, pool, class and list name
 	Eligible       map[string]int
 	Keys           map[string]keyDump
 	Terminal       map[string][]index.Key
@@ -206,7 +208,9 @@ type indexDump struct {
 	Left            map[string]map[priorityKey]struct{}
 	NamedQueues     int
 	Pins            [2]map[uint64]pinCounts
-	Children        map[string]string // fan-outs, lengths by depth and lines for room
+	// miscellaneous indexes as text, such as fan-outs, queue lengths by depth, and the tasks that
+	// wait for capacity
+	Children map[string]string
 }
 
 func dumpIndexes(m *Machine) indexDump {
@@ -340,7 +344,8 @@ func dumpIndexes(m *Machine) indexDump {
 	return x
 }
 
-// dumpDueQueues returns the queues that retention waits for, by class and in the order of each heap.
+// dumpDueQueues returns the queues in the heaps of retention, by record class and in sorted order
+// within each heap.
 func dumpDueQueues(m *Machine) (all []dueName) {
 	for _, queues := range slices.Concat(m.retention.dueQueues[:], m.retention.longestQueues[:]) {
 		sorted := newDueNames()
@@ -355,7 +360,8 @@ func dumpDueQueues(m *Machine) (all []dueName) {
 	return all
 }
 
-// dumpUniqueKeys returns the holders of the unique keys that tasks have, and under "" how many the index has.
+// dumpUniqueKeys returns the holder of each unique key that a task has. The entry "" is the size of
+// the index.
 func dumpUniqueKeys(m *Machine) map[string]uint64 {
 	holders := map[string]uint64{"": uint64(m.uniqueKeys.holders.Len())}
 	for t := range m.TasksBefore(0) {
@@ -366,7 +372,8 @@ func dumpUniqueKeys(m *Machine) map[string]uint64 {
 	return holders
 }
 
-// dumpDueNames returns the due names with the request ids that are not among them yet.
+// dumpDueNames returns m.dueNames together with the expiry times of the request ids that it does
+// not contain yet.
 func dumpDueNames(m *Machine) []dueName {
 	all := newDueNames()
 	for name := range m.dueNames.Scan {
@@ -383,7 +390,7 @@ func dumpDueNames(m *Machine) []dueName {
 	return all.Items()
 }
 
-// stillWaiting leaves out the children that were cancelled meanwhile: they stay in the lists until
+// stillWaiting filters out the dependents that have been cancelled, which stay in the lists until
 // they are notified.
 func stillWaiting(m *Machine, dependents []uint64) (out []uint64) {
 	for _, id := range dependents {
@@ -394,8 +401,8 @@ func stillWaiting(m *Machine, dependents []uint64) (out []uint64) {
 	return out
 }
 
-// checkMachine compares the machine's indexes and counters with a recount (S16) and
-// its limits with their bounds.
+// checkMachine compares the indexes and counters of m with recomputed values (S16), and checks that
+// its limits hold.
 func checkMachine(tb reporter, m *Machine) {
 	tb.Helper()
 	b := snapshotBytes(tb, m)
@@ -409,8 +416,8 @@ func checkMachine(tb reporter, m *Machine) {
 	recountTasks(tb, m)
 }
 
-// diffIndexes describes the fields that differ. Tests call it after every entry, so only the fields
-// that are not identical go to gocmp, which is many times slower than reflect.DeepEqual.
+// diffIndexes describes the fields that differ. Tests call it after every entry, so it passes only
+// unequal fields to gocmp, which is many times slower than reflect.DeepEqual.
 func diffIndexes(a, b indexDump) (diff string) {
 	fieldsOfB := reflect.ValueOf(b)
 	for field, value := range reflect.ValueOf(a).Fields() {
@@ -425,7 +432,8 @@ func diffIndexes(a, b indexDump) (diff string) {
 	return diff
 }
 
-// recountTasks counts the tasks of each queue without the machine's indexes.
+// recountTasks counts the tasks of each queue without the indexes, compares the results with the
+// counters, and checks each task's invariants.
 func recountTasks(tb reporter, m *Machine) {
 	tb.Helper()
 	counts := make(map[string][Cancelled + 1]int64)
@@ -506,7 +514,8 @@ func recountTasks(tb reporter, m *Machine) {
 	}
 }
 
-// isQueueUsed looks for whatever uses a queue.
+// isQueueUsed reports whether a queue has tasks, settings, sessions or schedules, without relying
+// on Machine.queueUsers.
 func isQueueUsed(m *Machine, q *Queue) bool {
 	used := q.Paused || q.Unfinished() > 0 || q.Counts != [Cancelled + 1]int64{} || proto.Size(q.Settings) > 0 || m.countStagedForQueue(q.Name) > 0
 	for s := range m.Sessions() {
@@ -518,7 +527,7 @@ func isQueueUsed(m *Machine, q *Queue) bool {
 	return used
 }
 
-// dumpSearchSets returns the sets of the search index that are not empty.
+// dumpSearchSets returns the non-empty sets of the search index.
 func dumpSearchSets(m *Machine) map[string][]uint64 {
 	out := make(map[string][]uint64)
 	add := func(name string, s *index.IDSet) {
@@ -549,8 +558,8 @@ func dumpSearchSets(m *Machine) map[string][]uint64 {
 	return out
 }
 
-// checkParents checks that a task waits exactly as long as its parents have not ended,
-// and does not go on when one of them did not succeed (S15).
+// checkParents checks that a task waits exactly until all of its parents have finished, and does
+// not proceed if one of them did not succeed (S15).
 func checkParents(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	open, failed := 0, false
@@ -559,7 +568,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 		switch {
 		case u == nil && m.batches.findDeferred(p.Task) != nil:
 			open++
-		case u == nil || u.Generation > p.Generation: // it has ended, and it is not known how
+		case u == nil || u.Generation > p.Generation: // the parent has finished, with an unknown outcome
 		case !u.State.Terminal():
 			open++
 		default:
@@ -573,14 +582,14 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 		tb.Fatalf("task %d waits for parents that have ended: %+v", t.ID, t.Extras)
 	case !t.Extras.Waiting && open > 0:
 		tb.Fatalf("S15: task %d is %s before %d of its parents have ended: %+v", t.ID, t.State, open, t.Extras)
-	case t.Generation > 2: // an earlier one may have been started at once, without its parents
+	case t.Generation > 2: // an earlier retry may have started the task without waiting for its parents
 	case failed && allNotified && !t.Extras.AfterRun:
 		tb.Fatalf("task %d is %s though a parent did not succeed: %+v", t.ID, t.State, t.Extras)
 	}
 }
 
-// checkHeldCall checks that a called task is held only while its caller waits for it and for a full
-// group of earlier tasks. Otherwise nothing would ever release it.
+// checkHeldCall checks that a child task is held only while its caller waits for it, and while
+// earlier tasks fill its group's limit. Otherwise nothing would ever release it.
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	if m.atLevel(5) {
@@ -609,10 +618,11 @@ func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	}
 }
 
-// checkSameApplied compares what two machines answered to one entry (C4).
+// checkSameApplied checks that two state machines have returned the same results and events for an
+// entry (C4).
 func checkSameApplied(tb reporter, want, got *Applied) {
 	tb.Helper()
-	normalizeExtras := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // empty extras are equal to none
+	normalizeExtras := gocmp.Transformer("extra", func(x *TaskExtras) TaskExtras { // nil extras are equal to empty extras
 		if x == nil {
 			return TaskExtras{RareExtras: &record.NoRareExtras}
 		}

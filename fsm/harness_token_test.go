@@ -18,13 +18,14 @@ func removeTokenCmd(name string, pause bool) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: name, PauseSchedules: pause}}}
 }
 
-// newTestSecret returns how the table knows a line.
+// newTestSecret returns the stored form of the credential whose text is line.
 func newTestSecret(line string, expires int64) *fsmpb.TokenSecret {
 	sum := sha256.Sum256([]byte(line))
 	return &fsmpb.TokenSecret{Id: sum[16:], Sum: sum[:], ClusterKey: []byte("0123456789abcdef"), Expires: expires}
 }
 
-// asToken makes a command one of a token's holder; revision 0: the present one.
+// asToken marks c as sent with the named token, and returns c. A revision of 0 means the token's
+// current revision.
 func (w *testMachine) asToken(c *fsmpb.Command, name string, revision uint64) *fsmpb.Command {
 	w.Helper()
 	t := w.m.Tokens().Named(name)
@@ -38,10 +39,10 @@ func (w *testMachine) asToken(c *fsmpb.Command, name string, revision uint64) *f
 	return c
 }
 
-// tokenIndexDump is what Restore rebuilds of the tokens, comparable.
+// tokenIndexDump holds the token indexes that Restore rebuilds, in a form that tests can compare.
 type tokenIndexDump struct {
 	Names, Removed []string
-	Lookups        map[string]string // every key of every map of the table → the name of its token
+	Lookups        map[string]string // each key of each map in Tokens → the name of its token
 	Workers        map[string]uint64 // worker → the token of its session
 	Due            int64
 }
@@ -68,8 +69,8 @@ func dumpTokenIndexes(m *Machine) tokenIndexDump {
 	return x
 }
 
-// checkTokens checks that every session may work on its queues, and that targets are only where
-// their queue may be worked on (S21).
+// checkTokens checks that the token of every session has the work role on the session's queues, and
+// that targets are assigned only to sessions with that role on the target's queue (S21).
 func checkTokens(tb reporter, m *Machine, events []Event) {
 	tb.Helper()
 	for s := range m.Sessions() {

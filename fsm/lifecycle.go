@@ -80,29 +80,30 @@ import (
 //	expires_in passes      >CANC     >CANC     >CANC                                             ·
 // END
 
-// Reasons why a task is Dead, Cancelled or Stopping, where no user gave one.
+// These are the reasons why a task is Dead, Cancelled or Stopping, if no user has given a reason.
 const (
 	ReasonPermanent  = "permanent"    // an attempt reported that a retry would not help
 	ReasonFailed     = "max_attempts" // the last attempt failed
-	ReasonTimedOut   = "timed_out"    // the attempt ran too long; Dead: it was the last
-	ReasonPoison     = "poison"       // too many workers were lost while it ran alone
+	ReasonTimedOut   = "timed_out"    // the attempt ran too long; if the task is Dead, it was the last attempt
+	ReasonPoison     = "poison"       // too many workers were lost while the task ran alone on them
 	ReasonExpired    = "expired"      // not started within expires_in
-	ReasonCancelled  = "cancelled"    // cancelled without a reason given
-	ReasonKilled     = "killed"       // made dead by somebody who gave no reason
-	ReasonParent     = "parent"       // a task that it waited for did not succeed
-	ReasonOverlapped = "overlapped"   // its schedule fired again, with the overlap policy cancel_old
-	ReasonCaller     = "caller"       // the task that called it no longer waits for it
-	ReasonReplaced   = "replaced"     // a newer task of its unique key runs instead
+	ReasonCancelled  = "cancelled"    // cancelled without a reason
+	ReasonKilled     = "killed"       // killed without a reason
+	ReasonParent     = "parent"       // a parent did not succeed
+	ReasonOverlapped = "overlapped"   // the task's schedule fired again, with the overlap policy cancel_old
+	ReasonCaller     = "caller"       // the workflow that started this child task no longer waits for it
+	ReasonReplaced   = "replaced"     // a newer task with the same unique key runs instead
 
 	ReasonNoTargets = "no_targets"       // no worker matched the broadcast's selector
-	ReasonTooFew    = "too_few_targets"  // fewer matched than must acknowledge
-	ReasonUnacked   = "not_acknowledged" // its targets have ended, and too few succeeded
+	ReasonTooFew    = "too_few_targets"  // fewer workers matched than must acknowledge
+	ReasonUnacked   = "not_acknowledged" // all targets have finished, and too few succeeded
 	ReasonDeadline  = "deadline"         // the deadline of the task, or of its broadcast, passed
 	ReasonGone      = "gone"             // the deadline passed while the target's worker had no session
 )
 
-// admitTask adds a new task: Scheduled if it waits for its time or for parents, else Ready. If one of
-// its parents has ended without success, it is cancelled at once.
+// admitTask adds a new task. The task is Scheduled if it waits for its start time or for parents,
+// and otherwise Ready. A broadcast that is due opens instead. If a parent has already finished
+// without success, the task is cancelled immediately.
 func (m *Machine) admitTask(q *queueState, t *Task) {
 	t.State = Ready
 	m.exemptFromGrowth(t)
@@ -129,8 +130,8 @@ func (m *Machine) admitTask(q *queueState, t *Task) {
 	}
 }
 
-// admitReplacement stores t in place of old, of which a submit has made another task. Neither has
-// started.
+// admitReplacement stores t in place of old, after a submit has replaced the contents of old. The
+// task has not started.
 func (m *Machine) admitReplacement(old, t *Task) {
 	t.State = Ready
 	if t.EligibleAt > m.now || t.IsBlocked() {
@@ -140,8 +141,8 @@ func (m *Machine) admitReplacement(old, t *Task) {
 	m.emit(Event{Kind: TaskReplaced, Task: t})
 }
 
-// unblockTask makes a task Ready whose parents have all ended, or a held one that is released,
-// unless its own time has not come.
+// unblockTask ends the wait of a task whose parents have all finished, or of a held task that is
+// released. The task becomes Ready unless its start time is still in the future.
 func (m *Machine) unblockTask(q *queueState, old *Task) {
 	t := *old
 	t.EditExtras().Waiting = false
@@ -150,7 +151,7 @@ func (m *Machine) unblockTask(q *queueState, old *Task) {
 		return
 	}
 	t.EligibleAt = m.now
-	if t.Broadcast() != nil && t.HasExpired(m.now) { // the tick comes too late
+	if t.Broadcast() != nil && t.HasExpired(m.now) { // the broadcast has expired, but no tick has processed that yet
 		m.finishTask(q, old, &t, Cancelled, CauseCancelled, ReasonExpired)
 		return
 	}
@@ -163,7 +164,7 @@ func (m *Machine) unblockTask(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t})
 }
 
-// holdBackChild makes a child task that has not started wait for a place in its fan-out again.
+// holdBackChild makes a child task that has not started wait again for a place in its fan-out.
 func (m *Machine) holdBackChild(q *queueState, old *Task) {
 	t := *old
 	t.State, t.EditExtras().Waiting = Scheduled, true
@@ -171,8 +172,8 @@ func (m *Machine) holdBackChild(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskScheduled, Task: &t})
 }
 
-// cancelWithParent cancels a task because a parent did not succeed. State 0: how the parent ended
-// is no longer known.
+// cancelWithParent cancels a task because a parent did not succeed. s is the parent's final state,
+// or 0 if that is no longer known.
 func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s State) {
 	t := *old
 	t.EditResultFields().Error = fmt.Sprintf("task %d is %s", parent, s)
@@ -182,7 +183,7 @@ func (m *Machine) cancelWithParent(q *queueState, old *Task, parent uint64, s St
 	m.finishTask(q, old, &t, Cancelled, CauseCancelled, ReasonParent)
 }
 
-// makeReady makes a task Ready whose time has come.
+// makeReady makes a Scheduled task Ready when its start time has come. A broadcast opens instead.
 func (m *Machine) makeReady(q *queueState, old *Task) {
 	t := *old
 	if t.Broadcast() != nil {
@@ -194,7 +195,8 @@ func (m *Machine) makeReady(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t, Due: true})
 }
 
-// makePackedReady is makeReady for the head of a packed task, which stays where it is.
+// makePackedReady is like makeReady for a packed task, of which t is the head. It marks the task in
+// the store instead of unpacking and rewriting it.
 func (m *Machine) makePackedReady(q *queueState, t *Task) {
 	old := *t
 	m.tasks.Mark(t.ID)
@@ -203,15 +205,16 @@ func (m *Machine) makePackedReady(q *queueState, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
 }
 
-// delayedTaskStub returns as much of a task that has only waited since its submit as makePackedReady needs.
+// delayedTaskStub returns a stub with the fields that makePackedReady needs, for a task that has
+// only waited since it was submitted.
 func delayedTaskStub(id uint64, due int64, o *Options) Task {
 	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields, EligibleAt: due}
 }
 
 func (taskFormat) ApplyMark(t *Task) { t.State = Ready }
 
-// reschedule gives a waiting task that is not parked another start time, and returns it. A task that is
-// due before and after keeps its place in the queue.
+// reschedule gives a new start time to a waiting task that is not suspended, and returns the new
+// record. A task that is due both before and after the change keeps its position in the queue.
 func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 	t := *old
 	t.State, t.EligibleAt = Scheduled, at
@@ -225,9 +228,10 @@ func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 	return &t
 }
 
-// openBroadcast fixes the audience at this log index and starts the deadline. Unless the spec sets it, the
-// deadline leaves time for two attempts and is at least DefaultPatience away. A broadcast that had
-// targets in an earlier generation keeps them: those that did not succeed are retried.
+// openBroadcast fixes a broadcast's audience at this log index, and sets its deadline. Unless the
+// spec sets the deadline, it leaves time for two attempts and is at least DefaultPatience away. A
+// broadcast that had targets in an earlier generation keeps them, and those that did not succeed
+// are retried.
 func (m *Machine) openBroadcast(q *queueState, old, t *Task, kind EventKind) {
 	b := t.EditBroadcast()
 	if b.Patience <= 0 {
@@ -266,12 +270,12 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 	m.emit(Event{Kind: TaskSubmitted, Task: target})
 }
 
-// startAttempt assigns a Ready task to a session under a new fence. An older fence that could still be
-// redeemed expires.
+// startAttempt assigns a Ready task to a session under a new fence, and returns the new record. An
+// older fence that was still redeemable becomes void.
 func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo bool) *Task {
 	m.emitVoidIfRedeemable(old)
 	if !base.Mutated("M6") || old.Attempts == 0 {
-		m.lastFence++ // S6: never reused
+		m.lastFence++ // S6: a fence is never reused
 	}
 	t := old.WithAttempt(Attempt{
 		Fence: m.lastFence, Session: s.rec.ID, Worker: s.rec.Worker, Boot: s.rec.Boot,
@@ -292,7 +296,8 @@ func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo b
 	return t
 }
 
-// capDeadline returns the deadline of an attempt, or that of its task or broadcast if that is earlier.
+// capDeadline limits the deadline of an attempt to the deadlines of its task and of the task's
+// broadcast.
 func capDeadline(t *Task, deadline int64) int64 {
 	if x := t.Target(); x != nil {
 		deadline = min(deadline, x.Until)
@@ -307,8 +312,9 @@ func (m *Machine) extendAttempt(q *queueState, old *Task, deadline int64) {
 	m.put(q, old, &t)
 }
 
-// completeAttempt ends the task with the result of its valid attempt: the running one, or the one that was
-// lost with its session. If the handler wants to receive a pending signal first, the task runs again instead.
+// completeAttempt makes the task Succeeded with the result of its valid attempt, which is either
+// running or redeemable. If the handler must first receive a pending signal, the task is requeued
+// instead, and the outcome is SignalPending.
 func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
 	unreceived, pending := m.findUnreceivedSignals(old, c.GetSignals())
 	if pending {
@@ -335,7 +341,7 @@ func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion)
 	return Accepted
 }
 
-// failureReport is what a valid attempt reported when it failed.
+// failureReport is a worker's report that a valid attempt has failed.
 type failureReport struct {
 	verb        Verb
 	digest      uint64
@@ -349,8 +355,8 @@ type failureReport struct {
 	contentType string
 }
 
-// failAttempt ends an attempt without success. Unless it was the last one, the task is tried again after
-// a wait (S8).
+// failAttempt finishes an attempt without success. The task is retried after a delay, unless the
+// failure is permanent or this was its last attempt (S8).
 func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	t, cause := *old, CauseFailed
 	if f.elsewhere && m.avoidSession(q, &t) && f.permanent {
@@ -387,9 +393,9 @@ func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	}
 }
 
-// handBack returns a task to its old place in the queue; the attempt is not counted as a failure.
-// Only a task that was handed back too often because its workers were unwell has failed: it may be
-// what makes them so.
+// handBack returns a task to its old position in the queue, without counting the attempt as a
+// failure. The exception is a task that unhealthy workers have handed back too often in a row. That
+// attempt fails, because the task may be what makes the workers unhealthy.
 func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	cause, detail, t := CauseReleased, Clip(c.GetDetail(), MaxError), *old
 	switch HandbackReason(c.GetReason()) {
@@ -407,7 +413,8 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	m.requeue(q, old, &t, cause)
 }
 
-// suspendTask makes t, a copy whose attempt has ended, Scheduled until one of its waits ends.
+// suspendTask makes a task Scheduled until one of its waits is over. t is a draft of old whose
+// attempt has finished.
 func (m *Machine) suspendTask(q *queueState, old, t *Task) {
 	t.EditSteps().Parked = true
 	t.State = Scheduled
@@ -415,7 +422,7 @@ func (m *Machine) suspendTask(q *queueState, old, t *Task) {
 	m.emit(Event{Kind: TaskScheduled, Cause: CauseParked, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// wakeTask makes t, a copy of a parked task, Ready, at its old place in the queue.
+// wakeTask makes a suspended task Ready, at its old position in the queue. t is a draft of old.
 func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 	s := t.EditSteps()
 	s.Parked, s.WakeAt, s.Handler.Reserved = false, 0, false
@@ -425,8 +432,8 @@ func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t})
 }
 
-// timeOutAttempt puts an attempt that ran too long into STOPPING: its fence expires and its failure is
-// counted now, but its slot stays taken until the worker has stopped it.
+// timeOutAttempt moves an attempt that has run too long to STOPPING. Its fence expires and its
+// failure is counted immediately, but it occupies its slot until the worker has stopped it.
 func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	t := *old
 	t.Failures++
@@ -434,7 +441,7 @@ func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	m.startStopping(q, old, &t, CauseTimedOut, ReasonTimedOut)
 }
 
-// startStopping makes a running task Stopping, until stopped is called.
+// startStopping makes a running task Stopping, until finishStopping is called.
 func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason string) {
 	t.State = Stopping
 	t.SetReason(reason)
@@ -444,7 +451,9 @@ func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// finishStopping ends STOPPING: the worker has confirmed, the grace has passed or the session has ended.
+// finishStopping takes a task out of STOPPING, and either finishes it or schedules its next
+// attempt. Call it when the worker has confirmed the stop, the grace period has passed, or the
+// session has ended.
 func (m *Machine) finishStopping(q *queueState, old *Task) {
 	cause := old.StopCause
 	t := *old
@@ -463,9 +472,10 @@ func (m *Machine) finishStopping(q *queueState, old *Task) {
 	}
 }
 
-// loseAttempt ends an attempt because its session ended. The task returns to its old place in the queue.
-// Its fence can still be redeemed, unless a new process took the worker over, an operator removed
-// it or its token may no longer work.
+// loseAttempt finishes an attempt because its session has ended. The task returns to its old
+// position in the queue, unless it has crashed too many workers. The fence stays redeemable, unless
+// a new process has taken over the worker, an operator has removed the worker, or the worker's
+// token has lost the work role.
 func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	if old.State == Stopping {
 		m.emitVoid(old, cause)
@@ -473,7 +483,7 @@ func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 		return
 	}
 	t := *old
-	if cause != CauseClosed && cause != CauseRemoved && cause != CauseLeft && cause != CauseRevoked && !base.Mutated("M15") { // a session that was closed in order is no crash
+	if cause != CauseClosed && cause != CauseRemoved && cause != CauseLeft && cause != CauseRevoked && !base.Mutated("M15") { // an orderly end of the session does not count as a crash
 		t.Crashes++
 		if t.Solo {
 			t.SoloCrashes++
@@ -505,7 +515,7 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	t := *old
 	cause := t.Ended[len(t.Ended)-1].Cause
 	t.DropLastEnded()
-	if cause == CauseExpired && t.Crashes > 0 { // else a step was recorded meanwhile
+	if cause == CauseExpired && t.Crashes > 0 { // Crashes is 0 if a step has been recorded since the loss
 		t.Crashes--
 		if t.Solo {
 			t.SoloCrashes--
@@ -518,7 +528,7 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskAssigned, Cause: cause, Task: &t, Fence: t.Fence, Session: t.Session})
 }
 
-// voidRedeemable expires the redeemable fence of a Ready task, which stays in its queue.
+// voidRedeemable voids the redeemable fence of a Ready task. The task stays in its queue.
 func (m *Machine) voidRedeemable(q *queueState, old *Task) {
 	m.emitVoidIfRedeemable(old)
 	t := *old
@@ -526,7 +536,8 @@ func (m *Machine) voidRedeemable(q *queueState, old *Task) {
 	m.put(q, old, &t)
 }
 
-// cancelTask cancels a task: at once if it is not running, otherwise by STOPPING.
+// cancelTask cancels a task. A task that occupies a slot goes through STOPPING first, and so does
+// an open broadcast. Any other task is cancelled immediately.
 func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 	if old.State == Running && old.Broadcast() != nil {
 		m.cancelBroadcast(q, old, reason)
@@ -556,7 +567,8 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 	}
 }
 
-// killTask makes a task dead that no worker has: it is kept as those are whose attempts have failed.
+// killTask makes a task Dead that is not running on any worker. It is then retained like a task
+// whose attempts have failed.
 func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 	m.emitVoidIfRedeemable(old)
 	t := *old
@@ -564,8 +576,8 @@ func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 	m.finishTask(q, old, &t, Dead, CauseCancelled, reason)
 }
 
-// retryTask starts the next generation of a Dead or Cancelled task, at once or after its parents.
-// The fences of earlier generations are kept.
+// retryTask starts the next generation of a Dead or Cancelled task, either immediately or after its
+// parents. The fences of earlier generations stay in the task's history.
 func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
 	startGeneration(&t, m.now)
@@ -603,8 +615,8 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	m.retention.indexQueue(q)
 }
 
-// retryTarget updates the broadcast when one of its targets is retried: if the broadcast has ended
-// without success, it opens again. It returns the target's new deadline.
+// retryTarget updates a broadcast when one of its targets is retried. If the broadcast has finished
+// without success, it opens again. retryTarget returns the target's new deadline.
 func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	old, _ := m.tasks.Get(target.Extras.Target.Broadcast)
 	t := *old
@@ -630,7 +642,7 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	return until
 }
 
-// startGeneration makes t, a copy, the next generation.
+// startGeneration resets the draft t for its next generation.
 func startGeneration(t *Task, now int64) {
 	t.Generation++
 	t.State, t.EligibleAt, t.ExpiresAt, t.FinishedAt = Ready, now, 0, 0
@@ -646,8 +658,8 @@ func startGeneration(t *Task, now int64) {
 	}
 }
 
-// expireTask cancels a task that has not started in time, or a target that is not done in time. A task
-// that is past its deadline is dead.
+// expireTask cancels a task that has not started in time, or a target that has not finished in
+// time. A task that has exceeded its own deadline becomes Dead instead.
 func (m *Machine) expireTask(q *queueState, t *Task) {
 	if t.Expiry() == t.TimeLimitAt() {
 		m.killTask(q, t, ReasonDeadline)
@@ -663,7 +675,8 @@ func (m *Machine) expireTask(q *queueState, t *Task) {
 	m.cancelTask(q, t, reason)
 }
 
-// requeueAfter makes t eligible again after d, unless a newer version is to run instead. Its attempt has ended.
+// requeueAfter makes the draft t, whose attempt has finished, eligible again after the delay d. If
+// a newer task has replaced t and t is not a workflow, t is cancelled instead.
 func (m *Machine) requeueAfter(q *queueState, old, t *Task, d int64, cause Cause) {
 	if t.IsReplaced() && !t.IsWorkflow() {
 		m.finishTask(q, old, t, Cancelled, cause, ReasonReplaced)
@@ -680,7 +693,7 @@ func (m *Machine) requeueAfter(q *queueState, old, t *Task, d int64, cause Cause
 	m.emit(Event{Kind: TaskScheduled, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// requeue makes t Ready, at the place in the queue that its EligibleAt gives it.
+// requeue makes the draft t Ready, at the position in the queue that its EligibleAt determines.
 func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 	t.State = Ready
 	t.SetReason("")
@@ -688,8 +701,9 @@ func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 	m.emit(Event{Kind: TaskReady, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// finishTask ends t's generation (S4: once). With it retention, its request id, its children and its
-// batch move on, and its follow-up tasks are submitted.
+// finishTask finishes t's generation in the terminal state s, which happens only once (S4). It then
+// updates the task's request id, dependents, schedule, caller, broadcast and batch, applies
+// retention, and submits the follow-up tasks.
 func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, reason string) {
 	t.State, t.FinishedAt = s, m.now
 	t.SetReason(reason)
@@ -721,12 +735,13 @@ func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, 
 	}
 }
 
-// emitVoid emits the event that an attempt ended without a report of its worker.
+// emitVoid emits the event that an attempt has become void without a report from its worker.
 func (m *Machine) emitVoid(t *Task, cause Cause) {
 	m.emit(Event{Kind: AttemptVoid, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// emitVoidIfRedeemable emits the event that a redeemable fence has expired.
+// emitVoidIfRedeemable emits the event that t's redeemable fence has become void, if t has such a
+// fence.
 func (m *Machine) emitVoidIfRedeemable(t *Task) {
 	if t.Redeemable {
 		m.emitVoid(t, t.Ended[len(t.Ended)-1].Cause)

@@ -12,15 +12,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// lifeTask is the task under observation: its first attempt, fence 1 of worker
-// w00, timed out (but for the states "new"); the attempt of the state, if there
-// is one, is fence 2 of worker w01 in session 2.
+// lifeTask is the id of the task under test. In the states in which it has started before, its
+// first attempt had fence 1 on worker w00, and timed out. The current or latest attempt, if there
+// is a second, has fence 2 on worker w01 in session 2.
 const lifeTask = 1
 
-// lifeKey is its unique key.
+// lifeKey is the unique key of lifeTask.
 const lifeKey = "life"
 
-// lifeStates drive a table into each state of a task.
+// lifeStates are the columns of the table. Each reach function brings lifeTask into that state.
 var lifeStates = []struct {
 	name, means string
 	reach       func(*testMachine)
@@ -51,11 +51,11 @@ var (
 	lifeFail     = failCmd("w01", &fsmpb.Failure{Task: lifeTask, Fence: 2})
 )
 
-// lifeCommands are the rows. A nil outcome means that the command has none per
-// task; fenced rows make sense only where the task has that fence.
+// lifeCommands are the rows of the table. run returns false if the command has no outcome for the
+// task. Rows with fenced set apply only to states in which the task has had an attempt.
 var lifeCommands = []struct {
 	name   string
-	only   string // states where it makes sense; empty: all
+	only   string // the states to which the row applies; empty means all
 	run    func(*testMachine) (Outcome, bool)
 	fenced bool
 }{
@@ -99,7 +99,7 @@ var lifeCommands = []struct {
 	{name: "expires_in passes", run: lifeExpiry, only: "SCHD KIDS REDY RUNS"},
 }
 
-// withoutOutcome runs a command without an outcome per task, judged one that has it.
+// withoutOutcome returns a row's run function for a command that has no outcome per task.
 func withoutOutcome(c *fsmpb.Command) func(*testMachine) (Outcome, bool) {
 	return func(w *testMachine) (Outcome, bool) { w.do(c); return OutcomeNone, false }
 }
@@ -112,7 +112,7 @@ func withCommandOutcome(c *fsmpb.Command) func(*testMachine) (Outcome, bool) {
 	return func(w *testMachine) (Outcome, bool) { return w.do(c).Outcome, true }
 }
 
-// lifeTick lets the next due time come that changes the task.
+// lifeTick advances the clock to the next due time that changes the task.
 func lifeTick(w *testMachine) (Outcome, bool) {
 	before, _ := w.m.Task(lifeTask)
 	for range 10 {
@@ -128,13 +128,13 @@ func lifeTick(w *testMachine) (Outcome, bool) {
 	return OutcomeNone, false
 }
 
-// submitLifeChild submits the task with a parent, which is submitted with it and has id 2.
+// submitLifeChild submits lifeTask together with a parent, which gets id 2.
 func (w *testMachine) submitLifeChild() {
 	w.submitLifeTask(nil, false)
 	w.do(submitBatchCmd(&fsmpb.BatchSpec{}, &fsmpb.TaskSpec{AfterItems: []uint32{1}, UniqueKey: lifeKey}, &fsmpb.TaskSpec{}))
 }
 
-// finishLifeParent ends the parent.
+// finishLifeParent returns a row's run function that makes the parent succeed or fail.
 func finishLifeParent(succeed bool) func(*testMachine) (Outcome, bool) {
 	return func(w *testMachine) (Outcome, bool) {
 		w.do(assignCmd(1, 1))
@@ -147,7 +147,7 @@ func finishLifeParent(succeed bool) func(*testMachine) (Outcome, bool) {
 	}
 }
 
-// lifeLastFail fails with no attempt left.
+// lifeLastFail reports a failure of the task's last permitted attempt.
 func lifeLastFail(w *testMachine) (Outcome, bool) {
 	for t := range w.m.TasksBefore(0) {
 		last, options := *t, *t.Options
@@ -175,7 +175,7 @@ func lifeUnwell(w *testMachine) (o Outcome, _ bool) {
 	return o, true
 }
 
-// lifeExpireDraining lets the session expire after its process has said that it goes.
+// lifeExpireDraining expires the session after its process has announced that it is draining.
 func lifeExpireDraining(w *testMachine) (Outcome, bool) {
 	w.raiseLevel()
 	w.do(updateCmd(&fsmpb.UpdateSession{Session: 2, Draining: true}))
@@ -183,7 +183,7 @@ func lifeExpireDraining(w *testMachine) (Outcome, bool) {
 	return OutcomeNone, false
 }
 
-// lifeExpiry gives the task an expires_in that passes.
+// lifeExpiry gives the task an expires_in and lets it pass.
 func lifeExpiry(w *testMachine) (Outcome, bool) {
 	for t := range w.m.TasksBefore(0) {
 		late := *t
@@ -195,7 +195,8 @@ func lifeExpiry(w *testMachine) (Outcome, bool) {
 	return OutcomeNone, false
 }
 
-// submitLifeTask submits the task and, unless it is to be new, lets its first attempt time out.
+// submitLifeTask opens three sessions and submits spec as lifeTask, unless spec is nil. If attempt
+// is set, it lets the task's first attempt time out.
 func (w *testMachine) submitLifeTask(spec *fsmpb.TaskSpec, attempt bool) {
 	if spec != nil {
 		spec.UniqueKey = lifeKey
@@ -223,14 +224,14 @@ func (w *testMachine) makeLifeRunning() {
 	w.do(assignCmd(2, 1))
 }
 
-// advanceUntil lets time pass until the task is in that state.
+// advanceUntil advances the clock until lifeTask is in state s.
 func (w *testMachine) advanceUntil(s State) {
 	for w.task(lifeTask).State != s {
 		w.advance(w.m.NextDue() - w.now)
 	}
 }
 
-// lifeState names where the task stands now.
+// lifeState returns the name of the column that matches the current state of lifeTask.
 func lifeState(m *Machine) string {
 	t, _ := m.Task(lifeTask)
 	switch {
@@ -260,7 +261,8 @@ var lifeOutcomes = map[Outcome]string{
 	ParentFailed: "par", NotWaiting: "runs", Replaced: "repl", Existing: "has", NotChangeable: "no",
 }
 
-// lifecycleTable is the comment that opens lifecycle.go, from behaviour.
+// lifecycleTable generates the table at the top of lifecycle.go by running each command in each
+// state.
 func lifecycleTable(tb reporter) string {
 	var b strings.Builder
 	b.WriteString("// State × command, regenerated by TestLifecycleTable: the outcome (where the\n" +

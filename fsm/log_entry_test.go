@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// everyCommand is one command of each kind with every field set, by the name of
-// its golden file.
+// everyCommand returns one command of each kind, keyed by the name of its golden file. Together
+// with setLevel4Fields and its successors, it sets every field.
 func everyCommand() map[string]*fsmpb.Command {
 	queues := []*fsmpb.QueueWeight{{Queue: "mail", Weight: 2}, {Queue: "news", Weight: 1}}
 	labels := map[string]string{"zone": "b", "arch": "amd64", "gpu": ""}
@@ -132,7 +132,8 @@ func everyCommand() map[string]*fsmpb.Command {
 		c.Principal = "client:0011223344556677"
 		c.Call = &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: 7, AckedBelow: 5, Repeat: true}
 	}
-	all["set_token"].Token, all["set_token"].TokenRevision = 5, 2 // level 1 has written the others without
+	// the other golden files were written at level 1, without a token
+	all["set_token"].Token, all["set_token"].TokenRevision = 5, 2
 	return all
 }
 
@@ -147,9 +148,9 @@ func goldenEntry(c *fsmpb.Command) *Entry {
 	return &Entry{Header: Header{Level: 1, Term: 7, Now: testStartTime}, Commands: []*fsmpb.Command{c}}
 }
 
-// TestEntryGolden keeps the encoding of every command: what is in a log today
-// must be read the same for ever (C5). A new kind brings a new file; a changed
-// file is a broken promise.
+// TestEntryGolden pins the encoding of every command, because an entry that is in a log today must
+// always decode in the same way (C5). A new kind of command adds a golden file. A change to an
+// existing file breaks compatibility.
 func TestEntryGolden(t *testing.T) {
 	kinds := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	all := everyCommand()
@@ -164,10 +165,10 @@ func TestEntryGolden(t *testing.T) {
 				t.Fatal("no command of this kind")
 			}
 			complete := proto.CloneOf(c)
-			if c.Token == 0 { // set_token shows these two
+			if c.Token == 0 { // set_token covers these two fields
 				complete.Token, complete.TokenRevision = 1, 1
 			}
-			setLevel4Fields(complete) // TestLevel4Golden shows them
+			setLevel4Fields(complete) // TestLevel4Golden covers these fields
 			setLevel5Fields(complete)
 			setLevel6Fields(complete)
 			setLevel7Fields(complete)
@@ -177,7 +178,8 @@ func TestEntryGolden(t *testing.T) {
 	}
 }
 
-// checkGolden compares the encoding of a command with its file, and decodes it again.
+// checkGolden compares the encoding of a command with its golden file, and checks that it decodes
+// to the same command.
 func checkGolden(t *testing.T, name string, c *fsmpb.Command) {
 	t.Helper()
 	b, err := EncodeEntry(nil, goldenEntry(c))
@@ -400,8 +402,8 @@ func TestLevel7Golden(t *testing.T) {
 	checkGolden(t, "retry_level7", c)
 }
 
-// checkEveryFieldSet fails when a command leaves a field empty: its golden bytes
-// would not show it. Of each kind of message the first one counts.
+// checkEveryFieldSet fails if a command leaves a field unset, because its golden file would then
+// not cover the field. Only the first message of each type is checked.
 func checkEveryFieldSet(t *testing.T, m protoreflect.Message, seen map[protoreflect.FullName]bool) {
 	t.Helper()
 	if seen[m.Descriptor().FullName()] {
@@ -429,8 +431,7 @@ func checkEveryFieldSet(t *testing.T, m protoreflect.Message, seen map[protorefl
 	})
 }
 
-// TestDecodeRejectsUnknownFields puts an unknown field into every message of
-// every command, one after the other.
+// TestDecodeRejectsUnknownFields adds an unknown field to each message of each command in turn.
 func TestDecodeRejectsUnknownFields(t *testing.T) {
 	for name, c := range everyCommand() {
 		n := 0
@@ -446,7 +447,7 @@ func TestDecodeRejectsUnknownFields(t *testing.T) {
 				t.Errorf("%s with an unknown field in %s: %v", name, m.Descriptor().FullName(), err)
 			}
 		})
-		if n < 3 { // the command, its call, its kind
+		if n < 3 { // at least the command, its call and its kind
 			t.Errorf("%s has %d messages", name, n)
 		}
 	}
@@ -482,7 +483,8 @@ func TestEncodeRejectsInvalidEntries(t *testing.T) {
 	}
 }
 
-// TestEntryOfDeposedLeaderHasNoEffect: an entry of another term is a no-op that only moves the position.
+// TestEntryOfDeposedLeaderHasNoEffect checks that an entry whose header has another term only
+// advances the index and term.
 func TestEntryOfDeposedLeaderHasNoEffect(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{}))

@@ -15,17 +15,17 @@ import (
 
 var freeze = flag.Bool("freeze", false, "write the logs of all stories into testdata/vN, N being Level, for later versions to read")
 
-// frozenStory is a story's log as some version wrote it: for each entry its bytes and
-// the state hash after it; then the snapshot of the end.
+// frozenStory is the log of a story as some version has written it: the bytes of each entry, the
+// state hash after each entry, and the final snapshot.
 type frozenStory struct {
 	entries  [][]byte
 	hashes   []uint64
 	snapshot []byte
 }
 
-// TestFrozenLogs applies the logs that each version's stories wrote, and restores their
-// snapshots: what an old version decided, this one decides, entry by entry (C5). Files
-// of a released version never change: make freeze writes them, once.
+// TestFrozenLogs replays the logs that the stories of each version have written, and restores their
+// snapshots. This version must reach the same state as the old one after every entry (C5). The
+// files of a released version never change. make freeze writes them once.
 func TestFrozenLogs(t *testing.T) {
 	if *freeze {
 		freezeStories(t)
@@ -45,7 +45,8 @@ func TestFrozenLogs(t *testing.T) {
 	}
 }
 
-// checkEveryCommand keeps the next release's frozen logs complete: the stories use every command.
+// checkEveryCommand checks that the stories use every kind of command, so that the frozen logs of
+// the next release are complete.
 func checkEveryCommand(t *testing.T, stories []*story) {
 	kinds, seen := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind"), map[string]bool{}
 	for _, s := range stories {
@@ -66,7 +67,7 @@ func checkEveryCommand(t *testing.T, stories []*story) {
 	}
 }
 
-// replay applies the log to a new table.
+// replay applies the log to a new state machine, and compares the state hashes.
 func (f frozenStory) replay(t *testing.T) {
 	t.Helper()
 	m := New()
@@ -89,7 +90,8 @@ func (f frozenStory) replay(t *testing.T) {
 	}
 }
 
-// freezeStories plays every story and writes its log, in place of all of this level.
+// freezeStories runs every story and writes its log, replacing all frozen files of the current
+// level.
 func freezeStories(t *testing.T) {
 	t.Helper()
 	dir := fmt.Sprintf("testdata/v%d", Level)
@@ -129,7 +131,7 @@ func (f frozenStory) encode() []byte {
 	return append(b, f.snapshot...)
 }
 
-// decodeFrozenStory decodes a file that this test has written.
+// decodeFrozenStory is the inverse of frozenStory.encode.
 func decodeFrozenStory(t *testing.T, b []byte) (f frozenStory) {
 	t.Helper()
 	number := func() int {

@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// FuzzApply: whatever was decoded is carried out without a panic, and the same
-// on two machines (C4). The bytes are cut into entries by their first two.
+// FuzzApply checks that every entry that can be decoded is applied without a panic, and with the
+// same result on two state machines (C4). In the input, each entry is prefixed with its length in
+// two bytes.
 func FuzzApply(f *testing.F) {
 	var log []byte
 	add := func(c *fsmpb.Command) {

@@ -13,29 +13,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// Machine is the replicated task table. It is not safe for concurrent use: the
-// caller has one lock in front of it. The same entries give the same table and
-// the same results on every master.
+// Machine is the replicated state machine, which holds all tasks, queues, sessions and schedules.
+// The same entries produce the same state and the same results on every master. It is not safe for
+// concurrent use, so the caller must guard it with a lock.
 type Machine struct {
-	// Counters and clocks, written as the snapshot's first record.
+	// Counters and clocks, which form the first record of a snapshot.
 	index, term        uint64
 	now                int64
 	level              uint16
 	lock               Lock
-	allTokens          *Tokens // replaced, not changed
+	allTokens          *Tokens // immutable; a change replaces it
 	lastTask           uint64
 	lastFence          uint64
 	lastToken          uint64
-	restoreID          string // of the restore that made this table from a backup; see Rebase
+	restoreID          string // identifies the restore that created this state from a backup; see Rebase
 	restores           restoreLineage
-	removedQueueTotals queueTotals // of queues that are gone
+	removedQueueTotals queueTotals // the counters of queues that have been removed
 	unnamedQueueTotals queueTotals // see queue_named.go
 	archive            Archive
 	level6From         int64 // see task_weight.go
 	hashChain, hashSum base.Hash
 
-	// The tables that all subjects use. Snapshot copies them in constant time. Tasks, requests and members are immutable.
-	// Queues and clients may be changed in place by the epoch that created them.
+	// The tables that all subjects use. Snapshot copies them in constant time. Tasks, requests and
+	// members are immutable. The records of queues and clients may be modified in place during the
+	// epoch that created them.
 	epoch    uint64
 	tasks    taskTable
 	queues   ordered.Map[string, *queueRecord]
@@ -57,38 +58,40 @@ type Machine struct {
 	sweeps       sweepTable
 	uniqueKeys   uniqueKeyTable
 
-	// The indexes: Restore rebuilds them. Code looks up keys in the Go maps and never ranges over
+	// The indexes, which Restore rebuilds. Code looks up keys in the Go maps, and never ranges over
 	// them.
 	queueStates     map[string]*queueState
-	queueUsers      map[string]int // queue → sessions, schedules and staged tasks that name it
+	queueUsers      map[string]int // queue → number of sessions, schedules and staged tasks that refer to it
 	namedQueueCount int
-	idleQueues      ordered.Set[dueName] // by since when
-	due             dueIndex             // tasks, except
-	timeouts        dueIndex             // the running ones
+	idleQueues      ordered.Set[dueName] // ordered by the time at which each queue became idle
+	due             dueIndex             // the due times of tasks that are not running
+	timeouts        dueIndex             // the deadlines of running tasks
 	dueNames        ordered.Set[dueName]
-	throttledKeys   ordered.Set[keyTime] // concurrency keys whose tasks wait for a token, by when there is one
-	refillingKeys   ordered.Set[keyTime] // those that have taken tokens, by when these are earned
-	searchIndex     search.Index
+	// concurrency keys whose tasks wait for a rate token, ordered by when the next token is
+	// available
+	throttledKeys ordered.Set[keyTime]
+	refillingKeys ordered.Set[keyTime] // concurrency keys whose token buckets are not full, ordered by when they will be
+	searchIndex   search.Index
 
 	loading bool // a snapshot is being read, so the indexes are incomplete
 
-	// The entry being applied.
-	budget       int     // transitions left
-	taskAccesses int     // see Touched
-	commandIndex int32   // of the command being applied
-	principal    string  // of its caller
-	caller       *Token  // its caller's; nil: he has none
+	// The state of the entry that is being applied.
+	budget       int     // the number of transitions that the entry may still make
+	taskAccesses int     // see TaskAccesses
+	commandIndex int32   // the position of the current command in the entry
+	principal    string  // the principal of the current command's caller
+	caller       *Token  // the token of the current command's caller, or nil if it has none
 	events       []Event // the next entry reuses the memory
 	entryBuffers entryBuffers
-	summarizer   record.Summarizer // of tasks
-	queueHeads   queueHeads        // memory for startTasks
-	freeKeys     keyFreeList       // memory for keyOf
+	summarizer   record.Summarizer // summarizes packed tasks
+	queueHeads   queueHeads        // scratch space for startTasks
+	freeKeys     keyFreeList       // reusable objects for ensureKey
 	keyExtras    record.SharedExtras
 	recentKeys   []*concurrencyKey // see taskKey
 	recentQueue  *queueState       // see cachedQueue
 }
 
-// New returns an empty table.
+// New returns an empty state machine.
 func New() *Machine {
 	m := &Machine{
 		level:         1,
@@ -125,10 +128,10 @@ func New() *Machine {
 	return m
 }
 
-// Apply applies one entry at its Raft index and term. It panics only on a programmer's error: an
-// index that was applied before, or a command without a kind, which DecodeEntry never returns. The
-// table keeps memory that the entry points to (see Decoder.Reset): the caller must not change it
-// afterwards.
+// Apply applies one entry at its Raft index and term. It panics only on a programming error: an
+// index that has already been applied, or a command without a kind, which DecodeEntry never
+// returns. The state retains memory that the entry points to (see Decoder.Reset), so the caller
+// must not modify the entry afterwards.
 func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	if index <= m.index {
 		panic(fmt.Sprintf("apply index %d after index %d", index, m.index))
@@ -169,33 +172,35 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 		m.advanceBroadcasts()
 		m.propagateChanges()
 	}
-	clear(m.events[len(m.events):max(len(m.events), previousEvents)]) // they would keep old records
+	clear(m.events[len(m.events):max(len(m.events), previousEvents)]) // leftover events would keep old records alive
 	a.Events = m.events
-	m.entryBuffers.held = nil // only the events keep removed tasks
+	m.entryBuffers.held = nil // from here on, only the events keep removed tasks alive
 	m.taskAccesses = m.tasks.Accesses() - accesses
 	m.extendHashChain(a)
 	m.packAndCompactStores()
 	return a
 }
 
-// TaskAccesses returns how often the last entry has read or written the record of a task (S36).
+// TaskAccesses returns how many times the last entry has read or written the record of a task
+// (S36).
 func (m *Machine) TaskAccesses() int { return m.taskAccesses }
 
-// CascadeProgress returns how far the last entry has taken cascades: the children that it has visited, and those that it has
-// given a place in their fan-out or taken one from.
+// CascadeProgress returns how much work the last entry has done on cascades: the number of child
+// tasks that it has visited, and the number that have gained or lost a place in their fan-out.
 func (m *Machine) CascadeProgress() (visits, places int) {
 	return m.childTasks.visited, m.childTasks.balanced
 }
 
-// spendBudget charges the entry's budget for work that is free below level 5.
+// spendBudget charges transitions to the entry's budget from level 5 on. Below that level, the work
+// is free.
 func (m *Machine) spendBudget(transitions int) {
 	if m.atLevel(feature.Cascades) {
 		m.budget -= transitions
 	}
 }
 
-// propagateChanges passes the last changes on to called tasks, callers, dependents and schedules. What exceeds the
-// budget is left to ticks.
+// propagateChanges passes the effects of the latest changes on to child tasks, their callers,
+// dependents and schedules. Later ticks do the work that exceeds the entry's budget.
 func (m *Machine) propagateChanges() {
 	for len(m.childTasks.work)+len(m.schedules.finishedRuns) > 0 || m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0 {
 		m.settleCalls()
@@ -205,7 +210,8 @@ func (m *Machine) propagateChanges() {
 	}
 }
 
-// expectedEvents estimates how many events an entry causes, so that they are allocated once.
+// expectedEvents estimates how many events an entry causes, so that their slice is allocated only
+// once.
 func expectedEvents(e *Entry) int {
 	n := 0
 	for _, c := range e.Commands {
@@ -223,8 +229,8 @@ func expectedEvents(e *Entry) int {
 	return min(n, 2*MaxTransitions)
 }
 
-// applyCommand applies one command, or returns the stored result of a repeated call. Session changes,
-// assignments, ticks and fires are safe to repeat by themselves.
+// applyCommand applies one command, or returns the stored result if it is a repeated call. Session
+// changes, assignments, ticks and fires are safe to repeat, so their results are not stored.
 func (m *Machine) applyCommand(c *fsmpb.Command) Result {
 	if !m.identifyCaller(c) {
 		return Result{Outcome: TokenChanged}
@@ -251,7 +257,7 @@ func (m *Machine) applyCommand(c *fsmpb.Command) Result {
 	return m.executeCommand(c)
 }
 
-// executeCommand applies a command whose result is stored for repeated calls.
+// executeCommand dispatches the kinds of commands whose results can be stored for repeated calls.
 func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
@@ -345,6 +351,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	}
 }
 
+// emit adds an event to those of the current entry.
 func (m *Machine) emit(e Event) {
 	e.Command = m.commandIndex
 	if e.Task != nil {

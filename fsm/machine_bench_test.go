@@ -15,7 +15,7 @@ import (
 
 const benchBatchSize = 500
 
-// benchSpecs is a batch of tasks with 256 bytes of payload.
+// benchSpecs returns n specs with 256 bytes of payload each.
 func benchSpecs(n int) []*fsmpb.TaskSpec {
 	payload := make([]byte, 256)
 	specs := make([]*fsmpb.TaskSpec, n)
@@ -33,7 +33,8 @@ func mustEncode(b testing.TB, now int64, c *fsmpb.Command) []byte {
 	return e
 }
 
-// newBenchMachine is a table with one worker of 4,096 slots and a backlog.
+// newBenchMachine returns a state machine with one worker of 4,096 slots and a backlog of the given
+// size.
 func newBenchMachine(b testing.TB, backlog int) *testMachine {
 	w := newTestMachine(b)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: "bench"}}}))
@@ -45,8 +46,8 @@ func newBenchMachine(b testing.TB, backlog int) *testMachine {
 	return w
 }
 
-// BenchmarkLifecycle is submit + assign + complete in batches of 500 with 256
-// bytes of payload, decoding included; completions are encoded outside the clock.
+// BenchmarkLifecycle measures submit, assign and complete in batches of 500 tasks with 256 bytes of
+// payload. It includes decoding, but not the encoding of completions.
 func BenchmarkLifecycle(b *testing.B) {
 	for _, backlog := range []int{0, 100_000} {
 		b.Run("backlog="+strconv.Itoa(backlog), func(b *testing.B) {
@@ -76,7 +77,7 @@ func BenchmarkLifecycle(b *testing.B) {
 	}
 }
 
-// BenchmarkSubmit is the submission of batches of 500.
+// BenchmarkSubmit measures submits of 500 tasks each.
 func BenchmarkSubmit(b *testing.B) {
 	w := newBenchMachine(b, 0)
 	submit := mustEncode(b, w.now, submitCmd(benchSpecs(benchBatchSize)...))
@@ -88,9 +89,8 @@ func BenchmarkSubmit(b *testing.B) {
 	b.ReportMetric(float64(benchBatchSize)*float64(b.N)/b.Elapsed().Seconds(), "tasks/s")
 }
 
-// BenchmarkApply is each command of a batched lifecycle by itself, decoded before,
-// in front of nothing and of a million queued tasks: what it costs may not grow
-// with the backlog.
+// BenchmarkApply measures each command of a batched lifecycle separately and without decoding, with
+// an empty queue and with a million queued tasks. The cost must not grow with the backlog.
 func BenchmarkApply(b *testing.B) {
 	for _, backlog := range []int{0, 1_000_000} {
 		w := newBenchMachine(b, backlog)
@@ -115,7 +115,8 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// lifecycleEntry returns the entry of one step of a batch's life.
+// lifecycleEntry returns the entry that submits, assigns or completes a batch of tasks, according
+// to verb.
 func (w *testMachine) lifecycleEntry(verb string) *Entry {
 	var c *fsmpb.Command
 	switch verb {
@@ -133,12 +134,13 @@ func (w *testMachine) lifecycleEntry(verb string) *Entry {
 	return &Entry{Header: Header{Level: 1, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{c}}
 }
 
+// applyDecoded applies an entry directly, without encoding and decoding it.
 func (w *testMachine) applyDecoded(e *Entry) *Applied {
 	w.index++
 	return w.m.Apply(w.index, 1, e)
 }
 
-// benchCommands are those that carry a load.
+// benchCommands returns the commands that dominate under load, by name.
 func benchCommands() map[string]*fsmpb.Command {
 	items := make([]*fsmpb.Completion, benchBatchSize)
 	for i := range items {
@@ -150,7 +152,8 @@ func benchCommands() map[string]*fsmpb.Command {
 	}
 }
 
-// BenchmarkDecode is the decoding of an entry with 500 specs, and with 500 completions.
+// BenchmarkDecode measures the decoding of an entry with 500 specs, and of an entry with 500
+// completions.
 func BenchmarkDecode(b *testing.B) {
 	for name, c := range benchCommands() {
 		b.Run(name, func(b *testing.B) {
@@ -168,7 +171,7 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-// BenchmarkEncode is the encoding of the same entries into a buffer that is reused.
+// BenchmarkEncode measures the encoding of the entries of BenchmarkDecode into a reused buffer.
 func BenchmarkEncode(b *testing.B) {
 	for name, c := range benchCommands() {
 		b.Run(name, func(b *testing.B) {
@@ -187,8 +190,8 @@ func BenchmarkEncode(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshot writes a table of 100,000 queued tasks, without compression,
-// and reads it back.
+// BenchmarkSnapshot measures writing and restoring an uncompressed snapshot of 100,000 queued
+// tasks.
 func BenchmarkSnapshot(b *testing.B) {
 	const tasks = 100_000
 	w := newBenchMachine(b, tasks)
@@ -216,7 +219,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	})
 }
 
-// BenchmarkSingle is a lifecycle in entries of one command each.
+// BenchmarkSingle measures the lifecycle of single tasks, with one command in each entry.
 func BenchmarkSingle(b *testing.B) {
 	w := newBenchMachine(b, 0)
 	submit := mustEncode(b, w.now, submitCmd(benchSpecs(1)...))
@@ -233,8 +236,8 @@ func BenchmarkSingle(b *testing.B) {
 	}
 }
 
-// BenchmarkShapes is BenchmarkLifecycle for tasks as applications write them, with 8,000 waiting and
-// retention at its limit. Decoding is included, encoding is not.
+// BenchmarkShapes is like BenchmarkLifecycle for realistic tasks, with 8,000 tasks waiting and
+// retention at its limit. It includes decoding, but not encoding.
 func BenchmarkShapes(b *testing.B) {
 	for _, shape := range []string{"bare", "ordinary", "keyed"} {
 		b.Run(shape, func(b *testing.B) {
@@ -278,7 +281,8 @@ func BenchmarkShapes(b *testing.B) {
 	}
 }
 
-// BenchmarkRestart reads the local snapshot and the index cache of a million waiting tasks, which came over 100 queues.
+// BenchmarkRestart measures reading the local snapshot and the index cache of a million waiting
+// tasks in 100 queues.
 func BenchmarkRestart(b *testing.B) {
 	const tasks = 1_000_000
 	for _, shape := range []string{"bare", "ordinary", "keyed", "delayed"} {
@@ -310,8 +314,8 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-// BenchmarkStore packs a million ordinary tasks of 1 KiB into a file, and then reads and deletes each,
-// with the compaction that this causes.
+// BenchmarkStore packs a million ordinary tasks of 1 KiB into a file, and then reads and deletes
+// each task. It includes the resulting compaction.
 func BenchmarkStore(b *testing.B) {
 	const tasks, entry = 1_000_000, 250
 	for _, order := range []string{"sequential", "random"} {
@@ -345,7 +349,8 @@ func BenchmarkStore(b *testing.B) {
 	}
 }
 
-// BenchmarkDue makes a million tasks on disk ready that are due at random times within a second.
+// BenchmarkDue measures making a million spilled tasks ready, which are due at random times within
+// one second.
 func BenchmarkDue(b *testing.B) {
 	const tasks = 1_000_000
 	for b.Loop() {

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// loadGenerator writes entries as a leader does under load: what four workers have completed, the next 500
-// tasks of one call, and their assignments. It reuses its memory.
+// loadGenerator produces entries like those of a leader under load. Each has the completions of
+// four workers, one submit of 500 tasks, and their assignments. It reuses its memory.
 type loadGenerator struct {
 	w           *testMachine
 	decoder     Decoder
@@ -20,14 +20,14 @@ type loadGenerator struct {
 	completions []*fsmpb.Complete
 	submit      *fsmpb.Command
 	assigned    uint64
-	interval    int64 // between two entries
+	interval    int64 // the time between two entries
 	buf         []byte
 }
 
 const loadWorkers = 4
 
-// newLoadGenerator spreads the tasks over queues, and over concurrency keys if there are any. Each worker
-// serves a part of the queues.
+// newLoadGenerator returns a generator that spreads its tasks over the given numbers of queues and
+// concurrency keys. keys may be 0. Each worker serves a subset of the queues.
 func newLoadGenerator(w *testMachine, queues, keys int) *loadGenerator {
 	l := &loadGenerator{w: w, interval: Millisecond, entry: Entry{Header: Header{Level: 1, Term: 1}}, submit: submitCmd(benchSpecs(benchBatchSize)...)}
 	l.submit.Call = &fsmpb.Call{Client: make([]byte, 16)}
@@ -57,7 +57,7 @@ func newLoadGenerator(w *testMachine, queues, keys int) *loadGenerator {
 
 func loadQueueName(i int) string { return "bench-" + strconv.Itoa(i) }
 
-// spreadTasks sets the queues and keys of a call's tasks.
+// spreadTasks sets the queues and concurrency keys of the next submit's tasks.
 func (l *loadGenerator) spreadTasks(queues, keys int) {
 	for i, spec := range l.submit.GetSubmit().Tasks {
 		spec.Queue = loadQueueName(i % queues)
@@ -67,7 +67,7 @@ func (l *loadGenerator) spreadTasks(queues, keys int) {
 	}
 }
 
-// applyNext applies the next entry.
+// applyNext encodes and applies the next entry.
 func (l *loadGenerator) applyNext(tb testing.TB) {
 	l.submit.Call.Seq++
 	l.submit.Call.AckedBelow = l.submit.Call.Seq
@@ -96,9 +96,10 @@ func (l *loadGenerator) apply(tb testing.TB, entry []byte) *Applied {
 	return l.w.m.Apply(l.w.index, 1, e)
 }
 
-// BenchmarkLoad is a lifecycle under load while retention removes as many records as are added:
-// with an empty queue, with a million queued tasks, and with ordinary tasks spread over many queues, or
-// with many concurrency keys. The CPU time includes garbage collection and the encoding of the entries.
+// BenchmarkLoad measures the lifecycle of tasks under load, while retention removes as many records
+// as are added. The cases are an empty queue, a million queued tasks, ordinary tasks in many
+// queues, and many concurrency keys. The CPU time includes garbage collection and the encoding of
+// the entries.
 func BenchmarkLoad(b *testing.B) {
 	for _, c := range []struct {
 		name                  string
@@ -146,9 +147,10 @@ func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
 	}
 }
 
-// BenchmarkKeyed is the steady state of 10,000 tasks a second with idempotency keys of 36 bytes: each entry creates as
-// many keys as its tick drops. That tick has the least limit that a leader gives it beside so many submits. The
-// bytes are the growth of the live heap and of the blocks over the second half of the window, for each key.
+// BenchmarkKeyed measures the steady state of 10,000 tasks a second with idempotency keys of 36
+// bytes. Each entry creates as many keys as its tick expires. The tick has the lowest limit that a
+// leader would give it at this rate of submits. The reported bytes per key are the growth of the
+// live heap and of the packed blocks during the second half of the idempotency window.
 func BenchmarkKeyed(b *testing.B) {
 	for _, c := range []struct {
 		window time.Duration
@@ -203,7 +205,7 @@ func benchmarkKeyed(b *testing.B, window int64, queues int) {
 	}
 }
 
-// cpuNanos returns the processor's time that the process has used, in nanoseconds.
+// cpuNanos returns the CPU time that the process has used, in nanoseconds.
 func cpuNanos() int64 {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

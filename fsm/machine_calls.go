@@ -11,38 +11,38 @@ import (
 )
 
 // clientRecord stores the results of an SDK client's calls, so that a repeated call gets the first
-// result and has no second effect. The epoch that created it changes it in place.
+// result and has no second effect. It may be modified in place during the epoch that created it.
 type clientRecord struct {
 	epoch      uint64
 	id         string
 	ackedBelow uint64
 	usedAt     int64
-	calls      []callResult // by seq; at most MaxCallsPerClient
+	calls      []callResult // sorted by seq; at most MaxCallsPerClient
 }
 
-// callResult is one call with its result, which is encoded and frozen.
+// callResult is the stored result of one call. The encoded outcome is immutable.
 type callResult struct {
 	seq     uint64
-	digest  uint64 // of the request; 0: not known
+	digest  uint64 // the digest of the request, or 0 if unknown
 	outcome []byte
 }
 
-// expiresAt is when an idle client is dropped, rounded up to a minute: a busy one does not move in the
-// index with every call.
+// expiresAt returns the time at which an idle client is dropped. It is rounded up to a minute, so
+// that a busy client does not move in the index with every call.
 func (c *clientRecord) expiresAt() int64 {
 	at := base.AddTime(c.usedAt, KeepClient)
 	return base.AddTime(at, (Minute-at%Minute)%Minute)
 }
 
-// applyOnce applies a command that its caller may repeat, at most once. A forked process or a cloned
-// machine uses its original's call numbers for other requests: those are rejected, never answered
-// with the original's results (S3).
+// applyOnce applies a numbered call at most once, however often its caller repeats it. A forked
+// process or a cloned machine reuses the call numbers of its original for different requests. Such
+// calls are rejected, and never get the original's results (S3).
 func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	id, seq := clientKey(c.Call, m.callerToken()), c.Call.GetSeq()
 	cl, known := m.clients.Get(id)
 	if !known {
 		if m.mayBeForgotten(c.Call) {
-			return Result{Outcome: CallForgotten} // it may have been applied: never guess
+			return Result{Outcome: CallForgotten} // the call may already have been applied, so do not apply it
 		}
 		cl = &clientRecord{epoch: m.epoch, id: id, usedAt: m.now}
 		m.clients.Set(id, cl)
@@ -56,7 +56,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	case found:
 		return decodeOutcome(cl.calls[i].outcome)
 	case seq < cl.ackedBelow && digest != 0 && !c.Call.GetRepeat():
-		return Result{Outcome: CallReused} // another process has acknowledged a number that this one sends for the first time
+		// another process has acknowledged a number that this process is sending for the first time
+		return Result{Outcome: CallReused}
 	case seq < cl.ackedBelow:
 		return Result{Outcome: CallForgotten}
 	}
@@ -69,12 +70,14 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	return r
 }
 
-// mayBeForgotten reports whether a call of an unknown client may have been applied before the client was dropped.
+// mayBeForgotten reports whether a call of an unknown client may have been applied before the
+// client's record expired.
 func (m *Machine) mayBeForgotten(c *fsmpb.Call) bool {
 	return c.GetRepeat() && c.GetAckedBelow() > 1 && !m.wasRecentlyRestored()
 }
 
-// IsNewCall reports whether applying a numbered command now would execute it. It changes nothing.
+// IsNewCall reports whether a numbered command would be executed if it were applied now, as opposed
+// to being treated as a repeat. It does not change the state.
 func (m *Machine) IsNewCall(c *fsmpb.Command) bool {
 	cl, known := m.clients.Get(clientKey(c.Call, c.Token))
 	if !known {
@@ -84,8 +87,8 @@ func (m *Machine) IsNewCall(c *fsmpb.Command) bool {
 	return seq >= cl.ackedBelow && !slices.ContainsFunc(cl.calls, func(stored callResult) bool { return stored.seq == seq })
 }
 
-// touchClient returns the record for changes (a copy if a snapshot shares it) and notes that it is
-// used at a time.
+// touchClient sets the time at which a client was last used. It returns the client's writable
+// record, which is a copy if a snapshot shares the original.
 func (m *Machine) touchClient(cl *clientRecord, at int64) *clientRecord {
 	if cl.epoch != m.epoch {
 		c := *cl
@@ -100,7 +103,8 @@ func (m *Machine) touchClient(cl *clientRecord, at int64) *clientRecord {
 	return cl
 }
 
-// acknowledge drops the results that the client has received.
+// acknowledge drops the results with sequence numbers less than below, which the client has
+// received.
 func (c *clientRecord) acknowledge(below uint64) {
 	if below <= c.ackedBelow {
 		return
@@ -121,7 +125,7 @@ func (c *clientRecord) storeResult(result callResult) {
 	c.calls = slices.Insert(c.calls, i, result)
 }
 
-// expireClient drops an idle client.
+// expireClient removes the record of an idle client.
 func (m *Machine) expireClient(id string) {
 	m.budget--
 	cl, _ := m.clients.Get(id)
@@ -129,9 +133,9 @@ func (m *Machine) expireClient(id string) {
 	m.clients.Delete(id)
 }
 
-// encodeOutcome encodes the parts of a result that repeatable commands have: the outcome, the
-// outcomes per item, the ids as differences (they are mostly dense), and batch and count if set.
-// These bytes are in snapshots.
+// encodeOutcome encodes the fields of a result that repeatable commands use: the outcome, the
+// outcomes of the items, the ids as deltas (because they are mostly consecutive), and the batch and
+// count if set. The encoding is part of the snapshot format.
 func encodeOutcome(r *Result) []byte {
 	b := make([]byte, 0, 8+len(r.Outcomes)+2*len(r.IDs))
 	b = append(b, byte(r.Outcome))
@@ -152,7 +156,8 @@ func encodeOutcome(r *Result) []byte {
 	return b
 }
 
-// decodeOutcome is the inverse. Restore has checked the bytes with validateOutcome.
+// decodeOutcome is the inverse of encodeOutcome. It trusts b, which Restore checks with
+// validateOutcome.
 func decodeOutcome(b []byte) Result {
 	r := Result{Outcome: Outcome(b[0])}
 	n, k := binary.Uvarint(b[1:])
@@ -183,7 +188,8 @@ func decodeOutcome(b []byte) Result {
 	return r
 }
 
-// validateOutcome reports whether b is what encodeOutcome writes: nil, ErrNewer or ErrCorrupt.
+// validateOutcome checks that b is a valid output of encodeOutcome. It returns nil, ErrNewer or
+// ErrCorrupt.
 func validateOutcome(b []byte) error {
 	if len(b) == 0 {
 		return ErrCorrupt

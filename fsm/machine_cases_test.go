@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// fullSize is for the sizes that docs/internals/cases.md names; without it they are a part of them.
+// fullSize selects the sizes that docs/internals/cases.md specifies. By default the tests use a
+// fraction of them.
 var fullSize = flag.Bool("full", false, "play the cases of docs/internals/cases.md in their whole size")
 
 func caseSize(reduced, full int) int {
@@ -19,9 +20,8 @@ func caseSize(reduced, full int) int {
 	return reduced
 }
 
-// Case 5 (a token never repeats): over random histories, with restarts from
-// snapshots and restores into other clusters in the middle, every fence is greater
-// than all before it (S6).
+// Case 5 (a token never repeats): in random histories that include restarts from snapshots and
+// restores into other clusters, every fence is greater than all earlier fences (S6).
 func TestFencesNeverRepeat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -42,7 +42,7 @@ func TestFencesNeverRepeat(t *testing.T) {
 				}
 			}
 			cmd := c.command()
-			switch c.between(0, 5) { // more of what leads to fences
+			switch c.between(0, 5) { // favour the commands that lead to new fences
 			case 0:
 				cmd = submitCmd(c.specs(3)...)
 			case 1, 2:
@@ -69,9 +69,9 @@ func TestFencesNeverRepeat(t *testing.T) {
 	t.Logf("%d fences", issued)
 }
 
-// Case 16 (a batch completes though answers are lost): of every hundred completions
-// five get no answer; their workers say it again, or lose it and time out. The batch
-// ends with every task counted once, and what follows its end is submitted once.
+// Case 16 (a batch completes though answers are lost): 5% of the completions get no response. Their
+// workers either send them again, or lose them and time out. The batch must finish with every task
+// counted once, and submit its follow-up once.
 func TestBatchFinishesDespiteLostResponses(t *testing.T) {
 	n := caseSize(5000, 100_000)
 	const slots = 500
@@ -94,7 +94,7 @@ func TestBatchFinishesDespiteLostResponses(t *testing.T) {
 		for _, task := range w.do(assignCmd(s, slots)).Tasks {
 			c := &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: task.ID}
 			switch random.between(1, 40) {
-			case 1: // the answer is lost: it says it again
+			case 1: // the response is lost, so the worker sends the completion again
 				repeats = append(repeats, c)
 				sent = append(sent, c)
 			case 2: // the completion itself is lost
@@ -126,7 +126,8 @@ func TestBatchFinishesDespiteLostResponses(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// Case 17 (a unique key is free again): whatever ends a task, and at once (S20).
+// Case 17 (a unique key is free again): a task's unique key is free as soon as the task finishes,
+// for whatever reason (S20).
 func TestUniqueKeyIsFreeAgain(t *testing.T) {
 	heldBy := func(w *testMachine, worker string) (session, fence uint64) {
 		session = w.do(openCmd(&fsmpb.OpenSession{Worker: worker, Boot: "b", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "q", Weight: 1}}})).Session.ID
@@ -195,8 +196,8 @@ func TestUniqueKeyIsFreeAgain(t *testing.T) {
 	}
 }
 
-// Case 22 (memory is bounded): however many tasks pass, what is kept of them is what
-// retention allows, and what it removes is counted.
+// Case 22 (memory is bounded): however many tasks pass through a queue, only as many records remain
+// as retention allows, and the removed records are counted.
 func TestRetentionBoundsMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -234,8 +235,8 @@ func TestRetentionBoundsMemory(t *testing.T) {
 	runtime.KeepAlive(w)
 }
 
-// Case 24 (counters equal a full scan): after every entry of random logs, and in a
-// table that was restored from a snapshot (S16).
+// Case 24 (counters equal a full scan): this holds after every entry of random logs, and in a state
+// that was restored from a snapshot (S16).
 func TestCountersEqualTheScanAtEveryIndex(t *testing.T) {
 	for seed := range uint64(caseSize(20, 2000)) {
 		w := newTestMachine(t)

@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// newMachineWithBacklog is a table at a feature level with ready tasks, which are spread over some concurrency keys.
+// newMachineWithBacklog returns a state machine at the given feature level, with ready tasks that
+// are spread over the given number of concurrency keys.
 func newMachineWithBacklog(tb testing.TB, level uint32, tasks, keys int) *testMachine {
 	w := newTestMachine(tb)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(level))
@@ -24,7 +25,8 @@ func keyedSpecs(first, n, keys int) (specs []*fsmpb.TaskSpec) {
 	return specs
 }
 
-// stageKeyed uploads a batch, and returns its commit.
+// stageKeyed stages a batch of tasks with concurrency keys, and returns the command that commits
+// it.
 func (w *testMachine) stageKeyed(tasks int) *fsmpb.Command {
 	id := w.do(openBatchCmd(new(fsmpb.BatchSpec))).Batch
 	for at := 0; at < tasks; at += MaxBatch {
@@ -71,7 +73,8 @@ func BenchmarkLongEntry(b *testing.B) {
 	})
 }
 
-// newMachineWithLevel4FanOuts is a table with workflows that each have MaxBatch children with a limit.
+// newMachineWithLevel4FanOuts returns a state machine at level 4 with n workflows, each of which
+// has a limited fan-out of MaxBatch child tasks.
 func newMachineWithLevel4FanOuts(tb testing.TB, n int) *testMachine {
 	w := newMachineWithBacklog(tb, 4, n, n)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: MaxSlots}))

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestTransitionsAreBounded: ends of sessions, ticks and assignments stop at
-// MaxTransitions, and following ticks carry on what is left.
+// TestTransitionsAreBounded checks that session expiry, ticks and assignments stop at
+// MaxTransitions, and that later ticks do the remaining work.
 func TestTransitionsAreBounded(t *testing.T) {
 	w := newTestMachine(t)
 	for i := range 3 {
@@ -41,7 +41,8 @@ func TestTransitionsAreBounded(t *testing.T) {
 		t.Fatalf("the second session is %+v", s)
 	}
 	checkMachine(t, w.m)
-	// Its tasks still count, it gets none, and its worker may attach at once.
+	// The ending session can still complete its tasks and gets no new ones. Its worker may attach
+	// again immediately.
 	first := w.task(4097)
 	if r := w.do(completeCmd("w1", &fsmpb.Completion{Task: first.ID, Fence: first.Fence})); r.Outcomes[0] != Accepted {
 		t.Errorf("complete in an ending session: %v", r.Outcomes)
@@ -62,7 +63,7 @@ func TestTransitionsAreBounded(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestTickIsBounded: what a tick leaves undone is due at once.
+// TestTickIsBounded checks that work that exceeds a tick's budget is due again immediately.
 func TestTickIsBounded(t *testing.T) {
 	w := newTestMachine(t)
 	specs := make([]*fsmpb.TaskSpec, 1000)
@@ -82,7 +83,7 @@ func TestTickIsBounded(t *testing.T) {
 	for i := range ids {
 		ids[i] = uint64(i + 1)
 	}
-	w.do(cancelCmd("", ids...)) // asked for one by one: all of them
+	w.do(cancelCmd("", ids...)) // tasks that a command lists by id are all cancelled, regardless of the budget
 	if c := w.m.Queue(DefaultQueue).Counts; c[Cancelled] != 5000 {
 		t.Errorf("cancelled %d", c[Cancelled])
 	}
@@ -95,8 +96,8 @@ func TestTickIsBounded(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestAttachWhileEnding: a process that comes back before its ended session was
-// cleaned up takes its attempts along.
+// TestAttachWhileEnding checks that a process keeps its attempts if it reconnects before its
+// expired session has been cleaned up.
 func TestAttachWhileEnding(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w0", Boot: "a", Slots: MaxSlots}))
@@ -185,7 +186,7 @@ func TestCallsAreBounded(t *testing.T) {
 	for _, c := range []struct {
 		seq, acked uint64
 		want       Outcome
-	}{{5000, 1, CallsFull}, {3, 1, Accepted}, {5000, 10, Accepted}, {3, 1, CallForgotten}, {10, 10, Accepted}, {6000, 7000, Accepted}, {6500, 1, Accepted}} { // an acked_below above seq is cut to it
+	}{{5000, 1, CallsFull}, {3, 1, Accepted}, {5000, 10, Accepted}, {3, 1, CallForgotten}, {10, 10, Accepted}, {6000, 7000, Accepted}, {6500, 1, Accepted}} { // an acked_below above seq is clamped to seq
 		if o := call(c.seq, c.acked); o != c.want {
 			t.Errorf("call %d acked below %d: %v, want %v", c.seq, c.acked, o, c.want)
 		}
@@ -208,7 +209,8 @@ func TestRetiredBootsAreBounded(t *testing.T) {
 	}
 }
 
-// TestIdleWorkersExpire a day after their last session ended.
+// TestIdleWorkersExpire checks that a worker's record is removed a day after its last session has
+// ended.
 func TestIdleWorkersExpire(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a"}))
@@ -227,7 +229,7 @@ func TestIdleWorkersExpire(t *testing.T) {
 	}
 }
 
-// TestSizesAreBounded: errors and superseded results are kept up to a limit.
+// TestSizesAreBounded checks that errors and superseded results are truncated to their limits.
 func TestSizesAreBounded(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a"}))
@@ -245,8 +247,8 @@ func TestSizesAreBounded(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestCancelOldIsBounded: what an overlap cancels stops at MaxTransitions, and
-// following ticks carry on; the new task is not touched.
+// TestCancelOldIsBounded checks that the overlap policy cancel_old cancels at most MaxTransitions
+// tasks in one entry, that later ticks cancel the rest, and that the new task is not affected.
 func TestCancelOldIsBounded(t *testing.T) {
 	w := newTestMachine(t)
 	set := &fsmpb.SetSchedule{Schedule: "s"}
@@ -269,7 +271,7 @@ func TestCancelOldIsBounded(t *testing.T) {
 	}
 }
 
-// TestSchedulesAreBounded: one more than MaxSchedules is refused.
+// TestSchedulesAreBounded checks that a schedule beyond MaxSchedules is rejected.
 func TestSchedulesAreBounded(t *testing.T) {
 	w := newTestMachine(t)
 	for i := range MaxSchedules {
@@ -280,8 +282,8 @@ func TestSchedulesAreBounded(t *testing.T) {
 	}
 }
 
-// TestRejectedFireStillAdvancesSchedule: a fire time whose task the table cannot take passes all
-// the same, and says why.
+// TestRejectedFireStillAdvancesSchedule checks that a schedule moves on to its next fire time if
+// its task is rejected, and records the reason.
 func TestRejectedFireStillAdvancesSchedule(t *testing.T) {
 	w := newTestMachine(t)
 	for i := range maxQueuesAtLevel1 {

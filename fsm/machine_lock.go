@@ -2,18 +2,19 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// Lock says whether the masters speak TLS only.
+// Lock records whether the cluster is locked, which means that its masters accept only TLS.
 type Lock struct {
 	Locked bool
-	// Changes counts the commands that have set it. A master that starts with an older table
-	// than it had knows by that which of two states is the later one.
+	// Changes counts the commands that have set the lock. A master that restarts from an older
+	// state than it had before uses the count to tell which of two values is newer.
 	Changes uint64
 }
 
 // Lock returns whether the cluster is locked.
 func (m *Machine) Lock() Lock { return m.lock }
 
-// setLock counts also when nothing changes: whoever asked has every master look.
+// setLock locks or unlocks the cluster. It counts and emits a change even if the value stays the
+// same, so that the command makes every master check its lock again.
 func (m *Machine) setLock(c *fsmpb.SetLock) Result {
 	m.lock = Lock{Locked: c.GetLocked(), Changes: m.lock.Changes + 1}
 	m.emit(Event{Kind: LockChanged})

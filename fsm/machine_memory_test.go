@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// TestMain checks in the end that nothing has written to the values that all tasks share.
+// TestMain runs the tests, and then checks that nothing has modified the values that all tasks
+// share.
 func TestMain(m *testing.M) {
 	status := m.Run()
 	if record.NoAttempt != (Attempt{}) {
@@ -27,14 +28,15 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// TestTaskSize bounds the record that each change of a task copies.
+// TestTaskSize bounds the size of the struct that every change of a task copies.
 func TestTaskSize(t *testing.T) {
 	if size := reflect.TypeFor[Task]().Size(); size > 176 {
 		t.Errorf("a task takes %d bytes, want at most 176: put what most tasks lack behind a pointer", size)
 	}
 }
 
-// TestBacklogMemory bounds what a further waiting task costs in all, indexes included, whatever it has.
+// TestBacklogMemory bounds the total memory of each additional waiting task, including indexes, for
+// several shapes of tasks.
 func TestBacklogMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -62,7 +64,7 @@ func TestBacklogMemory(t *testing.T) {
 	}
 }
 
-// TestBatchMemory: a batch releases its staged specs once their tasks have records.
+// TestBatchMemory checks that a batch releases its staged specs once their tasks have records.
 func TestBatchMemory(t *testing.T) {
 	const tasks, payload = 6000, 1024
 	w := newTestMachine(t)
@@ -83,7 +85,7 @@ func TestBatchMemory(t *testing.T) {
 	runtime.KeepAlive(w)
 }
 
-// fileSpill keeps all blocks in a file.
+// fileSpill returns a Spill that writes all blocks to a temporary file.
 func fileSpill(tb testing.TB) *Spill {
 	f, err := os.Create(filepath.Join(tb.TempDir(), "blocks"))
 	if err != nil {
@@ -102,15 +104,15 @@ func fileSpill(tb testing.TB) *Spill {
 
 func liveHeap() uint64 {
 	runtime.GC()
-	runtime.GC() // the first may have found a collection under way
+	runtime.GC() // the first call may have joined a collection that was already running
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)
 	return s.HeapAlloc
 }
 
-// TestAllocations bounds the allocations of the commands that carry a load, per
-// task. Each figure is what the records themselves need; the fraction is for the
-// tables' leaves and for what an entry needs once.
+// TestAllocations bounds the allocations per task of the commands that dominate under load. The
+// integer part of each limit is for the records themselves. The fraction covers the leaves of the
+// tables and the allocations per entry.
 func TestAllocations(t *testing.T) {
 	const rounds, each = 20, 100
 	w := newBenchMachine(t, 0)

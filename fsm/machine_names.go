@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// The words of the closed sets, as every log line, event and command prints them.
+// These are the names of enum values, as log lines, events and commands print them.
 var (
 	trimReasonNames = [...]string{"age", "count", "bytes", "deleted"}
 

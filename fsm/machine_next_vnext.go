@@ -16,11 +16,11 @@ func (m *Machine) applyNextLevel(c *fsmpb.Command) Result {
 	return m.recordLeaderTerm(k.Led)
 }
 
-// recordLeaderTerm stores in a member's record the last term in which it has led.
+// recordLeaderTerm stores in a member's record the last term in which the member was the leader.
 func (m *Machine) recordLeaderTerm(c *fsmpb.Led) Result {
 	old, ok := m.members.Get(c.GetName())
 	if !ok {
-		return Result{Outcome: Accepted} // it is gone
+		return Result{Outcome: Accepted} // the member has been removed
 	}
 	m.members.Set(c.GetName(), &fsmpb.SetMember{
 		Name: old.Name, ServerId: old.ServerId, Raft: old.Raft, Grpc: old.Grpc, Http: old.Http, Level: old.Level,

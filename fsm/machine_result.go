@@ -2,18 +2,18 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/packed"
 
-// Applied is what one entry did.
+// Applied holds the results and effects of one entry.
 type Applied struct {
 	Index, Term uint64
-	Stamp       int64 // the entry's own time; the table's now may be beyond it
-	NotLeader   bool  // header term ≠ raft term: nothing was done
+	Stamp       int64 // the time in the entry's header; the state machine's clock may be later
+	NotLeader   bool  // the header's term differs from the Raft term, so the entry had no effect
 	Results     []Result
 	Events      []Event     // valid until the next entry is applied
 	Values      []ValuePart // the next records of SeriesValues in the archive
 }
 
-// Release drops the events and values. They keep files open that the table no longer needs, and the table uses the memory
-// of the events again.
+// Release drops the events and values. They can keep spill files open that the state no longer
+// needs, and the next entry reuses the memory of the events.
 func (a *Applied) Release() {
 	for i := range a.Events {
 		a.Events[i].held = nil
@@ -22,106 +22,117 @@ func (a *Applied) Release() {
 	a.Values = nil
 }
 
-// Result answers one command.
+// Result is the response to one command.
 type Result struct {
-	Outcome  Outcome   // of the command as a whole
+	Outcome  Outcome   // the outcome of the command as a whole
 	Outcomes []Outcome // per item, for Submit, Complete, Fail, Release, Cancel, Retry, Fire
-	IDs      []uint64  // Submit: task ids in the order of the specs; CommitBatch: the first; Fire: of the items; TriggerSchedule: its tasks
-	Tasks    []*Task   // Assign and polls: what the session got; OpenSession: what it holds and did not list
-	Aborts   []uint64  // OpenSession: listed fences that have expired
-	Session  *Session  // OpenSession, UpdateSession
-	Batch    uint64    // Submit of a batch, OpenBatch, StageBatch, CommitBatch, CancelBatch
-	Count    uint64    // tasks: of the batch so far; CancelBatch, RetryDead: that match
+	// Submit: the task ids, in the order of the specs; CommitBatch: the first task id; Fire: a task
+	// id per item; TriggerSchedule: the ids of its tasks
+	IDs []uint64
+	// Assign and polls: the tasks assigned to the session; OpenSession: the tasks that the session
+	// holds, but the worker did not list
+	Tasks   []*Task
+	Aborts  []uint64 // OpenSession: listed fences that have expired
+	Session *Session // OpenSession, UpdateSession
+	Batch   uint64   // Submit of a batch, OpenBatch, StageBatch, CommitBatch, CancelBatch
+	Count   uint64   // for batches, the number of tasks so far; CancelBatch, RetryDead: the number of matching tasks
 }
 
-// EventKind is the closed set of changes.
+// EventKind identifies the type of change that an Event describes.
 type EventKind uint8
 
-// The kinds of events.
+// The kinds of events. Each comment names the fields of Event that the kind sets.
 const (
 	TaskSubmitted EventKind = iota + 1
-	TaskAssigned            // Fence, Session: its attempt; Cause set: the attempt was lost for that cause and is restored
-	TaskReady               // became eligible again, or for the first time after a delay
-	TaskScheduled           // waits for a time again
-	TaskStopping            // Fence, Session: the attempt that must stop; Cause: why
-	TaskFinished            // terminal
-	AttemptVoid             // Fence, Session: the attempt that no longer counts; Cause: why
+	// Fence, Session: the attempt. If Cause is set, an attempt that was lost for that cause has
+	// been restored
+	TaskAssigned
+	TaskReady     // the task is eligible again, or for the first time after a delay
+	TaskScheduled // the task has become Scheduled again
+	TaskStopping  // Fence, Session: the attempt that must stop; Cause: the reason
+	TaskFinished  // the task has reached a terminal state
+	AttemptVoid   // Fence, Session: the attempt that is no longer valid; Cause: the reason
 	SessionOpened
 	SessionClosed // Cause: expired, closed, taken over or removed
 	QueueChanged
 	MemberChanged
 	TaskTrimmed
-	QueueOpened     // its rate limit has a token again, or a key is no longer blocked
-	BatchFinished   // Batch: its last task has ended
-	ScheduleChanged // set, paused, resumed or deleted
+	QueueOpened     // the queue's rate limit has a token again, or a key is no longer blocked
+	BatchFinished   // Batch: the batch whose last task has finished
+	ScheduleChanged // a schedule was set, paused, resumed or deleted
 	WorkerChanged   // an operator drained, undrained or removed the worker; Session: its session, if it has one
-	PushChanged     // Name: the address of a worker that was listed, or is no longer
-	ReportRefused   // Outcome: why; Fence: of the reported attempt
-	BatchAccepted   // Batch: its tasks exist from now on; ticks may have to create their records
-	BatchCancelled  // Batch: ticks may have to cancel the rest
-	SweepStarted    // the same; the result has its id and the number of tasks
-	DeadRetried     // the same; the result has the number of tasks
-	LevelRaised     // the feature level
-	QueueRemoved    // nothing used it, or it was deleted; the next submit makes it again
-	LockChanged     // masters speak TLS only, or no longer
-	TokenSet        // Name: the token that was made or changed
-	TokenRemoved    // the same, by an operator
-	TokenExpired    // the same, by a tick
-	StepRecorded    // Name: the step; Fence: of the attempt that did it, 0 for a signal
-	TaskReplaced    // a submit has replaced what the waiting task was
-	TaskUpdated     // Changed: what an update or a retry has changed; Name: the queue that it was in
-	SessionAwaited  // Session: a parked task is reserved for it
+	PushChanged     // Name: the address of a push worker that was added or removed
+	ReportRefused   // Outcome: the reason for the rejection; Fence: the reported attempt
+	BatchAccepted   // Batch: the batch whose tasks exist from now on; ticks may still have to create their records
+	BatchCancelled  // Batch: the batch; ticks may still have to cancel some of its tasks
+	SweepStarted    // ticks may have to continue the sweep; the result has its id and the number of tasks
+	DeadRetried     // ticks may have to continue the bulk retry; the result has the number of tasks
+	LevelRaised     // the feature level was raised
+	QueueRemoved    // the queue was unused or deleted; the next submit creates it again
+	LockChanged     // the cluster was locked to TLS, or unlocked
+	TokenSet        // Name: the token that was created or changed
+	TokenRemoved    // Name: the token that an operator has removed
+	TokenExpired    // Name: the token that has expired
+	StepRecorded    // Name: the step; Fence: the attempt that ran it, or 0 for a signal
+	TaskReplaced    // a submit has replaced the contents of a waiting task
+	TaskUpdated     // Changed: the fields that an update or a retry has changed; Name: the task's previous queue
+	SessionAwaited  // Session: the session for which a suspended task is reserved
 	IssuerSet       // Name: the issuer that was created or changed
-	IssuerRemoved   // the same
+	IssuerRemoved   // Name: the issuer that was removed
 	ArchivedDeleted // ID: an archived task that was deleted; Name: its queue
 )
 
-// Event is a change that an entry caused, as data. Task is frozen. In TaskReady, TaskScheduled and TaskFinished, Fence
-// and Session name the attempt that ended by it, if any.
+// Event describes a change that an entry has caused. Task is immutable. In TaskReady, TaskScheduled
+// and TaskFinished, Fence and Session identify the attempt that has finished with this change, if
+// any.
 //
-// The Task of TaskTrimmed is valid only until the next entry is applied. It may have only the id, options, state,
-// generation, attempts, end time, size and rare extras of the record: Event.Removed has all of it.
+// The Task of a TaskTrimmed event is valid only until the next entry is applied. It may have only
+// the id, options, state, generation, attempts, finish time, size and rare extras of the record.
+// Event.Removed provides the complete record.
 type Event struct {
 	Kind    EventKind
 	Cause   Cause
-	Outcome Outcome    // ReportRefused
-	Trim    TrimReason // TaskTrimmed: why
-	Command int32      // by which command of the entry
+	Outcome Outcome    // ReportRefused: the reason
+	Trim    TrimReason // TaskTrimmed: the reason
+	Command int32      // the position in the entry of the command that caused the event
 	Task    *Task
 	Fence   uint64
 	Session uint64
-	Batch   uint64 // of the events of batches
-	Name    string // of the queue, schedule, worker, master or token that the event is about
+	Batch   uint64 // set in the events of batches
+	Name    string // the queue, schedule, worker, master or token that the event is about
 	// Try is set in StepRecorded, and for an attempt that failed or timed out in a step, if the worker has reported it.
 	Try *StepTry
 
-	// Of Task, for those who look at every event: by the end of a large entry its records have left the
-	// processor's cache.
+	// ID and Options are copied from Task for consumers that inspect every event. By the end of a
+	// large entry, the task records have left the CPU cache.
 	ID      uint64
 	Options *Options
-	// Ordinary is set for what most tasks go through: submitted and ready, due, assigned for the first time,
-	// succeeded in that attempt, trimmed after that; without a batch, a schedule or a broadcast.
+	// Ordinary is set for the events that most tasks go through: submitted as ready, due, assigned
+	// for the first time, succeeded in that attempt, and trimmed afterwards. It is not set for
+	// tasks of a batch, a schedule or a broadcast.
 	Ordinary bool
 
-	Changed Changed // TaskUpdated
-	// Due is set in TaskReady if its start time has come. Task is then valid only until the next entry, and may lack its
-	// payload, request id, time of submission, labels and trace.
+	Changed Changed // TaskUpdated: the fields that have changed
+	// Due is set in a TaskReady event if the task's start time has come. Task is then valid only
+	// until the next entry, and may be missing its payload, request id, submit time, labels and
+	// trace.
 	Due bool
 
-	Archived       bool  // TaskTrimmed: it is the next record of its series in the archive
-	WithoutPayload bool  // there; see Task.WithoutPayload
-	ArchiveLimit   int64 // there; see Options.ArchiveLimit
+	Archived       bool  // TaskTrimmed: the task is the next record of its series in the archive
+	WithoutPayload bool  // the task is archived without its payload; see Task.WithoutPayload
+	ArchiveLimit   int64 // limits how long the task is archived; see Options.ArchiveLimit
 
 	held *packed.Held[Task] // TaskTrimmed: see Removed
 }
 
-// StepTry is one call of a step's function. Only events have it: it is no part of the state.
+// StepTry is one call of a step's function. It appears only in events, and is not part of the
+// replicated state.
 type StepTry struct {
-	Step    string // empty in StepRecorded, whose Name has it
-	Elapsed int64  // nanoseconds from the call to the report; 0: not known
+	Step    string // the step's name; empty in StepRecorded, where Event.Name has it
+	Elapsed int64  // nanoseconds from the call to the report, or 0 if unknown
 }
 
-// fillTaskFields fills in what the event says of its task.
+// fillTaskFields sets the fields that are derived from e.Task: ID, Options and Ordinary.
 func (e *Event) fillTaskFields() {
 	t := e.Task
 	e.ID, e.Options = t.ID, t.Options

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// callerWithToken adds a token, and returns a function that makes a command its own.
+// callerWithToken creates a token, and returns a function that marks a command as sent with that
+// token.
 func callerWithToken(w *testMachine, name string) func(*fsmpb.Command) *fsmpb.Command {
 	w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"admin"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(name, 0)}}))
 	token := w.m.Tokens().Named(name)
@@ -52,7 +53,8 @@ func TestStagedDataLeavesRoomForOthers(t *testing.T) {
 	for level, want := range map[uint32][]uint64{5: {256, 0, 0, 0, 0}, 6: {256, 0, 0, 128, 64}} {
 		w := newMachineAtLevel(t, level)
 		greedy, other := callerWithToken(w, "greedy"), callerWithToken(w, "other")
-		// fill returns how many chunks of almost 1 MiB a new batch gets. It bypasses the log, so they share their payload.
+		// fill returns how many chunks of almost 1 MiB a new batch can stage. It bypasses the
+		// codec, so that the chunks share their payload.
 		fill := func(as func(*fsmpb.Command) *fsmpb.Command, queue string) (chunks uint64) {
 			batch := w.do(as(openBatchCmd(new(fsmpb.BatchSpec)))).Batch
 			for ; ; chunks++ {

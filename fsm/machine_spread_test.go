@@ -12,15 +12,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// spreadLoad is a load in batches of 500 over several queues and concurrency keys. Its payloads cannot
-// be compressed.
+// spreadLoad generates a load in batches of 500 tasks over several queues and concurrency keys. Its
+// payloads are incompressible.
 type spreadLoad struct {
 	*testMachine
 	specs    []*fsmpb.TaskSpec
 	d        Decoder
 	buf      []byte
 	done     int64
-	interval int64 // of the clock, with each entry
+	interval int64 // the time between two entries
 }
 
 func newSpreadLoad(tb testing.TB, queues, keys int) *spreadLoad {
@@ -48,7 +48,7 @@ func newSpreadLoad(tb testing.TB, queues, keys int) *spreadLoad {
 	return s
 }
 
-// apply applies a command as a master does, from its encoded form.
+// apply encodes, decodes and applies an entry, as a master does.
 func (s *spreadLoad) apply(tb testing.TB, commands ...*fsmpb.Command) *Applied {
 	e, err := EncodeEntry(s.buf[:0], &Entry{Header: Header{Level: 1, Term: 1, Now: s.now}, Commands: commands})
 	if err != nil {
@@ -87,9 +87,9 @@ func (s *spreadLoad) runBatch(tb testing.TB) {
 	s.apply(tb, complete...)
 }
 
-// BenchmarkSpread is a lifecycle of tasks that are spread over many queues, or over many concurrency
-// keys, while retention removes as many records as are added. Only those that are kept for long are
-// packed.
+// BenchmarkSpread measures the lifecycle of tasks that are spread over many queues or many
+// concurrency keys, while retention removes as many records as are added. Records are packed only
+// in the cases that retain them for long.
 func BenchmarkSpread(b *testing.B) {
 	for _, tt := range []struct {
 		name         string
@@ -120,7 +120,7 @@ func BenchmarkSpread(b *testing.B) {
 	}
 }
 
-// TestFinishedMemory bounds what a succeeded task costs in all, indexes included.
+// TestFinishedMemory bounds the total memory of a succeeded task, including indexes.
 func TestFinishedMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -7,10 +7,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// tick does all that is due, and what becomes due by that: the end of a task may end the tasks
-// that wait for it, and fill their queues. What exceeds the entry's budget stays due for the next
-// tick. So do attempts that timed out up to spareBefore: no master led then, and their workers
-// could not report. The leader may keep a part of the budget for the commands behind it.
+// tick does all work that is due, including the work that becomes due as a result. For example, a
+// task that finishes may finish its dependents, and so take their queues over their retention
+// limits. Work that exceeds the entry's budget stays due for the next tick.
+//
+// Attempts that timed out at or before c.SpareBefore are skipped too, because the cluster had no
+// leader then, and their workers could not report. With c.Most, the leader reserves part of the
+// budget for the commands that follow the tick.
 func (m *Machine) tick(c *fsmpb.Tick) Result {
 	spareBefore, reserved := c.GetSpareBefore(), 0
 	limit := MaxTransitions
@@ -20,7 +23,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 	}
 	m.budget -= reserved
 	m.admission.shortage, m.admission.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
-	m.expireTokens() // whatever is left of the budget
+	m.expireTokens() // regardless of the remaining budget
 	if m.atLevel(feature.KeyWindows) {
 		m.expireRequests(limit)
 	}
@@ -37,10 +40,14 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 	return Result{Outcome: Accepted}
 }
 
-// tickOnce does what is due: first what earlier entries left unfinished (ends of sessions,
-// batches, children to notify, bulk retries, sweeps), then tasks, then queues, workers, request
-// ids before level 6, clients, schedules, idle queues and batches, each in the order of their times. Cascades come after
-// the tasks, whose timers they would delay, and before retention, which must not overtake a relisting.
+// tickOnce makes one pass over the due work, in this order:
+//   - work that earlier entries have left unfinished: ending sessions, batches, dependents to
+//     notify, bulk retries and sweeps;
+//   - tasks, by due time;
+//   - cascades, which would otherwise delay the timers of tasks, and must precede retention because
+//     retention must not overtake a relisting;
+//   - queues, workers, request ids (below level 6), clients and schedules, by due time;
+//   - idle queues, and then batches, each by due time.
 func (m *Machine) tickOnce(spareBefore int64) {
 	for m.budget > 0 {
 		_, s, ok := m.sessions.ending.Min()
@@ -72,10 +79,10 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		previousBudget := m.budget
 		m.handleDueName(it)
 		if next, _ := m.nextDueName(); next == it && m.budget == previousBudget {
-			break // a queue that waits for the end of this entry: see finishDeletion
+			break // the queue waits for the end of this entry; see finishDeletion
 		}
 	}
-	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimCluster(1) > 0 { // a large record costs more than 1
+	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimCluster(1) > 0 { // trimming a large record costs more than one transition
 		m.budget--
 	}
 	m.budget -= m.trimCluster(m.budget)
@@ -91,7 +98,7 @@ func (m *Machine) tickOnce(spareBefore int64) {
 	}
 }
 
-// continuePendingWork continues what exceeded the budget of earlier entries.
+// continuePendingWork continues the work that exceeded the budgets of earlier entries.
 func (m *Machine) continuePendingWork() {
 	for m.budget > 0 {
 		_, b, ok := m.batches.active.Min()
@@ -106,13 +113,13 @@ func (m *Machine) continuePendingWork() {
 	m.continueSweeps()
 }
 
-// HasPendingWork reports whether earlier entries have left something unfinished.
+// HasPendingWork reports whether earlier entries have left work for ticks to continue.
 func (m *Machine) HasPendingWork() bool {
 	return m.admission.hasWork() || m.batches.hasWork() || m.broadcasts.hasWork() || m.childTasks.hasWork() ||
 		m.dead.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
 }
 
-// nextDueTask returns the task that is due next; timeouts up to spareBefore do not count.
+// nextDueTask returns the task that is due next. It ignores timeouts at or before spareBefore.
 func (m *Machine) nextDueTask(spareBefore int64) (index.Key, bool) {
 	next, ok := m.due.First()
 	it, hasTimeout := m.timeouts.firstAfter(spareBefore)
@@ -122,8 +129,8 @@ func (m *Machine) nextDueTask(spareBefore int64) (index.Key, bool) {
 	return next, ok
 }
 
-// duePackedHead returns the head of a due task if it is packed and only has to become ready, or else nil. A packed
-// task has no attempt, and is no broadcast.
+// duePackedHead returns the head of a due task if the task is packed and only has to become Ready.
+// Otherwise it returns nil. A packed task has no attempt, and is not a broadcast.
 func (m *Machine) duePackedHead(it index.Key) *Task {
 	switch outline, isPacked := m.tasks.Outline(it.ID); {
 	case !isPacked || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
@@ -137,7 +144,8 @@ func (m *Machine) duePackedHead(it index.Key) *Task {
 	return nil
 }
 
-// handleDueTask does what a task is due for.
+// handleDueTask makes the transition that a task is due for, such as a timeout, an expiry, or
+// becoming Ready.
 func (m *Machine) handleDueTask(it index.Key) {
 	if t := m.duePackedHead(it); t != nil {
 		m.makePackedReady(m.cachedQueue(t.Queue), t)
@@ -165,7 +173,7 @@ func (m *Machine) handleDueTask(it index.Key) {
 	}
 }
 
-// handleDueName does what a queue, worker, request id, client or schedule is due for.
+// handleDueName does the due work of a queue, worker, request id, client or schedule.
 func (m *Machine) handleDueName(it dueName) {
 	switch it.kind {
 	case dueQueue:
@@ -183,11 +191,11 @@ func (m *Machine) handleDueName(it dueName) {
 	}
 }
 
-// NextDue returns the earliest time at which a Tick has work, or 0 for never. What is overdue is
-// due now.
+// NextDue returns the earliest time at which a Tick has work, or 0 for never. If work is overdue,
+// it returns the current time.
 func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
-// NextDueSparing is NextDue for Ticks that spare the timeouts up to that time.
+// NextDueSparing is like NextDue for Ticks that skip the timeouts at or before the given time.
 func (m *Machine) NextDueSparing(before int64) int64 {
 	if m.HasPendingWork() || len(m.releasableGrowthHolds()) > 0 ||
 		m.exceedsClusterRetention(ordinaryRecord) || m.exceedsClusterRetention(deadLetter) || m.exceedsClusterRetention(deadDependent) || m.exceedsClusterRetention(retryInput) {

@@ -6,7 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestTickLeavesBudget: however much is due, a tick with a limit lets the assignment behind it happen.
+// TestTickLeavesBudget checks that a tick with a limit leaves budget for the assignment that
+// follows it, however much work is due.
 func TestTickLeavesBudget(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()

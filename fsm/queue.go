@@ -9,31 +9,32 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// Queue is a queue's settings and counters; a copy.
+// Queue is a copy of a queue's settings and counters.
 type Queue struct {
-	Name           string
-	Paused         bool
-	Settings       *fsmpb.QueueSettings // never nil; do not change
-	Counts         [Cancelled + 1]int64 // tasks by State
-	BlobBytes      [Cancelled + 1]int64 // of the blobs that they own, for each owner
-	BlobCharge     int64                // of the blobs that count towards its share, each once
+	Name     string
+	Paused   bool
+	Settings *fsmpb.QueueSettings // never nil; must not be modified
+	Counts   [Cancelled + 1]int64 // tasks by State
+	// the size of the blobs that the tasks own, by State; a blob counts once for each owner
+	BlobBytes      [Cancelled + 1]int64
+	BlobCharge     int64 // the bytes charged to the queue's share of blobs; each blob counts once
 	TerminalBytes  int64
-	LiveBytes      int64 // what the unfinished tasks count towards max_bytes
+	LiveBytes      int64 // the bytes of unfinished tasks that count towards max_bytes
 	SubmittedTotal uint64
 	TrimmedTotal   uint64
-	TrimmedBy      [TrimDeleted + 1]uint64 // of TrimmedTotal, by TrimReason; before level 2 all count as TrimAge
-	DeadEvicted    uint64                  // dead letters that were removed before their time, for lack of room
-	DeadEvictedAt  int64                   // when the last one was; 0: never
-	Named          bool                    // its counters are shown by name; see UnnamedTotals
-	IdleSince      int64                   // since when nothing uses it; 0: something does
-	OldestReadyAt  int64                   // EligibleAt of the oldest ready task at the front of the queue; 0: none
-	HeldBy         HoldReason              // why none of its tasks starts now
-	Wanted         int64                   // slots of workers that it could use now
-	BlockedKeys    int64                   // of an ordered queue: keys whose first task has failed,
-	DeadKeys       int64                   // and of these the ones whose first task is Dead
-	RequestIDs     int                     // that follow its idempotency window
+	TrimmedBy      [TrimDeleted + 1]uint64 // TrimmedTotal by TrimReason; below level 2, all count as TrimAge
+	DeadEvicted    uint64                  // dead letters that a limit has removed before they expired
+	DeadEvictedAt  int64                   // the time of the last such eviction, or 0
+	Named          bool                    // monitoring reports the queue's counters by name; see UnnamedTotals
+	IdleSince      int64                   // when the queue became unused, or 0 if it is in use
+	OldestReadyAt  int64                   // EligibleAt of the oldest ready task at the front of the queue, or 0
+	HeldBy         HoldReason              // the reason why none of the queue's tasks can start now
+	Wanted         int64                   // the number of worker slots that the queue could use now
+	BlockedKeys    int64                   // in an ordered queue, the keys whose first task has failed
+	DeadKeys       int64                   // the blocked keys whose first task is Dead
+	RequestIDs     int                     // the request ids to which the queue's idempotency window applies
 
-	RetentionPaused bool // by a restore, until the queue is resumed
+	RetentionPaused bool // set by a restore, until the queue is resumed
 }
 
 // Unfinished returns how many of the queue's tasks are not terminal.
@@ -41,82 +42,83 @@ func (q *Queue) Unfinished() int64 {
 	return q.Counts[Scheduled] + q.Counts[Ready] + q.Counts[Running] + q.Counts[Stopping]
 }
 
-// Demand is what a queue could start now.
+// Demand describes how many tasks a queue could start now.
 type Demand struct {
-	Ready      int   // ready tasks that no limit holds back; some when Room is 0
-	Restricted int   // of these, the ones that require labels or amounts
-	Room       int   // how many of them may start by the queue's own limits
-	Unfinished int64 // without ready tasks that the session cannot run
-	// Gains changes whenever there may be more of them than before. Each master counts
-	// its own.
+	Ready      int   // ready tasks that no limit per key holds back; may be positive although Room is 0
+	Restricted int   // the part of Ready that requires labels or resources
+	Room       int   // how many tasks the queue's own limits allow to start
+	Unfinished int64 // unfinished tasks; if all are ready and Ready is 0, it excludes those that the session cannot run
+	// Gains changes whenever Ready may have increased. It is not replicated, so each master has its
+	// own value.
 	Gains    uint64
 	Avoiding bool // some ready tasks avoid sessions, so any change of another session may let them start
 }
 
-// queueRecord is a queue's record in the table. The epoch that created it may change it in place;
-// see Machine.editQueue.
+// queueRecord is the replicated state of a queue. It may be modified in place during the epoch that
+// created it (see Machine.editQueue).
 type queueRecord struct {
 	epoch       uint64
 	name        string
 	paused      bool
-	settings    *fsmpb.QueueSettings // never nil; replaced, not changed
+	settings    *fsmpb.QueueSettings // never nil; immutable, so a change replaces it
 	submitted   uint64
 	trimmed     uint64
-	rateFullAt  int64                      // when the bucket of tokens is full again; see queue_rate.go
-	nextTokenAt int64                      // there is no token before this time; 0: there is one
-	idleSince   int64                      // see queue_idle.go
-	named       bool                       // see queue_named.go
-	deleting    bool                       // see queue_delete.go
-	trimmedBy   [TrimDeleted + 1]uint64    // of trimmed, except TrimAge
-	rounds      []roundState               // by priority, the highest first; see queue_share.go
-	keyFullAt   ordered.Map[string, int64] // see queue_keyrate.go
+	rateFullAt  int64                   // when the token bucket is full again; see queue_rate.go
+	nextTokenAt int64                   // when the empty token bucket gets its next token; 0 if it is not empty
+	idleSince   int64                   // see queue_idle.go
+	named       bool                    // see queue_named.go
+	deleting    bool                    // see queue_delete.go
+	trimmedBy   [TrimDeleted + 1]uint64 // trimmed by TrimReason, except for TrimAge
+	rounds      []roundState            // by priority, highest first; see queue_fairshare.go
+	// concurrency key → when its token bucket is full again; see queue_keyrate.go
+	keyFullAt ordered.Map[string, int64]
 
 	deadEvicted   uint64 // see Queue.DeadEvicted
 	deadEvictedAt int64
-	netMoved      int64 // tasks that were moved into the queue, less those that were moved out
+	netMoved      int64 // tasks moved into the queue, minus tasks moved out of it
 
 	retentionPaused bool // see pauseRetention
 }
 
-// queueState is a queue in memory: its record, its settings in a form that is fast to use, and the
-// indexes over its tasks, which are rebuilt from the tasks and never copied.
+// queueState is the in-memory state of a queue: its record, its settings in a form that is fast to
+// use, and the indexes over its tasks. The indexes are rebuilt on restore, and are never copied.
 type queueState struct {
-	m               *Machine // that it belongs to
+	m               *Machine // the machine that owns the queue
 	rec             *queueRecord
-	maxRunning      int // math.MaxInt: no limit
+	maxRunning      int // math.MaxInt if there is no limit
 	defaultKeyLimit int
-	maxKeyLimit     int // for keys that carry their own limit
+	maxKeyLimit     int // the cap on the limits that keys carry in their names
 	rate            tokenRate
 	keyRate         tokenRate
 	ageing          int64
-	fairShare       bool                     // concurrency keys take turns
-	departedKeys    map[priorityKey]struct{} // keys with a turn, but without waiting tasks
+	fairShare       bool                     // concurrency keys take turns; see queue_fairshare.go
+	departedKeys    map[priorityKey]struct{} // keys that still have a turn, but no waiting tasks
 
-	unrestricted      readyPool             // ready tasks that require no labels and no amounts
-	pools             map[string]*readyPool // those that do, by poolKey
+	unrestricted      readyPool             // ready tasks that require no labels and no resources
+	pools             map[string]*readyPool // the other ready tasks, by poolKey
 	avoidingPools     int
 	poolsByLabel      map[string][]*readyPool
 	keys              map[string]*concurrencyKey
-	eligible          int // ready tasks that may start by the limits per key,
-	restricted        int // and of these the ones that require labels or amounts
-	surplus           int // how many of the eligible ones are too many for their keys: each lane counts by itself
-	throttledKeyCount int // keys whose tasks wait for a token
+	eligible          int // ready tasks that the limits per key allow to start
+	restricted        int // the eligible tasks that require labels or resources
+	surplus           int // how far eligible overstates the keys' limits, because each lane of a key is counted separately
+	throttledKeyCount int // keys whose tasks wait for a rate token
 	gains             uint64
 
 	ordering      Ordering    // see queue_order.go
-	failedHeads   index.IDSet // first tasks of keys that have failed
-	deadHeadCount int64       // how many of them are Dead
+	failedHeads   index.IDSet // the first tasks of keys' lines that have failed
+	deadHeadCount int64       // how many of failedHeads are Dead
 
 	retained          [numRecordClasses]retentionList
-	blobBytes         [Cancelled + 1]int64 // see Queue
+	blobBytes         [Cancelled + 1]int64 // see Queue.BlobBytes
 	liveBytes         int64                // see Queue.LiveBytes
 	counts            [Cancelled + 1]int64
-	deferred          int64         // tasks of batches without records yet; see batch_stage.go
-	ids               index.IDSet   // of all its tasks
-	largeRetainLimit  int64         // its key in retentionState.largeQueues; 0: not there
-	runningBroadcasts int64         // broadcasts and their targets that run
+	deferred          int64         // tasks of batches that have no records yet; see batch_stage.go
+	ids               index.IDSet   // the ids of all of the queue's tasks
+	largeRetainLimit  int64         // the queue's key in retentionState.largeQueues, or 0 if absent
+	runningBroadcasts int64         // running broadcasts and targets
 	targets           queueLength   // unfinished targets of broadcasts
-	childLengths      []queueLength // unfinished child tasks, by depth from 1
+	childLengths      []queueLength // unfinished child tasks, by depth, starting at depth 1
 	readByCallers     int64         // see countReadByCaller
 	interned          optionsInterner
 }
@@ -127,7 +129,8 @@ func newQueueState(m *Machine, rec *queueRecord) *queueState {
 	return q
 }
 
-// applySettings derives the fields above from the record's settings, except the rate limits.
+// applySettings updates the fields of q that are derived from the record's settings, except for the
+// rate limits and the ordering.
 func (q *queueState) applySettings() {
 	s := q.rec.settings
 	q.maxRunning = math.MaxInt
@@ -139,7 +142,7 @@ func (q *queueState) applySettings() {
 	q.fairShare = s.GetShare()
 }
 
-// allowedStarts returns how many tasks may start now by the queue's own limits.
+// allowedStarts returns how many tasks the queue's own limits allow to start now.
 func (m *Machine) allowedStarts(q *queueState) int {
 	if q.rec.paused || m.admission.isHeldForGrowth(q) {
 		return 0
@@ -154,12 +157,12 @@ func (m *Machine) allowedStarts(q *queueState) int {
 	return allowed
 }
 
-// runningCount is the number of tasks that count against the queue's limit.
+// runningCount returns the number of tasks that count against the queue's concurrency limit.
 func (q *queueState) runningCount() int {
 	return int(q.counts[Running] + q.counts[Stopping] - q.runningBroadcasts)
 }
 
-// queueHoldReason returns what keeps all tasks of the queue from starting now.
+// queueHoldReason returns the reason why no task of the queue can start now, or NotHeld.
 func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	switch {
 	case q.rec.paused:
@@ -176,7 +179,7 @@ func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	return NotHeld
 }
 
-// viewQueue returns the exported copy.
+// viewQueue returns an exported copy of the queue.
 func (m *Machine) viewQueue(q *queueState) *Queue {
 	v := &Queue{
 		Name: q.rec.name, Paused: q.rec.paused, Settings: q.rec.settings, Counts: q.counts, BlobBytes: q.blobBytes,
@@ -204,8 +207,8 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 	return v
 }
 
-// cachedQueue returns a queue, or nil. The items of a command are mostly of one queue, so it remembers
-// the last one, and is for Apply alone.
+// cachedQueue returns the named queue, or nil. It caches the last result, because the items of a
+// command mostly belong to one queue. Since it writes to m, only Apply may use it.
 func (m *Machine) cachedQueue(name string) *queueState {
 	if m.recentQueue == nil || m.recentQueue.rec.name != name {
 		m.recentQueue = m.queueStates[name]
@@ -213,8 +216,8 @@ func (m *Machine) cachedQueue(name string) *queueState {
 	return m.recentQueue
 }
 
-// ensureQueue returns the queue of that name, and creates it if needed. The caller has made sure
-// that there is room for it.
+// ensureQueue returns the named queue, and creates it if necessary. The caller must have checked
+// the limit on the number of queues.
 func (m *Machine) ensureQueue(name string) *queueState {
 	if q := m.queueStates[name]; q != nil {
 		return q
@@ -227,7 +230,7 @@ func (m *Machine) ensureQueue(name string) *queueState {
 	return q
 }
 
-// editQueue returns the queue's record for changes: a copy if a snapshot shares it.
+// editQueue returns the queue's writable record, after copying it if a snapshot shares it.
 func (m *Machine) editQueue(q *queueState) *queueRecord {
 	if q.rec.epoch != m.epoch {
 		c := *q.rec

@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// assign gives tasks to a session: the state machine alone chooses which (S9). Targets of
-// broadcasts come first and take none of the session's ordinary slots.
+// assign assigns tasks to a session. Only the state machine chooses which tasks (S9). Targets of
+// broadcasts come first, and take none of the session's ordinary slots.
 func (m *Machine) assign(c *fsmpb.Assign) Result {
 	s := m.sessions.states[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {
@@ -18,7 +18,7 @@ func (m *Machine) assign(c *fsmpb.Assign) Result {
 	return Result{Outcome: Accepted, Tasks: assigned}
 }
 
-// startTasks starts at most n tasks in the session, the best first, within its free slots.
+// startTasks starts at most n tasks in the session's free slots, in dispatch order.
 func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 	n = min(n, s.freeSlots())
 	if n <= 0 {
@@ -37,7 +37,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 		t, _ := m.tasks.Get(c.task.ID)
 		if at := t.Expiry(); at != 0 && at <= m.now {
 			m.expireTask(c.queue, t)
-			heads.refresh(m, s, 0) // the end of a task may change other queues
+			heads.refresh(m, s, 0) // a task that finishes may change other queues
 			continue
 		}
 		if m.cancelIfMarked(c.queue, t) || m.visitBeforeStart(t) {
@@ -60,7 +60,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 			break
 		}
 		if len(needs) > 0 {
-			heads.refresh(m, s, 0) // less is free for the tasks of all queues
+			heads.refresh(m, s, 0) // the session has fewer free resources, which affects all queues
 			continue
 		}
 		heads.advance(m, s, c.queue)
@@ -72,12 +72,12 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 	return assigned
 }
 
-// chooseTask returns the session's next task, if there is one. A task that may only run alone waits
-// for a session without any task. One session at a time is cleared for it and gets nothing new;
-// the others continue with the next tasks.
+// chooseTask returns the session's next task, or the zero candidate. A task that must run alone
+// waits for a session without tasks. To get one, a single session at a time is cleared, which means
+// that it gets no new tasks. The other sessions continue with the following tasks.
 func (m *Machine) chooseTask(s *sessionState, heads []queueHead) taskCandidate {
 	if len(heads) == 1 && len(s.rec.Has) == 0 && !s.rec.MakesRoom && !s.rec.Clearing {
-		if h := &heads[0]; h.shared.ID != 0 && h.exclusive.ID == 0 { // there is no choice, as for most tasks
+		if h := &heads[0]; h.shared.ID != 0 && h.exclusive.ID == 0 { // fast path: there is only one candidate
 			return taskCandidate{h.queue, h.shared, h.index}
 		}
 	}

@@ -8,28 +8,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// Which task a session gets next (S9): among its queues that may start tasks, and in these among
-// the tasks whose required labels it has, whose needs fit into what is free of its amounts, and whose
-// concurrency keys have room.
+// This file chooses the next task of a session (S9). It considers the session's queues that may
+// start tasks. Within those, it considers the tasks whose required labels the session has, whose
+// resource requests fit into the session's free resources, and whose concurrency keys are below
+// their limits.
 
-// taskCandidate is the first task of a queue for a session; a nil queue means none.
+// taskCandidate is a task that a session could start next, with its queue. A nil queue means that
+// there is no candidate.
 type taskCandidate struct {
 	queue *queueState
 	task  index.Key
-	index int // of the queue in the session's list
+	index int // the queue's position in the session's list of queues
 }
 
-// queueHead holds the first tasks of one queue for a session: the one that may run beside others,
-// and the one that must run alone. Of tasks that need amounts, it has the first that fits and the
-// first that does not.
+// queueHead holds the first tasks of one queue for a session. shared is the first task that may run
+// concurrently with others, and exclusive the first that must run alone. Among the tasks that
+// request resources, fitting is the first that fits into the session now, and tooLarge the first
+// that does not.
 type queueHead struct {
 	queue             *queueState
 	shared, exclusive index.Key
-	index             int // of the queue in the session's list
+	index             int // the queue's position in the session's list of queues
 	fitting, tooLarge index.Key
 }
 
-// findHead looks up the first tasks of the head's queue for a session.
+// findHead fills in h with the first tasks of h.queue for a session.
 func (m *Machine) findHead(s *sessionState, h *queueHead) {
 	q := h.queue
 	h.shared, h.exclusive, h.fitting, h.tooLarge = index.Key{}, index.Key{}, index.Key{}, index.Key{}
@@ -53,12 +56,12 @@ func (m *Machine) findHead(s *sessionState, h *queueHead) {
 			h.tooLarge = q.earlier(x, h.tooLarge)
 		}
 	})
-	if !mayStart { // only a reservation can begin
+	if !mayStart { // no task can start, but a reservation can begin
 		h.shared, h.exclusive, h.fitting = index.Key{}, index.Key{}, index.Key{}
 	}
 }
 
-// appendQueueHeads appends the first tasks of those of the session's queues that have any.
+// appendQueueHeads appends the head of each of the session's queues that has eligible tasks.
 func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead {
 	for i, q := range s.queues {
 		if q == nil {
@@ -72,12 +75,13 @@ func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead 
 	return to
 }
 
-// findCandidates returns the first task of the session's queues that may run beside others, and the
-// first that must run alone and leads its queue. soloWaits says whether any task waits to run alone.
-// With evictUntilFits, tasks that need amounts are held back for a larger one.
+// findCandidates compares the heads of a session's queues. best is the first task that may run
+// concurrently with others. solo is the first task that must run alone and is first in its queue.
+// soloWaits reports whether any task waits to run alone. makeRoom reports whether tasks that
+// request resources are held back in favour of a larger task.
 //
-// The tasks of one queue are compared first. Keys take turns within a queue while age decides between
-// queues, so one pass over all tasks could pick a key out of turn (S24).
+// The tasks within each queue are compared first. Keys take turns within a queue, while age decides
+// between queues, so a single pass over all tasks could pick a key out of turn (S24).
 func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo taskCandidate, soloWaits bool, makeRoom roomTarget) {
 	hasResources := len(s.rec.Has) > 0
 	var reserved reservation
@@ -118,8 +122,8 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 	return best, solo, soloWaits, makeRoom
 }
 
-// firstInPool returns the first task of a pool that may run beside others in the session, and the
-// first that must run alone, among the classes that the session runs.
+// firstInPool returns the first shared and the first exclusive task of a pool, among the classes
+// that the session can run.
 func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (firstShared, firstExclusive index.Key) {
 	held := m.admission.starts.newTaskHoldReason(q) != NotHeld
 	switch c := p.recent; {
@@ -148,11 +152,13 @@ func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (fir
 	return firstShared, firstExclusive
 }
 
-// classesPerRead is how many classes can be looked at in the time that reading a task takes.
+// classesPerRead is the number of classes that can be examined in the time that it takes to read
+// one task.
 const classesPerRead = 16
 
-// firstRunnable is queueState.firstIn for a merged list and a session that does not run everything. It has to read
-// tasks for their classes, and gives up if it would need more than so many reads (S36).
+// firstRunnable is like queueState.firstIn for a merged list and a session that cannot run every
+// class. It has to read tasks to learn their classes. If that would take more than the given number
+// of reads, it stops and returns false (S36).
 func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.Sorted, reads int) (best index.Key, found bool) {
 	it, ok := merged.First()
 	for ; ok; reads-- {
@@ -172,15 +178,16 @@ func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.So
 	return best, true
 }
 
-// startsBefore reports whether a comes before b. With equal weights, queues are served as one: by
-// priority, raised by ageing, then by the time of eligibility. With unequal weights, the queue
-// that was served least in proportion to its weight comes first.
+// startsBefore reports whether a starts before b in the session. If the session's queues have equal
+// weights, they are served like one queue: by priority, as raised by ageing, and then by eligible
+// time. With unequal weights, the queue that has been served least in proportion to its weight
+// comes first.
 func (m *Machine) startsBefore(s *sessionState, a, b taskCandidate) bool {
 	switch {
 	case a.queue == nil || b.queue == nil:
 		return a.queue != nil
 	case base.Mutated("M13") && a.queue != b.queue:
-		for _, q := range m.queueStates { // order-free: in no product, see mutated
+		for _, q := range m.queueStates { // order-free: only a seeded bug gets here; see base.Mutated
 			if q == a.queue || q == b.queue {
 				return q == a.queue
 			}
@@ -202,7 +209,7 @@ func (m *Machine) startsBefore(s *sessionState, a, b taskCandidate) bool {
 	return a.task.ID < b.task.ID
 }
 
-// eligibleSince returns when a task of a ready list became eligible.
+// eligibleSince returns the time at which a task in a ready list became eligible.
 func (m *Machine) eligibleSince(q *queueState, it index.Key) int64 {
 	if !q.fairShare || it.ID == 0 {
 		return it.At
@@ -210,11 +217,12 @@ func (m *Machine) eligibleSince(q *queueState, it index.Key) int64 {
 	return m.tasks.Head(it.ID).EligibleAt
 }
 
-// queueStride is how far the turn of a queue of weight 1 advances with each task.
+// queueStride is how far each started task advances the turn of a queue with weight 1 (stride
+// scheduling).
 const queueStride = 1 << 20
 
-// queueTurn returns when it is a queue's turn, on the session's own scale: the least comes first. A
-// queue that had no tasks for a while does not catch up.
+// queueTurn returns a queue's next turn in the session's virtual time. The queue with the lowest
+// turn is served first. A queue that has had no tasks for a while does not catch up.
 func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
 	if base.Mutated("W5") {
 		return rec.served[queueIndex]
@@ -222,8 +230,8 @@ func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
 	return max(rec.served[queueIndex], rec.servedAll)
 }
 
-// chargeStart accounts for a start: one token of the queue and of the task's key, one turn of that
-// key, and one of the session.
+// chargeStart accounts for the start of t. It takes a rate token from the queue and from the task's
+// key, and advances the key's turn within the queue and the queue's turn within the session.
 func (m *Machine) chargeStart(s *sessionState, c taskCandidate, t *Task) {
 	m.takeTurn(c.queue, t)
 	m.takeKeyToken(c.queue, t)
@@ -238,8 +246,8 @@ func (m *Machine) chargeStart(s *sessionState, c taskCandidate, t *Task) {
 	}
 }
 
-// Demand returns what a queue could start now in sessions with this ability, and how many unfinished
-// tasks it has. A queue that does not exist yet has room.
+// Demand returns how many tasks a queue could start now in sessions with the given capabilities,
+// and how many unfinished tasks it has. A queue that does not exist yet has unlimited Room.
 func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 	q := m.queueStates[queue]
 	if q == nil {
@@ -255,14 +263,14 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
-	if m.admission.starts.newTaskHoldReason(q) != NotHeld { // at most so many, since Assignable decides
+	if m.admission.starts.newTaskHoldReason(q) != NotHeld { // an upper bound is enough, because Assignable has the final say
 		d.Ready = min(d.Ready, q.eligible-m.countHeldTasks(q))
 		d.Restricted = min(d.Restricted, d.Ready)
 	}
 	return d
 }
 
-// countNotRunnable returns how many ready tasks of the queue are of classes that a does not run.
+// countNotRunnable returns how many ready tasks of the queue belong to classes that a cannot run.
 func (q *queueState) countNotRunnable(a *Capabilities) int64 {
 	n := q.unrestricted.countNotRunnable(a)
 	for _, p := range q.pools { // order-free: the sum
@@ -271,12 +279,14 @@ func (q *queueState) countNotRunnable(a *Capabilities) int64 {
 	return int64(n)
 }
 
-// Assignable returns how many tasks, at most limit, an Assign for this session would give it now.
-// It costs O(queues of the session · log n), whatever the backlog. The result may be too high
-// while a task waits that may only run alone, where tasks of one concurrency key require different
-// labels, and where tasks need different amounts. It is 1 when all that the Assign would do is to
-// clear the session for a task that runs alone, or to begin or end making room for a large one. It is
-// positive exactly when an Assign would change something.
+// Assignable returns how many tasks, at most limit, an Assign would give to this session now. The
+// result is positive exactly when an Assign would change something. It is 1 if the Assign would
+// only clear the session for a task that runs alone, or start or stop reserving resources for a
+// large task.
+//
+// The result may be too high while a task waits that must run alone, if tasks of one concurrency
+// key require different labels, and if tasks request different resources. The cost is O(queues of
+// the session · log n), whatever the backlog.
 func (m *Machine) Assignable(session uint64, limit int) int {
 	s := m.sessions.states[session]
 	if s == nil {
@@ -304,8 +314,8 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	return max(min(m.countMatching(s, freeSlots, makeRoom.on && !m.atLevel(feature.Reservations)), freeSlots), minResult)
 }
 
-// countMatching counts the tasks that may run beside others in the session, until there are
-// enough. With evictUntilFits, those that need amounts do not count.
+// countMatching counts the tasks that may run concurrently with others in the session, and stops
+// once it has found enough. If makeRoom is set, tasks that request resources do not count.
 func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int {
 	n := 0
 	for i, q := range s.queues {

@@ -14,31 +14,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// naiveDispatcher is S9 written down directly: it computes which tasks a session with room for n
-// should get, one after the other, from a scan of all tasks each time.
+// naiveDispatcher is a reference implementation of S9. It computes the tasks that a session should
+// get, one after the other, by scanning all tasks for each.
 type naiveDispatcher struct {
 	m         *Machine
 	s         *sessionState
-	running   map[string]int // by queue, and by queue and key
+	running   map[string]int // keyed by queue, and by queue and concurrency key
 	free      map[string]uint64
 	rateAt    map[string]int64
 	served    []uint64
 	servedAll uint64
 	ready     []*Task
 	weighted  bool
-	turns     map[tenantKey]int64 // in queues that share
+	turns     map[tenantKey]int64 // for queues whose keys take turns
 	keyAt     map[tenantKey]int64
 }
 
-// tenantKey is a key of a queue among the tasks of one priority.
+// tenantKey identifies a concurrency key of a queue among the tasks of one priority.
 type tenantKey struct {
 	queue, key string
 	priority   int32
 }
 
-// naiveAssignment returns the ids in order. It does not know the rule for tasks that run
-// alone, nor for large ones that have waited for long, nor what the end of a batch brings: then it
-// says so.
+// naiveAssignment returns the ids of the tasks that an Assign of n tasks should give to a session,
+// in order. known is false if the result depends on a rule that it does not model: tasks that run
+// alone, large tasks that have waited for long, and the effects of a batch that finishes.
 func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	s := m.sessions.states[id]
 	if s == nil || s.rec.Draining || s.drained || s.rec.Ending != CauseNone {
@@ -66,22 +66,22 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	for t := range m.TasksBefore(0) {
 		switch {
 		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.queueIndex(t) >= 0:
-			return nil, false // tasks that need less may be held back for it
+			return nil, false // smaller tasks may be held back for this task
 		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.makingRoom.Len() > 0:
-			return nil, false // a reservation may have passed to it
+			return nil, false // a reservation may have passed to this task
 		case t.Target() != nil && t.State == Ready && t.Target().Until <= m.now:
-			return nil, false // with it its broadcast may end, and with that a batch
+			return nil, false // its expiry may finish its broadcast, and so a batch
 		case slices.ContainsFunc(t.Steps().Calls, func(w *Wait) bool { return isReadyButExpired(m, w.Task) }):
-			return nil, false // the end of the task that it has called makes it ready
+			return nil, false // the child's expiry makes this task ready
 		case t.State == Ready && t.IsPastTimeLimit(m.now):
-			return nil, false // its death may submit others
-		case t.Target() != nil: // it has a slot of its own, and no limit holds it back
+			return nil, false // its death may submit other tasks
+		case t.Target() != nil: // a target has its own slot, and no limit holds it back
 		case t.IsHeldBySession() && t.Session == id && t.Solo:
 			return nil, true
 		case t.IsHeldBySession():
 			c.countRunning(t)
 		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweeps.pendingCancellation(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.pendingCancellation(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
-			return nil, false // its end may be its batch's, with which others are submitted
+			return nil, false // it may be the last task of its batch, which then submits follow-ups
 		case t.State == Ready && t.Crashes >= SoloAfterCrashes && c.queueIndex(t) >= 0:
 			return nil, false
 		case t.State == Ready && (t.Attempts > 0 || t.ExpiresAt == 0 || t.ExpiresAt > m.now) && c.queueIndex(t) >= 0:
@@ -104,7 +104,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	return want, true
 }
 
-// isReadyButExpired reports whether a task ends as soon as it would start.
+// isReadyButExpired reports whether a task is ready, but would expire instead of starting.
 func isReadyButExpired(m *Machine, id uint64) bool {
 	t, _ := m.Task(id)
 	return t != nil && t.State == Ready && t.Expiry() != 0 && t.Expiry() <= m.now
@@ -121,7 +121,7 @@ func (c *naiveDispatcher) countRunning(t *Task) {
 	}
 }
 
-// takeResources takes what a task of the session needs from what is free there.
+// takeResources subtracts a task's resource requests from the session's free resources.
 func (c *naiveDispatcher) takeResources(t *Task) {
 	for _, need := range t.Needs() {
 		c.free[need.Name] -= need.N
@@ -135,7 +135,7 @@ func concurrencyKeyOf(t *Task) string {
 	return t.Extras.ConcurrencyKey
 }
 
-// mayStart reports whether labels and limits let a task start.
+// mayStart reports whether labels and limits allow a task to start.
 func (c *naiveDispatcher) mayStart(t *Task) bool {
 	rec := c.m.queueStates[t.Queue].rec
 	set := rec.settings
@@ -164,8 +164,8 @@ func (c *naiveDispatcher) mayStart(t *Task) bool {
 	return set.Rate == nil || c.timeUntilToken(t.Queue) <= 0
 }
 
-// sessionCanRun reports whether the session's process has said that it runs the task, and never that it
-// cannot.
+// sessionCanRun reports whether the session's process has declared that it runs the task's class,
+// and has not rejected that class since.
 func sessionCanRun(s *sessionRecord, t *Task) bool {
 	if len(s.Kinds) > 0 && !slices.Contains(s.Kinds, t.Kind) || slices.Contains(s.Refused, Class{Kind: t.Kind, Program: t.Program}) || t.HasSteps && !s.Steps {
 		return false
@@ -173,7 +173,7 @@ func sessionCanRun(s *sessionRecord, t *Task) bool {
 	return t.Program == "" || len(s.Programs) == 0 || slices.Contains(s.Programs, t.Program)
 }
 
-// timeUntilToken is how long until the queue has a token.
+// timeUntilToken returns how long it takes until the queue has a rate token.
 func (c *naiveDispatcher) timeUntilToken(queue string) int64 {
 	rec := c.m.queueStates[queue].rec
 	at, ok := c.rateAt[queue]
@@ -184,7 +184,8 @@ func (c *naiveDispatcher) timeUntilToken(queue string) int64 {
 	return at - c.m.now - burst
 }
 
-// isBehindInLane reports whether o comes before t in its key's own order, and needs the same.
+// isBehindInLane reports whether o precedes t in the order of their key, and has the same
+// requirements.
 func isBehindInLane(t, o *Task) bool {
 	pool := func(t *Task) string {
 		if t.Extras == nil {
@@ -196,7 +197,7 @@ func isBehindInLane(t, o *Task) bool {
 		cmp.Or(cmp.Compare(o.EligibleAt, t.EligibleAt), cmp.Compare(o.ID, t.ID)) < 0
 }
 
-// timeUntilKeyToken is how long until the task's key has a token.
+// timeUntilKeyToken returns how long it takes until the task's key has a rate token.
 func (c *naiveDispatcher) timeUntilKeyToken(t *Task) int64 {
 	rec, key := c.m.queueStates[t.Queue].rec, tenantKey{queue: t.Queue, key: concurrencyKeyOf(t)}
 	at, ok := c.keyAt[key]
@@ -207,7 +208,7 @@ func (c *naiveDispatcher) timeUntilKeyToken(t *Task) int64 {
 	return at - c.m.now - burst
 }
 
-// keyTurn is the next one of the task's key.
+// keyTurn returns the next turn of the task's key.
 func (c *naiveDispatcher) keyTurn(t *Task) int64 {
 	key := tenantKey{t.Queue, concurrencyKeyOf(t), t.Priority}
 	if at, ok := c.turns[key]; ok {
@@ -219,7 +220,7 @@ func (c *naiveDispatcher) keyTurn(t *Task) int64 {
 	return at
 }
 
-// advanceTurn finds the key's next turn by trying all of the present and the next round.
+// advanceTurn finds the key's next turn by trying all turns of the current and the next round.
 func (c *naiveDispatcher) advanceTurn(t *Task) {
 	all := tenantKey{t.Queue, "all keys", t.Priority}
 	rec := c.m.queueStates[t.Queue].rec
@@ -238,7 +239,8 @@ func (c *naiveDispatcher) advanceTurn(t *Task) {
 	}
 }
 
-// queueRateIntervals returns what a token and what all but one of a burst cost in time.
+// queueRateIntervals returns the time that earns one token of a queue's rate limit, and the time
+// that earns burst−1 tokens.
 func queueRateIntervals(rec *queueRecord) (every, burst int64) {
 	return rateIntervals(rec.settings.Rate)
 }
@@ -250,7 +252,7 @@ func rateIntervals(limit *fsmpb.RateLimit) (every, burst int64) {
 	return every, every * int64(r.Burst-1)
 }
 
-// startNext takes the best of what may start.
+// startNext simulates the start of the best task that may start, and returns that task, or nil.
 func (c *naiveDispatcher) startNext() *Task {
 	var best *Task
 	for _, t := range c.ready {
@@ -311,11 +313,11 @@ func (c *naiveDispatcher) compare(a, b *Task) int {
 	return cmp.Or(virtual(a).Cmp(virtual(b)), place())
 }
 
-// checkLimits: whatever was started, the queue and the key run no more than
-// they may (S9).
+// checkLimits checks that no task that was started has taken its queue or its key over their
+// concurrency limits (S9).
 func checkLimits(tb reporter, m *Machine, events []Event) {
 	for _, e := range events {
-		if e.Kind != TaskAssigned || e.Task.Target() != nil { // targets have a slot of their own, beside the limits
+		if e.Kind != TaskAssigned || e.Task.Target() != nil { // targets have their own slot, and are exempt from the limits
 			continue
 		}
 		queue, key := 0, 0
@@ -341,10 +343,11 @@ func checkLimits(tb reporter, m *Machine, events []Event) {
 	}
 }
 
-// rateChecker holds when tasks of each queue started since its rate limit changed.
+// rateChecker holds the start times of each queue's tasks since the queue was last changed.
 type rateChecker map[string][]int64
 
-// checkEvents checks the limit over every window that ends with the newest start (S9).
+// checkEvents records the starts among the events, and checks the rate limit over every window that
+// ends with the newest start (S9).
 func (w rateChecker) checkEvents(tb reporter, m *Machine, events []Event) {
 	for _, e := range events {
 		switch {
@@ -363,8 +366,8 @@ func (w rateChecker) checkEvents(tb reporter, m *Machine, events []Event) {
 	}
 }
 
-// checkLength: a queue that a submit or a retry added to is no longer than it may be. Follow-ups, of
-// a batch that ended at once for example, may exceed it.
+// checkLength checks that a submit or a retry has not taken a queue over its length limits.
+// Follow-ups may exceed the limits, for example those of a batch that finishes immediately.
 func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 	if c.GetSubmit() == nil && c.GetRetry() == nil {
 		return
@@ -388,7 +391,8 @@ func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 	}
 }
 
-// TestChoiceAmongManyKinds: the order is the same whether the merged list has a runnable task near its front or not.
+// TestChoiceAmongManyKinds checks that tasks start in the same order, whether or not the merged
+// list has a runnable task near its front.
 func TestChoiceAmongManyKinds(t *testing.T) {
 	const kinds = 100
 	w := newTestMachine(t)

@@ -8,49 +8,54 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// changesClass reports whether a transition from old to t does.
+// changesClass reports whether the transition from old to t changes the task's class.
 func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs }
 
-// classIndex are the ready tasks of a pool, by class. Most queues have one class. With more, the first
-// task of each priority of each class is also in a merged list, so that a session that runs
-// everything finds its next task in O(log n), however many classes there are.
+// classIndex holds the ready tasks of a pool, by class. Most queues have one class. If there are
+// more, the first task of each priority of each class is also in a merged list (shared or
+// exclusive). A session that can run every class therefore finds its next task in O(log n), however
+// many classes there are.
 type classIndex struct {
 	inUse             []*classPool              // in no particular order
-	byClass           map[readyClass]*classPool // the same; nil while there are few
-	recent            *classPool                // the one that was used last; the only one if there is one
-	freeList          []*classPool              // some that were dropped, to be used again
+	byClass           map[readyClass]*classPool // indexes inUse; nil while there are few classes
+	recent            *classPool                // the class that was used last, which is the only class if there is just one
+	freeList          []*classPool              // a few dropped classes, for reuse
 	shared, exclusive index.Sorted
-	eligible          int // shared tasks that may start by the limits per key
+	eligible          int // shared tasks that the limits per key allow to start
 }
 
-// maxClassesWithoutMap is how many classes are searched without a map. In a short queue with several kinds, classes come and go
-// with nearly every task.
+// maxClassesWithoutMap is the number of classes up to which a linear search replaces the map. In a
+// short queue with several kinds, classes are added and dropped with nearly every task.
 const maxClassesWithoutMap = 8
 
-// readyClass separates the ready tasks that not every session can run, or that a held queue starts while others wait.
+// readyClass is the key by which ready tasks are grouped. It separates the tasks that not every
+// session can run, and the child tasks that a held queue still starts while other tasks wait.
 type readyClass struct {
 	Class
 	child bool
 }
 
-// readyClassOf returns the class of a ready task. Classes affect the order within a key, so children from before level 6 stay in
-// the class of other tasks.
+// readyClassOf returns the class of a ready task. Classes affect the order within a key, so child
+// tasks that were submitted below level 6 stay in the class of the other tasks.
 func (m *Machine) readyClassOf(t *Task) readyClass {
 	return readyClass{t.Class(), t.IsChild() && m.isSinceLevel6(t.SubmittedAt)}
 }
 
-// continuesWork reports whether the tasks of the class belong to workflows that have begun.
+// continuesWork reports whether the tasks of the class belong to workflows that have already
+// started.
 func (c readyClass) continuesWork() bool { return c.Steps || c.child }
 
-// classPool holds the ready tasks of one class. It is empty only while it is the only one.
+// classPool holds the ready tasks of one class. It may be empty only if it is the only class of its
+// pool.
 type classPool struct {
 	class             readyClass
-	position          int // in classIndex.inUse
+	position          int // the index in classIndex.inUse
 	tasks             int
 	shared, exclusive readyList
 }
 
-// ensureClass returns the tasks of a class, and creates it if needed.
+// ensureClass returns the classPool of a class, and creates it if necessary. The result becomes
+// s.recent.
 func (s *classIndex) ensureClass(class readyClass) *classPool {
 	if c := s.recent; c != nil && c.class == class {
 		return c
@@ -63,7 +68,7 @@ func (s *classIndex) ensureClass(class readyClass) *classPool {
 	return c
 }
 
-// findClass returns the tasks of a class, or nil.
+// findClass returns the classPool of a class, or nil.
 func (s *classIndex) findClass(class readyClass) *classPool {
 	if s.byClass != nil {
 		return s.byClass[class]
@@ -76,7 +81,7 @@ func (s *classIndex) findClass(class readyClass) *classPool {
 	return nil
 }
 
-// addClass adds a class, in place of the only one if that is empty.
+// addClass adds a classPool. If the only existing class is empty, it is reused for the new class.
 func (s *classIndex) addClass(class readyClass) *classPool {
 	if len(s.inUse) == 1 {
 		only := s.inUse[0]
@@ -111,19 +116,19 @@ func (s *classIndex) addClass(class readyClass) *classPool {
 	return c
 }
 
-// countTask notes that a task was added to the class that was used last, or removed from it.
+// countTask adds n to the task counts of the pool and of the class that was used last.
 func (p *readyPool) countTask(n int) {
 	p.tasks += n
 	p.recent.tasks += n
 }
 
-// merge makes the first tasks of a class part of the merged lists.
+// merge adds the first tasks of a class to the merged lists.
 func (c *classPool) merge(s *classIndex) {
 	c.shared.merge(&s.shared)
 	c.exclusive.merge(&s.exclusive)
 }
 
-// dropEmptyClass drops the class that was used last if it is empty, unless it is the only one.
+// dropEmptyClass drops the class that was used last if it is empty, unless it is the only class.
 func (s *classIndex) dropEmptyClass() {
 	c := s.recent
 	if c == nil || c.tasks > 0 || len(s.inUse) == 1 {
@@ -146,7 +151,7 @@ func (s *classIndex) dropEmptyClass() {
 	}
 }
 
-// mergeAll makes the first tasks of all classes part of the merged lists, if there are several.
+// mergeAll adds the first tasks of all classes to the merged lists, if there are several classes.
 func (s *classIndex) mergeAll() {
 	if len(s.inUse) > 1 {
 		for _, c := range s.inUse { // order-free: the lists are sorted
@@ -165,7 +170,7 @@ func (s *classIndex) unmergeAll() {
 	}
 }
 
-// merge adds the first task of each priority to a merged list, and keeps it up to date.
+// merge adds the first task of each priority to a merged list, which f then keeps up to date.
 func (f *readyList) merge(into *index.Sorted) {
 	f.merged = into
 	for it := range f.firstPerPriority {
@@ -180,7 +185,7 @@ func (f *readyList) unmerge() {
 	f.merged = nil
 }
 
-// firstPerPriority yields the first task of each priority.
+// firstPerPriority yields the first task of each priority, highest priority first.
 func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
 	if f.plain.Len()+f.firstPerLane.Len() == 0 {
 		return
@@ -199,7 +204,7 @@ func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
 	}
 }
 
-// firstWithPriority returns the first task with that priority.
+// firstWithPriority returns the first task with the given priority.
 func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
 	a, hasA := f.plain.FirstWithPriority(priority)
 	b, hasB := f.firstPerLane.FirstWithPriority(priority)
@@ -209,7 +214,7 @@ func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
 	return a, hasA
 }
 
-// add adds a task to one of the two lists of f.
+// add adds a task to f.plain or f.firstPerLane, and updates the merged list.
 func (f *readyList) add(to *index.Sorted, it index.Key) {
 	if f.merged == nil {
 		to.Add(it)
@@ -226,7 +231,7 @@ func (f *readyList) add(to *index.Sorted, it index.Key) {
 	}
 }
 
-// remove removes a task from one of the two lists of f.
+// remove removes a task from f.plain or f.firstPerLane, and updates the merged list.
 func (f *readyList) remove(from *index.Sorted, it index.Key) {
 	if f.merged == nil {
 		from.Remove(it)
@@ -243,7 +248,7 @@ func (f *readyList) remove(from *index.Sorted, it index.Key) {
 	}
 }
 
-// firstTasks returns the first shared and the first exclusive task of the pool.
+// firstTasks returns the first shared and the first exclusive task of the pool, over all classes.
 func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
 	switch len(p.inUse) {
 	case 0:
@@ -255,7 +260,8 @@ func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
 	}
 }
 
-// runnableClasses yields the classes that a runs, in no particular order. With held, it leaves out those of new tasks.
+// runnableClasses yields the classes that a can run, in no particular order. If held is set, it
+// yields only the classes that continue a workflow.
 func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*classPool] {
 	return func(yield func(*classPool) bool) {
 		visit := func(c *classPool) bool {
@@ -277,7 +283,8 @@ func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*class
 	}
 }
 
-// countEligible returns how many tasks can be run that may run beside others. held is as for runnable.
+// countEligible returns how many eligible shared tasks a can run. held has the same meaning as in
+// runnableClasses.
 func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
 	if a == nil && !held {
 		return s.eligible
@@ -288,7 +295,8 @@ func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
 	return n
 }
 
-// countHeldTasks returns how many of the queue's eligible tasks wait because it lacks room.
+// countHeldTasks returns how many of the queue's eligible tasks wait because the queue is held for
+// lack of capacity.
 func (m *Machine) countHeldTasks(q *queueState) int {
 	if m.admission.starts.newTaskHoldReason(q) == NotHeld {
 		return 0
@@ -310,7 +318,7 @@ func (s *classIndex) countNewTasks() (n int) {
 	return n
 }
 
-// countNotRunnable returns how many ready tasks are of classes that a does not run.
+// countNotRunnable returns how many ready tasks belong to classes that a cannot run.
 func (s *classIndex) countNotRunnable(a *Capabilities) (n int) {
 	for _, c := range s.inUse {
 		if !a.Runs(c.class.Class) {
@@ -320,7 +328,8 @@ func (s *classIndex) countNotRunnable(a *Capabilities) (n int) {
 	return n
 }
 
-// hasFewerClassesThan reports whether it is quicker to look up the classes of a than to look at all of s.
+// hasFewerClassesThan reports whether looking up the classes of a is faster than scanning all
+// classes of s.
 func (a *Capabilities) hasFewerClassesThan(s *classIndex) bool {
 	return len(a.classes) > 0 && len(a.classes) < len(s.inUse)
 }

@@ -10,17 +10,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// deadLimits are the limits on each of a queue's lists of dead letters.
+// deadLimits holds the retention limits that apply to each of a queue's lists of dead letters.
 type deadLimits struct {
-	age   int64 // of dead letters that name no retain themselves
+	age   int64 // the age limit of dead letters that set no retain of their own
 	count uint64
 	bytes byteLimit
 
 	oversizeFirst bool // see lastExceedsByteLimit
 }
 
-// deadLimitsFromSettings returns the limits that settings mean at a feature level. The ordinary limits can raise a
-// limit that is not set, and never lower it.
+// deadLimitsFromSettings returns the limits on dead letters that the settings imply at a feature
+// level. From feature.DeadLetterFloor on, the ordinary limits can raise a limit that is not set,
+// but never lower it.
 func deadLimitsFromSettings(s *fsmpb.QueueSettings, level uint16) deadLimits {
 	age := firstSet(nil, s.Retain, DefaultRetainDead)
 	count, bytes := uint64(DefaultRetainCount), uint64(DefaultRetainBytes)
@@ -42,7 +43,7 @@ func (q *queueState) deadLimits() deadLimits {
 	return deadLimitsFromSettings(q.rec.settings, q.m.level)
 }
 
-// ageLimit returns how long after its end a dead letter is kept.
+// ageLimit returns how long a dead letter is retained after it finishes.
 func (l deadLimits) ageLimit(o *Options) int64 {
 	if o.QueueRetain {
 		return l.age
@@ -50,18 +51,20 @@ func (l deadLimits) ageLimit(o *Options) int64 {
 	return o.Retain
 }
 
-// expiry is when a dead letter is too old.
+// expiry returns the time at which a dead letter reaches its age limit.
 func (l deadLimits) expiry(t *Task) int64 { return base.AddTime(t.FinishedAt, l.ageLimit(t.Options)) }
 
-// The rest of this file predicts how many dead letters a change deletes. It changes nothing. It counts a called
-// task by its own age, although that one stays as long as its caller.
+// The rest of this file predicts how many dead letters a change would delete, without changing the
+// state. It judges a child task by its own age, although such a task is really retained as long as
+// its caller.
 
-// deadLetterLists are a queue's DEAD tasks, and its tasks that were cancelled with a parent.
+// deadLetterLists holds two lists for a queue: its DEAD tasks, and its tasks that were cancelled
+// with a parent.
 type deadLetterLists [2][]deadRecord
 
 type deadRecord struct {
-	index.Key        // its time is the expiry
-	count     uint64 // with the targets of a broadcast
+	index.Key        // At is the expiry time
+	count     uint64 // including the targets of a broadcast
 	size      retainedSize
 }
 
@@ -77,13 +80,13 @@ func (m *Machine) addDeadLetter(to *deadLetterLists, t *Task, l deadLimits) {
 	*list = append(*list, r)
 }
 
-// countLost returns how many of each list exceed the limits at a time.
+// countLost returns how many records of each list exceed the limits at the time now.
 func (d *deadLetterLists) countLost(l deadLimits, now int64) (lost [2]uint64) {
 	for i, list := range d {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.ID, a.ID)) })
 		var count uint64
 		var size retainedSize
-		trailingOversize := l.oversizeFirst // no later record stays
+		trailingOversize := l.oversizeFirst // no later record is retained
 		for _, r := range list {
 			count += r.count
 			trailingOversize = trailingOversize && !l.bytes.allows(r.size)
@@ -100,7 +103,8 @@ func (d *deadLetterLists) countLost(l deadLimits, now int64) (lost [2]uint64) {
 	return lost
 }
 
-// DeadLossOfQueue returns how many dead letters retention deletes if a queue is changed now.
+// DeadLossOfQueue returns how many dead letters retention would delete if the SetQueue were applied
+// at the time now.
 func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 	q := m.queueStates[queueName(c.GetQueue())]
 	if q == nil {
@@ -124,13 +128,14 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 	return m.lossWithClusterLimit(dead.countLost(after, now), m.RetainCount(), q)
 }
 
-// DeadLossOfRetention returns how many dead letters retention deletes after a SetRetention.
+// DeadLossOfRetention returns how many dead letters retention would delete after a SetRetention.
 func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
 	return m.lossWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
 }
 
-// lossWithClusterLimit adds the effect of the limit over all queues to the loss of one queue, which may be nil. The
-// records of other queues with paused retention count towards that limit, and stay.
+// lossWithClusterLimit combines the loss of the changed queue, which may be nil, with the effect of
+// the limit over all queues. The records of other queues whose retention is paused count towards
+// that limit, but are not deleted.
 func (m *Machine) lossWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
 	for i, class := range [...]recordClass{deadLetter, deadDependent} {
 		all, paused := uint64(m.retention.counts[class]), uint64(0)
@@ -145,8 +150,9 @@ func (m *Machine) lossWithClusterLimit(queueLoss [2]uint64, limit uint64, change
 	return lost
 }
 
-// DeadLossAt returns, by queue, how many dead letters retention deletes once the table is at a feature level
-// and a time. The level must be at least feature.DeadRetention. At time 0 none is too old.
+// DeadLossAt returns, by queue, how many dead letters retention would delete at the given feature
+// level and time. The level must be at least feature.DeadRetention. If now is 0, no dead letter
+// counts as expired.
 func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	dead := make(map[string]*deadLetterLists)
 	for _, state := range [...]State{Dead, Cancelled} {

@@ -10,7 +10,8 @@ import (
 
 const oneDay int64 = 24 * Hour
 
-// newMachineAtLevel returns a table whose only member knows the newest level.
+// newMachineAtLevel returns a state machine at the given feature level, whose only member supports
+// the newest level.
 func newMachineAtLevel(tb reporter, level uint32) *testMachine {
 	w := newTestMachine(tb)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(level))

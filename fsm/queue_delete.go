@@ -5,10 +5,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// deleteQueue removes a queue with its settings. It is refused while the queue has unfinished
-// tasks, a schedule submits to it or an open batch has tasks for it, and while it keeps records
-// unless they are to go, too: then ticks remove what exceeds the entry's budget, and the queue
-// with the last one. It is also refused while an unfinished workflow reads one of the records. A session that serves the queue goes on doing so.
+// deleteQueue removes a queue and its settings. It is rejected in these cases:
+//   - the queue has unfinished tasks, a schedule submits to it, or an open batch has tasks for it;
+//   - the queue retains records of finished tasks, and c.Records is not set;
+//   - an unfinished workflow reads one of the records.
+//
+// Later ticks remove the records that exceed the entry's budget, and remove the queue with its last
+// record. A session that serves the queue continues to do so.
 func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	name := queueName(c.GetQueue())
 	q := m.queueStates[name]
@@ -46,9 +49,10 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	return Result{Outcome: Accepted, Count: records}
 }
 
-// finishDeletion removes a queue whose records are gone, unless it has got new tasks meanwhile: then it
-// stays, with the records that belong to these. If it has records and no such task, the end of this entry
-// is to change targets of a broadcast, and the next tick goes on.
+// finishDeletion removes a queue whose records have all been removed. If the queue has received new
+// tasks during the deletion, it stays instead, with the records that belong to those tasks. If it
+// has records but no such tasks, the end of this entry still has to update the targets of a
+// broadcast, and the next tick continues the deletion.
 func (m *Machine) finishDeletion(q *queueState) {
 	switch {
 	case q.unfinishedCount() > 0 || m.countStagedForQueue(q.rec.name) > 0:
@@ -70,7 +74,7 @@ func (m *Machine) IsDeletingQueue() bool {
 	return false
 }
 
-// countStagedForQueue counts the tasks of open batches that will go into a queue.
+// countStagedForQueue counts the tasks of open batches that will be added to a queue.
 func (m *Machine) countStagedForQueue(name string) (n uint64) {
 	if m.queueUsers[name] == 0 {
 		return 0

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestBroadcastInDeletedQueue: a queue stays if it gets a broadcast while its records are removed, though
-// some targets have ended by then.
+// TestBroadcastInDeletedQueue checks that a queue stays if it receives a broadcast while its
+// records are being removed, even if some targets have finished by then.
 func TestBroadcastInDeletedQueue(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -37,8 +37,9 @@ func TestBroadcastInDeletedQueue(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// newMachineWithPinnedInput returns a table whose queue "bench" has a dead task, the succeeded parent that its
-// retry would need, and that many full batches of cancelled tasks.
+// newMachineWithPinnedInput returns a state machine whose queue "bench" has a dead task, the
+// succeeded parent that a retry of that task would need, and the given number of full batches of
+// cancelled tasks.
 func newMachineWithPinnedInput(t *testing.T, batches int) *testMachine {
 	const parent, child = 1, 2
 	w := newMachineAtLevel(t, Level)

@@ -7,20 +7,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// Follow-ups are part of a completion, so they can be neither rejected nor left out. To hold them once they are
-// stored would be too late, because the whole backlog would still multiply once. During a shortage the queue that
-// produces them is held instead (S35): it starts no task while a queue that it has grown is above its ceiling.
+// Follow-ups are part of a completion, so they can be neither rejected nor omitted. Holding them
+// once they are stored would be too late, because the entire backlog would still multiply once.
+// During a shortage of disk or memory, the queue that produces them is held instead (S35). It
+// starts no task while a queue that it has grown is above that queue's ceiling.
 //
-// A pipeline thus drains from its end, and a chain that multiplies within its own queues stops.
+// A pipeline therefore drains from its last stage, and a chain that multiplies within its own
+// queues stops.
 
-// recordOverheadBytes stands for what a task takes beside its payload.
+// recordOverheadBytes is the estimated size of a task without its payload.
 const recordOverheadBytes = 512
 
-// growthLimits is empty unless there is a shortage.
+// growthLimits tracks the queues that follow-ups have grown during a shortage. Its maps are empty
+// unless there is a shortage.
 type growthLimits struct {
 	headroom int64
-	ceilings ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, and the headroom
-	holds    ordered.Map[string, []string] // held queue → the queues that it waits for
+	ceilings ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, plus the headroom
+	holds    ordered.Map[string, []string] // held queue → the grown queues that it waits for
 }
 
 func (m *Machine) queueSize(name string) int64 {
@@ -36,7 +39,8 @@ func (m *Machine) isAboveCeiling(queue string) bool {
 	return m.queueSize(queue) > ceiling
 }
 
-// forEachSpecWithCallbacks calls do for specs, and for the callbacks that they bring along.
+// forEachSpecWithCallbacks calls do for each spec, and recursively for its OnSuccess and OnDead
+// callbacks.
 func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec)) {
 	for _, s := range specs {
 		do(s)
@@ -45,9 +49,10 @@ func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec))
 	}
 }
 
-// limitGrowth holds the queue of a finished task if the follow-ups that it has just submitted pass growth on to a
-// queue above its ceiling. They do if they take more room than the task has freed, or if they leave a queue that
-// has grown: otherwise a chain could multiply in one queue and pile up in the next.
+// limitGrowth holds the queue of the finished task t if the follow-ups that t has just submitted
+// pass growth on to a queue that is above its ceiling. Follow-ups pass on growth if they take more
+// space than t has freed, or if they leave a queue that has itself grown. Without the second rule,
+// a chain could multiply in one queue and pile up in the next.
 func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	if m.admission.shortage == NotHeld {
 		return
@@ -82,7 +87,8 @@ func (m *Machine) releasableGrowthHolds() []string {
 	return queues
 }
 
-// releaseGrowthHolds is the end of every tick.
+// releaseGrowthHolds releases the queues that may start tasks again, and clears the ceilings once
+// the shortage is over. It runs at the end of every tick.
 func (m *Machine) releaseGrowthHolds() {
 	for _, name := range m.releasableGrowthHolds() {
 		m.admission.growth.holds.Delete(name)

@@ -12,7 +12,7 @@ func TestAShortageHoldsQueuesThatMultiply(t *testing.T) {
 	type next = map[string][]*fsmpb.TaskSpec
 	for name, tt := range map[string]struct {
 		next next
-		ran  int // 0: it stops early
+		ran  int // the expected number of runs, or 0 if the queue is expected to be held
 	}{
 		"doubles":             {next: next{"a": {a, a}}},
 		"doubles with leaves": {next: next{"a": {a, a, b, b, b, b, b, b}}},

@@ -2,18 +2,21 @@ package fsm
 
 import "slices"
 
-// queueHeads are the first tasks of a session's queues while one Assign starts tasks. A start changes
-// only the head of its own queue, and the order of no two others. So for many starts the heads are
-// sorted once, unless a task that runs alone or needs amounts makes the choice depend on all of them.
+// queueHeads caches the first tasks of a session's queues while one Assign starts tasks. A start
+// changes only the head of its own queue, and does not reorder the other heads. For many starts the
+// heads are therefore sorted once, unless a task that runs alone or requests resources makes the
+// choice depend on all of them.
 type queueHeads struct {
 	all   []queueHead
-	order []int // indexes of all, the best first; empty: they are not sorted
+	order []int // indexes into all, best first; empty if the heads are not sorted
 }
 
-// minSortedStarts is from how many starts on sorting takes fewer comparisons than searching.
+// minSortedStarts is the number of starts from which sorting the heads takes fewer comparisons than
+// searching them each time.
 const minSortedStarts = 4
 
-// refresh looks the heads up, for about so many starts.
+// refresh looks up all heads again, and sorts them if that pays off for the expected number of
+// starts.
 func (h *queueHeads) refresh(m *Machine, s *sessionState, starts int) {
 	clear(h.all)
 	h.all, h.order = m.appendQueueHeads(s, h.all[:0]), h.order[:0]
@@ -26,7 +29,8 @@ func (h *queueHeads) refresh(m *Machine, s *sessionState, starts int) {
 	}
 }
 
-// contenders returns the heads among which the next task is.
+// contenders returns the heads that can hold the next task: the best head if they are sorted, and
+// otherwise all.
 func (h *queueHeads) contenders() []queueHead {
 	if len(h.order) == 0 {
 		return h.all
@@ -34,7 +38,7 @@ func (h *queueHeads) contenders() []queueHead {
 	return h.all[h.order[0]:][:1]
 }
 
-// advance looks up the head of the queue whose task has started.
+// advance updates the head of the queue q after its task has started.
 func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 	for i, heads := 0, h.contenders(); i < len(heads); i++ {
 		if heads[i].queue == q {
@@ -45,7 +49,7 @@ func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 		return
 	}
 	best := h.order[0]
-	if h.all[best].exclusive.ID != 0 { // it was behind the other one of its key
+	if h.all[best].exclusive.ID != 0 { // an exclusive task has appeared, which was behind the started task in its key
 		h.order = h.order[:0]
 		return
 	}
@@ -53,8 +57,8 @@ func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 	h.insert(m, s, best)
 }
 
-// insert gives a head its place in the order, if it has a task. Where queues get tasks by turns, that
-// is the last place.
+// insert adds the head h.all[i] to the order, if it has a task. It tries the last position first,
+// which is the right one when queues receive tasks in rotation.
 func (h *queueHeads) insert(m *Machine, s *sessionState, i int) {
 	candidateAt := func(i int) taskCandidate { return taskCandidate{h.all[i].queue, h.all[i].shared, h.all[i].index} }
 	c := candidateAt(i)

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestSortedHeads: many starts in one Assign, for which heads are sorted, are those of as many single ones.
+// TestSortedHeads checks that one Assign of many tasks, which sorts the heads, starts the same
+// tasks as that many single Assigns.
 func TestSortedHeads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -10,13 +10,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A queue that nothing uses is removed after KeepQueue: names may come and go, one for each
-// customer or host. It is idle while it has no task and no record of one, neither settings nor a
-// pause of its own, and no session, schedule or open batch names it. The next submit makes it
-// again, so nobody can tell that it was away. When there are MaxQueues, idle queues make room at
-// once. All this holds from level 2 on.
+// An unused queue is removed after KeepQueue, because applications may use short-lived names, such
+// as one for each customer or host. A queue is idle while it has no tasks and no records of
+// finished tasks, has no settings and is not paused, and no session, schedule or open batch refers
+// to it.
+//
+// The next submit creates the queue again, so its removal cannot be noticed. At MaxQueues, idle
+// queues are removed immediately to make room. All of this applies from level 2 on.
 
-// maxQueues returns how many queues the table may have.
+// maxQueues returns the limit on the number of queues at the current feature level.
 func (m *Machine) maxQueues() int {
 	if !m.atLevel(feature.QueueRemoval) {
 		return maxQueuesAtLevel1
@@ -29,12 +31,13 @@ func (m *Machine) isIdle(q *queueState) bool {
 	return q.unfinishedCount() == 0 && q.finishedCount() == 0 && m.queueUsers[q.rec.name] == 0 && !q.rec.paused && proto.Size(q.rec.settings) == 0
 }
 
-// finishedCount counts the ended tasks that the queue has records of.
+// finishedCount returns how many records of finished tasks the queue has.
 func (q *queueState) finishedCount() int64 {
 	return q.counts[Succeeded] + q.counts[Dead] + q.counts[Cancelled]
 }
 
-// updateIdle notes since when the queue is idle. Whatever may change that calls it.
+// updateIdle records whether the queue is idle, and since when. Call it after any change that may
+// affect isIdle. q may be nil.
 func (m *Machine) updateIdle(q *queueState) {
 	if !m.atLevel(feature.QueueRemoval) || q == nil {
 		return
@@ -58,7 +61,8 @@ func (m *Machine) setIdleSince(q *queueState, at int64) {
 	m.editQueue(q).idleSince = at
 }
 
-// countQueueUsers changes how many sessions, schedules and staged tasks name a queue.
+// countQueueUsers adds n to the number of sessions, schedules and staged tasks that refer to a
+// queue.
 func (m *Machine) countQueueUsers(name string, n int) {
 	if m.queueUsers[name] += n; m.queueUsers[name] == 0 {
 		delete(m.queueUsers, name)
@@ -66,14 +70,16 @@ func (m *Machine) countQueueUsers(name string, n int) {
 	m.updateIdle(m.queueStates[name])
 }
 
-// countServedQueues adds the queues of a session to the users, or removes them.
+// countServedQueues adds a session to the users of its queues if sign is 1, and removes it if sign
+// is -1.
 func (m *Machine) countServedQueues(queues []QueueWeight, sign int) {
 	for _, q := range queues {
 		m.countQueueUsers(q.Queue, sign)
 	}
 }
 
-// beginLevel2 looks at all queues, once: when the table reaches level 2.
+// beginLevel2 initializes the idle times and the named counters of all queues, at the upgrade to
+// level 2.
 func (m *Machine) beginLevel2() {
 	for _, name := range m.queues.Keys() {
 		q := m.queueStates[name]
@@ -85,7 +91,7 @@ func (m *Machine) beginLevel2() {
 	}
 }
 
-// nextIdleDue is when a tick must remove the next idle queue; 0: never.
+// nextIdleDue returns the time at which a tick must remove the next idle queue, or 0 for never.
 func (m *Machine) nextIdleDue() int64 {
 	it, ok := m.idleQueues.Min()
 	if !ok {
@@ -106,7 +112,8 @@ func (m *Machine) dropIdleQueues() {
 	}
 }
 
-// dropQueue removes a queue without tasks. Its totals are added to those of all removed ones.
+// dropQueue removes a queue that has no tasks. Its counters are added to the totals of removed
+// queues.
 func (m *Machine) dropQueue(q *queueState) {
 	if q.rec.idleSince != 0 {
 		m.setIdleSince(q, 0)
@@ -133,8 +140,9 @@ func (m *Machine) dropQueue(q *queueState) {
 	m.emit(Event{Kind: QueueRemoved, Name: name})
 }
 
-// makeRoomForQueues reports whether n more queues can be added. Idle ones make room, the one that
-// is idle longest first, except keep and those that the tasks go to.
+// makeRoomForQueues reports whether n more queues can be added. If necessary, it removes idle
+// queues to make room, starting with the queue that has been idle longest. It never removes keep or
+// the queues of specs, and removes nothing if it returns false.
 func (m *Machine) makeRoomForQueues(n int, keep *queueState, specs []*fsmpb.TaskSpec) bool {
 	over := len(m.queueStates) + n - m.maxQueues()
 	if over <= 0 {

@@ -7,15 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// newMachineAtLatestLevel returns a table of the newest feature level.
+// newMachineAtLatestLevel returns a state machine at the newest feature level.
 func newMachineAtLatestLevel(tb reporter) *testMachine {
 	w := newTestMachine(tb)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: Level}), finalizeCmd(Level))
 	return w
 }
 
-// A full table has room for new queues as long as some are idle; those that the same call names
-// stay.
+// TestIdleQueuesMakeRoom checks that new queues can be created at MaxQueues as long as some queues
+// are idle. The idle queues that the same call uses are not removed.
 func TestIdleQueuesMakeRoom(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -44,7 +44,8 @@ func TestIdleQueuesMakeRoom(t *testing.T) {
 	}
 }
 
-// The counters that monitoring adds up never go back, whatever comes and goes.
+// TestUnnamedTotalsOnlyGrow checks that the totals for monitoring never decrease while queues are
+// created and removed.
 func TestUnnamedTotalsOnlyGrow(t *testing.T) {
 	w := newMachineAtLatestLevel(t)
 	submitted, trimmed := uint64(0), uint64(0)
@@ -68,7 +69,8 @@ func TestUnnamedTotalsOnlyGrow(t *testing.T) {
 	}
 }
 
-// A large pipeline is retried by many entries, and a deletion of many records carried on by ticks.
+// TestLargeRetryAndDeletion checks that ticks continue the retry of a large pipeline, and the
+// deletion of a queue with many records.
 func TestLargeRetryAndDeletion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

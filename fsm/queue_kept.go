@@ -6,38 +6,39 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// A queue keeps the records of its finished tasks in several lists, which are limited separately, so that
-// nothing but another DEAD task evicts one. Before feature level 3 all records are in the first list.
+// A queue retains the records of its finished tasks in several lists. Each list has its own limits,
+// so that only a DEAD task can evict another DEAD task. Below feature level 3, all records are in
+// the first list.
 
-// recordClass is the list that the record of a finished task is in.
+// recordClass identifies the retention list that holds the record of a finished task.
 type recordClass uint8
 
 const (
 	ordinaryRecord recordClass = iota
 	deadLetter                 // DEAD tasks
-	// deadDependent is for tasks that were cancelled because a parent did not succeed. A retry of the
-	// parent brings them back, so the settings for dead letters apply to them, too.
+	// deadDependent is for tasks that were cancelled because a parent did not succeed. A retry of
+	// the parent brings them back, so the settings for dead letters apply to them too.
 	deadDependent
 	// retryInput is for ordinary records that a Dead or Cancelled task needs if it is retried. The settings
 	// for dead letters apply to them, too.
 	retryInput
-	// neededRecord is for what an unfinished task needs, and for Dead tasks that block their keys. Only
-	// the deletion of its queue removes one.
+	// neededRecord is for records that an unfinished task needs, and for Dead tasks that block
+	// their keys. Only the deletion of the queue removes such a record.
 	neededRecord
 	numRecordClasses
 )
 
-// retentionList are a queue's records of one class.
+// retentionList holds a queue's records of one class.
 type retentionList struct {
-	order    index.Sorted // those that retention may remove, in the order in which it does
+	order    index.Sorted // the records that retention may remove, in the order of removal
 	count    int64
 	size     retainedSize
 	byDue    heapSlot // in retentionState.dueQueues
 	byLength heapSlot // in retentionState.longestQueues
 }
 
-// recordClassOf returns the class of a task's record. Targets are removed with their broadcast, so they
-// have its class.
+// recordClassOf returns the class of a task's record. Targets are removed with their broadcast, so
+// they have its class.
 func (m *Machine) recordClassOf(t *Task) recordClass {
 	if !m.atLevel(feature.DeadRetention) {
 		return ordinaryRecord
@@ -61,7 +62,8 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 	return ordinaryRecord
 }
 
-// retentionKey returns a record's place in its list: its time is when retention removes the record.
+// retentionKey returns a record's key in its retention list. The key's At is the time at which the
+// record expires.
 func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
 	retain := q.listedOrdinaryAge(t.Options, t.ID)
 	switch {
@@ -72,18 +74,19 @@ func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
 		retain = unlimitedAge
 	case class != retryInput:
 		return index.Key{At: q.deadLimitsFor(t).expiry(t), ID: t.ID}
-	default: // it must expire: a cancelled task and its batch keep each other
+	default: // the record must expire, because a cancelled task and its batch pin each other
 		retain = max(retain, q.deadLimitsFor(t).age)
 	}
 	return index.Key{At: base.AddTime(t.FinishedAt, retain), ID: t.ID}
 }
 
-// unlimitedAge is the age at which something expires that a retry needs. In effect only a limit on its number or
-// size removes it, oldest first.
+// unlimitedAge is the age limit of records and batches that a retry needs. It is so long that in
+// effect only the limits on count and size remove them, oldest first.
 const unlimitedAge = 100 * 365 * 24 * Hour
 
-// KeptUntil returns when retention removes the record of a finished task at the latest. It returns 0 for an
-// unfinished task, a record that another task needs, the target of a broadcast, and while retention is paused.
+// KeptUntil returns the latest time at which retention removes the record of a finished task. It
+// returns 0 for an unfinished task, for a record that another task needs, for the target of a
+// broadcast, and while retention is paused.
 func (m *Machine) KeptUntil(t *Task) int64 {
 	if !t.State.Terminal() || t.Target() != nil {
 		return 0
@@ -95,7 +98,8 @@ func (m *Machine) KeptUntil(t *Task) int64 {
 	return q.retentionKey(class, t).At
 }
 
-// indexRetained updates the lists from old to t, of which at least one has finished.
+// indexRetained updates the retention lists when a task changes from old to t. At least one of the
+// two must be finished.
 func (m *Machine) indexRetained(q *queueState, old, t *Task) {
 	oldClass, newClass := m.recordClassOf(old), m.recordClassOf(t)
 	m.removeRetained(q, oldClass, old)
@@ -114,7 +118,8 @@ func (m *Machine) moveRecord(t *Task, from, to recordClass) {
 	}
 }
 
-// readdRetained adds a record that was taken out of one list to the same or another one.
+// readdRetained adds a record that the caller has removed from the list from to the list to, which
+// may be the same list. The targets of a broadcast move with it.
 func (m *Machine) readdRetained(q *queueState, t *Task, from, to recordClass) {
 	m.addRetained(q, to, t)
 	if from != to && t.Broadcast() != nil {
@@ -131,7 +136,8 @@ func (m *Machine) moveTargets(q *queueState, broadcast *Task, from, to recordCla
 	}
 }
 
-// addRetained adds a task to a list, if it has finished.
+// addRetained adds a task to the retention list of a class. It does nothing if the task is
+// unfinished.
 func (m *Machine) addRetained(q *queueState, class recordClass, t *Task) {
 	if !t.State.Terminal() {
 		return
@@ -147,7 +153,7 @@ func (m *Machine) addRetained(q *queueState, class recordClass, t *Task) {
 	q.countReadByCaller(class, t, 1)
 }
 
-// removeRetained is the inverse of keep.
+// removeRetained is the inverse of addRetained.
 func (m *Machine) removeRetained(q *queueState, class recordClass, t *Task) {
 	if !t.State.Terminal() {
 		return
@@ -163,7 +169,8 @@ func (m *Machine) removeRetained(q *queueState, class recordClass, t *Task) {
 	q.countReadByCaller(class, t, -1)
 }
 
-// reorderDeadLetters sorts the dead letters of a queue again, whatever they were sorted by.
+// reorderDeadLetters rebuilds the order of a queue's lists of dead letters from the current limits.
+// It does not need to know the old keys.
 func (m *Machine) reorderDeadLetters(q *queueState) {
 	for class := deadLetter; class < neededRecord; class++ {
 		var order index.Sorted
@@ -175,8 +182,8 @@ func (m *Machine) reorderDeadLetters(q *queueState) {
 	}
 }
 
-// separateDeadLetters moves the dead letters into their own lists when the table reaches level 3.
-// They keep the retain with which they were submitted.
+// separateDeadLetters moves the dead letters into their own lists at the upgrade to level 3. They
+// keep the retention period with which they were submitted.
 func (m *Machine) separateDeadLetters() {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
@@ -187,7 +194,8 @@ func (m *Machine) separateDeadLetters() {
 	}
 }
 
-// raiseDeadLimits applies feature.DeadLetterFloor to the dead letters that the table already has.
+// raiseDeadLimits applies feature.DeadLetterFloor to the existing dead letters, after an upgrade
+// from oldLevel.
 func (m *Machine) raiseDeadLimits(oldLevel uint16) {
 	m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := m.queueStates[name]
@@ -199,7 +207,8 @@ func (m *Machine) raiseDeadLimits(oldLevel uint16) {
 	})
 }
 
-// retainedBytes is the size of all the queue's records of finished tasks.
+// retainedBytes returns the total size of the queue's records of finished tasks, including their
+// blobs.
 func (q *queueState) retainedBytes() (n int64) {
 	for i := range q.retained {
 		n += q.retained[i].size.records + q.retained[i].size.blobs
@@ -207,8 +216,8 @@ func (q *queueState) retainedBytes() (n int64) {
 	return n
 }
 
-// isTrimmable reports whether retention may remove the record on its own: targets are removed with
-// their broadcast, and that only when all its targets have ended.
+// isTrimmable reports whether retention may remove t's record by itself. Targets are only removed
+// with their broadcast, and a broadcast only once all of its targets have finished.
 func isTrimmable(t *Task) bool {
 	if b := t.Broadcast(); b != nil && (b.Open() > 0 || b.HasWork()) {
 		return false

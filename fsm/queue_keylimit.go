@@ -8,19 +8,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// From level 4 on, a concurrency key of the form "limit=8:name" carries its own limit, which takes the
-// place of the default of 1. The limit is a part of the key, so all of the key's tasks agree on it, and
-// it needs no record that could outlive them. A max_running_per_key that the queue sets still caps it.
-// From level 5 on, the queue's key_limits take precedence over both.
+// From level 4 on, a concurrency key of the form "limit=8:name" carries its own limit, which
+// replaces the default of 1. Because the limit is part of the key, all of the key's tasks agree on
+// it, and it needs no record that could outlive them. The queue's max_running_per_key, if set,
+// still caps the limit. From level 5 on, the queue's key_limits take precedence over both.
 
 const keyLimitPrefix = "limit="
 
-// KeyWithLimit returns a concurrency key of which up to limit tasks run at a time.
+// KeyWithLimit returns a concurrency key that allows up to limit tasks to run concurrently.
 func KeyWithLimit(name string, limit int) string {
 	return keyLimitPrefix + strconv.Itoa(limit) + ":" + name
 }
 
-// keyLimit returns how many tasks of a key may run at a time.
+// keyLimit returns how many tasks with the given key may run concurrently.
 func (q *queueState) keyLimit(key string) int {
 	if s := q.rec.settings; len(s.KeyLimits) > 0 && s.KeyLimits[key] > 0 && Ordering(s.GetOrdered()) == Unordered {
 		return int(s.KeyLimits[key])
@@ -50,7 +50,7 @@ func (q *queueState) applyKeyLimits() {
 	}
 }
 
-// updateLimitedKeys updates the keys for which some settings have a limit.
+// updateLimitedKeys calls updateKey for each key in limits that is in use.
 func (q *queueState) updateLimitedKeys(limits map[string]uint32) {
 	for name := range limits { // order-free: as in updateKeys
 		if k := q.keys[name]; k != nil {
@@ -59,7 +59,8 @@ func (q *queueState) updateLimitedKeys(limits map[string]uint32) {
 	}
 }
 
-// beginKeyLimits gives existing keys their own limits when level 4 begins.
+// beginKeyLimits applies the limits that existing keys carry in their names, at the upgrade to
+// level 4.
 func (m *Machine) beginKeyLimits() {
 	for _, q := range m.queueStates { // order-free: each queue has its own keys
 		q.updateKeys()

@@ -6,11 +6,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// The rate limit per key is one token bucket for each concurrency key, as queue_rate.go describes.
-// A key without a token is shut like one at its limit of running tasks. It opens with the first
-// entry whose time is late enough; when tasks wait for that, a tick makes sure that there is one.
+// The rate limit per key has one token bucket for each concurrency key, of the kind that
+// queue_rate.go describes. A key without a token is blocked like a key at its concurrency limit. It
+// opens with the first entry whose time is late enough. If tasks are waiting for the key, a tick
+// ensures that there is such an entry.
 
-// keyTime is when something happens to a concurrency key.
+// keyTime is an entry in an index of concurrency keys by time.
 type keyTime struct {
 	at         int64
 	queue, key string
@@ -30,7 +31,7 @@ func newKeyTimes() ordered.Set[keyTime] {
 	return ordered.NewSet(keyTime.before)
 }
 
-// keyOpensAt returns since when a key has a token, or when it gets one.
+// keyOpensAt returns the time from which a key has a rate token, which may be in the past.
 func (q *queueState) keyOpensAt(key string) int64 {
 	if q.keyRate.interval == 0 || key == "" || q.rec.keyFullAt == nil {
 		return 0
@@ -39,7 +40,7 @@ func (q *queueState) keyOpensAt(key string) int64 {
 	return at - q.keyRate.burstWindow
 }
 
-// takeKeyToken takes a token for a start from the bucket of the task's key.
+// takeKeyToken takes a token from the bucket of the task's key, for a start.
 func (m *Machine) takeKeyToken(q *queueState, t *Task) {
 	key := t.ConcurrencyKey()
 	if q.keyRate.interval == 0 || key == "" {
@@ -53,8 +54,8 @@ func (m *Machine) takeKeyToken(q *queueState, t *Task) {
 	m.setKeyFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.interval))
 }
 
-// setKeyFullAt changes when the tokens that a key has taken are earned. From then on, or with 0, it is
-// as if the key had never started anything.
+// setKeyFullAt sets the time at which a key's token bucket is full again. If that time is not in
+// the future, it drops the bucket, because a full bucket is the same as none.
 func (m *Machine) setKeyFullAt(q *queueState, key string, at int64) {
 	fullAt, name := m.editQueue(q).keyFullAt, q.rec.name
 	if old, had := fullAt.Delete(key); had {
@@ -76,7 +77,8 @@ func (q *queueState) keyBucketHash(key string, at int64) base.Hash {
 	return base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(at))
 }
 
-// setKeyOpensAt updates when a key opens for which tasks wait.
+// setKeyOpensAt sets the time at which a throttled key with waiting tasks gets a token. 0 removes
+// the key from Machine.throttledKeys.
 func (m *Machine) setKeyOpensAt(q *queueState, k *concurrencyKey, at int64) {
 	if at == k.opensAt {
 		return
@@ -92,11 +94,12 @@ func (m *Machine) setKeyOpensAt(q *queueState, k *concurrencyKey, at int64) {
 	k.opensAt = at
 }
 
-// maxDroppedBucketsPerEntry is how many keys with full buckets an entry forgets. It changes nothing else: after an
-// hour without entries there may be any number of them.
+// maxDroppedBucketsPerEntry limits how many full token buckets one entry drops. After an hour
+// without entries, there may be any number of them. Dropping them late has no other effect.
 const maxDroppedBucketsPerEntry = 1 << 10
 
-// openThrottledKeys opens the keys that have a token again, and forgets those whose buckets are full.
+// openThrottledKeys unblocks the keys that have a rate token again, and drops the buckets that are
+// full.
 func (m *Machine) openThrottledKeys() {
 	lastQueue := ""
 	for {
@@ -120,8 +123,8 @@ func (m *Machine) openThrottledKeys() {
 	}
 }
 
-// changeKeyRate applies a new limit, and reports whether it is another one. However far ahead the
-// old one was, the buckets are at worst empty.
+// changeKeyRate applies a new rate limit per key, and reports whether it differs from the old
+// limit. However much debt a key had under the old limit, its bucket is at worst empty afterwards.
 func (m *Machine) changeKeyRate(q *queueState, r tokenRate) bool {
 	if r == q.keyRate {
 		return false
@@ -150,7 +153,7 @@ func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecor
 	return out
 }
 
-// loadKeyBuckets sets which tokens keys have taken, from a snapshot.
+// loadKeyBuckets restores the token buckets of a queue's keys from a snapshot.
 func (m *Machine) loadKeyBuckets(q *queueState, records []*fsmpb.KeyTimeRecord) error {
 	if len(records) > 0 {
 		q.rec.keyFullAt = ordered.NewMap[string, int64]()

@@ -7,16 +7,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// Concurrency keys limit how many tasks of a queue with the same key run at once.
+// Concurrency keys limit how many tasks of a queue with the same key run concurrently.
 
-// keyFreeList are keys that were dropped, to be used again: where each task has a key of its own, a key
-// and its lane come and go with every task.
+// keyFreeList holds dropped keys for reuse. If each task has its own key, a key and its lane would
+// otherwise be allocated for every task.
 type keyFreeList []*concurrencyKey
 
-// maxFreeKeys covers what a few large batches hold, and takes less than 1 MiB.
+// maxFreeKeys covers the keys of a few large batches, and takes less than 1 MiB.
 const maxFreeKeys = 1 << 12
 
-// ensureKey returns a key, and creates it if it is not in use.
+// ensureKey returns the named key, and creates it if it is not in use.
 func (q *queueState) ensureKey(name string) *concurrencyKey {
 	if k := q.keys[name]; k != nil {
 		return k
@@ -37,8 +37,8 @@ func (q *queueState) ensureKey(name string) *concurrencyKey {
 	return k
 }
 
-// taskKey is keyOf for a task's key. The number of shared extras finds the one that was used last
-// without hashing its name.
+// taskKey is like ensureKey for the key of a task. It caches keys by the number of the task's
+// shared extras, which avoids hashing the key's name.
 func (q *queueState) taskKey(t *Task) *concurrencyKey {
 	x := t.Extras
 	if x == nil || x.SharedNumber() == 0 {
@@ -54,10 +54,10 @@ func (q *queueState) taskKey(t *Task) *concurrencyKey {
 	return *recent
 }
 
-// dropKey drops a key without tasks.
+// dropKey removes a key that has no tasks.
 func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
-	k.queue = nil // recentKeys may keep it
+	k.queue = nil // recentKeys may still refer to the key
 	k.inlineLane.ready.Free()
 	k.line.Free()
 	if len(q.m.freeKeys) < maxFreeKeys {
@@ -66,8 +66,8 @@ func (q *queueState) dropKey(k *concurrencyKey) {
 	}
 }
 
-// ensureLane returns the key's lane in a ready list, and creates it if needed. A key has as many lanes
-// as its tasks have different requirements.
+// ensureLane returns the key's lane in a ready list, and creates it if necessary. A key has one
+// lane for each distinct set of requirements among its tasks.
 func (k *concurrencyKey) ensureLane(p *readyPool, f *readyList) *keyLane {
 	for _, ln := range k.lanes {
 		if ln.list == f {
@@ -83,8 +83,8 @@ func (k *concurrencyKey) ensureLane(p *readyPool, f *readyList) *keyLane {
 	return ln
 }
 
-// add adds a task to its lane. If it is the first of its priority there, the ready list gets it,
-// too.
+// add adds a task to the lane. If the task is the first of its priority in the lane, and the key is
+// not blocked, it also enters the ready list.
 func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
 	head, found := ln.first(it.Priority)
 	ln.ready.Add(it)
@@ -100,8 +100,8 @@ func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
 	ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, it))
 }
 
-// remove removes a task from its lane. The next one of its priority takes its place in the ready
-// list.
+// remove removes a task from the lane. The next task of the same priority takes its place in the
+// ready list.
 func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 	head, _ := ln.first(it.Priority)
 	ln.ready.Remove(it)
@@ -120,7 +120,7 @@ func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 	}
 }
 
-// first returns the first task of that priority in the lane.
+// first returns the lane's first task with the given priority.
 func (ln *keyLane) first(priority int32) (index.Key, bool) {
 	return ln.ready.FirstWithPriority(priority)
 }
@@ -134,8 +134,9 @@ func (ln *keyLane) forEachFirst(f func(index.Key)) {
 	}
 }
 
-// updateKey applies a key's limit to its lanes: when it is reached, they are taken out of their
-// ready lists. A key that is no longer used is dropped.
+// updateKey applies a key's concurrency and rate limits to its lanes. While a limit is reached, the
+// lanes are taken out of their ready lists. It also drops empty lanes, and the key itself if it is
+// no longer used.
 func (q *queueState) updateKey(k *concurrencyKey) {
 	freeSlots := max(q.keyLimit(k.name)-k.held, 0)
 	if base.Mutated("S9") {
@@ -143,7 +144,7 @@ func (q *queueState) updateKey(k *concurrencyKey) {
 	}
 	opensAt := q.keyOpensAt(k.name)
 	switch {
-	case k.name == "": // a lane of a queue that shares; no limit per key holds it back
+	case k.name == "": // the tasks without a key in a fair-share queue, to which no limit per key applies
 		freeSlots = math.MaxInt
 	case opensAt > q.m.now:
 		freeSlots = 0
@@ -197,8 +198,8 @@ func (q *queueState) updateKeys() {
 	}
 }
 
-// isWithinLimits reports whether one more task, t, may run within the queue's limits, which do not
-// apply to targets of broadcasts.
+// isWithinLimits reports whether t may run in addition to the running tasks, within the concurrency
+// limits of the queue and of its key. The limits do not apply to targets of broadcasts.
 func (q *queueState) isWithinLimits(t *Task) bool {
 	if t.Target() != nil {
 		return true

@@ -8,30 +8,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// This file decides until when a finished task and its values are readable (S56). A task stays in the table until it
-// reaches its age limit, or until a limit on counts or bytes removes it. The archive then keeps it for the rest of the
-// archive's period.
+// This file decides how long a finished task and its values are readable (S56). A task stays in the
+// replicated state until it reaches its age limit, or until a limit on counts or bytes removes it.
+// The archive then retains it for the rest of the archive's period.
 //
-// A retention period that a task or its queue names is also a promise to keep the task no longer, so the archive keeps
-// such a task only until that period has passed. A period of at most DefaultRetain keeps the task out of the archive,
-// which can take a day to erase it. Whether a task is archived does not depend on the archive's period, so raising that
-// period loses nothing.
+// An explicit retention period of a task or its queue is also a promise not to retain the task any
+// longer, so the archive retains such a task only until that period has passed. An explicit period
+// of at most DefaultRetain keeps the task out of the archive, which can take a day to erase a task.
+// Whether a task is archived does not depend on the archive's period, so raising that period loses
+// nothing.
 
-// retentionPolicy is everything that decides how long the finished tasks of a queue are kept.
+// retentionPolicy holds all inputs that decide how long the finished tasks of a queue are retained.
 type retentionPolicy struct {
 	settings   *fsmpb.QueueSettings
 	level      uint16
-	archiveFor int64 // 0: there is no archive
+	archiveFor int64 // the archive's retention period, or 0 if the archive is disabled
 }
 
-// retentionPolicyFor returns the retention policy of a queue with these settings.
+// retentionPolicyFor returns the retention policy of a queue with the given settings.
 func (m *Machine) retentionPolicyFor(s *fsmpb.QueueSettings) retentionPolicy {
 	return retentionPolicy{settings: s, level: m.level, archiveFor: m.archive.Retain}
 }
 
 func (q *queueState) policy() retentionPolicy { return q.m.retentionPolicyFor(q.rec.settings) }
 
-// finishKind is how a task has finished, as far as retention depends on that.
+// finishKind distinguishes the ways to finish that retention treats differently.
 type finishKind uint8
 
 const (
@@ -50,8 +51,9 @@ func classifyFinish(t *Task) finishKind {
 	return finishedCancelled
 }
 
-// minOrdinaryAge returns the least time for which the table keeps an ordinary record that names no period itself. Below
-// level 7, such a record has only the period that its queue had at the submit.
+// minOrdinaryAge returns the minimum time for which the state retains an ordinary record that has
+// no explicit period of its own. Below level 7 it is 0, so such a record has only the period that
+// its queue had when the task was submitted.
 func (p retentionPolicy) minOrdinaryAge() int64 {
 	if p.level < feature.Lifetimes || base.Mutated("S56") {
 		return 0
@@ -67,7 +69,7 @@ func ordinaryAge(o *Options, minAge int64) int64 {
 	return o.Retain
 }
 
-// ageLimit returns how long after its end the table keeps a task that no other task needs.
+// ageLimit returns how long the state retains a task after it finishes, if no other task needs it.
 func (p retentionPolicy) ageLimit(o *Options, finish finishKind) int64 {
 	if finish == finishedDeadLetter {
 		return deadLimitsFromSettings(p.settings, p.level).ageLimit(o)
@@ -75,7 +77,8 @@ func (p retentionPolicy) ageLimit(o *Options, finish finishKind) int64 {
 	return ordinaryAge(o, p.minOrdinaryAge())
 }
 
-// classLimits returns how many records of a class the queue keeps, and how large they may be together.
+// classLimits returns the limits on the number and the total size of a queue's records of one
+// class.
 func (p retentionPolicy) classLimits(class recordClass) (count uint64, bytes byteLimit) {
 	if class != ordinaryRecord {
 		dead := deadLimitsFromSettings(p.settings, p.level)
@@ -84,8 +87,8 @@ func (p retentionPolicy) classLimits(class recordClass) (count uint64, bytes byt
 	return firstSet(nil, p.settings.RetainCount, DefaultRetainCount), newByteLimit(p.settings.RetainBytes, DefaultRetainBytes)
 }
 
-// archives reports whether the archive takes a task that retention removes. A queue's own choice overrides the promise
-// of a named period.
+// archives reports whether a task is archived when retention removes it. The queue's Archive
+// setting overrides the promise of an explicit period.
 func (p retentionPolicy) archives(o *Options, finish finishKind) bool {
 	s := p.settings
 	switch {
@@ -102,7 +105,7 @@ func (p retentionPolicy) archives(o *Options, finish finishKind) bool {
 	return p.level >= feature.Lifetimes && p.ageLimit(o, finish) > DefaultRetain
 }
 
-// archiveLimit returns the Options.ArchiveLimit of a task that the archive takes.
+// archiveLimit returns the Options.ArchiveLimit of a task that is archived.
 func (p retentionPolicy) archiveLimit(o *Options, finish finishKind) int64 {
 	if p.settings.Archive != nil || !p.hasExplicitPeriod(o, finish) {
 		return 0
@@ -110,7 +113,8 @@ func (p retentionPolicy) archiveLimit(o *Options, finish finishKind) int64 {
 	return p.ageLimit(o, finish)
 }
 
-// archivePeriod returns how long after its end the archive keeps a task, or 0 if the task is not archived.
+// archivePeriod returns how long the archive retains a task after it finishes, or 0 if the task is
+// not archived.
 func (p retentionPolicy) archivePeriod(o *Options, finish finishKind) int64 {
 	if !p.archives(o, finish) {
 		return 0
@@ -123,7 +127,7 @@ func (p retentionPolicy) hasExplicitPeriod(o *Options, finish finishKind) bool {
 	if !o.QueueRetain || p.settings.Retain != nil {
 		return true
 	}
-	if p.level < feature.Lifetimes { // the period for dead letters counted for every cancelled task
+	if p.level < feature.Lifetimes { // below level 7, the period for dead letters counts for every cancelled task
 		return p.settings.RetainDead != nil && finish != finishedSucceeded
 	}
 	return p.settings.RetainDead != nil && finish == finishedDeadLetter
@@ -134,8 +138,9 @@ func (p retentionPolicy) archivesValues() bool {
 	return p.settings.ArchivePayloads == nil || *p.settings.ArchivePayloads
 }
 
-// archivesNow reports whether the archive takes a task that retention removes at this time. From level 7 on, it takes no
-// task that has already expired there, because a longer period would later make that task readable again.
+// archivesNow reports whether a task is archived if retention removes it at the time now. From
+// level 7 on, a task whose archive period has already passed is not archived, because a later
+// increase of that period would make it readable again.
 func (p retentionPolicy) archivesNow(t *Task, now int64) bool {
 	period := p.archivePeriod(t.Options, classifyFinish(t))
 	if p.level >= feature.Lifetimes && base.AddTime(t.FinishedAt, period) <= now {

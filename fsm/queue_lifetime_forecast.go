@@ -6,13 +6,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// This file predicts what a change of settings makes unreadable sooner, so that the caller can be warned. It changes
-// nothing.
+// This file predicts which tasks a change of settings would make unreadable sooner, so that the
+// caller can be warned. It does not change the state.
 
-// Lifetime is how long after its end a task that names no retention period itself is readable.
+// Lifetime is how long a task without an explicit retention period of its own is readable after it
+// finishes.
 type Lifetime struct {
-	Memory  int64 // in the table, unless a limit on counts or bytes removes it sooner
-	Archive int64 // in the archive; 0: it is not archived
+	Memory  int64 // in the replicated state, unless a limit on counts or bytes removes the task sooner
+	Archive int64 // in the archive; 0 if the task is not archived
 }
 
 // Longest returns how long the task is readable if no limit on counts or bytes applies.
@@ -23,18 +24,19 @@ func (l Lifetime) covers(other Lifetime) bool {
 	return l.Longest() >= other.Longest() && l.Archive >= other.Archive
 }
 
-// Shortening is how a change of settings makes some finished tasks of a queue unreadable sooner.
+// Shortening describes how a change of settings makes some finished tasks of a queue unreadable
+// sooner.
 type Shortening struct {
 	States        []State
 	Before, After Lifetime
 
-	OnlyValues    bool // the lifetimes are those of payloads, results and steps, and the rest of a task loses nothing
-	OnlyExisting  bool // it concerns the tasks that were submitted before the change
-	LowerLimits   bool // a limit on counts or bytes is lower, and the archive does not make up for it
+	OnlyValues    bool // the lifetimes apply only to payloads, results and steps; the rest of each task is unaffected
+	OnlyExisting  bool // only the tasks that were submitted before the change are affected
+	LowerLimits   bool // a limit on counts or bytes is lowered, and the archive does not compensate for it
 	ByNamedPeriod bool // the queue's retention settings override the archive's period
 }
 
-// ShorteningsOfQueue returns what a change of a queue's settings shortens.
+// ShorteningsOfQueue returns the lifetimes that a change of a queue's settings would shorten.
 func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
 	settings := new(fsmpb.QueueSettings)
 	hasTasks := false
@@ -47,7 +49,8 @@ func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
 	return findShortenings(before, after, hasTasks)
 }
 
-// LowersLimit reports whether a change lowers the limit over all queues that it sets.
+// LowersLimit reports whether c lowers the cluster-wide limit that it sets, which is either the
+// limit on blob bytes or the limit on retained records.
 func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
 	if c.BlobBytes != nil {
 		return cmp.Or(*c.BlobBytes, DefaultBlobBytes) < uint64(m.blobs.limitBytes())
@@ -55,7 +58,8 @@ func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
 	return cmp.Or(c.Count, m.retention.defaultMaxCount()) < m.RetainCount()
 }
 
-// findShortenings compares two policies for each way in which a task can finish. States with the same loss share an entry.
+// findShortenings compares two policies for each way in which a task can finish. Consecutive states
+// with the same loss share an entry.
 func findShortenings(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
 	states := [...]State{finishedSucceeded: Succeeded, finishedCancelled: Cancelled, finishedDeadLetter: Dead}
 	for finish, state := range states {
@@ -76,7 +80,8 @@ func findShortenings(before, after retentionPolicy, hasTasks bool) (all []Shorte
 	return all
 }
 
-// findShortening compares the lifetime of a task under the policy before with that of a task with these options afterwards.
+// findShortening compares the lifetime of a new task under the policy before with the lifetime of a
+// task with the options o under the policy after.
 func findShortening(before, after retentionPolicy, o *Options, finish finishKind) (_ Shortening, shortens bool) {
 	taskBefore, valuesBefore := before.lifetimes(before.newTaskOptions(), finish)
 	taskAfter, valuesAfter := after.lifetimes(o, finish)
@@ -98,7 +103,7 @@ func (s *Shortening) hasSameLoss(other Shortening) bool {
 		s.OnlyExisting == other.OnlyExisting && s.LowerLimits == other.LowerLimits && s.ByNamedPeriod == other.ByNamedPeriod
 }
 
-// newTaskOptions returns the options of retention that a task gets if its submit names no period.
+// newTaskOptions returns the retention options that a task gets if its submit sets no period.
 func (p retentionPolicy) newTaskOptions() *Options {
 	return &Options{Retain: firstSet(nil, p.settings.Retain, DefaultRetain), QueueRetain: true}
 }
@@ -114,7 +119,8 @@ func (p retentionPolicy) lifetimes(o *Options, finish finishKind) (task, values 
 	return task, values
 }
 
-// coversLimits reports whether the limits of p on counts and bytes allow everything that those of other allow.
+// coversLimits reports whether the limits of p on counts and bytes are at least as high as those of
+// other.
 func (p retentionPolicy) coversLimits(other retentionPolicy, finish finishKind) bool {
 	class := ordinaryRecord
 	if finish == finishedDeadLetter {

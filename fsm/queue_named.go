@@ -2,15 +2,15 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/feature"
 
-// Monitoring shows the counters of at most MaxNamedQueues queues by name, and those of all others
-// as one sum. While queues come and go, neither may jump: so it is decided when a queue is made
-// whether it is one of them, and the sum goes on counting what removed queues had. Every master
-// shows the same.
+// Monitoring reports the counters of at most MaxNamedQueues queues by name, and those of all other
+// queues as one sum. No counter may jump when queues are created or removed. Therefore it is
+// decided at a queue's creation whether it is named, and the sum keeps the counts of removed
+// queues. Every master reports the same values.
 
-// queueTotals are counters of several queues.
+// queueTotals holds the sums of the counters of several queues.
 type queueTotals struct{ submitted, trimmed uint64 }
 
-// markNamedQueue decides whether a new queue is counted by name.
+// markNamedQueue marks a new queue as named, if there are fewer than MaxNamedQueues named queues.
 func (m *Machine) markNamedQueue(q *queueState) {
 	if m.atLevel(feature.NamedQueues) && m.namedQueueCount < MaxNamedQueues {
 		m.editQueue(q).named = true
@@ -18,7 +18,7 @@ func (m *Machine) markNamedQueue(q *queueState) {
 	}
 }
 
-// countUnnamed adds to the sum if the queue is not counted by name.
+// countUnnamed adds to the totals of unnamed queues, unless q is named.
 func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
 	if m.atLevel(feature.NamedQueues) && !q.rec.named {
 		m.unnamedQueueTotals.submitted += submitted
@@ -32,7 +32,7 @@ func (m *Machine) UnnamedTotals() (submitted, trimmed uint64) {
 	return m.unnamedQueueTotals.submitted, m.unnamedQueueTotals.trimmed
 }
 
-// RemovedTotals is the same for queues that are gone.
+// RemovedTotals is like UnnamedTotals for all queues that have been removed.
 func (m *Machine) RemovedTotals() (submitted, trimmed uint64) {
 	return m.removedQueueTotals.submitted, m.removedQueueTotals.trimmed
 }

@@ -8,34 +8,37 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// In an ordered queue the tasks of each concurrency key run in the order of their ids (S27). A key's line
-// holds its unfinished tasks, also the deferred ones of batches, and in a strict queue its Dead ones. Only
-// the first of the line enters a lane (queue_pool.go), so a key that is blocked costs a choice nothing.
+// In an ordered queue, the tasks of each concurrency key run in the order of their ids (S27). A
+// key's line holds its unfinished tasks, including the deferred tasks of batches. In a strictly
+// ordered queue it also holds the key's Dead tasks. Only the head of the line enters a lane
+// (queue_pool.go), so a blocked key adds nothing to the cost of dispatch.
 //
-// A task that has begun in its generation stands before all that have not. So it keeps its place through
-// backoff, steps and lost workers, also when an older task is retried by hand.
+// A task that has started in its current generation precedes all tasks that have not. It therefore
+// keeps its position through backoff, steps and lost workers, even if an older task is retried
+// manually.
 //
-// The lines are an index, a function of the records.
+// The lines are an index, which is derived from the records.
 
-// followsKeyOrder reports whether t has a place in a line if its queue is ordered. A nested child
-// (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
+// followsKeyOrder reports whether t belongs in its key's line if its queue is ordered. A nested
+// child (queue_order_nested.go) does not, because it and its caller would wait for each other.
 func followsKeyOrder(t *Task) bool {
 	x := t.Extras
 	return x != nil && x.ConcurrencyKey != "" && (x.IsPlain() || !x.Nested && x.Broadcast == nil)
 }
 
-// specFollowsKeyOrder is followsKeyOrder for a task of a batch.
+// specFollowsKeyOrder is like followsKeyOrder for a batch's task that has no record yet.
 func specFollowsKeyOrder(spec *fsmpb.TaskSpec) bool {
 	return spec.GetConcurrencyKey() != "" && spec.GetBroadcast() == nil
 }
 
-// blocksKey reports whether t is Dead and stays in its line.
+// blocksKey reports whether t is Dead and stays in its key's line.
 func (m *Machine) blocksKey(t *Task) bool {
 	return t.State == Dead && followsKeyOrder(t) && m.queueStates[t.Queue].linePosition(t).ID != 0
 }
 
-// linePosition returns where a task that takes turns stands; the id is 0 if it is in no line. A Dead task
-// that a newer version has replaced blocks nothing, since nobody can retry it.
+// linePosition returns the sort key of a task in its line, given that followsKeyOrder(t) is true.
+// The ID is 0 if the task is in no line. A Dead task that a newer task has replaced does not block
+// its line, because it cannot be retried.
 func (q *queueState) linePosition(t *Task) index.Key {
 	switch {
 	case q.ordering == Unordered, base.Mutated("S27") && t.State == Scheduled && t.Attempts > 0:
@@ -47,7 +50,8 @@ func (q *queueState) linePosition(t *Task) index.Key {
 	return index.Key{}
 }
 
-// lineHead returns the id of a key's first task; 0: none.
+// lineHead returns the id of the first task in a key's line. It returns 0 if the line is empty, and
+// while a snapshot is being loaded.
 func (q *queueState) lineHead(k *concurrencyKey) uint64 {
 	if q.m.loading {
 		return 0
@@ -56,7 +60,7 @@ func (q *queueState) lineHead(k *concurrencyKey) uint64 {
 	return it.ID
 }
 
-// indexLine is indexReady for a task that takes turns in an ordered queue.
+// indexLine implements indexReady for a task that follows the key order of an ordered queue.
 func (q *queueState) indexLine(old, t *Task) {
 	from, to := q.linePosition(old), q.linePosition(t)
 	if from.ID|to.ID == 0 {
@@ -81,7 +85,7 @@ func (q *queueState) indexLine(old, t *Task) {
 	q.updateLineHead(k, t.ID, oldHead, newHead)
 }
 
-// indexDeferred adds a deferred task of a batch to its line, or removes it.
+// indexDeferred adds a deferred task of a batch to its key's line, or removes it.
 func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	k := q.ensureKey(key)
 	oldHead := q.lineHead(k)
@@ -93,8 +97,9 @@ func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	q.updateLineHead(k, id, oldHead, q.lineHead(k))
 }
 
-// updateLineHead follows a change of one task, by which the key's first task may have become another one.
-// The key is dropped with its last task.
+// updateLineHead updates the indexes after a change to one task, which may have moved the head of
+// the key's line from oldHead to newHead. changed is the id of that task, which the caller indexes
+// itself. The key is dropped with its last task.
 func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead uint64) {
 	if oldHead != newHead && oldHead != changed {
 		q.indexLineHead(oldHead, -1)
@@ -107,7 +112,8 @@ func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead
 	}
 }
 
-// indexLineHead adds a task to the indexes of first tasks, or removes it. A deferred task is in none.
+// indexLineHead adds the head of a line to its lane and to the failed heads, as far as it belongs
+// there, if sign is 1. It removes it if sign is -1. A deferred task is in neither index.
 func (q *queueState) indexLineHead(id uint64, sign int) {
 	if id == 0 {
 		return
@@ -118,14 +124,16 @@ func (q *queueState) indexLineHead(id uint64, sign int) {
 	}
 }
 
-// indexInLane adds a task to its lane if it is Ready, or removes it.
+// indexInLane adds a Ready task to its lane if sign is 1, and removes it if sign is -1. It ignores
+// tasks in other states.
 func (q *queueState) indexInLane(t *Task, sign int) {
 	if t.State == Ready {
 		q.indexReadyExtras(t, t, sign < 0, sign > 0)
 	}
 }
 
-// countFailedHead adds a first task to those that have failed, if it has, or removes it.
+// countFailedHead adds the head of a line to q.failedHeads if sign is 1, and removes it if sign is
+// -1. It ignores a task that has not failed.
 func (q *queueState) countFailedHead(t *Task, sign int) {
 	if t.State == Dead {
 		q.deadHeadCount += int64(sign)
@@ -139,7 +147,7 @@ func (q *queueState) countFailedHead(t *Task, sign int) {
 	}
 }
 
-// indexAllLineHeads is indexLineHead for all keys.
+// indexAllLineHeads calls indexLineHead for the heads of all keys.
 func (q *queueState) indexAllLineHeads(sign int) {
 	if q.ordering == Unordered {
 		return
@@ -149,7 +157,7 @@ func (q *queueState) indexAllLineHeads(sign int) {
 	}
 }
 
-// changeOrdering applies another ordering to the tasks that the queue has. It reads each of them once,
+// changeOrdering applies a new ordering to the queue's existing tasks. It reads each task once,
 // except for those that have succeeded or were cancelled.
 func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	from := q.ordering
@@ -160,11 +168,11 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 		m.admission.beginReview()
 	}
 	q.indexAllLineHeads(-1)
-	for _, k := range q.keys { // order-free: each by itself
+	for _, k := range q.keys { // order-free: each key is independent
 		k.line = index.Sorted{}
 	}
 	states := []uint32{uint32(Scheduled), uint32(Running), uint32(Stopping), uint32(Dead)}
-	if len(q.keys) > 0 { // else no ready task has a key
+	if len(q.keys) > 0 { // otherwise no ready task has a key
 		states = append(states, uint32(Ready))
 	}
 	s := m.buildQuery(&fsmpb.TaskFilter{Queue: q.rec.name, States: states})
@@ -177,7 +185,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 		class := m.recordClassOf(t)
 		q.ordering = to
 		if t.State == Dead {
-			t, _ = m.tasks.Get(id) // its payload counts towards the size of its list
+			t, _ = m.tasks.Get(id) // load the payload, which counts towards the size of the retention list
 			m.moveRecord(t, class, m.recordClassOf(t))
 		}
 		if position := q.linePosition(t); position.ID != 0 {
@@ -195,8 +203,9 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	q.updateKeys()
 }
 
-// findCycleWithKeyOrder returns the indexes of tasks of a batch that wait for each other in a cycle, or nil. Ids
-// follow the indexes, so beside its parents a task of an ordered queue waits for the one before it.
+// findCycleWithKeyOrder returns the indexes of a batch's tasks that wait for each other in a cycle,
+// or nil. Ids follow the indexes, so a task of an ordered queue waits for the previous task with
+// its key, in addition to its parents.
 func (m *Machine) findCycleWithKeyOrder(n int, spec func(int) *fsmpb.TaskSpec) []uint64 {
 	last, previous := make(map[*queueState]map[string]uint32), make(map[int]uint32)
 	for i := range n {
@@ -222,7 +231,8 @@ func (m *Machine) findCycleWithKeyOrder(n int, spec func(int) *fsmpb.TaskSpec) [
 	return cycle
 }
 
-// WaitsBehind returns the first task of t's key if that is another one and t waits for it, else 0.
+// WaitsBehind returns the id of the first task in the line of t's key, if t waits behind that task.
+// Otherwise it returns 0.
 func (m *Machine) WaitsBehind(t *Task) uint64 {
 	q := m.queueStates[t.Queue]
 	if q.ordering == Unordered || !t.IsPending() || !followsKeyOrder(t) {
@@ -234,8 +244,9 @@ func (m *Machine) WaitsBehind(t *Task) uint64 {
 	return 0
 }
 
-// overtakesByMove reports whether a bulk update would move t away from a task that it waits behind. The
-// update goes by id, so a first task that is older or does not wait is one that stays.
+// overtakesByMove reports whether a bulk update would move t to another queue, and leave behind the
+// task that t waits for. The update proceeds in id order, so the head of the line stays if it is
+// older than t or is not pending.
 func (m *Machine) overtakesByMove(t *Task, c *fsmpb.Change) bool {
 	if c == nil || !changesQueue(t, c) {
 		return false

@@ -8,27 +8,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// The ready tasks of a queue are indexed so that choosing one costs O(log n) whatever else waits:
+// The ready tasks of a queue are indexed so that choosing a task costs O(log n), whatever else is
+// waiting:
 //
-//	queueState ──► pool, by the labels and amounts that its tasks need (unrestricted: none)
-//	                 └ classPool, by what a session must be able to run for them
-//	                     └ readyList, one for tasks that may run beside others, one for the rest
+//	queueState ──► readyPool, by required labels and resources (unrestricted: none)
+//	                 └ classPool, by the capabilities that a session needs
+//	                     └ readyList, one for shared tasks and one for tasks that must run alone
 //	                         ├ plain         tasks without a concurrency key
 //	                         └ firstPerLane  from each lane that is not at its limit, the first
 //	                             │           task of each priority
-//	                             └ lane, by concurrency key
+//	                             └ keyLane, by concurrency key
 //
-// A session looks at the first tasks of the ready lists in the pools whose labels and amounts it has,
-// and there in the classes that it runs (queue_class.go). Tasks that a limit holds back are not in
-// these lists.
+// A session examines the first tasks of the ready lists in the pools whose labels and resources it
+// has, and within those in the classes that it can run (queue_class.go). Tasks that a limit per key
+// holds back are not in these lists.
 
-// readyPool holds the ready tasks that require the same labels and need the same amounts.
+// readyPool holds the ready tasks that require the same labels and request the same resources.
 type readyPool struct {
 	name    string
 	require []Label
 	needs   []Amount
 	avoids  avoidance
-	label   string // its key in queueState.poolsByLabel; "": it requires none
+	label   string // the pool's key in queueState.poolsByLabel; empty if it requires no label
 	tasks   int
 	classIndex
 }
@@ -37,34 +38,37 @@ type readyPool struct {
 type readyList struct {
 	plain        index.Sorted
 	firstPerLane index.Sorted
-	exclusive    bool          // its tasks may only run alone
-	eligible     int           // tasks that may start by the limits per key
-	merged       *index.Sorted // where the first of each priority is, too; nil: the pool has no other class
+	exclusive    bool // the tasks must run alone
+	eligible     int  // tasks that the limits per key allow to start
+	// the merged list, which also holds the first task of each priority; nil if the pool has no
+	// other class
+	merged *index.Sorted
 }
 
-// concurrencyKey is a key in use: by a task that is ready or running, or in its line.
+// concurrencyKey is the state of a key that is in use by a ready or running task, or by a task in
+// its line.
 type concurrencyKey struct {
 	name       string
-	queue      *queueState // nil: it was dropped
-	held       int         // RUNNING + STOPPING
+	queue      *queueState // nil once the key is dropped
+	held       int         // the number of RUNNING and STOPPING tasks
 	atLimit    bool
-	opensAt    int64      // its time in Machine.throttledKeys; 0: not there
-	surplus    int        // its part of queueState.surplus
-	lanes      []*keyLane // none is empty
-	inlineLane keyLane    // one of lanes, unless its list is nil: most keys have one at a time
+	opensAt    int64      // the key's time in Machine.throttledKeys, or 0 if absent
+	surplus    int        // the key's contribution to queueState.surplus
+	lanes      []*keyLane // no lane is empty
+	inlineLane keyLane    // storage for one of lanes, because most keys have only one; unused if its list is nil
 
 	line index.Sorted // see queue_order.go
 }
 
-// keyLane holds the ready tasks of one ready list with one concurrency key.
+// keyLane holds the ready tasks of one ready list that have the same concurrency key.
 type keyLane struct {
 	pool     *readyPool
 	list     *readyList
 	ready    index.Sorted
-	eligible int // its part of list.n
+	eligible int // the lane's contribution to list.eligible
 }
 
-// readyKey is a task's key among the ready tasks.
+// readyKey returns a task's sort key among the ready tasks.
 func readyKey(t *Task) index.Key {
 	key := index.Key{Priority: t.Priority, At: t.EligibleAt, ID: t.ID}
 	if base.Mutated("M26") && key.Priority < 0 {
@@ -94,7 +98,7 @@ func (q *queueState) indexReady(old, t *Task) {
 	}
 }
 
-// unindexReady is indexReady for a task that leaves the queue.
+// unindexReady is like indexReady for a task that leaves the queue.
 func (q *queueState) unindexReady(t *Task) {
 	removed := *t
 	removed.State = 0
@@ -133,7 +137,7 @@ func (q *queueState) removeReady(p *readyPool, t *Task) {
 	q.countEligible(p, f, -1)
 }
 
-// countEligible adds n to the tasks of a ready list that may start by the limits per key.
+// countEligible adds n to the number of eligible tasks of a ready list, and of its pool and queue.
 func (q *queueState) countEligible(p *readyPool, f *readyList, n int) {
 	f.eligible += n
 	q.eligible += n
@@ -148,8 +152,9 @@ func (q *queueState) countEligible(p *readyPool, f *readyList, n int) {
 	}
 }
 
-// indexReadyExtras is indexReady for tasks that require labels or have a concurrency key, and for
-// all tasks of a queue that shares. was and is tell whether old and t belong in a ready list.
+// indexReadyExtras implements indexReady for tasks with extras such as required labels or a
+// concurrency key, and for all tasks of a fair-share queue. wasListed and isListed specify whether
+// old and t belong in a ready list.
 func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
 	heldDelta := 0
 	if old.IsHeldBySession() != t.IsHeldBySession() {
@@ -188,9 +193,9 @@ func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
 	}
 }
 
-// ensurePool returns the pool of a task's labels and needs, and creates it if needed. Of its labels it is listed
-// under the one with the fewest pools: a session looks under each of its own labels, and so meets
-// few pools that it does not match.
+// ensurePool returns the pool for a task's required labels and resources, and creates it if
+// necessary. A new pool is indexed under whichever of its labels has the fewest pools. A session
+// searches under each of its own labels, and so encounters few pools that it does not match.
 func (q *queueState) ensurePool(t *Task) *readyPool {
 	x, name := t.Extras, poolKey(t)
 	if name == "" {
@@ -216,7 +221,7 @@ func (q *queueState) ensurePool(t *Task) *readyPool {
 	return p
 }
 
-// dropPool removes an empty pool, except the unrestricted one.
+// dropPool removes an empty pool, unless it is the unrestricted pool.
 func (q *queueState) dropPool(p *readyPool) {
 	if p == &q.unrestricted {
 		return
@@ -231,8 +236,8 @@ func (q *queueState) dropPool(p *readyPool) {
 	}
 }
 
-// forEachMatchingPool calls f with every pool of restricted tasks that the session could take if nothing
-// else ran in it.
+// forEachMatchingPool calls f for every pool of restricted tasks that the session could run if it
+// had no other tasks.
 func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	if len(q.pools) == 0 {
 		return
@@ -252,7 +257,7 @@ func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	}
 }
 
-// first returns the first task of a ready list; its id is 0 if there is none.
+// first returns the first task of a ready list. The ID is 0 if the list is empty.
 func (q *queueState) first(f *readyList) index.Key {
 	if f.firstPerLane.Len() == 0 && q.ageing == 0 {
 		it, _ := f.plain.First()
@@ -261,7 +266,7 @@ func (q *queueState) first(f *readyList) index.Key {
 	return q.earlier(q.firstIn(&f.plain), q.firstIn(&f.firstPerLane))
 }
 
-// earlier returns which of two tasks starts first.
+// earlier returns whichever of two tasks starts first.
 func (q *queueState) earlier(a, b index.Key) index.Key {
 	if q.startsBefore(a, b) {
 		return a
@@ -269,8 +274,8 @@ func (q *queueState) earlier(a, b index.Key) index.Key {
 	return b
 }
 
-// firstIn returns the task of one list that starts first. With ageing, the first task of each
-// priority is compared.
+// firstIn returns the task of a sorted list that starts first. With ageing, it compares the first
+// tasks of all priorities.
 func (q *queueState) firstIn(s *index.Sorted) index.Key {
 	best, ok := s.First()
 	if q.ageing == 0 || !ok {
@@ -284,9 +289,9 @@ func (q *queueState) firstIn(s *index.Sorted) index.Key {
 	return best
 }
 
-// startsBefore reports whether a is to start before b, both of this queue. With ageing, a step of
-// priority counts as much as a time of waiting, so the order of two tasks does not change while
-// they wait. If a step outweighs the waiting exactly, the older task comes first.
+// startsBefore reports whether a starts before b, where both are tasks of this queue. With ageing,
+// each step of priority is worth a fixed waiting time, so the order of two tasks does not change
+// while they wait. If priority and waiting time cancel out exactly, the older task comes first.
 func (q *queueState) startsBefore(a, b index.Key) bool {
 	if a.ID == 0 || b.ID == 0 {
 		return a.ID != 0
@@ -303,12 +308,12 @@ func (q *queueState) startsBefore(a, b index.Key) bool {
 	return a.Before(b)
 }
 
-// ageingCredit is the time of waiting that a priority counts for.
+// ageingCredit returns the waiting time that a priority is worth.
 func (q *queueState) ageingCredit(priority int32) int64 {
 	return int64(min(max(priority, -maxAgeingSteps), maxAgeingSteps)) * q.ageing
 }
 
-// agedPriority is a priority raised by waiting.
+// agedPriority returns a task's priority, raised by the time that it has waited.
 func (q *queueState) agedPriority(it index.Key, now int64) int64 {
 	if q.ageing == 0 || base.Mutated("W4") {
 		return int64(it.Priority)
@@ -316,6 +321,6 @@ func (q *queueState) agedPriority(it index.Key, now int64) int64 {
 	return int64(it.Priority) + (now-it.At)/q.ageing
 }
 
-// runsAlone reports whether so many sessions were lost with t that it may only run alone. Targets
-// of broadcasts are excepted: no other worker can run them.
+// runsAlone reports whether so many sessions were lost while running t that it must run alone.
+// Targets of broadcasts are exempt, because no other worker can run them.
 func runsAlone(t *Task) bool { return t.Crashes >= SoloAfterCrashes && t.Target() == nil }

@@ -8,14 +8,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// The rate limit of a queue is a token bucket on the table's clock, stored as one time (GCRA).
-// rateAt is when all tokens taken so far are earned, each after the one before. A task may start
-// while rateAt is at most burst−1 tokens ahead of now.
+// The rate limit of a queue is a token bucket on the state machine's clock. It is stored as a
+// single time, as in the generic cell rate algorithm (GCRA). queueRecord.rateFullAt is the time at
+// which all tokens taken so far have been replenished. A task may start while rateFullAt is at most
+// burst−1 token intervals ahead of now.
 
-// tokenRate is a rate limit in a form that is fast to use; every is 0 if there is none.
+// tokenRate is a rate limit in a form that is fast to use. interval is 0 if there is no limit.
 type tokenRate struct {
-	interval    int64 // time that earns one token, rounded up so that there are never too many
-	burstWindow int64 // what burst−1 tokens earn
+	interval    int64 // the time that earns one token, rounded up so that the rate is never exceeded
+	burstWindow int64 // the time that earns burst−1 tokens
 }
 
 func newTokenRate(r *fsmpb.RateLimit) tokenRate {
@@ -27,7 +28,8 @@ func newTokenRate(r *fsmpb.RateLimit) tokenRate {
 	return tokenRate{interval: interval, burstWindow: saturatingMul(interval, int64(max(r.GetBurst(), 1))-1)}
 }
 
-// availableRateTokens returns how many tasks may start now by a queue's rate limit.
+// availableRateTokens returns how many tasks a queue's rate limit allows to start now. The queue
+// must have a rate limit.
 func (m *Machine) availableRateTokens(q *queueState) int {
 	credit := base.AddTime(m.now, q.rate.burstWindow) - max(q.rec.rateFullAt, m.now)
 	if credit < 0 {
@@ -36,15 +38,15 @@ func (m *Machine) availableRateTokens(q *queueState) int {
 	return int(min(credit/q.rate.interval+1, math.MaxInt32))
 }
 
-// takeRateToken takes a token for a start. When the bucket is empty, a tick announces the next token:
-// without it, nothing else might make the leader look at the queue again.
+// takeRateToken takes a token for a start. If that empties the bucket, it schedules a tick to
+// announce the next token. Without that event, nothing might make the leader check the queue again.
 func (m *Machine) takeRateToken(q *queueState) {
 	rec := m.editQueue(q)
 	rec.rateFullAt = base.AddTime(max(rec.rateFullAt, m.now), q.rate.interval)
 	m.updateRateTokenDue(q)
 }
 
-// updateRateTokenDue updates when a tick must announce the queue's next token.
+// updateRateTokenDue updates the time at which a tick must announce the queue's next token.
 func (m *Machine) updateRateTokenDue(q *queueState) {
 	nextTokenAt := int64(0)
 	if q.rate.interval != 0 && m.availableRateTokens(q) == 0 {
@@ -56,7 +58,7 @@ func (m *Machine) updateRateTokenDue(q *queueState) {
 	}
 }
 
-// announceRateToken emits the event that a queue has a token again.
+// announceRateToken emits the event that a queue has a rate token again.
 func (m *Machine) announceRateToken(q *queueState) {
 	m.budget--
 	m.setNameDue(dueToken, q.rec.name, q.rec.nextTokenAt, 0)
@@ -64,7 +66,8 @@ func (m *Machine) announceRateToken(q *queueState) {
 	m.emit(Event{Kind: QueueOpened, Name: q.rec.name})
 }
 
-// changeRate applies a new limit. However far ahead the old one was, the bucket is at worst empty.
+// changeRate applies a new rate limit. However much debt the queue had under the old limit, its
+// bucket is at worst empty afterwards.
 func (m *Machine) changeRate(q *queueState, r tokenRate) {
 	if r == q.rate {
 		return
@@ -76,7 +79,7 @@ func (m *Machine) changeRate(q *queueState, r tokenRate) {
 	m.updateRateTokenDue(q)
 }
 
-// saturatingMul multiplies two numbers ≥ 0 and stays within int64.
+// saturatingMul multiplies two non-negative numbers, and returns math.MaxInt64 on overflow.
 func saturatingMul(a, b int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	if hi != 0 || lo > math.MaxInt64 {

@@ -8,16 +8,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Three values decide where many records stand in retention's lists (queue_kept.go): the pin on the tasks of a batch,
-// and a queue's age limits for dead letters and for ordinary records. When one changes, a relisting moves the records,
-// newest first, in as many entries as that takes (S36). If the value has changed again by its end, it starts over.
-// Retention removes nothing meanwhile.
+// Three values each determine the positions of many records in the retention lists
+// (queue_retention_lists.go): the pin on the tasks of a batch, a queue's age limit for dead
+// letters, and its age limit for ordinary records. When such a value changes, a relisting moves the
+// affected records, newest first, over as many entries as necessary (S36). If the value has changed
+// again by the end, the relisting starts over. Retention removes nothing while a relisting is in
+// progress.
 
-// relistingOverdraft is how far the entry that begins a relisting may exceed its budget. Most relistings are small,
-// and should not pause retention because their entry is full.
+// relistingOverdraft is how far the entry that starts a relisting may exceed its budget. Most
+// relistings are small, and should not pause retention just because their entry is full.
 const relistingOverdraft = 2 * MaxTransitions
 
-// relistedValue identifies one of these values.
+// relistedValue identifies a value whose change causes a relisting: a batch's pin, or one of a
+// queue's two age limits.
 type relistedValue struct {
 	batch    uint64
 	queue    string
@@ -35,14 +38,15 @@ func relistingKey(r *fsmpb.Relisting) string {
 	return relistedValue{r.Batch, r.Queue, r.Ordinary}.key()
 }
 
-// deadLimitsFor returns the limits by which a record is listed.
+// deadLimitsFor returns the limits under which t's record is currently listed. During a relisting,
+// these may be the old limits.
 func (q *queueState) deadLimitsFor(t *Task) deadLimits {
 	l := q.deadLimits()
 	l.age = q.m.retention.effectiveValue(relistedValue{queue: q.rec.name}, t.ID, l.age)
 	return l
 }
 
-// listedOrdinaryAge returns the age limit by which an ordinary record is listed.
+// listedOrdinaryAge returns the age limit under which an ordinary record is currently listed.
 func (q *queueState) listedOrdinaryAge(o *Options, id uint64) int64 {
 	value := relistedValue{queue: q.rec.name, ordinary: true}
 	return ordinaryAge(o, q.m.retention.effectiveValue(value, id, q.policy().minOrdinaryAge()))
@@ -60,14 +64,15 @@ func (m *Machine) relistingsForLifetimes() (relistings []*fsmpb.Relisting) {
 	return relistings
 }
 
-// relist follows a change of some values. In each relisting, New is the value before the change, as if a pass for that
-// value had just ended.
+// relist starts relistings after some values have changed. In each relisting, the caller must set
+// New to the value before the change, as if a pass for that value had just finished.
 func (m *Machine) relist(relistings ...*fsmpb.Relisting) {
 	m.startRelistings(m.registerRelistings(relistings))
 }
 
-// registerRelistings keeps all records listed by the old values, and returns the relistings that were not under way
-// already. A record can depend on several values, so all must be registered before any record moves.
+// registerRelistings registers relistings, so that all records stay listed under the old values. It
+// returns those that were not already in progress. A record can depend on several values, so all
+// relistings must be registered before any record moves.
 func (m *Machine) registerRelistings(relistings []*fsmpb.Relisting) (added []*fsmpb.Relisting) {
 	for _, r := range relistings {
 		if _, busy := m.retention.relistings.Get(relistingKey(r)); !busy {
@@ -97,7 +102,8 @@ func (m *Machine) continueRelistings() {
 	}
 }
 
-// advanceRelisting moves records until all are listed by the present value, or the budget has fallen to floor.
+// advanceRelisting moves records until all are listed under the current value, or until the budget
+// has fallen to floor.
 func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 	current, states := r.New, []uint32{uint32(Dead), uint32(Cancelled)}
 	switch q := m.queueStates[r.Queue]; {
@@ -129,11 +135,12 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 	m.retention.relistings.Delete(relistingKey(r))
 }
 
-// relistRecord makes a change on which the place of a finished task's record depends.
+// relistRecord calls change, which affects the position of a finished task's record, and moves the
+// record accordingly.
 func (m *Machine) relistRecord(id uint64, change func()) {
 	m.spendBudget(1)
 	t, _ := m.tasks.Get(id)
-	if t.Target() != nil { // it is listed with its broadcast
+	if t.Target() != nil { // a target is listed with its broadcast
 		change()
 		return
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A change of what is kept takes several entries, and retention removes nothing that it protects meanwhile.
+// TestRelistingIsSpreadOverEntries checks that a change of retention takes several entries, and
+// that retention removes no protected record during that time.
 func TestRelistingIsSpreadOverEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -39,13 +40,14 @@ func TestRelistingIsSpreadOverEntries(t *testing.T) {
 	dead(n)
 	spread(settings(&fsmpb.QueueSettings{RetainDead: new(int64(Second))}), settings(&fsmpb.QueueSettings{RetainDead: new(int64(9 * Hour))}))
 	dead(n)
-	spread(retryCmd(1, 2), settings(&fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}), killCmd("", 1, 2)) // the batch holds them again
+	spread(retryCmd(1, 2), settings(&fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}), killCmd("", 1, 2)) // the batch pins its tasks again
 	dead(n)
 	w.now += Hour
 	dead(0)
 }
 
-// A longer period reaches the finished tasks of a queue over several entries, when it is set and at the upgrade to level 7.
+// TestLongerRetentionReachesFinishedTasks checks that a longer period is applied to a queue's
+// finished tasks over several entries, both when it is set and at the upgrade to level 7.
 func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -80,7 +82,8 @@ func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
 	}
 }
 
-// Below level 7 a longer period takes existing tasks out of the archive without keeping them longer.
+// TestLongerRetentionWarnsBeforeFinalize checks the warning below level 7, where a longer period
+// keeps existing tasks out of the archive without retaining them any longer.
 func TestLongerRetentionWarnsBeforeFinalize(t *testing.T) {
 	longer := &fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{Retain: new(int64(90 * 24 * Hour))}}
 	for level, want := range map[uint32]bool{6: true, Level: false} {

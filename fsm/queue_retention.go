@@ -7,15 +7,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// trimsPerFinish is how many old records the end of a task may remove in the same entry; ticks
-// remove the rest. It is above 1 so that a queue at its limit in bytes shrinks even under load.
-// These removals do not count as transitions: the leader that plans an entry need not know how
-// full a queue is.
+// trimsPerFinish is how many old records may be removed in the same entry when a task finishes.
+// Ticks remove the rest. It is greater than 1, so that a queue at its byte limit shrinks even under
+// load. These removals do not count as transitions, so the leader can plan an entry without knowing
+// how full a queue is.
 const trimsPerFinish = 4
 
-// trimOverLimits removes records above the limits of the queue and of all queues, oldest first.
+// trimOverLimits removes a few of the oldest records that exceed the queue's limits or the
+// cluster-wide limit. It runs when a task finishes.
 func (m *Machine) trimOverLimits(q *queueState) {
-	if m.retention.relistings.Len() > 0 { // a record that is needed may still be in a list of those that are not
+	if m.retention.relistings.Len() > 0 { // during a relisting, a needed record may still be in a list of removable records
 		m.retention.indexQueue(q)
 		return
 	}
@@ -28,11 +29,12 @@ func (m *Machine) trimOverLimits(q *queueState) {
 	m.trimCluster(trimsPerFinish)
 }
 
-// trimDue removes the queue's records that exceed its limits or are past their time, within the
-// entry's budget.
+// trimDue removes the queue's records that exceed its limits or have expired, within the entry's
+// budget.
 func (m *Machine) trimDue(q *queueState) {
-	// Removing a task unpins its inputs, which moves them to a list that the pass may have left already.
-	// A deletion must not miss them. Ordinary retention gets to them when the queue is due again.
+	// Removing a task unpins its inputs, which moves them to a list that this pass may already have
+	// processed. A queue's deletion must not miss them. Ordinary retention reaches them when the
+	// queue is due again.
 	for again := true; again; {
 		again = m.trimLists(q) && q.rec.deleting
 	}
@@ -67,8 +69,8 @@ func (q *queueState) hasTrimmable() bool {
 	return false
 }
 
-// trimNext removes the record of a class whose time comes first; for a broadcast, first its targets
-// one by one, then the broadcast.
+// trimNext removes the record of a class that expires first. If that is a broadcast, each call
+// removes one of its targets, until the broadcast itself can be removed.
 func (m *Machine) trimNext(q *queueState, class recordClass) {
 	reason := q.trimReason(class)
 	it, _ := q.retained[class].order.First()
@@ -80,7 +82,7 @@ func (m *Machine) trimNext(q *queueState, class recordClass) {
 		t = last
 	}
 	if reason == TrimAge && q.retentionKey(class, t).At > m.now {
-		reason = TrimCount // over all queues
+		reason = TrimCount // the cluster-wide limit
 	}
 	if (class == deadLetter || class == deadDependent) && reason != TrimDeleted && it.At > m.now {
 		rec := m.editQueue(q)
@@ -90,38 +92,40 @@ func (m *Machine) trimNext(q *queueState, class recordClass) {
 	m.discardRecord(q, t, reason)
 }
 
-// taskToTrim returns what removal needs of the task at a place in a list. Most tasks have a summary, and are not read.
+// taskToTrim returns the task with the given key in a retention list, with at least the fields that
+// its removal needs. Most tasks have a summary, which avoids reading the record.
 func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Task {
 	summary, ok := m.tasks.Summary(it.ID)
-	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // an expiry that has overflowed does not give the end time
+	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // the finish time cannot be derived from an expiry that has overflowed
 		return m.entryBuffers.read(m.tasks, it.ID)
 	}
 	finishedAt := it.At - q.listedOrdinaryAge(m.summarizer.OptionsOf(summary), it.ID)
 	return m.summarizer.StandIn(it.ID, summary, finishedAt, m.entryBuffers.next())
 }
 
-// lastExceedsByteLimit reports whether the last record of a list, which is usually the newest, exceeds a limit in bytes by itself.
-// It then goes first, because removing the others would not save it.
+// lastExceedsByteLimit reports whether the last record of a list, which is usually the newest,
+// exceeds the byte limit by itself. That record is then removed first, because removing the others
+// would not save it.
 func (m *Machine) lastExceedsByteLimit(q *queueState, class recordClass) bool {
 	_, limit := q.policy().classLimits(class)
-	if !limit.countsBlobs || !m.atLevel(feature.Weights) { // no record reaches the default
+	if !limit.countsBlobs || !m.atLevel(feature.Weights) { // no single record reaches the default limit
 		return false
 	}
 	return !limit.allows(m.retainedSizeOf(m.tasks.Head(q.retained[class].order.Last().ID)))
 }
 
-// TrimReason is why retention removed a record.
+// TrimReason is the reason why retention has removed a record.
 type TrimReason uint8
 
-// The reasons.
+// The values of TrimReason.
 const (
-	TrimAge     TrimReason = iota // its task's retain has passed
-	TrimCount                     // its queue had more than retain_count, or all queues had more than they may
-	TrimBytes                     // they took more than retain_bytes
-	TrimDeleted                   // somebody deleted it
+	TrimAge     TrimReason = iota // the task's retention period has passed
+	TrimCount                     // the queue exceeded retain_count, or the cluster exceeded its limit
+	TrimBytes                     // the queue's records exceeded retain_bytes, or the task was evicted to free its blobs
+	TrimDeleted                   // a user deleted the task or its queue
 )
 
-// trimReason is why the queue's next record of a class is removed.
+// trimReason returns the reason for which the queue's next record of a class would be removed.
 func (q *queueState) trimReason(class recordClass) TrimReason {
 	k := &q.retained[class]
 	count, bytes := q.policy().classLimits(class)
@@ -139,7 +143,8 @@ func (q *queueState) trimReason(class recordClass) TrimReason {
 	}
 }
 
-// discardRecord drops the record of an ended task, and counts it as trimmed.
+// discardRecord removes the record of a finished task, counts it as trimmed, and emits the
+// TaskTrimmed event.
 func (m *Machine) discardRecord(q *queueState, t *Task, reason TrimReason) {
 	m.retention.trimmed++
 	rec := m.editQueue(q)
@@ -164,13 +169,15 @@ func (m *Machine) discardRecord(q *queueState, t *Task, reason TrimReason) {
 	}
 }
 
-// isOverLimit reports whether the queue keeps more records of a class than its limits.
+// isOverLimit reports whether the queue has a removable record of a class, and either exceeds the
+// limits of that class or is being deleted.
 func (q *queueState) isOverLimit(class recordClass) bool {
 	return q.retained[class].order.Len() > 0 && q.trimReason(class) != TrimAge
 }
 
-// nextTrimAt is when the queue next has a record of a class to remove; 0: never. For a queue above its
-// limits, or one that is deleted, it is 1, the earliest time there is.
+// nextTrimAt returns the time at which the queue next has a record of a class to remove, or 0 for
+// never. For a queue that is over its limits or is being deleted, it returns 1, which is the
+// earliest possible time.
 func (q *queueState) nextTrimAt(class recordClass) int64 {
 	if q.rec.retentionPaused {
 		return 0
@@ -182,7 +189,7 @@ func (q *queueState) nextTrimAt(class recordClass) int64 {
 	return it.At
 }
 
-// pauseRetention keeps all records of a paused queue until the queue is resumed.
+// pauseRetention stops the removal of a paused queue's records until the queue is resumed.
 func (m *Machine) pauseRetention(q *queueState) {
 	if m.atLevel(feature.PausedRetention) {
 		m.editQueue(q).retentionPaused = true

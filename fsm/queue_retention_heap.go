@@ -2,8 +2,8 @@ package fsm
 
 import "container/heap"
 
-// queueHeap orders queues by a key, then by name. Under load the first queue's key changes with every task, which costs
-// a heap far less than a tree.
+// queueHeap is a min-heap of queues, ordered by a key and then by name. Under load, the key of the
+// first queue changes with every task, which is far cheaper in a heap than in a tree.
 type queueHeap []queueHeapEntry
 
 type queueHeapEntry struct {
@@ -12,15 +12,15 @@ type queueHeapEntry struct {
 	slot  *heapSlot
 }
 
-// heapSlot is what a queue knows of its entry in one heap.
+// heapSlot is a queue's back reference to its entry in one heap.
 type heapSlot struct {
-	key   int64 // 0: the queue is not in the heap
+	key   int64 // 0 if the queue is not in the heap
 	index int
 }
 
 func (e *queueHeapEntry) dueName() dueName { return dueName{e.key, dueQueue, e.queue.rec.name} }
 
-// set changes the key of a queue. 0 removes the queue.
+// set changes the key of a queue, and adds the queue if necessary. A key of 0 removes the queue.
 func (h *queueHeap) set(q *queueState, slot *heapSlot, key int64) {
 	oldKey := slot.key
 	slot.key = key
@@ -65,5 +65,5 @@ func (h *queueHeap) Pop() any {
 	last := len(*h) - 1
 	(*h)[last] = queueHeapEntry{}
 	*h = (*h)[:last]
-	return nil // nobody needs it
+	return nil // no caller uses the result
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// retentionState holds the part of retention that concerns all queues. Each queueState lists its own finished tasks.
+// retentionState holds the cluster-wide state of retention. Each queueState lists its own finished
+// tasks.
 type retentionState struct {
-	maxCount   uint64                                // finished tasks that are kept over all queues; 0: the default
+	maxCount   uint64                                // the cluster-wide limit on retained records; 0 means the default
 	trimmed    uint64                                // how many tasks were ever removed
 	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
 
 	// Indexes.
 	counts        [numRecordClasses]int64     // finished tasks over all queues
-	dueQueues     [numRecordClasses]queueHeap // by when their next record is removed
-	longestQueues [numRecordClasses]queueHeap // the same queues, by the negated number of records that they can lose
-	largeQueues   ordered.Set[dueName]        // the queues that may keep more than DefaultRetainAll, by that number
+	dueQueues     [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
+	longestQueues [numRecordClasses]queueHeap // the same queues, ordered by the negated number of their removable records
+	largeQueues   ordered.Set[dueName]        // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
 	pinnedTasks   map[uint64]pinCounts        // reference counts of the tasks whose records others need; see task_inputs.go
 	pinnedBatches map[uint64]pinCounts        // pins on all tasks of a batch
 }
@@ -41,7 +42,7 @@ func (x *retentionState) snapshot(meta *fsmpb.Meta) {
 	}
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta restores the fields that retentionState.snapshot has added to meta.
 func (x *retentionState) loadMeta(meta *fsmpb.Meta) {
 	x.maxCount = meta.RetainCount
 	x.trimmed = meta.TrimmedTotal
@@ -79,7 +80,8 @@ func (x *retentionState) finishedTasks() (n int64) {
 	return n
 }
 
-// strongestPin returns how strongly a task's record is needed.
+// strongestPin returns the strongest pin on a task's record, either on the task itself or on its
+// batch.
 func (x *retentionState) strongestPin(t *Task) pinStrength {
 	p := noPin
 	if len(x.pinnedTasks) > 0 {
@@ -92,8 +94,9 @@ func (x *retentionState) strongestPin(t *Task) pinStrength {
 	return p
 }
 
-// awaitsRetry reports whether a record has no age limit while the task that needs it can be retried: it is
-// that task's input, or a child task that the retry would resume.
+// awaitsRetry reports whether a record is exempt from its age limit because a task that can be
+// retried needs it. The record is then that task's input, or a child task that the retry would
+// resume.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
 	return (class == retryInput && t.State == Succeeded) || (t.IsChild() && x.strongestPin(t) == loosePin)
 }

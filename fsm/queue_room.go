@@ -8,24 +8,27 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Tasks with a deferral wait for room in lines, oldest id first: suspended callers for their next child, and
-// finished children that a retried caller resumes. The lines are an index, a function of the records.
+// Tasks with a deferral wait in lines for capacity in a queue, lowest id first. They are suspended
+// callers that need capacity for their next child, and finished children that a retried caller
+// resumes. The lines are an index, which is derived from the records.
 
 const (
-	// While the leader is low on disk or memory, these are the limits of every queue for child tasks. With
-	// no children at all, a backlog of workflows could never drain.
+	// While the leader is low on disk or memory, these limits on child tasks apply to every queue.
+	// They are not 0, because a backlog of workflows could never drain without any children.
 	shortageMaxTasks, shortageMaxBytes = 100, 4 << 20
-	// admitInterval gives the callers that were woken the time to use their room, before it is offered again.
+	// admitInterval gives the callers that were woken time to use their capacity, before it is
+	// offered again.
 	admitInterval = 20 * Millisecond
 )
 
-// capacityLine names a line. Callers that have waited for a rate limit have no queue, and so find room.
+// capacityLine identifies a line of tasks that wait for capacity. Callers that have waited for a
+// rate limit have an empty queue name, and so find capacity.
 type capacityLine struct {
 	queue string
-	depth uint32 // of the children
+	depth uint32 // the depth of the child tasks
 }
 
-// capacityRequest is a place in a line.
+// capacityRequest is a task's entry in a line.
 type capacityRequest struct {
 	capacityLine
 	task  uint64
@@ -36,13 +39,14 @@ func (a capacityRequest) before(b capacityRequest) bool {
 	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.depth, b.depth), cmp.Compare(a.task, b.task)) < 0
 }
 
-// Shortage returns what the leader was low on at the last tick.
+// Shortage returns the resource that the leader was low on at the last tick, or NotHeld.
 func (m *Machine) Shortage() HoldReason { return m.admission.shortage }
 
 // DiskExhausted reports whether the leader's disk was nearly full at the last tick.
 func (m *Machine) DiskExhausted() bool { return m.admission.starts.exhausted }
 
-// childHoldReason returns why a queue does not admit more child tasks, or NotHeld.
+// childHoldReason returns the reason why a queue cannot admit the added child tasks, or NotHeld if
+// it can.
 func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage HoldReason) HoldReason {
 	q, total := m.queueStates[line.queue], added
 	if q != nil {
@@ -52,7 +56,7 @@ func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage
 		total.bytes = 0
 	}
 	if added.tasks == 1 && m.atLevel(feature.Shares) && childNeverFits(q, added.bytes, shortage) {
-		total.bytes = max(total.bytes-added.bytes, 0) // to wait for an empty queue would block all children behind it
+		total.bytes = max(total.bytes-added.bytes, 0) // waiting for an empty queue would block all children behind this one
 	}
 	switch {
 	case q != nil && !q.allowsLength(total) && !base.Mutated("S35"):
@@ -63,13 +67,15 @@ func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage
 	return NotHeld
 }
 
-// childNeverFits reports whether a child task by itself exceeds a limit in bytes of its queue, which may be nil.
+// childNeverFits reports whether a child task by itself exceeds a byte limit of its queue. q may be
+// nil.
 func childNeverFits(q *queueState, bytes int64, shortage HoldReason) bool {
 	return (q != nil && !q.allowsLength(queueLength{bytes: bytes})) || (shortage != NotHeld && bytes > shortageMaxBytes)
 }
 
-// mayDeadlockOnCapacity reports whether the tasks that fill a queue could all be waiting for a caller, through the order of
-// a key. To wait for their room would then be a deadlock.
+// mayDeadlockOnCapacity reports whether the tasks that fill a queue could all be waiting for
+// caller, through the order of a key. The caller must then not wait for them to free capacity,
+// because that would be a deadlock.
 func (m *Machine) mayDeadlockOnCapacity(caller *Task, queue string) bool {
 	for n := 0; caller != nil && n < maxAncestors; n++ {
 		if caller.ConcurrencyKey() != "" && m.isOrdered(caller.Queue) {
@@ -88,7 +94,7 @@ func (m *Machine) isOrdered(queue string) bool {
 	return q != nil && q.ordering != Unordered
 }
 
-// capacityRequestOf returns the place of t, which is zero if t is in no line.
+// capacityRequestOf returns t's entry in its line, or the zero value if t is in no line.
 func capacityRequestOf(t *Task) capacityRequest {
 	d := t.WaitsForRoom()
 	if d == nil || t.Extras.Deferral.Until != 0 {
@@ -97,7 +103,8 @@ func capacityRequestOf(t *Task) capacityRequest {
 	return capacityRequest{capacityLine{d.Queue, t.Depth() + uint32(base.Bit(t.Unfinished()))}, t.ID, d.Bytes}
 }
 
-// onDeferredChildDeleted tells the caller of a child that was deleted while it waited for room.
+// onDeferredChildDeleted notifies the caller of a child task that was deleted while it waited for
+// capacity.
 func (m *Machine) onDeferredChildDeleted(t *Task) {
 	if t.Deferral() != nil {
 		m.admission.indexTask(t, &record.Absent)
@@ -105,7 +112,8 @@ func (m *Machine) onDeferredChildDeleted(t *Task) {
 	}
 }
 
-// admissionDue is when admitDeferred has work; 0: not before a queue has more room.
+// admissionDue returns the time at which admitDeferred has work, or 0 if it has none until a queue
+// gains capacity.
 func (m *Machine) admissionDue() int64 {
 	for r := range m.admission.lineHeads {
 		if m.childHoldReason(r.capacityLine, queueLength{1, r.bytes}, m.admission.shortage) == NotHeld {
@@ -115,7 +123,8 @@ func (m *Machine) admissionDue() int64 {
 	return 0
 }
 
-// admitDeferred lets as many tasks of each line continue as there is room for, within the entry's budget.
+// admitDeferred lets as many tasks of each line continue as there is capacity for, within the
+// entry's budget.
 func (m *Machine) admitDeferred() {
 	if m.admission.admitAt > m.now {
 		return
@@ -133,7 +142,8 @@ func (m *Machine) admitDeferred() {
 	}
 }
 
-// endCapacityWait takes a task out of its line: a caller runs again, and a child is resumed.
+// endCapacityWait takes a task out of its line. A suspended caller is woken, and a finished child
+// gets a visit that resumes it.
 func (m *Machine) endCapacityWait(old *Task) {
 	q, t := m.queueStates[old.Queue], *old
 	if old.Unfinished() {

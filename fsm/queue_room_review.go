@@ -2,10 +2,12 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// A task that waits for room can come to meet an order (mayDeadlockOnCapacity): a queue is made ordered, or a workflow
-// above it is moved or retried. Ticks then review all lines, and let such tasks continue (S35).
+// A task that already waits for capacity can later risk a deadlock with the order of a key (see
+// mayDeadlockOnCapacity). This happens if a queue is made ordered, or if a workflow above the task
+// is moved or retried. Ticks then review all lines, and let such tasks continue (S35).
 
-// reviewCapacityWaits begins a review if a workflow that was moved or retried runs in the turn of a key.
+// reviewCapacityWaits starts a review if the workflow t, which was moved or retried, runs in the
+// turn of an ordered key.
 func (m *Machine) reviewCapacityWaits(t *Task) {
 	if m.admission.waiting.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayDeadlockOnCapacity(t, "") {
 		m.admission.beginReview()
@@ -29,7 +31,8 @@ func (m *Machine) continueCapacityReview() {
 	}
 }
 
-// isExemptFromCapacityWait reports whether a task with a deferral would now be let past the limit that it waits for.
+// isExemptFromCapacityWait reports whether a task with a deferral would now be allowed to exceed
+// the limit that it waits for.
 func (m *Machine) isExemptFromCapacityWait(t *Task) bool {
 	queue := t.Deferral().GetWhat().GetQueue()
 	if t.Unfinished() {

@@ -8,14 +8,14 @@ import (
 // admissionState holds back the work that accepted tasks create, when a queue is full or the leader is low on disk or
 // memory (S35).
 type admissionState struct {
-	shortage HoldReason       // what the leader was low on at the last tick
-	admitAt  int64            // when room may be offered again; see Machine.admitDeferred
+	shortage HoldReason       // the resource that the leader was low on at the last tick
+	admitAt  int64            // when capacity may be offered again; see Machine.admitDeferred
 	growth   growthLimits     // limits how far follow-ups grow queues during a shortage; see queue_growth.go
-	starts   startLimits      // limits how many tasks a queue without room starts; see queue_starts.go
-	review   *fsmpb.RoomPlace // the cursor of the deadlock check in queue_room_review.go, or nil; immutable
+	starts   startLimits      // limits how many tasks a queue without capacity starts; see queue_starts.go
+	review   *fsmpb.RoomPlace // the cursor of the deadlock check in queue_capacity_review.go, or nil; immutable
 
 	// An index.
-	waiting ordered.Set[capacityRequest] // the tasks that wait for room, in one line per queue and depth
+	waiting ordered.Set[capacityRequest] // the tasks that wait for capacity, in one line per queue and depth
 }
 
 func newAdmissionState() admissionState {
@@ -41,7 +41,7 @@ func (x *admissionState) snapshot(meta *fsmpb.Meta) {
 	}
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta restores the fields that admissionState.snapshot has added to meta.
 func (x *admissionState) loadMeta(meta *fsmpb.Meta) {
 	x.shortage = HoldReason(meta.Shortage)
 	x.admitAt = meta.AdmitAt
@@ -109,7 +109,7 @@ func (x *admissionState) isHeldForGrowth(q *queueState) bool {
 	return held || x.starts.holdsAll(q)
 }
 
-// beginReview makes ticks check all waiting tasks for deadlocks, from the first.
+// beginReview makes ticks check all waiting tasks for deadlocks, starting from the first.
 func (x *admissionState) beginReview() {
 	if x.waiting.Len() > 0 {
 		x.review = new(fsmpb.RoomPlace)

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// setQueue changes a queue's settings. The queue is created if needed.
+// setQueue changes a queue's settings, and creates the queue if necessary.
 func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	name := queueName(c.GetQueue())
 	settings := &fsmpb.QueueSettings{}
@@ -50,8 +50,9 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	return Result{Outcome: Accepted}
 }
 
-// countRearranged returns how many tasks or keys of a queue, which may be nil, other settings would arrange again. That
-// cannot continue in later entries, because dispatch needs all of a queue's indexes in one form (S36).
+// countRearranged returns how many tasks or keys of the queue would have to be indexed again under
+// the settings s. q may be nil. This work cannot be spread over several entries, because dispatch
+// needs all of a queue's indexes in the same form (S36).
 func (q *queueState) countRearranged(s *fsmpb.QueueSettings) (n int64) {
 	if q == nil {
 		return 0
@@ -65,7 +66,8 @@ func (q *queueState) countRearranged(s *fsmpb.QueueSettings) (n int64) {
 	return n
 }
 
-// replaceSettings replaces a queue's settings. Its tasks may be waiting and running.
+// replaceSettings replaces a queue's settings, and updates the indexes that depend on them. The
+// queue may have waiting and running tasks.
 func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) {
 	defaultKeyLimit, maxKeyLimit, retainDead := q.defaultKeyLimit, q.maxKeyLimit, q.deadLimits().age
 	minOrdinaryAge := q.policy().minOrdinaryAge()
@@ -99,7 +101,8 @@ func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) 
 	m.requests.setWindow(q.rec.name, m.requestWindow(q.rec.name))
 }
 
-// mergeSettings returns settings with some fields unset and others set.
+// mergeSettings returns a copy of old in which the fields with the numbers in unset are cleared,
+// and the fields of set are then merged in.
 func mergeSettings(old, set *fsmpb.QueueSettings, unset []uint32) *fsmpb.QueueSettings {
 	merged := proto.CloneOf(old)
 	m := merged.ProtoReflect()
@@ -109,7 +112,7 @@ func mergeSettings(old, set *fsmpb.QueueSettings, unset []uint32) *fsmpb.QueueSe
 		}
 	}
 	if set.GetRate() != nil {
-		merged.Rate = nil // set as a whole
+		merged.Rate = nil // a rate limit is replaced, not merged
 	}
 	if set.GetRatePerKey() != nil {
 		merged.RatePerKey = nil
@@ -120,7 +123,7 @@ func mergeSettings(old, set *fsmpb.QueueSettings, unset []uint32) *fsmpb.QueueSe
 	return merged
 }
 
-// setMember stores where a master can be reached and which feature level it supports.
+// setMember stores a master's addresses and the feature level that it supports.
 func (m *Machine) setMember(c *fsmpb.SetMember) Result {
 	m.members.Set(c.GetName(), c)
 	m.emit(Event{Kind: MemberChanged, Name: c.GetName()})
@@ -136,8 +139,9 @@ func (m *Machine) removeMember(c *fsmpb.RemoveMember) Result {
 	return Result{Outcome: Accepted}
 }
 
-// finalize raises the feature level once every member has reported support. It is never lowered.
-// The level may be above this binary's own: then this master stops with this entry, as it must.
+// finalize raises the feature level, provided that every member has reported support for it. The
+// level is never lowered. It may be higher than this binary's own level, in which case this master
+// must stop at this entry.
 func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	level := c.GetLevel()
 	ok := level >= uint32(m.level) && level <= 1<<16-1 && m.members.Len() > 0
@@ -153,7 +157,7 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	return Result{Outcome: Accepted}
 }
 
-// raiseLevel sets the feature level, and converts the table for each level that it passes.
+// raiseLevel sets the feature level, and runs the migration of each level that it crosses.
 func (m *Machine) raiseLevel(level uint16) {
 	oldLevel := m.level
 	crosses := func(needed uint16) bool { return oldLevel < needed && needed <= level }
@@ -162,7 +166,7 @@ func (m *Machine) raiseLevel(level uint16) {
 	}
 	m.level = level
 	var relistings []*fsmpb.Relisting
-	if crosses(feature.Lifetimes) { // before any conversion moves a record
+	if crosses(feature.Lifetimes) { // must precede any migration that moves a record
 		relistings = m.registerRelistings(m.relistingsForLifetimes())
 	}
 	if crosses(feature.QueueRemoval) {

@@ -9,33 +9,33 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// In a queue that shares, the tasks of each priority start in rounds (S24). In every round each
-// concurrency key with waiting tasks has as many turns as its weight says, evenly spread; tasks
-// without a key count as one key. The key whose turn is earliest starts its first task. A key that
-// comes new has its first turn after the one that was taken last. So it does not catch up, and
-// however many new keys come, those that wait have their turns before them.
+// In a fair-share queue, the tasks of each priority start in rounds (S24). In every round, each
+// concurrency key with waiting tasks has as many turns as its weight, evenly spread. Tasks without
+// a key count as one key. The key with the earliest turn starts its first task. A new key gets its
+// first turn after the last turn that was taken. It therefore does not catch up, and however many
+// new keys arrive, the keys that are already waiting have their turns first.
 //
-// A turn is a whole number: round r begins at r·roundLength. In the ready lists (queue_pool.go) it
-// stands in place of the time since which a task waits, and all tasks are in lanes.
+// A turn is an integer, and round r starts at r·roundLength. In the ready lists (queue_pool.go),
+// the turn replaces a task's eligible time in the sort key, and all tasks are in lanes.
 
-// roundLength is so large that the turns of two weights are never rounded to the same number
-// unless they are the same fraction of a round.
+// roundLength is large enough that the turns of two different weights are never rounded to the same
+// number, unless they are the same fraction of a round.
 const roundLength = 1 << 20
 
-// roundState says whose turn it is among the tasks of one priority.
+// roundState tracks the turns of the keys among the tasks of one priority.
 type roundState struct {
 	priority int32
 	lastTurn int64                      // the latest turn that was taken
-	turns    ordered.Map[string, int64] // the next ones, by key
+	turns    ordered.Map[string, int64] // the next turn of each key
 }
 
-// priorityKey names a concurrency key among the tasks of one priority.
+// priorityKey identifies a concurrency key among the tasks of one priority.
 type priorityKey struct {
 	priority int32
 	key      string
 }
 
-// turnAfter returns the first turn after a time that a key of this weight has.
+// turnAfter returns the first turn after at that a key of the given weight has.
 func turnAfter(at, weight int64) int64 {
 	round, part := at/roundLength, at%roundLength
 	next := part*weight/roundLength + 1
@@ -47,7 +47,8 @@ func (q *queueState) keyWeight(key string) int64 {
 	return int64(min(max(q.rec.settings.GetWeights()[key], 1), MaxWeight))
 }
 
-// findRounds returns the index of a priority's rounds, or where to insert them.
+// findRounds returns the index of a priority in rec.rounds and true, or the index at which to
+// insert it and false.
 func (rec *queueRecord) findRounds(priority int32) (int, bool) {
 	return slices.BinarySearchFunc(rec.rounds, priority, func(r roundState, priority int32) int {
 		switch {
@@ -60,7 +61,8 @@ func (rec *queueRecord) findRounds(priority int32) (int, bool) {
 	})
 }
 
-// readyListKey returns where the first task of a lane stands in the ready list.
+// readyListKey returns the sort key under which the first task of a lane is in the ready list. In a
+// fair-share queue, its time is the turn of k.
 func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 	if !q.fairShare {
 		return it
@@ -70,7 +72,7 @@ func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 	return it
 }
 
-// joinRounds gives a key its first turn, unless it has one.
+// joinRounds gives a key its first turn at a priority, unless it already has a turn.
 func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
 	delete(q.departedKeys, priorityKey{priority, k.name})
 	i, found := q.rec.findRounds(priority)
@@ -87,7 +89,7 @@ func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
 	q.setTurn(&rec.rounds[i], k.name, turnAfter(rec.rounds[i].lastTurn, q.keyWeight(k.name)))
 }
 
-// setTurn changes the next turn of a key. The record is the present epoch's own.
+// setTurn sets the next turn of a key. r must belong to a writable record (see Machine.editQueue).
 func (q *queueState) setTurn(r *roundState, key string, at int64) {
 	if old, had := r.turns.Set(key, at); had {
 		q.m.hashSum -= q.turnHash(r.priority, key, old)
@@ -103,8 +105,9 @@ func (q *queueState) roundsHash(r *roundState) base.Hash {
 	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastTurn))
 }
 
-// markIfDeparted notes that a key may have no waiting task of that priority any more. It keeps its turn
-// until the next start: a task that is replaced by another one loses nothing.
+// markIfDeparted adds a key to q.departedKeys if it has no waiting task of the given priority. The
+// key keeps its turn until the queue's next start, so that a task that is replaced by another does
+// not lose its turn.
 func (q *queueState) markIfDeparted(k *concurrencyKey, priority int32) {
 	for _, ln := range k.lanes {
 		if _, found := ln.first(priority); found {
@@ -123,7 +126,7 @@ func (m *Machine) dropDepartedKeys(q *queueState) {
 		return
 	}
 	rec := m.editQueue(q)
-	for k := range q.departedKeys { // order-free: each by itself
+	for k := range q.departedKeys { // order-free: each key is independent
 		i, _ := rec.findRounds(k.priority)
 		r := &rec.rounds[i]
 		at, _ := r.turns.Delete(k.key)
@@ -136,8 +139,9 @@ func (m *Machine) dropDepartedKeys(q *queueState) {
 	clear(q.departedKeys)
 }
 
-// takeTurn gives the key of a task that is about to start its next turn, in all lanes. A key that
-// no worker could serve for a while may have a turn that is long past: it does not catch up.
+// takeTurn advances the turn of the key of a task that is about to start, and reorders all of the
+// key's lanes. A key that no worker could serve for a while may have a turn that is long past. It
+// does not catch up.
 func (m *Machine) takeTurn(q *queueState, t *Task) {
 	if !q.fairShare {
 		return
@@ -156,8 +160,8 @@ func (m *Machine) takeTurn(q *queueState, t *Task) {
 	k.updateLaneHeads(q, t.Priority, (*readyList).add)
 }
 
-// updateLaneHeads adds the first tasks of a priority to the ready lists of the key's lanes, or removes
-// them.
+// updateLaneHeads applies change, which is readyList.add or readyList.remove, to the first task of
+// a priority in each of the key's lanes. It does nothing if the key is at its limit.
 func (k *concurrencyKey) updateLaneHeads(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
 	if k.atLimit {
 		return
@@ -169,11 +173,11 @@ func (k *concurrencyKey) updateLaneHeads(q *queueState, priority int32, change f
 	}
 }
 
-// changeShare changes whether the queue shares: all its ready tasks are arranged anew, behind the
-// settings that apply sets. It costs O(keys), whatever the backlog.
+// changeShare turns fair sharing on or off, and rearranges all ready tasks accordingly. apply must
+// install the new settings. The cost is O(keys), whatever the backlog.
 func (q *queueState) changeShare(apply func()) {
 	pools := []*readyPool{&q.unrestricted}
-	for _, p := range q.pools { // order-free: each by itself
+	for _, p := range q.pools { // order-free: each pool is independent
 		pools = append(pools, p)
 	}
 	for _, p := range pools {
@@ -201,8 +205,8 @@ func (q *queueState) changeShare(apply func()) {
 	}
 }
 
-// updateAllLaneHeads adds the first tasks of all lanes that are not at their limit to the ready lists, or
-// removes them.
+// updateAllLaneHeads applies change, which is readyList.add or readyList.remove, to the first tasks
+// of all lanes whose keys are not at their limit.
 func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, index.Key)) {
 	for _, k := range q.keys { // order-free: each has lanes of its own
 		for _, ln := range k.lanes {
@@ -213,7 +217,7 @@ func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, i
 	}
 }
 
-// movePlainToLanes makes lanes of the tasks without a concurrency key.
+// movePlainToLanes moves a pool's tasks without a concurrency key into the lanes of the empty key.
 func (q *queueState) movePlainToLanes(p *readyPool) {
 	for _, c := range p.inUse { // order-free: each has lanes of its own
 		for _, f := range []*readyList{&c.shared, &c.exclusive} {
@@ -237,7 +241,7 @@ func (q *queueState) moveToPlain() {
 	}
 }
 
-// clearRounds forgets whose turn it is.
+// clearRounds discards the turns of all keys.
 func (q *queueState) clearRounds() {
 	if len(q.rec.rounds) == 0 {
 		return
@@ -261,7 +265,7 @@ func encodeRounds(all []roundState) (out []*fsmpb.RoundsRecord) {
 	return out
 }
 
-// loadRounds sets whose turn it is, from a snapshot. The tasks are loaded later.
+// loadRounds restores the turns of the keys from a snapshot. The tasks are loaded later.
 func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
 		r := roundState{priority: from.Priority, lastTurn: from.At, turns: ordered.NewMap[string, int64]()}
@@ -280,7 +284,7 @@ func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	return nil
 }
 
-// findDepartedKeys finds the keys that have a turn, but no waiting tasks, after the tasks are loaded.
+// findDepartedKeys rebuilds q.departedKeys, once the tasks of a snapshot are loaded.
 func (q *queueState) findDepartedKeys() {
 	for i := range q.rec.rounds {
 		r := &q.rec.rounds[i]

@@ -11,9 +11,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestKeysGetTheirFairShare (S24) starts task after task of keys with different weights and backlogs. While two keys
-// have tasks, neither is ahead of its share by more than one turn of each, whatever else comes and
-// goes, and whether the table is restored from a snapshot in between.
+// TestKeysGetTheirFairShare starts the tasks of keys with different weights and backlogs, one by
+// one (S24). While two keys have tasks, neither may be ahead of its share by more than one turn of
+// each. This must hold while other keys come and go, and across restores from snapshots.
 func TestKeysGetTheirFairShare(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -48,7 +48,7 @@ func TestKeysGetTheirFairShare(t *testing.T) {
 				continue
 			}
 			started[key]++
-			for other := range weights { // starts / weight differ by at most 1/weight + 1/weight
+			for other := range weights { // starts/weight of two keys may differ by at most the sum of their 1/weight
 				if ahead := started[key]*weights[other] - started[other]*weights[key]; ahead > weights[key]+weights[other] {
 					t.Fatalf("seed %d: %s has started %d tasks and %s %d, with weights %d and %d",
 						seed, key, started[key], other, started[other], weights[key], weights[other])
@@ -58,7 +58,8 @@ func TestKeysGetTheirFairShare(t *testing.T) {
 	}
 }
 
-// BenchmarkShare is a lifecycle in a queue where few or many keys take turns, each with a backlog.
+// BenchmarkShare measures the lifecycle of tasks in a queue in which few or many keys take turns,
+// each with a backlog.
 func BenchmarkShare(b *testing.B) {
 	for _, keys := range []int{10, 1000, 10_000} {
 		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
@@ -81,7 +82,8 @@ func BenchmarkShare(b *testing.B) {
 	}
 }
 
-// After an idle time an entry forgets some of the keys with full buckets, and a snapshot has the rest.
+// TestFullBucketsAreDroppedGradually checks that after an idle period each entry drops only some of
+// the full token buckets, and that a snapshot contains the rest.
 func TestFullBucketsAreDroppedGradually(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -105,8 +107,9 @@ func TestFullBucketsAreDroppedGradually(t *testing.T) {
 	}
 }
 
-// TestSoloTaskWaitsForItsTurn: a task that runs alone after crashes is the oldest of two queues, but another
-// key has the turn (S24). Level 3 starts it first, as its release does.
+// TestSoloTaskWaitsForItsTurn checks that a task that must run alone does not start while another
+// key has the turn, although it is the oldest task of two queues (S24). At level 3 it starts first,
+// as it does in that level's release.
 func TestSoloTaskWaitsForItsTurn(t *testing.T) {
 	for level, want := range map[uint32][]string{3: {"solo", "other queue", "other key"}, 4: {"other queue", "other key", "solo"}} {
 		w := newMachineAtLevel(t, level)

@@ -7,24 +7,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Steps and results are accepted work, so lack of room can neither reject nor drop them. From level 6 on, the queue that
-// produces them starts less instead (S51). A queue lacks room if
+// Steps and results are accepted work, so a lack of capacity must neither reject nor drop them.
+// From level 6 on, the queue that produces them starts fewer tasks instead (S51). A queue is short
+// of capacity if
+//   - its blobs exceed its share plus its reserve (blob_share.go), or
+//   - its attempts have made it grow by more than the headroom while the leader is low on disk or
+//     memory.
 //
-//   - it holds more blobs than its share and its reserve (blob_share.go), or
-//   - its attempts have made it grow by more than the headroom while the leader is low on disk or memory.
-//
-// Such a queue is held, and so is one whose workflows start children with blobs in it. A held queue starts one new task at a
-// time: the next one when the last has finished, or after heldStartInterval. Workflows that have begun, and their children, are
-// not held, because they free room when they finish. Neither are new tasks stopped altogether, because a batch or a signal
-// may wait for them. Only when the disk is nearly full does a queue that has grown start nothing.
+// Such a queue is held, and so is a queue whose workflows start children with blobs in it. A held
+// queue starts one new task at a time: the next starts when the previous has finished, or after
+// heldStartInterval. Workflows that have already started, and their children, are not held, because
+// they free capacity when they finish. New tasks are not stopped altogether either, because a batch
+// or a signal may be waiting for them. Only when the disk is nearly full does a queue that has
+// grown start nothing.
 
-// heldStartInterval is how long a held queue waits for the new task that it has started last.
+// heldStartInterval is how long a held queue waits for its last new task to finish, before it
+// starts the next.
 const heldStartInterval = 10 * Second
 
-// continuesWork reports whether t belongs to a workflow that has begun.
+// continuesWork reports whether t belongs to a workflow that has already started.
 func (m *Machine) continuesWork(t *Task) bool { return m.readyClassOf(t).continuesWork() }
 
-// capacityShortage returns what a queue lacks, or NotHeld.
+// capacityShortage returns the resource that a queue is short of, or NotHeld.
 func (m *Machine) capacityShortage(queue string) HoldReason {
 	ceiling, known := m.admission.starts.ceilings.Get(queue)
 	switch {
@@ -36,8 +40,9 @@ func (m *Machine) capacityShortage(queue string) HoldReason {
 	return NotHeld
 }
 
-// storedBytes returns the part of a queue's size that attempts can raise without a bound. Retention bounds the records of
-// finished tasks, unless other tasks need them.
+// storedBytes returns the part of a queue's size that attempts can increase without a bound. It
+// excludes most records of finished tasks, because retention bounds them unless other tasks need
+// them.
 func (m *Machine) storedBytes(queue string) int64 {
 	q := m.queueStates[queue]
 	if q == nil {
@@ -47,7 +52,8 @@ func (m *Machine) storedBytes(queue string) int64 {
 	return q.liveBytes + q.blobBytes[Succeeded] + q.blobBytes[Dead] + q.blobBytes[Cancelled] + needed
 }
 
-// lowerCeiling lets a queue grow by the headroom from the smallest size that it has had at a start during this shortage.
+// lowerCeiling updates a queue's ceiling when a task starts. The ceiling is the smallest size that
+// the queue has had at any start during this shortage, plus the headroom.
 func (m *Machine) lowerCeiling(queue string) {
 	ceilings, ceiling := m.admission.starts.ceilings, m.storedBytes(queue)+m.admission.growth.headroom
 	if old, known := ceilings.Get(queue); !known || ceiling < old {
@@ -55,8 +61,8 @@ func (m *Machine) lowerCeiling(queue string) {
 	}
 }
 
-// exemptFromGrowth raises the ceiling of a new task's queue by its size. Other rules limit new tasks during a shortage, and a
-// queue must be able to drain what it is fed.
+// exemptFromGrowth raises the ceiling of a new task's queue by the task's size. Other rules limit
+// new tasks during a shortage, and a queue must be able to drain the tasks that it receives.
 func (m *Machine) exemptFromGrowth(t *Task) {
 	if m.admission.shortage == NotHeld {
 		return
@@ -66,7 +72,7 @@ func (m *Machine) exemptFromGrowth(t *Task) {
 	}
 }
 
-// limitStarts follows the start of a task, and holds its queue if that lacks room.
+// limitStarts holds the queue of t if it is short of capacity. Call it after t has started.
 func (m *Machine) limitStarts(t *Task) {
 	if (m.blobs.usedBytes == 0 && m.admission.shortage == NotHeld) || !m.atLevel(feature.Shares) {
 		return
@@ -81,7 +87,8 @@ func (m *Machine) limitStarts(t *Task) {
 	}
 }
 
-// holdIfShort holds the queue of t if another one, or that queue itself, lacks room even without its spare tasks.
+// holdIfShort holds the queue of t if shortQueue, which may be the same queue, is short of capacity
+// even after finished tasks have been evicted.
 func (m *Machine) holdIfShort(t *Task, shortQueue string) {
 	m.evictUntilFits(shortQueue, 0, m.blobs.fitsReserve)
 	reason := m.capacityShortage(shortQueue)
@@ -96,7 +103,8 @@ func (m *Machine) holdIfShort(t *Task, shortQueue string) {
 	m.admission.starts.holds.Set(t.Queue, h)
 }
 
-// limitChildBlobs follows the creation of child tasks, and holds the queue of the outermost workflow if their blobs lack room.
+// limitChildBlobs holds the queue of the outermost workflow if new child tasks have blobs, and
+// their queue is short of capacity. Call it after the child tasks are created.
 func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
 	if m.blobs.usedBytes == 0 || !m.atLevel(feature.Shares) {
 		return
@@ -108,7 +116,8 @@ func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
 	}
 }
 
-// outermostCaller returns the workflow that waits for caller, through any others, or caller itself.
+// outermostCaller returns the outermost workflow that waits for caller, directly or through other
+// workflows. It returns caller if there is none.
 func (m *Machine) outermostCaller(caller *Task) *Task {
 	for n := 0; caller.IsChild() && n < maxAncestors; n++ {
 		above, _ := m.findOpenCall(caller.Extras.Follows, caller.ID)
@@ -120,7 +129,8 @@ func (m *Machine) outermostCaller(caller *Task) *Task {
 	return caller
 }
 
-// reviewHold returns what a hold should be now. Its reason is NotHeld if it has ended.
+// reviewHold returns h as it should be now, without storing it. The reason is NotHeld if the hold
+// is over.
 func (m *Machine) reviewHold(h startHold) startHold {
 	h.reason = m.capacityShortage(h.shortQueue)
 	waited := base.AddTime(h.since, heldStartInterval) <= m.now && !base.Mutated("S51b")
@@ -146,7 +156,8 @@ func (m *Machine) startHoldsDue() (due int64) {
 	return due
 }
 
-// reviewStartHolds is the end of every tick. exhausted is what that tick says of the disk.
+// reviewStartHolds updates or releases the start holds at the end of every tick. exhausted
+// specifies whether the tick reports that the leader's disk is nearly full.
 func (m *Machine) reviewStartHolds(exhausted bool) {
 	starts := &m.admission.starts
 	diskChanged := starts.exhausted != exhausted

@@ -6,19 +6,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// startLimits holds the queues that start fewer tasks for lack of room (queue_starts.go). It is empty while there is room.
+// startLimits tracks the queues that start fewer tasks because they are short of capacity
+// (queue_starts.go). It is empty while there is enough capacity.
 type startLimits struct {
 	exhausted bool                           // the leader's disk was nearly full at the last tick
 	ceilings  ordered.Map[string, int64]     // queue → the size up to which it may grow during this shortage
-	holds     ordered.Map[string, startHold] // by the queue that is held
+	holds     ordered.Map[string, startHold] // keyed by the held queue
 }
 
 // startHold makes a queue start one new task at a time.
 type startHold struct {
-	shortQueue string // the queue that lacks room: the held one, or that of its children
+	shortQueue string // the queue that is short of capacity: the held queue, or the queue of its children
 	reason     HoldReason
-	task       uint64 // the task that it waits for; 0: it may start the next
-	since      int64  // when it began to wait for that task
+	task       uint64 // the task that the queue waits for; 0 if it may start the next
+	since      int64  // when the queue started to wait for that task
 }
 
 func newStartLimits() startLimits {
@@ -36,7 +37,7 @@ func (x *startLimits) snapshot(meta *fsmpb.Meta) {
 	}
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta restores the fields that startLimits.snapshot has added to meta.
 func (x *startLimits) loadMeta(meta *fsmpb.Meta) {
 	x.exhausted = meta.Exhausted
 	for _, c := range meta.StartCeilings {
@@ -54,7 +55,7 @@ func (x *startLimits) addToHash(h base.Hash) base.Hash {
 	return h
 }
 
-// newTaskHoldReason returns why a queue starts no new task now, or NotHeld.
+// newTaskHoldReason returns the reason why a queue may not start a new task now, or NotHeld.
 func (x *startLimits) newTaskHoldReason(q *queueState) HoldReason {
 	if x.holds.Len() == 0 {
 		return NotHeld
@@ -74,7 +75,7 @@ func (x *startLimits) holdsAll(q *queueState) bool {
 	return h.reason == HeldByDisk && h.shortQueue == q.rec.name
 }
 
-// countHeldForBlobs returns how many queues are held by the limit for blobs.
+// countHeldForBlobs returns how many queues are held because of the limit on blobs.
 func (x *startLimits) countHeldForBlobs() (n int) {
 	for _, h := range x.holds.Scan {
 		if h.reason == HeldByBlobs {

@@ -73,7 +73,7 @@ func TestAQueueThatFillsALowDiskIsHeld(t *testing.T) {
 	growing := w.wantStarts(1)[0]
 	w.want(Accepted, submitCmd(&fsmpb.TaskSpec{Queue: "a", Payload: make([]byte, 2*blobUnitBytes)}))
 	w.submit("a", 1)
-	w.wantStarts(2) // what a queue is fed is no growth
+	w.wantStarts(2) // submitted tasks do not count as growth
 
 	w.want(Accepted, stepCmd("x/b", &fsmpb.StepDone{Task: growing.ID, Fence: growing.Fence, Name: "inline", Result: make([]byte, 2*blobUnitBytes)}))
 	w.park(growing, awaitSignal())

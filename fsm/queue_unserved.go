@@ -5,14 +5,15 @@ import (
 	"slices"
 )
 
-// Presence is which sessions take tasks from which queue. Sessions that end or drain take none. It
-// is valid until the table changes.
+// Presence records which sessions take tasks from each queue. Sessions that are ending or draining
+// take none. It is valid until the state changes.
 type Presence struct {
 	m       *Machine
 	serving map[string][]*sessionState
 }
 
-// Presence costs O(sessions and their queues).
+// Presence returns the sessions that currently serve each queue. It costs O(sessions and their
+// queues).
 func (m *Machine) Presence() Presence {
 	p := Presence{m, make(map[string][]*sessionState)}
 	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
@@ -31,28 +32,30 @@ func (s *sessionState) takesTasks() bool {
 	return s.rec.Ending == CauseNone && !s.rec.Draining && !s.drained
 }
 
-// isServed reports whether a session runs tasks of this class of a queue that require these labels and
-// need these amounts.
+// isServed reports whether any session of a queue could run tasks with the given class, required
+// labels and resource requests.
 func (p Presence) isServed(queue string, class Class, require []Label, needs []Amount) bool {
 	return slices.ContainsFunc(p.serving[queue], func(s *sessionState) bool { return s.couldRun(class, require, needs) })
 }
 
-// couldRun reports whether the session could run a task if nothing else ran in it.
+// couldRun reports whether the session could run a task with the given requirements if it had no
+// other tasks.
 func (s *sessionState) couldRun(class Class, require []Label, needs []Amount) bool {
 	return s.capabilities.Runs(class) && s.hasLabels(require) && s.canEverFit(needs)
 }
 
-// Unserved are ready tasks of a queue that wait for a worker: no session that serves the queue has
-// their labels, has as much as they need and runs their class.
+// Unserved is a group of a queue's ready tasks that wait for a worker, because no session that
+// serves the queue has their labels, enough resources, and support for their class.
 type Unserved struct {
 	Class
-	Require []Label  // do not change
-	Needs   []Amount // do not change
+	Require []Label  // must not be modified
+	Needs   []Amount // must not be modified
 	Tasks   int
 }
 
-// Unserved returns the ready tasks of a queue that wait for a worker, by what they need, the most
-// tasks first. It costs O(sessions of the queue · what its ready tasks need), whatever the backlog.
+// Unserved returns the ready tasks of a queue that wait for a worker, grouped by their
+// requirements, largest group first. It costs O(sessions of the queue · distinct requirements),
+// whatever the backlog.
 func (p Presence) Unserved(queue string) []Unserved {
 	q := p.m.queueStates[queue]
 	if q == nil || q.counts[Ready] == 0 {
@@ -73,7 +76,7 @@ func (p Presence) appendUnserved(out []Unserved, queue string, pool *readyPool) 
 	for _, c := range pool.inUse { // order-free: the caller sorts
 		class := c.class
 		other := pool.findClass(readyClass{class.Class, !class.child})
-		if other != nil && class.child { // it is counted with the other
+		if other != nil && class.child { // child tasks are counted with the other tasks of their class
 			continue
 		}
 		tasks := c.tasks
@@ -87,8 +90,9 @@ func (p Presence) appendUnserved(out []Unserved, queue string, pool *readyPool) 
 	return out
 }
 
-// WaitsForWorker returns what a ready task needs, if it waits for a worker. Where one is there, it
-// mostly finds it among the first sessions.
+// WaitsForWorker returns a task's requirements, and reports whether the task is ready but no
+// session could run it. If a suitable session exists, the scan usually finds it among the first
+// few.
 func (m *Machine) WaitsForWorker(t *Task) (u Unserved, waits bool) {
 	u = Unserved{Class: t.Class(), Tasks: 1}
 	if t.Extras != nil {

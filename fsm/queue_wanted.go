@@ -1,10 +1,12 @@
 package fsm
 
-// wantedSlots returns how many slots of workers the queue could use now: one for each task that runs, and
-// one for each that its limits let start at once. It reads counters that are kept anyway.
+// wantedSlots returns how many worker slots the queue could use now: one for each running task, and
+// one for each task that its limits allow to start immediately. It reads only counters that are
+// maintained anyway.
 //
-// A rate limit without a token now has one soon. Without a slot for it a queue would seem to want
-// nothing between two tokens, and whoever scales by this number would end its last worker.
+// A rate limit that has no token now will have one soon, so it counts as one slot. Otherwise the
+// queue would seem to need no workers between two tokens, and an autoscaler that follows this
+// number would stop its last worker.
 func (m *Machine) wantedSlots(q *queueState) int64 {
 	start := min(q.eligible-q.surplus, q.eligible-m.countHeldTasks(q), m.allowedStarts(q))
 	held := m.queueHoldReason(q)

@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestWantedSlots has a worker of two slots, and tasks that wait behind its first ones.
+// TestWantedSlots checks Queue.Wanted under various limits, without workers and with a worker of
+// two slots.
 func TestWantedSlots(t *testing.T) {
 	limited := func(s *fsmpb.QueueSettings) *fsmpb.SetQueue { return &fsmpb.SetQueue{Queue: DefaultQueue, Settings: s} }
 	repeat := func(n int, spec *fsmpb.TaskSpec) (all []*fsmpb.TaskSpec) {
@@ -22,7 +23,7 @@ func TestWantedSlots(t *testing.T) {
 		set    *fsmpb.SetQueue
 		tasks  []*fsmpb.TaskSpec
 		wanted int64
-		later  int64 // with two of them running
+		later  int64 // the expected value once the worker has been assigned tasks
 	}{
 		{"nothing", nil, repeat(1, &fsmpb.TaskSpec{Delay: Hour}), 0, 0},
 		{"no limit", nil, plain, 5, 5},
@@ -55,7 +56,7 @@ func TestWantedSlots(t *testing.T) {
 	}
 }
 
-// Broadcasts take no slots.
+// TestBroadcastsWantNothing checks that broadcasts need no slots.
 func TestBroadcastsWantNothing(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{Broadcast: &fsmpb.BroadcastSpec{Late: true, Patience: Hour}}))
@@ -64,7 +65,8 @@ func TestBroadcastsWantNothing(t *testing.T) {
 	}
 }
 
-// Between two tokens of its only key a queue still wants a slot, so that nobody ends its last worker.
+// TestWantedBetweenTokens checks that a queue still wants a slot between two rate tokens of its
+// only key, so that an autoscaler does not stop its last worker.
 func TestWantedBetweenTokens(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -81,7 +83,8 @@ func TestWantedBetweenTokens(t *testing.T) {
 	}
 }
 
-// BenchmarkQueue looks at a queue with a million waiting tasks of 10,000 concurrency keys.
+// BenchmarkQueue measures Machine.Queue for a queue with a million waiting tasks and 10,000
+// concurrency keys.
 func BenchmarkQueue(b *testing.B) {
 	w := newTestMachine(b)
 	specs := make([]*fsmpb.TaskSpec, MaxBatch)

@@ -9,22 +9,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// commandGenerator draws one entry's commands from a seed. It draws what hits: few
-// workers, few queues, ids and fences that exist or nearly do. (rapid draws the
-// seeds and removes entries to shrink; its own ranges favour small numbers and
-// would seldom get far.)
+// commandGenerator draws the commands of one entry from a seed. It favours values that have an
+// effect: few workers, few queues, and ids and fences that exist or nearly exist. rapid only draws
+// the seeds, and removes entries to shrink a failure. Its own generators favour small numbers, and
+// would seldom reach deep states.
 type commandGenerator struct {
 	seed uint64
 	m    *Machine
 }
 
-// between draws a number from lo to hi.
+// between draws a number from lo to hi, inclusive.
 func (c *commandGenerator) between(lo, hi int64) int64 {
 	c.seed++
 	return lo + int64(splitmix64(splitmix64(c.seed))%uint64(hi-lo+1))
 }
 
-// oneIn is true once in so many times.
+// oneIn returns true with a probability of 1/n.
 func (c *commandGenerator) oneIn(n int64) bool { return c.between(1, n) == 1 }
 
 func (c *commandGenerator) pick(choices ...string) string {
@@ -33,8 +33,8 @@ func (c *commandGenerator) pick(choices ...string) string {
 
 func (c *commandGenerator) queue() string { return c.pick("", "mail", "news") }
 
-// worker draws a process: mostly the present one of its worker, or else one
-// that was replaced or is new.
+// worker draws a worker id and a boot id. The boot is usually the worker's current one, and
+// otherwise a replaced or a new boot.
 func (c *commandGenerator) worker() (worker, boot string) {
 	worker = c.pick("w1", "w2", "w3")
 	w := c.m.sessions.workerStates[worker]
@@ -52,7 +52,8 @@ func (c *commandGenerator) id() uint64 { return uint64(c.between(0, int64(c.m.la
 
 func (c *commandGenerator) fence() uint64 { return uint64(c.between(0, int64(c.m.lastFence)+1)) }
 
-// issuedFence draws one that a process can name as stuck: none that is yet to come.
+// issuedFence draws a fence that a process can report as stuck, which excludes fences that have not
+// been issued yet.
 func (c *commandGenerator) issuedFence() uint64 { return uint64(c.between(0, int64(c.m.lastFence))) }
 
 func (c *commandGenerator) session() uint64 {
@@ -62,7 +63,7 @@ func (c *commandGenerator) session() uint64 {
 	return uint64(c.between(0, int64(c.m.sessions.lastID)+1))
 }
 
-// attempt draws a report's worker and attempt: mostly a current one.
+// attempt draws the worker and the attempt for a report. The attempt is usually a current one.
 func (c *commandGenerator) attempt() (worker, boot string, task, fence uint64) {
 	if c.oneIn(10) || c.m.lastTask == 0 {
 		worker, boot = c.worker()
@@ -145,7 +146,7 @@ func (c *commandGenerator) spec() *fsmpb.TaskSpec {
 	return s
 }
 
-// amounts draws what a task needs, or a session has: at most so much of each.
+// amounts draws the resources that a task requests or a session offers, with at most limit of each.
 func (c *commandGenerator) amounts(limit int64) []*fsmpb.Amount {
 	all := []*fsmpb.Amount{{Name: "mem", Amount: uint64(c.between(1, limit))}, {Name: "gpu", Amount: uint64(c.between(0, limit))}, {Name: "mem", Amount: 1}}
 	return all[c.between(0, 1):c.between(1, 3)]
@@ -156,12 +157,12 @@ func (c *commandGenerator) require() []*fsmpb.Label {
 	return labels[c.between(0, 2):c.between(2, 3)]
 }
 
-// labels are those of a session; a Go map.
+// labels draws the labels of a session, as a Go map.
 func (c *commandGenerator) labels() map[string]string {
 	return map[string]string{"a": c.pick("1", "1", "2"), "b": c.pick("1", "2"), "c": "3"}
 }
 
-// settings change some of a queue's and unset others.
+// settings draws a SetQueue that changes some of a queue's settings and unsets others.
 func (c *commandGenerator) settings() *fsmpb.SetQueue {
 	q := &fsmpb.SetQueue{Queue: c.queue()}
 	if c.oneIn(2) {
@@ -210,7 +211,7 @@ func (c *commandGenerator) settings() *fsmpb.SetQueue {
 	return q
 }
 
-// change draws new options of a task.
+// change draws new options for a task.
 func (c *commandGenerator) change() *fsmpb.Change {
 	spec := c.spec()
 	change := &fsmpb.Change{Priority: spec.Priority, Timeout: spec.Timeout, MaxAttempts: spec.MaxAttempts}
@@ -226,7 +227,7 @@ func (c *commandGenerator) change() *fsmpb.Change {
 	return change
 }
 
-// specs draws tasks of one call, some of which wait for others of it.
+// specs draws up to limit tasks for one call, some of which wait for other tasks of the call.
 func (c *commandGenerator) specs(limit int64) []*fsmpb.TaskSpec {
 	specs := make([]*fsmpb.TaskSpec, c.between(1, limit))
 	for i := range specs {
@@ -245,7 +246,7 @@ func (c *commandGenerator) batch() *fsmpb.BatchSpec {
 	}
 }
 
-// batchCommand draws one command about a batch: mostly what comes next for an open one.
+// batchCommand draws a command about a batch, which is usually the next step for an open batch.
 func (c *commandGenerator) batchCommand() *fsmpb.Command {
 	id := uint64(c.between(0, int64(c.m.batches.lastID)+1))
 	total := uint64(0)
@@ -290,7 +291,7 @@ func (c *commandGenerator) open() *fsmpb.OpenSession {
 		o.Programs = []string{c.pick("ls", "cp")}
 	}
 	o.Steps = !c.oneIn(4)
-	if worker != "w3" { // always the same: what a session holds always fits
+	if worker != "w3" { // always the same resources, so that a session's tasks always fit
 		o.Has = []*fsmpb.Amount{{Name: "mem", Amount: 4}, {Name: "gpu", Amount: 2}}
 	}
 	if c.oneIn(4) {
@@ -299,7 +300,7 @@ func (c *commandGenerator) open() *fsmpb.OpenSession {
 	return o
 }
 
-// handback draws a task that is returned, and from level 2 on why.
+// handback draws the release of a task, with a reason from level 2 on.
 func (c *commandGenerator) handback(task, fence uint64) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: task, Fence: fence}
 	if c.m.atLevel(2) && !c.oneIn(3) {
@@ -308,7 +309,7 @@ func (c *commandGenerator) handback(task, fence uint64) *fsmpb.Handback {
 	return h
 }
 
-// steps draws what a handler records or waits for, and what others send to it.
+// steps draws a workflow command: a recorded step, a wait, a restart or a signal.
 func (c *commandGenerator) steps(workerAndBoot string, task, fence uint64) *fsmpb.Command {
 	name := c.pick("a", "b", "c")
 	switch c.between(0, 10) {
@@ -338,7 +339,7 @@ func (c *commandGenerator) waits() (all []*fsmpb.Park) {
 	return all
 }
 
-// stuck draws the slots that a process says are stuck; some say nothing.
+// stuck draws the slots that a process reports as stuck, or nil for no report.
 func (c *commandGenerator) stuck() *fsmpb.StuckSlots {
 	if !c.m.atLevel(2) || c.oneIn(2) {
 		return nil
@@ -346,7 +347,7 @@ func (c *commandGenerator) stuck() *fsmpb.StuckSlots {
 	return &fsmpb.StuckSlots{Fences: []uint64{c.issuedFence(), c.issuedFence()}[:c.between(0, 2)]}
 }
 
-// running draws what a process says that it runs; some say nothing.
+// running draws the fences that a process reports as running, or nil for no report.
 func (c *commandGenerator) running() *fsmpb.PollHeld {
 	if c.oneIn(3) {
 		return nil
@@ -359,8 +360,8 @@ func (c *commandGenerator) running() *fsmpb.PollHeld {
 	return held
 }
 
-// fire draws what a leader, or one that was deposed, would propose: mostly what
-// the table waits for.
+// fire draws a fire item that a current or deposed leader might propose, which is usually the one
+// that the schedule expects.
 func (c *commandGenerator) fire() *fsmpb.FireItem {
 	it := &fsmpb.FireItem{Schedule: c.pick("s1", "s2")}
 	s := c.m.Schedule(it.Schedule)

@@ -12,22 +12,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// logChecker checks what must hold over a whole log.
+// logChecker checks the invariants that span an entire log.
 type logChecker struct {
-	lastFence uint64                  // the last one given
-	finished  map[[2]uint64]bool      // task and generation that ended
-	followUps map[string]bool         // what was submitted with an end
-	fired     map[scheduleFiring]bool // schedule and nominal time that made a task
+	lastFence uint64                  // the latest fence that was issued
+	finished  map[[2]uint64]bool      // the task ids and generations that have finished
+	followUps map[string]bool         // the follow-ups that have been submitted
+	fired     map[scheduleFiring]bool // the fire times that have created a task
 }
 
-// scheduleFiring is one nominal time of a schedule.
+// scheduleFiring is one nominal fire time of a schedule.
 type scheduleFiring struct {
 	schedule string
 	at       int64
 }
 
-// checkEvents checks fences (S6), one end per generation (S4) and one task per schedule
-// and time (S11).
+// checkEvents checks that fences increase (S6), that each generation finishes once (S4), and that
+// each fire time of a schedule creates at most one task (S11).
 func (w *logChecker) checkEvents(tb reporter, events []Event) {
 	for _, e := range events {
 		switch {
@@ -54,8 +54,9 @@ func (w *logChecker) checkEvents(tb reporter, events []Event) {
 	}
 }
 
-// checkFollowUp checks that what was asked for with an end is submitted once. The kind
-// says what it was asked for with; a completion asks for as much as it likes.
+// checkFollowUp checks that each follow-up is submitted only once. The task's kind identifies the
+// trigger of the follow-up. Those of the kind "completed" are exempt, because a completion may
+// request any number of them.
 func (w *logChecker) checkFollowUp(tb reporter, t *Task) {
 	x := t.Extras
 	if x.Follows|x.FollowsBatch == 0 || t.Kind == "completed" {
@@ -68,9 +69,9 @@ func (w *logChecker) checkFollowUp(tb reporter, t *Task) {
 	w.followUps[k] = true
 }
 
-// checkAssign applies an assignment and compares it with the naive choice.
+// checkAssign applies an assignment, and compares the result with naiveAssignment.
 func checkAssign(t *rapid.T, w *testMachine, c *fsmpb.Assign) *Applied {
-	m := mustRestore(t, snapshotBytes(t, w.m)) // at the entry's now, as Apply will see it
+	m := mustRestore(t, snapshotBytes(t, w.m)) // a copy at the entry's time, as Apply will see the state
 	m.now = w.now
 	want, known := naiveAssignment(m, c.Session, int(c.N))
 	count := m.Assignable(c.Session, int(c.N))
@@ -95,7 +96,7 @@ func checkAssign(t *rapid.T, w *testMachine, c *fsmpb.Assign) *Applied {
 	if known && !slices.Equal(want, got) {
 		t.Fatalf("S9: session %d asked for %d and got %v, want %v", c.Session, c.N, got, want)
 	}
-	if len(got) > count && !expired { // an expired target may end its broadcast, whose follow-ups are then submitted
+	if len(got) > count && !expired { // an expired target may finish its broadcast, whose follow-ups are then submitted
 		t.Fatalf("assignable said %d, got %v", count, got)
 	}
 	if s := w.m.Session(c.Session); s != nil && s.Held != held+len(got)+delivered {
@@ -104,9 +105,9 @@ func checkAssign(t *rapid.T, w *testMachine, c *fsmpb.Assign) *Applied {
 	return a
 }
 
-// checkPoll applies a poll, or another change of a session, and checks that an old seq
-// assigns nothing, and that a new one leaves nothing running that the process
-// neither lists nor is told of, unless it has no room for it.
+// checkPoll applies a poll or another update of a session. It checks that a poll with an old seq
+// assigns nothing. After a poll with a new seq, every running task must be either listed by the
+// process or returned to it, unless the response is full.
 func checkPoll(t *rapid.T, w *testMachine, cmd *fsmpb.Command) *Applied {
 	c := cmd.GetUpdateSession()
 	before := w.m.Session(c.Session)
@@ -131,8 +132,8 @@ func checkPoll(t *rapid.T, w *testMachine, cmd *fsmpb.Command) *Applied {
 	return a
 }
 
-// hasExpiredTarget reports whether a target waits beyond its deadline: it is not
-// delivered any more.
+// hasExpiredTarget reports whether a ready target is past its deadline, and so is no longer
+// delivered.
 func hasExpiredTarget(m *Machine) bool {
 	for t := range m.TasksBefore(0) {
 		if x := t.Target(); x != nil && t.State == Ready && x.Until <= m.now {
@@ -142,8 +143,8 @@ func hasExpiredTarget(m *Machine) bool {
 	return false
 }
 
-// checkNextDue checks NextDueSparing: nothing is due before it, something is at it,
-// and a tick spares what it is told to.
+// checkNextDue checks that nothing is due before the time that NextDueSparing returns, that
+// something is due at that time, and that a tick skips the timeouts that it is told to spare.
 func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	due := w.m.NextDueSparing(spare)
 	if due == 0 {
@@ -177,7 +178,7 @@ func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	return a.Events
 }
 
-// runRandomLog runs a random log and checks everything along the way.
+// runRandomLog applies a random log, and checks all invariants along the way.
 func runRandomLog(t *rapid.T) {
 	w := &testMachine{reporter: t, m: New(), now: testStartTime}
 	if rapid.Bool().Draw(t, "at the newest level") {
@@ -185,7 +186,7 @@ func runRandomLog(t *rapid.T) {
 	}
 	seen := logChecker{finished: map[[2]uint64]bool{}, followUps: map[string]bool{}, fired: map[scheduleFiring]bool{}}
 	rates := rateChecker{}
-	var mid []byte // a snapshot somewhere on the way
+	var mid []byte // a snapshot from the middle of the log
 	midAt, events := 0, []Event(nil)
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: 2}))
 	raise := rapid.IntRange(0, 100).Draw(t, "entries at level 1")
@@ -194,7 +195,7 @@ func runRandomLog(t *rapid.T) {
 			w.apply(finalizeCmd(2))
 		}
 		if seed == 0 {
-			continue // what shrinking makes of an entry that does not matter
+			continue // shrinking turns an irrelevant entry into the seed 0
 		}
 		c := &commandGenerator{splitmix64(seed), w.m}
 		switch c.between(0, 9) {
@@ -257,9 +258,9 @@ func runRandomLog(t *rapid.T) {
 	}
 }
 
-// TestRandomLogs runs random logs against everything that must hold: S4, S6, S8, S9,
-// S11, S16, S48, C3, C4 and an honest NextDue.
+// TestRandomLogs checks random logs against the invariants S4, S6, S8, S9, S11, S16, S48, C3 and
+// C4, and checks that NextDue is exact.
 func TestRandomLogs(t *testing.T) { rapid.Check(t, runRandomLog) }
 
-// FuzzRandomLogs is TestWorld guided by coverage.
+// FuzzRandomLogs is the coverage-guided variant of TestRandomLogs.
 func FuzzRandomLogs(f *testing.F) { f.Fuzz(rapid.MakeFuzz(runRandomLog)) }

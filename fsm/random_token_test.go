@@ -9,14 +9,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// tokenRights draws what a token may do in the few queues that there are.
+// tokenRights draws the roles of a token for the few queues that the generator uses.
 func (c *commandGenerator) tokenRights() []string {
 	return [][]string{
 		{"work"}, {"work:mail,news"}, {"work:mail", "submit"}, {"submit:mail", "watch:mail"}, {"admin"}, {"operate:n*", "work:n*"},
 	}[c.between(0, 5)]
 }
 
-// token draws a change of the tokens: mostly one that the table accepts.
+// token draws a command that changes a token, which is usually valid.
 func (c *commandGenerator) token() *fsmpb.Command {
 	name := c.pick("t1", "t2", "t3")
 	old := c.m.Tokens().Named(name)
@@ -43,8 +43,9 @@ func (c *commandGenerator) token() *fsmpb.Command {
 	return tokenCmd(set)
 }
 
-// withCaller gives a command to the holder of a token, at times of one that has changed since. As the
-// edge does, it asks for no queue that the token may not work on.
+// withCaller usually attaches a random token to cmd, and sometimes a token that has changed or does
+// not exist. Like the RPC layer, it never lets a session request a queue on which the token lacks
+// the work role.
 func (c *commandGenerator) withCaller(cmd *fsmpb.Command) *fsmpb.Command {
 	all := slices.Collect(c.m.Tokens().All())
 	switch cmd.Kind.(type) {
@@ -54,7 +55,7 @@ func (c *commandGenerator) withCaller(cmd *fsmpb.Command) *fsmpb.Command {
 	}
 	if len(all) == 0 || c.oneIn(3) {
 		if u := cmd.GetUpdateSession(); u != nil {
-			u.Queues = nil // nobody without a token changes what one with a token serves
+			u.Queues = nil // a caller without a token must not change the queues of a session that has one
 		}
 		return cmd
 	}
@@ -83,8 +84,8 @@ func (c *commandGenerator) withCaller(cmd *fsmpb.Command) *fsmpb.Command {
 	return cmd
 }
 
-// checkCaller checks what the table did for the holder of a token: nothing if the token has
-// changed (S21), and what he submitted names him (S22).
+// checkCaller checks the effects of a command with a token. The command must have no effect if the
+// token has changed (S21), and the tasks that it submits must record the token (S22).
 func checkCaller(tb reporter, m *Machine, known bool, c *fsmpb.Command, a *Applied) {
 	tb.Helper()
 	if known == (a.Results[0].Outcome == TokenChanged) {
@@ -108,7 +109,8 @@ func checkCaller(tb reporter, m *Machine, known bool, c *fsmpb.Command, a *Appli
 	}
 }
 
-// isCallerTokenCurrent reports whether the table has the token of a command in that revision.
+// isCallerTokenCurrent reports whether a command has no token, or its token exists in the revision
+// that the command specifies.
 func isCallerTokenCurrent(m *Machine, c *fsmpb.Command) bool {
 	for t := range m.Tokens().All() {
 		if t.Number == c.Token {
@@ -120,7 +122,8 @@ func isCallerTokenCurrent(m *Machine, c *fsmpb.Command) bool {
 
 func tokenName(i int) string { return fmt.Sprintf("t%04d", i) }
 
-// TestManyTokens: there is a limit, and as many removed ones are remembered, for a while.
+// TestManyTokens checks the limit on tokens, and that as many tombstones are retained until they
+// expire.
 func TestManyTokens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

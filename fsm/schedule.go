@@ -9,46 +9,48 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Schedule is a rule that submits tasks. A *Schedule reachable from a Machine is frozen: an update
-// copies it. The table stores the rule as text. The leader computes the next fire time and the
-// table stores it, so that every fire time is decided only once (S11).
+// Schedule is a cron rule that submits tasks. A *Schedule that is reachable from a Machine is
+// immutable, so an update copies it. The state machine stores the rule only as text. The leader
+// computes the next fire time and the state machine stores it, so that every fire time is decided
+// only once (S11).
 type Schedule struct {
 	Name        string
 	Cron        string
 	TimeZone    string
-	Task        *fsmpb.TaskSpec // do not change
+	Task        *fsmpb.TaskSpec // must not be modified
 	Misfire     Misfire
 	MaxMisfires uint32
 	Overlap     Overlap
-	Jitter      int64 // the task of a fire time is delayed by less than this
+	Jitter      int64 // each fire time's task is delayed by a pseudo-random duration below this
 	Paused      bool
-	Maker       uint64 // the number of the token that set the above; 0: none
+	Maker       uint64 // the number of the token that set the fields above, or 0
 
-	Version  uint64 // counts changes of the above; never reused under one name
+	Version  uint64 // changes with the fields above; never reused for the same name
 	Planned  bool   // NextFire is known
-	NextFire int64  // when planned: the next nominal time; 0: never
-	PlanFrom int64  // the next time is the first one after this
-	CaughtUp uint32 // misfires caught up in a row
+	NextFire int64  // the next nominal fire time if Planned is set; 0 means never
+	PlanFrom int64  // the next fire time is the first one after this time
+	CaughtUp uint32 // how many misfires have been caught up in a row
 
 	CreatedAt   int64
 	UpdatedAt   int64
-	LastFire    int64   // the newest nominal time that made a task
-	LastTask    uint64  // that task, or a triggered one
-	LastRefusal Outcome // why the last fire time that was refused made no task
+	LastFire    int64   // the latest nominal fire time that created a task
+	LastTask    uint64  // the latest task, whether fired or triggered
+	LastRefusal Outcome // the reason why the last rejected fire time created no task
 
 	FiredTotal    uint64
-	MisfiresTotal uint64 // skips of misfires; each may skip many fire times
-	OverlapsTotal uint64 // fire times without a task because an earlier one had not ended
-	RefusedTotal  uint64 // fire times whose task the table refused
+	MisfiresTotal uint64 // how often misfires were skipped; each skip may cover many fire times
+	OverlapsTotal uint64 // fire times that created no task because an earlier task had not finished
+	RefusedTotal  uint64 // fire times whose task the state machine rejected
 
 	History []Run // oldest first, at most KeepRuns; from level 4 on
 	LastRun Run   // the task that finished last; its Task is 0 if none has
 
-	cancelBelow uint64 // unfinished tasks with smaller ids are to be cancelled; 0: none
+	cancelBelow uint64 // unfinished tasks with lower ids must be cancelled; 0 if there are none
 }
 
-// setSchedule creates or replaces a schedule. It takes effect now. A definition never ends a pause:
-// deployments apply theirs again and again, and know nothing of an operator's reason for it.
+// setSchedule creates or replaces a schedule, with immediate effect. From feature.LastingPause on,
+// it never resumes a paused schedule, because deployments apply their definitions repeatedly and do
+// not know why an operator has paused it.
 func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	old, exists := m.schedules.records.Get(c.GetSchedule())
 	s := &Schedule{
@@ -83,10 +85,10 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	return Result{Outcome: Accepted}
 }
 
-// hasRoomForSchedule reports whether a new schedule fits.
+// hasRoomForSchedule reports whether a new schedule fits within MaxSchedules; see fitsSharedLimit.
 func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 	used := sharedUsage{total: int64(m.schedules.records.Len())}
-	if used.total < MaxSchedules { // it fits whoever holds the others
+	if used.total < MaxSchedules { // below the limit it fits, whoever owns the other schedules
 		return true
 	}
 	for _, other := range m.schedules.records.Scan {
@@ -101,7 +103,7 @@ func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 }
 
 // scheduleTemplate returns the spec of a schedule's tasks, without the fields that only make sense
-// for a single task. Before level 4 it had no follow-ups either.
+// for a single task. Below level 4, it removes the follow-ups too.
 func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 	if spec == nil {
 		return new(fsmpb.TaskSpec)
@@ -129,8 +131,8 @@ func (s *Schedule) hasSameFireTimes(o *Schedule) bool {
 	return s.Cron == o.Cron && s.TimeZone == o.TimeZone && s.Paused == o.Paused
 }
 
-// pauseSchedule pauses or resumes a schedule. Fire times during the pause are no misfires: the
-// schedule continues from now.
+// pauseSchedule pauses or resumes a schedule. Fire times during the pause do not count as misfires,
+// because a resumed schedule continues from the current time.
 func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	old, ok := m.schedules.records.Get(c.GetSchedule())
 	switch {
@@ -145,14 +147,15 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	return Result{Outcome: Accepted}
 }
 
-// replanSchedule stores a schedule that starts again: a fire time that the leader has computed before no
-// longer counts.
+// replanSchedule stores s as a new version whose fire times start again from the current time. It
+// discards the next fire time that the leader had computed.
 func (m *Machine) replanSchedule(old, s *Schedule) {
 	s.Planned, s.NextFire, s.PlanFrom, s.CaughtUp = false, 0, m.now, 0
 	m.putScheduleVersion(old, s)
 }
 
-// putScheduleVersion stores a schedule whose settings have changed. A Fire that is under way no longer counts.
+// putScheduleVersion stores a schedule whose settings have changed, under a new version. This
+// invalidates any Fire that is in flight.
 func (m *Machine) putScheduleVersion(old, s *Schedule) {
 	m.schedules.lastVersion++
 	s.Version, s.UpdatedAt = m.schedules.lastVersion, m.now
@@ -160,7 +163,7 @@ func (m *Machine) putScheduleVersion(old, s *Schedule) {
 	m.emit(Event{Kind: ScheduleChanged, Name: s.Name})
 }
 
-// deleteSchedule removes a schedule; its tasks stay.
+// deleteSchedule removes a schedule, but not its tasks.
 func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 	old, ok := m.schedules.records.Get(c.GetSchedule())
 	if !ok || !m.callerMayControl(old) {
@@ -172,14 +175,14 @@ func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 	return Result{Outcome: Accepted}
 }
 
-// putSchedule stores s in place of old (nil: a new schedule).
+// putSchedule stores s in place of old, which is nil for a new schedule.
 func (m *Machine) putSchedule(old, s *Schedule) {
 	m.budget--
 	m.schedules.records.Set(s.Name, s)
 	m.indexSchedule(old, s)
 }
 
-// indexSchedule updates the indexes from old to s; nil: none.
+// indexSchedule updates the indexes when s replaces old. Either may be nil.
 func (m *Machine) indexSchedule(old, s *Schedule) {
 	var oldCancelAt, newCancelAt int64
 	if s != nil {
@@ -202,8 +205,8 @@ func (m *Machine) indexSchedule(old, s *Schedule) {
 	}
 }
 
-// planAt is when the leader must look at the schedule; 0: never. It is 1, which is at once, while
-// the next fire time is not known.
+// planAt returns the time at which the leader must plan or fire the schedule, or 0 for never. While
+// the next fire time is unknown, it returns 1, which means immediately.
 func (s *Schedule) planAt() int64 {
 	switch {
 	case s.Paused:
@@ -215,5 +218,6 @@ func (s *Schedule) planAt() int64 {
 	}
 }
 
-// cancelAt is 1 while ticks have tasks left to cancel.
+// cancelAt returns the due time 1, which means immediately, while ticks have tasks left to cancel.
+// Otherwise it returns 0.
 func (s *Schedule) cancelAt() int64 { return int64(min(s.cancelBelow, 1)) }

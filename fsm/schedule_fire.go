@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// fireSchedules applies the fire times that the leader found due. Each item is a compare-and-set on
-// schedule, version and fire time: with two leaders that overlap, or a repeated entry, the second
-// one has no effect (S11).
+// fireSchedules applies the fire times that the leader has found due. Each item is a
+// compare-and-set on the schedule, its version and the fire time. If two leaders overlap or an
+// entry is repeated, the second item therefore has no effect (S11).
 func (m *Machine) fireSchedules(c *fsmpb.Fire) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetItems())), IDs: make([]uint64, len(c.GetItems()))}
 	for i, it := range c.GetItems() {
@@ -50,7 +50,8 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	case base.Mutated("M17") && m.now-at > 5*Second:
 		o = Accepted
 	default:
-		// Times that are caught up fire together, so the policy skip would leave only one of them.
+		// Fire times that are caught up fire together, so the overlap policy skip would drop all
+		// but one of them.
 		behind := late || s.CaughtUp > 0 || next != 0 && next <= m.now
 		queued := behind && s.Misfire == MisfireAll && s.Overlap == OverlapSkip && m.atLevel(feature.ScheduleRuns)
 		s.PlanFrom = at
@@ -66,7 +67,8 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	return o, id
 }
 
-// catchesUp reports whether the policy lets a misfire make a task; next is the fire time after it.
+// catchesUp reports whether the misfire policy lets a missed fire time create a task. next is the
+// fire time that follows it.
 func (s *Schedule) catchesUp(next, now int64) bool {
 	switch s.Misfire {
 	case MisfireSkip:
@@ -78,18 +80,18 @@ func (s *Schedule) catchesUp(next, now int64) bool {
 	}
 }
 
-// runRequest says why a schedule submits tasks.
+// runRequest describes the tasks that a schedule is to submit, and what has caused them.
 type runRequest struct {
-	times  []int64 // one task for each fire time; 0: a task without one
-	manual bool    // a caller has asked for them, not the clock
-	queued bool    // the overlap policy neither skips them nor cancels others for them
+	times  []int64 // one task for each fire time; 0 stands for a task without a fire time
+	manual bool    // a caller has triggered the tasks, instead of the clock
+	queued bool    // the overlap policy neither skips the tasks nor cancels others for them
 }
 
 func (l runRequest) isBackfill() bool { return l.manual && l.queued }
 
-// submitRuns submits all of the tasks or none, as the schedule's overlap policy allows. It records the
-// result in s, which is not stored yet. Without tasks it returns one id: the task that is in the way,
-// or 0.
+// submitRuns submits either all of the requested tasks or none, as the schedule's overlap policy
+// allows. It records the result in s, which the caller must store. If it submits nothing, it
+// returns a single id, which is that of the unfinished task that prevents the run, or 0.
 func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
 	unfinished := m.schedules.unfinishedRuns[s.Name]
 	if unfinished.Len() > 0 && s.Overlap == OverlapSkip && !req.queued {
@@ -136,7 +138,8 @@ func (m *Machine) HasRoomForRuns(s *Schedule, n int) bool {
 	return q == nil || !q.hasLengthLimit() || q.fitsLength(queueLength{int64(n), int64(n) * int64(len(s.Task.GetPayload()))})
 }
 
-// jitterFor returns the delay that the schedule's jitter gives a task. Every master draws the same.
+// jitterFor returns the delay that the schedule's jitter gives a task. It is a hash of the task's
+// id, so every master computes the same delay.
 func (s *Schedule) jitterFor(task uint64) int64 {
 	if s.Jitter <= 0 {
 		return 0
@@ -144,8 +147,9 @@ func (s *Schedule) jitterFor(task uint64) int64 {
 	return int64(splitmix64(task) % uint64(s.Jitter))
 }
 
-// runSpec returns the spec of one task. It has follow-ups of its own, because submitting them changes
-// them. A backfilled task does not expire: it is late on purpose, and may wait for a thousand others.
+// runSpec returns the spec of one task of the schedule. The spec has its own copy of the
+// follow-ups, because submitting them modifies them. A backfilled task does not expire, because it
+// is late on purpose and may have to wait for a thousand others.
 func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 	if jitter == 0 && (!backfill || s.Task.GetExpiresIn() == 0) && len(s.Task.GetOnSuccess())+len(s.Task.GetOnDead()) == 0 {
 		return s.Task
@@ -158,10 +162,10 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 	return spec
 }
 
-// cancelOldRuns cancels the older tasks of a schedule, for its overlap policy, within the entry's
-// budget; ticks do the rest. It records in s whether all is done.
+// cancelOldRuns cancels the older tasks of a schedule for its overlap policy, within the entry's
+// budget. Later ticks do the rest. It clears s.cancelBelow once all of them are cancelled.
 func (m *Machine) cancelOldRuns(s *Schedule) {
-	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) { // below that level, the tasks are then never cancelled
+	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) { // below that level, an overdrawn budget means that the tasks are never cancelled
 		return
 	}
 	var ids []uint64
@@ -183,7 +187,7 @@ func (m *Machine) cancelOldRuns(s *Schedule) {
 	s.cancelBelow = 0
 }
 
-// continueCancelOldRuns continues cancelOldRuns. Called by ticks.
+// continueCancelOldRuns continues cancelOldRuns in a tick.
 func (m *Machine) continueCancelOldRuns(name string) {
 	old, _ := m.schedules.records.Get(name)
 	s := *old

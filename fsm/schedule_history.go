@@ -11,44 +11,47 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// From level 4 on a schedule keeps a history of its own, which outlives the records of its tasks. Whoever may
-// read the schedule's queue reads the errors, so from level 5 on it has only those of that queue.
+// From level 4 on, a schedule has its own history of runs, which outlives the records of its tasks.
+// Any caller that may read the schedule's queue can read the errors in the history. From level 5
+// on, the history therefore has only the errors of tasks in that queue.
 
 const (
 	// KeepRuns is the length of a schedule's history.
 	KeepRuns = 20
 	// maxRunErrorBytes is how many bytes of a task's error the history keeps.
 	maxRunErrorBytes = 256
-	// SkippedMisfire is Run.Skipped for fire times that the misfire policy has left out.
+	// SkippedMisfire is the value of Run.Skipped for fire times that the misfire policy has
+	// skipped.
 	SkippedMisfire = FireRefused
 )
 
-// Run is a finished task of a schedule, or consecutive fire times that made no task for one reason.
+// Run is an entry in a schedule's history. It is either a finished task, or consecutive fire times
+// that created no task for the same reason.
 type Run struct {
-	FireTime int64 // 0: triggered without one; of skipped times, the first
+	FireTime int64 // 0 if the task was triggered without a fire time; for skipped fire times, the first
 	Task     uint64
 	State    State
-	At       int64   // when the task finished, or the last time was skipped
-	Error    string  // the start of the task's error, or else its reason
-	Skipped  Outcome // why there is no task
-	Count    uint64  // how often in a row
+	At       int64   // when the task finished, or when the last fire time was skipped
+	Error    string  // the beginning of the task's error, or its reason if it has no error
+	Skipped  Outcome // the reason why no task was created
+	Count    uint64  // how many times in a row the schedule has skipped for that reason
 }
 
-// finishedRun is a finished task that its schedule does not know of yet.
+// finishedRun is a finished task that has not been added to its schedule's history yet.
 type finishedRun struct {
 	schedule string
 	Run
 }
 
-// onRunFinished notes that a task of a schedule has finished. The schedule learns of it after the command, which
-// may be changing that very schedule.
+// onRunFinished queues a finished task for its schedule's history. The schedule is updated only
+// after the command, because the command may be changing that same schedule.
 func (m *Machine) onRunFinished(t *Task) {
 	if t.Schedule() == "" || !m.atLevel(feature.ScheduleRuns) {
 		return
 	}
 	message := cmp.Or(t.Error, t.Reason)
 	if t.State == Cancelled {
-		message = t.Reason // its error is that of an earlier attempt
+		message = t.Reason // its error belongs to an earlier attempt
 	}
 	if s := m.Schedule(t.Schedule()); s != nil && queueName(s.Task.GetQueue()) != t.Queue && m.atLevel(feature.DeletionTraces) {
 		message = ""
@@ -57,22 +60,23 @@ func (m *Machine) onRunFinished(t *Task) {
 	m.schedules.finishedRuns = append(m.schedules.finishedRuns, finishedRun{t.Schedule(), run})
 }
 
-// processFinishedRuns adds the tasks that have finished to the histories, and releases the tasks that waited for
-// them.
+// processFinishedRuns adds the finished tasks to the histories of their schedules, and releases the
+// held tasks that waited for them.
 func (m *Machine) processFinishedRuns() {
-	for i := 0; i < len(m.schedules.finishedRuns); i++ { // a released broadcast may finish at once
+	for i := 0; i < len(m.schedules.finishedRuns); i++ { // the list can grow, because a released broadcast may finish immediately
 		e := m.schedules.finishedRuns[i]
 		if old := m.Schedule(e.schedule); old != nil {
 			s := *old
 			s.History, s.LastRun = record.AppendCopy(s.History, e.Run, KeepRuns), e.Run
-			m.schedules.records.Set(s.Name, &s) // no index changes
+			m.schedules.records.Set(s.Name, &s) // this affects no index
 		}
 		m.releaseRun(e.schedule)
 	}
 	m.schedules.finishedRuns = nil
 }
 
-// recordSkip adds a fire time without a task to the history of s, which is not stored yet.
+// recordSkip adds a fire time that created no task to the history of s, which the caller must
+// store.
 func (m *Machine) recordSkip(s *Schedule, at int64, reason Outcome) {
 	if !m.atLevel(feature.ScheduleRuns) {
 		return
@@ -86,8 +90,8 @@ func (m *Machine) recordSkip(s *Schedule, at int64, reason Outcome) {
 	s.History = record.AppendCopy(s.History, Run{FireTime: at, At: m.now, Skipped: reason, Count: 1}, KeepRuns)
 }
 
-// ActiveRuns returns the oldest unfinished tasks of a schedule, at most limit, and how many there are in
-// all.
+// ActiveRuns returns up to limit of a schedule's oldest unfinished tasks, and the total number of
+// its unfinished tasks.
 func (m *Machine) ActiveRuns(name string, limit int) (oldest []*Task, total int) {
 	ids := m.schedules.unfinishedRuns[name]
 	for id := range ids.From(0) {

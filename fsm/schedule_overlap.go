@@ -5,25 +5,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// From level 4 on, the tasks of a schedule run one at a time unless its overlap policy is OverlapAllow
-// (S30). A task that comes while another one is unfinished is held: it is Waiting, without parents. When
-// only held tasks are left, the oldest is released.
+// From level 4 on, the tasks of a schedule run one at a time unless its overlap policy is
+// OverlapAllow (S30). A task that is created while another is unfinished is held, which means that
+// it is Waiting without having parents. When only held tasks remain, the oldest is released.
 
-// runMustWait reports whether a task that joins the schedule's unfinished tasks now is held. s is nil if
-// the schedule was deleted.
+// runMustWait reports whether a task must be held if it joins the schedule's unfinished tasks now.
+// s is nil if the schedule was deleted.
 func (m *Machine) runMustWait(s *Schedule) bool {
 	return s != nil && s.Overlap != OverlapAllow && m.schedules.unfinishedRuns[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
 }
 
-// retriedRunMustWait is runMustWait for a finished task that is retried. A task with a concurrency key
-// is left to the key's limit: in an ordered queue the later tasks wait for it, so it must not wait for
-// them.
+// retriedRunMustWait is like runMustWait for a finished task that is retried. A task with a
+// concurrency key is never held, and only its key limits it. In an ordered queue the later tasks
+// wait for it, so it must not wait for them.
 func (m *Machine) retriedRunMustWait(t *Task) bool {
 	return t.Schedule() != "" && t.ConcurrencyKey() == "" && m.runMustWait(m.Schedule(t.Schedule()))
 }
 
-// releaseRun releases the oldest held task of a schedule of which a task has finished, if it is its
-// turn. If the policy has changed to OverlapAllow, it is always its turn.
+// releaseRun releases a schedule's oldest held task, if only held tasks remain or the policy has
+// changed to OverlapAllow. Call it after a task of the schedule has finished.
 func (m *Machine) releaseRun(name string) {
 	held := m.schedules.heldRuns[name]
 	if held.Len() == 0 {

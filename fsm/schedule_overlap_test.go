@@ -6,7 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestCancelOldInAFullEntry: the old run is cancelled by a tick if earlier commands have overdrawn the entry's budget.
+// TestCancelOldInAFullEntry checks that a tick cancels the old run if earlier commands have
+// overdrawn the entry's budget.
 func TestCancelOldInAFullEntry(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()

@@ -28,7 +28,7 @@ func (s scheduleSnapshot) write(b *snapshotWriter) {
 	})
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta restores the counter that scheduleTable.snapshot has added to meta.
 func (x *scheduleTable) loadMeta(meta *fsmpb.Meta) { x.lastVersion = meta.LastVersion }
 
 // load loads the next schedule of a snapshot. The caller must index it.

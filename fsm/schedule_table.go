@@ -14,11 +14,11 @@ type scheduleTable struct {
 	lastVersion uint64                         // the latest Schedule.Version that was issued
 
 	// Indexes.
-	byPlanTime     ordered.Set[dueName]    // the schedules that are not paused, by when the leader must plan or fire them
+	byPlanTime     ordered.Set[dueName]    // the schedules that are not paused, ordered by the time at which the leader must plan or fire them
 	unfinishedRuns map[string]*index.IDSet // schedule → its unfinished tasks
 	heldRuns       map[string]*index.IDSet // schedule → its tasks that wait for an earlier run
 
-	// Of the command being applied.
+	// The state of the current command.
 	finishedRuns []finishedRun // the finished tasks that Machine.processFinishedRuns has yet to add to the histories
 }
 
@@ -49,7 +49,8 @@ func (x *scheduleTable) indexTask(old, t *Task) {
 	}
 }
 
-// eraseRunErrors removes the errors of the selected tasks from a schedule's history, and returns the schedule.
+// eraseRunErrors removes the errors of the selected tasks from a schedule's history, and returns
+// the stored schedule.
 func (x *scheduleTable) eraseRunErrors(old *Schedule, selected func(task uint64) bool) *Schedule {
 	mustErase := func(r Run) bool { return r.Error != "" && selected(r.Task) }
 	if !mustErase(old.LastRun) && !slices.ContainsFunc(old.History, mustErase) {
@@ -65,7 +66,7 @@ func (x *scheduleTable) eraseRunErrors(old *Schedule, selected func(task uint64)
 	if mustErase(s.LastRun) {
 		s.LastRun.Error = ""
 	}
-	x.records.Set(s.Name, &s) // no index changes
+	x.records.Set(s.Name, &s) // this affects no index
 	return &s
 }
 

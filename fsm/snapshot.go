@@ -15,24 +15,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// The snapshot's format, version 1. Integers are big-endian.
+// This is version 1 of the snapshot format. Integers are big-endian.
 //
 //	header   8 bytes magic, 2 bytes version
-//	blocks   4 bytes length, 4 bytes CRC32C of the payload, payload:
+//	frames   4 bytes length, 4 bytes CRC32C of the payload, payload:
 //	         records, each a varint length and a fsmpb.Record
 //	trailer  4 bytes zero, 4 bytes CRC32C of the counts, counts:
-//	         for each kind of record 8 bytes
+//	         8 bytes for each kind of record
 //
-// The records stand in the order of recordKind and in it by key (request ids: snapshot_requests.go), which makes the
-// bytes a function of the table (C3): equal tables, equal bytes.
+// The records are sorted by recordKind, and within a kind by key (for request ids, see
+// snapshot_requests.go). The bytes therefore depend only on the state, so equal states write equal
+// snapshots (C3).
 const (
 	snapshotMagic    = "taskraft"
 	snapshotVersion  = 1
-	targetFrameBytes = 256 << 10 // a block is flushed when it is this long
+	targetFrameBytes = 256 << 10 // a frame is flushed once it reaches this size
 	maxFrameBytes    = 1 << 30
 )
 
-// recordKind numbers the tables in the order in which they are in a snapshot.
+// recordKind identifies a type of snapshot record. The kinds are numbered in the order in which
+// they appear in a snapshot.
 type recordKind int
 
 const (
@@ -54,16 +56,17 @@ const (
 	blobChunkKind
 	numRecordKinds
 
-	// numCountedKinds have a place in the trailer. Later kinds count with the last of them.
+	// numCountedKinds is the number of kinds that have their own count in the trailer. Later kinds
+	// are added to the last count.
 	numCountedKinds = pushKind + 1
 )
 
 func (k recordKind) trailerIndex() recordKind { return min(k, numCountedKinds-1) }
 
-// Snapshot is a frozen copy of the table, taken in an instant under the write lock
-// and written outside it.
+// Snapshot is an immutable copy of the state. It is taken in constant time under the write lock,
+// and can be written without holding the lock.
 type Snapshot struct {
-	meta     *fsmpb.Meta // without the lists that take longer than an instant to build
+	meta     *fsmpb.Meta // without the lists that are slow to build, which Snapshot.write adds
 	tokens   *Tokens
 	members  ordered.Map[string, *fsmpb.SetMember]
 	queues   ordered.Map[string, *queueRecord]
@@ -85,8 +88,9 @@ type Snapshot struct {
 	indexes *frozenIndexes // nil unless SnapshotWithIndexes has frozen them
 }
 
-// Snapshot returns a copy of the table in O(1). It needs the write lock: from now on the table
-// shares its records with the snapshot, and copies each before it changes it.
+// Snapshot returns a copy of the state in O(1). The caller must hold the write lock, because this
+// starts a new epoch: the state now shares its records with the snapshot, and copies each record
+// before it modifies it.
 func (m *Machine) Snapshot() *Snapshot {
 	m.epoch++
 	meta := &fsmpb.Meta{
@@ -123,12 +127,12 @@ func (m *Machine) Snapshot() *Snapshot {
 	}
 }
 
-// Position returns index and term of the last entry in the snapshot.
+// Position returns the index and term of the last entry in the snapshot.
 func (s *Snapshot) Position() (index, term uint64) { return s.meta.Index, s.meta.Term }
 
-// WriteTo writes the canonical, uncompressed snapshot: a versioned header, checksummed blocks of
-// records in the order of the tables, and a trailer with counts. Equal tables write equal bytes.
-// The first error of w ends it. A *SpillError: tasks could not be read back.
+// WriteTo writes the canonical, uncompressed snapshot: a versioned header, checksummed frames of
+// records, and a trailer with counts. Equal states write equal bytes. WriteTo stops at the first
+// error from w. It returns a *SpillError if spilled tasks could not be read back.
 func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	b := &snapshotWriter{w: w}
 	defer func() {
@@ -147,7 +151,8 @@ func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	return b.written, b.Err
 }
 
-// write writes a snapshot up to the chunks of blobs. stores writes the records of tasks and request ids.
+// write writes a snapshot up to, but not including, the chunks of blobs. It calls writeStores to
+// write the records of tasks and request ids.
 func (s *Snapshot) write(b *snapshotWriter, version uint16, writeStores func()) {
 	b.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), version))
 	meta := proto.CloneOf(s.meta)
@@ -178,11 +183,11 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, writeStores func()) 
 	s.blobs.write(b)
 }
 
-// snapshotWriter collects records into checksummed blocks.
+// snapshotWriter collects records into checksummed frames.
 type snapshotWriter struct {
 	record.SnapshotEncoder
 	w        io.Writer
-	lastTask Task // the task written last
+	lastTask Task // the last task that was written
 	counts   [numCountedKinds]uint64
 	written  int64
 }
@@ -196,14 +201,15 @@ func (b *snapshotWriter) write(p []byte) {
 	b.Err = err
 }
 
-// writeRecord adds one record and reports whether to go on.
+// writeRecord adds one record, and returns false once writing has failed.
 func (b *snapshotWriter) writeRecord(k recordKind, r *fsmpb.Record) bool {
 	start := b.Begin()
 	b.Message(r)
 	return b.finishRecord(k, start)
 }
 
-// writeTask adds the record of a task. There may be millions of them.
+// writeTask is like writeRecord for a task. It uses a hand-written encoder, because there may be
+// millions of tasks.
 func (b *snapshotWriter) writeTask(t *Task) bool {
 	start := b.Begin()
 	kind := b.Open(taskFieldNumber)

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestFrozenLocalSnapshots restores the local snapshots of each version, with the files that they
-// name (C5). Like the logs beside them, those of a released version never change.
+// TestFrozenLocalSnapshots restores the local snapshot of each version, with the pieces that it
+// refers to (C5). Like the frozen logs, the snapshots of a released version never change.
 func TestFrozenLocalSnapshots(t *testing.T) {
 	files, err := filepath.Glob("testdata/v*/snapshot.local")
 	if err != nil || len(files) == 0 {
@@ -57,8 +57,8 @@ func TestFrozenLocalSnapshots(t *testing.T) {
 	}
 }
 
-// freezeLocalSnapshot writes a small local snapshot with packed tasks and request ids,
-// the whole one of the same table, and the pieces.
+// freezeLocalSnapshot writes one file that contains a small local snapshot with packed tasks and
+// request ids, the full snapshot of the same state, and the spilled pieces.
 func freezeLocalSnapshot(t *testing.T, dir string) {
 	t.Helper()
 	w := newTestMachine(t)

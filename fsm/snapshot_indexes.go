@@ -9,32 +9,33 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// A local snapshot can have a cache of the indexes beside it, so that a restart need not read the packed items. The cache
-// stands for the request ids, and for the simple tasks (see taskFormat.IsSimple) in these lists:
-//
-//   - the ready tasks without a concurrency key, of queues whose keys do not take turns
+// A local snapshot can be accompanied by a cache of the indexes, so that a restart need not read
+// the packed items. The cache covers the request ids, and the simple tasks (see
+// taskFormat.IsSimple) in these lists:
+//   - the ready tasks without a concurrency key, in queues that do not use fair sharing
 //   - the due times of Scheduled tasks
 //   - the ordinary records of finished tasks
 //
-// The loader reads and indexes every other item as usual, and adds it to the cached lists. The search index
-// and the counters are stored for all tasks, and replace what the loader has built.
+// The loader reads and indexes every other item as usual, and adds it to the cached lists. The
+// search index and the counters are stored for all tasks, and replace those that the loader has
+// built.
 //
-// The cache is no stored format: any version may reject it. Change indexCacheVersion with its layout, with that of a
-// container, or with the meaning of an index that it has.
+// The cache is not a stable format, so any version may reject it. Change indexCacheVersion whenever
+// the layout of the cache or of one of its containers changes, or the meaning of a cached index.
 const indexCacheVersion = "taskraft indexes 4"
 
-// minCachedItemsPerQueue is how many items a table needs for each queue before a cache is worth it. Freezing the indexes
-// takes time for each queue, with the write lock held.
+// minCachedItemsPerQueue is the average number of items per queue from which an index cache pays
+// off. Freezing the indexes takes time for each queue, with the write lock held.
 const minCachedItemsPerQueue = 100
 
-// frozenIndexes are the indexes of a table at the time of a snapshot.
+// frozenIndexes holds copy-on-write copies of the indexes at the time of a snapshot.
 type frozenIndexes struct {
 	search *search.Index
 	due    index.Sorted
 	queues []frozenQueue
 	groups []frozenRequestGroup
 
-	requestsByID *index.HashTable // the table's own, which keeps changing
+	requestsByID *index.HashTable // not a copy, but the live index, which keeps changing
 }
 
 // frozenQueue is the part of frozenIndexes for one queue.
@@ -46,7 +47,7 @@ type frozenQueue struct {
 	ready    []frozenClass
 }
 
-// queueIndexTotals are the counters of a queue to which simple tasks add.
+// queueIndexTotals holds the counters of a queue that simple tasks contribute to.
 type queueIndexTotals struct {
 	counts        [Cancelled + 1]int64
 	liveBytes     int64
@@ -65,7 +66,8 @@ type frozenRequestGroup struct {
 	free  index.IDList
 }
 
-// SnapshotWithIndexes is Snapshot, and also freezes the indexes if that is worth it. See Snapshot.HasIndexes.
+// SnapshotWithIndexes is like Snapshot, but also freezes the indexes if the state is large enough
+// for a cache to pay off. See Snapshot.HasIndexes.
 func (m *Machine) SnapshotWithIndexes() *Snapshot {
 	s := m.Snapshot()
 	if m.tasks.Len()+m.requests.Len() >= minCachedItemsPerQueue*m.queues.Len() {
@@ -76,7 +78,7 @@ func (m *Machine) SnapshotWithIndexes() *Snapshot {
 
 func (m *Machine) freezeIndexes() *frozenIndexes {
 	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
-		m.unqueueDueRequests() // the cache has only the lists of the groups
+		m.unqueueDueRequests() // the cache stores only the lists of the request groups
 	}
 	x := &frozenIndexes{search: m.searchIndex.Freeze(), due: m.due.Freeze(), requestsByID: &m.requests.byID}
 	for _, q := range m.queueStates { // order-free: each is read into its own queue
@@ -107,8 +109,9 @@ func (q *queueState) freezeIndexes() frozenQueue {
 // HasIndexes reports whether WriteIndexes can be called.
 func (s *Snapshot) HasIndexes() bool { return s.indexes != nil }
 
-// WriteIndexes writes the cache for the local snapshot of s, which Spill.Indexes reads. view must call its argument with
-// the table's read lock held. It is called many times, each time briefly.
+// WriteIndexes writes the index cache for the local snapshot of s, which a restore reads from
+// Spill.Indexes. view must call its argument while holding the state's read lock. It is called many
+// times, each time briefly.
 func (s *Snapshot) WriteIndexes(w io.Writer, view func(read func())) error {
 	e := index.NewEncoder(w)
 	e.Text(indexCacheVersion)
@@ -157,7 +160,8 @@ func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 	runs.finish()
 }
 
-// encode writes the lists with their simple tasks only, and adds those to listed.
+// encode writes the queue's counters and lists. It includes only the simple tasks of the retention
+// and ready lists, and adds those tasks to listed.
 func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Bitmap) {
 	e.Text(q.name)
 	for _, n := range q.totals.fields() {

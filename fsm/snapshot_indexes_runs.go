@@ -5,21 +5,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// An index cache ends with the ids of the tasks that it stands for, so the loader can read them beside the rows of the
-// snapshot. They are in runs of consecutive ids with the same outline. A run is its length, its distance from the run
-// before, and the number of its outline. A new number is followed by the outline's options. The length 0 ends the list.
+// An index cache ends with the ids of the tasks that it covers, so that the loader can read them in
+// step with the rows of the snapshot. The ids are stored as runs of consecutive ids with the same
+// outline. A run consists of its length, its distance from the previous run, and the number of its
+// outline. The first use of a number is followed by the outline's options. A length of 0 terminates
+// the list.
 
-// cachedRunWriter writes such runs.
+// cachedRunWriter writes the runs of task ids at the end of an index cache.
 type cachedRunWriter struct {
 	e       *index.Encoder
-	numbers map[any]int // of the outlines
+	numbers map[any]int // outline → its number
 
-	first, length uint64 // of the run that is not written yet
+	first, length uint64 // the current run, which has not been written yet
 	outline       any
 	written       uint64 // the id after the last written run
 }
 
-// add adds an id that is above all others.
+// add adds an id, which must be greater than all earlier ids.
 func (w *cachedRunWriter) add(id uint64, outline any) {
 	if id != w.first+w.length || outline != w.outline {
 		w.flush()
@@ -51,12 +53,12 @@ func (w *cachedRunWriter) finish() {
 	w.e.Uvarint(0)
 }
 
-// cachedRunReader reads them.
+// cachedRunReader reads the runs that a cachedRunWriter has written.
 type cachedRunReader struct {
 	d        *index.Decoder
 	outlines []any // by number
 
-	next, remaining uint64 // of the current run; left is 0 after the last
+	next, remaining uint64 // the next id of the current run, and how many remain; remaining is 0 after the last run
 	outline         any
 }
 
@@ -83,7 +85,7 @@ func (r *cachedRunReader) readRun() {
 	}
 }
 
-// take implements packed.LoadOptions.Cached. The ids must ascend.
+// take implements packed.LoadOptions.Cached. It must be called with ascending ids.
 func (r *cachedRunReader) take(id uint64) (outline any, ok bool) {
 	if r.remaining == 0 || id != r.next {
 		return nil, false

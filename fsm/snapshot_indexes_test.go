@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// snapshotWithForcedIndexes is SnapshotWithIndexes for a table of any size.
+// snapshotWithForcedIndexes is like SnapshotWithIndexes, but freezes the indexes however small the
+// state is.
 func snapshotWithForcedIndexes(m *Machine) *Snapshot {
 	s := m.Snapshot()
 	s.indexes = m.freezeIndexes()
@@ -38,7 +39,8 @@ func checkSameIndexes(t reporter, rebuilt, cached *Machine) {
 	}
 }
 
-// newBusyMachine has packed tasks that wait, are delayed and have finished, in several queues, and a few with a key.
+// newBusyMachine returns a state machine with packed tasks in several queues. They are ready,
+// delayed or finished, and some have keys.
 func newBusyMachine(t *testing.T, disk *fakeDisk) *testMachine {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -87,7 +89,7 @@ func TestRestartWithAnIndexCacheReadsFewTasks(t *testing.T) {
 func TestIndexCacheIsWrittenWhileTheStateChanges(t *testing.T) {
 	disk := new(fakeDisk)
 	w := newBusyMachine(t, disk)
-	submitAndWork(w, "keyed") // these stay records
+	submitAndWork(w, "keyed") // these tasks stay unpacked
 	s := w.m.SnapshotWithIndexes()
 	want := mustRestore(t, snapshotBytes(t, w.m))
 	var cache bytes.Buffer
@@ -117,7 +119,7 @@ func TestIndexCacheIsWrittenWhileTheStateChanges(t *testing.T) {
 	checkMachine(t, m)
 }
 
-// testIndexesAreFrozen is a part of TestSnapshotIsImmutable, which runs with the race detector.
+// testIndexesAreFrozen is part of TestSnapshotIsImmutable, which runs with the race detector.
 func testIndexesAreFrozen(t *testing.T, start func(func())) {
 	disk := new(fakeDisk)
 	w := newBusyMachine(t, disk)

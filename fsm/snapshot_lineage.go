@@ -8,21 +8,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Clients outlive a cluster, and bring its ids, fences, cursors and calls to the cluster that is restored
-// from its backup. That backup may have been restored before, so nothing in it can tell the two apart.
-// From feature.RestoreIdentity on, the time and the random id of the restore do.
+// Clients outlive a cluster, and bring its ids, fencing tokens, cursors and calls to the cluster
+// that is restored from its backup. The same backup may have been restored before, so its contents
+// cannot distinguish two restored clusters. From feature.RestoreIdentity on, the time and the
+// random id of the restore distinguish them.
 
 const (
-	// numRestoreMarks is how many marks there are. A million times as many must fit into 32 bits.
+	// numRestoreMarks is the number of distinct values of RestoreMark. A million times this number
+	// must fit into 32 bits.
 	numRestoreMarks = 4000
-	// maxRandomStep bounds the random step of a restore whose clock is of no use.
+	// maxRandomStep bounds the random amount by which a restore advances the counters if its clock
+	// is unusable.
 	maxRandomStep = 1 << 42
 )
 
-// restoreLineage is the restores that led to a table, oldest first. Frozen.
+// restoreLineage lists the restores that led to a state, oldest first. It is immutable.
 type restoreLineage []*fsmpb.RestoreRecord
 
-// latest is nil if there is none.
+// latest returns the last restore, or nil if there was none.
 func (l restoreLineage) latest() *fsmpb.RestoreRecord {
 	if len(l) == 0 {
 		return nil
@@ -37,7 +40,7 @@ func (l restoreLineage) addTo(h base.Hash) base.Hash {
 	return h
 }
 
-// loadLineage loads a snapshot's lineage, and reports whether it is consistent.
+// loadLineage loads a snapshot's list of restores, and reports whether it is consistent.
 func (l *snapshotLoader) loadLineage(all restoreLineage) bool {
 	last := uint64(0)
 	for _, r := range all {
@@ -50,37 +53,38 @@ func (l *snapshotLoader) loadLineage(all restoreLineage) bool {
 	return last <= l.m.lastTask
 }
 
-// RestoreMark returns a random number from 1 to 4,000 that differs from that of the table which was backed
-// up. It is 0 if there was no restore from feature.RestoreIdentity on.
+// RestoreMark returns a random number from 1 to 4,000 that differs from the mark of the state that
+// was backed up. It returns 0 if there was no restore at feature.RestoreIdentity or later.
 func (m *Machine) RestoreMark() uint32 { return m.restores.latest().GetMark() }
 
-// SkippedByRestore reports whether a restore has skipped a task id. If there was such a task, it was lost
-// with its cluster, and must not be reported as finished.
+// SkippedByRestore reports whether a restore has skipped a task id. If a task had that id, it was
+// lost with the old cluster, and must not be reported as finished.
 func (m *Machine) SkippedByRestore(id uint64) bool {
 	return slices.ContainsFunc(m.restores, func(r *fsmpb.RestoreRecord) bool { return r.LastTask < id && id <= r.SkippedTo })
 }
 
-// wasIssued reports whether this table has ever had a task with the id.
+// wasIssued reports whether this state machine has ever had a task with the id.
 func (m *Machine) wasIssued(id uint64) bool {
 	return id > 0 && id <= m.lastTask && !m.SkippedByRestore(id)
 }
 
-// wasRecentlyRestored reports whether a restore is so recent that no client has been forgotten since. An
-// unknown client is then newer than the backup, and none of its calls is in this table.
+// wasRecentlyRestored reports whether the last restore is so recent that no client record has
+// expired since. An unknown client is then newer than the backup, so none of its calls has been
+// applied to this state.
 func (m *Machine) wasRecentlyRestored() bool {
 	r := m.restores.latest()
 	return r != nil && m.now < base.AddTime(r.At, KeepClient)
 }
 
-// extendLineage moves all counters past the numbers of the lost cluster and of earlier restores, and records
-// the restore.
+// extendLineage advances all counters past the numbers of the lost cluster and of earlier restores,
+// and appends the restore to the lineage.
 func (m *Machine) extendLineage(point RebasePoint) {
 	backupTime, random := max(m.now, m.restores.latest().GetAt()), uint64(base.Hash(0).Text(point.RestoreID))
 	r := &fsmpb.RestoreRecord{
 		At: max(m.now, point.Now), LastTask: m.lastTask,
 		Mark: (m.RestoreMark()+uint32(random%(numRestoreMarks-1)))%numRestoreMarks + 1,
 	}
-	if m.lastFence > maxExactFence { // an older version may have restored this backup, too
+	if m.lastFence > maxExactFence { // an older version may also have restored this backup
 		m.lastFence = rebasedFence(m.lastFence, point.Now)
 	}
 	for _, last := range []*uint64{&m.lastTask, &m.lastFence, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
@@ -88,16 +92,19 @@ func (m *Machine) extendLineage(point RebasePoint) {
 	}
 	r.SkippedTo = m.lastTask
 	m.restores = append(slices.Clip(m.restores), r)
-	for _, cl := range m.clients.Values() { // the outage is not their idle time
+	for _, cl := range m.clients.Values() { // the outage does not count as a client's idle time
 		m.touchClient(cl, r.At)
 	}
 }
 
-// microsSinceOrigin converts Unix nanoseconds to microseconds since fenceOrigin, which never exceed maxExactFence.
+// microsSinceOrigin converts Unix nanoseconds to microseconds since fenceOrigin. The result never
+// exceeds maxExactFence.
 func microsSinceOrigin(at int64) uint64 { return uint64(max(at-fenceOrigin, 0)) / 1000 }
 
-// advanceCounter returns where a counter continues that was at last when the backup was taken. No counter rises
-// by a million a second on average, so the clock is past every number that was issued from this backup on.
+// advanceCounter returns the value at which a counter continues after a restore. last is its value
+// in the backup, and backupTime and now are microseconds since fenceOrigin. No counter rises by a
+// million per second on average, so the clock is ahead of every number that was issued after this
+// backup.
 func advanceCounter(last, backupTime, now, random uint64) uint64 {
 	switch {
 	case now > backupTime:
@@ -108,8 +115,9 @@ func advanceCounter(last, backupTime, now, random uint64) uint64 {
 	return last + minFenceStep + random%maxRandomStep
 }
 
-// rebasePushes drops the push workers whose tokens are gone, so that they can register with new ones. It keeps
-// those that registered with this cluster before the restore, because nothing tells them to do so again.
+// rebasePushes removes the push workers whose tokens no longer exist, so that they can register
+// with new tokens. It keeps the push workers that registered with this cluster before the restore,
+// because nothing prompts them to register again.
 func (m *Machine) rebasePushes(point RebasePoint) {
 	for _, p := range m.sessions.pushes.Values() {
 		if p.Token != 0 && m.allTokens.Numbered(p.Token) == nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// restoreBackup restores a backup of w, and reads the result back from its own snapshot.
+// restoreBackup restores and rebases a backup of w. It returns the result after a round trip
+// through a snapshot.
 func (w *testMachine) restoreBackup(f RebasePoint) *testMachine {
 	w.Helper()
 	m := mustRestore(w, snapshotBytes(w, w.m))
@@ -64,7 +65,7 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 	}
 }
 
-// A restore of level 3 is in released logs, so its result is frozen.
+// Logs of released versions contain restores at level 3, so the result of such a restore is frozen.
 func TestRestoreWithoutIdentity(t *testing.T) {
 	m := newTestMachine(t).restoreBackup(RebasePoint{Now: fenceOrigin + 24*Hour, Level: feature.LoggedRestore, RestoreID: "a", Pushes: []*Push{{Addr: "a:1"}}}).m
 	if _, known := m.Task(7); !known || m.lastTask != 1_000_000_000 || m.lastFence != 86_400_000_000 || m.restores != nil || m.sessions.pushes.Len() > 0 {

@@ -8,19 +8,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// A local snapshot is for the master that has written it. It has the format of snapshots with another
-// version, but of packed tasks and request ids it has only the rows, and names their blocks, which are in
-// files of this master. A block in memory is written to a file once. Who restores a local snapshot and
-// writes it again gets the bytes of a whole one.
+// A local snapshot is only for the master that wrote it. It has the format of a full snapshot with
+// a different version. For packed tasks and request ids it holds only their locations (rows), and
+// refers to their blocks, which are in this master's files. A block in memory is written to a file
+// only once. Restoring a local snapshot and writing the state with WriteTo gives the bytes of the
+// full snapshot.
 
-// localVersion is the version of local snapshots; no whole one has it.
+// localVersion is the format version of local snapshots. No full snapshot has this version.
 const localVersion = 3
 
-// LocalHeaders are what local snapshots begin with, by version. A header is written by itself.
+// LocalHeaders lists the header of each version of local snapshots. A header is written with a
+// Write call of its own.
 var LocalHeaders = [...]string{snapshotMagic + "\x00\x02", snapshotMagic + "\x00\x03"}
 
-// WriteLocal writes the local snapshot. Only one may be written at a time. The first error of w or
-// Local.Name ends it.
+// WriteLocal writes a local snapshot to w. Only one local snapshot may be written at a time. It
+// stops at the first error from w or Local.Name.
 func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 	b := &snapshotWriter{w: w}
 	s.write(b, localVersion, func() {
@@ -32,7 +34,8 @@ func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 	return b.written, b.Err
 }
 
-// LocalBytes returns the size of the blocks that a local snapshot would only name.
+// LocalBytes returns the total size of the blocks that a local snapshot would refer to instead of
+// containing them.
 func (s *Snapshot) LocalBytes() (n int64) {
 	for _, store := range s.stores() {
 		n += store.Stats().Bytes
@@ -40,8 +43,8 @@ func (s *Snapshot) LocalBytes() (n int64) {
 	return n
 }
 
-// Spilled yields the pieces of the table's blocks, and what Local.Keep has returned for those in memory. It must
-// not be called while a local snapshot is written.
+// Spilled yields the pieces of the spilled blocks, and the disk copies that Local.Keep has returned
+// for blocks in memory. It must not be called while a local snapshot is being written.
 func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 	for _, store := range s.stores() {
 		for extent := range store.Extents {
@@ -52,11 +55,12 @@ func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 	}
 }
 
-// Level returns the feature level of the table.
+// Level returns the feature level of the snapshot's state.
 func (s *Snapshot) Level() uint32 { return s.meta.Level }
 
-// ForgetDiskCopies lets go of what Local.Keep has returned, so that those files can go: the next local snapshot
-// keeps the blocks anew. It must not be called while one is written.
+// ForgetDiskCopies drops the references to the disk copies that Local.Keep has returned, so that
+// their files can be deleted. The next local snapshot writes those blocks again. It must not be
+// called while a local snapshot is being written.
 func (s *Snapshot) ForgetDiskCopies() {
 	for _, store := range s.stores() {
 		store.ForgetDiskCopies()

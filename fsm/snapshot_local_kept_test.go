@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// newStateWithSucceededTasks returns a table of succeeded tasks, a few with a label.
+// newStateWithSucceededTasks returns a state with packed, succeeded tasks, of which a few have a
+// label.
 func newStateWithSucceededTasks(tb testing.TB) *testMachine {
 	tb.Helper()
 	w := newTestMachine(tb)
@@ -33,10 +34,10 @@ func newStateWithSucceededTasks(tb testing.TB) *testMachine {
 	return w
 }
 
-// TestBlocksShareABuffer: a snapshot allocates much less than its new blocks have.
+// A local snapshot allocates far less memory than the size of the blocks that it writes.
 func TestBlocksShareABuffer(t *testing.T) {
 	s, piece, kept := newStateWithSucceededTasks(t).m.Snapshot(), bytes.NewReader(nil), uint64(0)
-	if _, err := s.WriteTo(io.Discard); err != nil { // protobuf sets itself up
+	if _, err := s.WriteTo(io.Discard); err != nil { // triggers protobuf's lazy initialization
 		t.Fatal(err)
 	}
 	var before, after runtime.MemStats
@@ -54,8 +55,8 @@ func TestBlocksShareABuffer(t *testing.T) {
 	}
 }
 
-// TestCorruptDiskCopiesAreRewritten: each snapshot reads a few blocks back, and in the end none names a
-// damaged one.
+// Each snapshot reads back a few disk copies of blocks, so that eventually no snapshot refers to a
+// corrupt copy.
 func TestCorruptDiskCopiesAreRewritten(t *testing.T) {
 	disk, w := new(fakeDisk), newStateWithSucceededTasks(t)
 	disk.writeLocal(t, w.m)

@@ -8,10 +8,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// The records that only local snapshots have. Of the blocks that they name, the heads are read to build
-// the indexes, unless an index cache stands for them. The payloads are not read.
+// This file loads the records that only local snapshots have. To build the indexes, the loader
+// reads the heads of the packed items, unless an index cache covers them. It does not read their
+// payloads.
 
-// openPiece opens a piece.
+// openPiece opens the piece that has a name from Local.Name. A failure counts as corruption.
 func (l *snapshotLoader) openPiece(name []byte) (io.ReaderAt, error) {
 	piece, err := l.spill.Open(name)
 	return piece, packed.WrapCorrupt(err)
@@ -24,7 +25,7 @@ type packedLoaders struct {
 	chunks   *packed.Loader[blobChunk]
 }
 
-// initPackedLoaders prepares the loading of packed items, when the queues are loaded.
+// initPackedLoaders prepares the loading of packed items. The queues must be loaded already.
 func (l *snapshotLoader) initPackedLoaders() error {
 	options := packed.LoadOptions{Stream: l.fullWriter != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
 	forTasks, forRequests := options, options
@@ -43,7 +44,7 @@ func (l *snapshotLoader) initPackedLoaders() error {
 	return nil
 }
 
-// loadPackedBlock loads a block, to which later records point.
+// loadPackedBlock loads a block record, which later rows refer to.
 func (l *snapshotLoader) loadPackedBlock(r *fsmpb.BlockRecord) error {
 	if l.version != localVersion || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
@@ -51,7 +52,7 @@ func (l *snapshotLoader) loadPackedBlock(r *fsmpb.BlockRecord) error {
 	return l.m.stores()[storeKindOf(r)].LoadBlock(r, l.openPiece)
 }
 
-// loadRows loads the packed items of a store.
+// loadRows loads the locations of a run of packed items of one store.
 func (l *snapshotLoader) loadRows(r *fsmpb.RowsRecord) error {
 	switch {
 	case l.version != localVersion:
@@ -64,7 +65,8 @@ func (l *snapshotLoader) loadRows(r *fsmpb.RowsRecord) error {
 	return l.packed.tasks.LoadRun(r.Rows, &l.lastID, l.addPackedTask)
 }
 
-// addPackedTask is addTask for a task that has its row. t is valid until the next one is read.
+// addPackedTask is like addTask for a packed task, whose location the store already has. t is valid
+// only until the next task is read.
 func (l *snapshotLoader) addPackedTask(t *Task) error {
 	if l.fullWriter != nil {
 		return l.addTask(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// newStateWithSpilledTasks returns a table with spilled tasks, of which some have changed since, and with
-// succeeded ones in memory. Some have a label and a request id.
+// newStateWithSpilledTasks returns a state with spilled tasks, some of which have changed since,
+// and with succeeded tasks in memory. Some tasks have a label and a request id.
 func newStateWithSpilledTasks(tb testing.TB, disk *fakeDisk) *testMachine {
 	tb.Helper()
 	const tasks = 64 * idsPerPage
@@ -50,8 +50,8 @@ func newStateWithSpilledTasks(tb testing.TB, disk *fakeDisk) *testMachine {
 	return w
 }
 
-// TestLocalSnapshot: a table that was restored from a local snapshot equals the one that wrote it, and
-// goes on like it. What is on disk is written once.
+// A state that is restored from a local snapshot equals the original, and behaves the same
+// afterwards. Each block is written to disk only once.
 func TestLocalSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -95,7 +95,7 @@ func TestLocalSnapshot(t *testing.T) {
 	}
 }
 
-// heapProbe is a writer that finds out how much memory is in use at most while it is written to.
+// heapProbe is a writer that records the peak size of the live heap over all calls of Write.
 type heapProbe struct{ peakBytes uint64 }
 
 func (p *heapProbe) Write(b []byte) (int, error) {
@@ -106,7 +106,8 @@ func (p *heapProbe) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestFullSnapshotConversionUsesLittleMemory: who makes a snapshot whole has the table in memory already.
+// A master that converts a local snapshot to a full one already has the state in memory, so the
+// conversion must not need a second copy.
 func TestFullSnapshotConversionUsesLittleMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -147,7 +148,7 @@ func TestFullSnapshotConversionUsesLittleMemory(t *testing.T) {
 	runtime.KeepAlive(w)
 }
 
-// TestLocalSnapshotOnFullDisk: blocks that cannot be kept are a part of the snapshot.
+// Blocks that cannot be written to spill files are included in the snapshot itself.
 func TestLocalSnapshotOnFullDisk(t *testing.T) {
 	disk := new(fakeDisk)
 	w := newStateWithSpilledTasks(t, disk)
@@ -157,8 +158,8 @@ func TestLocalSnapshotOnFullDisk(t *testing.T) {
 	}
 }
 
-// TestCorruptLocalSnapshot: what is missing or has changed on disk is found out before the table is
-// used, except for payloads, which are not read.
+// Missing or changed data on disk is detected before the state is used. Payloads are the exception,
+// because a restore does not read them.
 func TestCorruptLocalSnapshot(t *testing.T) {
 	disk := new(fakeDisk)
 	w := newStateWithSpilledTasks(t, disk)
@@ -167,7 +168,7 @@ func TestCorruptLocalSnapshot(t *testing.T) {
 	if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrNewer) {
 		t.Errorf("a local snapshot without its files: %v, want ErrNewer", err)
 	}
-	for _, i := range []int{waiting, len(disk.pieces) - 1} { // tasks that wait, and finished ones
+	for _, i := range []int{waiting, len(disk.pieces) - 1} { // a piece with waiting tasks, and one with finished tasks
 		whole := disk.pieces[i]
 		for what, piece := range map[string][]byte{"missing": nil, "short": whole[:len(whole)/2], "changed": slices.Concat(whole[:50], []byte{^whole[50]}, whole[51:])} {
 			disk.pieces[i] = piece

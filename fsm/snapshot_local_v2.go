@@ -14,29 +14,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// localVersion2 is the version of the local snapshots that format 2 has. They are only read, and all their
-// tasks become records, which are packed anew.
+// localVersion2 is the version of the local snapshots of format 2. They are only read, never
+// written. All their tasks are decoded into records, and then packed again.
 const localVersion2 = 2
 
-// v2IDsPerPage is how many consecutive task IDs form a page in that version.
+// v2IDsPerPage is the number of consecutive task IDs that form a page in version 2.
 const v2IDsPerPage = 256
 
-// v2Loader loads them. The records of one page do not come in the order of their tasks' ids.
+// v2Loader loads the tasks of a version 2 local snapshot. The records of one page are not ordered
+// by task ID, so it buffers one page at a time.
 type v2Loader struct {
-	page       [v2IDsPerPage]*Task // what has come of the present page
-	pageNumber uint64              // of that page
+	page       [v2IDsPerPage]*Task // the tasks of the current page that have been read
+	pageNumber uint64
 	groups     []*fsmpb.GroupRecord
-	groupCache map[uint32]*v2Group // by number
+	groupCache map[uint32]*v2Group // keyed by group number
 }
 
 // v2Group is a group of tasks that have succeeded in their first attempt.
 type v2Group struct {
 	*fsmpb.Group
-	templates []*Task // with options, the worker and the type of the result
+	templates []*Task // hold the options, the worker and the result's content type
 	extras    []*TaskExtras
 }
 
-// add takes a task in any order within its page.
+// add buffers a task. The tasks of one page may arrive in any order.
 func (v *v2Loader) add(l *snapshotLoader, t *Task) error {
 	if t.ID/v2IDsPerPage != v.pageNumber {
 		if err := v.flush(l); err != nil {
@@ -49,7 +50,7 @@ func (v *v2Loader) add(l *snapshotLoader, t *Task) error {
 	return consistentIf(!isDuplicate)
 }
 
-// flush adds the tasks of the present page.
+// flush passes the buffered tasks of the current page to the loader, in ID order.
 func (v *v2Loader) flush(l *snapshotLoader) error {
 	if v == nil {
 		return nil
@@ -66,9 +67,9 @@ func (v *v2Loader) flush(l *snapshotLoader) error {
 	return nil
 }
 
-// loadSpilled loads tasks that are ready and differ only in payload and time. Their piece has the payloads,
-// then 257 offsets of 4 bytes, then for each task its time, its hash and the CRC32C of its payload, and
-// last the CRC32C of all that is behind the payloads.
+// loadSpilled loads ready tasks that differ only in payload and submit time. Their piece contains
+// the payloads, then 257 offsets of 4 bytes, then each task's time, hash and payload CRC32C, and
+// finally the CRC32C of everything after the payloads.
 func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error {
 	const offsets, bytesPerTask = 4 * (v2IDsPerPage + 1), 8 + 8 + 4
 	const tailBytes = offsets + bytesPerTask*v2IDsPerPage + 4
@@ -110,7 +111,7 @@ func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error 
 	return nil
 }
 
-// addGroup takes up a group, of which the next records name the tasks.
+// addGroup registers a group. Later records list its tasks.
 func (v *v2Loader) addGroup(r *fsmpb.GroupRecord) error {
 	if v == nil || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
@@ -119,7 +120,7 @@ func (v *v2Loader) addGroup(r *fsmpb.GroupRecord) error {
 	return nil
 }
 
-// loadGrouped loads the tasks of one page that are in groups.
+// loadGrouped loads the tasks of one page that belong to groups.
 func (v *v2Loader) loadGrouped(l *snapshotLoader, r *fsmpb.GroupedRecord) error {
 	if v == nil || r.First%v2IDsPerPage != 0 || len(r.Groups) > v2IDsPerPage {
 		return base.ErrInconsistent
@@ -147,7 +148,8 @@ func (v *v2Loader) loadGrouped(l *snapshotLoader, r *fsmpb.GroupedRecord) error 
 	return nil
 }
 
-// readGroup returns a group. As many stay in memory as the tasks of one page can be in.
+// readGroup returns a decoded group. The cache has capacity for as many groups as the tasks of one
+// page can belong to.
 func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2Group, error) {
 	if g := v.groupCache[number]; g != nil {
 		return g, nil
@@ -196,8 +198,9 @@ func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 	return g, nil
 }
 
-// decodeTask returns the task with this index and id; nil: the group is malformed. Behind the tasks, from the
-// end on, are 2 bytes for each: where it starts.
+// decodeTask returns the task at an index of the group, and gives it the id. It returns nil if the
+// group is malformed. The encoded tasks are followed by their start offsets, of 2 bytes each and in
+// reverse order.
 func (g *v2Group) decodeTask(at int, id uint64) *Task {
 	n := int(g.Tasks)
 	start := func(at int) int {
@@ -218,7 +221,7 @@ func (g *v2Group) decodeTask(at int, id uint64) *Task {
 	e.At = e.StartedAt + c.Varint()
 	e.Fence, t.ExpiresAt = g.Fence+uint64(c.Varint()), c.Varint()
 	requestID, result := c.Varint(), c.Varint()
-	e.Digest, _ = c.Uint64(), c.Uint64() // the second is the task's hash
+	e.Digest, _ = c.Uint64(), c.Uint64() // the second value is the task's hash
 	if c.Failed() || min(requestID, result) < 0 || uint64(requestID)+uint64(result) > uint64(len(c.Rest())) {
 		return nil
 	}

@@ -9,8 +9,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Whole reads a local snapshot from r and writes to w what Snapshot.WriteTo writes for the same table.
-// It keeps no tasks in memory, but for the blocks that are in r itself. Errors are those of Restore and WriteTo.
+// Whole converts a local snapshot to a full one. It reads the local snapshot from r, and writes to
+// w the full snapshot that Snapshot.WriteTo would write for the same state. It keeps no tasks in
+// memory, except for the blocks that r itself contains. It returns the same errors as Restore and
+// WriteTo.
 func (s *Spill) Whole(r io.Reader, w io.Writer) error {
 	l := newSnapshotLoader(s)
 	l.fullWriter = &fullSnapshotWriter{snapshotWriter: snapshotWriter{w: w}}
@@ -19,14 +21,15 @@ func (s *Spill) Whole(r io.Reader, w io.Writer) error {
 	return l.read(r)
 }
 
-// fullSnapshotWriter writes the records of a local snapshot while a loader reads them. Of the table there are
-// only the queues and the blocks.
+// fullSnapshotWriter writes a full snapshot while a loader reads a local one. That loader builds
+// only the queues and the blocks of the state.
 type fullSnapshotWriter struct {
 	snapshotWriter
 	requests requestSorter
 }
 
-// copyRecord writes a record, of which raw are the bytes, or has the loader write the items that it stands for.
+// copyRecord copies a record, whose encoding is raw, to the output. For a record of a packed store,
+// it lets the loader write the items that the record represents.
 func (w *fullSnapshotWriter) copyRecord(l *snapshotLoader, k recordKind, r *fsmpb.Record, raw []byte) error {
 	if !slices.Contains(storeRecordKinds[:], k) && k >= 0 {
 		start := w.Begin()

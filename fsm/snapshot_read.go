@@ -19,45 +19,45 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
-// snapshotLoader builds a machine from the records of a snapshot.
+// snapshotLoader builds a Machine from the records of a snapshot.
 type snapshotLoader struct {
 	m          *Machine
-	lastKind   recordKind // kind of the last record; -1 before the first
+	lastKind   recordKind // -1 before the first record
 	counts     [numCountedKinds]uint64
-	lastTask   *Task    // of the last task record; its id is 0 before the first
-	lastID     uint64   // of the last task that was added
-	attempts   []*Task  // those with an attempt: indexed last, in the order of their fences
-	blockedIDs []uint64 // for parents: added to the parents' lists last
+	lastTask   *Task    // from the last task record; its ID is 0 before the first
+	lastID     uint64   // ID of the last task that was added
+	attempts   []*Task  // attempts holds the tasks that have an attempt. They are indexed last, in fence order.
+	blockedIDs []uint64 // blockedIDs lists the tasks that wait for parents. They are added to their parents' lists last.
 
 	broadcasts []*Task
 
-	wantSum base.Hash // of all tasks and blobs, from the snapshot
+	wantSum base.Hash // the snapshot's own hash sum of all tasks and blobs
 
-	unfinished  index.IDSet      // tasks with a request id that have not ended
-	replaceable index.IDSet      // those of them with a unique key
-	requests    []*requestRecord // that still have to be sorted
+	unfinished  index.IDSet      // unfinished tasks that have a request id
+	replaceable index.IDSet      // the subset of unfinished that has a unique key
+	requests    []*requestRecord // requests that still have to be sorted
 	lastRequest *requestRecord
 
 	lastChunk    uint64
-	missingBytes int64 // of blobs, which later chunks must have
+	missingBytes int64 // blob bytes that later chunks must supply
 
 	version    uint16
 	spill      *Spill
 	packed     packedLoaders       // only for a local snapshot
-	cache      *cachedIndexes      // nil: there is no index cache
-	v2         *v2Loader           // nil: the snapshot has another version
-	fullWriter *fullSnapshotWriter // nil: the table is wanted
+	cache      *cachedIndexes      // nil without an index cache
+	v2         *v2Loader           // nil unless the version is localVersion2
+	fullWriter *fullSnapshotWriter // nil unless converting to a full snapshot
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
-	// for each would be most of what a restore allocates. The table keeps what the fields point
-	// to, but never the messages.
+	// for each would account for most of a restore's allocations. The state retains memory that the
+	// fields point to, but never the messages themselves.
 	rec        fsmpb.Record
 	taskRecord *fsmpb.Record_Task
 }
 
 func newSnapshotLoader(s *Spill) *snapshotLoader {
 	m := New()
-	if s != nil { // without Lost: what cannot be read now is an error of the snapshot
+	if s != nil { // omit Lost, because a failed read during the load is an error of the snapshot
 		m.Spill(&Spill{Above: s.Above, Eager: s.Eager, Keep: s.Keep})
 	}
 	m.loading = true
@@ -69,7 +69,7 @@ func newSnapshotLoader(s *Spill) *snapshotLoader {
 	}
 }
 
-// loadFrame loads the records of one block.
+// loadFrame loads the records of one checksummed block of the snapshot stream.
 func (l *snapshotLoader) loadFrame(b []byte) error {
 	for len(b) > 0 {
 		raw, n := protowire.ConsumeBytes(b)
@@ -109,7 +109,8 @@ func (l *snapshotLoader) loadFrame(b []byte) error {
 	return nil
 }
 
-// beginKind prepares a record of this kind, and adds what was held back of the records before it.
+// beginKind prepares for a record of kind k, and adds the records of earlier kinds that are still
+// buffered.
 func (l *snapshotLoader) beginKind(k recordKind) error {
 	if k >= taskKind && l.lastKind < taskKind && l.version == localVersion {
 		if err := l.initPackedLoaders(); err != nil {
@@ -132,7 +133,7 @@ func (l *snapshotLoader) beginKind(k recordKind) error {
 	return nil
 }
 
-// kindOf returns the kind of a record, -1 if it has none.
+// kindOf returns the kind of a record, or -1 if it has none.
 func kindOf(r *fsmpb.Record) recordKind {
 	switch r.Kind.(type) {
 	case *fsmpb.Record_Meta:
@@ -176,7 +177,6 @@ func kindOf(r *fsmpb.Record) recordKind {
 	}
 }
 
-// loadRecord loads one record.
 func (l *snapshotLoader) loadRecord(r *fsmpb.Record) error {
 	switch k := r.Kind.(type) {
 	case *fsmpb.Record_Meta:
@@ -339,8 +339,8 @@ func (l *snapshotLoader) loadClient(r *fsmpb.ClientRecord) error {
 	return nil
 }
 
-// finish checks the trailer's counts and that no bytes follow, and builds the indexes that need
-// the whole table.
+// finish verifies the trailer's counts and that no bytes follow the trailer. It then builds the
+// indexes that need the complete state, and checks that state's consistency.
 func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	for k, n := range l.counts {
 		if want := binary.BigEndian.Uint64(counts[8*k:]); n != want {
@@ -422,7 +422,7 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	if !conserved || trimmed != 0 {
 		return fmt.Errorf("snapshot's queues miss tasks: %w", ErrCorrupt)
 	}
-	if l.m.totalSum() != l.wantSum { // a waiting key had no turn, and has got one
+	if l.m.totalSum() != l.wantSum { // indexing gave a round-robin turn to a waiting key that had none in the snapshot
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
 	l.m.sessions.workers.Scan(func(name string, _ *workerRecord) bool {

@@ -18,14 +18,14 @@ func (l *snapshotLoader) loadBatch(r *fsmpb.BatchRecord) error {
 	return nil
 }
 
-// loadBatchChunk adds a chunk to its batch. Chunks come in order and without gaps; the first one contains
-// the first deferred task.
+// loadBatchChunk adds a chunk to its batch. Chunks must arrive in order and without gaps, and the
+// first chunk must contain the first deferred task.
 func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 	b := l.m.batches.states[r.Batch]
 	if b == nil {
 		return base.ErrInconsistent
 	}
-	if len(r.Tasks) == 0 { // old snapshots have some
+	if len(r.Tasks) == 0 { // old snapshots contain empty chunks
 		return nil
 	}
 	c := newBatchChunk(r.Offset, r.Digest, r.Tasks)
@@ -53,8 +53,8 @@ func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 	return nil
 }
 
-// finishBatches builds the indexes that need the whole table, and checks that every task of a batch
-// has a record or is in a chunk.
+// finishBatches builds the indexes of dependencies and batches that need the complete state. It
+// checks that every task of a batch has a record or is in a chunk.
 func (l *snapshotLoader) finishBatches() error {
 	for _, id := range l.blockedIDs {
 		t := l.m.tasks.Head(id)
@@ -64,7 +64,8 @@ func (l *snapshotLoader) finishBatches() error {
 		}
 	}
 	l.m.updateAllBatchesDue()
-	complete, ends := true, make(map[uint64]uint64) // first → end of the ids of deferred tasks
+	// ends maps the first id of each range of deferred tasks to the range's end.
+	complete, ends := true, make(map[uint64]uint64)
 	l.m.batches.records.Scan(func(id uint64, r *batchRecord) bool {
 		b, staged, count := l.m.batches.states[id], r.createdCount, uint64(0)
 		if n := len(r.chunks); n > 0 {
@@ -95,19 +96,20 @@ func (l *snapshotLoader) finishBatches() error {
 	return nil
 }
 
-// hasTaskInRange reports whether a task has a record with an id from first on below end.
+// hasTaskInRange reports whether the state has a task with an id in [first, end).
 func (l *snapshotLoader) hasTaskInRange(first, end uint64) bool {
 	t := l.m.tasks.Next(first)
 	return t != nil && t.ID < end
 }
 
-// isInBatchRange checks that a task's id is in the range of its batch.
+// isInBatchRange reports whether a task's id is in the range of its batch. It is true for a task
+// without a batch.
 func (l *snapshotLoader) isInBatchRange(t *Task) bool {
 	if t.Extras == nil || t.Extras.Batch == 0 {
 		return true
 	}
 	b := l.m.batches.states[t.Extras.Batch]
-	if b == nil { // long finished and forgotten
+	if b == nil { // the batch finished long ago, and was removed
 		return t.Extras.Batch <= l.m.batches.lastID
 	}
 	return b.rec.first <= t.ID && t.ID < b.rec.first+b.rec.createdCount

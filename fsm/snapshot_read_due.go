@@ -6,14 +6,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// dueTimeSorter collects the due times of a snapshot's tasks, which come in the order of their ids. Inserting
-// millions of them at random places would be most of the time of a restart, and leave the list a third
-// empty. So they are sorted in runs that fit the processor's cache, and merged at the end.
+// dueTimeSorter collects the due times of a snapshot's tasks, which arrive in id order. Inserting
+// millions of them at random positions would dominate the time of a restart, and leave the list a
+// third empty. They are therefore sorted in runs that fit into the CPU cache, and merged at the
+// end.
 type dueTimeSorter struct {
-	runs []*index.Sorted // none is empty
+	runs []*index.Sorted // no run is empty
 }
 
-// maxDueRunLen is how many tasks a run has at most.
+// maxDueRunLen is the maximum number of tasks in a run.
 const maxDueRunLen = 1 << 16
 
 func (d *dueTimeSorter) add(at int64, id uint64) {
@@ -23,7 +24,7 @@ func (d *dueTimeSorter) add(at int64, id uint64) {
 	d.runs[len(d.runs)-1].Add(index.Key{At: at, ID: id})
 }
 
-// mergeInto moves all to a list. The runs give back their memory as it takes it.
+// mergeInto moves all due times to list. The runs release their memory as the list grows.
 func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
 	for heap.Init(d); len(d.runs) > 0; {
 		first, _ := d.runs[0].First()
@@ -36,7 +37,7 @@ func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
 	}
 }
 
-// These implement heap.Interface.
+// The following methods implement heap.Interface.
 
 func (d *dueTimeSorter) Len() int           { return len(d.runs) }
 func (d *dueTimeSorter) Less(i, j int) bool { return d.runs[i].Before(d.runs[j]) }

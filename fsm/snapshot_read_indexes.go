@@ -9,18 +9,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// cachedIndexes is what a loader keeps of an index cache while it loads the items. See snapshot_indexes.go.
+// cachedIndexes holds the parts of an index cache that a snapshotLoader needs while it loads the
+// items. See snapshot_indexes.go.
 type cachedIndexes struct {
 	tasks    *cachedRunReader
-	requests index.Bitmap // their numbers
+	requests index.Bitmap // the numbers of the cached requests
 
-	// These replace the table's own at the end. Until then, rules that search must find only tasks that are loaded.
+	// The following fields replace the state's own indexes at the end of the load. Until then,
+	// rules that search must find only tasks that are already loaded.
 	search      search.Index
 	queues      []cachedQueue
 	groupCounts map[string]int
 }
 
-// cachedQueue is that part for one queue.
+// cachedQueue holds the cached totals and task ids of one queue.
 type cachedQueue struct {
 	queue  *queueState
 	totals queueIndexTotals
@@ -29,7 +31,8 @@ type cachedQueue struct {
 
 var errForeignCache = errors.New("it belongs to another snapshot or version")
 
-// loadIndexes reads the index cache up to its list of tasks. The queues are loaded, and no item is.
+// loadIndexes reads the index cache up to its list of tasks. It must be called after the queues are
+// loaded, and before any item is.
 func (l *snapshotLoader) loadIndexes() error {
 	m := l.m
 	d := index.NewDecoder(l.spill.Indexes)
@@ -64,7 +67,7 @@ func wrapCacheError(err error) error {
 	return fmt.Errorf("read the index cache: %w", err)
 }
 
-// loadIndexes reads what frozenQueue.encode has written after the name.
+// loadIndexes reads the data that frozenQueue.encode writes after the queue's name.
 func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 	cached := cachedQueue{queue: q}
 	for _, n := range cached.totals.fields() {
@@ -81,7 +84,8 @@ func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 	return cached
 }
 
-// addReadyList is addReady for all tasks of a class that has none yet.
+// addReadyList is like addReady for all tasks of a class at once. The class must have no ready
+// tasks yet.
 func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
 	p := &q.unrestricted
 	list := &p.ensureClass(readyClass{Class: class}).shared
@@ -93,7 +97,8 @@ func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
 	q.countEligible(p, list, tasks.Len())
 }
 
-// finishIndexes replaces the sets and counters that lack the cached items, once all others are indexed.
+// finishIndexes replaces the sets and counters that do not include the cached items. It must be
+// called after all other items are indexed.
 func (l *snapshotLoader) finishIndexes() error {
 	m, cache := l.m, l.cache
 	tasks, requests := int64(0), 0
@@ -111,7 +116,7 @@ func (l *snapshotLoader) finishIndexes() error {
 			tasks += n
 		}
 	}
-	for queue, g := range m.requests.groups { // order-free: each changes only itself and a sum
+	for queue, g := range m.requests.groups { // order-free: each iteration changes only its own group and a sum
 		g.count = cache.groupCounts[queue]
 		requests += g.count
 		m.requests.findFirstFree(queue, g)

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// loadTask loads the record of a task.
+// loadTask loads a task record.
 func (l *snapshotLoader) loadTask(r *fsmpb.TaskRecord) error {
 	if err := checkTaskEnums(r); err != nil {
 		return err
@@ -27,7 +27,7 @@ func (l *snapshotLoader) loadTask(r *fsmpb.TaskRecord) error {
 	return l.addTask(l.lastTask)
 }
 
-// addTask adds a task behind all others.
+// addTask adds a task, whose id must be greater than that of every task added before.
 func (l *snapshotLoader) addTask(t *Task) error {
 	if l.fullWriter != nil {
 		l.fullWriter.writeTask(t)
@@ -46,7 +46,8 @@ func (l *snapshotLoader) addTask(t *Task) error {
 	return err
 }
 
-// acceptTask reports whether t can be the next task.
+// acceptTask reports whether t is consistent and can follow the tasks loaded so far. It records t's
+// id as the last one.
 func (l *snapshotLoader) acceptTask(t *Task) bool {
 	last := l.lastID
 	l.lastID = t.ID
@@ -54,7 +55,8 @@ func (l *snapshotLoader) acceptTask(t *Task) bool {
 		l.isTaskConsistent(t) && l.isInBatchRange(t) && (t.Extras == nil || l.isBroadcastConsistent(t))
 }
 
-// indexTask adds a task to the indexes. If it was packed, its memory is used again for the next one.
+// indexTask adds a task to the indexes, or defers that for a task with an attempt. If t was packed,
+// its memory is reused for the next task.
 func (l *snapshotLoader) indexTask(t *Task) error {
 	if t.Broadcast() != nil {
 		l.broadcasts = append(l.broadcasts, t)
@@ -69,7 +71,7 @@ func (l *snapshotLoader) indexTask(t *Task) error {
 		}
 	}
 	if t.Fence != 0 {
-		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms) // cheapest in the order of ids
+		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms) // cheapest in id order
 		l.attempts = append(l.attempts, t)
 		return nil
 	}

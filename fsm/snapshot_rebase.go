@@ -9,51 +9,54 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// RebasePoint is the position in the log of another cluster at which a copied table starts, with
-// what that cluster keeps of its own.
+// RebasePoint is the position in another cluster's log at which a state from a backup starts. It
+// also holds the parts of that target cluster's own state that survive the restore.
 type RebasePoint struct {
 	Index, Term uint64
 	Now         int64              // wall clock, Unix nanoseconds
-	Level       uint16             // the copy is raised to this feature level, if it is below
-	Lock        Lock               // of the cluster that the table is for
-	Tokens      *Tokens            // the same; nil: it has none
-	Members     []*fsmpb.SetMember // the same
-	Pushes      []*Push            // the same
-	KeepTokens  bool               // the copy's tokens are taken as well
-	Paused      bool               // every queue and schedule of the copy is paused
+	Level       uint16             // the restored state is raised to at least this feature level
+	Lock        Lock               // the target cluster's lock
+	Tokens      *Tokens            // the target cluster's tokens; nil if it has none
+	Members     []*fsmpb.SetMember // the target cluster's members
+	Pushes      []*Push            // the target cluster's push workers
+	KeepTokens  bool               // whether to keep the backup's tokens as well
+	Paused      bool               // whether to pause every restored queue and schedule
 	RestoreID   string             // see Machine.RestoreID
-	Origin      string             // the id of the cluster that the copy is from
+	Origin      string             // the id of the cluster that the backup is from
 }
 
-// RebasePoint returns what this table's cluster keeps when a copy replaces the table.
+// RebasePoint returns the parts of this state that survive when a backup replaces it.
 func (m *Machine) RebasePoint() RebasePoint {
 	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values(), Pushes: m.sessions.pushes.Values()}
 }
 
-// RestoreID identifies the restore that made this table from a backup, so that a retry of that
-// restore is recognized. It is empty if there was none.
+// RestoreID identifies the restore that created this state from a backup, so that a retry of that
+// restore can be recognized. It is empty if there was no restore.
 func (m *Machine) RestoreID() string { return m.restoreID }
 
 const (
-	// minFenceStep is the least by which a restore raises the fences.
+	// minFenceStep is the minimum amount by which a restore advances the fencing tokens.
 	minFenceStep = 1 << 32
 	// Before level 3, a restore put the number of fenceEpochs since fenceOrigin above the low
-	// fenceEpochBits. Those fences are above maxExactFence.
+	// fenceEpochBits bits of the fencing token. Those tokens exceed maxExactFence.
 	fenceEpochBits = 40
 	fenceEpoch     = 5 * Minute
-	// maxExactFence is the largest integer that JavaScript, and much that reads JSON, holds exactly.
+	// maxExactFence is the largest integer that JavaScript and many JSON parsers represent exactly.
 	maxExactFence = 1<<53 - 1
 	// fenceOrigin is 2025-01-01 00:00 UTC.
 	fenceOrigin = 1735689600 * Second
-	// rebaseIDStep: token numbers, and before feature.RestoreIdentity all ids, continue at its next multiple.
+	// After a restore, token numbers continue at the next multiple of rebaseIDStep. Before
+	// feature.RestoreIdentity, all ids do.
 	rebaseIDStep = 1_000_000_000
 )
 
-// Rebase makes a restored table the first one of a new cluster. It is unknown what the old cluster
-// did after the copy was taken, so none of its numbers may be valid here: fences and ids
-// continue far above, every attempt is void and its task back in its
-// place in the queue, and its sessions, members and tokens are removed. Every master does
-// this at the same log entry, so the result depends on nothing but the copy and f (C1).
+// Rebase turns a state that was read from a backup into the initial state of a new cluster. It is
+// unknown what the old cluster did after the backup, so none of its numbers may be valid here.
+// Fencing tokens and ids continue far above the old ones. Every attempt becomes void, and its task
+// returns to its position in the queue. The old sessions, members and tokens are removed.
+//
+// Every master calls Rebase at the same log entry, so the result depends only on the backup and
+// point (C1).
 func (m *Machine) Rebase(point RebasePoint) {
 	backupIndex := m.index
 	m.index, m.term, m.lock, m.restoreID = point.Index, point.Term, point.Lock, point.RestoreID
@@ -90,9 +93,10 @@ func (m *Machine) Rebase(point RebasePoint) {
 	m.events = nil
 }
 
-// rebasedFence returns a fence above all that the old cluster can have given out: the microseconds
-// since fenceOrigin, because no cluster starts a million attempts a second on average. That stays
-// within maxExactFence for 285 years. A table that is already above it continues by epochs.
+// rebasedFence returns a fencing token above any that the old cluster can have issued. It uses the
+// microseconds since fenceOrigin, because no cluster starts a million attempts per second on
+// average. That stays within maxExactFence for 285 years. A state that already exceeds
+// maxExactFence advances by epochs instead.
 func rebasedFence(last uint64, now int64) uint64 {
 	since := uint64(max(now-fenceOrigin, 0))
 	if last > maxExactFence {
@@ -114,9 +118,9 @@ func (m *Machine) pauseAll() {
 	}
 }
 
-// rebaseTokens makes the tokens of the cluster that the table is for those of the table. Those of
-// the copy are dropped, since some of them may have been removed later, unless they are to be kept.
-// Numbers of the copy stand in its tasks and mean nobody else.
+// rebaseTokens installs own, the tokens of the target cluster. Unless keep is set, it drops the
+// backup's tokens, because some of them may have been revoked after the backup. The backup's tasks
+// still contain its token numbers, so those numbers are not given to other tokens.
 func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 	if m.lastToken == 0 && (own == nil || own.Len()+len(own.Issuers()) == 0) {
 		return
@@ -154,8 +158,8 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 	m.replaceTokens(draft)
 }
 
-// redeemableTasks returns the tasks whose lost attempt could still be completed, by id. It reads no
-// other task: most of a backlog is on disk.
+// redeemableTasks returns the tasks whose lost attempt could still be completed, sorted by id. It
+// reads no other task, because most of a backlog is on disk.
 func (m *Machine) redeemableTasks() []*Task {
 	var out []*Task
 	for _, lost := range m.sessions.lostFences { // order-free: sorted below
@@ -168,11 +172,11 @@ func (m *Machine) redeemableTasks() []*Task {
 	return out
 }
 
-// NeverUsed reports whether the table has never stored anything. Only then may another one replace
-// it.
+// NeverUsed reports whether the state has never stored a task, batch or fencing token, and has no
+// queue or schedule. Only then may a backup replace it.
 func (m *Machine) NeverUsed() bool {
 	return m.lastTask == 0 && m.lastFence == 0 && m.batches.lastID == 0 && m.queues.Len() == 0 && m.schedules.records.Len() == 0
 }
 
-// LastFence returns the newest fence.
+// LastFence returns the most recently issued fencing token.
 func (m *Machine) LastFence() uint64 { return m.lastFence }

@@ -8,9 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestRebaseVoidsOldNumbers restores a table with every kind of attempt into a
-// new life: no fence of the old one is worth anything (S6), no number comes again, and
-// every task that ran waits in its place.
+// TestRebaseVoidsOldNumbers rebases a state that has every kind of attempt. No old fencing token
+// stays valid (S6), no number is reused, and every task that was running waits at its old position.
 func TestRebaseVoidsOldNumbers(t *testing.T) {
 	m, err := Restore(bytes.NewReader(snapshotBytes(t, newPopulatedState(t).m)))
 	if err != nil {
@@ -61,7 +60,7 @@ func TestRebaseVoidsOldNumbers(t *testing.T) {
 	if err != nil || !bytes.Equal(snapshotBytes(t, m2), snapshotBytes(t, m)) {
 		t.Errorf("the new table is not what its snapshot restores (C3): %v", err)
 	}
-	m.Rebase(RebasePoint{Index: 9000, Term: 9}) // a clock of 1970 does not take the fences back
+	m.Rebase(RebasePoint{Index: 9000, Term: 9}) // a clock at 1970 does not lower the fencing tokens
 	if m.lastFence != day+minFenceStep {
 		t.Errorf("the fence is %d", m.lastFence)
 	}
@@ -70,8 +69,8 @@ func TestRebaseVoidsOldNumbers(t *testing.T) {
 	}
 }
 
-// TestRebaseTokens: a cluster keeps its own tokens when it gets another one's table, with whose
-// numbers nothing of it can be confused. Those of the copy come only if they are asked for.
+// A cluster keeps its own tokens when it restores another cluster's state, and renumbers them so
+// that they cannot be confused with the backup's. The backup's tokens are kept only on request.
 func TestRebaseTokens(t *testing.T) {
 	set := func(w *testMachine, name, line string) {
 		w.do(tokenCmd(&fsmpb.SetToken{Name: name, Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{newTestSecret(line, 0)}}))
@@ -110,7 +109,8 @@ func TestRebaseTokens(t *testing.T) {
 	}
 }
 
-// Fences stay exact as JavaScript numbers, and those of a table that an older version restored still rise.
+// Fencing tokens stay exact as JavaScript numbers. They still increase in a state that an older
+// version has restored.
 func TestRebasedFence(t *testing.T) {
 	const century = 100 * 365 * 24 * Hour
 	if got := rebasedFence(1<<40, fenceOrigin+century); got > maxExactFence {

@@ -6,12 +6,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Conversion between the records of a snapshot and those of the table.
+// This file converts between the protobuf records of a snapshot and the records of the state.
 
 // taskFieldNumber is the field number of Record.task.
 const taskFieldNumber = 2
 
-// taskFromProto decodes a task of a snapshot. It shares options and strings with the queue's other tasks.
+// taskFromProto decodes a task of a snapshot. The task shares options and strings with the queue's
+// other tasks.
 func taskFromProto(r *fsmpb.TaskRecord, q *queueState) *Task {
 	return record.FromProto(r, q.internOptions(record.OptionsFromProto(r, q.rec.name)), q.extrasFromProto(r))
 }
@@ -35,7 +36,7 @@ func clientToProto(c *clientRecord) *fsmpb.ClientRecord {
 	return r
 }
 
-// flattenPairs returns the keys and values of a map in turn, as a snapshot stores them.
+// flattenPairs returns the keys and values of a map in alternation, as a snapshot stores them.
 func flattenPairs(from ordered.Map[uint64, uint64]) (pairs []uint64) {
 	for key, value := range from.Scan {
 		pairs = append(pairs, key, value)

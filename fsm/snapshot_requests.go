@@ -10,14 +10,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A whole snapshot has the request ids in alphabetical order up to level 3, so writing and reading it
-// needs all of them in memory. From level 4 on there may be many more, and they are in the order
-// of their creation, as the table has them: only those of one instant are sorted by id.
+// Up to level 3, a full snapshot lists the request ids in alphabetical order, so writing or reading
+// it needs all of them in memory. From level 4 on there may be many more. They are then listed in
+// creation order, as the state stores them, and only requests with the same creation time are
+// sorted by id.
 
 // requestFieldNumber is the field number of Record.request.
 const requestFieldNumber = 6
 
-// writeRequest adds the record of a request.
+// writeRequest adds the record of a request, and reports whether to continue.
 func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 	start := w.Begin()
 	kind := w.Open(requestFieldNumber)
@@ -31,7 +32,7 @@ func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 	return w.finishRecord(requestKind, start)
 }
 
-// requestSorter takes requests in the order of their creation, and writes them in that of a whole
+// requestSorter receives requests in creation order, and writes them in the order of a full
 // snapshot.
 type requestSorter struct {
 	writer   *snapshotWriter
@@ -55,7 +56,7 @@ func (s *requestSorter) flush() {
 	s.buffered = s.buffered[:0]
 }
 
-// loadRequest loads the record of a request.
+// loadRequest loads a request record.
 func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
 	r := &requestRecord{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, creator: record.Maker, queue: record.Queue}
 	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(feature.PackedStorage)) {
@@ -69,7 +70,7 @@ func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
 	return l.addRequest(r)
 }
 
-// finishRequests adds the requests that came in alphabetical order.
+// finishRequests adds the requests that arrived in alphabetical order, sorted by creation time.
 func (l *snapshotLoader) finishRequests() error {
 	slices.SortStableFunc(l.requests, func(a, b *requestRecord) int { return cmp.Compare(a.createdAt, b.createdAt) })
 	for i, r := range l.requests {
@@ -82,7 +83,8 @@ func (l *snapshotLoader) finishRequests() error {
 	return nil
 }
 
-// addRequest adds a request behind all older ones. If it has a number, it has its row already.
+// addRequest adds a request, which must not be older than those added before. A request that has a
+// number is packed, and the store already has its location.
 func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	last, requests := l.lastRequest, &l.m.requests
 	l.lastRequest = r
@@ -110,16 +112,17 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	return nil
 }
 
-// isRequestConsistent checks that a request is new, and that its task has it or can have been replaced.
+// isRequestConsistent reports whether a request id is not loaded yet, and whether its task, if it
+// exists, has that id or may have been replaced by a later submit.
 func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	t := l.m.tasks.Head(r.task)
 	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || t.Extras != nil && t.Extras.UniqueKey != "")
 }
 
-// isRequestHeld reports whether the task of a request has not ended, and was not replaced by a later
-// submit. Most tasks need not be read for that.
+// isRequestHeld reports whether the task of a request is unfinished, and was not replaced by a
+// later submit. For most requests it need not read the task.
 func (l *snapshotLoader) isRequestHeld(r *requestRecord) bool {
-	if l.cache != nil { // the loader has not seen all tasks, and asks for few requests
+	if l.cache != nil { // the loader has not seen all tasks, but checks only a few requests
 		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id
 	}
 	return l.unfinished.Has(r.task) && (!l.replaceable.Has(r.task) || l.m.tasks.Head(r.task).RequestID == r.id)

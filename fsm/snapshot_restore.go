@@ -12,12 +12,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// Restore reads a snapshot into a new table. On any error the result is nil. ErrNewer: a newer
-// version wrote it. ErrCorrupt: it is incomplete, or no table writes such bytes. Other errors are
-// the reader's. Memory use is proportional to what r really contains, whatever its lengths claim.
+// Restore reads a snapshot into a new Machine, and returns nil on any error. It returns ErrNewer if
+// a newer version wrote the snapshot, and ErrCorrupt if the snapshot is truncated or inconsistent.
+// Other errors come from r. Memory use is proportional to the bytes that r actually contains,
+// whatever its length fields claim.
 func Restore(r io.Reader) (*Machine, error) { return (*Spill)(nil).Restore(r) }
 
-// Restore is the function Restore for a table that spills, already while it is read.
+// Restore is like the function Restore, but the Machine spills to disk, starting while the snapshot
+// is read.
 func (s *Spill) Restore(r io.Reader) (_ *Machine, err error) {
 	defer func() {
 		if lost := asSpillError(recover()); lost != nil {
@@ -33,7 +35,7 @@ func (s *Spill) Restore(r io.Reader) (_ *Machine, err error) {
 	return l.m, nil
 }
 
-// read reads a whole snapshot, or a local one if its files can be opened.
+// read loads a full snapshot, or a local snapshot if Spill.Open is set.
 func (l *snapshotLoader) read(r io.Reader) (err error) {
 	if l.version, err = readVersion(r); err != nil {
 		return err
@@ -74,8 +76,8 @@ func readVersion(r io.Reader) (uint16, error) {
 	return binary.BigEndian.Uint16(head[len(snapshotMagic):]), nil
 }
 
-// readFrame returns the payload of the next block, or the counts of the trailer. It is in b, and
-// valid until the next call.
+// readFrame returns the payload of the next checksummed block, or the counts of the trailer. The
+// payload points into b, and is valid until the next call.
 func readFrame(r io.Reader, b *bytes.Buffer) (payload []byte, isTrailer bool, err error) {
 	var head [8]byte
 	if err := readFull(r, head[:]); err != nil {
@@ -89,7 +91,7 @@ func readFrame(r io.Reader, b *bytes.Buffer) (payload []byte, isTrailer bool, er
 	if n > maxFrameBytes {
 		return nil, false, fmt.Errorf("snapshot block of %d bytes: %w", n, ErrCorrupt)
 	}
-	b.Reset() // it grows with what arrives, not with what n claims
+	b.Reset() // b grows with the bytes that arrive, not with the claimed length n
 	if _, err := io.CopyN(b, r, int64(n)); err != nil {
 		return nil, false, wrapTruncated(err)
 	}
@@ -104,7 +106,7 @@ func readFull(r io.Reader, b []byte) error {
 	return wrapTruncated(err)
 }
 
-// wrapTruncated turns an early end of the input into ErrCorrupt.
+// wrapTruncated converts an early end of the input to ErrCorrupt.
 func wrapTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("snapshot ends early: %w", ErrCorrupt)

@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// TestRestoreRejectsCorruptSnapshots flips every bit pattern that matters and cuts at every length.
+// TestRestoreRejectsCorruptSnapshots flips a bit in every byte of a snapshot, and truncates it at
+// every length.
 func TestRestoreRejectsCorruptSnapshots(t *testing.T) {
 	good := snapshotBytes(t, newPopulatedState(t).m)
 	for i := range good {
@@ -48,12 +49,12 @@ func TestRestoreRejectsCorruptSnapshots(t *testing.T) {
 		t.Errorf("one byte at a time: %v", err)
 	}
 	huge := append(bytes.Clone(good[:10]), 0x3f, 0xff, 0xff, 0xff, 0, 0, 0, 0)
-	if _, err := Restore(bytes.NewReader(huge)); !errors.Is(err, ErrCorrupt) { // and no gigabyte allocated
+	if _, err := Restore(bytes.NewReader(huge)); !errors.Is(err, ErrCorrupt) { // must not allocate the claimed gigabyte
 		t.Errorf("claimed length: %v", err)
 	}
 }
 
-// decodeSnapshotRecords cuts a snapshot of one block into its records.
+// decodeSnapshotRecords returns the records of a snapshot that has one block.
 func decodeSnapshotRecords(tb reporter, b []byte) []*fsmpb.Record {
 	tb.Helper()
 	n := binary.BigEndian.Uint32(b[10:])
@@ -73,7 +74,8 @@ func decodeSnapshotRecords(tb reporter, b []byte) []*fsmpb.Record {
 	return records
 }
 
-// encodeSnapshotRecords is the inverse of decodeSnapshotRecords, with right checksums and counts.
+// encodeSnapshotRecords is the inverse of decodeSnapshotRecords. It writes correct checksums and
+// counts.
 func encodeSnapshotRecords(tb reporter, records []*fsmpb.Record) []byte {
 	tb.Helper()
 	var body []byte
@@ -106,7 +108,7 @@ func encodeSnapshotRecords(tb reporter, records []*fsmpb.Record) []byte {
 	return b
 }
 
-// TestRestoreChecksRecords gives right checksums to wrong records.
+// TestRestoreChecksRecords restores invalid records that have correct checksums.
 func TestRestoreChecksRecords(t *testing.T) {
 	good := snapshotBytes(t, newPopulatedState(t).m)
 	if !bytes.Equal(encodeSnapshotRecords(t, decodeSnapshotRecords(t, good)), good) {
@@ -176,8 +178,8 @@ func TestRestoreChecksRecords(t *testing.T) {
 	}
 }
 
-// FuzzRestore: any bytes give a table or an error, never a panic, and a table
-// that was read writes a snapshot that reads as itself and goes on working.
+// FuzzRestore checks that any input gives a state or an error, and never a panic. A restored state
+// must survive a snapshot round trip, and keep working.
 func FuzzRestore(f *testing.F) {
 	f.Add(snapshotBytes(f, New()))
 	f.Add(snapshotBytes(f, newPopulatedState(f).m))
@@ -193,7 +195,8 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzRestoreRecords does the same behind the checksums: the bytes are the block.
+// FuzzRestoreRecords is like FuzzRestore, but bypasses the checksums: the input is the payload of a
+// block.
 func FuzzRestoreRecords(f *testing.F) {
 	good := snapshotBytes(f, newPopulatedState(f).m)
 	n := binary.BigEndian.Uint32(good[10:])
@@ -214,7 +217,8 @@ func FuzzRestoreRecords(f *testing.F) {
 	})
 }
 
-// exerciseRestoredState uses a restored table: it must hold together whatever was in the file.
+// exerciseRestoredState applies commands to a restored state, which must stay consistent whatever
+// the snapshot contained.
 func exerciseRestoredState(t *testing.T, m *Machine) {
 	checkMachine(t, m)
 	index, term, now := m.Position()

@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// newPopulatedState holds at least one record of every kind and a task in every state.
+// newPopulatedState returns a state with at least one record of every kind, and a task in every
+// state.
 func newPopulatedState(tb reporter) *testMachine {
 	w := newTestMachine(tb)
 	w.do(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Raft: "a:1", Grpc: "a:2", Level: 1}))
@@ -34,7 +35,7 @@ func newPopulatedState(tb reporter) *testMachine {
 	})
 	w.do(assignCmd(3, 1)) // task 1 is lost with w2
 	w.do(expireCmd(3))
-	w.do(assignCmd(2, 8)) // and given to w1, with 2 to 8
+	w.do(assignCmd(2, 8)) // task 1 is assigned to w1, along with tasks 2 to 8
 	w.do(completeCmd("w2", &fsmpb.Completion{Task: 1, Fence: 1, Result: []byte("late")}))
 	w.do(completeCmd("w1/b", &fsmpb.Completion{Task: 2, Fence: 3, Digest: 5, Result: []byte("two"), ContentType: "text/plain"}))
 	w.do(failCmd("w1/b", &fsmpb.Failure{Task: 3, Fence: 4, Error: "no", Permanent: true}))
@@ -64,7 +65,7 @@ func newPopulatedState(tb reporter) *testMachine {
 		&fsmpb.TaskSpec{Queue: "slow", Require: []*fsmpb.Label{{Key: "gpu", Value: "2"}}},
 		&fsmpb.TaskSpec{Queue: "slow", Traceparent: []byte{0xab}, Tracestate: "vendor=1"},
 	))
-	w.do(assignCmd(6, 8)) // the first and the last; the key and the labels hold the others back
+	w.do(assignCmd(6, 8)) // assigns the first and the last task; the key and the labels block the others
 	w.addSampleBatches()
 	w.do(scheduleCmd(&fsmpb.SetSchedule{
 		Schedule: "nightly", Cron: "0 3 * * *", TimeZone: "Europe/Berlin", Task: spec, Misfire: uint32(MisfireAll), MaxMisfires: 7, Overlap: uint32(OverlapSkip),
@@ -83,8 +84,8 @@ func newPopulatedState(tb reporter) *testMachine {
 	return w
 }
 
-// addSampleBatches adds a batch that has ended, one with a trimmed first task, an open one, one with tasks
-// that wait, and an ended task whose children are still being notified.
+// addSampleBatches adds a finished batch, a batch whose first task is trimmed, an open batch, a
+// batch with waiting tasks, and a finished task whose children are still being notified.
 func (w *testMachine) addSampleBatches() {
 	after := []*fsmpb.TaskSpec{{Kind: "after"}}
 	w.do(submitBatchCmd(&fsmpb.BatchSpec{Name: "one", RequestId: "b1", ContentDigest: 3}, &fsmpb.TaskSpec{Queue: "mail"}))
@@ -99,7 +100,7 @@ func (w *testMachine) addSampleBatches() {
 	w.do(stageCmd(&fsmpb.StageBatch{Batch: 3, Offset: 2, Digest: 5, Tasks: after}))
 	parent := w.m.lastTask + 1
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "mail"}, &fsmpb.TaskSpec{After: []uint64{13}, AfterItems: []uint32{0}}))
-	w.do(cancelCmd("", parent)) // and its child with it
+	w.do(cancelCmd("", parent)) // also cancels its child
 	w.do(retryCmd(parent))
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{13, parent}}))
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "mail"}))
@@ -116,8 +117,8 @@ func (w *testMachine) addSampleBatches() {
 	w.m.dead.retries = append(w.m.dead.retries, &fsmpb.DeadRetry{What: &fsmpb.RetryDead{Queue: "gone"}, Until: 1, Cursor: 2})
 }
 
-// TestSnapshotGolden keeps the format of a snapshot and that its bytes are a
-// function of the table: the labels of a session are a Go map.
+// TestSnapshotGolden pins the snapshot format. It also checks that the bytes depend only on the
+// state, although a session's labels are a Go map.
 func TestSnapshotGolden(t *testing.T) {
 	w := newPopulatedState(t)
 	checkMachine(t, w.m)
@@ -142,7 +143,7 @@ func TestSnapshotGolden(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsImmutable writes a snapshot while later entries apply; run it with -race.
+// TestSnapshotIsImmutable writes a snapshot while later entries are applied. Run it with -race.
 func TestSnapshotIsImmutable(t *testing.T) {
 	t.Run("indexes", func(t *testing.T) { testIndexesAreFrozen(t, func(f func()) { go f() }) })
 	w := newPopulatedState(t)
@@ -188,7 +189,7 @@ func TestSnapshotIsImmutable(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// TestSnapshotWriteFails passes the writer's error on.
+// WriteTo returns the writer's error.
 func TestSnapshotWriteFails(t *testing.T) {
 	s := newPopulatedState(t).m.Snapshot()
 	for n := range int64(600) {
@@ -200,7 +201,7 @@ func TestSnapshotWriteFails(t *testing.T) {
 
 var errFull = errors.New("full")
 
-// shortWriter takes so many bytes.
+// shortWriter accepts a limited number of bytes, and then fails.
 type shortWriter struct{ remaining int64 }
 
 func (w *shortWriter) Write(p []byte) (int, error) {

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Checks of a snapshot's records, beyond their checksums.
+// This file checks the consistency of a snapshot's records, which checksums cannot guarantee.
 
 func consistentIf(ok bool) error {
 	if !ok {
@@ -17,7 +17,7 @@ func consistentIf(ok bool) error {
 	return nil
 }
 
-// isTaskConsistent checks what the commands rely on.
+// isTaskConsistent reports whether a task satisfies the invariants that commands rely on.
 func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 	ok := t.State != 0 && t.Generation > 0 && t.Timeout > 0 && t.MaxAttempts > 0 && t.Retain >= 0 &&
 		t.FinishedAt >= 0 && t.EligibleAt >= 0 && t.ExpiresAt >= 0 &&
@@ -47,7 +47,8 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 	}
 }
 
-// isBroadcastConsistent checks a broadcast, or a target against its broadcast.
+// isBroadcastConsistent checks a broadcast, or checks a target against its broadcast. It also makes
+// a target share its broadcast's payload. It returns true for any other task.
 func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	if b := t.Broadcast(); b != nil {
 		return t.Target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&
@@ -66,7 +67,7 @@ func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	return true
 }
 
-// areTargetsConsistent checks the counters of an unfinished broadcast by its targets.
+// areTargetsConsistent reports whether the counters of an unfinished broadcast match its targets.
 func (l *snapshotLoader) areTargetsConsistent(t *Task) bool {
 	var n, acked, failed uint32
 	for target := range l.m.Targets(t.ID, 0) {
@@ -82,8 +83,8 @@ func (l *snapshotLoader) areTargetsConsistent(t *Task) bool {
 	return b.Targets == n && b.Acked == acked && b.Failed == failed
 }
 
-// checkTaskEnums refuses numbers of states, causes, verbs and outcomes that this binary does not
-// know.
+// checkTaskEnums returns ErrNewer if a task record has a state, cause, verb or outcome that this
+// binary does not know.
 func checkTaskEnums(r *fsmpb.TaskRecord) error {
 	newer := r.State > uint32(Cancelled) || r.StopCause > uint32(record.LastCause) || r.Broadcast.GetPursuit() > uint32(ActionRetry)
 	for _, e := range r.Ended {
@@ -98,7 +99,8 @@ func checkTaskEnums(r *fsmpb.TaskRecord) error {
 	return nil
 }
 
-// areStepsConsistent checks what the commands rely on.
+// areStepsConsistent reports whether a task's history satisfies the invariants that commands rely
+// on.
 func (l *snapshotLoader) areStepsConsistent(t *Task) bool {
 	s := t.Steps()
 	ok := l.m.historyUsage(s).steps <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || t.State == Scheduled && !t.IsBlocked())

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// storyArgs are the words of an input: k=v pairs, bare flags, and the rest.
+// storyArgs holds the arguments of a story's input line: key=value pairs, and positional arguments,
+// which include bare flags.
 type storyArgs struct {
 	*story
 	values     map[string]string
@@ -41,7 +42,7 @@ func (o storyArgs) num(name string) uint64 { return o.parseNumber(cmp.Or(o.value
 
 func (o storyArgs) dur(name string) int64 { return o.parseDuration(cmp.Or(o.values[name], "0s")) }
 
-// optDur and optNum return nil when the option is not there.
+// optDur and optNum return nil if the option is absent.
 func (o storyArgs) optDur(name string) *int64 {
 	if _, ok := o.values[name]; !ok {
 		return nil
@@ -68,7 +69,7 @@ func (o storyArgs) optPriority() *int32 {
 	return new(int32(n))
 }
 
-// numbers reads "3,5".
+// numbers parses a list such as "3,5".
 func (o storyArgs) numbers(name string) (out []uint64) {
 	if o.values[name] == "" {
 		return nil
@@ -90,8 +91,8 @@ func (o storyArgs) queues() (out []*fsmpb.QueueWeight) {
 	return out
 }
 
-// parseSession reads a worker's name as its session, also one that this entry opens,
-// or a number.
+// parseSession parses a session id or a worker's name. A name stands for the worker's session,
+// which the current entry may be opening.
 func (s *story) parseSession(word string) uint64 {
 	if id, ok := s.opening[word]; ok {
 		return id
@@ -106,7 +107,7 @@ func (s *story) parseSession(word string) uint64 {
 	return n
 }
 
-// parseAttempt reads "3#7": task 3, fence 7.
+// parseAttempt parses "3#7" as task 3 and fence 7.
 func (s *story) parseAttempt(word string) (task, fence uint64) {
 	a, b, ok := strings.Cut(word, "#")
 	if !ok {
@@ -115,8 +116,8 @@ func (s *story) parseAttempt(word string) (task, fence uint64) {
 	return s.parseNumber(a), s.parseNumber(b)
 }
 
-// parseCommand reads one command; "call=client/seq/acked_below[/repeat]" may stand in it, and
-// "as=token[/revision]" or "by=principal".
+// parseCommand parses one command. Any command may include "call=client/seq/acked_below[/repeat]",
+// and "as=token[/revision]" or "by=principal".
 func (s *story) parseCommand(words []string) *fsmpb.Command {
 	o := s.parseArgs(words[1:])
 	c := s.buildCommand(words[0], o)
@@ -306,7 +307,8 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 	return nil
 }
 
-// token reads "ci lines=a,b may=work:mail+submit"; a line may have an end, as in "a:1h".
+// token parses "ci lines=a,b may=work:mail+submit". Each item of lines is a secret, which may have
+// an expiry, as in "a:1h".
 func (o storyArgs) token() *fsmpb.SetToken {
 	t := &fsmpb.SetToken{Name: o.positional[0], Revision: o.num("revision"), Rights: strings.Split(o.values["may"], "+"), From: o.names("from"), Rate: uint32(o.num("rate"))}
 	t.Issuer, t.Subject = o.values["issuer"], o.values["subject"]
@@ -398,7 +400,7 @@ func (o storyArgs) queue() *fsmpb.SetQueue {
 	return q
 }
 
-// change reads new options of a task, with "to=QUEUE"; nil: there are none.
+// change parses new options for a task, including "to=QUEUE". It returns nil if there are none.
 func (o storyArgs) change() *fsmpb.Change {
 	c := &fsmpb.Change{Priority: o.optPriority(), Timeout: o.optDur("timeout"), MaxAttempts: o.optNum("attempts"), Delay: o.optDur("delay")}
 	if queue, ok := o.values["to"]; ok {
@@ -414,7 +416,7 @@ func (o storyArgs) change() *fsmpb.Change {
 	return c
 }
 
-// rate reads "tokens/period/burst".
+// rate parses "tokens/period/burst".
 func (o storyArgs) rate(name string) *fsmpb.RateLimit {
 	text, ok := o.values[name]
 	if !ok {
@@ -424,12 +426,12 @@ func (o storyArgs) rate(name string) *fsmpb.RateLimit {
 	return &fsmpb.RateLimit{Tokens: uint32(o.parseNumber(parts[0])), Period: o.parseDuration(parts[1]), Burst: uint32(o.parseNumber(parts[2]))}
 }
 
-// names reads "mail,sum".
+// names parses a list such as "mail,sum".
 func (o storyArgs) names(name string) []string {
 	return strings.FieldsFunc(o.values[name], func(r rune) bool { return r == ',' })
 }
 
-// labels reads "gpu:1,zone:b".
+// labels parses a list such as "gpu:1,zone:b".
 func (o storyArgs) labels(name string) map[string]string {
 	labels := make(map[string]string)
 	for pair := range strings.FieldsFuncSeq(o.values[name], func(r rune) bool { return r == ',' }) {
@@ -439,7 +441,7 @@ func (o storyArgs) labels(name string) map[string]string {
 	return labels
 }
 
-// filter reads what a sweep is about, as in "queue=mail state=READY,RUNNING".
+// filter parses a task filter, such as "queue=mail state=READY,RUNNING".
 func (o storyArgs) filter() *fsmpb.TaskFilter {
 	f := &fsmpb.TaskFilter{
 		Queue: o.values["queue"], Kind: o.values["kind"], Labels: o.sortedLabels("labels"), Batch: o.num("batch"), Worker: o.values["worker"], WaitsFor: o.values["waits_for"],
@@ -455,7 +457,7 @@ func (o storyArgs) filter() *fsmpb.TaskFilter {
 	return f
 }
 
-// sortedLabels reads labels in the order of their names.
+// sortedLabels parses labels, and sorts them by key.
 func (o storyArgs) sortedLabels(name string) (out []*fsmpb.Label) {
 	labels := o.labels(name)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
@@ -464,7 +466,7 @@ func (o storyArgs) sortedLabels(name string) (out []*fsmpb.Label) {
 	return out
 }
 
-// amounts reads "gpu:2,mem:64".
+// amounts parses resources, such as "gpu:2,mem:64".
 func (o storyArgs) amounts(name string) (out []*fsmpb.Amount) {
 	for _, a := range o.sortedLabels(name) {
 		out = append(out, &fsmpb.Amount{Name: a.Key, Amount: o.parseNumber(a.Value)})
@@ -476,7 +478,7 @@ func (o storyArgs) schedule() *fsmpb.SetSchedule {
 	misfire := map[string]Misfire{"": MisfireLast, "last": MisfireLast, "skip": MisfireSkip, "all": MisfireAll}
 	overlap := map[string]Overlap{"": OverlapAllow, "allow": OverlapAllow, "skip": OverlapSkip, "cancel_old": OverlapCancelOld, "queue": OverlapQueue}
 	task := o.specs()[0]
-	task.Replace = false // it is the schedule that is replaced
+	task.Replace = false // the replace flag applies to the schedule, not to its task
 	return &fsmpb.SetSchedule{
 		Schedule: o.positional[0], Cron: o.values["cron"], TimeZone: o.values["zone"], Task: task, Misfire: uint32(misfire[o.values["misfire"]]),
 		MaxMisfires: uint32(o.num("max")), Overlap: uint32(overlap[o.values["overlap"]]), Replace: o.flag("replace"), Paused: o.flag("paused"),
@@ -484,7 +486,7 @@ func (o storyArgs) schedule() *fsmpb.SetSchedule {
 	}
 }
 
-// trigger reads "trigger NAME times=1m,2m backfill": times count from the beginning.
+// trigger parses "trigger NAME times=1m,2m backfill". Times are relative to the start of the story.
 func (o storyArgs) trigger() *fsmpb.Command {
 	c := triggerCmd(o.positional[0])
 	c.GetTriggerSchedule().Backfill = o.flag("backfill")
@@ -494,8 +496,8 @@ func (o storyArgs) trigger() *fsmpb.Command {
 	return c
 }
 
-// fire reads "fire NAME at=1m next=2m": times count from the beginning, an absent
-// one is 0, and the version is the table's unless given.
+// fire parses "fire NAME at=1m next=2m". Times are relative to the start of the story, and an
+// absent time is 0. The version defaults to the schedule's current version.
 func (o storyArgs) fire() *fsmpb.FireItem {
 	it := &fsmpb.FireItem{Schedule: o.positional[0], SpecVersion: o.num("version"), Skip: o.flag("skip")}
 	if s := o.m.Schedule(o.positional[0]); s != nil && it.SpecVersion == 0 {
@@ -510,8 +512,8 @@ func (o storyArgs) fire() *fsmpb.FireItem {
 	return it
 }
 
-// specs reads a task's options; "n=5" submits five of them, "requests=a,b" one per
-// id, and with "links=1>0,2>1" item 1 waits for item 0 and item 2 for item 1.
+// specs parses a task's options. "n=5" makes five such tasks, and "requests=a,b" makes one for each
+// request id. With "links=1>0,2>1", item 1 waits for item 0, and item 2 for item 1.
 func (o storyArgs) specs() []*fsmpb.TaskSpec {
 	spec := &fsmpb.TaskSpec{
 		Queue: o.values["queue"], Kind: o.values["kind"], Payload: []byte(o.values["payload"]), PayloadBlob: o.values["blob"], Attachments: o.names("attach"),
@@ -553,14 +555,14 @@ func (o storyArgs) specs() []*fsmpb.TaskSpec {
 	return specs
 }
 
-// batch reads what a batch is named and followed by.
+// batch parses the request id and follow-ups of the batch with the given name.
 func (o storyArgs) batch(name string) *fsmpb.BatchSpec {
 	return &fsmpb.BatchSpec{
 		Name: name, RequestId: o.values["batch_request"], ContentDigest: o.num("digest"), FollowUp: o.specsByKind("follow_up"), OnSuccess: o.specsByKind("all_success"),
 	}
 }
 
-// specsByKind reads "mail,sum": a task of each kind.
+// specsByKind parses a list such as "mail,sum", and returns a task of each kind.
 func (o storyArgs) specsByKind(name string) (specs []*fsmpb.TaskSpec) {
 	for _, kind := range strings.FieldsFunc(o.values[name], func(r rune) bool { return r == ',' }) {
 		specs = append(specs, &fsmpb.TaskSpec{Kind: kind})

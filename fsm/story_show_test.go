@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// show prints a part of the table: "show tasks", "show task 3", "show queue q",
-// "show session w01", "show due", "show payload 3".
+// show prints a part of the state, as in "show tasks", "show task 3", "show queue q", "show session
+// w01", "show due" or "show payload 3".
 func (s *story) show(words []string) {
 	switch words[0] {
 	case "tasks":
@@ -232,7 +232,7 @@ func (s *story) taskText(t *Task) string {
 	return b.String()
 }
 
-// formatNonZero returns " name=n", or nothing for 0.
+// formatNonZero returns "name=n", or the empty string if n is 0.
 func formatNonZero(name string, n uint64) string {
 	if n == 0 {
 		return ""

@@ -14,16 +14,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestStories plays the transcripts in testdata/*.txt. A line "> …" is an input,
-// the lines after it are what the table answered; everything else is prose.
+// TestStories runs the transcripts in testdata/*.txt. A line "> …" is an input, and the lines after
+// it are the state machine's output. Everything else is prose. For example,
 //
 //	> +3s submit kind=a ; assign w01 2
 //
-// moves the clock by 3 s and applies one entry of two commands. "wait 10s" moves
-// the clock with a tick at all that falls due, "show …" prints a part of the
-// table. Beside what is compared, every entry is applied to a second machine
-// that was restored from the first one's snapshot just before, and must do the
-// same there; and all indexes are recounted.
+// advances the clock by 3 s and applies one entry with two commands. "wait 10s" advances the clock,
+// with a tick at each due time. "show …" prints a part of the state.
+//
+// Besides comparing the output, the test applies every entry to a second Machine, which it has just
+// restored from the first one's snapshot, and requires the same results. It also recounts all
+// indexes.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -50,12 +51,12 @@ func TestStories(t *testing.T) {
 			}
 		})
 	}
-	if len(stories) == len(files) { // -run may have selected some
+	if len(stories) == len(files) { // -run may have selected only some stories
 		checkEveryCommand(t, stories)
 	}
 }
 
-// runStory carries out all inputs.
+// runStory runs every input line of a transcript.
 func runStory(t *testing.T, in string) *story {
 	s := &story{testMachine: newTestMachine(t)}
 	inOutput := false
@@ -68,25 +69,25 @@ func runStory(t *testing.T, in string) *story {
 			continue
 		}
 		if inOutput = inOutput && line != ""; inOutput {
-			continue // the old answer
+			continue // skip the recorded output
 		}
 		s.out.WriteString(line + "\n")
 	}
 	return s
 }
 
-// story is a table with a transcript.
+// story is a test state machine that writes a transcript.
 type story struct {
 	*testMachine
 	out     strings.Builder
-	opening map[string]uint64 // sessions that the entry being read opens, by worker
+	opening map[string]uint64 // opening maps workers to the ids of the sessions that the entry being parsed will open.
 }
 
 func (s *story) printf(format string, args ...any) {
 	fmt.Fprintf(&s.out, "  "+format+"\n", args...)
 }
 
-// runLine carries out one input line.
+// runLine runs one input line.
 func (s *story) runLine(line string) {
 	words := strings.Fields(line)
 	s.opening = nil
@@ -110,7 +111,8 @@ func (s *story) runLine(line string) {
 	}
 }
 
-// applyAndPrint applies one entry here and on a restored copy, and prints what it did.
+// applyAndPrint applies one entry to the state and to a restored copy, and prints its results and
+// events.
 func (s *story) applyAndPrint(commands ...*fsmpb.Command) {
 	s.Helper()
 	other := mustRestore(s, snapshotBytes(s, s.m))
@@ -125,7 +127,7 @@ func (s *story) applyAndPrint(commands ...*fsmpb.Command) {
 	}
 }
 
-// wait is testMachine.advance with a transcript.
+// wait is like the harness's advance, but records each tick in the transcript.
 func (s *story) wait(d int64) {
 	until := s.now + d
 	for {
@@ -140,7 +142,7 @@ func (s *story) wait(d int64) {
 	s.now = until
 }
 
-// formatTime prints a time as the time since the story began.
+// formatTime formats a time as the duration since the start of the story.
 func (s *story) formatTime(at int64) string {
 	if at == 0 {
 		return "-"

@@ -2,24 +2,26 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/packed"
 
-// The bytes of blobs are in a store like that of tasks, so they are spilled, scrubbed, repaired and erased by the same code.
+// chunkStore holds the bytes of blobs. It is the same kind of store as that of tasks, so the same
+// code spills, scrubs, repairs and erases both.
 
 type chunkStore = packed.Store[blobChunk]
 
-// blobChunk is a part of a blob.
+// blobChunk is one chunk of a blob's bytes.
 type blobChunk struct {
 	id   uint64
 	data []byte
 }
 
-// chunkIndexBits are the low bits of a chunk's id, which count the chunks of its upload.
+// chunkIndexBits is the number of low bits of a chunk's id that hold the chunk's index within its
+// upload.
 const chunkIndexBits = 9
 
 func chunkID(upload uint64, offset uint32) uint64 {
 	return upload<<chunkIndexBits | uint64(offset/BlobChunk)
 }
 
-// chunkFormat packs chunks.
+// chunkFormat implements packed.Format for blob chunks.
 type chunkFormat struct{}
 
 func (chunkFormat) MemorySize(c *blobChunk) int             { return len(c.data) }

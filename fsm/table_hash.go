@@ -2,15 +2,15 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// The state hash (C1): masters that have applied the same entries have the same hash at the same
-// index. It has two parts, both updated with every entry:
+// The state hash (C1) is equal on all masters that have applied the same entries. It has two parts,
+// and every entry updates both:
 //
 //	chain  hashes all decisions, outcomes and events in sequence, so that a single
 //	       different decision changes every later hash
-//	sum    adds the hashes of all tasks' records, so that it can be recomputed from the
-//	       table: Restore does so, and refuses a snapshot that lost something
+//	sum    adds the hashes of all task records, so that it can be recomputed from the
+//	       state. Restore does so, and rejects a snapshot that has lost data.
 
-// rehash updates the sum from a task's old record (nil: a new task) to its new one.
+// rehash updates the hash sum when t replaces old. old is nil for a new task.
 func (m *Machine) rehash(old, t *Task) {
 	if old == nil {
 		t.RehashSubmitted()
@@ -20,7 +20,7 @@ func (m *Machine) rehash(old, t *Task) {
 	m.hashSum += t.HashChanging() - old.HashChanging()
 }
 
-// extendHashChain adds the decisions of an entry to the chain.
+// extendHashChain adds the results and events of an entry to the hash chain.
 func (m *Machine) extendHashChain(a *Applied) {
 	h := m.hashChain.Word(a.Index).Word(a.Term)
 	for i := range a.Results {
@@ -44,11 +44,13 @@ func (m *Machine) extendHashChain(a *Applied) {
 	m.hashChain = h
 }
 
-// totalSum is the part of the state hash that Restore recomputes.
+// totalSum returns the hash sum of all tasks and blobs, which is the part of the state hash that
+// Restore recomputes.
 func (m *Machine) totalSum() base.Hash { return m.hashSum + m.blobs.recordsHash }
 
-// Hash is the state hash after the last entry. Its order is frozen, and interleaves the counters of the older subjects. A
-// new subject appends an addToHash that changes nothing while the subject is unused.
+// Hash returns the state hash after the last entry. The order of its inputs is frozen, and
+// interleaves the counters of the older subjects. A new subject must append a call of its
+// addToHash, which must leave the hash unchanged while the subject is unused.
 func (m *Machine) Hash() uint64 {
 	h := m.hashChain.Word(uint64(m.totalSum())).Word(uint64(m.now)).
 		Word(m.lastTask).Word(m.lastFence).Word(m.sessions.lastID).Word(m.batches.lastID).Word(m.retention.trimmed)

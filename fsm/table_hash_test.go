@@ -10,8 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// TestHashReflectsEarlierOutcomes: one other decision shows in every later hash, though the tables
-// are equal again.
+// One different outcome changes every later hash, even if the states are otherwise equal.
 func TestHashReflectsEarlierOutcomes(t *testing.T) {
 	run := func(missed bool) *Machine {
 		w := newTestMachine(t)
@@ -33,8 +32,7 @@ func TestHashReflectsEarlierOutcomes(t *testing.T) {
 	}
 }
 
-// TestRestoreVerifiesHashSum: a snapshot with valid checksums is refused if one of its tasks has
-// changed (C3).
+// A snapshot with valid checksums is rejected if one of its tasks has changed (C3).
 func TestRestoreVerifiesHashSum(t *testing.T) {
 	w := newTestMachine(t)
 	w.apply(submitCmd(&fsmpb.TaskSpec{Payload: []byte("as it was")}))
@@ -51,7 +49,7 @@ func TestRestoreVerifiesHashSum(t *testing.T) {
 	}
 }
 
-// uncachedHash is Task.Hash without its cache.
+// uncachedHash is like Task.Hash, but recomputes the cached part.
 func uncachedHash(t *Task) base.Hash {
 	c := *t
 	c.RehashSubmitted()

@@ -8,23 +8,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// The indexes are functions of the records: put and drop update them, Restore rebuilds them with
+// The indexes are derived from the records. put and drop update them, Restore rebuilds them with
 // the same code, and tests compare them with a recount.
 
-// put stores t in place of old (nil: a new task). Every change of a task goes through here, and
-// each costs one transition. Callers that change ended tasks also call retain or retention.indexQueue for
-// the queue.
+// put stores t in place of old, which is nil for a new task, and updates the hash and the indexes.
+// It is the usual way to change a task, and costs one transition. A caller that changes a finished
+// task must also call trimOverLimits or retention.indexQueue for the queue.
 func (m *Machine) put(q *queueState, old, t *Task) {
 	m.tasks.Set(t.ID, t)
 	m.afterTaskChange(q, old, t)
 }
 
-// afterTaskChange is put for a change that the table of tasks has already.
+// afterTaskChange does the work of put for a change that the task store already has.
 func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	m.budget--
 	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
 		m.spendOnSize(old)
-		if old.State != t.State { // not for each arrival, which mostly finds the history in memory
+		if old.State != t.State { // not for each arriving signal or result, which usually finds the history in memory
 			m.spendOnHistory(old)
 		}
 	}
@@ -35,28 +35,32 @@ func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	}
 }
 
-// bytesPerTransition makes the budget of an entry worth 16 MiB of payloads and results.
+// bytesPerTransition is the size of payloads and results that costs one transition. An entry's
+// budget is then worth 16 MiB.
 const bytesPerTransition = 4 << 10
 
-// A task with a summary must cost the same budget as its stand-in.
+// A task that has a summary must cost the same budget as the stand-in that is built from the
+// summary.
 const _ = uint(bytesPerTransition - record.MaxSummarizedBytes)
 
-// spendOnSize charges for a task that may have been read from disk, and stays in memory until the entry is applied.
+// spendOnSize charges the entry's budget for the size of a task, which may have been read from disk
+// and stays in memory until the entry is applied.
 func (m *Machine) spendOnSize(t *Task) {
 	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil { // targets share a payload
 		m.spendBudget(n)
 	}
 }
 
-// spendOnHistory is spendOnSize for the steps and waits of a task.
+// spendOnHistory is like spendOnSize for the steps and waits of a task.
 func (m *Machine) spendOnHistory(t *Task) {
 	if s := t.Steps(); s.Len() > 0 && m.atLevel(feature.LongHistories) {
 		m.spendBudget(s.Size()/bytesPerTransition + s.Len()/partsPerTransition)
 	}
 }
 
-// exchangeTask stores t in place of old, which has another queue, other options, other extras or another
-// payload. Both are unfinished. They have the same attempt, waits and parents, and in a batch the same state.
+// exchangeTask stores t in place of old when they differ in queue, options, extras or payload. Both
+// must be unfinished, and have the same attempt, waits and parents. If the task is in a batch, they
+// must also have the same state.
 func (m *Machine) exchangeTask(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.budget--
@@ -82,7 +86,7 @@ func (m *Machine) exchangeTask(old, t *Task) {
 	m.indexBlobs(old, t)
 }
 
-// drop removes the record of an ended task.
+// drop removes a finished task from the store, the hash and the indexes.
 func (m *Machine) drop(q *queueState, t *Task) {
 	m.spendOnSize(t)
 	m.spendOnHistory(t)
@@ -113,7 +117,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	}
 }
 
-// reindex updates counters and indexes from old (nil: absent) to t.
+// reindex updates the counters and indexes when t replaces old. old is nil for a new task.
 func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old == nil {
 		old = &record.Absent
@@ -158,7 +162,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	}
 }
 
-// indexExtras updates the indexes that only few tasks are in.
+// indexExtras updates the indexes that only tasks with rare extras are in.
 func (m *Machine) indexExtras(old, t *Task) {
 	if t.Extras.Batch != 0 && old.State != t.State {
 		m.batches.indexTask(old, t)
@@ -176,13 +180,13 @@ func (m *Machine) indexExtras(old, t *Task) {
 	}
 }
 
-// dueIndex is a list of tasks or batches by when a tick must look at them.
+// dueIndex lists the ids of tasks or batches by the time at which a tick must process them.
 type dueIndex struct {
 	index.Sorted
-	loading *dueTimeSorter // while a snapshot is read
+	loading *dueTimeSorter // set while a snapshot is being read
 }
 
-// dueIndexFor returns the index that t is in.
+// dueIndexFor returns the due index that t belongs in.
 func (m *Machine) dueIndexFor(t *Task) *dueIndex {
 	if t.State == Running {
 		return &m.timeouts
@@ -190,7 +194,7 @@ func (m *Machine) dueIndexFor(t *Task) *dueIndex {
 	return &m.due
 }
 
-// add adds a due time; 0 means none.
+// add adds a due time for an id. It does nothing if at is 0.
 func (x *dueIndex) add(at int64, id uint64) {
 	switch {
 	case at == 0:
@@ -207,7 +211,7 @@ func (x *dueIndex) remove(at int64, id uint64) {
 	}
 }
 
-// move changes the due time of an id, which its owner remembers in at.
+// move changes the due time of an id from *at to the time to, and stores the new time in *at.
 func (x *dueIndex) move(id uint64, at *int64, to int64) {
 	if *at != to {
 		x.remove(*at, id)
@@ -224,7 +228,7 @@ func (x *dueIndex) next() int64 {
 	return 0
 }
 
-// firstAfter returns the earliest that is due after a time.
+// firstAfter returns the earliest item that is due later than at.
 func (x *dueIndex) firstAfter(at int64) (index.Key, bool) {
 	if at <= 0 {
 		return x.First()
@@ -232,19 +236,19 @@ func (x *dueIndex) firstAfter(at int64) (index.Key, bool) {
 	return x.Next(index.Key{At: at + 1})
 }
 
-// dueKind is what a name in the index of due names is due for.
+// dueKind specifies what must be done when a dueName is due.
 type dueKind uint8
 
 const (
 	dueQueue    dueKind = iota + 1 // retention has records to remove
-	dueWorker                      // a worker has had no session for long
+	dueWorker                      // a worker has had no session for too long
 	dueRequest                     // a request id has expired
-	dueClient                      // a client is idle
-	dueToken                       // a queue has a token again
-	dueSchedule                    // a schedule has older tasks left to cancel
+	dueClient                      // a client has been idle for too long
+	dueToken                       // a queue's rate limit has a token again
+	dueSchedule                    // a schedule still has older tasks to cancel
 )
 
-// dueName is a due time of a record whose key is a name.
+// dueName is the due time of a record that is keyed by name.
 type dueName struct {
 	at   int64
 	kind dueKind
@@ -261,7 +265,8 @@ func (a dueName) before(b dueName) bool {
 	return a.name < b.name
 }
 
-// setNameDue changes a name's due time; 0 means none.
+// setNameDue changes a name's due time from oldTime to newTime. A time of 0 means that the name is
+// not due.
 func (m *Machine) setNameDue(kind dueKind, name string, oldTime, newTime int64) {
 	updateDueName(m.dueNames, kind, name, oldTime, newTime)
 }

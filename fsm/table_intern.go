@@ -7,13 +7,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// maxInternedOptions limits how many different options a queue interns.
+// maxInternedOptions limits the number of distinct Options values that a queue interns.
 const maxInternedOptions = 256
 
-// optionsInterner makes equal options of a queue's tasks share one copy in memory: a backlog usually has
-// few different ones. It is no part of the table: dropping it changes nothing but memory use.
+// optionsInterner lets tasks of a queue that have equal options share one copy, because a backlog
+// usually has few distinct options. It is not part of the replicated state: dropping it affects
+// only memory use.
 type optionsInterner struct {
-	byKind []*Options // the latest of a few kinds, which are found without hashing
+	byKind []*Options // byKind holds the latest options of a few kinds, which can be found without hashing.
 	all    map[Options]*Options
 }
 
@@ -29,7 +30,7 @@ func (q *queueState) internOptions(o Options) *Options {
 		if s.all == nil || len(s.all) >= maxInternedOptions {
 			s.all = make(map[Options]*Options)
 		}
-		c := o // only new options are allocated
+		c := o // copy here, so that o does not escape and only new options are allocated
 		known = &c
 		s.all[o] = known
 	}
@@ -44,7 +45,8 @@ func (q *queueState) internOptions(o Options) *Options {
 	return known
 }
 
-// internExtras completes x, and makes it share strings with tasks that are ready already.
+// internExtras computes the pool name of x, and makes x share strings with tasks that are already
+// ready.
 func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 	if !x.IsPlain() {
 		x.UpdatePoolName()
@@ -58,7 +60,8 @@ func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 	return x
 }
 
-// extrasFromProto is ExtrasFromProto for a task of the queue: nil if it has none.
+// extrasFromProto is like record.ExtrasFromProto, but shares memory with other tasks. It returns
+// nil if the task has no extras.
 func (q *queueState) extrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	if record.IsPlainProto(r) && len(r.Labels)+len(r.Traceparent) == 0 {
 		if x, ok := q.m.keyExtras.ForKey(r.ConcurrencyKey); ok {

@@ -7,18 +7,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// A block keeps the bytes of the items that have left it. To get their space back, or to erase them, a master
-// repacks the other items. Nothing that can be observed changes.
+// A packed block retains the bytes of items that were changed or deleted. To reclaim that space, or
+// to erase those bytes, a master repacks the block's live items. Repacking has no observable
+// effect.
 
-// StaleBlock names a block that is worth repacking. It does not keep the block.
+// StaleBlock identifies a block that is worth repacking. It does not keep the block alive.
 type StaleBlock struct {
 	number      uint32
 	store       storeKind
-	livePercent int // the percentage of its items that are still in it
+	livePercent int // percentage of the block's items that are still live
 }
 
-// StaleBlocks returns the blocks that items have left, emptiest first. The blocks in memory follow if there are too
-// many of them, because the disk had no room.
+// StaleBlocks returns the blocks that contain dead items, emptiest first. They are followed by the
+// blocks in memory, if a full disk has left too many of them there.
 func (m *Machine) StaleBlocks() []StaleBlock {
 	var list []StaleBlock
 	for kind, s := range m.stores() {
@@ -30,8 +31,9 @@ func (m *Machine) StaleBlocks() []StaleBlock {
 	return list
 }
 
-// Repack replaces those of the blocks that are still stale, and packs all records. It needs the write lock. A
-// block that cannot be read stays, and is reported.
+// Repack rewrites those of the given blocks that are still stale, and packs all records. The caller
+// must hold the write lock. A block that cannot be read stays in place, and Repack returns its
+// error.
 func (m *Machine) Repack(blocks []StaleBlock) (err error) {
 	m.setStoresExclusive(true)
 	defer m.setStoresExclusive(false)

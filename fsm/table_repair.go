@@ -6,29 +6,33 @@ import (
 	"sort"
 )
 
-// A damaged block is repaired by turning its items into records, after which it is dropped:
+// A master repairs a corrupt block by turning its items into records, after which it drops the
+// block. The steps are:
 //
-//	this table    Salvage at index i: intact items become records, the others are Wanted
-//	another one   Supply at an index j ≥ i
-//	this table    Repair at an index k ≥ j
+//	this master   Salvage at index i: intact items become records, the others are Wanted
+//	a peer        Supply at an index j ≥ i
+//	this master   Repair at an index k ≥ j
 //
-// Every change of an item removes or marks its location. An item that still has its location at k is therefore, but for
-// the mark, the item that the other table had at j (C1). Nothing that can be observed changes.
+// Every change of an item removes or marks its location. So an item that still has its location at
+// k equals the item that the peer had at j, apart from the mark (C1). A repair has no observable
+// effect.
 
-// Wanted names items that a table cannot read. Masters exchange it as JSON.
+// Wanted lists the items that a master cannot read. Masters exchange it as JSON.
 type Wanted struct {
-	Format int      // of packed items
+	Format int      // format version of packed items
 	Tasks  []uint64 `json:",omitempty"`
-	Chunks []uint64 `json:",omitempty"` // of blobs
-	// Keys has the earliest and the latest time at which each idempotency key can have been created. The
-	// key itself is lost, and its number means nothing to another table.
+	Chunks []uint64 `json:",omitempty"` // ids of blob chunks
+	// Keys holds, for each lost idempotency key, the earliest and the latest time at which it can
+	// have been created. The key itself is unreadable, and its number is meaningless to another
+	// master.
 	Keys [][2]int64 `json:",omitempty"`
 }
 
 // Len returns how many tasks, chunks and ranges of keys are wanted.
 func (w *Wanted) Len() int { return len(w.Tasks) + len(w.Chunks) + len(w.Keys) }
 
-// Salvage turns the intact items of a block into records, and returns the others. It needs the write lock.
+// Salvage turns the intact items of a block into records, and returns a list of the corrupt items.
+// The caller must hold the write lock.
 func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	w := &Wanted{Format: localVersion}
 	switch d.store {
@@ -45,7 +49,8 @@ func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	return w
 }
 
-// firstCreationTime returns when the first readable request from a number on was created, or else now.
+// firstCreationTime returns the creation time of the first readable request whose number is at
+// least number. It returns now if there is none.
 func (x *requestTable) firstCreationTime(number uint64, now int64) int64 {
 	x.ScanIntact(number, func(_ uint64, r *requestRecord) bool {
 		now = r.createdAt
@@ -54,7 +59,8 @@ func (x *requestTable) firstCreationTime(number uint64, now int64) int64 {
 	return now
 }
 
-// creationTimeRange returns the times of the readable requests before and after one.
+// creationTimeRange returns the creation times of the nearest readable requests before and after
+// the given number.
 func (x *requestTable) creationTimeRange(number uint64, now int64) (span [2]int64) {
 	span[1] = x.firstCreationTime(number, now)
 	for back := uint64(1); span[0] == 0 && back/2 < number; back *= 2 {
@@ -68,8 +74,9 @@ func (x *requestTable) creationTimeRange(number uint64, now int64) (span [2]int6
 	return span
 }
 
-// Supply returns the wanted items that this table can read, for Repair. Each is a block of its own,
-// after its id and the sizes of its head and of the whole.
+// Supply returns the wanted items that this master can read, encoded for Repair. Each item is
+// encoded as its id, the size of its head, its total size, and then a block that holds only that
+// item.
 func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	if w.Format != localVersion {
 		return nil, fmt.Errorf("packed items of format %d are wanted, this version has format %d", w.Format, localVersion)
@@ -88,9 +95,9 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	return out, nil
 }
 
-// Repair replaces the items that are left in a block by those that another table has supplied, and reports
-// whether the block is gone. This table must have applied every entry that the other one had. It needs the
-// write lock.
+// Repair replaces the remaining items of a block with those that a peer's Supply returned, and
+// reports whether the block could be dropped. This master must have applied every entry that the
+// peer had applied. The caller must hold the write lock.
 func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	switch d.store {
 	case storeKindTasks:
@@ -102,7 +109,8 @@ func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	return len(m.requests.LiveIDs(d.DiskBlock)) == 0
 }
 
-// repair recognizes a lost request by the part of its hash that the index has. If two match, it takes neither.
+// repair identifies each lost request by the bits of its hash that the index stores. If two
+// supplied requests match, it uses neither.
 func (x *requestTable) repair(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]requestRecord, len(lost))

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// corruptibleState has all of its tasks and idempotency keys in blocks whose bytes a test can change.
+// corruptibleState keeps all its tasks and idempotency keys in blocks whose bytes a test can
+// change.
 type corruptibleState struct {
 	*Machine
 	pieces [][]byte
@@ -56,7 +57,7 @@ func (s *corruptibleState) fullSnapshot(t *testing.T) []byte {
 	return b.Bytes()
 }
 
-// A flipped bit in any byte of any block is found, and another table's copy repairs it.
+// A flipped bit in any byte of any block is detected, and a peer's copy repairs it.
 func TestEveryByteOfABlockIsRepaired(t *testing.T) {
 	peer := newCorruptibleState(3)
 	want := peer.fullSnapshot(t)
@@ -83,7 +84,7 @@ func TestEveryByteOfABlockIsRepaired(t *testing.T) {
 	}
 }
 
-// A table supplies nothing that it cannot read itself, and damage on the way is noticed.
+// A peer does not supply items that it cannot read itself, and corruption in transit is detected.
 func TestRepairTakesOnlyIntactCopies(t *testing.T) {
 	s, peer, intact := newCorruptibleState(2), newCorruptibleState(2), newCorruptibleState(2)
 	s.pieces[0][10] ^= 1

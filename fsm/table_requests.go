@@ -6,27 +6,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// requestTable holds the request ids, which the API calls idempotency keys. It numbers them in the order
-// in which they were created. The numbers are this master's own: no result depends on them.
+// requestTable holds the request ids, which the API calls idempotency keys. It numbers them in
+// creation order. The numbers are local to this master, and no result depends on them.
 type requestTable struct {
 	packed.Store[requestRecord]
-	lastNumber uint64          // the last number
-	byID       index.HashTable // numbers
+	lastNumber uint64
+	byID       index.HashTable // request numbers, by the hash of the request id
 
-	groups map[string]*requestGroup // by requestRecord.queue; none is empty
-	due    ordered.Set[dueName]     // the groups that have free requests, by requestGroup.due
+	groups map[string]*requestGroup // keyed by requestRecord.queue; no group is empty
+	due    ordered.Set[dueName]     // the groups that have free requests, ordered by requestGroup.due
 }
 
-// requestGroup indexes the requests of one queue. They share a window, so they expire in the order of their
-// numbers, and only the first needs a due time.
+// requestGroup indexes the requests of one queue. They share an idempotency window, so they expire
+// in the order of their numbers, and only the first needs a due time.
 type requestGroup struct {
 	count int
 
-	// free has those that may be dropped when they expire, unless Machine.dueNames has them already.
+	// free holds the numbers of the requests that may be dropped when they expire, except for those
+	// that are already in Machine.dueNames.
 	free      index.IDList
-	firstFree *requestRecord // nil: there is none
-	window    int64          // valid while there is one
-	due       int64          // when firstFree expires; 0: never
+	firstFree *requestRecord // nil if free is empty
+	window    int64          // valid while firstFree is set
+	due       int64          // when firstFree expires; 0 means never
 }
 
 func newRequestTable() requestTable {
@@ -37,20 +38,20 @@ func newRequestTable() requestTable {
 	}
 }
 
-// requestMemoryDivisor is which part of the memory for tasks the request ids get.
+// requestMemoryDivisor sets the memory limit for request ids, as a fraction of the limit for tasks.
 const requestMemoryDivisor = 4
 
 // get returns the request with this id, or nil.
 func (x *requestTable) get(id string) *requestRecord {
 	for number := range x.byID.Find(x.byID.HashKey(id)) {
-		if r := x.Head(number); r != nil && r.id == id { // a cached index is loaded before the requests
+		if r := x.Head(number); r != nil && r.id == id { // r can be nil, because a cached index is loaded before the requests
 			return r
 		}
 	}
 	return nil
 }
 
-// add adds a request that is not older than any other, and gives it its number.
+// add numbers and stores a request, which must not be older than any other.
 func (x *requestTable) add(r *requestRecord) {
 	r.number = x.lastNumber + 1
 	x.Set(r.number, r)
@@ -68,7 +69,7 @@ func (x *requestTable) addToIndexes(r *requestRecord) {
 	g.count++
 }
 
-// remove removes a request that is not free.
+// remove removes a request, which must not be free.
 func (x *requestTable) remove(r *requestRecord) {
 	x.byID.Remove(x.byID.HashKey(r.id), r.number)
 	x.Delete(r.number)
@@ -79,7 +80,7 @@ func (x *requestTable) remove(r *requestRecord) {
 	}
 }
 
-// countInQueue returns how many requests follow a queue's window.
+// countInQueue returns the number of requests that use a queue's idempotency window.
 func (x *requestTable) countInQueue(queue string) int {
 	if g := x.groups[queue]; g != nil {
 		return g.count
@@ -87,7 +88,7 @@ func (x *requestTable) countInQueue(queue string) int {
 	return 0
 }
 
-// setFree lets a request expire at the end of its queue's window.
+// setFree marks a request as free, so that it expires at the end of its queue's window.
 func (x *requestTable) setFree(r *requestRecord, window int64) {
 	g := x.groups[r.queue]
 	g.free.Add(r.number)
@@ -98,7 +99,7 @@ func (x *requestTable) setFree(r *requestRecord, window int64) {
 	}
 }
 
-// unsetFree is the inverse, for a request that may or may not be free.
+// unsetFree undoes setFree. The request need not be free.
 func (x *requestTable) unsetFree(r *requestRecord) {
 	g := x.groups[r.queue]
 	g.free.Remove(r.number)
@@ -116,7 +117,8 @@ func (x *requestTable) findFirstFree(queue string, g *requestGroup) {
 	x.indexGroup(queue, g)
 }
 
-// setWindow changes when the free requests of a queue expire, in constant time.
+// setWindow changes the window after which the free requests of a queue expire. It takes constant
+// time.
 func (x *requestTable) setWindow(queue string, window int64) {
 	if g := x.groups[queue]; g != nil {
 		g.window = window
@@ -140,13 +142,14 @@ func (x *requestTable) nextDeadline() int64 {
 	return it.at
 }
 
-// nextToExpire returns the request that expires at nextDeadline. There must be one.
+// nextToExpire returns the request that expires at nextDeadline. A free request with a deadline
+// must exist.
 func (x *requestTable) nextToExpire() *requestRecord {
 	it, _ := x.due.Min()
 	return x.groups[it.name].firstFree
 }
 
-// requestFormat packs requests.
+// requestFormat implements packed.Format for requests.
 type requestFormat struct{}
 
 func (requestFormat) MemorySize(r *requestRecord) int   { return 112 + len(r.id) }
@@ -166,7 +169,7 @@ func (requestFormat) AppendHead(w *packed.HeadWriter, r *requestRecord) {
 	w.Uint64(r.digest)
 	w.Uint64(uint64(r.createdAt))
 	w.Uvarint(r.creator)
-	if r.queue != "" { // older levels have no such field
+	if r.queue != "" { // older feature levels have no such field
 		w.String(r.queue)
 	}
 }

@@ -13,15 +13,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// DiskBlock is a block of packed tasks, idempotency keys or blobs that is on disk. It can be checked without the
-// table's lock, and keeps its file for as long as it is referenced.
+// DiskBlock is an on-disk block of packed tasks, idempotency keys or blobs. It can be checked
+// without the state's lock, and its file stays open while the DiskBlock is reachable.
 type DiskBlock struct {
 	packed.DiskBlock
 	store storeKind
 }
 
-// NextDiskBlock returns the first block on disk from a position on, and the position after it. The first
-// position is 0. A caller that continues from there sees every block that the table has all that time.
+// NextDiskBlock returns the first on-disk block at or after the position from, and the position
+// that follows that block. Positions start at 0. A caller that iterates this way sees every block
+// that exists throughout the iteration.
 func (m *Machine) NextDiskBlock(from int) (b DiskBlock, next int, ok bool) {
 	const n = int(numStoreKinds)
 	stores := m.stores()
@@ -33,7 +34,8 @@ func (m *Machine) NextDiskBlock(from int) (b DiskBlock, next int, ok bool) {
 	return DiskBlock{}, 0, false
 }
 
-// PackedBytes returns the size of all blocks, in memory and on disk. That is most of a large table.
+// PackedBytes returns the total size of all packed blocks, in memory and on disk. They make up most
+// of a large state.
 func (m *Machine) PackedBytes() (n int64) {
 	for _, s := range m.stores() {
 		n += s.Stats().Bytes
@@ -44,9 +46,9 @@ func (m *Machine) PackedBytes() (n int64) {
 // blockFieldNumber is the field number of Record.block.
 const blockFieldNumber = 1004
 
-// Check verifies the checksums of an uncompressed snapshot without building a table. For a local snapshot it
-// also reads the blocks that s.Open finds, and calls read with the size of each. An error of read ends it.
-// Damage is ErrCorrupt.
+// Check verifies the checksums of an uncompressed snapshot without building a Machine. For a local
+// snapshot it also verifies the blocks that s.Open opens, and calls onRead with the size of each.
+// It stops if onRead returns an error, and returns ErrCorrupt if it finds corruption.
 func (s *Spill) Check(r io.Reader, onRead func(bytes int) error) error {
 	version, err := readVersion(r)
 	if err != nil {
@@ -76,7 +78,8 @@ func (s *Spill) Check(r io.Reader, onRead func(bytes int) error) error {
 	}
 }
 
-// checkRecord verifies the block that a record names, and returns its size: 0 if it names none.
+// checkRecord verifies the block that a record refers to, and returns the block's size. It returns
+// 0 if the record refers to no block.
 func (s *Spill) checkRecord(raw []byte, buf *[]byte) (size int, err error) {
 	if kind, _, _ := protowire.ConsumeTag(raw); kind != blockFieldNumber {
 		return 0, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// buildQuery translates a filter into a query; what is unset matches all tasks.
+// buildQuery translates a filter into a query. Unset fields match all tasks.
 func (m *Machine) buildQuery(f *fsmpb.TaskFilter) search.Query {
 	s := m.searchIndex.Query(f, m.lastTask, m.labelTerms)
 	if f.GetQueue() != "" {
@@ -38,8 +38,8 @@ func (m *Machine) labelTerms(id uint64) [][]byte {
 	return nil
 }
 
-// narrowIDRange narrows the ids by batch and by time of submission: both are ranges, since
-// ids are given in the order of submission.
+// narrowIDRange restricts a query to the filter's batch and submit times. Both are id ranges,
+// because ids are issued in submit order.
 func (m *Machine) narrowIDRange(s *search.Query, f *fsmpb.TaskFilter) {
 	if f.GetBatch() != 0 {
 		b := m.batches.states[f.GetBatch()]
@@ -58,8 +58,8 @@ func (m *Machine) narrowIDRange(s *search.Query, f *fsmpb.TaskFilter) {
 	}
 }
 
-// firstSubmittedAt returns the least id such that no task from it on was submitted
-// before that time.
+// firstSubmittedAt returns the lowest id such that no task with that id or a higher one was
+// submitted before at.
 func (m *Machine) firstSubmittedAt(at int64) uint64 {
 	low, high := uint64(1), m.lastTask+1
 	for low < high {
@@ -73,7 +73,8 @@ func (m *Machine) firstSubmittedAt(at int64) uint64 {
 	return low
 }
 
-// nextSubmitTime returns when the first task there is with at least this id was submitted.
+// nextSubmitTime returns the submit time of the first task whose id is at least id. It includes the
+// deferred tasks of batches.
 func (m *Machine) nextSubmitTime(id uint64) (at int64, ok bool) {
 	next := uint64(math.MaxUint64)
 	if t := m.tasks.Next(id); t != nil {
@@ -89,8 +90,9 @@ func (m *Machine) nextSubmitTime(id uint64) (at int64, ok bool) {
 	return at, ok
 }
 
-// Find yields the matching tasks with id < before (0: from the newest), newest first. The cost
-// depends on the results, hardly on the number of tasks.
+// Find yields the matching tasks whose id is less than before, newest first. If before is 0, it
+// starts at the newest task. The cost depends on the number of results, and hardly on the number of
+// tasks.
 func (m *Machine) Find(f *fsmpb.TaskFilter, before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		s := m.buildQuery(f)
@@ -110,7 +112,7 @@ func (m *Machine) Count(f *fsmpb.TaskFilter) int {
 	return s.Count()
 }
 
-// EncodeIDRuns returns ids in the form of TaskFilter.runs.
+// EncodeIDRuns encodes ids in the form of TaskFilter.runs.
 func EncodeIDRuns(ids []uint64) []uint64 {
 	var s index.IDSet
 	for _, id := range ids {

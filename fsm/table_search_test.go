@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// filter draws what a search may ask for.
+// filter returns a random task filter.
 func (c *commandGenerator) filter() *fsmpb.TaskFilter {
 	f := new(fsmpb.TaskFilter)
 	for range c.between(0, 2) {
@@ -49,7 +49,7 @@ func (c *commandGenerator) filter() *fsmpb.TaskFilter {
 
 func singleLabel(key, value string) []*fsmpb.Label { return []*fsmpb.Label{{Key: key, Value: value}} }
 
-// matchesFilter is a filter by the book.
+// matchesFilter is a simple reference implementation of task filters.
 func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 	var lastWorker string
 	if n := len(t.Ended); n > 0 {
@@ -72,8 +72,8 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 		t.ID >= f.First && (f.Last == 0 || t.ID <= f.Last)
 }
 
-// checkSearches compares searches with a scan of all tasks: they are the same at every
-// index.
+// checkSearches checks that searches find the same tasks as a scan of all tasks. That must hold at
+// every log index.
 func checkSearches(tb reporter, m *Machine) {
 	tb.Helper()
 	c := &commandGenerator{seed: m.index, m: m}
@@ -105,7 +105,8 @@ func checkSearches(tb reporter, m *Machine) {
 	}
 }
 
-// TestIDRuns writes sets as runs and back, and refuses what is none.
+// TestIDRuns encodes sets as runs and decodes them again, and checks that invalid runs are
+// rejected.
 func TestIDRuns(t *testing.T) {
 	c := &commandGenerator{seed: 5}
 	s := new(index.IDSet)
@@ -125,8 +126,8 @@ func TestIDRuns(t *testing.T) {
 	}
 }
 
-// BenchmarkSearch is a page of 100 tasks, however many there are. Of each thousand
-// one is of another kind and label, and one in ten thousand is DEAD.
+// BenchmarkSearch measures fetching a page of 100 tasks from states of different sizes. One task in
+// a thousand has a different kind and label.
 func BenchmarkSearch(b *testing.B) {
 	for _, n := range []int{10_000, 1_000_000} {
 		w := newTestMachine(b)
@@ -165,7 +166,8 @@ func BenchmarkSearch(b *testing.B) {
 	}
 }
 
-// TestLabelsInOlderBlocks: replaced tasks get other labels, on both sides of the end of a block of ids.
+// Searches find replaced tasks by their new labels, on both sides of a boundary between blocks of
+// ids.
 func TestLabelsInOlderBlocks(t *testing.T) {
 	w, disk := newTestMachine(t), new(fakeDisk)
 	w.raiseLevel()

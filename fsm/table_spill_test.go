@@ -19,11 +19,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// fakeDisk keeps payloads for a Spill.
+// fakeDisk stores the pieces of a Spill in memory, and counts the I/O.
 type fakeDisk struct {
 	pieces                  [][]byte
-	bytesWritten, bytesRead int // bytes
-	readCalls               int // of ReadAt
+	bytesWritten, bytesRead int
+	readCalls               int
 	full                    bool
 	turn                    uint32
 }
@@ -47,9 +47,9 @@ type countingReader struct {
 	number int
 }
 
-// spill returns a Spill that keeps and finds pieces on the disk.
+// spill returns a Spill that writes and opens pieces on d.
 func (d *fakeDisk) spill(above int64) *Spill {
-	beside := func(other, own func()) { other(); own() } // reading ahead must spare what own uses
+	beside := func(other, own func()) { other(); own() } // reading ahead must not overwrite the buffers that own uses
 	return &Spill{Above: above, Keep: d.keep, Beside: beside, Open: func(name []byte) (io.ReaderAt, error) {
 		i := int(binary.BigEndian.Uint32(name))
 		if i >= len(d.pieces) || d.pieces[i] == nil {
@@ -59,7 +59,7 @@ func (d *fakeDisk) spill(above int64) *Spill {
 	}}
 }
 
-// writeLocal returns a table's local snapshot.
+// writeLocal returns a local snapshot of m.
 func (d *fakeDisk) writeLocal(t reporter, m *Machine) []byte {
 	t.Helper()
 	return d.writeLocalSnapshot(t, m.Snapshot())
@@ -77,7 +77,8 @@ func (d *fakeDisk) writeLocalSnapshot(t reporter, s *Snapshot) []byte {
 	return b.Bytes()
 }
 
-// restore returns the table that a table's local snapshot gives.
+// restore restores a local snapshot of m, and returns the new Machine. It also checks that an index
+// cache gives the same indexes, and that the local snapshot converts to m's full snapshot.
 func (d *fakeDisk) restore(t reporter, m *Machine, above int64) *Machine {
 	t.Helper()
 	s := snapshotWithForcedIndexes(m)
@@ -111,7 +112,7 @@ func packAll(m *Machine) {
 	m.requests.PackAll(packed.Waiting)
 }
 
-// The tests place their sizes around these thresholds of package packed.
+// These constants mirror thresholds of package packed. The tests choose their sizes around them.
 const (
 	idsPerPage            = 256
 	minReadBytes          = 320
@@ -123,13 +124,15 @@ const (
 	finishedGracePeriod   = 5 * Second
 )
 
-// watchFirstBlock returns a pointer that becomes nil when nothing refers to the first block of a store any more.
+// watchFirstBlock returns a weak pointer that becomes nil when the first block of a store is
+// garbage collected.
 func watchFirstBlock[T any](s packed.Store[T]) weak.Pointer[byte] {
 	return weak.Make((*byte)(reflect.ValueOf(s).Elem().FieldByName("blocks").Index(0).UnsafePointer()))
 }
 
-// shapedSpecs returns tasks from the n-th on as applications write them. A payload begins with the
-// task's id, if no others were submitted.
+// shapedSpecs returns count tasks that resemble those of real applications, to follow n earlier
+// tasks. Each payload starts with the id that the task gets if exactly n tasks were submitted
+// before.
 func shapedSpecs(shape string, n, count int) []*fsmpb.TaskSpec {
 	specs, random := benchSpecs(count), rand.New(rand.NewPCG(uint64(n), 1))
 	for _, s := range specs {
@@ -151,8 +154,8 @@ func shapedSpecs(shape string, n, count int) []*fsmpb.TaskSpec {
 	return specs
 }
 
-// newSpilledState returns a table whose tasks have payloads of this size that begin with the id, all
-// of them packed with a spill to disk.
+// newSpilledState returns a state whose tasks are all packed, and spilled to disk. Each payload has
+// the given size, and starts with the task's id.
 func newSpilledState(t *testing.T, disk *fakeDisk, size int) *testMachine {
 	t.Helper()
 	w := newTestMachine(t)
@@ -168,7 +171,7 @@ func newSpilledState(t *testing.T, disk *fakeDisk, size int) *testMachine {
 	return w
 }
 
-// drain runs the tasks of a queue that are ready, and returns their ids.
+// drain runs and completes the ready tasks of a queue, and returns their ids.
 func (w *testMachine) drain(queue string) (ids []uint64) {
 	session := w.apply(openCmd(&fsmpb.OpenSession{Worker: queue, Boot: "a", Slots: MaxSlots, Queues: []*fsmpb.QueueWeight{{Queue: queue}}})).Results[0].Session.ID
 	for {
@@ -186,8 +189,8 @@ func (w *testMachine) drain(queue string) (ids []uint64) {
 	}
 }
 
-// TestLongQueue: tasks that were packed while they waited start in order and as they were
-// submitted, also after a restart. A snapshot does not change meanwhile.
+// Tasks that were packed while they waited start in order and unchanged, also after a restart. An
+// earlier snapshot is not affected.
 func TestLongQueue(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -234,8 +237,8 @@ func TestLongQueue(t *testing.T) {
 	}
 }
 
-// TestSpilledPayloads: payloads of any size are spilled, and who reads a single task gets its own and
-// little else. Without room on disk they stay in memory.
+// Payloads of any size are spilled, and reading one task reads little more than its own payload. If
+// the disk is full, payloads stay in memory.
 func TestSpilledPayloads(t *testing.T) {
 	for _, size := range []int{8, 1 << 10, 12 << 10, largePayloadBytes} {
 		for _, full := range []bool{false, true} {
@@ -261,8 +264,8 @@ func TestSpilledPayloads(t *testing.T) {
 	}
 }
 
-// TestReadingInAnyOrder: one reader goes back and forth among many blocks on disk, whose payloads have all
-// sizes. Whatever it has buffered for one task must not change another.
+// One reader jumps between many on-disk blocks with payloads of all sizes. Data that it has
+// buffered for one task must not affect another.
 func TestReadingInAnyOrder(t *testing.T) {
 	const tasks = 2000
 	w, rnd := newTestMachine(t), rand.New(rand.NewPCG(4, 8))
@@ -293,7 +296,7 @@ func TestReadingInAnyOrder(t *testing.T) {
 	}
 }
 
-// TestSweepOfSpilledTasks: a sweep reads tasks from disk about once, and each keeps its own payload.
+// A sweep reads each spilled task about once, and each task keeps its own payload.
 func TestSweepOfSpilledTasks(t *testing.T) {
 	const size = 100
 	disk := new(fakeDisk)
@@ -309,8 +312,8 @@ func TestSweepOfSpilledTasks(t *testing.T) {
 	}
 }
 
-// TestCorruptSpilledPayloadPanics: a table whose payloads have changed on disk does not go on, and says so before it
-// panics. A snapshot of it returns the error.
+// If a payload has changed on disk, the state machine calls Spill.Lost and then panics. A snapshot
+// returns the error instead.
 func TestCorruptSpilledPayloadPanics(t *testing.T) {
 	disk := new(fakeDisk)
 	w := newSpilledState(t, disk, 300)
@@ -329,7 +332,7 @@ func TestCorruptSpilledPayloadPanics(t *testing.T) {
 	w.task(idsPerPage)
 }
 
-// TestStragglersDoNotPinBlocks: a few tasks that stay among many that go do not keep the blocks of those.
+// When most tasks of a block are removed, the few remaining ones do not keep the block in memory.
 func TestStragglersDoNotPinBlocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -363,7 +366,8 @@ func TestStragglersDoNotPinBlocks(t *testing.T) {
 	}
 }
 
-// TestFinishedTasksArePacked: they answer all that they did before, and their memory is free when they go.
+// Packed finished tasks behave as they did before packing, and their memory is freed when they are
+// removed.
 func TestFinishedTasksArePacked(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -381,14 +385,14 @@ func TestFinishedTasksArePacked(t *testing.T) {
 		}
 	}
 	w.advance(max(DefaultRetain, KeepRequestID))
-	w.do(tickCmd()) // until then the machine has the last events
+	w.do(tickCmd()) // until this entry, the machine references the last events
 	if runtime.GC(); w.m.tasks.Len()+w.m.requests.Len() != 0 || blocks[0].Value() != nil || blocks[1].Value() != nil {
 		t.Errorf("%d tasks and %d request ids are left, or their blocks", w.m.tasks.Len(), w.m.requests.Len())
 	}
 	runtime.KeepAlive(w)
 }
 
-// TestTrimmedTaskCopiesSurviveBufferReuse: the memory of trimmed tasks is used again, but not that of their copies.
+// The memory of trimmed tasks is reused, but copies of them stay intact.
 func TestTrimmedTaskCopiesSurviveBufferReuse(t *testing.T) {
 	w := newTestMachine(t)
 	var kept, want []*Task
@@ -409,7 +413,8 @@ func TestTrimmedTaskCopiesSurviveBufferReuse(t *testing.T) {
 	}
 }
 
-// TestFinishedTasksArePackedAfterGracePeriod: they are packed when it has passed, or at once if they do not all fit.
+// Finished tasks are packed after a grace period, or immediately if they do not all fit into
+// memory.
 func TestFinishedTasksArePackedAfterGracePeriod(t *testing.T) {
 	for above, atOnce := range map[int64]int{32 << 20: 0, 1 << 20: 3000} {
 		w := newTestMachine(t)

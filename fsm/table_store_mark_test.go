@@ -13,7 +13,8 @@ func tickCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
 }
 
-// TestDueTasksStayPacked compares a table whose delayed tasks are on disk with one that has records.
+// TestDueTasksStayPacked compares a state whose delayed tasks are on disk with one whose tasks are
+// unpacked records.
 func TestDueTasksStayPacked(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change        func(i int, s *fsmpb.TaskSpec)
@@ -63,7 +64,8 @@ func TestDueTasksStayPacked(t *testing.T) {
 	}
 }
 
-// TestRepairKeepsTheMark: a damaged task becomes ready after a peer has supplied it.
+// A corrupt task that becomes ready after a peer has supplied its copy is still ready after the
+// repair.
 func TestRepairKeepsTheMark(t *testing.T) {
 	s, peer := newCorruptibleState(0), newCorruptibleState(0)
 	for _, x := range []*corruptibleState{s, peer} {
@@ -80,7 +82,8 @@ func TestRepairKeepsTheMark(t *testing.T) {
 	}
 }
 
-// TestNoMarksBelowFeatureLevel: an older version may have to read the local snapshot.
+// Locations are not marked below feature.MarkedRows, because an older version may have to read the
+// local snapshot.
 func TestNoMarksBelowFeatureLevel(t *testing.T) {
 	s := newCorruptibleState(0)
 	s.level = feature.MarkedRows - 1

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// join is Spill.Join. What it copies does not count as kept.
+// join implements Spill.Join. The bytes that it copies do not count as written.
 func (d *fakeDisk) join(sections []*io.SectionReader) io.ReaderAt {
 	var b bytes.Buffer
 	for _, s := range sections {
@@ -19,7 +19,7 @@ func (d *fakeDisk) join(sections []*io.SectionReader) io.ReaderAt {
 	return d.piece(len(d.pieces) - 1)
 }
 
-// TestChangesSharePayloads: from level 5 on, only a payload that has changed is written again.
+// From level 5 on, a payload is written again only if it has changed.
 func TestChangesSharePayloads(t *testing.T) {
 	for _, size := range []int{minSharedPayloadBytes, largePayloadBytes} {
 		for _, raised := range []bool{false, true} {
@@ -56,7 +56,7 @@ func TestChangesSharePayloads(t *testing.T) {
 	}
 }
 
-// TestRepackEmptiesMemory: blocks that found no room on disk go there later.
+// Repack spills the blocks that stayed in memory while the disk was full.
 func TestRepackEmptiesMemory(t *testing.T) {
 	disk := &fakeDisk{full: true}
 	w := newSpilledState(t, disk, largePayloadBytes)
@@ -66,7 +66,7 @@ func TestRepackEmptiesMemory(t *testing.T) {
 	}
 }
 
-// TestEntriesReadBoundedBytes: bulk work on large tasks is spread over entries.
+// Bulk work on large tasks is spread over several entries.
 func TestEntriesReadBoundedBytes(t *testing.T) {
 	const maxPerEntry = MaxTransitions * bytesPerTransition / MaxPayload
 	w, payload := newTestMachine(t), make([]byte, MaxPayload)

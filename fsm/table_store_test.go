@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// TestTaskTable compares a table and the copies taken of it with maps.
+// TestTaskTable compares a task table and its copies with Go maps.
 func TestTaskTable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -51,7 +51,7 @@ func TestTaskTable(t *testing.T) {
 	}
 }
 
-// randomTask returns a task that waits, runs or has succeeded.
+// randomTask returns a task that is ready, is running or has succeeded.
 func randomTask(id uint64, rnd *rand.Rand) *Task {
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Options: &Options{Queue: "q", Priority: rnd.Int32N(3) - 1}, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
@@ -107,7 +107,8 @@ func checkTaskTable(t *testing.T, table taskTable, want map[uint64]*Task, from u
 	}
 }
 
-// TestOutOfOrderReadsShareDiskReads: retention over many queues does not read a block task by task.
+// Retention over many queues reads a block's tasks out of order. That must not cost a disk read for
+// each task.
 func TestOutOfOrderReadsShareDiskReads(t *testing.T) {
 	w, disk := newTestMachine(t), new(fakeDisk)
 	w.m.Spill(disk.spill(0))

@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/packed"
 
-// storeKind numbers the stores of a table.
+// storeKind identifies one of the state's packed stores.
 type storeKind uint8
 
 const (
@@ -35,5 +35,5 @@ func storeKindOf(r interface {
 	return storeKindTasks
 }
 
-// storeRecordKinds has the kind of each store's records in a snapshot.
+// storeRecordKinds maps each store to the kind of its records in a snapshot.
 var storeRecordKinds = [numStoreKinds]recordKind{taskKind, requestKind, blobChunkKind}

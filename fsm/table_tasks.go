@@ -22,11 +22,13 @@ func (taskFormat) Class(t *Task) packed.Class {
 	return packed.Waiting
 }
 
-// IsSimple reports whether a task can be only in the indexes that an index cache has.
+// IsSimple reports whether an index cache covers all indexes that the task can be in.
 func (taskFormat) IsSimple(t *Task) bool {
 	return t.Extras.IsPlain() && t.ConcurrencyKey() == "" && t.Fence == 0 && t.State != Dead
 }
 
+// Outline returns the task's options if it is an ordinary delayed task, which can become ready
+// without being read. Otherwise it returns nil.
 func (taskFormat) Outline(t *Task) any {
 	if t.State != Scheduled || !t.Extras.IsPlain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil

@@ -5,8 +5,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// entryBuffers is the memory of packed tasks that are needed only to be removed, or to become ready. Under load
-// that happens to every task, and nothing keeps them but the events of that entry.
+// entryBuffers is reusable memory for packed tasks that are decoded only to be removed or to become
+// ready. Under load that happens to every task, and only the events of the current entry refer to
+// the decoded tasks.
 type entryBuffers struct {
 	buffers  []*record.Buffer
 	used     int
@@ -20,7 +21,7 @@ const (
 	heldPerAllocation = 32
 )
 
-// read returns a task without its payload, which is valid until the next entry is applied.
+// read returns a task without its payload. The task is valid only until the next entry is applied.
 func (b *entryBuffers) read(tasks taskTable, id uint64) *Task {
 	return tasks.ReadWith(b, id, packed.WithoutPayload)
 }
@@ -42,7 +43,7 @@ func (b *entryBuffers) next() *record.Buffer {
 	return b.buffers[b.used-1]
 }
 
-// hold keeps the record of a task that is about to be removed.
+// hold keeps a task that is about to be removed readable, for its event.
 func (b *entryBuffers) hold(tasks taskTable, id uint64) *packed.Held[Task] {
 	if len(b.held) == cap(b.held) {
 		b.held = make([]packed.Held[Task], 0, heldPerAllocation)
@@ -51,7 +52,7 @@ func (b *entryBuffers) hold(tasks taskTable, id uint64) *packed.Held[Task] {
 	return &b.held[len(b.held)-1]
 }
 
-// reset takes the buffers back.
+// reset makes all buffers free again.
 func (b *entryBuffers) reset() {
 	for _, buffer := range b.buffers[:b.used] {
 		buffer.Task = Task{}

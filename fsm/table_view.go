@@ -6,22 +6,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Position returns index and term of the last applied entry and its clock.
+// Position returns the index and term of the last applied entry, and the state machine's time.
 func (m *Machine) Position() (index, term uint64, now int64) { return m.index, m.term, m.now }
 
-// SetApplied advances the position past an entry that is not for the table (a configuration change
-// or a no-op).
+// SetApplied advances the position past a Raft entry that holds no commands, such as a
+// configuration change or a no-op.
 func (m *Machine) SetApplied(index, term uint64) { m.index, m.term = index, term }
 
-// FeatureLevel returns the level that a leader must not exceed in what it writes.
+// FeatureLevel returns the state's feature level. A leader must not propose anything that needs a
+// higher level.
 func (m *Machine) FeatureLevel() uint16 { return m.level }
 
-// atLevel reports whether the table has reached a feature level. What is decided differently from
-// a level on asks this, so that logs of earlier levels give the same table as before.
+// atLevel reports whether the state has reached a feature level. Every rule that changes at a level
+// must check it, so that logs of earlier levels still produce the same state.
 func (m *Machine) atLevel(n uint16) bool { return m.level >= n }
 
-// Task returns a task's frozen record. If it is nil, known reports whether that id ever existed
-// and its record is trimmed.
+// Task returns a task, which the caller must not modify. If t is nil, known reports whether the id
+// was ever issued, which means that the task has been trimmed.
 func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	t, ok := m.tasks.Get(id)
 	if !ok && m.batches.active.Len() > 0 {
@@ -30,7 +31,7 @@ func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	return t, m.wasIssued(id)
 }
 
-// taskHead is store.Head for a task that may be deferred.
+// taskHead is like packed.Store.Head, but also finds the deferred tasks of batches.
 func (m *Machine) taskHead(id uint64) *Task {
 	if t := m.tasks.Head(id); t != nil {
 		return t
@@ -38,10 +39,11 @@ func (m *Machine) taskHead(id uint64) *Task {
 	return m.previewDeferredTask(id)
 }
 
-// IsReady reports whether a task is ready to start. Unlike Task it reads nothing from disk.
+// IsReady reports whether a task is ready to start. Unlike Task, it reads nothing from disk.
 func (m *Machine) IsReady(id uint64) bool { return m.searchIndex.InState(Ready).Has(id) }
 
-// TasksBefore yields tasks with id < before (0: from the newest), newest first.
+// TasksBefore yields the tasks whose id is less than before, newest first. If before is 0, it
+// starts at the newest task.
 func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		if m.batches.active.Len() == 0 {
@@ -49,7 +51,7 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 			return
 		}
 		at, more := before-1, true
-		yieldDeferred := func(down uint64) { // yields deferred tasks with ids from at down to above down
+		yieldDeferred := func(down uint64) { // yieldDeferred yields the deferred tasks with ids in (down, at], newest first.
 			for id := m.batches.lastDeferredUpTo(at); id > down && more; id = m.batches.lastDeferredUpTo(id - 1) {
 				more = yield(m.previewDeferredTask(id))
 			}
@@ -75,8 +77,8 @@ func (m *Machine) Session(id uint64) *Session {
 	return nil
 }
 
-// SessionOf returns the session of a worker, or nil. A session that has ended does not count, even
-// while its tasks are still being returned.
+// SessionOf returns the session of a worker, or nil. A session that has closed or expired does not
+// count, even while its tasks are still being returned.
 func (m *Machine) SessionOf(worker string) *Session {
 	if w := m.sessions.workerStates[worker]; w != nil && w.session != nil && w.session.rec.Ending == CauseNone {
 		return w.session.view()
@@ -91,7 +93,7 @@ func (m *Machine) Sessions() iter.Seq[*Session] {
 	}
 }
 
-// Worker returns what the table knows about a worker, or nil.
+// Worker returns the state of a worker, or nil if it is unknown.
 func (m *Machine) Worker(name string) *Worker {
 	if w := m.sessions.workerStates[name]; w != nil {
 		return w.view()
@@ -99,7 +101,7 @@ func (m *Machine) Worker(name string) *Worker {
 	return nil
 }
 
-// WorkersAfter yields workers with name > after, by name.
+// WorkersAfter yields the workers whose name sorts after the given one, in name order.
 func (m *Machine) WorkersAfter(after string) iter.Seq[*Worker] {
 	return func(yield func(*Worker) bool) {
 		m.sessions.workers.Ascend(after, func(name string, _ *workerRecord) bool {
@@ -108,8 +110,9 @@ func (m *Machine) WorkersAfter(after string) iter.Seq[*Worker] {
 	}
 }
 
-// ClearingSessions yields the ids of the sessions that are kept from tasks: until they are empty, so that one
-// can run alone, or until a large one fits.
+// ClearingSessions yields the ids of the sessions from which tasks are being withheld. Such a
+// session is either emptying so that a task can run alone, or freeing resources until a large task
+// fits.
 func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		more := true
@@ -123,14 +126,14 @@ func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 	}
 }
 
-// HasUnlisted reports whether the session runs an attempt that its process does not list. A poll
-// with that list sends it again.
+// HasUnlisted reports whether the session runs an attempt whose fence is not in listed. A poll with
+// that list receives the attempt again.
 func (m *Machine) HasUnlisted(session uint64, listed []uint64) bool {
 	s := m.sessions.states[session]
 	return s != nil && s.held.Len() > 0 && len(m.unlistedAttempts(s, listed, 1)) > 0
 }
 
-// HeldTasks yields the tasks that a session holds (Running and Stopping), by fence.
+// HeldTasks yields the Running and Stopping tasks of a session, in fence order.
 func (m *Machine) HeldTasks(session uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		s := m.sessions.states[session]
@@ -153,7 +156,7 @@ func (m *Machine) Queue(name string) *Queue {
 	return nil
 }
 
-// QueuesAfter yields queues with name > after, by name.
+// QueuesAfter yields the queues whose name sorts after the given one, in name order.
 func (m *Machine) QueuesAfter(after string) iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
 		m.queues.Ascend(after, func(name string, _ *queueRecord) bool {
@@ -170,17 +173,18 @@ func (m *Machine) Batch(id uint64) *Batch {
 	return nil
 }
 
-// BatchesBefore yields batches with id < before (0: from the newest), newest first.
+// BatchesBefore yields the batches whose id is less than before, newest first. If before is 0, it
+// starts at the newest batch.
 func (m *Machine) BatchesBefore(before uint64) iter.Seq[*Batch] {
 	return func(yield func(*Batch) bool) {
 		m.batches.records.Descend(before-1, func(id uint64, _ *batchRecord) bool { return yield(m.batches.states[id].toBatch()) })
 	}
 }
 
-// PendingParents returns how many parents a task still waits for.
+// PendingParents returns the number of parents that a task still waits for.
 func (m *Machine) PendingParents(id uint64) int { return m.dependencies.pendingParents[id] }
 
-// AwaitedBy yields the tasks that wait for the end of one, oldest first.
+// AwaitedBy yields the tasks that wait for the given task to finish, oldest first.
 func (m *Machine) AwaitedBy(id uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		for _, child := range m.dependencies.waiting[id] {
@@ -198,7 +202,8 @@ func (m *Machine) Members() iter.Seq[*fsmpb.SetMember] {
 	}
 }
 
-// Counts returns the number of records in the table.
+// Counts returns the numbers of tasks, sessions and queues. The tasks include the deferred tasks of
+// batches.
 func (m *Machine) Counts() (tasks, sessions, queues int) {
 	deferred := uint64(0)
 	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
@@ -208,24 +213,25 @@ func (m *Machine) Counts() (tasks, sessions, queues int) {
 	return m.tasks.Len() + int(deferred), m.sessions.records.Len(), m.queues.Len()
 }
 
-// RequestIDs returns how many request ids are remembered.
+// RequestIDs returns the number of stored request ids.
 func (m *Machine) RequestIDs() int { return m.requests.Len() }
 
-// Schedule returns a schedule's frozen record, or nil.
+// Schedule returns a schedule, or nil. The caller must not modify it.
 func (m *Machine) Schedule(name string) *Schedule {
 	s, _ := m.schedules.records.Get(name)
 	return s
 }
 
-// SchedulesAfter yields schedules with name > after, by name.
+// SchedulesAfter yields the schedules whose name sorts after the given one, in name order.
 func (m *Machine) SchedulesAfter(after string) iter.Seq[*Schedule] {
 	return func(yield func(*Schedule) bool) {
 		m.schedules.records.Ascend(after, func(name string, s *Schedule) bool { return name == after || yield(s) })
 	}
 }
 
-// SchedulesByTime yields the schedules that are not paused, by when the leader must look at them.
-// If a schedule's next fire time is still to be computed, that is at once.
+// SchedulesByTime yields each schedule that is not paused with the time at which the leader must
+// process it, earliest first. A schedule whose next fire time has not been computed yet is due
+// immediately.
 func (m *Machine) SchedulesByTime() iter.Seq2[int64, *Schedule] {
 	return func(yield func(int64, *Schedule) bool) {
 		m.schedules.byPlanTime.Scan(func(it dueName) bool { return yield(it.at, m.Schedule(it.name)) })

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestViews reads the table as the edges do.
+// TestViews reads the state as the API layers do.
 func TestViews(t *testing.T) {
 	w := newPopulatedState(t)
 	var b bytes.Buffer
@@ -47,7 +47,7 @@ func TestViews(t *testing.T) {
 	}
 }
 
-// TestApplyPanicsOnRepeatedIndex on a programmer's error only: an index applied before.
+// Apply panics on a programmer's error, such as an index that was already applied.
 func TestApplyPanicsOnRepeatedIndex(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(tickCmd())
@@ -59,7 +59,7 @@ func TestApplyPanicsOnRepeatedIndex(t *testing.T) {
 	w.m.Apply(1, 1, &Entry{})
 }
 
-// TestEnumsHaveNames: every number of the closed sets has a name.
+// Every value of the enums has a name.
 func TestEnumsHaveNames(t *testing.T) {
 	if len(eventNames) != int(IssuerRemoved)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
 		t.Error("a number without a name, or a name without a number")

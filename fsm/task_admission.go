@@ -6,16 +6,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// admissionCheck checks tasks that are to be added together: which of their unique keys are taken, by
-// the table or by an earlier one of them, and how full their queues become.
+// admissionCheck checks a group of tasks that are to be added together. It tracks which of their
+// unique keys are taken, by a stored task or by an earlier task of the group, and how much they add
+// to each queue.
 type admissionCheck struct {
-	m               *Machine
-	rejectTakenKeys bool                       // a taken key refuses the task; otherwise the task that holds it is returned instead
-	keys            map[string]*fsmpb.TaskSpec // what the tasks of these keys become by the earlier ones
-	queues          map[*queueState]queueLength
+	m *Machine
+	// If rejectTakenKeys is set, a task whose key is taken is rejected. Otherwise the task that
+	// holds the key is returned in its place.
+	rejectTakenKeys bool
+	// for each unique key, the spec that its task has after the earlier tasks of the group
+	keys   map[string]*fsmpb.TaskSpec
+	queues map[*queueState]queueLength
 }
 
-// queueLength is what a limit of a queue's length counts: unfinished tasks and their bytes.
+// queueLength is the quantity that a queue's length limits apply to: its unfinished tasks and their
+// bytes.
 type queueLength struct{ tasks, bytes int64 }
 
 func (a queueLength) plus(b queueLength) queueLength {
@@ -26,9 +31,16 @@ func (a queueLength) minus(b queueLength) queueLength {
 	return queueLength{a.tasks - b.tasks, a.bytes - b.bytes}
 }
 
-// checkTask checks one more task: Accepted, UniqueKeyTaken with the task that holds the key (0: an
-// earlier one of these), KeyTaken if the caller may not learn of that task, or QueueFull. A task
-// that is not created because its key is taken needs no room, unless it replaces a smaller one.
+// checkTask checks the next task of the group. A nil admissionCheck accepts everything. The outcome
+// is one of:
+//   - Accepted.
+//   - UniqueKeyTaken, with the id of the task that holds the key, or 0 if that is an earlier task
+//     of the group.
+//   - KeyTaken, if the command's caller may not learn about the task that holds the key.
+//   - QueueFull or CallbackQueueFull.
+//
+// A task that is not created because its key is taken needs no capacity, unless it replaces a
+// smaller task.
 func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint64) {
 	if e == nil {
 		return Accepted, 0
@@ -54,8 +66,9 @@ func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint
 	return e.m.checkCallbackQueues(spec.GetOnSuccess()), 0
 }
 
-// checkCallbackQueues checks the queues of callbacks when these are declared. Later a callback is part of a
-// completion, which nothing may reject, so this is where a full queue slows down those who feed it.
+// checkCallbackQueues checks that the queues of callbacks have capacity, at the time when the
+// callbacks are declared. A callback is later submitted as part of a completion, which cannot be
+// rejected, so this is where a full queue applies backpressure to its producers.
 func (m *Machine) checkCallbackQueues(lists ...[]*fsmpb.TaskSpec) Outcome {
 	for _, specs := range lists {
 		for _, spec := range specs {
@@ -68,8 +81,9 @@ func (m *Machine) checkCallbackQueues(lists ...[]*fsmpb.TaskSpec) Outcome {
 	return Accepted
 }
 
-// checkTakenKey checks a task whose unique key is taken by an earlier one of these or, if that is nil,
-// by a task of the table.
+// checkTakenKey checks a task whose unique key is taken. If an earlier task of the same group has
+// the key, earlier is that task's spec. Otherwise earlier is nil, and holder is the id of the
+// stored task that holds the key.
 func (e *admissionCheck) checkTakenKey(spec, earlier *fsmpb.TaskSpec, holder uint64) (Outcome, uint64) {
 	queue, frees := earlier.GetQueue(), queueLength{1, e.m.specBytes(earlier)}
 	if earlier == nil {
@@ -95,12 +109,12 @@ func (e *admissionCheck) checkTakenKey(spec, earlier *fsmpb.TaskSpec, holder uin
 	return e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)}.minus(frees)), 0
 }
 
-// specBytes is what a task counts towards its queue's max_bytes.
+// specBytes returns the number of bytes that a task counts towards its queue's max_bytes.
 func (m *Machine) specBytes(spec *fsmpb.TaskSpec) int64 {
 	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsFromSpec(spec))
 }
 
-// recordKey keeps what the task of a unique key becomes.
+// recordKey records spec as the latest version of the task with its unique key.
 func (e *admissionCheck) recordKey(spec *fsmpb.TaskSpec) {
 	if e.keys == nil {
 		e.keys = make(map[string]*fsmpb.TaskSpec)
@@ -108,7 +122,8 @@ func (e *admissionCheck) recordKey(spec *fsmpb.TaskSpec) {
 	e.keys[spec.GetUniqueKey()] = spec
 }
 
-// reserveLength reports whether the queue of a spec has room for what it adds.
+// reserveLength adds to the group's usage of spec's queue. It returns QueueFull if the queue has no
+// capacity for the addition, and otherwise Accepted.
 func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
 	q := e.m.cachedQueue(queueName(spec.GetQueue()))
 	if q == nil || !q.hasLengthLimit() {
@@ -119,7 +134,7 @@ func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) O
 	}
 	e.queues[q] = e.queues[q].plus(adds)
 	total := e.queues[q]
-	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) { // max_tasks is no reason to keep an older payload
+	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) { // max_tasks must not prevent a replacement from updating the payload
 		total.tasks = -(q.unfinishedCount() - q.targets.tasks)
 	}
 	if adds.tasks == 0 && adds.bytes <= 0 || q.fitsLength(total) {
@@ -128,18 +143,19 @@ func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) O
 	return QueueFull
 }
 
-// hasLengthLimit reports whether the queue has a limit of length.
+// hasLengthLimit reports whether the queue has max_tasks or max_bytes.
 func (q *queueState) hasLengthLimit() bool {
 	return q.rec.settings.MaxTasks != nil || q.rec.settings.MaxBytes != nil
 }
 
-// fitsLength reports whether the queue has room for more, by its limits of length.
+// fitsLength reports whether the queue would stay within its length limits after adding more.
 func (q *queueState) fitsLength(more queueLength) bool {
 	return q.allowsLength(q.lengthAtDepth(0).plus(more))
 }
 
-// lengthAtDepth returns the length of the queue as a task of some depth sees it: only tasks that are at least as
-// deep count. Callers wait for their children, so a queue that is full of callers must still admit children.
+// lengthAtDepth returns the queue's length for admitting a task of the given depth. Only tasks that
+// are at least as deep count. Callers wait for their children, so a queue that is full of callers
+// must still admit children.
 func (q *queueState) lengthAtDepth(depth uint32) (n queueLength) {
 	if depth == 0 {
 		return queueLength{q.unfinishedCount(), q.liveBytes}.minus(q.targets)
@@ -150,7 +166,8 @@ func (q *queueState) lengthAtDepth(depth uint32) (n queueLength) {
 	return n
 }
 
-// countChildTask adds a task to queueState.childLengths, or removes it.
+// countChildTask adds an unfinished child task to the queue's lengths by depth if sign is 1, and
+// subtracts it if sign is -1. It ignores other tasks.
 func (q *queueState) countChildTask(t *Task, sign int64) {
 	if !t.IsChild() || !t.Unfinished() {
 		return
@@ -169,7 +186,7 @@ func (q *queueState) allowsLength(length queueLength) bool {
 	return (s.MaxTasks == nil || uint64(length.tasks) <= *s.MaxTasks) && (s.MaxBytes == nil || uint64(length.bytes) <= *s.MaxBytes)
 }
 
-// unfinishedCount counts the queue's tasks that have not ended.
+// unfinishedCount returns the number of the queue's unfinished tasks, including deferred ones.
 func (q *queueState) unfinishedCount() int64 {
 	return q.deferred + q.counts[Scheduled] + q.counts[Ready] + q.counts[Running] + q.counts[Stopping]
 }

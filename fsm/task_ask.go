@@ -5,11 +5,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// To ask is to send a signal, and to wait for the answer to its request id (task_values.go). The workflow may have
-// answered, finished and left the table before a caller repeats its request, which must then not reach or start another
-// one (S55). So a request by unique key is an idempotency key, like that of a submit (task_requests.go).
+// An ask sends a signal, and waits for the answer to its request id (task_values.go). Before a
+// client retries its ask, the workflow may have answered, finished and been trimmed. The retry must
+// then not reach or start another workflow (S55). An ask by unique key therefore stores an
+// idempotency key, as a submit does (task_requests.go).
 
-// signalPermission returns the test of whether the caller may send a signal to a task. To ask, it must also read the task.
+// signalPermission returns a function that reports whether the command's caller may send the signal
+// c to a task. For an ask, the caller must also be allowed to read the task.
 func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
 	if !c.GetAsk() {
 		return m.callerMaySignal
@@ -20,8 +22,8 @@ func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
 	}
 }
 
-// askKey returns the idempotency key of a request by unique key, or "" for any other signal. It begins with a
-// control character, which that of a submit cannot have.
+// askKey returns the idempotency key of an ask by unique key, or "" for any other signal. The key
+// starts with a control character, which a submit's key cannot contain.
 func askKey(c *fsmpb.Signal) string {
 	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
 		return ""
@@ -29,7 +31,8 @@ func askKey(c *fsmpb.Signal) string {
 	return "\x01" + signalReceipt(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// findDeliveredAsk returns the idempotency key of a request that was delivered, or nil. Its task's record may be removed.
+// findDeliveredAsk returns the idempotency record of an ask that was already delivered, or nil. Its
+// task may have been trimmed.
 func (m *Machine) findDeliveredAsk(c *fsmpb.Signal) *requestRecord {
 	key := askKey(c)
 	if key == "" {
@@ -38,7 +41,8 @@ func (m *Machine) findDeliveredAsk(c *fsmpb.Signal) *requestRecord {
 	return m.requests.get(key)
 }
 
-// repeatAskOfRemovedTask repeats a request whose task has left the table. The archive may have the answer.
+// repeatAskOfRemovedTask returns the result of a repeated ask whose task has been trimmed. The
+// archive may have the answer.
 func (m *Machine) repeatAskOfRemovedTask(r *requestRecord) Result {
 	if r.creator != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
 		return Result{Outcome: NotPermitted}
@@ -46,7 +50,8 @@ func (m *Machine) repeatAskOfRemovedTask(r *requestRecord) Result {
 	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
 }
 
-// TaskOfAsk returns the task that has received a request by unique key, even if its record is removed, or 0.
+// TaskOfAsk returns the id of the task that has received an ask by unique key, even if that task
+// has been trimmed. It returns 0 if there is none.
 func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 	c := &fsmpb.Signal{UniqueKey: uniqueKey, Name: name, RequestId: requestID, Ask: true}
 	id := m.signalRecipient(c, func(*Task) bool { return true })
@@ -56,8 +61,8 @@ func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 	return id
 }
 
-// recordAsk keeps the idempotency key of a request that was delivered to t. It may expire while t runs, whose
-// history has the request too.
+// recordAsk stores the idempotency key of an ask that was delivered to t. The key may expire while
+// t is unfinished, because t's history also records the ask.
 func (m *Machine) recordAsk(t *Task, c *fsmpb.Signal) {
 	key := askKey(c)
 	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.requests.get(key) != nil {
@@ -68,5 +73,6 @@ func (m *Machine) recordAsk(t *Task, c *fsmpb.Signal) {
 	m.requests.setFree(r, m.requestWindow(r.queue))
 }
 
-// HasReceived reports whether a task has got the signal with this name and request id, also before a restart.
+// HasReceived reports whether a task has received the signal with this name and request id,
+// possibly before a restart of its workflow.
 func HasReceived(t *Task, name, requestID string) bool { return hasSignal(t.Steps(), name, requestID) }

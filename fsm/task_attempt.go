@@ -20,7 +20,7 @@ type attemptReport struct {
 	digest       uint64
 }
 
-// complete ends attempts successfully.
+// complete applies a Complete command, which finishes attempts successfully.
 func (m *Machine) complete(c *fsmpb.Complete) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -49,7 +49,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// failAttempts ends attempts without success.
+// failAttempts applies a Fail command, which finishes attempts without success.
 func (m *Machine) failAttempts(c *fsmpb.Fail) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -75,8 +75,8 @@ func (m *Machine) failAttempts(c *fsmpb.Fail) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// setFailedStep copies the step of a report into the event with which it has ended its attempt. The report of an
-// attempt that has timed out is refused, but ends it too.
+// setFailedStep copies the failed step of a report into the event that finished the attempt. That
+// includes an attempt that has timed out, whose report is rejected but still finishes it.
 func setFailedStep(caused []Event, c *fsmpb.Failure) {
 	for i := range caused {
 		e := &caused[i]
@@ -111,8 +111,8 @@ func reportedFailure(c *fsmpb.Failure) failureReport {
 	}
 }
 
-// release returns tasks to their queue unfinished. If the fence is redeemable, the task is there
-// already.
+// release applies a Release command, which returns tasks to their queues unfinished. A task whose
+// fence is redeemable is in its queue already.
 func (m *Machine) release(c *fsmpb.Release) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -132,8 +132,9 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// checkFence checks a report's fence (S6). Accepted: the attempt is valid, and t is Running, or
-// Ready and redeemable. Otherwise t is non-nil if the worker has had that fence.
+// checkFence checks a report's fencing token (S6). If the outcome is Accepted, the attempt is
+// valid, and t is either Running, or Ready and redeemable. For any other outcome, t is nil unless
+// the task's record shows that the worker has held that fence.
 func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 	t, o = m.findTask(r.task)
 	if t == nil {
@@ -160,12 +161,12 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 		}
 	}
 	if len(t.Ended) == KeepEnded && r.fence < t.Ended[0].Fence {
-		return nil, staleOutcome(t) // older than the attempts that are kept
+		return nil, staleOutcome(t) // older than the attempts that the task retains
 	}
 	return nil, UnknownTask
 }
 
-// checkEndedFence answers a report on an attempt that has ended.
+// checkEndedFence returns the outcome of a report on an attempt that has already finished.
 func checkEndedFence(t *Task, e *EndedAttempt, r attemptReport) (*Task, Outcome) {
 	switch {
 	case e.Worker != r.worker || e.Boot != r.boot:
@@ -181,8 +182,8 @@ func checkEndedFence(t *Task, e *EndedAttempt, r attemptReport) (*Task, Outcome)
 	}
 }
 
-// staleOutcome is the answer to a report under an expired fence. It depends on the task's current
-// state.
+// staleOutcome returns the outcome of a report with an expired fence, which depends on the task's
+// current state.
 func staleOutcome(t *Task) Outcome {
 	switch t.State {
 	case Running, Stopping:
@@ -196,8 +197,8 @@ func staleOutcome(t *Task) Outcome {
 	}
 }
 
-// recordRejectedReport keeps the result of a refused report. A report on an attempt that should
-// stop also confirms that it has stopped.
+// recordRejectedReport stores the result of a rejected report in the task. A report on a Stopping
+// attempt also confirms that the attempt has stopped.
 func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, result []byte) {
 	q := m.queueStates[old.Queue]
 	confirms := old.State == Stopping && old.Fence == r.fence
@@ -220,7 +221,8 @@ func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, re
 	}
 }
 
-// findTask returns a task, or why there is none.
+// findTask returns a task, or nil and the outcome that explains its absence. If the id belongs to a
+// deferred task of a batch, findTask creates that task and the batch's earlier deferred tasks.
 func (m *Machine) findTask(id uint64) (*Task, Outcome) {
 	if t, ok := m.tasks.Get(id); ok {
 		return t, OutcomeNone
@@ -236,7 +238,7 @@ func (m *Machine) findTask(id uint64) (*Task, Outcome) {
 	return nil, Forgotten
 }
 
-// Clip shortens s to at most n bytes, without splitting a character.
+// Clip truncates s to at most n bytes, without splitting a character.
 func Clip(s string, n int) string {
 	if len(s) <= n {
 		return s
@@ -244,5 +246,5 @@ func Clip(s string, n int) string {
 	for n > 0 && !utf8.RuneStart(s[n]) {
 		n--
 	}
-	return strings.Clone(s[:n]) // so that the rest does not stay in memory
+	return strings.Clone(s[:n]) // copy, so that the rest of s can be garbage collected
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// backoff returns the wait before attempt k+1 of a task after its k-th failure
-// (k ≥ 1): first·2^(k−1), at most limit, then ±20 %. The jitter is the same on
-// every master because it comes from the task and k alone:
+// backoff returns the delay before attempt k+1 of a task after its k-th failure (k ≥ 1). The delay
+// is first·2^(k−1), capped at limit, with a jitter of ±20 %. The jitter is the same on every
+// master, because it depends only on the task id and k:
 //
 //	d = min(first·2^(k−1), limit)
 //	s = d / 5

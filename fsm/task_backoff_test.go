@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// TestBackoff holds the formula of §3 (S10).
+// TestBackoff pins the backoff formula (S10).
 func TestBackoff(t *testing.T) {
 	for _, c := range []struct {
 		task         uint64

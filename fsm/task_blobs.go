@@ -10,14 +10,15 @@ import (
 // errorNoBlob is the error of an attempt whose report names a blob that it does not own.
 const errorNoBlob = "the worker has reported a blob that this attempt has not uploaded"
 
-// setAttachments replaces the attachments of t, a copy.
+// setAttachments replaces the attachments of the draft t.
 func (q *queueState) setAttachments(t *Task, refs []string) {
 	b := t.Blobs()
 	t.EditExtras().Blobs = record.NewBlobs(b.GetPayload(), b.GetResult(), refs)
 	q.updateTaskClass(t)
 }
 
-// callerMayUseBlobs reports whether a producer has uploaded these blobs, and notes that its command needs them.
+// callerMayUseBlobs reports whether the command's caller has uploaded all these blobs, and records
+// that the command needs them.
 func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	for _, ref := range record.BlobRefs(b) {
 		if !m.callerHasBlob(ref) {
@@ -28,8 +29,9 @@ func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	return true
 }
 
-// missingBlobsOutcome refines NoBlob for tasks that are to be added together. If their blobs can never fit, the producer
-// learns that before it uploads any, and nothing is removed in vain. staged are the batch's earlier chunks.
+// missingBlobsOutcome refines the outcome NoBlob for tasks that are to be added together. It
+// returns BlobsFull if their blobs can never fit, so that the producer learns this before it
+// uploads any, and nothing is evicted in vain. staged holds the batch's earlier chunks.
 func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged []*batchChunk) Outcome {
 	if o != NoBlob || !m.atLevel(feature.Shares) {
 		return o
@@ -59,7 +61,7 @@ func (m *Machine) failForUnownedBlob(t *Task, digest uint64) {
 	m.failAttempt(m.queueStates[t.Queue], t, failureReport{verb: VerbFail, digest: digest, err: errorNoBlob})
 }
 
-// indexBlobs updates the owners of blobs from old to t; either may be absent.
+// indexBlobs updates the owners of blobs when t replaces old. Either task may be record.Absent.
 func (m *Machine) indexBlobs(old, t *Task) {
 	m.countBlobBytes(old, -1)
 	m.countBlobBytes(t, 1)
@@ -85,7 +87,8 @@ func (m *Machine) countBlobBytes(t *Task, sign int64) {
 	}
 }
 
-// releaseAttachments frees the files of tasks whose client has collected them.
+// releaseAttachments removes the attachments of succeeded tasks, after a client has downloaded
+// them.
 func (m *Machine) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
 	for _, id := range c.GetTasks() {
 		if old, ok := m.tasks.Get(id); ok && old.State == Succeeded && len(old.Blobs().GetAttachments()) > 0 && m.callerMayOperate(old) {

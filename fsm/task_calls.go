@@ -10,19 +10,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A called task lives with its caller. It is cancelled when the caller finishes, and from level 4 on
-// a retry of the caller resumes it with its steps (S25). Both happen in task_cascade.go.
+// A workflow starts a child task with a call, and is that child's caller. The child's lifetime is
+// tied to its caller: it is cancelled when the caller finishes, and from level 4 on a retry of the
+// caller resumes it with its steps (S25). task_cascade.go implements both.
 
 const (
-	// maxCopiedResultBytes is the size of a task's steps up to which they take the results of called tasks.
+	// maxCopiedResultBytes is the size of a history up to which the results of child tasks are
+	// copied into it.
 	maxCopiedResultBytes = 1 << 20
-	// minChildErrorBytes is how many bytes of a called task's error its step has in any case.
+	// minChildErrorBytes is the number of bytes of a child's error that its step keeps even if the
+	// history is too large.
 	minChildErrorBytes = 32
-	// maxInheritedLabels is up to how many labels a called task inherits those of its caller.
+	// maxInheritedLabels is the number of labels at which a child task stops inheriting those of
+	// its caller.
 	maxInheritedLabels = 16
 )
 
-// submitCalls creates the child tasks of a caller's new waits. from has the request for each wait.
+// submitCalls creates the child tasks of a caller's new waits. requests holds the request for each
+// wait.
 func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, requests []*fsmpb.Park) {
 	if !m.atLevel(feature.Cascades) {
 		m.submitCallsLevel4(q, caller, waits, requests)
@@ -45,7 +50,7 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, reques
 			nested: m.isNestedUnder(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
 		})
 	}
-	m.limitChildBlobs(caller, requests) // only now do the children own all their blobs
+	m.limitChildBlobs(caller, requests) // must come last, because only now do the children own all their blobs
 }
 
 // childSpec returns the task of a call, after removing the keys and dependencies that a child task cannot have.
@@ -57,9 +62,10 @@ func childSpec(call *fsmpb.Park) *fsmpb.TaskSpec {
 	return spec
 }
 
-// inheritFromCaller gives a spec the priority, labels and trace of its caller, where it has none itself.
+// inheritFromCaller gives a spec the priority, labels and trace of its caller, unless the spec has
+// its own.
 func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
-	if spec.Priority == nil && caller.Priority != 0 { // 0 leaves it to the queue
+	if spec.Priority == nil && caller.Priority != 0 { // for 0, the queue's default applies
 		spec.Priority = new(caller.Priority)
 	}
 	spec.Labels = slices.Clip(spec.Labels)
@@ -73,8 +79,9 @@ func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
 	}
 }
 
-// unifyGroupLimits gives each of the added waits the limit of its group's first call, which may be among the
-// open ones. With different limits in one group, releaseNextHeldCall would pass over held tasks.
+// unifyGroupLimits gives each added wait the limit of the first call of its group, which may be
+// among the open waits. With different limits in one group, releaseNextHeldCall would skip held
+// tasks.
 func unifyGroupLimits(open, added []*Wait) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
@@ -95,7 +102,8 @@ func unifyGroupLimits(open, added []*Wait) {
 	}
 }
 
-// findOpenCall returns a caller and its call of a task, or nil for both if it does not wait for that task.
+// findOpenCall returns the caller and its open call of a child. It returns nil for both if the
+// caller does not wait for that child.
 func (m *Machine) findOpenCall(caller, child uint64) (*Task, *Wait) {
 	if !m.searchIndex.HasFinished(caller) {
 		if t, ok := m.tasks.Get(caller); ok {
@@ -107,8 +115,8 @@ func (m *Machine) findOpenCall(caller, child uint64) (*Task, *Wait) {
 	return nil, nil
 }
 
-// notifyCaller tells its caller how a task has ended, if one waits for it. A caller that was retried does not learn
-// of a cancellation that it is about to undo.
+// notifyCaller reports the outcome of a finished child to its caller, if the caller still waits for
+// it. A caller that was retried is not told of a cancellation that it is about to undo.
 func (m *Machine) notifyCaller(child *Task) {
 	resumer, _ := m.childTasks.visits.Get(child.ID)
 	switch caller, w := m.findOpenCall(child.Extras.Follows, child.ID); {
@@ -122,14 +130,15 @@ func (m *Machine) notifyCaller(child *Task) {
 	}
 }
 
-// deliverChildOutcome is closeCall for a stored caller.
+// deliverChildOutcome applies closeCall to a stored caller, and stores the result.
 func (m *Machine) deliverChildOutcome(caller *Task, w *Wait, child *Task) {
 	t, s := m.editForArrival(caller)
 	m.closeCall(s, w, child)
 	m.storeArrivals(caller, t)
 }
 
-// closeCall records the end of a called task, which is nil if its record is gone.
+// closeCall records the outcome of a child task as a step in s. child is nil if its record has been
+// removed.
 func (m *Machine) closeCall(s *Steps, w *Wait, child *Task) {
 	if !m.atLevel(feature.Workflows) {
 		m.closeCallLevel3(s, w, child)
@@ -162,5 +171,5 @@ func childError(child *Task) string {
 	return Clip(child.State.String()+": "+cmp.Or(child.Error, child.Reason), MaxError)
 }
 
-// ErrorTooLarge is the error of a call whose result is not in its step.
+// ErrorTooLarge is the error of a call whose result was omitted from its step.
 const ErrorTooLarge = "its result is too large for the steps of one task"

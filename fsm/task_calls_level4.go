@@ -7,10 +7,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Below level 5 a cascade takes one entry, however large it is, and a fan-out's limit goes by the positions of
-// the caller's open calls. Old logs need these rules. task_cascade.go and task_fanout.go have the present ones.
+// Below level 5 a cascade takes one entry, however large it is, and a fan-out's limit applies by
+// position among the caller's open calls. Old logs need these rules. The current rules are in
+// task_cascade.go and task_fanout.go.
 
-// doCallWork does one item of settleCalls.
+// doCallWork performs one callWork item, other than a visit, for settleCalls.
 func (m *Machine) doCallWork(work callWork) {
 	switch t, ok := m.tasks.Get(work.task); {
 	case !ok || t.State.Terminal() || t.Cancelling():
@@ -23,7 +24,8 @@ func (m *Machine) doCallWork(work callWork) {
 	}
 }
 
-// submitCallsLevel4 is submitCalls at level 4, where a child knows neither its depth nor its fan-out.
+// submitCallsLevel4 is submitCalls for level 4, where a child records neither its depth nor its
+// fan-out.
 func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
 	var held map[uint64]bool
 	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
@@ -45,7 +47,7 @@ func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, 
 	}
 }
 
-// heldCalls returns the called tasks that are beyond the limits of their groups.
+// heldCalls returns the ids of the child tasks that are beyond the limits of their groups.
 func heldCalls(s *Steps) map[uint64]bool {
 	held, before := make(map[uint64]bool), make(map[string]uint32)
 	for _, w := range s.Calls {
@@ -57,7 +59,8 @@ func heldCalls(s *Steps) map[uint64]bool {
 	return held
 }
 
-// releaseNextHeldCall releases the task that takes the place of a call that was just closed.
+// releaseNextHeldCall plans the release of the held child that takes the place of a call that was
+// just closed. It does nothing from level 5 on.
 func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 	if closed.Limit == 0 || m.atLevel(feature.Cascades) {
 		return
@@ -74,8 +77,8 @@ func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 	}
 }
 
-// resumeCalls brings the open calls of a retried task up to date: it gets the results of tasks that
-// have succeeded meanwhile, and those that are Dead or Cancelled are retried.
+// resumeCalls updates the open calls of a retried task. The task receives the results of children
+// that have succeeded in the meantime, and Dead or Cancelled children are retried.
 func (m *Machine) resumeCalls(old *Task) {
 	t, s := m.editForArrival(old)
 	var toRetry []uint64

@@ -7,24 +7,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A history owns the results of its child tasks, so that a replay sees what the first run saw (S53). There are two
-// exceptions, whose steps are Omitted: small results that a history beyond maxCopiedResultBytes has not copied, and large results
-// from before level 6. From level 6 on, such a child cannot be deleted while its caller is unfinished, and a caller that
-// has lost one cannot be retried.
+// A history owns the results of its child tasks, so that a replay sees the same results as the
+// first run (S53). There are two exceptions, whose steps are Omitted: small results that were not
+// copied because the history exceeded maxCopiedResultBytes, and large results from before level 6.
+// From level 6 on, such a child cannot be deleted while its caller is unfinished, and a caller that
+// has lost such a child cannot be retried.
 
-// isReadByCaller reports whether a finished task of this class is a child whose result an unfinished task reads.
+// isReadByCaller reports whether t, a finished task of the given retention class, is a child whose
+// result an unfinished task reads.
 func isReadByCaller(class recordClass, t *Task) bool {
 	return class == neededRecord && t.State == Succeeded && t.IsChild() && !base.Mutated("S53b")
 }
 
-// countReadByCaller adds a finished task to the queue's count of such children, or removes it.
+// countReadByCaller adds sign to the queue's count of such children if isReadByCaller is true for
+// t.
 func (q *queueState) countReadByCaller(class recordClass, t *Task, sign int64) {
 	if isReadByCaller(class, t) {
 		q.readByCallers += sign
 	}
 }
 
-// isMissingChildResult reports whether a retry of t, from a step or with all of them, would replay a result that is gone.
+// isMissingChildResult reports whether a retry of t would replay a child's result that no longer
+// exists. The retry keeps the steps before the step named from, or all steps if from is empty.
 func (m *Machine) isMissingChildResult(t *Task, from string) bool {
 	s := t.Steps()
 	if len(s.NeededChildren()) == 0 || !m.atLevel(feature.OwnedResults) {

@@ -8,16 +8,21 @@ import (
 
 // childTaskState holds the pending work of cascades over child tasks, and the state of fan-outs.
 type childTaskState struct {
-	visits        ordered.Map[uint64, uint64] // child that a cascade has yet to check → the caller that may resume it, or 0
-	upgradeCursor uint64                      // the highest caller ID whose fan-outs are not upgraded to level 5 yet, or 0
+	// visits maps each child that a cascade has yet to check to the caller that may resume it, or
+	// to 0.
+	visits ordered.Map[uint64, uint64]
+	// upgradeCursor is the highest ID of a caller whose fan-outs are not upgraded to level 5 yet,
+	// or 0.
+	upgradeCursor uint64
 
 	// Indexes.
-	fanOuts    map[fanOutKey]*fanOutState        // the groups of child tasks with a concurrency limit; see task_fanout.go
-	unbalanced ordered.Map[uint64, *fanOutState] // the fan-outs in which a held child should get a place, by that child
-	unhandled  unhandledCallCache                // caches the failed children that a retry of one caller would resume
+	fanOuts map[fanOutKey]*fanOutState // the groups of child tasks with a concurrency limit; see task_fanout.go
+	// unbalanced holds the fan-outs in which a held child should get a place, keyed by that child.
+	unbalanced ordered.Map[uint64, *fanOutState]
+	unhandled  unhandledCallCache // caches the failed children that a retry of one caller would resume
 
-	// Of the entry being applied.
-	work     []callWork // the changes of children that Machine.settleCalls makes after the command
+	// The following fields belong to the entry being applied.
+	work     []callWork // work lists the changes to children that Machine.settleCalls makes after the command.
 	visited  int        // how many children cascades have checked
 	balanced int        // how many children have gained or lost a place in a fan-out
 }
@@ -56,14 +61,15 @@ func (x *childTaskState) hasWork() bool {
 	return x.visits.Len() > 0 || x.unbalanced.Len() > 0 || x.upgradeCursor != 0
 }
 
-// planVisit queues a child task to be compared with its caller. resumer is that caller's ID if the visit may retry the
-// child, and otherwise 0.
+// planVisit queues a visit, which compares a child task with its caller. resumer is the caller's ID
+// if the visit may retry the child, and otherwise 0.
 func (x *childTaskState) planVisit(child, resumer uint64) {
 	x.visits.Set(child, resumer)
 	x.work = append(x.work, callWork{actionVisitChild, child})
 }
 
-// isFanOutFull reports whether a new child in a caller's fan-out, which may be nil, has to wait for a place.
+// isFanOutFull reports whether a new child in a caller's fan-out f has to wait for a place. f may
+// be nil.
 func (x *childTaskState) isFanOutFull(caller uint64, f *FanOut) bool {
 	if f == nil {
 		return false
@@ -77,7 +83,7 @@ func (x *childTaskState) retriedCallMustWait(t *Task) bool {
 	return t.IsChild() && x.isFanOutFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
 }
 
-// indexTask updates the fan-out of a task from old, which may be absent, to t.
+// indexTask updates the state of a task's fan-out when t replaces old, which may be record.Absent.
 func (x *childTaskState) indexTask(old, t *Task) {
 	f := t.Extras.FanOut
 	if f == nil {

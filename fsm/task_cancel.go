@@ -5,7 +5,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// cancel cancels tasks (S14): waiting ones at once, running ones as soon as they have stopped.
+// cancel applies a Cancel command (S14). Waiting tasks are cancelled immediately, and running tasks
+// as soon as they have stopped.
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	reason := Clip(c.GetReason(), MaxError)
 	if reason == "" {

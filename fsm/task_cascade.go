@@ -8,18 +8,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// When a caller finishes, moves, or starts after a retry, each of its children gets a visit, which may plan
-// visits of that child's children. Visits are charged to the entry's budget, and ticks continue them (S36).
+// When a caller finishes, moves, or starts after a retry, each of its children gets a visit, which
+// may plan visits of that child's children. Visits are charged to the entry's budget, and ticks
+// continue them (S36).
 //
-// A visit compares the child with its caller as both are by then, so the order of visits does not matter, nor
-// what has happened since they were planned. childTaskState.visits has the id of the caller if the visit may resume
-// the child, and otherwise 0.
+// A visit compares the current state of the child with the current state of its caller. The order
+// of visits therefore does not matter, and neither do changes since they were planned.
+// childTaskState.visits stores the id of the caller if the visit may resume the child, and
+// otherwise 0.
 
-// maxAncestors bounds a walk from a task to its callers.
+// maxAncestors bounds a walk from a task up through its callers.
 const maxAncestors = 64
 
-// callWork is what a change of one task means for another one. It is done after the command, in
-// order, so that no transition begins inside another.
+// callWork is an action on one task that a change of another task requires. The actions run in
+// order after the command, so that no transition starts inside another.
 type callWork struct {
 	action callAction
 	task   uint64
@@ -30,13 +32,13 @@ type callAction uint8
 const (
 	actionVisitChild callAction = iota
 
-	// Below level 5.
-	actionCancelChild  // its caller no longer waits for it
-	actionReleaseChild // there is room for it in its group
-	actionResumeCalls  // it is a caller whose called tasks are to go on
+	// The remaining actions are used only below level 5.
+	actionCancelChild  // the child's caller no longer waits for it
+	actionReleaseChild // the child's group has a free place
+	actionResumeCalls  // the task is a caller whose children must be resumed
 )
 
-// abandonCalls has the tasks of these calls cancelled.
+// abandonCalls plans the cancellation of the child tasks of these calls.
 func (m *Machine) abandonCalls(calls []*Wait) {
 	for _, w := range calls {
 		if m.atLevel(feature.Cascades) {
@@ -47,8 +49,9 @@ func (m *Machine) abandonCalls(calls []*Wait) {
 	}
 }
 
-// resumeChildren follows the first start of a retried caller. Whatever has kept the caller waiting until then, such
-// as a delay, the order of its key or the limit of its own fan-out, has thus applied to its children too.
+// resumeChildren plans a visit of each child when a retried caller first starts. Because it waits
+// for that start, anything that delayed the caller also applies to its children: a start delay, the
+// order of its key, or the limit of its own fan-out.
 func (m *Machine) resumeChildren(caller *Task) {
 	m.copyLimitsToChildren(caller)
 	m.spendBudget(len(caller.Steps().Calls) / partsPerTransition)
@@ -57,7 +60,8 @@ func (m *Machine) resumeChildren(caller *Task) {
 	}
 }
 
-// renestTree is renest for a task and all tasks below it.
+// renestTree updates the nesting of a task, and plans visits that do the same for all its
+// descendants.
 func (m *Machine) renestTree(t *Task) {
 	if !m.atLevel(feature.Cascades) {
 		return
@@ -70,9 +74,10 @@ func (m *Machine) renestTree(t *Task) {
 	}
 }
 
-// settleCalls does the work that the last command has planned. A small cascade thus never waits behind a large one.
+// settleCalls performs the work that the last command has planned, so that a small cascade never
+// waits behind a large one.
 func (m *Machine) settleCalls() {
-	for i := 0; i < len(m.childTasks.work); i++ { // it grows meanwhile
+	for i := 0; i < len(m.childTasks.work); i++ { // the slice grows during the loop
 		if work := m.childTasks.work[i]; work.action != actionVisitChild {
 			m.doCallWork(work)
 		} else if m.budget > 0 || base.Mutated("S36") {
@@ -90,10 +95,11 @@ func (m *Machine) continueVisits() {
 		id, _, _ := m.childTasks.visits.Max()
 		m.visitChild(id)
 	}
-	m.childTasks.work = m.childTasks.work[:planned] // else settleCalls would exceed the tick's part of the budget
+	m.childTasks.work = m.childTasks.work[:planned] // otherwise settleCalls would exceed the tick's share of the budget
 }
 
-// visitBeforeStart makes a visit that could keep t from starting, and reports whether there was one (S14).
+// visitBeforeStart performs a planned visit of t or of one of its callers, because that visit could
+// prevent t from starting (S14). It reports whether there was such a visit.
 func (m *Machine) visitBeforeStart(t *Task) bool {
 	for n := 0; m.childTasks.visits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
 		if m.visitChild(t.ID) {
@@ -104,7 +110,7 @@ func (m *Machine) visitBeforeStart(t *Task) bool {
 	return false
 }
 
-// visitChild makes the planned visit of a child, and reports whether there was one.
+// visitChild performs the planned visit of a child, and reports whether one was planned.
 func (m *Machine) visitChild(id uint64) bool {
 	resumer, planned := m.childTasks.visits.Delete(id)
 	if !planned {
@@ -125,8 +131,9 @@ func (m *Machine) visitChild(id uint64) bool {
 	return true
 }
 
-// resumeCall takes the result of a child that has succeeded or is gone (nil), and retries any other (S25). A
-// child that is still stopping is visited again when it has stopped.
+// resumeCall delivers the outcome of a child that has succeeded, was removed (child is nil) or
+// cannot be retried, and retries any other child (S25). If the child's queue has no capacity, the
+// retry is deferred. A child that is still stopping is visited again when it has stopped.
 func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
 	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten || m.isMissingChildResult(child, "") {
 		m.deliverChildOutcome(caller, w, child)

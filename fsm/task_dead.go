@@ -14,30 +14,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Dead tasks stay in the table until retention removes them. They are grouped by queue, kind and
-// the title of the error (package traceback). Below feature level 4, its Fingerprint takes the place of
-// the title.
+// Dead tasks stay in the state until retention removes them. They are grouped by queue, kind and
+// the title of their error (package traceback). Below feature level 4, the error's Fingerprint is
+// used instead of the title.
 
-// DeadGroup is a group of dead tasks; a copy.
+// DeadGroup is a summary of one group of dead tasks. It is a copy that the caller owns.
 type DeadGroup struct {
 	ID          uint64 // see GroupID
 	Queue, Kind string
-	Error       string // the title
+	Error       string // the title of the error
 	Count       int
-	FirstAt     int64 // when the first of those that are still in the table died
+	FirstAt     int64 // when the oldest task that is still in the state died
 	LastAt      int64
-	Example     uint64 // the one that died last
-	Message     string // its own error, or else the reason
+	Example     uint64 // the id of the task that died last
+	Message     string // the example's error, or its reason if it has no error
 }
 
-// deadGroupIndex is a group in memory: an index over the tasks.
+// deadGroupIndex indexes the tasks of one group of dead tasks.
 type deadGroupIndex struct {
 	queue, kind string
-	tasks       index.Sorted // by the time of death
+	tasks       index.Sorted // ordered by time of death
 	ids         index.IDSet
 }
 
-// deadTitle is DeadTitle at the table's feature level.
+// deadTitle is like record.DeadTitle, but follows the rules of the state's feature level.
 func (m *Machine) deadTitle(t *Task) string {
 	if t.Error != "" && !m.atLevel(feature.ErrorTitles) {
 		return Fingerprint(t.Error)
@@ -45,10 +45,10 @@ func (m *Machine) deadTitle(t *Task) string {
 	return record.DeadTitle(t)
 }
 
-// deadGroupID is Task.DeadGroup at the table's feature level.
+// deadGroupID is like Task.DeadGroup, but follows the rules of the state's feature level.
 func (m *Machine) deadGroupID(t *Task) uint64 { return GroupID(t.Queue, t.Kind, m.deadTitle(t)) }
 
-// indexDeadTask updates the groups.
+// indexDeadTask updates the groups of dead tasks when t replaces old.
 func (m *Machine) indexDeadTask(old, t *Task) {
 	if old.State == Dead {
 		m.dead.remove(old)
@@ -58,8 +58,8 @@ func (m *Machine) indexDeadTask(old, t *Task) {
 	}
 }
 
-// finishDeadRetries completes the bulk retries in progress, beyond the entry's budget. They refer to
-// groups by id, so they cannot outlast regroupDead.
+// finishDeadRetries completes the bulk retries in progress, regardless of the entry's budget. They
+// refer to groups by id, so they must finish before regroupDead changes the ids.
 func (m *Machine) finishDeadRetries() {
 	budget := m.budget
 	m.budget = math.MaxInt32
@@ -75,13 +75,13 @@ func (m *Machine) regroupDead() {
 	}
 }
 
-// matches reports whether a command applies to the group; what is unset matches all.
+// matches reports whether the command c selects the group. Unset fields match all groups.
 func (g *deadGroupIndex) matches(key uint64, c *fsmpb.RetryDead) bool {
 	return (c.GetGroup() == 0 || c.GetGroup() == key) && (c.GetQueue() == "" || c.GetQueue() == g.queue) &&
 		(c.Kind == nil || *c.Kind == g.kind)
 }
 
-// DeadGroups yields the groups that a RetryDead would retry, by id from after on.
+// DeadGroups yields the groups that c would retry and whose id is greater than after, in id order.
 func (m *Machine) DeadGroups(c *fsmpb.RetryDead, after uint64) iter.Seq[*DeadGroup] {
 	return func(yield func(*DeadGroup) bool) {
 		m.dead.groups.Ascend(after, func(key uint64, g *deadGroupIndex) bool {
@@ -100,8 +100,8 @@ func (m *Machine) viewDead(key uint64, g *deadGroupIndex) *DeadGroup {
 	}
 }
 
-// DeadBefore yields the dead tasks with id < before (0: from the newest) of the
-// groups that a RetryDead would retry, newest id first.
+// DeadBefore yields the dead tasks of the groups that c would retry, highest id first. It starts
+// below the id before, or at the newest task if before is 0.
 func (m *Machine) DeadBefore(c *fsmpb.RetryDead, before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		m.dead.groupOfTask.Descend(before-1, func(id, key uint64) bool {
@@ -114,8 +114,8 @@ func (m *Machine) DeadBefore(c *fsmpb.RetryDead, before uint64) iter.Seq[*Task] 
 	}
 }
 
-// nextToRetry returns the group's first task that a bulk retry has not handled yet; its id is 0 if there
-// is none.
+// nextToRetry returns the group's first task that the bulk retry r has not handled yet. The
+// returned id is 0 if there is none.
 func (g *deadGroupIndex) nextToRetry(r *fsmpb.DeadRetry) index.Key {
 	for it := range g.tasks.From(index.Key{At: r.DoneAt, ID: r.DoneId + 1}) {
 		if _, again := slices.BinarySearch(r.Again, it.ID); !again || it.At > r.Until {
@@ -126,9 +126,11 @@ func (g *deadGroupIndex) nextToRetry(r *fsmpb.DeadRetry) index.Key {
 }
 
 // retryDead starts the next generation of the matching dead tasks. The set of tasks is fixed at
-// this log index: tasks that die later are not retried. A task stays dead if its queue is full or
-// its unique key taken when it is handled, if its caller has gone on without it, or if it never started and a
-// parent has failed. What exceeds the entry's budget is left to ticks.
+// this log index, so tasks that die later are not retried. Ticks continue the work that exceeds the
+// entry's budget.
+//
+// A task stays dead if, when it is handled, its queue is full, its unique key is taken, its caller
+// has continued without it, or it never started and one of its parents has failed.
 func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	r := Result{Outcome: Accepted}
 	for g := range m.DeadGroups(c, 0) {
@@ -147,9 +149,10 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	return r
 }
 
-// continueDeadRetries continues bulk retries within the entry's budget. Each handles the tasks of
-// a group in the order in which they died, and none twice: a retried task may be dead again at the
-// very same time, as a broadcast without matching workers is.
+// continueDeadRetries continues bulk retries within the entry's budget. A bulk retry handles the
+// tasks of a group in the order in which they died. It must take care to handle no task twice,
+// because a retried task can die again at the same timestamp, as a broadcast without matching
+// workers does.
 func (m *Machine) continueDeadRetries() {
 	for m.budget > 0 && len(m.dead.retries) > 0 {
 		r := m.dead.retries[0]

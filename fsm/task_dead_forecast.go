@@ -7,16 +7,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// DeadForecast counts what a RetryDead would do, and changes nothing. The zero value is at the beginning.
+// DeadForecast is the state of a dry run of a RetryDead command, which counts the tasks that it
+// would retry and skip. The zero value starts a new forecast.
 type DeadForecast struct {
 	Retried, Skipped uint64
 
-	group uint64    // that was read last
-	last  index.Key // of that group
+	group uint64    // the group that was read last
+	last  index.Key // the last task read from that group
 
-	retriedIDs index.IDSet            // that are retried
+	retriedIDs index.IDSet
 	keys       map[string]bool        // unique keys that the retried tasks take
-	added      map[string]queueLength // what they add to queues with a length limit
+	added      map[string]queueLength // what the retried tasks add to each queue that has a length limit
 	fullQueues []string               // see retryInBulk
 }
 
@@ -51,8 +52,8 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	return limit > 0
 }
 
-// admit reports whether t can be retried, and the tasks before it leave its key free and room in its queue. If
-// so, t takes both. A target needs neither.
+// admit reports whether t can be retried, given the unique keys and queue capacity that the earlier
+// tasks of the forecast use. If so, it reserves t's key and capacity. A target needs neither.
 func (f *DeadForecast) admit(q *queueState, t *Task) bool {
 	if slices.Contains(f.fullQueues, t.Queue) {
 		return false

@@ -8,7 +8,9 @@ import (
 
 // deadLetterTable groups the Dead tasks, and holds the bulk retries of these groups.
 type deadLetterTable struct {
-	retries []*fsmpb.DeadRetry // in progress, oldest first; snapshots share the slice, so it is replaced instead of changed
+	// retries lists the bulk retries in progress, oldest first. Snapshots share the slice, so it
+	// must be replaced instead of modified.
+	retries []*fsmpb.DeadRetry
 
 	// Indexes.
 	groups      ordered.Map[uint64, *deadGroupIndex] // by GroupID
@@ -25,13 +27,13 @@ func newDeadLetterTable() deadLetterTable {
 // snapshot adds the bulk retries to meta.
 func (x *deadLetterTable) snapshot(meta *fsmpb.Meta) { meta.DeadRetries = x.retries }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta loads the bulk retries from meta.
 func (x *deadLetterTable) loadMeta(meta *fsmpb.Meta) { x.retries = meta.DeadRetries }
 
 // hasWork reports whether ticks have to continue a bulk retry.
 func (x *deadLetterTable) hasWork() bool { return len(x.retries) > 0 }
 
-// add adds a Dead task to the group with this ID.
+// add adds a Dead task to the group whose ID is key.
 func (x *deadLetterTable) add(t *Task, key uint64) {
 	g, ok := x.groups.Get(key)
 	if !ok {

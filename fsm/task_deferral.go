@@ -10,21 +10,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A workflow has been accepted, so a child task without room cannot be rejected as a submit is. It is
-// deferred (S35): the call is left out, and nothing of it is stored. To keep their order, so are the later calls of
-// its message to the same queue, and those of the attempt's later messages. The caller gets a Deferral, suspends as
-// usual, and wakes when there is room (queue_room.go). Its replay then starts the calls that are not open, as it
-// would after a crash.
+// A workflow has already been accepted, so a child task for which there is no capacity cannot be
+// rejected like a submit. It is deferred instead (S35): the call is omitted, and nothing about it
+// is stored. To preserve their order, the later calls of the same message to the same queue are
+// deferred too, as are the calls of the attempt's later messages.
+//
+// The caller gets a Deferral, suspends as usual, and wakes when there is capacity
+// (queue_capacity.go). Its replay then starts the calls that are not open, as it would after a
+// crash.
 
 const (
-	// deferralDelay is how long a caller with open calls waits before it asks for room. Their end wakes it
-	// anyway, and one replay for each place that becomes free would take quadratic time.
+	// deferralDelay is how long a caller with open calls waits before it queues for capacity. It
+	// wakes anyway when those calls finish, and a replay for each freed place would take quadratic
+	// time.
 	deferralDelay = 5 * Second
-	// The backoff that spreads the callers that wait for one rate limit.
+	// rateBackoffBase and rateBackoffMax configure the backoff that spreads out the callers that
+	// wait for the same rate limit.
 	rateBackoffBase, rateBackoffMax = 100 * Millisecond, 30 * Second
 )
 
-// currentDeferral returns the deferral of t's present attempt, or nil.
+// currentDeferral returns the deferral of t's current attempt, or nil.
 func currentDeferral(t *Task) *fsmpb.Deferral {
 	if d := t.Deferral(); d != nil && d.Fence == t.Fence {
 		return d.What
@@ -32,15 +37,17 @@ func currentDeferral(t *Task) *fsmpb.Deferral {
 	return nil
 }
 
-// expireDeferralDelay lets t, a copy, ask for room if its time has come.
+// expireDeferralDelay lets the draft t queue for capacity if its deferral's delay has passed.
 func expireDeferralDelay(t *Task, now int64) {
 	if d := t.Deferral(); d.GetUntil() != 0 && d.Until <= now {
 		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
 }
 
-// callsStartPoint returns when t's handler began the new calls of a message. If they are exactly those that were deferred,
-// that was earlier: they must not pass for its reaction to a child's failure, which a retry would then keep (S25).
+// callsStartPoint returns the point at which t's handler started the new calls of a message. If
+// they are exactly the calls that were deferred, that is the point of the original try. Otherwise
+// they could be mistaken for the handler's reaction to a child's failure, and a retry would then
+// keep that failure (S25).
 func (m *Machine) callsStartPoint(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral) record.StartPoint {
 	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(fresh)+leaderDeferral.GetCalls() {
 		return record.StartPoint{Fence: d.FirstFence, At: d.Since}
@@ -48,8 +55,9 @@ func (m *Machine) callsStartPoint(t *Task, fresh []*fsmpb.Park, leaderDeferral *
 	return record.StartPoint{Fence: t.Fence, At: m.now}
 }
 
-// admitCalls returns the new waits of t, a copy, without the calls that are deferred, and whether its attempt
-// has any. leaders is what the leader has left out already, or nil.
+// admitCalls returns the new waits of the draft t without the deferred calls, and reports whether
+// t's attempt has any deferred calls. It records a new deferral in t. leaderDeferral describes the
+// calls that the leader has already omitted, and may be nil.
 func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral, start record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
@@ -73,14 +81,15 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb
 	return admitted, true
 }
 
-// AdmissibleWaits returns the waits of an attempt without the calls that have no room now, and why the first has
-// none. The leader asks so that it can keep such calls out of the log. It changes nothing.
+// AdmissibleWaits returns the waits of an attempt without the calls for which there is currently no
+// capacity, and the deferral of the first such call. The leader uses it to keep those calls out of
+// the log. It does not change the state.
 func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) ([]*fsmpb.Park, *fsmpb.Deferral) {
 	t := m.tasks.Head(task)
 	if t == nil || t.Fence != fence {
 		return start, nil
 	}
-	if _, deferral := m.findDeferredCalls(t, start, shortage); deferral == nil { // saves reading the steps
+	if _, deferral := m.findDeferredCalls(t, start, shortage); deferral == nil { // avoids reading the steps
 		return start, nil
 	}
 	fresh, _ := filterNewWaits(t.Steps(), start)
@@ -88,7 +97,7 @@ func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, short
 	return omitted.removeFrom(start), deferral
 }
 
-// callSet has calls by their names and indexes.
+// callSet is a set of calls, keyed by name and index.
 type callSet map[StepKey]bool
 
 func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
@@ -98,7 +107,8 @@ func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
 	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[StepKey{Name: p.Name, Index: p.Index}] })
 }
 
-// findDeferredCalls returns the new calls that are deferred, and why the first of them is.
+// findDeferredCalls returns the new calls that must be deferred, and the deferral that explains the
+// first of them.
 func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (omitted callSet, deferral *fsmpb.Deferral) {
 	added, open := make(map[string]queueLength), len(caller.Steps().Calls)
 	for _, p := range fresh {
@@ -106,15 +116,16 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 			continue
 		}
 		line, size := capacityLine{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.specBytes(p.Call)
-		added[line.queue] = added[line.queue].plus(queueLength{1, size}) // even if it is deferred, so that none overtakes it
+		// count even a deferred call, so that no later call overtakes it
+		added[line.queue] = added[line.queue].plus(queueLength{1, size})
 		reason := m.childHoldReason(line, added[line.queue], shortage)
 		switch {
 		case open == 0 && m.mayDeadlockOnCapacity(caller, line.queue):
 			reason = NotHeld
 		case reason != NotHeld:
-		case open >= shortageMaxTasks && shortage != NotHeld: // each call may have a queue of its own
+		case open >= shortageMaxTasks && shortage != NotHeld: // each call may use a different queue
 			reason = shortage
-		case caller.Deferral() == nil && m.admission.hasWaiters(line): // others have waited longer
+		case caller.Deferral() == nil && m.admission.hasWaiters(line): // other callers have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
 		}
 		if reason == NotHeld && currentDeferral(caller) == nil {
@@ -129,9 +140,11 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 	return omitted, deferral
 }
 
-// shouldRerunImmediately reports whether a caller with deferred calls runs again at once. old is the attempt that has suspended,
-// with the steps s. The calls that it has cancelled were still counted. And if it went on after a deferral, its
-// later calls were not even checked. Either records a step, so this does not repeat forever.
+// shouldRerunImmediately reports whether a caller with deferred calls must run again without
+// waiting. old is the task with the attempt that has suspended, and s holds its new steps. There
+// are two cases. If the attempt has cancelled calls, those were still counted against the capacity.
+// If it continued after a deferral, its later calls were never checked. Both cases record a step,
+// so this cannot repeat forever.
 func shouldRerunImmediately(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
 		currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue })

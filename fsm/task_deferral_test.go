@@ -11,7 +11,7 @@ func (w workflowTest) setQueueSettings(queue string, s *fsmpb.QueueSettings) {
 	w.do(queueCmd(&fsmpb.SetQueue{Queue: queue, Settings: s}))
 }
 
-// fanOutCalls returns the calls of a fan-out.
+// fanOutCalls returns the n calls of a fan-out with the given concurrency limit.
 func fanOutCalls(n int, limit uint32, spec *fsmpb.TaskSpec) (calls []*fsmpb.Park) {
 	for i := range n {
 		calls = append(calls, &fsmpb.Park{Kind: uint32(StepCall), Name: fmt.Sprint("c", i), Group: "g", Limit: limit, Call: spec})

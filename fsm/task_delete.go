@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// deleteTasks removes the records of ended tasks, with their request ids, and of
-// broadcasts with their targets.
+// deleteTasks applies a Delete command. It removes finished tasks along with their request ids, and
+// broadcasts along with their targets.
 func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
@@ -29,7 +29,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcomes[i] = TaskAwaited
 		case isReadByCaller(m.recordClassOf(t), t) && m.atLevel(feature.OwnedResults):
 			outcomes[i] = TaskAwaited
-		case m.batches.isInUnfinishedBatch(t) && !m.blocksKey(t): // else the batch could not finish
+		case m.batches.isInUnfinishedBatch(t) && !m.blocksKey(t): // a task that blocks its key must be deletable, or the batch could never finish
 			outcomes[i] = BatchUnfinished
 		default:
 			m.deleteTask(m.queueStates[t.Queue], t)
@@ -39,7 +39,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// deleteTask drops the record of an ended task before its time.
+// deleteTask removes a finished task before retention would.
 func (m *Machine) deleteTask(q *queueState, t *Task) {
 	m.budget--
 	if r := m.requestOf(t); r != nil {

@@ -7,9 +7,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// What follows the deletion of a task, from the table or from the archive. Its schedule's history loses its error.
-// Its id stays, because an archived older version of its unique key must not pass for the newest (S28). The key
-// itself may be personal data, and deletions are unbounded, so keys share a fixed number of slots.
+// This file handles the consequences of deleting a task from the state or from the archive. The
+// task's error is erased from its schedule's history. Its id is retained, because an older,
+// archived task with the same unique key must not be mistaken for the newest (S28). The key itself
+// may be personal data, and the number of deletions is unbounded, so keys share a fixed number of
+// slots.
 
 // MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
 func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
@@ -17,7 +19,7 @@ func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
 	return id > t.ID
 }
 
-// onTaskDeleted follows the deletion of a record.
+// onTaskDeleted records the deletion of a task that was still in the state.
 func (m *Machine) onTaskDeleted(t *Task) {
 	if !m.atLevel(feature.DeletionTraces) || t.Extras.IsPlain() {
 		return
@@ -28,7 +30,8 @@ func (m *Machine) onTaskDeleted(t *Task) {
 	}
 }
 
-// onArchivedTasksDeleted follows a command that may have deleted tasks without a record, whose schedules are not known.
+// onArchivedTasksDeleted records the effects of a Delete command that may have deleted trimmed
+// tasks. Their schedules are unknown, so it checks all schedules.
 func (m *Machine) onArchivedTasksDeleted(c *fsmpb.Delete, outcomes []Outcome) {
 	if !m.atLevel(feature.DeletionTraces) || !c.GetArchived() && !slices.Contains(outcomes, Forgotten) {
 		return

@@ -9,28 +9,35 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// taskOrigin is where a new task comes from, beside its spec.
+// taskOrigin holds the information about a new task that its spec does not contain, such as the
+// batch, task or schedule that created it.
 type taskOrigin struct {
-	batch         uint64 // 0: no batch
-	batchFirstID  uint64 // of a batch: the id of its first task
-	submittedAt   int64  // when it was submitted; 0: now
-	itemIDs       []uint64
-	follows       uint64
-	followsBatch  *batchRecord
-	called, held  bool // follows is its caller; it waits for its turn
-	nested        bool // TaskExtras.Nested
-	depth         uint32
-	fanOut        *FanOut
-	cancelSignal  string
-	schedule      string
-	fireTime      int64
-	creator       uint64      // Options.Maker
-	fallbackQueue *queueState // its queue if no more queues can be added; nil: there is room for one
+	batch        uint64 // 0 without a batch
+	batchFirstID uint64 // id of the batch's first task
+	submittedAt  int64  // 0 means now
+	itemIDs      []uint64
+	follows      uint64
+	followsBatch *batchRecord
+	// called means that follows is the task's caller. held means that the task waits for a place in
+	// its fan-out.
+	called, held bool
+	nested       bool // see TaskExtras.Nested
+	depth        uint32
+	fanOut       *FanOut
+	cancelSignal string
+	schedule     string
+	fireTime     int64
+	creator      uint64 // see Options.Maker
+	// fallbackQueue receives the task if its own queue cannot be created. It is nil if the caller
+	// has checked that the queue can be.
+	fallbackQueue *queueState
 
-	releasesRequests bool // its submit has a deadline, so the caller can release its request id
+	// releasesRequests is set if the submit has a deadline, so that the client can release its
+	// request id.
+	releasesRequests bool
 }
 
-// itemID returns the id of an item of the same call or batch.
+// itemID returns the task id of an item of the same submit or batch.
 func (o *taskOrigin) itemID(item uint32) uint64 {
 	if o.batchFirstID != 0 {
 		return o.batchFirstID + uint64(item)
@@ -38,7 +45,8 @@ func (o *taskOrigin) itemID(item uint32) uint64 {
 	return o.itemIDs[item]
 }
 
-// newExtras returns the extras of a new task: nil for most. It changes nothing.
+// newExtras returns the extras of a new task, which are nil for most tasks. It does not change the
+// state.
 func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
 	blobs := record.BlobsFromSpec(spec)

@@ -6,12 +6,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// A fan-out is a group of calls with a limit. Each child carries the limit, so it applies however the child comes
-// to be unfinished, and whatever has become of its caller (S37). A child beyond the limit is held: it is Waiting,
-// without parents.
+// fanOutKey identifies a fan-out, which is a group of calls with a concurrency limit. Each child
+// carries the limit, so the limit applies however the child became unfinished, and whatever has
+// happened to its caller (S37). A child beyond the limit is held: it is Waiting, although it has no
+// parents.
 //
-// The places go to the children that have started, and then to the lowest ids. In an ordered queue, a later child
-// with a place would otherwise wait behind an earlier one without.
+// The places go first to the children that have started, and then to the lowest ids. Otherwise, in
+// an ordered queue, a later child with a place could wait behind an earlier child without one.
 
 type fanOutKey struct {
 	caller uint64
@@ -20,13 +21,14 @@ type fanOutKey struct {
 
 // fanOutState is an index of a fan-out's unfinished children.
 type fanOutState struct {
-	placed    int                           // children that are not held
-	unstarted ordered.Map[uint64, struct{}] // those of them that can still give up their places
+	placed    int                           // number of children that are not held
+	unstarted ordered.Map[uint64, struct{}] // the placed children that can still lose their places
 	held      ordered.Map[uint64, uint32]   // child → its limit
 }
 
-// joinGroups gives new calls the limit of their group's first call. If calls were deferred, they also count as begun
-// with that call, as in callsStartPoint, because a group can take many messages.
+// joinGroups gives new calls the limit of their group's first call. If calls were deferred, the new
+// calls also take that call's start point, as in callsStartPoint, because starting a group can take
+// many messages.
 func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return

@@ -7,11 +7,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Below level 5 only a caller knows the limits of its fan-outs. When the table reaches that level, ticks hand them
-// down to the children, newest caller first (S36). Until its turn a fan-out releases no held child. A caller that
-// starts or resumes children meanwhile hands its limits down first.
+// Below level 5, only a caller stores the limits of its fan-outs. When the state reaches level 5,
+// ticks copy the limits to the children, newest caller first (S36). A fan-out releases no held
+// child until it is upgraded. A caller that starts or resumes children in the meantime is upgraded
+// first.
 
-// startFanOutUpgrade begins the upgrade. Callers have pinned all children that can still run.
+// startFanOutUpgrade starts the upgrade. Callers pin all children that can still run, so there is
+// nothing to upgrade if no task is pinned.
 func (m *Machine) startFanOutUpgrade() {
 	if len(m.retention.pinnedTasks) > 0 {
 		m.childTasks.upgradeCursor = m.lastTask
@@ -39,7 +41,8 @@ func (m *Machine) continueFanOutUpgrade() {
 	m.childTasks.upgradeCursor = 0
 }
 
-// copyLimitsToChildren gives the children that can still run the limits of their calls, unless that has been done.
+// copyLimitsToChildren gives each child that can still run the limit of its call, unless the caller
+// is already upgraded.
 func (m *Machine) copyLimitsToChildren(caller *Task) {
 	if caller.ID > m.childTasks.upgradeCursor {
 		return

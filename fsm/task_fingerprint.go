@@ -2,12 +2,12 @@ package fsm
 
 import "strings"
 
-// maxFingerprintBytes is how many bytes of an error are compared.
+// maxFingerprintBytes is the length of the prefix of an error that Fingerprint uses.
 const maxFingerprintBytes = 256
 
-// Fingerprint returns what dead tasks are grouped by below feature level 4: in their error, numbers,
-// hexadecimal words of eight digits or more and quoted parts become "#", and white space becomes one
-// blank. It looks only at the first bytes, in one pass.
+// Fingerprint normalizes an error's text, by which dead tasks are grouped below feature level 4.
+// Numbers, hexadecimal words of at least eight digits and quoted strings become "#", and each run
+// of white space becomes one space. It reads only the first maxFingerprintBytes bytes, in one pass.
 func Fingerprint(text string) string {
 	text = Clip(text, maxFingerprintBytes)
 	var b strings.Builder
@@ -25,8 +25,8 @@ func Fingerprint(text string) string {
 	return strings.TrimRight(b.String(), " ")
 }
 
-// scanErrorToken returns the length of the first part of text and the character that replaces it; 0: it
-// stays. inside reports that a word began before text.
+// scanErrorToken returns the length of the first token of text, and the character that replaces the
+// token, or 0 to keep it. inWord specifies that text starts in the middle of a word.
 func scanErrorToken(text string, inWord bool) (n int, replacement byte) {
 	switch c := text[0]; {
 	case c <= ' ':
@@ -50,7 +50,7 @@ func scanErrorToken(text string, inWord bool) (n int, replacement byte) {
 	return 1, 0
 }
 
-// prefixLen returns how many bytes at the beginning of text satisfy is.
+// prefixLen returns the number of leading bytes of text that satisfy match.
 func prefixLen(text string, match func(byte) bool) int {
 	n := 0
 	for n < len(text) && match(text[n]) {
@@ -65,7 +65,7 @@ func isWordByte(c byte) bool {
 	return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c >= 0x80
 }
 
-// isHexWordByte includes the dashes of a UUID.
+// isHexWordByte reports whether c is a hexadecimal digit, or the dash of a UUID.
 func isHexWordByte(c byte) bool {
 	return isDigit(c) || 'a' <= c && c <= 'f' || 'A' <= c && c <= 'F' || c == '-'
 }

@@ -27,8 +27,8 @@ func TestFingerprint(t *testing.T) {
 	}
 }
 
-// FuzzFingerprint: a fingerprint is its own, no longer than what is looked at, and
-// does not depend on which number stands in the text.
+// FuzzFingerprint checks that a fingerprint is deterministic, is at most maxFingerprintBytes long,
+// and does not depend on the value of a number in the text.
 func FuzzFingerprint(f *testing.F) {
 	f.Add("dial tcp 10.0.0.7:5432: refused 'x'", uint8(3))
 	f.Fuzz(func(t *testing.T, text string, n uint8) {

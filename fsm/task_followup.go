@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// submitFollowUps submits the follow-up tasks of a task or batch that has ended, in the same entry. Nothing
-// refuses them: if no more queues can be added the task goes into q, and a queue's limit of length
-// does not apply.
+// submitFollowUps submits the follow-ups of a finished task or batch, in the same entry. They
+// cannot be rejected: length limits do not apply, and a task whose queue cannot be created goes
+// into q instead.
 func (m *Machine) submitFollowUps(q *queueState, from *taskOrigin, specs []*fsmpb.TaskSpec) {
 	from.fallbackQueue = q
 	for _, spec := range specs {
@@ -19,8 +19,8 @@ func (m *Machine) submitFollowUps(q *queueState, from *taskOrigin, specs []*fsmp
 	}
 }
 
-// pinForFollowUps keeps retention from removing a task that is about to finish, until submitTaskFollowUps has submitted
-// these follow-ups, which then need it themselves.
+// pinForFollowUps prevents retention from removing a task that is about to finish. The pin lasts
+// until submitTaskFollowUps has submitted the follow-ups next, which then pin the task themselves.
 func (m *Machine) pinForFollowUps(t *Task, next []*fsmpb.TaskSpec) {
 	if len(next) > 0 && m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, noPin, firmPin)
@@ -39,8 +39,8 @@ func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next
 	}
 }
 
-// canAddFollowUpQueues reports whether the queues of follow-up tasks exist or can be added. Where no
-// task has ended, they have no other queue to go to.
+// canAddFollowUpQueues reports whether the queues of follow-up tasks exist or can be created. It is
+// needed where no task has finished, because there is no fallback queue then.
 func (m *Machine) canAddFollowUpQueues(lists ...[]*fsmpb.TaskSpec) bool {
 	specs := slices.Concat(lists...)
 	names := make(map[string]bool)
@@ -52,14 +52,14 @@ func (m *Machine) canAddFollowUpQueues(lists ...[]*fsmpb.TaskSpec) bool {
 	return m.makeRoomForQueues(len(names), nil, specs)
 }
 
-// clearTaskIdentity removes from a spec what could get it refused, or identify it as an existing
-// task.
+// clearTaskIdentity removes a spec's request id and unique key, which could get it rejected or
+// match it with an existing task.
 func clearTaskIdentity(spec *fsmpb.TaskSpec) {
 	spec.RequestId, spec.UniqueKey, spec.UniqueUntilStart = "", "", false
 }
 
-// takeFollowUps returns the follow-up tasks of t, a copy that has just ended, and removes them
-// from it, so that they are not submitted again.
+// takeFollowUps returns the follow-ups of t, a draft that has just finished. It removes them from
+// t, so that they are not submitted again.
 func takeFollowUps(t *Task) []*fsmpb.TaskSpec {
 	if t.IsBlocked() {
 		t.EditExtras().Waiting = false
@@ -74,7 +74,8 @@ func takeFollowUps(t *Task) []*fsmpb.TaskSpec {
 	return specs
 }
 
-// followUpBytes is what the follow-ups of a spec count towards its queue's max_bytes.
+// followUpBytes returns the number of bytes that a spec's follow-ups count towards its queue's
+// max_bytes.
 func (m *Machine) followUpBytes(spec *fsmpb.TaskSpec) (n int64) {
 	if len(spec.GetOnSuccess())+len(spec.GetOnDead()) == 0 || !m.atLevel(feature.Workflows) {
 		return 0

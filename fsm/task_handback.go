@@ -1,7 +1,7 @@
 package fsm
 
-// consecutiveUnhealthy returns how many of the last attempts ended because their workers were unwell.
-// Attempts whose ends say nothing about the task do not count.
+// consecutiveUnhealthy returns how many of the last attempts were released because their workers
+// were unhealthy. It skips attempts whose outcome says nothing about the task.
 func consecutiveUnhealthy(t *Task) (n int) {
 	for i := len(t.Ended) - 1; i >= 0; i-- {
 		switch t.Ended[i].Cause {
@@ -15,8 +15,9 @@ func consecutiveUnhealthy(t *Task) (n int) {
 	return n
 }
 
-// learnProgram sets the program of t, a copy, if its submit did not say it: then it was submitted
-// at feature level 1, and from now on only sessions that run the program get it.
+// learnProgram sets the program of the draft t if its submit did not specify one, which is the case
+// for tasks submitted at feature level 1. From then on, only sessions that run the program get the
+// task.
 func (m *Machine) learnProgram(q *queueState, t *Task, program string) {
 	if t.Program != "" || program == "" || t.Kind != KindCommand {
 		return

@@ -7,11 +7,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A record must stay small, and a blob for each small result would take far more room and downloads than the results
-// need. So when a history has no room for another step, its inline results move into one blob, a bundle. That happens
-// only where a step was rejected below level 6, so workers that know no blobs can run every history that they could before.
+// A task's record must stay small, but a blob for each small result would cost far more space and
+// downloads than the results justify. So when a history has no space for another step, its inline
+// results move into one blob, a bundle. That happens only where a step would have been rejected
+// below level 6, so workers without blob support can still run every history that they could run at
+// those levels.
 
-// maxUnbundledBytes is the size of the results that stay in their steps, where they take less room than a reference.
+// maxUnbundledBytes is the size up to which a result stays in its step, where it is smaller than a
+// reference.
 const maxUnbundledBytes = 32
 
 // bundleResults returns a copy of a history whose inline results are in a bundle, and the bytes of that bundle.
@@ -34,8 +37,8 @@ func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	return done, bundle
 }
 
-// bundleToFitStep bundles the results of the draft t, and reports whether that makes room for a step. If not, the
-// caller must discard t.
+// bundleToFitStep bundles the results of the draft t, and reports whether that frees enough space
+// for a step. If not, the caller must discard t.
 func (m *Machine) bundleToFitStep(t *Task) bool {
 	before := t.Steps()
 	done, bundle := bundleResults(before)
@@ -50,7 +53,7 @@ func (m *Machine) bundleToFitStep(t *Task) bool {
 	return true
 }
 
-// storeBundle makes data a blob, which must get an owner within the same command.
+// storeBundle stores data as a blob, which must get an owner within the same command.
 func (m *Machine) storeBundle(queue string, data []byte) {
 	ref := record.BlobRef(data)
 	if m.blobs.byRef[ref] != nil {

@@ -7,36 +7,38 @@ import (
 
 // From level 6 on, a history has four budgets, so that none of its parts can crowd out another:
 //
-//	early signals      MaxSteps and MaxStepBytes. The sender is rejected
+//	early signals      MaxSteps and MaxStepBytes. Beyond them, the sender is rejected
 //	results of steps   MaxStepBlobs, whether they are small or large (task_history_bundle.go)
 //	values, answers    see task_values.go
 //	everything else    MaxSteps and MaxStepBytes
 //
-// Workers keep to the last budget, and the table leaves slack beyond it for a saga's compensations. No worker can refuse a
-// signal that it waits for, so the sender is rejected while some of that slack is left.
+// Workers stay within the last budget by themselves, and the state machine allows some slack beyond
+// it for a saga's compensations. A worker cannot reject a signal that it waits for, so the state
+// machine rejects such a signal while some of that slack still remains.
 //
-// Before, early signals and small results counted as everything else. Together the budgets keep an assignment and a
-// record below the 16 MiB of a message.
+// Below level 6, early signals and small results count as everything else. Together, the budgets
+// keep an assignment and a record below the message limit of 16 MiB.
 
-// historyUsage is how much of its limits a handler has used.
+// historyUsage is the amount of its limits that a history has used.
 type historyUsage struct {
-	steps  int // with the open waits
-	bytes  int // that count towards MaxStepBytes
-	inline int // bytes, with the results that are not in blobs
+	steps  int // includes the open waits
+	bytes  int // bytes that count towards MaxStepBytes
+	inline int // like bytes, plus the results that are not in blobs
 }
 
 func (m *Machine) historyUsage(s *Steps) historyUsage {
 	if !m.atLevel(feature.LongHistories) {
 		return historyUsage{steps: s.Len(), bytes: s.Size(), inline: s.Size()}
 	}
-	// A restart makes all unreceived signals early, so there can be more than their budget holds.
+	// A restart turns all unreceived signals into early signals, so they can exceed their budget.
 	signals, signalBytes := s.EarlySignals()
 	published := s.Published()
 	inline := s.Size() - min(signalBytes, MaxStepBytes) - published.Inline
 	return historyUsage{steps: s.Len() - min(signals, MaxSteps) - published.Steps, bytes: inline - s.RunBytes(), inline: inline}
 }
 
-// canAddWaits reports whether a task may start these waits. There is always room for their steps.
+// canAddWaits reports whether a history has space for these new waits. The steps that later close
+// them are always accepted.
 func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	use := m.historyUsage(s)
 	waits := len(s.Waits)
@@ -53,15 +55,16 @@ func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	return len(fresh) == 0 || (use.steps+len(fresh) <= steps && use.bytes <= bytes && waits <= MaxWaits)
 }
 
-// historyByteLimit returns historyUsage.bytes with all slack.
+// historyByteLimit returns the limit for historyUsage.bytes, including all slack.
 func (m *Machine) historyByteLimit() int {
 	if m.atLevel(feature.LongHistories) {
-		return maxInlineHistoryBytes + 2*MaxPayload // the last signal, and as much again
+		return maxInlineHistoryBytes + 2*MaxPayload // one payload for the last signal, and one more
 	}
 	return maxInlineHistoryBytes
 }
 
-// canAddEarlySignal reports whether a task can take a signal of this size that no wait has asked for.
+// canAddEarlySignal reports whether a history has space for a signal of this size that no wait
+// matches.
 func (m *Machine) canAddEarlySignal(s *Steps, size int) bool {
 	count, bytes := s.Len(), s.Size()
 	if m.atLevel(feature.LongHistories) {
@@ -70,7 +73,8 @@ func (m *Machine) canAddEarlySignal(s *Steps, size int) bool {
 	return count < MaxSteps && bytes+size <= MaxStepBytes
 }
 
-// canAddAwaitedSignal reports whether a task can take a signal of this size for one of its waits.
+// canAddAwaitedSignal reports whether a history has space for a signal of this size that matches
+// one of its waits.
 func (m *Machine) canAddAwaitedSignal(s *Steps, size int) bool {
 	use := m.historyUsage(s)
 	if m.atLevel(feature.LongHistories) && use.steps > MaxSteps+stepSlack/2 {
@@ -79,7 +83,8 @@ func (m *Machine) canAddAwaitedSignal(s *Steps, size int) bool {
 	return use.inline <= maxInlineHistoryBytes || use.bytes+size <= MaxStepBytes
 }
 
-// canAddCancelSignal reports whether a child task can take the signal that stands in for its cancellation.
+// canAddCancelSignal reports whether a child task's history has space for the signal that replaces
+// its cancellation.
 func (m *Machine) canAddCancelSignal(s *Steps, step *Step) bool {
 	if m.atLevel(feature.LongHistories) && s.FindWait(step.StepKey) != nil {
 		return m.canAddAwaitedSignal(s, step.Size())

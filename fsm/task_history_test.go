@@ -18,10 +18,10 @@ func newFlowsAtLevel(t *testing.T, level uint32) workflowTest {
 	return w
 }
 
-// stepResult returns the result of the i-th step, which differs from that of all others.
+// stepResult returns the result of the i-th step, which differs from that of every other step.
 func stepResult(i, size int) []byte { return bytes.Repeat([]byte(strconv.Itoa(i)+" "), size)[:size] }
 
-// recordSteps records the steps with the numbers from first to end, and returns how many were accepted.
+// recordSteps records the steps numbered [first, end), and returns how many were accepted.
 func (w workflowTest) recordSteps(id uint64, first, end, size int) (accepted int) {
 	fence := w.startAttempt(id)
 	for i := first; i < end; i++ {
@@ -34,7 +34,7 @@ func (w workflowTest) recordSteps(id uint64, first, end, size int) (accepted int
 	return accepted
 }
 
-// idleUntilPacked lets an entry be applied after every record has had the time to be packed.
+// idleUntilPacked applies ticks after enough time has passed for every record to be packed.
 func (w workflowTest) idleUntilPacked() {
 	for range 2 {
 		w.now += 6 * Second
@@ -82,7 +82,7 @@ func TestCallerOfFanOutIsNotRepacked(t *testing.T) {
 	}
 }
 
-// readStepResult returns the result of a step, wherever it is stored.
+// readStepResult returns the result of a step, whether it is inline or in a bundle.
 func (w workflowTest) readStepResult(s *Step) []byte {
 	if s.Bundle == "" {
 		return s.Result

@@ -9,15 +9,16 @@ import (
 )
 
 // A task's inputs are the tasks that came before it: its parents, the task that it follows, or the
-// tasks of the batch that it follows. From level 4 on, retention keeps their records for it, and
-// those of called tasks for their caller (S26). Who needs a record pins it:
+// tasks of the batch that it follows. From level 4 on, retention keeps the records of a task's
+// inputs, and those of a caller's children (S26). A task that needs a record pins it:
 //
-//	firmly    while it is unfinished: no limit removes the record
-//	loosely   while it is Dead or Cancelled, for a retry: only the limits for dead letters remove the record
+//	firmly    while the task is unfinished. No limit removes the record.
+//	loosely   while the task is Dead or Cancelled, for a retry. Only the limits for dead
+//	          letters remove the record.
 //
-// The pins are an index, a function of the records.
+// The pins are an index, which is derived from the records.
 
-// pinStrength is how strongly a record is needed.
+// pinStrength specifies how strongly a record is protected from retention.
 type pinStrength uint8
 
 const (
@@ -26,7 +27,7 @@ const (
 	firmPin
 )
 
-// pinCounts count who needs a record.
+// pinCounts holds the number of pins of each strength on a record.
 type pinCounts [firmPin + 1]int32
 
 func (p pinCounts) strongest() pinStrength {
@@ -39,7 +40,7 @@ func (p pinCounts) strongest() pinStrength {
 	return noPin
 }
 
-// pinHeldBy is how strongly t needs its inputs and its called tasks.
+// pinHeldBy returns the strength with which t pins its inputs and its children.
 func pinHeldBy(t *Task) pinStrength {
 	switch t.State {
 	case 0, Succeeded:
@@ -50,7 +51,7 @@ func pinHeldBy(t *Task) pinStrength {
 	return firmPin
 }
 
-// replace returns p with another pin in place of one.
+// replace returns p with one pin of strength oldPin replaced by one of strength newPin.
 func (p pinCounts) replace(oldPin, newPin pinStrength) pinCounts {
 	p[oldPin]--
 	p[newPin]++
@@ -76,7 +77,7 @@ func (m *Machine) repinTask(id uint64, oldPin, newPin pinStrength) {
 	}
 }
 
-// repinBatchTasks replaces one pin on the n tasks of a batch.
+// repinBatchTasks replaces one pin on the n tasks of a batch, whose ids start at first.
 func (m *Machine) repinBatchTasks(batch, first, n uint64, oldPin, newPin pinStrength) {
 	if oldPin == newPin || n == 0 {
 		return
@@ -86,7 +87,8 @@ func (m *Machine) repinBatchTasks(batch, first, n uint64, oldPin, newPin pinStre
 	m.relist(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
 }
 
-// indexPins updates the pins of a task, from old to t; either may be absent.
+// indexPins updates the pins that a task holds when t replaces old. Either task may be
+// record.Absent.
 func (m *Machine) indexPins(old, t *Task) {
 	oldPin, newPin := pinHeldBy(old), pinHeldBy(t)
 	x := cmp.Or(t.Extras, old.Extras)
@@ -110,7 +112,7 @@ func (m *Machine) indexPins(old, t *Task) {
 	}
 	removed, added := a.NeededChildren(), b.NeededChildren()
 	removedCalls, addedCalls := a.Calls, b.Calls
-	if oldPin == newPin { // few of them differ
+	if oldPin == newPin { // usually only a few children differ
 		removed, added = diffAppended(removed, added)
 		removedCalls, addedCalls = trimCommonEnds(removedCalls, addedCalls)
 	}
@@ -123,13 +125,14 @@ func (m *Machine) repinChildren(finished []uint64, open []*Wait, oldPin, newPin 
 		m.repinTask(id, oldPin, newPin)
 	}
 	for _, w := range open {
-		if w.Fence != 0 { // else it was started before level 4
+		if w.Fence != 0 { // a call without a fence was started before level 4
 			m.repinTask(w.Task, oldPin, newPin)
 		}
 	}
 }
 
-// diffAppended returns only the new items if b was made by appending to a in place, and otherwise both lists.
+// diffAppended returns only the new items if b was made by appending to a in place. Otherwise it
+// returns all of a as removed, and all of b as added.
 func diffAppended[E any](a, b []E) (removed, added []E) {
 	if len(a) <= len(b) && (len(a) == 0 || &a[0] == &b[0]) {
 		return nil, b[len(a):]
@@ -137,7 +140,7 @@ func diffAppended[E any](a, b []E) (removed, added []E) {
 	return a, b
 }
 
-// trimCommonEnds returns two lists without what both begin and end with.
+// trimCommonEnds returns a and b without their common prefix and suffix.
 func trimCommonEnds(a, b []*Wait) (restOfA, restOfB []*Wait) {
 	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
 		a, b = a[1:], b[1:]
@@ -148,8 +151,9 @@ func trimCommonEnds(a, b []*Wait) (restOfA, restOfB []*Wait) {
 	return a, b
 }
 
-// requiredPin is how strongly a batch needs the records of its own tasks: for follow-ups that it has not
-// submitted yet, for dependents that have no records yet, and for a client that collects its results.
+// requiredPin returns the strength with which a batch must pin its own tasks. It needs them for
+// follow-ups that it has not submitted yet, for dependents that have no records yet, and for a
+// client that collects its results.
 func (r *batchRecord) requiredPin() pinStrength {
 	followed := len(r.followUp)+len(r.onSuccess) > 0
 	switch {
@@ -169,8 +173,9 @@ func (m *Machine) repinBatch(b *batchState, newPin pinStrength) {
 	b.pin = newPin
 }
 
-// MayRead reports whether a task may read one of its inputs. Whoever may submit to a queue can name
-// any of its tasks as a parent, so a parent is readable only if the task's submitter may read it.
+// MayRead reports whether a task may read one of its inputs. Any client that may submit to a queue
+// can name any of its tasks as a parent, so a parent is readable only if the token that submitted t
+// may read it.
 func (m *Machine) MayRead(t, input *Task) bool {
 	if t.Maker == 0 || t.Maker == input.Maker || len(t.Extras.After) == 0 {
 		return true

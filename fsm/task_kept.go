@@ -6,30 +6,32 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A worker may keep the handler of a parked task alive, so that the next attempt needs no replay. The task is parked
-// like any other, so it takes no slot, and its history has the same order. When it should wake, it
-// stays parked for a moment, reserved for the session of that worker. The session's next Assign wakes it, and then
-// chooses among all ready tasks as usual (S45).
+// A worker may keep the handler of a parked task alive, so that the next attempt needs no replay.
+// The task is parked like any other, so it holds no slot, and its history has the same order. When
+// it should wake, it stays parked for a short time, reserved for that worker's session. The
+// session's next Assign wakes it, and then chooses among all ready tasks as usual (S45).
 //
-// A handler may also have a branch that has not reached its next step. task_kept_reports.go makes sure that this
-// branch runs, and task_kept_level5.go does so for workers that send no reports.
+// A handler may also have a branch that has not reached its next step. task_kept_reports.go ensures
+// that this branch runs, and task_kept_level5.go does so for workers that send no reports.
 
 const (
-	// A task waits for a busy worker for several times as long as a replay elsewhere would take.
+	// These set the length of a reservation. A task waits for a busy worker several times as long
+	// as a replay on another worker would take.
 	baseReservation, reservationPerStep = 100 * Millisecond, Millisecond / 2
-	// maxLapses bounds the backoff after lapses at 64 attempts.
+	// maxLapses caps the backoff after lapses at 64 attempts.
 	maxLapses = 7
 )
 
-// backOffKeeping advises against keeping handlers for some attempts from this one on, and each time for twice as many. The
-// handler may hold a lock or a connection that its child task is waiting for.
+// backOffKeeping advises workers against keeping the task's handler for some attempts, starting at
+// the given one. The number of attempts doubles with each lapse. A kept handler may hold a lock or
+// a connection that its child task is waiting for.
 func backOffKeeping(k *record.HandlerState, attempt uint32) {
 	k.Lapses = min(k.Lapses+1, maxLapses)
 	k.AdvisedFrom = attempt + 1<<(k.Lapses-1)
 }
 
-// suspendHandler notes in s what becomes of the handler of the attempt old, and reports whether that has already asked
-// to be resumed.
+// suspendHandler records in s what happens to the handler of old's attempt when it suspends. It
+// reports whether that handler has already asked to be resumed.
 func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeRequested bool) {
 	k := &s.Handler
 	if old.WasKeptNeedlessly() {
@@ -51,8 +53,9 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeR
 	return k.Asked == old.Fence
 }
 
-// reserveForKeptHandler reports whether t, a copy with steps of its own that should wake, stays parked for its kept handler. The
-// handler runs either way, so it needs no other replay.
+// reserveForKeptHandler reports whether t, a draft that should wake, stays parked and reserved for
+// its kept handler. t must have its own copy of the steps. The handler runs in either case, so its
+// replay timer is cancelled.
 func (m *Machine) reserveForKeptHandler(t *Task) bool {
 	s := t.Steps()
 	if s.Handler.Reserved {
@@ -68,7 +71,8 @@ func (m *Machine) reserveForKeptHandler(t *Task) bool {
 	return true
 }
 
-// wakeOrReserve stores t, a copy of a parked task with steps of its own, whose handler has to run.
+// wakeOrReserve stores t, a draft of a parked task whose handler has to run, as reserved or as
+// Ready. t must have its own copy of the steps.
 func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
 	if m.reserveForKeptHandler(t) {
 		m.put(q, old, t)

@@ -6,17 +6,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A handler that may have unfinished work outside steps is suspended with a timer, which its worker cancels by reporting
-// it as settled. If the worker is lost or has cut that work off, the task is replayed once. No wait has ended then, so it
-// goes behind the tasks that are ready (S45).
+// A handler that may have unfinished work outside steps is suspended with a replay timer, which its
+// worker cancels by reporting the handler as settled. If the worker is lost or has interrupted that
+// work, the task is replayed once. None of its waits has finished in that case, so it queues behind
+// the ready tasks (S45).
 
-// MaxReplayAfter is the longest such timer.
+// MaxReplayAfter is the longest duration of a replay timer.
 const MaxReplayAfter = 15 * Minute
 
-// workerCheckInterval is how often a long timer checks that the worker still has its session. If not, it ends early.
+// workerCheckInterval is how often a long replay timer checks that the worker still has its
+// session. If the session is gone, the timer fires early.
 const workerCheckInterval = 75 * Second
 
-// recordSuspendedHandler notes the state in which the attempt with this fence leaves its handler.
+// recordSuspendedHandler records the state in which the attempt with this fence leaves its handler,
+// and starts the replay timer if one is requested.
 func (m *Machine) recordSuspendedHandler(k *record.HandlerState, fence uint64, c *fsmpb.SuspendedHandler) {
 	k.Apply(fence, &fsmpb.HandlerReport{Dropped: !c.GetKept(), CutOff: c.GetCutOff()})
 	if c.GetReplayAfter() > 0 && k.Settled != fence {
@@ -25,8 +28,9 @@ func (m *Machine) recordSuspendedHandler(k *record.HandlerState, fence uint64, c
 	}
 }
 
-// applyHandlerReport applies a report on a handler, or its request to be resumed. old and o are what checkFence says of its
-// attempt, whose suspension may still be on its way.
+// applyHandlerReport applies a worker's report on a handler, or the handler's request to be
+// resumed. old and o are the results of checkFence for its attempt. The report may arrive before
+// the attempt's suspension.
 func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Outcome {
 	fence := c.GetFence()
 	switch {
@@ -58,16 +62,17 @@ func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Ou
 	return Accepted
 }
 
-// moveToBackOfQueue is for t, a copy that wakes although no wait has ended. Unless its handler can continue, it goes behind the
-// tasks that are ready.
+// moveToBackOfQueue puts t, a draft that wakes although none of its waits has finished, behind the
+// ready tasks. It does nothing if t's kept handler can continue.
 func (m *Machine) moveToBackOfQueue(t *Task) {
 	if t.KeptAttempt() == nil {
 		t.EligibleAt = m.now
 	}
 }
 
-// checkReplayTimer reports whether the timer of t, a parked copy with steps of its own, has ended. Its handler then counts
-// as lost.
+// checkReplayTimer reports whether the replay timer of t has fired, in which case it marks the
+// handler as lost. If only a worker check is due and passes, it rearms the timer. t must be a
+// parked draft with its own copy of the steps.
 func (m *Machine) checkReplayTimer(t *Task) bool {
 	k := &t.Steps().Handler
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// startLongWorkflow returns a running task whose history is worth keeping. A second worker has the session 2.
+// startLongWorkflow returns a running task whose history is long enough that keeping its handler
+// pays off. A second worker has session 2.
 func startLongWorkflow(t *testing.T) (workflowTest, uint64) {
 	w := newWorkflowTest(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w02", Boot: "a", Steps: true, Slots: 1}))
@@ -76,7 +77,7 @@ func TestAKeptHandlerCanAskToBeResumed(t *testing.T) {
 	}
 }
 
-// The handler holds a lock that keeps its signals from being sent.
+// This models a kept handler that holds a lock which prevents its signals from being sent.
 func TestKeepingBacksOffAfterLapses(t *testing.T) {
 	w, id := startLongWorkflow(t)
 	lapses := 0

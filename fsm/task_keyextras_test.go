@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestTasksShareExtras: tasks that have nothing but the same key share their extras, also with one that
-// has ended, and after a restore. A task with more has its own.
+// Tasks whose only extra is the same concurrency key share one TaskExtras, also if one has
+// finished, and after a restore. A task with further extras has its own.
 func TestTasksShareExtras(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 9, Queues: []*fsmpb.QueueWeight{{Queue: "q"}}}))

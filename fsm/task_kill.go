@@ -6,7 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// kill makes waiting tasks dead. What a worker has is left to it: whoever wants it stopped cancels it.
+// kill applies a Kill command, which makes waiting tasks Dead. It rejects tasks that a worker
+// holds: to stop such a task, cancel it.
 func (m *Machine) kill(c *fsmpb.Kill) Result {
 	reason := cmp.Or(Clip(c.GetReason(), MaxError), ReasonKilled)
 	outcomes := make([]Outcome, len(c.GetTasks()))

@@ -7,22 +7,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A task must not run because the record of a parent that failed is gone (S34). So the table keeps the ids
-// of such parents, however they were removed, for as long as a task that could still run depends on them.
+// A task must not become runnable because the record of a failed parent was removed (S34). The
+// state therefore retains the ids of such lost parents, however they were removed, while a task
+// that could still run depends on them.
 
 // requiresParentSuccess reports whether t runs only if its parents succeed, and can still run or be retried.
 func requiresParentSuccess(t *Task) bool {
 	return t.State != Succeeded && t.Extras != nil && len(t.Extras.After) > 0 && !t.Extras.AfterRun
 }
 
-// markParentLost notes that a task has no record and has not succeeded.
+// markParentLost records that a task has no record and has not succeeded, if another task depends
+// on its success.
 func (m *Machine) markParentLost(id uint64) {
 	if m.dependencies.neededParents[id] > 0 && m.atLevel(feature.LateRetries) {
 		m.dependencies.lostParents.Set(id, struct{}{})
 	}
 }
 
-// markMissingParentsLost notes the parents whose records were removed before t was added to depend on them.
+// markMissingParentsLost marks as lost those parents of t whose records were removed before t was
+// added.
 func (m *Machine) markMissingParentsLost(t *Task) {
 	for _, p := range t.Extras.After {
 		if m.isMissing(p.Task) {
@@ -40,8 +43,8 @@ func (m *Machine) hasFailed(parent uint64) bool {
 	return lost && !base.Mutated("S34")
 }
 
-// parentsRequiredForRetry returns the parents that must not have failed if t is to be retried. Before level 2 a
-// retried task did not wait.
+// parentsRequiredForRetry returns the parents that must not have failed if t is to be retried.
+// Before level 2, a retried task does not wait for its parents.
 func (m *Machine) parentsRequiredForRetry(t *Task) []Parent {
 	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
 	if !requiresParentSuccess(t) || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
@@ -50,7 +53,7 @@ func (m *Machine) parentsRequiredForRetry(t *Task) []Parent {
 	return t.Extras.After
 }
 
-// parentBlockingRetry returns a parent that keeps t from being retried; 0: none.
+// parentBlockingRetry returns a failed parent that prevents a retry of t, or 0 if there is none.
 func (m *Machine) parentBlockingRetry(t *Task) uint64 {
 	parents := m.parentsRequiredForRetry(t)
 	if i := slices.IndexFunc(parents, func(p Parent) bool { return m.hasFailed(p.Task) }); i >= 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// succeedReady has a new worker complete the ready tasks of the default queue.
+// succeedReady opens a new session that completes the ready tasks of the default queue.
 func (w *testMachine) succeedReady() {
 	name := fmt.Sprint("w", w.index)
 	s := w.do(openCmd(&fsmpb.OpenSession{Worker: name, Boot: "a", Slots: 9, Queues: []*fsmpb.QueueWeight{{Queue: "default"}}})).Session
@@ -46,7 +46,7 @@ func TestLateRetryIsRejectedAfterParentFailed(t *testing.T) {
 	}
 }
 
-// TestParentRemovedWithinTheSubmit: the second parent is cancelled and evicted before its dependent is added.
+// The second parent is cancelled and evicted during the submit, before its dependent is added.
 func TestParentRemovedWithinTheSubmit(t *testing.T) {
 	const prepare, approve, pay = 1, 2, 3
 	w := newMachineAtLevel(t, Level)

@@ -18,10 +18,10 @@ func TestEveryOptionIsSubmitted(t *testing.T) {
 		default:
 			v.Set(reflect.ValueOf(7).Convert(v.Type()))
 		}
-		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task
+		if o.HasSteps || o.HasBlobs { // derived from the rest of the task
 			continue
 		}
-		if o.ArchiveLimit != 0 { // no task in the table has it
+		if o.ArchiveLimit != 0 { // set only on archived tasks
 			continue
 		}
 		var spec fsmpb.TaskSpec

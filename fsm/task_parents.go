@@ -8,26 +8,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A task may wait for others, its parents: it is Scheduled until all of them have ended. Each edge
-// between two tasks is pending or counted. An edge names one generation of the parent, so later
-// retries of the parent do not matter.
+// A task may wait for other tasks, its parents, and is Scheduled until all of them have finished.
+// In this file, a child is such a dependent task. Each edge between a parent and a child is pending
+// or resolved. An edge refers to one generation of the parent, so later retries of the parent do
+// not affect it.
 //
-//	parent ends ──► endedParents ──► its pending edges are counted, by ticks if many
-//	last edge counted ──► the child is ready
+//	parent finishes ──► endedParents ──► its pending edges are resolved, by ticks if many
+//	last edge resolved ──► the child is ready
 //
-// Which edges are pending is a function of the records (see isEdgePending): the lists of children
-// and the counts are indexes.
+// Which edges are pending is derived from the records (see isEdgePending). The lists of children
+// and the counts are only indexes.
 
-// finishedParent is an ended task whose children are being notified. Frozen.
+// finishedParent is the progress of notifying the children of a finished task. It is immutable.
 type finishedParent struct {
 	generation   uint32
 	state        State
-	lastNotified uint64 // the last child that was notified; 0: none
-	lastToNotify uint64 // the last child to notify
+	lastNotified uint64 // id of the last child that was notified, or 0
+	lastToNotify uint64
 }
 
-// resolveParents returns the parents of a new task by id, without duplicates. A parent that does not
-// exist counts as one that did not succeed: how it ended is no longer known.
+// resolveParents returns the parents of a new task with their current generations, sorted by id and
+// without duplicates. A parent that does not exist counts as unsuccessful, because its outcome is
+// no longer known.
 func (m *Machine) resolveParents(spec *fsmpb.TaskSpec, from *taskOrigin) []Parent {
 	all := make([]Parent, 0, len(spec.GetAfter())+len(spec.GetAfterItems()))
 	for _, id := range spec.GetAfter() {
@@ -47,7 +49,7 @@ func (m *Machine) resolveParents(spec *fsmpb.TaskSpec, from *taskOrigin) []Paren
 	return all
 }
 
-// isEdgePending reports whether an edge is not counted yet, and whether it belongs to a parent whose
+// isEdgePending reports whether an edge is still unresolved, and if so, whether its parent's
 // children are being notified.
 func (m *Machine) isEdgePending(p Parent, child uint64) (pending, notifying bool) {
 	if r, ok := m.dependencies.endedParents.Get(p.Task); ok && r.generation == p.Generation {
@@ -60,8 +62,8 @@ func (m *Machine) isEdgePending(p Parent, child uint64) (pending, notifying bool
 	return m.batches.findDeferred(p.Task) != nil, false
 }
 
-// failedParent returns a parent that ended without success, if there is one and t must not run
-// then.
+// failedParent returns a parent that has finished without success, and so prevents t from running.
+// The state is 0 if the parent's record is missing.
 func (m *Machine) failedParent(t *Task) (parent uint64, state State, found bool) {
 	if t.Extras.AfterRun {
 		return 0, 0, false
@@ -105,23 +107,25 @@ func (m *Machine) waitForParents(t *Task) {
 	m.dependencies.pendingParents[t.ID] = n
 }
 
-// insertSortedID adds an id to a sorted list of children. It is usually the last. Only a task that was
-// submitted while a batch got its records has a greater id than some that are added after it.
+// insertSortedID inserts an id into a sorted list of children. The id is usually the largest. The
+// exception arises when a task was submitted while the records of a batch were still being created,
+// so that lower ids are added after its own.
 func insertSortedID(ids []uint64, id uint64) []uint64 {
 	i, found := slices.BinarySearch(ids, id)
-	if found { // it was cancelled and retried meanwhile
+	if found { // the task was cancelled and retried in the meantime
 		return ids
 	}
 	return slices.Insert(ids, i, id)
 }
 
-// onParentFinished begins to notify the children of a task that has ended. The last child stored is one
-// that still waits: a restored table does not know about the others.
+// onParentFinished starts notifying the children of a finished task. It stores as lastToNotify a
+// child that still waits, because a state that is restored from a snapshot does not list the
+// others.
 func (m *Machine) onParentFinished(t *Task) {
 	if len(m.dependencies.waiting) == 0 && m.dependencies.endedParents.Len() == 0 {
 		return
 	}
-	if _, busy := m.dependencies.endedParents.Get(t.ID); busy { // for its previous generation
+	if _, busy := m.dependencies.endedParents.Get(t.ID); busy { // still notifying for its previous generation
 		m.notifyChildrenOf(t.ID, len(m.dependencies.notifying[t.ID]))
 	}
 	children := m.dependencies.waiting[t.ID]
@@ -136,7 +140,8 @@ func (m *Machine) onParentFinished(t *Task) {
 	m.dependencies.endedParents.Set(t.ID, &finishedParent{generation: t.Generation, state: t.State, lastToNotify: children[len(children)-1]})
 }
 
-// notifyChildren continues what onParentFinished began, within the entry's budget.
+// notifyChildren continues the notifications that onParentFinished started, within the entry's
+// budget.
 func (m *Machine) notifyChildren() {
 	for m.budget > 0 {
 		parent, _, ok := m.dependencies.endedParents.Min()
@@ -147,15 +152,15 @@ func (m *Machine) notifyChildren() {
 			m.notifyChildrenOf(parent, m.budget)
 			continue
 		}
-		for ; ok && m.budget > 0; _, ok = m.dependencies.endedParents.Get(parent) { // a few at a time, because they may be large
+		for ; ok && m.budget > 0; _, ok = m.dependencies.endedParents.Get(parent) { // a few children at a time, because they may be large
 			m.notifyChildrenOf(parent, min(m.budget, MaxTransitions*bytesPerTransition/MaxPayload))
 		}
 	}
 }
 
-// notifyChildrenOf counts at most n edges of an ended parent. Children that were cancelled
-// meanwhile are still in its list, but not in that of a restored table: they do not count towards
-// n.
+// notifyChildrenOf resolves at most n edges of a finished parent. Children that were cancelled in
+// the meantime do not count towards n: they are still in the parent's list, but would not be after
+// a restore from a snapshot.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 	r, _ := m.dependencies.endedParents.Get(parent)
 	children, after := m.dependencies.notifying[parent], r.lastNotified
@@ -178,7 +183,7 @@ func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 	delete(m.dependencies.notifying, parent)
 }
 
-// waitingTask returns the task if it waits for parents, else nil.
+// waitingTask returns the task if it waits for parents, and otherwise nil.
 func (m *Machine) waitingTask(id uint64) *Task {
 	if t, ok := m.tasks.Get(id); ok && t.IsBlocked() {
 		return t
@@ -186,7 +191,7 @@ func (m *Machine) waitingTask(id uint64) *Task {
 	return nil
 }
 
-// resolveEdge applies the end of one parent to a waiting task.
+// resolveEdge applies the outcome of one parent to a waiting task.
 func (m *Machine) resolveEdge(t *Task, parent uint64, state State) {
 	q := m.queueStates[t.Queue]
 	if state != Succeeded && !t.Extras.AfterRun {
@@ -215,9 +220,10 @@ func (m *Machine) findMissingParent(spec *fsmpb.TaskSpec) (id uint64, missing bo
 	return 0, false
 }
 
-// sortByParents returns the indexes of n items so that each comes after its parents; otherwise the
-// order is kept. If there is a cycle, it returns that instead: from an item, each waiting for the
-// next, back to the same item. Indexes of parents must be below n.
+// sortByParents sorts the indexes of n items topologically, so that each item comes after its
+// parents, and otherwise keeps their order. If there is a cycle, it returns the cycle instead: each
+// item in it waits for the next, and the last item equals the first. The indexes of parents must be
+// less than n.
 func sortByParents(n int, parents func(int) []uint32) (order []int, cycle []uint64) {
 	const open, done = 1, 2
 	mark := make([]uint8, n)
@@ -257,8 +263,8 @@ func sortByParents(n int, parents func(int) []uint32) (order []int, cycle []uint
 	return order, nil
 }
 
-// orderWithinCall returns the order in which the tasks of one call are added; nil: as given. If
-// there is none, r says why.
+// orderWithinCall returns the order in which the tasks of one submit must be added, or nil for the
+// given order. If no valid order exists, it stores the reason in r.
 func orderWithinCall(specs []*fsmpb.TaskSpec, r *Result) (order []int) {
 	hasEdges := false
 	for i, spec := range specs {

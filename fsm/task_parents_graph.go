@@ -102,15 +102,15 @@ func (x *dependencyGraph) hasWork() bool {
 	return x.endedParents.Len() > 0 || x.retriedParents.Len() > 0
 }
 
-// isAwaited reports whether another task still waits for this ended one, or will do so when its
-// batch is committed.
+// isAwaited reports whether another task still waits for this finished task, or will wait for it
+// when its batch is committed.
 func (x *dependencyGraph) isAwaited(id uint64) bool {
 	_, notifying := x.endedParents.Get(id)
 	return notifying || x.stagedRefs[id] > 0
 }
 
-// indexCancelled adds t to the cancelled dependents of its parents, or removes it. was and is say whether it belongs
-// there before and after a change.
+// indexCancelled adds t to the cancelled dependents of its parents, or removes it. wasCancelled and
+// isCancelled specify whether t belongs there before and after a change.
 func (x *dependencyGraph) indexCancelled(wasCancelled, isCancelled bool, t *Task) {
 	if wasCancelled == isCancelled {
 		return
@@ -132,7 +132,7 @@ func (x *dependencyGraph) indexCancelled(wasCancelled, isCancelled bool, t *Task
 	}
 }
 
-// indexNeededParents updates neededParents for the change of a task from old to t. Either may be absent.
+// indexNeededParents updates neededParents when t replaces old. Either task may be record.Absent.
 func (x *dependencyGraph) indexNeededParents(old, t *Task) {
 	switch wasRequired, isRequired := requiresParentSuccess(old), requiresParentSuccess(t); {
 	case wasRequired == isRequired:

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// reentryOutcome decides whether an existing task may enter a queue, by a retry or by a move. c may be nil.
-// mover is the number of the token that has asked for it, or 0.
+// reentryOutcome decides whether an existing task may enter a queue through a retry or a move. c
+// may be nil. mover is the number of the token that requested it, or 0.
 func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	name, size := destinationQueue(t, c), m.reentryBytes(t)
 	if c != nil && c.Payload != nil {
@@ -29,7 +29,7 @@ func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome
 	return Accepted
 }
 
-// destinationQueue returns the queue of a task after a change, which may be nil.
+// destinationQueue returns the queue of a task after the change c, which may be nil.
 func destinationQueue(t *Task, c *fsmpb.Change) string {
 	if c != nil && c.Queue != nil {
 		return queueName(*c.Queue)
@@ -37,7 +37,8 @@ func destinationQueue(t *Task, c *fsmpb.Change) string {
 	return t.Queue
 }
 
-// reentryBytes is how much of max_bytes a task needs in the queue that it enters.
+// reentryBytes returns the number of bytes that a task counts towards max_bytes of the queue that
+// it enters.
 func (m *Machine) reentryBytes(t *Task) int64 {
 	if !m.atLevel(feature.Admission) {
 		return int64(len(t.Payload))
@@ -45,8 +46,9 @@ func (m *Machine) reentryBytes(t *Task) int64 {
 	return m.bytesInQueue(t)
 }
 
-// TrustOutcome decides whether a token (0: none) may bring the history of a task into a queue (S38). The
-// workers there take it for true, although it was recorded under the permissions of another queue.
+// TrustOutcome decides whether the token with the number mover may bring a task's history into a
+// queue (S38). mover is 0 without a token. The queue's workers will trust that history, although it
+// was recorded under the permissions of another queue.
 func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 	switch {
 	case queue == t.Queue:
@@ -60,7 +62,7 @@ func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 	return Accepted
 }
 
-// TrustsEveryMove reports whether TrustOutcome accepts any task.
+// TrustsEveryMove reports whether TrustOutcome accepts every task for this queue and token.
 func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
 	return !m.requiresSignalRole(queue) && m.vouchesForSteps(mover, queue)
 }

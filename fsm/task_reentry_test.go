@@ -14,7 +14,7 @@ func TestEveryRetryKeepsTheLimitOfAFanOut(t *testing.T) {
 		"a filter":       sweepCmd(&fsmpb.Sweep{Action: uint32(SweepRetry), What: &fsmpb.TaskFilter{States: []uint32{uint32(Dead)}}}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := workflowTest{newTestMachine(t), t} // it fails at level 4, and is retried after the upgrade
+			w := workflowTest{newTestMachine(t), t} // the fan-out fails at level 4, and is retried after the upgrade
 			w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", Level: 4}), finalizeCmd(4), openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true, Slots: 9}))
 			w.suspend(w.submit(&fsmpb.TaskSpec{}), fanOutCalls(5, 2, &fsmpb.TaskSpec{})...)
 			for _, id := range []uint64{2, 3, 4, 5, 6, 1} {

@@ -10,13 +10,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A retry can bring records from the archive, which are loaded back into the table for retryOne. fsmpb.ArchivedTasks
-// states the rules. Loading a record erases it from the archive, so the erasures tell whether a record is current (S54).
+// A retry can carry records from the archive, which are loaded back into the state for retryOne.
+// fsmpb.ArchivedTasks documents the rules. Loading a record erases it from the archive, so the
+// erasures show whether a record is still current (S54).
 
-// MaxReloaded is how many records one retry can bring.
+// MaxReloaded is the maximum number of archived records that one retry can carry.
 const MaxReloaded = 1000
 
-// ArchivedTaskToProto returns a record of the archive in the form that a retry carries.
+// ArchivedTaskToProto encodes an archived task, with its number in the archive, in the form that a
+// retry carries.
 func ArchivedTaskToProto(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
 	var e record.SnapshotEncoder
 	e.Task(t)
@@ -27,10 +29,11 @@ func ArchivedTaskToProto(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
 	return a, proto.Unmarshal(e.Buf, a.Task)
 }
 
-// retryWithArchived is retryByID with the records that a command has brought.
+// retryWithArchived is like retryByID, but first loads the archived records that the command
+// carries. It unloads them again if the retry is rejected.
 func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions) (_ Outcome, cause uint64) {
 	archived, o := m.decodeArchivedTasks(c)
-	if o != Accepted && m.isMissing(id) { // else an equal retry may have loaded the task, and used up the blobs
+	if o != Accepted && m.isMissing(id) { // if the task exists, an identical retry may have loaded it and released the blobs
 		return o, 0
 	}
 	records, callers := m.currentRecords(archived.GetTasks()), m.currentRecords(archived.GetCallers())
@@ -67,7 +70,7 @@ func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions
 	return o, cause
 }
 
-// decodeArchivedTasks decodes what a retry has brought.
+// decodeArchivedTasks decodes the archived records that a retry carries, inline or in blobs.
 func (m *Machine) decodeArchivedTasks(c *fsmpb.Retry) (*fsmpb.ArchivedTasks, Outcome) {
 	if !m.requireBlobs(c.ArchivedBlobs) {
 		return nil, NoBlob
@@ -89,8 +92,8 @@ func (m *Machine) decodeArchivedTasks(c *fsmpb.Retry) (*fsmpb.ArchivedTasks, Out
 	return archived, Accepted
 }
 
-// requireBlobs reports whether these blobs exist, and notes that the command needs them. The leader has uploaded them, so
-// the caller need not have shown their bytes.
+// requireBlobs reports whether all these blobs exist, and records that the command needs them. The
+// leader has uploaded them, so the command's caller need not have proven that it has their bytes.
 func (m *Machine) requireBlobs(refs []string) bool {
 	if slices.ContainsFunc(refs, func(ref string) bool { return m.blobs.byRef[ref] == nil }) {
 		return false
@@ -99,9 +102,10 @@ func (m *Machine) requireBlobs(refs []string) bool {
 	return true
 }
 
-// currentRecords decodes the records that are their tasks' latest, and that the table does not have.
+// currentRecords decodes those archived records that are the latest of their tasks, and whose tasks
+// are not in the state.
 func (m *Machine) currentRecords(list []*fsmpb.ArchivedTask) (current []*Task) {
-	erasures := make(map[uint64][]*fsmpb.Erasure) // by task; 0: of queues
+	erasures := make(map[uint64][]*fsmpb.Erasure) // keyed by task id; key 0 holds the erasures of queues
 	for _, a := range list {
 		erasures[a.GetTask().GetId()] = nil
 	}
@@ -126,8 +130,9 @@ func (m *Machine) currentRecords(list []*fsmpb.ArchivedTask) (current []*Task) {
 	return current
 }
 
-// reloadTask adds the record of a finished task to the table, and returns it, or nil and why not. It undoes the counting of
-// discard by moving the task into its queue, because the totals never decrease (S16).
+// reloadTask adds an archived record of a finished task to the state, and returns the stored task.
+// On failure it returns nil and the reason. A queue's totals never decrease, so instead of undoing
+// the count of the trim, it counts the task as moved into its queue (S16).
 func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 	_, exists := m.tasks.Get(r.ID)
 	var batch *batchState
@@ -164,7 +169,7 @@ func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 	return &t, Accepted
 }
 
-// unloadTask undoes reload, so a rejected retry leaves its records in the archive.
+// unloadTask undoes reloadTask, so that a rejected retry leaves its records in the archive.
 func (m *Machine) unloadTask(t *Task) {
 	q := m.queueStates[t.Queue]
 	m.drop(q, t)
@@ -173,8 +178,8 @@ func (m *Machine) unloadTask(t *Task) {
 	m.updateIdle(q)
 }
 
-// commitReload erases the archive's copy of a record that stays in the table. How its absent parents have finished is
-// no longer known (S34).
+// commitReload erases the archive's copy of a reloaded task that stays in the state. It marks the
+// task's absent parents as lost, because their outcomes are no longer known (S34).
 func (m *Machine) commitReload(t *Task) {
 	m.recordErasure(&fsmpb.Erasure{Task: t.ID, Counts: encodeSeriesCounts(m.archive.Counts)})
 	if requiresParentSuccess(t) {
@@ -182,7 +187,8 @@ func (m *Machine) commitReload(t *Task) {
 	}
 }
 
-// findMissingRecord returns a task without a record that the retry of t cannot do without, or 0.
+// findMissingRecord returns the id of a task that the retry of t requires and that has no record,
+// or 0.
 func (m *Machine) findMissingRecord(t *Task, opts retryOptions, loaded map[uint64]*Task) uint64 {
 	if t.State == Succeeded {
 		return 0

@@ -8,11 +8,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// What the retry of an archived task needs from the archive. The leader collects it, and the table checks it.
+// This file determines which archived records the retry of an archived task needs. The leader
+// collects those records, and the state machine checks that none is missing.
 
-// RecordsForRetry yields the tasks whose records retention keeps for the retry of t: its children and its inputs, and in
-// turn theirs, if they have failed and are in archived. The loop may add the task that it has just got to that map. The
-// second value is false if the retry can do without the record. A task can come more than once.
+// RecordsForRetry yields the ids of the tasks that retention keeps for a retry of t. These are t's
+// children and inputs, and recursively those of each such task that has failed and is in archived.
+// The loop body may add the task that was just yielded to archived. The second value is false if
+// the retry can proceed without the record. An id may be yielded more than once.
 func RecordsForRetry(t *Task, from string, atOnce bool, archived map[uint64]*Task) iter.Seq2[uint64, bool] {
 	return func(yield func(uint64, bool) bool) {
 		w := retryWalk{archived: archived, seen: map[uint64]bool{t.ID: true}, yield: yield}
@@ -56,8 +58,8 @@ func (w *retryWalk) descend(id uint64, resumed bool) bool {
 	return w.walkDependencies(t, "", resumed, false)
 }
 
-// childrenForRetry returns the children that a retry of t would resume or read, and the other failed ones, which a
-// later retry from a step can resume.
+// childrenForRetry returns the children that a retry of t would resume or read. handled lists the
+// other failed children, which a later retry from a step can resume.
 func childrenForRetry(t *Task, from string) (needed, handled []uint64) {
 	s := t.Steps()
 	if from != "" {
@@ -80,8 +82,9 @@ func childrenForRetry(t *Task, from string) (needed, handled []uint64) {
 	return needed, handled
 }
 
-// WithoutDiscarded returns a copy of a failed task without the blobs that its retry discards, which may be gone by
-// now: its result, a payload that the change replaces, and those of the steps that are done again.
+// WithoutDiscarded returns a copy of a failed task without the blobs that its retry discards,
+// because they may no longer exist. These are its result, a payload that the change replaces, and
+// the blobs of the steps that will run again.
 func WithoutDiscarded(old *Task, from string, c *fsmpb.Change) *Task {
 	t := *old
 	if len(t.OwnedBlobs()) == 0 {

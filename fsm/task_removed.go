@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/packed"
 
-// Removed is the whole record of a task that has left the table, not yet read. It is immutable, and does not depend on
-// the Machine. It keeps a part of the table's memory or files, so do not keep it for long.
+// Removed is a handle to the complete record of a task that has been removed from the state.
+// Creating it does not read the record. It is immutable, and independent of the Machine. It pins
+// some of the state's memory or files, so do not retain it for long.
 type Removed struct{ held packed.Held[Task] }
 
 // Removed returns the record of a TaskTrimmed event.
@@ -14,20 +15,22 @@ func (e *Event) Removed() Removed {
 	return Removed{*e.held}
 }
 
-// RemovedReader reads removed tasks, for any one goroutine. That is fastest in the order of their removal. The zero value
-// is ready for use.
+// RemovedReader reads removed tasks, which is fastest in the order of their removal. It is not safe
+// for concurrent use. The zero value is ready for use.
 type RemovedReader struct {
 	reader  packed.HeldReader[Task]
 	decoder taskDecoder
 }
 
-// Read returns a task, and may have to read it from disk. head is what Packer.AppendHead would write for it, or nil. Both
-// are valid until the next call: see Task.Detach.
+// Read returns a removed task, and may have to read it from disk. head is either nil or the
+// encoding that Packer.AppendHead would write for the task. Both are valid only until the next
+// call. Use Task.Detach to retain the task.
 func (r *RemovedReader) Read(removed Removed) (t *Task, head []byte, err error) {
 	return r.reader.Read(removed.held, &r.decoder)
 }
 
-// Release lets go of the table's memory and files. The reader can be used again.
+// Release drops the reader's references to the state's memory and files. The reader can be used
+// again.
 func (r *RemovedReader) Release() {
 	r.reader.Release()
 	clear(r.decoder.buffers)

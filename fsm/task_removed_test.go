@@ -38,7 +38,8 @@ func (r readCounter) ReadAt(b []byte, at int64) (int, error) {
 	return r.ReaderAt.ReadAt(b, at)
 }
 
-// finishOnDisk runs tasks on a table that keeps about above bytes of them in memory, and returns their records.
+// finishOnDisk runs tasks on a state whose Spill.Above is above, and returns the finished tasks by
+// id.
 func finishOnDisk(t *testing.T, tasks int, above int64, reads *int) (*testMachine, map[uint64]*Task) {
 	t.Helper()
 	w := newTestMachine(t)

@@ -10,31 +10,35 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A submit may replace the waiting task of its unique key, so that a burst of submits runs once, with
-// what the last one said. The task keeps its id and what others have made of it: who waits for it,
-// what it waits for, its signals, its schedule and its maker.
+// A submit may replace the waiting task that holds its unique key, so that a burst of submits runs
+// once, with the spec of the last submit. The task keeps its id, its dependents, its parents, its
+// signals, its schedule and its creator.
 //
-// From level 4 on the last version wins (S28). A task that has started cannot take a new payload, so the
-// submit creates a task, and marks all older ones of the key that could still run:
+// From level 4 on, the last version wins (S28). A task that has started cannot take a new payload,
+// so the submit creates a new task, and marks as replaced all older tasks with the key that could
+// still run. The effect depends on the older task:
 //
 //	waits for an attempt      it is cancelled
-//	runs, or is a workflow    the new task waits for it; any but a workflow gets no attempt after a failure
+//	runs, or is a workflow    the new task waits for it. Unless it is a workflow, it gets no
+//	                          further attempt after a failure
 //	is Dead or Cancelled      it cannot be retried
 
-// mayReplace reports whether a spec can take the place of a waiting task. One with parents cannot:
-// they could wait for that very task.
+// mayReplace reports whether a spec can replace a waiting task. A spec with parents cannot, because
+// its parents could be waiting for that very task.
 func mayReplace(spec *fsmpb.TaskSpec) bool {
 	return spec.GetReplace() && len(spec.GetAfter())+len(spec.GetAfterItems()) == 0 && spec.GetBroadcast() == nil
 }
 
-// isReplaceable reports whether a later submit may take the place of t, which has a unique key. A task of a
-// batch stays what its batch was submitted with, and a broadcast what its audience gets.
+// isReplaceable reports whether a later submit may replace t, which must have a unique key. Tasks
+// of batches and broadcasts cannot be replaced: a batch keeps the tasks that it was submitted with,
+// and a broadcast the contents that its audience receives.
 func isReplaceable(t *Task) bool { return t.Broadcast() == nil && t.Extras.Batch == 0 }
 
-// neverStarted reports whether t waits, and has started in no generation.
+// neverStarted reports whether t is waiting, and has not started in any generation.
 func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len(t.Ended) == 0 }
 
-// mustFinish reports whether a newer version lets t go on: cancelling it would leave its work half done.
+// mustFinish reports whether t continues although a newer version replaces it, because cancelling
+// it would leave its work half done.
 func mustFinish(t *Task) bool { return t.IsHeldBySession() || t.IsWorkflow() && t.Unfinished() }
 
 // isOlderVersion reports whether t has released its unique key, and could still run or be retried.
@@ -43,8 +47,8 @@ func isOlderVersion(t *Task) bool {
 		isReplaceable(t) && (t.Unfinished() || !t.IsReplaced())
 }
 
-// olderVersionsOf returns the older versions that a spec replaces, by id. Those that the caller may not
-// cancel are none of its business.
+// olderVersionsOf returns the older versions that a spec replaces, in id order. It omits those that
+// the command's caller may not cancel.
 func (m *Machine) olderVersionsOf(spec *fsmpb.TaskSpec) (older []*Task) {
 	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
@@ -57,7 +61,8 @@ func (m *Machine) olderVersionsOf(spec *fsmpb.TaskSpec) (older []*Task) {
 	return older
 }
 
-// holderToReplace returns the holder of a spec's unique key, if the spec replaces it; else nil.
+// holderToReplace returns the task that holds a spec's unique key if the spec replaces that task,
+// and otherwise nil.
 func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	if !mayReplace(spec) {
 		return nil
@@ -69,8 +74,9 @@ func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	return t
 }
 
-// cancelSweptVersions cancels at once the tasks that specs would replace and that a sweep is still to cancel:
-// what is submitted after a sweep is no part of it (S14).
+// cancelSweptVersions immediately cancels the tasks that specs would replace and that a running
+// sweep has yet to cancel. Otherwise the sweep would cancel work that was submitted after it
+// started (S14).
 func (m *Machine) cancelSweptVersions(specs []*fsmpb.TaskSpec) {
 	if len(m.sweeps.active) == 0 {
 		return
@@ -88,8 +94,9 @@ func (m *Machine) cancelSweptVersions(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// debounce makes a spec the last version of its unique key: Replaced, with the task that has become it,
-// or Accepted, with a new one. OutcomeNone means that the spec is an ordinary submit.
+// debounce makes a spec the latest version of its unique key. It returns Replaced and the id of the
+// task that it updated in place, or Accepted and the id of a new task. It returns OutcomeNone if
+// the spec must be handled as an ordinary submit.
 func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uint64) {
 	holder := m.holderToReplace(spec)
 	if holder == nil && (!m.atLevel(feature.LastVersionWins) || !mayReplace(spec) || m.TaskOfUniqueKey(spec.GetUniqueKey()) != 0) {
@@ -108,7 +115,7 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uin
 	m.markReplaced(older, m.lastTask+1)
 	for _, t := range older {
 		if mustFinish(t) {
-			spec = proto.CloneOf(spec) // the command stays as the log has it
+			spec = proto.CloneOf(spec) // the command must stay as it is in the log
 			spec.After, spec.AfterRun = append(spec.After, t.ID), true
 		}
 	}
@@ -117,15 +124,16 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uin
 	return Accepted, id
 }
 
-// waitsForOlderVersions reports whether t cannot start before those of the older versions that go on.
+// waitsForOlderVersions reports whether t already waits for each of the older versions that must
+// finish.
 func waitsForOlderVersions(t *Task, older []*Task) bool {
 	return !slices.ContainsFunc(older, func(o *Task) bool {
 		return mustFinish(o) && !(t.IsBlocked() && slices.Contains(t.Extras.After, Parent{Task: o.ID, Generation: o.Generation}))
 	})
 }
 
-// followsOlderVersion reports whether one of t's parents is an older version that has not finished. Not
-// even a retry at once may overtake it.
+// followsOlderVersion reports whether one of t's parents is an unfinished older version. Even a
+// retry with AtOnce must not overtake that parent.
 func (m *Machine) followsOlderVersion(t *Task) bool {
 	return t.Extras != nil && t.Extras.UniqueKey != "" && slices.ContainsFunc(t.Extras.After, func(p Parent) bool {
 		o, ok := m.tasks.Get(p.Task)
@@ -133,12 +141,12 @@ func (m *Machine) followsOlderVersion(t *Task) bool {
 	})
 }
 
-// markReplaced notes in older versions which task has replaced them.
+// markReplaced records in each older version the id of the task that has replaced it.
 func (m *Machine) markReplaced(older []*Task, by uint64) {
 	for _, old := range older {
 		if !old.IsReplaced() {
 			q, t := m.queueStates[old.Queue], *old
-			if m.blocksKey(old) { // its queue may have no other event
+			if m.blocksKey(old) { // the queue may get no other event
 				m.emit(Event{Kind: QueueOpened, Name: old.Queue})
 			}
 			t.EditExtras().ReplacedBy = by
@@ -148,7 +156,7 @@ func (m *Machine) markReplaced(older []*Task, by uint64) {
 	}
 }
 
-// cancelReplaced cancels those of the older versions that only wait for an attempt.
+// cancelReplaced cancels the older versions that are only waiting for an attempt.
 func (m *Machine) cancelReplaced(older []*Task) {
 	for _, old := range older {
 		if old.Unfinished() && !mustFinish(old) {
@@ -158,26 +166,25 @@ func (m *Machine) cancelReplaced(older []*Task) {
 	}
 }
 
-// replaceWaitingTask gives the waiting task old what a spec says. The request id of the submit before still
-// stands for the task, for as long as if that one had ended.
+// replaceWaitingTask updates the waiting task old in place from a spec. The request id of the
+// previous submit still refers to the task, and expires as if that submit's task had finished now.
 func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *taskOrigin) {
 	q := m.queueStates[old.Queue]
-	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime}) // no follow-up has a unique key
+	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime}) // a follow-up never has a unique key
 	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, old.Maker))
 	t.Generation, t.SubmittedAt = old.Generation, old.SubmittedAt
 	x := t.Extras
 	x.After, x.AfterRun, x.Waiting, x.Steps = old.Extras.After, old.Extras.AfterRun, old.Extras.Waiting, old.Extras.Steps
 	x.ReadsInputs = old.Extras.ReadsInputs
 	if t.EligibleAt = capStartTime(t.EligibleAt, old.SubmittedAt, spec); t.EligibleAt <= m.now {
-		t.EligibleAt = min(old.EligibleAt, m.now) // who waits for a worker keeps his place
+		t.EligibleAt = min(old.EligibleAt, m.now) // a task that waits for a worker keeps its position in the queue
 	}
 	m.freeRequest(old)
 	m.registerRequestID(t, spec, m.callerToken(), from)
 	m.admitReplacement(old, t)
 }
 
-// capStartTime returns the earliest start of a task, which a spec bounds by the time since its first
-// submit.
+// capStartTime limits a task's start time to the spec's AtLatest after the first submit.
 func capStartTime(start, submitted int64, spec *fsmpb.TaskSpec) int64 {
 	if spec.GetAtLatest() <= 0 {
 		return start

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// What is submitted after a purge is no part of it (S14), also while the purge still has tasks to cancel.
+// A purge does not affect a task that is submitted after it (S14), even while the purge still has
+// tasks to cancel.
 func TestReplaceAfterSweep(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -30,7 +31,8 @@ func TestReplaceAfterSweep(t *testing.T) {
 	checkMachine(t, w.m)
 }
 
-// Who repeats the submit that has replaced another's task is told of the task, also when that is gone.
+// A client that repeats a submit which replaced another client's task gets that task's id, even
+// after the task was trimmed.
 func TestRepeatedReplaceReturnsExistingTask(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -55,9 +57,9 @@ func TestRepeatedReplaceReturnsExistingTask(t *testing.T) {
 	}
 }
 
-// TestBurstOfReplacesIsDebounced: a thousand submits of one unique key within ten seconds run once, with what the last of
-// them said. A shorter at_latest makes a few runs of them, each no later than that after its first
-// submit.
+// A thousand submits of one unique key within ten seconds run once, with the last payload. With a
+// shorter at_latest they run a few times, each time at most at_latest after the first submit that
+// the run covers.
 func TestBurstOfReplacesIsDebounced(t *testing.T) {
 	const submits, interval = 1000, 10 * Millisecond
 	for _, tt := range []struct {
@@ -96,8 +98,8 @@ func TestBurstOfReplacesIsDebounced(t *testing.T) {
 	}
 }
 
-// TestReplaceAmongSpilled: a task that is replaced in the midst of a long queue, whose payloads are on
-// disk, has the new payload only, also in a snapshot.
+// A task that is replaced in the middle of a long, spilled queue has only the new payload, also in
+// a snapshot.
 func TestReplaceAmongSpilled(t *testing.T) {
 	w := newTestMachine(t)
 	specs := benchSpecs(idsPerPage)

@@ -7,22 +7,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// requestRecord is the task that a request id has created, or replaced (S3). Frozen.
+// requestRecord maps a request id to the task that its submit created or replaced (S3). It is
+// immutable.
 type requestRecord struct {
 	id        string
 	number    uint64 // see requestTable
 	task      uint64
 	digest    uint64
 	createdAt int64
-	creator   uint64 // who submitted that; the task may have another maker, or no record any more
-	queue     string // whose window applies, even if the task moves or the queue is removed; "": KeepRequestID
+	// creator is the number of the token that submitted the request. The task may have a different
+	// creator, or may have been trimmed.
+	creator uint64
+	// queue is the queue whose idempotency window applies, even if the task moves or the queue is
+	// removed. If it is empty, the window is KeepRequestID.
+	queue string
 }
 
-// expiry is when a request id may be dropped, if its task has ended or is trimmed by then.
+// expiry returns the time at which the request id may be dropped, provided that its task has
+// finished or is trimmed by then.
 func (r *requestRecord) expiry(window int64) int64 { return base.AddTime(r.createdAt, window) }
 
-// requestWindow returns for how long the request ids of a queue are kept. A change applies to the stored ids too:
-// otherwise nothing could free the memory that they take.
+// requestWindow returns how long the request ids of a queue are retained. A change of the window
+// also applies to stored ids, because there would otherwise be no way to free their memory.
 func (m *Machine) requestWindow(queue string) int64 {
 	q := m.queueStates[queue]
 	if q == nil {
@@ -35,8 +41,8 @@ func (m *Machine) isRequestExpired(r *requestRecord) bool {
 	return r.expiry(m.requestWindow(r.queue)) <= m.now
 }
 
-// TaskOfRequest returns the task that a request id has created, 0 if none is known. Its record may be
-// trimmed.
+// TaskOfRequest returns the id of the task that a request id has created, or 0 if the request id is
+// unknown. The task may have been trimmed.
 func (m *Machine) TaskOfRequest(id string) uint64 {
 	if r := m.requests.get(id); r != nil {
 		return r.task
@@ -44,13 +50,15 @@ func (m *Machine) TaskOfRequest(id string) uint64 {
 	return 0
 }
 
-// registerRequestID has the request id of a maker's spec stand for t, whose task it is.
+// registerRequestID stores t's request id, if it has one, as referring to t. creator is the token
+// that submitted spec.
 func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint64, from *taskOrigin) {
 	if t.RequestID == "" {
 		return
 	}
 	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creator: creator}
-	// Outbox relays resend a row for almost KeepRequestID, whatever its queue, and release its id themselves.
+	// An outbox relay resends a row for almost KeepRequestID, whatever the row's queue, and
+	// releases the id itself.
 	needsFullDay := from.releasesRequests && m.requestWindow(t.Queue) <= KeepRequestID
 	if m.atLevel(feature.KeyWindows) && !needsFullDay {
 		r.queue = t.Queue
@@ -58,8 +66,8 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 	m.requests.add(r)
 }
 
-// freeRequest lets the request id of an ended task expire: at its time, or at once if that has
-// passed.
+// freeRequest lets the request id of a finished task expire at the end of its window. It drops the
+// id immediately if that time has passed.
 func (m *Machine) freeRequest(t *Task) {
 	if r := m.requestOf(t); r != nil {
 		if m.isRequestExpired(r) {
@@ -70,15 +78,15 @@ func (m *Machine) freeRequest(t *Task) {
 	}
 }
 
-// holdRequest keeps the request id of a task that is retried.
+// holdRequest prevents the request id of a retried task from expiring.
 func (m *Machine) holdRequest(t *Task) {
 	if r := m.requestOf(t); r != nil {
 		m.stopExpiry(r)
 	}
 }
 
-// requestOf returns the request that created t, if it is still there. Its id may have been dropped
-// and used again for another task.
+// requestOf returns the request that created t, or nil if its id has been dropped or reused for
+// another task.
 func (m *Machine) requestOf(t *Task) *requestRecord {
 	if t.RequestID == "" {
 		return nil
@@ -90,10 +98,13 @@ func (m *Machine) requestOf(t *Task) *requestRecord {
 	return r
 }
 
-// forgetRequests frees request ids before their time. S3 then depends on the caller: no submit with
-// them may count any more. He knows that once the table's time is past the latest Submit.until of
-// them. Others' ids he may free where he may submit; of a task without a record nobody knows the
-// queue. The result counts what is free now.
+// forgetRequests drops request ids before they expire. S3 then depends on the client, which must be
+// sure that no submit with those ids can still take effect. That is the case once the state
+// machine's time is past the latest Submit.until of those submits.
+//
+// A client may drop another token's id if it may submit to the task's queue. If the task has been
+// trimmed, its queue is unknown, so the client must be allowed to submit to all queues. The result
+// counts the ids that were released.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	result := Result{Outcome: Accepted}
 	for _, id := range c.GetRequestIds() {
@@ -138,9 +149,10 @@ func (m *Machine) stopExpiry(r *requestRecord) {
 	}
 }
 
-// expireRequests drops expired request ids, about as many as limit. They do not count against the entry's
-// budget, so the millions that a shorter window makes due delay nothing else, and nothing else delays them. Those of
-// one instant go together, because their order differs between masters. One entry has created them, so they are few.
+// expireRequests drops about limit expired request ids. They are not charged to the entry's budget,
+// so the millions of ids that a shorter window can make due neither delay other work nor are
+// delayed by it. Ids with the same expiry time are always dropped together, because their order
+// differs between masters. A single entry has created them, so they are few.
 func (m *Machine) expireRequests(limit int) {
 	for dropped := 0; dropped < limit; {
 		at := m.requests.nextDeadline()

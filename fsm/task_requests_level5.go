@@ -2,10 +2,10 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/feature"
 
-// Before level 6 the number of request ids is limited, and they expire among the due names.
+// Before level 6, the number of request ids is limited, and they expire through Machine.dueNames.
 
-// canAddRequests reports whether n more request ids can be stored. From level 6 on only the leader's memory and
-// disk limit them.
+// canAddRequests reports whether n more request ids can be stored. From level 6 on, only the
+// leader's memory and disk limit them.
 func (m *Machine) canAddRequests(n int) bool {
 	switch {
 	case m.atLevel(feature.KeyWindows):
@@ -16,8 +16,9 @@ func (m *Machine) canAddRequests(n int) bool {
 	return m.requests.Len()+n <= maxUnpackedRequestIDs
 }
 
-// queueDueRequests moves the request ids that expire first to the due names, if it is their turn. Those
-// of one instant expire in alphabetical order.
+// queueDueRequests moves the request ids that expire first to the due names, if they have expired
+// and no other name is due earlier. Ids with the same expiry time are then dropped in alphabetical
+// order.
 func (m *Machine) queueDueRequests() {
 	at := m.requests.nextDeadline()
 	if at == 0 || at > m.now || m.atLevel(feature.KeyWindows) {
@@ -33,8 +34,9 @@ func (m *Machine) queueDueRequests() {
 	}
 }
 
-// unqueueDueRequests undoes queueDueRequests, which changes no decision. A master that has loaded a snapshot has no
-// request ids among its due names. So the index cache and the upgrade to level 6 must not leave any there (C1).
+// unqueueDueRequests undoes queueDueRequests, which affects no decision. A master that has loaded a
+// snapshot has no request ids among its due names, so the index cache and the upgrade to level 6
+// must not leave any there (C1).
 func (m *Machine) unqueueDueRequests() {
 	for _, it := range m.dueNames.Items() {
 		if it.kind == dueRequest {

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestRequestIDsExpireInOrder: where an entry's budget ends among request ids of one instant, all masters
-// and all versions have dropped the same ones: the oldest, and of those the first in the alphabet.
+// If an entry's budget runs out among request ids with the same expiry time, all masters and all
+// versions must have dropped the same ids: the oldest first, and among those in alphabetical order.
 func TestRequestIDsExpireInOrder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -64,8 +64,8 @@ func limitedTickCmd(limit uint32) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{Most: limit}}}
 }
 
-// TestShorterWindowExpiresInSteps: each tick drops a bounded part of the ids that a shorter window has made due, the
-// same part on every master, and still does its other work.
+// Each tick drops a bounded number of the ids that a shorter window has made due, the same ones on
+// every master, and still does its other work.
 func TestShorterWindowExpiresInSteps(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -94,7 +94,7 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 	}
 }
 
-// TestUpgradeAmidExpiry: the level rises while a tick has stopped among the request ids of one instant.
+// The feature level rises after a tick has stopped among request ids with the same expiry time.
 func TestUpgradeAmidExpiry(t *testing.T) {
 	w := newMachineAtLevel(t, 5)
 	submitFinished(w, "q", 30)

@@ -9,19 +9,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// retryOptions is how a task is retried.
+// retryOptions specifies how a task is retried.
 type retryOptions struct {
-	atOnce     bool          // not after its parents
-	held       bool          // at level 4: it is a called task beyond the limit of its group
-	fromStep   string        // the step that is done again; "": none
-	dependents bool          // with the tasks that its failure has cancelled
-	change     *fsmpb.Change // nil: none
-	mover      uint64        // the token that has asked for the change
+	atOnce     bool          // do not wait for the task's parents
+	held       bool          // level 4 only: a child task beyond the limit of its group
+	fromStep   string        // the first step to run again, or ""
+	dependents bool          // also retry the tasks that its failure has cancelled
+	change     *fsmpb.Change // may be nil
+	mover      uint64        // number of the token that requested the change
 
-	callers map[uint64]*Task // archived tasks above it, by id
+	callers map[uint64]*Task // archived callers of the task, by id
 }
 
-// retry starts the next generation of Dead and Cancelled tasks.
+// retry applies a Retry command, which starts the next generation of Dead and Cancelled tasks.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
 	opts := retryOptions{atOnce: c.GetAtOnce(), dependents: c.GetDependents(), change: c.GetChange(), mover: m.callerToken()}
@@ -44,7 +44,7 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 	return r
 }
 
-// retryByID returns the outcome of a task's retry, and the parent that has caused ParentFailed.
+// retryByID retries a task, and returns the outcome. For ParentFailed, cause is the failed parent.
 func (m *Machine) retryByID(id uint64, opts retryOptions) (_ Outcome, cause uint64) {
 	t, o := m.findTask(id)
 	if t != nil {
@@ -56,8 +56,8 @@ func (m *Machine) retryByID(id uint64, opts retryOptions) (_ Outcome, cause uint
 	return o, 0
 }
 
-// retryOne retries a task if it can be retried. It is the path of every retry that a caller asks for: by
-// id, by filter, of dead letters and of dependents.
+// retryOne retries a task if that is allowed. Every retry that a client requests passes through it:
+// by id, by filter, of dead letters and of dependents.
 func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	switch {
 	case t.State != Dead && t.State != Cancelled:
@@ -87,13 +87,13 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	return Accepted
 }
 
-// retryOutcome checks whether a Dead or Cancelled task can be retried. For a target, its broadcast
-// is checked if it has ended without success, since it opens again with it. While a broadcast is
-// being cancelled, its targets cannot be retried; once retention has begun to remove them, neither
-// can the broadcast.
+// retryOutcome checks whether a Dead or Cancelled task can be retried. For a target whose broadcast
+// has finished without success, it checks the broadcast, which the retry would reopen. The targets
+// of a broadcast cannot be retried while it is being cancelled. Once retention has started to
+// remove its targets, the broadcast cannot be retried either.
 func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, retryOptions{}) }
 
-// retryOutcomeWith is retryOutcome for a retry that may also change the task.
+// retryOutcomeWith is like retryOutcome for a retry that may also change the task.
 func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	switch {
 	case t.IsReplaced() && !base.Mutated("S28"):
@@ -124,13 +124,14 @@ func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	return m.reentryOutcome(t, opts.change, opts.mover)
 }
 
-// wasCancelledWithParent reports whether t never started since a parent did not succeed.
+// wasCancelledWithParent reports whether t was cancelled before it started, because a parent did
+// not succeed.
 func wasCancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 
-// waitForParentsAgain has t, a copy that is retried, wait for the present generations of its parents. It
-// reports whether one of them has not finished.
+// waitForParentsAgain makes t, a draft that is being retried, wait for the current generations of
+// its parents. It reports whether one of them is unfinished.
 func (m *Machine) waitForParentsAgain(t *Task) bool {
 	if !m.atLevel(feature.RetryDependents) || t.Extras == nil || len(t.Extras.After) == 0 {
 		return false
@@ -142,7 +143,7 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 		if u, ok := m.tasks.Get(p.Task); ok {
 			p.Generation = u.Generation
 		}
-		if children := m.dependencies.notifying[p.Task]; len(children) > 0 { // as a child of an earlier generation, cancelled since
+		if children := m.dependencies.notifying[p.Task]; len(children) > 0 { // t may be listed as a child of an earlier generation, and was cancelled since
 			if at, found := slices.BinarySearch(children, t.ID); found {
 				m.dependencies.notifying[p.Task] = slices.Delete(children, at, at+1)
 			}
@@ -152,9 +153,10 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 	return x.Waiting
 }
 
-// continueDependentRetries continues what dependencyGraph.planRetry began, within the entry's budget: task by
-// task, with the dependents of each. One stays cancelled while another parent has not succeeded, or
-// if it cannot be retried. Bulk retries come first: they may retry that parent.
+// continueDependentRetries continues the retries that dependencyGraph.planRetry has planned, within
+// the entry's budget. It retries one task at a time, and plans the same for that task's dependents.
+// A task stays cancelled if another of its parents has failed, or if it cannot be retried. Bulk
+// retries of dead tasks run first, because they may retry that other parent.
 func (m *Machine) continueDependentRetries() {
 	for m.budget > 0 && len(m.dead.retries) == 0 {
 		parent, after, ok := m.dependencies.retriedParents.Min()

@@ -7,10 +7,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// retryInBulk retries one task of a bulk retry, and reports whether it runs again. dead is nil for a sweep.
+// retryInBulk retries one task of a bulk retry, and reports whether the task will run again. dead
+// is nil for a sweep.
 //
-// full has the ordered queues in which the bulk retry has skipped a task for lack of room. Their later tasks are
-// skipped too, because they would overtake it (S27).
+// full lists the ordered queues in which the bulk retry has skipped a task because the queue was
+// full. Their later tasks are skipped too, because they would overtake that task (S27).
 func (m *Machine) retryInBulk(t *Task, opts retryOptions, dead *fsmpb.DeadRetry, full *[]string) bool {
 	if m.resumesWithCaller(t, dead) {
 		m.budget--
@@ -25,13 +26,14 @@ func (m *Machine) retryInBulk(t *Task, opts retryOptions, dead *fsmpb.DeadRetry,
 	return o == Accepted
 }
 
-// changeBeforeResume changes a finished child that its caller will resume, and reports whether it could. A full
-// queue is no obstacle, because the child waits for room then.
+// changeBeforeResume applies a change to a finished child that its caller will resume, and reports
+// whether that was allowed. A full queue does not prevent the change, because the resumed child
+// then waits for capacity.
 func (m *Machine) changeBeforeResume(t *Task, opts retryOptions) bool {
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && o != QueueFull {
 		return false
 	}
-	if t.Deferral() != nil { // its line may be that of another queue now
+	if t.Deferral() != nil { // it may be waiting for capacity in a queue that it is about to leave
 		m.endCapacityWait(t)
 		t, _ = m.tasks.Get(t.ID)
 	}
@@ -45,9 +47,10 @@ func (m *Machine) recordFullQueue(full *[]string, queue string, o Outcome) {
 	}
 }
 
-// resumesWithCaller reports whether a caller above t is retried too, and resumes t when it starts. By itself, t
-// would run outside that caller's turn and its fan-out's limit (S27, S37). A sweep comes to callers first, but a
-// retry of dead letters may still have them ahead.
+// resumesWithCaller reports whether one of t's direct or indirect callers is also retried, and will
+// resume t when it starts. If t were retried by itself, it would bypass that caller's position in
+// an ordered queue and its fan-out's limit (S27, S37). A sweep reaches callers before their
+// children, but a retry of dead letters may reach them later.
 func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
 	if !m.atLevel(feature.Cascades) || t.State != Dead && t.State != Cancelled || m.isAbandoned(t, nil) {
 		return false

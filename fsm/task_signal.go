@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// signal records what somebody sends to a task, whether it waits for that already or not.
+// signal applies a Signal command. It records the signal whether or not the task already waits for
+// it.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalLevel3(c)
@@ -35,7 +36,7 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		o = Duplicate
 	case t.State.Terminal(), t.Cancelling():
 		o = AlreadyTerminal
-	case t.Broadcast() != nil: // its targets have handlers
+	case t.Broadcast() != nil: // only its targets have handlers
 		o = NoHandler
 	default:
 		o = m.recordSignal(t, c)
@@ -43,9 +44,10 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
 
-// findRecipientByKey returns the task that a signal by unique key is for. That is the key's holder, unless an older
-// version waits for this signal: the holder cannot start before that version has finished. A repeated signal
-// finds the version that has received it. Without a holder, it is the last task that released the key by starting.
+// findRecipientByKey returns the id of the task that should receive a signal by unique key. That is
+// the key's holder, unless an older version waits for this signal, because the holder cannot start
+// before that version has finished. A repeated signal goes to the version that has already received
+// it. If the key has no holder, the recipient is the last task that released the key by starting.
 func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	key := c.GetUniqueKey()
 	holder, _ := m.Task(m.TaskOfUniqueKey(key))
@@ -79,7 +81,8 @@ func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool
 	return cmp.Or(waiting, last)
 }
 
-// signalRecipient returns the id of the task that a signal is for; 0: its unique key has none.
+// signalRecipient returns the id of the task that a signal is addressed to, or 0 if its unique key
+// has no task.
 func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	switch {
 	case c.GetUniqueKey() == "":
@@ -93,7 +96,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) u
 	return m.findRecipientByKey(c, permitted)
 }
 
-// IsAwaited reports whether the task of a signal waits for it.
+// IsAwaited reports whether the recipient of a signal currently waits for it.
 func (m *Machine) IsAwaited(c *fsmpb.Signal) bool {
 	t := m.tasks.Head(m.signalRecipient(c, func(*Task) bool { return true }))
 	return t != nil && m.waitsForSignal(t, c.GetName())
@@ -105,7 +108,7 @@ func (m *Machine) waitsForSignal(t *Task, name string) bool {
 	})
 }
 
-// callerMaySignal reports whether the caller may signal a task.
+// callerMaySignal reports whether the command's caller may signal a task.
 func (m *Machine) callerMaySignal(t *Task) bool {
 	return m.callerMay(rights.Signal, t.Queue) ||
 		(m.callerMayOperate(t) && !m.requiresSignalRole(t.Queue))
@@ -116,7 +119,8 @@ func (m *Machine) requiresSignalRole(queue string) bool {
 	return q != nil && q.rec.settings.GetRequireSignalRole()
 }
 
-// hasSignal reports whether a signal was sent with this request id.
+// hasSignal reports whether a history has received a signal with this name and request id. It is
+// false for an empty request id.
 func hasSignal(s *Steps, name, requestID string) bool {
 	return requestID != "" && slices.ContainsFunc(s.Done, func(d Step) bool {
 		if d.Kind == StepRestart {
@@ -127,12 +131,14 @@ func hasSignal(s *Steps, name, requestID string) bool {
 }
 
 const (
-	// maxReceipts is how many request ids of received signals a restart keeps: the newest.
+	// maxReceipts is the number of receipts of received signals that a restart keeps. It keeps the
+	// newest.
 	maxReceipts  = 1000
 	receiptBytes = 24
 )
 
-// signalReceipt returns the digest by which a signal is still known when a restart has dropped its step.
+// signalReceipt returns the digest by which a signal is still recognized after a restart has
+// dropped its step.
 func signalReceipt(name, requestID string) string {
 	sum := sha256.Sum256([]byte(name + "\x00" + requestID))
 	return hex.EncodeToString(sum[:receiptBytes/2])
@@ -152,7 +158,7 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	step.Index = nextSignalIndex(s, step.Name, m.now)
 	w, q := s.FindWait(step.StepKey), m.queueStates[old.Queue]
 	switch limit := q.rec.settings.MaxBytes; {
-	case w != nil && m.canAddAwaitedSignal(s, step.Size()): // a full queue needs its signals to drain
+	case w != nil && m.canAddAwaitedSignal(s, step.Size()): // ignores max_bytes, because a full queue needs its signals in order to drain
 	case w != nil, !m.canAddEarlySignal(s, step.Size()):
 		return StepsFull
 	case limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
@@ -170,10 +176,11 @@ func (m *Machine) deliverSignal(old *Task, step Step) {
 	m.emit(Event{Kind: StepRecorded, Task: t, Name: step.Name})
 }
 
-// nextSignalIndex returns the lowest index that no signal of a name has, and no timeout up to now.
+// nextSignalIndex returns the lowest index of a name that no signal has taken, and whose wait has
+// not timed out by now.
 func nextSignalIndex(s *Steps, name string, now int64) (next uint32) {
 	for i := len(s.Done) - 1; i >= 0 && next == 0; i-- {
-		if d := &s.Done[i]; d.IsSignal() && d.Name == name { // all lower indexes were taken when it got its own
+		if d := &s.Done[i]; d.IsSignal() && d.Name == name { // all lower indexes were taken when this signal got its index
 			next = d.Index + 1
 		}
 	}

@@ -10,11 +10,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Signals at the two ends of a task's life. A signal can start its recipient, keep it from succeeding, or stand in for
-// its cancellation. One that is left over stays in the record (S46).
+// This file handles signals at the start and the end of a task's life. A signal can start its
+// recipient, prevent it from succeeding, or replace its cancellation. A signal that was never
+// received stays in the task's record (S46).
 
-// signalWithStart signals the task of a unique key, which it submits if there is none. It does both or neither. Its
-// result is the signal's, with the item Accepted if the task is new. If the submit is rejected, it is the submit's.
+// signalWithStart signals the task with a unique key, and first submits that task if there is none.
+// If a submit is needed, either both take effect or neither does. The result is that of the signal,
+// with one item Accepted if the task is new. If the submit is rejected, the result is that of the
+// submit.
 func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
 	specs := []*fsmpb.TaskSpec{spec}
 	m.cancelSweptVersions(specs)
@@ -41,8 +44,9 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	return r
 }
 
-// findUnreceivedSignals returns the positions of the signals that t's attempt has not received, and whether one of them keeps it
-// from succeeding. Of a name that the worker does not list, only those are known that arrived during the attempt.
+// findUnreceivedSignals returns the positions of the signals that t's attempt has not received, and
+// reports whether one of them prevents t from succeeding. For a name that the worker does not list,
+// it can only identify the signals that arrived during the attempt.
 func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals) (positions []int, pending bool) {
 	done := t.Steps().Done
 	if len(done) == 0 || !m.atLevel(feature.PendingSignals) {
@@ -62,7 +66,8 @@ func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals
 	return positions, pending
 }
 
-// markUnreceived marks signals of t, a copy that is about to succeed.
+// markUnreceived marks the signals at these positions as unreceived in t, a draft that is about to
+// succeed.
 func markUnreceived(t *Task, positions []int) {
 	if len(positions) == 0 {
 		return
@@ -74,8 +79,9 @@ func markUnreceived(t *Task, positions []int) {
 	t.ReplaceSteps(done, t.Steps().Calls)
 }
 
-// dismissChild ends a child task that its caller has abandoned. One that has begun gets its cancel signal, if it has
-// one, and any other is cancelled. The sender is the token that has called it.
+// dismissChild stops a child task that its caller has abandoned. A child that has started and has a
+// cancel signal receives that signal, and any other child is cancelled. The signal's sender is the
+// token that created the child.
 func (m *Machine) dismissChild(t *Task) {
 	if t.Extras.CancelSignal == "" || (t.Attempts == 0 && !t.IsWorkflow()) {
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
@@ -100,7 +106,8 @@ func (m *Machine) dismissChild(t *Task) {
 	}
 }
 
-// cancelWithoutSignal cancels a child task that cannot get its cancel signal, with the cause in its error.
+// cancelWithoutSignal cancels a child task that cannot receive its cancel signal, and records the
+// cause in its error.
 func (m *Machine) cancelWithoutSignal(t *Task, cause string) {
 	q := m.queueStates[t.Queue]
 	if m.atLevel(feature.CancelSenders) {

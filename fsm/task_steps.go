@@ -9,14 +9,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A task's handler may record steps: whatever dies, the next attempt does not do them again, but
-// gets what they returned. What a handler waits for (task_waits.go) becomes a step as well when it
-// arrives, so that the next attempt finds it.
+// A task's handler may record steps. After any crash, the next attempt does not run those steps
+// again, but gets their recorded results. Each event that a handler waits for (task_waits.go) also
+// becomes a step when it arrives, so that the next attempt finds it.
 
-// ErrorNotInTime is the error of a signal that a task did not want to wait for any longer.
+// ErrorNotInTime is the error of a wait for a signal that has timed out.
 const ErrorNotInTime = "not in time"
 
-// setRestartInput gives t, a copy that is not parked, the input that a retry has set as its payload.
+// setRestartInput replaces the input of a restarted workflow with the payload of the change c. t
+// must be a draft that is not parked. It does nothing if t has not restarted.
 func setRestartInput(t *Task, c *fsmpb.Change) {
 	if s := t.Steps(); t.HasRestarted() {
 		done := slices.Clone(s.Done)
@@ -25,9 +26,10 @@ func setRestartInput(t *Task, c *fsmpb.Change) {
 	}
 }
 
-// updateTaskClass notes for whom the steps of t, a copy, are. Only sessions that know steps get a task that
-// has some: others would do them again. A signal alone may have been meant for another task. Likewise, only sessions that
-// know blobs get a task that needs some.
+// updateTaskClass updates HasSteps and HasBlobs of the draft t, which restrict the sessions that
+// may run it. Only sessions that support steps get a task that has steps, because other sessions
+// would run them again. Signals alone do not count, because they may have been meant for another
+// task. Likewise, only sessions that support blobs get a task that needs blobs.
 func (q *queueState) updateTaskClass(t *Task) {
 	if has := t.Steps().HasMoreThanSignals(); has != t.HasSteps || t.NeedsBlobs() != t.HasBlobs {
 		o := *t.Options
@@ -36,8 +38,8 @@ func (q *queueState) updateTaskClass(t *Task) {
 	}
 }
 
-// finishHistory ends what t, a copy that has just finished, waits for, and drops what it needs no more.
-// From level 4 on, a task that can be retried remembers its open calls.
+// finishHistory cancels the waits of t, a draft that has just finished, and drops the data that its
+// history no longer needs. From level 4 on, a task that can be retried keeps its open calls.
 func (m *Machine) finishHistory(q *queueState, t *Task) {
 	s := t.Steps()
 	m.abandonCalls(s.Calls)
@@ -59,7 +61,8 @@ func (m *Machine) finishHistory(q *queueState, t *Task) {
 	}
 }
 
-// withoutResults returns the history of a task that has succeeded, with only the results that callers may still want.
+// withoutResults returns the history of a succeeded task without its results, except for unreceived
+// signals, published values and answers, which clients may still read.
 func withoutResults(s *Steps) []Step {
 	done := prunedForReaders(s)
 	for i := range done {
@@ -71,8 +74,9 @@ func withoutResults(s *Steps) []Step {
 	return done
 }
 
-// checkpoint records the steps that attempts have done, and starts their waits. Their fences are
-// judged as those of completions are. A refused step does not end an attempt that should stop.
+// checkpoint applies a Checkpoint command, which records the steps of attempts and starts their
+// waits. Fences are checked as for completions. Unlike a rejected report, a rejected step does not
+// finish a Stopping attempt.
 func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -91,17 +95,17 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			o = m.startWaitsWhileRunning(t, it)
 		case o == Accepted:
 			o = m.recordStep(t, it)
-		case o == Conflict: // the attempt has ended by a report
+		case o == Conflict: // a report has already finished the attempt
 			o = staleOutcome(t)
 		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts:
-			m.recordStep(t, it) // its effect has happened, and a retry must not repeat it
+			m.recordStep(t, it) // the step's effect has happened, and a retry must not repeat it
 		}
 		outcomes[i] = o
 	}
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// recordStep records a step of a task's present attempt.
+// recordStep records a step of a task's current attempt.
 func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	switch {
 	case c.GetAnswers() != "":
@@ -135,7 +139,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 			return StepsFull
 		}
 	}
-	if t.State != Stopping { // it gets on, so what went wrong before was not for good
+	if t.State != Stopping { // the task makes progress, so its earlier failures were transient
 		t.Crashes, t.SoloCrashes = 0, 0
 		t.Failures = 0
 	}
@@ -147,13 +151,14 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		recorded.Try = &StepTry{Elapsed: c.GetElapsed()}
 	}
 	m.emit(recorded)
-	if mustBundle { // as for an upload of the attempt
+	if mustBundle { // evict blobs as for an upload by the attempt
 		m.evictUntilFits(t.Queue, 0, m.blobs.fitsReserve)
 	}
 	return Accepted
 }
 
-// compareStep returns Accepted for a new step, and otherwise whether it is the same as the recorded one.
+// compareStep returns Accepted for a new step, Duplicate if it equals the recorded step with its
+// key, and otherwise Conflict.
 func compareStep(s *Steps, step *Step) Outcome {
 	switch done := s.Find(step.StepKey); {
 	case done == nil:

@@ -66,7 +66,8 @@ func (m *Machine) endWithoutSuccessLevel3(q *queueState, t *Task, c *fsmpb.Failu
 	}
 }
 
-// parkLevel3 ends an attempt and suspends its task for one wait. If the awaited step has arrived, it requeues the task.
+// parkLevel3 finishes an attempt and suspends its task for one wait. If the awaited step has
+// already arrived, it requeues the task.
 func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
 	if !canAddStepLevel3(old.Steps(), 0) {
 		m.failForFullHistory(q, old, digest)
@@ -78,7 +79,7 @@ func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.P
 	t.SetResult(&record.NoResultFields, "")
 	w := &Wait{StepKey: StepKey{Kind: StepKind(p.GetKind()), Name: p.GetName()}, Since: m.now}
 	switch {
-	case s.Find(w.StepKey) != nil: // it has arrived during the attempt
+	case s.Find(w.StepKey) != nil: // the step arrived during the attempt
 		m.requeue(q, old, &t, CauseParked)
 		return
 	case p.GetCall() != nil:
@@ -109,7 +110,8 @@ func (m *Machine) closeCallLevel3(s *Steps, w *Wait, child *Task) {
 	m.recordArrival(s, step, w)
 }
 
-// signalLevel3 checks no permissions, which only package rpc does at this level.
+// signalLevel3 records a signal without checking permissions, which only package rpc does at this
+// level.
 func (m *Machine) signalLevel3(c *fsmpb.Signal) Result {
 	t, o := m.findTask(c.GetTask())
 	switch {

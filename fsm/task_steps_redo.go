@@ -10,11 +10,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// The three ways in which a task loses steps. A retry drops the failures that would only fail it
-// again, and never an effect (S25). A retry from a step, and a restart by its handler, drop effects
-// too; they begin a new round, which gives the steps new idempotency keys.
+// A task can lose steps in three ways. A retry drops the failures that would only make it fail
+// again, and never an effect (S25). A retry from a step, and a restart by the task's handler, also
+// drop effects. Those two start a new round, which gives the steps new idempotency keys.
 
-// prepareStepsForRetry readies the steps of t, a copy that is retried by hand.
+// prepareStepsForRetry prepares the history of the draft t for a manual retry. from names the first
+// step to run again, or is empty.
 func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	s := t.Steps()
 	if s.Len() == 0 {
@@ -33,17 +34,19 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	if s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.childTasks.work = append(m.childTasks.work, callWork{actionResumeCalls, t.ID})
 	}
-	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil }) // the handler may not have seen the others
+	// the handler may not have seen the other steps
+	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
 	q.updateTaskClass(t)
 }
 
-// withoutUnhandledFailures returns the steps without the failures that the handler has not handled, and the
-// open calls with those among them. A failure is handled if an effect has followed it, such as a refund
-// or a fallback: trying it again would add a second effect to that one.
+// withoutUnhandledFailures returns the steps without the failures that the handler has not handled.
+// It also returns the open calls, to which it adds the calls among those failures. A failure counts
+// as handled if an effect, such as a refund or a fallback, has followed it. Retrying the failed
+// operation would then add a second effect to that one.
 func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait) {
 	calls = slices.Clone(s.Calls)
 	effects, tries := findLatestEffects(s), failingSteps(s)
-	for name, last := range tries { // order-free: each is decided by itself
+	for name, last := range tries { // order-free: each name is decided independently
 		if effects.anyFollows(s, last) {
 			delete(tries, name)
 		}
@@ -70,8 +73,9 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 	return done, calls
 }
 
-// isAbandoned reports whether t is a called task whose caller has gone on without it, or one of whose
-// callers further up has. Its retry would add an effect to whatever the caller did instead.
+// isAbandoned reports whether t is a child task whose caller has continued without it, or whether
+// the same is true for one of its callers. Retrying t would then add an effect to whatever that
+// caller did instead. archived supplies callers that are not in the state, and may be nil.
 func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 	for t.IsChild() {
 		caller, ok := m.tasks.Get(t.Extras.Follows)
@@ -83,7 +87,7 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 			return true
 		case caller.Unfinished():
 			return caller.Steps().FindCall(t.ID) == nil
-		case caller.IsReplaced() && m.atLevel(feature.Cascades): // it cannot be retried (S28)
+		case caller.IsReplaced() && m.atLevel(feature.Cascades): // the caller cannot be retried (S28)
 			return true
 		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandled.lookup(caller.Steps())[t.ID]:
 			return true
@@ -93,8 +97,8 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 	return false
 }
 
-// unhandledCallCache caches the failed calls that a retry of one caller would resume, so that a bulk retry
-// of its many called tasks does not read its steps for each.
+// unhandledCallCache caches the failed children that a retry of one caller would resume, so that a
+// bulk retry of many children does not scan the caller's steps for each of them.
 type unhandledCallCache struct {
 	steps *Steps
 	tasks map[uint64]bool
@@ -113,8 +117,8 @@ func (u *unhandledCallCache) lookup(s *Steps) map[uint64]bool {
 	return u.tasks
 }
 
-// failingSteps returns the steps that have failed and never succeeded, each with the position of its
-// last failure.
+// failingSteps maps the name of each step that has failed and never succeeded to the position of
+// its last failure.
 func failingSteps(s *Steps) map[string]int {
 	last := make(map[string]int)
 	for i := range s.Done {
@@ -128,8 +132,9 @@ func failingSteps(s *Steps) map[string]int {
 	return last
 }
 
-// concurrentStepStart returns the beginning of a step that was running while its attempt's last n failures were
-// recorded, or nil. By its position alone, the step would look like the handler's reaction to them.
+// concurrentStepStart returns a Wait that records the start of a step which was already running
+// when its attempt's last n failures were recorded. It returns nil if there are no such failures.
+// Judged by its position alone, the step would look like the handler's reaction to those failures.
 func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 	for i := len(s.Done) - 1; i >= 0 && n > 0; i-- {
 		if d := &s.Done[i]; d.Kind == StepFailure && d.Fence == step.Fence {
@@ -140,7 +145,8 @@ func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 	return began
 }
 
-// latestEffects are the latest of what a handler began that acts on the world: steps, calls and answers.
+// latestEffects holds the latest start of an operation with an external effect, by each of three
+// orders. Such operations are steps, calls and answers.
 type latestEffects struct {
 	byFence, byTime, byPosition record.StartPoint
 }
@@ -159,7 +165,7 @@ func findLatestEffects(s *Steps) latestEffects {
 			e.byTime = a
 		}
 	}
-	tried := make(map[string]bool) // a step began with its first try
+	tried := make(map[string]bool) // a step starts with its first try
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Kind == StepCall, d.Kind == StepAnswer:
@@ -175,13 +181,14 @@ func findLatestEffects(s *Steps) latestEffects {
 	return e
 }
 
-// anyFollows reports whether an effect has followed the step at a position.
+// anyFollows reports whether an effect started after the step at position i.
 func (e *latestEffects) anyFollows(s *Steps, i int) bool {
 	return e.byFence.Follows(s, i) || e.byTime.Follows(s, i) || e.byPosition.Follows(s, i)
 }
 
-// restartWorkflow ends an attempt whose handler begins anew with another input, and without its steps. The
-// signals that it has not received stay, and the receipts of the others. So do its latest values and answers.
+// restartWorkflow finishes an attempt whose handler restarts with a new input and without its
+// steps. The history keeps the unreceived signals, the receipts of the received signals, and the
+// latest values and answers.
 func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fsmpb.Restart) {
 	received := make(map[string]uint64, len(c.GetReceived()))
 	for _, r := range c.GetReceived() {
@@ -212,5 +219,5 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0
 	t.ReplaceSteps(done, nil).Round++
 	q.updateTaskClass(&t)
-	m.requeueAfter(q, old, &t, 0, CauseParked) // at the end of its queue, so that a loop starves nobody
+	m.requeueAfter(q, old, &t, 0, CauseParked) // requeue at the back, so that a restart loop cannot starve other tasks
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// An order has called a payment, which has charged the card. However both end and are retried, the same
-// payment goes on with its step (S25).
+// An order has called a payment, which has charged the card. However the two tasks finish and are
+// retried, the same payment task continues, and keeps its step (S25).
 func TestRetryResumesTheChildTask(t *testing.T) {
 	const order, payment = 1, 2
 	bothDie := func(w workflowTest) { w.failPermanently(payment); w.failPermanently(order) }
@@ -41,7 +41,8 @@ func TestRetryResumesTheChildTask(t *testing.T) {
 	}
 }
 
-// Tasks that parked at level 2 go on at level 4, and their retry resumes the called task, too.
+// Tasks that parked at level 2 continue after an upgrade, and their retry also resumes the child
+// task.
 func TestCallsFromLevel2ContinueAfterUpgrade(t *testing.T) {
 	w := workflowTest{newTestMachine(t), t}
 	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(2))
@@ -72,14 +73,14 @@ func TestRetryKeepsAHandledFailure(t *testing.T) {
 	w.advance(Hour)
 	w.failPermanently(id)
 	w.do(retryCmd(id))
-	w.wantHistory(id, "charge") // nothing came of the timeout, so the task waits again
+	w.wantHistory(id, "charge") // no effect followed the timeout, so the task waits again
 
 	w.suspend(id, signalWait("approve", Hour))
 	w.advance(Hour)
 	w.recordStep(id, "refund")
 	w.failPermanently(id)
 	w.do(retryCmd(id))
-	w.wantHistory(id, "charge approve! refund") // an approval now would ship what is not paid
+	w.wantHistory(id, "charge approve! refund") // an approval now would ship a refunded order
 
 	w.failPermanently(id)
 	if r := w.do(retryFromCmd(id, "chrage")); r.Outcomes[0] != NoStep {
@@ -91,8 +92,8 @@ func TestRetryKeepsAHandledFailure(t *testing.T) {
 	}
 }
 
-// An order has called its shipping, which has called a carrier. Once the order has gone on without them,
-// neither is retried, singly or in bulk, unless the retry says so.
+// An order has called its shipping, which has called a carrier. Once the order has continued
+// without them, neither is retried, individually or in bulk, unless the retry sets AtOnce.
 func TestAnAbandonedCallIsNotRetried(t *testing.T) {
 	const order, shipping, carrier = 1, 2, 3
 	for name, proceed := range map[string]func(w workflowTest){
@@ -139,7 +140,7 @@ func TestRestartRemembersRequestIDs(t *testing.T) {
 	}
 }
 
-// Calls beside the one that is redone stay, whenever they ended.
+// Calls that ran concurrently with the repeated call are kept, whenever they finished.
 func TestRetryFromOneOfManyCalls(t *testing.T) {
 	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{})

@@ -29,16 +29,17 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		return r
 	}
 	from := &taskOrigin{itemIDs: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
-	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) { // like a child that is retried after its caller has gone on
+	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) { // treat the tasks like children that are retried after their caller has continued
 		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, record.NewFanOut(f.Group, f.Limit)
 	}
 	m.createAll(specs, order, &r, from)
 	return r
 }
 
-// createAll adds the tasks, in order or as given, and returns their ids in r. Of several tasks
-// with the same unique key only the first is created, even if it is a broadcast that ends at once:
-// checkSubmit has counted one. Later ones may replace it.
+// createAll adds the tasks in the given order, or in the order of specs if order is nil, and stores
+// their ids in r. Of several tasks with the same unique key only the first is created, even if it
+// is a broadcast that finishes immediately, because checkSubmit has counted only one. The later
+// specs may replace that task.
 func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, from *taskOrigin) {
 	var created map[string]uint64 // unique key → task
 	for n := range specs {
@@ -79,8 +80,8 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 	}
 }
 
-// submitBatch adds all tasks of the command as one batch. The batch's request id makes it safe to
-// repeat; its tasks have none of their own.
+// submitBatch adds all tasks of the command as one batch. The batch's request id makes the command
+// idempotent, and its tasks have no request ids of their own.
 func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	specs := c.GetTasks()
 	if b := m.batchByRequestID(c.Batch.GetRequestId()); b != nil {
@@ -107,7 +108,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	switch r.Outcome {
 	case Accepted:
 		r.Outcome = m.admitBatch(c.Batch)
-	case NoBlob: // admitBatch may evict a batch
+	case NoBlob: // do not call admitBatch, which may evict a batch
 		r.Outcome = m.missingBlobsOutcome(NoBlob, specs, nil)
 		if o := m.checkCallbackQueues(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
 			r.Outcome = o
@@ -136,14 +137,15 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	return r
 }
 
-// checkSubmit decides whether all the tasks can be added, in order or as given. If not, it marks
-// the items that prevent it, with the id of the task that has their request id or unique key. If
-// in is nil, unique keys and lengths are checked later.
+// checkSubmit decides whether all the tasks can be added, in the given order, or in the order of
+// specs if order is nil. If not, it marks the offending items in r, each with the id of the task
+// that has its request id or unique key. If admission is nil, unique keys and queue lengths are not
+// checked, and must be checked later.
 func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, admission *admissionCheck) Outcome {
 	outcome := Accepted
 	noBlob := false
 	var newQueues map[string]bool
-	var newIDs map[string]uint64 // request id → content digest, within this batch
+	var newIDs map[string]uint64 // request id → content digest, within this command
 	for n := range specs {
 		i := n
 		if order != nil {
@@ -196,14 +198,14 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 			r.Outcomes[i], r.IDs[i], outcome = o, holder, o
 		}
 	}
-	if noBlob && outcome == Accepted { // last, so that a client uploads nothing for a call that fails anyway
+	if noBlob && outcome == Accepted { // checked last, so that a client uploads nothing for a call that fails anyway
 		return NoBlob
 	}
 	return outcome
 }
 
-// isRequestStable reports whether a request id is known until the end of the command. An expired one is forgotten as soon as
-// an earlier spec replaces its task.
+// isRequestStable reports whether a request id is stored, and will stay stored until the end of the
+// command. An expired id is dropped as soon as an earlier spec replaces its task.
 func (m *Machine) isRequestStable(id string) bool {
 	if id == "" {
 		return false
@@ -212,7 +214,7 @@ func (m *Machine) isRequestStable(id string) bool {
 	return r != nil && !m.isRequestExpired(r)
 }
 
-// createTask creates the task of a spec.
+// createTask creates the task of a spec with the next id, and returns that id.
 func (m *Machine) createTask(spec *fsmpb.TaskSpec, from *taskOrigin) uint64 {
 	m.lastTask++
 	id := m.lastTask
@@ -220,7 +222,7 @@ func (m *Machine) createTask(spec *fsmpb.TaskSpec, from *taskOrigin) uint64 {
 	return id
 }
 
-// createTaskWithID creates the record of a task that has its id already.
+// createTaskWithID creates the task of a spec with an id that was already allocated.
 func (m *Machine) createTaskWithID(id uint64, spec *fsmpb.TaskSpec, from *taskOrigin) {
 	q := m.cachedQueue(queueName(spec.GetQueue()))
 	switch {
@@ -242,7 +244,7 @@ func (m *Machine) createTaskWithID(id uint64, spec *fsmpb.TaskSpec, from *taskOr
 	m.admitTask(q, t)
 }
 
-// buildTask returns the task of a spec without its options. It changes nothing.
+// buildTask returns the task of a spec, without its options. It does not change the state.
 func (m *Machine) buildTask(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *taskOrigin) *Task {
 	at := m.now
 	if from.submittedAt != 0 {
@@ -271,7 +273,7 @@ func (m *Machine) buildTask(id uint64, spec *fsmpb.TaskSpec, q *queueState, from
 	return t
 }
 
-// firstSet returns the first option that is set.
+// firstSet returns *own if it is set, or else *queue if it is set, or else fallback.
 func firstSet[T any](own, queue *T, fallback T) T {
 	if own != nil {
 		return *own
@@ -282,8 +284,8 @@ func firstSet[T any](own, queue *T, fallback T) T {
 	return fallback
 }
 
-// resolveOptions returns the options of a new task: from the spec, else from the queue, else the
-// defaults.
+// resolveOptions returns the options of a new task. Each comes from the spec, or else from the
+// queue's settings, or else from the defaults.
 func (m *Machine) resolveOptions(spec *fsmpb.TaskSpec, q *queueRecord, creator uint64) Options {
 	d := q.settings
 	return Options{

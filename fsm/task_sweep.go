@@ -10,37 +10,43 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// A sweep cancels the tasks that match a filter. The set of tasks is fixed at one log index, as a
-// set of ids, and from then on none of them starts. They are cancelled by id, as many per entry as
-// its budget allows, the rest by ticks.
+// A sweep cancels the tasks that match a filter. The set of their ids is fixed at one log index,
+// and from then on none of those tasks starts. They are cancelled in id order, as many per entry as
+// its budget allows, and ticks cancel the rest.
 //
-// From level 4 on a sweep may update or retry its tasks instead. That keeps none of them from starting,
-// and a task that cannot be updated or retried when its turn comes is skipped.
+// From level 4 on, a sweep may update or retry its tasks instead. Such a sweep does not prevent
+// them from starting, and skips any task that cannot be updated or retried when the sweep reaches
+// it.
 
-// Sweep is the progress of a sweep; a copy. Matched is the sum of the other three counters.
+// Sweep is a copy of the progress of a sweep. Matched is the sum of Cancelled, Ended and Left.
 type Sweep struct {
 	ID         uint64
 	Action     SweepAction
-	What       *fsmpb.TaskFilter // do not change
+	What       *fsmpb.TaskFilter // must not be modified
 	Reason     string
 	StartedAt  int64
-	FinishedAt int64 // 0: unfinished
+	FinishedAt int64 // 0 while unfinished
 	Matched    uint64
-	Cancelled  uint64 // or updated, or retried; running tasks that are cancelled are stopping
-	Ended      uint64 // skipped; for a cancellation: ended otherwise, some of them retried since
-	Left       uint64
+	// Cancelled counts the tasks that were cancelled, updated or retried. A cancelled task that was
+	// running may still be stopping.
+	Cancelled uint64
+	// Ended counts the skipped tasks. For a cancellation, these finished in another way, and some
+	// may have been retried since.
+	Ended uint64
+	Left  uint64
 }
 
-// sweepRecord is a sweep's record in the table. The epoch that created it may change it in place.
+// sweepRecord is the stored state of a sweep. It may be changed in place during the epoch that
+// created it.
 type sweepRecord struct {
 	epoch  uint64
 	id     uint64
 	filter *fsmpb.TaskFilter
 
 	action     SweepAction
-	change     *fsmpb.Change // nil: none
+	change     *fsmpb.Change // may be nil
 	dependents bool
-	mover      uint64   // the token that has asked for the change
+	mover      uint64   // number of the token that requested the change
 	fullQueues []string // see retryInBulk
 
 	reason                    string
@@ -50,7 +56,7 @@ type sweepRecord struct {
 	remaining *index.IDSet // ids of the tasks that are still to be handled
 }
 
-// sweep fixes the set of matching tasks and begins to handle them.
+// sweep applies a Sweep command. It fixes the set of matching tasks, and starts to process them.
 func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	s := m.buildQuery(c.GetWhat())
 	if len(c.GetWhat().GetStates()) == 0 {
@@ -79,13 +85,16 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	return Result{Outcome: Accepted, IDs: []uint64{rec.id}, Count: rec.matched}
 }
 
-// isPrioritySweep reports whether a sweep overtakes the others, and has a limit apart from theirs. Otherwise purging one
-// queue's backlog would hold up every application that cancels by a filter. A Cancel of so many tasks can overtake them too.
+// isPrioritySweep reports whether a sweep is a small cancellation, which runs before other sweeps
+// and counts towards a separate limit. Otherwise, purging one queue's backlog would delay every
+// application that cancels by a filter. A Cancel command with as many tasks can overtake other
+// sweeps too.
 func (m *Machine) isPrioritySweep(rec *sweepRecord) bool {
 	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matched <= MaxBatch
 }
 
-// activeSweeps returns the ids of the unfinished sweeps that go first, or of the others, oldest first.
+// activeSweeps returns the ids of the unfinished sweeps for which isPrioritySweep equals priority,
+// oldest first.
 func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
 	for _, id := range m.sweeps.active {
 		if rec, _ := m.sweeps.records.Get(id); m.isPrioritySweep(rec) == priority {
@@ -95,8 +104,8 @@ func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
 	return ids
 }
 
-// continueSweeps continues sweeps within the entry's budget. Deferred tasks of batches get their
-// records first.
+// continueSweeps continues sweeps within the entry's budget. It waits until the deferred tasks of
+// all batches have been created.
 func (m *Machine) continueSweeps() {
 	retried := false
 	order := slices.Concat(m.activeSweeps(true), m.activeSweeps(false))
@@ -127,7 +136,7 @@ func (m *Machine) continueSweeps() {
 	}
 }
 
-// changeSweptTask updates or retries one task of a sweep, and reports whether it could.
+// changeSweptTask updates or retries one task of a sweep, and reports whether that succeeded.
 func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
 		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
@@ -135,7 +144,8 @@ func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	return m.retryInBulk(t, retryOptions{dependents: rec.dependents, change: rec.change, mover: rec.mover}, nil, &rec.fullQueues)
 }
 
-// cancelSweptTask cancels one task of a sweep, unless it has ended or is gone.
+// cancelSweptTask cancels one task of a sweep, unless it has finished, is already being cancelled,
+// or was removed (t is nil).
 func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
 	rec.remaining.Remove(id)
 	if t == nil || t.State.Terminal() || t.Cancelling() || base.Mutated("W2") && t.State == Running {
@@ -147,8 +157,8 @@ func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
 	m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
 }
 
-// cancelIfMarked cancels a Ready task that a cancelled batch or a sweep is still to cancel, and
-// reports whether it was one: it must not start.
+// cancelIfMarked cancels a waiting task if a sweep or a cancelled batch has yet to cancel it, and
+// reports whether it did. Such a task must not start.
 func (m *Machine) cancelIfMarked(q *queueState, t *Task) bool {
 	if s := m.sweeps.pendingCancellation(t.ID); s != 0 {
 		m.cancelSweptTask(m.sweeps.edit(s), t.ID, t)
@@ -169,7 +179,7 @@ func (m *Machine) Sweep(id uint64) *Sweep {
 	return nil
 }
 
-// Sweeps yields the sweeps that are remembered, oldest first.
+// Sweeps yields the active and the retained finished sweeps, oldest first.
 func (m *Machine) Sweeps() iter.Seq[*Sweep] {
 	return func(yield func(*Sweep) bool) {
 		m.sweeps.records.Scan(func(_ uint64, r *sweepRecord) bool { return yield(r.view()) })

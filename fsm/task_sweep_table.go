@@ -44,7 +44,7 @@ func (s sweepSnapshot) write(b *snapshotWriter) {
 	})
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta loads the counters from meta.
 func (x *sweepTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSweep }
 
 func sweepToProto(r *sweepRecord) *fsmpb.SweepRecord {
@@ -92,7 +92,7 @@ func (x *sweepTable) edit(id uint64) *sweepRecord {
 	return rec
 }
 
-// finish marks an active sweep as finished. It drops the oldest ones beyond KeepSweeps.
+// finish marks an active sweep as finished, and drops the oldest finished sweeps beyond KeepSweeps.
 func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 	rec.finishedAt = now
 	x.active = slices.DeleteFunc(x.active, func(id uint64) bool { return id == rec.id })
@@ -116,7 +116,7 @@ func (x *sweepTable) pendingCancellation(id uint64) (sweep uint64) {
 	return 0
 }
 
-// removeTask removes a retried task from the sweeps that were about its earlier generation.
+// removeTask removes a retried task from the sweeps that matched its earlier generation.
 func (x *sweepTable) removeTask(id uint64) {
 	for _, s := range x.active {
 		if rec, _ := x.records.Get(s); rec.remaining.Has(id) {

@@ -6,9 +6,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestLargeSweepSpansEntries cancels more than one entry may: each does a bounded part, none
-// of what is left starts, a snapshot in the middle goes on the same, and in the end
-// exactly what was there at the index of the sweep is cancelled.
+// TestLargeSweepSpansEntries cancels more tasks than one entry's budget allows. Each entry does a
+// bounded part, none of the remaining tasks starts, and a snapshot taken in the middle continues
+// identically. In the end, exactly the tasks that existed at the sweep's index are cancelled.
 func TestLargeSweepSpansEntries(t *testing.T) {
 	w := newTestMachine(t)
 	const n, later = 3 * MaxTransitions, 10
@@ -23,7 +23,7 @@ func TestLargeSweepSpansEntries(t *testing.T) {
 		t.Fatalf("the sweep meant %d tasks: %+v", got.Count, got)
 	}
 	w.do(submitCmd(benchSpecs(later)...))
-	last := uint64(n) // its turn comes last: it is cancelled by hand and run again
+	last := uint64(n) // the sweep reaches this task last, after it was cancelled manually and retried
 	w.do(cancelCmd("by hand", last))
 	w.do(retryCmd(last))
 	for entries := 0; w.m.Sweep(1).FinishedAt == 0; entries++ {
@@ -50,7 +50,7 @@ func TestLargeSweepSpansEntries(t *testing.T) {
 	if q.Counts[Cancelled] != n-4 || q.Counts[Succeeded] != 1 || q.Counts[Stopping] != 2 || q.Counts[Ready]+q.Counts[Running] != later+1 {
 		t.Errorf("the queue has %v", q.Counts)
 	}
-	if q.Counts[Running] != 3 { // of those submitted later, and the one run again
+	if q.Counts[Running] != 3 { // among the later submits and the retried task
 		t.Errorf("%d tasks run in 5 slots, 2 of which stop", q.Counts[Running])
 	}
 	if due := w.m.NextDue(); due == w.m.now {
@@ -58,14 +58,13 @@ func TestLargeSweepSpansEntries(t *testing.T) {
 	}
 }
 
-// TestSweepsFull: a bounded number of sweeps is under way, and a bounded number of
-// those that are done is remembered.
+// The number of active sweeps is bounded, and so is the number of retained finished sweeps.
 func TestSweepsFull(t *testing.T) {
 	w := newTestMachine(t)
 	for range 5 {
 		w.do(submitCmd(benchSpecs(1000)...))
 	}
-	all := make([]*fsmpb.Command, MaxSweeps+1) // in one entry: the first one uses up its budget
+	all := make([]*fsmpb.Command, MaxSweeps+1) // all in one entry, whose budget the first sweep uses up
 	for i := range all {
 		all[i] = sweepCmd(&fsmpb.Sweep{})
 	}

@@ -6,11 +6,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Unique keys: at most one unfinished task has a given key. The index is a function of the tasks,
-// so a key is free again in the very entry in which its task ends, for whatever reason, starts, or is
-// replaced by a newer one.
+// At most one unfinished task holds a given unique key. The index is derived from the tasks, so a
+// key becomes free in the same entry in which its task finishes for any reason, starts (with
+// UntilStart), or is replaced by a newer task.
 
-// heldUniqueKey is the unique key that t holds now; "": none.
+// heldUniqueKey returns the unique key that t currently holds, or "".
 func heldUniqueKey(t *Task) string {
 	x := t.Extras
 	if x == nil || x.UniqueKey == "" || !t.Unfinished() || x.ReplacedBy != 0 || x.UntilStart && t.HasStarted() || base.Mutated("S20") && t.State == Running {
@@ -19,10 +19,10 @@ func heldUniqueKey(t *Task) string {
 	return x.UniqueKey
 }
 
-// TaskOfUniqueKey returns the task that holds a unique key, 0 if the key is free.
+// TaskOfUniqueKey returns the id of the task that holds a unique key, or 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
 	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashKey(key)) {
-		if t := m.taskHead(id); t != nil && t.Extras.UniqueKey == key { // nil: its batch is being committed
+		if t := m.taskHead(id); t != nil && t.Extras.UniqueKey == key { // t is nil while its batch is being committed
 			return id
 		}
 	}
@@ -43,8 +43,8 @@ func (m *Machine) newestFinished(key string) uint64 {
 	return 0
 }
 
-// LatestOfUniqueKey returns the task that holds a unique key. Without one, it is the newest task that has released the
-// key by starting or finishing, or 0.
+// LatestOfUniqueKey returns the id of the task that holds a unique key. If the key is free, it
+// returns the newest task that has released the key by starting or finishing, or 0.
 func (m *Machine) LatestOfUniqueKey(key string) uint64 {
 	id := m.TaskOfUniqueKey(key)
 	if id != 0 {
@@ -56,8 +56,8 @@ func (m *Machine) LatestOfUniqueKey(key string) uint64 {
 	return max(id, m.newestFinished(key))
 }
 
-// KeyHolder returns the other task whose unique key keeps a task from being retried, or nil. For a target,
-// that is the key of its broadcast.
+// KeyHolder returns the other task that holds a task's unique key and so prevents its retry, or
+// nil. For a target, it checks the key of the broadcast.
 func (m *Machine) KeyHolder(id uint64) *Task {
 	t, _ := m.Task(id)
 	if t != nil && t.Target() != nil {
@@ -80,7 +80,8 @@ func (m *Machine) isUniqueKeyFree(t *Task) bool {
 }
 
 // checkStagedTasks checks the tasks of a staged batch as its commit would add them. It returns the
-// index of the first one that is refused, and the task that holds its key.
+// outcome and position of the first rejected task, and the id of the task that holds its unique
+// key.
 func (m *Machine) checkStagedTasks(b *batchState) (o Outcome, position, holder uint64) {
 	admission := admissionCheck{m: m, rejectTakenKeys: true}
 	for _, c := range b.rec.chunks {

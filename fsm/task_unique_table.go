@@ -41,7 +41,7 @@ func (s uniqueKeySnapshot) addToMeta(meta *fsmpb.Meta) {
 
 func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) { loadPairs(x.lastDeleted, meta.DeletedKeys) }
 
-// indexTask updates the indexes for the change of a task from old, which may be absent, to t.
+// indexTask updates the indexes when t replaces old, which may be record.Absent.
 func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	x.indexVersion(old, t)
 	x.indexFinished(old, t)
@@ -61,7 +61,7 @@ func (x *uniqueKeyTable) removeTask(t *Task) {
 	x.indexFinished(t, &record.Absent)
 }
 
-// indexFinished updates finished for the change of a task from old to t. Either may be absent.
+// indexFinished updates finished when t replaces old. Either task may be record.Absent.
 func (x *uniqueKeyTable) indexFinished(old, t *Task) {
 	switch was, is := hasFinishedWithKey(old), hasFinishedWithKey(t); {
 	case was == is:
@@ -76,12 +76,13 @@ func hasFinishedWithKey(t *Task) bool {
 	return t.State.Terminal() && t.Extras != nil && t.Extras.UniqueKey != ""
 }
 
-// finishedKey sorts tasks by the hash of their unique key, and the newest first.
+// finishedKey returns an index key that sorts tasks by the hash of their unique key, and then
+// newest first.
 func finishedKey(uniqueKey string, id uint64) index.Key {
 	return index.Key{At: int64(base.Hash(0).Text(uniqueKey) >> 1), ID: math.MaxInt64 - id}
 }
 
-// indexVersion updates olderVersions for the change of a task from old to t. Either may be absent.
+// indexVersion updates olderVersions when t replaces old. Either task may be record.Absent.
 func (x *uniqueKeyTable) indexVersion(old, t *Task) {
 	switch was, is := isOlderVersion(old), isOlderVersion(t); {
 	case was == is:
@@ -99,7 +100,7 @@ func (x *uniqueKeyTable) indexVersion(old, t *Task) {
 	}
 }
 
-// recordDeletion remembers the deletion of a task with this Task.KeySlot. It ignores the slot 0.
+// recordDeletion records the deletion of a task with this Task.KeySlot. It ignores slot 0.
 func (x *uniqueKeyTable) recordDeletion(slot uint32, id uint64) {
 	if newest, _ := x.lastDeleted.Get(uint64(slot)); slot != 0 && id > newest {
 		x.lastDeleted.Set(uint64(slot), id)

@@ -12,13 +12,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// An update changes a waiting task, and a retry may change the generation that it starts. The task keeps
-// its id, its history and all options that the change does not name (S29).
+// An update changes a waiting task, and a retry may change the generation that it starts. The task
+// keeps its id, its history and all options that the change does not set (S29).
 
 // Changed is the set of a task's fields that an update or a retry has set.
 type Changed uint8
 
-// The fields.
+// The bits of Changed, one for each field.
 const (
 	ChangedQueue Changed = 1 << iota
 	ChangedPriority
@@ -28,7 +28,7 @@ const (
 	ChangedPayload
 )
 
-// update changes waiting tasks.
+// update applies an Update command, which changes waiting tasks.
 func (m *Machine) update(c *fsmpb.Update) Result {
 	outcomes := make([]Outcome, len(c.GetTasks()))
 	for i, id := range c.GetTasks() {
@@ -41,8 +41,9 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// updateTask changes a task, if it can be changed. When a parked task goes on is its handler's
-// decision: an earlier start would cut a sleep short, or find no signal.
+// updateTask changes a task if that is allowed. The start of a parked task cannot be changed,
+// because its handler decides when it continues. An earlier start would cut a sleep short, or run
+// before the awaited signal has arrived.
 func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	if c == nil || !t.IsPending() || !allowsChange(t, c) || t.Steps().Parked && changesStart(c) {
 		return NotChangeable
@@ -60,14 +61,15 @@ func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 // in the queue that it was submitted to.
 const SealedType = "application/vnd.taskraft.sealed"
 
-// allowsChange reports whether a task of this sort can take a change. The targets of a broadcast share its
-// options and its payload.
+// allowsChange reports whether c is allowed for this type of task. Broadcasts and their targets
+// cannot be changed, because they share options and payload. A task with an encrypted payload
+// cannot move.
 func allowsChange(t *Task, c *fsmpb.Change) bool {
 	return t.Broadcast() == nil && t.Target() == nil && !(changesQueue(t, c) && t.ContentType == SealedType)
 }
 
-// StartsEarlyOnRetry reports whether a finished task has never started, and a retry at this time would start it before it
-// was due.
+// StartsEarlyOnRetry reports whether a finished task has never started, and a retry at the time now
+// would start it before it was due.
 func StartsEarlyOnRetry(t *Task, now int64) bool { return t.Attempts == 0 && t.EligibleAt > now }
 
 // resolveKeptStart returns the change for the retry of a finished task, with a start time in place of keep_start.
@@ -86,14 +88,15 @@ func changesQueue(t *Task, c *fsmpb.Change) bool {
 	return c.Queue != nil && queueName(*c.Queue) != t.Queue
 }
 
-// applyChange applies a change to a waiting task, or to a finished child, whose start is left to its caller.
+// applyChange applies a change to a waiting task, or to a finished child that its caller will
+// resume. It leaves the start time of such a child unchanged.
 func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
 	q, start := from, cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
 	if changesQueue(old, c) {
 		q = m.ensureQueue(queueName(*c.Queue))
 	}
-	if old.Redeemable && (q != from || start > m.now) { // its worker must not take the lost attempt back
+	if old.Redeemable && (q != from || start > m.now) { // its worker must not redeem the lost attempt
 		m.voidRedeemable(from, old)
 		old, _ = m.tasks.Get(old.ID)
 	}
@@ -143,7 +146,8 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
 }
 
-// exchangeFinished is exchange for a finished task, which is also listed for retention and among the dead letters.
+// exchangeFinished is like exchangeTask for a finished task, which is also in the indexes of
+// retention and of dead tasks.
 func (m *Machine) exchangeFinished(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.removeRetained(from, m.recordClassOf(old), old)

@@ -8,31 +8,34 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A handler publishes values, and answers the signals that have a request id (S55). Both are steps, with a budget of
-// their own (task_history_limits.go). A new value replaces the one before it, and new answers push out old ones, so they
-// never fill a history. Neither counts as progress: an attempt that only publishes and fails uses up its attempts.
+// A handler can publish values, and answer signals that have a request id (S55). Values and answers
+// are steps, with a budget of their own (task_history_limits.go). A new value replaces the previous
+// one with its name, and new answers evict old ones, so they never fill a history. Neither counts
+// as progress: a task that only publishes and then fails still uses up its attempts.
 
 // The limits of published values and answers.
 const (
 	MaxValueNames = 1000
-	MaxValueBytes = 32 << 20 // of the latest values of all names
+	MaxValueBytes = 32 << 20 // total size of the latest values of all names
 
-	// A task keeps at least its newest KeptAnswers answers, unless the newer ones have KeptAnswerBytes.
+	// A task keeps at least its newest KeptAnswers answers, or fewer if those already total
+	// KeptAnswerBytes.
 	KeptAnswers     = 1000
 	KeptAnswerBytes = 16 << 20
 
-	maxRejectionBytes = 1 << 10 // bytes of a handler's reason
+	maxRejectionBytes = 1 << 10 // limits the reason with which a handler rejects a request
 
-	// Pruning rewrites the history, so it waits until there is this much to drop.
+	// Pruning rewrites the history, so it is postponed until there is this much to drop.
 	maxOutdatedBytes = 256 << 10
 	spareAnswers     = 250
 
-	// A record must stay small. Beyond maxInlinePublishedBytes, a result of more than maxSmallPublishedBytes bytes becomes a blob.
+	// A record must stay small. Once the inline values and answers exceed maxInlinePublishedBytes,
+	// a result larger than maxSmallPublishedBytes is stored as a blob.
 	maxInlinePublishedBytes = 256 << 10
 	maxSmallPublishedBytes  = 256
 )
 
-// publishValue records a value that a task's present attempt has published.
+// publishValue records a value that a task's current attempt has published.
 func (m *Machine) publishValue(old *Task, c *fsmpb.StepDone) Outcome {
 	steps := old.Steps()
 	value := m.publishedStep(StepValue, c)
@@ -55,7 +58,7 @@ func (m *Machine) publishValue(old *Task, c *fsmpb.StepDone) Outcome {
 	return m.addPublished(old, value)
 }
 
-// isRepeatedValue reports whether the attempt has recorded this value before, or a later one.
+// isRepeatedValue reports whether the attempt has already recorded this value, or a later one.
 func isRepeatedValue(s *Steps, value *Step) bool {
 	if value.Ordinal > 0 {
 		last := s.ReplayedValue(value.Name)
@@ -71,7 +74,8 @@ func isRepeatedValue(s *Steps, value *Step) bool {
 	return last.Blob == value.Blob && bytes.Equal(last.Result, value.Result)
 }
 
-// answerRequest records the first answer to a signal of the present round. Nobody waits for any other.
+// answerRequest records the first answer to a signal of the current round. It returns Duplicate for
+// any other answer, because no client waits for it.
 func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	request := old.Steps().FindRequest(c.GetName(), c.GetAnswers())
 	if request == nil || request.Kind == StepAnswer || request.Answered {
@@ -110,27 +114,29 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	q.updateTaskClass(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
-	if storeAsBlob { // as for an upload of the attempt
+	if storeAsBlob { // evict blobs as for an upload by the attempt
 		m.evictUntilFits(t.Queue, 0, m.blobs.fitsReserve)
 	}
 	return Accepted
 }
 
-// keptVersions is what pruned has kept of one name.
+// keptVersions records which versions of one value prunePublished has kept.
 type keptVersions struct {
 	latest   bool
-	replayed bool // the latest that a replay skips
-	settled  bool // the latest that it skips even if the present attempt fails
+	replayed bool // the latest version that a replay skips
+	settled  bool // the latest version that a replay skips even if the current attempt fails
 }
 
-// prunePublished returns a history without old answers and replaced values. A replaced value that a replay needs stays, without
-// its result. fence is that of the present attempt.
+// prunePublished returns a history without old answers and replaced values. A replaced value that a
+// replay needs is kept, without its result. fence identifies the current attempt.
 func prunePublished(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
 	values := make(map[string]keptVersions)
 	answered := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
 	answers, answerBytes := 0, int64(0)
-	followed := false // by another step of the present attempt
+	// followed is set once the backward scan has passed a step of the current attempt that is not a
+	// value.
+	followed := false
 	for _, d := range slices.Backward(done) {
 		followed = followed || (d.Fence == fence && d.Kind != StepValue)
 		switch {
@@ -162,7 +168,8 @@ func prunePublished(done []Step, fence uint64) []Step {
 	return kept
 }
 
-// prunedForReaders returns a copy of a history that no replay follows, with only the latest value of each name.
+// prunedForReaders returns a copy of a history that will not be replayed, with only the latest
+// value of each name.
 func prunedForReaders(s *Steps) []Step {
 	done := slices.Clone(s.Done)
 	if s.Published().Steps == 0 {

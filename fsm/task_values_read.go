@@ -2,12 +2,15 @@ package fsm
 
 // ValueQuery selects a published value of a task, or one of its answers.
 type ValueQuery struct {
-	Name      string
-	After     uint32 // a value must have another version: a higher one, or after a restore a lower one
+	Name string
+	// After excludes the value with this version. Any other version matches: usually a higher one,
+	// but after a restore possibly a lower one.
+	After     uint32
 	RequestID string // if set, the query is for the answer to this request
 }
 
-// Find returns the step that q selects. If there is none, final says whether none can follow, short of a retry.
+// Find returns the step that q selects. If there is none, final reports whether none can appear
+// unless the task is retried.
 func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	s := t.Steps()
 	if q.RequestID == "" {
@@ -26,8 +29,8 @@ func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	return nil, t.State.Terminal() || request.Answered
 }
 
-// IsEndedBy reports whether Find is final after an event of an unfinished task. Unlike Find, it searches the history
-// only after a restart.
+// IsEndedBy reports whether Find would be final after an event of an unfinished task. It is cheaper
+// than Find, because it searches the history only after a restart.
 func (q ValueQuery) IsEndedBy(e *Event) bool {
 	done := e.Task.Steps().Done
 	if e.Kind == StepRecorded {

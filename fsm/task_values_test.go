@@ -53,7 +53,8 @@ func TestValuesNeverFillAHistory(t *testing.T) {
 		t.Errorf("a delayed value: %v", o)
 	}
 
-	// After a failure, the replay skips only what came before the last step, however much was pruned since.
+	// After a failure, the replay skips only the values before the last step, however many were
+	// pruned since.
 	w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.task(id).Fence, Error: "no"}))
 	s = w.task(id).Steps()
 	if got := s.ReplayedValue("status"); got == nil || got.Ordinal != 1 || string(s.Value("status").Result) != "40000" {

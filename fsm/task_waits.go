@@ -9,19 +9,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A handler may wait for times, signals and called tasks. A wait is open from when an attempt starts
-// it until its step arrives, whatever the task's state is meanwhile. A task that has nothing else to
-// do is parked: it takes no slot until one of its waits ends.
+// A handler may wait for timers, signals and child tasks. A wait is open from when an attempt
+// starts it until its step arrives, regardless of the task's state in between. A task that has
+// nothing else to do is parked: it holds no slot until one of its waits finishes.
 
 const (
-	// manyCallsThreshold is how many open calls a task may have and still wake as soon as one succeeds. With
-	// more, each replay is long, and one for each call would take quadratic time.
+	// manyCallsThreshold is the number of open calls up to which a task wakes as soon as one of
+	// them succeeds. With more calls each replay is long, and a replay for each call would take
+	// quadratic time.
 	manyCallsThreshold = 64
-	// wakeDelayPerStep is how long such a task goes on collecting results, for each step and wait of its next assignment.
+	// wakeDelayPerStep is how long a task with more open calls keeps collecting results before it
+	// wakes, for each step and wait that its next assignment would carry.
 	wakeDelayPerStep = Millisecond / 10
 )
 
-// recordArrival records a step from outside, and closes the wait for it, which may be nil.
+// recordArrival records a step that comes from outside the handler, and closes the wait w for it. w
+// may be nil.
 func (m *Machine) recordArrival(s *Steps, step Step, w *Wait) {
 	step.At = m.now
 	if w != nil {
@@ -33,8 +36,8 @@ func (m *Machine) recordArrival(s *Steps, step Step, w *Wait) {
 	s.Add(step)
 }
 
-// fireDueTimers ends the waits whose time has passed, in the order of their times. No tick does that for
-// a task that is not parked, so this comes before any other arrival, which would overtake them.
+// fireDueTimers closes the waits whose time has passed, in time order. Ticks do this only for
+// parked tasks, so it must precede any other arrival, which would otherwise overtake those timers.
 func (m *Machine) fireDueTimers(s *Steps) {
 	for w := s.NextTimer(); w != nil && w.Until <= m.now; w = s.NextTimer() {
 		step := Step{StepKey: w.StepKey}
@@ -45,7 +48,7 @@ func (m *Machine) fireDueTimers(s *Steps) {
 	}
 }
 
-// editForArrival returns a copy of a task and its steps, ready for a step from outside.
+// editForArrival returns a draft of a task and its writable steps, ready for recordArrival.
 func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	t := *old
 	s := t.EditSteps()
@@ -55,7 +58,8 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	return &t, s
 }
 
-// storeArrivals stores t, a copy with new steps from outside, and wakes it if it is parked for them.
+// storeArrivals stores t, a draft with newly arrived steps, and wakes it if it is parked and its
+// handler has to run.
 func (m *Machine) storeArrivals(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
 	q.updateTaskClass(t)
@@ -66,14 +70,14 @@ func (m *Machine) storeArrivals(old, t *Task) {
 	m.put(q, old, t)
 }
 
-// shouldWake reports whether a handler has to run now because of these arrivals. If it has to run
-// soon, its steps note when.
+// shouldWake reports whether a handler has to run now because of these arrivals. If it only has to
+// run soon, shouldWake sets WakeAt in t's steps.
 func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	s := t.Steps()
 	if len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil || s.WakeAt != 0 && s.WakeAt <= m.now {
 		return true
 	}
-	openGroup := "" // a group that has open calls
+	openGroup := "" // a group that is known to have open calls
 	for i := range arrivals {
 		switch step, w := &arrivals[i], arrivals[i].Ends; {
 		case w == nil || step.Fence != 0:
@@ -97,7 +101,7 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	return false
 }
 
-// wakeDue wakes a parked task whose time has come.
+// wakeDue processes the timers of a parked task that is due, and wakes the task if needed.
 func (m *Machine) wakeDue(old *Task) {
 	t := *old
 	m.fireDueTimers(t.EditSteps())
@@ -105,8 +109,8 @@ func (m *Machine) wakeDue(old *Task) {
 	m.storeArrivals(old, &t)
 }
 
-// filterNewWaits returns those of a request's waits that a task has not started yet, and whether the step
-// of one of the others is there already. A wait that cannot exist is left out.
+// filterNewWaits returns the requested waits that a task has not started yet, omitting invalid
+// ones. arrived reports whether the step of another requested wait is already in the history.
 func filterNewWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
 	const unknown, open, done = 0, 1, 2
 	state := make(map[StepKey]uint8, len(start))
@@ -154,13 +158,12 @@ func canBeAwaited(p *fsmpb.Park) bool {
 	return false
 }
 
-// waitKey returns the key of a wait.
 func waitKey(p *fsmpb.Park) StepKey {
 	return StepKey{Kind: StepKind(p.GetKind()), Index: p.GetIndex(), Name: p.GetName()}
 }
 
-// startWaits opens waits of t, a copy with steps of its own, for the attempt with this fence. The
-// called tasks get their ids; submitCalls creates them once t is stored.
+// startWaits opens new waits for the attempt with this fence. t must be a draft with its own copy
+// of the steps. It allocates the ids of child tasks, which submitCalls creates after t is stored.
 func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsStart record.StartPoint) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
@@ -189,7 +192,7 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsSt
 	return waits
 }
 
-// startWaitsWhileRunning starts waits of an attempt that goes on running.
+// startWaitsWhileRunning starts waits for an attempt that keeps running.
 func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 	fresh, _ := filterNewWaits(old.Steps(), c.GetStart())
 	if !m.canAddWaits(old.Steps(), fresh) {
@@ -214,8 +217,8 @@ func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 	return Accepted
 }
 
-// parkAttempt ends an attempt that waits. That is no failure. If something that it waits for has arrived
-// meanwhile, the task is ready again at once.
+// parkAttempt finishes an attempt whose handler is waiting, which does not count as a failure. If
+// an awaited step has already arrived, the task is ready again immediately.
 func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
 	if !m.blobs.attemptOwnsCalls(old, c.GetStart()) {
 		if fresh, _ := filterNewWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsCalls(old, fresh) {
@@ -225,7 +228,8 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	}
 	t := *old
 	s := t.EditSteps()
-	m.cancelWaits(s, old.Fence, c.GetCancel()) // first: a wait that is cancelled and started gets a new timer
+	// cancel first, so that a wait that is both cancelled and started gets a new timer
+	m.cancelWaits(s, old.Fence, c.GetCancel())
 	fresh, arrived := filterNewWaits(s, c.GetStart())
 	if !m.canAddWaits(s, fresh) {
 		m.failForFullHistory(q, old, digest)
@@ -240,7 +244,7 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	waits := m.startWaits(&t, old.Fence, fresh, start)
 	if !deferred {
 		t.ClearDeferral()
-	} else if m.isExemptFromCapacityWait(&t) { // since its calls were deferred
+	} else if m.isExemptFromCapacityWait(&t) { // since its calls were deferred, it has become exempt from the limit
 		arrived = true
 	}
 	if len(fresh) > 0 {
@@ -261,13 +265,13 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	m.submitCalls(q, &t, waits, fresh)
 }
 
-// failForFullHistory makes a task dead whose history has no room for its new waits.
+// failForFullHistory makes a task Dead because its history has no space for its new waits.
 func (m *Machine) failForFullHistory(q *queueState, t *Task, digest uint64) {
 	m.failAttempt(q, t, failureReport{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
 }
 
-// cancelWaits closes the waits that the attempt with this fence has given up. A call stays as a
-// failed step, so that no replay submits its task again.
+// cancelWaits closes the waits that the attempt with this fence has cancelled. A cancelled call is
+// recorded as a failed step, so that no replay submits its child again.
 func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 	for _, p := range cancel {
 		w := s.FindWait(waitKey(p))

@@ -2,11 +2,12 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// From level 6 on, the limits of a queue count a task's whole Weight (S50). Before, max_bytes left out the result of a
-// failed attempt, and retention left out blobs. What was stored then is still counted in that way, so that finalizing
-// deletes nothing and reads no record.
+// From level 6 on, the limits of a queue count a task's entire Weight (S50). Below level 6,
+// max_bytes omits the result of a failed attempt, and retention omits blobs. Data that was stored
+// before the upgrade is still counted in the old way, so that finalizing the upgrade deletes
+// nothing and reads no record.
 
-// recordLevel6Start follows the upgrade to level 6.
+// recordLevel6Start records the time of the upgrade to level 6.
 func (m *Machine) recordLevel6Start() {
 	m.level6From = 1
 	if m.tasks.Len() > 0 {
@@ -14,10 +15,11 @@ func (m *Machine) recordLevel6Start() {
 	}
 }
 
-// isSinceLevel6 reports whether something that was stored at this time was stored at level 6 or later.
+// isSinceLevel6 reports whether data that was stored at this time was stored at level 6 or later.
 func (m *Machine) isSinceLevel6(at int64) bool { return m.level6From != 0 && at >= m.level6From }
 
-// liveBytes returns what t counts towards its queue's max_bytes, which is 0 unless it is unfinished.
+// liveBytes returns the number of bytes that t counts towards its queue's max_bytes, which is 0
+// unless t is unfinished.
 func (m *Machine) liveBytes(t *Task) int64 {
 	if !t.Unfinished() {
 		return 0
@@ -25,7 +27,8 @@ func (m *Machine) liveBytes(t *Task) int64 {
 	return m.bytesInQueue(t)
 }
 
-// bytesInQueue returns what t counts towards max_bytes while it is unfinished. A retry drops a finished task's result.
+// bytesInQueue returns the number of bytes that t counts towards max_bytes while it is unfinished.
+// It omits the result of a finished task, because a retry drops that result.
 func (m *Machine) bytesInQueue(t *Task) int64 {
 	w := t.Weight()
 	n := w.Total() + t.CallbackBytes()
@@ -38,18 +41,18 @@ func (m *Machine) bytesInQueue(t *Task) int64 {
 	return n
 }
 
-// hasAttemptSinceLevel6 reports whether a worker has reported on t since the upgrade to level 6.
+// hasAttemptSinceLevel6 reports whether an attempt of t has finished since the upgrade to level 6.
 func (m *Machine) hasAttemptSinceLevel6(t *Task) bool {
 	return len(t.Ended) > 0 && m.isSinceLevel6(t.Ended[len(t.Ended)-1].At)
 }
 
-// retainedSize is what finished tasks count towards the limits of retention.
+// retainedSize is the size that finished tasks count towards the limits of retention.
 type retainedSize struct {
 	records int64 // bytes without blobs
 	blobs   int64
 }
 
-// retainedSizeOf returns the size of a finished task.
+// retainedSizeOf returns the size that a finished task counts towards the limits of retention.
 func (m *Machine) retainedSizeOf(t *Task) retainedSize {
 	size := retainedSize{records: t.RecordBytes()}
 	if !t.Extras.IsPlain() && m.isSinceLevel6(t.FinishedAt) {
@@ -66,14 +69,15 @@ func (a retainedSize) minus(b retainedSize) retainedSize {
 	return retainedSize{a.records - b.records, a.blobs - b.blobs}
 }
 
-// byteLimit is a limit on the size of finished tasks. One that an operator has set counts everything. The default only
-// protects memory, and leaves blobs to the queue's share of their limit (blob_share.go).
+// byteLimit is a limit on the size of finished tasks. A limit that an operator has set includes
+// blobs. The default limit only protects memory, and leaves blobs to the queue's share of the blob
+// limit (blob_share.go).
 type byteLimit struct {
 	bytes       uint64
 	countsBlobs bool
 }
 
-// newByteLimit returns the limit that a setting means.
+// newByteLimit returns the limit for a queue setting, or the default limit if setting is nil.
 func newByteLimit(setting *uint64, defaultBytes uint64) byteLimit {
 	return byteLimit{firstSet(setting, nil, defaultBytes), setting != nil}
 }

@@ -31,7 +31,7 @@ func TestRetentionCountsLargeValuesFromLevel6On(t *testing.T) {
 	w.wantDead(10)
 	w.killDocuments(3, 1)
 	w.wantDead(13)
-	w.killDocuments(1, 4) // it can never fit, so it goes alone
+	w.killDocuments(1, 4) // this task can never fit, so only it is evicted
 	w.wantDead(13)
 	w.killDocuments(1, 1)
 	w.wantDead(3)
@@ -65,7 +65,8 @@ func TestMaxBytesCountsTheResultOfAFailedAttempt(t *testing.T) {
 	}
 }
 
-// callChild has a new workflow call a child with a large result, and then wait for a signal.
+// callChild runs a new workflow that calls a child with a large result, and then waits for a
+// signal.
 func (w *blobShareTest) callChild() (caller, child uint64, result string) {
 	w.submit("a", 1)
 	w.park(w.wantStarts(1)[0], &fsmpb.Park{Kind: uint32(StepCall), Name: "child", Call: &fsmpb.TaskSpec{Queue: "b"}})

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// workflowTest is a table at the newest level with one worker that knows steps.
+// workflowTest is a test state machine at the newest level, with one worker that supports steps.
 type workflowTest struct {
 	*testMachine
 	t *testing.T
@@ -25,7 +25,8 @@ func newWorkflowTest(t *testing.T) workflowTest {
 
 func (w workflowTest) submit(spec *fsmpb.TaskSpec) uint64 { return w.do(submitCmd(spec)).IDs[0] }
 
-// startAttempt starts all ready tasks, and returns the fence of one that must be running then.
+// startAttempt starts all ready tasks, and returns the fence of the given task, which must be
+// running then.
 func (w workflowTest) startAttempt(id uint64) uint64 {
 	w.t.Helper()
 	w.now += Millisecond
@@ -63,8 +64,9 @@ func (w workflowTest) wantState(id uint64, want State) {
 	}
 }
 
-// wantHistory compares what a task's handler sees: the names of its steps, with "!" behind a failure, and then
-// those of its open waits, with "?".
+// wantHistory checks the history that a task's handler sees. want lists the names of its steps,
+// with "!" after a failure, and then the names of its open waits, each with "?". It also checks
+// that the state survives a snapshot round trip.
 func (w workflowTest) wantHistory(id uint64, want string) {
 	w.t.Helper()
 	var names []string
@@ -112,7 +114,8 @@ func TestAStepOfAStoppingAttemptIsKept(t *testing.T) {
 	w.wantHistory(id, "charge")
 }
 
-// The history has races as the handler saw them, also if no worker was there in time.
+// The history orders racing events as the handler saw them, even if no worker was available when
+// they happened.
 func TestOrderOfArrivals(t *testing.T) {
 	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{Timeout: new(int64(Hour))})
@@ -185,7 +188,8 @@ func TestFanOut(t *testing.T) {
 	}
 }
 
-// A deployment may change the limit of a fan-out that is partly started. The group keeps its first limit.
+// A deployment may change the limit of a fan-out that has partly started. The group keeps its first
+// limit.
 func TestFanOutWhoseLimitChanges(t *testing.T) {
 	group := func(limit uint32, names ...string) (calls []*fsmpb.Park) {
 		for _, name := range names {
@@ -230,7 +234,8 @@ func TestFanOutWhoseLimitChanges(t *testing.T) {
 	}
 }
 
-// A queue that keeps nothing still keeps what a later task can read, and no longer (S26).
+// A queue that retains no tasks still keeps the inputs of a later task, but only while that task
+// can read them (S26).
 func TestInputsOutliveRetention(t *testing.T) {
 	next := []*fsmpb.TaskSpec{{Queue: "later"}}
 	for name, setup := range map[string]func(w workflowTest) (inputs []uint64){

@@ -9,15 +9,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// What the token of a command's caller means for the command. Who has no token has the cluster
-// key, or there is none, and may do everything; so may the leader, for its own commands.
+// This file checks a command against the token of its caller, the client that sent it. A caller has
+// no token if it used the cluster key, or if the cluster has no key. Such a caller may do
+// everything, and so may the leader in its own commands.
 //
-// Whether a token may submit to a queue or cancel a task is decided before a command is proposed:
-// the command names the revision of the token that was looked at. Here is what only the table can
-// decide: whom a worker or an id belongs to.
+// Whether a token may submit to a queue or cancel a task is decided before the command is proposed,
+// and the command carries the revision of the token that was checked. This file has the checks that
+// only the state machine can make, such as which token owns a worker or an id.
 
-// identifyCaller finds out who the caller of a command is. It returns false if the table no longer has
-// his token as it was when his rights were looked up.
+// identifyCaller sets the caller of the command being applied. It returns false if the caller's
+// token has been removed or changed since its permissions were checked.
 func (m *Machine) identifyCaller(c *fsmpb.Command) bool {
 	m.principal, m.caller = c.Principal, nil
 	if c.Token == 0 {
@@ -27,7 +28,7 @@ func (m *Machine) identifyCaller(c *fsmpb.Command) bool {
 	return m.caller != nil && (c.TokenRevision == 0 || c.TokenRevision == m.caller.Revision)
 }
 
-// callerToken is the number of the caller's token; 0: he has none.
+// callerToken returns the number of the caller's token, or 0 if the caller has none.
 func (m *Machine) callerToken() uint64 {
 	if m.caller == nil {
 		return 0
@@ -35,18 +36,19 @@ func (m *Machine) callerToken() uint64 {
 	return m.caller.Number
 }
 
-// callerMay reports whether the caller has a right in a queue.
+// callerMay reports whether the caller has a role in a queue.
 func (m *Machine) callerMay(role rights.Role, queue string) bool {
 	return m.caller == nil || m.caller.Rights.May(role, queue)
 }
 
-// callerMayOperate reports whether the caller may cancel a task, or replace what it is.
+// callerMayOperate reports whether the caller may cancel or replace a task.
 func (m *Machine) callerMayOperate(t *Task) bool {
 	return m.caller == nil || t.Maker == m.caller.Number || m.callerMay(rights.Operate, t.Queue)
 }
 
-// callerMaySee reports whether the caller may learn of the task with this id, which its maker has
-// submitted. Of a task without a record nobody knows the queue any more.
+// callerMaySee reports whether the caller may learn about the task with this id. creator is the
+// number of the token that submitted the task, and that token may always see it. If the task has
+// been trimmed, its queue is unknown, so any other token must be allowed to watch all queues.
 func (m *Machine) callerMaySee(id, creator uint64) bool {
 	if m.caller == nil || creator == m.caller.Number {
 		return true
@@ -58,7 +60,7 @@ func (m *Machine) callerMaySee(id, creator uint64) bool {
 	return t.Maker == m.caller.Number || m.caller.Rights.May(rights.Watch, t.Queue)
 }
 
-// clientKey returns the key of a call's client, which counts within the caller's token.
+// clientKey returns the key of a call's client record. Client ids are scoped to the caller's token.
 func clientKey(call *fsmpb.Call, token uint64) string {
 	if token == 0 {
 		return string(call.GetClient())
@@ -66,19 +68,20 @@ func clientKey(call *fsmpb.Call, token uint64) string {
 	return string(binary.BigEndian.AppendUint64(slices.Clip(call.GetClient()), token))
 }
 
-// BelongsToOther reports whether a worker belongs to the holder of another token than this one (0:
-// none). It does while the table knows both: the worker, and the token of its last process.
+// BelongsToOther reports whether a worker belongs to a token other than the given one. It is false
+// if token is 0. A worker belongs to the token of its last process, for as long as both the worker
+// and that token exist.
 func (m *Machine) BelongsToOther(worker string, token uint64) bool {
 	w := m.sessions.workerStates[worker]
 	return token != 0 && w != nil && w.rec.token != 0 && w.rec.token != token && m.allTokens.Numbered(w.rec.token) != nil
 }
 
-// isForeignWorker reports whether a worker belongs to the holder of another token than the caller.
+// isForeignWorker reports whether a worker belongs to a token other than the caller's.
 func (m *Machine) isForeignWorker(worker string) bool {
 	return m.caller != nil && m.BelongsToOther(worker, m.caller.Number)
 }
 
-// claimWorker makes a session's worker the caller's.
+// claimWorker makes the caller's token the owner of a session's worker.
 func (m *Machine) claimWorker(s *sessionState) {
 	if s.token = m.callerToken(); m.sessions.workerStates[s.rec.Worker].rec.token != s.token {
 		m.updateWorker(m.sessions.workerStates[s.rec.Worker], func(_ *workerState, rec *workerRecord) { rec.token = s.token })
@@ -94,10 +97,11 @@ func (m *Machine) mayWork(s *sessionState, queue string) bool {
 	return t != nil && t.Rights.May(rights.Work, queue)
 }
 
-// broadcastMayReach reports whether a broadcast, or its target, may run in a session. The worker's token must
-// allow the broadcast's queue. From level 4 on, the token that submitted it must not get further than
-// its ordinary tasks could: the worker serves the broadcast's queue, or another one in which that token
-// may submit such a task now.
+// broadcastMayReach reports whether a broadcast, or its target, may run in a session. The worker's
+// token must allow work on the broadcast's queue. From level 4 on, a broadcast also cannot reach
+// more workers than the ordinary tasks of the token that submitted it. So the worker must serve
+// either the broadcast's queue, or another queue to which that token may currently submit such a
+// task.
 func (m *Machine) broadcastMayReach(t *Task, s *sessionState) bool {
 	if !m.mayWork(s, t.Queue) {
 		return false
@@ -118,13 +122,15 @@ func roleToSubmit(kind string) rights.Role {
 	return rights.Submit
 }
 
-// callerMayAdopt reports whether a schedule has lost its token, and the caller may become its owner.
+// callerMayAdopt reports whether a schedule's token no longer exists, and the caller may become its
+// owner.
 func (m *Machine) callerMayAdopt(s *Schedule) bool {
 	return m.atLevel(feature.OrphanAdoption) && s.Maker != 0 && m.allTokens.Numbered(s.Maker) == nil && m.callerMayControl(s)
 }
 
-// creatorMayFire reports whether a schedule's token may still submit its task and the follow-ups. For a
-// token that is gone, its removal has decided whether its schedules continue.
+// creatorMayFire reports whether a schedule's token may still submit the schedule's task and
+// follow-ups. It is true if the token no longer exists, because its removal has already paused the
+// schedules that must not continue.
 func (m *Machine) creatorMayFire(s *Schedule) bool {
 	creator := m.allTokens.Numbered(s.Maker)
 	return creator == nil || m.mayFire(creator, s)
@@ -138,14 +144,15 @@ func (m *Machine) mayFire(token *Token, s *Schedule) bool {
 		})
 }
 
-// callerMayControl reports whether the caller may replace or delete a schedule. The edge has checked that
-// too, but the name may have passed to another token's schedule since.
+// callerMayControl reports whether the caller may replace or delete a schedule. The API layer has
+// checked that too, but the name may have passed to another token's schedule since.
 func (m *Machine) callerMayControl(s *Schedule) bool {
 	return !m.atLevel(feature.TokenReach) || m.callerMay(rights.Operate, queueName(s.Task.GetQueue())) || s.Maker == m.caller.Number
 }
 
-// isSessionAuthorized reports whether the token of a session's worker may work on all queues that the session
-// serves or has tasks of: a target may be of another queue.
+// isSessionAuthorized reports whether the token of a session's worker may work on every queue that
+// the session serves or holds a task of. The two can differ, because a target may belong to another
+// queue.
 func (m *Machine) isSessionAuthorized(s *sessionState) bool {
 	for _, q := range s.rec.Queues {
 		if !m.mayWork(s, q.Queue) {
@@ -160,8 +167,9 @@ func (m *Machine) isSessionAuthorized(s *sessionState) bool {
 	return true
 }
 
-// closeUnauthorizedSessions ends the sessions of tokens that have lost a right which they need. Their tasks
-// return as if an operator had removed the workers.
+// closeUnauthorizedSessions closes the sessions of these tokens that have lost a permission they
+// need. Their tasks return to the queues, as if an operator had removed the workers. It also
+// removes the push addresses of the tokens that no longer exist.
 func (m *Machine) closeUnauthorizedSessions(tokens ...*Token) {
 	changed := make(map[uint64]bool, len(tokens))
 	for _, t := range tokens {
@@ -185,8 +193,9 @@ func (m *Machine) closeUnauthorizedSessions(tokens ...*Token) {
 	}
 }
 
-// pauseSchedulesOf pauses schedules of a token that has ended: all of them, or those that it was no
-// longer allowed to run. Without their token, those would start again.
+// pauseSchedulesOf pauses the schedules of a token that was removed or has expired. If all is
+// false, it pauses only those that the token was no longer allowed to run, which would otherwise
+// start firing again once the token is gone.
 func (m *Machine) pauseSchedulesOf(token *Token, all bool) {
 	for _, old := range m.schedules.records.Values() {
 		if old.Maker == token.Number && !old.Paused && (all || !m.mayFire(token, old)) {

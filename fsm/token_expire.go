@@ -7,9 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
-// expireTokens removes what has expired: tokens, secrets that others have replaced, and what is
-// remembered of removed tokens. A token without a secret that is taken has expired, too, unless it is a
-// person's.
+// expireTokens removes expired tokens, the expired secrets of tokens, and expired tombstones. A
+// token whose last secret has expired is removed too, unless it belongs to a person.
 func (m *Machine) expireTokens() {
 	if at := m.allTokens.NextExpiry(); at == 0 || at > m.now {
 		return
@@ -45,7 +44,7 @@ func (m *Machine) expireTokens() {
 			next.Revision++
 			draft.Put(&next)
 		}
-		if t.Person == nil { // daily logins would push revoked tokens out of the list
+		if t.Person == nil { // no tombstones for people, whose daily logins would evict those of revoked tokens
 			draft.AddTombstone(tokens.NewTombstone(t.Name, expiredSecrets, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !remove}))
 		}
 		touched, changed = append(touched, t), append(changed, Event{Kind: kind, Name: t.Name})

@@ -13,7 +13,7 @@ import (
 func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
 	old := m.allTokens.Issuer(c.GetName())
 	switch {
-	case c.GetName() == "": // ordinary tokens would count as bound to it
+	case c.GetName() == "": // ordinary tokens would count as bound to an issuer with an empty name
 		return Result{Outcome: NoIssuer}
 	case old.GetRevision() != c.Revision, old != nil && old.Url != c.Url:
 		return Result{Outcome: IssuerChanged}
@@ -37,8 +37,8 @@ func SameIssuer(old, next *fsmpb.Issuer) bool {
 	return proto.Equal(old, next)
 }
 
-// reviseIssuer adds an issuer to draft with a new revision. It returns the people whom its rules change, for the
-// caller to store.
+// reviseIssuer adds an issuer to draft with a new revision. It returns the updated tokens of the
+// people whom its rules affect, which the caller must store.
 func (m *Machine) reviseIssuer(draft *Tokens, issuer *fsmpb.Issuer) (changed []*Token) {
 	m.lastToken++
 	issuer = proto.CloneOf(issuer)
@@ -68,8 +68,9 @@ func (m *Machine) removeIssuer(name string) Result {
 	return Result{Outcome: Accepted}
 }
 
-// rebaseIssuer adds an issuer of the cluster to the tokens of a backup. The backup's tokens follow its rules, or
-// are dropped if its name meant another provider there.
+// rebaseIssuer adds an issuer of the target cluster to the tokens of a backup. The backup's tokens
+// of that issuer then follow its rules. They are dropped if the issuer's name referred to a
+// different provider in the backup.
 func (m *Machine) rebaseIssuer(draft *Tokens, issuer *fsmpb.Issuer) {
 	if draft.Issuer(issuer.Name).GetUrl() != issuer.Url {
 		for _, t := range draft.TokensOfIssuer(issuer.Name) {

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// restoreInto restores a backup into a cluster.
+// restoreInto restores a backup into a cluster, and returns the resulting state.
 func restoreInto(backup, cluster *testMachine, keepTokens bool) *Machine {
 	backup.Helper()
 	m, point := mustRestore(backup, snapshotBytes(backup, backup.m)), cluster.m.RebasePoint()
@@ -46,9 +46,11 @@ func TestRebaseIssuers(t *testing.T) {
 	otherURL.GetSetIssuer().Url, sameSubject.GetLogin().Name = "https://other.example", "ada2"
 	const corp = "corp at " + providerURL
 	for _, tt := range []struct {
-		name          string
-		cluster       []*fsmpb.Command
-		dropped, kept []string // issuers, and tokens with their roles and number of logins
+		name    string
+		cluster []*fsmpb.Command
+		// dropped and kept list the expected state without and with KeepTokens: the issuers, and
+		// then the tokens with their roles and numbers of logins.
+		dropped, kept []string
 	}{
 		{"no issuer", nil, nil, []string{corp, "ada [admin submit] 1", "bob [admin] 1", "pod [work] 0"}},
 		{"other rules", []*fsmpb.Command{otherRules}, []string{corp}, []string{corp, "ada [watch] 1", "bob [] 0", "pod [work] 0"}},

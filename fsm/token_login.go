@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
-// login adds a secret to a person's token. The token keeps its number, and with it what the person owns.
+// login adds a secret to a person's token, and creates that token on the first login. The token
+// keeps its number, so the person keeps ownership of their tasks and schedules.
 func (m *Machine) login(c *fsmpb.Login) Result {
 	binding, secret := Binding{Issuer: c.GetIssuer(), Subject: c.GetSubject()}, tokens.SecretFromProto(c.GetSecret())
 	issuer, old := m.allTokens.Issuer(binding.Issuer), m.allTokens.BoundTo(binding)
@@ -23,7 +24,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 		old = &Token{Binding: binding, Person: new(Person), MadeAt: m.now, MadeBy: m.principal}
 	}
 	claims := c.GetClaims()
-	if c.GetUnverifiedEmail() && !issuer.AllowUnverifiedEmail { // it was turned off during the sign-in
+	if c.GetUnverifiedEmail() && !issuer.AllowUnverifiedEmail { // the setting was turned off during the sign-in
 		claims = slices.DeleteFunc(slices.Clone(claims), tokens.IsEmailClaim)
 	}
 	next := old.WithClaims(issuer, claims)
@@ -60,8 +61,8 @@ func (m *Machine) logout(secretID []byte) Result {
 	return Result{Outcome: Accepted}
 }
 
-// ensureTokenCapacity reports whether a token can be added. At the limit, it removes the person who has been inactive
-// for the longest time.
+// ensureTokenCapacity reports whether a token can be added. At the limit, it evicts the signed-out
+// person without schedules whose last login is oldest.
 func (m *Machine) ensureTokenCapacity() bool {
 	if m.allTokens.Len() < MaxTokens {
 		return true

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// newStateWithIssuer returns a table with the issuer corp.
+// newStateWithIssuer returns a state with the issuer "corp", which has the given rules.
 func newStateWithIssuer(t *testing.T, rules ...string) *testMachine {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -23,7 +23,7 @@ func (w *testMachine) wantOutcome(want Outcome, c *fsmpb.Command) {
 	}
 }
 
-// addScheduleAs gives a token a schedule of the token's name.
+// addScheduleAs creates a schedule that the named token owns, and that has the token's name.
 func (w *testMachine) addScheduleAs(name string) {
 	w.Helper()
 	w.wantOutcome(Accepted, w.asToken(scheduleCmd(&fsmpb.SetSchedule{Schedule: name, Task: new(fsmpb.TaskSpec)}), name, 0))
@@ -67,7 +67,7 @@ func TestSignedOutPeopleAreEvictedAtTokenLimit(t *testing.T) {
 		return tokenCmd(&fsmpb.SetToken{Name: name, Issuer: "corp", Subject: name, Rights: []string{"work"}})
 	}
 
-	w.wantOutcome(NotPermitted, loginCmd("corp", "stranger", "stranger")) // which removes nobody
+	w.wantOutcome(NotPermitted, loginCmd("corp", "stranger", "stranger")) // a rejected login evicts no token
 	for i, leaves := range []string{"zoe", "ada", "bob", "back"} {
 		name, before := fmt.Sprint("new", i), w.m.Tokens()
 		w.wantOutcome(Accepted, []*fsmpb.Command{loginCmd("corp", name, name, "dev"), workload(name)}[i%2])
@@ -108,7 +108,8 @@ func TestPeopleAreKeptFor90Days(t *testing.T) {
 	after(oneDay, "[]")
 }
 
-// Logins that end must not push revoked tokens out of the bounded list of removed ones.
+// Logins that expire or are logged out must not evict revoked tokens from the bounded list of
+// tombstones.
 func TestExpiredLoginsLeaveNoTombstones(t *testing.T) {
 	w := newStateWithIssuer(t, "dev/submit")
 	w.wantOutcome(Accepted, loginCmd("corp", "revoked", "revoked", "dev"))

@@ -36,7 +36,8 @@ func TestTokenForSubject(t *testing.T) {
 	}
 }
 
-// A person who has matched a pattern in a backup has not matched the cluster's literal rule with the same text.
+// A person who matched a pattern rule in the backup does not match the target cluster's literal
+// rule with the same text.
 func TestRebaseOntoALiteralRule(t *testing.T) {
 	backup := newStateWithIssuer(t)
 	pattern := issuerCmd(backup.m, "corp", "team-*/watch")

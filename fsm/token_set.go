@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
-// setToken makes a token or replaces one. Whoever repeats a command that was carried out gets
-// Duplicate, whatever revision he names.
+// setToken creates or replaces a token. A repeat of a command that has taken effect gets Duplicate,
+// whatever revision it specifies.
 func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 	next, old := tokens.FromSpec(c), m.allTokens.Named(c.GetName())
 	if old != nil && old.Person != nil {
@@ -42,7 +42,8 @@ func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 	return Result{Outcome: Accepted}
 }
 
-// storeTokens gives changed tokens their next revision, adds them to tokens, and makes those the present ones.
+// storeTokens increments the revisions of the changed tokens, adds them to draft, and installs
+// draft as the current tokens. It closes the sessions that lose a permission they need.
 func (m *Machine) storeTokens(draft *Tokens, changed ...*Token) {
 	for _, t := range changed {
 		t.Revision++
@@ -53,7 +54,7 @@ func (m *Machine) storeTokens(draft *Tokens, changed ...*Token) {
 	m.closeUnauthorizedSessions(changed...)
 }
 
-// dropTokens is storeTokens for tokens that end.
+// dropTokens is like storeTokens, but removes tokens. It emits an event of the given kind for each.
 func (m *Machine) dropTokens(draft *Tokens, kind EventKind, pauseSchedules bool, removed ...*Token) {
 	for _, t := range removed {
 		draft.Remove(t.Name)
@@ -69,7 +70,8 @@ func (m *Machine) dropTokens(draft *Tokens, kind EventKind, pauseSchedules bool,
 	}
 }
 
-// removeToken ends a token for good. Its schedules go on unless the command says otherwise.
+// removeToken revokes a token permanently. Its schedules continue unless the command asks to pause
+// them.
 func (m *Machine) removeToken(c *fsmpb.RemoveToken) Result {
 	old := m.allTokens.Named(c.GetName())
 	if old == nil {
@@ -81,11 +83,11 @@ func (m *Machine) removeToken(c *fsmpb.RemoveToken) Result {
 	return Result{Outcome: Accepted}
 }
 
-// replaceTokens makes changed tokens the present ones.
+// replaceTokens installs t as the current tokens.
 func (m *Machine) replaceTokens(t *Tokens) {
 	t.UpdateNextExpiry()
 	m.allTokens = t
 }
 
-// Tokens returns the present tokens.
+// Tokens returns the current tokens.
 func (m *Machine) Tokens() *Tokens { return m.allTokens }

@@ -8,26 +8,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Worker is what the table knows about a worker id. A copy.
+// Worker is a copy of the state of one worker id.
 type Worker struct {
 	Name    string
-	Boot    string // of its last process
-	SeenAt  int64  // when its last session opened or ended
+	Boot    string // boot id of its last process
+	SeenAt  int64  // when its last session opened or closed
 	Drained bool
-	Token   uint64   // the number of its last process's token; 0: that had none
-	Session *Session // nil: it has none, or one that is ending
+	Token   uint64   // number of its last process's token, or 0
+	Session *Session // nil if it has no session, or its session is closing
 }
 
-// workerRecord is what the table knows about a worker id beyond its sessions: the current boot id
-// and the ones that it replaced. The epoch that created it changes it in place.
+// workerRecord is the stored state of a worker id that outlasts its sessions, such as its current
+// boot id and the replaced ones. It may be changed in place during the epoch that created it.
 type workerRecord struct {
-	epoch        uint64
-	name         string
-	boot         string
-	retiredBoots []string // oldest first, at most MaxRetiredBoots; replaced, not changed
-	seenAt       int64    // when its last session opened or ended
-	drained      bool     // it gets no tasks but targets of broadcasts
-	token        uint64   // its last process's; 0: that had none
+	epoch uint64
+	name  string
+	boot  string
+	// retiredBoots lists at most MaxRetiredBoots boot ids, oldest first. The slice is replaced
+	// instead of modified.
+	retiredBoots []string
+	seenAt       int64  // when its last session opened or closed
+	drained      bool   // if set, it gets only targets of broadcasts
+	token        uint64 // number of its last process's token, or 0
 }
 
 // workerState is a worker in memory: its record and its session, if it has one.
@@ -45,7 +47,8 @@ func (w *workerState) view() *Worker {
 	return v
 }
 
-// expiresAt returns when a worker without a session is dropped; 0: never.
+// expiresAt returns the time at which a worker without a session is dropped. It returns 0 if the
+// worker has a session.
 func (w *workerState) expiresAt() int64 {
 	if w.session != nil {
 		return 0
@@ -53,7 +56,8 @@ func (w *workerState) expiresAt() int64 {
 	return base.AddTime(w.rec.seenAt, KeepWorker)
 }
 
-// updateWorker changes a worker's record (a copy if a snapshot shares it) and updates the index.
+// updateWorker applies change to a worker's record, which it first copies if a snapshot shares it.
+// It then updates the worker's due time.
 func (m *Machine) updateWorker(w *workerState, change func(*workerState, *workerRecord)) {
 	oldDue := w.expiresAt()
 	if w.rec.epoch != m.sessions.epoch {
@@ -66,8 +70,8 @@ func (m *Machine) updateWorker(w *workerState, change func(*workerState, *worker
 	m.setNameDue(dueWorker, w.rec.name, oldDue, w.expiresAt())
 }
 
-// registerProcess makes boot the worker's current process. The boot id that it replaces is refused
-// for ever and its fences expire.
+// registerProcess makes boot the worker's current process, and creates the worker if w is nil. The
+// replaced boot id is rejected from then on, and its fences expire.
 func (m *Machine) registerProcess(w *workerState, name, boot string) *workerState {
 	if w == nil {
 		w = &workerState{rec: &workerRecord{epoch: m.sessions.epoch, name: name, boot: boot, seenAt: m.now}}
@@ -85,15 +89,15 @@ func (m *Machine) registerProcess(w *workerState, name, boot string) *workerStat
 	return w
 }
 
-// retire makes the table refuse a process of the worker from now on.
+// retire makes the state machine reject the worker's process with this boot id from now on.
 func (w *workerRecord) retire(boot string) {
 	if !slices.Contains(w.retiredBoots, boot) {
 		w.retiredBoots = record.AppendCopy(w.retiredBoots, boot, MaxRetiredBoots)
 	}
 }
 
-// IsBootRetired reports whether another process has taken the worker over from this one, or an operator
-// has removed it: it is refused for ever.
+// IsBootRetired reports whether a worker's process is permanently rejected, because another process
+// has taken over the worker id or an operator has removed the worker.
 func (m *Machine) IsBootRetired(name, boot string) bool {
 	w := m.sessions.workerStates[name]
 	return w != nil && slices.Contains(w.rec.retiredBoots, boot)
@@ -112,7 +116,7 @@ func (m *Machine) voidOtherProcesses(name, boot string) {
 	}
 }
 
-// expireWorker drops a worker that has had no session for long.
+// expireWorker drops a worker that has had no session for KeepWorker.
 func (m *Machine) expireWorker(name string) {
 	m.budget--
 	m.removeWorkerPushes(name, false)
@@ -121,8 +125,8 @@ func (m *Machine) expireWorker(name string) {
 	m.sessions.workers.Delete(name)
 }
 
-// drainWorker stops or resumes the assignment of tasks to a worker. The setting survives the
-// worker's processes: a restart does not undo it for an operator who drains a host.
+// drainWorker stops or resumes the assignment of tasks to a worker. The setting outlasts the
+// worker's processes, so that a restart does not undo an operator's draining of a host.
 func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 	w := m.sessions.workerStates[c.GetWorker()]
 	switch {
@@ -148,12 +152,12 @@ func (m *Machine) setDrained(w *workerState, on bool) {
 	m.emit(changed)
 }
 
-// removeWorker ends a worker's session, removes the address that the leader dials for it, and
-// refuses its process for ever. A new process may use the id again.
+// removeWorker closes a worker's session, removes its push address, and permanently rejects its
+// current process. A new process may use the worker id again.
 func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	w := m.sessions.workerStates[c.GetWorker()]
 	if w == nil {
-		if m.removeWorkerPushes(c.GetWorker(), true) { // by its address
+		if m.removeWorkerPushes(c.GetWorker(), true) { // the name may be a push address
 			return Result{Outcome: Accepted}
 		}
 		return Result{Outcome: NoWorker}

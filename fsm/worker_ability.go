@@ -10,19 +10,22 @@ import (
 // KindCommand is the kind of tasks whose payload names a program.
 const KindCommand = "command"
 
-// Capabilities is what a session can run: the kinds and programs that its process names, less the
-// classes of the tasks that it has handed back as not runnable. It never changes. A nil one runs
-// everything.
+// Capabilities specifies which tasks a session can run: the kinds and programs that its process has
+// declared, minus the classes of the tasks that it has released as not runnable. It is immutable. A
+// nil *Capabilities runs everything.
 type Capabilities struct {
-	kinds, programs []string // sorted; none: all
-	steps           bool     // it goes on with tasks that have recorded steps
+	kinds, programs []string // sorted; empty means all
+	steps           bool     // whether it can continue tasks that have recorded steps
 	blobs           bool
 	rejected        map[Class]bool
-	classes         []Class // all that it runs, except what is refused; nil: there is no such list
-	key             string
+	// classes lists all classes that it runs, without subtracting the rejected ones. It is nil if
+	// they cannot be enumerated.
+	classes []Class
+	key     string
 }
 
-// newCapabilities returns the ability that a session's record describes, nil if it runs everything.
+// newCapabilities returns the capabilities that a session's record describes, or nil if the session
+// runs everything.
 func newCapabilities(rec *sessionRecord) *Capabilities {
 	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs {
 		return nil
@@ -37,7 +40,7 @@ func newCapabilities(rec *sessionRecord) *Capabilities {
 		refused = append(refused, class.Encode())
 	}
 	slices.Sort(refused)
-	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted: a kind may be empty
+	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted, because a kind may be empty
 	a.classes = listClasses(rec.Kinds, rec.Programs)
 	if a.steps {
 		for _, c := range a.classes {
@@ -54,7 +57,8 @@ func newCapabilities(rec *sessionRecord) *Capabilities {
 	return a
 }
 
-// listClasses lists the classes of these kinds and programs, nil if they are not limited.
+// listClasses lists the classes of these kinds and programs. It returns nil if they are
+// unrestricted.
 func listClasses(kinds, programs []string) (all []Class) {
 	for _, kind := range kinds {
 		all = append(all, Class{Kind: kind})
@@ -71,7 +75,8 @@ func listClasses(kinds, programs []string) (all []Class) {
 	return all
 }
 
-// Key is equal for equal abilities, and only for those; "" for a nil one.
+// Key returns a string that is equal for two Capabilities exactly if they are equal. It returns ""
+// for nil.
 func (a *Capabilities) Key() string {
 	if a == nil {
 		return ""
@@ -79,14 +84,14 @@ func (a *Capabilities) Key() string {
 	return a.key
 }
 
-// Runs reports whether tasks of this class can be run. A task whose program is not known goes to
-// every session that runs commands.
+// Runs reports whether tasks of this class can be run. A task whose program is unknown can run in
+// any session that runs commands.
 func (a *Capabilities) Runs(c Class) bool {
 	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
 		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.rejected[Class{Kind: c.Kind, Program: c.Program}]
 }
 
-// allowsName reports whether a name is among sorted ones, of which none means all.
+// allowsName reports whether a sorted list contains name. An empty list allows every name.
 func allowsName(sorted []string, name string) bool {
 	if len(sorted) == 0 {
 		return true
@@ -95,8 +100,8 @@ func allowsName(sorted []string, name string) bool {
 	return ok
 }
 
-// HasCapabilities reports whether the session's process has said that it runs these kinds and programs, and
-// whether it knows steps.
+// HasCapabilities reports whether the session's process has declared exactly these kinds and
+// programs, and this support for steps.
 func (s *Session) HasCapabilities(kinds, programs []string, steps bool) bool {
 	return s.Steps == steps && slices.Equal(s.Kinds, sortedNames(kinds)) && slices.Equal(s.Programs, sortedNames(programs))
 }
@@ -109,7 +114,7 @@ func sortedNames(names []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Capabilities returns what a session can run, nil if that is everything.
+// Capabilities returns the capabilities of a session, or nil if it can run everything.
 func (m *Machine) Capabilities(session uint64) *Capabilities {
 	if s := m.sessions.states[session]; s != nil {
 		return s.capabilities
@@ -117,8 +122,9 @@ func (m *Machine) Capabilities(session uint64) *Capabilities {
 	return nil
 }
 
-// stuckSlots returns how many slots are taken by handlers that do not return though their fences
-// are void. A fence that the session still holds is counted with those.
+// stuckSlots returns the number of slots that are taken by handlers that have not returned although
+// their fences are void. A fence that the session still holds is omitted, because it counts among
+// the held attempts.
 func (s *sessionState) stuckSlots() (n int) {
 	for _, fence := range s.rec.Stuck {
 		if _, held := s.held.Get(fence); !held {

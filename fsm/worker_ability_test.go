@@ -2,7 +2,8 @@ package fsm
 
 import "testing"
 
-// TestCapabilitiesKeysAreDistinct: the leader takes abilities with one key for the same.
+// Different capabilities must have different keys, because the leader treats those with the same
+// key as equal.
 func TestCapabilitiesKeysAreDistinct(t *testing.T) {
 	lists := [][]string{nil, {""}, {"a"}, {"", "a"}, {"a", "b"}, {"a b"}, {`a" "b`}, {"a\x00b"}, {"a\x01"}}
 	refusals := [][]Class{nil, {{}}, {{Kind: "a"}}, {{Kind: "a", Program: "b"}}, {{Kind: "a"}, {Kind: "b"}}}

@@ -8,19 +8,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A session may have amounts: cards, bytes of memory, licences. Each task takes what it needs of them
-// from its start until its attempt has ended, so that what runs in a session at once always fits.
+// A session may have amounts of resources, such as GPUs, bytes of memory or licences. Each task
+// holds the amounts that it needs from the start of an attempt until its end, so that the tasks
+// that run concurrently in a session always fit.
 
-// MaxAmounts is how many names a task may need, and a session may have.
+// MaxAmounts is the maximum number of distinct resources that a task may need, or a session may
+// have.
 const MaxAmounts = 8
 
-// ClearAfter is how long smaller tasks may start before one that is first but does not fit. Then one
-// session at a time is cleared for it.
+// ClearAfter is how long smaller tasks may overtake a task that is first in its queue but does not
+// fit. After that, one session at a time makes room for it.
 const ClearAfter = Minute
 
-// shouldMakeRoom is the rule before level 4 (see worker_reservation.go). It reports whether the session
-// gets no tasks that need amounts, so that a large one will fit: that one is first and has waited for
-// long, and no other session of its queue does the same. The tasks that need nothing go on.
+// shouldMakeRoom reports whether the session must get no tasks that need resources, so that a large
+// task will eventually fit. That is the case if the large task is first, has waited for ClearAfter,
+// and no other session of its queue is making room. Tasks that need no resources still start. This
+// is the rule before level 4. For later levels, see worker_reservation.go.
 func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
 	var fits, large taskCandidate
 	for i := range heads {
@@ -38,7 +41,7 @@ func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
 	return s.rec.MakesRoom || fits.queue != nil && !m.sessions.isMakingRoomFor(large.queue)
 }
 
-// roomTarget is whether a session makes room and, from level 4 on, for which task.
+// roomTarget specifies whether a session makes room and, from level 4 on, for which task.
 type roomTarget struct {
 	on   bool
 	task uint64
@@ -58,12 +61,12 @@ func (m *Machine) setMakesRoom(s *sessionState, to roomTarget) {
 	}
 }
 
-// HasAmounts reports whether the session's process has said that it has this.
+// HasAmounts reports whether the session's process has declared exactly these resources.
 func (s *Session) HasAmounts(has []*fsmpb.Amount) bool {
 	return slices.Equal(s.Has, record.AmountsFromProto(has))
 }
 
-// setAmounts sets what a session has, and counts again what its attempts take.
+// setAmounts sets a session's resources, and recounts the amounts that its attempts use.
 func (m *Machine) setAmounts(s *sessionState, has []Amount) {
 	if len(has)+len(s.rec.Has) == 0 {
 		return
@@ -76,15 +79,17 @@ func (m *Machine) setAmounts(s *sessionState, has []Amount) {
 	}
 }
 
-// StuckNeeds is what an attempt took whose handler does not return: it keeps that, like its slot.
+// StuckNeeds holds the resources of an attempt whose handler has not returned. The handler keeps
+// them, as it keeps its slot.
 type StuckNeeds struct {
 	Fence uint64
 	Needs []Amount
 	GPUs  GPUs
 }
 
-// setStuck sets the fences whose handlers do not return, and notes what those keep that the session still
-// holds: they are reported before it has to give them up.
+// setStuck sets the fences whose handlers have not returned, and records their resources. It reads
+// those from the attempts that the session still holds, because a worker reports a stuck handler
+// before the session has to give up its attempt.
 func (m *Machine) setStuck(s *sessionState, fences []uint64) {
 	var stuck []StuckNeeds
 	for _, fence := range fences {
@@ -100,14 +105,15 @@ func (m *Machine) setStuck(s *sessionState, fences []uint64) {
 	rec.Stuck, rec.Keeps = fences, stuck
 }
 
-// usedAmount returns how much is taken of one of rec.Has, by the held attempts and by handlers that do not
-// return.
+// usedAmount returns how much of the resource rec.Has[i] is used, by the held attempts and by stuck
+// handlers.
 func (s *sessionState) usedAmount(i int) uint64 {
 	stuck := s.stuckAmount(i)
 	return s.usedByAttempts[i] + min(stuck, math.MaxUint64-s.usedByAttempts[i])
 }
 
-// stuckAmount returns how much the handlers keep that do not return though their fences are void.
+// stuckAmount returns how much of the resource rec.Has[i] is kept by stuck handlers whose attempts
+// the session no longer holds.
 func (s *sessionState) stuckAmount(i int) (n uint64) {
 	for _, k := range s.rec.Keeps {
 		if _, held := s.held.Get(k.Fence); held {
@@ -133,7 +139,7 @@ func (s *sessionState) usedAmounts() []uint64 {
 	return out
 }
 
-// acquireAmounts takes needs from what is free.
+// acquireAmounts marks needs as used.
 func (s *sessionState) acquireAmounts(needs []Amount) {
 	for _, a := range needs {
 		if i := s.indexOfAmount(a.Name); i >= 0 {
@@ -142,7 +148,7 @@ func (s *sessionState) acquireAmounts(needs []Amount) {
 	}
 }
 
-// releaseAmounts is the inverse of take.
+// releaseAmounts undoes acquireAmounts.
 func (s *sessionState) releaseAmounts(needs []Amount) {
 	for _, a := range needs {
 		if i := s.indexOfAmount(a.Name); i >= 0 {
@@ -155,7 +161,8 @@ func (s *sessionState) indexOfAmount(name string) int {
 	return slices.IndexFunc(s.rec.Has, func(a Amount) bool { return a.Name == name })
 }
 
-// canEverFit reports whether the session has enough for these needs once all has ended that will end.
+// canEverFit reports whether these needs fit into the session once all its attempts have finished.
+// The resources of stuck handlers do not count as available.
 func (s *sessionState) canEverFit(needs []Amount) bool {
 	return !slices.ContainsFunc(needs, func(a Amount) bool {
 		i := s.indexOfAmount(a.Name)
@@ -163,7 +170,7 @@ func (s *sessionState) canEverFit(needs []Amount) bool {
 	})
 }
 
-// countFitting returns how many tasks with these needs fit into what is free, at most limit.
+// countFitting returns how many tasks with these needs fit into the free resources, up to limit.
 func (s *sessionState) countFitting(needs []Amount, limit int) int {
 	n := uint64(max(limit, 0))
 	for _, a := range needs {
@@ -172,7 +179,7 @@ func (s *sessionState) countFitting(needs []Amount, limit int) int {
 			return 0
 		}
 		has, taken := s.rec.Has[i].N, s.usedAmount(i)
-		if has <= taken { // it may have less than before
+		if has <= taken { // the session may have attached again with less than it uses
 			return 0
 		}
 		n = min(n, (has-taken)/a.N)

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// checkAmounts: what a session's attempts take is what they need, and no more than it has (S9).
+// checkAmounts checks that each session's used resources equal the needs of its attempts, and do
+// not exceed what the session has (S9).
 func checkAmounts(tb reporter, m *Machine) {
 	tb.Helper()
 	for s := range m.Sessions() {
@@ -46,8 +47,8 @@ func TestAmountsFromProto(t *testing.T) {
 	}
 }
 
-// TestAttachWithFewerResources: a process that attaches with less than it had keeps what it runs, and gets
-// nothing more until that fits.
+// A process that attaches with fewer resources than before keeps its running tasks, and gets no
+// more until another task fits.
 func TestAttachWithFewerResources(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -73,7 +74,8 @@ func TestAttachWithFewerResources(t *testing.T) {
 	}
 }
 
-// BenchmarkNeeds starts and ends tasks by one, where those that wait need different amounts.
+// BenchmarkNeeds starts and releases one task at a time, while the waiting tasks need many
+// different amounts.
 func BenchmarkNeeds(b *testing.B) {
 	for _, different := range []int{1, 100, 10_000} {
 		b.Run("different="+strconv.Itoa(different), func(b *testing.B) {
@@ -100,7 +102,8 @@ func BenchmarkNeeds(b *testing.B) {
 	}
 }
 
-// openStuckSession has a worker with one card that a handler keeps which does not return.
+// openStuckSession opens a session with the given number of GPUs, of which a stuck handler keeps
+// one.
 func openStuckSession(w *testMachine, worker string, cards uint64) uint64 {
 	s := w.do(openCmd(&fsmpb.OpenSession{
 		Worker: worker, Boot: "a", Slots: 8, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue}}, Has: []*fsmpb.Amount{{Name: "gpu", Amount: cards}},
@@ -114,8 +117,8 @@ func openStuckSession(w *testMachine, worker string, cards uint64) uint64 {
 
 func gpuAmounts(n uint64) []*fsmpb.Amount { return []*fsmpb.Amount{{Name: "gpu", Amount: n}} }
 
-// A worker whose handler never returns a card does not make room for a task that needs them all: it
-// would do so for ever, and keep others from it.
+// A worker whose stuck handler keeps a GPU does not make room for a task that needs all its GPUs.
+// It would wait forever, and block smaller tasks.
 func TestStuckWorkerMakesNoRoom(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()
@@ -128,7 +131,7 @@ func TestStuckWorkerMakesNoRoom(t *testing.T) {
 	}
 }
 
-// A task that runs alone after crashes needs its amounts, too.
+// A task that runs alone after crashes still needs its resources.
 func TestSoloTaskNeedsItsAmounts(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()

@@ -6,18 +6,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// From level 4 on, the amount named GPU is more than counted: a session's GPUs are numbered, and each
-// attempt that needs some gets numbers that no other handler of the session has (S32).
+// From level 4 on, the GPUs of a session are not only counted but also numbered. Each attempt that
+// needs GPUs gets numbers that no other handler of the session has (S32).
 
 const (
-	// GPU is the name of the amount whose units are numbered.
+	// GPU is the name of the resource whose units are numbered.
 	GPU = "gpu"
-	// MaxGPUs is the most that are numbered. A session with more counts fractions, not devices.
+	// MaxGPUs is the largest number of GPUs that are numbered. A session that declares more is
+	// assumed to count fractions of devices.
 	MaxGPUs = 64
 )
 
-// assignGPUs gives t, a copy that is about to start in the session, the lowest free numbers. There are
-// enough, because its needs fit.
+// assignGPUs gives the lowest free GPU numbers to t, a draft that is about to start in the session.
+// There are enough, because its needs fit.
 func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 	i := slices.IndexFunc(t.Needs(), func(a Amount) bool { return a.Name == GPU })
 	if i < 0 || !m.atLevel(feature.GPUs) {
@@ -34,7 +35,7 @@ func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 	t.EditExtras().GPUs = assigned
 }
 
-// gpusInUse returns the GPUs of the session's attempts, and of its handlers that do not return.
+// gpusInUse returns the GPUs of the session's attempts and of its stuck handlers.
 func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	for _, id := range s.held.All() {
 		t, _ := m.tasks.Get(id)
@@ -46,7 +47,8 @@ func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	return used
 }
 
-// hasResourcesToRestore reports whether the session still has what a lost attempt was given.
+// hasResourcesToRestore reports whether the resources and GPUs that a lost attempt was given are
+// still free in the session.
 func (m *Machine) hasResourcesToRestore(s *sessionState, t *Task) bool {
 	return s.countFitting(t.Needs(), 1) > 0 && (t.GPUs() == 0 || t.GPUs()&m.gpusInUse(s) == 0)
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// poll answers a unary request for tasks. A request with the same seq gets the same tasks again,
-// as far as the session still holds them; one with an older seq gets nothing. A new request first
-// gets the tasks of an earlier answer that did not arrive.
+// poll serves a unary request for tasks. A request with the same sequence number gets the same
+// tasks again, if the session still runs them, and a request with an older number gets none. A new
+// request first gets the tasks of earlier responses that did not arrive.
 func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 	seq, n := c.GetPollSeq(), int(min(c.GetPollMax(), MaxSlots))
 	if seq < s.rec.PollSeq {
@@ -40,11 +40,13 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 }
 
 // unlistedAttempts returns at most n running attempts of the session that its process does not
-// list, by fence: their answer was lost, or their request arrived after the process had given it
-// up. They are sent again, as an attach does, instead of being returned to their queue. So their
-// fences stay valid, an older request that arrives later does no harm, and no attempt is lost.
-// Attempts that should stop are left to StopGrace: a late request may have reopened the session,
-// and its list is then older than what the process does.
+// list, in fence order. Either their response was lost, or their request arrived after the process
+// had abandoned it. They are sent again, as in attach, instead of being returned to their queues.
+// Their fences therefore stay valid, an older request that arrives late does no harm, and no
+// attempt is lost.
+//
+// Stopping attempts are left to time out after StopGrace. A late request may have reopened the
+// session, in which case its list is older than the process's real state.
 func (m *Machine) unlistedAttempts(s *sessionState, listed []uint64, n int) (unlisted []*Task) {
 	listed = slices.Sorted(slices.Values(listed))
 	for fence, id := range s.held.All() {

@@ -6,17 +6,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Push is an address at which a worker accepts connections: the leader dials it. Frozen.
+// Push is an address at which a push worker accepts connections from the leader. It is immutable.
 type Push struct {
 	Addr    string
-	Worker  string // the worker that a leader found there last; empty: none yet
-	Fixed   bool   // an operator added it: only an operator removes it
+	Worker  string // the worker that a leader last found at Addr; empty if none yet
+	Fixed   bool   // added by an operator, so only an operator can remove it
 	AddedAt int64
-	Token   uint64 // the number of the token with which a worker added it, and which limits it; 0: none
+	// Token is the number of the token with which a worker added the address, and whose permissions
+	// apply to it. It is 0 if there is none.
+	Token uint64
 }
 
-// setPush adds an address to the list or removes it. An address that an operator added stays when
-// the worker registers itself, or closes its session.
+// setPush adds or removes a push address. An address that an operator has added stays fixed when
+// the worker registers itself, and stays listed when the worker closes its session.
 func (m *Machine) setPush(c *fsmpb.SetPush) Result {
 	old, ok := m.sessions.pushes.Get(c.GetAddr())
 	switch {
@@ -47,7 +49,8 @@ func (m *Machine) removePush(addr string) {
 	m.emit(Event{Kind: PushChanged, Name: addr})
 }
 
-// dropPushesOf removes the addresses that workers registered with a token that has ended.
+// dropPushesOf removes the addresses that workers have registered with a token that no longer
+// exists.
 func (m *Machine) dropPushesOf(token uint64) {
 	for _, p := range m.sessions.pushes.Values() {
 		if p.Token == token && !p.Fixed {
@@ -56,8 +59,9 @@ func (m *Machine) dropPushesOf(token uint64) {
 	}
 }
 
-// removeWorkerPushes removes the addresses that a worker registered by itself; with fixed also those that
-// an operator added for it.
+// removeWorkerPushes removes the addresses that a worker has registered itself, and reports whether
+// it removed any. With includeFixed, it also removes those that an operator has added. worker may
+// be a name or an address.
 func (m *Machine) removeWorkerPushes(worker string, includeFixed bool) (removedAny bool) {
 	var addrs []string
 	m.sessions.pushes.Scan(func(addr string, p *Push) bool {

@@ -6,7 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// setSessionQueues sets the session's queues: no name twice, weights ≥ 1.
+// setSessionQueues sets the queues that a session serves. It drops duplicate names, and raises
+// weights to at least 1.
 func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight) {
 	seen := make(map[string]bool, len(queues))
 	served := make([]QueueWeight, 0, len(queues))
@@ -27,13 +28,14 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 	rec.carryOverServed(old, s.weighted)
 }
 
-// updateWeighted sets whether the queues' weights differ. Only then do they matter.
+// updateWeighted records whether the weights of the session's queues differ. Equal weights have no
+// effect.
 func (s *sessionState) updateWeighted() {
 	s.weighted = slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight })
 }
 
-// carryOverServed keeps how far each queue was served when the session's queues change. A new queue
-// starts level with the others.
+// carryOverServed preserves each queue's progress in the weighted rotation when the session's
+// queues change. A new queue starts level with the others.
 func (rec *sessionRecord) carryOverServed(old []QueueWeight, weighted bool) {
 	oldServed := rec.served
 	rec.served = nil

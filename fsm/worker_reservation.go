@@ -7,28 +7,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// From level 4 on, a session makes room by reserving itself for one task (S31). A reservation lasts
-// until that task has started, whatever the rate limit of its queue and the turns of other queues do
-// meanwhile. While it lasts:
+// From level 4 on, a session makes room for a large task by reserving itself for that task (S31). A
+// reservation lasts until the task has started, regardless of its queue's rate limit and of the
+// rotation among the session's queues. While it lasts:
+//   - The session starts other tasks that need resources only if they have a higher priority.
+//   - Once the task fits, it is the session's next task, and the last start that its queue's limits
+//     allow is saved for it.
 //
-//   - the session starts other tasks that need amounts only if they have a higher priority;
-//   - once the task fits, it is the session's next, and the last start that the limits of its queue
-//     allow is kept for it.
-//
-// Tasks with the same labels and needs can use the same room, so the reservation passes to the first of
-// them.
+// Tasks with the same labels and needs can use the same freed resources, so the reservation passes
+// to the first of them.
 
-// minRoomWait is the least time that a session is assumed to need for making room.
+// minRoomWait is the minimum estimate of the time that a session needs to make room.
 const minRoomWait = ClearAfter / 2
 
-// reservation is the task that a session makes room for; a nil queue means none.
+// reservation identifies the task that a session makes room for. Its queue is nil if there is none.
 type reservation struct {
 	taskCandidate
 	needs   []Amount
-	blocked bool // by its concurrency key, for now
+	blocked bool // currently blocked by its concurrency key
 }
 
-// currentReservation returns the reservation that the session has, if it still holds.
+// currentReservation returns the session's reservation, or the zero value if it has none that is
+// still valid.
 func (m *Machine) currentReservation(s *sessionState) reservation {
 	if s.rec.RoomFor == 0 {
 		return reservation{}
@@ -47,7 +47,8 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 			return reservation{taskCandidate{q, first, i}, t.Needs(), false}
 		}
 	}
-	// The session stays idle only for a key that it will be the first to see open.
+	// The session stays idle for a blocked key only if it will be the first to see that key become
+	// available.
 	if key := t.ConcurrencyKey(); key != "" && (q.keyOpensAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
 		return reservation{taskCandidate{q, readyKey(t), i}, t.Needs(), true}
 	}
@@ -63,8 +64,9 @@ func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 	return false
 }
 
-// newReservation returns the task that the session begins to make room for: the first that does not fit
-// and has waited for ClearAfter, if a later task could otherwise take what it waits for.
+// newReservation returns the task that the session should start making room for, if any. That is
+// the first task that does not fit and has waited for ClearAfter, provided that a later task could
+// otherwise take the resources or the start that it is waiting for.
 func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservation) {
 	for i := range heads {
 		h := &heads[i]
@@ -73,7 +75,8 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 			continue
 		}
 		t, _ := m.tasks.Get(h.tooLarge.ID)
-		// Under a limit, the task may never be able to start at a moment when a smaller one fits.
+		// Under a limit, the large task may never be startable at a moment when a smaller task
+		// fits.
 		contested, first := h.queue.limitsStarts() || t.ConcurrencyKey() != "", true
 		for j := range heads {
 			if small := (taskCandidate{heads[j].queue, heads[j].fitting, heads[j].index}); small.task.ID != 0 {
@@ -88,15 +91,15 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 	return r
 }
 
-// ordersByPriority reports whether the session orders two tasks by their priorities and ages, and not by the turns
-// of their queues.
+// ordersByPriority reports whether the session orders two tasks by priority and age, rather than by
+// the weighted rotation of their queues.
 func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
 	return a.queue == b.queue || !s.weighted
 }
 
-// makesRoomSooner reports whether no other session is reserved for t, or this one is likely to have room
-// much sooner: twice as soon as one other, four times as soon as two. The others stay reserved, because
-// the estimate may be wrong.
+// makesRoomSooner reports whether no other session is reserved for t, or s is likely to have room
+// much sooner than those that are: twice as soon if there is one, four times as soon if there are
+// two, and so on. The other sessions stay reserved, because the estimate may be wrong.
 func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
 	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
@@ -109,8 +112,8 @@ func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
 	return others == 0 || m.estimateTimeToFit(s, t.Needs()) < soonest>>others
 }
 
-// estimateTimeToFit estimates how long it takes until needs fit into the session. An attempt is assumed to run
-// for as long again as it has, but not beyond its timeout.
+// estimateTimeToFit estimates the time until needs fit into the session. It assumes that each
+// attempt continues for as long as it has already run, but not beyond its deadline.
 func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 	var running []*Task
 	for _, id := range s.held.All() {
@@ -132,13 +135,15 @@ func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 	return wait
 }
 
-// outranksReservation reports whether the first task of a queue that fits may take the room that is being made.
+// outranksReservation reports whether a queue's first fitting task has a higher priority than the
+// reserved task, and so may take the freed resources.
 func (m *Machine) outranksReservation(s *sessionState, h *queueHead, r reservation) bool {
 	return r.queue != nil && h.fitting.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.fitting, h.index}, r.taskCandidate) &&
 		h.queue.agedPriority(h.fitting, m.now) > r.queue.agedPriority(r.task, m.now)
 }
 
-// isReservedTaskNext reports whether the task that the session is reserved for can start, and none outranks it.
+// isReservedTaskNext reports whether the task that the session is reserved for can start, and no
+// other task outranks it.
 func (m *Machine) isReservedTaskNext(s *sessionState, heads []queueHead, r reservation) bool {
 	return r.queue != nil && r.fitsIn(s) && m.allowedStarts(r.queue) > 0 &&
 		!slices.ContainsFunc(heads, func(h queueHead) bool { return m.outranksReservation(s, &h, r) })
@@ -148,7 +153,8 @@ func (r reservation) fitsIn(s *sessionState) bool {
 	return !r.blocked && s.countFitting(r.needs, 1) > 0
 }
 
-// mayStartIn reports whether the limits of a queue let the session start one of its tasks now.
+// mayStartIn reports whether a queue's limits let the session start one of its tasks now. It saves
+// the last allowed start for another session whose reserved task fits.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	room := m.allowedStarts(q)
 	if room != 1 || m.sessions.makingRoom.Len() == 0 {
@@ -165,8 +171,9 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	return !reserved
 }
 
-// canStartSoon reports whether a task of the queue may start now, or lacks only a token that comes within
-// ClearAfter. Other tasks could take every token the moment it comes.
+// canStartSoon reports whether a task of the queue may start now, or only lacks a rate limit token
+// that arrives within ClearAfter. A session may start a reservation in such a queue without waiting
+// for the token, because other tasks could take each token as soon as it arrives.
 func (m *Machine) canStartSoon(q *queueState) bool {
 	return !q.rec.paused && !m.admission.isHeldForGrowth(q) && q.runningCount() < q.maxRunning &&
 		(q.rate.interval == 0 || q.rec.rateFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
@@ -176,8 +183,8 @@ func (q *queueState) limitsStarts() bool {
 	return q.rate.interval != 0 || q.rec.settings.MaxRunning != nil
 }
 
-// setRoomFor changes the task that a session is reserved for; 0: none. If a start of the former task's
-// queue was kept for it, other sessions can use that now.
+// setRoomFor sets the task that a session is reserved for, or clears it if id is 0. If a start in
+// the former task's queue was saved for that task, other sessions can now use it.
 func (m *Machine) setRoomFor(s *sessionState, id uint64) {
 	if s.rec.RoomFor == id {
 		return

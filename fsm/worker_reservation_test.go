@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// workerFarm has workers that finish each task after the seconds in its payload, and ask for more every second.
+// workerFarm models workers that finish each task after the number of seconds in its payload, and
+// request more tasks every second.
 type workerFarm struct {
 	*testMachine
 	sessions []uint64
@@ -19,7 +20,7 @@ func newWorkerFarm(t *testing.T) *workerFarm {
 	return f
 }
 
-// addWorker opens a session that serves "training" and, with a weight above 0, "rendering".
+// addWorker opens a session that serves "training", and also "rendering" if that weight is above 0.
 func (f *workerFarm) addWorker(worker string, cards uint64, rendering uint32) uint64 {
 	queues := []*fsmpb.QueueWeight{{Queue: "training", Weight: 1}}
 	if rendering > 0 {
@@ -34,7 +35,7 @@ func (f *workerFarm) submit(n int, queue, key string, cards uint64, seconds byte
 	for i := range n {
 		spec := &fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: gpuAmounts(cards), Payload: []byte{seconds}, Timeout: new(int64(Hour))}
 		if seconds > 0 {
-			spec.Payload[0] += byte(i % 3) // so that they do not end together
+			spec.Payload[0] += byte(i % 3) // so that the tasks do not finish together
 		}
 		if id := f.do(submitCmd(spec)).IDs[0]; i == 0 {
 			first = id
@@ -43,8 +44,8 @@ func (f *workerFarm) submit(n int, queue, key string, cards uint64, seconds byte
 	return first
 }
 
-// runUntilStarted runs the workers until a task has started, at most for a time, and reports whether it has.
-// A task without a duration never ends.
+// runUntilStarted runs the workers until a task starts or the time limit passes, and reports
+// whether the task started. A task with a duration of 0 never finishes.
 func (f *workerFarm) runUntilStarted(id uint64, limit int64) bool {
 	for end := f.now + limit; f.now < end; f.advance(Second) {
 		for _, s := range f.sessions {
@@ -61,15 +62,15 @@ func (f *workerFarm) runUntilStarted(id uint64, limit int64) bool {
 	return false
 }
 
-// TestLargeTaskDoesNotStarve: the oldest task of a queue needs both cards. The others of its queue need
-// none, and another queue always has tasks for one card (S31).
+// The oldest task of a queue needs both GPUs. It must start although the other tasks of its queue
+// need none, and another queue always has tasks for one GPU (S31).
 func TestLargeTaskDoesNotStarve(t *testing.T) {
 	rate := &fsmpb.RateLimit{Tokens: 1, Period: 7 * Second, Burst: 1}
 	for name, c := range map[string]struct {
 		settings *fsmpb.QueueSettings
 		key      string
 		weight   uint32
-		rival    bool // a worker without cards is asked first
+		rival    bool // a worker without GPUs requests tasks first
 	}{
 		"rate":                      {settings: &fsmpb.QueueSettings{Rate: rate}, weight: 1},
 		"rate and another worker":   {settings: &fsmpb.QueueSettings{Rate: rate}, weight: 1, rival: true},
@@ -97,7 +98,8 @@ func TestLargeTaskDoesNotStarve(t *testing.T) {
 	}
 }
 
-// TestSessionThatFreesResourcesSoonerIsReserved: the first worker that is asked has a task that never ends.
+// The first worker to request tasks runs a task that never finishes, so a second worker must make
+// room too.
 func TestSessionThatFreesResourcesSoonerIsReserved(t *testing.T) {
 	f := newWorkerFarm(t)
 	slow, quick, spare := f.addWorker("slow", 2, 0), f.addWorker("quick", 2, 0), f.addWorker("spare", 2, 0)
@@ -120,8 +122,8 @@ func TestSessionThatFreesResourcesSoonerIsReserved(t *testing.T) {
 	}
 }
 
-// TestReservedSessionKeepsKeyRotation: the oldest task does not start before its key's turn, although
-// another queue has a task that is older than the one whose turn it is (S24).
+// The oldest task does not start before its key's turn, although another queue has a task that is
+// older than the task whose turn it is (S24).
 func TestReservedSessionKeepsKeyRotation(t *testing.T) {
 	f := newWorkerFarm(t)
 	f.do(queueCmd(&fsmpb.SetQueue{Queue: "rendering", Settings: &fsmpb.QueueSettings{Share: new(true), Weights: map[string]uint32{"heavy": 2}}}))
@@ -148,8 +150,7 @@ func TestReservedSessionKeepsKeyRotation(t *testing.T) {
 	}
 }
 
-// TestGPUsAreDistinct: attempts get the lowest free numbers, and a handler that does not return keeps
-// its own (S32).
+// Attempts get the lowest free GPU numbers, and a stuck handler keeps its number (S32).
 func TestGPUsAreDistinct(t *testing.T) {
 	w := newTestMachine(t)
 	w.raiseLevel()

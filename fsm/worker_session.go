@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Session is a worker process's registration. A copy; do not change what it points to.
+// Session is a copy of a worker process's registration. Its slices and maps are shared, and must
+// not be modified.
 type Session struct {
 	ID        uint64
 	Worker    string
@@ -20,38 +21,50 @@ type Session struct {
 	Labels    map[string]string
 	Slots     int
 	TTL       int64
-	Draining  bool   // its process is about to end
-	Drained   bool   // an operator drains its worker; not in the session's record
-	Token     uint64 // the number of its process's token, 0: none; in its worker's record
+	Draining  bool   // its process is about to exit
+	Drained   bool   // an operator has drained its worker; stored in the worker's record
+	Token     uint64 // number of its process's token, or 0; stored in the worker's record
 	Pull      bool
-	Beats     bool   // pull: its process sends heartbeats
-	Clearing  bool   // it gets no tasks until it is empty, so that one can run alone
-	MakesRoom bool   // it gets no tasks that need amounts, until a large one fits
-	RoomFor   uint64 // that task, from level 4 on
+	Beats     bool   // for a pull session, whether its process sends heartbeats
+	Clearing  bool   // Clearing means that the session gets no tasks until it is empty, so that a task can run alone.
+	MakesRoom bool   // MakesRoom means that the session gets no tasks that need resources until a large task fits.
+	RoomFor   uint64 // from level 4 on, the id of that large task
 	Host      string
 	PID       uint32
 	Version   string
-	Push      string // the address at which the leader dialled it; empty: the worker connected
-	OpenedAt  int64
+	// Push is the address at which the leader has dialled the worker. It is empty if the worker
+	// connected.
+	Push     string
+	OpenedAt int64
 
-	Kinds    []string // that its process has handlers for; sorted; none: all
-	Programs []string // that it runs for tasks of the kind "command"; sorted; none: all
-	Steps    bool     // it goes on with tasks that have recorded steps
-	Blobs    bool     // it can download blobs
-	Refused  []Class  // what it has handed back as not runnable; oldest first, at most MaxRefused
-	Stuck    []uint64 // void fences whose handlers do not return: each that it no longer holds keeps a slot
-	Has      []Amount // what its tasks share; sorted by name
-	Keeps    []StuckNeeds
+	Kinds []string // Kinds lists the kinds that its process has handlers for, sorted. Empty means all.
+	// Programs lists the programs that it runs for tasks of the kind "command", sorted. Empty means
+	// all.
+	Programs []string
+	Steps    bool // whether it can continue tasks that have recorded steps
+	Blobs    bool // whether it can download blobs
+	// Refused lists at most MaxRefused classes of tasks that it has released as not runnable,
+	// oldest first.
+	Refused []Class
+	// Stuck lists the void fences whose handlers have not returned. Each still occupies a slot
+	// after the session has ceased to hold its attempt.
+	Stuck []uint64
+	Has   []Amount // the resources that its tasks share, sorted by name
+	Keeps []StuckNeeds
 
-	Held           int      // Running + Stopping
-	Taken          []uint64 // what they and stuck handlers take, for each of Has; not in the session's record
-	StuckSlots     int      // slots that stuck handlers keep
+	Held int // number of Running and Stopping attempts
+	// Taken holds, for each item of Has, the amount that the attempts and stuck handlers use. It is
+	// derived, and not stored in the session's record.
+	Taken          []uint64
+	StuckSlots     int // number of slots that stuck handlers occupy
 	AssignedTotal  uint64
 	CompletedTotal uint64
 	FailedTotal    uint64
 	PollSeq        uint64
 	PollTasks      []uint64
-	Ending         Cause // not CauseNone: its tasks are being returned
+	// Ending is CauseNone while the session is open. Otherwise it is the reason why the session has
+	// closed, and its tasks are being returned.
+	Ending Cause
 }
 
 // QueueWeight is a queue that a session serves, and its weight (≥ 1) among the others.
@@ -60,15 +73,16 @@ type QueueWeight struct {
 	Weight uint32
 }
 
-// sessionRecord is a session's record in the table: Session without what is counted, and
-// without Drained and Token, which are in its worker's record. The epoch that created it may change
-// it in place; its slices and maps are replaced, never changed.
+// sessionRecord is the stored state of a session. It leaves the derived counts of Session unset, as
+// well as Drained and Token, which are in the worker's record. It may be changed in place during
+// the epoch that created it, but its slices and maps must be replaced instead of modified.
 type sessionRecord struct {
 	Session
 	epoch uint64
 
-	// With unequal weights: how far each queue has been served, and all of them. Unlike the other
-	// slices, served belongs to the epoch and is changed in place.
+	// If the weights differ, served holds each queue's progress in the weighted rotation, and
+	// servedAll that of the whole rotation. Unlike the other slices, served belongs to the epoch,
+	// and is changed in place.
 	served    []uint64
 	servedAll uint64
 }
@@ -77,21 +91,21 @@ type sessionRecord struct {
 type sessionState struct {
 	rec     *sessionRecord
 	held    index.FenceList
-	solo    int           // held attempts that must run alone: 0 or 1
-	targets int           // held targets of broadcasts: 0 or 1
-	queues  []*queueState // of rec.Queues; nil until the queue exists
-	drained bool          // its worker is
-	token   uint64        // its worker's
+	solo    int           // number of held attempts that must run alone: 0 or 1
+	targets int           // number of held targets of broadcasts: 0 or 1
+	queues  []*queueState // parallel to rec.Queues; an item is nil until its queue exists
+	drained bool          // copied from the worker's record
+	token   uint64        // copied from the worker's record
 
-	weighted  bool     // the queues' weights are not all equal
-	labelKeys []string // the labels, as Label.Append writes them; sorted
+	weighted  bool     // whether the queues' weights differ
+	labelKeys []string // the labels as Label.Append encodes them, sorted
 
-	capabilities   *Capabilities // nil: it runs everything
-	usedByAttempts []uint64      // what the held attempts take, for each of rec.Has
+	capabilities   *Capabilities // nil if the session runs everything
+	usedByAttempts []uint64      // for each item of rec.Has, the amount that the held attempts use
 }
 
-// freeSlots returns how many more tasks the session may get. One more slot is reserved for targets
-// of broadcasts.
+// freeSlots returns how many more tasks the session may get. It does not count the extra slot that
+// is reserved for targets of broadcasts.
 func (s *sessionState) freeSlots() int {
 	if s.rec.Draining || s.drained || s.rec.Ending != CauseNone || s.solo > 0 {
 		return 0
@@ -106,7 +120,8 @@ func (s *sessionState) view() *Session {
 	return &c
 }
 
-// resolveQueues caches the states of the session's queues that exist by now.
+// resolveQueues caches the states of those of the session's queues that have been created since the
+// last call.
 func (m *Machine) resolveQueues(s *sessionState) {
 	for i, q := range s.queues {
 		if q == nil {
@@ -115,8 +130,9 @@ func (m *Machine) resolveQueues(s *sessionState) {
 	}
 }
 
-// openSession registers a worker process. The same process keeps its session. A process with
-// another boot id takes the worker over only if the leader has confirmed that the old one is gone.
+// openSession registers a worker process. A process that registers again keeps its session. A
+// process with another boot id takes over an open session's worker id only if the leader has
+// confirmed that the old process is gone.
 func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	w := m.sessions.workerStates[c.GetWorker()]
 	if m.isForeignWorker(c.GetWorker()) {
@@ -149,8 +165,8 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	return m.attach(s, c)
 }
 
-// attach updates the session from what its process reports, and compares the attempts that it runs
-// with those that the table has.
+// attach updates a session from its process's registration, and reconciles the attempts that the
+// process runs with those that the session holds.
 func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	m.claimWorker(s)
 	rec := m.sessions.edit(s)
@@ -177,13 +193,14 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	return r
 }
 
-// reconcileAttempts compares the fences that a process lists with those that the session holds.
+// reconcileAttempts compares the fences that a process lists with those that the session holds:
 //
-//	listed, lost with an earlier session    restored, unless a limit or what the session has is
-//	                                        used up by other tasks now; its result still counts then
-//	listed, expired                         the process must abort it
-//	held, not listed                        the assignment never arrived: it is sent again;
-//	                                        if it should stop, it has stopped
+//	listed, lost with an earlier session    The attempt is restored, unless other tasks have since
+//	                                        used up a limit or the session's resources. Its result
+//	                                        is accepted even then.
+//	listed, expired                         The process must abort the attempt.
+//	held, not listed                        The assignment never arrived, and is sent again. If
+//	                                        the attempt was Stopping, it counts as stopped.
 func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result) {
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	for _, fence := range listed {
@@ -215,9 +232,9 @@ func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result)
 	}
 }
 
-// updateSession changes the fields that are set: queues, labels and slots if not empty, draining
-// (until a new attach) and beats only to true, stuck slots if the list is there. Then it answers a
-// poll, if there is one.
+// updateSession changes the fields that the command sets, and then serves the command's poll, if it
+// has one. Queues, labels and slots change if they are not empty, and the stuck fences if their
+// list is present. Draining and Beats can only be turned on. Draining lasts until the next attach.
 func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	s := m.sessions.states[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {

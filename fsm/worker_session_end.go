@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/feature"
 
-// closeSession ends a session that was closed by its worker, or whose heartbeats have stopped.
+// closeSession closes a session at its worker's request, or because its heartbeats have stopped.
 func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	s := m.sessions.states[id]
 	if s == nil {
@@ -19,8 +19,8 @@ func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	return Result{Outcome: Accepted}
 }
 
-// markSessionClosed marks a session as ended: it gets no more tasks, and those that it holds are
-// returned. The first cause stays.
+// markSessionClosed marks a session as closed, so that it gets no more tasks. Its tasks are then
+// returned by returnHeldTasks. If the session is already closed, it keeps the first cause.
 func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 	if s.rec.Ending != CauseNone {
 		return
@@ -34,8 +34,8 @@ func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 	m.emit(Event{Kind: SessionClosed, Cause: cause, Session: s.rec.ID, Name: s.rec.Worker})
 }
 
-// returnHeldTasks returns at most n tasks of an ended session to their queues, by fence, and removes
-// the session when none is left. Ticks do the rest.
+// returnHeldTasks returns at most n tasks of a closed session to their queues, in fence order, and
+// removes the session if none remains. Ticks return the rest.
 func (m *Machine) returnHeldTasks(s *sessionState, n int) {
 	for i, id := range s.held.Tasks() {
 		if i >= n {
@@ -53,7 +53,8 @@ func (m *Machine) returnHeldTasks(s *sessionState, n int) {
 	})
 }
 
-// stopClearing ends both kinds of waiting for a task that needs the session, or much of it.
+// stopClearing stops withholding tasks from a session, both for a task that must run alone and for
+// a large task.
 func (m *Machine) stopClearing(s *sessionState) {
 	m.sessions.setClearing(s, false)
 	m.setMakesRoom(s, roomTarget{})

@@ -41,7 +41,7 @@ func (s sessionSnapshot) writePushes(b *snapshotWriter) {
 	})
 }
 
-// loadMeta loads what snapshot has added to meta.
+// loadMeta loads the counters from meta.
 func (x *sessionTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSession }
 
 // loadWorker loads the next worker of a snapshot.

@@ -116,7 +116,7 @@ func (x *sessionTable) indexLost(old, t *Task) {
 	}
 }
 
-// indexReserved updates reserved for the change of a task from old to t.
+// indexReserved updates reserved when t replaces old.
 func (x *sessionTable) indexReserved(old, t *Task) {
 	switch before, after := &old.Steps().Handler, &t.Steps().Handler; {
 	case before.Reserved == after.Reserved:
@@ -134,7 +134,7 @@ func (x *sessionTable) indexReserved(old, t *Task) {
 	}
 }
 
-// findLostAttempt returns the task whose lost attempt a worker may continue under that fence.
+// findLostAttempt returns the task whose lost attempt a worker may redeem with this fence.
 func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64, ok bool) {
 	f := x.lostFences[worker]
 	if f == nil {
@@ -143,8 +143,8 @@ func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64
 	return f.Get(fence)
 }
 
-// setClearing starts or ends the clearing of a session: it gets no tasks until it is empty, so
-// that a task can run alone in it.
+// setClearing starts or stops the clearing of a session. A clearing session gets no tasks until it
+// is empty, so that a task can run alone in it.
 func (x *sessionTable) setClearing(s *sessionState, on bool) {
 	if s.rec.Clearing == on {
 		return
@@ -179,8 +179,8 @@ func (x *sessionTable) isMakingRoomFor(q *queueState) bool {
 	return found
 }
 
-// setCapabilities stores the kinds, programs and features that a session's worker supports, and forgets the classes that it
-// has rejected.
+// setCapabilities stores the kinds, programs and features that a session's worker supports, and
+// clears the list of classes that it has rejected.
 func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 	rec := x.edit(s)
 	rec.Kinds = sortedNames(c.GetKinds())
@@ -191,7 +191,8 @@ func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 	s.capabilities = newCapabilities(rec)
 }
 
-// rejectClass makes a session get no more tasks of a class, until its process attaches again.
+// rejectClass stops the assignment of a class of tasks to a session, until its process attaches
+// again.
 func (x *sessionTable) rejectClass(s *sessionState, class Class) {
 	class.Steps = false
 	class.Blobs = false

@@ -41,7 +41,7 @@ const (
 	LastVersionWins = 4 // a debounce also replaces tasks that have started
 	ScheduleRuns    = 4 // a schedule's runs wait for each other, and have a history, callbacks, jitter and backfills
 	Reservations    = 4 // a session is reserved for one large task
-	SoloTurns       = 4 // a task that runs alone does not overtake the first task of its queue
+	SoloTurns       = 4 // a task that runs without other tasks on its worker does not overtake the first task of its queue
 	GPUs            = 4 // attempts are assigned particular GPUs
 	TokenReach      = 4 // a token's broadcasts and schedules stay within its permissions
 	NarrowRoles     = 4 // the roles signal and backup
@@ -63,7 +63,7 @@ const (
 	TrustedMoves    = 5 // steps and signals enter only a queue whose permissions allow them
 	VersionSignals  = 5 // a signal by unique key reaches an older version that waits for it
 	CopyOwners      = 5 // the copy of an archived task belongs to the token of the original
-	BatchEviction   = 5 // an open batch does not keep finished ones from making room
+	BatchEviction   = 5 // an open batch does not block the eviction of finished batches
 	DeletionTraces  = 5 // a deleted task leaves its id for older versions, and no error in a schedule's history
 	Erasures        = 5 // every deletion is remembered, so that masters can erase all copies of the task
 	KeptHistory     = 5 // a restore keeps the numbers of the archive, and names the cluster that has its history
@@ -88,7 +88,7 @@ const (
 	HandlerReports = 6 // workers report dropped and settled handlers, so a suspended task wakes at most once without an event
 	InputDigests   = 6 // a call records a digest of its input
 	LongHistories  = 6 // a history of any length spills to disk, its small results are bundled, and early signals have their own limits
-	CancelSenders  = 6 // a cancel signal outlives the token that asked for it, and a child that cannot get it says why
+	CancelSenders  = 6 // a cancel signal outlives the token that sent it, and a child that cannot receive it reports why
 	Weights        = 6 // the limits of a queue count large values and results too
 	OwnedResults   = 6 // a history owns the large results of its child tasks, and keeps the records that it still reads
 	Shares         = 6 // each queue has a share of the room for blobs, and one that lacks room starts fewer tasks

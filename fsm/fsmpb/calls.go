@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 )
 
-// ChildSpecs returns the tasks that waits call.
+// ChildSpecs returns the specs of the child tasks that the waits start.
 func ChildSpecs(waits []*Park) (specs []*TaskSpec) {
 	for _, p := range waits {
 		if p.GetCall() != nil {
@@ -15,7 +15,9 @@ func ChildSpecs(waits []*Park) (specs []*TaskSpec) {
 	return specs
 }
 
-// HashCalls identifies the set of calls among waits, as Deferral.Calls does.
+// HashCalls returns the fingerprint of the child task calls among the waits, as stored in
+// Deferral.Calls. It is a sum over the calls' names, so it does not depend on their order, and
+// callers can add and subtract fingerprints.
 func HashCalls(waits []*Park) (sum uint64) {
 	for _, p := range waits {
 		if p.GetCall() != nil {
@@ -26,7 +28,7 @@ func HashCalls(waits []*Park) (sum uint64) {
 	return sum
 }
 
-// Calls returns the tasks that a report submits by suspending its attempt.
+// Calls returns the specs of the child tasks that a report submits when it suspends its attempt.
 func (x *Failure) Calls() []*TaskSpec {
 	if x.GetPark() != nil {
 		return ChildSpecs([]*Park{x.GetPark()})

@@ -1,2 +1,2 @@
-// Package fsmpb has the messages of the replicated log and of snapshots.
+// Package fsmpb defines the protobuf messages of the replicated log and of snapshots.
 package fsmpb

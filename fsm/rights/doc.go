@@ -1,3 +1,3 @@
-// Package rights says what the holder of a token may do, in which queues: roles, the queues that
-// each is limited to, and the text that people write for both.
+// Package rights defines what the holder of a token may do, and in which queues. It has the roles,
+// the queue patterns that limit them, and the text form in which users write both.
 package rights

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// Role is a kind of right. A call needs one role, and several may include it.
+// Role is a set of permissions. Each call requires one role, which other roles may include.
 type Role string
 
 // The roles.
 const (
-	Watch   Role = "watch"   // see everything but payloads, results, output and errors
-	Read    Role = "read"    // watch, with these
-	Operate Role = "operate" // read, and cancel, retry, pause, delete
+	Watch   Role = "watch"   // see everything except payloads, results, output and errors
+	Read    Role = "read"    // like Watch, but also see payloads, results, output and errors
+	Operate Role = "operate" // like Read, but also cancel, retry, pause and delete
 	Submit  Role = "submit"  // submit tasks and schedules
-	Command Role = "command" // submit, also tasks that run a program
+	Command Role = "command" // like Submit, but also submit tasks that run a program
 	Work    Role = "work"    // get tasks and report on them
-	Signal  Role = "signal"  // send signals, also where a queue lets neither submitters nor operators do so
+	Signal  Role = "signal"  // send signals, even in a queue that does not allow submitters or operators to send them
 	Backup  Role = "backup"  // save backups, which hold the tasks of all queues
-	Admin   Role = "admin"   // everything, also members, backups and tokens
+	Admin   Role = "admin"   // everything, including membership, backups and tokens
 )
 
-// impliedRoles lists what each role may do.
+// impliedRoles lists the roles that each role includes, itself among them.
 var impliedRoles = map[Role][]Role{
 	Watch:   {Watch},
 	Read:    {Watch, Read},
@@ -37,23 +37,23 @@ var impliedRoles = map[Role][]Role{
 }
 
 const (
-	// allQueues is the pattern of all queues.
+	// allQueues is the pattern that matches every queue.
 	allQueues = "*"
-	// maxPatternsPerRole bounds the queues that a role may name.
+	// maxPatternsPerRole limits the queue names and patterns that one role may list.
 	maxPatternsPerRole = 64
-	maxPatternBytes    = 64 // bytes: those of a queue's name
+	maxPatternBytes    = 64 // the maximum length of a queue's name
 )
 
-// Grant is a role in some queues.
+// Grant gives a role in a set of queues.
 type Grant struct {
 	Role   Role
-	Queues []string // names, and beginnings of names that end in "*"; sorted
+	Queues []string // queue names, and prefixes that end in "*"; sorted
 }
 
 // Rights are all grants of a token, sorted by role.
 type Rights []Grant
 
-// Parse reads grants of the form ROLE[:QUEUE,…]. Without queues a role holds in all of them.
+// Parse parses grants of the form ROLE[:QUEUE,…]. A role without queues applies to all queues.
 func Parse(grants []string) (Rights, error) {
 	if len(grants) == 0 {
 		return nil, errors.New("no rights: say what it may do, such as submit:mail")
@@ -92,7 +92,8 @@ func Parse(grants []string) (Rights, error) {
 	return out, nil
 }
 
-// Union merges grants into one for each role. It may name more queues than Parse accepts.
+// Union merges grants, so that each role has one grant. The result may name more queues than Parse
+// accepts.
 func Union(grants []Grant) Rights {
 	byRole := make(map[Role][]string)
 	for _, g := range grants {
@@ -124,7 +125,7 @@ func checkPattern(p string) error {
 	return nil
 }
 
-// Strings returns the grants as Parse reads them, the same for the same rights.
+// Strings returns the grants in the form that Parse accepts. Equal rights have equal strings.
 func (r Rights) Strings() []string {
 	out := make([]string, len(r))
 	for i, g := range r {
@@ -143,19 +144,20 @@ func (r Rights) May(required Role, queue string) bool {
 	})
 }
 
-// Everywhere reports whether the rights include a role in all queues that there may ever be.
+// Everywhere reports whether the rights include a role in every queue, including queues that do not
+// exist yet.
 func (r Rights) Everywhere(required Role) bool {
 	return slices.ContainsFunc(r, func(g Grant) bool {
 		return slices.Contains(impliedRoles[g.Role], required) && slices.Contains(g.Queues, allQueues)
 	})
 }
 
-// Somewhere reports whether the rights include a role in any queue.
+// Somewhere reports whether the rights include a role in at least one queue.
 func (r Rights) Somewhere(required Role) bool {
 	return slices.ContainsFunc(r, func(g Grant) bool { return slices.Contains(impliedRoles[g.Role], required) })
 }
 
-// Covers reports whether there is any role in a queue.
+// Covers reports whether the rights include any role, other than Backup, in a queue.
 func (r Rights) Covers(queue string) bool {
 	return slices.ContainsFunc([]Role{Watch, Submit, Command, Work, Signal}, func(role Role) bool { return r.May(role, queue) })
 }

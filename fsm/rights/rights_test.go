@@ -37,7 +37,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// splitGrants separates grants at blanks that a role's name follows.
+// splitGrants splits s at the spaces between grants. It keeps the spaces within a list of queues.
 func splitGrants(s string) (out []string) {
 	for word := range strings.FieldsSeq(s) {
 		if n := len(out); n > 0 && (strings.HasSuffix(out[n-1], ":") || word == "," || strings.HasSuffix(out[n-1], ",")) {
@@ -90,7 +90,8 @@ func TestRolesApplyToMatchingQueues(t *testing.T) {
 	}
 }
 
-// What Strings writes, Parse reads as the same rights, and no text makes more of them than it says.
+// FuzzParse checks that the output of Strings parses to the same rights, and that no input grants
+// the admin role without naming it.
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{"submit:mail,team-a.*", "admin", "work:*\x00watch:", "read:a\x00read", "operate:a*b"} {
 		f.Add(s)

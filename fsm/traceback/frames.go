@@ -17,16 +17,16 @@ const (
 
 // Part is one stack frame of an error, or one line that belongs to no frame.
 type Part struct {
-	Text     string   // its lines, with their line breaks
-	Language Language // 0 if it is no frame
+	Text     string   // the part's lines, with their line breaks
+	Language Language // 0 if the part is not a frame
 	Function string   // empty if the function is anonymous
 	File     string   // without its directory
-	Library  bool     // of the language's runtime, a dependency or the SDK
+	Library  bool     // the frame belongs to the language's runtime, a dependency or the SDK
 
-	fromSDK bool // of the TypeScript SDK, whose errors may have no frame of the application
+	fromSDK bool // the frame belongs to the TypeScript SDK, whose errors may have no application frame
 }
 
-// Parse splits an error into parts. Their texts add up to the error.
+// Parse splits an error into parts. Concatenating their texts gives the error.
 func Parse(text string) []Part {
 	var parts []Part
 	lines := slices.Collect(strings.Lines(text))
@@ -45,8 +45,8 @@ func Parse(text string) []Part {
 	return parts
 }
 
-// parsePythonFrame reads `  File "FILE", line N, in FUNCTION` and the source lines below it, and returns the
-// number of lines.
+// parsePythonFrame parses ` File "FILE", line N, in FUNCTION` and the source lines below it. It
+// returns the frame and its number of lines, which is 0 if lines does not start with such a frame.
 func parsePythonFrame(lines []string) (Part, int) {
 	rest, ok := strings.CutPrefix(lines[0], `  File "`)
 	file, rest, hasLine := strings.Cut(rest, `", line `)
@@ -58,12 +58,13 @@ func parsePythonFrame(lines []string) (Part, int) {
 	for n < len(lines) && (strings.HasPrefix(lines[n], "    ") || strings.HasPrefix(lines[n], "  [Previous line")) {
 		n++
 	}
-	generated := strings.HasPrefix(file, "<") // <string>, <template> and <frozen os> identify no code of the application
+	generated := strings.HasPrefix(file, "<") // <string>, <template> and <frozen os> are not files of the application
 	library := generated || containsAny(file, "/site-packages/", "/dist-packages/", "/lib/python3", "/lib64/python3", `\Lib\`)
 	return Part{Language: Python, Function: strings.TrimSpace(function), File: baseName(file), Library: library}, n
 }
 
-// parseNodeFrame reads `    at FUNCTION (FILE:LINE:COLUMN)` or `    at FILE:LINE:COLUMN`.
+// parseNodeFrame parses ` at FUNCTION (FILE:LINE:COLUMN)` or ` at FILE:LINE:COLUMN`. It returns the
+// frame and 1, or 0 if the line is not such a frame.
 func parseNodeFrame(line string) (Part, int) {
 	rest, ok := strings.CutPrefix(line, "    at ")
 	if !ok {
@@ -81,19 +82,20 @@ func parseNodeFrame(line string) (Part, int) {
 	if !hasLocation && !named {
 		return Part{}, 0
 	}
-	// npm links a checkout, and Node.js prints the link's target.
+	// npm installs a local checkout as a symbolic link, and Node.js prints the link's target.
 	sdk := containsAny(strings.ReplaceAll(file, `\`, "/"), "/node_modules/taskraft/", "/sdk/typescript/dist/")
 	library := sdk || !hasLocation || strings.HasPrefix(file, "node:") || containsAny(file, "/node_modules/", `\node_modules\`)
 	return Part{Language: Node, Function: function, File: baseName(file), Library: library, fromSDK: sdk}, 1
 }
 
-// goStdlibRoots are the first path elements of Go's standard library. The missing dot does not tell: an
-// application's module path may lack one too.
+// goStdlibRoots lists the first path elements of Go's standard library. Testing for a missing dot
+// would not work, because an application's module path may have no dot either.
 var goStdlibRoots = strings.Fields(`archive bufio bytes cmp compress container context crypto database encoding errors fmt go hash html
 	image internal io iter log maps math mime net os panic path reflect regexp runtime slices sort strconv strings sync syscall
 	testing text time unicode unique`)
 
-// parseGoFrame reads `FUNCTION(ARGUMENTS)` and, on the next line after a tab, `FILE.go:LINE +0x1d`.
+// parseGoFrame parses `FUNCTION(ARGUMENTS)` and, on the next line after a tab, `FILE.go:LINE
+// +0x1d`. It returns the frame and 2, or 0 if lines does not start with such a frame.
 func parseGoFrame(lines []string) (Part, int) {
 	if len(lines) < 2 || !strings.HasPrefix(lines[1], "\t") {
 		return Part{}, 0

@@ -4,8 +4,9 @@ import "strings"
 
 const digits = "0123456789"
 
-// maskVariableParts replaces what varies from task to task with "#": quoted text, paths, URLs, and words that
-// contain a digit or look like a file name, a host name or an email address.
+// maskVariableParts replaces the parts of a line that vary from task to task with "#". These are
+// quoted text, paths, URLs, and words that contain a digit or look like a file name, a host name or
+// an email address.
 func maskVariableParts(line string) string {
 	var b strings.Builder
 	for i := 0; i < len(line); {
@@ -20,7 +21,8 @@ func maskVariableParts(line string) string {
 	return strings.Join(strings.Fields(b.String()), " ")
 }
 
-// scanToken returns the length of the first token of s. ampersandInWordPattern reports that a letter or digit precedes s.
+// scanToken returns the length of the first token of s, and whether that token should be masked.
+// inWord specifies that a letter or digit precedes s.
 func scanToken(s string, inWord bool) (n int, varies bool) {
 	switch c := s[0]; {
 	case c == '"' || c == '`' || c == '\'' && !inWord:
@@ -49,7 +51,7 @@ func isVariable(word string) bool {
 	return strings.ContainsAny(word, digits+`@\`) || strings.Count(word, "/") > 1
 }
 
-// prefixLen returns how many bytes at the beginning of s satisfy is.
+// prefixLen returns the number of leading bytes of s for which accept is true.
 func prefixLen(s string, accept func(byte) bool) int {
 	n := 0
 	for n < len(s) && accept(s[n]) {

@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// maxTitleBytes is the length of a title in bytes, at most.
+// maxTitleBytes is the maximum length of a title.
 const maxTitleBytes = 256
 
 const pythonHeader = "Traceback (most recent call last)"
 
-// Title returns what errors with the same cause have in common:
+// Title returns a short description of an error, which is the same for errors with the same cause:
 //
 //	KeyError in charge (billing.py)     with a stack: the type, and the innermost frame of the application
-//	import.py: exit status 1: KeyError  without one: the type, after a command's name and exit status
-//	open #: no such file or directory   without a type: the first line, with # for what varies
+//	import.py: exit status 1: KeyError  without a stack: the type, after a command's name and exit status
+//	open #: no such file or directory   without a type: the first line, with # for the variable parts
 //
-// Line numbers and directories are left out, because deployments change them.
+// Line numbers and directories are omitted, because deployments change them.
 func Title(text string) string {
 	text = unwrapExceptionGroup(text)
 	parts := Parse(text)
@@ -40,14 +40,15 @@ func Title(text string) string {
 	return truncateTitle(name + " in " + f.Function + " (" + f.File + ")")
 }
 
-// Headline returns the first line of an error that is not empty.
+// Headline returns the first non-empty line of an error.
 func Headline(text string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	return strings.TrimSpace(line)
 }
 
-// unwrapExceptionGroup returns a Python exception group from its first member on, and any other error as it is.
-// A group's own type and stack are the same whatever went wrong inside it.
+// unwrapExceptionGroup returns the text of a Python exception group from its first member on. It
+// returns any other error unchanged. A group's own type and stack are the same whatever failed
+// inside it.
 func unwrapExceptionGroup(text string) string {
 	for strings.HasSuffix(leadingType(text), "ExceptionGroup") {
 		_, rest, _ := strings.Cut(text, "\n\nMember 1 of ")
@@ -62,7 +63,8 @@ func unwrapExceptionGroup(text string) string {
 
 func isFrame(p Part) bool { return p.Language != 0 }
 
-// culpritFrame returns the innermost frame of the application, or else the innermost frame. It reorders frames.
+// culpritFrame returns the innermost frame of the application, or else the innermost frame. It may
+// reverse frames in place.
 func culpritFrame(frames []Part) Part {
 	if frames[0].Language == Python {
 		slices.Reverse(frames)
@@ -73,7 +75,7 @@ func culpritFrame(frames []Part) Part {
 // findErrorType finds the type of an error in the lines before and after its first stack.
 func findErrorType(l Language, before, after []Part) string {
 	if len(before) > 0 && strings.HasPrefix(before[0].Text, pythonHeader) {
-		before = after // Python's own format
+		before = after // Python's own format has the type after the stack
 	}
 	for _, p := range before {
 		line := strings.TrimSpace(p.Text)
@@ -94,7 +96,8 @@ func findErrorType(l Language, before, after []Part) string {
 	return "Error"
 }
 
-// leadingType returns the name with which a line such as "KeyError: 'id'" begins, or "".
+// leadingType returns the type name at the start of a line such as "KeyError: 'id'", or "" if there
+// is none.
 func leadingType(line string) string {
 	n := prefixLen(line, func(c byte) bool { return isAlphanumeric(c) || c == '_' || c == '.' })
 	if rest := line[n:]; rest == "" || strings.HasPrefix(rest, ": ") || strings.HasPrefix(rest, " (") {
@@ -103,7 +106,7 @@ func leadingType(line string) string {
 	return ""
 }
 
-// genericTypes are the types of errors that say nothing without their message.
+// genericTypes are the error types that carry no information without their message.
 var genericTypes = []string{"Error", "Exception", "RuntimeError", "RuntimeException", "StandardError"}
 
 // messageTitle returns the title of an error that has no stack.

@@ -8,7 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// loadTitleCases returns errors by the title that they must have. The model of the state machine reads them too.
+// loadTitleCases returns example errors, keyed by the title that they must have. The model of the
+// state machine reads the same file.
 func loadTitleCases(tb testing.TB) (out map[string][]string) {
 	data, err := os.ReadFile("testdata/titles.json")
 	if err == nil {
@@ -30,7 +31,8 @@ func TestTitle(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that parts add up to the error, and that a title is short and valid UTF-8.
+// FuzzParse checks that the parts concatenate to the error, and that a title is short and valid
+// UTF-8.
 func FuzzParse(f *testing.F) {
 	for _, texts := range loadTitleCases(f) {
 		f.Add(texts[0])

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// IsPattern reports whether text has a wildcard.
+// IsPattern reports whether text contains a wildcard.
 func IsPattern(text string) bool { return strings.Contains(text, "*") }
 
 // Match reports whether pattern matches the whole of text. A * stands for any text, including none. No other

@@ -5,14 +5,14 @@ import (
 	"math/bits"
 )
 
-// Hash is a running 64-bit hash. Its values are stored and compared between masters, so its methods never change. It
-// detects faults, and is no protection against forgery.
+// Hash is a running 64-bit hash. Its values are stored and compared between masters, so the results
+// of its methods must never change. It detects faults, but does not protect against forgery.
 type Hash uint64
 
 // Word adds w to the hash.
 func (h Hash) Word(w uint64) Hash { return h.Pair(0, w) }
 
-// Pair adds two words to the hash: the multiply and fold of wyhash.
+// Pair adds two words to the hash, with the multiply-and-fold step of wyhash.
 func (h Hash) Pair(a, b uint64) Hash {
 	hi, lo := bits.Mul64(uint64(h)^a^0xa0761d6478bd642f, b^0xe7037ed1a0b428db)
 	return Hash(hi ^ lo)
@@ -41,7 +41,7 @@ func (h Hash) Text(s string) Hash {
 	return h.Word(sum)
 }
 
-// List adds short strings, and their number, to the hash.
+// List adds a list of short strings and its length to the hash.
 func (h Hash) List(texts []string) Hash {
 	for _, s := range texts {
 		h = h.Text(s)

@@ -2,7 +2,8 @@ package base
 
 import "testing"
 
-// TestHashBytesCoversLengthAndEveryByte: neither lengths nor the bytes behind the last whole word are lost.
+// TestHashBytesCoversLengthAndEveryByte checks that the hash depends on the length and on each
+// byte, including the bytes after the last full word.
 func TestHashBytesCoversLengthAndEveryByte(t *testing.T) {
 	seen := map[Hash]int{}
 	for n := range 40 {

@@ -4,10 +4,10 @@ package base
 
 import "time"
 
-// mutant names the seeded bug; the linker sets it.
+// mutant is the name of the enabled bug. The linker sets it.
 var mutant string
 
-// Mutated reports whether the named bug is the seeded one.
+// Mutated reports whether the named bug is enabled in this build.
 func Mutated(name string) bool { return mutant == name }
 
 // MutantClock returns the local time, which differs between masters.

@@ -1,6 +1,6 @@
 package base
 
-// Units of the state machine's clock: durations are nanoseconds, as everywhere in the log.
+// Units of the state machine's clock. Durations are in nanoseconds, as everywhere in the log.
 const (
 	Millisecond = 1_000_000
 	Second      = 1000 * Millisecond

@@ -2,26 +2,28 @@ package index
 
 import "slices"
 
-// bucketList is a sorted list of buckets, in chunks. Where tasks are spread over many queues each has
-// a bucket of its own, so there are millions: they lie side by side and have no pointers for the
-// garbage collector to follow. Adding at the end and taking from the front need no search.
+// bucketList is a sorted list of buckets, stored in chunks. When tasks are spread over many queues,
+// each task gets its own bucket, so there can be millions of buckets. They are therefore stored
+// contiguously, without pointers for the garbage collector to follow. Appending a bucket and
+// removing the first bucket need no search.
 type bucketList struct {
-	chunks []bucketChunk // none is empty, unless it is the only one
+	chunks []bucketChunk // no chunk is empty, unless it is the only chunk
 
-	// Where the last search of a change ended: the next one is mostly for the same bucket.
+	// recentChunk and recentIndex cache the position of the bucket that was last looked up for a
+	// change, because the next change usually affects the same bucket.
 	recentChunk, recentIndex int
 
-	shared bool // a frozen copy has the same chunks
+	shared bool // chunks is shared with a frozen copy
 }
 
-// maxChunkBuckets is how many buckets a chunk has at most: 3 KiB.
+// maxChunkBuckets is the capacity of a chunk. A full chunk takes 3 KiB.
 const maxChunkBuckets = 128
 
-// bucketChunk is a part of a bucketList.
+// bucketChunk is a contiguous run of the buckets of a bucketList.
 type bucketChunk struct {
 	all    []idBucket
-	start  int32 // so many at the front are no longer in the list
-	shared bool  // a frozen copy has the same buckets
+	start  int32 // the buckets before this index have been removed
+	shared bool  // the backing array is shared with a frozen copy
 }
 
 func (c *bucketChunk) buckets() []idBucket { return c.all[c.start:] }
@@ -30,11 +32,11 @@ func (c *bucketChunk) last() *idBucket { return &c.all[len(c.all)-1] }
 
 func (l *bucketList) empty() bool { return l == nil || len(l.chunks) == 0 || len(l.chunks[0].all) == 0 }
 
-// last returns the last bucket; there must be one.
+// last returns the last bucket. The list must not be empty.
 func (l *bucketList) last() *idBucket { return l.chunks[len(l.chunks)-1].last() }
 
-// find returns the chunk and the index in its buckets of the first bucket that is not before b. There
-// must be one.
+// find returns the position of the first bucket that does not sort before b, as a chunk index and
+// an index into that chunk's buckets. Such a bucket must exist.
 func (l *bucketList) find(b *idBucket) (chunk, at int) {
 	for high := len(l.chunks) - 1; chunk < high; {
 		if mid := (chunk + high) / 2; l.chunks[mid].last().before(b) {
@@ -54,7 +56,7 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 	return chunk, at
 }
 
-// isRecent reports whether the bucket that was searched for last has the place of b.
+// isRecent reports whether the bucket at the cached position has the same sort key as b.
 func (l *bucketList) isRecent(b *idBucket) bool {
 	if l.recentChunk >= len(l.chunks) {
 		return false
@@ -63,8 +65,9 @@ func (l *bucketList) isRecent(b *idBucket) bool {
 	return l.recentIndex < len(buckets) && buckets[l.recentIndex].hasSameKey(b)
 }
 
-// findOrInsert returns the bucket that has the place of b, valid until the next change. If there was none,
-// it has no ids and must get some.
+// findOrInsert returns the bucket with the sort key of b. The pointer is valid until the next
+// change. If there is no such bucket, findOrInsert inserts an empty one, to which the caller must
+// add ids.
 func (l *bucketList) findOrInsert(b *idBucket) *idBucket {
 	if l.shared {
 		l.unshareChunks()
@@ -93,7 +96,8 @@ func (l *bucketList) findOrInsert(b *idBucket) *idBucket {
 	return l.findOrInsert(b)
 }
 
-// chunkForAppend returns the last chunk, a new one unless that has room.
+// chunkForAppend returns the last chunk, ready for writing. It first appends a new chunk if the
+// last one is full or missing.
 func (l *bucketList) chunkForAppend() *bucketChunk {
 	switch n := len(l.chunks); {
 	case n == 0:
@@ -104,7 +108,7 @@ func (l *bucketList) chunkForAppend() *bucketChunk {
 	return l.writableChunk(len(l.chunks) - 1)
 }
 
-// insert inserts a bucket without ids that has the place of b.
+// insert inserts an empty bucket with the sort key of b at an index, and returns the new bucket.
 func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
 	if len(c.all) == cap(c.all) && int(c.start) > len(c.all)/4 {
 		c.all, c.start = c.all[:copy(c.all, c.buckets())], 0
@@ -118,7 +122,8 @@ func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
 	return &from[0]
 }
 
-// remove removes the one id of b, and reports whether it was there.
+// remove removes the single id that b contains from the list, and reports whether the id was
+// present.
 func (l *bucketList) remove(b *idBucket) bool {
 	if l == nil {
 		return false
@@ -145,13 +150,13 @@ func (l *bucketList) remove(b *idBucket) bool {
 	switch remaining := len(c.buckets()); {
 	case remaining == 0:
 		l.removeChunk(chunk)
-	case remaining < cap(c.all)/8 && len(l.chunks) > 1: // a few that stay must not keep the memory of many
+	case remaining < cap(c.all)/8 && len(l.chunks) > 1: // shrink the array, so that a few buckets do not pin a full chunk's memory
 		*c = bucketChunk{all: slices.Clone(c.buckets())}
 	}
 	return true
 }
 
-// popFirst removes the first bucket; there must be one.
+// popFirst removes and returns the first bucket. The list must not be empty.
 func (l *bucketList) popFirst() idBucket {
 	if l.shared {
 		l.unshareChunks()
@@ -165,7 +170,8 @@ func (l *bucketList) popFirst() idBucket {
 	return b
 }
 
-// removeChunk removes a chunk without buckets. The only one keeps its memory.
+// removeChunk removes a chunk that has become empty. If it is the only chunk, it stays, so that its
+// memory can be reused.
 func (l *bucketList) removeChunk(chunk int) {
 	switch {
 	case len(l.chunks) == 1:
@@ -178,7 +184,7 @@ func (l *bucketList) removeChunk(chunk int) {
 	}
 }
 
-// ascend calls f with each bucket that is not before b, until it returns false.
+// ascend calls f for each bucket that does not sort before b, in order, until f returns false.
 func (l *bucketList) ascend(b *idBucket, f func(*idBucket) bool) {
 	if l.empty() || l.last().before(b) {
 		return

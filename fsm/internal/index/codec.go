@@ -9,13 +9,14 @@ import (
 	"slices"
 )
 
-// The containers can be stored, so that a restart need not rebuild them. The stream is a sequence of frames: 4 bytes
-// of length, 4 bytes of CRC32C, and whole values. A Decoder uses no value before it has verified its frame.
+// The containers can be written to disk, so that a restart need not rebuild them. The stream is a
+// sequence of frames. A frame has 4 bytes of length, 4 bytes of CRC32C, and a number of complete
+// values. A Decoder verifies a frame before it uses any of its values.
 
 const (
-	targetFrameBytes = 64 << 10 // a frame ends with the value that reaches this size
+	targetFrameBytes = 64 << 10 // a frame is flushed once it reaches this size
 	frameHeaderBytes = 8
-	maxFrameBytes    = 1 << 20 // no value is nearly as large
+	maxFrameBytes    = 1 << 20 // far above the size of any valid frame
 )
 
 var (
@@ -23,7 +24,7 @@ var (
 	errCorruptFrame = errors.New("wrong length or checksum")
 )
 
-// Encoder writes values to a stream. Its first error ends the writing, and Flush returns it.
+// Encoder writes values to a stream. It stops writing at the first error, which Flush returns.
 type Encoder struct {
 	w     io.Writer
 	frame []byte
@@ -62,14 +63,16 @@ func (e *Encoder) uint16(v uint16) { e.updateFrame(binary.LittleEndian.AppendUin
 func (e *Encoder) uint32(v uint32) { e.updateFrame(binary.LittleEndian.AppendUint32(e.frame, v)) }
 func (e *Encoder) uint64(v uint64) { e.updateFrame(binary.LittleEndian.AppendUint64(e.frame, v)) }
 
+// updateFrame stores the frame to which a value has just been appended, and flushes the frame if it
+// is full.
 func (e *Encoder) updateFrame(frame []byte) {
 	e.frame = frame
 	if len(frame) >= targetFrameBytes {
-		_ = e.Flush() // the last call returns the error again
+		_ = e.Flush() // the caller's final Flush returns the same error
 	}
 }
 
-// Flush writes the values that are buffered.
+// Flush writes the buffered values as one frame, and returns the Encoder's first error.
 func (e *Encoder) Flush() error {
 	if values := e.frame[frameHeaderBytes:]; len(values) > 0 && e.err == nil {
 		binary.LittleEndian.PutUint32(e.frame, uint32(len(values)))
@@ -80,11 +83,11 @@ func (e *Encoder) Flush() error {
 	return e.err
 }
 
-// Decoder reads what an Encoder has written. After an error it returns zeros.
+// Decoder reads the values that an Encoder has written. After an error it returns zero values.
 type Decoder struct {
 	r      io.Reader
 	frame  []byte
-	offset int // in frame
+	offset int // read position in frame
 	err    error
 }
 
@@ -149,7 +152,8 @@ func (d *Decoder) readBytes(n int) []byte {
 	return rest[:n]
 }
 
-// unread returns the unread part of the current frame, which is empty only after an error.
+// unread returns the unread part of the current frame, and reads the next frame if necessary. The
+// result is empty only after an error.
 func (d *Decoder) unread() []byte {
 	if d.offset == len(d.frame) && d.err == nil {
 		if err := d.readFrame(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 )
 
+// encodeForDecoding runs encode, and returns a Decoder that reads its output.
 func encodeForDecoding(t *testing.T, encode func(*Encoder)) *Decoder {
 	var b bytes.Buffer
 	e := NewEncoder(&b)
@@ -18,7 +19,8 @@ func encodeForDecoding(t *testing.T, encode func(*Encoder)) *Decoder {
 	return NewDecoder(&b)
 }
 
-// TestFrozenCopiesIgnoreLaterChanges freezes containers again and again, and encodes each copy after further changes.
+// TestFrozenCopiesIgnoreLaterChanges freezes containers repeatedly, and encodes each copy after
+// further changes to the original.
 func TestFrozenCopiesIgnoreLaterChanges(t *testing.T) {
 	for _, ids := range []uint64{200, 20_000, 400_000} {
 		rnd := rand.New(rand.NewPCG(ids, 1))

@@ -6,15 +6,16 @@ import (
 	"slices"
 )
 
-// FenceList is a list of attempts by fence. New fences are the greatest, so adding is an append.
-// Removing leaves a gap that is compacted later. Both cost O(log n) amortised and no allocation.
+// FenceList is a list of attempts, sorted by fencing token. A new token is greater than all earlier
+// ones, so adding an attempt is usually an append. Removing one leaves a gap that is compacted
+// later. Both take amortized O(log n) time, and usually do not allocate.
 type FenceList struct {
 	items      []fencedTask
 	liveCount  int
-	removeHint int // index after the one removed last: attempts often end in order
+	removeHint int // the index after the last removed item, because attempts often finish in order
 }
 
-// fencedTask is one attempt; task 0 is a gap.
+// fencedTask is one attempt in a FenceList. A task id of 0 marks a gap.
 type fencedTask struct{ fence, task uint64 }
 
 // Len returns the number of attempts.
@@ -26,7 +27,7 @@ func (f *FenceList) find(fence uint64) (int, bool) {
 	})
 }
 
-// Get returns the task of a fence.
+// Get returns the id of the task whose attempt has this fencing token.
 func (f *FenceList) Get(fence uint64) (task uint64, ok bool) {
 	i, ok := f.find(fence)
 	if !ok || f.items[i].task == 0 {
@@ -50,7 +51,7 @@ func (f *FenceList) Add(fence, task uint64) {
 	f.items = slices.Insert(f.items, i, fencedTask{fence, task})
 }
 
-// Remove removes an attempt; it may be missing.
+// Remove removes an attempt, which must be in the list.
 func (f *FenceList) Remove(fence uint64) {
 	i := f.removeHint
 	if i >= len(f.items) || f.items[i].fence != fence {
@@ -65,8 +66,8 @@ func (f *FenceList) Remove(fence uint64) {
 	}
 }
 
-// All yields fence and task in the order of fences. The list must not change
-// while it runs.
+// All yields the fencing token and task id of each attempt, in token order. The list must not
+// change during the iteration.
 func (f *FenceList) All() iter.Seq2[uint64, uint64] {
 	return func(yield func(fence, task uint64) bool) {
 		for _, a := range f.items {
@@ -77,7 +78,7 @@ func (f *FenceList) All() iter.Seq2[uint64, uint64] {
 	}
 }
 
-// Tasks returns the tasks in the order of fences, as a copy.
+// Tasks returns a new slice with the task ids, in the order of their fencing tokens.
 func (f *FenceList) Tasks() []uint64 {
 	ids := make([]uint64, 0, f.liveCount)
 	for _, id := range f.All() {

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestFenceListMatchesMap compares the list with a map.
+// TestFenceListMatchesMap compares a FenceList with a map over random changes.
 func TestFenceListMatchesMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var f FenceList

@@ -2,45 +2,47 @@ package index
 
 import "iter"
 
-// HashTable finds ids by a key without storing the key: it takes about 11 bytes for each, and has no
-// pointers. It keeps 31 bits of the key's hash, so the caller has to compare the key of each id that it
-// gets. One key may have a few ids. The zero value is ready for use.
+// HashTable finds ids by a key without storing the key. It takes about 11 bytes for each entry, and
+// has no pointers. It stores only 31 bits of the key's hash, so the caller must compare the key of
+// each id that Find yields. A key may have a few ids. The zero value is ready for use.
 type HashTable struct {
-	shards *[hashShards]hashShard // each grows by itself, so that no entry waits for all of them
-	maxID  uint64                 // the greatest id so far
+	// shards grow separately, so that no log entry has to wait for a resize of the whole table
+	shards *[hashShards]hashShard
+	maxID  uint64 // the greatest id that was ever added
 	n      int
 	seed   hashSeed
 }
 
-// hashShard is a table with linear probing. A slot has bits of the hash above the low bits of an id,
-// or is 0.
+// hashShard is a hash table with linear probing. A slot holds the high bits of the hash, followed
+// by the low slotIDBits bits of an id. An empty slot is 0.
 type hashShard struct {
 	slots []uint64
 	n     int
 }
 
 const (
-	hashShards    = 2048 // each doubling halves the ids that Find yields in vain, and so reads from disk
-	slotIDBits    = 44   // the ids in one index differ by less
+	hashShards    = 2048 // doubling this halves the false positives of Find, each of which can cost a disk read
+	slotIDBits    = 44   // the ids in one table must differ by less than 1<<slotIDBits
 	slotIDMask    = 1<<slotIDBits - 1
 	minShardSlots = 8
 )
 
-// Hash is the hash of a key of a Hashed.
+// Hash is the hash of a key in a HashTable.
 type Hash uint64
 
-// HashKey hashes a key. The result is valid only for this index.
+// HashKey returns the hash of a key. The result is valid only for this table.
 func (x *HashTable) HashKey(key string) Hash { return Hash(seededHash(x.seed, key)) }
 
-// decodeSlotID returns the id in a slot of an index whose greatest id is last.
+// decodeSlotID returns the id in a slot. It recovers the id's high bits from maxID, the greatest id
+// of the table.
 func decodeSlotID(slot, maxID uint64) uint64 { return maxID - (maxID-slot)&slotIDMask }
 
-// slot returns the slot of an id with this hash.
+// slot returns the slot value for an id with this hash. The value is never 0.
 func (h Hash) slot(id uint64) uint64 {
 	return max(uint64(h)&^slotIDMask, 1<<slotIDBits) | id&slotIDMask
 }
 
-// homeIndex returns where the search for a slot begins.
+// homeIndex returns the index at which probing for a slot value starts.
 func (s *hashShard) homeIndex(slot uint64) int {
 	return int(slot >> slotIDBits * uint64(len(s.slots)) >> (64 - slotIDBits))
 }
@@ -70,7 +72,7 @@ func (s *hashShard) resize(slots int) {
 	}
 }
 
-// Add adds an id that is not there with this hash.
+// Add adds an id under a hash. The same pair must not already be in the table.
 func (x *HashTable) Add(h Hash, id uint64) {
 	if x.shards == nil {
 		x.shards = new([hashShards]hashShard)
@@ -84,7 +86,7 @@ func (x *HashTable) Add(h Hash, id uint64) {
 	x.n++
 }
 
-// Remove removes an id; it may be missing.
+// Remove removes an id from under a hash, if it is present.
 func (x *HashTable) Remove(h Hash, id uint64) {
 	if x.n == 0 || x.shards[h%hashShards].n == 0 {
 		return
@@ -96,7 +98,7 @@ func (x *HashTable) Remove(h Hash, id uint64) {
 			return
 		}
 	}
-	for i := s.nextIndex(hole); s.slots[i] != 0; i = s.nextIndex(i) { // no search may end at the hole
+	for i := s.nextIndex(hole); s.slots[i] != 0; i = s.nextIndex(i) { // shift later slots back, so that no probe stops early at the hole
 		if home := s.homeIndex(s.slots[i]); home <= hole != (home <= i) == (hole > i) {
 			s.slots[hole], hole = s.slots[i], i
 		}
@@ -108,7 +110,8 @@ func (x *HashTable) Remove(h Hash, id uint64) {
 	}
 }
 
-// Find yields the ids that may have a key with this hash, in no order that a result may depend on.
+// Find yields the ids whose keys may have this hash. The order differs between processes, so no
+// result may depend on it.
 func (x *HashTable) Find(h Hash) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		if x.n == 0 || x.shards[h%hashShards].n == 0 {

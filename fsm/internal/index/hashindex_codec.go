@@ -1,8 +1,11 @@
 package index
 
-// Encode writes the entries whose ids are in only. A Hashed changes at random places, so a frozen copy would soon double
-// its memory. Instead, view must call its argument while nothing changes x, and gets called for one shard at a time. An
-// entry that is removed meanwhile can be missing.
+// Encode writes the entries whose ids are in include.
+//
+// A HashTable has no Freeze method, because its changes are scattered and a copy-on-write snapshot
+// would soon double its memory. Instead, Encode calls view once for each shard, and view must run
+// its argument while no goroutine changes x. An entry that is removed during Encode can be missing
+// from the output.
 func (x *HashTable) Encode(e *Encoder, include *Bitmap, view func(read func())) {
 	x.seed.encode(e)
 	var slots []uint64
@@ -26,7 +29,8 @@ func (x *HashTable) Encode(e *Encoder, include *Bitmap, view func(read func())) 
 	}
 }
 
-// DecodeHashTable reads what Encode has written, and adds its ids to ids.
+// DecodeHashTable reads a table that [HashTable.Encode] has written, and adds the table's ids to
+// ids.
 func DecodeHashTable(d *Decoder, ids *Bitmap) (x HashTable) {
 	x.seed = decodeSeed(d)
 	x.shards = new([hashShards]hashShard)

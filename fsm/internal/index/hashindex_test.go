@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestHashTableMatchesMap compares an index with a map while it grows and shrinks. Few hashes in few shards make
-// long runs that wrap around.
+// TestHashTableMatchesMap compares a HashTable with a map while it grows and shrinks. It uses few
+// hashes and few shards, to get long probe sequences that wrap around.
 func TestHashTableMatchesMap(t *testing.T) {
 	const first = 5<<slotIDBits - 1000 // the low bits of ids wrap around, too
 	rnd := rand.New(rand.NewPCG(1, 2))

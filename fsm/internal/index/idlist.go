@@ -5,26 +5,29 @@ import (
 	"slices"
 )
 
-// IDList is a sorted list of ids that mostly join at its end and leave at its start. It takes 2 bytes for each id, and
-// one allocation for each range of 65,536. An IDSet takes less if the ids are dense. But when many sets divide millions of
-// ids among them, their short lists keep the garbage collector busy. The zero value is ready for use.
+// IDList is a sorted list of ids that are mostly added at the end and removed from the front. It
+// takes 2 bytes for each id, and one allocation for each range of 65,536 ids. The zero value is
+// ready for use.
+//
+// An IDSet is smaller if the ids are dense. But when millions of ids are divided among many IDSets,
+// their many short lists keep the garbage collector busy.
 type IDList struct {
-	ranges []idRange // by base; none is empty
-	shared bool      // a frozen copy has the same ranges
+	ranges []idRange // sorted by base; no range is empty
+	shared bool      // ranges is shared with a frozen copy
 }
 
-// idRange holds the ids that differ only in their low rangeBits.
+// idRange holds the ids that differ only in their lowest rangeBits bits.
 type idRange struct {
-	base    uint64   // the other bits
+	base    uint64   // the high bits, which the ids have in common
 	lowBits []uint16 // sorted
-	shared  bool     // a frozen copy has the same low bits
+	shared  bool     // lowBits is shared with a frozen copy
 }
 
 const rangeBits = 16
 
 func (r *idRange) id(low uint16) uint64 { return r.base<<rangeBits | uint64(low) }
 
-// find returns the index of a value in r.low, or where to insert it.
+// find returns the index of a value in r.lowBits, or the index at which to insert it.
 func (r *idRange) find(low uint16) (at int, ok bool) {
 	switch n := len(r.lowBits); {
 	case n == 0 || r.lowBits[n-1] < low:
@@ -35,7 +38,8 @@ func (r *idRange) find(low uint16) (at int, ok bool) {
 	return slices.BinarySearch(r.lowBits, low)
 }
 
-// find returns the index of the range of an id, or where to insert it.
+// find returns the index of the range that covers an id, or the index at which to insert that
+// range.
 func (l *IDList) find(id uint64) (i int, ok bool) {
 	base := id >> rangeBits
 	switch n := len(l.ranges); {
@@ -47,7 +51,7 @@ func (l *IDList) find(id uint64) (i int, ok bool) {
 	return slices.BinarySearchFunc(l.ranges, base, func(r idRange, base uint64) int { return cmp.Compare(r.base, base) })
 }
 
-// Add adds an id; it may be there already.
+// Add adds an id, unless it is already present.
 func (l *IDList) Add(id uint64) {
 	l.unshareRanges()
 	i, ok := l.find(id)
@@ -61,7 +65,7 @@ func (l *IDList) Add(id uint64) {
 	}
 }
 
-// Remove removes an id; it may be missing.
+// Remove removes an id, if it is present.
 func (l *IDList) Remove(id uint64) {
 	i, ok := l.find(id)
 	if !ok {
@@ -83,7 +87,7 @@ func (l *IDList) Remove(id uint64) {
 	}
 }
 
-// First returns the least id.
+// First returns the smallest id.
 func (l *IDList) First() (id uint64, ok bool) {
 	if len(l.ranges) == 0 {
 		return 0, false
@@ -92,7 +96,7 @@ func (l *IDList) First() (id uint64, ok bool) {
 	return r.id(r.lowBits[0]), true
 }
 
-// All yields the ids in order. The list must not change meanwhile.
+// All yields the ids in ascending order. The list must not change during the iteration.
 func (l *IDList) All(yield func(id uint64) bool) {
 	for _, r := range l.ranges {
 		for _, low := range r.lowBits {

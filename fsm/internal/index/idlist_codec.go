@@ -2,13 +2,15 @@ package index
 
 import "slices"
 
-// Freeze returns a copy in constant time, which another goroutine may encode while l changes.
+// Freeze returns a copy-on-write snapshot in constant time. Another goroutine may encode the
+// snapshot while l changes.
 func (l *IDList) Freeze() IDList {
 	l.shared = true
 	return *l
 }
 
-// unshareRanges copies the list of ranges after a Freeze. Each range's ids are copied when they change.
+// unshareRanges copies the slice of ranges if a frozen copy shares it. The ids of each range are
+// copied later, when they change.
 func (l *IDList) unshareRanges() {
 	if !l.shared {
 		return
@@ -27,7 +29,7 @@ func (r *idRange) unshareIDs() {
 	}
 }
 
-// Encode writes the ids that are also in only.
+// Encode writes the ids that are also in include.
 func (l *IDList) Encode(e *Encoder, include *Bitmap) {
 	var included []uint16
 	for _, r := range l.ranges {
@@ -49,7 +51,7 @@ func (l *IDList) Encode(e *Encoder, include *Bitmap) {
 	e.Len(0)
 }
 
-// DecodeIDList reads what Encode has written.
+// DecodeIDList reads a list that [IDList.Encode] has written.
 func DecodeIDList(d *Decoder) (l IDList) {
 	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
 		r := idRange{base: d.Uvarint(), lowBits: make([]uint16, n)}

@@ -62,7 +62,8 @@ func TestIDListMatchesMap(t *testing.T) {
 	}
 }
 
-// BenchmarkGarbageCollection times a garbage collection beside ten million ids that 100 containers share at random.
+// BenchmarkGarbageCollection times a garbage collection while 100 containers hold ten million
+// randomly distributed ids.
 func BenchmarkGarbageCollection(b *testing.B) {
 	type container interface{ Add(id uint64) }
 	for name, create := range map[string]func() container{

@@ -2,9 +2,10 @@ package index
 
 import "math/bits"
 
-// The parts of IDSet that searches and sweeps need, beside adding and removing.
+// This file has the methods of IDSet that searches and bulk operations need.
 
-// Block writes the block with this number as a bitmap, if the set has it.
+// Block stores the block with this base in m as a bitmap, and reports whether the set has that
+// block. If it does not, m is unchanged.
 func (s *IDSet) Block(base uint64, m *BlockMask) bool {
 	i, ok := s.find(base)
 	if ok {
@@ -13,7 +14,7 @@ func (s *IDSet) Block(base uint64, m *BlockMask) bool {
 	return ok
 }
 
-// First returns the least id.
+// First returns the smallest id.
 func (s *IDSet) First() (id uint64, ok bool) {
 	for id := range s.From(0) {
 		return id, true
@@ -21,7 +22,8 @@ func (s *IDSet) First() (id uint64, ok bool) {
 	return 0, false
 }
 
-// Append adds a whole block above all others.
+// Append adds the ids of a bitmap as a new block. base must be greater than the base of every
+// existing block. The set does not retain m.
 func (s *IDSet) Append(base uint64, m *BlockMask) {
 	n := 0
 	for _, word := range m {
@@ -54,10 +56,10 @@ func (s *IDSet) Clone() *IDSet {
 	return out
 }
 
-// Runs encodes the set as alternating numbers: how many ids are not in it, from 0 on, then how
-// many are, and so on.
+// Runs returns the run-length encoding of the set. Starting at id 0, the numbers alternate between
+// the length of a run of absent ids and the length of a run of present ids.
 func (s *IDSet) Runs() (out []uint64) {
-	end := uint64(0) // of the last run
+	end := uint64(0) // the first id after the previous run
 	for id := range s.From(0) {
 		if id == end && len(out) > 0 {
 			out[len(out)-1]++
@@ -69,7 +71,8 @@ func (s *IDSet) Runs() (out []uint64) {
 	return out
 }
 
-// IDSetFromRuns is the inverse. It is ok only for what runs returns for ids from 1 to last.
+// IDSetFromRuns is the inverse of [IDSet.Runs]. It reports false unless runs is the encoding of a
+// set whose ids are between 1 and maxID.
 func IDSetFromRuns(runs []uint64, maxID uint64) (s *IDSet, ok bool) {
 	s = new(IDSet)
 	if len(runs)%2 != 0 {

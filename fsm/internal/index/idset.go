@@ -5,30 +5,32 @@ import (
 	"slices"
 )
 
-// IDSet is a compact set of task ids. Ids are dense, so each block of 4,096 ids is either a short
-// sorted list or a bitmap: a set of all of a million tasks takes 140 KiB, a set of one task 60
-// bytes. Adding and removing cost about as much as a look-up in a sorted list of blocks.
+// IDSet is a compact set of task ids. Ids are dense, so the set stores each block of 4,096 ids as
+// either a short sorted list or a bitmap. A set of a million consecutive ids takes 140 KiB, and a
+// set of one id takes 60 bytes. Adding or removing an id costs about as much as finding its block
+// in the sorted list of blocks.
 type IDSet struct {
-	blocks      []idBlock // by base, none empty but the last
+	blocks      []idBlock // sorted by base; only the last block may be empty
 	n           int
-	recentBlock int32 // index of the block changed last
-	shared      bool  // a frozen copy has the same blocks
+	recentBlock int32 // cached index of the most recently changed block
+	shared      bool  // blocks is shared with a frozen copy
 }
 
 const (
 	BlockIDs   = 4096 // how many ids a block covers
-	BlockBits  = 12   // the low bits of an id: its index in its block
+	BlockBits  = 12   // how many low bits of an id are its offset in its block
 	maxListIDs = 128
 
 	blockWords = BlockIDs / 64
 )
 
-// idBlock holds ids from base*BlockIDs on: in bits unless that is nil, else in list.
+// idBlock holds the ids of the block that starts at base*BlockIDs. Their offsets are in bits, or in
+// list if bits is nil.
 type idBlock struct {
 	base   uint64
 	n      int32
-	shared bool     // a frozen copy has the same list or bits
-	list   []uint16 // sorted; at most maxListIDs
+	shared bool     // list or bits is shared with a frozen copy
+	list   []uint16 // sorted, with at most maxListIDs offsets
 	bits   *BlockMask
 }
 
@@ -45,15 +47,15 @@ func (s *IDSet) Len() int {
 	return s.n
 }
 
-// find returns the index of the block with this base, or where to insert it. New ids are the
-// greatest, so the last block is tried first.
+// find returns the index of the block with this base, or the index at which to insert it. It tries
+// the last block first, because new ids are the greatest.
 func (s *IDSet) find(base uint64) (int, bool) {
 	if n := len(s.blocks); n == 0 || s.blocks[n-1].base < base {
 		return n, false
 	} else if s.blocks[n-1].base == base {
 		return n - 1, true
 	}
-	if i := base - s.blocks[0].base; i < uint64(len(s.blocks)) && s.blocks[i].base == base { // a large set has few gaps
+	if i := base - s.blocks[0].base; i < uint64(len(s.blocks)) && s.blocks[i].base == base { // a large set has few gaps, so try the index that the block has without gaps
 		return int(i), true
 	}
 	low, high := 0, len(s.blocks)
@@ -67,12 +69,13 @@ func (s *IDSet) find(base uint64) (int, bool) {
 	return low, s.blocks[low].base == base
 }
 
-// findCached is find for changes, which often hit the same block several times in a row.
+// findCached is like find, but caches the index, because successive changes often affect the same
+// block. It therefore counts as a write.
 func (s *IDSet) findCached(base uint64) (int, bool) {
 	if int(s.recentBlock) < len(s.blocks) && s.blocks[s.recentBlock].base == base {
 		return int(s.recentBlock), true
 	}
-	if len(s.blocks) > 0 && s.blocks[0].base == base { // where the oldest go, while the newest come
+	if len(s.blocks) > 0 && s.blocks[0].base == base { // old ids leave the first block while new ids enter the cached one
 		return 0, true
 	}
 	i, ok := s.find(base)
@@ -94,7 +97,7 @@ func (b *idBlock) has(i uint16) bool {
 	return ok
 }
 
-// Add adds an id; it may be there already.
+// Add adds an id, unless it is already present.
 func (s *IDSet) Add(id uint64) {
 	if s.shared {
 		s.unshareBlocks()
@@ -133,7 +136,7 @@ func (s *IDSet) Add(id uint64) {
 	}
 }
 
-// Remove removes an id; it may be missing.
+// Remove removes an id, if it is present.
 func (s *IDSet) Remove(id uint64) {
 	i, ok := s.findCached(id >> BlockBits)
 	if !ok {
@@ -160,13 +163,13 @@ func (s *IDSet) Remove(id uint64) {
 	b.n--
 	s.n--
 	switch {
-	case b.n == 0 && i == len(s.blocks)-1: // the next block reuses its memory
-	case b.n == 0 && i == 0: // the oldest go first, and moving thousands of blocks each time would add up
+	case b.n == 0 && i == len(s.blocks)-1: // keep the last block, so that the next block can reuse its memory
+	case b.n == 0 && i == 0: // the common case: reslice instead of shifting thousands of blocks
 		s.blocks[0] = idBlock{}
 		s.blocks = s.blocks[1:]
 	case b.n == 0:
 		s.blocks = slices.Delete(s.blocks, i, i+1)
-	case b.bits != nil && b.n <= maxListIDs/2 && i > 0: // the first one is about to go, or to fill again
+	case b.bits != nil && b.n <= maxListIDs/2 && i > 0: // not the first block, which will soon be deleted or refilled
 		b.convertToList()
 	}
 }
@@ -189,7 +192,7 @@ func (b *idBlock) convertToList() {
 	b.bits = nil
 }
 
-// writeMask writes the block as a bitmap.
+// writeMask stores the block's ids in m as a bitmap.
 func (b *idBlock) writeMask(m *BlockMask) {
 	if b.bits != nil {
 		*m = *b.bits
@@ -201,7 +204,8 @@ func (b *idBlock) writeMask(m *BlockMask) {
 	}
 }
 
-// From yields the ids that are at least id, in order. The set must not change meanwhile.
+// From yields the ids that are at least id, in ascending order. The set must not change during the
+// iteration.
 func (s *IDSet) From(id uint64) func(yield func(uint64) bool) {
 	return func(yield func(uint64) bool) {
 		if s == nil {
@@ -224,13 +228,14 @@ func (s *IDSet) From(id uint64) func(yield func(uint64) bool) {
 	}
 }
 
-// Blocks returns how many blocks have ids.
+// Blocks returns the number of blocks. The last block may be empty.
 func (s *IDSet) Blocks() int { return len(s.blocks) }
 
-// BlockBase returns the first id of the i-th block, divided by BlockIDs.
+// BlockBase returns the base of the i-th block, which is the first id that the block covers,
+// divided by BlockIDs.
 func (s *IDSet) BlockBase(i int) uint64 { return s.blocks[i].base }
 
-// Lowest returns the lowest id of the set; 0 if it is empty.
+// Lowest returns the smallest id, or 0 if the set is empty.
 func (s *IDSet) Lowest() uint64 {
 	for id := range s.From(0) {
 		return id
@@ -238,7 +243,8 @@ func (s *IDSet) Lowest() uint64 {
 	return 0
 }
 
-// blockLen returns how many ids a block has. Like a change, it must not run beside other calls.
+// blockLen returns the number of ids in the block with this base. It updates the cached block
+// index, so it must not run concurrently with other calls.
 func (s *IDSet) blockLen(base uint64) int {
 	if i, ok := s.findCached(base); ok {
 		return int(s.blocks[i].n)

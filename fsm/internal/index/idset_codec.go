@@ -5,13 +5,15 @@ import (
 	"slices"
 )
 
-// Freeze returns a copy in constant time, which another goroutine may encode while s changes.
+// Freeze returns a copy-on-write snapshot in constant time. Another goroutine may encode the
+// snapshot while s changes.
 func (s *IDSet) Freeze() IDSet {
 	s.shared = true
 	return *s
 }
 
-// writableBlock returns the i-th block for a change. The set must own its list of blocks.
+// writableBlock returns the i-th block, after copying its ids if a frozen copy shares them. The
+// slice of blocks must not be shared.
 func (s *IDSet) writableBlock(i int) *idBlock {
 	b := &s.blocks[i]
 	if b.shared {
@@ -28,7 +30,8 @@ func (b *idBlock) copyIDs() {
 	b.shared = false
 }
 
-// unshareBlocks copies the list of blocks after a Freeze. Each block's ids are copied when they change.
+// unshareBlocks copies the slice of blocks after a Freeze. The ids of each block are copied later,
+// when they change.
 func (s *IDSet) unshareBlocks() {
 	s.blocks = slices.Clone(s.blocks)
 	for i := range s.blocks {
@@ -69,7 +72,7 @@ func encodeBlock(e *Encoder, base uint64, mask *BlockMask) {
 	}
 }
 
-// DecodeIDSet reads what Encode has written.
+// DecodeIDSet reads a set that [IDSet.Encode] has written.
 func DecodeIDSet(d *Decoder) (s IDSet) {
 	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
 		b := idBlock{base: d.Uvarint(), n: int32(n)}

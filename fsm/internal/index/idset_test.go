@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestIDSetMatchesMap compares the set with a map over random changes: dense, sparse, and
-// back.
+// TestIDSetMatchesMap compares an IDSet with a map over random changes that alternately fill the
+// set and thin it out.
 func TestIDSetMatchesMap(t *testing.T) {
 	c := rand.New(rand.NewPCG(3, 0))
 	s, want := new(IDSet), map[uint64]bool{}

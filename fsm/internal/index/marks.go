@@ -1,17 +1,19 @@
 package index
 
-// Bitmap is a set of dense ids that are added in any order. It takes a bitmap for each block of ids, so IDSet is better
-// for a set that lasts. The zero value is ready for use.
+// Bitmap is a set of dense ids that can be added in any order. It allocates a full bitmap for each
+// block that has an id, so an IDSet is better for a long-lived set. The zero value is ready for
+// use.
 type Bitmap struct {
 	blocks map[uint64]*BlockMask
 
 	recentBase uint64
-	recent     *BlockMask // nil: there is none
+	recent     *BlockMask // cached bitmap of the block recentBase, or nil
 }
 
 var emptyMask BlockMask
 
-// block returns the bitmap of a block, which is emptyMask if it has no ids.
+// block returns the bitmap of a block. If the block has no ids, it returns &emptyMask, which must
+// not be changed.
 func (m *Bitmap) block(base uint64) *BlockMask {
 	if m.recent == nil || m.recentBase != base {
 		found := m.blocks[base]
@@ -29,7 +31,7 @@ func (m *Bitmap) Add(id uint64) { m.addWord(id/64, 1<<(id%64)) }
 // Has reports whether the set contains an id.
 func (m *Bitmap) Has(id uint64) bool { return m.word(id/64)&(1<<(id%64)) != 0 }
 
-// word returns the bitmap of the ids from 64*n on.
+// word returns the bits of the 64 ids that start at 64*n.
 func (m *Bitmap) word(n uint64) uint64 { return m.block(n / blockWords)[n%blockWords] }
 
 func (m *Bitmap) addWord(n, ids uint64) {

@@ -6,9 +6,9 @@ import (
 	"math/bits"
 )
 
-// hashSeed is the key of a hash function. It is random, like the seed of a Go map and for its reason: nobody can choose keys
-// that collide. No result depends on it. Unlike a maphash.Seed, it can be stored with its index. The zero value stands
-// for processSeed.
+// hashSeed is the key of a hash function. Like the seed of a Go map it is random, so that a client
+// cannot choose keys that collide. No result of the state machine depends on it. Unlike a
+// maphash.Seed, it can be stored with its index. The zero value means processSeed.
 type hashSeed [2]uint64
 
 var processSeed = hashSeed{maphash.String(maphash.MakeSeed(), ""), maphash.String(maphash.MakeSeed(), "")}
@@ -20,7 +20,8 @@ func (s hashSeed) effective() hashSeed {
 	return s
 }
 
-// seededHash multiplies and folds like wyhash. Both factors contain a part of the seed, so no input makes one of them zero.
+// seededHash hashes a key with the multiply-and-fold step of wyhash. Both factors contain a part of
+// the seed, so a client cannot choose an input that makes a factor zero.
 func seededHash[T string | []byte](s hashSeed, key T) uint64 {
 	s = s.effective()
 	h := multiplyFold(s[0]^uint64(len(key)), s[1])

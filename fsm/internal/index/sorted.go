@@ -6,8 +6,8 @@ import (
 	"math/bits"
 )
 
-// Key is the sort key of a task (S9): priority, then time, then id. Where only times matter,
-// all priorities are 0. No task has id 0.
+// Key is the sort key of a task (S9). Keys sort by descending priority, then by time, then by id. A
+// list that is sorted by time alone uses priority 0 for all keys. No task has id 0.
 type Key struct {
 	Priority int32
 	At       int64
@@ -25,17 +25,17 @@ func (a Key) Before(b Key) bool {
 	return a.ID < b.ID
 }
 
-// Sorted is a list of tasks by their sort keys. Tasks that are submitted, start or end
-// together have the same time and neighbouring ids, so up to 32 of them share one bucket: most
-// changes set a bit in the last bucket or clear one in the first. The zero value is ready for use.
+// Sorted is a list of tasks, sorted by Key. Tasks that are submitted, start or finish together have
+// the same time and adjacent ids, so up to 32 of them share one bucket. Most changes then only set
+// a bit in the last bucket or clear a bit in the first. The zero value is ready for use.
 type Sorted struct {
-	first idBucket    // the first one; without ids: the list is empty
-	rest  *bucketList // the others; nil until used
+	first idBucket    // the first bucket; it has no ids only if the list is empty
+	rest  *bucketList // the other buckets; nil until needed
 	n     int
 }
 
-// idBucket is a bitmap of the ids from bucketIDs*base on that have the same priority and time. It is in
-// the list while it is not empty.
+// idBucket is a bitmap of the tasks that have the same priority and time, among the bucketIDs ids
+// that start at bucketIDs*base. A bucket is removed from its list when it becomes empty.
 type idBucket struct {
 	priority int32
 	ids      uint32
@@ -45,7 +45,7 @@ type idBucket struct {
 
 const bucketIDs = 32
 
-// newBucket returns a bucket with one task.
+// newBucket returns a bucket that contains only the task with this key.
 func newBucket(key Key) idBucket {
 	return idBucket{priority: key.Priority, ids: 1 << (key.ID % bucketIDs), at: key.At, base: key.ID / bucketIDs}
 }
@@ -54,12 +54,12 @@ func (b *idBucket) before(t *idBucket) bool {
 	return Key{b.priority, b.at, b.base}.Before(Key{t.priority, t.at, t.base})
 }
 
-// hasSameKey reports whether both have the same place in a list.
+// hasSameKey reports whether two buckets have the same priority, time and base.
 func (b *idBucket) hasSameKey(t *idBucket) bool {
 	return b.base == t.base && b.at == t.at && b.priority == t.priority
 }
 
-// key returns the sort key of the id with this bit.
+// key returns the sort key of the task that a bit of the bucket stands for.
 func (b *idBucket) key(bit int) Key {
 	return Key{b.priority, b.at, bucketIDs*b.base + uint64(bit)}
 }
@@ -67,7 +67,7 @@ func (b *idBucket) key(bit int) Key {
 // Len returns the number of tasks.
 func (s *Sorted) Len() int { return s.n }
 
-// Add adds a task; it may be there already.
+// Add adds a task, unless it is already present.
 func (s *Sorted) Add(key Key) {
 	b, into := newBucket(key), &s.first
 	switch {
@@ -90,7 +90,7 @@ func (s *Sorted) Add(key Key) {
 	}
 }
 
-// Remove removes a task; it may be missing.
+// Remove removes a task, if it is present.
 func (s *Sorted) Remove(key Key) {
 	switch b := newBucket(key); {
 	case !b.hasSameKey(&s.first):
@@ -105,7 +105,7 @@ func (s *Sorted) Remove(key Key) {
 	}
 }
 
-// First returns the first key; its id is 0 if there is none.
+// First returns the first key. If the list is empty, it returns the zero Key and false.
 func (s *Sorted) First() (key Key, ok bool) {
 	if s.n == 0 {
 		return Key{}, false
@@ -122,7 +122,7 @@ func (s *Sorted) FirstWithPriority(priority int32) (key Key, ok bool) {
 	return key, ok && key.Priority == priority
 }
 
-// Last returns the last key; there must be one.
+// Last returns the last key. The list must not be empty.
 func (s *Sorted) Last() Key {
 	b := &s.first
 	if !s.rest.empty() {
@@ -131,7 +131,8 @@ func (s *Sorted) Last() Key {
 	return b.key(bits.Len32(b.ids) - 1)
 }
 
-// From yields the keys from p on. The list must not change meanwhile.
+// From yields the keys that do not sort before from, in order. The list must not change during the
+// iteration.
 func (s *Sorted) From(from Key) iter.Seq[Key] {
 	return func(yield func(Key) bool) {
 		if s.n == 0 {
@@ -151,7 +152,7 @@ func (s *Sorted) From(from Key) iter.Seq[Key] {
 	}
 }
 
-// Next returns the first key from p on.
+// Next returns the first key that does not sort before from.
 func (s *Sorted) Next(from Key) (found Key, ok bool) {
 	if first, nonEmpty := s.First(); !nonEmpty || !first.Before(from) {
 		return first, nonEmpty
@@ -165,7 +166,7 @@ func (s *Sorted) Next(from Key) (found Key, ok bool) {
 	return Key{}, false
 }
 
-// NextPriority returns the first key with a lower priority than p.
+// NextPriority returns the first key whose priority is lower than that of key.
 func (s *Sorted) NextPriority(key Key) (Key, bool) {
 	if key.Priority == math.MinInt32 {
 		return Key{}, false
@@ -173,7 +174,7 @@ func (s *Sorted) NextPriority(key Key) (Key, bool) {
 	return s.Next(Key{Priority: key.Priority - 1, At: math.MinInt64})
 }
 
-// Before orders two lists that are not empty by their first buckets.
+// Before reports whether the first bucket of s sorts before that of t. Neither list may be empty.
 func (s *Sorted) Before(t *Sorted) bool { return s.first.before(&t.first) }
 
 // Free releases the memory of an empty list.

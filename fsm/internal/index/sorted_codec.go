@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Freeze returns a copy in constant time, which another goroutine may encode while s changes.
+// Freeze returns a copy-on-write snapshot in constant time. Another goroutine may encode the
+// snapshot while s changes.
 func (s *Sorted) Freeze() Sorted {
 	frozen := Sorted{first: s.first, n: s.n}
 	if !s.rest.empty() {
@@ -16,7 +17,8 @@ func (s *Sorted) Freeze() Sorted {
 	return frozen
 }
 
-// unshareChunks copies the list of chunks after a Freeze. Each chunk's buckets are copied when they change.
+// unshareChunks copies the slice of chunks after a Freeze. The buckets of each chunk are copied
+// later, when they change.
 func (l *bucketList) unshareChunks() {
 	l.chunks = slices.Clone(l.chunks)
 	for i := range l.chunks {
@@ -25,7 +27,8 @@ func (l *bucketList) unshareChunks() {
 	l.shared = false
 }
 
-// writableChunk returns the i-th chunk for a change. The list must own its chunks.
+// writableChunk returns the i-th chunk, after copying its buckets if a frozen copy shares them. The
+// slice of chunks must not be shared.
 func (l *bucketList) writableChunk(i int) *bucketChunk {
 	c := &l.chunks[i]
 	if c.shared {
@@ -34,7 +37,8 @@ func (l *bucketList) writableChunk(i int) *bucketChunk {
 	return c
 }
 
-// Encode writes the list. If only is not nil, it leaves out the tasks that are not in there, and adds the others to written.
+// Encode writes the list. If include is not nil, Encode writes only the tasks in include, and adds
+// their ids to written.
 func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 	var previous idBucket
 	encode := func(b *idBucket) bool {
@@ -46,7 +50,7 @@ func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 		}
 		if ids != 0 {
 			first := bits.TrailingZeros32(ids)
-			e.Uvarint(uint64(ids>>first)<<5 | uint64(first)) // short for a single task
+			e.Uvarint(uint64(ids>>first)<<5 | uint64(first)) // this encoding is short for a bucket with one task
 			e.Varint(int64(b.priority))
 			e.Varint(b.at - previous.at)
 			e.Varint(int64(b.base - previous.base))
@@ -61,7 +65,7 @@ func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 	e.Uvarint(0)
 }
 
-// DecodeSorted reads what Encode has written.
+// DecodeSorted reads a list that [Sorted.Encode] has written.
 func DecodeSorted(d *Decoder) (s Sorted) {
 	var b idBucket
 	for ids := d.Uvarint(); ids != 0; ids = d.Uvarint() {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// keys returns all keys, and checks their number.
+// keys returns all keys, and panics if their number differs from Len.
 func (s *Sorted) keys() []Key {
 	all := slices.Collect(s.From(Key{Priority: math.MaxInt32, At: math.MinInt64}))
 	if len(all) != s.Len() {
@@ -16,8 +16,8 @@ func (s *Sorted) keys() []Key {
 	return all
 }
 
-// TestSortedTasksMatchSlice compares the list with a sorted slice, with changes that are close to each other
-// and far apart.
+// TestSortedTasksMatchSlice compares a Sorted list with a sorted slice over random changes, with
+// both dense and sparse ids.
 func TestSortedTasksMatchSlice(t *testing.T) {
 	for _, ids := range []uint64{100, 100_000} {
 		rnd := rand.New(rand.NewPCG(1, ids))
@@ -68,8 +68,8 @@ func (a Key) compare(b Key) int {
 	return 0
 }
 
-// TestSortedTasksAsQueue: a list that grows over many chunks, is thinned out, and drains from the
-// front keeps its order, and memory only for what is left.
+// TestSortedTasksAsQueue grows a list over many chunks, thins it out, and drains it from the front.
+// The list must stay sorted, and its memory must be proportional to the remaining tasks.
 func TestSortedTasksAsQueue(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2, 3))
 	var o Sorted

@@ -6,37 +6,39 @@ import (
 	"slices"
 )
 
-// TermIndex finds ids by their terms, such as the labels of tasks. It takes 4 bytes for each term of an id. The zero
-// value is ready for use.
+// TermIndex is an inverted index that finds ids by their terms, such as the labels of tasks. It
+// takes 4 bytes for each term of an id. The zero value is ready for use.
 //
-// Each block of ids has an index of its own, which is built at once while the processor's cache has it, and is
-// dropped with the block's last id. So removing an id needs neither its terms nor a search.
+// Each block of ids has its own index. That index is built in one pass while its data is in the CPU
+// cache, and is deleted with the block's last id. Removing an id therefore needs neither the id's
+// terms nor a search.
 //
-// The index keeps only 19 bits of a term's hash, but it knows which ids of a block have the same term. A search
-// reads the terms of one id of each such group, and is exact.
+// The index stores only a 19-bit fingerprint of each term, but it groups the ids of a block that
+// have the same term. A search reads the terms of one id in each group, so its result is exact.
 type TermIndex struct {
 	seed   hashSeed
 	ids    IDSet
-	blocks []termBlock // by base
+	blocks []termBlock // the sealed blocks, sorted by base
 	open   openBlock
 }
 
-// TermsFunc returns the terms that an id has now.
+// TermsFunc returns the current terms of an id.
 type TermsFunc func(id uint64) [][]byte
 
 // termBlock is the index of one block of ids.
 type termBlock struct {
 	base     uint64
-	postings []posting // by fingerprint; also of ids that were removed
-	idCount  int       // how many ids they belong to
-	shared   bool      // a frozen copy has the same postings
+	postings []posting // sorted by fingerprint; includes postings of removed ids
+	idCount  int       // the number of ids that the postings belong to
+	shared   bool      // postings is shared with a frozen copy
 }
 
-// posting is, from its highest bit down, the fingerprint of a term, the bit sameTermBit, and an id's index in its block.
+// posting records that an id has a term. From the highest bit down, it consists of the term's
+// fingerprint, sameTermBit, and the id's offset in its block.
 type posting uint32
 
 const (
-	sameTermBit     posting = 1 << BlockBits // as the posting before
+	sameTermBit     posting = 1 << BlockBits // set if the previous posting has the same term
 	fingerprintBits         = 32 - BlockBits - 1
 )
 
@@ -45,7 +47,7 @@ func (p posting) fingerprint() posting { return p &^ (2*sameTermBit - 1) }
 
 func (s hashSeed) fingerprint(term []byte) posting { return posting(seededHash(s, term)).fingerprint() }
 
-// Has reports whether an id has a term.
+// Has reports whether an id has any terms.
 func (x *TermIndex) Has(id uint64) bool { return x.ids.Has(id) }
 
 // Len returns how many ids have terms.
@@ -55,7 +57,8 @@ func (x *TermIndex) find(base uint64) (int, bool) {
 	return slices.BinarySearchFunc(x.blocks, base, func(b termBlock, base uint64) int { return cmp.Compare(b.base, base) })
 }
 
-// Add gives an id a term that it does not have. That is cheapest in the order of the ids.
+// Add adds a term to an id, which must not have that term yet. Adding is cheapest in ascending
+// order of ids.
 func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
 	base, p := id>>BlockBits, x.seed.fingerprint(term)|posting(id%BlockIDs)
 	if x.ids.Add(id); !x.open.isOpenFor(base) {
@@ -77,12 +80,12 @@ func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
 	x.open.add(p, term)
 }
 
-// Remove removes an id for good; it may be missing.
+// Remove removes an id permanently, if it is present.
 func (x *TermIndex) Remove(id uint64) {
 	base := id >> BlockBits
 	x.ids.Remove(id)
 	remaining := x.ids.blockLen(base)
-	if remaining&(remaining-1) != 0 { // looking at each power of two is often enough
+	if remaining&(remaining-1) != 0 { // it is enough to check the block when its count is 0 or a power of two
 		return
 	}
 	switch i, ok := x.find(base); {
@@ -94,7 +97,8 @@ func (x *TermIndex) Remove(id uint64) {
 	}
 }
 
-// Update follows an id that had other terms before.
+// Update updates the index after the terms of an id have changed. before lists the old terms, and
+// getTerms must return the new terms.
 func (x *TermIndex) Update(id uint64, before [][]byte, getTerms TermsFunc) {
 	after, changed := getTerms(id), map[posting]bool{}
 	for _, term := range slices.Concat(before, after) {
@@ -119,7 +123,7 @@ func (x *TermIndex) Update(id uint64, before [][]byte, getTerms TermsFunc) {
 	}
 }
 
-// compact frees the memory of removed ids.
+// compact deletes the postings of removed ids from a block, and frees their memory.
 func (x *TermIndex) compact(b *termBlock) {
 	var live BlockMask
 	x.ids.Block(b.base, &live)
@@ -127,6 +131,8 @@ func (x *TermIndex) compact(b *termBlock) {
 	b.postings, b.idCount = slices.Clone(b.postings), x.ids.blockLen(b.base)
 }
 
+// deletePostings deletes the postings that shouldDelete selects. If it deletes the first posting of
+// a group, the next remaining posting starts that group.
 func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 	b.unsharePostings()
 	kept, groupStart := b.postings[:0], posting(0)
@@ -138,7 +144,8 @@ func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 	b.postings = kept
 }
 
-// sealOpenBlock finishes the open block.
+// sealOpenBlock turns the live postings of the open block into a termBlock, and resets the open
+// block.
 func (x *TermIndex) sealOpenBlock() {
 	var live BlockMask
 	base := x.open.base
@@ -150,8 +157,9 @@ func (x *TermIndex) sealOpenBlock() {
 	x.open.reset()
 }
 
-// search returns the index of the first posting with at least this fingerprint. Fingerprints are spread evenly, so
-// it starts from a guess, which saves most cache misses.
+// search returns the index of the first posting with at least this fingerprint. Fingerprints are
+// uniformly distributed, so the search starts at an interpolated position, which avoids most cache
+// misses.
 func (b *termBlock) search(fingerprint posting) int {
 	all := b.postings
 	low := int(uint64(fingerprint) * uint64(len(all)) >> 32)
@@ -166,8 +174,11 @@ func (b *termBlock) search(fingerprint posting) int {
 	return low + i
 }
 
-// match calls f with the ranges of postings whose ids have a term, unless they were removed. An id speaks for the
-// rest of its group only if no other term of that id has the same fingerprint.
+// match calls f for each range of postings whose ids have a term. A range can include removed ids.
+//
+// match checks a group by reading the terms of its first live id. That settles the rest of the
+// group only if no other term of that id has the same fingerprint, and f then gets group set to
+// true. Otherwise the range has a single posting.
 func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(from, to int, group bool)) {
 	all, fingerprint := b.postings, x.seed.fingerprint(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {
@@ -189,7 +200,8 @@ func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(
 	}
 }
 
-// CandidateBlocks returns the blocks from low to high in which an id may have a term, in order.
+// CandidateBlocks returns the bases of the blocks that may contain an id with a term, in ascending
+// order. It considers the bases from low to high, inclusive.
 func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint64) {
 	fingerprint := x.seed.fingerprint(term)
 	for i, _ := x.find(low); i < len(x.blocks) && x.blocks[i].base <= high; i++ {
@@ -205,7 +217,7 @@ func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint
 	return bases
 }
 
-// Block returns the ids of a block that have a term.
+// Block returns the ids in the block with this base that have a term.
 func (x *TermIndex) Block(term []byte, base uint64, getTerms TermsFunc) (found BlockMask) {
 	var live BlockMask
 	x.ids.Block(base, &live)

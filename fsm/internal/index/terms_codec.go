@@ -2,8 +2,8 @@ package index
 
 import "slices"
 
-// Freeze returns a copy, which another goroutine may encode while x changes. It shares the postings of all blocks but
-// the open one.
+// Freeze returns a snapshot, which another goroutine may encode while x changes. The snapshot
+// shares the postings of the sealed blocks, and has its own copy of the open block.
 func (x *TermIndex) Freeze() TermIndex {
 	for i := range x.blocks {
 		x.blocks[i].shared = true
@@ -12,7 +12,7 @@ func (x *TermIndex) Freeze() TermIndex {
 	return TermIndex{seed: x.seed, ids: x.ids.Freeze(), blocks: slices.Clone(x.blocks), open: open}
 }
 
-// unsharePostings prepares a change of the postings.
+// unsharePostings copies the postings if a frozen copy shares them. Call it before changing them.
 func (b *termBlock) unsharePostings() {
 	if b.shared {
 		b.postings = slices.Clone(b.postings)
@@ -45,7 +45,7 @@ func (x *TermIndex) Encode(e *Encoder) {
 	}
 }
 
-// DecodeTermIndex reads what Encode has written.
+// DecodeTermIndex reads an index that [TermIndex.Encode] has written.
 func DecodeTermIndex(d *Decoder) (x TermIndex) {
 	x.seed = decodeSeed(d)
 	x.ids = DecodeIDSet(d)

@@ -5,20 +5,21 @@ import (
 	"slices"
 )
 
-// openBlock collects the terms of the block of ids that Terms is filling.
+// openBlock collects the postings and terms of the block of ids that a TermIndex is currently
+// filling. It is sorted when it is sealed.
 type openBlock struct {
 	base                uint64
 	entries, sortBuffer []termEntry
 	text                []byte
 }
 
-// termEntry is a posting with the place of its term in openBlock.text.
+// termEntry is a posting together with the range of its term in openBlock.text.
 type termEntry struct {
 	posting
 	from, to uint32
 }
 
-// maxReusedTextBytes is how much memory for terms the next block takes over.
+// maxReusedTextBytes is the largest text buffer that the next open block reuses.
 const maxReusedTextBytes = 1 << 20
 
 func (o *openBlock) isOpenFor(base uint64) bool { return o.base == base && len(o.entries) > 0 }
@@ -29,7 +30,8 @@ func (o *openBlock) add(p posting, term []byte) {
 	o.text = append(o.text, term...)
 }
 
-// deletePostings removes postings, and their text once that is most of it.
+// deletePostings deletes the postings that shouldDelete selects. It compacts the text once more
+// than half of it is unused.
 func (o *openBlock) deletePostings(shouldDelete func(posting) bool) {
 	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return shouldDelete(e.posting) })
 	used := 0
@@ -52,7 +54,8 @@ func (o *openBlock) match(term []byte, fingerprint posting, f func(posting)) {
 	}
 }
 
-// buildPostings returns the postings of the live ids, sorted and in groups. Only reset may follow.
+// buildPostings returns the postings of the live ids, sorted by fingerprint and grouped by term. It
+// overwrites the entries, so the caller must call reset next.
 func (o *openBlock) buildPostings(live *BlockMask) []posting {
 	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return !live.has(e.offset()) })
 	o.sort()
@@ -72,7 +75,8 @@ func (o *openBlock) buildPostings(live *BlockMask) []posting {
 	return out
 }
 
-// sort is a radix sort by fingerprint. With comparisons, sorting would be most of the index's cost.
+// sort sorts the entries by fingerprint with a radix sort. A comparison sort would dominate the
+// cost of the index.
 func (o *openBlock) sort() {
 	const digitBits = (fingerprintBits + 1) / 2
 	o.sortBuffer = slices.Grow(o.sortBuffer[:0], len(o.entries))[:len(o.entries)]

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// collidingTerms returns three terms with one fingerprint.
+// collidingTerms returns three terms with the same fingerprint.
 func collidingTerms() [][]byte {
 	seen := map[posting][][]byte{}
 	for n := 0; ; n++ {
@@ -28,7 +28,8 @@ func findIDs(x *TermIndex, term []byte, of TermsFunc) []uint64 {
 	return slices.Collect(found.From(0))
 }
 
-// TestTermSearchIsExact compares the index with a scan, for terms that collide also within one id.
+// TestTermSearchIsExact compares the index with a full scan. Some fingerprints collide, even among
+// the terms of one id.
 func TestTermSearchIsExact(t *testing.T) {
 	terms := append(collidingTerms(), []byte("a"), []byte("b"))
 	for seed := range uint64(6) {
@@ -73,7 +74,8 @@ func TestTermSearchIsExact(t *testing.T) {
 	}
 }
 
-// TestTermIndexBoundsReadsAndMemory: a search reads one id of a block, and survivors do not keep the memory of their neighbours.
+// TestTermIndexBoundsReadsAndMemory checks that a search reads the terms of one id in each block,
+// and that the remaining ids do not pin the memory of removed ids.
 func TestTermIndexBoundsReadsAndMemory(t *testing.T) {
 	var x TermIndex
 	reads, term := 0, []byte("tenant")

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// goldenCommands returns a command of each kind with every field set, by the name of its golden file. The tests of package
-// fsm keep those files complete.
+// goldenCommands returns one command of each kind with every field set, keyed by the name of its
+// golden file. The tests of package fsm check that those files are complete.
 func goldenCommands(tb testing.TB) map[string]*fsmpb.Command {
 	files, err := filepath.Glob("../../testdata/golden/*.hex")
 	if err != nil {
@@ -22,7 +22,7 @@ func goldenCommands(tb testing.TB) map[string]*fsmpb.Command {
 	all := make(map[string]*fsmpb.Command)
 	for _, file := range files {
 		entry := readHexDump(tb, file)
-		if entry[0] != Format { // a snapshot
+		if entry[0] != Format { // the file holds a snapshot
 			continue
 		}
 		var body fsmpb.Commands

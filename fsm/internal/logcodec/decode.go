@@ -11,11 +11,13 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/slab"
 )
 
-// Decoder decodes entries. Every master decodes every entry, so the three most frequent commands
-// (submit, assign, complete) have a generated decoder, in codec.gen.go. It allocates less than
-// half as often as protobuf and takes the items of commands from memory that Reset reuses. It leaves
-// other kinds, most lists and most nested messages to protobuf. Where it accepts a command, it decodes
-// it as protobuf does: FuzzDecodeCommands compares the two. The zero value is ready for use.
+// Decoder decodes log entries. The zero value is ready for use.
+//
+// Every master decodes every entry, so the three most frequent commands (Submit, Assign and
+// Complete) have a generated decoder in codec.gen.go. That decoder allocates less than half as
+// often as protobuf, and takes the items of commands from slabs that Reset recycles. It leaves
+// other commands, most lists and most nested messages to protobuf. For any command that it accepts,
+// its result equals protobuf's, which FuzzDecodeCommands checks.
 type Decoder struct {
 	specs       slab.Slab[fsmpb.TaskSpec]
 	completions slab.Slab[fsmpb.Completion]
@@ -23,8 +25,9 @@ type Decoder struct {
 	labelLists  slab.Slab[*fsmpb.Label]
 }
 
-// Reset invalidates all entries decoded so far, and reuses their memory. That is safe after they are applied, because
-// the state machine keeps their strings, payloads and results, but never their messages.
+// Reset invalidates all entries decoded so far, so that their memory can be reused. It is safe to
+// call once those entries are applied, because the state machine retains their strings, payloads
+// and results, but never their messages.
 func (d *Decoder) Reset() {
 	d.specs.Reset()
 	d.completions.Reset()
@@ -67,8 +70,8 @@ func decodeWithProtobuf(b []byte) ([]*fsmpb.Command, error) {
 	return body.Commands, rejectUnknownFields(&body)
 }
 
-// decodeFastCommand decodes a Submit, an Assign or a Complete with the generated code. If it returns false, protobuf must decode
-// the command.
+// decodeFastCommand decodes a Submit, an Assign or a Complete with the generated code. If it
+// returns false, the caller must reset c and decode the command with protobuf.
 func (d *Decoder) decodeFastCommand(b []byte, c *fsmpb.Command) bool {
 	return d.readCommand(b, c) && c.Kind != nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// fastPathCommands are commands that the quick decoder is meant for.
+// fastPathCommands returns typical commands, which the generated decoder must accept.
 func fastPathCommands() []*fsmpb.Command {
 	call := &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: 9, AckedBelow: 7, Repeat: true}
 	submit := submitCmd(
@@ -32,7 +32,8 @@ func fastPathCommands() []*fsmpb.Command {
 	return []*fsmpb.Command{submit, assignCmd(3, 16), complete, assignCmd(0, 0), completeCmd("w01/b1")}
 }
 
-// TestFastDecoderMatchesProtobuf: the ordinary commands are decoded by it, and as protobuf does.
+// TestFastDecoderMatchesProtobuf checks that the generated decoder accepts typical commands, and
+// decodes them correctly.
 func TestFastDecoderMatchesProtobuf(t *testing.T) {
 	for _, want := range fastPathCommands() {
 		b, err := proto.Marshal(want)
@@ -48,8 +49,8 @@ func TestFastDecoderMatchesProtobuf(t *testing.T) {
 	}
 }
 
-// FuzzDecodeCommands: whatever the bytes, the decoder says what protobuf and the
-// check for unknown fields say, and the encoder writes what protobuf's does.
+// FuzzDecodeCommands checks that, for any input, the Decoder agrees with protobuf and the check for
+// unknown fields, and that the encoder writes the same bytes as protobuf.
 func FuzzDecodeCommands(f *testing.F) {
 	add := func(cmds ...*fsmpb.Command) {
 		b, err := proto.Marshal(&fsmpb.Commands{Commands: cmds})
@@ -85,14 +86,14 @@ func FuzzDecodeCommands(f *testing.F) {
 	})
 }
 
-// TestDecoderReusesMemorySafely: what is taken back is given out again, zeroed, and what was
-// given out before a slab grew stays as it was.
+// TestDecoderReusesMemorySafely checks that memory is zeroed when it is reused after Reset, and
+// that earlier results stay intact when a slab grows.
 func TestDecoderReusesMemorySafely(t *testing.T) {
 	var d Decoder
 	for round := range 3 {
 		for _, want := range fastPathCommands() {
 			var decoded []*fsmpb.Command
-			for range 40 { // more than the memory that a decoder begins with
+			for range 40 { // exceeds the initial size of the slabs
 				b, err := proto.Marshal(&fsmpb.Commands{Commands: []*fsmpb.Command{want}})
 				if err != nil {
 					t.Fatal(err)
@@ -114,8 +115,8 @@ func TestDecoderReusesMemorySafely(t *testing.T) {
 	}
 }
 
-// FuzzDecodeEntry: any bytes give an entry or one of the two errors, and an
-// entry that was read is written and read again as the same.
+// FuzzDecodeEntry checks that any input results in an entry, ErrNewer or ErrCorrupt, and that a
+// decoded entry survives a round trip.
 func FuzzDecodeEntry(f *testing.F) {
 	for _, c := range goldenCommands(f) {
 		b, err := EncodeEntry(nil, newTestEntry(c))
@@ -146,7 +147,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// poisonSlabs writes over everything that Reset would take back.
+// poisonSlabs fills the specs and completions that Reset is about to recycle with garbage.
 func (d *Decoder) poisonSlabs() {
 	specs, completions := d.specs.Taken(), d.completions.Taken()
 	for i := range specs {

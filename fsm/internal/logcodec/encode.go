@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// encoder writes the three most frequent commands with generated code. The bytes are those of protobuf's own encoder,
-// which TestFastEncoderMatchesProtobuf and FuzzDecodeCommands check.
+// encoder writes the three most frequent commands with generated code. Its output is identical to
+// protobuf's, which TestFastEncoderMatchesProtobuf and FuzzDecodeCommands check.
 type encoder struct{ protofast.Writer }
 
 // appendCommands appends the body of an entry.
@@ -38,7 +38,8 @@ func EncodedSize(c *fsmpb.Command) int {
 	return proto.Size(c)
 }
 
-// AppendSpec appends what protobuf's deterministic encoder writes for a spec.
+// AppendSpec appends the encoding of a spec to dst. The bytes equal those of protobuf's
+// deterministic encoder.
 func AppendSpec(dst []byte, spec *fsmpb.TaskSpec) ([]byte, error) {
 	e := encoder{protofast.Writer{Buf: dst}}
 	if !e.writeTaskSpec(spec) {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// checkEncodesLikeProtobuf checks that an entry's body is what protobuf makes of it, and as long as
-// EncodedSize says.
+// checkEncodesLikeProtobuf checks that the commands encode to the same bytes as with protobuf, and
+// that EncodedSize agrees with protobuf.
 func checkEncodesLikeProtobuf(tb testing.TB, cmds []*fsmpb.Command) {
 	tb.Helper()
 	want, err := proto.MarshalOptions{Deterministic: true}.Marshal(&fsmpb.Commands{Commands: cmds})
@@ -29,8 +29,9 @@ func checkEncodesLikeProtobuf(tb testing.TB, cmds []*fsmpb.Command) {
 	}
 }
 
-// TestFastEncoderMatchesProtobuf puts each field alone into each message that the encoder writes, and leaves
-// it out of the full one: one that it forgets, or takes for rare, is found whatever it is beside.
+// TestFastEncoderMatchesProtobuf encodes each message of the generated encoder with each field set
+// alone, and with all fields but that one. This finds a field that the encoder omits or wrongly
+// treats as rare, whichever other fields are set.
 func TestFastEncoderMatchesProtobuf(t *testing.T) {
 	checkEncodesLikeProtobuf(t, fastPathCommands())
 	all := goldenCommands(t)
@@ -69,7 +70,8 @@ func TestFastEncoderMatchesProtobuf(t *testing.T) {
 	}
 }
 
-// TestFastEncoderTreatsNilAsEmpty: what is missing in a list, or a kind without its message, is encoded like an empty one.
+// TestFastEncoderTreatsNilAsEmpty checks that a nil list element, and a kind with a nil message,
+// are encoded like empty messages.
 func TestFastEncoderTreatsNilAsEmpty(t *testing.T) {
 	checkEncodesLikeProtobuf(t, []*fsmpb.Command{
 		submitCmd(nil, &fsmpb.TaskSpec{Queue: "mail"}), completeCmd("w/b", nil),

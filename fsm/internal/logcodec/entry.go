@@ -8,29 +8,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Format is the version of the entry header. It is never 255, because package cluster begins the entries of a restore
-// with that byte.
+// Format is the version of the entry header, and the first byte of an entry. It must never be 255,
+// because package cluster starts the entries of a restore with that byte.
 const Format = 1
 
-// headerSize is the length of the encoded Header; frozen.
+// headerSize is the length of an encoded Header in bytes. It is part of the frozen format.
 const headerSize = 1 + 2 + 8 + 8
 
-// Header opens every entry. Its encoding is frozen: 1 byte format, 2 bytes
-// feature level, 8 bytes term, 8 bytes now, all big-endian.
+// Header is the start of every entry. Its encoding is frozen: 1 byte for the format, 2 bytes for
+// the feature level, 8 bytes for the term and 8 bytes for the time, all big-endian.
 type Header struct {
 	Level uint16
-	Term  uint64 // the proposer's term; another raft term makes the entry a no-op
-	Now   int64  // the state machine's clock, Unix nanoseconds, > 0
+	Term  uint64 // the proposer's term; the entry is a no-op if Raft appends it in another term
+	Now   int64  // the state machine's clock in Unix nanoseconds; always positive
 }
 
-// Entry is one log entry: a header and commands, which are applied in their order.
+// Entry is one log entry. It has a header, and commands that are applied in order.
 type Entry struct {
 	Header
 	Commands []*fsmpb.Command
 }
 
-// EncodeEntry appends the entry's bytes to dst. Equal entries give equal bytes. It fails on a command without a kind
-// and on an entry above base.MaxEntry, which DecodeEntry would reject.
+// EncodeEntry appends the encoding of an entry to dst. Equal entries have equal encodings. It
+// returns an error for a command without a kind and for an entry larger than base.MaxEntry, because
+// DecodeEntry would reject both.
 func EncodeEntry(dst []byte, e *Entry) ([]byte, error) {
 	for i, c := range e.Commands {
 		if c.GetKind() == nil {
@@ -52,12 +53,11 @@ func EncodeEntry(dst []byte, e *Entry) ([]byte, error) {
 	return dst, nil
 }
 
-// DecodeEntry reads an entry. It rejects unknown formats, levels, kinds, enum
-// values and fields with ErrNewer, anything else with ErrCorrupt. The entry does
-// not alias b.
+// DecodeEntry decodes an entry. It returns base.ErrNewer for an unknown format, level, kind, enum
+// value or field, and base.ErrCorrupt for any other invalid input. The entry does not alias b.
 func DecodeEntry(b []byte) (*Entry, error) { return new(Decoder).Entry(b) }
 
-// Entry reads an entry as DecodeEntry does; it is valid until Reset.
+// Entry decodes an entry like DecodeEntry. The result is valid until the next Reset.
 func (d *Decoder) Entry(b []byte) (*Entry, error) {
 	if len(b) == 0 || b[0] == 0 {
 		return nil, fmt.Errorf("entry of %d bytes: %w", len(b), base.ErrCorrupt)
@@ -76,7 +76,7 @@ func (d *Decoder) Entry(b []byte) (*Entry, error) {
 	if e.Level > Level {
 		return nil, fmt.Errorf("entry of feature level %d: %w", e.Level, base.ErrNewer)
 	}
-	if e.Level == 0 || e.Now <= 0 { // a time of zero means none
+	if e.Level == 0 || e.Now <= 0 { // the state machine uses time 0 for "not set"
 		return nil, fmt.Errorf("entry header: %w", base.ErrCorrupt)
 	}
 	cmds, err := d.decodeCommands(b[headerSize:])

@@ -14,7 +14,8 @@ func newTestEntry(c *fsmpb.Command) *Entry {
 	return &Entry{Header{Level: 1, Term: 1, Now: 1}, []*fsmpb.Command{c}}
 }
 
-// TestDecodeRejectsInvalidEntries holds what must stop a master rather than be half understood (D07).
+// TestDecodeRejectsInvalidEntries lists the entries at which a master must stop instead of applying
+// them partly.
 func TestDecodeRejectsInvalidEntries(t *testing.T) {
 	good, err := EncodeEntry(nil, newTestEntry(assignCmd(1, 1)))
 	if err != nil {
@@ -54,7 +55,7 @@ func TestDecodeRejectsInvalidEntries(t *testing.T) {
 	}
 }
 
-// TestEncodeAppends checks that dst is kept.
+// TestEncodeAppends checks that EncodeEntry preserves the contents of dst.
 func TestEncodeAppends(t *testing.T) {
 	b, err := EncodeEntry([]byte("head"), newTestEntry(assignCmd(1, 1)))
 	if err != nil || !strings.HasPrefix(string(b), "head\x01\x00\x01") {

@@ -11,13 +11,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Requirement names a field or value in a command, and the feature level that has added it.
+// Requirement names a field or value in a command, and the feature level that added it.
 type Requirement struct {
 	What  string
 	Level uint16
 }
 
-// Exceeds reports whether a command uses anything that a feature level lacks, and returns the first such requirement.
+// Exceeds reports whether a command uses a field or value that a feature level does not support,
+// and returns the first such requirement.
 func Exceeds(c *fsmpb.Command, level uint16) (r Requirement, exceeds bool) {
 	if level >= feature.Newest {
 		return r, false
@@ -29,7 +30,8 @@ func Exceeds(c *fsmpb.Command, level uint16) (r Requirement, exceeds bool) {
 	return commandLevels.exceeds(c.ProtoReflect(), level)
 }
 
-// valueRequirement returns the level that a command needs because an older field has a newer value, or the zero value.
+// valueRequirement returns the requirement of a command that puts a newer value into an older
+// field. It returns the zero value if the command has no such value.
 func valueRequirement(c *fsmpb.Command) (r Requirement) {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_SetQueue:
@@ -59,9 +61,10 @@ func valueRequirement(c *fsmpb.Command) (r Requirement) {
 	return r
 }
 
-// requiredLevel returns the level that added a field, which its comment in log.proto names. A master stops at a field
-// that it does not know, so no leader may write one below its level. The fields of a new message need no level of
-// their own. TestFieldLevelsMatchReleases compares the levels with each release.
+// requiredLevel returns the feature level that added a field, as named in the field's comment in
+// log.proto. A master stops when it meets an unknown field, so a leader must not write a field
+// while the cluster is below that level. The fields of a new message need no level of their own.
+// TestFieldLevelsMatchReleases compares the levels with each release.
 func requiredLevel(f protoreflect.FieldDescriptor) uint16 {
 	return max(addedFields[string(f.Parent().Name()+"."+f.Name())], 1)
 }
@@ -74,13 +77,13 @@ type messageLevels struct{ fields []fieldLevel }
 type fieldLevel struct {
 	protoreflect.FieldDescriptor
 	level  uint16
-	nested *messageLevels // of the field's message type; nil: it has no added fields
+	nested *messageLevels // the levels within the field's message type, or nil if it has no added fields
 }
 
 var commandLevels = buildMessageLevels((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*messageLevels{})
 
-// buildMessageLevels builds the messageLevels of a message type, or returns nil if no level has added anything to it. known
-// caches the results, because TaskSpec is recursive.
+// buildMessageLevels returns the messageLevels of a message type, or nil if no level has added a
+// field to it at any depth. cache holds the results so far, which stops the recursion of TaskSpec.
 func buildMessageLevels(d protoreflect.MessageDescriptor, cache map[protoreflect.FullName]*messageLevels) *messageLevels {
 	if l, ok := cache[d.FullName()]; ok {
 		return l
@@ -103,7 +106,8 @@ func buildMessageLevels(d protoreflect.MessageDescriptor, cache map[protoreflect
 	return cache[d.FullName()]
 }
 
-// exceeds returns the first field that is set in m, at any depth, and that a feature level lacks.
+// exceeds returns the first field that is set in m, at any depth, and that a feature level does not
+// support.
 func (l *messageLevels) exceeds(m protoreflect.Message, level uint16) (r Requirement, exceeds bool) {
 	for _, f := range l.fields {
 		switch {

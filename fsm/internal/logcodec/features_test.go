@@ -14,13 +14,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// TestFieldLevelsMatchReleases sets each field of the log alone, wherever it can occur. It must be allowed at a
-// released level exactly if that release knows it.
+// TestFieldLevelsMatchReleases sets each field of the log separately, everywhere that it can occur.
+// A released level must allow the field if and only if that release knows it.
 func TestFieldLevelsMatchReleases(t *testing.T) {
 	for level := uint16(1); level <= feature.Newest; level++ {
 		text, err := os.ReadFile(fmt.Sprintf("../../testdata/v%d/fields.txt", level))
 		if err != nil && level == feature.Newest {
-			return // not released
+			return // the newest level is not released yet
 		} else if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +43,8 @@ func TestFieldLevelsMatchReleases(t *testing.T) {
 	}
 }
 
-// setArbitraryValue gives a field a value, and returns it if that is a message.
+// setArbitraryValue sets a field to an arbitrary value. It returns the new value if that is a
+// message, and nil otherwise.
 func setArbitraryValue(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect.Message {
 	switch {
 	case f.IsMap():

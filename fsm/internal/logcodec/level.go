@@ -8,10 +8,11 @@ import (
 )
 
 // Level is the newest feature level that this binary understands. A version that adds commands or
-// fields to the log raises it by one, and writes none of them while Machine.FeatureLevel is lower:
-// older masters may be in the cluster. The build tag vnext makes a binary of such a version, for
-// tests of upgrades (docs/operate/upgrade.md).
+// fields to the log raises Level by one. It must not write them while Machine.FeatureLevel is
+// lower, because the cluster may still have older masters. The build tag vnext builds such a
+// version for upgrade tests (docs/operate/upgrade.md).
 const Level = feature.Newest
 
-// unknownInNext checks the commands that only the build tag vnext adds.
+// unknownInNext checks the commands that the build tag vnext adds for unknown fields. This build
+// has no such commands.
 func unknownInNext(*fsmpb.Command) bool { return false }

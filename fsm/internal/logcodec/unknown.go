@@ -25,7 +25,8 @@ func rejectUnknownFields(body *fsmpb.Commands) error {
 	return nil
 }
 
-// rejectUnknownInCommand is rejectUnknownFields for the i-th command.
+// rejectUnknownInCommand returns base.ErrNewer if a command has an unknown field or kind, and
+// base.ErrCorrupt if it has no kind. i is the command's index, for the error text.
 func rejectUnknownInCommand(i int, c *fsmpb.Command) error {
 	if HasUnknownFields(c) || (c.Call != nil && HasUnknownFields(c.Call)) || unknownInKind(c) {
 		return fmt.Errorf("command %d: unknown kind or field: %w", i, base.ErrNewer)
@@ -36,8 +37,8 @@ func rejectUnknownInCommand(i int, c *fsmpb.Command) error {
 	return nil
 }
 
-// unknownInKind reports whether the command's own message, or one inside it,
-// holds an unknown field.
+// unknownInKind reports whether the message in a command's Kind has an unknown field or enum value,
+// at any depth.
 func unknownInKind(c *fsmpb.Command) bool {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
@@ -194,7 +195,7 @@ func unknownInSettings(s *fsmpb.QueueSettings) bool {
 		(s.RatePerKey != nil && HasUnknownFields(s.RatePerKey)))
 }
 
-// isUnknownSetting reports whether a queue's settings have no field of that number.
+// isUnknownSetting reports whether QueueSettings has no field with this number.
 func isUnknownSetting(n uint32) bool {
 	fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
 	return fields.ByNumber(protoreflect.FieldNumber(n)) == nil
@@ -215,11 +216,11 @@ func unknownInBatch(b *fsmpb.BatchSpec) bool {
 
 type protoMessage interface{ ProtoReflect() protoreflect.Message }
 
-// HasUnknownFields reports whether protobuf has set aside fields of m that this version does not know. It does not look
-// into nested messages.
+// HasUnknownFields reports whether m was decoded with fields that this version does not know. It
+// does not check nested messages.
 func HasUnknownFields[M protoMessage](m M) bool { return len(m.ProtoReflect().GetUnknown()) != 0 }
 
-// AnyHasUnknownFields reports whether HasUnknownFields is true for one of the messages.
+// AnyHasUnknownFields reports whether HasUnknownFields is true for any of the messages.
 func AnyHasUnknownFields[M protoMessage](ms []M) bool {
 	return slices.ContainsFunc(ms, HasUnknownFields)
 }

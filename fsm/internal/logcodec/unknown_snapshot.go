@@ -87,7 +87,8 @@ func UnknownInExtras(r *fsmpb.TaskRecord) bool {
 		(r.Broadcast != nil && (HasUnknownFields(r.Broadcast) || (r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))))
 }
 
-// unknownInSteps reports whether the steps or waits of a task's record are of a newer version.
+// unknownInSteps reports whether the steps or waits of a task's record have an unknown field or
+// kind.
 func unknownInSteps(r *fsmpb.TaskRecord) bool {
 	unknown := func(w *fsmpb.WaitRecord) bool {
 		return w != nil && (HasUnknownFields(w) || w.Kind > uint32(record.LastWaitKind))

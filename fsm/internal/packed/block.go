@@ -9,39 +9,41 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// block holds packed items: first the heads of all, then their payloads. A restart reads only the heads.
-// Local snapshots refer to blocks, so their format is part of the stored format. A head is
+// block holds packed items. The heads of all items come first and their payloads follow, because a
+// restart reads only the heads. Local snapshots refer to blocks, so this layout is part of the
+// on-disk format. A head consists of:
 //
-//	4 bytes   the size of what follows the checksum
-//	4 bytes   its CRC32C
+//	4 bytes   the size of everything after the checksum
+//	4 bytes   the CRC32C of those bytes
 //	varints   the item's id, and the offset and size of its payload among the payloads
 //	4 bytes   the payload's CRC32C
-//	the rest  what Encoder.AppendHead has written
+//	the rest  the output of Encoder.AppendHead
 //
-// with little-endian numbers. Each item has its own checksums, so one can be read without the others.
+// Numbers are little-endian. Each item has its own checksums, so it can be read without the others.
 type block struct {
-	heads, payloads []byte      // if it is in memory
-	extent          io.ReaderAt // if it is on disk
+	heads, payloads []byte      // set if the block is in memory
+	extent          io.ReaderAt // set if the block is on disk
 	headBytes, size uint32
 	itemCount       uint16
 	class           Class
-	summaries       []summaryRow // by place
+	summaries       []summaryRow // indexed by the item's position in the block
 
-	liveCount uint16    // how many locations point into it; copies of the store must not read this
-	diskCopy  *diskCopy // only Store.WriteLocal, Extents and ForgetDiskCopies use it, one at a time
+	liveCount uint16    // the number of locations that point into the block; copies of the store must not read it
+	diskCopy  *diskCopy // used only by Store.WriteLocal, Extents and ForgetDiskCopies, which must not run concurrently
 }
 
 const (
-	BlockItems = 256       // the most items in one block
+	BlockItems = 256       // the maximum number of items in a block
 	BlockBytes = 256 << 10 // a block accepts no more items once it has this size
-	// largePayloadBytes is the size from which a payload gets a block of its own, and so is never copied.
+	// largePayloadBytes is the size from which a payload gets a block of its own, so that it is
+	// never copied.
 	largePayloadBytes = 32 << 10
-	headPrefixBytes   = 8 // size and checksum
+	headPrefixBytes   = 8 // the size and checksum at the start of a head
 )
 
 func (b *block) memoryBytes() int64 { return int64(len(b.heads) + len(b.payloads)) }
 
-// blockItem is an item of a block, with the offset of its head.
+// blockItem identifies an item in a block by its id and the offset of its head.
 type blockItem struct {
 	id     uint64
 	offset uint32
@@ -49,7 +51,7 @@ type blockItem struct {
 
 // blockWriter builds one block at a time, and reuses its memory for the next.
 type blockWriter struct {
-	HeadWriter   // the heads
+	HeadWriter   // Buf holds the heads
 	items        []blockItem
 	summaries    []summaryRow
 	payloads     [][]byte
@@ -57,13 +59,14 @@ type blockWriter struct {
 	class        Class
 }
 
-// canAdd reports whether an item with a payload of this size may be added.
+// canAdd reports whether the block can take another item with a payload of this size.
 func (w *blockWriter) canAdd(payloadSize int) bool {
 	return len(w.items) < BlockItems && len(w.Buf)+w.payloadBytes < BlockBytes &&
 		payloadSize < largePayloadBytes && (len(w.items) != 1 || w.payloadBytes < largePayloadBytes)
 }
 
-// beginItem starts the head of an item. The caller appends the item's fields, and then calls end.
+// beginItem starts the head of an item. The caller appends the item's fields, and then calls
+// finishItem.
 func (w *blockWriter) beginItem(id uint64, payload []byte) {
 	w.items = append(w.items, blockItem{id, uint32(len(w.Buf))})
 	w.Buf = binary.LittleEndian.AppendUint64(w.Buf, 0)
@@ -75,22 +78,23 @@ func (w *blockWriter) beginItem(id uint64, payload []byte) {
 	w.payloadBytes += len(payload)
 }
 
-// finishItem fills in the size and checksum of the head that begin has started.
+// finishItem fills in the size and checksum of the head that beginItem has started.
 func (w *blockWriter) finishItem() {
 	head := w.Buf[w.items[len(w.items)-1].offset:]
 	binary.LittleEndian.PutUint32(head, uint32(len(head)-headPrefixBytes))
 	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefixBytes:], base.Castagnoli))
 }
 
-// newBlockWithoutData returns a block with the sizes of what was written, but without its bytes.
+// newBlockWithoutData returns a block with the sizes and the item count of the writer's contents.
+// The caller attaches the bytes.
 func (w *blockWriter) newBlockWithoutData() *block {
 	if w.Err != nil {
-		panic(w.Err) // the fields were decoded from protobuf, so it can encode them
+		panic(w.Err) // unreachable: the fields were decoded from protobuf, so protobuf can encode them
 	}
 	return &block{headBytes: uint32(len(w.Buf)), size: uint32(len(w.Buf) + w.payloadBytes), itemCount: uint16(len(w.items))}
 }
 
-// toMemory returns what was written as a block in memory.
+// toMemory returns the writer's contents as a block in memory.
 func (w *blockWriter) toMemory() *block {
 	b := w.newBlockWithoutData()
 	b.heads = bytes.Clone(w.Buf)
@@ -101,7 +105,8 @@ func (w *blockWriter) toMemory() *block {
 	return b
 }
 
-// toDisk stores what was written by calling keep, and returns it as a block on disk, or nil if the disk is full.
+// toDisk writes the writer's contents to disk by calling keep, and returns the resulting block. It
+// returns nil if the disk is full.
 func (w *blockWriter) toDisk(keep func([]byte) io.ReaderAt) *block {
 	b := w.newBlockWithoutData()
 	for _, payload := range w.payloads {
@@ -118,7 +123,7 @@ func (w *blockWriter) toDisk(keep func([]byte) io.ReaderAt) *block {
 func (w *blockWriter) reset() {
 	clear(w.payloads)
 	w.Buf = w.Buf[:0]
-	if cap(w.Buf) > 2*base.MaxPayload { // of a long history
+	if cap(w.Buf) > 2*base.MaxPayload { // do not retain the buffer of a long history
 		w.Buf = nil
 	}
 	w.items = w.items[:0]

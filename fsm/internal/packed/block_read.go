@@ -10,29 +10,32 @@ import (
 )
 
 const (
-	// minReadBytes is the smallest read from disk, in bytes. It covers most heads.
+	// minReadBytes is the size of the smallest read from disk. It covers most heads.
 	minReadBytes = 320
-	// readAheadBytes is the size of a read during sequential access, which means that an item starts at most
-	// maxReadGapBytes bytes after the cached range.
+	// readAheadBytes is the size of a read during sequential access. Access counts as sequential if
+	// an item starts at most maxReadGapBytes after the cached range.
 	readAheadBytes  = 32 << 10
 	maxReadGapBytes = 8 << 10
-	// readCostBytes is the overhead of one read, in bytes. Once random reads of a block have cost as much as reading
-	// all of it, it is read whole. Retention over many queues causes such reads.
+	// readCostBytes is the overhead of one read, expressed in bytes. Once the random reads of a
+	// block's heads or payloads have cost as much as reading all of them, they are read in full.
+	// Retention over many queues causes such reads.
 	readCostBytes = 16 << 10
-	// maxUncopiedPayloadBytes is the total size up to which the payloads of a block in memory are returned without a copy.
-	// One long-running task can therefore keep this much memory alive.
+	// maxUncopiedPayloadBytes is the total size up to which the payloads of a block in memory are
+	// returned without a copy. One long-running task can therefore keep this much memory alive.
 	maxUncopiedPayloadBytes = 64 << 10
 )
 
 var errMalformed = errors.New("a block is malformed")
 
-// zeroPayload stands for payloads that are not read. It is never written, and so takes no physical memory.
+// zeroPayload substitutes for payloads that are not read. It is never written, so it takes no
+// physical memory.
 var zeroPayload [base.MaxPayload]byte
 
-// blockReader reads packed items, for one goroutine. The zero value is ready for use.
+// blockReader reads packed items. It is not safe for concurrent use. The zero value is ready for
+// use.
 type blockReader struct {
-	heads, payloads readCache // separate, because a head is still in use while its payload is read
-	lendsPayloads   bool      // a payload, too, is valid only until the next call
+	heads, payloads readCache // separate caches, because a head is still in use while its payload is read
+	lendsPayloads   bool      // if set, a returned payload is valid only until the next call, like a head
 }
 
 // readCache holds the bytes that were last read from each of a few blocks on disk.
@@ -44,12 +47,12 @@ type readCache struct {
 // readWindow is the cached range of one block.
 type readWindow struct {
 	block  *block
-	offset int // the offset of b
+	offset int // the offset of data in the block
 	data   []byte
 	misses int // cache misses for this block
 }
 
-// evict drops a block from the caches, so that its file can be deleted.
+// evict removes a block from the caches, so that its file can be deleted.
 func (r *blockReader) evict(b *block) {
 	for _, cache := range [...]*readCache{&r.heads, &r.payloads} {
 		if w := cache.find(b); w != nil {
@@ -58,8 +61,8 @@ func (r *blockReader) evict(b *block) {
 	}
 }
 
-// readItem returns the fields and the payload of the item whose head is at an offset. The head is valid until the next
-// call.
+// readItem returns the encoded fields and the payload of the item whose head is at an offset. The
+// fields are valid until the next call.
 func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, payload []byte, err error) {
 	if head, err = r.readHead(b, at); err != nil {
 		return nil, nil, err
@@ -86,7 +89,8 @@ func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, pa
 	return head[fields.offset:], payload, err
 }
 
-// readHead returns the head at an offset, without its prefix.
+// readHead returns the head at an offset, without its size and checksum. It verifies the checksum
+// if the block is on disk.
 func (r *blockReader) readHead(b *block, at int) ([]byte, error) {
 	prefix, err := r.readHeadRange(b, at, headPrefixBytes)
 	if err != nil {
@@ -112,14 +116,14 @@ func (r *blockReader) readHeadRange(b *block, at, size int) ([]byte, error) {
 		return nil, errMalformed
 	case b.extent == nil:
 		return b.heads[at : at+size], nil
-	case size > BlockBytes: // the cache would keep its memory
+	case size > BlockBytes: // bypass the cache, which would retain such a large buffer
 		buf := make([]byte, size)
 		return buf, ReadFull(b.extent, buf, int64(at))
 	}
 	return r.heads.read(b, at, size, 0, int(b.headBytes))
 }
 
-// readPayload reads a payload from disk.
+// readPayload reads a payload from disk, and verifies its checksum.
 func (r *blockReader) readPayload(b *block, at, size int, sum uint32) ([]byte, error) {
 	if size >= maxReadGapBytes {
 		buf := make([]byte, size)
@@ -135,7 +139,8 @@ func (r *blockReader) readPayload(b *block, at, size int, sum uint32) ([]byte, e
 	return payload, VerifyChecksum(payload, sum)
 }
 
-// listItems lists all items that a block was written with, including those that have since left it.
+// listItems returns all items that a block was written with, including those that have since been
+// replaced or deleted.
 func (r *blockReader) listItems(b *block) ([]blockItem, error) {
 	all := make([]blockItem, 0, b.itemCount)
 	for at := 0; at < int(b.headBytes); {
@@ -159,8 +164,8 @@ func (c *readCache) find(b *block) *readWindow {
 	return nil
 }
 
-// read returns size bytes from offset at of a block. It may read ahead within the range from begin to end. The bytes
-// are valid until the next call.
+// read returns size bytes at offset at of a block. It may read ahead within the range from begin to
+// end. The bytes are valid until the next call.
 func (c *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
 	w := c.find(b)
 	if w == nil {

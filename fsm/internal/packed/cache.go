@@ -1,20 +1,20 @@
 package packed
 
-// minCachedHeadBytes is the average size of a block's heads from which its items are worth caching.
+// minCachedHeadBytes is the average head size from which the items of a block are worth caching.
 const minCachedHeadBytes = 2 << 10
 
-// Locker is a sync.Locker.
+// Locker has the methods of sync.Locker.
 type Locker interface {
 	Lock()
 	Unlock()
 }
 
-// itemCache holds the large packed items that were read lately, so that they are not decoded for each read. It is
-// emptied when it is full, and after longRecordGracePeriod.
+// itemCache holds large packed items that were read recently, so that they are not decoded for each
+// read. It is cleared when it is full, and once every longRecordGracePeriod.
 type itemCache[T any] struct {
 	items     map[uint64]cachedItem[T]
 	bytes     int64
-	clearedAt int64 // when it was last emptied
+	clearedAt int64 // on the state machine's clock
 }
 
 type cachedItem[T any] struct {
@@ -24,14 +24,14 @@ type cachedItem[T any] struct {
 
 func (c *itemCache[T]) clear(now int64) { *c = itemCache[T]{clearedAt: now} }
 
-// evict drops an item that has changed.
+// evict removes an item that has changed.
 func (c *itemCache[T]) evict(id uint64) {
 	if len(c.items) > 0 {
 		delete(c.items, id)
 	}
 }
 
-// unpackCached is mustUnpack with the cache.
+// unpackCached is like mustUnpack, but caches the items of blocks with large heads.
 func (s *pagedStore[T]) unpackCached(id uint64, loc location, part Part) *T {
 	b := s.blocks[loc.block]
 	if b.headBytes < minCachedHeadBytes*uint32(b.itemCount) || !s.lockCache() {

@@ -2,9 +2,11 @@ package packed
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// A block keeps the bytes of the items that have left it. Compaction frees that space, and erases those bytes.
+// A block retains the bytes of items that have been replaced or deleted. Compaction frees that
+// space, and erases those bytes.
 
-// compact decodes a block's live items and frees the block. The items are packed again later.
+// compact turns a block's live items into records, which frees the block. The items are packed
+// again later.
 func (s *pagedStore[T]) compact(number uint32) error {
 	items, err := s.sharedReader.listItems(s.blocks[number])
 	if err != nil {
@@ -26,7 +28,8 @@ func (s *pagedStore[T]) compact(number uint32) error {
 	return nil
 }
 
-// isStale reports whether items have left a block, or whether it is in memory only because the disk was full.
+// isStale reports whether a block has items that have been replaced or deleted, or is in memory
+// only because the disk was full.
 func (p *packer) isStale(b *block) bool {
 	if b == nil {
 		return false
@@ -43,8 +46,8 @@ func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) b
 	}
 }
 
-// CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield it. A block that cannot
-// be read stays.
+// CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield the
+// block. A block that cannot be read is not freed.
 func (s *pagedStore[T]) CompactIfStale(number uint32) error {
 	if int(number) >= len(s.blocks) || !s.packer.isStale(s.blocks[number]) {
 		return nil

@@ -8,10 +8,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Config says when and how a store moves blocks to disk.
+// Config specifies when and how a store moves blocks to disk.
 type Config struct {
-	// Above is how many bytes of Waiting blocks stay in memory before further blocks go to disk. Finished blocks get three
-	// times as much, Waiting records half, long records twice, and the cache of decoded items as much.
+	// Above is how many bytes of Waiting blocks stay in memory before further blocks go to disk.
+	// The other memory limits derive from it: three times as much for Finished blocks, half for
+	// Waiting records, twice for long records, and the same amount for the cache of decoded items.
 	Above int64
 	// Eager makes PackAndCompact pack all records. It is for tests.
 	Eager bool
@@ -20,13 +21,15 @@ type Config struct {
 	Keep func(b []byte) io.ReaderAt
 	// Join returns an extent that consists of sections of other extents, without copying them. It may be nil.
 	Join func(sections []*io.SectionReader) io.ReaderAt
-	// CacheLock lets concurrent readers share decoded items. Without it, only exclusive reads do.
+	// CacheLock guards the cache of decoded items, so that concurrent readers can share it. If it
+	// is nil, only exclusive reads use the cache.
 	CacheLock Locker
 	// Lost is called before the store panics with a read error. It may be nil.
 	Lost func(*SpillError)
 }
 
-// Configure applies to the blocks that are made from now on. With nil, they stay in memory.
+// Configure sets the configuration for the blocks that are created from now on. If config is nil,
+// they stay in memory.
 func (s *pagedStore[T]) Configure(config *Config) { s.packer.config = config }
 
 // SpillError is the value with which a store panics if it cannot read an item back from disk. The state machine cannot
@@ -39,7 +42,8 @@ func (e *SpillError) Error() string {
 
 func (e *SpillError) Unwrap() error { return e.Err }
 
-// WrapCorrupt wraps the error from reading a file of a local snapshot in base.ErrCorrupt. It returns nil for nil.
+// WrapCorrupt wraps an error from reading a file of a local snapshot in base.ErrCorrupt. It returns
+// nil if err is nil.
 func WrapCorrupt(err error) error {
 	if err == nil {
 		return nil
@@ -55,7 +59,7 @@ func ReadFull(r io.ReaderAt, b []byte, at int64) error {
 	return nil
 }
 
-// ReadChecked is ReadFull for bytes that must have this CRC32C.
+// ReadChecked is like ReadFull, but also verifies that the bytes have this CRC32C.
 func ReadChecked(r io.ReaderAt, b []byte, at int64, sum uint32) error {
 	if err := ReadFull(r, b, at); err != nil {
 		return err

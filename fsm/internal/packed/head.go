@@ -9,8 +9,8 @@ import (
 // HeadWriter appends the fields of an item's head to Buf.
 type HeadWriter struct{ protofast.Writer }
 
-// Uvarint appends an unsigned varint. Unlike binary.AppendUvarint it appends in place, which stores only the new
-// length.
+// Uvarint appends an unsigned varint. Unlike binary.AppendUvarint it appends to the field directly,
+// so the compiled code stores only the new length and not the whole slice header.
 func (w *HeadWriter) Uvarint(v uint64) {
 	for ; v >= 0x80; v >>= 7 {
 		w.Buf = append(w.Buf, byte(v)|0x80)
@@ -24,7 +24,7 @@ func (w *HeadWriter) Varint(v int64) { w.Uvarint(uint64(v<<1 ^ v>>63)) }
 // Uint64 appends 8 little-endian bytes.
 func (w *HeadWriter) Uint64(v uint64) { w.Buf = binary.LittleEndian.AppendUint64(w.Buf, v) }
 
-// String appends a string after its length.
+// String appends a length-prefixed string.
 func (w *HeadWriter) String(s string) {
 	w.Uvarint(uint64(len(s)))
 	if s != "" {
@@ -32,7 +32,7 @@ func (w *HeadWriter) String(s string) {
 	}
 }
 
-// Bytes appends a byte slice after its length.
+// Bytes appends a length-prefixed byte slice.
 func (w *HeadWriter) Bytes(b []byte) {
 	w.Uvarint(uint64(len(b)))
 	w.Buf = append(w.Buf, b...)
@@ -95,7 +95,7 @@ func (r *HeadReader) Uint64() uint64 { return binary.LittleEndian.Uint64(r.Take(
 // Bytes reads a byte slice, without copying it.
 func (r *HeadReader) Bytes() []byte { return r.Take(r.Count()) }
 
-// String reads a string. It allocates nothing if the string equals last.
+// String reads a string. If the string equals previous, it returns previous and does not allocate.
 func (r *HeadReader) String(previous string) string {
 	if b := r.Bytes(); string(b) != previous {
 		return string(b)

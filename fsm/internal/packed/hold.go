@@ -1,17 +1,19 @@
 package packed
 
-// Held is an item that stays readable after it has left its store. It keeps its block, and so that block's file.
+// Held is a reference to an item that stays readable after the item is removed from its store. It
+// keeps the item's block alive, and therefore that block's file.
 type Held[T any] struct {
-	record *T // nil: the item is packed
+	record *T // nil if the item is packed
 	block  *block
 	id     uint64
 	offset uint32
 }
 
-// HoldRecord returns an item that is in no store as a Held.
+// HoldRecord returns a Held for an item that is not in a store.
 func HoldRecord[T any](item *T) Held[T] { return Held[T]{record: item} }
 
-// Hold returns an item, which must exist, without reading it. It must not be marked.
+// Hold returns a reference to an item without reading it. The item must exist, and must not be
+// marked (see Mark).
 func (s *pagedStore[T]) Hold(id uint64) Held[T] {
 	i, _ := s.findPage(id >> pageIDBits)
 	if item, ok := s.pages[i].records.get(uint8(id)); ok {
@@ -21,7 +23,8 @@ func (s *pagedStore[T]) Hold(id uint64) Held[T] {
 	return Held[T]{block: s.blocks[loc.block], id: id, offset: loc.offset()}
 }
 
-// HeldReader reads held items, for any one goroutine. The zero value is ready for use.
+// HeldReader reads held items. It can be used on any goroutine, but not concurrently. The zero
+// value is ready for use.
 type HeldReader[T any] struct{ blocks blockReader }
 
 // Read returns an item, and its head if it is packed. Both are valid until the next call.
@@ -41,7 +44,7 @@ func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byt
 	return item, head, nil
 }
 
-// Release lets go of the blocks that were read, and keeps the buffers.
+// Release drops the references to the blocks that were read, but keeps the buffers for reuse.
 func (r *HeldReader[T]) Release() {
 	for i := range r.blocks.heads.windows {
 		r.blocks.heads.windows[i].block = nil

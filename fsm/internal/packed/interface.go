@@ -6,12 +6,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Store maps IDs to items, of which there may be millions. Set stores a record, and Get decodes a packed item, so
-// callers need not know which form an item has. Stored items are immutable. The methods are documented where pagedStore
-// implements them.
+// Store maps IDs to items, of which there may be millions. Set stores a record, and Get decodes a
+// packed item, so callers need not know which form an item has. Stored items are immutable. The
+// methods are documented on pagedStore, which implements them.
 //
-// It is an interface to save compile time, as those of package ordered are. Otherwise every package that names the state
-// machine would compile all methods again, for each type of item.
+// Store is an interface to save compile time, like the types of package ordered. Otherwise every
+// package that names the state machine would compile all methods again, for each type of item.
 type Store[T any] interface {
 	Blocks
 

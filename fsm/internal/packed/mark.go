@@ -1,14 +1,16 @@
 package packed
 
-// A million delayed tasks can become due in one second, in an order that is random on disk. So a packed task becomes
-// ready without being rewritten: its location gets a mark, which is applied whenever the task is read. Most are not even
-// read, because their outline, a summary in memory, tells the indexes all that they need.
+// A million delayed tasks can become due in one second, and their order on disk is random. A packed
+// task therefore becomes ready without being rewritten: its location gets a mark bit, and every
+// later read applies the change. Most such tasks are not even read, because the indexes need only
+// their outline, which is a shared summary in memory.
 
-// The offset of a head is below BlockBytes, which leaves these bits of location.offsetAndFlags free.
+// The offset of a head is below BlockBytes, which leaves these bits of location.offsetAndFlags
+// free.
 const (
 	markBit     = 1 << 31                // the item is marked; local snapshots store this bit
-	simpleBit   = 1 << 30                // Format.IsSimple holds for the item; local snapshots do not store it
-	outlineMask = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store it
+	simpleBit   = 1 << 30                // Format.IsSimple is true for the item; local snapshots do not store this bit
+	outlineMask = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store these bits
 )
 
 const maxOutlines = outlineMask / BlockBytes
@@ -22,8 +24,9 @@ func (loc location) outlineNumber() uint32 { return loc.offsetAndFlags & outline
 // isMarked reports whether Store.Mark was called for the item.
 func (loc location) isMarked() bool { return loc.offsetAndFlags&markBit != 0 }
 
-// Outline reports whether an existing item is packed, and returns its Format.Outline without reading it. The outline
-// can be nil for any item, because a store remembers only a limited number.
+// Outline reports whether an item is packed, and returns its Format.Outline without reading it. The
+// item must exist. The outline can be nil for any item, because a store retains only a limited
+// number of distinct outlines.
 func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
 	i, _ := s.findPage(id >> pageIDBits)
 	loc, packed := s.pages[i].locations.get(uint8(id))

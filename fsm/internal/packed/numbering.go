@@ -1,12 +1,13 @@
 package packed
 
-// Interner numbers distinct values from 1, so that a reference to one needs only a few bits, and no pointer. The zero
-// value is ready for use.
+// Interner assigns small numbers, starting at 1, to distinct values, so that a reference to a value
+// needs only a few bits and no pointer. The values are reference counted. The zero value is ready
+// for use.
 type Interner[V comparable] struct {
 	entries      []internedValue[V]
 	numbers      map[V]uint32
 	freeNumbers  []uint32
-	recentNumber uint32 // the number that was acquired last, or 0
+	recentNumber uint32 // the most recently acquired number, or 0
 }
 
 type internedValue[V comparable] struct {
@@ -14,7 +15,8 @@ type internedValue[V comparable] struct {
 	refCount int
 }
 
-// Acquire adds a reference to a value, and returns its number, or 0 if that would be above limit.
+// Acquire adds a reference to a value, and returns the value's number. It returns 0 if a new number
+// would exceed limit.
 func (t *Interner[V]) Acquire(value V, limit int) uint32 {
 	n := t.recentNumber
 	if n == 0 || t.Value(n) != value {
@@ -42,7 +44,7 @@ func (t *Interner[V]) Acquire(value V, limit int) uint32 {
 	return n
 }
 
-// Release undoes Acquire. It ignores the number 0.
+// Release drops a reference, and frees the number with its last reference. It ignores the number 0.
 func (t *Interner[V]) Release(n uint32) {
 	if n == 0 {
 		return

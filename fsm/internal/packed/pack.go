@@ -2,72 +2,79 @@ package packed
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// The garbage collector has to visit every record, and a record is several times as large as its packed form. So a store
-// keeps only its latest changes as records, and a task that starts and finishes quickly is not packed on its way.
+// The garbage collector has to visit every record, and a record is several times as large as its
+// packed form. A store therefore keeps only recently changed items as records. A task that starts
+// and finishes quickly is not packed in between.
 //
-// Older records are packed in the order in which they changed. That is roughly the order in which they are removed, so
-// most blocks become empty by themselves. The others are compacted.
+// Older records are packed in the order in which they changed. That is roughly the order in which
+// they are removed, so most blocks become empty without further work. The other blocks are
+// compacted.
 //
-// A finished task rarely changes again, and is packed while it is still in the processor's cache. If all finished tasks
-// fit into memory as records, they get a grace period instead, in which retention may remove them.
+// A finished task rarely changes again, so it is packed while it is still in the CPU cache. If all
+// finished tasks fit into memory as records, they get a grace period instead, during which
+// retention may remove them.
 //
-// A long record, such as the caller of a large fan-out, may change once for each of its parts. Decoding it each time
-// would take quadratic time, so it is packed only when it has stopped changing, or when long records exceed their limit.
+// A long record, such as the parent of a large fan-out, may change once for each of its parts.
+// Decoding it each time would take quadratic time, so it is packed only when it has stopped
+// changing, or when the long records exceed their memory limit.
 
 const (
-	// maxRecordBytes is how much memory the records of waiting tasks take at most before the oldest are packed.
+	// maxRecordBytes is the most memory that the records of waiting tasks may take before the
+	// oldest are packed.
 	maxRecordBytes = 16 << 20
-	// packStepBytes is how much of that is packed at a time.
+	// packStepBytes is how many bytes of records are packed at a time.
 	packStepBytes = 1 << 20
-	// finishedGracePeriod is how long finished tasks stay records if they all fit.
+	// finishedGracePeriod is how long finished tasks stay unpacked if they all fit into memory.
 	finishedGracePeriod = 5 * base.Second
-	// longRecordGracePeriod is how long a long record must not change before it is packed.
+	// longRecordGracePeriod is how long a long record must stay unchanged before it is packed.
 	longRecordGracePeriod = 5 * base.Second
-	// minLongLimitBytes is the least memory that long records may take while they change.
+	// minLongLimitBytes is the lower bound of the memory limit for long records.
 	minLongLimitBytes = 32 << 20
-	// maxSparseBlocks is how many blocks may be half empty before one is compacted. The delay lets blocks
-	// that queues are draining become empty without compaction.
+	// maxSparseBlocks is how many blocks may be half empty before one is compacted. The delay lets
+	// the blocks of draining queues become empty without compaction.
 	maxSparseBlocks = 64
-	// maxCompactions is the most blocks that one PackAndCompact compacts, which bounds the latency of an entry.
+	// maxCompactions is the maximum number of blocks that one PackAndCompact compacts. It bounds
+	// the latency of a log entry.
 	maxCompactions = 16
 )
 
-// memoryLimitFactors is how many times Config.Above the blocks of a class may take in memory. What one queue
-// retains by default fits, so a busy queue does not write each task to disk only to remove it.
+// memoryLimitFactors is the memory limit for the blocks of each class, as a multiple of
+// Config.Above. The default limit for Finished is large enough for the finished tasks that one
+// queue retains by default, so a busy queue does not write each task to disk only to remove it.
 var memoryLimitFactors = [NumClasses]int64{Waiting: 1, Finished: 3}
 
 // packer holds the state for packing and compaction, which read-only copies of a store do not need.
 type packer struct {
 	accesses int // reads and writes of single items during exclusive use
 
-	config       *Config // nil: all blocks stay in memory
-	limitDivisor int64   // the store gets this fraction of maxRecordBytes and of Config.Above
+	config       *Config // if nil, all blocks stay in memory
+	limitDivisor int64   // the store's limits are maxRecordBytes and Config.Above divided by this
 
-	now           int64 // the time of the last Store.SetFinished
+	now           int64 // the time passed to the last Store.SetFinished
 	finishedCount int64 // the number of Finished items at that time
 
 	canPackLong bool // see Store.PackLong
 
 	queues       [numQueueKinds]packQueue // the records that wait to be packed
-	memoryBytes  [NumClasses]int64        // bytes of blocks
-	blockBytes   [NumClasses]int64        // the same with those on disk
+	memoryBytes  [NumClasses]int64        // the size of the blocks in memory
+	blockBytes   [NumClasses]int64        // the size of all blocks, in memory and on disk
 	freeNumbers  []uint32                 // block numbers that can be reused
 	sparseBlocks []uint32                 // blocks that have become half empty, oldest first
 
-	summaryBytes int64 // of all blocks
+	summaryBytes int64 // the size of the summaries of all blocks
 
 	outlines Interner[any] // the distinct Format.Outline values of packed items
 
 	canSharePayloads bool                   // new blocks may refer to payloads that are already on disk
-	payloadOrigins   map[uint64]extentRange // by id: where the payloads of records were on disk
+	payloadOrigins   map[uint64]extentRange // where the payload of each record was on disk, keyed by id
 	scratch          []byte
 
 	writer    blockWriter
 	exclusive bool // only one goroutine uses the store
 }
 
-// PackAndCompact compacts some half-empty blocks, and packs the oldest records if records take too much memory. No item
-// changes its value.
+// PackAndCompact compacts some half-empty blocks, and packs the oldest records if the records take
+// too much memory. It does not change the value of any item.
 func (s *pagedStore[T]) PackAndCompact() {
 	packer := s.packer
 	for n := 0; n < maxCompactions && len(packer.sparseBlocks) > maxSparseBlocks; {
@@ -99,7 +106,8 @@ func (s *pagedStore[T]) PackAndCompact() {
 	}
 }
 
-// packLongRecords packs the long records that exceed their limit, and some of those that have stopped changing.
+// packLongRecords packs long records until they are within their memory limit, and then some of
+// those that have stopped changing.
 func (s *pagedStore[T]) packLongRecords() {
 	packer := s.packer
 	queue := &packer.queues[longQueue]
@@ -113,7 +121,7 @@ func (s *pagedStore[T]) packLongRecords() {
 	}
 }
 
-// PackLong says whether long records may be packed.
+// PackLong sets whether long records may be packed.
 func (s *pagedStore[T]) PackLong(allowed bool) { s.packer.canPackLong = allowed }
 
 // PackAll packs all records of a class that can be packed, and the long records of all classes.
@@ -131,7 +139,8 @@ func (s *pagedStore[T]) SetFinished(now, count int64) {
 	s.packer.finishedCount = count
 }
 
-// finishedRecordsFit reports whether all finished tasks would fit into two thirds of their memory limit as records.
+// finishedRecordsFit reports whether all finished tasks would fit into two thirds of their memory
+// limit as records.
 func (p *packer) finishedRecordsFit() bool {
 	queue := &p.queues[Finished]
 	budget := int64(base.DefaultRetainBytes)
@@ -158,7 +167,7 @@ func (p *packer) recordLimit(kind queueKind) int64 {
 	return min(max(p.config.Above/2, packStepBytes), maxRecordBytes) / p.limitDivisor
 }
 
-// packDownTo packs the oldest records of a queue until it weighs at most this many bytes.
+// packDownTo packs the oldest records of a queue until the queue's weight is at most bytes.
 func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
 	for s.packer.queues[kind].weight() > bytes {
 		s.packOldest(kind)
@@ -166,8 +175,8 @@ func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
 	s.finishBlock()
 }
 
-// packOldest takes one entry from a queue, and adds its record to the current block. A long record gets a block of its
-// own, which is finished at once.
+// packOldest removes the oldest entry from a queue, and adds its record to the current block. A
+// long record gets a block of its own, which is finished immediately.
 func (s *pagedStore[T]) packOldest(kind queueKind) {
 	id, item := s.dequeue(kind)
 	if item == nil {
@@ -188,9 +197,9 @@ func (s *pagedStore[T]) packOldest(kind queueKind) {
 	}
 }
 
-// finishBlock turns the writer's content into a block, and replaces the records of its items with locations. A block
-// never moves between memory and disk. When memory is short the newest blocks therefore go to disk, and their items are
-// needed last.
+// finishBlock turns the writer's contents into a block, and replaces the records of its items with
+// locations. A block never moves between memory and disk. When memory is short, the newest blocks
+// are therefore the ones on disk, which is good because their items are needed last.
 func (s *pagedStore[T]) finishBlock() {
 	packer := s.packer
 	w := &packer.writer
@@ -216,8 +225,10 @@ func (s *pagedStore[T]) finishBlock() {
 	w.reset()
 }
 
-// spillUsage returns the bytes that decide whether the next block of a class goes to disk. For finished tasks, those on disk count
-// too. Once they do not all fit, the few in memory would save little, because local snapshots write them anyway.
+// spillUsage returns the byte count that decides whether the next block of a class goes to disk.
+// For finished tasks it includes the blocks on disk and the summaries. Once finished tasks do not
+// all fit, keeping a few in memory would save little, because local snapshots write them to disk
+// anyway.
 func (p *packer) spillUsage(class Class) int64 {
 	if class == Finished {
 		return p.blockBytes[class] + p.summaryBytes
@@ -225,7 +236,7 @@ func (p *packer) spillUsage(class Class) int64 {
 	return p.memoryBytes[class]
 }
 
-// shouldSpill reports whether blocks of a class go to disk once they take so many bytes in memory.
+// shouldSpill reports whether new blocks of a class go to disk when the class uses this many bytes.
 func (p *packer) shouldSpill(class Class, bytes int64) bool {
 	return p.config != nil && p.config.Keep != nil && bytes >= p.config.Above/p.limitDivisor*memoryLimitFactors[class]
 }
@@ -258,8 +269,8 @@ func (s *pagedStore[T]) addLocation(p *page[T], id uint64, loc location, outline
 	s.blocks[loc.block].liveCount++
 }
 
-// removeLocation removes the location of an ID, and reports whether it had one. A block is freed when its last location
-// is removed.
+// removeLocation removes the location of an ID, and reports whether the ID had one. A block is
+// freed when its last location is removed.
 func (s *pagedStore[T]) removeLocation(p *page[T], id uint64) bool {
 	loc, ok := p.locations.remove(uint8(id))
 	if !ok {
@@ -284,7 +295,8 @@ func (s *pagedStore[T]) removeLocation(p *page[T], id uint64) bool {
 	return true
 }
 
-// panicOnReadError reports an error to Config.Lost and then panics. A copy of a store, whose packer is nil, only panics.
+// panicOnReadError does nothing if err is nil. Otherwise it calls Config.Lost, and panics with a
+// SpillError. A copy of a store has a nil packer, and only panics.
 func (p *packer) panicOnReadError(err error) {
 	if err == nil {
 		return

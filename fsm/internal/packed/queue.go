@@ -1,23 +1,25 @@
 package packed
 
-// queueKind says in which queue a record waits to be packed. Each Class is a queueKind.
+// queueKind identifies the queue in which a record waits to be packed. Each Class converts to a
+// queueKind.
 type queueKind uint8
 
 const (
-	longQueue     = queueKind(NumClasses) // the records of all classes for which Format.IsLong holds
+	longQueue     = queueKind(NumClasses) // the records of all classes for which Format.IsLong is true
 	numQueueKinds = longQueue + 1
 )
 
-// staleEntryBytes is the weight of an entry whose record has left its queue. It bounds the number of such entries.
+// staleEntryBytes is the weight of an entry whose record is no longer in the queue. Charging for
+// such entries bounds their number.
 const staleEntryBytes = 256
 
 // packQueue lists the records that wait to be packed.
 type packQueue struct {
 	fifo  []queuedRecord // oldest first; at least one entry for each record
-	array []queuedRecord // the backing array of all
+	array []queuedRecord // the backing array of fifo
 
 	records int64
-	bytes   int64 // the sum of the records' present Format.MemorySize
+	bytes   int64 // the sum of the records' current Format.MemorySize
 }
 
 // queuedRecord is an entry of a packQueue, with the time at which it was added.
@@ -29,7 +31,8 @@ type queuedRecord struct {
 // weight returns the memory that packing the whole queue would free.
 func (q *packQueue) weight() int64 { return q.bytes + staleEntryBytes*(int64(len(q.fifo))-q.records) }
 
-// add appends an entry. It reuses the memory of those that have left the front of the queue.
+// add appends an entry. It reuses the space of the entries that were removed from the front of the
+// queue.
 func (q *packQueue) add(entry queuedRecord) {
 	if n := len(q.fifo); n == cap(q.fifo) {
 		if len(q.array) <= n*3/2 || len(q.array) > 8*(n+BlockItems) {
@@ -40,7 +43,8 @@ func (q *packQueue) add(entry queuedRecord) {
 	q.fifo = append(q.fifo, entry)
 }
 
-// classifyRecord returns the queue and the size of a record. The size is 0 if the record cannot be packed.
+// classifyRecord returns the queue that a record belongs in, and the record's size. The size is 0
+// if the record cannot be packed.
 func (s *pagedStore[T]) classifyRecord(item *T) (queueKind, int64) {
 	size := int64(s.format.MemorySize(item))
 	switch {
@@ -52,7 +56,9 @@ func (s *pagedStore[T]) classifyRecord(item *T) (queueKind, int64) {
 	return queueKind(s.format.Class(item)), size
 }
 
-// enqueue counts a new record in its queue. If an earlier version has an entry there, the record gets a second turn.
+// enqueue adds a new record to its queue. If an earlier version of the item still has an entry
+// there, the record reuses that entry and is flagged as changed, so that dequeue gives it a second
+// chance.
 func (s *pagedStore[T]) enqueue(p *page[T], id uint64, item *T) {
 	kind, size := s.classifyRecord(item)
 	if size == 0 {
@@ -70,7 +76,8 @@ func (s *pagedStore[T]) enqueue(p *page[T], id uint64, item *T) {
 	queue.add(queuedRecord{id, s.packer.now})
 }
 
-// subtractFromQueue undoes the counting of enqueue for a record that is replaced or deleted.
+// subtractFromQueue subtracts a replaced or deleted record from the totals of its queue. The
+// record's entry stays.
 func (s *pagedStore[T]) subtractFromQueue(item *T) {
 	if kind, size := s.classifyRecord(item); size > 0 {
 		s.packer.queues[kind].records--
@@ -78,8 +85,9 @@ func (s *pagedStore[T]) subtractFromQueue(item *T) {
 	}
 }
 
-// dequeue removes the oldest entry of a queue, and returns its record if that is to be packed now. A record that has
-// changed since its entry was added goes to the back instead, because it will probably change again.
+// dequeue removes the oldest entry of a queue, and returns the entry's record if it should be
+// packed now. A record that has changed since its entry was added moves to the back instead,
+// because it will probably change again.
 func (s *pagedStore[T]) dequeue(kind queueKind) (id uint64, item *T) {
 	queue := &s.packer.queues[kind]
 	id = queue.fifo[0].id

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// checkQueueTotals compares the counters of the queues with the records.
+// checkQueueTotals checks that the counters of the pack queues match the store's records.
 func checkQueueTotals(t *testing.T, s *pagedStore[testItem]) {
 	t.Helper()
 	var want [numQueueKinds]packQueue

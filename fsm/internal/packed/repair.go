@@ -6,12 +6,13 @@ import (
 	"slices"
 )
 
-// liveItems returns the items that are still in a block, with the offsets of their locations.
+// liveItems returns the live items of a block. Each offset includes the flag bits of the item's
+// location. It returns nil if the block has been freed.
 func (s *pagedStore[T]) liveItems(d DiskBlock) (items []blockItem) {
 	if int(d.number) >= len(s.blocks) || s.blocks[d.number] != d.block {
 		return nil
 	}
-	for _, p := range s.pages { // the ids in the block itself may be damaged
+	for _, p := range s.pages { // search the locations, because the ids in the block itself may be corrupt
 		if !slices.ContainsFunc(p.locations.items, func(loc location) bool { return loc.block == d.number }) {
 			continue
 		}
@@ -32,7 +33,8 @@ func (s *pagedStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 	return ids
 }
 
-// Salvage turns the intact items of a damaged block into records, and returns the IDs of the others.
+// Salvage turns the intact items of a corrupt block into records, and returns the IDs of the items
+// that cannot be read.
 func (s *pagedStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 	r := s.newReader()
 	for _, it := range s.liveItems(d) {
@@ -69,9 +71,9 @@ func (s *pagedStore[T]) Export(out []byte, ids []uint64) []byte {
 	return out
 }
 
-// ExportItem appends an item to out for the repair of another master's store. The encoding is the ID, the sizes of the
-// head and of the whole, and a block with only this item. An item that cannot be packed is left out: it must have
-// changed since the other master packed it.
+// ExportItem appends an item to out, for the repair of another master's store. It writes the ID,
+// the size of the head, the total size, and a block that contains only this item. It omits an item
+// that cannot be packed, because that item must have changed since the other master packed it.
 func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 	if s.format.MemorySize(item) == 0 {
 		return out
@@ -104,8 +106,8 @@ func (s *pagedStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 	}
 }
 
-// Repair replaces the items that are left in a damaged block with those that another master has exported, and reports
-// whether the block is gone. Both stores must use the same IDs.
+// Repair replaces the live items of a corrupt block with the items that another master has
+// exported, and reports whether the block has been freed. Both stores must use the same IDs.
 func (s *pagedStore[T]) Repair(d DiskBlock, items []byte) bool {
 	lost := s.liveItems(d)
 	s.ScanExported(items, func(id uint64, item *T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// DiskBlock refers to a block on disk. It can be checked while its store changes, and keeps the block's file for as
-// long as it is referenced.
+// DiskBlock refers to a block on disk. It can be checked while its store changes, and keeps the
+// block's file alive for as long as it is referenced.
 type DiskBlock struct {
 	block  *block
 	number uint32
@@ -47,7 +47,7 @@ func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
 		if err := VerifyChecksum(fields.buf, binary.LittleEndian.Uint32(heads[4:])); err != nil {
 			return err
 		}
-		fields.Uvarint() // the ID
+		fields.Uvarint() // skip the ID
 		payloadOffset := fields.Uvarint()
 		payloadSize := fields.Uvarint()
 		sum := binary.LittleEndian.Uint32(fields.Take(4))

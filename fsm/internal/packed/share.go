@@ -6,20 +6,23 @@ import (
 	"slices"
 )
 
-// Most changes leave a task's payload as it is. If that is on disk, the task's next block shares it with the
-// former one, so a change needs room only for the head. The block's format is the same: its extent is joined from
-// sections of other extents.
+// Most changes to a task do not change its payload. If the payload is on disk, the task's next
+// block shares it with the previous block, so a change needs disk space only for the head. Such a
+// block has the usual format, but its extent is joined from sections of other extents.
 
-// minSharedPayloadBytes is the size from which sharing is worth the memory for an entry in packer.payloadOrigins.
+// minSharedPayloadBytes is the payload size from which sharing is worth the memory for an entry in
+// packer.payloadOrigins.
 const minSharedPayloadBytes = 512
 
-// SharePayloads says whether new blocks may refer to payloads in older extents. It has no effect without Config.Join.
+// SharePayloads sets whether new blocks may refer to payloads in older extents. It has no effect
+// without Config.Join.
 func (s *pagedStore[T]) SharePayloads(allowed bool) {
 	packer := s.packer
 	packer.canSharePayloads = allowed && packer.config != nil && packer.config.Join != nil
 }
 
-// recordPayloadOrigin remembers where on disk the payload of a packed item is, before a record replaces the item.
+// recordPayloadOrigin stores where the payload of a packed item is on disk. Call it before a record
+// replaces the item.
 func (s *pagedStore[T]) recordPayloadOrigin(p *page[T], id uint64, item *T) {
 	packer := s.packer
 	size := len(s.format.Payload(item))
@@ -32,11 +35,11 @@ func (s *pagedStore[T]) recordPayloadOrigin(p *page[T], id uint64, item *T) {
 	}
 	b := s.blocks[loc.block]
 	head, err := s.reader().readHead(b, int(loc.offset()))
-	if err != nil { // it is being repaired
+	if err != nil { // the block is corrupt, and the item is being repaired
 		return
 	}
 	fields := HeadReader{buf: head}
-	fields.Uvarint() // the ID
+	fields.Uvarint() // skip the ID
 	payloadOffset := fields.Uvarint()
 	n := fields.Uvarint()
 	if n == uint64(size) {
@@ -53,15 +56,16 @@ type extentRange struct {
 	offset, size int64
 }
 
-// toDiskWithSharedPayloads writes the current block to disk without the payloads that are already there. It returns nil if there
-// are no such payloads, or if the disk is full.
+// toDiskWithSharedPayloads writes the current block to disk, and refers to the payloads that are
+// already on disk instead of writing them again. It returns nil if the block has no such payloads,
+// or if the disk is full.
 func (p *packer) toDiskWithSharedPayloads() *block {
 	w := &p.writer
 	if len(p.payloadOrigins) == 0 || !slices.ContainsFunc(w.items, func(it blockItem) bool { return p.payloadOrigins[it.id].size > 0 }) {
 		return nil
 	}
 	b := w.newBlockWithoutData()
-	parts := []extentRange{{size: int64(b.headBytes)}} // without an extent: in w.Buf
+	parts := []extentRange{{size: int64(b.headBytes)}} // a range with a nil extent refers to w.Buf
 	for i := 0; i < len(w.items); {
 		run, n := p.takeAdjacentOrigins(w.items[i:])
 		if payloads := w.payloads[i : i+n]; !p.matchesPayloads(run, payloads) {
@@ -90,8 +94,8 @@ func (p *packer) toDiskWithSharedPayloads() *block {
 	return b
 }
 
-// takeAdjacentOrigins removes the origins of the leading items whose payloads are adjacent on disk. It returns their combined range
-// and their number.
+// takeAdjacentOrigins removes the payload origins of the leading items whose payloads are adjacent
+// on disk. It returns the combined range, and the number of those items.
 func (p *packer) takeAdjacentOrigins(items []blockItem) (run extentRange, n int) {
 	for ; n < len(items); n++ {
 		switch next := p.payloadOrigins[items[n].id]; {
@@ -107,8 +111,8 @@ func (p *packer) takeAdjacentOrigins(items []blockItem) (run extentRange, n int)
 	return run, n
 }
 
-// matchesPayloads reports whether a range on disk consists of exactly these payloads. A payload may have been replaced,
-// or damaged on disk.
+// matchesPayloads reports whether a range on disk consists of exactly these payloads. It may not,
+// because a payload may have been replaced, or corrupted on disk.
 func (p *packer) matchesPayloads(run extentRange, payloads [][]byte) bool {
 	p.scratch = slices.Grow(p.scratch[:0], int(run.size))[:run.size]
 	rest := p.scratch

@@ -8,20 +8,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Reading and decoding the heads of a local snapshot takes nearly as long as building the indexes from them. So the next
-// items are read while the previous ones are added.
+// Reading and decoding the heads of a local snapshot takes nearly as long as building the indexes
+// from them. A Loader therefore reads the next batch of items while it adds the previous batch.
 
 const (
-	// minBatchItems is how many items are read at a time, and up to eight times as many in a long run. Waking another core
-	// can take as long as reading a few hundred.
+	// minBatchItems is the batch size for a short run of locations. A long run uses batches up to
+	// eight times as large, because waking another core can take as long as reading a few hundred
+	// items.
 	minBatchItems = 512
-	// maxBatchBytes ends a batch of large items earlier.
+	// maxBatchBytes limits the memory of a batch of large items.
 	maxBatchBytes = 8 << 20
-	// prefetchGroupBlocks is how many blocks are requested from the disk together.
+	// prefetchGroupBlocks is how many blocks are prefetched together.
 	prefetchGroupBlocks = 32
 )
 
-// LoadBlock adds the next block of a local snapshot to a store that is being loaded. open returns the extent of a name.
+// LoadBlock adds the next block of a local snapshot to a store that is being loaded. open returns
+// the extent that has a name from Local.Name.
 func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error {
 	if r.Items == 0 || r.Items > BlockItems || r.Heads == 0 || r.Heads > r.Size {
 		return base.ErrInconsistent
@@ -56,16 +58,20 @@ func (s *pagedStore[T]) FinishLoad() {
 	}
 }
 
-// LoadOptions says how a Loader reads.
+// LoadOptions configures a Loader.
 type LoadOptions struct {
-	// Stream reads one item at a time, with its payload, and does not add it to the store. Otherwise only heads are read.
+	// Stream makes the Loader read one item at a time, with its payload, without adding it to the
+	// store. Otherwise the Loader reads only heads.
 	Stream bool
-	// Beside calls other in another goroutine and own in this one, and waits for both. It may be nil.
+	// Beside runs other on another goroutine and own on the calling goroutine, and waits for both.
+	// It may be nil.
 	Beside func(other, own func())
-	// Prefetch starts to read the first bytes of an extent, and does not wait. It may be nil.
+	// Prefetch starts readahead of the first size bytes of an extent, without blocking. It may be
+	// nil.
 	Prefetch func(extent io.ReaderAt, size int64)
-	// Cached reports whether the caller needs no visit of an item, and then returns its outline. Such an item must be
-	// simple, and is not read. Cached is called in the order of the IDs, maybe beside a visit. It may be nil.
+	// Cached reports whether the caller already knows an item and need not visit it, and if so
+	// returns the item's outline. Such an item is not read, and Format.IsSimple must be true for
+	// it. Cached is called in ID order, possibly concurrently with a visit. It may be nil.
 	Cached func(id uint64) (outline any, ok bool)
 }
 
@@ -74,21 +80,21 @@ type Loader[T any] struct {
 	store   *pagedStore[T]
 	options LoadOptions
 
-	// readItems changes only these fields, so it can run beside addItems.
+	// readItems changes only the following fields, so it can run concurrently with addItems.
 	reader     *itemReader[T]
 	run        HeadReader
-	lastReadID uint64 // of the item that was read last
+	lastReadID uint64
 	readErr    error
-	lastBlock  *block          // of that item
-	prefetched map[*block]bool // the first blocks of the groups that were requested
+	lastBlock  *block          // the block of the last item that was read
+	prefetched map[*block]bool // the first block of each group that was prefetched
 }
 
-// loadedItem is an item that was read, and is not added yet.
+// loadedItem is an item that has been read, but not yet added to the store.
 type loadedItem[T any] struct {
 	id      uint64
 	loc     location
-	item    *T  // nil: it is cached
-	outline any // of a cached item
+	item    *T  // nil if LoadOptions.Cached returned true
+	outline any // set only for a cached item
 }
 
 // NewLoader returns a Loader for a store.
@@ -100,8 +106,9 @@ func NewLoader[T any](store Store[T], options LoadOptions) *Loader[T] {
 	return &Loader[T]{store: s, options: options, reader: s.newReader(), prefetched: make(map[*block]bool)}
 }
 
-// LoadRun loads what SnapshotSink.Locations has received, and calls visit with each item, which is valid only during that
-// call. Each ID must be above *lastID, which visit has to advance.
+// LoadRun loads a run of locations that SnapshotSink.Locations has received, and calls visit for
+// each item. The item is valid only during that call. Each ID must be greater than *lastID, which
+// visit must advance.
 func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) error {
 	batchSize := minBatchItems * min(1+8*len(run)/maxRunBytes, 8)
 	runConcurrently := l.options.Beside
@@ -115,7 +122,7 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 	l.run = NewHeadReader(run)
 	l.lastReadID = 0
 	ready := l.readItems(nil, 0, batchSize)
-	freeBuffers := batchSize // the two batches take turns with the buffers from 0 and from n
+	freeBuffers := batchSize // the two batches alternate between the buffers from 0 and those from batchSize
 	var next []loadedItem[T]
 	var err error
 	readNext := func() { next = l.readItems(next[:0], freeBuffers, batchSize) }
@@ -133,7 +140,8 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 	return cmp.Or(err, l.readErr)
 }
 
-// readItems appends up to n items of the run to the empty out. It decodes them into the buffers from firstBuffer on.
+// readItems appends up to n items of the run to out, which must be empty. It decodes them into the
+// buffers that start at firstBuffer.
 func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedItem[T] {
 	blocks := l.store.blocks
 	for bytes := 0; len(out) < n && bytes < maxBatchBytes && !l.run.Done(); {
@@ -186,8 +194,9 @@ func (l *Loader[T]) addItems(items []loadedItem[T], lastID *uint64, visit func(*
 	return nil
 }
 
-// prefetch requests the heads of a block and its successors, which mostly have the next IDs. The kernel's own read-ahead
-// would also fetch the payloads between them, and wait for the disk much more often.
+// prefetch starts readahead of the heads of a block and of the following blocks, which usually hold
+// the next IDs. The kernel's own readahead would also fetch the payloads between them, and wait for
+// the disk much more often.
 func (l *Loader[T]) prefetch(blocks []*block, number int) {
 	if l.options.Prefetch == nil || l.options.Stream || blocks[number] == l.lastBlock {
 		return

@@ -10,37 +10,43 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// SnapshotsPerCheck is the number of snapshots over which every disk copy is verified once.
+// SnapshotsPerCheck is the number of consecutive snapshots over which every disk copy is verified
+// once.
 const SnapshotsPerCheck = 32
 
-// Local says where a local snapshot stores the blocks that it refers to.
+// Local specifies how a local snapshot stores the blocks that it refers to.
 type Local struct {
-	// Keep is like Config.Keep, for copies of blocks that stay in memory. The two are never called at the same time.
+	// Keep is like Config.Keep, but writes copies of the blocks that stay in memory. The two
+	// functions are never called concurrently.
 	Keep func(b []byte) io.ReaderAt
-	// Name returns the name by which a restart opens an extent. It must keep the extent for as long as the snapshot exists.
+	// Name returns the name by which a restart opens an extent. It must keep the extent readable
+	// for as long as the snapshot exists.
 	Name func(extent io.ReaderAt) ([]byte, error)
-	// Turn counts the snapshots, and selects which of the earlier disk copies are verified. With CheckAll, all are. A
-	// damaged copy is written again.
+	// Turn is the snapshot's sequence number, which selects the earlier disk copies to verify. If
+	// CheckAll is set, all copies are verified. A corrupt copy is written again.
 	Turn     uint32
 	CheckAll bool
-	// Damaged is called for each damaged copy. It may be nil.
+	// Damaged is called for each corrupt copy. It may be nil.
 	Damaged func(error)
 }
 
-// diskCopy is the copy that a local snapshot has made of a block in memory, with its CRC32C.
+// diskCopy is the copy of an in-memory block that a local snapshot has written to disk, with its
+// CRC32C.
 type diskCopy struct {
 	extent   io.ReaderAt
 	checksum uint32
 }
 
-// maxRunBytes is how many bytes of locations fill one snapshot record. A restart uses two cores only within a record.
+// maxRunBytes is the size at which a run of locations is flushed as one snapshot record. A restart
+// can use two cores only within a record.
 const maxRunBytes = 512 << 10
 
 // SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
 type SnapshotSink[T any] struct {
 	Block func(*fsmpb.BlockRecord) bool
-	// Locations gets a run of packed items. Each is three varints: the delta from the previous ID, the position of its
-	// block in the snapshot, and its offset.
+	// Locations receives a run of packed items. Each item is three varints: the delta from the
+	// previous ID, the position of its block in the snapshot, and its offset in that block, with
+	// markBit set if the item is marked.
 	Locations func([]byte) bool
 	Record    func(*T) bool
 }
@@ -84,8 +90,8 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 	return nil
 }
 
-// SimpleItems yields the packed items of a Copy for which Format.IsSimple holds, in the order of their IDs, with their
-// outlines. It reads none of them.
+// SimpleItems yields the ID and outline of each packed item for which Format.IsSimple is true, in
+// ID order, without reading the items. Call it only on a Copy.
 func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 	for _, p := range s.pages {
 		for low, loc := range p.locations.all {
@@ -121,13 +127,14 @@ func (s *pagedStore[T]) ForgetDiskCopies() {
 	}
 }
 
-// localWriter makes sure that the blocks of a local snapshot are on disk.
+// localWriter ensures that the blocks of a local snapshot are on disk.
 type localWriter struct {
 	Local
 	scratch []byte
 }
 
-// blockRecord returns the snapshot record of a block. It names the block's extent or, if the disk is full, has its bytes.
+// blockRecord returns the snapshot record of a block. The record names the block's extent or, if
+// the disk is full, contains the block's bytes.
 func (w *localWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err error) {
 	r = &fsmpb.BlockRecord{Finished: b.class == Finished, Items: uint32(b.itemCount), Heads: b.headBytes, Size: b.size}
 	extent := b.extent
@@ -157,8 +164,9 @@ func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
 	return extent
 }
 
-// isCopyCorrupt verifies the disk copy of a block if it is the copy's turn, and reports whether that has failed. The
-// turn depends on the checksum, which unlike the block's number is the same in each snapshot.
+// isCopyCorrupt verifies the disk copy of a block if the copy is due for a check, and reports
+// whether it is corrupt. The checksum decides when a copy is due because, unlike the block's
+// number, it is the same in each snapshot.
 func (w *localWriter) isCopyCorrupt(b *block) bool {
 	if !w.CheckAll && b.diskCopy.checksum%SnapshotsPerCheck != w.Turn%SnapshotsPerCheck {
 		return false

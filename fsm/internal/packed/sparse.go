@@ -21,8 +21,8 @@ func (p *pageBits) rank(i uint8) int {
 	return n
 }
 
-// sparseArray is an array of 256 slots that takes memory only for the slots in use. One task that outlives its
-// neighbours must not keep their memory.
+// sparseArray is an array of 256 slots that takes memory only for the slots in use, so that a task
+// that outlives its neighbours does not pin their memory.
 type sparseArray[T any] struct {
 	used  pageBits
 	items []T // in the order of their slots
@@ -35,7 +35,7 @@ func (s *sparseArray[T]) get(i uint8) (item T, ok bool) {
 	return s.items[s.used.rank(i)], true
 }
 
-// set fills a slot, and returns the item that it held.
+// set stores an item in a slot, and returns the slot's previous item, if any.
 func (s *sparseArray[T]) set(i uint8, item T) (old T, ok bool) {
 	pos := s.used.rank(i)
 	if s.used.has(i) {
@@ -52,7 +52,7 @@ func (s *sparseArray[T]) set(i uint8, item T) (old T, ok bool) {
 	return old, false
 }
 
-// remove empties a slot, and returns the item that it held.
+// remove empties a slot, and returns the slot's item, if any.
 func (s *sparseArray[T]) remove(i uint8) (item T, ok bool) {
 	if !s.used.has(i) {
 		return item, false

@@ -6,16 +6,16 @@ import (
 	"slices"
 )
 
-// pagedStore implements Store. Items with neighbouring IDs share a page. A Copy shares all pages that have not changed
-// since, and all blocks, which never change.
+// pagedStore implements Store. Items with adjacent IDs share a page. A Copy shares all blocks,
+// which are immutable, and all pages that have not changed since the copy was made.
 type pagedStore[T any] struct {
-	pages  []numberedPage[T] // by number; none is empty
-	blocks []*block          // by number; nil: the number is not in use
+	pages  []numberedPage[T] // sorted by number; no page is empty
+	blocks []*block          // indexed by number; nil if the number is not in use
 	count  int
 	owner  *pageOwner
-	packer *packer // nil in a copy, which is only read
+	packer *packer // nil in a copy, which is read-only
 
-	copiedOutlines []internedValue[any] // of a copy
+	copiedOutlines []internedValue[any] // in a copy, the values of packer.outlines
 
 	format       Format[T]
 	encoder      Encoder[T]     // nil in a copy
@@ -24,7 +24,7 @@ type pagedStore[T any] struct {
 	cache        itemCache[T]
 }
 
-// NoMemory is the divisor of a store whose items go to disk immediately.
+// NoMemory is the divisor for a store whose items go to disk immediately.
 const NoMemory = math.MaxInt64
 
 // New returns an empty store. Its memory limits, such as Config.Above, are divided by divisor.
@@ -35,36 +35,41 @@ func New[T any](format Format[T], divisor int64) Store[T] {
 }
 
 const (
-	pageIDBits = 8 // low bits of an id: its place in its page
+	pageIDBits = 8 // how many low bits of an id are its slot in its page
 	idsPerPage = 1 << pageIDBits
 )
 
-// pageOwner identifies the version of a store that may change a page in place. Other versions copy the page first.
+// pageOwner identifies the version of a store that may change a page in place. Other versions must
+// copy the page first.
 type pageOwner struct{ _ byte }
 
-// numberedPage is a page with its number: the part of its ids above pageIDBits.
+// numberedPage is a page together with its number, which is any of its ids shifted right by
+// pageIDBits.
 type numberedPage[T any] struct {
 	number uint64
 	*page[T]
 }
 
-// page holds the items whose IDs differ only in the low pageIDBits. An item has either a record or a location.
+// page holds the items whose IDs differ only in their lowest pageIDBits bits. An item has either a
+// record or a location.
 type page[T any] struct {
 	owner     *pageOwner
 	records   sparseArray[*T]
 	locations sparseArray[location]
-	queued    [numQueueKinds]pageBits // the IDs that are in packer.queues
-	changed   pageBits                // the IDs whose records are newer than their entries there
+	queued    [numQueueKinds]pageBits // the IDs that have an entry in each of packer.queues
+	changed   pageBits                // the IDs whose records have changed since they were queued
 }
 
-// location says where a packed item is: the number of its block, and the offset of its head there. The high bits of the
-// offset have other uses (mark.go).
+// location identifies a packed item by the number of its block and the offset of its head in that
+// block. The bits above the offset hold flags and an outline number (see mark.go).
 type location struct{ block, offsetAndFlags uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
 func (s *pagedStore[T]) Copy() Store[T] {
 	s.owner = new(pageOwner)
-	s.packer.payloadOrigins = nil // so later blocks share only what the copy has, and a long attempt keeps no old file
+	// Forget the origins, so that later blocks share only payloads that the copy has too, and a
+	// long attempt does not keep an old file alive.
+	s.packer.payloadOrigins = nil
 	return &pagedStore[T]{
 		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format,
 		copiedOutlines: slices.Clone(s.packer.outlines.entries),
@@ -74,8 +79,8 @@ func (s *pagedStore[T]) Copy() Store[T] {
 // Len returns the number of items.
 func (s *pagedStore[T]) Len() int { return s.count }
 
-// findPage returns the index of the page with this number, or where to insert it. Ids are dense, so it
-// can usually be computed.
+// findPage returns the index of the page with this number, or the index at which to insert it. IDs
+// are dense, so the index can usually be computed without a search.
 func (s *pagedStore[T]) findPage(number uint64) (i int, ok bool) {
 	if last := len(s.pages) - 1; last >= 0 {
 		if back := s.pages[last].number - number; back <= uint64(last) && s.pages[last-int(back)].number == number {
@@ -104,7 +109,7 @@ func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
 	return s.writablePage(i)
 }
 
-// Set stores a record under its id, in place of the item that is there.
+// Set stores an item as a record, and replaces any existing item with that ID.
 func (s *pagedStore[T]) Set(id uint64, item *T) {
 	s.countAccess()
 	p := s.pageFor(id)
@@ -145,9 +150,9 @@ func (s *pagedStore[T]) Delete(id uint64) {
 type Stats struct {
 	Items          int
 	Blocks         int
-	Bytes          int64 // of all blocks
-	MemoryBytes    int64 // of the blocks in memory
-	SummaryBytes   int64 // of the summaries of all blocks
+	Bytes          int64 // the size of all blocks
+	MemoryBytes    int64 // the size of the blocks in memory
+	SummaryBytes   int64 // the size of the summaries of all blocks
 	Outlines       int   // distinct outlines; 0 for a Copy
 	SharedPayloads int   // records whose payloads are known to be on disk already; 0 for a Copy
 }

@@ -2,11 +2,11 @@ package packed
 
 import "slices"
 
-// itemReader reads and decodes packed items, for one goroutine.
+// itemReader reads and decodes packed items. It is not safe for concurrent use.
 type itemReader[T any] struct {
 	blockReader
 	decoder Decoder[T]
-	buffer  int // the argument for decoder.Decode
+	buffer  int // the buffer number that is passed to decoder.Decode
 }
 
 func (s *pagedStore[T]) newReader() *itemReader[T] {
@@ -21,7 +21,8 @@ func (s *pagedStore[T]) reader() *itemReader[T] {
 	return s.newReader()
 }
 
-// SetExclusive says whether one goroutine has the store to itself. Its reads then share caches, and are counted.
+// SetExclusive sets whether a single goroutine has exclusive use of the store. During exclusive
+// use, reads share caches, and Accesses counts them.
 func (s *pagedStore[T]) SetExclusive(exclusive bool) { s.packer.exclusive = exclusive }
 
 // Accesses returns how many reads and writes of single items there have been during exclusive use.
@@ -39,12 +40,12 @@ func (s *pagedStore[T]) Get(id uint64) (item *T, ok bool) {
 	return item, item != nil
 }
 
-// Head returns the item with this ID, or nil. The payload of a packed item is not read: zeros stand for it, so the
-// result must not be stored.
+// Head returns the item with this ID, or nil. It replaces the payload of a packed item with zeros
+// instead of reading it, so the result must not be stored.
 func (s *pagedStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 
-// ReadWith is Get or Head with the caller's decoder, which can put a packed item into memory of its choice. It requires
-// exclusive use.
+// ReadWith is like Get or Head, but uses the caller's decoder, which can decode a packed item into
+// memory of its choice. It requires exclusive use.
 func (s *pagedStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
 	saved := s.sharedReader.decoder
 	s.sharedReader.decoder = decoder
@@ -64,7 +65,8 @@ func (s *pagedStore[T]) read(id uint64, part Part) *T {
 	return item
 }
 
-// find returns the record or the location of an item, or neither.
+// find returns either the record or the location of an item. It returns neither if the item does
+// not exist.
 func (s *pagedStore[T]) find(id uint64) (record *T, loc location, packed bool) {
 	s.countAccess()
 	i, ok := s.findPage(id >> pageIDBits)
@@ -101,8 +103,8 @@ func (s *pagedStore[T]) mustUnpack(r *itemReader[T], id uint64, loc location, pa
 	return item
 }
 
-// forEachEntry calls f for each item from an ID on, until f returns false. For a packed item, record is nil and at is its
-// location.
+// forEachEntry calls f for each item whose ID is at least from, in ID order, until f returns false.
+// For a packed item, record is nil and loc is the item's location.
 func (s *pagedStore[T]) forEachEntry(from uint64, f func(id uint64, record *T, loc location) bool) {
 	i, _ := s.findPage(from >> pageIDBits)
 	for _, p := range s.pages[i:] {
@@ -114,7 +116,8 @@ func (s *pagedStore[T]) forEachEntry(from uint64, f func(id uint64, record *T, l
 	}
 }
 
-// visit calls f if the page has this id.
+// visit calls f and returns its result if the page has an item with this id. Otherwise it returns
+// true.
 func (p *page[T]) visit(id uint64, f func(id uint64, record *T, loc location) bool) bool {
 	if record, ok := p.records.get(uint8(id)); ok {
 		return f(id, record, location{})
@@ -123,7 +126,7 @@ func (p *page[T]) visit(id uint64, f func(id uint64, record *T, loc location) bo
 	return !ok || f(id, nil, loc)
 }
 
-// withUnpacking adapts f, which takes items, to each, which yields records and locations.
+// withUnpacking wraps f in a callback for forEachEntry that decodes packed items first.
 func (s *pagedStore[T]) withUnpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
 	return func(id uint64, item *T, loc location) bool {
 		if item == nil {
@@ -133,7 +136,8 @@ func (s *pagedStore[T]) withUnpacking(r *itemReader[T], part Part, f func(uint64
 	}
 }
 
-// Scan calls f with each item, by id, until it returns false. An item is valid only until f returns.
+// Scan calls f for each item in ID order, until f returns false. An item is valid only until f
+// returns.
 func (s *pagedStore[T]) Scan(f func(id uint64, item *T) bool) {
 	r := s.newReader()
 	r.buffer = 0
@@ -149,7 +153,8 @@ func (s *pagedStore[T]) Next(from uint64) (next *T) {
 	return next
 }
 
-// Descend calls f with each item from an id down, until it returns false.
+// Descend calls f for each item whose ID is at most from, in descending order, until f returns
+// false.
 func (s *pagedStore[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
 	i, ok := s.findPage(from >> pageIDBits)
 	if ok {

@@ -16,13 +16,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// testItem is an item for tests.
+// testItem is the item type of the stores in these tests.
 type testItem struct {
 	title  string
 	body   []byte
 	class  Class
 	long   bool
-	pinned bool // it is never packed
+	pinned bool // the item must not be packed
 }
 
 type testFormat struct{}
@@ -63,7 +63,7 @@ func newTestStore(config *Config) *pagedStore[testItem] {
 
 func keepInMemory(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }
 
-// reloadFromSnapshot returns the store that a local snapshot of s gives.
+// reloadFromSnapshot writes a local snapshot of s, and loads it into a new store.
 func reloadFromSnapshot(t *testing.T, s *pagedStore[testItem]) *pagedStore[testItem] {
 	var extents []io.ReaderAt
 	local := Local{Keep: keepInMemory, Name: func(extent io.ReaderAt) ([]byte, error) {
@@ -89,7 +89,8 @@ func reloadFromSnapshot(t *testing.T, s *pagedStore[testItem]) *pagedStore[testI
 	return loaded
 }
 
-// TestStoreMatchesMap compares a store, its copies and their local snapshots with maps.
+// TestStoreMatchesMap compares a store, its copies and its reloaded local snapshots with maps, over
+// random changes.
 func TestStoreMatchesMap(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2, 3))
 	s, want := newTestStore(nil), map[uint64]*testItem{}
@@ -129,7 +130,8 @@ func TestStoreMatchesMap(t *testing.T) {
 	}
 }
 
-// TestEveryBitFlipIsDetected: whichever bit of an item has changed on disk, the item is not read.
+// TestEveryBitFlipIsDetected checks that reading an item fails if any one of its bits is flipped on
+// disk.
 func TestEveryBitFlipIsDetected(t *testing.T) {
 	var disk []byte
 	s := newTestStore(&Config{Keep: func(b []byte) io.ReaderAt {
@@ -147,8 +149,8 @@ func TestEveryBitFlipIsDetected(t *testing.T) {
 	}
 }
 
-// TestReplacedItemsAreCollected: replaced items are garbage, even if a copy was taken and dropped before the
-// store grew.
+// TestReplacedItemsAreCollected checks that replaced items are garbage collected, even if a copy
+// was taken and dropped before the store grew.
 func TestReplacedItemsAreCollected(t *testing.T) {
 	const old, more = 100_000, 50_000
 	store := newTestStore(nil)

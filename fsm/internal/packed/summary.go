@@ -5,22 +5,23 @@ import (
 	"sort"
 )
 
-// Under load, retention removes a finished task for each new one. Reading each back would make the owner of the store wait
-// for the disk. So a block of finished items keeps in memory what their removal needs. Summaries count as blocks in
-// memory, within the same limit, and are not stored: an item without one is read.
+// Under load, retention removes a finished task for each new one. Reading each of them back would
+// make the store's owner wait for the disk. A block of finished items therefore keeps a summary of
+// each item in memory, with the data that its removal needs. Summaries count towards the memory
+// limit for blocks. They are not written to disk, and an item without a summary is read instead.
 
-// Summary is what a Summarizer remembers of one packed item.
+// Summary is the data that a Summarizer retains about one packed item.
 type Summary [14]byte
 
-// Summarizer makes the summaries of the items of the class Finished.
+// Summarizer creates the summaries of the items of the class Finished.
 type Summarizer[T any] interface {
 	// Summarize returns the summary of an item, or false if it has none.
 	Summarize(*T) (Summary, bool)
-	// Release says that a summary is no longer kept.
+	// Release is called when the store discards a summary.
 	Release(Summary)
 }
 
-// summaryRow is a summary with the place of its item in their block.
+// summaryRow is a summary together with the headPosition of its item.
 type summaryRow struct {
 	position uint16
 	summary  Summary
@@ -28,10 +29,12 @@ type summaryRow struct {
 
 const summaryRowBytes = 16
 
-// headPosition shortens the offset of a head. Each head has a prefix, so their places differ.
+// headPosition compresses the offset of a head to 16 bits. Every head is at least headPrefixBytes
+// long, so the heads of a block have distinct positions.
 func headPosition(offset uint32) uint16 { return uint16(offset / headPrefixBytes) }
 
-// SetSummarizer applies to the blocks that are made from now on. Call it at most once.
+// SetSummarizer sets the summarizer for the blocks that are created from now on. Call it at most
+// once.
 func (s *pagedStore[T]) SetSummarizer(summarizer Summarizer[T]) { s.summarizer = summarizer }
 
 // Summary returns the summary of an existing item, if it is packed and has one.
@@ -49,7 +52,8 @@ func (s *pagedStore[T]) Summary(id uint64) (summary Summary, ok bool) {
 	return rows[i].summary, true
 }
 
-// summarize notes the summary of the item that the writer has begun last.
+// summarize adds a summary for the item that was last added to the block writer, if the item is
+// finished and the memory limit allows it.
 func (s *pagedStore[T]) summarize(item *T) {
 	w := &s.packer.writer
 	if s.summarizer == nil || w.class != Finished || s.packer.shouldSpill(Finished, s.packer.summaryBytes) {
@@ -60,13 +64,13 @@ func (s *pagedStore[T]) summarize(item *T) {
 	}
 }
 
-// attachSummaries gives a new block the summaries that the writer has collected.
+// attachSummaries copies the summaries that the writer has collected into a new block.
 func (s *pagedStore[T]) attachSummaries(b *block) {
 	b.summaries = slices.Clone(s.packer.writer.summaries)
 	s.packer.summaryBytes += b.summaryBytes()
 }
 
-// releaseSummaries follows the end of a block.
+// releaseSummaries releases the summaries of a block that has been freed.
 func (s *pagedStore[T]) releaseSummaries(b *block) {
 	s.packer.summaryBytes -= b.summaryBytes()
 	for _, row := range b.summaries {

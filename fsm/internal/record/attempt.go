@@ -6,26 +6,27 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Attempt is the current attempt of a Running or Stopping task. If it is Redeemable, it was lost with its session, but
-// its worker can still complete the task. Task.EditAttempt changes it.
+// Attempt is the current attempt of a Running or Stopping task. If Redeemable is set, the attempt
+// was lost with its session, but its worker can still complete the task. Use Task.EditAttempt to
+// change it.
 type Attempt struct {
 	Fence      uint64
 	Session    uint64
 	Worker     string
 	Boot       string // identifies the worker's process
 	StartedAt  int64
-	Deadline   int64 // end of the attempt's timeout; when Stopping: end of the grace period
-	Solo       bool  // it runs alone in its session, because workers have crashed with the task
+	Deadline   int64 // when the attempt times out or, if the task is Stopping, when the grace period expires
+	Solo       bool  // the attempt runs alone in its session, because workers have crashed with the task
 	Redeemable bool
-	SelfFence  bool // its worker stops it when it cannot reach any master
+	SelfFence  bool // the worker stops the attempt when it cannot reach any master
 	StopCause  Cause
 }
 
-// NoAttempt is shared by all tasks without an attempt. It is never written to.
+// NoAttempt is shared by all tasks without an attempt. It must not be changed.
 var NoAttempt Attempt
 
-// EndedAttempt is an entry in a task's history of attempts. Verb and Digest identify the worker's report, so that a
-// repeat is recognized.
+// EndedAttempt is an entry in a task's history of attempts. Verb and Digest identify the worker's
+// report, so that a duplicate report is recognized.
 type EndedAttempt struct {
 	Fence  uint64
 	Worker string
@@ -39,7 +40,7 @@ type EndedAttempt struct {
 	StartedAt int64
 }
 
-// Superseded is a result that was rejected because its fence had expired.
+// Superseded is a result that was rejected because its fencing token had expired.
 type Superseded struct {
 	Fence     uint64
 	Worker    string
@@ -49,8 +50,8 @@ type Superseded struct {
 	At        int64
 }
 
-// WithAttempt returns a copy of t with a new attempt. Both are one allocation, since the next
-// change replaces both.
+// WithAttempt returns a copy of t with a new attempt. The task and the attempt share one
+// allocation, because the next change replaces both.
 func (t *Task) WithAttempt(a Attempt) *Task {
 	c := new(struct {
 		Task
@@ -62,8 +63,8 @@ func (t *Task) WithAttempt(a Attempt) *Task {
 	return &c.Task
 }
 
-// EndAttempt moves the attempt of the draft t to its ended attempts. e gives the cause and the time. For a redeemable
-// attempt, e replaces the entry that has recorded its loss.
+// EndAttempt moves the current attempt of the draft t to its ended attempts. e supplies the cause
+// and the time. For a redeemable attempt, e replaces the entry that recorded the attempt's loss.
 func (t *Task) EndAttempt(e EndedAttempt) {
 	if t.Redeemable {
 		t.DropLastEnded()
@@ -76,8 +77,8 @@ func (t *Task) EndAttempt(e EndedAttempt) {
 	t.ClearAttempt()
 }
 
-// WithAttemptEnded returns a copy of t whose attempt has ended. Most tasks end in their first
-// attempt, which is then in one allocation with the record.
+// WithAttemptEnded returns a copy of t whose attempt has ended, as with EndAttempt. Most tasks
+// finish in their first attempt, so the first ended attempt shares one allocation with the task.
 func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
 	if len(t.Ended) > 0 {
 		c := *t
@@ -99,7 +100,8 @@ type taskWithEndedAttempt struct {
 	ended [1]EndedAttempt
 }
 
-// CopyAttemptTo copies the fence, worker and start time of t's attempt into e.
+// CopyAttemptTo copies the fencing token, worker, boot id and start time of t's current attempt
+// into e.
 func (t *Task) CopyAttemptTo(e *EndedAttempt) {
 	e.Fence = t.Fence
 	e.Worker = t.Worker
@@ -107,7 +109,8 @@ func (t *Task) CopyAttemptTo(e *EndedAttempt) {
 	e.StartedAt = t.StartedAt
 }
 
-// AddEnded appends to the ended attempts of the draft t. Beyond base.KeepEnded the oldest is dropped.
+// AddEnded appends e to the ended attempts of the draft t. It retains only the newest
+// base.KeepEnded attempts.
 func (t *Task) AddEnded(e EndedAttempt) {
 	t.Ended = AppendCopy(t.Ended, e, base.KeepEnded)
 }
@@ -146,13 +149,14 @@ func (t *Task) Superseded() []Superseded {
 	return t.Extras.Superseded
 }
 
-// HasSuperseded reports whether t already keeps a rejected result of the attempt with this fence.
+// HasSuperseded reports whether t already stores a rejected result of the attempt with this fencing
+// token.
 func (t *Task) HasSuperseded(fence uint64) bool {
 	return slices.ContainsFunc(t.Superseded(), func(s Superseded) bool { return s.Fence == fence })
 }
 
-// AppendCopy returns a new slice with the elements of s and then e, so that stored tasks can share s. It keeps only the
-// last keep elements.
+// AppendCopy returns a new slice with the elements of s followed by e. It does not change s, which
+// stored tasks may share. The result has only the last limit elements.
 func AppendCopy[E any](s []E, e E, limit int) []E {
 	if len(s) >= limit {
 		s = s[len(s)-limit+1:]

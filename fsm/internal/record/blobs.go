@@ -10,13 +10,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// BlobRef returns the reference of these bytes.
+// BlobRef returns the reference that names a blob with these bytes. It consists of their SHA-256
+// and their size.
 func BlobRef(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:]) + "-" + strconv.Itoa(len(data))
 }
 
-// BlobSize returns the size that is part of a blob's reference, or 0 for the empty reference.
+// BlobSize returns the size that a blob's reference encodes, or 0 for the empty reference.
 func BlobSize(ref string) int64 {
 	_, digits, ok := strings.Cut(ref, "-")
 	if !ok {
@@ -38,7 +39,8 @@ func (t *Task) Blobs() *fsmpb.BlobsRecord {
 // OwnedBlobs returns the references to all blobs that t keeps alive, including those of its steps.
 func (t *Task) OwnedBlobs() []string { return append(BlobRefs(t.Blobs()), t.Steps().blobs...) }
 
-// OutcomeBlobs returns the references to what callers wait for: a task's result, its published values and its answers.
+// OutcomeBlobs returns the references to the blobs that clients wait for: those of t's result, its
+// published values and its answers.
 func (t *Task) OutcomeBlobs() (refs []string) {
 	if result := t.Blobs().GetResult(); result != "" {
 		refs = append(refs, result)
@@ -55,7 +57,8 @@ func (t *Task) OutcomeBlobs() (refs []string) {
 	return refs
 }
 
-// InputBlob returns the reference to a large Input, or "".
+// InputBlob returns the reference to the blob that holds t's Input, or "" if the input is not a
+// large value.
 func (t *Task) InputBlob() string {
 	if t.HasRestarted() {
 		return t.Steps().Done[0].Blob
@@ -71,7 +74,7 @@ func NewBlobs(payload, result string, attachments []string) *fsmpb.BlobsRecord {
 	return &fsmpb.BlobsRecord{Payload: payload, Result: result, Attachments: attachments}
 }
 
-// BlobsFromSpec returns the references in a submitted task, or nil.
+// BlobsFromSpec returns the blob references of a submitted task, or nil if it has none.
 func BlobsFromSpec(spec *fsmpb.TaskSpec) *fsmpb.BlobsRecord {
 	return NewBlobs(spec.GetPayloadBlob(), "", spec.GetAttachments())
 }

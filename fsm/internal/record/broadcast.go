@@ -5,32 +5,33 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 // Broadcast holds the settings and progress of a task that every matching worker runs. Each worker gets a task of its
 // own, called a target.
 type Broadcast struct {
-	Selector []Label // a session must have all of them; none: every session matches
-	Require  uint32  // acknowledgements that make it SUCCEEDED; 0: from all targets
-	Patience int64   // the timeout, from its opening to the deadline
+	Selector []Label // the labels that a session must have; if empty, every session matches
+	Require  uint32  // how many targets must succeed for the broadcast to succeed; 0 means all
+	Patience int64   // the timeout, from when the broadcast opens until its deadline
 	Late     bool    // workers that join before the deadline become targets, too
 
-	Until      int64         // the deadline; 0: not opened yet
-	Targets    uint32        // created so far
-	Acked      uint32        // of these, SUCCEEDED
-	Failed     uint32        // of these, DEAD or CANCELLED
-	Audience   []string      // workers that are to get a target and have none yet
+	Until      int64         // the deadline, or 0 if the broadcast is not open yet
+	Targets    uint32        // targets created so far
+	Acked      uint32        // targets that are SUCCEEDED
+	Failed     uint32        // targets that are DEAD or CANCELLED
+	Audience   []string      // workers whose targets are yet to be created
 	Action     TargetsAction // a change that is being applied to all targets
 	ActionDone uint32        // how many targets Action was applied to
 }
 
-// TargetsAction is a change of all targets of a broadcast. With many targets it takes several
-// entries.
+// TargetsAction is a change to all targets of a broadcast. With many targets, applying it takes
+// several log entries.
 type TargetsAction uint8
 
-// The actions. Their numbers are in snapshots: append, never reuse.
+// The actions on targets. Their numbers are stored in snapshots, so only append, and never reuse a
+// number.
 const (
 	ActionNone   TargetsAction = iota
-	ActionCancel               // cancel those that have not ended
-	ActionRetry                // retry those that ended without success; all get the new deadline
+	ActionCancel               // cancel the unfinished targets
+	ActionRetry                // retry the targets that finished without success, and give all targets the new deadline
 )
 
-// BroadcastFromSpec returns the broadcast that a spec describes, nil for nil.
+// BroadcastFromSpec returns the broadcast that a spec describes, or nil if spec is nil.
 func BroadcastFromSpec(spec *fsmpb.BroadcastSpec) *Broadcast {
 	if spec == nil {
 		return nil
@@ -76,7 +77,7 @@ func broadcastFromProto(r *fsmpb.BroadcastRecord) *Broadcast {
 	return b
 }
 
-// Open returns how many targets have not ended.
+// Open returns the number of unfinished targets.
 func (b *Broadcast) Open() uint32 { return b.Targets - b.Acked - b.Failed }
 
 // HasAllTargets reports whether no more targets can be added.
@@ -87,7 +88,7 @@ func (b *Broadcast) HasAllTargets() bool {
 // HasWork reports whether ticks have to add or change targets.
 func (b *Broadcast) HasWork() bool { return len(b.Audience) > 0 || b.Action != ActionNone }
 
-// Broadcast returns the broadcast part of t, nil for other tasks.
+// Broadcast returns t's broadcast settings and progress, or nil if t is not a broadcast.
 func (t *Task) Broadcast() *Broadcast {
 	if t.Extras == nil {
 		return nil
@@ -102,17 +103,17 @@ func (t *Task) EditBroadcast() *Broadcast {
 	return &b
 }
 
-// Target is the part of a task that makes it a broadcast's task for one worker. Only a session of
-// that worker gets it, in a slot reserved for targets. While the worker has no session, its target
-// waits: if the same process attaches again it keeps its attempt, a new process is assigned the
-// target again.
+// Target holds the fields of a task that a broadcast has created for one worker. Only a session of
+// that worker gets the task, in a slot that is reserved for targets. While the worker has no
+// session, its target waits. If the same process attaches again, it keeps its attempt. A new
+// process is assigned the target again.
 type Target struct {
 	Broadcast uint64 // the id of the broadcast
 	Worker    string
 	Until     int64 // the deadline
 }
 
-// Target returns the target part of t, nil for other tasks.
+// Target returns t's target fields, or nil if t is not a target of a broadcast.
 func (t *Task) Target() *Target {
 	if t.Extras == nil {
 		return nil

@@ -8,8 +8,9 @@ func (t *Task) HasExpired(now int64) bool {
 	return at != 0 && at <= now
 }
 
-// Expiry returns the time from which t may no longer start, or 0. ExpiresAt applies only until the first attempt of a
-// generation. The deadline of a task or of a broadcast's target applies to every attempt.
+// Expiry returns the time from which t may no longer start, or 0 if there is none. ExpiresAt
+// applies only until the first attempt of a generation. The deadline of a task or of a broadcast's
+// target applies to every attempt.
 func (t *Task) Expiry() int64 {
 	if x := t.Target(); x != nil {
 		return x.Until

@@ -9,74 +9,75 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// TaskExtras holds the fields that most tasks do not use. Task.EditExtras changes them.
+// TaskExtras holds the fields that most tasks do not use. Use Task.EditExtras to change them.
 type TaskExtras struct {
 	ConcurrencyKey string
 	Labels         []Label // for searches; sorted, without duplicates
-	Trace          *Trace  // nil: it is not traced
-	*RareExtras            // never nil: NoRareExtras if there are none
+	Trace          *Trace  // nil if the task is not traced
+	*RareExtras            // never nil; &NoRareExtras if the task has none
 
 	sharedNumber uint16    // see SharedNumber
 	sharedHash   base.Hash // caches hashSubmitted if the extras are shared
 }
 
-// RareExtras holds the extras that link a task to other tasks, or that have indexes of their own.
+// RareExtras holds the extras that link a task to other tasks, or that have their own indexes.
 type RareExtras struct {
-	Broadcast *Broadcast // set for a broadcast: every matching worker runs it
-	Target    *Target    // set for a target: a broadcast's task for one worker
-	Steps     *Steps     // nil: it has recorded none, and is not suspended
+	Broadcast *Broadcast // set if the task is a broadcast, which every matching worker runs
+	Target    *Target    // set if the task is a broadcast's task for one worker
+	Steps     *Steps     // nil if the task has recorded no steps and is not suspended
 
-	Require    []Label  // a session must have all of them; sorted, without duplicates
-	Needs      []Amount // its resource requests; sorted, without duplicates and zeros
-	UniqueKey  string   // no other task with this key is accepted while this one holds it
-	UntilStart bool     // it holds the key until it has started, not until it has ended
+	Require    []Label  // the labels that a session must have; sorted, without duplicates
+	Needs      []Amount // resource requests; sorted, without duplicates or zeros
+	UniqueKey  string   // no other task with this key is accepted while this task holds it
+	UntilStart bool     // the task releases UniqueKey when it starts, instead of when it finishes
 
-	Schedule string // the schedule that submitted it; "": none
-	FireTime int64  // the nominal time of the schedule; 0: it was triggered
+	Schedule string // the schedule that submitted the task, or ""
+	FireTime int64  // the schedule's nominal fire time, or 0 if the schedule was triggered manually
 
 	pool string // see PoolName
 
-	Batch uint64 // the batch that it was submitted in; 0: none
+	Batch uint64 // the batch that the task was submitted in, or 0
 
-	After    []Parent // its dependencies, sorted by ID
-	AfterRun bool     // it also runs if a parent did not succeed
-	Waiting  bool     // it is blocked by other tasks; see Task.IsBlocked
+	After    []Parent // the task's dependencies, sorted by ID
+	AfterRun bool     // the task runs even if a parent did not succeed
+	Waiting  bool     // the task is blocked by other tasks; see Task.IsBlocked
 
-	OnSuccess []*fsmpb.TaskSpec // callbacks that are submitted when it succeeds, then nil
-	OnDead    []*fsmpb.TaskSpec // callbacks that are submitted when it is Dead, then nil
+	OnSuccess []*fsmpb.TaskSpec // callbacks that are submitted when the task succeeds; nil afterwards
+	OnDead    []*fsmpb.TaskSpec // callbacks that are submitted when the task becomes Dead; nil afterwards
 
 	Superseded []Superseded // oldest first, at most KeepSuperseded
 
-	Follows      uint64 // the task that it is a follow-up of; 0: none
-	FollowsBatch uint64 // the batch that it is a follow-up of; 0: none
+	Follows      uint64 // the task that this task is a follow-up of, or 0
+	FollowsBatch uint64 // the batch that this task is a follow-up of, or 0
 
-	// From level 4 on.
-	TimeLimit     int64  // how long a generation may take; 0: no limit
+	// The following fields require feature level 4.
+	TimeLimit     int64  // how long a generation may take, or 0 for no limit
 	TimeLimitAt   int64  // the deadline that results from TimeLimit
 	BatchFirst    uint64 // the ID of the first task of FollowsBatch
 	BatchTotal    uint32 // the number of tasks in FollowsBatch
-	FollowUpBytes int32  // of the payloads of OnSuccess and OnDead when it was submitted
-	Called        bool   // it is a child task, and Follows is its caller
-	ReadsInputs   bool   // retention keeps its inputs for it
-	Nested        bool   // it runs in the turn of a caller with the same queue and concurrency key
-	ReplacedBy    uint64 // the newer task of its unique key; 0: there is none
-	GPUs          GPUs   // of its latest attempt
+	FollowUpBytes int32  // the payload size of OnSuccess and OnDead when the task was submitted
+	Called        bool   // the task is a child task, and Follows is its caller
+	ReadsInputs   bool   // retention keeps the task's inputs, so that the task can read them
+	Nested        bool   // the task runs in the turn of a caller with the same queue and concurrency key
+	ReplacedBy    uint64 // the newer task with the same unique key, or 0
+	GPUs          GPUs   // the GPUs of the latest attempt
 
-	// From level 5 on.
-	Revision     uint32                // how often a retry has changed its payload
-	Depth        uint32                // its nesting depth as a child task
-	FanOut       *FanOut               // nil: it is in no group of calls with a limit
-	Deferral     *fsmpb.DeferralRecord // why its child tasks, or its own retry, wait for room; see fsm/task_deferral.go
-	CancelSignal string                // it gets this signal when its caller abandons it, instead of being cancelled
-	Avoids       []uint64              // the sessions in which it has failed for a local cause, ascending; see fsm/task_avoid.go
-	Blobs        *fsmpb.BlobsRecord    // its large payload, large result and attachments
+	// The following fields require feature level 5.
+	Revision uint32  // how often a retry has changed the payload
+	Depth    uint32  // the nesting depth of a child task
+	FanOut   *FanOut // nil unless the task is in a group of calls with a concurrency limit
+	// why the task's children, or its own retry, wait for capacity; see fsm/task_deferral.go
+	Deferral     *fsmpb.DeferralRecord
+	CancelSignal string             // the signal that the task gets, instead of being cancelled, when its caller abandons it
+	Avoids       []uint64           // the sessions in which the task has failed for a local cause, sorted; see fsm/task_avoid.go
+	Blobs        *fsmpb.BlobsRecord // the task's large payload, large result and attachments
 }
 
-// NoRareExtras is shared by all extras without rare fields. It is never written to.
+// NoRareExtras is shared by all extras without rare fields. It must not be changed.
 var NoRareExtras RareExtras
 
-// IsPlain is a quick test that x, which may be nil, has no rare fields. If it returns false, those fields can still all
-// be empty.
+// IsPlain reports whether x is nil or has no RareExtras of its own. It only compares pointers, so
+// the rare fields can still all be empty when it returns false.
 func (x *TaskExtras) IsPlain() bool { return x == nil || x.RareExtras == &NoRareExtras }
 
 // EditExtras replaces the extras of the draft t with a copy, which the caller may change.
@@ -107,7 +108,7 @@ type Trace struct {
 	State  string
 }
 
-// newTrace returns nil if parent is empty.
+// newTrace returns a Trace, or nil if parent is empty.
 func newTrace(parent []byte, state string) *Trace {
 	if len(parent) == 0 {
 		return nil
@@ -115,13 +116,14 @@ func newTrace(parent []byte, state string) *Trace {
 	return &Trace{parent, state}
 }
 
-// FanOut is the group of calls that a child task belongs to, with the number that may run concurrently.
+// FanOut names the group of calls that a child task belongs to, and how many of those calls may run
+// concurrently.
 type FanOut struct {
 	Group string
 	Limit uint32
 }
 
-// NewFanOut returns nil for a group without a limit.
+// NewFanOut returns a FanOut, or nil for a group without a limit.
 func NewFanOut(group string, limit uint32) *FanOut {
 	if limit == 0 {
 		return nil
@@ -129,8 +131,8 @@ func NewFanOut(group string, limit uint32) *FanOut {
 	return &FanOut{group, limit}
 }
 
-// IsBlocked reports whether t waits for other tasks: for its dependencies, for a place in its fan-out, or for an
-// earlier run of its schedule.
+// IsBlocked reports whether t waits for other tasks: for its dependencies, for its turn in a
+// fan-out, or for an earlier run of its schedule.
 func (t *Task) IsBlocked() bool { return !t.Extras.IsPlain() && t.Extras.Waiting }
 
 // ConcurrencyKey returns t's concurrency key, or "".
@@ -149,10 +151,12 @@ func (t *Task) Schedule() string {
 	return t.Extras.Schedule
 }
 
-// IsChild reports whether a workflow has started t as a child task. It is false for children from before level 4.
+// IsChild reports whether a workflow has started t as a child task. It is false for children that
+// were started before feature level 4.
 func (t *Task) IsChild() bool { return t.Extras != nil && t.Extras.Called }
 
-// Depth returns how many workflows are above t. A child from before level 5 has depth 1.
+// Depth returns how many levels of workflows t is nested in. A child that was started before
+// feature level 5 has depth 1.
 func (t *Task) Depth() uint32 {
 	if !t.IsChild() {
 		return 0
@@ -160,7 +164,7 @@ func (t *Task) Depth() uint32 {
 	return max(t.Extras.Depth, 1)
 }
 
-// IsReplaced reports whether a newer task of its unique key has replaced t.
+// IsReplaced reports whether a newer task with the same unique key has replaced t.
 func (t *Task) IsReplaced() bool { return !t.Extras.IsPlain() && t.Extras.ReplacedBy != 0 }
 
 // Deferral returns RareExtras.Deferral, or nil.
@@ -171,8 +175,8 @@ func (t *Task) Deferral() *fsmpb.DeferralRecord {
 	return t.Extras.Deferral
 }
 
-// WaitsForRoom returns why the calls of a suspended workflow are deferred, or why a finished child is not resumed
-// yet. It is nil for any other task.
+// WaitsForRoom returns the reason why the calls of a suspended workflow are deferred, or why a
+// finished child is not resumed yet. It returns nil for any other task.
 func (t *Task) WaitsForRoom() *fsmpb.Deferral {
 	if d := t.Deferral(); d != nil && (t.Steps().Parked || t.State.Terminal()) {
 		return d.What
@@ -187,8 +191,8 @@ func (t *Task) ClearDeferral() {
 	}
 }
 
-// Inputs yields, in ascending order, the IDs above after of the tasks whose results t can read: its dependencies, or
-// the task or batch whose callback it is.
+// Inputs yields the IDs of the tasks whose results t can read: its dependencies, or the task or
+// batch whose callback it is. It yields only IDs greater than after, in ascending order.
 func (t *Task) Inputs(after uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		x := t.Extras

@@ -1,10 +1,10 @@
 package record
 
-// SharedExtras lets tasks whose only extra is a concurrency key share one TaskExtras per key. It is a cache: dropping
-// it changes nothing but memory use.
+// SharedExtras lets tasks whose only extra is a concurrency key share one TaskExtras per key. It is
+// only a cache, so dropping it affects nothing but memory use.
 type SharedExtras map[string]*TaskExtras
 
-// maxSharedExtras is the most keys in a SharedExtras. They take 4 MiB.
+// maxSharedExtras is the maximum number of keys in a SharedExtras. That many keys take 4 MiB.
 const maxSharedExtras = 1 << 14
 
 // ForKey returns the extras for a task that has only this concurrency key, and whether they are cached. The empty key
@@ -38,6 +38,6 @@ func (x *TaskExtras) hasOnlyKey() bool {
 	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.IsPlain()
 }
 
-// SharedNumber returns the small number that a SharedExtras has given x, or 0 if x is not shared. Numbers are reused, so
-// they can only index a cache.
+// SharedNumber returns the small number that a SharedExtras has assigned to x, or 0 if x is not
+// shared. Numbers are reused, so use them only to index a cache.
 func (x *TaskExtras) SharedNumber() uint16 { return x.sharedNumber }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestSharedExtrasAreBounded: a key for each task does not fill the memory.
+// TestSharedExtrasAreBounded checks that the cache stays bounded when each task has its own key.
 func TestSharedExtrasAreBounded(t *testing.T) {
 	var all SharedExtras
 	for i := range 2*maxSharedExtras + 1 {
@@ -17,7 +17,8 @@ func TestSharedExtrasAreBounded(t *testing.T) {
 	}
 }
 
-// TestIsEmptyCoversEveryRareField sets each field of the rare extras.
+// TestIsEmptyCoversEveryRareField sets each field of RareExtras in turn, and checks that isEmpty
+// notices it.
 func TestIsEmptyCoversEveryRareField(t *testing.T) {
 	if !reflect.ValueOf(NoRareExtras).IsZero() || !NoRareExtras.isEmpty() {
 		t.Errorf("plain tasks have the extras %+v", NoRareExtras)

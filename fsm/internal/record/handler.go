@@ -7,39 +7,44 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// CheapReplaySteps is the number of steps below which a replay is cheaper than keeping the handler in memory.
+// CheapReplaySteps is the number of steps below which a replay is cheaper than keeping the handler
+// in memory.
 const CheapReplaySteps = 20
 
-// baseKeepDuration and keepDurationPerStep give the time for which a suspended handler stays in memory. It grows with the history, so
-// that a replay is short compared with the wait before it.
+// baseKeepDuration and keepDurationPerStep determine how long a suspended handler stays in memory.
+// The duration grows with the history, so that a replay is short compared with the wait before it.
 const (
 	baseKeepDuration    = base.Second
 	keepDurationPerStep = 5 * base.Millisecond
 )
 
-// HandlerState describes the latest handler of a task that stayed in its worker's memory during a suspension, or may
-// have had unfinished work. fsm/task_kept.go has the rules.
+// HandlerState describes the latest handler of a task that stayed in its worker's memory during a
+// suspension, or that may have had unfinished work. The rules are in fsm/task_kept.go.
 type HandlerState struct {
-	Fence, Session uint64 // of the attempt that was suspended
-	Asked          uint64 // the latest attempt whose handler has asked to be resumed
-	Reserved       bool   // the task is suspended until that session has a free slot, or until WakeAt
-	Lapses         uint32 // how many handlers in a row were kept in vain
-	AdvisedFrom    uint32 // the number of the first attempt that should keep its handler again
+	Fence, Session uint64 // the fencing token and session of the suspended attempt
+	Asked          uint64 // the fencing token of the latest attempt whose handler has asked to be resumed
+	Reserved       bool   // the task stays suspended until Session has a free slot, or until Steps.WakeAt
+	Lapses         uint32 // how many consecutive handlers were kept without benefit
+	AdvisedFrom    uint32 // the number of the first attempt that is advised to keep its handler again
 	HandlerReports
 }
 
-// HandlerReports is what a worker has reported about a suspended handler, from level 6 on.
+// HandlerReports holds a worker's reports about a suspended handler. It requires feature level 6.
 type HandlerReports struct {
-	Reported bool // the task's latest suspension has described its handler
-	// The latest attempts with these reports. They are fences, because a report can overtake the suspension.
+	Reported bool // the task's latest suspension included a report about its handler
+	// Dropped, Settled and CutOff are the fencing tokens of the latest attempts whose handlers,
+	// respectively, are no longer in memory, had no unfinished work outside steps, and were
+	// interrupted during such work. They are not booleans, because a report can arrive before the
+	// suspension.
 	Dropped, Settled, CutOff uint64
 
-	ReplayAt    int64 // when the task is replayed unless the handler settles; 0: never
-	ReplayLimit int64 // until then the timer is renewed while the session exists
+	ReplayAt    int64 // when the task is replayed unless the handler settles, or 0 for never
+	ReplayLimit int64 // until this time, ReplayAt is renewed while the session exists
 	TimedOut    bool  // ReplayAt has woken the task
 }
 
-// Apply records a report, which may be nil, about the handler of the attempt with this fence.
+// Apply records a report about the handler of the attempt with this fencing token. The report may
+// be nil.
 func (r *HandlerReports) Apply(fence uint64, report *fsmpb.HandlerReport) {
 	if report.GetDropped() || report.GetCutOff() {
 		r.Dropped = fence
@@ -98,7 +103,8 @@ func (t *Task) HandlerAttempt() *EndedAttempt {
 	return nil
 }
 
-// KeptAttempt returns the ended attempt whose handler is still in its worker's memory, or nil.
+// KeptAttempt returns the ended attempt whose handler is still in its worker's memory, or nil if
+// there is none.
 func (t *Task) KeptAttempt() *EndedAttempt {
 	if e := t.HandlerAttempt(); e != nil && e.Fence != t.Steps().Handler.Dropped {
 		return e
@@ -106,7 +112,8 @@ func (t *Task) KeptAttempt() *EndedAttempt {
 	return nil
 }
 
-// ResumedFence returns the fence of the attempt whose handler the current attempt continues; 0: it replays.
+// ResumedFence returns the fencing token of the attempt whose kept handler the current attempt
+// resumes. It returns 0 if the current attempt replays the history instead.
 func (t *Task) ResumedFence() uint64 {
 	if e := t.KeptAttempt(); e != nil && e.Worker == t.Worker && e.Boot == t.Boot {
 		return e.Fence
@@ -114,15 +121,17 @@ func (t *Task) ResumedFence() uint64 {
 	return 0
 }
 
-// IsSecondRun reports whether the current attempt replays a handler that is known to have had more to do.
+// IsSecondRun reports whether the current attempt replays a handler that is known to have had
+// unfinished work.
 func (t *Task) IsSecondRun() bool {
 	handler := &t.Steps().Handler
 	return handler.Reported && t.ResumedFence() == 0 &&
 		(handler.Asked == handler.Fence || (handler.TimedOut && handler.CutOff == handler.Fence))
 }
 
-// KeepAdvice returns for how long the current attempt should keep its handler when it is suspended, and whether it may.
-// A kept handler would continue to use the resources that its task requests.
+// KeepAdvice returns how long the current attempt should keep its handler in memory when it is
+// suspended, and whether it may keep the handler at all. A task that requests resources may not,
+// because a kept handler would continue to use them.
 func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	switch s := t.Steps(); {
 	case len(t.Needs()) > 0 || t.WasKeptNeedlessly():
@@ -134,8 +143,9 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	}
 }
 
-// WasKeptNeedlessly reports whether a worker of level 5 has kept t's handler in vain: the current attempt replays it, or
-// continues it although no step has arrived.
+// WasKeptNeedlessly reports whether a worker of feature level 5 has kept t's handler without
+// benefit. That is the case if no step arrived between the suspension and the current attempt, and
+// that attempt either replays the history, or resumes a handler that has not asked to be resumed.
 func (t *Task) WasKeptNeedlessly() bool {
 	s := t.Steps()
 	return !s.Handler.Reported && t.KeptAttempt() != nil && (t.ResumedFence() == 0 || s.Handler.Asked < s.Handler.Fence) &&

@@ -6,14 +6,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Hash covers all fields of a stored task. The state hash contains the sum of these hashes.
+// Hash returns the hash of a stored task. It covers all fields, except a few that follow from the
+// others or affect no decision (see TestHashCoversEveryField). The state hash includes the sum of
+// these hashes.
 func (t *Task) Hash() base.Hash { return t.submittedHash + t.HashChanging() }
 
 // RehashSubmitted computes and caches the part of Hash that HashChanging does not cover. Call it for a new task, and for
 // a draft whose payload, options or keys have changed.
 func (t *Task) RehashSubmitted() { t.submittedHash = t.hashSubmitted() }
 
-// hashSubmitted covers the fields that no transition changes, so that they are rarely hashed again.
+// hashSubmitted hashes the fields that no transition changes. Its result is cached, so these fields
+// are rarely hashed again.
 func (t *Task) hashSubmitted() base.Hash {
 	o := t.Options
 	h := base.Hash(0).Word(t.ID).Word(uint64(t.SubmittedAt)).Bytes(t.Payload).
@@ -30,7 +33,7 @@ func (t *Task) hashSubmitted() base.Hash {
 	return h + t.Extras.hashSubmitted() - noExtrasHash
 }
 
-// hashSubmitted covers the fields that no transition changes.
+// hashSubmitted hashes the extras that no transition changes.
 func (x *TaskExtras) hashSubmitted() base.Hash {
 	h := base.Hash(0).Word(x.Batch).Word(x.Follows).Word(x.FollowsBatch).Word(uint64(x.FireTime)).
 		Word(base.Bit(x.UntilStart) | base.Bit(x.AfterRun)<<1).
@@ -45,11 +48,11 @@ func (x *TaskExtras) hashSubmitted() base.Hash {
 	return h
 }
 
-// noExtrasHash is subtracted, so that empty extras, which a transition may have added, hash like
-// none.
+// noExtrasHash is the hash of empty extras. Task.hashSubmitted subtracts it, so that a task with
+// empty extras, which a transition may have added, has the same hash as a task without extras.
 var noExtrasHash = (&TaskExtras{RareExtras: &NoRareExtras}).hashSubmitted()
 
-// HashChanging covers the fields that transitions change.
+// HashChanging hashes the fields that transitions change.
 func (t *Task) HashChanging() base.Hash {
 	h := base.Hash(t.ID).Word(uint64(t.State) | uint64(t.Generation)<<8).
 		Word(uint64(t.Attempts) | uint64(t.Failures)<<32).Word(uint64(t.Crashes) | uint64(t.SoloCrashes)<<32).

@@ -7,27 +7,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// unhashedFields are fields that follow from hashed ones: the worker of an attempt follows from the
-// session or the ended attempt. What is behind pointers is hashed through them.
+// unhashedFields lists the fields that TestHashCoversEveryField skips. Most can be derived from
+// hashed fields: for example, the worker of an attempt follows from the session or the ended
+// attempt. A pointer field is covered through the fields that it points to.
 var unhashedFields = map[string]bool{
 	"Options": true, "Attempt": true, "ResultFields": true, "Extras": true, "Ended": true,
 	"Attempt.Worker": true, "Attempt.Boot": true,
 	"Ended.Worker": true, "Ended.Boot": true, "Ended.Error": true, "Ended.StartedAt": true,
 	"Extras.Broadcast": true, "Extras.Target": true,
-	"Extras.Require": true, // as pool
-	"Extras.Needs":   true, // the same
-	"Extras.Trace":   true, // decides nothing
+	"Extras.Require": true, // hashed as the pool name
+	"Extras.Needs":   true, // hashed as the pool name
+	"Extras.Trace":   true, // affects no decision
 	"Extras.Steps":   true, // see TestHashCoversSteps
-	// From this follows which sessions get the task, and it follows from its steps.
+	// These options decide which sessions get the task, but are derived from its steps and blobs.
 	"Options.HasSteps": true,
 	"Options.HasBlobs": true,
-	// Only the archive has it.
+	// Only the archive's copy of a task has this option.
 	"Options.ArchiveLimit": true,
-	// What a broadcast was asked for decides its counters.
+	// The settings of a broadcast determine its counters, which are hashed.
 	"Broadcast.Selector": true, "Broadcast.Require": true, "Broadcast.Patience": true, "Broadcast.Late": true,
 }
 
-// TestHashCoversEveryField changes each field of a record: the hash must change (C1).
+// TestHashCoversEveryField checks that changing any field of a task changes its hash (C1).
 func TestHashCoversEveryField(t *testing.T) {
 	record := func() *Task {
 		return &Task{
@@ -80,7 +81,8 @@ func TestHashCoversEveryField(t *testing.T) {
 	each("Target.", func(t *Task) any { return t.Extras.Target })
 }
 
-// TestHashCoversSteps changes each field of a recorded step, and of what a task waits for.
+// TestHashCoversSteps checks that changing any field of a recorded step or of an open wait changes
+// the task's hash.
 func TestHashCoversSteps(t *testing.T) {
 	record := func(done Step, wait Wait) base.Hash {
 		s := &Steps{Parked: true}

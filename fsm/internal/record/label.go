@@ -24,7 +24,7 @@ func LabelsFromProto(in []*fsmpb.Label) []Label {
 	return labelsFromProtoInto(make([]Label, len(in)), in)
 }
 
-// labelsFromProtoInto is LabelsFromProto that writes into out, which must be as long as in.
+// labelsFromProtoInto is like LabelsFromProto, but writes into out, which must be as long as in.
 func labelsFromProtoInto(out []Label, in []*fsmpb.Label) []Label {
 	canonical := true
 	for i, label := range in {
@@ -38,7 +38,8 @@ func labelsFromProtoInto(out []Label, in []*fsmpb.Label) []Label {
 	return slices.Compact(out)
 }
 
-// Append appends the label to b, with lengths, so that different labels give different bytes.
+// Append appends the label's key and value to b, each prefixed by its length, so that different
+// labels have different encodings.
 func (a Label) Append(b []byte) []byte {
 	for _, s := range [...]string{a.Key, a.Value} {
 		b = binary.AppendUvarint(b, uint64(len(s)))

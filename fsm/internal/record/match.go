@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/traceback"
 )
 
-// Matches reports whether a finished task matches a search filter. It serves archived tasks, which have no indexes, and
-// ignores the filter's runs.
+// Matches reports whether a finished task matches a search filter. It is for archived tasks, which
+// have no indexes. It ignores the filter's Runs field.
 func (t *Task) Matches(f *fsmpb.TaskFilter) bool {
 	switch {
 	case len(f.States) > 0 && !slices.Contains(f.States, uint32(t.State)),
@@ -46,7 +46,8 @@ func DeadTitle(t *Task) string {
 	return traceback.Title(t.Error)
 }
 
-// GroupID returns the id of a group of dead tasks: FNV-1a of its parts, each with a terminator.
+// GroupID returns the id of a group of dead tasks. The id is the FNV-1a hash of the arguments, each
+// followed by a terminator.
 func GroupID(queue, kind, title string) uint64 {
 	h := uint64(14695981039346656037)
 	for _, part := range [...]string{queue, kind, title} {
@@ -55,13 +56,13 @@ func GroupID(queue, kind, title string) uint64 {
 		}
 		h = (h ^ 0xff) * 1099511628211
 	}
-	return max(h, 1) // 0 stands for any group
+	return max(h, 1) // 0 means any group in a filter
 }
 
 const numKeySlots = 1 << 14
 
-// KeySlot hashes t's unique key to a number from 1 to numKeySlots, by which deletions are remembered without the key. It
-// returns 0 if t has no unique key.
+// KeySlot hashes t's unique key to a number from 1 to numKeySlots, so that a deletion can be
+// recorded without storing the key. It returns 0 if t has no unique key.
 func (t *Task) KeySlot() uint32 {
 	if t.Extras == nil || t.Extras.UniqueKey == "" {
 		return 0

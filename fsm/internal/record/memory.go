@@ -5,17 +5,19 @@ const (
 	taskBytes       = 256
 	extrasBytes     = 256
 	rareExtrasBytes = 384
-	// The same for a Step with the Wait that it has ended, for an open Wait, and for a Parent.
+	// The approximate memory of a Step together with the Wait that it has completed, of an open
+	// Wait, and of a Parent.
 	stepBytes   = 320
 	waitBytes   = 128
 	parentBytes = 16
 
-	// longTaskParts is how many steps, waits and parents a task may have before it is long.
+	// longTaskParts is the total number of steps, waits and parents above which a task counts as
+	// long.
 	longTaskParts = 64
 )
 
-// MemorySize estimates the memory of a decoded task. It returns 0 for a task that must not be packed, because it is
-// about to change or shares its payload.
+// MemorySize estimates the memory of a decoded task in bytes. It returns 0 for a task that must not
+// be packed, because it is about to change or shares its payload.
 func (t *Task) MemorySize() int {
 	if t.Attempt != &NoAttempt && *t.Attempt != NoAttempt {
 		return 0
@@ -39,7 +41,8 @@ func (s *Steps) MemorySize() int { return s.sizeBytes + s.overhead() }
 
 func (s *Steps) overhead() int { return stepBytes*len(s.Done) + waitBytes*(len(s.Waits)+len(s.Calls)) }
 
-// IsLong reports whether t has many steps, waits and parents. Each of them can cause a read of t.
+// IsLong reports whether t has many steps, waits and parents. Each of them can cause a read of t,
+// so a long task is costly to keep packed.
 func (t *Task) IsLong() bool {
 	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longTaskParts
 }

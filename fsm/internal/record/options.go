@@ -10,11 +10,12 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// A new option that tasks keep is added in this file, and in Machine.resolveOptions of package fsm. TestEveryOptionIsKept and
-// TestEveryOptionIsSubmitted find an omission.
+// To add an option that tasks store, change this file and the method of fsm.Machine in
+// fsm/task_submit.go that builds the Options. TestEveryOptionIsKept and TestEveryOptionIsSubmitted
+// detect an omission.
 
-// Options are the settings of a task, from its submit or else from its queue. Tasks share them, so a change replaces
-// the whole struct.
+// Options are the settings of a task, taken from its submit or else from its queue. Tasks share
+// them, so a change must replace the whole struct.
 type Options struct {
 	Queue       string
 	Kind        string
@@ -25,20 +26,22 @@ type Options struct {
 	BackoffBase int64
 	BackoffMax  int64
 	Retain      int64
-	Program     string // of the kind "command"; empty: not known
-	Maker       uint64 // the number of the token with which it was submitted; 0: none
-	QueueRetain bool   // from level 3: the submit set no Retain, so the queue's retention for dead letters applies
+	Program     string // the program of a task of the kind "command", or "" if unknown
+	Maker       uint64 // the number of the token that submitted the task, or 0
+	QueueRetain bool   // the submit set no Retain, so the queue's retention for dead letters applies (level 3)
 	HasSteps    bool   // the task has recorded steps other than signals
-	HasBlobs    bool   // its worker must download blobs. Transitions change only this option and HasSteps
+	HasBlobs    bool   // the worker must download blobs; transitions change only this option and HasSteps
 
-	CompleteOutput bool // its workers are told to lose none of its output; never before level 4
+	CompleteOutput bool // workers are told not to drop any of the task's output (level 4)
 
-	// ArchiveLimit is set only in the archive's copy of a task, from level 7 on. The archive keeps that copy for at most
-	// this long after the task's end. 0 means that only the archive's period applies.
+	// ArchiveLimit is how long the archive may retain the task after it has finished. If it is 0,
+	// only the archive's own period applies. It is set only in the archive's copy of a task, from
+	// feature level 7 on.
 	ArchiveLimit int64
 }
 
-// Describe writes the options into a spec, which then refers to them and must not be changed.
+// Describe writes the options into a spec. The spec then points into o, so the caller must not
+// change the values through it.
 func (o *Options) Describe(s *fsmpb.TaskSpec) {
 	s.Queue = o.Queue
 	s.Kind = o.Kind
@@ -53,7 +56,8 @@ func (o *Options) Describe(s *fsmpb.TaskSpec) {
 	s.CompleteOutput = o.CompleteOutput
 }
 
-// hashSinceLevel2 adds the options that feature level 1 lacks. Each counts only if it is set, so that older hashes hold.
+// hashSinceLevel2 adds the options that feature level 1 does not have to the hash. An option is
+// added only if it is set, so that older hashes stay valid.
 func (o *Options) hashSinceLevel2(h base.Hash) base.Hash {
 	if o.Program != "" {
 		h = h.Text(o.Program)
@@ -70,7 +74,8 @@ func (o *Options) hashSinceLevel2(h base.Hash) base.Hash {
 	return h
 }
 
-// writeOptionsSinceLevel2 appends the options that feature level 1 lacks, as fields of a fsmpb.TaskRecord.
+// writeOptionsSinceLevel2 appends the options that feature level 1 does not have, as fields of a
+// fsmpb.TaskRecord.
 func (e *SnapshotEncoder) writeOptionsSinceLevel2(o *Options) {
 	e.Text(112, o.Program)
 	e.Number(113, o.Maker)
@@ -89,14 +94,14 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 	}
 }
 
-// handlerNeedsBlob is the rule of Task.NeedsBlobs for a step in a snapshot. The two must agree, or a master that has
-// restarted assigns differently.
+// handlerNeedsBlob applies the rule of Task.NeedsBlobs to a step in a snapshot. The two must agree,
+// or a restarted master would assign tasks differently from the others.
 func handlerNeedsBlob(r *fsmpb.StepRecord) bool {
 	step := Step{StepKey: StepKey{Kind: StepKind(r.Kind)}}
 	return r.Blob != "" && !step.IsPublished()
 }
 
-// AppendPacked appends the options in their form within a packed task, which uses protobuf's wire format.
+// AppendPacked appends the options as a packed task stores them, in protobuf's wire format.
 func (o *Options) AppendPacked(b []byte) []byte {
 	w := protofast.Writer{Buf: b}
 	w.Text(1, o.Queue)

@@ -23,10 +23,10 @@ func TestEveryOptionIsKept(t *testing.T) {
 		if got := UnpackOptions(o.AppendPacked(nil)); got == nil || *got != o {
 			t.Errorf("%s is lost when a task is packed", field.Name)
 		}
-		if o.HasSteps || o.HasBlobs { // they follow from the rest of the task
+		if o.HasSteps || o.HasBlobs { // these options are derived from the rest of the task
 			continue
 		}
-		if o.ArchiveLimit != 0 { // no task in the table has it
+		if o.ArchiveLimit != 0 { // no task in the replicated state has this option
 			continue
 		}
 		task := &Task{Options: &o, Attempt: &NoAttempt, ResultFields: &NoResultFields}

@@ -10,20 +10,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// These flags say which optional parts a packed task has.
+// These flags specify which optional parts a packed task has.
 const (
 	hasResult = 1 << iota
 	hasOrdinaryExtras
 	hasOtherExtras
 )
 
-// Packer encodes the heads of tasks, which is everything but their IDs and payloads. The zero value is ready for use.
+// Packer encodes the heads of tasks. A head has every field except the ID and the payload. The zero
+// value is ready for use.
 //
-// The fields of ordinary tasks are written one after the other. All others are written as in a snapshot, so a new rare
-// field needs no change here.
+// The fields of ordinary tasks are written in a fixed order. Other extras are written as in a
+// snapshot, so a new rare field needs no change here.
 type Packer struct {
-	lastOptions  *Options            // the options that were encoded last
-	lastEncoding []byte              // the encoding of last
+	lastOptions  *Options            // the most recently encoded options
+	lastEncoding []byte              // the encoding of lastOptions
 	cache        map[*Options][]byte // cached encodings
 }
 
@@ -98,8 +99,8 @@ func (p *Packer) packedOptions(o *Options) []byte {
 	return p.lastEncoding
 }
 
-// Unpacker decodes what a Packer has written. It caches options and strings, so that neighbouring tasks share them. The
-// zero value is ready for use.
+// Unpacker decodes the heads that a Packer has written. It caches options and strings, so that
+// neighbouring tasks share them. The zero value is ready for use.
 type Unpacker struct {
 	cache                    map[string]*Options
 	lastOptions              *Options
@@ -113,8 +114,8 @@ type Buffer struct {
 	extras ordinaryExtras
 }
 
-// Unpack decodes a task into a buffer, or into new memory if into is nil. It returns nil if the head is malformed. The
-// task refers to payload, but not to head.
+// Unpack decodes a task into a buffer, or into new memory if into is nil. It returns nil if the
+// head is malformed. The task aliases payload, but not head.
 func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	r := packed.NewHeadReader(head)
 	flags := r.Uvarint()
@@ -184,7 +185,7 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	return t
 }
 
-// CloneBytes returns a copy of b; nil if it is empty.
+// CloneBytes returns a copy of b, or nil if b is empty.
 func CloneBytes(b []byte) []byte {
 	if len(b) == 0 {
 		return nil
@@ -203,7 +204,7 @@ func (u *Unpacker) unpackOptions(b []byte) *Options {
 	o := u.cache[string(b)]
 	if o == nil {
 		o = UnpackOptions(b)
-		if u.lastOptions != nil { // most readers read one task
+		if u.lastOptions != nil { // most readers read only one task, so the first options are not put into the map
 			if u.cache == nil || len(u.cache) >= maxCachedOptions {
 				u.cache = make(map[string]*Options)
 			}

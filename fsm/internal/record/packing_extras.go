@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// Ordinary extras are those that applications give to any task: keys, labels, a trace, a batch and a
-// deadline. They are packed without protobuf.
+// Ordinary extras are the extras that applications commonly set: keys, labels, a trace, a batch and
+// a deadline. They are packed without protobuf.
 
 // ordinaryExtras lets a TaskExtras share one allocation with its labels and its trace.
 type ordinaryExtras struct {
@@ -18,7 +18,7 @@ type ordinaryExtras struct {
 	rare        *RareExtras // reused by the next decode
 }
 
-// isOrdinary reports whether x has nothing but what appendOrdinary writes.
+// isOrdinary reports whether x has only fields that appendOrdinary writes.
 func (x *RareExtras) isOrdinary() bool {
 	return x.Schedule == "" && x.pool == "" && x.Follows|x.FollowsBatch|uint64(x.FireTime) == 0 && !x.AfterRun && !x.Waiting &&
 		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil &&
@@ -96,7 +96,8 @@ func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	return x
 }
 
-// PlainExtrasFromSpec returns the concurrency key, labels and trace of a submitted task.
+// PlainExtrasFromSpec returns extras with only the concurrency key, labels and trace of a submitted
+// task.
 func PlainExtrasFromSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	o := new(ordinaryExtras)
 	o.ConcurrencyKey = spec.GetConcurrencyKey()

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// setNonZero gives v a value that is not zero.
+// setNonZero sets v, and the settable fields within it, to values other than zero.
 func setNonZero(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -32,8 +32,9 @@ func setNonZero(v reflect.Value) {
 	}
 }
 
-// TestPackingKeepsEachField sets one field after the other. A new field of a task fails here until it
-// is packed, or one of extras until isOrdinary knows it.
+// TestPackingKeepsEachField sets each field in turn, and checks that it survives packing. The test
+// fails for a new field of a task until that field is packed, and for a new field of the extras
+// until isOrdinary knows it.
 func TestPackingKeepsEachField(t *testing.T) {
 	for _, part := range []func(*Task) any{
 		func(x *Task) any { return x },
@@ -48,7 +49,7 @@ func TestPackingKeepsEachField(t *testing.T) {
 			task := &Task{ID: 1, State: Ready, Options: new(Options), Attempt: &NoAttempt, ResultFields: &NoResultFields}
 			field := reflect.ValueOf(part(task)).Elem().FieldByIndex(f.Index)
 			switch f.Name {
-			case "OnSuccess", "OnDead", "Broadcast", "Target", "Steps", "Deferral": // as a snapshot has them
+			case "OnSuccess", "OnDead", "Broadcast", "Target", "Steps", "Deferral": // these are packed in the snapshot encoding
 				if f.Type.Kind() == reflect.Pointer {
 					field.Set(reflect.New(f.Type.Elem()))
 				} else {

@@ -10,12 +10,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Class is what a worker must support to run a task: its kind, the program of a command if that is known, and features
-// of the protocol.
+// Class describes the capabilities that a worker needs to run a task: the task's kind, the program
+// of a command if that is known, and protocol features.
 type Class struct {
 	Kind, Program string
-	Steps         bool // it must support durable steps, since the task has recorded some
-	Blobs         bool // it must be able to download blobs
+	Steps         bool // the worker must support durable steps, because the task has recorded some
+	Blobs         bool // the worker must be able to download blobs
 }
 
 // String describes the class for users, as in "command ffmpeg with steps".
@@ -47,7 +47,7 @@ func DecodeClass(text string) Class {
 	return Class{Kind: kind, Program: program}
 }
 
-// Class returns what a worker must support to run a task with these options.
+// Class returns the capabilities that a worker needs to run a task with these options.
 func (o *Options) Class() Class { return Class{o.Kind, o.Program, o.HasSteps, o.HasBlobs} }
 
 // Amount is a quantity of a named resource, which a task requests or a worker offers.
@@ -92,10 +92,11 @@ func (t *Task) Needs() []Amount {
 	return t.Extras.Needs
 }
 
-// PoolName identifies the combination of Require and Needs. A queue keeps the ready tasks with one name in one pool.
+// PoolName identifies the combination of Require and Needs. A queue groups its ready tasks into
+// pools by this name.
 func (x *RareExtras) PoolName() string { return x.pool }
 
-// UpdatePoolName must follow a change of Require or Needs.
+// UpdatePoolName recomputes the pool name. Call it after changing Require or Needs.
 func (x *RareExtras) UpdatePoolName() { x.pool = poolName(x.Require, x.Needs) }
 
 // SharePool replaces the pool name, Require and Needs with equal values that other tasks already use, to save memory.
@@ -110,7 +111,7 @@ func (x *RareExtras) SharePool(name string, require []Label, needs []Amount) {
 func poolName(labels []Label, needs []Amount) string {
 	var b []byte
 	if len(needs) > 0 {
-		b = append(b, 0x80, 0, byte(len(needs))) // no length of a label is written like that
+		b = append(b, 0x80, 0, byte(len(needs))) // a non-minimal varint, which cannot be the length of a label
 	}
 	for _, a := range needs {
 		b = binary.AppendUvarint(b, uint64(len(a.Name)))
@@ -122,10 +123,10 @@ func poolName(labels []Label, needs []Amount) string {
 	return string(b)
 }
 
-// GPUs is a set of a session's GPUs: bit i stands for number i.
+// GPUs is a set of a session's GPUs. Bit i stands for GPU number i.
 type GPUs uint64
 
-// Numbers returns the GPUs of the set in ascending order; nil if it is empty.
+// Numbers returns the GPU numbers in ascending order, or nil if the set is empty.
 func (g GPUs) Numbers() (out []uint32) {
 	for ; g != 0; g &= g - 1 {
 		out = append(out, uint32(bits.TrailingZeros64(uint64(g))))

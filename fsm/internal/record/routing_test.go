@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestPoolNamesAreDistinct: different labels and needs never share a pool.
+// TestPoolNamesAreDistinct checks that different labels and resource requests never share a pool.
 func TestPoolNamesAreDistinct(t *testing.T) {
 	seen := make(map[string]int)
 	for i, tc := range []struct {

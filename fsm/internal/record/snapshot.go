@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// SnapshotEncoder writes the fields of a fsmpb.TaskRecord without building that message, because a snapshot can have
-// millions. The bytes are those of protobuf's own encoder.
+// SnapshotEncoder writes the fields of a fsmpb.TaskRecord without building that message, because a
+// snapshot can have millions of tasks. Its output is identical to protobuf's.
 type SnapshotEncoder struct{ protofast.Writer }
 
 // Task appends all fields of a task.
@@ -18,7 +18,7 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	e.Number(3, uint64(t.State))
 	e.Text(4, t.Queue)
 	e.Text(5, t.Kind)
-	if t.Target() == nil { // else its broadcast has it
+	if t.Target() == nil { // a target's payload is stored with its broadcast
 		e.Blob(6, t.Payload)
 	}
 	e.Text(7, t.ContentType)
@@ -58,12 +58,12 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	if t.Extras == nil || t.Extras.hasOnlyKey() {
 		e.Text(41, t.ConcurrencyKey())
 	} else {
-		e.Message(t.Extras.toProto()) // 37 to 102
+		e.Message(t.Extras.toProto()) // fields 37 to 102
 	}
 	e.Bool(110, t.SelfFence)
 	e.writeOptionsSinceLevel2(t.Options)
 	if t.Extras != nil && t.Extras.Steps != nil {
-		e.Message(t.Extras.Steps.toProto()) // 120 to 125
+		e.Message(t.Extras.Steps.toProto()) // fields 120 to 125
 	}
 }
 
@@ -80,7 +80,8 @@ func (e *SnapshotEncoder) writeEndedAttempt(a *EndedAttempt) {
 	e.Number(9, uint64(a.StartedAt))
 }
 
-// NextTask appends only the fields in which t differs from the task before it. t.Continues(last) must be true.
+// NextTask appends only the fields in which t differs from the previous task, last.
+// t.IsContinuationOf(last) must be true.
 func (e *SnapshotEncoder) NextTask(t, last *Task) {
 	e.Blob(6, t.Payload)
 	if t.SubmittedAt != last.SubmittedAt {
@@ -89,14 +90,14 @@ func (e *SnapshotEncoder) NextTask(t, last *Task) {
 	e.Bool(111, true)
 }
 
-// IsContinuationOf reports whether t has the id after last and differs from it only in payload and time
-// of submission.
+// IsContinuationOf reports whether t has the id after last, and differs from last only in its
+// payload and submit time. A snapshot then stores only that difference.
 func (t *Task) IsContinuationOf(last *Task) bool {
 	return t.ID == last.ID+1 && last.IsAsSubmitted() && t.IsAsSubmitted() && (t.Options == last.Options || *t.Options == *last.Options)
 }
 
-// IsAsSubmitted reports whether t is ready and has nothing but its options, its payload and the time
-// of its submit.
+// IsAsSubmitted reports whether t is Ready, and has no state other than its options, its payload
+// and its submit time.
 func (t *Task) IsAsSubmitted() bool {
 	return t.State == Ready && t.Generation == 1 && t.Extras == nil && t.RequestID == "" &&
 		t.Attempts|t.Failures|t.Crashes|t.SoloCrashes == 0 && len(t.Ended) == 0 && *t.Attempt == NoAttempt && t.isEmptyResult() &&

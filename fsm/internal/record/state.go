@@ -5,12 +5,12 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // State is the state of a task. Only fsm/lifecycle.go changes it.
 type State uint8
 
-// The states of a task. Terminal states never change within a generation.
+// The states of a task. A terminal state never changes within a generation.
 const (
-	Scheduled State = iota + 1 // waits for a time, a signal or other tasks
-	Ready                      // waits for a worker
-	Running                    // a worker runs it
-	Stopping                   // its attempt was cancelled or timed out, and the worker has not confirmed that yet
+	Scheduled State = iota + 1 // the task waits for a time, a signal or other tasks
+	Ready                      // the task waits for a worker
+	Running                    // a worker runs the task
+	Stopping                   // the attempt was cancelled or timed out, and the worker has not confirmed that yet
 	Succeeded
 	Dead
 	Cancelled
@@ -28,7 +28,7 @@ func (s State) Terminal() bool { return s >= Succeeded }
 // Cause is why an attempt ended or is stopping.
 type Cause uint8
 
-// The causes. Their numbers are stored in snapshots: append, never reuse.
+// The causes. Their numbers are stored in snapshots, so only append, and never reuse a number.
 const (
 	CauseNone Cause = iota
 	CauseCompleted
@@ -36,16 +36,16 @@ const (
 	CauseSnoozed
 	CauseReleased
 	CauseTimedOut
-	CauseExpired   // its session's heartbeats stopped
-	CauseTakenOver // a new process of its worker took over
-	CauseClosed    // its worker closed the session
+	CauseExpired   // the session's heartbeats stopped
+	CauseTakenOver // a new process of the worker took over
+	CauseClosed    // the worker closed the session
 	CauseCancelled
-	CauseRemoved // an operator removed its worker
-	CauseCannot  // its worker cannot run tasks of its class
-	CauseUnwell  // its worker lacked memory, processes or the like
-	CauseLeft    // its worker had announced its shutdown, and then its heartbeats stopped
-	CauseRevoked // its worker's token was revoked, expired or lost the permission to work on its queues
-	CauseParked  // its task was suspended, or has restarted
+	CauseRemoved // an operator removed the worker
+	CauseCannot  // the worker cannot run tasks of this class
+	CauseUnwell  // the worker ran out of memory, processes or a similar resource
+	CauseLeft    // the worker announced its shutdown, and then its heartbeats stopped
+	CauseRevoked // the worker's token was revoked, expired or lost the permission to work on its queues
+	CauseParked  // the task was suspended, or has restarted
 )
 
 // LastCause is the highest Cause that this version knows.
@@ -57,14 +57,14 @@ var causeNames = [...]string{
 	"cannot_run", "unwell", "left", "revoked", "parked",
 }
 
-// String returns the cause's name, as in "timed_out"; CauseNone is empty.
+// String returns the cause's name, as in "timed_out". It returns "" for CauseNone.
 func (c Cause) String() string { return base.EnumName(causeNames[:], int(c)) }
 
-// Verb is what a worker reported about an attempt. It is kept with ended attempts, to distinguish
-// a repeated report from a conflict.
+// Verb is the kind of report that a worker made about an attempt. An ended attempt stores it, to
+// distinguish a duplicate report from a conflicting one.
 type Verb uint8
 
-// The verbs of a worker.
+// The kinds of reports.
 const (
 	VerbNone Verb = iota
 	VerbComplete

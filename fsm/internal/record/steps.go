@@ -11,18 +11,19 @@ import (
 // StepKind distinguishes the entries of a workflow's history.
 type StepKind uint8
 
-// The kinds of steps. Their numbers are in the log: append, never reuse.
+// The kinds of steps. Their numbers are stored in the log, so only append, and never reuse a
+// number.
 const (
 	StepRun     StepKind = iota + 1 // a function that the handler has run
-	StepSleep                       // a sleep that has ended
+	StepSleep                       // a sleep that has elapsed
 	StepSignal                      // a signal, or the timeout of a wait for one
 	StepCall                        // a child task that has finished
-	StepFailure                     // level 4: a failed try of the StepRun of that name
-	StepBackoff                     // level 4: the time that has passed after that try
-	_                               // the API's number for repeated signals
-	StepRestart                     // level 4: the input with which the workflow has restarted
-	StepValue                       // level 6: a published value; Index is its version
-	StepAnswer                      // level 6: the answer to the signal with the same name and request id
+	StepFailure                     // a failed try of the StepRun with the same name (level 4)
+	StepBackoff                     // the backoff that has elapsed after a failed try (level 4)
+	_                               // reserved: the API uses this number for repeated signals
+	StepRestart                     // the input with which the workflow has restarted (level 4)
+	StepValue                       // a published value, whose Index is its version (level 6)
+	StepAnswer                      // the answer to the signal with the same name and request id (level 6)
 )
 
 // The highest StepKind that this version knows in a step, and in a wait.
@@ -34,7 +35,7 @@ const (
 // StepKey identifies a step of a task, and the wait for it.
 type StepKey struct {
 	Kind  StepKind
-	Index uint32 // counts the signals, or the failed tries, of one name
+	Index uint32 // numbers the signals, or the failed tries, that have the same name
 	Name  string
 }
 
@@ -46,32 +47,40 @@ func (k StepKey) hashByte() byte {
 	return byte(base.Hash(k.Kind).Word(uint64(k.Index)).Text(k.Name))
 }
 
-// Step is an entry in a workflow's history. A replay gets its result instead of repeating it.
+// Step is an entry in a workflow's history. A replay uses the step's result instead of running the
+// step again.
 type Step struct {
 	StepKey
 	Result      []byte // usually dropped when the task succeeds; see fsm/task_steps.go
 	ContentType string
-	Error       string // of a signal that timed out, and of a call or a try that failed
+	Error       string // set for a signal that timed out, and for a call or a try that failed
 	At          int64
-	Fence       uint64 // of the attempt that recorded it; 0: it has arrived from outside
+	Fence       uint64 // the attempt that recorded the step, or 0 if the step arrived from outside
 	Task        uint64 // the child task of a call
 
-	// From level 4 on.
-	LastFence uint64 // the newest fence when it arrived; only attempts with a greater fence have seen it
-	Ends      *Wait  // the wait that it has ended, or nil; for a step that ran beside a failure, when it began
-	Sender    string // of a signal: the name of the token
-	RequestID string // of a signal or its answer; of a restart: the receipts of the signals that earlier rounds received
-	Omitted   bool   // the call's result or error is in the child task's record only, or the value has been replaced
+	// The following fields require feature level 4.
+	LastFence uint64 // the newest fencing token when the step arrived; only later attempts have seen the step
+	// the wait that the step has completed, or nil. For a step that was running while a failure was
+	// recorded, it holds when the step started
+	Ends   *Wait
+	Sender string // the name of the token that sent a signal
+	// the request id of a signal or its answer. For a restart, the receipts of the signals that
+	// earlier rounds received
+	RequestID string
+	Omitted   bool // the call's result or error is only in the child task's record, or the value has been replaced
 
-	Unreceived bool   // level 5: the task has succeeded without this signal
-	Blob       string // level 5: instead of Result. If the step is Omitted, as below level 6, the child task owns it
+	Unreceived bool // the task has succeeded without receiving this signal (level 5)
+	// the reference to a large result, instead of Result (level 5). If the step is Omitted, the
+	// child task owns the blob. That is the case for calls below level 6
+	Blob string
 
-	// From level 6 on, a blob can have the results of many steps. Blob then names a range of it, and no blob of its own.
+	// From level 6 on, one blob, called a bundle, can hold the results of many steps. Blob then
+	// describes the range of Bundle that starts at BundleOffset, and is not a separate blob.
 	Bundle       string
 	BundleOffset uint32
 
-	Ordinal  uint32 // level 6, of a value: a replay skips this many calls that publish the name; 0: none
-	Answered bool   // level 6, of a signal: it has had an answer, which is no longer kept
+	Ordinal  uint32 // for a value, how many calls that publish its name a replay skips (level 6)
+	Answered bool   // for a signal, whether it has had an answer that is no longer retained (level 6)
 }
 
 // IsSignal reports whether a step is a signal, and not the timeout of a wait for one.
@@ -80,36 +89,37 @@ func (s *Step) IsSignal() bool { return s.Kind == StepSignal && s.Error == "" }
 // IsEarlySignal reports whether a step is a signal that arrived before a wait asked for it.
 func (s *Step) IsEarlySignal() bool { return s.IsSignal() && s.Ends == nil }
 
-// Steps holds the history and the open waits of a task. Task.EditSteps changes it.
+// Steps holds the history and the open waits of a task. Use Task.EditSteps to change it.
 type Steps struct {
-	Done   []Step  // in the order in which they were recorded
-	Waits  []*Wait // for timers and signals, oldest first
-	Calls  []*Wait // for child tasks, by their ids
-	Parked bool    // the task is Scheduled until a wait ends
-	WakeAt int64   // the suspended task wakes at this time, even if no further wait ends; 0: it does not
-	Round  uint32  // how often steps were dropped so that they are done again
+	Done   []Step  // the history, in the order in which it was recorded
+	Waits  []*Wait // the open waits for timers and signals, oldest first
+	Calls  []*Wait // the open waits for child tasks, sorted by task id
+	Parked bool    // the task is suspended: it stays Scheduled until a wait completes
+	WakeAt int64   // if not 0, the suspended task wakes at this time even if no further wait completes
+	Round  uint32  // how often steps were dropped so that they run again
 
 	Handler                        HandlerState
-	neededChildren                 []uint64  // see NeededChildren
-	keyHashes                      []byte    // StepKey.hashByte of each step in Done, which makes Find fast
-	signalCount                    int       // how many steps are signals or their timeouts
-	sizeBytes                      int       // see Size
-	runBytes                       int       // see RunBytes
-	earlySignals, earlySignalBytes int       // see EarlySignals
-	doneHash                       base.Hash // of Done, so that a change of the task need not hash all steps again
-	openHash                       base.Hash // of Waits and Calls
-	published                      PublishedUsage
+	neededChildren                 []uint64 // see NeededChildren
+	keyHashes                      []byte   // StepKey.hashByte of each step in Done, which makes Find fast
+	signalCount                    int      // how many steps are signals or their timeouts
+	sizeBytes                      int      // see Size
+	runBytes                       int      // see RunBytes
+	earlySignals, earlySignalBytes int      // see EarlySignals
+	// the running hash of Done, so that a change of the task need not hash all steps again
+	doneHash  base.Hash
+	openHash  base.Hash // the sum of the hashes of Waits and Calls
+	published PublishedUsage
 
 	blobs          []string // see OwnedBlobs
-	lastBundle     string   // the steps of one bundle follow each other
+	lastBundle     string   // the newest bundle in blobs; the steps of one bundle are consecutive
 	blobBytes      int64    // see BlobBytes
-	childBlobBytes int64    // of the large results of child tasks that the steps own
-	refersToBlobs  bool     // a step that the handler gets refers to a blob, which a child task may own
+	childBlobBytes int64    // the size of the large results of child tasks that the steps own
+	refersToBlobs  bool     // a step that is sent to the handler refers to a blob, which a child task may own
 }
 
 var emptySteps Steps
 
-// Steps returns t's history and open waits, and never nil. Only a caller of EditSteps may change them.
+// Steps returns t's history and open waits. It never returns nil. To change them, use EditSteps.
 func (t *Task) Steps() *Steps {
 	if t.Extras == nil || t.Extras.Steps == nil {
 		return &emptySteps
@@ -124,7 +134,7 @@ func (t *Task) EditSteps() *Steps {
 	return &s
 }
 
-// IsWorkflow reports whether a handler of t has recorded a step or begun to wait for one.
+// IsWorkflow reports whether a handler of t has recorded a step or started a wait.
 func (t *Task) IsWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len(t.Steps().Calls) > 0 }
 
 // Len returns the number of steps and open waits.
@@ -161,8 +171,8 @@ func (s *Steps) Find(key StepKey) *Step {
 	}
 }
 
-// Add appends a step to the history. It may share the array of earlier copies of s, which is safe because only the
-// newest version of a task is ever changed.
+// Add appends a step to the history. It may append to an array that earlier copies of s share. That
+// is safe because only the newest version of a task is ever changed.
 func (s *Steps) Add(step Step) {
 	if step.IsPublished() {
 		s.countPublished(&step)
@@ -199,7 +209,7 @@ func (s *Steps) Add(step Step) {
 	}
 }
 
-// addBlob notes the blob that a new step owns, if it has one.
+// addBlob records the blob that a new step owns, if there is one.
 func (s *Steps) addBlob(step *Step) {
 	switch {
 	case step.Bundle != "":
@@ -228,8 +238,8 @@ func (s *Steps) FindBundled(ref string) *Step {
 	return nil
 }
 
-// ReplaceSteps replaces the history and the open waits of the draft t, which must not be suspended. It keeps only the
-// round.
+// ReplaceSteps replaces the history and the open waits of the draft t, which must not be suspended.
+// Of the old Steps, only Round is preserved.
 func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	s := &Steps{Done: make([]Step, 0, len(done)), Round: t.Steps().Round}
 	for _, step := range done {
@@ -240,13 +250,14 @@ func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	return s
 }
 
-// InReplayOrder yields the steps in the order in which handlers have seen them. A step that arrives during an attempt comes
-// after all steps of that attempt, so that a replay decides a race in the same way. If since is a fence, it skips the
-// steps that this attempt was started with.
+// InReplayOrder yields the steps in the order in which handlers have seen them. A step that arrives
+// during an attempt comes after all steps of that attempt, so that a replay decides a race in the
+// same way. If since is a fencing token, InReplayOrder skips the steps that this attempt was
+// started with.
 func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 	done := s.AddedSince(since)
 	return func(yield func(*Step) bool) {
-		next := 0 // the arrivals before it have been yielded
+		next := 0 // the steps from outside before this index have been yielded
 		yieldArrivals := func(end int, seenBy uint64) bool {
 			for ; next < end && (done[next].Fence != 0 || done[next].LastFence < seenBy); next++ {
 				if done[next].Fence == 0 && !yield(&done[next]) {
@@ -268,7 +279,8 @@ func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 	}
 }
 
-// AddedSince returns the steps that were added since the attempt with this fence began, including its own.
+// AddedSince returns the steps that were added since the attempt with this fencing token started,
+// including that attempt's own steps.
 func (s *Steps) AddedSince(fence uint64) []Step {
 	first := len(s.Done)
 	for first > 0 && max(s.Done[first-1].Fence, s.Done[first-1].LastFence) >= fence {

@@ -2,15 +2,15 @@ package record
 
 import "slices"
 
-// StartPoint says when a handler began a step or a call. A retry uses it to tell whether that was a reaction to an
-// earlier step.
+// StartPoint describes when a handler started a step or a call. A retry uses it to determine
+// whether the handler may have been reacting to an earlier step.
 type StartPoint struct {
-	Fence    uint64 // of the attempt; 0 before level 4
+	Fence    uint64 // the attempt's fencing token, or 0 before level 4
 	At       int64
-	Position int // the step's index in Steps.Done, or -1 if it began earlier than that suggests
+	Position int // the step's index in Steps.Done, or -1 if the step started earlier than its index suggests
 }
 
-// StartPointAt returns when the handler began the step at a position.
+// StartPointAt returns when the handler started the step at index i of Done.
 func (s *Steps) StartPointAt(i int) StartPoint {
 	d := &s.Done[i]
 	if d.Ends != nil && d.Ends.Fence != 0 {
@@ -22,7 +22,7 @@ func (s *Steps) StartPointAt(i int) StartPoint {
 // StartPoint returns when the handler started the wait.
 func (w *Wait) StartPoint() StartPoint { return StartPoint{w.Fence, w.Since, -1} }
 
-// Follows reports whether the handler had seen the step at position i when it began b.
+// Follows reports whether the handler had already seen the step at index i at the start point b.
 func (b StartPoint) Follows(s *Steps, i int) bool {
 	switch d := &s.Done[i]; {
 	case d.LastFence != 0:
@@ -34,14 +34,17 @@ func (b StartPoint) Follows(s *Steps, i int) bool {
 	}
 }
 
-// Before returns the steps and open calls that remain after a retry from the named step. That drops the steps with this
-// name, and everything that the handler began after seeing the first of them. Other signals remain, because the handler
-// did not cause them. So does a restart, which holds the handler's input. Values and answers remain for their readers.
-// Only the answer to a signal that is dropped goes with it, so that its sender can ask again.
+// Before returns the steps and open calls that remain after a retry from the named step. The retry
+// drops the steps with this name, and everything that the handler started after it saw the first of
+// them.
+//
+// Signals with other names remain, because the handler did not cause them. A restart remains,
+// because it holds the handler's input. Values and answers remain for their readers, except that
+// the answer to a dropped signal is dropped too, so that its sender can ask again.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
 	isDropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
-	firstStarts := make(map[string]StartPoint) // the tries of a step stay or go together
+	firstStarts := make(map[string]StartPoint) // the tries of a step are kept or dropped together
 	droppedRequests := make(map[string]bool)   // the request ids of the signals that are dropped
 	for i, d := range s.Done {
 		if d.Name == name && d.IsSignal() {

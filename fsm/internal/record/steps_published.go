@@ -6,29 +6,30 @@ import (
 	"slices"
 )
 
-// Published values and answers are steps for the readers of a task. Its handler never gets them back, so they have no
-// part in the order of a replay, and they outlast a success and a restart.
+// Published values and answers are steps that exist for the readers of a task. They are never sent
+// back to the handler, so they do not affect the order of a replay. They survive a success and a
+// restart.
 
 // IsPublished reports whether a step is a value or an answer.
 func (s *Step) IsPublished() bool { return s.Kind == StepValue || s.Kind == StepAnswer }
 
-// ResultSize returns the size of a step's result, whether it is small or large.
+// ResultSize returns the size of a step's result, whether it is inline or in a blob.
 func (s *Step) ResultSize() int64 { return int64(len(s.Result)) + BlobSize(s.Blob) }
 
-// PublishedUsage adds up the values and answers of a history.
+// PublishedUsage holds the counts and sizes of the values and answers in a history.
 type PublishedUsage struct {
-	Steps  int   // their part of Steps.Len
-	Inline int   // their part of Steps.Size
-	Large  int64 // their part of Steps.BlobBytes
+	Steps  int   // their contribution to Steps.Len
+	Inline int   // their contribution to Steps.Size
+	Large  int64 // their contribution to Steps.BlobBytes
 
-	Names       int   // of values
-	ValueBytes  int64 // of the results of the latest values
+	Names       int   // the number of distinct value names
+	ValueBytes  int64 // the total size of the latest versions of all values
 	Outdated    int64 // the bytes that replaced values take
 	Answers     int
-	AnswerBytes int64 // of their results
+	AnswerBytes int64 // the size of the answers' results
 }
 
-// Published returns the amounts of the values and answers.
+// Published returns the counts and sizes of the values and answers.
 func (s *Steps) Published() PublishedUsage { return s.published }
 
 // countPublished counts a value or an answer that is about to be added.
@@ -54,7 +55,7 @@ func (s *Steps) countPublished(step *Step) {
 	}
 }
 
-// versions yields the values of a name, newest first.
+// versions yields the versions of the value with this name, newest first.
 func (s *Steps) versions(name string) iter.Seq[*Step] {
 	return func(yield func(*Step) bool) {
 		want := StepKey{Kind: StepValue, Name: name}.hashByte()
@@ -74,7 +75,7 @@ func (s *Steps) Value(name string) *Step {
 	return nil
 }
 
-// ReplayedValue returns the latest value of a name that a replay skips, or nil.
+// ReplayedValue returns the latest version of a value that a replay does not publish again, or nil.
 func (s *Steps) ReplayedValue(name string) *Step {
 	for d := range s.versions(name) {
 		if d.Ordinal > 0 {
@@ -84,7 +85,8 @@ func (s *Steps) ReplayedValue(name string) *Step {
 	return nil
 }
 
-// FindRequest returns the answer to a signal, or else the signal, or nil.
+// FindRequest returns the answer to the signal with this name and request id. If there is no
+// answer, it returns the signal, or nil if that is missing too.
 func (s *Steps) FindRequest(name, requestID string) *Step {
 	for i := len(s.Done) - 1; i >= 0; i-- {
 		if d := &s.Done[i]; d.RequestID == requestID && d.Name == name && (d.Kind == StepAnswer || d.IsSignal()) {
@@ -103,8 +105,9 @@ func (t *Task) RewriteSteps(done []Step) {
 	s.Handler = before.Handler
 }
 
-// RepublishAfter has the next replay of the draft t publish values again: those for which isRedone is true, back to
-// the last other step for which it is true. Readers keep seeing them until then.
+// RepublishAfter makes the next replay of the draft t publish some values again. It walks the
+// history backwards, and selects each value for which isRedone is true, until it meets another kind
+// of step for which isRedone is true. Readers continue to see the old values until the replay.
 func (t *Task) RepublishAfter(isRedone func(*Step) bool) {
 	if t.Steps().published.Names == 0 {
 		return
@@ -129,8 +132,10 @@ func (t *Task) RepublishAfter(isRedone func(*Step) bool) {
 	}
 }
 
-// RepublishLastValues follows an attempt of the draft t that was neither suspended nor completed. The next attempt
-// does the work after its last step again, and may publish something else.
+// RepublishLastValues makes the next attempt of the draft t publish the values again that the
+// current attempt published after its last step. Call it when an attempt ends without being
+// suspended or completed. The next attempt redoes the work after that step, and may publish
+// different values.
 func (t *Task) RepublishLastValues() {
 	fence := t.Fence
 	t.RepublishAfter(func(d *Step) bool { return d.Fence == fence })

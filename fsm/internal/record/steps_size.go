@@ -3,10 +3,10 @@ package record
 // Size returns the bytes of the steps and open waits, without their blobs.
 func (s *Steps) Size() int { return s.sizeBytes }
 
-// RunBytes returns the part of Size that is the results of the handler's functions.
+// RunBytes returns the part of Size that the results of StepRun steps take.
 func (s *Steps) RunBytes() int { return s.runBytes }
 
-// EarlySignals returns the parts of Len and Size that are early signals.
+// EarlySignals returns how much early signals contribute to Len and to Size.
 func (s *Steps) EarlySignals() (count, size int) { return s.earlySignals, s.earlySignalBytes }
 
 // BlobBytes returns the size of the blobs that the steps own, except for the results of child tasks.
@@ -17,7 +17,8 @@ func (s *Step) Size() int {
 	return len(s.Name) + s.inlineResultSize() + len(s.ContentType) + len(s.Error) + len(s.Sender) + len(s.RequestID)
 }
 
-// inlineResultSize is the part of Size that is the result or its reference. A bundled result counts only with its bundle.
+// inlineResultSize returns the part of Size that the result or its reference takes. A bundled
+// result counts only as part of its bundle.
 func (s *Step) inlineResultSize() int {
 	if s.Bundle != "" {
 		return 0
@@ -25,7 +26,7 @@ func (s *Step) inlineResultSize() int {
 	return len(s.Result) + len(s.Blob)
 }
 
-// addSize counts a new step.
+// addSize adds a new step to the size counters.
 func (s *Steps) addSize(step *Step) {
 	s.sizeBytes += step.Size()
 	switch {

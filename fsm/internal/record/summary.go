@@ -7,21 +7,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// The summary of a finished task lets retention remove it without reading it. It has the task's hash in 8 bytes, and then
-// 2 bytes each for its RecordBytes, the number of its options, and the number of its ending.
+// The summary of a finished task lets retention remove the task without reading it. A summary has 8
+// bytes for the task's hash, and then 2 bytes each for its RecordBytes, the number of its interned
+// options, and the number of its interned finalStatus.
 
 const (
-	// MaxSummarizedBytes is the RecordBytes from which a task has no summary. Its head is read, which costs little beside
-	// its payload.
+	// MaxSummarizedBytes is the exclusive limit on the RecordBytes of a task with a summary.
+	// Retention reads the head of a larger task, which costs little compared with its payload.
 	MaxSummarizedBytes = 4 << 10
-	// maxInternedValues bounds the memory of the options, and of the endings, that only summaries refer to.
+	// maxInternedValues limits the number of options, and separately of final statuses, that
+	// summaries refer to, and so bounds their memory.
 	maxInternedValues = 1 << 14
 )
 
-// zeroPayload stands for the data of a summarized task. It is never written.
+// zeroPayload substitutes for the data of a summarized task. It is never written.
 var zeroPayload [MaxSummarizedBytes]byte
 
-// finalStatus is how a task has finished, as far as indexes and events need it.
+// finalStatus holds the facts about a finished task that indexes and events need.
 type finalStatus struct {
 	worker               string
 	state                State
@@ -34,8 +36,8 @@ type Summarizer struct {
 	statuses packed.Interner[finalStatus]
 }
 
-// Summarize implements packed.Summarizer. Dead letters and tasks with rare extras are in further indexes, so they have no
-// summary.
+// Summarize implements packed.Summarizer. Dead letters and tasks with rare extras get no summary,
+// because they are in further indexes.
 func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
 	if t.State == Dead || !t.Extras.IsPlain() {
 		return s, false
@@ -68,7 +70,7 @@ func (x *Summarizer) Release(s packed.Summary) {
 	x.statuses.Release(status)
 }
 
-// Shared returns how many options and endings the summaries refer to.
+// Shared returns how many distinct options and final statuses the summaries refer to.
 func (x *Summarizer) Shared() int { return x.options.Len() + x.statuses.Len() }
 
 // OptionsOf returns the options of a summarized task.
@@ -77,8 +79,8 @@ func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
 	return x.options.Value(number)
 }
 
-// StandIn builds a task in a buffer that has the ID, options, state, generation, attempts, last worker, end time, hash and
-// RecordBytes of a summarized one, and nothing else.
+// StandIn builds a placeholder for a summarized task in a buffer. The placeholder has only the
+// task's ID, options, state, generation, attempts, last worker, finish time, hash and RecordBytes.
 func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
 	optionsNumber, statusNumber := internedNumbers(&s)
 	options := x.options.Value(optionsNumber)

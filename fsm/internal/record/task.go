@@ -6,53 +6,54 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Task is one unit of work. A stored task is immutable, with everything that it points to. Times are Unix nanoseconds
-// of the state machine's clock, durations are nanoseconds, and zero means none.
+// Task is one unit of work. A stored task is immutable, and so is everything that it points to.
+// Times are Unix nanoseconds of the state machine's clock, durations are nanoseconds, and zero
+// means not set.
 //
-// Every change copies the struct. Fields that most tasks share, or do not use while they wait, are therefore behind
-// pointers.
+// Every change copies the struct. Fields that most tasks share, or do not use while they wait, are
+// therefore behind pointers.
 type Task struct {
 	ID         uint64
-	Generation uint32 // from 1; a manual retry starts the next
+	Generation uint32 // starts at 1; a manual retry increments it
 	State      State
 
-	*Options      // shared by tasks of a queue with equal options
-	*Attempt      // never nil: NoAttempt if there is none
-	*ResultFields // never nil: NoResultFields if there are none
+	*Options      // shared by the tasks of a queue that have equal options
+	*Attempt      // never nil; &NoAttempt if the task has none
+	*ResultFields // never nil; &NoResultFields if the task has none
 
 	Payload   []byte
 	RequestID string
 	Extras    *TaskExtras // nil for most tasks
 
 	SubmittedAt int64
-	EligibleAt  int64 // its place in the queue within its priority; a crash does not change it
+	EligibleAt  int64 // orders the task among those of its priority; a crash does not change it
 	ExpiresAt   int64
 	FinishedAt  int64
 
 	Attempts    uint32 // assignments in this generation
-	Failures    uint32 // failures and timeouts: bounded by MaxAttempts
-	Crashes     uint32 // sessions lost while they ran it
-	SoloCrashes uint32 // of these, while it ran alone
+	Failures    uint32 // failures and timeouts, limited by MaxAttempts
+	Crashes     uint32 // sessions that were lost while they ran the task
+	SoloCrashes uint32 // crashes while the task ran alone in its session
 
 	Ended []EndedAttempt // oldest first, at most KeepEnded
 
 	submittedHash base.Hash // caches hashSubmitted, so that removing a task need not read its payload
 }
 
-// Absent stands for the old version of a new task, and for the new version of a removed task, when indexes are updated.
-// Its state is 0.
+// Absent is the placeholder for the old version of a new task, and for the new version of a removed
+// task, when indexes are updated. Its state is 0.
 var Absent = Task{Options: new(Options), Attempt: &NoAttempt, ResultFields: &NoResultFields}
 
-// ResultFields hold what a task's last attempt has reported, and why the task is in its state. Task.EditResultFields
-// changes them.
+// ResultFields holds the report of a task's last attempt, and the reason for the task's state. Use
+// Task.EditResultFields to change it.
 type ResultFields struct {
 	Result            []byte
 	ResultContentType string
 	Error             string
-	Reason            string // why Dead, Cancelled or Stopping
+	Reason            string // why the task is Dead, Cancelled or Stopping
 }
 
-// NoResultFields are shared by all tasks without a result. They are never written to.
+// NoResultFields is shared by all tasks without a result. It must not be changed.
 var NoResultFields ResultFields
 
 // isEmptyResult reports whether all fields are empty.
@@ -88,7 +89,8 @@ func (t *Task) Unfinished() bool { return t.State != 0 && !t.State.Terminal() }
 // IsPending reports whether t is Scheduled or Ready.
 func (t *Task) IsPending() bool { return t.State == Scheduled || t.State == Ready }
 
-// IsHeldBySession reports whether t occupies a slot of a worker's session. An open broadcast is Running without one.
+// IsHeldBySession reports whether t occupies a slot of a worker's session. An open broadcast is
+// Running, but has no session.
 func (t *Task) IsHeldBySession() bool {
 	return (t.State == Running || t.State == Stopping) && t.Session != 0
 }
@@ -96,8 +98,8 @@ func (t *Task) IsHeldBySession() bool {
 // Cancelling reports whether t is stopping because it was cancelled.
 func (t *Task) Cancelling() bool { return t.State == Stopping && t.StopCause == CauseCancelled }
 
-// HasStarted reports whether t has started in this generation; a broadcast starts when its
-// audience is fixed.
+// HasStarted reports whether t has started in this generation. A broadcast starts when its audience
+// is determined.
 func (t *Task) HasStarted() bool {
 	b := t.Broadcast()
 	return t.Attempts > 0 || (b != nil && b.Until != 0)

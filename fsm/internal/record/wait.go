@@ -12,19 +12,19 @@ import (
 type Wait struct {
 	StepKey
 	Since int64
-	Until int64  // its deadline; 0: none
+	Until int64  // the deadline, or 0
 	Task  uint64 // the child task of a call
 
-	// From level 4 on.
-	Fence  uint64 // of the attempt that started it
-	Group  string // the calls of a group wake their task when all of them have ended
-	Limit  uint32 // how many calls of the group run concurrently; 0: all
+	// The following fields require feature level 4.
+	Fence  uint64 // the attempt that started the wait
+	Group  string // the calls of a group wake their task only when all of them have finished
+	Limit  uint32 // how many calls of the group may run concurrently, or 0 for all
 	Resume bool   // the child task was still stopping when its caller was retried
 
-	InputDigest uint64 // level 6: of a call, as its worker has computed it
+	InputDigest uint64 // the digest of a call's input, as its worker has computed it (level 6)
 }
 
-// hash is the wait's part of Steps.openHash. It is 0 for a wait from before level 4.
+// hash returns the wait's contribution to Steps.openHash. It is 0 for a wait from before level 4.
 func (w *Wait) hash() base.Hash {
 	if w.Fence == 0 && !w.Resume {
 		return 0
@@ -47,8 +47,8 @@ func (s *Steps) Open() iter.Seq[*Wait] {
 	}
 }
 
-// BlockingWait returns the first wait of a suspended task. It returns nil for other tasks, and for a task that waits only
-// for room for its children.
+// BlockingWait returns the first open wait of a suspended task. It returns nil if the task is not
+// suspended, or if it waits only for capacity for its children.
 func (s *Steps) BlockingWait() *Wait {
 	switch {
 	case !s.Parked, len(s.Waits)+len(s.Calls) == 0:
@@ -59,7 +59,7 @@ func (s *Steps) BlockingWait() *Wait {
 	return s.Calls[0]
 }
 
-// waitList returns the list for the waits of a kind.
+// waitList returns the list that holds the waits of a kind.
 func (s *Steps) waitList(kind StepKind) *[]*Wait {
 	if kind == StepCall {
 		return &s.Calls

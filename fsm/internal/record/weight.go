@@ -6,18 +6,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Weight is the size in bytes of the application's data in a task: its payload, result, steps, signals and files. The
-// limits of queues, retention and spilling all start from it (S50).
+// Weight is the size in bytes of the application's data in a task: its payload, result, steps,
+// signals and files. Queue limits, retention and spilling are all based on it (S50).
 type Weight struct {
-	Inline int64 // in the record
-	Large  int64 // in the blobs that the task owns
+	Inline int64 // bytes in the record itself
+	Large  int64 // bytes in the blobs that the task owns
 	Result int64 // the part of Inline or Large that is the result
 }
 
 // Total returns the size of all data, wherever it is stored.
 func (w Weight) Total() int64 { return w.Inline + w.Large }
 
-// Weight returns what t weighs. Its cost does not depend on the length of the history.
+// Weight returns the size of t's application data. Its cost does not depend on the length of the
+// history.
 func (t *Task) Weight() Weight {
 	w := Weight{Inline: int64(len(t.Payload) + len(t.Result)), Result: int64(len(t.Result))}
 	if t.Extras.IsPlain() {
@@ -39,8 +40,8 @@ func (t *Task) CallbackBytes() int64 {
 	return int64(t.Extras.FollowUpBytes)
 }
 
-// RecordBytes returns the size of a finished task's record without its blobs: Weight.Inline, with its errors, keys,
-// labels and remaining callbacks.
+// RecordBytes returns the size of a finished task's record without its blobs. That is Weight.Inline
+// plus the task's errors, keys, labels and remaining callbacks.
 func (t *Task) RecordBytes() int64 {
 	n := len(t.Error) + len(t.Kind) + len(t.RequestID)
 	for i := range t.Ended {
@@ -55,7 +56,7 @@ func (t *Task) RecordBytes() int64 {
 	return t.Weight().Inline + int64(n)
 }
 
-// recordBytes is the part of Task.RecordBytes that the extras add to the weight.
+// recordBytes returns the bytes that the extras add to Task.RecordBytes, beyond Weight.Inline.
 func (x *TaskExtras) recordBytes() int {
 	n := 16 * len(x.After)
 	for _, label := range x.Labels {

@@ -2,7 +2,8 @@ package search
 
 import "github.com/taskraft/taskraft/fsm/internal/index"
 
-// Freeze returns a copy, which another goroutine may encode while x changes. It lacks the awaited steps.
+// Freeze returns a snapshot, which another goroutine may encode while x changes. The snapshot omits
+// the index of awaited steps.
 func (x *Index) Freeze() *Index {
 	frozen := &Index{kinds: x.kinds.freeze(), workers: x.workers.freeze(), labels: x.labels.Freeze()}
 	for state := range x.states {
@@ -11,7 +12,7 @@ func (x *Index) Freeze() *Index {
 	return frozen
 }
 
-// Encode writes what Freeze has copied.
+// Encode writes the parts of the index that Freeze copies.
 func (x *Index) Encode(e *index.Encoder) {
 	for state := range x.states {
 		x.states[state].Encode(e)
@@ -21,7 +22,7 @@ func (x *Index) Encode(e *index.Encoder) {
 	x.labels.Encode(e)
 }
 
-// Decode reads what Encode has written.
+// Decode reads an index that [Index.Encode] has written.
 func Decode(d *index.Decoder) Index {
 	x := NewIndex()
 	for state := range x.states {
@@ -33,7 +34,8 @@ func Decode(d *index.Decoder) Index {
 	return x
 }
 
-// ReplaceWith takes over everything that Decode has read, and keeps the awaited steps.
+// ReplaceWith replaces x with an index that Decode has returned, but preserves x's index of awaited
+// steps.
 func (x *Index) ReplaceWith(decoded *Index) {
 	waits := x.waits
 	*x = *decoded

@@ -2,20 +2,20 @@ package search
 
 import "github.com/taskraft/taskraft/fsm/internal/index"
 
-// idSets has a set of ids for each key except the empty one. Changes often come in runs with the
-// same key, so the last set is cached.
+// idSets maps each non-empty key to a set of ids. Consecutive changes often have the same key, so
+// the most recently used set is cached.
 type idSets struct {
 	sets      map[string]*index.IDSet
 	cachedKey string
-	cachedSet *index.IDSet // the set of key; nil: not cached
+	cachedSet *index.IDSet // the set of cachedKey, or nil if none is cached
 }
 
-// maxEmptySets is how many keys may keep sets without ids.
+// maxEmptySets is the number of keys up to which sets that become empty are retained for reuse.
 const maxEmptySets = 256
 
 func newIDSets() idSets { return idSets{sets: make(map[string]*index.IDSet)} }
 
-// get returns the set of a key, nil when it has none.
+// get returns the set of a key, or nil if the key has none.
 func (s *idSets) get(key string) *index.IDSet {
 	if s.cachedSet == nil || s.cachedKey != key {
 		s.cachedKey = key

@@ -7,15 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Index has a set of task IDs for each state, kind, worker, label and awaited step. Methods that add or remove a task
-// also take the set of its queue, which the queue owns.
+// Index has a set of task IDs for each state, kind, worker, label and awaited step. Each queue owns
+// the set of its own tasks, so the methods that add or remove a task take that set as an argument.
 type Index struct {
 	states     [record.Cancelled + 1]index.IDSet
 	kinds      idSets
-	labels     index.TermIndex // its terms are labels in the form of Label.Append
-	termBuffer []byte          // a buffer for one such term
-	workers    idSets          // by the worker that holds a task, or held it last
-	waits      idSets          // by the step that a suspended task waits for
+	labels     index.TermIndex // the terms are labels, encoded by Label.Append
+	termBuffer []byte          // scratch space for encoding one term
+	workers    idSets          // keyed by the worker that holds a task, or held it last
+	waits      idSets          // keyed by the step that a suspended task waits for
 	empty      index.IDSet     // always empty
 }
 
@@ -24,7 +24,8 @@ func NewIndex() Index {
 	return Index{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets()}
 }
 
-// Update reindexes a task that changes from old to t, apart from its labels. For a new task, old is &record.Absent.
+// Update reindexes a task that changes from old to t, except for its labels. For a new task, old is
+// &record.Absent.
 func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	if old == &record.Absent {
 		x.addQueueAndKind(queue, t.ID, t.Kind)
@@ -47,7 +48,7 @@ func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	}
 }
 
-// Remove removes a task, apart from its labels.
+// Remove removes a task from the index, except for its labels.
 func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
 	x.states[t.State].Remove(t.ID)
 	x.removeQueueAndKind(queue, t.ID, t.Kind)
@@ -109,7 +110,7 @@ func (x *Index) removeQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	x.kinds.remove(kind, id)
 }
 
-// maxIndexedCalls is how many of its open calls a suspended task can be found by.
+// maxIndexedCalls is how many open calls of a suspended task are indexed for searches.
 const maxIndexedCalls = 16
 
 // awaitedNames returns the sorted names of the waits by which a search finds a suspended task.

@@ -16,8 +16,8 @@ func Terms(labels []record.Label) [][]byte {
 	return terms
 }
 
-// AddLabels indexes the labels of a task, unless that was done while it was staged. The index keeps only hashes of
-// labels, so it calls getTerms to get the Terms of other tasks.
+// AddLabels indexes the labels of a task, unless they were indexed while the task was staged. The
+// index stores only hashes of labels, so it calls getTerms for the Terms of other tasks.
 func (x *Index) AddLabels(id uint64, labels []record.Label, getTerms index.TermsFunc) {
 	if len(labels) == 0 || x.labels.Has(id) {
 		return
@@ -28,7 +28,8 @@ func (x *Index) AddLabels(id uint64, labels []record.Label, getTerms index.Terms
 	}
 }
 
-// ChangeLabels updates the indexes for the replacement of old with t. getTerms must already return the labels of t.
+// ChangeLabels updates the label index when t replaces old. getTerms must already return the labels
+// of t.
 func (x *Index) ChangeLabels(old, t *record.Task, getTerms index.TermsFunc) {
 	if !slices.Equal(old.Labels(), t.Labels()) {
 		x.labels.Update(t.ID, Terms(old.Labels()), getTerms)

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Query finds the IDs in a range that are in every required set, and in the set of at least one wanted state. A block
-// of 4,096 IDs costs one lookup and 64 words per set, so a page of results among a million tasks costs little more than
-// the tasks that it shows.
+// Query finds the IDs in a range that are in every required set, and in the set of at least one
+// wanted state. A block of 4,096 IDs costs one lookup and 64 word operations per set, so finding a
+// page of results among a million tasks costs little more than reading the tasks on that page.
 type Query struct {
 	index            *Index
 	getTerms         index.TermsFunc
@@ -21,8 +21,9 @@ type Query struct {
 	low, high        uint64
 }
 
-// Query translates a filter, in which unset fields match all tasks up to lastID. The caller has to apply the filter's
-// queue, dead-letter group, batch and times, with Require, From and UpTo.
+// Query builds a query from a filter. A filter without fields matches all tasks up to lastID. The
+// caller must apply the filter's queue, dead-letter group, batch and times itself, with Require,
+// From and UpTo.
 func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFunc) Query {
 	q := Query{index: x, getTerms: getTerms, low: max(f.GetFirst(), 1), high: lastID}
 	if f.GetLast() != 0 {
@@ -52,13 +53,13 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFu
 		q.Require(x.waits.sets[f.GetWaitsFor()])
 	}
 	if len(f.GetRuns()) > 0 {
-		ids, _ := index.IDSetFromRuns(f.GetRuns(), lastID) // up to the first run that is invalid
+		ids, _ := index.IDSetFromRuns(f.GetRuns(), lastID) // on error, ids has the runs before the first invalid one
 		q.Require(ids)
 	}
 	return q
 }
 
-// Require restricts the query to the IDs in a set. With nil, nothing matches.
+// Require restricts the query to the IDs in a set. If set is nil, nothing matches.
 func (q *Query) Require(set *index.IDSet) {
 	q.required = append(q.required, cmp.Or(set, &q.index.empty))
 }
@@ -106,7 +107,7 @@ func (q *Query) candidateBlocks() []uint64 {
 	return slices.Compact(out)
 }
 
-// matchBlock returns a bit for each matching ID in a block.
+// matchBlock returns a bitmap of the matching IDs in the block with this base.
 func (q *Query) matchBlock(base uint64) index.BlockMask {
 	var found, mask index.BlockMask
 	for _, set := range q.states {
@@ -134,7 +135,7 @@ func (q *Query) matchBlock(base uint64) index.BlockMask {
 			}
 		}
 	}
-	for i := 0; i < len(q.labels) && found != (index.BlockMask{}); i++ { // last, because this reads a task
+	for i := 0; i < len(q.labels) && found != (index.BlockMask{}); i++ { // labels come last, because matching them reads a task
 		for w, word := range q.index.labels.Block(q.labels[i], base, q.getTerms) {
 			found[w] &= word
 		}

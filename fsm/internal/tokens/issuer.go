@@ -20,7 +20,8 @@ func (t *Table) Issuer(name string) *fsmpb.Issuer {
 	return nil
 }
 
-// findIssuer returns the index in t.issuers that a name has or would get, and whether it is there.
+// findIssuer returns the index of the named issuer in t.issuers, or the index at which to insert
+// it, and whether it exists.
 func (t *Table) findIssuer(name string) (int, bool) {
 	return slices.BinarySearchFunc(t.issuers, name, func(i *fsmpb.Issuer, name string) int { return cmp.Compare(i.Name, name) })
 }
@@ -33,7 +34,8 @@ func (t *Table) PutIssuer(issuer *fsmpb.Issuer) {
 	t.contentHash += hashIssuer(issuer)
 }
 
-// RemoveIssuer removes an issuer, if it exists. Its tokens are left to the caller.
+// RemoveIssuer removes an issuer, if it exists. It does not remove the tokens that are bound to the
+// issuer.
 func (t *Table) RemoveIssuer(name string) {
 	if i, ok := t.findIssuer(name); ok {
 		t.contentHash -= hashIssuer(t.issuers[i])
@@ -49,8 +51,8 @@ func (t *Table) TokensOfIssuer(name string) []*Token {
 // IsEmailClaim reports whether a claim, written as NAME=VALUE, is about the email address.
 func IsEmailClaim(claim string) bool { return strings.HasPrefix(claim, "email=") }
 
-// RedefinedClaims returns the claims whose rules match other people in next than in old, so that an earlier match
-// proves nothing. old may be nil.
+// RedefinedClaims returns the claims whose rules match different users in next than in old, so that
+// an earlier match no longer proves anything. old may be nil.
 func RedefinedClaims(old, next *fsmpb.Issuer) map[string]bool {
 	wasPattern := make(map[string]bool)
 	for _, rule := range old.GetRules() {
@@ -66,13 +68,13 @@ func RedefinedClaims(old, next *fsmpb.Issuer) map[string]bool {
 	return redefined
 }
 
-// hashIssuer covers all fields of an issuer.
+// hashIssuer hashes all fields of an issuer.
 func hashIssuer(i *fsmpb.Issuer) base.Hash {
 	h := base.Hash(2).Word(i.Revision).Word(uint64(i.LoginFor)).Word(uint64(i.KeysFetched)).List(i.Scopes).List(i.Keys).
 		List([]string{i.Name, i.Url, i.Audience, i.ClientId, i.RedirectUrl, i.Ca, i.AuthorizationUrl, i.TokenUrl, i.UserinfoUrl})
 	for _, r := range i.Rules {
 		h = h.Text(r.Claim).List(r.Rights)
-		if r.Pattern { // issuers without the fields of level 6 keep their hash
+		if r.Pattern { // hashed only if set, so that issuers from before level 6 keep their hash
 			h = h.Word(1)
 		}
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// numPermanentAddresses is how many of a person's earliest addresses are kept for good. People can often edit their address
-// at the provider, and must not be able to make the token forget the original one.
+// numPermanentAddresses is how many of a person's earliest email addresses are retained
+// permanently. Users can often edit their address at the provider, and must not be able to make the
+// token lose the original address.
 const numPermanentAddresses = 4
 
 // Person is the part of a token that single sign-on maintains. It is immutable.
@@ -24,7 +25,8 @@ func (p *Person) hasClaim(claim string) bool {
 	return found
 }
 
-// AddressesAfter returns the person's addresses after a login that has named some.
+// AddressesAfter returns the addresses to store after a login: the person's earliest addresses,
+// followed by the other addresses in login.
 func (p *Person) AddressesAfter(login []string) []string {
 	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numPermanentAddresses)])
 	for _, address := range login {
@@ -35,8 +37,9 @@ func (p *Person) AddressesAfter(login []string) []string {
 	return all
 }
 
-// WithClaims returns a copy of a person's token with the roles that an issuer's rules grant for claims. Nothing else
-// gives a person a role. Without a matching rule the copy has no secrets either, which ends the person's logins.
+// WithClaims returns a copy of a person's token with the roles that an issuer's rules grant for
+// claims. This is the only way in which a person gets roles. If no rule matches, the copy has no
+// secrets either, which invalidates the person's logins.
 func (t *Token) WithClaims(issuer *fsmpb.Issuer, claims []string) *Token {
 	next := *t
 	offered := Person{Claims: slices.Sorted(slices.Values(claims))}
@@ -44,7 +47,7 @@ func (t *Token) WithClaims(issuer *fsmpb.Issuer, claims []string) *Token {
 	var grants []rights.Grant
 	for _, rule := range issuer.Rules {
 		if offered.hasClaim(rule.Claim) {
-			granted, _ := rights.Parse(rule.Rights) // as in FromSpec
+			granted, _ := rights.Parse(rule.Rights) // the error is ignored, as in FromSpec
 			grants = append(grants, granted...)
 			next.Person.Claims = append(next.Person.Claims, rule.Claim)
 		}

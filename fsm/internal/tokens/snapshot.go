@@ -43,7 +43,7 @@ func (t *Table) AddToSnapshot(r *fsmpb.Meta) {
 // FromSnapshot is the inverse of AddToSnapshot. It reports whether the records are consistent.
 func FromSnapshot(r *fsmpb.Meta) (*Table, bool) {
 	t := new(Table).Clone()
-	if len(r.RemovedTokens) > base.MaxTokens { // a restore that keeps tokens can exceed the other limits
+	if len(r.RemovedTokens) > base.MaxTokens { // only this limit is checked, because a restore that keeps tokens can exceed the others
 		return nil, false
 	}
 	for i, in := range r.Issuers {

@@ -12,15 +12,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/wildcard"
 )
 
-// Table holds all tokens and issuers at one position of the log. To change it, edit a Clone and call UpdateNextExpiry.
-// After that it is immutable, and any goroutine may read it.
+// Table holds all tokens and issuers at one position of the log. To change it, edit a Clone and
+// then call UpdateNextExpiry. After that the table is immutable, and any goroutine may read it.
 type Table struct {
-	sorted         []*Token // by name
+	sorted         []*Token // all tokens, sorted by name
 	byNumber       map[uint64]*Token
 	byID           map[[16]byte]*Token
 	bySum          map[[32]byte]*Token
 	byBinding      map[Binding]*Token
-	issuers        []*fsmpb.Issuer // by name
+	issuers        []*fsmpb.Issuer // sorted by name
 	tombstones     []*Tombstone    // oldest first, at most MaxTokens
 	tombstoneByID  map[[16]byte]*Tombstone
 	tombstoneBySum map[[32]byte]*Tombstone
@@ -54,8 +54,9 @@ func (t *Table) WithSum(sum [32]byte) *Token { return t.bySum[sum] }
 // BoundTo returns the token of an account at an identity provider, or nil.
 func (t *Table) BoundTo(b Binding) *Token { return t.byBinding[b] }
 
-// ForSubject returns the token that applies to a subject, or nil: the token of exactly that subject, or else the most
-// specific pattern that matches. Without an exact match it reads all tokens, so cache the result.
+// ForSubject returns the token that applies to a subject, or nil. That is the token of exactly this
+// subject, or else the token with the most specific matching pattern. Without an exact match
+// ForSubject scans all tokens, so callers should cache the result.
 func (t *Table) ForSubject(issuer, subject string) *Token {
 	if exact := t.BoundTo(Binding{Issuer: issuer, Subject: subject}); exact != nil {
 		return exact
@@ -72,7 +73,8 @@ func (t *Table) ForSubject(issuer, subject string) *Token {
 	return best
 }
 
-// findToken returns the index in t.all that a name has or would get, and whether it is there.
+// findToken returns the index of the named token in t.sorted, or the index at which to insert it,
+// and whether it exists.
 func (t *Table) findToken(name string) (int, bool) {
 	return slices.BinarySearchFunc(t.sorted, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
 }
@@ -86,8 +88,8 @@ func (t *Table) UnusedName(wanted string) string {
 	return name
 }
 
-// IsSecretTaken reports whether one of the secrets belongs to a token other than old, or has a tombstone. A late retry of
-// a command must not bring a removed token back.
+// IsSecretTaken reports whether one of the secrets belongs to a token other than old, or has a
+// tombstone. Tombstones count so that a late retry of a command cannot recreate a removed token.
 func (t *Table) IsSecretTaken(secrets []Secret, old *Token) bool {
 	return slices.ContainsFunc(secrets, func(s Secret) bool {
 		a, b := t.byID[s.ID], t.bySum[s.Sum]

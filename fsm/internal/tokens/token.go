@@ -8,21 +8,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// Token is a client's identity, with its credentials and permissions. It is immutable: a change replaces it.
+// Token is a client's identity, with its credentials and permissions. It is immutable, so a change
+// replaces it.
 type Token struct {
-	Number   uint64 // its ID, which is never reused
-	Revision uint64 // 1 at first; each change adds one
+	Number   uint64 // the token's ID, which is never reused
+	Revision uint64 // starts at 1; each change increments it
 	Name     string
-	Secrets  []Secret // two during a rotation, or one for each login; the newest last
+	Secrets  []Secret // two during a rotation, or one for each login; oldest first
 	Rights   rights.Rights
-	Expires  int64    // Unix nanoseconds; 0: never
-	From     []string // the IP prefixes from which it is accepted; empty: any address
-	Rate     uint32   // the tasks that it may submit per second, which the leader enforces; 0: no limit
+	Expires  int64    // Unix nanoseconds, or 0 for never
+	From     []string // the IP prefixes from which the token is accepted; if empty, any address
+	Rate     uint32   // the tasks that the token may submit per second, or 0 for no limit; the leader enforces it
 	MadeAt   int64
-	MadeBy   string // the principal that created it
+	MadeBy   string // the principal that created the token
 
 	Binding         // zero for an ordinary token
-	Person  *Person // nil unless a login has created it
+	Person  *Person // nil unless a login created the token
 }
 
 // Binding identifies the account at an identity provider (the issuer) that a token stands for.
@@ -36,11 +37,11 @@ type Secret struct {
 	ID         [16]byte // identifies the credential's public key
 	Sum        [32]byte // the SHA-256 of the credential's text
 	ClusterKey [16]byte // identifies the cluster key that the credential pins
-	Expires    int64    // Unix nanoseconds; 0: it expires with the token
+	Expires    int64    // Unix nanoseconds, or 0 if the secret expires with the token
 }
 
-// FromSpec returns the token that a command describes. If its roles cannot be parsed it gets none, but the leader
-// parses them before it writes the command.
+// FromSpec returns the token that a command describes. If the roles cannot be parsed, the token
+// gets none. The leader prevents that by parsing them before it writes the command.
 func FromSpec(c *fsmpb.SetToken) *Token {
 	t := &Token{Name: c.GetName(), Revision: c.GetRevision(), Expires: c.GetExpires(), From: c.GetFrom(), Rate: c.GetRate()}
 	t.Rights, _ = rights.Parse(c.GetRights())
@@ -91,14 +92,14 @@ func (t *Token) HasSecret(s Secret) bool {
 	return slices.ContainsFunc(t.Secrets, func(o Secret) bool { return o.ID == s.ID && o.Sum == s.Sum })
 }
 
-// hash covers all fields of the token.
+// hash hashes all fields of the token.
 func (t *Token) hash() base.Hash {
 	h := base.Hash(0).Word(t.Number).Word(t.Revision).Text(t.Name).Word(uint64(t.Expires)).Word(uint64(t.MadeAt)).Text(t.MadeBy)
 	for _, s := range t.Secrets {
 		h = h.Bytes(s.ID[:]).Bytes(s.Sum[:]).Bytes(s.ClusterKey[:]).Word(uint64(s.Expires))
 	}
 	h = h.List(t.Rights.Strings()).List(t.From)
-	if t.Rate != 0 { // so that a token without one has the hash that it always had
+	if t.Rate != 0 { // hashed only if set, so that older hashes stay valid
 		h = h.Word(uint64(t.Rate))
 	}
 	if t.Issuer != "" {

@@ -6,19 +6,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Tombstone records a token or secret that was revoked, rotated or has expired, so that a client that still presents it
-// can be told why it is rejected.
+// Tombstone records a token or secret that was revoked or rotated, or has expired, so that a client
+// that still presents it can be told why it is rejected.
 type Tombstone struct {
 	Name    string
 	At      int64
-	By      string // the principal that removed it; for an expiry, the leader
+	By      string // the principal that removed the token or secret; for an expiry, the leader
 	Expired bool
-	Renewed bool // only these secrets were removed, and the token had another one
+	Renewed bool // only these secrets were removed, and the token had another secret
 	IDs     [][16]byte
 	Sums    [][32]byte
 }
 
-// NewTombstone completes r, which gives the time and the cause, with a token's name and removed secrets.
+// NewTombstone returns a tombstone for a token's removed secrets. details supplies the time and the
+// cause.
 func NewTombstone(name string, secrets []Secret, details Tombstone) *Tombstone {
 	details.Name = name
 	for _, s := range secrets {
@@ -28,7 +29,7 @@ func NewTombstone(name string, secrets []Secret, details Tombstone) *Tombstone {
 	return &details
 }
 
-// hash covers all fields of the tombstone.
+// hash hashes all fields of the tombstone.
 func (t *Tombstone) hash() base.Hash {
 	h := base.Hash(1).Text(t.Name).Word(uint64(t.At)).Text(t.By).Word(base.Bit(t.Expired) | base.Bit(t.Renewed)<<1)
 	for _, id := range t.IDs {
@@ -49,7 +50,8 @@ func (t *Table) RemovedWithID(id [16]byte) *Tombstone { return t.tombstoneByID[i
 // RemovedWithSum returns the tombstone of the credential with this SHA-256, or nil.
 func (t *Table) RemovedWithSum(sum [32]byte) *Tombstone { return t.tombstoneBySum[sum] }
 
-// AddTombstone adds the newest tombstone. Beyond base.MaxTokens the oldest is dropped.
+// AddTombstone appends a tombstone, which must be the newest. If the table already has
+// base.MaxTokens tombstones, it drops the oldest.
 func (t *Table) AddTombstone(tombstone *Tombstone) {
 	if len(t.tombstones) >= base.MaxTokens {
 		t.dropOldestTombstone()
