@@ -19,9 +19,9 @@ var (
 	ErrNoAnswer = errors.New("the request has no answer")
 )
 
-// firstWait is how long the call that sends a request also waits for the answer. It is short because a numbered call
+// initialAnswerTimeout is how long the call that sends a request also waits for the answer. It is short because a numbered call
 // that is under way holds back later ones.
-const firstWait = 50 * time.Millisecond
+const initialAnswerTimeout = 50 * time.Millisecond
 
 // Ask sends a signal, and waits until the task's handler answers it (see worker.NextRequest). It fails with [ErrRejected] if
 // the handler rejects the request, and with [ErrNoAnswer] if the task finishes first.
@@ -36,14 +36,14 @@ func (c *Client) Ask(ctx context.Context, s Signal) (Value, error) {
 	resp, err := sendSignal(ctx, c, op, s, func(ctx context.Context, conn grpc.ClientConnInterface, req *taskraftv1.SignalTaskRequest) (*taskraftv1.AskTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).AskTask(ctx, &taskraftv1.AskTaskRequest{
 			Id: req.Id, UniqueKey: req.UniqueKey, Name: req.Name, Payload: req.Payload, ContentType: req.ContentType,
-			RequestId: req.RequestId, Start: req.Start, Call: req.Call, Timeout: durationpb.New(firstWait),
+			RequestId: req.RequestId, Start: req.Start, Call: req.Call, Timeout: durationpb.New(initialAnswerTimeout),
 		})
 	})
 	switch {
 	case err != nil:
 		return Value{}, err
 	case resp.GetAnswer() != nil:
-		return c.valueOf(ctx, resp, resp.GetAnswer())
+		return c.loadValue(ctx, resp, resp.GetAnswer())
 	}
 	return c.readValue(ctx, op, &taskraftv1.GetValueRequest{Id: resp.GetId(), Name: s.Name, RequestId: s.RequestID}, true)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// chunkBytes is what one message of a batch carries at most, below the masters' 1 MiB.
-const chunkBytes = 512 << 10
+// maxChunkBytes is what one message of a batch carries at most, below the masters' 1 MiB.
+const maxChunkBytes = 512 << 10
 
 // Batch is a group of tasks that are submitted atomically and whose progress is tracked together.
 type Batch struct {
@@ -55,26 +55,26 @@ type BatchReceipt struct {
 func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error) {
 	const op = "submit batch"
 	bad := checkText(nil, "batch.name", b.Name, "batch.request_id", b.RequestID)
-	bad = append(bad, c.checkItems(b.Tasks, "tasks")...)
-	bad = append(bad, checkItems("batch.follow_up", b.FollowUp)...)
-	bad = append(bad, checkItems("batch.on_success", b.OnSuccess)...)
-	bad = append(bad, c.place.checkFollowing(b.FollowUp, "batch.follow_up")...)
-	bad = append(bad, c.place.checkFollowing(b.OnSuccess, "batch.on_success")...)
+	bad = append(bad, c.checkTasks(b.Tasks, "tasks")...)
+	bad = append(bad, checkCallbacks("batch.follow_up", b.FollowUp)...)
+	bad = append(bad, checkCallbacks("batch.on_success", b.OnSuccess)...)
+	bad = append(bad, c.placement.checkCallbackQueues(b.FollowUp, "batch.follow_up")...)
+	bad = append(bad, c.placement.checkCallbackQueues(b.OnSuccess, "batch.on_success")...)
 	if bad != nil {
-		return BatchReceipt{}, invalid(op, bad...)
+		return BatchReceipt{}, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, b.level())
-	tasks := specs(b.Tasks)
-	large, err := c.extractLarge(ctx, op, "tasks[].payload", tasks...)
+	ctx = withRequiredLevel(ctx, b.featureLevel())
+	tasks := toSpecs(b.Tasks)
+	large, err := c.extractLargePayloads(ctx, op, "tasks[].payload", tasks...)
 	if err == nil {
-		err = c.upload(ctx, op, large.uploads)
+		err = c.uploadAll(ctx, op, large.uploads)
 	}
 	if err != nil {
 		return BatchReceipt{}, err
 	}
-	ctx, span := c.callSpan(ctx)
-	requests := b.requests(tasks)
-	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, _ *taskraftv1.Call) (*taskraftv1.SubmitBatchResponse, error) {
+	ctx, span := c.startCallSpan(ctx)
+	requests := b.splitRequests(tasks)
+	resp, err := mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, _ *taskraftv1.Call) (*taskraftv1.SubmitBatchResponse, error) {
 		return sendBatch(ctx, conn, requests)
 	})
 	if span != nil {
@@ -86,31 +86,31 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 	c.reportWarnings(resp.GetWarnings())
 	return BatchReceipt{
 		ID: resp.GetId(), First: resp.GetFirstTask(), Total: resp.GetTotal(), Existing: resp.GetExisting() && b.RequestID != "",
-		Index: resp.GetPosition().GetIndex(), Cluster: c.place.name(),
+		Index: resp.GetPosition().GetIndex(), Cluster: c.placement.clusterName(),
 	}, nil
 }
 
-// requests cuts the batch into messages, the same each time.
-func (b *Batch) requests(tasks []*taskraftv1.TaskSpec) []*taskraftv1.SubmitBatchRequest {
+// splitRequests cuts the batch into messages, the same each time.
+func (b *Batch) splitRequests(tasks []*taskraftv1.TaskSpec) []*taskraftv1.SubmitBatchRequest {
 	id := b.RequestID
 	if id == "" {
 		id = rand.Text()
 	}
-	at := &taskraftv1.SubmitBatchRequest{Batch: &taskraftv1.BatchSpec{
-		Name: b.Name, RequestId: id, FollowUp: specs(b.FollowUp), OnSuccess: specs(b.OnSuccess), KeepResults: duration(b.KeepResults),
+	current := &taskraftv1.SubmitBatchRequest{Batch: &taskraftv1.BatchSpec{
+		Name: b.Name, RequestId: id, FollowUp: toSpecs(b.FollowUp), OnSuccess: toSpecs(b.OnSuccess), KeepResults: duration(b.KeepResults),
 	}}
-	all := []*taskraftv1.SubmitBatchRequest{at}
-	size := proto.Size(at)
+	chunks := []*taskraftv1.SubmitBatchRequest{current}
+	size := proto.Size(current)
 	for _, spec := range tasks {
 		n := proto.Size(spec) + 8
-		if len(at.Tasks) == maxBatch || len(at.Tasks) > 0 && size+n > chunkBytes {
-			at, size = &taskraftv1.SubmitBatchRequest{}, 0
-			all = append(all, at)
+		if len(current.Tasks) == maxTasksPerCall || len(current.Tasks) > 0 && size+n > maxChunkBytes {
+			current, size = &taskraftv1.SubmitBatchRequest{}, 0
+			chunks = append(chunks, current)
 		}
-		at.Tasks = append(at.Tasks, spec)
+		current.Tasks = append(current.Tasks, spec)
 		size += n
 	}
-	return all
+	return chunks
 }
 
 // sendBatch makes one try.
@@ -133,7 +133,7 @@ func sendBatch(ctx context.Context, conn grpc.ClientConnInterface, requests []*t
 
 // Batch returns a batch's progress.
 func (c *Client) Batch(ctx context.Context, id uint64, opts ...ReadOption) (*taskraftv1.Batch, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, "get batch", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetBatchResponse, error) {
 		return taskraftv1.NewBatchServiceClient(conn).GetBatch(ctx, &taskraftv1.GetBatchRequest{Id: id, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
@@ -143,25 +143,25 @@ func (c *Client) Batch(ctx context.Context, id uint64, opts ...ReadOption) (*tas
 // Batches iterates over batches, newest first. It is a stale read by default. The iteration stops
 // after the first error.
 func (c *Client) Batches(ctx context.Context, opts ...ReadOption) iter.Seq2[*taskraftv1.Batch, error] {
-	o := readOptionsOf(taskraftv1.Consistency_STALE, opts)
-	return pages(func(token string) ([]*taskraftv1.Batch, string, error) {
+	o := applyReadOptions(taskraftv1.Consistency_STALE, opts)
+	return iteratePages(func(token string) ([]*taskraftv1.Batch, string, error) {
 		resp, err := read(ctx, c, "list batches", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListBatchesResponse, error) {
 			return taskraftv1.NewBatchServiceClient(conn).ListBatches(ctx, &taskraftv1.ListBatchesRequest{
-				PageSize: listPage, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
+				PageSize: listPageSize, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		return resp.GetBatches(), resp.GetNextPageToken(), err
 	})
 }
 
-// pages iterates over the rows of all pages, and ends after the first error.
-func pages[T any](page func(token string) (rows []T, next string, err error)) iter.Seq2[T, error] {
+// iteratePages iterates over the rows of all pages, and ends after the first error.
+func iteratePages[T any](fetchPage func(token string) (rows []T, next string, err error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for token := ""; ; {
-			rows, next, err := page(token)
+			rows, next, err := fetchPage(token)
 			if err != nil {
-				var none T
-				yield(none, err)
+				var zero T
+				yield(zero, err)
 				return
 			}
 			for _, row := range rows {
@@ -178,9 +178,9 @@ func pages[T any](page func(token string) (rows []T, next string, err error)) it
 
 // WaitBatch waits until all tasks of the batch have finished, and returns the batch.
 func (c *Client) WaitBatch(ctx context.Context, id uint64) (*taskraftv1.Batch, error) {
-	ctx = untimed(ctx)
+	ctx = withoutCallTimeout(ctx)
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
-	req := &taskraftv1.WaitBatchRequest{Id: id, Timeout: durationpb.New(waitRound)}
+	req := &taskraftv1.WaitBatchRequest{Id: id, Timeout: durationpb.New(longPollTimeout)}
 	for {
 		resp, err := read(ctx, c, "wait for batch", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.WaitBatchResponse, error) {
 			return taskraftv1.NewBatchServiceClient(conn).WaitBatch(ctx, req)
@@ -196,9 +196,9 @@ func (c *Client) WaitBatch(ctx context.Context, id uint64) (*taskraftv1.Batch, e
 func (c *Client) CancelBatch(ctx context.Context, id uint64, reason string) (outcome taskraftv1.Outcome, count uint64, err error) {
 	const op = "cancel batch"
 	if bad := checkText(nil, "reason", reason); bad != nil {
-		return 0, 0, invalid(op, bad...)
+		return 0, 0, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelBatchResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelBatchResponse, error) {
 		return taskraftv1.NewBatchServiceClient(conn).CancelBatch(ctx, &taskraftv1.CancelBatchRequest{Id: id, Reason: reason, Call: call})
 	})
 	return resp.GetOutcome(), resp.GetCount(), err

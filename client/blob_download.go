@@ -16,7 +16,7 @@ import (
 // If retention has removed it, the call fails with reason.BlobGone.
 func (c *Client) Download(ctx context.Context, id uint64, ref string) ([]byte, error) {
 	var data []byte
-	err := c.resolve(ctx, id, 0, &ref, &data)
+	err := c.resolveBlob(ctx, id, 0, &ref, &data)
 	return data, err
 }
 
@@ -27,22 +27,22 @@ func (c *Client) Load(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task
 	if t.GetSpec().GetPayloadBlob() == "" && t.GetResultBlob() == "" && !slices.ContainsFunc(t.GetSteps(), isLarge) {
 		return t, nil
 	}
-	type value struct {
+	type blobField struct {
 		ref  *string
 		data *[]byte
 	}
 	t = proto.CloneOf(t)
-	values := []value{{&t.ResultBlob, &t.Result}}
+	fields := []blobField{{&t.ResultBlob, &t.Result}}
 	if s := t.GetSpec(); s != nil {
-		values = append(values, value{&s.PayloadBlob, &s.Payload})
+		fields = append(fields, blobField{&s.PayloadBlob, &s.Payload})
 	}
-	if err := blobcall.ForEachConcurrently(values, func(v value) error { return unlessGone(c.resolve(ctx, t.GetId(), 0, v.ref, v.data)) }); err != nil {
+	if err := blobcall.ForEachConcurrently(fields, func(v blobField) error { return ignoreBlobGone(c.resolveBlob(ctx, t.GetId(), 0, v.ref, v.data)) }); err != nil {
 		return t, err
 	}
 	large := slices.DeleteFunc(slices.Clone(t.GetSteps()), func(s *taskraftv1.Step) bool { return !isLarge(s) })
 	err := blobcall.FillSteps(large, func(ref string) ([]byte, error) {
 		data, err := c.Download(ctx, t.GetId(), ref)
-		return data, unlessGone(err)
+		return data, ignoreBlobGone(err)
 	})
 	for _, s := range large {
 		if len(s.GetResult()) > 0 {
@@ -59,44 +59,44 @@ func (c *Client) LoadResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv
 		return t, nil
 	}
 	t = proto.CloneOf(t)
-	return t, c.resolve(ctx, t.GetId(), 0, &t.ResultBlob, &t.Result)
+	return t, c.resolveBlob(ctx, t.GetId(), 0, &t.ResultBlob, &t.Result)
 }
 
-// loaded completes a read of a whole record.
-func (c *Client) loaded(ctx context.Context, t *taskraftv1.Task, err error) (*taskraftv1.Task, error) {
+// loadAfterRead completes a read of a whole record.
+func (c *Client) loadAfterRead(ctx context.Context, t *taskraftv1.Task, err error) (*taskraftv1.Task, error) {
 	if err != nil || c.keepReferences {
 		return t, err
 	}
 	return c.Load(ctx, t)
 }
 
-// withResult completes the record of a finished task. The result of a failure may be gone: its error says enough.
-func (c *Client) withResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+// loadFinalResult completes the record of a finished task. The result of a failure may be gone: its error says enough.
+func (c *Client) loadFinalResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if c.keepReferences {
 		return t, nil
 	}
 	t, err := c.LoadResult(ctx, t)
 	if t.GetState() != taskraftv1.TaskState_SUCCEEDED {
-		err = unlessGone(err)
+		err = ignoreBlobGone(err)
 	}
 	return t, err
 }
 
-// resolve replaces a reference, if there is one, with its bytes.
-func (c *Client) resolve(ctx context.Context, id, input uint64, ref *string, data *[]byte) (err error) {
+// resolveBlob replaces a reference, if there is one, with its bytes.
+func (c *Client) resolveBlob(ctx context.Context, id, input uint64, ref *string, data *[]byte) (err error) {
 	if *ref == "" {
 		return nil
 	}
 	ctx, cancel := c.withCallTimeout(ctx, blobref.Size(*ref))
 	defer cancel()
 	if *data, err = c.blobs.Download(ctx, id, input, *ref); err != nil {
-		return wrap("download", err, false)
+		return wrapError("download", err, false)
 	}
 	*ref = ""
 	return nil
 }
 
-func unlessGone(err error) error {
+func ignoreBlobGone(err error) error {
 	if hasReason(err, reason.BlobGone) || hasReason(err, reason.Forgotten) {
 		return nil
 	}

@@ -19,8 +19,8 @@ import (
 // maxUploadRounds is how often one call uploads its blobs. Uploads expire, and a concurrent submit can use them up.
 const maxUploadRounds = 50
 
-// minBlobBytes is the lowest limit that a cluster can have for all large values.
-const minBlobBytes = 32 << 20
+// minClusterBlobBytes is the lowest limit that a cluster can have for all large values.
+const minClusterBlobBytes = 32 << 20
 
 // Upload stores 1 byte to 16 MiB for tasks of a queue, and returns the reference for [Task.Attachments] or
 // [Task.PayloadBlob]. Submit them within 10 minutes, and upload again if that fails with reason.NoBlob. A large
@@ -28,54 +28,54 @@ const minBlobBytes = 32 << 20
 func (c *Client) Upload(ctx context.Context, queue string, data []byte) (string, error) {
 	const op = "upload"
 	if len(data) == 0 {
-		return "", invalid(op, field("data", "missing"))
+		return "", invalidArgument(op, fieldError("data", "missing"))
 	}
 	if err := blobcall.CheckSize(data, ""); err != nil {
-		return "", invalid(op, field("data", "%v", err))
+		return "", invalidArgument(op, fieldError("data", "%v", err))
 	}
 	ref := blobref.Of(data)
-	if err := c.upload(ctx, op, []upload{{queue, ref, data}}); err != nil {
+	if err := c.uploadAll(ctx, op, []blobUpload{{queue, ref, data}}); err != nil {
 		return "", err
 	}
 	return ref, nil
 }
 
-type upload struct {
+type blobUpload struct {
 	queue, ref string
 	data       []byte
 }
 
-func (c *Client) upload(ctx context.Context, op string, all []upload) error {
+func (c *Client) uploadAll(ctx context.Context, op string, uploads []blobUpload) error {
 	size := 0
-	for _, u := range all {
+	for _, u := range uploads {
 		size += len(u.data)
 	}
 	ctx, cancel := c.withCallTimeout(ctx, size)
 	defer cancel()
-	if err := c.checkTotalSize(ctx, op, all); err != nil {
+	if err := c.checkTotalSize(ctx, op, uploads); err != nil {
 		return err
 	}
-	return wrap(op, blobcall.ForEachConcurrently(all, func(u upload) error {
+	return wrapError(op, blobcall.ForEachConcurrently(uploads, func(u blobUpload) error {
 		return c.blobs.Upload(ctx, blobcall.Owner{Queue: cmp.Or(u.queue, "default")}, u.ref, u.data)
 	}), false)
 }
 
 // checkTotalSize rejects the values of one call if they can never be stored together. Uploading them would only take room
 // from other tasks.
-func (c *Client) checkTotalSize(ctx context.Context, op string, all []upload) error {
+func (c *Client) checkTotalSize(ctx context.Context, op string, uploads []blobUpload) error {
 	counted, total := make(map[string]bool), uint64(0)
-	for _, u := range all {
+	for _, u := range uploads {
 		if !counted[u.ref] {
 			counted[u.ref] = true
 			total += uint64(len(u.data))
 		}
 	}
-	if total <= minBlobBytes {
+	if total <= minClusterBlobBytes {
 		return nil
 	}
 	status, err := c.blobs.Status(ctx)
 	if err != nil || status == nil || total <= status.GetLimit() {
-		return wrap(op, err, false)
+		return wrapError(op, err, false)
 	}
 	return &Error{Op: op, Code: codes.ResourceExhausted, Reason: reason.BlobsFull, Message: fmt.Sprintf(
 		"the large payloads have %d bytes together, and the cluster's --blob-bytes is %d: submit fewer at a time, or raise that limit", total, status.GetLimit())}
@@ -83,28 +83,28 @@ func (c *Client) checkTotalSize(ctx context.Context, op string, all []upload) er
 
 // largePayloads are the payloads that a call sends as blobs.
 type largePayloads struct {
-	uploads []upload
-	foreign bool // the call also has references whose bytes the Client lacks
+	uploads       []blobUpload
+	hasCallerRefs bool // the call also has references whose bytes the Client lacks
 }
 
-// extractLarge replaces the payloads that have to be blobs with references. name is their field in errors, where
+// extractLargePayloads replaces the payloads that have to be blobs with references. name is their field in errors, where
 // [] gets the index.
-func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*taskraftv1.TaskSpec) (large largePayloads, _ error) {
+func (c *Client) extractLargePayloads(ctx context.Context, op, fieldName string, specs ...*taskraftv1.TaskSpec) (large largePayloads, _ error) {
 	var seen map[[2]string]bool
 	for i, s := range specs {
-		large.foreign = large.foreign || s.PayloadBlob != "" || len(s.Attachments) > 0
+		large.hasCallerRefs = large.hasCallerRefs || s.PayloadBlob != "" || len(s.Attachments) > 0
 		if len(s.Payload) <= blobcall.AlwaysInlineBytes || s.Broadcast != nil {
 			continue
 		}
 		limits, err := c.blobLimits(ctx)
 		if err != nil {
-			return large, wrap(op, err, false)
+			return large, wrapError(op, err, false)
 		}
 		if err = blobcall.CheckSize(s.Payload, s.ContentType); err == nil && limits == nil {
 			err = blobcall.CheckInline(s.Payload, blobcall.MaxInlineBytes)
 		}
 		if err != nil {
-			return large, invalid(op, field(strings.Replace(name, "[]", fmt.Sprintf("[%d]", i), 1), "%v", err))
+			return large, invalidArgument(op, fieldError(strings.Replace(fieldName, "[]", fmt.Sprintf("[%d]", i), 1), "%v", err))
 		}
 		if limits == nil || len(s.Payload) <= int(limits.GetMaxPayload()) {
 			continue
@@ -112,7 +112,7 @@ func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*ta
 		if seen == nil {
 			seen = make(map[[2]string]bool)
 		}
-		u := upload{s.Queue, blobref.Of(s.Payload), s.Payload}
+		u := blobUpload{s.Queue, blobref.Of(s.Payload), s.Payload}
 		if key := [2]string{u.queue, u.ref}; !seen[key] {
 			seen[key], large.uploads = true, append(large.uploads, u)
 		}
@@ -128,22 +128,22 @@ func (c *Client) blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error)
 	return c.blobs.Limits(ctx)
 }
 
-// changeWith is change for a call that may have large payloads. It uploads them when the masters ask for them, so
+// mutateWithBlobs is change for a call that may have large payloads. It uploads them when the masters ask for them, so
 // that rejections and duplicates cost no upload.
-func changeWith[Resp positioned](ctx context.Context, c *Client, op string, large largePayloads, call mutation[Resp]) (Resp, error) {
-	if large.foreign || large.uploads != nil {
-		ctx = needing(ctx, feature.Blobs)
+func mutateWithBlobs[Resp positionedResponse](ctx context.Context, c *Client, op string, large largePayloads, call mutation[Resp]) (Resp, error) {
+	if large.hasCallerRefs || large.uploads != nil {
+		ctx = withRequiredLevel(ctx, feature.Blobs)
 	}
-	var pause leaderconn.Backoff
+	var backoff leaderconn.Backoff
 	for round := 0; ; round++ {
-		resp, err := change(ctx, c, op, call)
-		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || large.foreign && round > 0 {
+		resp, err := mutate(ctx, c, op, call)
+		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || large.hasCallerRefs && round > 0 {
 			return resp, err
 		}
 		if round > 0 {
-			pause.Wait(ctx, nil)
+			backoff.Wait(ctx, nil)
 		}
-		if err := c.upload(ctx, op, large.uploads); err != nil {
+		if err := c.uploadAll(ctx, op, large.uploads); err != nil {
 			return resp, err
 		}
 	}

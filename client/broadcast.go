@@ -43,7 +43,7 @@ func (b *Broadcast) check(prefix string) []Field {
 	}
 	var bad []Field
 	if b.Require < 0 {
-		bad = append(bad, field(prefix+"broadcast.require", "got %d, want 0 or more", b.Require))
+		bad = append(bad, fieldError(prefix+"broadcast.require", "got %d, want 0 or more", b.Require))
 	}
 	for key, value := range b.Selector {
 		bad = checkText(bad, prefix+"broadcast.selector", key, prefix+"broadcast.selector", value)
@@ -54,13 +54,13 @@ func (b *Broadcast) check(prefix string) []Field {
 // Targets returns a broadcast's task and all its targets, in order of creation. If the task is not
 // a broadcast, the call fails with reason.NotBroadcast.
 func (c *Client) Targets(ctx context.Context, id uint64, opts ...ReadOption) (*taskraftv1.Task, []*taskraftv1.Target, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	var task *taskraftv1.Task
 	var all []*taskraftv1.Target
 	for token := ""; ; {
 		resp, err := read(ctx, c, "get broadcast", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetBroadcastResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).GetBroadcast(ctx, &taskraftv1.GetBroadcastRequest{
-				Id: id, PageSize: listPage, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
+				Id: id, PageSize: listPageSize, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		if err != nil {
@@ -70,7 +70,7 @@ func (c *Client) Targets(ctx context.Context, id uint64, opts ...ReadOption) (*t
 			if c.keepReferences {
 				break
 			}
-			if err := unlessGone(c.resolve(ctx, t.GetTask(), 0, &t.ResultBlob, &t.Result)); err != nil {
+			if err := ignoreBlobGone(c.resolveBlob(ctx, t.GetTask(), 0, &t.ResultBlob, &t.Result)); err != nil {
 				return nil, nil, err
 			}
 		}

@@ -9,34 +9,34 @@ import (
 )
 
 const (
-	// window is how far call numbers may run ahead of the oldest call under way:
+	// callWindow is how far call numbers may run ahead of the oldest call under way:
 	// the table remembers as many outcomes per client.
-	window = 1024
-	// idleLimit is the time without calls after which a new client id is taken:
+	callWindow = 1024
+	// clientIDIdleTimeout is the time without calls after which a new client id is taken:
 	// the table forgets clients after an hour.
-	idleLimit = 30 * time.Minute
+	clientIDIdleTimeout = 30 * time.Minute
 )
 
-// calls numbers mutating calls and keeps below which number all are answered.
-type calls struct {
-	mu     sync.Mutex
-	client []byte // 16 random bytes; replaced, never changed
-	next   uint64
-	acked  uint64              // every call below is over
-	over   [window / 64]uint64 // a ring of bits for the numbers from acked on
-	last   time.Time           // when a call last began
-	room   chan struct{}       // closed when acked rises; nil when no call waits
+// callTracker numbers mutating calls and keeps below which number all are answered.
+type callTracker struct {
+	mu             sync.Mutex
+	clientID       []byte // 16 random bytes; replaced, never changed
+	nextSeq        uint64
+	oldestPending  uint64                  // every call below is over
+	finished       [callWindow / 64]uint64 // a ring of bits for the numbers from acked on
+	lastStart      time.Time               // when a call last began
+	windowAdvanced chan struct{}           // closed when acked rises; nil when no call waits
 }
 
-// number is one call's name in the table.
-type number struct {
-	client []byte
-	seq    uint64
+// callNumber is one call's name in the table.
+type callNumber struct {
+	clientID []byte
+	seq      uint64
 }
 
-func newCalls() *calls {
-	c := new(calls)
-	c.renew()
+func newCallTracker() *callTracker {
+	c := new(callTracker)
+	c.renewClientID()
 	return c
 }
 
@@ -48,63 +48,63 @@ func newNonce() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-func (c *calls) renew() {
-	c.client = make([]byte, 16)
-	rand.Read(c.client)
-	c.next, c.acked, c.over = 1, 1, [window / 64]uint64{}
+func (c *callTracker) renewClientID() {
+	c.clientID = make([]byte, 16)
+	rand.Read(c.clientID)
+	c.nextSeq, c.oldestPending, c.finished = 1, 1, [callWindow / 64]uint64{}
 }
 
-// begin takes the next number. It waits while the oldest call under way is a
+// start takes the next number. It waits while the oldest call under way is a
 // whole window behind.
-func (c *calls) begin(ctx context.Context) (number, error) {
+func (c *callTracker) start(ctx context.Context) (callNumber, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.next-c.acked >= window {
-		if c.room == nil {
-			c.room = make(chan struct{})
+	for c.nextSeq-c.oldestPending >= callWindow {
+		if c.windowAdvanced == nil {
+			c.windowAdvanced = make(chan struct{})
 		}
-		room := c.room
+		advanced := c.windowAdvanced
 		c.mu.Unlock()
 		select {
-		case <-room:
+		case <-advanced:
 			c.mu.Lock()
 		case <-ctx.Done():
 			c.mu.Lock()
-			return number{}, context.Cause(ctx)
+			return callNumber{}, context.Cause(ctx)
 		}
 	}
 	now := time.Now()
-	if c.next == c.acked && c.next > 1 && now.Sub(c.last) > idleLimit {
-		c.renew()
+	if c.nextSeq == c.oldestPending && c.nextSeq > 1 && now.Sub(c.lastStart) > clientIDIdleTimeout {
+		c.renewClientID()
 	}
-	c.last = now
-	n := number{client: c.client, seq: c.next}
-	c.next++
+	c.lastStart = now
+	n := callNumber{clientID: c.clientID, seq: c.nextSeq}
+	c.nextSeq++
 	return n, nil
 }
 
-// end notes that the call is over: answered, or given up for good.
-func (c *calls) end(seq uint64) {
+// finish notes that the call is over: answered, or given up for good.
+func (c *callTracker) finish(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.over[seq/64%(window/64)] |= 1 << (seq % 64)
-	before := c.acked
-	for c.acked < c.next {
-		word, bit := &c.over[c.acked/64%(window/64)], uint64(1)<<(c.acked%64)
+	c.finished[seq/64%(callWindow/64)] |= 1 << (seq % 64)
+	before := c.oldestPending
+	for c.oldestPending < c.nextSeq {
+		word, bit := &c.finished[c.oldestPending/64%(callWindow/64)], uint64(1)<<(c.oldestPending%64)
 		if *word&bit == 0 {
 			break
 		}
 		*word &^= bit
-		c.acked++
+		c.oldestPending++
 	}
-	if c.acked > before && c.room != nil {
-		close(c.room)
-		c.room = nil
+	if c.oldestPending > before && c.windowAdvanced != nil {
+		close(c.windowAdvanced)
+		c.windowAdvanced = nil
 	}
 }
 
-func (c *calls) ackedBelow() uint64 {
+func (c *callTracker) ackedBelow() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.acked
+	return c.oldestPending
 }

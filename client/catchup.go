@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// leaderPoll is how often CatchUp asks all masters for their leader, while no leader has answered.
-const leaderPoll = 100 * time.Millisecond
+// leaderPollInterval is how often CatchUp asks all masters for their leader, while no leader has answered.
+const leaderPollInterval = 100 * time.Millisecond
 
 // CatchUp asks the leader how far the log has come. Every later read of this Client, even a stale one, then
 // includes everything that was acknowledged before the call. CatchUp needs the role watch on some queue.
@@ -16,15 +16,15 @@ const leaderPoll = 100 * time.Millisecond
 // It reports whether a leader has answered. It gives up as soon as no master knows a reachable leader,
 // and after two seconds at the latest, so that a stale read can follow while the cluster has no quorum.
 func (c *Client) CatchUp(ctx context.Context) bool {
-	ctx, giveUp := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	var poller sync.WaitGroup
 	defer poller.Wait()
-	defer giveUp()
+	defer cancel()
 	poller.Go(func() {
 		c.awaitNoLeader(ctx)
-		giveUp()
+		cancel()
 	})
-	return c.present(ctx) != 0
+	return c.fetchLeaderIndex(ctx) != 0
 }
 
 // awaitNoLeader returns when no master knows a reachable leader, or ctx is done. It takes two polls in a
@@ -34,7 +34,7 @@ func (c *Client) awaitNoLeader(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(leaderPoll):
+		case <-time.After(leaderPollInterval):
 		}
 		if c.mayHaveLeader(ctx) {
 			misses = 0

@@ -11,7 +11,7 @@ import (
 // strings that are not UTF-8 (protobuf refuses them as INTERNAL, which would
 // leave open whether the call took effect), and options that exclude each other.
 
-func field(name, format string, args ...any) Field {
+func fieldError(name, format string, args ...any) Field {
 	return Field{Name: name, Description: fmt.Sprintf(format, args...)}
 }
 
@@ -19,13 +19,13 @@ func field(name, format string, args ...any) Field {
 func (t *Task) check(prefix string) []Field {
 	var bad []Field
 	if t.Delay != 0 && !t.RunAt.IsZero() {
-		bad = append(bad, field(prefix+"run_at", "got both delay and run_at, want one"))
+		bad = append(bad, fieldError(prefix+"run_at", "got both delay and run_at, want one"))
 	}
 	if len(t.Payload) > blobcall.AlwaysInlineBytes {
-		bad = t.checkLarge(bad, prefix)
+		bad = t.checkLargePayload(bad, prefix)
 	}
 	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
-		bad = t.checkParts(bad, prefix)
+		bad = t.checkCollections(bad, prefix)
 	}
 	if bad = t.checkPlain(bad, prefix); isText(t.Queue) && isText(t.Traceparent) && isText(t.Tracestate) {
 		return bad
@@ -33,33 +33,33 @@ func (t *Task) check(prefix string) []Field {
 	return checkText(bad, prefix+"queue", t.Queue, prefix+"traceparent", t.Traceparent, prefix+"tracestate", t.Tracestate)
 }
 
-func (t *Task) checkLarge(bad []Field, prefix string) []Field {
+func (t *Task) checkLargePayload(bad []Field, prefix string) []Field {
 	switch err := blobcall.CheckSize(t.Payload, t.ContentType); {
 	case t.Broadcast != nil:
 		return checkInline(bad, prefix+"payload", "broadcast", t.Payload)
 	case err != nil:
-		return append(bad, field(prefix+"payload", "%v", err))
+		return append(bad, fieldError(prefix+"payload", "%v", err))
 	case t.PayloadBlob != "":
-		return append(bad, field(prefix+"payload_blob", "got both payload and payload_blob, want one"))
+		return append(bad, fieldError(prefix+"payload_blob", "got both payload and payload_blob, want one"))
 	}
 	return bad
 }
 
 // checkInline rejects a value that cannot be a blob, and may be too large to reach the masters' own check.
-func checkInline(bad []Field, name, of string, data []byte) []Field {
+func checkInline(bad []Field, name, subject string, data []byte) []Field {
 	if len(data) <= blobcall.MaxInlineBytes {
 		return bad
 	}
-	return append(bad, field(name, "got %d bytes, want at most %d with the masters' defaults: a %s cannot have a large payload", len(data), blobcall.AlwaysInlineBytes, of))
+	return append(bad, fieldError(name, "got %d bytes, want at most %d with the masters' defaults: a %s cannot have a large payload", len(data), blobcall.AlwaysInlineBytes, subject))
 }
 
 // isText reports whether s is UTF-8. Most of a task's strings are empty, and then it makes no call.
 func isText(s string) bool { return s == "" || utf8.ValidString(s) }
 
-// checkParts appends what is wrong with the lists and maps of t, which most tasks do without.
-func (t *Task) checkParts(bad []Field, prefix string) []Field {
-	bad = append(bad, checkItems(prefix+"on_success", t.OnSuccess)...)
-	bad = append(bad, checkItems(prefix+"on_dead", t.OnDead)...)
+// checkCollections appends what is wrong with the lists and maps of t, which most tasks do without.
+func (t *Task) checkCollections(bad []Field, prefix string) []Field {
+	bad = append(bad, checkCallbacks(prefix+"on_success", t.OnSuccess)...)
+	bad = append(bad, checkCallbacks(prefix+"on_dead", t.OnDead)...)
 	bad = append(bad, t.Broadcast.check(prefix)...)
 	for key, value := range t.Require {
 		bad = checkText(bad, prefix+"require", key, prefix+"require", value)
@@ -73,8 +73,8 @@ func (t *Task) checkParts(bad []Field, prefix string) []Field {
 	return bad
 }
 
-// checkItems checks a list of callbacks.
-func checkItems(name string, tasks []Task) []Field {
+// checkCallbacks checks a list of callbacks.
+func checkCallbacks(name string, tasks []Task) []Field {
 	var bad []Field
 	for i := range tasks {
 		if payload := tasks[i].Payload; len(payload) > blobcall.MaxInlineBytes {
@@ -90,7 +90,7 @@ func checkItems(name string, tasks []Task) []Field {
 func checkText(bad []Field, namesAndValues ...string) []Field {
 	for i := 0; i < len(namesAndValues); i += 2 {
 		if !utf8.ValidString(namesAndValues[i+1]) {
-			bad = append(bad, field(namesAndValues[i], "got %.64q, want UTF-8", namesAndValues[i+1]))
+			bad = append(bad, fieldError(namesAndValues[i], "got %.64q, want UTF-8", namesAndValues[i+1]))
 		}
 	}
 	return bad

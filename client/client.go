@@ -17,37 +17,37 @@ import (
 )
 
 const (
-	// repeatLimit is how long one mutating call is repeated: well under the hour
+	// mutationRetryTimeout is how long one mutating call is repeated: well under the hour
 	// for which the table remembers a client's outcomes.
-	repeatLimit = 10 * time.Minute
-	// staleTry is how long one master may take over a stale read before another
+	mutationRetryTimeout = 10 * time.Minute
+	// staleReadTimeout is how long one master may take over a stale read before another
 	// is asked.
-	staleTry = time.Second
-	// maxRenewals is how many new client ids one call may take.
-	maxRenewals = 3
+	staleReadTimeout = time.Second
+	// maxClientIDRenewals is how many new client ids one call may take.
+	maxClientIDRenewals = 3
 )
 
-var errRepeatLimit = errors.New("retried for ten minutes without a response")
+var errRetryTimeout = errors.New("retried for ten minutes without a response")
 
 // Client is a client of one cluster. It is safe for concurrent use, so one Client per process is
 // enough.
 type Client struct {
-	follow *leaderconn.Tracker
-	calls  atomic.Pointer[calls]
-	level  atomic.Uint32        // a feature level that the cluster is known to have
-	tracer trace.TracerProvider // Config.TracerProvider
-	reuse  bool                 // of sent messages: no DialOptions, whose code may keep them
-	place  *place               // nil: there is no map of clusters
+	leaderConn       *leaderconn.Tracker
+	tracker          atomic.Pointer[callTracker]
+	knownLevel       atomic.Uint32        // a feature level that the cluster is known to have
+	tracerProvider   trace.TracerProvider // Config.TracerProvider
+	canReuseMessages bool                 // of sent messages: no DialOptions, whose code may keep them
+	placement        *clusterPlacement    // nil: there is no map of clusters
 
 	blobs          *blobcall.Client
 	keepReferences bool          // Config.KeepReferences
 	callTimeout    time.Duration // Config.CallTimeout
 	onWarning      func(text string)
 
-	life    context.Context // ends with Close
-	end     context.CancelFunc
-	batcher submitBatcher
-	watches watches
+	closeCtx       context.Context // ends with Close
+	cancelCloseCtx context.CancelFunc
+	batcher        submitBatcher
+	watcher        taskWatcher
 }
 
 // New returns a Client that connects in the background. It fails only if the configuration is
@@ -56,37 +56,37 @@ func New(cfg Config) (*Client, error) {
 	if cfg.CallTimeout < 0 {
 		return nil, fmt.Errorf("start client: got a CallTimeout of %s, want 0 or more", cfg.CallTimeout)
 	}
-	party, err := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile, CAFile: cfg.CAFile}.LoadCredentials("client")
+	creds, err := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile, CAFile: cfg.CAFile}.LoadCredentials("client")
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
-	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Credentials: party, CAFile: cfg.CAFile, Dial: cfg.DialOptions, Logger: cfg.Logger})
+	leaderConn, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Credentials: creds, CAFile: cfg.CAFile, Dial: cfg.DialOptions, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
-	c := &Client{follow: f, tracer: cfg.TracerProvider, reuse: len(cfg.DialOptions) == 0, blobs: blobcall.New(f), keepReferences: cfg.KeepReferences}
+	c := &Client{leaderConn: leaderConn, tracerProvider: cfg.TracerProvider, canReuseMessages: len(cfg.DialOptions) == 0, blobs: blobcall.New(leaderConn), keepReferences: cfg.KeepReferences}
 	c.callTimeout = cfg.CallTimeout
 	c.onWarning = cfg.warningHandler()
-	c.calls.Store(newCalls())
-	c.life, c.end = context.WithCancel(untimed(context.Background()))
-	c.batcher.c, c.batcher.turns = c, make(chan struct{}, blobcall.MaxConcurrentTransfers)
-	c.watches.init(c)
+	c.tracker.Store(newCallTracker())
+	c.closeCtx, c.cancelCloseCtx = context.WithCancel(withoutCallTimeout(context.Background()))
+	c.batcher.client, c.batcher.separateCallSem = c, make(chan struct{}, blobcall.MaxConcurrentTransfers)
+	c.watcher.init(c)
 	return c, nil
 }
 
 // Close fails the calls in progress and closes the connections. A mutating call that was sent but
 // has no response yet fails with [ErrUncertain].
 func (c *Client) Close() error {
-	c.end()
-	c.follow.Close()
+	c.cancelCloseCtx()
+	c.leaderConn.Close()
 	c.batcher.close()
-	c.watches.close()
+	c.watcher.close()
 	return nil
 }
 
 // Unreachable returns nil while a master is reachable. Otherwise it returns an error that lists
 // each address with the reason. It makes no network call, and calls keep retrying in the meantime.
-func (c *Client) Unreachable() error { return c.follow.Unreachable() }
+func (c *Client) Unreachable() error { return c.leaderConn.Unreachable() }
 
 // ReadOption sets the consistency of a read.
 type ReadOption func(*readOptions)
@@ -114,107 +114,107 @@ func WithMinIndex(n uint64) ReadOption {
 	return func(o *readOptions) { o.minIndex = n }
 }
 
-func readOptionsOf(deflt taskraftv1.Consistency, opts []ReadOption) readOptions {
-	o := readOptions{consistency: deflt}
+func applyReadOptions(defaultConsistency taskraftv1.Consistency, opts []ReadOption) readOptions {
+	o := readOptions{consistency: defaultConsistency}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	return o
 }
 
-// positioned is implemented by every answer.
-type positioned interface {
+// positionedResponse is implemented by every answer.
+type positionedResponse interface {
 	GetPosition() *taskraftv1.Position
 }
 
 // read makes one read and never returns an answer older than one that was seen
 // when the read began.
-func read[Resp positioned](ctx context.Context, c *Client, op string, o readOptions, call func(context.Context, grpc.ClientConnInterface) (Resp, error)) (Resp, error) {
+func read[Resp positionedResponse](ctx context.Context, c *Client, op string, o readOptions, call func(context.Context, grpc.ClientConnInterface) (Resp, error)) (Resp, error) {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
 	var resp Resp
-	seen := c.follow.Position()
+	seen := c.leaderConn.Position()
 	try := func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := call(blobcall.WithBlobSupport(ctx), conn)
 		if err != nil {
 			return err
 		}
-		at := leaderconn.PositionFromProto(r.GetPosition())
-		if at.Before(seen) {
+		position := leaderconn.PositionFromProto(r.GetPosition())
+		if position.Before(seen) {
 			return leaderconn.ErrStaleResponse
 		}
-		c.follow.Observe(at)
+		c.leaderConn.Observe(position)
 		resp = r
 		return nil
 	}
 	var err error
 	if o.consistency == taskraftv1.Consistency_STALE {
-		limit := staleTry
-		err = c.follow.DoAny(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-			began := time.Now()
-			ctx, cancel := context.WithTimeout(ctx, limit)
+		timeout := staleReadTimeout
+		err = c.leaderConn.DoAny(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			start := time.Now()
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			err := try(ctx, conn)
-			if time.Since(began) > limit/2 { // a read that is slow on every master must still finish
-				limit = min(2*limit, 16*staleTry)
+			if time.Since(start) > timeout/2 { // a read that is slow on every master must still finish
+				timeout = min(2*timeout, 16*staleReadTimeout)
 			}
 			return err
 		})
 	} else {
-		err = c.follow.Do(ctx, try)
+		err = c.leaderConn.Do(ctx, try)
 	}
-	return resp, wrap(op, err, false)
+	return resp, wrapError(op, err, false)
 }
 
 // mutation sends a mutating call once.
-type mutation[Resp positioned] func(context.Context, grpc.ClientConnInterface, *taskraftv1.Call) (Resp, error)
+type mutation[Resp positionedResponse] func(context.Context, grpc.ClientConnInterface, *taskraftv1.Call) (Resp, error)
 
-// change makes one mutating call. If its number belongs to another call, this process is a copy of
+// mutate makes one mutating call. If its number belongs to another call, this process is a copy of
 // another one, such as a restored VM snapshot. The call was not applied then, and is made again under
 // a new client id.
-func change[Resp positioned](ctx context.Context, c *Client, op string, call mutation[Resp]) (Resp, error) {
+func mutate[Resp positionedResponse](ctx context.Context, c *Client, op string, call mutation[Resp]) (Resp, error) {
 	ctx, release := c.withCallTimeout(ctx, 0)
 	defer release()
-	if d, ok := ctx.Deadline(); !ok || time.Until(d) > repeatLimit {
+	if d, ok := ctx.Deadline(); !ok || time.Until(d) > mutationRetryTimeout {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, repeatLimit, errRepeatLimit)
+		ctx, cancel = context.WithTimeoutCause(ctx, mutationRetryTimeout, errRetryTimeout)
 		defer cancel()
 	}
 	for renewals := 0; ; renewals++ {
-		calls := c.calls.Load()
-		resp, err := numbered(ctx, c, calls, op, call)
-		if e, ok := errors.AsType[*Error](err); !ok || e.Reason != reason.CallIDReused || renewals == maxRenewals {
+		tracker := c.tracker.Load()
+		resp, err := sendNumbered(ctx, c, tracker, op, call)
+		if e, ok := errors.AsType[*Error](err); !ok || e.Reason != reason.CallIDReused || renewals == maxClientIDRenewals {
 			return resp, err
 		}
-		c.calls.CompareAndSwap(calls, newCalls())
+		c.tracker.CompareAndSwap(tracker, newCallTracker())
 	}
 }
 
-// numbered makes a mutating call under one call number, with its retries.
-func numbered[Resp positioned](ctx context.Context, c *Client, calls *calls, op string, call mutation[Resp]) (Resp, error) {
+// sendNumbered makes a mutating call under one call number, with its retries.
+func sendNumbered[Resp positionedResponse](ctx context.Context, c *Client, tracker *callTracker, op string, call mutation[Resp]) (Resp, error) {
 	var resp Resp
-	n, err := calls.begin(ctx)
+	n, err := tracker.start(ctx)
 	if err != nil {
 		return resp, fmt.Errorf("%s: too many calls are in progress: %w", op, err)
 	}
-	defer calls.end(n.seq)
-	repeat, nonce, level := false, newNonce(), neededBy(ctx)
-	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	defer tracker.finish(n.seq)
+	maybeApplied, nonce, level := false, newNonce(), requiredLevel(ctx)
+	err = c.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		if err := c.checkVersion(ctx, conn, level); err != nil {
 			return err
 		}
-		id := &taskraftv1.Call{ClientId: n.client, Seq: n.seq, AckedBelow: calls.ackedBelow(), Repeat: repeat, Nonce: nonce}
-		if repeat && leaderconn.Mutated("M20") { // S3
+		id := &taskraftv1.Call{ClientId: n.clientID, Seq: n.seq, AckedBelow: tracker.ackedBelow(), Repeat: maybeApplied, Nonce: nonce}
+		if maybeApplied && leaderconn.Mutated("M20") { // S3
 			id = nil
 		}
 		r, err := call(ctx, conn, id)
 		if err != nil {
-			repeat = repeat || leaderconn.MayHaveApplied(err)
+			maybeApplied = maybeApplied || leaderconn.MayHaveApplied(err)
 			return err
 		}
-		c.follow.Observe(leaderconn.PositionFromProto(r.GetPosition()))
+		c.leaderConn.Observe(leaderconn.PositionFromProto(r.GetPosition()))
 		resp = r
 		return nil
 	})
-	return resp, wrap(op, err, true)
+	return resp, wrapError(op, err, true)
 }

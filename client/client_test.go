@@ -25,64 +25,64 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// table is a fake task table that all masters of a test share: it remembers calls
+// fakeState is a fake task table that all masters of a test share: it remembers calls
 // as the real one does.
-type table struct {
-	c *leaderconntest.Cluster
+type fakeState struct {
+	cluster *leaderconntest.Cluster
 
-	mu    sync.Mutex
-	ids   map[string]uint64 // by client id and seq
-	calls []*taskraftv1.Call
-	next  uint64
-	lose  func(n int) bool // whether to apply the n-th call and lose its answer
+	mu           sync.Mutex
+	ids          map[string]uint64 // by client id and seq
+	calls        []*taskraftv1.Call
+	lastID       uint64
+	dropResponse func(n int) bool // whether to apply the n-th call and lose its answer
 }
 
-func newTable(t *testing.T, masters int) *table {
+func newFakeState(t *testing.T, masters int) *fakeState {
 	t.Helper()
-	tb := &table{c: leaderconntest.New(t, masters), ids: map[string]uint64{}}
-	tb.c.Call = tb.call
-	tb.c.Lead(tb.c.Masters[0])
-	return tb
+	state := &fakeState{cluster: leaderconntest.New(t, masters), ids: map[string]uint64{}}
+	state.cluster.Call = state.handleCall
+	state.cluster.Lead(state.cluster.Masters[0])
+	return state
 }
 
-func (tb *table) call(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
-	tb.mu.Lock()
-	defer tb.mu.Unlock()
+func (state *fakeState) handleCall(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+	state.mu.Lock()
+	defer state.mu.Unlock()
 	submit := req.(interface{ GetCall() *taskraftv1.Call })
 	call := submit.GetCall()
-	tb.calls = append(tb.calls, proto.CloneOf(call))
-	many, gathered := req.(*taskraftv1.SubmitTasksRequest)
+	state.calls = append(state.calls, proto.CloneOf(call))
+	many, isMany := req.(*taskraftv1.SubmitTasksRequest)
 	ids := make([]uint64, max(1, len(many.GetTasks())))
 	for i := range ids {
-		ids[i] = tb.id(fmt.Sprintf("%x/%d/%d", call.GetClientId(), call.GetSeq(), i))
+		ids[i] = state.taskID(fmt.Sprintf("%x/%d/%d", call.GetClientId(), call.GetSeq(), i))
 	}
-	if tb.lose != nil && tb.lose(len(tb.calls)) {
-		next := tb.c.Masters[(slices.Index(tb.c.Masters, m)+1)%len(tb.c.Masters)]
+	if state.dropResponse != nil && state.dropResponse(len(state.calls)) {
+		next := state.cluster.Masters[(slices.Index(state.cluster.Masters, m)+1)%len(state.cluster.Masters)]
 		go m.Kill()
-		tb.c.Lead(next)
+		state.cluster.Lead(next)
 		return nil, status.Error(codes.Unavailable, "connection reset")
 	}
-	if gathered {
-		return &taskraftv1.SubmitTasksResponse{Ids: ids, Position: tb.c.Position(ids[0])}, nil
+	if isMany {
+		return &taskraftv1.SubmitTasksResponse{Ids: ids, Position: state.cluster.Position(ids[0])}, nil
 	}
-	return &taskraftv1.SubmitTaskResponse{Id: ids[0], Position: tb.c.Position(ids[0])}, nil
+	return &taskraftv1.SubmitTaskResponse{Id: ids[0], Position: state.cluster.Position(ids[0])}, nil
 }
 
-// id is what the table remembers under a key.
-func (tb *table) id(key string) uint64 {
-	id, known := tb.ids[key]
+// taskID is what the table remembers under a key.
+func (state *fakeState) taskID(key string) uint64 {
+	id, known := state.ids[key]
 	if !known {
-		tb.next++
-		id = tb.next
-		tb.ids[key] = id
+		state.lastID++
+		id = state.lastID
+		state.ids[key] = id
 	}
 	return id
 }
 
-func (tb *table) applied() uint64 {
-	tb.mu.Lock()
-	defer tb.mu.Unlock()
-	return tb.next
+func (state *fakeState) taskCount() uint64 {
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	return state.lastID
 }
 
 func newClient(t *testing.T, addrs ...string) *Client {
@@ -95,12 +95,12 @@ func newClient(t *testing.T, addrs ...string) *Client {
 	return c
 }
 
-// followed waits until the leader is known: a try on another master would count.
-func followed(t *testing.T, c *Client) *Client {
+// awaitLeader waits until the leader is known: a try on another master would count.
+func awaitLeader(t *testing.T, c *Client) *Client {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for c.follow.Leader().GetGrpc() == "" {
+	for c.leaderConn.Leader().GetGrpc() == "" {
 		select {
 		case <-tick.C:
 		case <-t.Context().Done():
@@ -110,17 +110,17 @@ func followed(t *testing.T, c *Client) *Client {
 	return c
 }
 
-func TestSubmit(t *testing.T) {
-	tb := newTable(t, 3)
-	c := followed(t, newClient(t, tb.c.Addrs()[2]))
+func TestSubmitNumbersItsCalls(t *testing.T) {
+	state := newFakeState(t, 3)
+	c := awaitLeader(t, newClient(t, state.cluster.Addrs()[2]))
 	for want := uint64(1); want <= 3; want++ {
 		r, err := c.Submit(t.Context(), Task{Queue: "q"})
 		if err != nil || r.ID != want || r.Index != want {
 			t.Fatalf("got %+v, %v; want id %d", r, err, want)
 		}
 	}
-	for i, call := range tb.calls {
-		want := &taskraftv1.Call{ClientId: tb.calls[0].GetClientId(), Seq: uint64(i + 1), AckedBelow: uint64(i + 1), Nonce: call.GetNonce()}
+	for i, call := range state.calls {
+		want := &taskraftv1.Call{ClientId: state.calls[0].GetClientId(), Seq: uint64(i + 1), AckedBelow: uint64(i + 1), Nonce: call.GetNonce()}
 		if !proto.Equal(call, want) || len(call.GetClientId()) != 16 {
 			t.Errorf("call %d: %v, want %v", i, call, want)
 		}
@@ -129,29 +129,29 @@ func TestSubmit(t *testing.T) {
 
 // The leader applies a submit and dies before it answers: the repeat carries the
 // same number, and the next master returns the first outcome (S3).
-func TestALostAnswerIsNoSecondTask(t *testing.T) {
-	tb := newTable(t, 3)
-	tb.lose = func(n int) bool { return n == 2 }
-	c := followed(t, newClient(t, tb.c.Addrs()...))
+func TestLostResponseDoesNotDuplicateTask(t *testing.T) {
+	state := newFakeState(t, 3)
+	state.dropResponse = func(n int) bool { return n == 2 }
+	c := awaitLeader(t, newClient(t, state.cluster.Addrs()...))
 	for want := uint64(1); want <= 3; want++ {
 		if r, err := c.Submit(t.Context(), Task{}); err != nil || r.ID != want {
 			t.Fatalf("got %+v, %v; want id %d", r, err, want)
 		}
 	}
-	if n := tb.applied(); n != 3 {
+	if n := state.taskCount(); n != 3 {
 		t.Fatalf("%d tasks, want 3", n)
 	}
-	first := slices.IndexFunc(tb.calls, func(c *taskraftv1.Call) bool { return c.GetRepeat() })
-	if first < 0 || tb.calls[first].GetSeq() != 2 || tb.calls[first].GetAckedBelow() != 2 {
-		t.Fatalf("calls %v: want number 2 repeated", tb.calls)
+	first := slices.IndexFunc(state.calls, func(c *taskraftv1.Call) bool { return c.GetRepeat() })
+	if first < 0 || state.calls[first].GetSeq() != 2 || state.calls[first].GetAckedBelow() != 2 {
+		t.Fatalf("calls %v: want number 2 repeated", state.calls)
 	}
 }
 
 // Many callers, and leaders that die in turn with their answers.
-func TestManyCallersThroughLeaderKills(t *testing.T) {
-	tb := newTable(t, 5)
-	tb.lose = func(n int) bool { return n%700 == 0 && n <= 2800 }
-	c := newClient(t, tb.c.Addrs()...)
+func TestConcurrentSubmitsSurviveLeaderKills(t *testing.T) {
+	state := newFakeState(t, 5)
+	state.dropResponse = func(n int) bool { return n%700 == 0 && n <= 2800 }
+	c := newClient(t, state.cluster.Addrs()...)
 	const callers, each = 64, 60
 	var mu sync.Mutex
 	seen := map[uint64]bool{}
@@ -170,26 +170,26 @@ func TestManyCallersThroughLeaderKills(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := tb.applied(); n != callers*each {
+	if n := state.taskCount(); n != callers*each {
 		t.Fatalf("%d tasks for %d submits", n, callers*each)
 	}
 }
 
-func TestUncertain(t *testing.T) {
-	tb := newTable(t, 1)
+func TestCancelledSubmitIsUncertain(t *testing.T) {
+	state := newFakeState(t, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	tb.c.Call = func(ctx context.Context, _ *leaderconntest.Master, _ proto.Message) (proto.Message, error) {
+	state.cluster.Call = func(ctx context.Context, _ *leaderconntest.Master, _ proto.Message) (proto.Message, error) {
 		cancel()
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	c := newClient(t, tb.c.Addrs()...)
+	c := newClient(t, state.cluster.Addrs()...)
 	_, err := c.Submit(ctx, Task{})
 	if !errors.Is(err, ErrUncertain) || !errors.Is(err, context.Canceled) || errors.Is(err, ErrNoLeader) {
 		t.Fatalf("got %v", err)
 	}
-	if c.calls.Load().ackedBelow() != 2 {
+	if c.tracker.Load().ackedBelow() != 2 {
 		t.Fatal("a call that was given up still holds the window")
 	}
 	// The same as a read leaves nothing open.
@@ -215,13 +215,13 @@ func TestCloseLeavesASentCallUncertain(t *testing.T) {
 	}
 }
 
-func TestNoLeader(t *testing.T) {
-	tb := newTable(t, 2)
-	tb.c.Lead(nil)
+func TestSubmitWithoutLeaderFailsWithErrNoLeader(t *testing.T) {
+	state := newFakeState(t, 2)
+	state.cluster.Lead(nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	answers := 0
-	c, err := New(Config{Masters: tb.c.Addrs(), DialOptions: []grpc.DialOption{
+	c, err := New(Config{Masters: state.cluster.Addrs(), DialOptions: []grpc.DialOption{
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			err := invoke(ctx, method, req, reply, cc, opts...)
 			if answers++; answers == 3 {
@@ -239,12 +239,12 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
-	tb := newTable(t, 2)
-	for _, m := range tb.c.Masters {
+func TestSubmitWithAllMastersDownFailsWithErrNoLeader(t *testing.T) {
+	state := newFakeState(t, 2)
+	for _, m := range state.cluster.Masters {
 		m.Kill()
 	}
-	c := newClient(t, tb.c.Addrs()...)
+	c := newClient(t, state.cluster.Addrs()...)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := c.Submit(ctx, Task{}); !errors.Is(err, ErrNoLeader) || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUncertain) {
@@ -252,7 +252,7 @@ func TestNobodyThere(t *testing.T) {
 	}
 }
 
-func TestErrors(t *testing.T) {
+func TestStatusErrorsAreConverted(t *testing.T) {
 	violation := &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: "queue", Description: "want [a-z]"}}}
 	tests := []struct {
 		name      string
@@ -275,11 +275,11 @@ func TestErrors(t *testing.T) {
 		{"bare internal", status.Error(codes.Internal, "x"), Error{Code: codes.Internal}, true},
 		{"unknown method", status.Error(codes.Unimplemented, "x"), Error{Code: codes.Unimplemented}, false},
 	}
-	tb := newTable(t, 1)
-	c := newClient(t, tb.c.Addrs()...)
+	state := newFakeState(t, 1)
+	c := newClient(t, state.cluster.Addrs()...)
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			tb.c.Call = func(context.Context, *leaderconntest.Master, proto.Message) (proto.Message, error) {
+			state.cluster.Call = func(context.Context, *leaderconntest.Master, proto.Message) (proto.Message, error) {
 				return nil, tt.answer
 			}
 			_, err := c.Submit(t.Context(), Task{})
@@ -295,10 +295,10 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-func TestE03(t *testing.T) {
-	tb := newTable(t, 1)
-	tb.c.Call = nil // nothing may reach a master
-	c := newClient(t, tb.c.Addrs()...)
+func TestInvalidFieldsAreRejectedBeforeSending(t *testing.T) {
+	state := newFakeState(t, 1)
+	state.cluster.Call = nil // nothing may reach a master
+	c := newClient(t, state.cluster.Addrs()...)
 	const bad = "a\xffb"
 	good := Task{Queue: "q"}
 	tests := map[string]func(ctx context.Context) error{

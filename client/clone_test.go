@@ -17,33 +17,33 @@ import (
 )
 
 // A copy of a process finds its call numbers taken, and continues under a new client id.
-func TestReusedCallNumber(t *testing.T) {
+func TestReusedCallNumberRenewsClientID(t *testing.T) {
 	for name, always := range map[string]bool{"once": false, "always": true} {
 		t.Run(name, func(t *testing.T) {
-			tb := newTable(t, 1)
+			state := newFakeState(t, 1)
 			reused, _ := status.New(codes.AlreadyExists, "taken").WithDetails(&errdetails.ErrorInfo{Domain: reason.Domain, Reason: reason.CallIDReused})
 			var taken []byte
-			tb.c.Call = func(ctx context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+			state.cluster.Call = func(ctx context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 				id := req.(interface{ GetCall() *taskraftv1.Call }).GetCall().GetClientId()
-				tb.mu.Lock()
+				state.mu.Lock()
 				if taken == nil {
 					taken = id
 				}
 				rejected := always || bytes.Equal(id, taken)
-				tb.mu.Unlock()
+				state.mu.Unlock()
 				if rejected {
 					return nil, reused.Err()
 				}
-				return tb.call(ctx, m, req)
+				return state.handleCall(ctx, m, req)
 			}
-			c := followed(t, newClient(t, tb.c.Addrs()...))
+			c := awaitLeader(t, newClient(t, state.cluster.Addrs()...))
 			for want := uint64(1); want <= 2; want++ {
 				r, err := c.Submit(t.Context(), Task{})
 				if e, ok := errors.AsType[*Error](err); always && (!ok || e.Reason != reason.CallIDReused || errors.Is(err, ErrUncertain)) {
 					t.Fatalf("got %v, want a definite rejection", err)
 				}
-				if !always && (err != nil || r.ID != want || tb.calls[want-1].GetSeq() != want || tb.calls[want-1].GetNonce() == 0) {
-					t.Fatalf("got %+v, %v after the calls %v", r, err, tb.calls)
+				if !always && (err != nil || r.ID != want || state.calls[want-1].GetSeq() != want || state.calls[want-1].GetNonce() == 0) {
+					t.Fatalf("got %+v, %v after the calls %v", r, err, state.calls)
 				}
 			}
 		})

@@ -25,8 +25,8 @@ type Leader struct {
 
 // Leader returns the current leader. It asks a master if the Client does not know the leader.
 func (c *Client) Leader(ctx context.Context) (Leader, error) {
-	if l := c.follow.Leader(); l.GetGrpc() != "" {
-		return leaderOf(l), nil
+	if l := c.leaderConn.Leader(); l.GetGrpc() != "" {
+		return toLeader(l), nil
 	}
 	resp, err := read(ctx, c, "find leader", readOptions{consistency: taskraftv1.Consistency_STALE}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetStatusResponse, error) {
 		return taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
@@ -34,43 +34,43 @@ func (c *Client) Leader(ctx context.Context) (Leader, error) {
 	if err != nil {
 		return Leader{}, err
 	}
-	c.follow.Learn(resp.GetLeader(), "")
-	return leaderOf(c.follow.Leader()), nil
+	c.leaderConn.Learn(resp.GetLeader(), "")
+	return toLeader(c.leaderConn.Leader()), nil
 }
 
-func leaderOf(l *taskraftv1.LeaderInfo) Leader {
+func toLeader(l *taskraftv1.LeaderInfo) Leader {
 	return Leader{Name: l.GetName(), Addr: l.GetGrpc(), HTTP: l.GetHttp(), Term: l.GetTerm(), ClusterID: l.GetClusterId()}
 }
 
 // Masters returns the gRPC addresses of all known masters, both configured and discovered.
-func (c *Client) Masters() []string { return c.follow.Masters() }
+func (c *Client) Masters() []string { return c.leaderConn.Masters() }
 
 // Status returns the status of the master at addr (host:port). It does not retry.
 func (c *Client) Status(ctx context.Context, addr string) (*taskraftv1.GetStatusResponse, error) {
-	return ask(c, "get status of "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
+	return callMaster(c, "get status of "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
 		return s.GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 	})
 }
 
-// ask makes one call of op to the one master at addr.
-func ask[R any](c *Client, op, addr string, call func(taskraftv1.ClusterServiceClient) (R, error)) (R, error) {
-	conn, err := c.follow.Conn(addr)
+// callMaster makes one call of op to the one master at addr.
+func callMaster[R any](c *Client, op, addr string, call func(taskraftv1.ClusterServiceClient) (R, error)) (R, error) {
+	conn, err := c.leaderConn.Conn(addr)
 	if err != nil {
-		var none R
-		return none, fmt.Errorf("%s: %w", op, err)
+		var zero R
+		return zero, fmt.Errorf("%s: %w", op, err)
 	}
 	resp, err := call(taskraftv1.NewClusterServiceClient(conn))
-	why := wrap(op, err, false)
-	if e, ok := errors.AsType[*Error](why); ok && e.Reason == "" && e.Code != codes.DeadlineExceeded && e.Code != codes.Canceled && !e.unknownMethod() {
+	wrapped := wrapError(op, err, false)
+	if e, ok := errors.AsType[*Error](wrapped); ok && e.Reason == "" && e.Code != codes.DeadlineExceeded && e.Code != codes.Canceled && !e.isUnknownMethod() {
 		e.Message = leaderconn.Explain(err)
 	}
-	return resp, why
+	return resp, wrapped
 }
 
 // Digest returns the SHA-256 of the canonical snapshot of the master at addr, and the log index of
 // that snapshot. It does not retry.
 func (c *Client) Digest(ctx context.Context, addr string) (*taskraftv1.GetStateDigestResponse, error) {
-	return ask(c, "get state digest of "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.GetStateDigestResponse, error) {
+	return callMaster(c, "get state digest of "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.GetStateDigestResponse, error) {
 		return s.GetStateDigest(ctx, &taskraftv1.GetStateDigestRequest{})
 	})
 }
@@ -78,7 +78,7 @@ func (c *Client) Digest(ctx context.Context, addr string) (*taskraftv1.GetStateD
 // Compact makes the master at addr free the disk space that it no longer needs, and returns the size
 // of its data directory before and after. It does not retry.
 func (c *Client) Compact(ctx context.Context, addr string) (*taskraftv1.CompactResponse, error) {
-	return ask(c, "compact "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.CompactResponse, error) {
+	return callMaster(c, "compact "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.CompactResponse, error) {
 		return s.Compact(ctx, &taskraftv1.CompactRequest{})
 	})
 }
@@ -88,7 +88,7 @@ func (c *Client) Compact(ctx context.Context, addr string) (*taskraftv1.CompactR
 // fails with OUT_OF_RANGE (COMPACTED) if the entry is more than about 32,768 entries old. It does
 // not retry.
 func (c *Client) StateHash(ctx context.Context, addr string, index uint64) (*taskraftv1.GetStateHashResponse, error) {
-	return ask(c, "get state hash of "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.GetStateHashResponse, error) {
+	return callMaster(c, "get state hash of "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.GetStateHashResponse, error) {
 		return s.GetStateHash(ctx, &taskraftv1.GetStateHashRequest{Index: index})
 	})
 }
@@ -103,7 +103,7 @@ func (c *Client) Members(ctx context.Context) ([]*taskraftv1.Member, error) {
 
 // MembersSeenBy returns all masters as the master at addr (host:port) sees them. It does not retry.
 func (c *Client) MembersSeenBy(ctx context.Context, addr string) ([]*taskraftv1.Member, error) {
-	resp, err := ask(c, "list members at "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.ListMembersResponse, error) {
+	resp, err := callMaster(c, "list members at "+addr, addr, func(s taskraftv1.ClusterServiceClient) (*taskraftv1.ListMembersResponse, error) {
 		return s.ListMembers(ctx, &taskraftv1.ListMembersRequest{})
 	})
 	return resp.GetMembers(), err
@@ -116,15 +116,15 @@ func (c *Client) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest
 	const op = "add member"
 	bad := checkText(nil, "name", req.GetName())
 	if bad = checkText(bad, "raft", req.GetRaft()); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
 	var out *taskraftv1.AddMemberResponse
-	err := c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).AddMember(ctx, req)
 		out = resp
 		return err
 	})
-	return out, wrap(op, err, true)
+	return out, wrapError(op, err, true)
 }
 
 // RemoveMember removes a master from the cluster. The call is not retried once it may have taken
@@ -142,60 +142,60 @@ func (c *Client) ForceRemoveMember(ctx context.Context, name string) error {
 func (c *Client) removeMember(ctx context.Context, name string, force bool) error {
 	const op = "remove member"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return invalid(op, bad...)
+		return invalidArgument(op, bad...)
 	}
-	err := c.follow.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
+	err := c.leaderConn.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
 		// The try's own context would end with the leadership that this call may end.
 		_, err := taskraftv1.NewClusterServiceClient(conn).RemoveMember(ctx, &taskraftv1.RemoveMemberRequest{Name: name, Force: force})
 		return err
 	})
-	return wrap(op, err, true)
+	return wrapError(op, err, true)
 }
 
 // Finalize permanently raises the cluster's feature level, and returns the resulting level. With
 // validateOnly, it only checks whether that is possible.
 func (c *Client) Finalize(ctx context.Context, level uint32, validateOnly bool) (uint32, error) {
 	var out *taskraftv1.FinalizeResponse
-	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).Finalize(ctx, &taskraftv1.FinalizeRequest{Level: level, ValidateOnly: validateOnly})
 		out = resp
 		return err
 	})
-	return out.GetFeatureLevel(), wrap("finalize", err, true)
+	return out.GetFeatureLevel(), wrapError("finalize", err, true)
 }
 
 // SetLock makes all masters require TLS, or accept plaintext again. Every member must respond. With
 // validateOnly, it only checks whether the change is possible.
 func (c *Client) SetLock(ctx context.Context, locked, validateOnly bool) error {
-	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := taskraftv1.NewClusterServiceClient(conn).SetLock(ctx, &taskraftv1.SetLockRequest{Locked: locked, ValidateOnly: validateOnly})
 		return err
 	})
-	return wrap("change the lock", err, true)
+	return wrapError("change the lock", err, true)
 }
 
 // SetRetention limits the number of finished task records across all queues, and returns the limit
 // now in effect. Zero restores the default.
 func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error) {
 	var out *taskraftv1.SetRetentionResponse
-	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{RetainCount: count})
 		out = resp
 		return err
 	})
 	c.reportWarnings(out.GetWarnings())
-	return out.GetRetainCount(), wrap("set the retention", err, true)
+	return out.GetRetainCount(), wrapError("set the retention", err, true)
 }
 
 // SetArchive sets how long after it finishes a task is kept in the archive. Zero turns the archive off,
 // and deletes it. It requires feature level 4.
 func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
-	err := c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})
 		c.reportWarnings(resp.GetWarnings())
 		return err
 	})
-	return wrap("set the archive's retention", err, true)
+	return wrapError("set the archive's retention", err, true)
 }
 
 // Transfer transfers leadership to the named master, or to the best follower if to is empty, and
@@ -203,10 +203,10 @@ func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
 func (c *Client) Transfer(ctx context.Context, to string) (*taskraftv1.LeaderInfo, error) {
 	const op = "transfer leadership"
 	if bad := checkText(nil, "to", to); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
 	var info *taskraftv1.LeaderInfo
-	err := c.follow.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
+	err := c.leaderConn.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
 		// The try's own context would end with the leadership that this call ends.
 		resp, err := taskraftv1.NewClusterServiceClient(conn).TransferLeadership(ctx, &taskraftv1.TransferLeadershipRequest{To: to})
 		if err != nil {
@@ -216,7 +216,7 @@ func (c *Client) Transfer(ctx context.Context, to string) (*taskraftv1.LeaderInf
 		return nil
 	})
 	if err == nil {
-		c.follow.Learn(info, "")
+		c.leaderConn.Learn(info, "")
 	}
-	return info, wrap(op, err, true)
+	return info, wrapError(op, err, true)
 }

@@ -15,12 +15,12 @@ import (
 )
 
 // openClusters starts the clusters old and new. The queue moving is about to go from one to the other.
-func openClusters(t *testing.T) (clusters *client.Clusters, was, is *tasktest.Master) {
+func openClusters(t *testing.T) (clusters *client.Clusters, oldMaster, newMaster *tasktest.Master) {
 	t.Helper()
-	was, is = tasktest.Start(t), tasktest.Start(t)
+	oldMaster, newMaster = tasktest.Start(t), tasktest.Start(t)
 	file := filepath.Join(t.TempDir(), "clusters.json")
 	data, err := json.Marshal(map[string]any{
-		"clusters": map[string]any{"old": map[string]any{"masters": was.Addrs()}, "new": map[string]any{"masters": is.Addrs()}},
+		"clusters": map[string]any{"old": map[string]any{"masters": oldMaster.Addrs()}, "new": map[string]any{"masters": newMaster.Addrs()}},
 		"queues":   map[string]any{"mail": "new", "moving": []string{"new", "old"}, "*": "old"},
 	})
 	if err == nil {
@@ -33,15 +33,15 @@ func openClusters(t *testing.T) (clusters *client.Clusters, was, is *tasktest.Ma
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { clusters.Close() })
-	return clusters, was, is
+	return clusters, oldMaster, newMaster
 }
 
-func TestATaskGoesToTheClusterOfItsQueue(t *testing.T) {
-	clusters, was, is := openClusters(t)
+func TestTasksAreRoutedToTheirQueuesCluster(t *testing.T) {
+	clusters, oldMaster, newMaster := openClusters(t)
 	for queue, want := range map[string]struct {
 		name string
 		m    *tasktest.Master
-	}{"mail": {"new", is}, "moving": {"new", is}, "": {"old", was}, "other": {"old", was}} {
+	}{"mail": {"new", newMaster}, "moving": {"new", newMaster}, "": {"old", oldMaster}, "other": {"old", oldMaster}} {
 		c := clusters.For(queue)
 		r, err := c.Submit(t.Context(), client.Task{Queue: queue, Kind: "for " + queue})
 		if err != nil || r.Cluster != want.name || clusters.Named(r.Cluster) != c {
@@ -60,14 +60,14 @@ func TestATaskGoesToTheClusterOfItsQueue(t *testing.T) {
 }
 
 // A program that calls one cluster needs no token for the others.
-func TestOpenCluster(t *testing.T) {
+func TestOpenClusterOpensOnlyOneCluster(t *testing.T) {
 	m, file := tasktest.Start(t), filepath.Join(t.TempDir(), "clusters.json")
-	places, err := json.Marshal(map[string]any{
+	clusterMap, err := json.Marshal(map[string]any{
 		"clusters": map[string]any{"a": map[string]any{"masters": m.Addrs()}, "b": map[string]any{"masters": []string{"127.0.0.1:1"}, "token_file": "none"}},
 		"queues":   map[string]any{"mail": "b", "*": "a"},
 	})
 	if err == nil {
-		err = os.WriteFile(file, places, 0o600)
+		err = os.WriteFile(file, clusterMap, 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestOpenCluster(t *testing.T) {
 }
 
 // One log entry has all that is submitted together, so nothing of it can be in another cluster.
-func TestWhatCannotSpanClusters(t *testing.T) {
+func TestSubmitsCannotSpanClusters(t *testing.T) {
 	clusters, _, _ := openClusters(t)
 	old := clusters.Named("old")
 	parent, err := clusters.For("mail").Submit(t.Context(), client.Task{Queue: "mail"})

@@ -37,7 +37,7 @@ func TestConfigHidesItsToken(t *testing.T) {
 }
 
 // A token that cannot work is refused before any call, and no error shows it.
-func TestTokenThatIsNone(t *testing.T) {
+func TestInvalidTokenIsRejectedByNew(t *testing.T) {
 	line := trust.NewToken(trust.Pin{1})
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(line), 0o600); err != nil {

@@ -16,7 +16,7 @@ type DeadFilter struct {
 	Group string // id of a DeadGroup
 }
 
-func (f *DeadFilter) message() *taskraftv1.DeadFilter {
+func (f *DeadFilter) toProto() *taskraftv1.DeadFilter {
 	return &taskraftv1.DeadFilter{Queue: f.Queue, Kind: f.Kind, Group: f.Group}
 }
 
@@ -33,14 +33,14 @@ func (f *DeadFilter) check() []Field {
 // stale read by default. The iteration stops after the first error.
 func (c *Client) Dead(ctx context.Context, f DeadFilter, opts ...ReadOption) iter.Seq2[*taskraftv1.Task, error] {
 	const op = "list dead tasks"
-	o := readOptionsOf(taskraftv1.Consistency_STALE, opts)
-	return pages(func(token string) ([]*taskraftv1.Task, string, error) {
+	o := applyReadOptions(taskraftv1.Consistency_STALE, opts)
+	return iteratePages(func(token string) ([]*taskraftv1.Task, string, error) {
 		if bad := f.check(); bad != nil {
-			return nil, "", invalid(op, bad...)
+			return nil, "", invalidArgument(op, bad...)
 		}
 		resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListDeadResponse, error) {
 			return taskraftv1.NewDeadServiceClient(conn).ListDead(ctx, &taskraftv1.ListDeadRequest{
-				PageSize: listPage, PageToken: token, Filter: f.message(), Consistency: o.consistency, MinIndex: o.minIndex,
+				PageSize: listPageSize, PageToken: token, Filter: f.toProto(), Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		return resp.GetTasks(), resp.GetNextPageToken(), err
@@ -51,14 +51,14 @@ func (c *Client) Dead(ctx context.Context, f DeadFilter, opts ...ReadOption) ite
 // their ids.
 func (c *Client) DeadGroups(ctx context.Context, f DeadFilter, opts ...ReadOption) iter.Seq2[*taskraftv1.DeadGroup, error] {
 	const op = "list groups of dead tasks"
-	o := readOptionsOf(taskraftv1.Consistency_STALE, opts)
-	return pages(func(token string) ([]*taskraftv1.DeadGroup, string, error) {
+	o := applyReadOptions(taskraftv1.Consistency_STALE, opts)
+	return iteratePages(func(token string) ([]*taskraftv1.DeadGroup, string, error) {
 		if bad := f.check(); bad != nil {
-			return nil, "", invalid(op, bad...)
+			return nil, "", invalidArgument(op, bad...)
 		}
 		resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListDeadGroupsResponse, error) {
 			return taskraftv1.NewDeadServiceClient(conn).ListDeadGroups(ctx, &taskraftv1.ListDeadGroupsRequest{
-				PageSize: listPage, PageToken: token, Filter: f.message(), Consistency: o.consistency, MinIndex: o.minIndex,
+				PageSize: listPageSize, PageToken: token, Filter: f.toProto(), Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		return resp.GetGroups(), resp.GetNextPageToken(), err
@@ -75,16 +75,16 @@ func (c *Client) RetryDead(ctx context.Context, f DeadFilter) (count uint64, err
 func (c *Client) RetryDeadWith(ctx context.Context, f DeadFilter, o RetryOptions) (count uint64, err error) {
 	const op = "retry dead tasks"
 	if o.FromStep != "" {
-		return 0, invalid(op, field("from_step", "only a single task can be retried from a step"))
+		return 0, invalidArgument(op, fieldError("from_step", "only a single task can be retried from a step"))
 	}
 	if o.Changes != (Changes{}) || o.Payload != nil {
-		return 0, invalid(op, field("changes", "use RetryAll, or RetryWith for a payload"))
+		return 0, invalidArgument(op, fieldError("changes", "use RetryAll, or RetryWith for a payload"))
 	}
 	if bad := f.check(); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryDeadResponse, error) {
-		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.message(), Dependents: o.Dependents, Call: call})
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryDeadResponse, error) {
+		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.toProto(), Dependents: o.Dependents, Call: call})
 	})
 	return resp.GetCount(), err
 }
@@ -93,11 +93,11 @@ func (c *Client) RetryDeadWith(ctx context.Context, f DeadFilter, o RetryOptions
 func (c *Client) CountDead(ctx context.Context, f DeadFilter) (count uint64, err error) {
 	const op = "count dead tasks"
 	if bad := f.check(); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.RetryDeadResponse, error) {
-		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.message(), ValidateOnly: true})
+		return taskraftv1.NewDeadServiceClient(conn).RetryDead(ctx, &taskraftv1.RetryDeadRequest{Filter: f.toProto(), ValidateOnly: true})
 	})
 	return resp.GetCount(), err
 }

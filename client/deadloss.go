@@ -12,10 +12,10 @@ import (
 // PreviewUpdateQueue returns how many dead letters [Client.UpdateQueue] would delete, and changes nothing.
 func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSettings) (deadLetters uint64, err error) {
 	const op = "update queue"
-	m := s.message()
-	mask, bad := s.mask(m)
+	m := s.toProto()
+	mask, bad := s.updateMask(m)
 	if bad = checkText(bad, "name", name); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
 	return c.preview(ctx, op, func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 		resp, err := taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, ValidateOnly: true})
@@ -29,7 +29,7 @@ func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSet
 func (c *Client) PreviewResumeQueue(ctx context.Context, name string) (deadLetters uint64, err error) {
 	const op = "resume queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
 	return c.preview(ctx, op, func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 		resp, err := taskraftv1.NewQueueServiceClient(conn).ResumeQueue(ctx, &taskraftv1.ResumeQueueRequest{Name: name, ValidateOnly: true})
@@ -47,12 +47,12 @@ func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetter
 }
 
 // preview asks each master for its version first: an older one would ignore validate_only, and make the change.
-func (c *Client) preview(ctx context.Context, op string, ask func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
-	err = c.onLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+func (c *Client) preview(ctx context.Context, op string, call func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
+	err = c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if err = c.checkVersion(ctx, conn, feature.DeadLetterFloor); err == nil {
-			n, err = ask(ctx, conn)
+			n, err = call(ctx, conn)
 		}
 		return err
 	})
-	return n, wrap(op, err, false)
+	return n, wrapError(op, err, false)
 }

@@ -22,11 +22,11 @@ type EndedError struct {
 
 func (e *EndedError) Error() string {
 	text := "task " + strconv.FormatUint(e.Task.GetId(), 10) + " is " + e.Task.GetState().String()
-	if why := e.Task.GetError(); why != "" {
-		return text + ": " + why
+	if cause := e.Task.GetError(); cause != "" {
+		return text + ": " + cause
 	}
-	if why := e.Task.GetReason(); why != "" {
-		return text + ": " + why
+	if cause := e.Task.GetReason(); cause != "" {
+		return text + ": " + cause
 	}
 	return text
 }

@@ -73,13 +73,13 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-func hasReason(err error, why string) bool {
+func hasReason(err error, want string) bool {
 	e, ok := errors.AsType[*Error](err)
-	return ok && e.Reason == why
+	return ok && e.Reason == want
 }
 
-// invalid is an Error of this side: the call is not made.
-func invalid(op string, fields ...Field) error {
+// invalidArgument is an Error of this side: the call is not made.
+func invalidArgument(op string, fields ...Field) error {
 	e := &Error{Op: op, Code: codes.InvalidArgument, Reason: reason.InvalidField, Fields: fields}
 	for i, f := range fields {
 		if i > 0 {
@@ -90,19 +90,19 @@ func invalid(op string, fields ...Field) error {
 	return e
 }
 
-// wrap turns what package leaderconn returns into what callers see.
-func wrap(op string, err error, changes bool) error {
+// wrapError turns what package leaderconn returns into what callers see.
+func wrapError(op string, err error, isMutation bool) error {
 	if err == nil {
 		return nil
 	}
-	if gave, ok := errors.AsType[*leaderconn.GaveUpError](err); ok {
+	if aborted, ok := errors.AsType[*leaderconn.GaveUpError](err); ok {
 		switch {
-		case changes && gave.Maybe:
-			return fmt.Errorf("%s: %w: %w", op, ErrUncertain, gave)
-		case gave.NoLeader:
-			return fmt.Errorf("%s: %w: %w", op, ErrNoLeader, gave)
+		case isMutation && aborted.Maybe:
+			return fmt.Errorf("%s: %w: %w", op, ErrUncertain, aborted)
+		case aborted.NoLeader:
+			return fmt.Errorf("%s: %w: %w", op, ErrNoLeader, aborted)
 		}
-		return fmt.Errorf("%s: %w", op, gave)
+		return fmt.Errorf("%s: %w", op, aborted)
 	}
 	st, ok := status.FromError(err)
 	if !ok {
@@ -121,20 +121,20 @@ func wrap(op string, err error, changes bool) error {
 			}
 		}
 	}
-	if e.unknownMethod() {
+	if e.isUnknownMethod() {
 		e.Message += ": the master runs an older version: upgrade the masters, and see taskraft cluster finalize"
 	}
-	e.uncertain = changes && e.indefinite()
+	e.uncertain = isMutation && e.isIndefinite()
 	return e
 }
 
-// unknownMethod reports whether the server has the service, and lacks the call.
-func (e *Error) unknownMethod() bool {
+// isUnknownMethod reports whether the server has the service, and lacks the call.
+func (e *Error) isUnknownMethod() bool {
 	return e.Code == codes.Unimplemented && strings.HasPrefix(e.Message, "unknown method")
 }
 
-// indefinite reports whether the answer leaves open what happened.
-func (e *Error) indefinite() bool {
+// isIndefinite reports whether the answer leaves open what happened.
+func (e *Error) isIndefinite() bool {
 	switch e.Reason {
 	case reason.CallForgotten, reason.OutcomeUnknown, reason.Internal:
 		return true

@@ -20,7 +20,7 @@ func (c *Client) EventPage(ctx context.Context, q EventQuery, size int) (*taskra
 		bad = checkText(bad, "types", t)
 	}
 	if bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
 	req := &taskraftv1.ListEventsRequest{
 		Since: q.Since, Task: q.Task, Queue: q.Queue, WorkerId: q.Worker, Batch: q.Batch, Types: q.Types,

@@ -27,11 +27,11 @@ const (
 )
 
 const (
-	// eventSilence is how long a master may send nothing, not even that nothing
+	// eventStreamIdleTimeout is how long a master may send nothing, not even that nothing
 	// happened, before another is asked.
-	eventSilence = 6 * time.Second
-	// maxEventAge is how long a master may have been without contact to a leader.
-	maxEventAge = 5 * time.Second
+	eventStreamIdleTimeout = 6 * time.Second
+	// maxEventStaleness is how long a master may have been without contact to a leader.
+	maxEventStaleness = 5 * time.Second
 )
 
 // EventQuery selects events. An empty field matches all events.
@@ -81,18 +81,18 @@ func (c *Client) Events(ctx context.Context, q EventQuery) iter.Seq2[*taskraftv1
 			bad = checkText(bad, "types", t)
 		}
 		if bad != nil {
-			yield(nil, invalid(op, bad...))
+			yield(nil, invalidArgument(op, bad...))
 			return
 		}
-		r := eventReader{c: c, yield: yield, follow: q.Follow, gone: make(map[grpc.ClientConnInterface]bool), req: &taskraftv1.WatchEventsRequest{
+		r := eventReader{c: c, yield: yield, follow: q.Follow, compactedMasters: make(map[grpc.ClientConnInterface]bool), req: &taskraftv1.WatchEventsRequest{
 			Since: q.Since, Task: q.Task, Queue: q.Queue, WorkerId: q.Worker, Batch: q.Batch, Types: q.Types, Limit: int64(q.Limit), Once: !q.Follow,
 		}}
 		if !q.Follow && c.CatchUp(ctx) {
-			r.req.MinIndex = c.follow.Position().Index
+			r.req.MinIndex = c.leaderConn.Position().Index
 		}
-		err := wrap(op, c.follow.DoAny(ctx, r.stream), false)
+		err := wrapError(op, c.leaderConn.DoAny(ctx, r.stream), false)
 		if r.compacted != nil {
-			r.compacted.err = wrap(op, r.last, false)
+			r.compacted.err = wrapError(op, r.lastErr, false)
 			err = r.compacted
 		}
 		if err != nil {
@@ -101,14 +101,14 @@ func (c *Client) Events(ctx context.Context, q EventQuery) iter.Seq2[*taskraftv1
 	}
 }
 
-// presentWithin bounds the search for a leader: without one, any master answers with the
+// leaderIndexTimeout bounds the search for a leader: without one, any master answers with the
 // events that it has.
-const presentWithin = 2 * time.Second
+const leaderIndexTimeout = 2 * time.Second
 
-// present returns the index of an entry that is not before anything acknowledged before
+// fetchLeaderIndex returns the index of an entry that is not before anything acknowledged before
 // the call; 0 when no leader answers soon.
-func (c *Client) present(ctx context.Context) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, presentWithin)
+func (c *Client) fetchLeaderIndex(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, leaderIndexTimeout)
 	defer cancel()
 	resp, err := read(ctx, c, "find the latest event", readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListQueuesResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).ListQueues(ctx, &taskraftv1.ListQueuesRequest{PageSize: 1, Consistency: taskraftv1.Consistency_LINEARIZABLE})
@@ -121,16 +121,16 @@ func (c *Client) present(ctx context.Context) uint64 {
 
 // eventReader is one Events.
 type eventReader struct {
-	c       *Client
-	yield   func(*taskraftv1.Event, error) bool
-	follow  bool
-	req     *taskraftv1.WatchEventsRequest // as the next stream needs it
-	cluster string
+	c         *Client
+	yield     func(*taskraftv1.Event, error) bool
+	follow    bool
+	req       *taskraftv1.WatchEventsRequest // as the next stream needs it
+	clusterID string
 
-	gone      map[grpc.ClientConnInterface]bool // masters that do not keep what is next
-	oldest    uint64                            // the lowest that they named
-	last      error
-	compacted *CompactedError
+	compactedMasters map[grpc.ClientConnInterface]bool // masters that do not keep what is next
+	oldestIndex      uint64                            // the lowest that they named
+	lastErr          error
+	compacted        *CompactedError
 }
 
 // stream is a leaderconn.Call. Nil means that everything was yielded, that the caller has
@@ -138,16 +138,16 @@ type eventReader struct {
 func (r *eventReader) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silent := time.AfterFunc(eventSilence, cancel)
-	defer silent.Stop()
+	idleTimer := time.AfterFunc(eventStreamIdleTimeout, cancel)
+	defer idleTimer.Stop()
 	s, err := taskraftv1.NewEventServiceClient(conn).WatchEvents(ctx, r.req)
 	for err == nil {
 		var m *taskraftv1.WatchEventsResponse
 		if m, err = s.Recv(); err != nil {
 			break
 		}
-		silent.Reset(eventSilence)
-		if over, err := r.take(m); over || err != nil {
+		idleTimer.Reset(eventStreamIdleTimeout)
+		if done, err := r.yieldEvents(m); done || err != nil {
 			return err
 		}
 	}
@@ -157,22 +157,22 @@ func (r *eventReader) stream(ctx context.Context, conn grpc.ClientConnInterface)
 	case errors.Is(err, io.EOF):
 		return status.Error(codes.Unavailable, "the stream of events ended")
 	case leaderconn.Reason(err) == reason.Compacted:
-		return r.missing(conn, err)
+		return r.handleCompacted(conn, err)
 	}
 	return err
 }
 
-// take yields the events of a message.
-func (r *eventReader) take(m *taskraftv1.WatchEventsResponse) (over bool, err error) {
+// yieldEvents yields the events of a message.
+func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool, err error) {
 	id := m.GetPosition().GetClusterId()
-	if r.cluster != "" && id != r.cluster {
-		r.last = status.Error(codes.FailedPrecondition, "the masters now belong to a different cluster, with different events")
+	if r.clusterID != "" && id != r.clusterID {
+		r.lastErr = status.Error(codes.FailedPrecondition, "the masters now belong to a different cluster, with different events")
 		r.compacted = &CompactedError{Since: r.req.Since, Oldest: m.GetOldestIndex(), Restored: true}
 		return true, nil
 	}
-	r.cluster = id
+	r.clusterID = id
 	for _, e := range m.GetEvents() {
-		clear(r.gone)
+		clear(r.compactedMasters)
 		r.req.Since = e.GetCursor()
 		if !r.yield(e, nil) {
 			return true, nil
@@ -184,25 +184,25 @@ func (r *eventReader) take(m *taskraftv1.WatchEventsResponse) (over bool, err er
 		}
 	}
 	r.req.Since = m.GetCursor()
-	if r.follow && m.GetPosition().GetAge().AsDuration() > maxEventAge {
+	if r.follow && m.GetPosition().GetAge().AsDuration() > maxEventStaleness {
 		return true, leaderconn.ErrStaleResponse // another master may have contact to the leader
 	}
 	return false, nil
 }
 
-// missing notes that a master does not keep what is next, and gives up when it answers so
+// handleCompacted notes that a master does not keep what is next, and gives up when it answers so
 // again: the others were asked meanwhile.
-func (r *eventReader) missing(conn grpc.ClientConnInterface, err error) error {
-	e, _ := errors.AsType[*Error](wrap("", err, false))
+func (r *eventReader) handleCompacted(conn grpc.ClientConnInterface, err error) error {
+	e, _ := errors.AsType[*Error](wrapError("", err, false))
 	oldest, _ := strconv.ParseUint(e.Metadata[reason.MetaOldest], 10, 64)
-	if len(r.gone) == 0 || oldest < r.oldest {
-		r.oldest = oldest
+	if len(r.compactedMasters) == 0 || oldest < r.oldestIndex {
+		r.oldestIndex = oldest
 	}
-	r.last = err
-	if restored := e.Metadata[reason.MetaRestored] != ""; restored || r.gone[conn] || len(r.c.follow.Masters()) == 1 {
-		r.compacted = &CompactedError{Since: r.req.Since, Oldest: r.oldest, Restored: restored}
+	r.lastErr = err
+	if restored := e.Metadata[reason.MetaRestored] != ""; restored || r.compactedMasters[conn] || len(r.c.leaderConn.Masters()) == 1 {
+		r.compacted = &CompactedError{Since: r.req.Since, Oldest: r.oldestIndex, Restored: restored}
 		return nil
 	}
-	r.gone[conn] = true
+	r.compactedMasters[conn] = true
 	return leaderconn.ErrStaleResponse
 }

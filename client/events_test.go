@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// TestEvents follows events over a restart of the only master: none is missing, and
+// TestEventsResumeAfterRestart follows events over a restart of the only master: none is missing, and
 // none comes twice.
-func TestEvents(t *testing.T) {
+func TestEventsResumeAfterRestart(t *testing.T) {
 	const tasks = 40
 	m := tasktest.Start(t)
 	c := m.Client()
@@ -59,17 +59,17 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-func TestBadEventQuery(t *testing.T) {
+func TestInvalidEventQueryIsRejected(t *testing.T) {
 	c := tasktest.Start(t).Client()
 	for _, q := range []client.EventQuery{{Since: "yesterday"}, {Types: []string{"died"}}, {Queue: "\xff"}, {Types: []string{"\xff"}}} {
-		heard := false
+		yielded := false
 		for e, err := range c.Events(t.Context(), q) {
-			heard = true
+			yielded = true
 			if x, ok := errors.AsType[*client.Error](err); e != nil || !ok || x.Reason != reason.InvalidField || len(x.Fields) != 1 {
 				t.Errorf("%+v: %v, %v", q, e, err)
 			}
 		}
-		if !heard {
+		if !yielded {
 			t.Errorf("%+v is taken", q)
 		}
 	}

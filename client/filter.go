@@ -35,14 +35,14 @@ func (f TaskFilter) String() string {
 	var terms []string
 	add := func(name, value string) {
 		if value != "" {
-			terms = append(terms, name+word(value))
+			terms = append(terms, name+quoteIfNeeded(value))
 		}
 	}
 	add("state=", strings.Join(f.States, ","))
 	add("queue=", f.Queue)
 	add("kind=", f.Kind)
 	for _, key := range slices.Sorted(maps.Keys(f.Labels)) {
-		terms = append(terms, "label."+word(key)+"="+word(f.Labels[key]))
+		terms = append(terms, "label."+quoteIfNeeded(key)+"="+quoteIfNeeded(f.Labels[key]))
 	}
 	if f.Batch != 0 {
 		add("batch=", strconv.FormatUint(f.Batch, 10))
@@ -64,8 +64,8 @@ func (f TaskFilter) String() string {
 	return strings.Join(terms, " ")
 }
 
-// word is a value as a term has it: in quotes unless it is plain.
-func word(s string) string {
+// quoteIfNeeded is a value as a term has it: in quotes unless it is plain.
+func quoteIfNeeded(s string) string {
 	for _, r := range s {
 		if r <= ' ' || r == '"' || r == '\'' || r == '=' || r >= 0x7f {
 			return strconv.Quote(s)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTaskFilter(t *testing.T) {
+func TestTaskFilterString(t *testing.T) {
 	at := time.Date(2026, 1, 31, 10, 0, 0, 0, time.FixedZone("CET", 3600))
 	for want, f := range map[string]TaskFilter{
 		"": {},

@@ -57,24 +57,24 @@ func WithoutWaiting() FollowOption {
 // CompleteOutput.
 func (c *Client) Follow(ctx context.Context, id uint64, opts ...FollowOption) iter.Seq2[Update, error] {
 	return func(yield func(Update, error) bool) {
-		f := following{c: c, req: &taskraftv1.FollowTaskRequest{Id: id}}
+		f := taskFollower{c: c, req: &taskraftv1.FollowTaskRequest{Id: id}}
 		f.yield = func(u Update, err error) bool {
 			if u.Done {
-				u.Task, err = c.withResult(untimed(ctx), u.Task)
+				u.Task, err = c.loadFinalResult(withoutCallTimeout(ctx), u.Task)
 			}
 			return yield(u, err)
 		}
 		for _, opt := range opts {
 			opt(f.req)
 		}
-		if err := c.follow.Do(ctx, f.stream); err != nil {
-			yield(Update{}, wrap("follow task", err, false))
+		if err := c.leaderConn.Do(ctx, f.stream); err != nil {
+			yield(Update{}, wrapError("follow task", err, false))
 		}
 	}
 }
 
-// following is one Follow.
-type following struct {
+// taskFollower is one Follow.
+type taskFollower struct {
 	c     *Client
 	yield func(Update, error) bool
 	req   *taskraftv1.FollowTaskRequest // as the next stream needs it
@@ -82,23 +82,23 @@ type following struct {
 
 // stream is a leaderconn.Call. Nil means that the task has ended, or that the caller
 // has left the iteration.
-func (f *following) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
+func (f *taskFollower) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	seen := f.c.follow.Position()
+	seen := f.c.leaderConn.Position()
 	s, err := taskraftv1.NewTaskServiceClient(conn).FollowTask(blobcall.WithBlobSupport(ctx), f.req)
 	for err == nil {
 		var m *taskraftv1.FollowTaskResponse
 		if m, err = s.Recv(); err != nil {
 			break
 		}
-		at := leaderconn.PositionFromProto(m.GetPosition())
-		if at.Before(seen) {
+		position := leaderconn.PositionFromProto(m.GetPosition())
+		if position.Before(seen) {
 			return leaderconn.ErrStaleResponse
 		}
-		f.c.follow.Observe(at)
+		f.c.leaderConn.Observe(position)
 		f.req.Resumed = true
-		u := Update{Task: m.GetTask(), Output: f.output(m.GetOutput()), Progress: m.GetProgress(), Done: m.GetDone()}
+		u := Update{Task: m.GetTask(), Output: f.convertOutput(m.GetOutput()), Progress: m.GetProgress(), Done: m.GetDone()}
 		if !f.yield(u, nil) || u.Done {
 			return nil
 		}
@@ -109,10 +109,10 @@ func (f *following) stream(ctx context.Context, conn grpc.ClientConnInterface) e
 	return err
 }
 
-// output converts chunks and notes where they end.
-func (f *following) output(chunks []*taskraftv1.OutputChunk) []Output {
-	at := outputCursor{f.req.GetFence(), f.req.GetOffset()}
-	out := at.advance(chunks)
-	f.req.Fence, f.req.Offset = at.fence, at.offset
+// convertOutput converts chunks and notes where they end.
+func (f *taskFollower) convertOutput(chunks []*taskraftv1.OutputChunk) []Output {
+	cursor := outputCursor{f.req.GetFence(), f.req.GetOffset()}
+	out := cursor.advance(chunks)
+	f.req.Fence, f.req.Offset = cursor.fence, cursor.offset
 	return out
 }

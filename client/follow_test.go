@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// received is all that a follower of a task got.
-type received struct {
+// followLog is all that a follower of a task got.
+type followLog struct {
 	out, err string
 	attempts []int
 	dropped  uint64
@@ -24,34 +24,34 @@ type received struct {
 	states   []taskraftv1.TaskState
 }
 
-func (h *received) take(u client.Update) {
+func (l *followLog) add(u client.Update) {
 	for _, o := range u.Output {
-		h.dropped += o.Dropped
-		h.attempts = append(h.attempts, o.Attempt)
+		l.dropped += o.Dropped
+		l.attempts = append(l.attempts, o.Attempt)
 		if o.Stderr {
-			h.err += string(o.Data)
+			l.err += string(o.Data)
 		} else {
-			h.out += string(o.Data)
+			l.out += string(o.Data)
 		}
 	}
 	if u.Progress != nil {
-		h.progress = u.Progress.GetFraction()
+		l.progress = u.Progress.GetFraction()
 	}
 	if u.Task != nil {
-		h.states = append(h.states, u.Task.GetState())
+		l.states = append(l.states, u.Task.GetState())
 	}
 }
 
-func (h *received) last() taskraftv1.TaskState {
-	if len(h.states) == 0 {
+func (l *followLog) lastState() taskraftv1.TaskState {
+	if len(l.states) == 0 {
 		return 0
 	}
-	return h.states[len(h.states)-1]
+	return l.states[len(l.states)-1]
 }
 
 // Each line arrives once, also when the leader goes away in the middle, and the
 // last line although the task ends while there is no leader.
-func TestFollow(t *testing.T) {
+func TestFollowDeliversOutputAcrossRestarts(t *testing.T) {
 	const lines = 60
 	m := tasktest.Start(t)
 	var want strings.Builder
@@ -59,7 +59,7 @@ func TestFollow(t *testing.T) {
 		fmt.Fprintf(&want, "line %d\n", i)
 	}
 	write, progressed := make(chan struct{}), make(chan struct{})
-	goOn := sync.OnceFunc(func() { close(progressed) })
+	resumeWriter := sync.OnceFunc(func() { close(progressed) })
 	m.Work(worker.Config{Default: func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 		for i := range lines {
 			<-write
@@ -96,26 +96,26 @@ func TestFollow(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	var h received
-	for u, err := range c.Follow(patient(t), r.ID) {
+	var got followLog
+	for u, err := range c.Follow(testContext(t), r.ID) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.take(u); h.progress > 0 {
-			goOn()
+		if got.add(u); got.progress > 0 {
+			resumeWriter()
 		}
 	}
-	if h.out != want.String() || h.dropped != 0 || h.err != "" {
-		t.Errorf("%d bytes dropped, got\n%s", h.dropped, h.out)
+	if got.out != want.String() || got.dropped != 0 || got.err != "" {
+		t.Errorf("%d bytes dropped, got\n%s", got.dropped, got.out)
 	}
-	if h.last() != taskraftv1.TaskState_SUCCEEDED {
-		t.Errorf("states %v", h.states)
+	if got.lastState() != taskraftv1.TaskState_SUCCEEDED {
+		t.Errorf("states %v", got.states)
 	}
 }
 
 // Each attempt's output arrives, the first's before the second's, and afterwards
 // what is left of it.
-func TestFollowOverAttempts(t *testing.T) {
+func TestFollowDeliversAllAttemptsInOrder(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
 		fmt.Fprintf(worker.Output(ctx, worker.Stdout), "out %d\n", task.Attempt)
@@ -132,28 +132,28 @@ func TestFollowOverAttempts(t *testing.T) {
 	}
 	for name, opts := range map[string][]client.FollowOption{"while it runs": nil, "afterwards": {client.WithoutWaiting()}} {
 		if name == "afterwards" {
-			if _, err := c.Wait(patient(t), r.ID); err != nil {
+			if _, err := c.Wait(testContext(t), r.ID); err != nil {
 				t.Fatal(err)
 			}
 		}
-		var h received
-		for u, err := range c.Follow(patient(t), r.ID, opts...) {
+		var got followLog
+		for u, err := range c.Follow(testContext(t), r.ID, opts...) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			h.take(u)
+			got.add(u)
 		}
-		if h.out != "out 1\nout 2\n" || h.err != "err 1\nerr 2\n" || fmt.Sprint(h.attempts) != "[1 1 2 2]" || h.last() != taskraftv1.TaskState_DEAD {
-			t.Errorf("%s: %+v", name, h)
+		if got.out != "out 1\nout 2\n" || got.err != "err 1\nerr 2\n" || fmt.Sprint(got.attempts) != "[1 1 2 2]" || got.lastState() != taskraftv1.TaskState_DEAD {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	for u, err := range c.Follow(patient(t), r.ID, client.WithoutOutput()) {
+	for u, err := range c.Follow(testContext(t), r.ID, client.WithoutOutput()) {
 		if err != nil || len(u.Output) != 0 || !u.Done || u.Task.GetError() != "boom" {
 			t.Errorf("without output: %+v, %v", u, err)
 		}
 	}
 	n := 0
-	for _, err := range c.Follow(patient(t), r.ID+1) {
+	for _, err := range c.Follow(testContext(t), r.ID+1) {
 		if n++; err == nil || n > 1 {
 			t.Errorf("a task that never was: %v", err)
 		}
@@ -161,7 +161,7 @@ func TestFollowOverAttempts(t *testing.T) {
 }
 
 // What is lost is counted: nothing is lost silently.
-func TestFollowTellsWhatIsLost(t *testing.T) {
+func TestFollowCountsDroppedOutput(t *testing.T) {
 	const size = 8 << 20 // more than a queue stores by default
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
@@ -173,14 +173,14 @@ func TestFollowTellsWhatIsLost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var h received
-	for u, err := range c.Follow(patient(t), r.ID) {
+	var got followLog
+	for u, err := range c.Follow(testContext(t), r.ID) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.take(u)
+		got.add(u)
 	}
-	if len(h.out) < 32<<10 || uint64(len(h.out))+h.dropped != size {
-		t.Errorf("%d bytes received and %d lost of %d", len(h.out), h.dropped, size)
+	if len(got.out) < 32<<10 || uint64(len(got.out))+got.dropped != size {
+		t.Errorf("%d bytes received and %d lost of %d", len(got.out), got.dropped, size)
 	}
 }

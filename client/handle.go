@@ -16,29 +16,29 @@ var errClosed = errors.New("the client is closed")
 
 // Handle tracks an asynchronous submit and the resulting task. It is safe for concurrent use.
 type Handle struct {
-	task     Task
-	ctx      context.Context // the caller's
-	place    int             // in RunAll's input
-	ended    chan<- *Handle  // RunAll's; has room; nil: the Handle is SubmitAsync's
-	accepted chan struct{}
-	done     chan struct{}
+	task       Task
+	ctx        context.Context // the caller's
+	inputIndex int             // in RunAll's input
+	finishedCh chan<- *Handle  // RunAll's; has room; nil: the Handle is SubmitAsync's
+	accepted   chan struct{}
+	done       chan struct{}
 
-	mu      sync.Mutex
-	stage   stage
-	receipt Receipt
-	record  *taskraftv1.Task
-	err     error
-	unbind  func() bool // ends the watch over the context
-	span    trace.Span  // of the submit, until it is answered; nil: none
+	mu            sync.Mutex
+	stage         submitStage
+	receipt       Receipt
+	record        *taskraftv1.Task
+	err           error
+	stopAfterFunc func() bool // ends the watch over the context
+	span          trace.Span  // of the submit, until it is answered; nil: none
 }
 
-type stage uint8
+type submitStage uint8
 
 const (
-	queued  stage = iota // not sent
-	sent                 // not answered
-	waiting              // accepted, not ended
-	over
+	stageQueued   submitStage = iota // not sent
+	stageSent                        // not answered
+	stageAccepted                    // accepted, not ended
+	stageFinished
 )
 
 // SubmitAsync starts to submit a task and returns immediately. The Handle tracks the task until it
@@ -48,70 +48,70 @@ const (
 // SubmitAsync does not limit their number. [Client.RunAll] does.
 func (c *Client) SubmitAsync(ctx context.Context, t Task) *Handle {
 	h := newHandle(t, 0, nil)
-	c.begin(ctx, h)
+	c.startSubmit(ctx, h)
 	return h
 }
 
-func newHandle(t Task, place int, ended chan<- *Handle) *Handle {
-	return &Handle{task: t, place: place, ended: ended, accepted: make(chan struct{}), done: make(chan struct{})}
+func newHandle(t Task, inputIndex int, finishedCh chan<- *Handle) *Handle {
+	return &Handle{task: t, inputIndex: inputIndex, finishedCh: finishedCh, accepted: make(chan struct{}), done: make(chan struct{})}
 }
 
-func (c *Client) begin(ctx context.Context, h *Handle) {
+func (c *Client) startSubmit(ctx context.Context, h *Handle) {
 	if ctx.Err() != nil {
 		h.finish(nil, context.Cause(ctx))
 		return
 	}
 	h.ctx = ctx
-	payload, alone := len(h.task.Payload), h.task.mayHaveBlobs()
-	if _, span := c.span(ctx); span != nil {
+	payloadBytes, needsOwnCall := len(h.task.Payload), h.task.mayHaveBlobs()
+	if _, span := c.startSpan(ctx); span != nil {
 		h.span = span
-		h.task.trace(span)
+		h.task.joinTrace(span)
 	}
 	switch {
-	case !c.bind(ctx, h):
-	case alone:
-		c.batcher.submitAlone(h)
+	case !c.bindContext(ctx, h):
+	case needsOwnCall:
+		c.batcher.submitSeparately(h)
 	default:
-		c.batcher.submit(h, payload)
+		c.batcher.submit(h, payloadBytes)
 	}
 }
 
-// bind makes the handle finish when ctx is done. It returns false if the handle has already finished.
-func (c *Client) bind(ctx context.Context, h *Handle) bool {
-	unbind := context.AfterFunc(ctx, func() { c.abandon(h, context.Cause(ctx)) })
+// bindContext makes the handle finish when ctx is done. It returns false if the handle has already finished.
+func (c *Client) bindContext(ctx context.Context, h *Handle) bool {
+	stop := context.AfterFunc(ctx, func() { c.abandon(h, context.Cause(ctx)) })
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.unbind = unbind
-	return h.stage != over
+	h.stopAfterFunc = stop
+	return h.stage != stageFinished
 }
 
 // abandon finishes a handle whose context has ended.
 func (c *Client) abandon(h *Handle, cause error) {
 	h.mu.Lock()
-	if h.stage == sent {
+	if h.stage == stageSent {
 		cause = fmt.Errorf("%w: %w", ErrUncertain, cause)
 	}
 	h.mu.Unlock()
 	h.finish(nil, cause)
 	if r, ok := h.Receipt(); ok {
-		c.watches.forget(r.ID, h)
+		c.watcher.unwatch(r.ID, h)
 	}
 }
 
-// sending returns the task if it is still to be sent, which it is from now on.
-func (h *Handle) sending() (Task, bool) {
+// markSent returns the task if it is still to be sent, which it is from now on.
+func (h *Handle) markSent() (Task, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.stage != queued {
+	if h.stage != stageQueued {
 		return Task{}, false
 	}
-	h.stage = sent
+	h.stage = stageSent
 	return h.task, true
 }
 
 func (h *Handle) callerContext() context.Context { return h.ctx }
 
-func (h *Handle) refuse(err error) { h.finish(nil, err) }
+func (h *Handle) reject(err error) { h.finish(nil, err) }
 
 // accept notes that the task is on a majority's disks.
 func (h *Handle) accept(r Receipt) {
@@ -122,8 +122,8 @@ func (h *Handle) accept(r Receipt) {
 		endSpan(h.span, nil, tracing.Uint64Attribute(tracing.TaskKey, r.ID))
 		h.span = nil
 	}
-	if h.stage != over {
-		h.stage = waiting
+	if h.stage != stageFinished {
+		h.stage = stageAccepted
 		close(h.accepted)
 	}
 }
@@ -133,9 +133,9 @@ func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch h.stage {
-	case over:
+	case stageFinished:
 		return
-	case queued, sent:
+	case stageQueued, stageSent:
 		close(h.accepted)
 		if h.span != nil {
 			endSpan(h.span, err)
@@ -145,13 +145,13 @@ func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	if err == nil {
 		err = Success(record)
 	}
-	h.stage, h.record, h.err, h.task = over, record, err, Task{}
-	if h.unbind != nil {
-		h.unbind()
+	h.stage, h.record, h.err, h.task = stageFinished, record, err, Task{}
+	if h.stopAfterFunc != nil {
+		h.stopAfterFunc()
 	}
 	close(h.done)
-	if h.ended != nil {
-		h.ended <- h
+	if h.finishedCh != nil {
+		h.finishedCh <- h
 	}
 }
 

@@ -16,31 +16,31 @@ import (
 // A master ignores the fields of a request that its version does not know. So before the client sends a newer
 // option, it asks that very master for its version. Once the cluster has reached the option's level, it stops asking.
 
-type levelKey struct{}
+type requiredLevelKey struct{}
 
-// needing marks the changes of a context as needing a feature level.
-func needing(ctx context.Context, level uint32) context.Context {
-	if level <= neededBy(ctx) {
+// withRequiredLevel marks the changes of a context as needing a feature level.
+func withRequiredLevel(ctx context.Context, level uint32) context.Context {
+	if level <= requiredLevel(ctx) {
 		return ctx
 	}
-	return context.WithValue(ctx, levelKey{}, level)
+	return context.WithValue(ctx, requiredLevelKey{}, level)
 }
 
-func neededBy(ctx context.Context) uint32 {
-	level, _ := ctx.Value(levelKey{}).(uint32)
+func requiredLevel(ctx context.Context) uint32 {
+	level, _ := ctx.Value(requiredLevelKey{}).(uint32)
 	return level
 }
 
 // checkVersion returns a gRPC error if the version of a master does not know a feature level.
 func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface, level uint32) error {
-	if c.level.Load() >= level {
+	if c.knownLevel.Load() >= level {
 		return nil
 	}
 	s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 	if err != nil {
 		return err
 	}
-	if c.level.Store(s.GetFeatureLevel()); s.GetNewestFeatureLevel() >= level {
+	if c.knownLevel.Store(s.GetFeatureLevel()); s.GetNewestFeatureLevel() >= level {
 		return nil
 	}
 	rejection, err := status.Newf(codes.FailedPrecondition,
@@ -52,27 +52,27 @@ func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface
 	return rejection.Err()
 }
 
-// levelOfTasks returns the feature level of the options that a released master would ignore, or 0.
-func levelOfTasks(tasks []Task) (level uint32) {
+// tasksLevel returns the feature level of the options that a released master would ignore, or 0.
+func tasksLevel(tasks []Task) (level uint32) {
 	for i := range tasks {
-		level = max(level, tasks[i].level())
+		level = max(level, tasks[i].featureLevel())
 	}
 	return level
 }
 
-func (t *Task) level() uint32 {
-	return max(t.plainLevel(), levelOfTasks(t.OnSuccess), levelOfTasks(t.OnDead))
+func (t *Task) featureLevel() uint32 {
+	return max(t.plainLevel(), tasksLevel(t.OnSuccess), tasksLevel(t.OnDead))
 }
 
-func (b *Batch) level() (level uint32) {
+func (b *Batch) featureLevel() (level uint32) {
 	if b.KeepResults != 0 {
 		level = feature.Output
 	}
-	return max(level, levelOfTasks(b.Tasks), levelOfTasks(b.FollowUp), levelOfTasks(b.OnSuccess))
+	return max(level, tasksLevel(b.Tasks), tasksLevel(b.FollowUp), tasksLevel(b.OnSuccess))
 }
 
-// levelOfSettings is levelOfTasks for the names of a queue's settings.
-func levelOfSettings(names []string) (level uint32) {
+// settingsLevel is tasksLevel for the names of a queue's settings.
+func settingsLevel(names []string) (level uint32) {
 	levels := map[string]uint32{
 		"keep_steps": feature.KeptSteps, "key_limits": feature.KeyOverrides,
 		"ordered": feature.OrderedQueues, "require_signal_role": feature.NarrowRoles, "keep_output": feature.Output,

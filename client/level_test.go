@@ -14,22 +14,22 @@ import (
 )
 
 func TestOlderMasterGetsNoOptionThatItWouldIgnore(t *testing.T) {
-	tb := newTable(t, 1)
-	var level, asked, changes atomic.Uint32
+	state := newFakeState(t, 1)
+	var level, statusCalls, mutations atomic.Uint32
 	level.Store(3)
-	tb.c.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+	state.cluster.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		if _, ok := req.(*taskraftv1.GetStatusRequest); ok {
-			asked.Add(1)
-			return &taskraftv1.GetStatusResponse{Leader: tb.c.Info(), Position: tb.c.Position(1), FeatureLevel: level.Load(), NewestFeatureLevel: level.Load()}, nil
+			statusCalls.Add(1)
+			return &taskraftv1.GetStatusResponse{Leader: state.cluster.Info(), Position: state.cluster.Position(1), FeatureLevel: level.Load(), NewestFeatureLevel: level.Load()}, nil
 		}
-		changes.Add(1)
-		return &taskraftv1.SubmitTaskResponse{Id: 1, Position: tb.c.Position(1)}, nil
+		mutations.Add(1)
+		return &taskraftv1.SubmitTaskResponse{Id: 1, Position: state.cluster.Position(1)}, nil
 	}
-	c, ctx, task := newClient(t, tb.c.Addrs()...), t.Context(), Task{Deadline: time.Hour}
+	c, ctx, task := newClient(t, state.cluster.Addrs()...), t.Context(), Task{Deadline: time.Hour}
 	rejected := func(_ any, err error) {
 		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), "with feature level 4") || changes.Load() > 0 {
-			t.Errorf("got %v, and %d changes were sent", err, changes.Load())
+		if err == nil || !strings.Contains(err.Error(), "with feature level 4") || mutations.Load() > 0 {
+			t.Errorf("got %v, and %d changes were sent", err, mutations.Load())
 		}
 	}
 	rejected(c.Submit(ctx, task))
@@ -44,10 +44,10 @@ func TestOlderMasterGetsNoOptionThatItWouldIgnore(t *testing.T) {
 	rejected(c.PreviewRetention(ctx, 1))
 
 	level.Store(4)
-	asked.Store(0)
+	statusCalls.Store(0)
 	for range 2 {
-		if _, err := c.Submit(ctx, task); err != nil || asked.Load() != 1 {
-			t.Errorf("after the upgrade: %v, and %d requests for the level, want 1", err, asked.Load())
+		if _, err := c.Submit(ctx, task); err != nil || statusCalls.Load() != 1 {
+			t.Errorf("after the upgrade: %v, and %d requests for the level, want 1", err, statusCalls.Load())
 		}
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// outputPage is the largest page of output that masters return, in bytes.
-const outputPage = 2 << 20
+// maxOutputPageBytes is the largest page of output that masters return, in bytes.
+const maxOutputPageBytes = 2 << 20
 
 // ErrOutputIncomplete means that a part of an attempt's output is missing, or may be missing.
 var ErrOutputIncomplete = errors.New("the output is incomplete")
@@ -38,16 +38,16 @@ type OutputPage struct {
 // for more: see [Client.Follow]. With [WithStale], any master answers from the stored output. The iteration
 // stops after the first error.
 func (c *Client) ReadOutput(ctx context.Context, id uint64, sel OutputSelector, opts ...ReadOption) iter.Seq2[OutputPage, error] {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	return func(yield func(OutputPage, error) bool) {
 		if sel.Attempt < 0 {
-			yield(OutputPage{}, invalid("read output", field("attempt", "got %d, want 1 or more", sel.Attempt)))
+			yield(OutputPage{}, invalidArgument("read output", fieldError("attempt", "got %d, want 1 or more", sel.Attempt)))
 			return
 		}
 		req := &taskraftv1.ReadOutputRequest{
-			Id: id, Attempt: uint32(sel.Attempt), Fence: sel.Fence, PageSize: outputPage, Consistency: o.consistency, MinIndex: o.minIndex,
+			Id: id, Attempt: uint32(sel.Attempt), Fence: sel.Fence, PageSize: maxOutputPageBytes, Consistency: o.consistency, MinIndex: o.minIndex,
 		}
-		var at outputCursor
+		var cursor outputCursor
 		for {
 			resp, err := read(ctx, c, "read output", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ReadOutputResponse, error) {
 				return taskraftv1.NewTaskServiceClient(conn).ReadOutput(ctx, req)
@@ -57,7 +57,7 @@ func (c *Client) ReadOutput(ctx context.Context, id uint64, sel OutputSelector, 
 				return
 			}
 			req.PageToken = resp.GetNextPageToken()
-			if !yield(OutputPage{Output: at.advance(resp.GetOutput()), Attempts: resp.GetAttempts()}, nil) || req.PageToken == "" {
+			if !yield(OutputPage{Output: cursor.advance(resp.GetOutput()), Attempts: resp.GetAttempts()}, nil) || req.PageToken == "" {
 				return
 			}
 		}
@@ -73,14 +73,14 @@ func (c *Client) ReadOutput(ctx context.Context, id uint64, sel OutputSelector, 
 func (c *Client) CopyOutput(ctx context.Context, t *taskraftv1.Task, stdout, stderr io.Writer) error {
 	write := func(outputs ...Output) error {
 		for _, o := range outputs {
-			to := stdout
+			w := stdout
 			if o.Stderr {
-				to = stderr
+				w = stderr
 			}
 			if len(o.Data) == 0 {
 				continue
 			}
-			if _, err := to.Write(o.Data); err != nil {
+			if _, err := w.Write(o.Data); err != nil {
 				return fmt.Errorf("copy the output of task %d: %w", t.GetId(), err)
 			}
 		}
@@ -139,11 +139,11 @@ type OutputSearch struct {
 // stale read by default. The iteration stops after the first error.
 func (c *Client) SearchOutput(ctx context.Context, s OutputSearch, opts ...ReadOption) iter.Seq2[*taskraftv1.OutputLine, error] {
 	const op = "search output"
-	o := readOptionsOf(taskraftv1.Consistency_STALE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_STALE, opts)
 	warned := map[string]bool{}
-	return pages(func(token string) ([]*taskraftv1.OutputLine, string, error) {
+	return iteratePages(func(token string) ([]*taskraftv1.OutputLine, string, error) {
 		if bad := checkText(nil, "text", s.Text, "filter", s.Filter); bad != nil {
-			return nil, "", invalid(op, bad...)
+			return nil, "", invalidArgument(op, bad...)
 		}
 		ctx := ctx
 		if s.PageTimeout > 0 {
@@ -153,7 +153,7 @@ func (c *Client) SearchOutput(ctx context.Context, s OutputSearch, opts ...ReadO
 		}
 		resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.SearchOutputResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).SearchOutput(ctx, &taskraftv1.SearchOutputRequest{
-				Text: s.Text, Filter: s.Filter, IgnoreCase: s.IgnoreCase, PageSize: listPage, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
+				Text: s.Text, Filter: s.Filter, IgnoreCase: s.IgnoreCase, PageSize: listPageSize, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		if w := resp.GetWarning(); w != "" && s.Warn != nil && !warned[w] {
@@ -168,19 +168,19 @@ func (c *Client) SearchOutput(ctx context.Context, s OutputSearch, opts ...ReadO
 type outputCursor struct{ fence, offset uint64 }
 
 // advance converts the next chunks, with the number of bytes that are missing before each.
-func (at *outputCursor) advance(chunks []*taskraftv1.OutputChunk) []Output {
+func (cursor *outputCursor) advance(chunks []*taskraftv1.OutputChunk) []Output {
 	var out []Output
 	for _, c := range chunks {
 		o := Output{
 			Attempt: int(c.GetAttempt()), Fence: c.GetFence(), Stderr: c.GetStream() == taskraftv1.OutputStream_STDERR, Data: c.GetData(), End: c.GetEnd(),
 		}
-		if at.fence != c.GetFence() {
-			at.offset = 0
+		if cursor.fence != c.GetFence() {
+			cursor.offset = 0
 		}
-		if c.GetOffset() > at.offset {
-			o.Dropped = c.GetOffset() - at.offset
+		if c.GetOffset() > cursor.offset {
+			o.Dropped = c.GetOffset() - cursor.offset
 		}
-		at.fence, at.offset = c.GetFence(), c.GetOffset()+uint64(len(c.GetData()))
+		cursor.fence, cursor.offset = c.GetFence(), c.GetOffset()+uint64(len(c.GetData()))
 		out = append(out, o)
 	}
 	return out

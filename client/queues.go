@@ -126,7 +126,7 @@ type RateLimit struct {
 	Burst  uint32 // 0 means 1
 }
 
-func (s *QueueSettings) message() *taskraftv1.QueueSettings {
+func (s *QueueSettings) toProto() *taskraftv1.QueueSettings {
 	m := &taskraftv1.QueueSettings{
 		Priority: s.Priority, Timeout: duration(s.Timeout), Retain: duration(s.Retain),
 		RetainCount: s.RetainCount, RetainBytes: s.RetainBytes, Ageing: duration(s.Ageing),
@@ -159,31 +159,31 @@ func (s *QueueSettings) message() *taskraftv1.QueueSettings {
 	if m.ArchivePayloads = s.ArchivePayloads; s.Archive != 0 {
 		m.Archive = new(taskraftv1.Archiving(s.Archive))
 	}
-	m.Weights, m.Rate, m.RatePerKey = s.Weights, s.Rate.message(), s.RatePerKey.message()
+	m.Weights, m.Rate, m.RatePerKey = s.Weights, s.Rate.toProto(), s.RatePerKey.toProto()
 	return m
 }
 
-func (r *RateLimit) message() *taskraftv1.RateLimit {
+func (r *RateLimit) toProto() *taskraftv1.RateLimit {
 	if r == nil {
 		return nil
 	}
 	return &taskraftv1.RateLimit{Tokens: r.Tokens, Period: duration(r.Period), Burst: r.Burst}
 }
 
-// mask names what is set in m and what is to be unset.
-func (s *QueueSettings) mask(m *taskraftv1.QueueSettings) (*fieldmaskpb.FieldMask, []Field) {
+// updateMask names what is set in m and what is to be unset.
+func (s *QueueSettings) updateMask(m *taskraftv1.QueueSettings) (*fieldmaskpb.FieldMask, []Field) {
 	mask := new(fieldmaskpb.FieldMask)
-	m.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-		mask.Paths = append(mask.Paths, string(field.Name()))
+	m.ProtoReflect().Range(func(fd protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
+		mask.Paths = append(mask.Paths, string(fd.Name()))
 		return true
 	})
 	slices.Sort(mask.Paths)
 	var bad []Field
 	if s.SelfFence && s.NoSelfFence {
-		bad = append(bad, field("self_fence", "both set and ended"))
+		bad = append(bad, fieldError("self_fence", "both set and ended"))
 	}
 	if s.Share && s.NoShare {
-		bad = append(bad, field("share", "both set and ended"))
+		bad = append(bad, fieldError("share", "both set and ended"))
 	}
 	for key := range s.KeyLimits {
 		bad = checkText(bad, "key_limits", key)
@@ -194,9 +194,9 @@ func (s *QueueSettings) mask(m *taskraftv1.QueueSettings) (*fieldmaskpb.FieldMas
 	for _, name := range s.Unset {
 		switch {
 		case !utf8.ValidString(name):
-			bad = append(bad, field("unset", "got %.64q, want UTF-8", name))
+			bad = append(bad, fieldError("unset", "got %.64q, want UTF-8", name))
 		case slices.Contains(mask.Paths, name):
-			bad = append(bad, field(name, "both set and unset"))
+			bad = append(bad, fieldError(name, "both set and unset"))
 		default:
 			mask.Paths = append(mask.Paths, name)
 		}
@@ -206,12 +206,12 @@ func (s *QueueSettings) mask(m *taskraftv1.QueueSettings) (*fieldmaskpb.FieldMas
 
 // Queues returns all queues with their counters, sorted by name.
 func (c *Client) Queues(ctx context.Context, opts ...ReadOption) ([]*taskraftv1.Queue, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	var all []*taskraftv1.Queue
 	for token := ""; ; {
 		resp, err := read(ctx, c, "list queues", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListQueuesResponse, error) {
 			return taskraftv1.NewQueueServiceClient(conn).ListQueues(ctx, &taskraftv1.ListQueuesRequest{
-				PageSize: listPage, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
+				PageSize: listPageSize, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		if err != nil {
@@ -228,9 +228,9 @@ func (c *Client) Queues(ctx context.Context, opts ...ReadOption) ([]*taskraftv1.
 func (c *Client) Queue(ctx context.Context, name string, opts ...ReadOption) (*taskraftv1.Queue, error) {
 	const op = "get queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).GetQueue(ctx, &taskraftv1.GetQueueRequest{Name: name, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
@@ -241,9 +241,9 @@ func (c *Client) Queue(ctx context.Context, name string, opts ...ReadOption) (*t
 func (c *Client) PauseQueue(ctx context.Context, name string) (*taskraftv1.Queue, error) {
 	const op = "pause queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PauseQueueResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PauseQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).PauseQueue(ctx, &taskraftv1.PauseQueueRequest{Name: name, Call: call})
 	})
 	return resp.GetQueue(), err
@@ -253,9 +253,9 @@ func (c *Client) PauseQueue(ctx context.Context, name string) (*taskraftv1.Queue
 func (c *Client) ResumeQueue(ctx context.Context, name string) (*taskraftv1.Queue, error) {
 	const op = "resume queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ResumeQueueResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ResumeQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).ResumeQueue(ctx, &taskraftv1.ResumeQueueRequest{Name: name, Call: call})
 	})
 	return resp.GetQueue(), err
@@ -265,13 +265,13 @@ func (c *Client) ResumeQueue(ctx context.Context, name string) (*taskraftv1.Queu
 // the queue if necessary. [Config.OnWarning] is told if finished tasks are now kept for a shorter time.
 func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) (*taskraftv1.Queue, error) {
 	const op = "update queue"
-	m := s.message()
-	mask, bad := s.mask(m)
+	m := s.toProto()
+	mask, bad := s.updateMask(m)
 	if bad = checkText(bad, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, levelOfSettings(mask.GetPaths()))
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateQueueResponse, error) {
+	ctx = withRequiredLevel(ctx, settingsLevel(mask.GetPaths()))
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, Call: call})
 	})
 	c.reportWarnings(resp.GetQueue().GetWarnings())
@@ -287,9 +287,9 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 func (c *Client) DeleteQueue(ctx context.Context, name string, records bool) (deleted uint64, err error) {
 	const op = "delete queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteQueueResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).DeleteQueue(ctx, &taskraftv1.DeleteQueueRequest{Name: name, Records: records, Call: call})
 	})
 	return resp.GetRecords(), err

@@ -18,17 +18,17 @@ import (
 
 // A stale read never shows less than was seen before (S13): the lagging masters
 // are passed over.
-func TestStaleReadsNeverGoBack(t *testing.T) {
-	tb := newTable(t, 3)
-	tb.c.EveryMaster = func(proto.Message) bool { return true }
+func TestStaleReadsAreMonotonic(t *testing.T) {
+	state := newFakeState(t, 3)
+	state.cluster.EveryMaster = func(proto.Message) bool { return true }
 	applied := map[string]uint64{"n1": 10, "n2": 9, "n3": 10}
-	tb.c.Call = func(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+	state.cluster.Call = func(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		if req.(*taskraftv1.GetTaskRequest).GetConsistency() == taskraftv1.Consistency_LINEARIZABLE {
-			return &taskraftv1.GetTaskResponse{Position: tb.c.Position(10)}, nil
+			return &taskraftv1.GetTaskResponse{Position: state.cluster.Position(10)}, nil
 		}
-		return &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Reason: m.Name}, Position: tb.c.Position(applied[m.Name])}, nil
+		return &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Reason: m.Name}, Position: state.cluster.Position(applied[m.Name])}, nil
 	}
-	c := newClient(t, tb.c.Addrs()...)
+	c := newClient(t, state.cluster.Addrs()...)
 	if _, err := c.Get(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -41,13 +41,13 @@ func TestStaleReadsNeverGoBack(t *testing.T) {
 }
 
 func TestReadOptions(t *testing.T) {
-	tb := newTable(t, 1)
+	state := newFakeState(t, 1)
 	got := make(chan *taskraftv1.GetTaskRequest, 1)
-	tb.c.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+	state.cluster.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		got <- req.(*taskraftv1.GetTaskRequest)
-		return &taskraftv1.GetTaskResponse{Position: tb.c.Position(7)}, nil
+		return &taskraftv1.GetTaskResponse{Position: state.cluster.Position(7)}, nil
 	}
-	c := newClient(t, tb.c.Addrs()...)
+	c := newClient(t, state.cluster.Addrs()...)
 	for _, tt := range []struct {
 		opts []ReadOption
 		want *taskraftv1.GetTaskRequest
@@ -66,14 +66,14 @@ func TestReadOptions(t *testing.T) {
 	}
 }
 
-func TestListReadsPageAfterPage(t *testing.T) {
-	tb := newTable(t, 1)
-	tb.c.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+func TestListFetchesAllPages(t *testing.T) {
+	state := newFakeState(t, 1)
+	state.cluster.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		r := req.(*taskraftv1.ListTasksRequest)
 		if r.GetFilter() != "state=READY" {
 			return nil, leaderconntest.Status(codes.InvalidArgument, reason.InvalidField, nil)
 		}
-		resp := &taskraftv1.ListTasksResponse{Position: tb.c.Position(1)}
+		resp := &taskraftv1.ListTasksResponse{Position: state.cluster.Position(1)}
 		switch r.GetPageToken() {
 		case "":
 			resp.Tasks, resp.NextPageToken = []*taskraftv1.Task{{Id: 9}, {Id: 8}}, "8"
@@ -84,7 +84,7 @@ func TestListReadsPageAfterPage(t *testing.T) {
 		}
 		return resp, nil
 	}
-	c := newClient(t, tb.c.Addrs()...)
+	c := newClient(t, state.cluster.Addrs()...)
 	var ids []uint64
 	for task, err := range c.List(t.Context(), "state=READY") {
 		if err != nil {
@@ -106,20 +106,20 @@ func TestListReadsPageAfterPage(t *testing.T) {
 	}
 }
 
-func TestWaitGoesOnUntilTheEnd(t *testing.T) {
-	tb := newTable(t, 2)
+func TestWaitPollsUntilTaskFinishes(t *testing.T) {
+	state := newFakeState(t, 2)
 	var rounds atomic.Int32
-	tb.c.Call = func(_ context.Context, m *leaderconntest.Master, _ proto.Message) (proto.Message, error) {
+	state.cluster.Call = func(_ context.Context, m *leaderconntest.Master, _ proto.Message) (proto.Message, error) {
 		switch rounds.Add(1) {
 		case 1:
-			return &taskraftv1.WaitTaskResponse{Task: &taskraftv1.Task{State: taskraftv1.TaskState_RUNNING}, Position: tb.c.Position(1)}, nil
+			return &taskraftv1.WaitTaskResponse{Task: &taskraftv1.Task{State: taskraftv1.TaskState_RUNNING}, Position: state.cluster.Position(1)}, nil
 		case 2: // leadership moves meanwhile
-			tb.c.Lead(tb.c.Masters[1])
+			state.cluster.Lead(state.cluster.Masters[1])
 			return nil, leaderconntest.Status(codes.Unavailable, reason.NoLeader, nil)
 		}
-		return &taskraftv1.WaitTaskResponse{Task: &taskraftv1.Task{State: taskraftv1.TaskState_SUCCEEDED, Reason: m.Name}, Done: true, Position: tb.c.Position(2)}, nil
+		return &taskraftv1.WaitTaskResponse{Task: &taskraftv1.Task{State: taskraftv1.TaskState_SUCCEEDED, Reason: m.Name}, Done: true, Position: state.cluster.Position(2)}, nil
 	}
-	c := newClient(t, tb.c.Addrs()...)
+	c := newClient(t, state.cluster.Addrs()...)
 	task, err := c.Wait(t.Context(), 1)
 	if err != nil || task.GetState() != taskraftv1.TaskState_SUCCEEDED || task.GetReason() != "n2" {
 		t.Fatalf("got %v, %v", task, err)
@@ -127,18 +127,18 @@ func TestWaitGoesOnUntilTheEnd(t *testing.T) {
 }
 
 func TestLeaderAndTransfer(t *testing.T) {
-	tb := newTable(t, 2)
-	tb.c.EveryMaster = func(req proto.Message) bool { _, ok := req.(*taskraftv1.GetStatusRequest); return ok }
-	tb.c.Call = func(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
+	state := newFakeState(t, 2)
+	state.cluster.EveryMaster = func(req proto.Message) bool { _, ok := req.(*taskraftv1.GetStatusRequest); return ok }
+	state.cluster.Call = func(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		if _, ok := req.(*taskraftv1.GetStatusRequest); ok {
-			return &taskraftv1.GetStatusResponse{Name: m.Name, Leader: tb.c.Info(), Position: tb.c.Position(1)}, nil
+			return &taskraftv1.GetStatusResponse{Name: m.Name, Leader: state.cluster.Info(), Position: state.cluster.Position(1)}, nil
 		}
 		// The news of the new leader is out before the old one answers.
-		tb.c.Lead(tb.c.Masters[1])
-		return &taskraftv1.TransferLeadershipResponse{Leader: tb.c.Info()}, nil
+		state.cluster.Lead(state.cluster.Masters[1])
+		return &taskraftv1.TransferLeadershipResponse{Leader: state.cluster.Info()}, nil
 	}
-	c := newClient(t, tb.c.Addrs()...)
-	if l, err := c.Leader(t.Context()); err != nil || l.Name != "n1" || l.Addr != tb.c.Masters[0].Addr {
+	c := newClient(t, state.cluster.Addrs()...)
+	if l, err := c.Leader(t.Context()); err != nil || l.Name != "n1" || l.Addr != state.cluster.Masters[0].Addr {
 		t.Fatalf("got %+v, %v", l, err)
 	}
 	if info, err := c.Transfer(t.Context(), ""); err != nil || info.GetName() != "n2" {
@@ -147,13 +147,13 @@ func TestLeaderAndTransfer(t *testing.T) {
 	if l, err := c.Leader(t.Context()); err != nil || l.Name != "n2" {
 		t.Fatalf("got %+v, %v", l, err)
 	}
-	for _, m := range tb.c.Masters {
+	for _, m := range state.cluster.Masters {
 		if s, err := c.Status(t.Context(), m.Addr); err != nil || s.GetName() != m.Name {
 			t.Fatalf("status of %s: %v, %v", m.Name, s, err)
 		}
 	}
-	tb.c.Masters[0].Kill()
-	if _, err := c.Status(t.Context(), tb.c.Masters[0].Addr); err == nil {
+	state.cluster.Masters[0].Kill()
+	if _, err := c.Status(t.Context(), state.cluster.Masters[0].Addr); err == nil {
 		t.Fatal("a dead master answered")
 	} else if e, ok := errors.AsType[*Error](err); !ok || e.Code != codes.Unavailable {
 		t.Fatalf("got %v", err)

@@ -25,7 +25,7 @@ func (c *Client) SubmitUntil(ctx context.Context, until time.Time, tasks []Task)
 // after that time has passed the until of its [Client.SubmitUntil]. Otherwise a delayed submit
 // could create a duplicate task.
 func (c *Client) ForgetRequests(ctx context.Context, ids ...string) (time.Time, error) {
-	resp, err := change(ctx, c, "forget request ids", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
+	resp, err := mutate(ctx, c, "forget request ids", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).ForgetRequests(ctx, &taskraftv1.ForgetRequestsRequest{RequestIds: ids, Call: call})
 	})
 	if err != nil {
@@ -38,7 +38,7 @@ func (c *Client) ForgetRequests(ctx context.Context, ids ...string) (time.Time, 
 // keys of the batches in requests, so that submitting such a batch again creates a new one. It ends
 // [Batch.KeepResults] for the batches in results. It requires feature level 4.
 func (c *Client) ReleaseBatches(ctx context.Context, requests, results []uint64) error {
-	_, err := change(needing(ctx, feature.Output), c, "release batches", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
+	_, err := mutate(withRequiredLevel(ctx, feature.Output), c, "release batches", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ForgetRequestsResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).ForgetRequests(ctx, &taskraftv1.ForgetRequestsRequest{BatchRequests: requests, BatchResults: results, Call: call})
 	})
 	return err

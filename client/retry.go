@@ -44,7 +44,7 @@ func (c *Client) Retry(ctx context.Context, id uint64) (*taskraftv1.Task, error)
 // RetryWith is like [Client.Retry], with options.
 func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*taskraftv1.Task, error) {
 	const op = "retry task"
-	changes, bad := o.Changes.message()
+	changes, bad := o.Changes.toProto()
 	var payload []byte
 	var contentType *string
 	if p := o.Payload; p != nil {
@@ -54,12 +54,12 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 		}
 	}
 	if bad = checkText(bad, "from_step", o.FromStep); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore them
-		ctx = needing(ctx, o.Changes.level())
+		ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
 	}
-	next := &taskraftv1.TaskSpec{Payload: payload}
+	newSpec := &taskraftv1.TaskSpec{Payload: payload}
 	if len(payload) > blobcall.AlwaysInlineBytes { // its upload needs the queue
 		old, err := read(ctx, c, op, readOptions{}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: taskraftv1.Consistency_LINEARIZABLE})
@@ -68,16 +68,16 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 			return nil, err
 		}
 		spec := old.GetTask().GetSpec()
-		next.Queue, next.ContentType = cmp.Or(o.Changes.Queue, spec.GetQueue()), cmp.Or(o.Payload.ContentType, spec.GetContentType())
+		newSpec.Queue, newSpec.ContentType = cmp.Or(o.Changes.Queue, spec.GetQueue()), cmp.Or(o.Payload.ContentType, spec.GetContentType())
 	}
-	large, err := c.extractLarge(ctx, op, "payload", next)
+	large, err := c.extractLargePayloads(ctx, op, "payload", newSpec)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTaskResponse, error) {
+	resp, err := mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTask(ctx, &taskraftv1.RetryTaskRequest{
 			Id: id, Dependents: o.Dependents, AtOnce: o.AtOnce, FromStep: o.FromStep, Call: call,
-			Changes: changes, Payload: next.GetPayload(), PayloadBlob: next.GetPayloadBlob(), ContentType: contentType,
+			Changes: changes, Payload: newSpec.GetPayload(), PayloadBlob: newSpec.GetPayloadBlob(), ContentType: contentType,
 		})
 	})
 	c.reportWarnings(resp.GetWarnings())
@@ -97,18 +97,18 @@ func (c *Client) CountRetry(ctx context.Context, filter string, o RetryOptions) 
 	return count, err
 }
 
-func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions, onlyCount bool) (sweep, count uint64, err error) {
-	changes, bad := o.Changes.message()
+func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions, validateOnly bool) (sweep, count uint64, err error) {
+	changes, bad := o.Changes.toProto()
 	if o.AtOnce || o.FromStep != "" || o.Payload != nil {
-		bad = append(bad, field("options", "AtOnce, FromStep and Payload are for a single task"))
+		bad = append(bad, fieldError("options", "AtOnce, FromStep and Payload are for a single task"))
 	}
 	if bad = checkText(bad, "filter", filter); bad != nil {
-		return 0, 0, invalid(op, bad...)
+		return 0, 0, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, o.Changes.level())
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {
+	ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RetryTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).RetryTasks(ctx, &taskraftv1.RetryTasksRequest{
-			Filter: filter, Changes: changes, Dependents: o.Dependents, ValidateOnly: onlyCount, Call: call,
+			Filter: filter, Changes: changes, Dependents: o.Dependents, ValidateOnly: validateOnly, Call: call,
 		})
 	})
 	c.reportWarnings(resp.GetWarnings())

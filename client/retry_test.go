@@ -15,9 +15,9 @@ import (
 
 // A pipeline whose first step failed for good goes on after a retry, and its batch succeeds. Then its
 // queue can be deleted.
-func TestRepairedPipeline(t *testing.T) {
+func TestRetryResumesDependentsOfDeadTask(t *testing.T) {
 	m := tasktest.Start(t)
-	c, ctx := m.Client(), patient(t)
+	c, ctx := m.Client(), testContext(t)
 	var repaired atomic.Bool
 	m.Work(worker.Config{Queues: []worker.Queue{{Name: "steps"}}, Default: func(context.Context, *worker.Task) (worker.Result, error) {
 		if !repaired.Load() {
@@ -54,7 +54,7 @@ func TestRepairedPipeline(t *testing.T) {
 
 func TestSubmitEmptyBatch(t *testing.T) {
 	m := tasktest.Start(t)
-	c, ctx := m.Client(), patient(t)
+	c, ctx := m.Client(), testContext(t)
 	r, err := c.SubmitBatch(ctx, client.Batch{Name: "none"})
 	if err != nil || r.Total != 0 || r.First != 0 {
 		t.Fatalf("got %+v, %v", r, err)

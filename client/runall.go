@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const defaultInFlight = 1000
+const defaultMaxInFlight = 1000
 
 // errStopped is the cause when the iteration over results was left.
 var errStopped = errors.New("the iteration was stopped")
@@ -26,14 +26,14 @@ type Ended struct {
 type RunOption func(*runOptions)
 
 type runOptions struct {
-	inFlight int
-	ordered  bool
+	maxInFlight int
+	ordered     bool
 }
 
 // WithInFlight limits the number of tasks that are submitted but not finished. The default is
 // 1,000. It also limits how far RunAll reads ahead of the results that you have consumed.
 func WithInFlight(n int) RunOption {
-	return func(o *runOptions) { o.inFlight = max(n, 1) }
+	return func(o *runOptions) { o.maxInFlight = max(n, 1) }
 }
 
 // WithOrder yields the results in the order of the input. A slow task then also holds back the tasks that are
@@ -64,16 +64,16 @@ func (c *Client) RunAll(ctx context.Context, tasks iter.Seq[Task], opts ...RunOp
 // TryAll is like [Client.RunAll], for an input that can yield errors in place of tasks. Each such
 // error becomes the result for its position.
 func (c *Client) TryAll(ctx context.Context, tasks iter.Seq2[Task, error], opts ...RunOption) iter.Seq2[Ended, error] {
-	return c.runAll(ctx, opts, func(r *run) {
+	return c.runAll(ctx, opts, func(r *runState) {
 		for t, err := range tasks {
-			h := r.next(t)
+			h := r.nextHandle(t)
 			switch {
 			case h == nil:
 				return
 			case err != nil:
 				h.finish(nil, err)
 			default:
-				c.begin(r.ctx, h)
+				c.startSubmit(r.ctx, h)
 			}
 		}
 	})
@@ -82,89 +82,89 @@ func (c *Client) TryAll(ctx context.Context, tasks iter.Seq2[Task, error], opts 
 // WaitAll is like [Client.RunAll] for tasks that already exist, such as the tasks of a batch. It waits for all of
 // them on one stream.
 func (c *Client) WaitAll(ctx context.Context, ids iter.Seq[uint64], opts ...RunOption) iter.Seq2[Ended, error] {
-	return c.runAll(ctx, opts, func(r *run) {
+	return c.runAll(ctx, opts, func(r *runState) {
 		for id := range ids {
-			h := r.next(Task{})
+			h := r.nextHandle(Task{})
 			if h == nil {
 				return
 			}
 			h.accept(Receipt{ID: id})
-			if c.life.Err() != nil {
+			if c.closeCtx.Err() != nil {
 				h.finish(nil, errClosed)
-			} else if c.bind(r.ctx, h) {
-				c.watches.watch([]*Handle{h})
+			} else if c.bindContext(r.ctx, h) {
+				c.watcher.watch([]*Handle{h})
 			}
 		}
 	})
 }
 
 // runAll yields the results of the handles that start begins.
-func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*run)) iter.Seq2[Ended, error] {
-	o := runOptions{inFlight: defaultInFlight}
+func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*runState)) iter.Seq2[Ended, error] {
+	o := runOptions{maxInFlight: defaultMaxInFlight}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	return func(yield func(Ended, error) bool) {
-		ctx, stop := context.WithCancelCause(untimed(ctx))
-		r := &run{ctx: ctx, ordered: o.ordered, ended: make(chan *Handle, o.inFlight), room: make(chan struct{}, o.inFlight), read: make(chan int, 1)}
+		ctx, stop := context.WithCancelCause(withoutCallTimeout(ctx))
+		r := &runState{ctx: ctx, ordered: o.ordered, finished: make(chan *Handle, o.maxInFlight), inFlight: make(chan struct{}, o.maxInFlight), inputTotal: make(chan int, 1)}
 		var reader sync.WaitGroup
 		defer reader.Wait()
 		defer stop(errStopped)
 		reader.Go(func() {
-			defer func() { r.read <- r.begun }()
+			defer func() { r.inputTotal <- r.started }()
 			start(r)
 		})
 		r.collect(func(e Ended, err error) bool {
-			var unread error
-			e.Task, unread = c.withResult(ctx, e.Task)
-			return yield(e, cmp.Or(err, unread))
+			var loadErr error
+			e.Task, loadErr = c.loadFinalResult(ctx, e.Task)
+			return yield(e, cmp.Or(err, loadErr))
 		})
 	}
 }
 
-// run is one RunAll.
-type run struct {
-	ctx     context.Context
-	ordered bool
-	ended   chan *Handle  // as many as can be in flight
-	room    chan struct{} // holds a token for each in flight
-	begun   int           // belongs to the goroutine that reads the input
-	read    chan int      // how many there were, at the end of the input
+// runState is one RunAll.
+type runState struct {
+	ctx        context.Context
+	ordered    bool
+	finished   chan *Handle  // as many as can be in flight
+	inFlight   chan struct{} // holds a token for each in flight
+	started    int           // belongs to the goroutine that reads the input
+	inputTotal chan int      // how many there were, at the end of the input
 }
 
-// next waits for room, and returns the handle for the next place. It returns nil if the run has stopped.
-func (r *run) next(t Task) *Handle {
+// nextHandle waits for room, and returns the handle for the next place. It returns nil if the run has stopped.
+func (r *runState) nextHandle(t Task) *Handle {
 	select {
-	case r.room <- struct{}{}:
+	case r.inFlight <- struct{}{}:
 	case <-r.ctx.Done():
 	}
 	if r.ctx.Err() != nil {
 		return nil
 	}
-	r.begun++
-	return newHandle(t, r.begun-1, r.ended)
+	r.started++
+	return newHandle(t, r.started-1, r.finished)
 }
 
 // collect yields what ends until everything has.
-func (r *run) collect(yield func(Ended, error) bool) {
-	read := r.read
-	early := make(map[int]*Handle) // by place
-	for n, all := 0, -1; all < 0 || n < all; {
+func (r *runState) collect(yield func(Ended, error) bool) {
+	inputTotal := r.inputTotal
+	outOfOrder := make(map[int]*Handle) // by place
+	for yielded, total := 0, -1; total < 0 || yielded < total; {
 		select {
-		case all = <-read:
-			read = nil
-		case h := <-r.ended:
-			if r.ordered && h.place != n {
-				early[h.place] = h
+		case total = <-inputTotal:
+			inputTotal = nil
+		case h := <-r.finished:
+			if r.ordered && h.inputIndex != yielded {
+				outOfOrder[h.inputIndex] = h
 				continue
 			}
-			for ; h != nil; h = early[n] {
-				delete(early, n)
-				n++
-				<-r.room
+			for ; h != nil; h = outOfOrder[yielded] {
+				delete(outOfOrder, yielded)
+				yielded++
+				<-r.inFlight
 				receipt, _ := h.Receipt()
 				record, err := h.Result()
-				if !yield(Ended{Place: h.place, ID: receipt.ID, Task: record}, err) {
+				if !yield(Ended{Place: h.inputIndex, ID: receipt.ID, Task: record}, err) {
 					return
 				}
 			}

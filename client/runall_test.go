@@ -24,8 +24,8 @@ import (
 
 const testTimeout = time.Minute
 
-// patient is a context that only a broken build exhausts.
-func patient(t *testing.T) context.Context {
+// testContext is a context that only a broken build exhausts.
+func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
@@ -40,7 +40,7 @@ func upper(_ context.Context, t *worker.Task) (worker.Result, error) {
 	return worker.Result{Data: []byte(strings.ToUpper(string(t.Payload)))}, nil
 }
 
-func numbered(n int) iter.Seq[client.Task] {
+func numberedTasks(n int) iter.Seq[client.Task] {
 	return func(yield func(client.Task) bool) {
 		for i := range n {
 			if !yield(client.Task{Payload: fmt.Appendf(nil, "n%d", i)}) {
@@ -51,13 +51,13 @@ func numbered(n int) iter.Seq[client.Task] {
 }
 
 // Every task of the input is yielded once, also over a restart of the master.
-func TestRunAll(t *testing.T) {
+func TestRunAllYieldsEachTaskOnce(t *testing.T) {
 	const n = 4000
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Slots: 100, Default: upper})
 	seen := make(map[int]uint64, n)
 	restarted := make(chan error, 1)
-	for e, err := range m.Client().RunAll(patient(t), numbered(n), client.WithInFlight(300)) {
+	for e, err := range m.Client().RunAll(testContext(t), numberedTasks(n), client.WithInFlight(300)) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestRunAll(t *testing.T) {
 
 // An error concerns its own task and no other, whatever it is and wherever it is
 // found out.
-func TestRunAllErrors(t *testing.T) {
+func TestRunAllIsolatesErrors(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: upper})
 	c := m.Client()
@@ -94,14 +94,14 @@ func TestRunAllErrors(t *testing.T) {
 	}{
 		{task: client.Task{Payload: []byte("a")}},
 		{err: noInput, want: func(err error) bool { return errors.Is(err, noInput) }},
-		{task: client.Task{Queue: "No such name"}, want: invalidField("queue")},
+		{task: client.Task{Queue: "No such name"}, want: matchInvalidField("queue")},
 		{task: client.Task{Payload: []byte("die")}, want: func(err error) bool {
 			e, ok := errors.AsType[*client.EndedError](err)
 			return ok && errors.Is(err, client.ErrDead) && e.Task.GetError() == "it had to"
 		}},
 		{task: client.Task{Payload: []byte("b")}},
-		{task: client.Task{Kind: "\xff"}, want: invalidField("kind")},
-		{task: client.Task{Payload: make([]byte, 16<<20+1)}, want: invalidField("payload")},
+		{task: client.Task{Kind: "\xff"}, want: matchInvalidField("kind")},
+		{task: client.Task{Payload: make([]byte, 16<<20+1)}, want: matchInvalidField("payload")},
 		{task: client.Task{Payload: []byte("other"), RequestID: "r"}, want: func(err error) bool {
 			e, ok := errors.AsType[*client.Error](err)
 			return ok && e.Reason == reason.RequestIDConflict
@@ -111,7 +111,7 @@ func TestRunAllErrors(t *testing.T) {
 		{task: client.Task{Payload: []byte("c")}},
 	}
 	seen := 0
-	for e, err := range c.TryAll(patient(t), func(yield func(client.Task, error) bool) {
+	for e, err := range c.TryAll(testContext(t), func(yield func(client.Task, error) bool) {
 		for _, in := range input {
 			if !yield(in.task, in.err) {
 				return
@@ -132,7 +132,7 @@ func TestRunAllErrors(t *testing.T) {
 	}
 }
 
-func invalidField(name string) func(error) bool {
+func matchInvalidField(name string) func(error) bool {
 	return func(err error) bool {
 		e, ok := errors.AsType[*client.Error](err)
 		return ok && e.Reason == reason.InvalidField && len(e.Fields) == 1 && e.Fields[0].Name == name
@@ -141,7 +141,7 @@ func invalidField(name string) func(error) bool {
 
 // A loop that is left early leaves nothing behind (TestMain looks for goroutines), reads
 // at most as far ahead as is allowed, and what was submitted goes on.
-func TestRunAllIsLeft(t *testing.T) {
+func TestRunAllCleansUpAfterBreak(t *testing.T) {
 	m := tasktest.Start(t)
 	hold := make(chan struct{})
 	m.Work(worker.Config{Slots: 50, Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
@@ -152,8 +152,8 @@ func TestRunAllIsLeft(t *testing.T) {
 	}})
 	read := 0
 	var first uint64
-	for e, err := range m.Client().RunAll(patient(t), func(yield func(client.Task) bool) {
-		for task := range numbered(1 << 30) {
+	for e, err := range m.Client().RunAll(testContext(t), func(yield func(client.Task) bool) {
+		for task := range numberedTasks(1 << 30) {
 			read++
 			if !yield(task) {
 				return
@@ -170,19 +170,19 @@ func TestRunAllIsLeft(t *testing.T) {
 	if read < 1 || read > 22 {
 		t.Errorf("%d tasks were read, want at most one more than 20 in flight and the first", read)
 	}
-	if task, err := m.Client().Wait(patient(t), first+1); err != nil || task.GetState() != taskraftv1.TaskState_SUCCEEDED {
+	if task, err := m.Client().Wait(testContext(t), first+1); err != nil || task.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		t.Errorf("the next task: %v, %v, want it done", task, err)
 	}
 }
 
 // When the context ends, every task that is under way is yielded.
-func TestRunAllContextEnds(t *testing.T) {
+func TestRunAllYieldsTasksInFlightOnCancel(t *testing.T) {
 	m := tasktest.Start(t) // without a worker: nothing ends
 	ctx, cancel := context.WithCancelCause(t.Context())
 	enough := errors.New("enough")
-	places := map[int]uint64{}
+	idByPlace := map[int]uint64{}
 	for e, err := range m.Client().RunAll(ctx, func(yield func(client.Task) bool) {
-		for task := range numbered(1 << 30) {
+		for task := range numberedTasks(1 << 30) {
 			if len(task.Payload) == len("n1234") { // in flight are n0 to n999
 				break
 			}
@@ -195,17 +195,17 @@ func TestRunAllContextEnds(t *testing.T) {
 		if !errors.Is(err, enough) {
 			t.Fatalf("got %+v, %v", e, err)
 		}
-		places[e.Place] = e.ID
+		idByPlace[e.Place] = e.ID
 	}
-	if len(places) != 1000 {
-		t.Errorf("%d places, want 1000", len(places))
+	if len(idByPlace) != 1000 {
+		t.Errorf("%d places, want 1000", len(idByPlace))
 	}
 }
 
-// calls counts what goes over the wire.
-type calls struct{ submits, watches atomic.Int64 }
+// rpcCounter counts what goes over the wire.
+type rpcCounter struct{ submits, watches atomic.Int64 }
 
-func (n *calls) options() []grpc.DialOption {
+func (n *rpcCounter) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			n.submits.Add(1)
@@ -225,13 +225,13 @@ func TestHandlesAreCheap(t *testing.T) {
 	const n = 10_000
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Slots: 500, Default: upper})
-	var count calls
-	c, err := client.New(client.Config{Masters: m.Addrs(), DialOptions: count.options()})
+	var count rpcCounter
+	c, err := client.New(client.Config{Masters: m.Addrs(), DialOptions: count.dialOptions()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx := patient(t)
+	ctx := testContext(t)
 	handles := make([]*client.Handle, n)
 	for i := range handles {
 		handles[i] = c.SubmitAsync(ctx, client.Task{Payload: fmt.Appendf(nil, "n%d", i)})
@@ -252,12 +252,12 @@ func TestHandlesAreCheap(t *testing.T) {
 	}
 }
 
-func TestHandleEndsWithItsContext(t *testing.T) {
+func TestHandleFinishesWhenContextIsDone(t *testing.T) {
 	m := tasktest.Start(t)
 	c := m.Client()
-	gone, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	h := c.SubmitAsync(gone, client.Task{})
+	h := c.SubmitAsync(cancelled, client.Task{})
 	<-h.Accepted()
 	if _, err := h.Result(); !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUncertain) {
 		t.Errorf("with a context that has ended: %v", err)
@@ -284,7 +284,7 @@ func TestHandleEndsWithItsContext(t *testing.T) {
 }
 
 // Close fails what is under way, and what comes after it.
-func TestHandlesOfAClosedClient(t *testing.T) {
+func TestCloseFailsHandles(t *testing.T) {
 	m := tasktest.Start(t)
 	c, err := client.New(client.Config{Masters: m.Addrs()})
 	if err != nil {
@@ -304,7 +304,7 @@ func TestHandlesOfAClosedClient(t *testing.T) {
 }
 
 // A task whose record retention has removed a moment ago still has its result.
-func TestHandleOfATrimmedTask(t *testing.T) {
+func TestHandleGetsResultOfRecentlyRemovedTask(t *testing.T) {
 	m := tasktest.Start(t)
 	c := m.Client()
 	first := c.SubmitAsync(t.Context(), client.Task{RequestID: "r", Retain: time.Second})
@@ -313,7 +313,7 @@ func TestHandleOfATrimmedTask(t *testing.T) {
 	if _, err := first.Result(); err != nil {
 		t.Fatal(err)
 	}
-	ctx := patient(t)
+	ctx := testContext(t)
 	for r, _ := first.Receipt(); ; {
 		if _, err := c.Get(ctx, r.ID); err != nil {
 			break // trimmed
@@ -324,12 +324,12 @@ func TestHandleOfATrimmedTask(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	if diff := cmp.Diff(client.Receipt{ID: 1, Existing: true}, receipt(again)); diff != "" {
+	if diff := cmp.Diff(client.Receipt{ID: 1, Existing: true}, receiptWithoutIndex(again)); diff != "" {
 		t.Error(diff)
 	}
 }
 
-func receipt(h *client.Handle) client.Receipt {
+func receiptWithoutIndex(h *client.Handle) client.Receipt {
 	r, _ := h.Receipt()
 	r.Index = 0
 	return r

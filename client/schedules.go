@@ -55,14 +55,14 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 	const op = "create schedule"
 	bad := checkText(c.check(&s.Task, "spec.task."), "name", s.Name, "spec.cron", s.Cron, "spec.time_zone", s.TimeZone)
 	if bad = checkInline(bad, "spec.task.payload", "schedule", s.Task.Payload); bad != nil {
-		return ScheduleReceipt{}, invalid(op, bad...)
+		return ScheduleReceipt{}, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, s.Task.level())
+	ctx = withRequiredLevel(ctx, s.Task.featureLevel())
 	if s.Jitter != 0 || s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_QUEUE || len(s.Task.OnSuccess)+len(s.Task.OnDead) > 0 {
-		ctx = needing(ctx, feature.ScheduleRuns)
+		ctx = withRequiredLevel(ctx, feature.ScheduleRuns)
 	}
 	req := taskraftv1.CreateScheduleRequest{Name: s.Name, Replace: s.Replace, Paused: s.Paused, Spec: s.Spec()}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CreateScheduleResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CreateScheduleResponse, error) {
 		req.Call = call
 		return taskraftv1.NewScheduleServiceClient(conn).CreateSchedule(ctx, &req)
 	})
@@ -78,9 +78,9 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 func (c *Client) Schedule(ctx context.Context, name string, next int, opts ...ReadOption) (*taskraftv1.Schedule, error) {
 	const op = "get schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	req := &taskraftv1.GetScheduleRequest{
 		Name: name, Next: int32(min(max(next, math.MinInt32), math.MaxInt32)), Consistency: o.consistency, MinIndex: o.minIndex,
 	}
@@ -92,12 +92,12 @@ func (c *Client) Schedule(ctx context.Context, name string, next int, opts ...Re
 
 // Schedules returns all schedules with their next fire times, sorted by name.
 func (c *Client) Schedules(ctx context.Context, opts ...ReadOption) ([]*taskraftv1.Schedule, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	var all []*taskraftv1.Schedule
 	for token := ""; ; {
 		resp, err := read(ctx, c, "list schedules", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListSchedulesResponse, error) {
 			return taskraftv1.NewScheduleServiceClient(conn).ListSchedules(ctx, &taskraftv1.ListSchedulesRequest{
-				PageSize: listPage, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
+				PageSize: listPageSize, PageToken: token, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		if err != nil {
@@ -114,9 +114,9 @@ func (c *Client) Schedules(ctx context.Context, opts ...ReadOption) ([]*taskraft
 func (c *Client) PauseSchedule(ctx context.Context, name string) (*taskraftv1.Schedule, error) {
 	const op = "pause schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PauseScheduleResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PauseScheduleResponse, error) {
 		return taskraftv1.NewScheduleServiceClient(conn).PauseSchedule(ctx, &taskraftv1.PauseScheduleRequest{Name: name, Call: call})
 	})
 	return resp.GetSchedule(), err
@@ -126,9 +126,9 @@ func (c *Client) PauseSchedule(ctx context.Context, name string) (*taskraftv1.Sc
 func (c *Client) ResumeSchedule(ctx context.Context, name string) (*taskraftv1.Schedule, error) {
 	const op = "resume schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ResumeScheduleResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.ResumeScheduleResponse, error) {
 		return taskraftv1.NewScheduleServiceClient(conn).ResumeSchedule(ctx, &taskraftv1.ResumeScheduleRequest{Name: name, Call: call})
 	})
 	return resp.GetSchedule(), err
@@ -145,14 +145,14 @@ func (c *Client) TriggerSchedule(ctx context.Context, name string) (uint64, erro
 func (c *Client) TriggerScheduleAt(ctx context.Context, name string, fireTime time.Time) (uint64, error) {
 	const op = "trigger schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
 	req := taskraftv1.TriggerScheduleRequest{Name: name}
 	if !fireTime.IsZero() { // an older master would ignore it
-		ctx = needing(ctx, feature.ScheduleRuns)
+		ctx = withRequiredLevel(ctx, feature.ScheduleRuns)
 		req.FireTime = timestamppb.New(fireTime)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.TriggerScheduleResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.TriggerScheduleResponse, error) {
 		req.Call = call
 		return taskraftv1.NewScheduleServiceClient(conn).TriggerSchedule(ctx, &req)
 	})
@@ -176,16 +176,16 @@ type BackfilledRun struct {
 func (c *Client) BackfillSchedule(ctx context.Context, name string, b Backfill) ([]BackfilledRun, error) {
 	const op = "backfill schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
 	req := taskraftv1.BackfillScheduleRequest{Name: name, StartTime: timestamppb.New(b.Start), EndTime: timestamppb.New(b.End), DryRun: b.DryRun}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.BackfillScheduleResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.BackfillScheduleResponse, error) {
 		req.Call = call
 		return taskraftv1.NewScheduleServiceClient(conn).BackfillSchedule(ctx, &req)
 	})
 	var runs []BackfilledRun
-	for i, at := range resp.GetFireTimes() {
-		runs = append(runs, BackfilledRun{FireTime: at.AsTime()})
+	for i, fireTime := range resp.GetFireTimes() {
+		runs = append(runs, BackfilledRun{FireTime: fireTime.AsTime()})
 		if tasks := resp.GetTasks(); i < len(tasks) {
 			runs[i].Task = tasks[i]
 		}
@@ -197,9 +197,9 @@ func (c *Client) BackfillSchedule(ctx context.Context, name string, b Backfill) 
 func (c *Client) DeleteSchedule(ctx context.Context, name string) error {
 	const op = "delete schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return invalid(op, bad...)
+		return invalidArgument(op, bad...)
 	}
-	_, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteScheduleResponse, error) {
+	_, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteScheduleResponse, error) {
 		return taskraftv1.NewScheduleServiceClient(conn).DeleteSchedule(ctx, &taskraftv1.DeleteScheduleRequest{Name: name, Call: call})
 	})
 	return err

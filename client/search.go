@@ -22,9 +22,9 @@ type Search struct {
 func (c *Client) Search(ctx context.Context, s Search, opts ...ReadOption) (*taskraftv1.ListTasksResponse, error) {
 	const op = "list tasks"
 	if bad := checkText(nil, "filter", s.Filter, "page_token", s.Token); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	o := readOptionsOf(taskraftv1.Consistency_STALE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_STALE, opts)
 	req := &taskraftv1.ListTasksRequest{
 		PageSize: int32(min(max(s.Size, math.MinInt32), math.MaxInt32)), PageToken: s.Token, Filter: s.Filter, Full: s.Full,
 		Consistency: o.consistency, MinIndex: o.minIndex,

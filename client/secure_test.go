@@ -21,7 +21,7 @@ import (
 )
 
 // Who has a key or a token does not speak plain text, and says so at once.
-func TestMasterWithoutTLS(t *testing.T) {
+func TestClientWithCredentialRejectsPlaintextMaster(t *testing.T) {
 	m := tasktest.Start(t)
 	key := filepath.Join(t.TempDir(), "key")
 	if _, err := trust.WriteKey(key); err != nil {
@@ -47,34 +47,34 @@ func TestMasterWithoutTLS(t *testing.T) {
 }
 
 // Whatever the reason, not to be let in and to have no right are the end of a call, and told apart.
-func TestRefusedCalls(t *testing.T) {
+func TestAuthErrorsAreNotRetried(t *testing.T) {
 	masters := leaderconntest.New(t, 1)
 	masters.Lead(masters.Masters[0])
-	answer := map[uint64]error{
+	responses := map[uint64]error{
 		1: leaderconntest.Status(codes.Unauthenticated, "ONE_TO_COME", nil), 2: leaderconntest.Status(codes.PermissionDenied, "ANOTHER", nil),
 		3: status.Error(codes.Unauthenticated, "no"), 4: status.Error(codes.PermissionDenied, "no"),
 	}
 	var calls atomic.Int32
 	masters.Call = func(_ context.Context, _ *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		calls.Add(1)
-		return nil, answer[req.(*taskraftv1.GetTaskRequest).GetId()]
+		return nil, responses[req.(*taskraftv1.GetTaskRequest).GetId()]
 	}
 	c, err := client.New(client.Config{Masters: masters.Addrs()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for id := range answer {
+	for id := range responses {
 		calls.Store(0)
 		_, err := c.Get(t.Context(), id)
-		stranger := id%2 == 1
-		if errors.Is(err, client.ErrNotTrusted) != stranger || errors.Is(err, client.ErrNotAllowed) == stranger || calls.Load() != 1 {
-			t.Errorf("%v: got %v after %d calls", answer[id], err, calls.Load())
+		unauthenticated := id%2 == 1
+		if errors.Is(err, client.ErrNotTrusted) != unauthenticated || errors.Is(err, client.ErrNotAllowed) == unauthenticated || calls.Load() != 1 {
+			t.Errorf("%v: got %v after %d calls", responses[id], err, calls.Load())
 		}
 	}
 }
 
-func TestKeyFileThatIsNone(t *testing.T) {
+func TestMissingKeyFileIsRejected(t *testing.T) {
 	if _, err := client.New(client.Config{Masters: []string{"127.0.0.1:1"}, ClusterKeyFile: filepath.Join(t.TempDir(), "none")}); err == nil {
 		t.Error("a client without the key that it should have")
 	}

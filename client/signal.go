@@ -58,44 +58,44 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 }
 
 // sendSignal checks and encodes a signal, and makes a numbered call with it.
-func sendSignal[Resp positioned](
+func sendSignal[Resp positionedResponse](
 	ctx context.Context, c *Client, op string, s Signal, send func(context.Context, grpc.ClientConnInterface, *taskraftv1.SignalTaskRequest) (Resp, error),
 ) (resp Resp, err error) {
 	bad := checkText(checkText(checkText(nil, "name", s.Name), "unique_key", s.UniqueKey), "request_id", s.RequestID)
 	if s.Name == "" {
-		bad = append(bad, field("name", "missing"))
+		bad = append(bad, fieldError("name", "missing"))
 	}
 	if s.Start != nil {
 		bad = append(bad, c.check(s.Start, "start.")...)
 	}
 	if bad != nil {
-		return resp, invalid(op, bad...)
+		return resp, invalidArgument(op, bad...)
 	}
 	value, err := s.Encode()
 	if err != nil {
 		return resp, fmt.Errorf("%s: %w", op, err)
 	}
 	if bad := checkInline(nil, "payload", "signal", value.Data); bad != nil {
-		return resp, invalid(op, bad...)
+		return resp, invalidArgument(op, bad...)
 	}
 	if s.UniqueKey+s.RequestID != "" {
-		ctx = needing(ctx, feature.Workflows)
+		ctx = withRequiredLevel(ctx, feature.Workflows)
 	}
 	var large largePayloads
 	var start *taskraftv1.TaskSpec
 	if s.Start != nil {
 		t := *s.Start
 		var span trace.Span
-		if ctx, span = c.span(ctx); span != nil {
-			t.trace(span)
+		if ctx, span = c.startSpan(ctx); span != nil {
+			t.joinTrace(span)
 			defer func() { endSpan(span, err) }()
 		}
-		ctx, start = needing(ctx, feature.PendingSignals), t.Spec()
-		if large, err = c.extractLarge(ctx, op, "start.payload", start); err != nil {
+		ctx, start = withRequiredLevel(ctx, feature.PendingSignals), t.Spec()
+		if large, err = c.extractLargePayloads(ctx, op, "start.payload", start); err != nil {
 			return resp, err
 		}
 	}
-	return changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (Resp, error) {
+	return mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (Resp, error) {
 		return send(ctx, conn, &taskraftv1.SignalTaskRequest{
 			Id: s.Task, UniqueKey: s.UniqueKey, Name: s.Name, Payload: value.Data, ContentType: value.ContentType, RequestId: s.RequestID, Start: start, Call: call,
 		})

@@ -28,7 +28,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, minIndex uint64,
 			return fmt.Errorf("%s: %w", op, ErrNoLeader)
 		}
 	}
-	conn, err := c.follow.Conn(addr)
+	conn, err := c.leaderConn.Conn(addr)
 	if err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
@@ -36,7 +36,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, minIndex uint64,
 	defer cancel()
 	stream, err := taskraftv1.NewClusterServiceClient(conn).SaveSnapshot(ctx, &taskraftv1.SaveSnapshotRequest{MinIndex: minIndex})
 	if err != nil {
-		return wrap(op, err, false)
+		return wrapError(op, err, false)
 	}
 	for {
 		chunk, err := stream.Recv()
@@ -44,7 +44,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, minIndex uint64,
 			return nil
 		}
 		if err != nil {
-			return wrap(op, err, false)
+			return wrapError(op, err, false)
 		}
 		if _, err := w.Write(chunk.GetData()); err != nil {
 			return fmt.Errorf("%s: %w", op, err)
@@ -52,8 +52,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, minIndex uint64,
 	}
 }
 
-// restoreChunk is what one message of a backup carries.
-const restoreChunk = 256 << 10
+// restoreChunkBytes is what one message of a backup carries.
+const restoreChunkBytes = 256 << 10
 
 // RestoreSnapshot restores the backup in r into this cluster, in which nothing may ever have
 // been submitted or configured. The restore is atomic. If the leader fails meanwhile, the
@@ -76,18 +76,18 @@ type RestoreOptions struct {
 func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions) (*taskraftv1.RestoreSnapshotResponse, error) {
 	const op = "restore snapshot"
 	if o.Paused { // older masters would ignore the option, and start the tasks
-		ctx = needing(ctx, feature.LoggedRestore)
+		ctx = withRequiredLevel(ctx, feature.LoggedRestore)
 	}
 	first := &taskraftv1.SnapshotChunk{KeepTokens: o.KeepTokens, Paused: o.Paused, RestoreId: make([]byte, 16)}
 	rand.Read(first.RestoreId)
 	var out *taskraftv1.RestoreSnapshotResponse
-	err := c.follow.Do(ctx, func(try context.Context, conn grpc.ClientConnInterface) (err error) {
-		if err = c.checkVersion(try, conn, neededBy(ctx)); err == nil {
-			out, err = sendBackup(try, conn, first, r)
+	err := c.leaderConn.Do(ctx, func(tryCtx context.Context, conn grpc.ClientConnInterface) (err error) {
+		if err = c.checkVersion(tryCtx, conn, requiredLevel(ctx)); err == nil {
+			out, err = sendBackup(tryCtx, conn, first, r)
 		}
 		return err
 	})
-	return out, wrap(op, err, true)
+	return out, wrapError(op, err, true)
 }
 
 // sendBackup makes one attempt at a restore.
@@ -101,7 +101,7 @@ func sendBackup(ctx context.Context, conn grpc.ClientConnInterface, first *taskr
 	if err != nil {
 		return nil, err
 	}
-	b := make([]byte, restoreChunk)
+	b := make([]byte, restoreChunkBytes)
 	for chunk := first; stream.Send(chunk) == nil; { // after a failed send, the answer has the reason
 		n, err := io.ReadFull(r, b)
 		if errors.Is(err, io.EOF) {

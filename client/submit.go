@@ -13,13 +13,13 @@ import (
 // Concurrent submits are combined into few calls, but each is accepted or rejected independently.
 func (c *Client) Submit(ctx context.Context, t Task) (Receipt, error) {
 	if bad := c.check(&t, ""); bad != nil {
-		return Receipt{}, invalid("submit", bad...)
+		return Receipt{}, invalidArgument("submit", bad...)
 	}
-	ctx, span := c.span(ctx)
+	ctx, span := c.startSpan(ctx)
 	if span == nil {
 		return c.submit(ctx, &t)
 	}
-	t.trace(span)
+	t.joinTrace(span)
 	r, err := c.submit(ctx, &t)
 	endSpan(span, err, tracing.Uint64Attribute(tracing.TaskKey, r.ID))
 	return r, err
@@ -30,73 +30,73 @@ func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
 	if t.mayHaveBlobs() {
 		return c.submitOne(ctx, t)
 	}
-	if c.batcher.beginDirect() {
-		defer c.batcher.endDirect()
+	if c.batcher.tryStartDirect() {
+		defer c.batcher.finishDirect()
 		return c.submitOne(ctx, t)
 	}
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
-	s := newSubmission(ctx, *t)
+	s := newSyncSubmit(ctx, *t)
 	c.batcher.submit(s, len(t.Payload))
 	select {
-	case a := <-s.done:
-		s.resuming.done()
+	case result := <-s.done:
+		s.barrier.done()
 		s.recycle()
-		return a.receipt, a.err
+		return result.receipt, result.err
 	case <-ctx.Done():
-		return s.abandon(ctx, c.follow)
+		return s.abandon(ctx, c.leaderConn)
 	}
 }
 
-// submission is the task of one Submit that shares a call with others.
-type submission struct {
+// syncSubmit is the task of one Submit that shares a call with others.
+type syncSubmit struct {
 	ctx   context.Context // the caller's
 	task  Task
-	state atomic.Uint32 // a stage: queued, sent, or over when the caller has given up
-	done  chan submitted
+	stage atomic.Uint32 // a stage: queued, sent, or over when the caller has given up
+	done  chan submitResult
 
-	resuming *resuming // of its call, which sets it before it answers
+	barrier *resumeBarrier // of its call, which sets it before it answers
 }
 
-type submitted struct {
+type submitResult struct {
 	receipt Receipt
 	err     error
 }
 
-var submissions = sync.Pool{New: func() any { return &submission{done: make(chan submitted, 1)} }}
+var syncSubmitPool = sync.Pool{New: func() any { return &syncSubmit{done: make(chan submitResult, 1)} }}
 
-func newSubmission(ctx context.Context, t Task) *submission {
-	s := submissions.Get().(*submission)
+func newSyncSubmit(ctx context.Context, t Task) *syncSubmit {
+	s := syncSubmitPool.Get().(*syncSubmit)
 	s.ctx, s.task = ctx, t
-	s.state.Store(uint32(queued))
+	s.stage.Store(uint32(stageQueued))
 	return s
 }
 
 // recycle takes back a submission whose answer was received.
-func (s *submission) recycle() {
-	s.ctx, s.task, s.resuming = nil, Task{}, nil
-	submissions.Put(s)
+func (s *syncSubmit) recycle() {
+	s.ctx, s.task, s.barrier = nil, Task{}, nil
+	syncSubmitPool.Put(s)
 }
 
-func (s *submission) sending() (Task, bool) {
-	return s.task, s.ctx.Err() == nil && s.state.CompareAndSwap(uint32(queued), uint32(sent))
+func (s *syncSubmit) markSent() (Task, bool) {
+	return s.task, s.ctx.Err() == nil && s.stage.CompareAndSwap(uint32(stageQueued), uint32(stageSent))
 }
 
-func (s *submission) callerContext() context.Context { return s.ctx }
+func (s *syncSubmit) callerContext() context.Context { return s.ctx }
 
-func (s *submission) accept(r Receipt) { s.done <- submitted{receipt: r} }
+func (s *syncSubmit) accept(r Receipt) { s.done <- submitResult{receipt: r} }
 
-func (s *submission) refuse(err error) { s.done <- submitted{err: err} }
+func (s *syncSubmit) reject(err error) { s.done <- submitResult{err: err} }
 
 // abandon returns what is known of a task whose caller has given up.
-func (s *submission) abandon(ctx context.Context, f *leaderconn.Tracker) (Receipt, error) {
-	unsent := s.state.CompareAndSwap(uint32(queued), uint32(over))
+func (s *syncSubmit) abandon(ctx context.Context, leaderConn *leaderconn.Tracker) (Receipt, error) {
+	unsent := s.stage.CompareAndSwap(uint32(stageQueued), uint32(stageFinished))
 	select {
-	case a := <-s.done: // it came at the same moment
-		return a.receipt, a.err
+	case result := <-s.done: // it came at the same moment
+		return result.receipt, result.err
 	default:
-		return Receipt{}, wrap("submit", &leaderconn.GaveUpError{
-			Cause: context.Cause(ctx), Maybe: !unsent, NoLeader: f.Leader().GetGrpc() == "", Unreachable: f.Unreachable(),
+		return Receipt{}, wrapError("submit", &leaderconn.GaveUpError{
+			Cause: context.Cause(ctx), Maybe: !unsent, NoLeader: leaderConn.Leader().GetGrpc() == "", Unreachable: leaderConn.Unreachable(),
 		}, true)
 	}
 }

@@ -10,13 +10,13 @@ import (
 // TestQueuedSubmitWithoutLeader: a submit that waits for others and was
 // never sent found no leader, and nothing of it is uncertain.
 func TestQueuedSubmitWithoutLeader(t *testing.T) {
-	tb := newTable(t, 2)
-	for _, m := range tb.c.Masters {
+	state := newFakeState(t, 2)
+	for _, m := range state.cluster.Masters {
 		m.Kill()
 	}
-	c := newClient(t, tb.c.Addrs()...)
-	// With a free call, a submit that comes more than fastCall after the first would take the queued ones along.
-	c.batcher.inFlight = maxBatchCalls
+	c := newClient(t, state.cluster.Addrs()...)
+	// With a free call, a submit that comes more than slowCallThreshold after the first would take the queued ones along.
+	c.batcher.inFlight = maxBatcherCalls
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	const n = 6
@@ -33,8 +33,8 @@ func TestQueuedSubmitWithoutLeader(t *testing.T) {
 			t.Errorf("error = %v", err)
 		}
 	}
-	var late sentSubmits
-	if c.batcher.take(&late) {
+	var late submitGroup
+	if c.batcher.dequeue(&late) {
 		t.Errorf("the next call would send %d tasks whose callers were told that they were not sent", len(late.tasks))
 	}
 }

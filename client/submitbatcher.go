@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	maxBatchCalls = 2                     // calls of the batcher under way,
-	fastCall      = 10 * time.Millisecond // or one, while they take no longer
-	maxPayload    = 768 << 10             // of payload in one of them; its limit is 1 MiB in all
-	taskOverhead  = 256                   // counted for what a task has besides its payload
+	maxBatcherCalls     = 2                     // calls of the batcher under way,
+	slowCallThreshold   = 10 * time.Millisecond // or one, while they take no longer
+	maxCallPayloadBytes = 768 << 10             // of payload in one of them; its limit is 1 MiB in all
+	taskOverheadBytes   = 256                   // counted for what a task has besides its payload
 )
 
 // submitter is the caller's side of one submit in the batcher: a submission of
 // Submit, or the Handle of SubmitAsync.
 type submitter interface {
-	sending() (Task, bool) // false: it was abandoned; else its task counts as sent from now on
+	markSent() (Task, bool) // false: it was abandoned; else its task counts as sent from now on
 	callerContext() context.Context
 	accept(Receipt)
-	refuse(error)
+	reject(error)
 }
 
 // queuedSubmit waits for a call, and counts for size bytes of it.
@@ -32,17 +32,17 @@ type queuedSubmit struct {
 	size int
 }
 
-// sentSubmits are those of one call. The batcher keeps their tasks: a submitter may give up,
+// submitGroup are those of one call. The batcher keeps their tasks: a submitter may give up,
 // and drop its own, before the call ends.
-type sentSubmits struct {
+type submitGroup struct {
 	submitters []submitter
 	tasks      []Task
 }
 
-// spareSubmits holds empty sentSubmits, for their memory.
-var spareSubmits = sync.Pool{New: func() any { return new(sentSubmits) }}
+// submitGroupPool holds empty submitGroup, for their memory.
+var submitGroupPool = sync.Pool{New: func() any { return new(submitGroup) }}
 
-func (s *sentSubmits) reset() {
+func (s *submitGroup) reset() {
 	clear(s.submitters)
 	clear(s.tasks)
 	s.submitters, s.tasks = s.submitters[:0], s.tasks[:0]
@@ -51,68 +51,68 @@ func (s *sentSubmits) reset() {
 // submitBatcher sends many submits in few calls. A call takes the submits that arrived while earlier
 // calls were under way and their callers woke up, so a lone submit never waits.
 type submitBatcher struct {
-	c     *Client
-	turns chan struct{} // holds a token for each call of submitAlone
+	client          *Client
+	separateCallSem chan struct{} // holds a token for each call of submitSeparately
 
-	mu       sync.Mutex
-	queue    []queuedSubmit
-	inFlight int           // calls
-	began    time.Time     // when the latest call did
-	took     time.Duration // by the call that ended last
-	closed   bool
-	wg       sync.WaitGroup
+	mu               sync.Mutex
+	queue            []queuedSubmit
+	inFlight         int           // calls
+	lastCallStart    time.Time     // when the latest call did
+	lastCallDuration time.Duration // by the call that ended last
+	closed           bool
+	wg               sync.WaitGroup
 }
 
 // submit sends a task with that many bytes of payload, together with others if
 // there are any.
-func (b *submitBatcher) submit(s submitter, payload int) {
-	if !b.enqueue(queuedSubmit{s, payload + taskOverhead}) {
-		s.refuse(errClosed)
+func (b *submitBatcher) submit(s submitter, payloadBytes int) {
+	if !b.enqueue(queuedSubmit{s, payloadBytes + taskOverheadBytes}) {
+		s.reject(errClosed)
 	}
 }
 
-// submitAlone sends a task in a call of its own, beside the shared calls.
-func (b *submitBatcher) submitAlone(s submitter) {
+// submitSeparately sends a task in a call of its own, beside the shared calls.
+func (b *submitBatcher) submitSeparately(s submitter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
-		s.refuse(errClosed)
+		s.reject(errClosed)
 		return
 	}
 	b.wg.Go(func() {
-		b.turns <- struct{}{}
-		defer func() { <-b.turns }()
-		if t, wanted := s.sending(); wanted {
+		b.separateCallSem <- struct{}{}
+		defer func() { <-b.separateCallSem }()
+		if t, wanted := s.markSent(); wanted {
 			b.send([]submitter{s}, []Task{t})
 		}
 	})
 }
 
-// mayCall reports whether another call may be made beside those under way. While calls
+// canStartCall reports whether another call may be made beside those under way. While calls
 // are fast, one after the other carries more tasks in each. Over a slow link, or
 // behind large payloads, a submit must not wait for the whole call of others.
-func (b *submitBatcher) mayCall() bool {
-	return b.inFlight == 0 || b.inFlight < maxBatchCalls && max(b.took, time.Since(b.began)) > fastCall
+func (b *submitBatcher) canStartCall() bool {
+	return b.inFlight == 0 || b.inFlight < maxBatcherCalls && max(b.lastCallDuration, time.Since(b.lastCallStart)) > slowCallThreshold
 }
 
-// beginDirect reports whether a submit may make its own call at once, without the
-// queue. endDirect must follow that call.
-func (b *submitBatcher) beginDirect() bool {
+// tryStartDirect reports whether a submit may make its own call at once, without the
+// queue. finishDirect must follow that call.
+func (b *submitBatcher) tryStartDirect() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed || !b.mayCall() || len(b.queue) > 0 {
+	if b.closed || !b.canStartCall() || len(b.queue) > 0 {
 		return false
 	}
 	b.inFlight++
-	b.began = time.Now()
+	b.lastCallStart = time.Now()
 	return true
 }
 
-// endDirect ends a direct call: another takes its place if anything is queued.
-func (b *submitBatcher) endDirect() {
+// finishDirect ends a direct call: another takes its place if anything is queued.
+func (b *submitBatcher) finishDirect() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.took = time.Since(b.began)
+	b.lastCallDuration = time.Since(b.lastCallStart)
 	if len(b.queue) > 0 && !b.closed {
 		b.wg.Go(b.run)
 	} else {
@@ -127,7 +127,7 @@ func (b *submitBatcher) enqueue(s queuedSubmit) bool {
 		return false
 	}
 	b.queue = append(b.queue, s)
-	if b.mayCall() {
+	if b.canStartCall() {
 		b.inFlight++
 		b.wg.Go(b.run)
 	}
@@ -142,51 +142,51 @@ func (b *submitBatcher) close() {
 	b.queue, b.closed = nil, true
 	b.mu.Unlock()
 	for _, s := range queue {
-		s.refuse(errClosed)
+		s.reject(errClosed)
 	}
 	b.wg.Wait()
 }
 
 // run makes calls until nothing is queued.
 func (b *submitBatcher) run() {
-	batch := spareSubmits.Get().(*sentSubmits)
-	defer spareSubmits.Put(batch)
-	for b.take(batch) {
-		began, callers := time.Now(), newResuming()
+	batch := submitGroupPool.Get().(*submitGroup)
+	defer submitGroupPool.Put(batch)
+	for b.dequeue(batch) {
+		start, barrier := time.Now(), newResumeBarrier()
 		for _, s := range batch.submitters {
-			if s, waits := s.(*submission); waits {
-				s.resuming = callers
-				callers.add()
+			if s, isSync := s.(*syncSubmit); isSync {
+				s.barrier = barrier
+				barrier.add()
 			}
 		}
 		b.send(batch.submitters, batch.tasks)
 		batch.reset()
-		b.note(began)
-		callers.wait()
+		b.recordDuration(start)
+		barrier.wait()
 		runtime.Gosched() // callers that were just answered can submit again, into the next call
 	}
 }
 
-// note keeps how long a call took.
-func (b *submitBatcher) note(began time.Time) {
+// recordDuration keeps how long a call took.
+func (b *submitBatcher) recordDuration(start time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.took = time.Since(began)
+	b.lastCallDuration = time.Since(start)
 }
 
-// take fills an empty batch, without submits whose context has ended. False: the
+// dequeue fills an empty batch, without submits whose context has ended. False: the
 // queue is empty, and the calling goroutine no longer counts as a call.
-func (b *submitBatcher) take(batch *sentSubmits) bool {
+func (b *submitBatcher) dequeue(batch *submitGroup) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for len(b.queue) > 0 {
 		n, bytes := 0, 0
-		for ; n < len(b.queue) && len(batch.tasks) < maxBatch; n++ {
+		for ; n < len(b.queue) && len(batch.tasks) < maxTasksPerCall; n++ {
 			s := b.queue[n]
-			if len(batch.tasks) > 0 && bytes+s.size > maxPayload {
+			if len(batch.tasks) > 0 && bytes+s.size > maxCallPayloadBytes {
 				break
 			}
-			if t, wanted := s.sending(); wanted {
+			if t, wanted := s.markSent(); wanted {
 				batch.submitters, batch.tasks = append(batch.submitters, s.submitter), append(batch.tasks, t)
 				bytes += s.size
 			}
@@ -198,7 +198,7 @@ func (b *submitBatcher) take(batch *sentSubmits) bool {
 			b.queue = b.queue[n:]
 		}
 		if len(batch.tasks) > 0 {
-			b.began = time.Now()
+			b.lastCallStart = time.Now()
 			return true
 		}
 	}
@@ -215,49 +215,49 @@ func (b *submitBatcher) send(batch []submitter, tasks []Task) {
 	case err == nil:
 		var handles []*Handle
 		for i, s := range batch {
-			b.c.warnIfOwnTask(s.callerContext(), &tasks[i], receipts[i])
+			b.client.warnIfOwnTask(s.callerContext(), &tasks[i], receipts[i])
 			s.accept(receipts[i])
 			if h, ok := s.(*Handle); ok {
 				handles = append(handles, h)
 			}
 		}
 		if len(handles) > 0 {
-			b.c.watches.watch(handles)
+			b.client.watcher.watch(handles)
 		}
-	case len(batch) > 1 && mayBeOneTask(err):
+	case len(batch) > 1 && mayBeCausedByOneTask(err):
 		half := len(batch) / 2
 		b.send(batch[:half], tasks[:half])
 		b.send(batch[half:], tasks[half:])
 	default:
 		for _, s := range batch {
-			s.refuse(err)
+			s.reject(err)
 		}
 	}
 }
 
 func (b *submitBatcher) submitAll(tasks []Task) ([]Receipt, error) {
 	if len(tasks) == 1 { // errors then name its fields without an index
-		if bad := b.c.check(&tasks[0], ""); bad != nil {
-			return nil, invalid("submit", bad...)
+		if bad := b.client.check(&tasks[0], ""); bad != nil {
+			return nil, invalidArgument("submit", bad...)
 		}
-		r, err := b.c.submitOne(b.c.life, &tasks[0])
-		return []Receipt{r}, b.explain(err)
+		r, err := b.client.submitOne(b.client.closeCtx, &tasks[0])
+		return []Receipt{r}, b.annotateClosed(err)
 	}
-	receipts, err := b.c.SubmitMany(b.c.life, tasks)
-	return receipts, b.explain(err)
+	receipts, err := b.client.SubmitMany(b.client.closeCtx, tasks)
+	return receipts, b.annotateClosed(err)
 }
 
-// explain adds errClosed to an error that only reports the end of the client's own
+// annotateClosed adds errClosed to an error that only reports the end of the client's own
 // context.
-func (b *submitBatcher) explain(err error) error {
-	if err != nil && b.c.life.Err() != nil && !errors.Is(err, ErrUncertain) {
+func (b *submitBatcher) annotateClosed(err error) error {
+	if err != nil && b.client.closeCtx.Err() != nil && !errors.Is(err, ErrUncertain) {
 		return errors.Join(errClosed, err)
 	}
 	return err
 }
 
-// mayBeOneTask reports whether a batch may be refused because of a single task.
-func mayBeOneTask(err error) bool {
+// mayBeCausedByOneTask reports whether a batch may be refused because of a single task.
+func mayBeCausedByOneTask(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	if !ok || errors.Is(err, ErrUncertain) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return false

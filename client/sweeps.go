@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// sweepPoll is how often WaitSweep asks.
-const sweepPoll = 50 * time.Millisecond
+// sweepPollInterval is how often WaitSweep asks.
+const sweepPollInterval = 50 * time.Millisecond
 
 // CancelAll cancels all unfinished tasks that match a filter (see [TaskFilter]) at the moment of
 // the call, and returns their number. None of them starts after that. The cancellation proceeds in
@@ -18,9 +18,9 @@ const sweepPoll = 50 * time.Millisecond
 func (c *Client) CancelAll(ctx context.Context, filter, reason string) (sweep, count uint64, err error) {
 	const op = "cancel tasks"
 	if bad := checkText(nil, "filter", filter, "reason", reason); bad != nil {
-		return 0, 0, invalid(op, bad...)
+		return 0, 0, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelTasksResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).CancelTasks(ctx, &taskraftv1.CancelTasksRequest{Filter: filter, Reason: reason, Call: call})
 	})
 	return resp.GetSweep(), resp.GetCount(), err
@@ -30,7 +30,7 @@ func (c *Client) CancelAll(ctx context.Context, filter, reason string) (sweep, c
 func (c *Client) CountLive(ctx context.Context, filter string) (count uint64, err error) {
 	const op = "count tasks"
 	if bad := checkText(nil, "filter", filter); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.CancelTasksResponse, error) {
@@ -44,9 +44,9 @@ func (c *Client) CountLive(ctx context.Context, filter string) (count uint64, er
 func (c *Client) PurgeQueue(ctx context.Context, name string, running bool) (sweep, count uint64, err error) {
 	const op = "purge queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return 0, 0, invalid(op, bad...)
+		return 0, 0, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PurgeQueueResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PurgeQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).PurgeQueue(ctx, &taskraftv1.PurgeQueueRequest{Name: name, Running: running, Call: call})
 	})
 	return resp.GetSweep(), resp.GetCount(), err
@@ -56,7 +56,7 @@ func (c *Client) PurgeQueue(ctx context.Context, name string, running bool) (swe
 func (c *Client) CountPurge(ctx context.Context, name string, running bool) (count uint64, err error) {
 	const op = "count tasks of a queue"
 	if bad := checkText(nil, "name", name); bad != nil {
-		return 0, invalid(op, bad...)
+		return 0, invalidArgument(op, bad...)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.PurgeQueueResponse, error) {
@@ -67,7 +67,7 @@ func (c *Client) CountPurge(ctx context.Context, name string, running bool) (cou
 
 // Sweep returns the progress of a bulk cancel, update or retry. It is a linearizable read by default.
 func (c *Client) Sweep(ctx context.Context, id uint64, opts ...ReadOption) (*taskraftv1.Sweep, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, "get sweep", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetSweepResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetSweep(ctx, &taskraftv1.GetSweepRequest{Id: id, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
@@ -76,16 +76,16 @@ func (c *Client) Sweep(ctx context.Context, id uint64, opts ...ReadOption) (*tas
 
 // WaitSweep waits until a bulk cancel has processed its last task, and returns its status.
 func (c *Client) WaitSweep(ctx context.Context, id uint64) (*taskraftv1.Sweep, error) {
-	ctx = untimed(ctx)
-	again := time.NewTicker(sweepPoll)
-	defer again.Stop()
+	ctx = withoutCallTimeout(ctx)
+	ticker := time.NewTicker(sweepPollInterval)
+	defer ticker.Stop()
 	for {
 		s, err := c.Sweep(ctx, id)
 		if err != nil || s.GetFinishTime() != nil {
 			return s, err
 		}
 		select {
-		case <-again.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return s, ctx.Err()
 		}

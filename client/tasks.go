@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	maxBatch  = 1000 // tasks in one atomic submit
-	listPage  = 500
-	waitRound = 30 * time.Second
+	maxTasksPerCall = 1000 // tasks in one atomic submit
+	listPageSize    = 500
+	longPollTimeout = 30 * time.Second
 )
 
 // Task describes a task to submit. Zero fields take the queue's defaults.
@@ -115,16 +115,16 @@ type Receipt struct {
 // Spec returns the task as the API message that Submit sends.
 func (t *Task) Spec() *taskraftv1.TaskSpec {
 	s := new(taskraftv1.TaskSpec)
-	t.fill(s)
+	t.fillSpec(s)
 	return s
 }
 
-// fill writes the task into s, which is empty.
-func (t *Task) fill(s *taskraftv1.TaskSpec) {
+// fillSpec writes the task into s, which is empty.
+func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	t.fillPlain(s)
 	s.Queue, s.Payload, s.Priority, s.Broadcast = t.Queue, t.Payload, t.Priority, t.Broadcast.spec()
-	s.After, s.AfterItems = t.parents(), t.AfterItems
-	s.OnSuccess, s.OnDead = specs(t.OnSuccess), specs(t.OnDead)
+	s.After, s.AfterItems = t.dependencyIDs(), t.AfterItems
+	s.OnSuccess, s.OnDead = toSpecs(t.OnSuccess), toSpecs(t.OnDead)
 	s.Require, s.Labels, s.Needs = t.Require, t.Labels, t.Needs
 	s.Traceparent, s.Tracestate = t.Traceparent, t.Tracestate
 	s.PayloadBlob, s.Attachments = t.PayloadBlob, t.Attachments
@@ -145,8 +145,8 @@ func (t *Task) fill(s *taskraftv1.TaskSpec) {
 	}
 }
 
-// parents returns the ids of those that are not in the same call.
-func (t *Task) parents() []uint64 {
+// dependencyIDs returns the ids of those that are not in the same call.
+func (t *Task) dependencyIDs() []uint64 {
 	if t.AfterReceipts == nil {
 		return t.After
 	}
@@ -157,26 +157,26 @@ func (t *Task) parents() []uint64 {
 	return ids
 }
 
-// specs is nil for no tasks.
-func specs(tasks []Task) []*taskraftv1.TaskSpec {
+// toSpecs is nil for no tasks.
+func toSpecs(tasks []Task) []*taskraftv1.TaskSpec {
 	if len(tasks) == 0 {
 		return nil
 	}
-	return fill(make([]taskraftv1.TaskSpec, len(tasks)), tasks)
+	return fillSpecs(make([]taskraftv1.TaskSpec, len(tasks)), tasks)
 }
 
-// fill turns tasks into as many empty messages.
-func fill(all []taskraftv1.TaskSpec, tasks []Task) []*taskraftv1.TaskSpec {
+// fillSpecs turns tasks into as many empty messages.
+func fillSpecs(storage []taskraftv1.TaskSpec, tasks []Task) []*taskraftv1.TaskSpec {
 	out := make([]*taskraftv1.TaskSpec, len(tasks))
 	for i := range tasks {
-		tasks[i].fill(&all[i])
-		out[i] = &all[i]
+		tasks[i].fillSpec(&storage[i])
+		out[i] = &storage[i]
 	}
 	return out
 }
 
-// drafts holds slabs of TaskSpec, in which calls with many tasks are made.
-var drafts = sync.Pool{New: func() any { return new(slab.Slab[taskraftv1.TaskSpec]) }}
+// specSlabPool holds slabs of TaskSpec, in which calls with many tasks are made.
+var specSlabPool = sync.Pool{New: func() any { return new(slab.Slab[taskraftv1.TaskSpec]) }}
 
 // duration leaves zero unset.
 func duration(d time.Duration) *durationpb.Duration {
@@ -197,13 +197,13 @@ func integer(n int) *int32 {
 // submitOne makes a call of its own for one task that was checked.
 func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	const op = "submit"
-	ctx = needing(ctx, t.level())
+	ctx = withRequiredLevel(ctx, t.featureLevel())
 	req := taskraftv1.SubmitTaskRequest{Task: t.Spec()}
-	large, err := c.extractLarge(ctx, op, "payload", req.Task)
+	large, err := c.extractLargePayloads(ctx, op, "payload", req.Task)
 	if err != nil {
 		return Receipt{}, err
 	}
-	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTaskResponse, error) {
+	resp, err := mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTaskResponse, error) {
 		req.Call = call
 		if call.GetRepeat() && leaderconn.Mutated("M24") { // S3
 			req.Call, req.Task.RequestId = nil, ""
@@ -215,7 +215,7 @@ func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	}
 	c.reportWarnings(resp.GetWarnings())
 	r := Receipt{
-		ID: resp.GetId(), Existing: resp.GetExisting(), Replaced: resp.GetReplaced(), Index: resp.GetPosition().GetIndex(), Cluster: c.place.name(),
+		ID: resp.GetId(), Existing: resp.GetExisting(), Replaced: resp.GetReplaced(), Index: resp.GetPosition().GetIndex(), Cluster: c.placement.clusterName(),
 	}
 	c.warnIfOwnTask(ctx, t, r)
 	return r, nil
@@ -229,21 +229,21 @@ func (c *Client) SubmitMany(ctx context.Context, tasks []Task) ([]Receipt, error
 
 func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestamppb.Timestamp) ([]Receipt, error) {
 	const op = "submit"
-	if n := len(tasks); n == 0 || n > maxBatch {
-		return nil, invalid(op, field("tasks", "got %d tasks, want 1 to %d in one call", n, maxBatch))
+	if n := len(tasks); n == 0 || n > maxTasksPerCall {
+		return nil, invalidArgument(op, fieldError("tasks", "got %d tasks, want 1 to %d in one call", n, maxTasksPerCall))
 	}
-	if bad := c.checkItems(tasks, "tasks"); bad != nil {
-		return nil, invalid(op, bad...)
+	if bad := c.checkTasks(tasks, "tasks"); bad != nil {
+		return nil, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, levelOfTasks(tasks))
-	draft := drafts.Get().(*slab.Slab[taskraftv1.TaskSpec])
-	req := taskraftv1.SubmitTasksRequest{Tasks: fill(draft.Take(len(tasks)), tasks), Until: until}
-	large, err := c.extractLarge(ctx, op, "tasks[].payload", req.Tasks...)
+	ctx = withRequiredLevel(ctx, tasksLevel(tasks))
+	specSlab := specSlabPool.Get().(*slab.Slab[taskraftv1.TaskSpec])
+	req := taskraftv1.SubmitTasksRequest{Tasks: fillSpecs(specSlab.Take(len(tasks)), tasks), Until: until}
+	large, err := c.extractLargePayloads(ctx, op, "tasks[].payload", req.Tasks...)
 	if err != nil {
 		return nil, err
 	}
-	ctx, span := c.callSpan(ctx)
-	resp, err := changeWith(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTasksResponse, error) {
+	ctx, span := c.startCallSpan(ctx)
+	resp, err := mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTasksResponse, error) {
 		req.Call = call
 		return taskraftv1.NewTaskServiceClient(conn).SubmitTasks(ctx, &req)
 	})
@@ -253,14 +253,14 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	if err != nil {
 		return nil, err
 	}
-	if c.reuse {
-		draft.Reset()
-		drafts.Put(draft)
+	if c.canReuseMessages {
+		specSlab.Reset()
+		specSlabPool.Put(specSlab)
 	}
 	c.reportWarnings(resp.GetWarnings())
 	receipts := make([]Receipt, len(resp.GetIds()))
 	for i, id := range resp.GetIds() {
-		receipts[i] = Receipt{ID: id, Index: resp.GetPosition().GetIndex(), Cluster: c.place.name()}
+		receipts[i] = Receipt{ID: id, Index: resp.GetPosition().GetIndex(), Cluster: c.placement.clusterName()}
 		if i < len(resp.GetExisting()) {
 			receipts[i].Existing = resp.GetExisting()[i]
 		}
@@ -274,11 +274,11 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 
 // Get returns a task's record, with its large values (see [Client.Load]). It is a linearizable read by default.
 func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskraftv1.Task, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, "get task", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
-	return c.loaded(ctx, resp.GetTask(), err)
+	return c.loadAfterRead(ctx, resp.GetTask(), err)
 }
 
 // Find is like [Client.Get], for the unfinished task that holds a unique key. If there is none, it
@@ -286,16 +286,16 @@ func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskr
 func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption) (*taskraftv1.Task, error) {
 	const op = "find task"
 	if uniqueKey == "" {
-		return nil, invalid(op, field("unique_key", "missing"))
+		return nil, invalidArgument(op, fieldError("unique_key", "missing"))
 	}
 	if bad := checkText(nil, "unique_key", uniqueKey); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{UniqueKey: uniqueKey, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
-	return c.loaded(ctx, resp.GetTask(), err)
+	return c.loadAfterRead(ctx, resp.GetTask(), err)
 }
 
 // List iterates over the tasks that match filter (see [TaskFilter]), newest id first, without
@@ -304,7 +304,7 @@ func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption)
 func (c *Client) List(ctx context.Context, filter string, opts ...ReadOption) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		for token := ""; ; {
-			page, next, err := c.ListPage(ctx, filter, listPage, token, opts...)
+			page, next, err := c.ListPage(ctx, filter, listPageSize, token, opts...)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -331,9 +331,9 @@ func (c *Client) ListPage(ctx context.Context, filter string, size int, token st
 // Wait waits until the task has finished, and returns its record. It downloads a large result like
 // [Client.LoadResult], and leaves a large payload as a reference.
 func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
-	ctx = untimed(ctx)
+	ctx = withoutCallTimeout(ctx)
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
-	req := &taskraftv1.WaitTaskRequest{Id: id, Timeout: durationpb.New(waitRound)}
+	req := &taskraftv1.WaitTaskRequest{Id: id, Timeout: durationpb.New(longPollTimeout)}
 	for {
 		resp, err := read(ctx, c, "wait for task", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.WaitTaskResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).WaitTask(ctx, req)
@@ -342,7 +342,7 @@ func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) 
 			return nil, err
 		}
 		if resp.GetDone() {
-			return c.withResult(ctx, resp.GetTask())
+			return c.loadFinalResult(ctx, resp.GetTask())
 		}
 	}
 }
@@ -352,9 +352,9 @@ func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) 
 func (c *Client) Cancel(ctx context.Context, id uint64, reason string) (taskraftv1.Outcome, *taskraftv1.Task, error) {
 	const op = "cancel task"
 	if bad := checkText(nil, "reason", reason); bad != nil {
-		return 0, nil, invalid(op, bad...)
+		return 0, nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelTaskResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CancelTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).CancelTask(ctx, &taskraftv1.CancelTaskRequest{Id: id, Reason: reason, Call: call})
 	})
 	return resp.GetOutcome(), resp.GetTask(), err
@@ -366,9 +366,9 @@ func (c *Client) Cancel(ctx context.Context, id uint64, reason string) (taskraft
 func (c *Client) Kill(ctx context.Context, id uint64, reason string) (taskraftv1.Outcome, *taskraftv1.Task, error) {
 	const op = "kill task"
 	if bad := checkText(nil, "reason", reason); bad != nil {
-		return 0, nil, invalid(op, bad...)
+		return 0, nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.KillTaskResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.KillTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).KillTask(ctx, &taskraftv1.KillTaskRequest{Id: id, Reason: reason, Call: call})
 	})
 	return resp.GetOutcome(), resp.GetTask(), err
@@ -376,7 +376,7 @@ func (c *Client) Kill(ctx context.Context, id uint64, reason string) (taskraftv1
 
 // Delete deletes the record of a finished task, and frees its idempotency key.
 func (c *Client) Delete(ctx context.Context, id uint64) error {
-	_, err := change(ctx, c, "delete task", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteTaskResponse, error) {
+	_, err := mutate(ctx, c, "delete task", func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DeleteTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).DeleteTask(ctx, &taskraftv1.DeleteTaskRequest{Id: id, Call: call})
 	})
 	return err

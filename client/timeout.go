@@ -8,13 +8,15 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 )
 
-// slowTransfer is the rate, in bytes per second, by which a large value extends Config.CallTimeout.
-const slowTransfer = 128 << 10
+// minTransferBytesPerSecond is the rate, in bytes per second, by which a large value extends Config.CallTimeout.
+const minTransferBytesPerSecond = 128 << 10
 
-type untimedKey struct{}
+type noCallTimeoutKey struct{}
 
-// untimed returns a context to which Config.CallTimeout does not apply, for a call that waits or serves several callers.
-func untimed(ctx context.Context) context.Context { return context.WithValue(ctx, untimedKey{}, true) }
+// withoutCallTimeout returns a context to which Config.CallTimeout does not apply, for a call that waits or serves several callers.
+func withoutCallTimeout(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noCallTimeoutKey{}, true)
+}
 
 // withCallTimeout applies Config.CallTimeout to a context without a deadline. transferBytes is the size of the large
 // values that the call transfers.
@@ -22,11 +24,11 @@ func (c *Client) withCallTimeout(ctx context.Context, transferBytes int) (contex
 	if c.callTimeout == 0 {
 		return ctx, func() {}
 	}
-	if _, hasDeadline := ctx.Deadline(); hasDeadline || ctx.Value(untimedKey{}) != nil {
+	if _, hasDeadline := ctx.Deadline(); hasDeadline || ctx.Value(noCallTimeoutKey{}) != nil {
 		return ctx, func() {}
 	}
-	limit := c.callTimeout + time.Duration(transferBytes/slowTransfer)*time.Second
-	return context.WithTimeoutCause(ctx, limit, callTimeoutError(c.callTimeout))
+	timeout := c.callTimeout + time.Duration(transferBytes/minTransferBytesPerSecond)*time.Second
+	return context.WithTimeoutCause(ctx, timeout, callTimeoutError(c.callTimeout))
 }
 
 // callTimeoutError is the cause of a context that Config.CallTimeout has ended.
@@ -38,9 +40,9 @@ func (e callTimeoutError) Error() string {
 
 func (callTimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// onLeader makes a call that is safe to repeat and has no number.
-func (c *Client) onLeader(ctx context.Context, call leaderconn.Call) error {
+// callLeader makes a call that is safe to repeat and has no number.
+func (c *Client) callLeader(ctx context.Context, call leaderconn.Call) error {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
-	return c.follow.Do(ctx, call)
+	return c.leaderConn.Do(ctx, call)
 }

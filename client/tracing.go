@@ -11,17 +11,17 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// trace makes a task without a trace of its own part of the span's.
-func (t *Task) trace(span trace.Span) {
+// joinTrace makes a task without a trace of its own part of the span's.
+func (t *Task) joinTrace(span trace.Span) {
 	if t.Traceparent == "" {
 		t.Traceparent, t.Tracestate = tracing.Format(span.SpanContext())
 	}
 }
 
-// span begins the span of a submit; nil when there is no tracer. A context that only
+// startSpan begins the span of a submit; nil when there is no tracer. A context that only
 // carries a remote trace is passed on as it is.
-func (c *Client) span(ctx context.Context) (context.Context, trace.Span) {
-	provider := c.tracer
+func (c *Client) startSpan(ctx context.Context) (context.Context, trace.Span) {
+	provider := c.tracerProvider
 	if provider == nil {
 		caller := trace.SpanFromContext(ctx)
 		if !caller.SpanContext().IsValid() {
@@ -32,9 +32,9 @@ func (c *Client) span(ctx context.Context) (context.Context, trace.Span) {
 	return provider.Tracer(tracing.Scope).Start(ctx, tracing.SubmitSpan, trace.WithSpanKind(trace.SpanKindProducer))
 }
 
-// callSpan is span for a call with several tasks: the trace is in its metadata.
-func (c *Client) callSpan(ctx context.Context) (context.Context, trace.Span) {
-	ctx, span := c.span(ctx)
+// startCallSpan is span for a call with several tasks: the trace is in its metadata.
+func (c *Client) startCallSpan(ctx context.Context) (context.Context, trace.Span) {
+	ctx, span := c.startSpan(ctx)
 	if span == nil {
 		return ctx, nil
 	}

@@ -18,16 +18,16 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// seen collects which trace each handler found in its context.
-type seen struct {
+// traceRecorder collects which trace each handler found in its context.
+type traceRecorder struct {
 	mu     sync.Mutex
 	traces map[uint64]trace.SpanContext
 }
 
-func (s *seen) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.traces[t.ID] = trace.SpanContextFromContext(ctx)
+func (r *traceRecorder) handle(ctx context.Context, t *worker.Task) (worker.Result, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.traces[t.ID] = trace.SpanContextFromContext(ctx)
 	if t.Kind == "parent" {
 		return worker.Result{FollowUp: []*taskraftv1.TaskSpec{{}}}, nil
 	}
@@ -37,16 +37,16 @@ func (s *seen) handle(ctx context.Context, t *worker.Task) (worker.Result, error
 // Whichever way a task is submitted, its handler belongs to the trace of its
 // submitter, below a span of the submit and one of the run. Without a tracer nothing is
 // traced.
-func TestTraces(t *testing.T) {
+func TestHandlerJoinsSubmittersTrace(t *testing.T) {
 	exported := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exported))
 	m := tasktest.Start(t)
-	s := &seen{traces: map[uint64]trace.SpanContext{}}
+	s := &traceRecorder{traces: map[uint64]trace.SpanContext{}}
 	m.Work(worker.Config{Default: s.handle, TracerProvider: provider})
 	c := m.Client()
 	wait := func(t *testing.T, id uint64) {
 		t.Helper()
-		if _, err := c.Wait(patient(t), id); err != nil {
+		if _, err := c.Wait(testContext(t), id); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -81,7 +81,7 @@ func TestTraces(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ctx, span := provider.Tracer("test").Start(patient(t), "caller")
+			ctx, span := provider.Tracer("test").Start(testContext(t), "caller")
 			id, err := tt.submit(ctx)
 			if err != nil {
 				t.Fatal(err)
@@ -91,28 +91,28 @@ func TestTraces(t *testing.T) {
 			if got := s.traces[id]; got.TraceID() != span.SpanContext().TraceID() || !got.IsSampled() {
 				t.Errorf("the handler of task %d is in trace %s, want %s", id, got.TraceID(), span.SpanContext().TraceID())
 			}
-			if below := ancestry(exported.GetSpans(), s.traces[id].SpanID()); !slices.Contains(below, "caller") || below[0] != "taskraft.run" || !slices.Contains(below, "taskraft.submit") {
-				t.Errorf("the handler ran below %v", below)
+			if ancestors := spanAncestry(exported.GetSpans(), s.traces[id].SpanID()); !slices.Contains(ancestors, "caller") || ancestors[0] != "taskraft.run" || !slices.Contains(ancestors, "taskraft.submit") {
+				t.Errorf("the handler ran below %v", ancestors)
 			}
 		})
 	}
 	t.Run("nobody", func(t *testing.T) {
-		r, err := c.Submit(patient(t), client.Task{})
+		r, err := c.Submit(testContext(t), client.Task{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		wait(t, r.ID)
-		if got := ancestry(exported.GetSpans(), s.traces[r.ID].SpanID()); !slices.Equal(got, []string{"taskraft.run"}) {
+		if got := spanAncestry(exported.GetSpans(), s.traces[r.ID].SpanID()); !slices.Equal(got, []string{"taskraft.run"}) {
 			t.Errorf("the handler ran below %v, want its run alone", got)
 		}
-		if rec, err := c.Get(patient(t), r.ID); err != nil || rec.GetSpec().GetTraceparent() != "" {
+		if rec, err := c.Get(testContext(t), r.ID); err != nil || rec.GetSpec().GetTraceparent() != "" {
 			t.Errorf("the task has the trace %q, %v", rec.GetSpec().GetTraceparent(), err)
 		}
 	})
 }
 
-// ancestry lists the names from a span up to its root.
-func ancestry(spans tracetest.SpanStubs, id trace.SpanID) (names []string) {
+// spanAncestry lists the names from a span up to its root.
+func spanAncestry(spans tracetest.SpanStubs, id trace.SpanID) (names []string) {
 	for id.IsValid() {
 		i := slices.IndexFunc(spans, func(s tracetest.SpanStub) bool { return s.SpanContext.SpanID() == id })
 		if i < 0 {
@@ -126,7 +126,7 @@ func ancestry(spans tracetest.SpanStubs, id trace.SpanID) (names []string) {
 
 // A client with a provider of its own begins traces; one without passes on a context
 // that only carries a remote trace.
-func TestWhoBeginsATrace(t *testing.T) {
+func TestOnlyClientWithProviderStartsTraces(t *testing.T) {
 	m := tasktest.Start(t)
 	exported := tracetest.NewInMemoryExporter()
 	own, err := client.New(client.Config{Masters: m.Addrs(), TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithSyncer(exported))})
@@ -134,19 +134,19 @@ func TestWhoBeginsATrace(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer own.Close()
-	r, err := own.Submit(patient(t), client.Task{})
+	r, err := own.Submit(testContext(t), client.Task{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, refused := own.Submit(patient(t), client.Task{Queue: "BAD"})
-	var told []string
+	_, rejectedErr := own.Submit(testContext(t), client.Task{Queue: "BAD"})
+	var spans []string
 	for _, s := range exported.GetSpans() {
-		told = append(told, fmt.Sprintf("%s %s %v", s.Name, s.Status.Code, s.Parent.IsValid()))
+		spans = append(spans, fmt.Sprintf("%s %s %v", s.Name, s.Status.Code, s.Parent.IsValid()))
 	}
-	if diff := cmp.Diff([]string{"taskraft.submit Unset false", "taskraft.submit Error false"}, told); diff != "" || refused == nil {
-		t.Errorf("spans (-want +got):\n%s%v", diff, refused)
+	if diff := cmp.Diff([]string{"taskraft.submit Unset false", "taskraft.submit Error false"}, spans); diff != "" || rejectedErr == nil {
+		t.Errorf("spans (-want +got):\n%s%v", diff, rejectedErr)
 	}
-	sent, err := own.Get(patient(t), r.ID)
+	sent, err := own.Get(testContext(t), r.ID)
 	if err != nil || sent.GetSpec().GetTraceparent() == "" {
 		t.Errorf("the task has no trace: %v", err)
 	}
@@ -156,11 +156,11 @@ func TestWhoBeginsATrace(t *testing.T) {
 		TraceID: trace.TraceID{0x4b, 0xf9, 0x2f, 0x35, 0x77, 0xb3, 0x4d, 0xa6, 0xa3, 0xce, 0x92, 0x9d, 0x0e, 0x0e, 0x47, 0x36},
 		SpanID:  trace.SpanID{0, 0xf0, 0x67, 0xaa, 0x0b, 0xa9, 0x02, 0xb7}, TraceFlags: trace.FlagsSampled, Remote: true,
 	})
-	r, err = m.Client().Submit(trace.ContextWithRemoteSpanContext(patient(t), sc), client.Task{})
+	r, err = m.Client().Submit(trace.ContextWithRemoteSpanContext(testContext(t), sc), client.Task{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rec, err := m.Client().Get(patient(t), r.ID); err != nil || rec.GetSpec().GetTraceparent() != named {
+	if rec, err := m.Client().Get(testContext(t), r.ID); err != nil || rec.GetSpec().GetTraceparent() != named {
 		t.Errorf("got %q %v, want %q", rec.GetSpec().GetTraceparent(), err, named)
 	}
 }

@@ -31,8 +31,8 @@ type Changes struct {
 	MaxAttempts int           // including those that have failed; the task keeps at least one more
 }
 
-// message returns nil if nothing is changed.
-func (c Changes) message() (*taskraftv1.TaskChanges, []Field) {
+// toProto returns nil if nothing is changed.
+func (c Changes) toProto() (*taskraftv1.TaskChanges, []Field) {
 	if c == (Changes{}) {
 		return nil, nil
 	}
@@ -44,23 +44,23 @@ func (c Changes) message() (*taskraftv1.TaskChanges, []Field) {
 	if c.MaxAttempts != 0 {
 		m.MaxAttempts = new(int32(min(max(c.MaxAttempts, math.MinInt32), math.MaxInt32)))
 	}
-	switch delayed, timed := c.Delay != 0, !c.RunAt.IsZero(); {
-	case c.RunNow && (delayed || timed), delayed && timed:
-		bad = append(bad, field("changes.start", "want only one of RunNow, Delay and RunAt"))
-	case c.KeepStart && (c.RunNow || delayed || timed):
-		bad = append(bad, field("changes.start", "want KeepStart without RunNow, Delay and RunAt"))
+	switch hasDelay, hasRunAt := c.Delay != 0, !c.RunAt.IsZero(); {
+	case c.RunNow && (hasDelay || hasRunAt), hasDelay && hasRunAt:
+		bad = append(bad, fieldError("changes.start", "want only one of RunNow, Delay and RunAt"))
+	case c.KeepStart && (c.RunNow || hasDelay || hasRunAt):
+		bad = append(bad, fieldError("changes.start", "want KeepStart without RunNow, Delay and RunAt"))
 	case c.KeepStart:
 		m.Start = &taskraftv1.TaskChanges_KeepStart{KeepStart: true}
-	case timed:
+	case hasRunAt:
 		m.Start = &taskraftv1.TaskChanges_RunAt{RunAt: timestamppb.New(c.RunAt)}
-	case delayed, c.RunNow:
+	case hasDelay, c.RunNow:
 		m.Start = &taskraftv1.TaskChanges_Delay{Delay: durationpb.New(max(c.Delay, 0))}
 	}
 	return m, bad
 }
 
-// level returns the feature level that the changes require. An older master would ignore them.
-func (c Changes) level() uint32 {
+// featureLevel returns the feature level that the changes require. An older master would ignore them.
+func (c Changes) featureLevel() uint32 {
 	if c.KeepStart {
 		return feature.KeptStarts
 	}
@@ -71,12 +71,12 @@ func (c Changes) level() uint32 {
 // NOT_CHANGEABLE.
 func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskraftv1.Task, error) {
 	const op = "update task"
-	m, bad := changes.message()
+	m, bad := changes.toProto()
 	if bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, feature.Updates)
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTaskResponse, error) {
+	ctx = withRequiredLevel(ctx, feature.Updates)
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).UpdateTask(ctx, &taskraftv1.UpdateTaskRequest{Id: id, Changes: m, Call: call})
 	})
 	c.reportWarnings(resp.GetWarnings())
@@ -96,14 +96,14 @@ func (c *Client) CountUpdate(ctx context.Context, filter string, changes Changes
 	return count, err
 }
 
-func (c *Client) updateAll(ctx context.Context, op, filter string, changes Changes, onlyCount bool) (sweep, count uint64, err error) {
-	m, bad := changes.message()
+func (c *Client) updateAll(ctx context.Context, op, filter string, changes Changes, validateOnly bool) (sweep, count uint64, err error) {
+	m, bad := changes.toProto()
 	if bad = checkText(bad, "filter", filter); bad != nil {
-		return 0, 0, invalid(op, bad...)
+		return 0, 0, invalidArgument(op, bad...)
 	}
-	ctx = needing(ctx, feature.Updates)
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTasksResponse, error) {
-		return taskraftv1.NewTaskServiceClient(conn).UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: filter, Changes: m, ValidateOnly: onlyCount, Call: call})
+	ctx = withRequiredLevel(ctx, feature.Updates)
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateTasksResponse, error) {
+		return taskraftv1.NewTaskServiceClient(conn).UpdateTasks(ctx, &taskraftv1.UpdateTasksRequest{Filter: filter, Changes: m, ValidateOnly: validateOnly, Call: call})
 	})
 	return resp.GetSweep(), resp.GetCount(), err
 }

@@ -4,7 +4,7 @@ package client
 // and options that conflict. Submit calls it automatically.
 func (t *Task) Validate() error {
 	if bad := t.check(""); bad != nil {
-		return invalid("submit", bad...)
+		return invalidArgument("submit", bad...)
 	}
 	return nil
 }

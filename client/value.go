@@ -51,12 +51,12 @@ type ValueQuery struct {
 // Value returns the latest value that a task has published under a name (see worker.Publish), or [ErrNoValue]. It needs
 // no worker, and works for as long as the task's record is kept. It needs feature level 6.
 func (c *Client) Value(ctx context.Context, q ValueQuery) (Value, error) {
-	return c.readValue(ctx, "read value", q.request(), false)
+	return c.readValue(ctx, "read value", q.toProto(), false)
 }
 
 // AwaitValue is like [Client.Value], but waits for a value. It fails with [ErrNoValue] if the task finishes without one.
 func (c *Client) AwaitValue(ctx context.Context, q ValueQuery) (Value, error) {
-	return c.readValue(ctx, "await value", q.request(), true)
+	return c.readValue(ctx, "await value", q.toProto(), true)
 }
 
 // WatchValue yields a value and then each newer version, until the task has finished. It leaves out the versions that are
@@ -74,21 +74,21 @@ func (c *Client) WatchValue(ctx context.Context, q ValueQuery) iter.Seq2[Value, 
 	}
 }
 
-func (q ValueQuery) request() *taskraftv1.GetValueRequest {
+func (q ValueQuery) toProto() *taskraftv1.GetValueRequest {
 	return &taskraftv1.GetValueRequest{Id: q.Task, UniqueKey: q.UniqueKey, Name: q.Name, After: q.After}
 }
 
 // readValue returns a value or an answer. With wait, it polls until there is one or the task has finished.
 func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetValueRequest, wait bool) (Value, error) {
 	if bad := checkText(checkText(nil, "name", req.GetName()), "unique_key", req.GetUniqueKey()); bad != nil {
-		return Value{}, invalid(op, bad...)
+		return Value{}, invalidArgument(op, bad...)
 	}
 	if wait {
-		ctx = untimed(ctx)
-		req.Timeout = durationpb.New(waitRound)
+		ctx = withoutCallTimeout(ctx)
+		req.Timeout = durationpb.New(longPollTimeout)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
-	gone := "" // the blob that could not be downloaded last
+	missingBlob := "" // the blob that could not be downloaded last
 	for {
 		resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetValueResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).GetValue(ctx, req)
@@ -99,20 +99,20 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		req.Id, req.UniqueKey = resp.GetId(), "" // the key may pass to another task
 		step := resp.GetValue()
 		if step == nil {
-			if wait && !hasFinished(resp.GetState()) {
+			if wait && !isFinished(resp.GetState()) {
 				continue
 			}
 			return Value{}, fmt.Errorf("%s %q of task %d: %w", op, req.GetName(), resp.GetId(), ErrNoValue)
 		}
-		v, err := c.valueOf(ctx, resp, step)
-		if !hasReason(err, reason.BlobGone) || step.GetResultBlob() == gone {
+		v, err := c.loadValue(ctx, resp, step)
+		if !hasReason(err, reason.BlobGone) || step.GetResultBlob() == missingBlob {
 			return v, err
 		}
-		gone = step.GetResultBlob() // a newer version may have replaced it
+		missingBlob = step.GetResultBlob() // a newer version may have replaced it
 	}
 }
 
-func hasFinished(s taskraftv1.TaskState) bool {
+func isFinished(s taskraftv1.TaskState) bool {
 	return s == taskraftv1.TaskState_SUCCEEDED || s == taskraftv1.TaskState_DEAD || s == taskraftv1.TaskState_CANCELLED
 }
 
@@ -124,13 +124,13 @@ type valueSource interface {
 	GetState() taskraftv1.TaskState
 }
 
-// valueOf converts a step, and downloads its result if that is large.
-func (c *Client) valueOf(ctx context.Context, from valueSource, step *taskraftv1.Step) (Value, error) {
+// loadValue converts a step, and downloads its result if that is large.
+func (c *Client) loadValue(ctx context.Context, source valueSource, step *taskraftv1.Step) (Value, error) {
 	v := Value{
-		Task: from.GetId(), Queue: from.GetQueue(), Kind: from.GetKind(), Version: step.GetIndex(), Time: step.GetTime().AsTime(),
-		State: from.GetState(), Data: step.GetResult(), ContentType: step.GetContentType(),
+		Task: source.GetId(), Queue: source.GetQueue(), Kind: source.GetKind(), Version: step.GetIndex(), Time: step.GetTime().AsTime(),
+		State: source.GetState(), Data: step.GetResult(), ContentType: step.GetContentType(),
 	}
 	ref := step.GetResultBlob()
-	err := c.resolve(ctx, v.Task, 0, &ref, &v.Data)
+	err := c.resolveBlob(ctx, v.Task, 0, &ref, &v.Data)
 	return v, err
 }

@@ -19,35 +19,35 @@ import (
 )
 
 const (
-	maxWatched  = 1 << 16 // by the masters' rule
-	maxWatchIDs = 10_000  // in one message
-	// watchLinger is how long the stream stays open when there is nothing to watch.
-	watchLinger = 5 * time.Second
+	maxWatchedTasks       = 1 << 16 // by the masters' rule
+	maxWatchIDsPerMessage = 10_000  // in one message
+	// watchIdleTimeout is how long the stream stays open when there is nothing to watch.
+	watchIdleTimeout = 5 * time.Second
 )
 
-// watches follows the tasks of handles to their ends, over one stream to the
+// taskWatcher follows the tasks of handles to their ends, over one stream to the
 // leader while there are any.
-type watches struct {
-	c *Client
+type taskWatcher struct {
+	client *Client
 
-	mu      sync.Mutex
-	handles map[uint64][]*Handle // by task
-	asked   map[uint64]struct{}  // of them, those that the present stream was asked for
-	fresh   []uint64             // to be asked for, in this order; some may be gone
-	dropped []uint64             // asked for and forgotten since
-	open    bool                 // a goroutine holds the stream
-	wake    chan struct{}        // holds a token when there is something to send
-	wg      sync.WaitGroup
+	mu            sync.Mutex
+	handles       map[uint64][]*Handle // by task
+	subscribed    map[uint64]struct{}  // of them, those that the present stream was asked for
+	toSubscribe   []uint64             // to be asked for, in this order; some may be gone
+	toUnsubscribe []uint64             // asked for and forgotten since
+	running       bool                 // a goroutine holds the stream
+	wakeup        chan struct{}        // holds a token when there is something to send
+	wg            sync.WaitGroup
 }
 
-func (w *watches) init(c *Client) {
-	w.c, w.handles, w.asked = c, make(map[uint64][]*Handle), make(map[uint64]struct{})
-	w.wake = make(chan struct{}, 1)
+func (w *taskWatcher) init(client *Client) {
+	w.client, w.handles, w.subscribed = client, make(map[uint64][]*Handle), make(map[uint64]struct{})
+	w.wakeup = make(chan struct{}, 1)
 }
 
 // close fails what is left, once the client's life has ended and nothing is
 // submitted any more.
-func (w *watches) close() {
+func (w *taskWatcher) close() {
 	w.wg.Wait()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,67 +60,67 @@ func (w *watches) close() {
 }
 
 // watch follows the handles' tasks.
-func (w *watches) watch(handles []*Handle) {
+func (w *taskWatcher) watch(handles []*Handle) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, h := range handles {
 		h.mu.Lock()
-		id, gone := h.receipt.ID, h.stage == over
+		id, finished := h.receipt.ID, h.stage == stageFinished
 		h.mu.Unlock()
-		if gone {
+		if finished {
 			continue
 		}
 		if w.handles[id] == nil {
-			w.fresh = append(w.fresh, id)
+			w.toSubscribe = append(w.toSubscribe, id)
 		}
 		w.handles[id] = append(w.handles[id], h)
 	}
-	w.signal()
-	if !w.open && len(w.handles) > 0 {
-		w.open = true
+	w.wakeSender()
+	if !w.running && len(w.handles) > 0 {
+		w.running = true
 		w.wg.Go(w.run)
 	}
 }
 
-func (w *watches) signal() {
+func (w *taskWatcher) wakeSender() {
 	select {
-	case w.wake <- struct{}{}:
+	case w.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// forget no longer follows a task for h.
-func (w *watches) forget(id uint64, h *Handle) {
+// unwatch no longer follows a task for h.
+func (w *taskWatcher) unwatch(id uint64, h *Handle) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	left := slices.DeleteFunc(w.handles[id], func(x *Handle) bool { return x == h })
-	if len(left) > 0 {
-		w.handles[id] = left
+	remaining := slices.DeleteFunc(w.handles[id], func(x *Handle) bool { return x == h })
+	if len(remaining) > 0 {
+		w.handles[id] = remaining
 		return
 	}
 	delete(w.handles, id)
-	if _, ok := w.asked[id]; ok {
-		delete(w.asked, id)
-		w.dropped = append(w.dropped, id)
-		w.signal()
+	if _, ok := w.subscribed[id]; ok {
+		delete(w.subscribed, id)
+		w.toUnsubscribe = append(w.toUnsubscribe, id)
+		w.wakeSender()
 	}
 }
 
 // run holds one stream after another while there is something to watch.
-func (w *watches) run() {
+func (w *taskWatcher) run() {
 	for {
-		err := w.c.follow.Do(w.c.life, w.stream)
+		err := w.client.leaderConn.Do(w.client.closeCtx, w.stream)
 		w.mu.Lock()
 		var failed []*Handle
 		if err != nil {
-			err = wrap("watch tasks", err, false)
+			err = wrapError("watch tasks", err, false)
 			for _, list := range w.handles {
 				failed = append(failed, list...)
 			}
 			clear(w.handles)
 		}
 		done := len(w.handles) == 0
-		w.open = !done
+		w.running = !done
 		w.mu.Unlock()
 		for _, h := range failed {
 			h.finish(nil, err)
@@ -133,14 +133,14 @@ func (w *watches) run() {
 
 // stream is a leaderconn.Call: it watches on conn until nothing was left to watch for a
 // while.
-func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
+func (w *taskWatcher) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := taskraftv1.NewTaskServiceClient(conn).WatchTasks(blobcall.WithBlobSupport(ctx))
 	if err != nil {
 		return err
 	}
-	seen := w.c.follow.Position()
+	seen := w.client.leaderConn.Position()
 	first, err := s.Recv()
 	if err != nil {
 		return err
@@ -148,9 +148,9 @@ func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) err
 	if leaderconn.PositionFromProto(first.GetPosition()).Before(seen) {
 		return leaderconn.ErrStaleResponse
 	}
-	w.restart()
+	w.resubscribeAll()
 	var sender sync.WaitGroup
-	sender.Go(func() { w.send(ctx, s) })
+	sender.Go(func() { w.sendLoop(ctx, s) })
 	defer sender.Wait()
 	defer cancel()
 	for {
@@ -161,31 +161,31 @@ func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) err
 		if err != nil {
 			return err
 		}
-		w.c.follow.Observe(leaderconn.PositionFromProto(m.GetPosition()))
-		w.take(m)
+		w.client.leaderConn.Observe(leaderconn.PositionFromProto(m.GetPosition()))
+		w.handleResponse(m)
 	}
 }
 
-// restart asks for everything again, on a new stream.
-func (w *watches) restart() {
+// resubscribeAll asks for everything again, on a new stream.
+func (w *taskWatcher) resubscribeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	clear(w.asked)
-	w.dropped, w.fresh = nil, w.fresh[:0]
+	clear(w.subscribed)
+	w.toUnsubscribe, w.toSubscribe = nil, w.toSubscribe[:0]
 	for id := range w.handles {
-		w.fresh = append(w.fresh, id)
+		w.toSubscribe = append(w.toSubscribe, id)
 	}
-	slices.Sort(w.fresh)
-	w.signal()
+	slices.Sort(w.toSubscribe)
+	w.wakeSender()
 }
 
-// send asks for tasks until ctx ends or there is nothing to watch. An error only
+// sendLoop asks for tasks until ctx ends or there is nothing to watch. An error only
 // means that the stream ended: the receiver gets the reason.
-func (w *watches) send(ctx context.Context, s grpc.BidiStreamingClient[taskraftv1.WatchTasksRequest, taskraftv1.WatchTasksResponse]) {
-	idle := time.NewTimer(watchLinger)
+func (w *taskWatcher) sendLoop(ctx context.Context, s grpc.BidiStreamingClient[taskraftv1.WatchTasksRequest, taskraftv1.WatchTasksResponse]) {
+	idle := time.NewTimer(watchIdleTimeout)
 	defer idle.Stop()
 	for {
-		req := w.request()
+		req := w.nextRequest()
 		if len(req.GetIds())+len(req.GetForget()) > 0 {
 			if s.Send(req) != nil {
 				return
@@ -195,52 +195,52 @@ func (w *watches) send(ctx context.Context, s grpc.BidiStreamingClient[taskraftv
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.wake:
-			idle.Reset(watchLinger)
+		case <-w.wakeup:
+			idle.Reset(watchIdleTimeout)
 		case <-idle.C:
-			if w.idle() {
+			if w.isIdle() {
 				_ = s.CloseSend() // never fails: the stream was open a moment ago
 				return
 			}
-			idle.Reset(watchLinger)
+			idle.Reset(watchIdleTimeout)
 		}
 	}
 }
 
-func (w *watches) idle() bool {
+func (w *taskWatcher) isIdle() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.handles) == 0
 }
 
-// request returns what to ask for next, within the masters' limits.
-func (w *watches) request() *taskraftv1.WatchTasksRequest {
+// nextRequest returns what to ask for next, within the masters' limits.
+func (w *taskWatcher) nextRequest() *taskraftv1.WatchTasksRequest {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	req := &taskraftv1.WatchTasksRequest{Forget: w.dropped}
-	w.dropped = nil
+	req := &taskraftv1.WatchTasksRequest{Forget: w.toUnsubscribe}
+	w.toUnsubscribe = nil
 	n := 0
-	for ; n < len(w.fresh) && len(req.Ids) < maxWatchIDs && len(w.asked) < maxWatched; n++ {
-		id := w.fresh[n]
-		if _, ok := w.asked[id]; !ok && w.handles[id] != nil {
-			w.asked[id] = struct{}{}
+	for ; n < len(w.toSubscribe) && len(req.Ids) < maxWatchIDsPerMessage && len(w.subscribed) < maxWatchedTasks; n++ {
+		id := w.toSubscribe[n]
+		if _, ok := w.subscribed[id]; !ok && w.handles[id] != nil {
+			w.subscribed[id] = struct{}{}
 			req.Ids = append(req.Ids, id)
 		}
 	}
-	if w.fresh = w.fresh[n:]; len(w.fresh) == 0 {
-		w.fresh = nil
+	if w.toSubscribe = w.toSubscribe[n:]; len(w.toSubscribe) == 0 {
+		w.toSubscribe = nil
 	}
 	return req
 }
 
-// take finishes the handles of tasks that have ended.
-func (w *watches) take(m *taskraftv1.WatchTasksResponse) {
+// handleResponse finishes the handles of tasks that have ended.
+func (w *taskWatcher) handleResponse(m *taskraftv1.WatchTasksResponse) {
 	for _, t := range m.GetEnded() {
 		for _, h := range w.remove(t.GetId()) {
-			if t.GetResultBlob() == "" || h.ended != nil { // RunAll downloads one result at a time
+			if t.GetResultBlob() == "" || h.finishedCh != nil { // RunAll downloads one result at a time
 				h.finish(t, nil)
 			} else {
-				w.wg.Go(func() { h.finish(w.c.withResult(w.c.life, t)) })
+				w.wg.Go(func() { h.finish(w.client.loadFinalResult(w.client.closeCtx, t)) })
 			}
 		}
 	}
@@ -252,25 +252,25 @@ func (w *watches) take(m *taskraftv1.WatchTasksResponse) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.fresh) > 0 {
-		w.signal() // there is room for more
+	if len(w.toSubscribe) > 0 {
+		w.wakeSender() // there is room for more
 	}
 }
 
 // remove returns the handles that followed the task.
-func (w *watches) remove(id uint64) []*Handle {
+func (w *taskWatcher) remove(id uint64) []*Handle {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	list := w.handles[id]
 	delete(w.handles, id)
-	delete(w.asked, id)
+	delete(w.subscribed, id)
 	return list
 }
 
-func (w *watches) fail(id uint64, why, message string) {
+func (w *taskWatcher) fail(id uint64, errReason, message string) {
 	for _, h := range w.remove(id) {
 		h.finish(nil, &Error{
-			Op: "watch task", Code: codes.NotFound, Reason: why, Message: message, Metadata: map[string]string{"id": strconv.FormatUint(id, 10)},
+			Op: "watch task", Code: codes.NotFound, Reason: errReason, Message: message, Metadata: map[string]string{"id": strconv.FormatUint(id, 10)},
 		})
 	}
 }

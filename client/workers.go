@@ -11,12 +11,12 @@ import (
 // Workers returns the workers that have a session, sorted by id. With gone set, it includes workers
 // that had a session within the last 24 hours. Their running tasks are counted but not listed.
 func (c *Client) Workers(ctx context.Context, gone bool, opts ...ReadOption) ([]*taskraftv1.Worker, error) {
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	var all []*taskraftv1.Worker
 	for token := ""; ; {
 		resp, err := read(ctx, c, "list workers", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListWorkersResponse, error) {
 			return taskraftv1.NewWorkerServiceClient(conn).ListWorkers(ctx, &taskraftv1.ListWorkersRequest{
-				PageSize: listPage, PageToken: token, Gone: gone, Consistency: o.consistency, MinIndex: o.minIndex,
+				PageSize: listPageSize, PageToken: token, Gone: gone, Consistency: o.consistency, MinIndex: o.minIndex,
 			})
 		})
 		if err != nil {
@@ -33,9 +33,9 @@ func (c *Client) Workers(ctx context.Context, gone bool, opts ...ReadOption) ([]
 func (c *Client) Worker(ctx context.Context, id string, opts ...ReadOption) (*taskraftv1.Worker, error) {
 	const op = "get worker"
 	if bad := checkText(nil, "worker_id", id); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	o := readOptionsOf(taskraftv1.Consistency_LINEARIZABLE, opts)
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetWorkerResponse, error) {
 		return taskraftv1.NewWorkerServiceClient(conn).GetWorker(ctx, &taskraftv1.GetWorkerRequest{WorkerId: id, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
@@ -55,9 +55,9 @@ func (c *Client) UndrainWorker(ctx context.Context, id string) (*taskraftv1.Work
 
 func (c *Client) drainWorker(ctx context.Context, op string, req *taskraftv1.DrainWorkerRequest) (*taskraftv1.Worker, error) {
 	if bad := checkText(nil, "worker_id", req.GetWorkerId()); bad != nil {
-		return nil, invalid(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
-	resp, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DrainWorkerResponse, error) {
+	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.DrainWorkerResponse, error) {
 		req.Call = call
 		return taskraftv1.NewWorkerServiceClient(conn).DrainWorker(ctx, req)
 	})
@@ -68,9 +68,9 @@ func (c *Client) drainWorker(ctx context.Context, op string, req *taskraftv1.Dra
 func (c *Client) AddPushWorker(ctx context.Context, addr string) error {
 	const op = "add worker"
 	if bad := checkText(nil, "push", addr); bad != nil {
-		return invalid(op, bad...)
+		return invalidArgument(op, bad...)
 	}
-	_, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.AddWorkerResponse, error) {
+	_, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.AddWorkerResponse, error) {
 		return taskraftv1.NewWorkerServiceClient(conn).AddWorker(ctx, &taskraftv1.AddWorkerRequest{Push: addr, Call: call})
 	})
 	return err
@@ -82,9 +82,9 @@ func (c *Client) AddPushWorker(ctx context.Context, addr string) error {
 func (c *Client) RemoveWorker(ctx context.Context, id string, force bool) error {
 	const op = "remove worker"
 	if bad := checkText(nil, "worker_id", id); bad != nil {
-		return invalid(op, bad...)
+		return invalidArgument(op, bad...)
 	}
-	_, err := change(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RemoveWorkerResponse, error) {
+	_, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.RemoveWorkerResponse, error) {
 		return taskraftv1.NewWorkerServiceClient(conn).RemoveWorker(ctx, &taskraftv1.RemoveWorkerRequest{WorkerId: id, Force: force, Call: call})
 	})
 	return err

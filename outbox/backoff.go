@@ -7,77 +7,77 @@ import (
 )
 
 // A queue that rejects a row backs off for minBackoff, and for twice as long each time that it
-// accepts none in between. It is logged once in reportEvery.
+// accepts none in between. It is logged once in rejectionLogInterval.
 const (
-	minBackoff  = 250 * time.Millisecond
-	maxBackoff  = 8 * time.Second
-	reportEvery = time.Minute
+	minBackoff           = 250 * time.Millisecond
+	maxBackoff           = 8 * time.Second
+	rejectionLogInterval = time.Minute
 )
 
-// tagOf returns a queue's value for the column holder. A claim's key never begins with q.
-func tagOf(queue string) string {
+// queueTag returns a queue's value for the column holder. A claim's key never begins with q.
+func queueTag(queue string) string {
 	sum := sha256.Sum256([]byte(queue))
 	return "q" + hex.EncodeToString(sum[:])[:31]
 }
 
-// backoffs are the queues that have rejected a row lately, by their tags.
-type backoffs struct {
-	queues map[string]*backoff
-	grown  bool // a queue has begun to wait since the last round
+// backoffTable are the queues that have rejected a row lately, by their tags.
+type backoffTable struct {
+	queues        map[string]*queueBackoff
+	hasNewBackoff bool // a queue has begun to wait since the last round
 }
 
-type backoff struct {
+type queueBackoff struct {
 	waiting  bool
 	until    time.Time
 	delay    time.Duration // the last one; zero after the queue has accepted a row
-	reported time.Time
+	loggedAt time.Time
 }
 
-// skipped returns the tags whose parked rows the next round skips. Backoffs expire only after a round
+// skippedTags returns the tags whose parked rows the next round skips. Backoffs expire only after a round
 // in which none began. Otherwise many failing queues could take every round for their retries.
-func (b *backoffs) skipped(now time.Time) (tags []string) {
+func (b *backoffTable) skippedTags(now time.Time) (tags []string) {
 	for tag, q := range b.queues {
-		if q.waiting = q.waiting && (b.grown || now.Before(q.until)); q.waiting {
+		if q.waiting = q.waiting && (b.hasNewBackoff || now.Before(q.until)); q.waiting {
 			tags = append(tags, tag)
-		} else if now.Sub(q.until) > reportEvery {
+		} else if now.Sub(q.until) > rejectionLogInterval {
 			delete(b.queues, tag)
 		}
 	}
-	b.grown = false
+	b.hasNewBackoff = false
 	return tags
 }
 
-func (b *backoffs) waits(tag string) bool {
+func (b *backoffTable) isWaiting(tag string) bool {
 	q := b.queues[tag]
 	return q != nil && q.waiting
 }
 
-// learn makes a queue wait.
-func (b *backoffs) learn(tag string, until time.Time) *backoff {
+// waitUntil makes a queue wait.
+func (b *backoffTable) waitUntil(tag string, until time.Time) *queueBackoff {
 	if b.queues == nil {
-		b.queues = map[string]*backoff{}
+		b.queues = map[string]*queueBackoff{}
 	}
 	q := b.queues[tag]
 	if q == nil {
-		q = new(backoff)
+		q = new(queueBackoff)
 		b.queues[tag] = q
 	}
-	q.waiting, q.until, b.grown = true, until, true
+	q.waiting, q.until, b.hasNewBackoff = true, until, true
 	return q
 }
 
-// rejected begins a queue's next backoff. It returns the delay, and whether to log the rejection.
-func (b *backoffs) rejected(tag string, now time.Time) (delay time.Duration, report bool) {
-	q := b.learn(tag, now)
+// recordRejection begins a queue's next backoff. It returns the delay, and whether to log the rejection.
+func (b *backoffTable) recordRejection(tag string, now time.Time) (delay time.Duration, shouldLog bool) {
+	q := b.waitUntil(tag, now)
 	q.delay = min(max(2*q.delay, minBackoff), maxBackoff)
 	q.until = now.Add(q.delay)
-	if report = now.Sub(q.reported) >= reportEvery; report {
-		q.reported = now
+	if shouldLog = now.Sub(q.loggedAt) >= rejectionLogInterval; shouldLog {
+		q.loggedAt = now
 	}
-	return q.delay, report
+	return q.delay, shouldLog
 }
 
-func (b *backoffs) accepted(tag string) {
+func (b *backoffTable) recordSuccess(tag string) {
 	if q := b.queues[tag]; q != nil {
 		q.delay = 0
 	}

@@ -16,23 +16,23 @@ const (
 	SQLite     Dialect = "sqlite"
 )
 
-// syntax is the SQL in which the databases differ.
-type syntax struct {
+// sqlSyntax is the SQL in which the databases differ.
+type sqlSyntax struct {
 	// now is the database's time, which all relays share, in milliseconds since 1970. It does not
 	// pass through local time, in which an hour repeats when daylight saving ends.
 	now string
 	// size is the size of the column task in bytes.
 	size string
-	// read and write begin a transaction. Isolation is set for each one, because the connection may
+	// beginRead and write begin a transaction. Isolation is set for each one, because the connection may
 	// belong to the application's pool, or be shared through PgBouncer.
-	read, write []string
+	beginRead, beginWrite []string
 	// table names the table in a statement that locks rows. MySQL locks, and waits for, every row
 	// that it examines, and prefers to scan a small table unless it is forced to use the key.
 	table string
-	// remove is DELETE up to its WHERE.
-	remove string
-	// lock ends a SELECT that locks rows without waiting for them.
-	lock string
+	// deleteFrom is DELETE up to its WHERE.
+	deleteFrom string
+	// lockClause ends a SELECT that locks rows without waiting for them.
+	lockClause string
 }
 
 var (
@@ -42,23 +42,23 @@ var (
 	beginMySQL = []string{"SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "START TRANSACTION"}
 )
 
-var syntaxes = map[Dialect]syntax{
+var syntaxes = map[Dialect]sqlSyntax{
 	PostgreSQL: {
 		now: "(extract(epoch from now()) * 1000)::bigint", size: "octet_length(task::text)",
-		read: beginPostgreSQL, write: beginPostgreSQL,
-		table: "taskraft_outbox", remove: "DELETE FROM taskraft_outbox", lock: " FOR UPDATE SKIP LOCKED",
+		beginRead: beginPostgreSQL, beginWrite: beginPostgreSQL,
+		table: "taskraft_outbox", deleteFrom: "DELETE FROM taskraft_outbox", lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	MySQL: {
 		now: "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000)", size: "LENGTH(task)",
-		read: beginMySQL, write: beginMySQL,
-		table:  "taskraft_outbox FORCE INDEX (PRIMARY)",
-		remove: "DELETE taskraft_outbox FROM taskraft_outbox FORCE INDEX (PRIMARY)", // only this form takes a hint
-		lock:   " FOR UPDATE SKIP LOCKED",
+		beginRead: beginMySQL, beginWrite: beginMySQL,
+		table:      "taskraft_outbox FORCE INDEX (PRIMARY)",
+		deleteFrom: "DELETE taskraft_outbox FROM taskraft_outbox FORCE INDEX (PRIMARY)", // only this form takes a hint
+		lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	SQLite: {
 		now: "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)", size: "length(CAST(task AS BLOB))",
-		read: []string{"BEGIN"}, write: []string{"BEGIN IMMEDIATE"},
-		table: "taskraft_outbox", remove: "DELETE FROM taskraft_outbox",
+		beginRead: []string{"BEGIN"}, beginWrite: []string{"BEGIN IMMEDIATE"},
+		table: "taskraft_outbox", deleteFrom: "DELETE FROM taskraft_outbox",
 	},
 }
 
@@ -93,18 +93,18 @@ func (d Dialect) Schema() string {
 )`, columns[0], columns[1], columns[2], columns[3])
 }
 
-// known refuses a dialect that there is not.
-func (d Dialect) known() error {
+// validate refuses a dialect that there is not.
+func (d Dialect) validate() error {
 	if _, ok := syntaxes[d]; !ok {
 		return fmt.Errorf("outbox: got dialect %q, want %s, %s or %s", string(d), PostgreSQL, MySQL, SQLite)
 	}
 	return nil
 }
 
-// sql translates a statement with the placeholders ?, NOW, SIZE, TABLE and REMOVE.
-func (d Dialect) sql(statement string) string {
+// translate translates a statement with the placeholders ?, NOW, SIZE, TABLE and REMOVE.
+func (d Dialect) translate(statement string) string {
 	s := syntaxes[d]
-	statement = strings.NewReplacer("NOW", s.now, "SIZE", s.size, "TABLE", s.table, "REMOVE", s.remove).Replace(statement)
+	statement = strings.NewReplacer("NOW", s.now, "SIZE", s.size, "TABLE", s.table, "REMOVE", s.deleteFrom).Replace(statement)
 	if d != PostgreSQL {
 		return statement
 	}

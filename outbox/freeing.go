@@ -33,82 +33,82 @@ import (
 //
 // A row that went to masters that know no ends is just deleted, and its id kept for a day.
 
-// forever is sent_until of a row with a submit that has no end.
-const forever = math.MaxInt64
+// noDeadline is sent_until of a row with a submit that has no end.
+const noDeadline = math.MaxInt64
 
-// mostIDs are freed in one call.
-const mostIDs = 1000
+// maxIDsPerCall are freed in one call.
+const maxIDsPerCall = 1000
 
-// clockAge is how old an answer may be from which the masters' time is reckoned. It is also how often a
+// maxClockAge is how old an answer may be from which the masters' time is reckoned. It is also how often a
 // relay asks older masters whether they know ends.
-const clockAge = time.Minute
+const maxClockAge = time.Minute
 
-// clock is what a relay knows of the masters' time.
-type clock struct {
-	at   time.Time // by them; zero: they know no ends
-	seen time.Time // when it was so; zero: not known
+// masterClock is what a relay knows of the masters' time.
+type masterClock struct {
+	masterTime time.Time // by them; zero: they know no ends
+	observedAt time.Time // when it was so; zero: not known
 }
 
-// end returns when the submits of a take end, in milliseconds since 1970 by the masters' clock, or
+// submitDeadline returns when the submits of a take end, in milliseconds since 1970 by the masters' clock, or
 // forever.
-func (r *relay) end(ctx context.Context) (int64, error) {
-	if r.clock.seen.IsZero() || time.Since(r.clock.seen) > clockAge {
-		if err := r.forget(ctx); err != nil {
+func (r *relay) submitDeadline(ctx context.Context) (int64, error) {
+	if r.clock.observedAt.IsZero() || time.Since(r.clock.observedAt) > maxClockAge {
+		if err := r.forgetRequests(ctx); err != nil {
 			return 0, err
 		}
 	}
-	if r.clock.at.IsZero() {
-		return forever, nil
+	if r.clock.masterTime.IsZero() {
+		return noDeadline, nil
 	}
-	return r.clock.at.Add(time.Since(r.clock.seen) + hold).UnixMilli(), nil
+	return r.clock.masterTime.Add(time.Since(r.clock.observedAt) + leaseDuration).UnixMilli(), nil
 }
 
-// forget frees request ids, and notes the masters' time.
-func (r *relay) forget(ctx context.Context, ids ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, sending)
+// forgetRequests frees request ids, and notes the masters' time.
+func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	asked := time.Now() // before the answer's time, so that no end is reckoned too early
+	requestedAt := time.Now() // before the answer's time, so that no end is reckoned too early
 	at, err := r.Client.ForgetRequests(ctx, ids...)
-	if answer, ok := errors.AsType[*client.Error](err); ok && (answer.Reason == reason.LevelRefused || answer.Code == codes.Unimplemented) {
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && (clientErr.Reason == reason.LevelRefused || clientErr.Code == codes.Unimplemented) {
 		at, err = time.Time{}, nil
 	}
 	if err != nil {
 		return err
 	}
-	r.clock = clock{at, asked}
+	r.clock = masterClock{at, requestedAt}
 	return nil
 }
 
-// keepIDs removes rows that are tasks now, and keeps their ids until they can be freed. If another
+// retainIDs removes rows that are tasks now, and keeps their ids until they can be freed. If another
 // relay holds some of them, it changes nothing: they are sent once more, and stay the same tasks.
-func (c *claim) keepIDs(ctx context.Context, rows []row, rest time.Duration) error {
-	var ended, endless []row
+func (c *claim) retainIDs(ctx context.Context, rows []row, retention time.Duration) error {
+	var withDeadline, withoutDeadline []row
 	var ids []string
 	until := int64(0)
 	for _, r := range rows {
-		if r.until == forever {
-			endless = append(endless, r)
+		if r.sentUntil == noDeadline {
+			withoutDeadline = append(withoutDeadline, r)
 			continue
 		}
-		ended, ids, until = append(ended, r), append(ids, r.id), max(until, r.until)
+		withDeadline, ids, until = append(withDeadline, r), append(ids, r.id), max(until, r.sentUntil)
 	}
-	if err := c.remove(ctx, endless); err != nil || len(ended) == 0 {
+	if err := c.remove(ctx, withoutDeadline); err != nil || len(withDeadline) == 0 {
 		return err
 	}
-	if err := c.replace(ctx, ended, strings.Join(ids, ","), until, rest); err != nil {
+	if err := c.replaceWithIDRow(ctx, withDeadline, strings.Join(ids, ","), until, retention); err != nil {
 		return fmt.Errorf("remove rows: %w", err)
 	}
 	return nil
 }
 
-// replace has the first of the rows stand for all of them, or changes nothing.
-func (c *claim) replace(ctx context.Context, rows []row, ids string, until int64, rest time.Duration) error {
+// replaceWithIDRow has the first of the rows stand for all of them, or changes nothing.
+func (c *claim) replaceWithIDRow(ctx context.Context, rows []row, ids string, until int64, retention time.Duration) error {
 	err := c.write(ctx, func(tx *transaction) error {
 		const keep = `UPDATE TABLE SET task = 'null', sent_ids = ?, sent_until = ?, held_until = NOW + ? WHERE holder = ? AND seq IN `
-		n, err := tx.exec(keep+list(rows[:1]), ids, until, rest.Milliseconds(), c.holder)
+		n, err := tx.exec(keep+seqList(rows[:1]), ids, until, retention.Milliseconds(), c.holder)
 		if err == nil && len(rows) > 1 {
 			var others int64
-			others, err = tx.exec(remove+list(rows[1:]), c.holder)
+			others, err = tx.exec(removeStatement+seqList(rows[1:]), c.holder)
 			n += others
 		}
 		if err == nil && n != int64(len(rows)) {
@@ -122,44 +122,44 @@ func (c *claim) replace(ctx context.Context, rows []row, ids string, until int64
 	return err
 }
 
-// free frees the ids of rows that were submitted, and removes what is left of them.
-func (r *relay) free(ctx context.Context, c *claim, rows []row) {
-	for some := range slices.Chunk(rows, mostIDs/most) {
+// freeIDs frees the ids of rows that were submitted, and removes what is left of them.
+func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
+	for chunk := range slices.Chunk(rows, maxIDsPerCall/maxPageRows) {
 		ids, until := []string{}, int64(0)
-		for _, row := range some {
-			for id := range strings.SplitSeq(row.ids, ",") {
+		for _, row := range chunk {
+			for id := range strings.SplitSeq(row.sentIDs, ",") {
 				ids = append(ids, requestID(id))
 			}
-			until = max(until, row.until)
+			until = max(until, row.sentUntil)
 		}
-		freed, err := r.freeAfter(ctx, until, ids)
+		freed, err := r.freeIDsAfter(ctx, until, ids)
 		if err != nil && ctx.Err() == nil {
 			r.Logger.Warn("request ids of the outbox not freed", "ids", len(ids), "err", err)
 		}
 		if freed {
-			err = c.remove(ctx, some)
+			err = c.remove(ctx, chunk)
 		} else {
-			err = c.giveBack(ctx, some, pause, false)
+			err = c.release(ctx, chunk, retryDelay, false)
 		}
 		if ctx.Err() == nil {
-			r.written(err)
+			r.logWriteError(err)
 		}
 	}
 }
 
-// freeAfter frees ids if the masters' time is past until, and reports whether nothing is left to do.
-func (r *relay) freeAfter(ctx context.Context, until int64, ids []string) (bool, error) {
-	if r.clock.at.UnixMilli() <= until {
-		if err := r.forget(ctx); err != nil {
+// freeIDsAfter frees ids if the masters' time is past until, and reports whether nothing is left to do.
+func (r *relay) freeIDsAfter(ctx context.Context, until int64, ids []string) (bool, error) {
+	if r.clock.masterTime.UnixMilli() <= until {
+		if err := r.forgetRequests(ctx); err != nil {
 			return false, err
 		}
 	}
-	if r.clock.at.IsZero() { // these masters keep ids for a day
+	if r.clock.masterTime.IsZero() { // these masters keep ids for a day
 		return true, nil
 	}
-	if r.clock.at.UnixMilli() <= until {
+	if r.clock.masterTime.UnixMilli() <= until {
 		return false, nil
 	}
-	err := r.forget(ctx, ids...)
+	err := r.forgetRequests(ctx, ids...)
 	return err == nil, err
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-// pause is the delay after a failure of the database or the masters.
-const pause = time.Second
+// retryDelay is the delay after a failure of the database or the masters.
+const retryDelay = time.Second
 
 // Config configures a relay.
 type Config struct {
@@ -38,7 +38,7 @@ type Config struct {
 // Relay submits the outbox's rows as tasks until ctx is done. It then releases the rows that it has
 // claimed, and returns nil. Any number of relays can run concurrently, in any number of processes.
 func Relay(ctx context.Context, cfg Config) error {
-	if err := cfg.Dialect.known(); err != nil {
+	if err := cfg.Dialect.validate(); err != nil {
 		return err
 	}
 	if cfg.DB == nil || cfg.Client == nil {
@@ -53,29 +53,29 @@ func Relay(ctx context.Context, cfg Config) error {
 	if cfg.KeepIDs == 0 {
 		cfg.KeepIDs = time.Minute
 	}
-	if cfg.KeepIDs < hold || cfg.KeepIDs > time.Hour {
-		return fmt.Errorf("outbox: KeepIDs: got %v, want %v to 1h", cfg.KeepIDs, hold)
+	if cfg.KeepIDs < leaseDuration || cfg.KeepIDs > time.Hour {
+		return fmt.Errorf("outbox: KeepIDs: got %v, want %v to 1h", cfg.KeepIDs, leaseDuration)
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	r := &relay{Config: cfg, rows: table{cfg.DB, cfg.Dialect, cfg.SearchPath}, pageRows: most}
+	r := &relay{Config: cfg, table: outboxTable{cfg.DB, cfg.Dialect, cfg.SearchPath}, pageRows: maxPageRows}
 	for ctx.Err() == nil {
-		began := time.Now()
-		busy, err := r.round(ctx)
+		start := time.Now()
+		busy, err := r.runRound(ctx)
 		switch {
 		case err != nil && ctx.Err() == nil:
 			cfg.Logger.Warn("outbox not read", "err", err)
-			wait(ctx, pause)
+			sleepContext(ctx, retryDelay)
 		case !busy:
 			// Passing over millions of parked rows takes time. Such polls leave the database idle in between.
-			wait(ctx, max(cfg.Every, min(4*time.Since(began), 5*time.Second)))
+			sleepContext(ctx, max(cfg.Every, min(4*time.Since(start), 5*time.Second)))
 		}
 	}
 	return nil
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleepContext(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
@@ -84,31 +84,31 @@ func wait(ctx context.Context, d time.Duration) {
 
 type relay struct {
 	Config
-	rows     table
-	clock    clock
-	backoffs backoffs
+	table    outboxTable
+	clock    masterClock
+	backoffs backoffTable
 	pageRows int // how many rows the next round looks at: fewer while they are large
 }
 
-// round handles the oldest rows, and reports whether there was anything to do.
-func (r *relay) round(ctx context.Context) (busy bool, err error) {
-	page, cut, err := r.rows.page(ctx, r.pageRows, r.backoffs.skipped(time.Now()))
+// runRound handles the oldest rows, and reports whether there was anything to do.
+func (r *relay) runRound(ctx context.Context) (busy bool, err error) {
+	page, truncated, err := r.table.readPage(ctx, r.pageRows, r.backoffs.skippedTags(time.Now()))
 	if err != nil {
 		return false, err
 	}
-	if r.pageRows = most; cut {
-		r.pageRows = min(2*len(page), most)
+	if r.pageRows = maxPageRows; truncated {
+		r.pageRows = min(2*len(page), maxPageRows)
 	}
-	next, parking, learned := r.choose(page)
-	parked, err := r.rows.park(ctx, parking)
-	if busy = parked || learned; err != nil || len(next) == 0 {
+	next, toPark, foundBackoff := r.chooseRows(page)
+	parked, err := r.table.park(ctx, toPark)
+	if busy = parked || foundBackoff; err != nil || len(next) == 0 {
 		return busy, err
 	}
-	until, err := r.end(ctx)
+	deadline, err := r.submitDeadline(ctx)
 	if err != nil {
 		return false, err
 	}
-	c, err := r.rows.take(ctx, next, until)
+	c, err := r.table.claimRows(ctx, next, deadline)
 	if err != nil {
 		return false, err
 	}
@@ -116,9 +116,9 @@ func (r *relay) round(ctx context.Context) (busy bool, err error) {
 	return busy || len(c.rows) > 0, nil
 }
 
-// written logs the failure of a statement that records an outcome. Its rows stay held, and are sent
+// logWriteError logs the failure of a statement that records an outcome. Its rows stay held, and are sent
 // again afterwards. Their idempotency keys prevent duplicates.
-func (r *relay) written(err error) {
+func (r *relay) logWriteError(err error) {
 	if err != nil {
 		r.Logger.Warn("outbox not written", "err", err)
 	}

@@ -14,61 +14,61 @@ import (
 )
 
 const (
-	// mostSent is how long after it was first sent a row may be sent again. Masters know a request
+	// maxResendAge is how long after it was first sent a row may be sent again. Masters know a request
 	// id for 24 hours; afterwards the same row would be a second task.
-	mostSent = 23 * time.Hour
-	// sending is the limit of one call. Rows are held for longer.
-	sending = 5 * time.Second
-	// callBytes is how much one call carries, as far as that is up to the relay.
-	callBytes = 512 << 10
-	// slowUpload, in bytes per second, extends the limit for large payloads. If the hold runs out meanwhile, the
+	maxResendAge = 23 * time.Hour
+	// callTimeout is the limit of one call. Rows are held for longer.
+	callTimeout = 5 * time.Second
+	// targetCallBytes is how much one call carries, as far as that is up to the relay.
+	targetCallBytes = 512 << 10
+	// minUploadBytesPerSecond, in bytes per second, extends the limit for large payloads. If the hold runs out meanwhile, the
 	// submit is too late, and the next one finds the upload.
-	slowUpload = 128 << 10
+	minUploadBytesPerSecond = 128 << 10
 )
 
-func requestID(row string) string { return "outbox-" + row }
+func requestID(rowID string) string { return "outbox-" + rowID }
 
 // delivery sends the rows of one claim, one call after another, so that they keep their order.
 type delivery struct {
 	*relay
-	claim   *claim
-	stopped map[string]bool // the tags of the queues that have rejected a row for now
-	halted  bool            // a failure concerns all queues
-	settled bool            // a row has an outcome, so the delivery has made progress
-	unsent  []row           // the rows behind those failures
+	claim         *claim
+	stoppedQueues map[string]bool // the tags of the queues that have rejected a row for now
+	halted        bool            // a failure concerns all queues
+	madeProgress  bool            // a row has an outcome, so the delivery has made progress
+	unsent        []row           // the rows behind those failures
 }
 
 // deliver sends a claim's tasks, and frees the ids of rows that were sent earlier.
 func (r *relay) deliver(ctx context.Context, c *claim) {
-	d := &delivery{relay: r, claim: c, stopped: map[string]bool{}}
+	d := &delivery{relay: r, claim: c, stoppedQueues: map[string]bool{}}
 	// Outcomes are recorded also when the relay stops.
-	recording, cancel := lingering(ctx, sending)
+	recordCtx, cancel := withGracePeriod(ctx, callTimeout)
 	defer cancel()
-	var call, sent []row
+	var batch, idRows []row
 	size := 0
 	for _, row := range c.rows {
 		switch {
-		case row.ids != "":
-			sent = append(sent, row)
-		case row.invalid != nil:
-			d.refuse(recording, row, row.invalid.Error())
-		case !row.first && row.sent > mostSent:
-			d.refuse(recording, row, "it was first sent more than 23 hours ago, and may be a task already: look into its queue before you send it again")
+		case row.sentIDs != "":
+			idRows = append(idRows, row)
+		case row.invalidErr != nil:
+			d.reject(recordCtx, row, row.invalidErr.Error())
+		case !row.isFirstSend && row.sinceFirstSend > maxResendAge:
+			d.reject(recordCtx, row, "it was first sent more than 23 hours ago, and may be a task already: look into its queue before you send it again")
 		default:
-			if size += row.size; size > callBytes {
-				d.send(ctx, recording, call)
-				call, size = nil, row.size
+			if size += row.size; size > targetCallBytes {
+				d.send(ctx, recordCtx, batch)
+				batch, size = nil, row.size
 			}
-			call = append(call, row)
+			batch = append(batch, row)
 		}
 	}
-	d.send(ctx, recording, call)
-	r.written(c.giveBack(recording, d.unsent, 0, true))
-	r.free(ctx, c, sent)
+	d.send(ctx, recordCtx, batch)
+	r.logWriteError(c.release(recordCtx, d.unsent, 0, true))
+	r.freeIDs(ctx, c, idRows)
 }
 
-// lingering returns a context that is done a grace period after ctx is.
-func lingering(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+// withGracePeriod returns a context that is done a grace period after ctx is.
+func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
 	return later, func() { stop(); cancel() }
@@ -76,83 +76,83 @@ func lingering(ctx context.Context, grace time.Duration) (context.Context, conte
 
 // send submits rows in one call. The masters accept or reject a call as a whole, so a rejected call
 // is halved until the row that causes the rejection is alone.
-func (d *delivery) send(ctx, recording context.Context, rows []row) {
+func (d *delivery) send(ctx, recordCtx context.Context, rows []row) {
 	// On a slow link the hold runs out, and any relay may have the rest.
-	d.halted = d.halted || ctx.Err() != nil || d.settled && time.Since(d.claim.taken) > hold-sending
+	d.halted = d.halted || ctx.Err() != nil || d.madeProgress && time.Since(d.claim.claimedAt) > leaseDuration-callTimeout
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
-		behind := d.halted || d.stopped[r.tag]
-		if behind {
+		blocked := d.halted || d.stoppedQueues[r.tag]
+		if blocked {
 			d.unsent = append(d.unsent, r)
 		}
-		return behind
+		return blocked
 	})
 	if len(rows) == 0 {
 		return
 	}
 	err := d.submit(ctx, rows)
-	answer, _ := errors.AsType[*client.Error](err)
+	clientErr, _ := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil:
-		d.settled = true
+		d.madeProgress = true
 		for _, r := range rows {
-			d.backoffs.accepted(r.tag)
+			d.backoffs.recordSuccess(r.tag)
 		}
-		d.written(d.claim.keepIDs(recording, rows, d.KeepIDs))
-	case answer == nil || general(answer):
+		d.logWriteError(d.claim.retainIDs(recordCtx, rows, d.KeepIDs))
+	case clientErr == nil || isGeneralError(clientErr):
 		d.halted = true
 		if !errors.Is(err, context.Canceled) {
 			d.Logger.Warn("outbox not sent", "tasks", len(rows), "err", err)
 		}
-		d.written(d.claim.giveBack(recording, rows, pause, !errors.Is(err, client.ErrUncertain)))
+		d.logWriteError(d.claim.release(recordCtx, rows, retryDelay, !errors.Is(err, client.ErrUncertain)))
 	case len(rows) > 1:
-		d.send(ctx, recording, rows[:len(rows)/2])
-		d.send(ctx, recording, rows[len(rows)/2:])
-	case final(answer):
-		d.settled = true
-		d.refuse(recording, rows[0], answer.Message)
+		d.send(ctx, recordCtx, rows[:len(rows)/2])
+		d.send(ctx, recordCtx, rows[len(rows)/2:])
+	case isPermanentError(clientErr):
+		d.madeProgress = true
+		d.reject(recordCtx, rows[0], clientErr.Message)
 	default:
-		d.settled = true
-		d.backOff(recording, rows[0], err)
+		d.madeProgress = true
+		d.backOff(recordCtx, rows[0], err)
 	}
 }
 
 func (d *delivery) submit(ctx context.Context, rows []row) error {
-	tasks, timeout := make([]client.Task, len(rows)), sending
+	tasks, timeout := make([]client.Task, len(rows)), callTimeout
 	for i, r := range rows {
 		tasks[i] = r.task
 		tasks[i].RequestID = requestID(r.id)
-		timeout += time.Duration(len(r.task.Payload)/slowUpload) * time.Second
+		timeout += time.Duration(len(r.task.Payload)/minUploadBytesPerSecond) * time.Second
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if d.claim.until == forever {
+	if d.claim.submitDeadline == noDeadline {
 		_, err := d.Client.SubmitMany(ctx, tasks)
 		return err
 	}
-	_, err := d.Client.SubmitUntil(ctx, time.UnixMilli(d.claim.until), tasks)
-	if answer, ok := errors.AsType[*client.Error](err); ok && answer.Reason == reason.TooLate {
-		d.clock = clock{} // the estimate of the masters' time may be wrong
+	_, err := d.Client.SubmitUntil(ctx, time.UnixMilli(d.claim.submitDeadline), tasks)
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Reason == reason.TooLate {
+		d.clock = masterClock{} // the estimate of the masters' time may be wrong
 	}
 	return err
 }
 
 // backOff makes the queue of a rejected row wait.
 func (d *delivery) backOff(ctx context.Context, r row, cause error) {
-	d.stopped[r.tag] = true
-	delay, report := d.backoffs.rejected(r.tag, time.Now())
-	if report {
+	d.stoppedQueues[r.tag] = true
+	delay, shouldLog := d.backoffs.recordRejection(r.tag, time.Now())
+	if shouldLog {
 		d.Logger.Warn("a queue rejects tasks of the outbox, and its rows wait", "queue", r.task.Queue, "row", r.seq, "err", cause)
 	}
-	d.written(d.claim.backOff(ctx, r, delay))
+	d.logWriteError(d.claim.backOff(ctx, r, delay))
 }
 
-func (d *delivery) refuse(ctx context.Context, r row, why string) {
-	d.Logger.Error("task of the outbox refused", "row", r.seq, "err", why)
-	d.written(d.claim.refuse(ctx, r, why))
+func (d *delivery) reject(ctx context.Context, r row, cause string) {
+	d.Logger.Error("task of the outbox refused", "row", r.seq, "err", cause)
+	d.logWriteError(d.claim.reject(ctx, r, cause))
 }
 
-// general reports whether an answer says nothing about single tasks.
-func general(e *client.Error) bool {
+// isGeneralError reports whether an answer says nothing about single tasks.
+func isGeneralError(e *client.Error) bool {
 	switch e.Reason {
 	case reason.Overloaded, reason.DiskLow, reason.MemoryLow, reason.RequestIDsFull, reason.Stopping, reason.NoLeader, reason.OutcomeUnknown,
 		reason.TooLate:
@@ -161,8 +161,8 @@ func general(e *client.Error) bool {
 	return errors.Is(e, client.ErrUncertain) || errors.Is(e, client.ErrNotTrusted)
 }
 
-// final reports whether the same task would be refused again.
-func final(e *client.Error) bool {
+// isPermanentError reports whether the same task would be refused again.
+func isPermanentError(e *client.Error) bool {
 	switch e.Code {
 	case codes.InvalidArgument, codes.AlreadyExists, codes.NotFound, codes.FailedPrecondition:
 		return !errors.Is(e, client.ErrUncertain) && e.Reason != reason.NotLeader && e.Reason != reason.TooLate

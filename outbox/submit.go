@@ -32,10 +32,10 @@ func (d Dialect) Submit(ctx context.Context, tx Execer, t client.Task) error {
 // Insert returns the statement that Submit executes. Use it with libraries whose transactions do
 // not implement [Execer], such as pgx: tx.Exec(ctx, query, args...).
 func (d Dialect) Insert(t client.Task) (query string, args []any, err error) {
-	if err := d.known(); err != nil {
+	if err := d.validate(); err != nil {
 		return "", nil, err
 	}
-	if err := checkAlone(t); err != nil {
+	if err := checkSelfContained(t); err != nil {
 		return "", nil, fmt.Errorf("outbox: %w", err)
 	}
 	if err := t.Validate(); err != nil {
@@ -45,11 +45,11 @@ func (d Dialect) Insert(t client.Task) (query string, args []any, err error) {
 	if err != nil {
 		return "", nil, fmt.Errorf("outbox: write task as JSON: %w", err)
 	}
-	return d.sql("INSERT INTO taskraft_outbox (task) VALUES (?)"), []any{string(text)}, nil
+	return d.translate("INSERT INTO taskraft_outbox (task) VALUES (?)"), []any{string(text)}, nil
 }
 
-// checkAlone rejects the options that depend on the call in which a relay sends the task.
-func checkAlone(t client.Task) error {
+// checkSelfContained rejects the options that depend on the call in which a relay sends the task.
+func checkSelfContained(t client.Task) error {
 	switch {
 	case t.RequestID != "":
 		return errors.New("request_id: the outbox gives each task its own")

@@ -17,10 +17,10 @@ const transactionTimeout = 10 * time.Second
 // errRollback rolls a transaction back although no statement has failed.
 var errRollback = errors.New("rolled back")
 
-// table is taskraft_outbox as one relay sees it. None of its statements waits for a transaction of
+// outboxTable is taskraft_outbox as one relay sees it. None of its statements waits for a transaction of
 // the application: rows are found without a lock, and locked by their number. The exception is
 // SQLite, which has one writer at a time.
-type table struct {
+type outboxTable struct {
 	db         *sql.DB
 	dialect    Dialect
 	searchPath string
@@ -34,15 +34,15 @@ type transaction struct {
 	dialect Dialect
 }
 
-func (t *table) read(ctx context.Context, body func(*transaction) error) error {
-	return t.transact(ctx, syntaxes[t.dialect].read, body)
+func (t *outboxTable) read(ctx context.Context, body func(*transaction) error) error {
+	return t.transact(ctx, syntaxes[t.dialect].beginRead, body)
 }
 
-func (t *table) write(ctx context.Context, body func(*transaction) error) error {
-	return t.transact(ctx, syntaxes[t.dialect].write, body)
+func (t *outboxTable) write(ctx context.Context, body func(*transaction) error) error {
+	return t.transact(ctx, syntaxes[t.dialect].beginWrite, body)
 }
 
-func (t *table) transact(ctx context.Context, begin []string, body func(*transaction) error) (err error) {
+func (t *outboxTable) transact(ctx context.Context, begin []string, body func(*transaction) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, transactionTimeout)
 	defer cancel()
 	conn, err := t.db.Conn(ctx)
@@ -73,12 +73,12 @@ func (t *table) transact(ctx context.Context, begin []string, body func(*transac
 	return err
 }
 
-// noTable matches each database's error for a missing table. The drivers share no error type.
-var noTable = regexp.MustCompile(`taskraft_outbox['"] does(n't| not) exist|no such table: taskraft_outbox`)
+// missingTablePattern matches each database's error for a missing table. The drivers share no error type.
+var missingTablePattern = regexp.MustCompile(`taskraft_outbox['"] does(n't| not) exist|no such table: taskraft_outbox`)
 
 // withAdvice adds the remedy to the error for a missing table.
-func (t *table) withAdvice(err error) error {
-	if !noTable.MatchString(err.Error()) {
+func (t *outboxTable) withAdvice(err error) error {
+	if !missingTablePattern.MatchString(err.Error()) {
 		return err
 	}
 	return fmt.Errorf("%w: create it with the SQL from taskraft-outbox schema %s", err, t.dialect)
@@ -96,16 +96,16 @@ func (tx *transaction) abort() {
 
 // exec runs a statement, and returns the number of rows that it has changed.
 func (tx *transaction) exec(statement string, args ...any) (int64, error) {
-	done, err := tx.conn.ExecContext(tx.ctx, tx.dialect.sql(statement), args...)
+	result, err := tx.conn.ExecContext(tx.ctx, tx.dialect.translate(statement), args...)
 	if err != nil {
 		return 0, err
 	}
-	return done.RowsAffected()
+	return result.RowsAffected()
 }
 
 // query runs a statement without parameters. It scans each row into columns, and then calls found.
-func (tx *transaction) query(statement string, columns []any, found func()) error {
-	rows, err := tx.conn.QueryContext(tx.ctx, tx.dialect.sql(statement))
+func (tx *transaction) query(statement string, columns []any, onRow func()) error {
+	rows, err := tx.conn.QueryContext(tx.ctx, tx.dialect.translate(statement))
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (tx *transaction) query(statement string, columns []any, found func()) erro
 		if err := rows.Scan(columns...); err != nil {
 			return err
 		}
-		found()
+		onRow()
 	}
 	return rows.Err()
 }

@@ -45,12 +45,12 @@ func Example() {
 		Middleware: []worker.Middleware{keys.Handler},
 		Handlers:   task.Handlers(task.Handle(Greet, greet)),
 	})
-	answer, err := ask(context.Background(), m, keys, "Ada")
+	answer, err := runSealed(context.Background(), m, keys, "Ada")
 	fmt.Println(answer, err)
 	// Output: Hello, Ada <nil>
 }
 
-func ask(ctx context.Context, m *tasktest.Master, keys *sealed.Keys, name string) (string, error) {
+func runSealed(ctx context.Context, m *tasktest.Master, keys *sealed.Keys, name string) (string, error) {
 	c := m.Client()
 	t, err := Greet.Task(name)
 	if err != nil {

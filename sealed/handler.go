@@ -23,30 +23,30 @@ func (k *Keys) Handler(next worker.Handler) worker.Handler {
 		if k.allowPlain && t.ContentType != ContentType {
 			return next(ctx, t)
 		}
-		c, err := k.open(payload, t.Queue, t.Kind, t.Payload, t.ContentType)
+		c, err := k.open(purposePayload, t.Queue, t.Kind, t.Payload, t.ContentType)
 		if errors.Is(err, ErrUnknownKey) {
 			return worker.Result{}, err
 		}
 		if err != nil {
 			return worker.Result{}, worker.Permanent(err)
 		}
-		open := *t
-		open.Payload, open.ContentType = c.data, c.contentType
-		res, failure := next(worker.WithSealer(ctx, &steps{k, t, c.key}), &open)
-		res, err = k.sealResult(t, res, c.key, failure != nil)
-		if err != nil && failure == nil {
-			failure = worker.Permanent(err)
+		decrypted := *t
+		decrypted.Payload, decrypted.ContentType = c.data, c.contentType
+		res, handlerErr := next(worker.WithSealer(ctx, &stepSealer{k, t, c.keyPrefix}), &decrypted)
+		res, err = k.sealResult(t, res, c.keyPrefix, handlerErr != nil)
+		if err != nil && handlerErr == nil {
+			handlerErr = worker.Permanent(err)
 		}
-		return res, failure
+		return res, handlerErr
 	}
 }
 
 // sealResult seals with the key of the payload, which the submitter has. On an error there is no
 // result: it must not leave in plain text.
-func (k *Keys) sealResult(t *worker.Task, res worker.Result, key string, failed bool) (worker.Result, error) {
+func (k *Keys) sealResult(t *worker.Task, res worker.Result, keyPrefix string, failed bool) (worker.Result, error) {
 	var sealed worker.Result
 	if !failed || len(res.Data) > 0 {
-		data, err := k.seal(result, t.Queue, t.Kind, content{data: res.Data, contentType: res.ContentType, key: key})
+		data, err := k.seal(purposeResult, t.Queue, t.Kind, plaintext{data: res.Data, contentType: res.ContentType, keyPrefix: keyPrefix})
 		if err != nil {
 			return worker.Result{}, err
 		}
@@ -58,7 +58,7 @@ func (k *Keys) sealResult(t *worker.Task, res worker.Result, key string, failed 
 	for _, spec := range res.FollowUp {
 		// The handler may use its own again.
 		spec = proto.CloneOf(spec)
-		plain := content{data: spec.GetPayload(), contentType: spec.GetContentType(), key: key}
+		plain := plaintext{data: spec.GetPayload(), contentType: spec.GetContentType(), keyPrefix: keyPrefix}
 		data, err := k.sealPayload(spec.GetQueue(), spec.GetKind(), plain)
 		if err != nil {
 			return worker.Result{}, err

@@ -21,12 +21,12 @@ import (
 
 // ReadKeys reads a key file. A world-readable file is rejected.
 func ReadKeys(file string) (*Keys, error) {
-	now, err := readKeyring(file)
+	ring, err := readKeyring(file)
 	if err != nil {
 		return nil, err
 	}
 	k := &Keys{file: file}
-	k.now.Store(now)
+	k.ring.Store(ring)
 	return k, nil
 }
 
@@ -34,7 +34,7 @@ func ReadKeys(file string) (*Keys, error) {
 // exists, the error matches fs.ErrExist. If you lose the file, you cannot decrypt what it has
 // encrypted.
 func NewKeys(file string) error {
-	text, err := withNewKey(keyset.NewManager())
+	text, err := addPrimaryKey(keyset.NewManager())
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func NewKeys(file string) error {
 	if err != nil {
 		return err
 	}
-	if err := write(f, text); err != nil {
+	if err := writeSyncClose(f, text); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	return nil
@@ -55,7 +55,7 @@ func AddKey(file string) error {
 	if err != nil {
 		return err
 	}
-	text, err := withNewKey(keyset.NewManagerFromHandle(keys))
+	text, err := addPrimaryKey(keyset.NewManagerFromHandle(keys))
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func AddKey(file string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(f.Chmod(mode), write(f, text))
+	err = errors.Join(f.Chmod(mode), writeSyncClose(f, text))
 	if err == nil {
 		err = os.Rename(f.Name(), file)
 	}
@@ -74,8 +74,8 @@ func AddKey(file string) error {
 	return nil
 }
 
-// withNewKey adds a primary key and returns the file that has all of them.
-func withNewKey(m *keyset.Manager) ([]byte, error) {
+// addPrimaryKey adds a primary key and returns the file that has all of them.
+func addPrimaryKey(m *keyset.Manager) ([]byte, error) {
 	id, err := m.Add(daead.AESSIVKeyTemplate())
 	if err != nil {
 		return nil, fmt.Errorf("generate a key: %w", err)
@@ -95,7 +95,7 @@ func withNewKey(m *keyset.Manager) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-func write(f *os.File, text []byte) error {
+func writeSyncClose(f *os.File, text []byte) error {
 	_, err := f.Write(text)
 	if err == nil {
 		err = f.Sync()
@@ -118,8 +118,8 @@ func readKeyset(file string) (*keyset.Handle, os.FileMode, error) {
 	if info.Mode().IsRegular() && mode&0o006 != 0 && runtime.GOOS != "windows" {
 		return nil, 0, fmt.Errorf("%s: the keys are readable by all users (mode %04o): chmod 600 %s", file, mode, file)
 	}
-	const most = 1 << 20 // bytes, for thousands of keys
-	text, err := io.ReadAll(io.LimitReader(f, most))
+	const maxFileBytes = 1 << 20 // bytes, for thousands of keys
+	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -135,7 +135,7 @@ func readKeyring(file string) (*keyring, error) {
 	if err != nil {
 		return nil, err
 	}
-	ring := &keyring{byName: make(map[string]*subtle.AESSIV)}
+	ring := &keyring{byPrefix: make(map[string]*subtle.AESSIV)}
 	for i := range keys.Len() {
 		entry, err := keys.Entry(i)
 		if err != nil {
@@ -153,13 +153,13 @@ func readKeyring(file string) (*keyring, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: key %d: %w", file, entry.KeyID(), err)
 		}
-		name := string(key.OutputPrefix())
-		ring.byName[name] = cipher
+		prefix := string(key.OutputPrefix())
+		ring.byPrefix[prefix] = cipher
 		if entry.IsPrimary() {
-			ring.primary = name
+			ring.primaryPrefix = prefix
 		}
 	}
-	if ring.primary == "" {
+	if ring.primaryPrefix == "" {
 		return nil, fmt.Errorf("%s: there is no primary key", file)
 	}
 	return ring, nil

@@ -20,10 +20,10 @@ func newKeys(t *testing.T) (string, *sealed.Keys) {
 	if err := sealed.NewKeys(file); err != nil {
 		t.Fatal(err)
 	}
-	return file, read(t, file)
+	return file, mustReadKeys(t, file)
 }
 
-func read(t *testing.T, file string) *sealed.Keys {
+func mustReadKeys(t *testing.T, file string) *sealed.Keys {
 	t.Helper()
 	keys, err := sealed.ReadKeys(file)
 	if err != nil {
@@ -32,8 +32,8 @@ func read(t *testing.T, file string) *sealed.Keys {
 	return keys
 }
 
-// record returns what the masters have of a task that is sealed.
-func record(t *testing.T, keys *sealed.Keys, task client.Task) *taskraftv1.Task {
+// sealedRecord returns what the masters have of a task that is sealed.
+func sealedRecord(t *testing.T, keys *sealed.Keys, task client.Task) *taskraftv1.Task {
 	t.Helper()
 	task, err := keys.Seal(task)
 	if err != nil {
@@ -42,9 +42,9 @@ func record(t *testing.T, keys *sealed.Keys, task client.Task) *taskraftv1.Task 
 	return &taskraftv1.Task{Spec: task.Spec()}
 }
 
-func TestKeysRotate(t *testing.T) {
+func TestKeyRotation(t *testing.T) {
 	file, before := newKeys(t)
-	old := record(t, before, client.Task{Payload: []byte("old")})
+	old := sealedRecord(t, before, client.Task{Payload: []byte("old")})
 	if err := os.Chmod(file, 0o640); err != nil {
 		t.Fatal(err)
 	}
@@ -54,8 +54,8 @@ func TestKeysRotate(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || runtime.GOOS != "windows" && info.Mode() != 0o640 {
 		t.Errorf("the new file has mode %v, %v", info.Mode(), err)
 	}
-	after := read(t, file)
-	fresh := record(t, after, client.Task{Payload: []byte("old")})
+	after := mustReadKeys(t, file)
+	fresh := sealedRecord(t, after, client.Task{Payload: []byte("old")})
 	if string(fresh.GetSpec().GetPayload()) == string(old.GetSpec().GetPayload()) {
 		t.Error("the new key does not seal")
 	}
@@ -73,7 +73,7 @@ func TestKeysRotate(t *testing.T) {
 	}
 }
 
-func TestFilesThatAreRefused(t *testing.T) {
+func TestInvalidKeyFilesAreRejected(t *testing.T) {
 	file, _ := newKeys(t)
 	if err := sealed.NewKeys(file); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("a second NewKeys: %v", err)

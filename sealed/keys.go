@@ -23,110 +23,110 @@ var (
 )
 
 const (
-	maxContentType = 128 // bytes, as for tasks that are not sealed
-	prefixSize     = 5   // of what Tink seals: a 1 and the key's id
+	maxContentTypeBytes = 128 // bytes, as for tasks that are not sealed
+	keyPrefixBytes      = 5   // of what Tink seals: a 1 and the key's id
 )
 
-// role tells payloads, results and signals apart, which must not pass for each other.
-type role string
+// purpose tells payloads, results and signals apart, which must not pass for each other.
+type purpose string
 
 const (
-	payload role = "payload"
-	result  role = "result"
-	signal  role = "signal"
+	purposePayload purpose = "payload"
+	purposeResult  purpose = "result"
+	purposeSignal  purpose = "signal"
 )
 
 // Keys encrypts and decrypts payloads and results. It is safe for concurrent use.
 type Keys struct {
 	file       string
 	allowPlain bool
-	now        atomic.Pointer[keyring]
+	ring       atomic.Pointer[keyring]
 }
 
 // keyring is what a file had when it was read.
 type keyring struct {
-	primary string // the prefix of the key that seals
-	byName  map[string]*subtle.AESSIV
+	primaryPrefix string // the prefix of the key that seals
+	byPrefix      map[string]*subtle.AESSIV
 }
 
 // AllowPlain returns a copy of the keys that also accepts unencrypted data. Use it in workers and
 // readers while some producers have no keys yet. The result of an unencrypted payload is not
 // encrypted either.
 func (k *Keys) AllowPlain() *Keys {
-	lax := &Keys{file: k.file, allowPlain: true}
-	lax.now.Store(k.now.Load())
-	return lax
+	lenient := &Keys{file: k.file, allowPlain: true}
+	lenient.ring.Store(k.ring.Load())
+	return lenient
 }
 
-// content is what was or will be sealed.
-type content struct {
+// plaintext is what was or will be sealed.
+type plaintext struct {
 	data        []byte
 	contentType string
-	key         string // the prefix of its key; empty: the primary one
+	keyPrefix   string // the prefix of its key; empty: the primary one
 }
 
-func (k *Keys) seal(as role, queue, kind string, c content) ([]byte, error) {
-	if len(c.contentType) > maxContentType {
-		return nil, fmt.Errorf("seal: content type of %d bytes, want at most %d", len(c.contentType), maxContentType)
+func (k *Keys) seal(purpose purpose, queue, kind string, c plaintext) ([]byte, error) {
+	if len(c.contentType) > maxContentTypeBytes {
+		return nil, fmt.Errorf("seal: content type of %d bytes, want at most %d", len(c.contentType), maxContentTypeBytes)
 	}
-	now := k.now.Load()
-	if now.byName[c.key] == nil {
-		c.key = now.primary
+	ring := k.ring.Load()
+	if ring.byPrefix[c.keyPrefix] == nil {
+		c.keyPrefix = ring.primaryPrefix
 	}
 	plain := make([]byte, 0, 1+len(c.contentType)+len(c.data))
 	plain = append(plain, byte(len(c.contentType)))
 	plain = append(plain, c.contentType...)
 	plain = append(plain, c.data...)
-	sealed, err := now.byName[c.key].EncryptDeterministically(plain, boundTo(as, queue, kind))
+	sealed, err := ring.byPrefix[c.keyPrefix].EncryptDeterministically(plain, associatedData(purpose, queue, kind))
 	if err != nil {
 		return nil, fmt.Errorf("seal: %w", err)
 	}
-	return append([]byte(c.key), sealed...), nil
+	return append([]byte(c.keyPrefix), sealed...), nil
 }
 
-func (k *Keys) open(as role, queue, kind string, data []byte, contentType string) (content, error) {
+func (k *Keys) open(purpose purpose, queue, kind string, data []byte, contentType string) (plaintext, error) {
 	if contentType != ContentType {
-		return content{}, fmt.Errorf("the %s is %w", as, ErrNotSealed)
+		return plaintext{}, fmt.Errorf("the %s is %w", purpose, ErrNotSealed)
 	}
-	if len(data) < prefixSize {
-		return content{}, fmt.Errorf("the %s was %w", as, ErrDamaged)
+	if len(data) < keyPrefixBytes {
+		return plaintext{}, fmt.Errorf("the %s was %w", purpose, ErrDamaged)
 	}
-	name := string(data[:prefixSize])
-	key, err := k.find(name)
+	prefix := string(data[:keyPrefixBytes])
+	key, err := k.findKey(prefix)
 	if err != nil {
-		return content{}, fmt.Errorf("the %s was %w", as, err)
+		return plaintext{}, fmt.Errorf("the %s was %w", purpose, err)
 	}
-	plain, err := key.DecryptDeterministically(data[prefixSize:], boundTo(as, queue, kind))
+	plain, err := key.DecryptDeterministically(data[keyPrefixBytes:], associatedData(purpose, queue, kind))
 	if err != nil || len(plain) == 0 || len(plain) <= int(plain[0]) {
-		return content{}, fmt.Errorf("the %s was %w", as, ErrDamaged)
+		return plaintext{}, fmt.Errorf("the %s was %w", purpose, ErrDamaged)
 	}
 	end := 1 + int(plain[0])
-	return content{data: plain[end:], contentType: string(plain[1:end]), key: name}, nil
+	return plaintext{data: plain[end:], contentType: string(plain[1:end]), keyPrefix: prefix}, nil
 }
 
-// find returns the key with a prefix. The file may have got it since it was read.
-func (k *Keys) find(name string) (*subtle.AESSIV, error) {
-	if key := k.now.Load().byName[name]; key != nil {
+// findKey returns the key with a prefix. The file may have got it since it was read.
+func (k *Keys) findKey(prefix string) (*subtle.AESSIV, error) {
+	if key := k.ring.Load().byPrefix[prefix]; key != nil {
 		return key, nil
 	}
-	anew, err := readKeyring(k.file)
+	reloaded, err := readKeyring(k.file)
 	if err != nil {
-		return nil, fmt.Errorf("%w (%d), and the keys cannot be reloaded: %w", ErrUnknownKey, idOf(name), err)
+		return nil, fmt.Errorf("%w (%d), and the keys cannot be reloaded: %w", ErrUnknownKey, parseKeyID(prefix), err)
 	}
-	k.now.Store(anew)
-	if key := anew.byName[name]; key != nil {
+	k.ring.Store(reloaded)
+	if key := reloaded.byPrefix[prefix]; key != nil {
 		return key, nil
 	}
-	return nil, fmt.Errorf("%w (%d)", ErrUnknownKey, idOf(name))
+	return nil, fmt.Errorf("%w (%d)", ErrUnknownKey, parseKeyID(prefix))
 }
 
-func idOf(name string) uint32 { return binary.BigEndian.Uint32([]byte(name[1:])) }
+func parseKeyID(prefix string) uint32 { return binary.BigEndian.Uint32([]byte(prefix[1:])) }
 
-// boundTo is the associated data. Masters write the default queue's name into every task that
+// associatedData is the associated data. Masters write the default queue's name into every task that
 // names none.
-func boundTo(as role, queue, kind string) []byte {
+func associatedData(purpose purpose, queue, kind string) []byte {
 	if queue == "" {
 		queue = "default"
 	}
-	return []byte(string(as) + "\x00" + queue + "\x00" + kind)
+	return []byte(string(purpose) + "\x00" + queue + "\x00" + kind)
 }

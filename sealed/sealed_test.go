@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestMastersSeeNothing runs a task with follow-ups and looks at all that a master has of them.
-func TestMastersSeeNothing(t *testing.T) {
+// TestMastersStoreOnlyCiphertext runs a task with follow-ups and looks at all that a master has of them.
+func TestMastersStoreOnlyCiphertext(t *testing.T) {
 	_, keys := newKeys(t)
 	m := tasktest.Start(t)
 	m.Work(worker.Config{
@@ -62,7 +62,7 @@ func TestMastersSeeNothing(t *testing.T) {
 	}
 }
 
-func TestSealsAreBound(t *testing.T) {
+func TestCiphertextIsBoundToQueueKindAndPurpose(t *testing.T) {
 	_, keys := newKeys(t)
 	task := client.Task{Queue: "mail", Kind: "send", Payload: []byte("x")}
 	for name, change := range map[string]func(*taskraftv1.Task){
@@ -74,7 +74,7 @@ func TestSealsAreBound(t *testing.T) {
 			r.Result, r.ResultContentType, r.Spec.Payload = r.Spec.Payload, r.Spec.ContentType, nil
 		},
 	} {
-		r := record(t, keys, task)
+		r := sealedRecord(t, keys, task)
 		change(r)
 		if _, err := keys.Open(r); !errors.Is(err, sealed.ErrDamaged) {
 			t.Errorf("another %s: %v", name, err)
@@ -93,10 +93,10 @@ func TestSealsAreBound(t *testing.T) {
 	}
 }
 
-func TestHandlerRefuses(t *testing.T) {
+func TestHandlerRejectsUndecryptablePayloads(t *testing.T) {
 	file, keys := newKeys(t)
 	_, others := newKeys(t)
-	foreign := record(t, others, client.Task{Queue: "q"}).GetSpec()
+	foreign := sealedRecord(t, others, client.Task{Queue: "q"}).GetSpec()
 	called := errors.New("called")
 	next := func(context.Context, *worker.Task) (worker.Result, error) {
 		return worker.Result{Data: []byte("why")}, called
@@ -112,7 +112,7 @@ func TestHandlerRefuses(t *testing.T) {
 		{"nothing at all", keys, worker.Task{}, sealed.ErrNotSealed, true},
 		{"an unknown key", keys, worker.Task{Queue: "q", Payload: foreign.GetPayload(), ContentType: foreign.GetContentType()}, sealed.ErrUnknownKey, false},
 		{"another kind", others, worker.Task{Queue: "q", Kind: "k", Payload: foreign.GetPayload(), ContentType: foreign.GetContentType()}, sealed.ErrDamaged, true},
-		{"plain text that is allowed", read(t, file).AllowPlain(), worker.Task{Payload: []byte("x")}, called, false},
+		{"plain text that is allowed", mustReadKeys(t, file).AllowPlain(), worker.Task{Payload: []byte("x")}, called, false},
 	} {
 		_, err := tt.keys.Handler(next)(t.Context(), &tt.task)
 		if !errors.Is(err, tt.want) || worker.IsPermanent(err) != tt.permanent {
@@ -126,7 +126,7 @@ func TestHandlerRefuses(t *testing.T) {
 	}
 }
 
-func TestPlainResultsAreRefused(t *testing.T) {
+func TestPlaintextResultsAreRejected(t *testing.T) {
 	_, keys := newKeys(t)
 	r := &taskraftv1.Task{State: taskraftv1.TaskState_SUCCEEDED, Result: []byte("x")}
 	if _, err := keys.Open(r); !errors.Is(err, sealed.ErrNotSealed) {

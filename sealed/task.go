@@ -16,7 +16,7 @@ import (
 // keys, add it after Seal. A payload that is already encrypted is left unchanged.
 func (k *Keys) Seal(t client.Task) (client.Task, error) {
 	var err error
-	if t.Payload, err = k.sealPayload(t.Queue, t.Kind, content{data: t.Payload, contentType: t.ContentType}); err != nil {
+	if t.Payload, err = k.sealPayload(t.Queue, t.Kind, plaintext{data: t.Payload, contentType: t.ContentType}); err != nil {
 		return client.Task{}, err
 	}
 	t.ContentType = ContentType
@@ -45,11 +45,11 @@ func (k *Keys) sealAll(tasks []client.Task) ([]client.Task, error) {
 
 // sealPayload seals what is not sealed yet. The rest has to be for this queue and kind: its
 // worker would find out too late.
-func (k *Keys) sealPayload(queue, kind string, c content) ([]byte, error) {
+func (k *Keys) sealPayload(queue, kind string, c plaintext) ([]byte, error) {
 	if c.contentType != ContentType {
-		return k.seal(payload, queue, kind, c)
+		return k.seal(purposePayload, queue, kind, c)
 	}
-	if _, err := k.open(payload, queue, kind, c.data, c.contentType); err != nil {
+	if _, err := k.open(purposePayload, queue, kind, c.data, c.contentType); err != nil {
 		return nil, fmt.Errorf("task of kind %q: %w", kind, err)
 	}
 	return c.data, nil
@@ -67,31 +67,31 @@ func (k *Keys) Open(record *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if record.GetResultBlob() != "" {
 		return nil, fmt.Errorf("task %d: the result is a large value that retention has removed, or that Client.Load has not downloaded", record.GetId())
 	}
-	open := proto.CloneOf(record)
-	spec := open.GetSpec()
+	decrypted := proto.CloneOf(record)
+	spec := decrypted.GetSpec()
 	if len(spec.GetPayload()) > 0 {
-		c, err := k.read(payload, spec, spec.GetPayload(), spec.GetContentType())
+		c, err := k.openOrPassThrough(purposePayload, spec, spec.GetPayload(), spec.GetContentType())
 		if err != nil {
 			return nil, fmt.Errorf("task %d: %w", record.GetId(), err)
 		}
 		spec.Payload, spec.ContentType = c.data, c.contentType
 	}
 	// Even an empty result is sealed, so that nobody can take one away. A broadcast has none.
-	must := open.GetState() == taskraftv1.TaskState_SUCCEEDED && open.GetBroadcast() == nil
-	if must || len(open.GetResult()) > 0 {
-		c, err := k.read(result, spec, open.GetResult(), open.GetResultContentType())
+	needsResult := decrypted.GetState() == taskraftv1.TaskState_SUCCEEDED && decrypted.GetBroadcast() == nil
+	if needsResult || len(decrypted.GetResult()) > 0 {
+		c, err := k.openOrPassThrough(purposeResult, spec, decrypted.GetResult(), decrypted.GetResultContentType())
 		if err != nil {
 			return nil, fmt.Errorf("task %d: %w", record.GetId(), err)
 		}
-		open.Result, open.ResultContentType = c.data, c.contentType
+		decrypted.Result, decrypted.ResultContentType = c.data, c.contentType
 	}
-	return open, nil
+	return decrypted, nil
 }
 
-// read opens what is sealed, and takes the rest if plain text is allowed.
-func (k *Keys) read(as role, spec *taskraftv1.TaskSpec, data []byte, contentType string) (content, error) {
+// openOrPassThrough opens what is sealed, and takes the rest if plain text is allowed.
+func (k *Keys) openOrPassThrough(purpose purpose, spec *taskraftv1.TaskSpec, data []byte, contentType string) (plaintext, error) {
 	if k.allowPlain && contentType != ContentType {
-		return content{data: data, contentType: contentType}, nil
+		return plaintext{data: data, contentType: contentType}, nil
 	}
-	return k.open(as, spec.GetQueue(), spec.GetKind(), data, contentType)
+	return k.open(purpose, spec.GetQueue(), spec.GetKind(), data, contentType)
 }

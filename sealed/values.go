@@ -16,7 +16,7 @@ func (k *Keys) SealSignal(s client.Signal) (client.Signal, error) {
 		return client.Signal{}, fmt.Errorf("seal signal %q: %w", s.Name, err)
 	}
 	if plain.ContentType != ContentType {
-		data, err := k.seal(signal, "", s.Name, content{data: plain.Data, contentType: plain.ContentType})
+		data, err := k.seal(purposeSignal, "", s.Name, plaintext{data: plain.Data, contentType: plain.ContentType})
 		if err != nil {
 			return client.Signal{}, err
 		}
@@ -37,7 +37,7 @@ func (k *Keys) OpenValue(v client.Value) (client.Value, error) {
 	if k.allowPlain && v.ContentType != ContentType {
 		return v, nil
 	}
-	c, err := k.open(result, v.Queue, v.Kind, v.Data, v.ContentType)
+	c, err := k.open(purposeResult, v.Queue, v.Kind, v.Data, v.ContentType)
 	if err != nil {
 		return client.Value{}, fmt.Errorf("task %d: %w", v.Task, err)
 	}
@@ -46,11 +46,11 @@ func (k *Keys) OpenValue(v client.Value) (client.Value, error) {
 }
 
 // OpenSignal implements worker.SignalOpener. A sender may have no key, so a plain signal is accepted.
-func (s *steps) OpenSignal(name string, r worker.Result) (worker.Result, error) {
+func (s *stepSealer) OpenSignal(name string, r worker.Result) (worker.Result, error) {
 	if r.ContentType != ContentType {
 		return r, nil
 	}
-	c, err := s.keys.open(signal, "", name, r.Data, r.ContentType)
+	c, err := s.keys.open(purposeSignal, "", name, r.Data, r.ContentType)
 	if err != nil && !errors.Is(err, ErrUnknownKey) {
 		err = worker.Permanent(err)
 	}

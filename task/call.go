@@ -22,7 +22,7 @@ func (d *Definition[In, Out]) Start(ctx context.Context, name string, in In, opt
 	if err != nil {
 		return worker.FailedFuture[Out](worker.Permanent(err))
 	}
-	return d.typed(name, worker.StartTask(ctx, name, t.Spec()))
+	return d.decodeFuture(name, worker.StartTask(ctx, name, t.Spec()))
 }
 
 // FanOut starts a child task for each input, of which at most limit run at once; 0 means no limit.
@@ -39,12 +39,12 @@ func (d *Definition[In, Out]) FanOut(ctx context.Context, name string, inputs []
 	}
 	futures := make([]*worker.Future[Out], len(inputs))
 	for i, f := range worker.StartTasks(ctx, name, specs, limit) {
-		futures[i] = d.typed(name, f)
+		futures[i] = d.decodeFuture(name, f)
 	}
 	return worker.All(futures...)
 }
 
-func (d *Definition[In, Out]) typed(name string, f *worker.Future[worker.Result]) *worker.Future[Out] {
+func (d *Definition[In, Out]) decodeFuture(name string, f *worker.Future[worker.Result]) *worker.Future[Out] {
 	return worker.Then(f, func(_ context.Context, res worker.Result) (out Out, err error) {
 		if err := decode(d.codec, res.ContentType, res.Data, &out); err != nil {
 			return out, worker.Permanent(fmt.Errorf("read the result of call %q: %w", name, err))

@@ -30,17 +30,17 @@ func Define[In, Out any](kind string, opts ...Option) *Definition[In, Out] {
 // WithCodec returns a copy of the Definition with another codec. Producers and workers must use the
 // same codec.
 func (d *Definition[In, Out]) WithCodec(c Codec) *Definition[In, Out] {
-	with := *d
-	with.codec = c
-	return &with
+	clone := *d
+	clone.codec = c
+	return &clone
 }
 
 // Kind returns the name of the kind.
 func (d *Definition[In, Out]) Kind() string { return d.kind }
 
-// queue returns the queue that the Definition's own options select, or "" if an option panics. An option may depend on
+// defaultQueue returns the queue that the Definition's own options select, or "" if an option panics. An option may depend on
 // state that only producers have.
-func (d *Definition[In, Out]) queue() string {
+func (d *Definition[In, Out]) defaultQueue() string {
 	defer func() { _ = recover() }()
 	var t client.Task
 	for _, set := range d.opts {

@@ -17,7 +17,7 @@ type Route struct {
 // Handle creates the handler for a Definition from a typed function. An error from h is treated
 // like the error of any handler, and the task then has no result.
 func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in In) (Out, error)) Route {
-	handlerinfo.RegisterQueue(d.kind, d.queue)
+	handlerinfo.RegisterQueue(d.kind, d.defaultQueue)
 	return Route{Kind: d.kind, Handler: func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 		var in In
 		if err := decode(d.codec, t.ContentType, t.Payload, &in); err != nil {

@@ -28,7 +28,7 @@ func (d *Definition[In, Out]) Inputs(ctx context.Context) iter.Seq2[Input[In, Ou
 			}
 			var in Input[In, Out]
 			if err == nil {
-				in, err = d.input(raw)
+				in, err = d.decodeInput(raw)
 			}
 			if !yield(in, err) || err != nil {
 				return
@@ -50,18 +50,18 @@ func (d *Definition[In, Out]) Results(ctx context.Context) ([]Out, error) {
 	return results, nil
 }
 
-func (d *Definition[In, Out]) input(raw worker.Input) (Input[In, Out], error) {
+func (d *Definition[In, Out]) decodeInput(raw worker.Input) (Input[In, Out], error) {
 	in := Input[In, Out]{ID: raw.ID}
 	if raw.Unavailable != "" {
 		return in, worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
 	}
 	err := decode(d.codec, raw.ContentType, raw.Payload, &in.Payload)
 	if raw.State != taskraftv1.TaskState_SUCCEEDED { // perhaps because of its payload
-		why := raw.Error
-		if why == "" {
-			why = raw.Reason
+		cause := raw.Error
+		if cause == "" {
+			cause = raw.Reason
 		}
-		in.Err = &worker.CallError{Task: raw.ID, Text: raw.State.String() + ": " + why}
+		in.Err = &worker.CallError{Task: raw.ID, Text: raw.State.String() + ": " + cause}
 		return in, nil
 	}
 	if err = errors.Join(err, decode(d.codec, raw.Result.ContentType, raw.Result.Data, &in.Result)); err != nil {

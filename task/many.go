@@ -42,7 +42,7 @@ func (d *Definition[In, Out]) RunAll(ctx context.Context, c *client.Client, inpu
 // Future tracks an asynchronous submit and its typed result.
 type Future[Out any] struct {
 	*client.Handle
-	read func(*taskraftv1.Task) (Out, error)
+	decodeResult func(*taskraftv1.Task) (Out, error)
 }
 
 // SubmitAsync starts to submit a task and returns immediately. It is the typed form of
@@ -59,8 +59,8 @@ func (d *Definition[In, Out]) SubmitAsync(ctx context.Context, c *client.Client,
 func (f *Future[Out]) Out() (Out, error) {
 	t, err := f.Result()
 	if err != nil {
-		var none Out
-		return none, err
+		var zero Out
+		return zero, err
 	}
-	return f.read(t)
+	return f.decodeResult(t)
 }

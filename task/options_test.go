@@ -30,14 +30,14 @@ const (
 	tracestate  = "vendor=1"
 )
 
-var ordinaryText = []string{
+var typicalStrings = []string{
 	"mail", "0b6f3c0e-6c1f-4f0b-9a53-2f4f4d9f0a11", "01ARZ3NDEKTSV4RRFFQ69G5FAV", "cus_NffrFeUfNV2Hib", "ada+news@example.org", "Grüße 日本",
 	"two words", "line\nbreak", "latin-1 \xfc", strings.Repeat("long", 100), "Europe/Berlin", "Local", "UTC", "*/5 * * * *",
 	traceparent, tracestate,
 }
 
-// ordinaryValues returns the values that programs pass for a type, or nil if the type is unknown.
-func ordinaryValues(typ reflect.Type) (values []reflect.Value) {
+// typicalValues returns the values that programs pass for a type, or nil if the type is unknown.
+func typicalValues(typ reflect.Type) (values []reflect.Value) {
 	add := func(all ...any) {
 		for _, v := range all {
 			values = append(values, reflect.ValueOf(v).Convert(typ))
@@ -53,7 +53,7 @@ func ordinaryValues(typ reflect.Type) (values []reflect.Value) {
 	case typ == reflect.TypeFor[[]byte]():
 		add([]byte("{}"), []byte{0, 0xff})
 	case typ.Kind() == reflect.String:
-		for _, text := range ordinaryText {
+		for _, text := range typicalStrings {
 			add(text)
 		}
 	case typ.Kind() == reflect.Bool:
@@ -63,70 +63,70 @@ func ordinaryValues(typ reflect.Type) (values []reflect.Value) {
 	case typ.Kind() == reflect.Uint32, typ.Kind() == reflect.Uint64:
 		add(2, 1000, uint32(math.MaxUint32))
 	case typ.Kind() == reflect.Pointer:
-		for _, v := range ordinaryValues(typ.Elem()) {
+		for _, v := range typicalValues(typ.Elem()) {
 			values = append(values, reflect.New(typ.Elem()))
 			values[len(values)-1].Elem().Set(v)
 		}
 	case typ.Kind() == reflect.Map:
-		elements := ordinaryValues(typ.Elem())
-		for _, key := range ordinaryValues(typ.Key()) {
-			values = append(values, mapOf(typ, key, elements[1]))
+		elements := typicalValues(typ.Elem())
+		for _, key := range typicalValues(typ.Key()) {
+			values = append(values, newMap(typ, key, elements[1]))
 		}
 		for _, element := range elements {
-			values = append(values, mapOf(typ, reflect.ValueOf("tenant"), element))
+			values = append(values, newMap(typ, reflect.ValueOf("tenant"), element))
 		}
 	}
 	return values
 }
 
-func mapOf(typ reflect.Type, key, element reflect.Value) reflect.Value {
+func newMap(typ reflect.Type, key, element reflect.Value) reflect.Value {
 	m := reflect.MakeMap(typ)
 	m.SetMapIndex(key, element)
 	return m
 }
 
-// options describes the test of an option struct T.
-type options[T any] struct {
+// optionsTest describes the test of an option struct T.
+type optionsTest[T any] struct {
 	// base returns valid options, to which the test adds one field.
 	base func(field string) T
 	// call makes the call, and returns the message in which the master shows the options.
 	call func(T) (proto.Message, error)
-	// paths has the names in the API that differ from a field's name in snake case.
-	paths map[string]string
-	// effects checks the fields that the master does not show as they were given.
-	effects map[string]func(given T, shown proto.Message) bool
+	// apiPaths has the names in the API that differ from a field's name in snake case.
+	apiPaths map[string]string
+	// effectChecks checks the fields that the master does not show as they were given.
+	effectChecks map[string]func(given T, shown proto.Message) bool
 	// skipped lists the fields that are no plain values, or that the master does not show. They have their own tests.
 	skipped []string
 }
 
-func (o options[T]) test(t *testing.T) {
+func (o optionsTest[T]) run(t *testing.T) {
 	for field := range reflect.TypeFor[T]().Fields() {
 		if slices.Contains(o.skipped, field.Name) {
 			continue
 		}
 		t.Run(field.Name, func(t *testing.T) {
-			path, renamed := o.paths[field.Name]
+			path, renamed := o.apiPaths[field.Name]
 			if !renamed {
 				path = snakeCase(field.Name)
 			}
 			accepted := 0
-			for _, value := range ordinaryValues(field.Type) {
+			for _, value := range typicalValues(field.Type) {
 				given := o.base(field.Name)
 				reflect.ValueOf(&given).Elem().FieldByIndex(field.Index).Set(value)
 				want := fmt.Sprint(reflect.Indirect(value).Interface())
 				shown, err := o.call(given)
 				if err != nil {
-					if !namesField(err, path) {
+					if !errorNamesField(err, path) {
 						t.Errorf("the error for %.60q does not name %s: %v", want, path, err)
 					}
 					continue
 				}
 				accepted++
-				if hasEffect := o.effects[field.Name]; hasEffect != nil {
+				if hasEffect := o.effectChecks[field.Name]; hasEffect != nil {
 					if !hasEffect(given, shown) {
 						t.Errorf("%.60q has not had its effect: %v", want, shown)
 					}
-				} else if got := valueAt(shown.ProtoReflect(), path); got != want {
+				} else if got := formatFieldAt(shown.ProtoReflect(), path); got != want {
 					t.Errorf("%s is %.60q, want %.60q", path, got, want)
 				}
 			}
@@ -141,21 +141,21 @@ func snakeCase(name string) string {
 	return strings.ToLower(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(name, "${1}_$2"))
 }
 
-func namesField(err error, path string) bool {
+func errorNamesField(err error, path string) bool {
 	rejection, ok := errors.AsType[*client.Error](err)
 	name, _, _ := strings.Cut(path, ".")
 	return ok && slices.ContainsFunc(rejection.Fields, func(f client.Field) bool { return strings.Contains(f.Name, name) })
 }
 
-// valueAt formats the field at a path such as backoff.base as fmt formats the Go value.
-func valueAt(m protoreflect.Message, path string) string {
+// formatFieldAt formats the field at a path such as backoff.base as fmt formats the Go value.
+func formatFieldAt(m protoreflect.Message, path string) string {
 	name, rest, nested := strings.Cut(path, ".")
 	field := m.Descriptor().Fields().ByName(protoreflect.Name(name))
 	switch {
 	case field == nil:
 		return "no such field"
 	case nested:
-		return valueAt(m.Get(field).Message(), rest)
+		return formatFieldAt(m.Get(field).Message(), rest)
 	case field.IsMap():
 		entries := make(map[string]any)
 		for key, value := range m.Get(field).Map().Range {
@@ -177,8 +177,8 @@ func startsAt(shown proto.Message, want time.Time) bool {
 	return task.GetEligibleTime().AsTime().Sub(want).Abs() < time.Minute
 }
 
-// specOf returns the message that shows a task's options. Only the whole record shows its start and its expiry.
-func specOf(record *taskraftv1.Task, wantsTimes bool) proto.Message {
+// recordOrSpec returns the message that shows a task's options. Only the whole record shows its start and its expiry.
+func recordOrSpec(record *taskraftv1.Task, wantsTimes bool) proto.Message {
 	if wantsTimes {
 		return record
 	}
@@ -194,9 +194,9 @@ func uniqueNames() func() string {
 	}
 }
 
-func TestOrdinaryValuesOfATask(t *testing.T) {
+func TestTypicalValuesOfTask(t *testing.T) {
 	c, name := tasktest.Start(t).Client(), uniqueNames()
-	options[client.Task]{
+	optionsTest[client.Task]{
 		base: func(field string) client.Task {
 			switch field {
 			case "UniqueUntilStart":
@@ -212,10 +212,10 @@ func TestOrdinaryValuesOfATask(t *testing.T) {
 				return nil, err
 			}
 			record, err := c.Get(t.Context(), receipt.ID)
-			return specOf(record, task.Delay != 0 || task.ExpiresIn != 0 || !task.RunAt.IsZero()), err
+			return recordOrSpec(record, task.Delay != 0 || task.ExpiresIn != 0 || !task.RunAt.IsZero()), err
 		},
-		paths: map[string]string{"BackoffBase": "backoff.base", "BackoffMax": "backoff.max"},
-		effects: map[string]func(client.Task, proto.Message) bool{
+		apiPaths: map[string]string{"BackoffBase": "backoff.base", "BackoffMax": "backoff.max"},
+		effectChecks: map[string]func(client.Task, proto.Message) bool{
 			"Delay": func(task client.Task, shown proto.Message) bool { return startsAt(shown, time.Now().Add(task.Delay)) },
 			"RunAt": func(task client.Task, shown proto.Message) bool { return startsAt(shown, task.RunAt) },
 			"ExpiresIn": func(task client.Task, shown proto.Message) bool {
@@ -237,12 +237,12 @@ func TestOrdinaryValuesOfATask(t *testing.T) {
 			"After", "AfterItems", "AfterRun", "AfterReceipts", "OnSuccess", "OnDead", "Broadcast", "PayloadBlob", "Attachments",
 			"OnExisting", "AtLatest",
 		},
-	}.test(t)
+	}.run(t)
 }
 
-func TestOrdinaryValuesOfChanges(t *testing.T) {
+func TestTypicalValuesOfChanges(t *testing.T) {
 	c := tasktest.Start(t).Client()
-	options[client.Changes]{
+	optionsTest[client.Changes]{
 		base: func(string) client.Changes { return client.Changes{} },
 		call: func(changes client.Changes) (proto.Message, error) {
 			receipt, err := c.Submit(t.Context(), client.Task{Delay: 7 * day})
@@ -255,20 +255,20 @@ func TestOrdinaryValuesOfChanges(t *testing.T) {
 			} else if _, _, err = c.Cancel(t.Context(), receipt.ID, ""); err == nil {
 				record, err = c.RetryWith(t.Context(), receipt.ID, client.RetryOptions{Changes: changes})
 			}
-			return specOf(record, changes.RunNow || changes.KeepStart || changes.Delay != 0 || !changes.RunAt.IsZero()), err
+			return recordOrSpec(record, changes.RunNow || changes.KeepStart || changes.Delay != 0 || !changes.RunAt.IsZero()), err
 		},
-		effects: map[string]func(client.Changes, proto.Message) bool{
+		effectChecks: map[string]func(client.Changes, proto.Message) bool{
 			"RunNow":    func(_ client.Changes, shown proto.Message) bool { return startsAt(shown, time.Time{}) },
 			"KeepStart": func(_ client.Changes, shown proto.Message) bool { return startsAt(shown, time.Now().Add(7*day)) },
 			"Delay":     func(c client.Changes, shown proto.Message) bool { return startsAt(shown, time.Now().Add(c.Delay)) },
 			"RunAt":     func(c client.Changes, shown proto.Message) bool { return startsAt(shown, c.RunAt) },
 		},
-	}.test(t)
+	}.run(t)
 }
 
-func TestOrdinaryValuesOfASchedule(t *testing.T) {
+func TestTypicalValuesOfSchedule(t *testing.T) {
 	c, name := tasktest.Start(t).Client(), uniqueNames()
-	options[client.Schedule]{
+	optionsTest[client.Schedule]{
 		base: func(string) client.Schedule {
 			return client.Schedule{Name: name(), Cron: "@yearly", Misfire: taskraftv1.MisfirePolicy_MISFIRE_ALL}
 		},
@@ -279,7 +279,7 @@ func TestOrdinaryValuesOfASchedule(t *testing.T) {
 			}
 			return receipt.Schedule.GetSpec(), err
 		},
-		effects: map[string]func(client.Schedule, proto.Message) bool{
+		effectChecks: map[string]func(client.Schedule, proto.Message) bool{
 			"Replace": func(s client.Schedule, _ proto.Message) bool {
 				s.Cron = "@monthly"
 				receipt, err := c.CreateSchedule(t.Context(), s)
@@ -293,12 +293,12 @@ func TestOrdinaryValuesOfASchedule(t *testing.T) {
 			},
 		},
 		skipped: []string{"Task"},
-	}.test(t)
+	}.run(t)
 }
 
-func TestOrdinaryValuesOfABatch(t *testing.T) {
+func TestTypicalValuesOfBatch(t *testing.T) {
 	c := tasktest.Start(t).Client()
-	options[client.Batch]{
+	optionsTest[client.Batch]{
 		base: func(string) client.Batch { return client.Batch{Tasks: make([]client.Task, 1)} },
 		call: func(b client.Batch) (proto.Message, error) {
 			receipt, err := c.SubmitBatch(t.Context(), b)
@@ -307,19 +307,19 @@ func TestOrdinaryValuesOfABatch(t *testing.T) {
 			}
 			return c.Batch(t.Context(), receipt.ID)
 		},
-		effects: map[string]func(client.Batch, proto.Message) bool{
+		effectChecks: map[string]func(client.Batch, proto.Message) bool{
 			"RequestID": func(b client.Batch, _ proto.Message) bool {
 				receipt, err := c.SubmitBatch(t.Context(), b)
 				return err == nil && receipt.Existing
 			},
 		},
 		skipped: []string{"Tasks", "FollowUp", "OnSuccess", "KeepResults"},
-	}.test(t)
+	}.run(t)
 }
 
-func TestOrdinaryValuesOfABroadcast(t *testing.T) {
+func TestTypicalValuesOfBroadcast(t *testing.T) {
 	c := tasktest.Start(t).Client()
-	options[client.Broadcast]{
+	optionsTest[client.Broadcast]{
 		base: func(string) client.Broadcast { return client.Broadcast{} },
 		call: func(b client.Broadcast) (proto.Message, error) {
 			receipt, err := c.Submit(t.Context(), client.Task{Delay: day, Broadcast: &b})
@@ -329,18 +329,18 @@ func TestOrdinaryValuesOfABroadcast(t *testing.T) {
 			record, err := c.Get(t.Context(), receipt.ID)
 			return record.GetSpec().GetBroadcast(), err
 		},
-	}.test(t)
+	}.run(t)
 }
 
-func TestOrdinaryValuesOfQueueSettings(t *testing.T) {
+func TestTypicalValuesOfQueueSettings(t *testing.T) {
 	c, name := tasktest.Start(t).Client(), uniqueNames()
-	options[client.QueueSettings]{
+	optionsTest[client.QueueSettings]{
 		base: func(string) client.QueueSettings { return client.QueueSettings{} },
 		call: func(s client.QueueSettings) (proto.Message, error) {
 			queue, err := c.UpdateQueue(t.Context(), name(), s)
 			return queue.GetSettings(), err
 		},
-		paths:   map[string]string{"BackoffBase": "backoff.base", "BackoffMax": "backoff.max"},
-		skipped: []string{"Rate", "RatePerKey", "Unset", "NoShare", "NoSelfFence"},
-	}.test(t)
+		apiPaths: map[string]string{"BackoffBase": "backoff.base", "BackoffMax": "backoff.max"},
+		skipped:  []string{"Rate", "RatePerKey", "Unset", "NoShare", "NoSelfFence"},
+	}.run(t)
 }

@@ -23,25 +23,25 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// logLines collects warnings and errors.
-type logLines struct {
+// logRecorder collects warnings and errors.
+type logRecorder struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (l *logLines) Write(line []byte) (int, error) {
+func (l *logRecorder) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lines = append(l.lines, string(line))
 	return len(line), nil
 }
 
-func (l *logLines) logger() *slog.Logger {
+func (l *logRecorder) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-// want fails the test unless n lines contain all the parts.
-func (l *logLines) want(t *testing.T, n int, parts ...string) {
+// wantLines fails the test unless n lines contain all the parts.
+func (l *logRecorder) wantLines(t *testing.T, n int, parts ...string) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +87,7 @@ func awaitRecord(t *testing.T, c *client.Client, id uint64, reached func(*taskra
 	}
 }
 
-func TestReportsNeverHarmATask(t *testing.T) {
+func TestInvalidProgressAndOutputDoNotFailTask(t *testing.T) {
 	m := tasktest.Start(t)
 	reports := []struct {
 		report func(ctx context.Context, message string) error
@@ -102,7 +102,7 @@ func TestReportsNeverHarmATask(t *testing.T) {
 		{func(ctx context.Context, s string) error { return worker.ProgressOf(ctx, 7, 5, s) }, "1 7/7"},
 		{func(ctx context.Context, s string) error { return worker.ProgressOf(ctx, 0, math.MaxUint64, s) }, "0 0/18446744073709551615"},
 	}
-	var log logLines
+	var log logRecorder
 	finish := make(chan struct{})
 	job := task.Define[int, int]("report")
 	m.Work(worker.Config{Logger: log.logger(), Handlers: task.Handlers(task.Handle(job, func(ctx context.Context, i int) (int, error) {
@@ -137,11 +137,11 @@ func TestReportsNeverHarmATask(t *testing.T) {
 			t.Errorf("report %d: attempt %d, %v", i, attempt, err)
 		}
 	}
-	log.want(t, 1)
-	log.want(t, 1, "progress is NaN")
+	log.wantLines(t, 1)
+	log.wantLines(t, 1, "progress is NaN")
 }
 
-func TestOrdinaryPayloadsAndResults(t *testing.T) {
+func TestTypicalValuesRoundTrip(t *testing.T) {
 	type values struct {
 		ID       uint64
 		Amount   *big.Int
@@ -185,7 +185,7 @@ func TestFailuresAreLogged(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			m := tasktest.Start(t)
-			var log logLines
+			var log logRecorder
 			job := task.Define[int, int]("call")
 			cfg := worker.Config{Logger: log.logger(), Handlers: task.Handlers(task.Handle(job, func(context.Context, int) (int, error) { return 0, tt.fail() }))}
 			if tt.middleware {
@@ -196,8 +196,8 @@ func TestFailuresAreLogged(t *testing.T) {
 			if _, err := m.Client().SubmitAsync(t.Context(), submitted).Result(); !errors.Is(err, client.ErrDead) {
 				t.Fatal(err)
 			}
-			log.want(t, tt.warnings, "level=WARN", tt.cause)
-			log.want(t, tt.errors, "level=ERROR", "is DEAD", "kind=call", tt.cause)
+			log.wantLines(t, tt.warnings, "level=WARN", tt.cause)
+			log.wantLines(t, tt.errors, "level=ERROR", "is DEAD", "kind=call", tt.cause)
 		})
 	}
 }
@@ -216,7 +216,7 @@ func TestTimeoutsAreLogged(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			m := tasktest.Start(t)
-			var log logLines
+			var log logRecorder
 			m.Work(worker.Config{Logger: log.logger(), Default: func(ctx context.Context, running *worker.Task) (worker.Result, error) {
 				<-ctx.Done()
 				awaitRecord(t, m.Client(), running.ID, func(r *taskraftv1.Task) bool { return r.GetState() != taskraftv1.TaskState_RUNNING })
@@ -226,15 +226,15 @@ func TestTimeoutsAreLogged(t *testing.T) {
 			if _, err := m.Client().SubmitAsync(t.Context(), tt.task).Result(); !errors.Is(err, client.ErrDead) {
 				t.Fatal(err)
 			}
-			log.want(t, tt.warnings, "level=WARN", "will be retried")
-			log.want(t, 1, "level=ERROR", "is DEAD")
+			log.wantLines(t, tt.warnings, "level=WARN", "will be retried")
+			log.wantLines(t, 1, "level=ERROR", "is DEAD")
 		})
 	}
 }
 
-func TestWaitsAndCancellationsAreNoFailures(t *testing.T) {
+func TestWaitsAndCancellationsAreNotLoggedAsFailures(t *testing.T) {
 	m := tasktest.Start(t)
-	var log logLines
+	var log logRecorder
 	started := make(chan uint64, 1)
 	job := task.Define[int, int]("wait", func(t *client.Task) { t.MaxAttempts = 1 })
 	m.Work(worker.Config{Logger: log.logger(), Handlers: task.Handlers(task.Handle(job, func(ctx context.Context, _ int) (int, error) {
@@ -258,10 +258,10 @@ func TestWaitsAndCancellationsAreNoFailures(t *testing.T) {
 	if _, err := job.Wait(t.Context(), m.Client(), id); !errors.Is(err, client.ErrCancelled) {
 		t.Fatal(err)
 	}
-	log.want(t, 0)
+	log.wantLines(t, 0)
 }
 
-func TestDelaysFromAProvider(t *testing.T) {
+func TestSnoozeAndRetryAfterSetTheDelay(t *testing.T) {
 	const backoff = 5 * time.Minute
 	limited := errors.New("429")
 	past := time.Now().Add(-time.Hour)
@@ -301,7 +301,7 @@ func TestDelaysFromAProvider(t *testing.T) {
 
 func TestSnoozeLoopWarnsOnce(t *testing.T) {
 	m := tasktest.Start(t)
-	var log logLines
+	var log logRecorder
 	m.Work(worker.Config{Logger: log.logger(), Default: func(_ context.Context, t *worker.Task) (worker.Result, error) {
 		if t.Attempt < 25 {
 			return worker.Result{}, worker.Snooze(0)
@@ -311,12 +311,12 @@ func TestSnoozeLoopWarnsOnce(t *testing.T) {
 	if _, err := m.Client().SubmitAsync(t.Context(), client.Task{}).Result(); err != nil {
 		t.Fatal(err)
 	}
-	log.want(t, 1, "keeps snoozing")
+	log.wantLines(t, 1, "keeps snoozing")
 }
 
 func TestOwnUniqueKeyWarns(t *testing.T) {
 	m := tasktest.Start(t)
-	var log logLines
+	var log logRecorder
 	c := connect(t, m, client.Config{OnWarning: func(text string) { fmt.Fprint(&log, text) }})
 	poll := client.Task{Kind: "poll", UniqueKey: "poll"}
 	other := client.Task{Kind: "other", UniqueKey: "other"}
@@ -331,12 +331,12 @@ func TestOwnUniqueKeyWarns(t *testing.T) {
 	if _, err := c.SubmitAsync(t.Context(), poll).Result(); err != nil {
 		t.Fatal(err)
 	}
-	log.want(t, 3)
-	log.want(t, 3, `kind "poll" was not submitted`, "UniqueUntilStart")
+	log.wantLines(t, 3)
+	log.wantLines(t, 3, `kind "poll" was not submitted`, "UniqueUntilStart")
 }
 
 func TestUpdatesAndSchedulesWarn(t *testing.T) {
-	var log logLines
+	var log logRecorder
 	c := connect(t, tasktest.Start(t), client.Config{Logger: log.logger()})
 	receipt, submitErr := c.Submit(t.Context(), client.Task{ExpiresIn: time.Hour})
 	_, updateErr := c.Update(t.Context(), receipt.ID, client.Changes{Delay: day})
@@ -345,12 +345,12 @@ func TestUpdatesAndSchedulesWarn(t *testing.T) {
 	if err := errors.Join(submitErr, updateErr, firstErr, secondErr); err != nil {
 		t.Fatal(err)
 	}
-	log.want(t, 1, "before it is due")
-	log.want(t, 1, "shop")
+	log.wantLines(t, 1, "before it is due")
+	log.wantLines(t, 1, "shop")
 }
 
 func TestUnservedQueueWarns(t *testing.T) {
-	var log logLines
+	var log logRecorder
 	var producerConfig *struct{ queue string }
 	handle := func(kind string, option task.Option) task.Route {
 		return task.Handle(task.Define[int, int](kind, option), func(context.Context, int) (int, error) { return 0, nil })
@@ -363,11 +363,11 @@ func TestUnservedQueueWarns(t *testing.T) {
 	if err := w.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	log.want(t, 1, "does not serve")
-	log.want(t, 1, "kind=unserved queue=mail")
+	log.wantLines(t, 1, "does not serve")
+	log.wantLines(t, 1, "kind=unserved queue=mail")
 }
 
-func TestCallTimeoutEndsCallsInAnOutage(t *testing.T) {
+func TestCallTimeoutFailsCallsDuringOutage(t *testing.T) {
 	m := tasktest.Start(t)
 	c := connect(t, m, client.Config{CallTimeout: 50 * time.Millisecond})
 	if err := m.Stop(); err != nil {
@@ -397,7 +397,7 @@ func TestCallTimeoutEndsCallsInAnOutage(t *testing.T) {
 	calls.Wait()
 }
 
-func TestCallTimeoutSparesWaitsAndDeadlines(t *testing.T) {
+func TestCallTimeoutDoesNotApplyToWaitsOrDeadlines(t *testing.T) {
 	m := tasktest.Start(t)
 	c := connect(t, m, client.Config{CallTimeout: time.Nanosecond})
 	m.Work(worker.Config{Default: func(context.Context, *worker.Task) (worker.Result, error) {

@@ -52,8 +52,8 @@ func (d *Definition[In, Out]) SignalWithStart(ctx context.Context, c *client.Cli
 func (d *Definition[In, Out]) Wait(ctx context.Context, c *client.Client, id uint64) (Out, error) {
 	t, err := c.Wait(ctx, id)
 	if err != nil {
-		var none Out
-		return none, err
+		var zero Out
+		return zero, err
 	}
 	return d.Result(t)
 }
@@ -62,8 +62,8 @@ func (d *Definition[In, Out]) Wait(ctx context.Context, c *client.Client, id uin
 func (d *Definition[In, Out]) Run(ctx context.Context, c *client.Client, in In, opts ...Option) (Out, error) {
 	r, err := d.Submit(ctx, c, in, opts...)
 	if err != nil {
-		var none Out
-		return none, err
+		var zero Out
+		return zero, err
 	}
 	return d.Wait(ctx, c, r.ID)
 }

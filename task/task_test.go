@@ -21,7 +21,7 @@ type image struct{ Name string }
 
 var resize = Define[size, image]("resize", func(t *client.Task) { t.Queue, t.MaxAttempts = "images", 5 })
 
-func TestTask(t *testing.T) {
+func TestTaskAppliesOptionsAndEncodesPayload(t *testing.T) {
 	got, err := resize.Task(size{800}, func(t *client.Task) { t.MaxAttempts, t.Kind = 2, "mine" })
 	want := client.Task{Kind: "resize", Queue: "images", MaxAttempts: 2, Payload: []byte(`{"Width":800}`), ContentType: "application/json"}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
@@ -32,7 +32,7 @@ func TestTask(t *testing.T) {
 	}
 }
 
-func TestHandle(t *testing.T) {
+func TestHandleDecodesPayloadAndEncodesResult(t *testing.T) {
 	boom := errors.New("boom")
 	tests := map[string]struct {
 		payload, contentType string
@@ -76,7 +76,7 @@ func TestHandle(t *testing.T) {
 	}
 }
 
-func TestHandlersRefuseAKindTwice(t *testing.T) {
+func TestHandlersPanicsOnDuplicateKind(t *testing.T) {
 	route := Handle(resize, func(context.Context, size) (image, error) { return image{}, nil })
 	if got := Handlers(route); len(got) != 1 || got["resize"] == nil {
 		t.Errorf("got %v", got)
@@ -89,7 +89,7 @@ func TestHandlersRefuseAKindTwice(t *testing.T) {
 	Handlers(route, route)
 }
 
-func TestResult(t *testing.T) {
+func TestResultDecodesRecord(t *testing.T) {
 	done := &taskraftv1.Task{Id: 7, State: taskraftv1.TaskState_SUCCEEDED, Result: []byte(`{"Name":"n"}`), ResultContentType: "application/json"}
 	if got, err := resize.Result(done); err != nil || got.Name != "n" {
 		t.Errorf("got %v, %v", got, err)

@@ -26,19 +26,19 @@ func (name Value[T]) Publish(ctx context.Context, value T) error {
 }
 
 // Get returns a task's latest value, or client.ErrNoValue.
-func (name Value[T]) Get(ctx context.Context, c *client.Client, of Target) (T, error) {
-	return decodeValue[T](c.Value(ctx, name.query(of)))
+func (name Value[T]) Get(ctx context.Context, c *client.Client, target Target) (T, error) {
+	return decodeValue[T](c.Value(ctx, name.toQuery(target)))
 }
 
 // Await is like [Value.Get], but waits until the task has published the value or has finished.
-func (name Value[T]) Await(ctx context.Context, c *client.Client, of Target) (T, error) {
-	return decodeValue[T](c.AwaitValue(ctx, name.query(of)))
+func (name Value[T]) Await(ctx context.Context, c *client.Client, target Target) (T, error) {
+	return decodeValue[T](c.AwaitValue(ctx, name.toQuery(target)))
 }
 
 // Watch yields the value and then each newer one, until the task has finished.
-func (name Value[T]) Watch(ctx context.Context, c *client.Client, of Target) iter.Seq2[T, error] {
+func (name Value[T]) Watch(ctx context.Context, c *client.Client, target Target) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		for v, err := range c.WatchValue(ctx, name.query(of)) {
+		for v, err := range c.WatchValue(ctx, name.toQuery(target)) {
 			if !yield(decodeValue[T](v, err)) {
 				return
 			}
@@ -46,8 +46,8 @@ func (name Value[T]) Watch(ctx context.Context, c *client.Client, of Target) ite
 	}
 }
 
-func (name Value[T]) query(of Target) client.ValueQuery {
-	return client.ValueQuery{Task: of.ID, UniqueKey: of.UniqueKey, Name: string(name)}
+func (name Value[T]) toQuery(target Target) client.ValueQuery {
+	return client.ValueQuery{Task: target.ID, UniqueKey: target.UniqueKey, Name: string(name)}
 }
 
 func decodeValue[T any](v client.Value, err error) (T, error) {

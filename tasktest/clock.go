@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// lookEvery is how often the master's state is read while time is skipped.
-const lookEvery = time.Millisecond
+// pollInterval is how often the master's state is read while time is skipped.
+const pollInterval = time.Millisecond
 
-var errDown = errors.New("the master is not running")
+var errNotRunning = errors.New("the master is not running")
 
 // Now returns the time of the master, which is ahead of the real time by all that was skipped.
 func (m *Master) Now() time.Time {
@@ -37,11 +37,11 @@ func (m *Master) Advance(ctx context.Context, d time.Duration) error {
 		switch {
 		case err != nil:
 		case o.busy:
-			err = sleep.For(ctx, lookEvery)
+			err = sleep.For(ctx, pollInterval)
 		case m.jumped.Load() >= goal:
 			return nil
 		default:
-			err = m.jump(ctx, o.node, cmp.Or(o.nextDue, math.MaxInt64), goal)
+			err = m.jumpTo(ctx, o.node, cmp.Or(o.nextDue, math.MaxInt64), goal)
 		}
 		if err != nil {
 			return fmt.Errorf("advance the test master's clock: %w", err)
@@ -52,37 +52,37 @@ func (m *Master) Advance(ctx context.Context, d time.Duration) error {
 // SkipWaits makes the master skip delays, backoffs and sleeps from now on, whenever no task can run. It skips nothing while a
 // task waits for a signal, so that your test can send one. To let such a wait time out, call [Master.Advance].
 func (m *Master) SkipWaits() {
-	m.skipping.Go(func() {
-		for sleep.For(m.life, lookEvery) == nil {
-			if o, err := m.observe(m.life); err == nil && !o.busy && o.sleeping && !o.listening {
-				_ = m.jump(m.life, o.node, o.nextDue, math.MaxInt64) // a master that is down is asked again
+	m.skipLoops.Go(func() {
+		for sleep.For(m.closeCtx, pollInterval) == nil {
+			if o, err := m.observe(m.closeCtx); err == nil && !o.busy && o.sleeping && !o.awaitingSignal {
+				_ = m.jumpTo(m.closeCtx, o.node, o.nextDue, math.MaxInt64) // a master that is down is asked again
 			}
 		}
 	})
 }
 
-// observation is what decides whether time can be skipped.
-type observation struct {
-	node         *cluster.Node
-	now, nextDue int64 // Unix nanoseconds; nextDue is 0 if nothing will be due
-	busy         bool  // something runs or is due
-	sleeping     bool  // a task waits for a time
-	listening    bool  // a task waits for a signal
+// clockObservation is what decides whether time can be skipped.
+type clockObservation struct {
+	node           *cluster.Node
+	now, nextDue   int64 // Unix nanoseconds; nextDue is 0 if nothing will be due
+	busy           bool  // something runs or is due
+	sleeping       bool  // a task waits for a time
+	awaitingSignal bool  // a task waits for a signal
 }
 
-func (m *Master) observe(ctx context.Context) (o observation, err error) {
+func (m *Master) observe(ctx context.Context) (o clockObservation, err error) {
 	m.mu.Lock()
-	run, workers := m.run, m.runningWorkers()
+	srv, workers := m.srv, m.runningWorkers()
 	m.mu.Unlock()
-	if run == nil {
-		return o, errDown
+	if srv == nil {
+		return o, errNotRunning
 	}
-	o.node = run.Node()
+	o.node = srv.Node()
 	o.now = o.node.Now()
 	_, err = o.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(state *fsm.Machine) {
 		o.nextDue = state.NextDue()
-		for at := range state.SchedulesByTime() {
-			o.nextDue = earliest(o.nextDue, max(at, 1))
+		for fireTime := range state.SchedulesByTime() {
+			o.nextDue = earliest(o.nextDue, max(fireTime, 1))
 			break
 		}
 		o.busy = o.nextDue != 0 && o.nextDue <= o.now
@@ -91,14 +91,14 @@ func (m *Master) observe(ctx context.Context) (o observation, err error) {
 			o.busy = o.busy || connecting
 		}
 		for t := range state.TasksBefore(0) {
-			o.note(state, t)
+			o.addTask(state, t)
 		}
 	})
 	return o, err
 }
 
-// note adds a task to an observation.
-func (o *observation) note(state *fsm.Machine, t *fsm.Task) {
+// addTask adds a task to an observation.
+func (o *clockObservation) addTask(state *fsm.Machine, t *fsm.Task) {
 	switch t.State {
 	case fsm.Running, fsm.Stopping:
 		o.busy = true
@@ -107,7 +107,7 @@ func (o *observation) note(state *fsm.Machine, t *fsm.Task) {
 	case fsm.Scheduled:
 		o.sleeping = o.sleeping || t.EligibleAt > o.now
 		for _, w := range t.Steps().Waits {
-			o.listening = o.listening || w.Kind == fsm.StepSignal
+			o.awaitingSignal = o.awaitingSignal || w.Kind == fsm.StepSignal
 			o.sleeping = o.sleeping || w.Kind != fsm.StepSignal
 		}
 	}
@@ -118,28 +118,28 @@ func canStart(state *fsm.Machine, t *fsm.Task) bool {
 	return !lacksWorker && state.HeldBy(t) == 0 && state.WaitsBehind(t) == 0
 }
 
-// jump moves a node's clock forward to a time, but only until m.jumped has reached goal.
-func (m *Master) jump(ctx context.Context, node *cluster.Node, at, goal int64) error {
+// jumpTo moves a node's clock forward to a time, but only until m.jumped has reached goal.
+func (m *Master) jumpTo(ctx context.Context, node *cluster.Node, target, goal int64) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()
-	length := max(min(at-node.Now(), goal-m.jumped.Load()), 0)
-	if err := m.skip(ctx, node, length); err != nil {
+	nanos := max(min(target-node.Now(), goal-m.jumped.Load()), 0)
+	if err := m.skipLocked(ctx, node, nanos); err != nil {
 		return err
 	}
-	m.jumped.Add(length)
+	m.jumped.Add(nanos)
 	return nil
 }
 
-// catchUp moves the clock of a restarted node, which knows only the time of its last entry, to the master's time.
-func (m *Master) catchUp(ctx context.Context, node *cluster.Node) error {
+// restoreClock moves the clock of a restarted node, which knows only the time of its last entry, to the master's time.
+func (m *Master) restoreClock(ctx context.Context, node *cluster.Node) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()
-	return m.skip(ctx, node, max(m.Now().UnixNano()-node.Now(), 0))
+	return m.skipLocked(ctx, node, max(m.Now().UnixNano()-node.Now(), 0))
 }
 
-// skip moves a node's clock forward by some nanoseconds. Called with skipMu held.
-func (m *Master) skip(ctx context.Context, node *cluster.Node, length int64) error {
-	ahead, err := node.SkipTime(ctx, time.Duration(length))
+// skipLocked moves a node's clock forward by some nanoseconds. Called with skipMu held.
+func (m *Master) skipLocked(ctx context.Context, node *cluster.Node, nanos int64) error {
+	ahead, err := node.SkipTime(ctx, time.Duration(nanos))
 	if err == nil {
 		m.skipped.Store(int64(ahead))
 	}

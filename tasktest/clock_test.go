@@ -35,7 +35,7 @@ func runTrial(ctx context.Context, n int) (string, error) {
 	return "paid", err
 }
 
-func TestAdvance(t *testing.T) {
+func TestAdvanceFiresTimersAcrossRestart(t *testing.T) {
 	m, ctx := tasktest.Start(t), t.Context()
 	c := m.Client()
 	var reports atomic.Int32

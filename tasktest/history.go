@@ -47,7 +47,7 @@ func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.Histo
 		if s.GetKind() != taskraftv1.StepKind_STEP_CALL || !s.GetOmitted() {
 			continue
 		}
-		child, err := childOf(ctx, c, id, s)
+		child, err := loadChild(ctx, c, id, s)
 		if err != nil {
 			return worker.History{}, fmt.Errorf("load the result of call %q: %w", s.GetName(), err)
 		}
@@ -65,8 +65,8 @@ func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.Histo
 	return h, nil
 }
 
-// childOf returns the outcome of a call that its caller's record omits. The caller may own a result whose task is gone.
-func childOf(ctx context.Context, c *client.Client, caller uint64, call *taskraftv1.Step) (*taskraftv1.Input, error) {
+// loadChild returns the outcome of a call that its caller's record omits. The caller may own a result whose task is gone.
+func loadChild(ctx context.Context, c *client.Client, caller uint64, call *taskraftv1.Step) (*taskraftv1.Input, error) {
 	child, err := c.Get(ctx, call.GetTask())
 	if err == nil {
 		return &taskraftv1.Input{

@@ -53,8 +53,8 @@ func suspendedPurchase(t *testing.T, size int) (*client.Client, uint64) {
 	return m.Client(), receipt.ID
 }
 
-// exported returns a task's history as it is read from a file that begins with a byte order mark.
-func exported(t *testing.T, c *client.Client, id uint64) worker.History {
+// exportHistory returns a task's history as it is read from a file that begins with a byte order mark.
+func exportHistory(t *testing.T, c *client.Client, id uint64) worker.History {
 	record, err := c.Get(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
@@ -70,9 +70,9 @@ func exported(t *testing.T, c *client.Client, id uint64) worker.History {
 	return history
 }
 
-func TestReplay(t *testing.T) {
+func TestReplayReportsHandlerChanges(t *testing.T) {
 	c, id := suspendedPurchase(t, 3)
-	history := exported(t, c, id)
+	history := exportHistory(t, c, id)
 	never := func(context.Context) (int, error) { t.Error("a step has run"); return 0, nil }
 	for name, v := range map[string]struct {
 		handler func(context.Context, int) (int, error)
@@ -115,8 +115,8 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// nesting returns a handler whose first step has steps inside it. The tests of the other SDKs have the same one.
-func nesting(outer string) func(context.Context, int) (int, error) {
+// nestedStepsHandler returns a handler whose first step has steps inside it. The tests of the other SDKs have the same one.
+func nestedStepsHandler(outer string) func(context.Context, int) (int, error) {
 	decline := func(ctx context.Context, name string) error {
 		_, err := worker.StepWith(ctx, name, worker.StepPolicy{MaxAttempts: 1}, func(context.Context) (int, error) { return 0, errors.New("no") })
 		if _, failed := errors.AsType[*worker.StepError](err); failed {
@@ -147,26 +147,26 @@ func nesting(outer string) func(context.Context, int) (int, error) {
 
 func TestReplayOfNestedStepsFailuresAndSleeps(t *testing.T) {
 	m, ctx := tasktest.Start(t), t.Context()
-	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(purchase, nesting("outer")))})
+	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(purchase, nestedStepsHandler("outer")))})
 	receipt, err := purchase.Submit(ctx, m.Client(), 0)
 	if err := errors.Join(err, m.Advance(ctx, time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	history := exported(t, m.Client(), receipt.ID)
+	history := exportHistory(t, m.Client(), receipt.ID)
 	for outer, want := range map[string]worker.ReplayReport{
 		"outer":   {Outcome: worker.ReplayPending},
 		"renamed": {Outcome: worker.ReplayPending, WouldRun: []string{"renamed"}, Unused: []string{"outer", "failure", "nap", "deadline"}},
 	} {
-		got, err := worker.Replay(ctx, task.Handle(purchase, nesting(outer)).Handler, history)
+		got, err := worker.Replay(ctx, task.Handle(purchase, nestedStepsHandler(outer)).Handler, history)
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("as %s: %v (-want +got):\n%s", outer, err, diff)
 		}
 	}
 }
 
-// awaitEach returns a handler that publishes a value before each of some waits. "a|b" is a race, and "a&b" needs both signals.
+// waitSequenceHandler returns a handler that publishes a value before each of some waits. "a|b" is a race, and "a&b" needs both signals.
 // A name that begins with "ask" is a request.
-func awaitEach(waits string) func(context.Context, int) (int, error) {
+func waitSequenceHandler(waits string) func(context.Context, int) (int, error) {
 	return func(ctx context.Context, _ int) (int, error) {
 		next := func(name string) *worker.Future[worker.Signal[int]] { return worker.NextSignal[int](ctx, name, 0) }
 		await := func(wait string) (err error) {
@@ -223,18 +223,18 @@ func TestReplayOfSignalsAndValues(t *testing.T) {
 			}
 		}
 		send(v.early)
-		m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, awaitEach(v.old)))})
+		m.Work(worker.Config{Handlers: task.Handlers(task.Handle(flow, waitSequenceHandler(v.old)))})
 		err = errors.Join(err, m.Advance(ctx, 0))
 		send(v.late)
 		if err := errors.Join(err, m.Advance(ctx, 0)); err != nil {
 			t.Fatal(err)
 		}
-		history := exported(t, c, receipt.ID)
-		got, err := worker.Replay(ctx, task.Handle(flow, awaitEach(v.old)).Handler, history)
+		history := exportHistory(t, c, receipt.ID)
+		got, err := worker.Replay(ctx, task.Handle(flow, waitSequenceHandler(v.old)).Handler, history)
 		if diff := cmp.Diff(worker.ReplayReport{Outcome: worker.ReplayPending}, got); err != nil || diff != "" {
 			t.Errorf("%q unchanged: %v (-want +got):\n%s", v.old, err, diff)
 		}
-		got, err = worker.Replay(ctx, task.Handle(flow, awaitEach(v.changed)).Handler, history)
+		got, err = worker.Replay(ctx, task.Handle(flow, waitSequenceHandler(v.changed)).Handler, history)
 		if err != nil || !cmp.Equal(got.Unused, v.unused) {
 			t.Errorf("%q as %q: unused %q, want %q: %v", v.old, v.changed, got.Unused, v.unused, err)
 		}
@@ -244,7 +244,7 @@ func TestReplayOfSignalsAndValues(t *testing.T) {
 func TestReplayNeedsTheWholeHistory(t *testing.T) {
 	c, id := suspendedPurchase(t, 500_000)
 	ctx, handler := t.Context(), task.Handle(purchase, runPurchase).Handler
-	if _, err := worker.Replay(ctx, handler, exported(t, c, id)); err == nil || !strings.Contains(err.Error(), "LoadHistory") {
+	if _, err := worker.Replay(ctx, handler, exportHistory(t, c, id)); err == nil || !strings.Contains(err.Error(), "LoadHistory") {
 		t.Errorf("a file without a large result: %v", err)
 	}
 	history, err := tasktest.LoadHistory(ctx, c, id)
@@ -262,7 +262,7 @@ func TestReplayNeedsTheWholeHistory(t *testing.T) {
 	if _, err := c.Wait(ctx, id); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := worker.Replay(ctx, handler, exported(t, c, id)); err == nil || !strings.Contains(err.Error(), "--keep-steps") {
+	if _, err := worker.Replay(ctx, handler, exportHistory(t, c, id)); err == nil || !strings.Contains(err.Error(), "--keep-steps") {
 		t.Errorf("after a success: %v", err)
 	}
 }

@@ -20,9 +20,9 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-const justLarge, largest = 64<<10 + 1, 16 << 20
+const minLargeBytes, maxLargeBytes = 64<<10 + 1, 16 << 20
 
-func filled(size int) []byte { return bytes.Repeat([]byte("0123456"), size/7+1)[:size] }
+func patternBytes(size int) []byte { return bytes.Repeat([]byte("0123456"), size/7+1)[:size] }
 
 func noError(t *testing.T, err error) {
 	t.Helper()
@@ -48,32 +48,32 @@ func echoPayload(_ context.Context, t *worker.Task) (worker.Result, error) {
 func TestLargeValuesOnEveryPath(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: echoPayload})
-	c, ctx, size := m.Client(), t.Context(), justLarge
-	next := func() client.Task { size++; return client.Task{Payload: filled(size - 1)} }
-	returns := func(what string, id uint64, err error) {
+	c, ctx, size := m.Client(), t.Context(), minLargeBytes
+	next := func() client.Task { size++; return client.Task{Payload: patternBytes(size - 1)} }
+	wantEchoed := func(what string, id uint64, err error) {
 		t.Helper()
 		noError(t, err)
 		done, err := c.Wait(ctx, id)
-		wantValue(t, what, done.GetResult(), filled(size-1), err)
+		wantValue(t, what, done.GetResult(), patternBytes(size-1), err)
 		whole, err := c.Get(ctx, id)
-		wantValue(t, what+", payload", whole.GetSpec().GetPayload(), filled(size-1), err)
+		wantValue(t, what+", payload", whole.GetSpec().GetPayload(), patternBytes(size-1), err)
 	}
 	first, err := c.Submit(ctx, next())
-	returns("Submit", first.ID, err)
+	wantEchoed("Submit", first.ID, err)
 	many, err := c.SubmitMany(ctx, []client.Task{{After: []uint64{first.ID}}, next()})
 	noError(t, err)
-	returns("SubmitMany", many[1].ID, nil)
+	wantEchoed("SubmitMany", many[1].ID, nil)
 	batch, err := c.SubmitBatch(ctx, client.Batch{Tasks: []client.Task{next()}})
-	returns("SubmitBatch", batch.First, err)
+	wantEchoed("SubmitBatch", batch.First, err)
 	id, err := c.SendSignal(ctx, client.Signal{UniqueKey: "k", Name: "go", Start: new(next())})
-	returns("SendSignal", id, err)
-	dead, _ := c.SubmitAsync(ctx, client.Task{Kind: "fail", Payload: filled(justLarge)}).Result()
-	wantValue(t, "failure", dead.GetResult(), filled(justLarge), nil)
+	wantEchoed("SendSignal", id, err)
+	dead, _ := c.SubmitAsync(ctx, client.Task{Kind: "fail", Payload: patternBytes(minLargeBytes)}).Result()
+	wantValue(t, "failure", dead.GetResult(), patternBytes(minLargeBytes), nil)
 	_, err = c.RetryWith(ctx, dead.GetId(), client.RetryOptions{Payload: &client.Payload{Data: next().Payload}})
-	returns("RetryWith", dead.GetId(), err)
+	wantEchoed("RetryWith", dead.GetId(), err)
 
 	var got [][]byte
-	for e, err := range c.RunAll(ctx, slices.Values(slices.Repeat([]client.Task{{Payload: filled(justLarge)}}, 10))) {
+	for e, err := range c.RunAll(ctx, slices.Values(slices.Repeat([]client.Task{{Payload: patternBytes(minLargeBytes)}}, 10))) {
 		noError(t, err)
 		got = append(got, e.Task.GetResult())
 	}
@@ -86,7 +86,7 @@ func TestLargeValuesOnEveryPath(t *testing.T) {
 		noError(t, err)
 		got = append(got, in.GetPayload(), in.GetResult())
 	}
-	wantValue(t, "RunAll, Follow and Inputs", slices.Concat(got...), bytes.Repeat(filled(justLarge), 13), nil)
+	wantValue(t, "RunAll, Follow and Inputs", slices.Concat(got...), bytes.Repeat(patternBytes(minLargeBytes), 13), nil)
 }
 
 func TestLargestValueSealedAndPushed(t *testing.T) {
@@ -100,24 +100,24 @@ func TestLargestValueSealedAndPushed(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	noError(t, err)
 	m.Work(worker.Config{Default: keys.Handler(echoPayload), Push: &worker.Push{Listener: listener}})
-	secret, err := keys.Seal(client.Task{Payload: filled(largest)})
+	secret, err := keys.Seal(client.Task{Payload: patternBytes(maxLargeBytes)})
 	noError(t, err)
 	done, err := m.Client().SubmitAsync(t.Context(), secret).Result()
 	noError(t, err)
 	done, err = keys.Open(done)
-	wantValue(t, "result", done.GetResult(), filled(largest), err)
+	wantValue(t, "result", done.GetResult(), patternBytes(maxLargeBytes), err)
 }
 
-func TestLargeValuesNameTheirLimits(t *testing.T) {
+func TestOversizeErrorsNameTheLimit(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: func(context.Context, *worker.Task) (worker.Result, error) {
-		return worker.Result{Data: filled(largest + 1)}, nil
+		return worker.Result{Data: patternBytes(maxLargeBytes + 1)}, nil
 	}})
 	for want, large := range map[string]client.Task{
-		"payload: got 16777217 bytes, want at most 16777216": {Payload: filled(largest + 1)},
+		"payload: got 16777217 bytes, want at most 16777216": {Payload: patternBytes(maxLargeBytes + 1)},
 		"result: got 16777217 bytes, want at most 16777216":  {},
-		"a callback cannot":  {OnDead: []client.Task{{Payload: filled(5 << 20)}}},
-		"a broadcast cannot": {Payload: filled(5 << 20), Broadcast: new(client.Broadcast)},
+		"a callback cannot":  {OnDead: []client.Task{{Payload: patternBytes(5 << 20)}}},
+		"a broadcast cannot": {Payload: patternBytes(5 << 20), Broadcast: new(client.Broadcast)},
 	} {
 		if _, err := m.Client().SubmitAsync(t.Context(), large).Result(); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -127,7 +127,7 @@ func TestLargeValuesNameTheirLimits(t *testing.T) {
 
 func TestLargeWorkflow(t *testing.T) {
 	child, agent := task.Define[string, string]("child"), task.Define[string, string]("agent")
-	text := func(size int) string { return string(filled(size)) }
+	text := func(size int) string { return string(patternBytes(size)) }
 	for name, maxKept := range map[string]int{"replayed": -1, "kept": 1} {
 		t.Run(name, func(t *testing.T) {
 			var effects atomic.Int64
@@ -142,7 +142,7 @@ func TestLargeWorkflow(t *testing.T) {
 						return "", cmp.Or(err, worker.Permanent(fmt.Errorf("step %d returned %d bytes", i, len(got))))
 					}
 				}
-				first, err := child.Call(ctx, "first", text(justLarge))
+				first, err := child.Call(ctx, "first", text(minLargeBytes))
 				if err != nil {
 					return "", err
 				}
@@ -163,7 +163,7 @@ func TestLargeWorkflow(t *testing.T) {
 			_, err = agent.Wait(t.Context(), m.Client(), r.ID)
 			noError(t, err)
 			got, err := child.Run(t.Context(), m.Client(), "", func(t *client.Task) { t.After = []uint64{r.ID} })
-			wantValue(t, "input", []byte(got), []byte(text(justLarge)+text(1<<20)+"small"+text(200_000)), err)
+			wantValue(t, "input", []byte(got), []byte(text(minLargeBytes)+text(1<<20)+"small"+text(200_000)), err)
 			if effects.Load() != 120 {
 				t.Errorf("120 steps had %d effects", effects.Load())
 			}
@@ -171,7 +171,7 @@ func TestLargeWorkflow(t *testing.T) {
 	}
 }
 
-func TestWorkflowLimitComesBeforeTheEffect(t *testing.T) {
+func TestStepOverSizeLimitIsNotStarted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -179,7 +179,7 @@ func TestWorkflowLimitComesBeforeTheEffect(t *testing.T) {
 	var effects atomic.Int64
 	m.Work(worker.Config{Default: func(ctx context.Context, _ *worker.Task) (_ worker.Result, err error) {
 		for i := 0; err == nil; i++ {
-			_, err = worker.Step(ctx, fmt.Sprint(i), func(context.Context) (string, error) { effects.Add(1); return string(filled(15 << 20)), nil })
+			_, err = worker.Step(ctx, fmt.Sprint(i), func(context.Context) (string, error) { effects.Add(1); return string(patternBytes(15 << 20)), nil })
 		}
 		return worker.Result{}, err
 	}})

@@ -19,11 +19,11 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// seeing calls see with the outcome of each unary call.
-func seeing(see func(reply any, err error)) []grpc.DialOption {
+// observeUnaryCalls calls see with the outcome of each unary call.
+func observeUnaryCalls(observe func(reply any, err error)) []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(ctx, method, req, reply, cc, opts...)
-		see(reply, err)
+		observe(reply, err)
 		return err
 	})}
 }
@@ -35,28 +35,28 @@ func wantReason(t *testing.T, err error, want string) {
 	}
 }
 
-func TestLargeValuesBelowTheirLevel(t *testing.T) {
+func TestLargeValuesFailBelowTheirFeatureLevel(t *testing.T) {
 	m := tasktest.Start(t)
-	older := seeing(func(reply any, _ error) {
+	older := observeUnaryCalls(func(reply any, _ error) {
 		if s, ok := reply.(*taskraftv1.GetStatusResponse); ok {
 			s.Blobs = nil
 		}
 	})
 	m.Work(worker.Config{DialOptions: older, Default: func(context.Context, *worker.Task) (worker.Result, error) {
-		return worker.Result{Data: filled(justLarge)}, nil
+		return worker.Result{Data: patternBytes(minLargeBytes)}, nil
 	}})
 	c, err := client.New(client.Config{Masters: m.Addrs(), DialOptions: older})
 	noError(t, err)
 	defer c.Close()
 	for size, limit := range map[int]string{0: "65536", 5 << 20: "1048576"} {
-		_, err := c.SubmitAsync(t.Context(), client.Task{Payload: filled(size)}).Result()
+		_, err := c.SubmitAsync(t.Context(), client.Task{Payload: patternBytes(size)}).Result()
 		if want := limit + ": up to 16 MiB needs feature level 5"; !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }
 
-func TestLargeResultsNeedNoRoom(t *testing.T) {
+func TestLargeResultsAreAcceptedWhenBlobsAreFull(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -64,31 +64,31 @@ func TestLargeResultsNeedNoRoom(t *testing.T) {
 	c, ctx := m.Client(), t.Context()
 	_, err := c.SetBlobBytes(ctx, 32<<20)
 	noError(t, err)
-	_, err = c.SubmitBatch(ctx, client.Batch{Tasks: []client.Task{{Payload: filled(largest)}, {Payload: filled(largest - 1)}, {Payload: filled(justLarge)}}})
+	_, err = c.SubmitBatch(ctx, client.Batch{Tasks: []client.Task{{Payload: patternBytes(maxLargeBytes)}, {Payload: patternBytes(maxLargeBytes - 1)}, {Payload: patternBytes(minLargeBytes)}}})
 	wantReason(t, err, reason.BlobsFull)
-	if room, err := c.Blobs(ctx); err != nil || room.GetUsed() != 0 {
-		t.Errorf("a batch that can never fit has left %v, %v", room, err)
+	if usage, err := c.Blobs(ctx); err != nil || usage.GetUsed() != 0 {
+		t.Errorf("a batch that can never fit has left %v, %v", usage, err)
 	}
-	_, err = c.SubmitMany(ctx, []client.Task{{Queue: "idle", Payload: filled(largest)}, {Queue: "idle", Payload: filled(largest - 1)}})
+	_, err = c.SubmitMany(ctx, []client.Task{{Queue: "idle", Payload: patternBytes(maxLargeBytes)}, {Queue: "idle", Payload: patternBytes(maxLargeBytes - 1)}})
 	noError(t, err)
-	_, err = c.Submit(ctx, client.Task{Queue: "idle", Payload: filled(justLarge)})
+	_, err = c.Submit(ctx, client.Task{Queue: "idle", Payload: patternBytes(minLargeBytes)})
 	wantReason(t, err, reason.BlobsFull)
 
 	const size = 9 << 20 // two of them exceed the queue's share and its reserve
 	m.Work(worker.Config{TTL: time.Minute, Default: func(_ context.Context, t *worker.Task) (worker.Result, error) {
-		return worker.Result{Data: filled(size + len(t.Payload))}, nil
+		return worker.Result{Data: patternBytes(size + len(t.Payload))}, nil
 	}})
 	for i := range 3 {
 		done, err := c.SubmitAsync(ctx, client.Task{MaxAttempts: 1, Payload: make([]byte, i)}).Result()
-		wantValue(t, "result", done.GetResult(), filled(size+i), err)
+		wantValue(t, "result", done.GetResult(), patternBytes(size+i), err)
 	}
 }
 
-func TestLargeResultThatIsGoneIsNotEmpty(t *testing.T) {
+func TestRemovedLargeResultIsAnError(t *testing.T) {
 	c, ctx := tasktest.Start(t).Client(), t.Context()
 	r, err := c.Submit(ctx, client.Task{})
 	noError(t, err)
-	record, err := c.Load(ctx, &taskraftv1.Task{Id: r.ID, State: taskraftv1.TaskState_SUCCEEDED, ResultBlob: blobref.Of(filled(justLarge))})
+	record, err := c.Load(ctx, &taskraftv1.Task{Id: r.ID, State: taskraftv1.TaskState_SUCCEEDED, ResultBlob: blobref.Of(patternBytes(minLargeBytes))})
 	noError(t, err)
 	_, err = c.LoadResult(ctx, record)
 	wantReason(t, err, reason.BlobGone)

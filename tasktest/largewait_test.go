@@ -21,10 +21,10 @@ import (
 
 const shortTimeout = 3 * time.Second
 
-// shortAttempts shows a worker a timeout that the master has not got, as if the master had extended each attempt.
-type shortAttempts struct{ grpc.ClientStream }
+// shortTimeoutStream shows a worker a timeout that the master has not got, as if the master had extended each attempt.
+type shortTimeoutStream struct{ grpc.ClientStream }
 
-func (s shortAttempts) RecvMsg(m any) error {
+func (s shortTimeoutStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if message, ok := m.(*taskraftv1.MasterMessage); ok {
 		for _, a := range message.GetAssignments() {
@@ -34,7 +34,7 @@ func (s shortAttempts) RecvMsg(m any) error {
 	return err
 }
 
-func TestUploadsOutwaitTheTimeout(t *testing.T) {
+func TestBlockedUploadsOutlastAttemptTimeout(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -51,14 +51,14 @@ func TestUploadsOutwaitTheTimeout(t *testing.T) {
 			}
 		}
 		stream, err := open(ctx, desc, conn, method, options...)
-		return shortAttempts{stream}, err
+		return shortTimeoutStream{stream}, err
 	}
 	m := tasktest.Start(t)
 	m.Work(worker.Config{DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}, Default: func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 		if t.Kind == "result" {
-			return worker.Result{Data: filled(justLarge)}, nil
+			return worker.Result{Data: patternBytes(minLargeBytes)}, nil
 		}
-		data, err := worker.Step(ctx, "large", func(context.Context) ([]byte, error) { return filled(justLarge), nil })
+		data, err := worker.Step(ctx, "large", func(context.Context) ([]byte, error) { return patternBytes(minLargeBytes), nil })
 		if err != nil {
 			return worker.Result{}, err
 		}
@@ -69,6 +69,6 @@ func TestUploadsOutwaitTheTimeout(t *testing.T) {
 		m.Client().SubmitAsync(t.Context(), client.Task{Kind: "step", MaxAttempts: 1}),
 	} {
 		done, err := h.Result()
-		wantValue(t, done.GetSpec().GetKind()+" "+done.GetError(), done.GetResult(), filled(justLarge), err)
+		wantValue(t, done.GetSpec().GetKind()+" "+done.GetError(), done.GetResult(), patternBytes(minLargeBytes), err)
 	}
 }

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	heartbeat   = 300 * time.Millisecond // longer than what asks for a measured disk
-	nodeTimeout = 30 * time.Second       // for a start or an end on a busy machine
+	heartbeatTimeout = 300 * time.Millisecond // longer than what asks for a measured disk
+	startStopTimeout = 30 * time.Second       // for a start or an end on a busy machine
 )
 
 // Config configures a test master.
@@ -38,21 +38,21 @@ type Config struct {
 
 // Master is a single-master cluster that runs in this process.
 type Master struct {
-	cfg       Config
-	temporary bool
-	raft      string // address
-	grpc      string // address
-	ports     []*testport.Port
+	cfg      Config
+	ownsDir  bool
+	raftAddr string // address
+	grpcAddr string // address
+	ports    []*testport.Port
 
-	life     context.Context // ends with Close
-	end      context.CancelFunc
-	skipping sync.WaitGroup // see SkipWaits
-	skipMu   sync.Mutex     // held while the clock is moved
-	skipped  atomic.Int64   // nanoseconds by which the master's clock is ahead
-	jumped   atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
+	closeCtx       context.Context // ends with Close
+	cancelCloseCtx context.CancelFunc
+	skipLoops      sync.WaitGroup // see SkipWaits
+	skipMu         sync.Mutex     // held while the clock is moved
+	skipped        atomic.Int64   // nanoseconds by which the master's clock is ahead
+	jumped         atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
 
 	mu      sync.Mutex
-	run     *server.Server // nil while it is down
+	srv     *server.Server // nil while it is down
 	client  *client.Client
 	workers []*Worker
 	closed  bool
@@ -78,9 +78,9 @@ func Open(cfg Config) (*Master, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	m := &Master{cfg: cfg, temporary: cfg.Dir == ""}
-	m.life, m.end = context.WithCancel(context.Background())
-	if m.temporary {
+	m := &Master{cfg: cfg, ownsDir: cfg.Dir == ""}
+	m.closeCtx, m.cancelCloseCtx = context.WithCancel(context.Background())
+	if m.ownsDir {
 		dir, err := os.MkdirTemp("", "tasktest-")
 		if err != nil {
 			return nil, fmt.Errorf("start test master: %w", err)
@@ -94,7 +94,7 @@ func Open(cfg Config) (*Master, error) {
 }
 
 func (m *Master) open() error {
-	for _, addr := range []*string{&m.raft, &m.grpc} {
+	for _, addr := range []*string{&m.raftAddr, &m.grpcAddr} {
 		port, err := testport.Reserve()
 		if err != nil {
 			return err
@@ -102,36 +102,36 @@ func (m *Master) open() error {
 		*addr, m.ports = port.Addr, append(m.ports, port)
 	}
 	var err error
-	if m.run, err = m.start(); err != nil {
+	if m.srv, err = m.startServer(); err != nil {
 		return err
 	}
 	m.client, err = client.New(client.Config{Masters: m.Addrs(), Logger: m.cfg.Logger})
 	return err
 }
 
-// start starts the master on its addresses and waits until it leads.
-func (m *Master) start() (*server.Server, error) {
-	node := cluster.DefaultConfig()
-	node.Name, node.DataDir = "n1", filepath.Join(m.cfg.Dir, "n1")
-	node.Bind, node.GRPC = m.raft, m.grpc
-	node.Peers = []cluster.Peer{{Name: node.Name, Raft: m.raft}}
-	node.Heartbeat, node.Version, node.Logger = heartbeat, "tasktest", m.cfg.Logger
-	api := rpc.DefaultConfig()
-	api.Logger = m.cfg.Logger
+// startServer starts the master on its addresses and waits until it leads.
+func (m *Master) startServer() (*server.Server, error) {
+	nodeCfg := cluster.DefaultConfig()
+	nodeCfg.Name, nodeCfg.DataDir = "n1", filepath.Join(m.cfg.Dir, "n1")
+	nodeCfg.Bind, nodeCfg.GRPC = m.raftAddr, m.grpcAddr
+	nodeCfg.Peers = []cluster.Peer{{Name: nodeCfg.Name, Raft: m.raftAddr}}
+	nodeCfg.Heartbeat, nodeCfg.Version, nodeCfg.Logger = heartbeatTimeout, "tasktest", m.cfg.Logger
+	apiCfg := rpc.DefaultConfig()
+	apiCfg.Logger = m.cfg.Logger
 	if m.cfg.MaxPayload > 0 {
-		api.MaxPayload = m.cfg.MaxPayload
+		apiCfg.MaxPayload = m.cfg.MaxPayload
 	}
 	if m.cfg.MaxResult > 0 {
-		api.MaxResult = m.cfg.MaxResult
+		apiCfg.MaxResult = m.cfg.MaxResult
 	}
-	node.PushDialer = rpc.NewPushDialer(api)
-	ctx, cancel := context.WithTimeoutCause(context.Background(), nodeTimeout, fmt.Errorf("not within %s", nodeTimeout))
+	nodeCfg.PushDialer = rpc.NewPushDialer(apiCfg)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), startStopTimeout, fmt.Errorf("not within %s", startStopTimeout))
 	defer cancel()
-	listeners, err := server.Listen(ctx, server.Addrs{GRPC: m.grpc})
+	listeners, err := server.Listen(ctx, server.Addrs{GRPC: m.grpcAddr})
 	if err != nil {
 		return nil, err
 	}
-	s, err := server.Start(ctx, server.Config{Node: node, API: api, HandOver: nodeTimeout}, listeners)
+	s, err := server.Start(ctx, server.Config{Node: nodeCfg, API: apiCfg, HandOver: startStopTimeout}, listeners)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (m *Master) start() (*server.Server, error) {
 		return nil, errors.Join(err, s.Stop())
 	}
 	if m.skipped.Load() > 0 {
-		if err := m.catchUp(ctx, s.Node()); err != nil {
+		if err := m.restoreClock(ctx, s.Node()); err != nil {
 			return nil, errors.Join(err, s.Stop())
 		}
 	}
@@ -163,7 +163,7 @@ func awaitLeadership(ctx context.Context, node *cluster.Node) error {
 }
 
 // Addrs returns the master's gRPC address, in the form that client.Config and worker.Config expect.
-func (m *Master) Addrs() []string { return []string{m.grpc} }
+func (m *Master) Addrs() []string { return []string{m.grpcAddr} }
 
 // Client returns a client of the master. Close closes it.
 func (m *Master) Client() *client.Client { return m.client }
@@ -172,16 +172,16 @@ func (m *Master) Client() *client.Client { return m.client }
 func (m *Master) Stop() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.stop()
+	return m.stopLocked()
 }
 
-func (m *Master) stop() error {
-	r := m.run
-	m.run = nil
-	if r == nil {
+func (m *Master) stopLocked() error {
+	srv := m.srv
+	m.srv = nil
+	if srv == nil {
 		return nil
 	}
-	if err := r.Stop(); err != nil {
+	if err := srv.Stop(); err != nil {
 		return fmt.Errorf("stop test master: %w", err)
 	}
 	return nil
@@ -195,11 +195,11 @@ func (m *Master) Restart() error {
 	if m.closed {
 		return errors.New("restart test master: it is closed")
 	}
-	if err := m.stop(); err != nil {
+	if err := m.stopLocked(); err != nil {
 		return err
 	}
 	var err error
-	if m.run, err = m.start(); err != nil {
+	if m.srv, err = m.startServer(); err != nil {
 		return fmt.Errorf("restart test master: %w", err)
 	}
 	return nil
@@ -207,8 +207,8 @@ func (m *Master) Restart() error {
 
 // Close drains the workers, closes the client and shuts down the master.
 func (m *Master) Close() error {
-	m.end()
-	m.skipping.Wait()
+	m.cancelCloseCtx()
+	m.skipLoops.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
@@ -222,11 +222,11 @@ func (m *Master) Close() error {
 	if m.client != nil {
 		errs = append(errs, m.client.Close())
 	}
-	errs = append(errs, m.stop())
+	errs = append(errs, m.stopLocked())
 	for _, port := range m.ports {
 		port.Release()
 	}
-	if m.temporary {
+	if m.ownsDir {
 		errs = append(errs, os.RemoveAll(m.cfg.Dir))
 	}
 	return errors.Join(errs...)

@@ -20,7 +20,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A master that goes and comes back has what it had, and a worker goes on.
-func TestRestart(t *testing.T) {
+func TestRestartPreservesTasks(t *testing.T) {
 	m := Start(t)
 	c := m.Client()
 	before, err := c.Submit(t.Context(), client.Task{Queue: "q", Payload: []byte("before")})
@@ -60,9 +60,9 @@ func TestStoppedMasterKeepsItsPorts(t *testing.T) {
 	if err := m.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	for _, addr := range []string{m.raft, m.grpc} {
+	for _, addr := range []string{m.raftAddr, m.grpcAddr} {
 		dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
-		if _, err := dialer.Dial("tcp", m.grpc); !errors.Is(err, syscall.EADDRINUSE) {
+		if _, err := dialer.Dial("tcp", m.grpcAddr); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("bind %s: got %v, want the address to be in use", addr, err)
 		}
 	}
@@ -89,7 +89,7 @@ func TestCloseTwice(t *testing.T) {
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestMaxPayloadIsEnforced(t *testing.T) {
 	m, err := Open(Config{Dir: t.TempDir(), MaxPayload: 10})
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestLimits(t *testing.T) {
 }
 
 // A worker that cannot run returns its error at its stop.
-func TestWorkerError(t *testing.T) {
+func TestWorkerStopReturnsRunError(t *testing.T) {
 	m := Start(t)
 	w := m.Work(worker.Config{Slots: -1, Default: func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }})
 	if err := w.Stop(); err == nil {

@@ -10,9 +10,9 @@ import (
 
 // Worker is a worker that runs in this process.
 type Worker struct {
-	stop func() error
-	life context.Context // ends when it stops
-	id   string
+	stop   func() error
+	runCtx context.Context // ends when it stops
+	id     string
 }
 
 // Work starts a worker that runs until [Worker.Stop] or [Master.Close]. Unset fields of cfg get
@@ -37,14 +37,14 @@ func (m *Master) Work(cfg worker.Config) *Worker {
 		cfg.Logger = m.cfg.Logger
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
+	exited := make(chan error, 1)
 	go func() {
 		defer cancel()
-		ended <- worker.Run(ctx, cfg)
+		exited <- worker.Run(ctx, cfg)
 	}()
-	w := &Worker{life: ctx, id: cfg.ID, stop: sync.OnceValue(func() error {
+	w := &Worker{runCtx: ctx, id: cfg.ID, stop: sync.OnceValue(func() error {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-exited; err != nil {
 			return fmt.Errorf("run worker %s: %w", cfg.ID, err)
 		}
 		return nil
@@ -56,7 +56,7 @@ func (m *Master) Work(cfg worker.Config) *Worker {
 // runningWorkers returns the ids of the workers that have not stopped. Called with mu held.
 func (m *Master) runningWorkers() (ids []string) {
 	for _, w := range m.workers {
-		if w.life.Err() == nil {
+		if w.runCtx.Err() == nil {
 			ids = append(ids, w.id)
 		}
 	}

@@ -17,33 +17,33 @@ import (
 
 // Decode turns a JSON object, as people write it, into a task. What it leaves open it takes
 // from base. doubts are about values that can be read in two ways.
-func Decode(data []byte, base client.Task) (t client.Task, doubts []string, err error) {
-	spec, doubts, err := Parse(data)
+func Decode(data []byte, base client.Task) (t client.Task, warnings []string, err error) {
+	spec, warnings, err := Parse(data)
 	if err != nil {
 		return base, nil, err
 	}
-	return Overlay(base, spec), doubts, nil
+	return Overlay(base, spec), warnings, nil
 }
 
 // Parse is the first half of Decode, and Overlay the second.
-func Parse(data []byte) (spec *taskraftv1.TaskSpec, doubts []string, err error) {
-	if spec, doubts, err = taskinput.ParseTask(data); err != nil {
+func Parse(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
+	if spec, warnings, err = taskinput.ParseTask(data); err != nil {
 		return nil, nil, err
 	}
-	if err := checkSaid("", spec); err != nil {
+	if err := checkRepresentable("", spec); err != nil {
 		return nil, nil, err
 	}
-	if at := spec.GetRunAt(); at != nil && time.Since(at.AsTime()) > time.Minute {
-		doubts = append(doubts, "run_at: "+at.AsTime().Format(time.RFC3339)+" is in the past: the task can start immediately")
+	if runAt := spec.GetRunAt(); runAt != nil && time.Since(runAt.AsTime()) > time.Minute {
+		warnings = append(warnings, "run_at: "+runAt.AsTime().Format(time.RFC3339)+" is in the past: the task can start immediately")
 	}
-	return spec, doubts, nil
+	return spec, warnings, nil
 }
 
-// checkSaid refuses what a client.Task cannot say, for which zero means not set: a master would
+// checkRepresentable refuses what a client.Task cannot say, for which zero means not set: a master would
 // refuse it, too. Not to expire is what expires_in means without a value.
-func checkSaid(at string, spec *taskraftv1.TaskSpec) error {
-	if why := plainZero(spec); why != "" {
-		return errors.New(at + why)
+func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
+	if problem := plainZero(spec); problem != "" {
+		return errors.New(prefix + problem)
 	}
 	b := spec.GetBackoff()
 	for _, x := range []struct {
@@ -56,27 +56,27 @@ func checkSaid(at string, spec *taskraftv1.TaskSpec) error {
 		{"broadcast.deadline", spec.GetBroadcast().GetDeadline(), "1ms"},
 	} {
 		if x.d != nil && x.d.AsDuration() == 0 {
-			return fmt.Errorf("%s%s: got 0s, want at least %s", at, x.key, x.want)
+			return fmt.Errorf("%s%s: got 0s, want at least %s", prefix, x.key, x.want)
 		}
 	}
 	switch {
 	case spec.GetUniqueUntil() != 0 && spec.GetUniqueKey() == "":
-		return fmt.Errorf("%sunique_until: given without unique_key", at)
+		return fmt.Errorf("%sunique_until: given without unique_key", prefix)
 	case taskraftv1.UniqueUntil_name[int32(spec.GetUniqueUntil())] == "":
-		return fmt.Errorf("%sunique_until: got %d, want terminal or start", at, spec.GetUniqueUntil())
+		return fmt.Errorf("%sunique_until: got %d, want terminal or start", prefix, spec.GetUniqueUntil())
 	case taskraftv1.OnExisting_name[int32(spec.GetOnExisting())] == "":
-		return fmt.Errorf("%son_existing: got %d, want keep or replace", at, spec.GetOnExisting())
+		return fmt.Errorf("%son_existing: got %d, want keep or replace", prefix, spec.GetOnExisting())
 	case spec.GetAtLatest() != nil && spec.GetAtLatest().AsDuration() == 0:
-		return fmt.Errorf("%sat_latest: got 0s, want at least 1ms", at)
+		return fmt.Errorf("%sat_latest: got 0s, want at least 1ms", prefix)
 	case taskraftv1.AfterPolicy_name[int32(spec.GetAfterPolicy())] == "":
-		return fmt.Errorf("%safter_policy: got %d, want cancel or run", at, spec.GetAfterPolicy())
+		return fmt.Errorf("%safter_policy: got %d, want cancel or run", prefix, spec.GetAfterPolicy())
 	}
-	for _, next := range []struct {
+	for _, callbacks := range []struct {
 		key   string
 		tasks []*taskraftv1.TaskSpec
 	}{{"on_success", spec.GetOnSuccess()}, {"on_dead", spec.GetOnDead()}} {
-		for i, t := range next.tasks {
-			if err := checkSaid(fmt.Sprintf("%s%s[%d].", at, next.key, i), t); err != nil {
+		for i, t := range callbacks.tasks {
+			if err := checkRepresentable(fmt.Sprintf("%s%s[%d].", prefix, callbacks.key, i), t); err != nil {
 				return err
 			}
 		}
@@ -122,7 +122,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	if p := spec.GetAfterPolicy(); p != 0 {
 		t.AfterRun = p == taskraftv1.AfterPolicy_AFTER_RUN
 	}
-	t.OnSuccess, t.OnDead = followUps(spec.GetOnSuccess()), followUps(spec.GetOnDead())
+	t.OnSuccess, t.OnDead = toCallbacks(spec.GetOnSuccess()), toCallbacks(spec.GetOnDead())
 	if b := spec.GetBroadcast(); b != nil {
 		t.Broadcast = &client.Broadcast{
 			Selector: b.GetSelector(), Require: int(b.GetRequire()), Deadline: b.GetDeadline().AsDuration(), LateJoiners: b.GetLateJoiners(),
@@ -137,8 +137,8 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	return t
 }
 
-// followUps turns the tasks of a key like on_success into the SDK's.
-func followUps(specs []*taskraftv1.TaskSpec) (out []client.Task) {
+// toCallbacks turns the tasks of a key like on_success into the SDK's.
+func toCallbacks(specs []*taskraftv1.TaskSpec) (out []client.Task) {
 	for _, spec := range specs {
 		out = append(out, Overlay(client.Task{}, spec))
 	}

@@ -13,7 +13,7 @@ import (
 const jsonType = "application/json"
 
 func TestDecode(t *testing.T) {
-	program := func(argv string) client.Task {
+	commandTask := func(argv string) client.Task {
 		return client.Task{Kind: "command", Payload: []byte(`{"argv":` + argv + `}`), ContentType: jsonType}
 	}
 	high := int32(3)
@@ -22,9 +22,9 @@ func TestDecode(t *testing.T) {
 		base, want client.Task
 		doubt      string
 	}{
-		{name: "command line", text: `{"cmd": "echo 'a b' \"\\d\""}`, want: program(`["echo","a b","\\d"]`)},
-		{name: "command line of a follow-up", text: `{"onSuccess": [{"cmd": "echo done"}]}`, want: client.Task{OnSuccess: []client.Task{program(`["echo","done"]`)}}},
-		{name: "program of a follow-up", text: `{"on_dead": [{"argv": ["a"], "payload": null}]}`, want: client.Task{OnDead: []client.Task{program(`["a"]`)}}},
+		{name: "command line", text: `{"cmd": "echo 'a b' \"\\d\""}`, want: commandTask(`["echo","a b","\\d"]`)},
+		{name: "command line of a follow-up", text: `{"onSuccess": [{"cmd": "echo done"}]}`, want: client.Task{OnSuccess: []client.Task{commandTask(`["echo","done"]`)}}},
+		{name: "program of a follow-up", text: `{"on_dead": [{"argv": ["a"], "payload": null}]}`, want: client.Task{OnDead: []client.Task{commandTask(`["a"]`)}}},
 		{name: "camel case", text: `{"after": [1], "afterPolicy": "AFTER_RUN"}`, want: client.Task{After: []uint64{1}, AfterRun: true}},
 		{name: "policy against a flag", text: `{"after_policy": "cancel"}`, base: client.Task{AfterRun: true}},
 		{name: "labels", text: `{"labels": {"tenant": 7, "version": 1.10, "vip": true}}`, want: client.Task{Labels: map[string]string{"tenant": "7", "version": "1.10", "vip": "true"}}},
@@ -38,22 +38,22 @@ func TestDecode(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, doubts, err := Decode([]byte(tt.text), tt.base)
+			got, warnings, err := Decode([]byte(tt.text), tt.base)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(tt.want, got); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
-			if got := strings.Join(doubts, "; "); (got == "") != (tt.doubt == "") || !strings.HasPrefix(got, tt.doubt) {
+			if got := strings.Join(warnings, "; "); (got == "") != (tt.doubt == "") || !strings.HasPrefix(got, tt.doubt) {
 				t.Errorf("doubts %q, want %q", got, tt.doubt)
 			}
 		})
 	}
 }
 
-// TestDecodeLosesNothing: what a client.Task has no place for is refused.
-func TestDecodeLosesNothing(t *testing.T) {
+// TestDecodeRejectsUnrepresentableValues: what a client.Task has no place for is refused.
+func TestDecodeRejectsUnrepresentableValues(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"timeout": 0}`:                                "timeout: got 0s, want at least 1ms",
 		`{"max_attempts": 0}`:                           "max_attempts: got 0, want 1 to 100",

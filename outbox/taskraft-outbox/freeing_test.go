@@ -21,24 +21,24 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// through returns a client whose calls pass by between.
-func through(t *testing.T, c *localcluster.Cluster, between grpc.UnaryClientInterceptor) *client.Client {
+// newInterceptedClient returns a client whose calls pass by between.
+func newInterceptedClient(t *testing.T, c *localcluster.Cluster, interceptor grpc.UnaryClientInterceptor) *client.Client {
 	t.Helper()
-	api, err := client.New(client.Config{Masters: c.Addrs(), DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(between)}})
+	api, err := client.New(client.Config{Masters: c.Addrs(), DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(interceptor)}})
 	must(t, err)
 	t.Cleanup(func() { must(t, api.Close()) })
 	return api
 }
 
-// oneRow is an outbox with one task.
-func oneRow(t *testing.T) (*sql.DB, outbox.Dialect) {
+// newOutboxWithOneRow is an outbox with one task.
+func newOutboxWithOneRow(t *testing.T) (*sql.DB, outbox.Dialect) {
 	t.Helper()
 	db, d := connect(t, databases["sqlite"](t))
 	inTransaction(t, db, true, func(tx *sql.Tx) { must(t, d.Submit(t.Context(), tx, client.Task{Kind: "once"})) })
 	return db, d
 }
 
-func tasks(t *testing.T, api *client.Client) (n int) {
+func countTasks(t *testing.T, api *client.Client) (n int) {
 	t.Helper()
 	for _, err := range api.List(t.Context(), "kind=once", client.WithLinearizable()) {
 		must(t, err)
@@ -47,15 +47,15 @@ func tasks(t *testing.T, api *client.Client) (n int) {
 	return n
 }
 
-// TestLateSubmit ends a relay while its submit is under way. The submit arrives when another relay has
+// TestLateSubmitCreatesNoDuplicate ends a relay while its submit is under way. The submit arrives when another relay has
 // submitted the row and freed its id: it makes no second task.
-func TestLateSubmit(t *testing.T) {
-	c, api := cluster(t)
-	db, d := oneRow(t)
+func TestLateSubmitCreatesNoDuplicate(t *testing.T) {
+	c, api := startCluster(t)
+	db, d := newOutboxWithOneRow(t)
 	ctx, end := context.WithCancel(t.Context())
 	var once sync.Once
 	var arrive func() error
-	hangs := through(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	hangs := newInterceptedClient(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method != taskraftv1.TaskService_SubmitTasks_FullMethodName {
 			return next(ctx, method, req, reply, conn, opts...)
 		}
@@ -70,28 +70,28 @@ func TestLateSubmit(t *testing.T) {
 		return ctx.Err()
 	})
 	must(t, outbox.Relay(ctx, outbox.Config{DB: db, Dialect: d, Client: hangs}))
-	if arrive == nil || count(t, db, waiting) != 1 {
+	if arrive == nil || countRows(t, db, unsentRows) != 1 {
 		t.Fatal("the first relay has not sent the row, or not given it back")
 	}
 
-	relaying(t, db, d, api)
-	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, "the outbox is empty", func() bool { return count(t, db, all) == 0 }))
-	if n := remembered(t, c); n != 0 {
+	startRelay(t, db, d, api)
+	must(t, localcluster.Poll(timeoutContext(t, time.Minute), 50*time.Millisecond, "the outbox is empty", func() bool { return countRows(t, db, allRows) == 0 }))
+	if n := countRequestIDs(t, c); n != 0 {
 		t.Errorf("the masters remember %d request ids, want none", n)
 	}
 	if err := arrive(); leaderconn.Reason(err) != reason.TooLate {
 		t.Errorf("the late submit: %v, want it refused with %s", err, reason.TooLate)
 	}
-	if n := tasks(t, api); n != 1 {
+	if n := countTasks(t, api); n != 1 {
 		t.Error(invariant.Violation("S3", "the row made %d tasks, want 1", n))
 	}
 }
 
-// TestOlderMasters: where masters cannot free ids, a row is one task all the same, and its id is kept.
-func TestOlderMasters(t *testing.T) {
-	c, api := cluster(t)
-	db, d := oneRow(t)
-	relaying(t, db, d, through(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// TestOlderMastersKeepRequestIDs: where masters cannot free ids, a row is one task all the same, and its id is kept.
+func TestOlderMastersKeepRequestIDs(t *testing.T) {
+	c, api := startCluster(t)
+	db, d := newOutboxWithOneRow(t)
+	startRelay(t, db, d, newInterceptedClient(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method == taskraftv1.TaskService_ForgetRequests_FullMethodName {
 			return leaderconntest.Status(codes.FailedPrecondition, reason.LevelRefused, nil)
 		}
@@ -100,8 +100,8 @@ func TestOlderMasters(t *testing.T) {
 		}
 		return next(ctx, method, req, reply, conn, opts...)
 	}))
-	must(t, localcluster.Poll(within(t, 30*time.Second), 50*time.Millisecond, "the outbox is empty", func() bool { return count(t, db, all) == 0 }))
-	if n, ids := tasks(t, api), remembered(t, c); n != 1 || ids != 1 {
+	must(t, localcluster.Poll(timeoutContext(t, 30*time.Second), 50*time.Millisecond, "the outbox is empty", func() bool { return countRows(t, db, allRows) == 0 }))
+	if n, ids := countTasks(t, api), countRequestIDs(t, c); n != 1 || ids != 1 {
 		t.Errorf("%d tasks and %d request ids, want 1 of each", n, ids)
 	}
 }

@@ -64,7 +64,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		if len(args) != 2 {
 			return errors.New("schema: want one of postgres, mysql, sqlite")
 		}
-		dialect, err := dialectOf(args[1])
+		dialect, err := parseDialect(args[1])
 		if err != nil {
 			return err
 		}
@@ -77,37 +77,37 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return errUsage
 		}
 		if flags.NArg() > 0 {
-			return fmt.Errorf("run: got %q, want only flags, such as --database URL", shown(flags.Arg(0)))
+			return fmt.Errorf("run: got %q, want only flags, such as --database URL", redactArg(flags.Arg(0)))
 		}
-		return relay(ctx, cfg)
+		return runRelay(ctx, cfg)
 	}
-	return fmt.Errorf("got %q, want schema or run: see taskraft-outbox help", shown(args[0]))
+	return fmt.Errorf("got %q, want schema or run: see taskraft-outbox help", redactArg(args[0]))
 }
 
-// shown returns the part of a misplaced argument that cannot be a database's password.
-func shown(arg string) string {
+// redactArg returns the part of a misplaced argument that cannot be a database's password.
+func redactArg(arg string) string {
 	if i := strings.IndexAny(arg, ":="); i >= 0 {
 		return arg[:i+1] + "…"
 	}
 	return arg
 }
 
-// settings are the flags of run.
-type settings struct {
-	database, masters, token, key, ca string
-	every, keepIDs                    time.Duration
+// relaySettings are the flags of run.
+type relaySettings struct {
+	database, masters, tokenFile, keyFile, caFile string
+	pollInterval, keepIDs                         time.Duration
 }
 
-func relayFlags() (*settings, *flag.FlagSet) {
-	s := new(settings)
+func relayFlags() (*relaySettings, *flag.FlagSet) {
+	s := new(relaySettings)
 	f := flag.NewFlagSet("run", flag.ContinueOnError)
 	f.StringVar(&s.database, "database", "", "postgres://…, mysql://… or sqlite:FILE [DATABASE_URL]")
 	s.database = os.Getenv("DATABASE_URL") // the help would print a default, with its password
 	f.StringVar(&s.masters, "masters", os.Getenv("TASKRAFT_MASTERS"), "comma-separated gRPC addresses of the masters [TASKRAFT_MASTERS]")
-	f.StringVar(&s.token, "token-file", os.Getenv("TASKRAFT_TOKEN_FILE"), "file with a token that has the submit role [TASKRAFT_TOKEN_FILE]")
-	f.StringVar(&s.ca, "ca-file", os.Getenv("TASKRAFT_CA_FILE"), "file with the output of taskraft key ca, if the token is a JWT [TASKRAFT_CA_FILE]")
-	f.StringVar(&s.key, "cluster-key-file", os.Getenv("TASKRAFT_CLUSTER_KEY_FILE"), "file with the cluster key [TASKRAFT_CLUSTER_KEY_FILE]")
-	f.DurationVar(&s.every, "every", 200*time.Millisecond, "polling interval when the table is empty")
+	f.StringVar(&s.tokenFile, "token-file", os.Getenv("TASKRAFT_TOKEN_FILE"), "file with a token that has the submit role [TASKRAFT_TOKEN_FILE]")
+	f.StringVar(&s.caFile, "ca-file", os.Getenv("TASKRAFT_CA_FILE"), "file with the output of taskraft key ca, if the token is a JWT [TASKRAFT_CA_FILE]")
+	f.StringVar(&s.keyFile, "cluster-key-file", os.Getenv("TASKRAFT_CLUSTER_KEY_FILE"), "file with the cluster key [TASKRAFT_CLUSTER_KEY_FILE]")
+	f.DurationVar(&s.pollInterval, "every", 200*time.Millisecond, "polling interval when the table is empty")
 	f.DurationVar(&s.keepIDs, "keep-ids", time.Minute, "deduplication window: how long a row that reappears still maps to the same task, 10s to 1h")
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
@@ -116,8 +116,8 @@ func relayFlags() (*settings, *flag.FlagSet) {
 	return s, f
 }
 
-func relay(ctx context.Context, s *settings) error {
-	db, err := open(s.database)
+func runRelay(ctx context.Context, s *relaySettings) error {
+	db, err := openDatabase(s.database)
 	if err != nil {
 		return err
 	}
@@ -126,16 +126,16 @@ func relay(ctx context.Context, s *settings) error {
 	// answering after a failover, without the new rows.
 	db.SetMaxOpenConns(1)
 	db.SetConnMaxLifetime(time.Minute)
-	connecting, cancel := context.WithTimeout(ctx, 30*time.Second)
+	connectCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	if err := db.PingContext(connecting); err != nil && !errors.Is(err, errNoFile) { // the relay logs that, and waits
+	if err := db.PingContext(connectCtx); err != nil && !errors.Is(err, errNoSQLiteFile) { // the relay logs that, and waits
 		return fmt.Errorf("connect to the database: %w", withTLSAdvice(err))
 	}
 	if len(db.ignored) > 0 {
 		slog.Info("parameters of the database URL do not apply to a relay", "names", strings.Join(db.ignored, ","))
 	}
 	cfg := client.DefaultConfig()
-	cfg.TokenFile, cfg.ClusterKeyFile, cfg.CAFile, cfg.Logger = s.token, s.key, s.ca, slog.Default()
+	cfg.TokenFile, cfg.ClusterKeyFile, cfg.CAFile, cfg.Logger = s.tokenFile, s.keyFile, s.caFile, slog.Default()
 	if s.masters != "" {
 		cfg.Masters = strings.Split(s.masters, ",")
 	}
@@ -144,5 +144,5 @@ func relay(ctx context.Context, s *settings) error {
 		return err
 	}
 	defer c.Close()
-	return outbox.Relay(ctx, outbox.Config{DB: db.DB, Dialect: db.dialect, SearchPath: db.searchPath, Client: c, Every: s.every, KeepIDs: s.keepIDs})
+	return outbox.Relay(ctx, outbox.Config{DB: db.DB, Dialect: db.dialect, SearchPath: db.searchPath, Client: c, Every: s.pollInterval, KeepIDs: s.keepIDs})
 }

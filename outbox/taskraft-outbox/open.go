@@ -9,9 +9,9 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// dialectOf reads a database's name as people and frameworks write it.
-func dialectOf(name string) (outbox.Dialect, error) {
-	base, _, _ := strings.Cut(fold(name), "+") // SQLAlchemy appends the driver
+// parseDialect reads a database's name as people and frameworks write it.
+func parseDialect(name string) (outbox.Dialect, error) {
+	base, _, _ := strings.Cut(normalizeName(name), "+") // SQLAlchemy appends the driver
 	switch strings.TrimPrefix(base, "pdo") {
 	case "postgres", "postgresql", "pgsql", "psql", "pg", "postgis", "timescale", "timescalegis":
 		return outbox.PostgreSQL, nil
@@ -20,7 +20,7 @@ func dialectOf(name string) (outbox.Dialect, error) {
 	case "sqlite", "sqlite3", "spatialite", "file":
 		return outbox.SQLite, nil
 	}
-	return "", fmt.Errorf("got database %q, want postgres, mysql or sqlite", shown(name))
+	return "", fmt.Errorf("got database %q, want postgres, mysql or sqlite", redactArg(name))
 }
 
 // database is an opened database URL.
@@ -31,9 +31,9 @@ type database struct {
 	ignored    []string // the names of the parameters that are meant for the application
 }
 
-// open opens the database at a URL as frameworks have it in DATABASE_URL. Errors never show the URL,
+// openDatabase opens the database at a URL as frameworks have it in DATABASE_URL. Errors never show the URL,
 // which may have a password.
-func open(address string) (*database, error) {
+func openDatabase(address string) (*database, error) {
 	address = strings.TrimSpace(address)
 	if n := len(address); n > 1 && address[0] == address[n-1] && strings.Contains(`"'`, address[:1]) {
 		address = address[1 : n-1] // docker --env-file keeps the quotes of a .env file
@@ -45,13 +45,13 @@ func open(address string) (*database, error) {
 	if !ok || strings.Contains(scheme, "=") { // a list of KEY=VALUE, which may have a password before its first colon
 		return nil, errors.New("--database: want postgres://…, mysql://… or sqlite:FILE")
 	}
-	dialect, err := dialectOf(scheme)
+	dialect, err := parseDialect(scheme)
 	if err != nil {
 		return nil, err
 	}
 	d := &database{dialect: dialect}
 	rest, query, _ := strings.Cut(rest, "?")
-	if dialect != outbox.SQLite && strayAt(rest, query) {
+	if dialect != outbox.SQLite && hasStrayAtSign(rest, query) {
 		return nil, errors.New("--database: the URL has an @ after its host: percent-encode the password, as in %40 for @, %2F for /, %3F for ? and %23 for #")
 	}
 	p, err := parseParameters(query)
@@ -72,9 +72,9 @@ func open(address string) (*database, error) {
 	return d, nil
 }
 
-// strayAt reports whether a password seems to reach into the URL's path or query. Its middle would
+// hasStrayAtSign reports whether a password seems to reach into the URL's path or query. Its middle would
 // be looked up as a host name, and errors would show its end.
-func strayAt(rest, query string) bool {
+func hasStrayAtSign(rest, query string) bool {
 	rest = strings.TrimPrefix(rest, "//")
 	name, _, _ := strings.Cut(query, "=")
 	end := strings.IndexAny(rest, "/#")

@@ -80,5 +80,5 @@ func mysqlConfig(rest string, p parameters) (*mysql.Config, error) {
 			return nil, err
 		}
 	}
-	return cfg, p.checkRest()
+	return cfg, p.checkRemaining()
 }

@@ -63,11 +63,11 @@ func postgresConfig(rest string, p parameters) (cfg *pgx.ConnConfig, searchPath 
 		return nil, "", errors.New("the parameter hostaddr is not supported: use host")
 	}
 	for _, name := range p.names() {
-		if strings.Contains(name, ".") && !protective.MatchString(fold(name)) { // a custom setting, as row security uses
+		if strings.Contains(name, ".") && !securityParameter.MatchString(normalizeName(name)) { // a custom setting, as row security uses
 			set(name, p.take(name))
 		}
 	}
-	if err := p.checkRest(); err != nil {
+	if err := p.checkRemaining(); err != nil {
 		return nil, "", err
 	}
 	cfg, err = pgx.ParseConfig("postgres:" + rest + "?" + strings.ReplaceAll(query.Encode(), "+", "%20"))

@@ -15,11 +15,11 @@ import (
 	"modernc.org/sqlite"
 )
 
-// errNoFile means that the application has not created its SQLite database yet.
-var errNoFile = errors.New("the SQLite file does not exist")
+// errNoSQLiteFile means that the application has not created its SQLite database yet.
+var errNoSQLiteFile = errors.New("the SQLite file does not exist")
 
 func openSQLite(rest string) (*sql.DB, error) {
-	if _, err := sqliteFile(rest); err != nil && !errors.Is(err, errNoFile) {
+	if _, err := findSQLiteFile(rest); err != nil && !errors.Is(err, errNoSQLiteFile) {
 		return nil, err
 	}
 	return sql.OpenDB(sqliteConnector(rest)), nil
@@ -30,7 +30,7 @@ func openSQLite(rest string) (*sql.DB, error) {
 type sqliteConnector string
 
 func (c sqliteConnector) Connect(context.Context) (driver.Conn, error) {
-	file, err := sqliteFile(string(c))
+	file, err := findSQLiteFile(string(c))
 	if err != nil {
 		return nil, err
 	}
@@ -39,10 +39,10 @@ func (c sqliteConnector) Connect(context.Context) (driver.Conn, error) {
 
 func (sqliteConnector) Driver() driver.Driver { return &sqlite.Driver{} }
 
-// sqliteFile returns the file that the rest of a URL names. Frameworks disagree: sqlite:///app.db is
+// findSQLiteFile returns the file that the rest of a URL names. Frameworks disagree: sqlite:///app.db is
 // absolute in Rails and relative in Django and Symfony, and Prisma's paths begin in its own
 // directory. The first reading under which the file exists applies.
-func sqliteFile(rest string) (string, error) {
+func findSQLiteFile(rest string) (string, error) {
 	path, slashes := strings.CutPrefix(rest, "//")
 	if name := strings.Trim(path, "/"); name == "" || name == ":memory:" {
 		return "", errors.New("want sqlite:FILE: a relay cannot reach a database in another process's memory")
@@ -50,13 +50,13 @@ func sqliteFile(rest string) (string, error) {
 	path = strings.NewReplacer( // Symfony's placeholders
 		"/%kernel.project_dir%", ".", "%kernel.project_dir%", ".", "%kernel.environment%", cmp.Or(os.Getenv("APP_ENV"), "dev"),
 	).Replace(path)
-	readings := []string{path}
+	candidates := []string{path}
 	if relative, ok := strings.CutPrefix(path, "/"); ok && slashes {
-		readings = append(readings, relative)
+		candidates = append(candidates, relative)
 	} else if !ok {
-		readings = append(readings, filepath.Join("prisma", path))
+		candidates = append(candidates, filepath.Join("prisma", path))
 	}
-	for _, file := range readings {
+	for _, file := range candidates {
 		decoded, _ := url.PathUnescape(file) // empty if the file has a % of its own
 		for _, file := range []string{file, decoded} {
 			if _, err := os.Stat(file); err == nil {
@@ -64,5 +64,5 @@ func sqliteFile(rest string) (string, error) {
 			}
 		}
 	}
-	return "", fmt.Errorf("%w: looked for %s", errNoFile, strings.Join(readings, " and "))
+	return "", fmt.Errorf("%w: looked for %s", errNoSQLiteFile, strings.Join(candidates, " and "))
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// describe returns where a URL leads, without connecting.
-func describe(address string) (string, error) {
-	if db, err := open(address); err != nil {
+// describeURL returns where a URL leads, without connecting.
+func describeURL(address string) (string, error) {
+	if db, err := openDatabase(address); err != nil {
 		return "", err
 	} else if err := db.Close(); err != nil {
 		return "", err
@@ -27,7 +27,7 @@ func describe(address string) (string, error) {
 	scheme, rest, _ := strings.Cut(strings.Trim(address, `"`), ":")
 	rest, query, _ := strings.Cut(rest, "?")
 	p, _ := parseParameters(query)
-	switch d, _ := dialectOf(scheme); d {
+	switch d, _ := parseDialect(scheme); d {
 	case outbox.PostgreSQL:
 		c, path, err := postgresConfig(rest, p)
 		return fmt.Sprintf("%s:%s %s %d %s path=%s %v", c.User, c.Password, c.Host, c.Port, c.Database, path, c.RuntimeParams), err
@@ -35,10 +35,10 @@ func describe(address string) (string, error) {
 		c, err := mysqlConfig(rest, p)
 		return fmt.Sprintf("%s:%s %s %s %s", c.User, c.Passwd, c.Net, c.Addr, c.DBName), err
 	}
-	return sqliteFile(rest)
+	return findSQLiteFile(rest)
 }
 
-func TestURLs(t *testing.T) {
+func TestFrameworkURLsAreParsed(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	t.Setenv("APP_ENV", "prod")
@@ -68,7 +68,7 @@ func TestURLs(t *testing.T) {
 		{"file:./dev.db", "prisma/dev.db"},
 		{"sqlite:///%kernel.project_dir%/var/data_%kernel.environment%.db", "var/data_prod.db"},
 	} {
-		if got, err := describe(tt.url); got != tt.want || err != nil {
+		if got, err := describeURL(tt.url); got != tt.want || err != nil {
 			t.Errorf("%s: got %q (%v), want %q", tt.url, got, err, tt.want)
 		}
 	}
@@ -77,10 +77,10 @@ func TestURLs(t *testing.T) {
 // A relay that starts before the application's first migration finds the file wherever that puts it.
 func TestSQLiteFileIsNotCreated(t *testing.T) {
 	t.Chdir(t.TempDir())
-	db, err := open("file:./dev.db")
+	db, err := openDatabase("file:./dev.db")
 	must(t, err)
 	defer db.Close()
-	if err := db.PingContext(t.Context()); !errors.Is(err, errNoFile) || !strings.Contains(err.Error(), "prisma/dev.db") {
+	if err := db.PingContext(t.Context()); !errors.Is(err, errNoSQLiteFile) || !strings.Contains(err.Error(), "prisma/dev.db") {
 		t.Errorf("without a file: got %v, want an error that names it", err)
 	}
 	must(t, os.Mkdir("prisma", 0o700))
@@ -108,7 +108,7 @@ func TestRejectedURLs(t *testing.T) {
 			"sslkey=key.pem":                    "both sslcert and sslkey",
 			"ssl-ca=missing.pem":                "missing.pem",
 		} {
-			_, err := open(scheme + "://u:s3cret@127.0.0.1/app?" + query)
+			_, err := openDatabase(scheme + "://u:s3cret@127.0.0.1/app?" + query)
 			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
 				t.Errorf("%s with %s: got %v, want %s", scheme, query, err, want)
 			}
@@ -119,7 +119,7 @@ func TestRejectedURLs(t *testing.T) {
 func TestUnescapedPasswordIsNotShown(t *testing.T) {
 	for _, scheme := range []string{"postgres", "mysql"} {
 		for _, separator := range "/?#" {
-			_, err := open(scheme + "://u:p@127.0.0.1" + string(separator) + "s3cret@127.0.0.1/app")
+			_, err := openDatabase(scheme + "://u:p@127.0.0.1" + string(separator) + "s3cret@127.0.0.1/app")
 			if err == nil || !strings.Contains(err.Error(), "percent-encode the password") || strings.Contains(err.Error(), "s3cret") {
 				t.Errorf("%s with %c: got %v", scheme, separator, err)
 			}
@@ -128,7 +128,7 @@ func TestUnescapedPasswordIsNotShown(t *testing.T) {
 }
 
 func TestKeywordStringIsNotShown(t *testing.T) {
-	if _, err := open("user=u password=s3cret host=::1"); err == nil || strings.Contains(err.Error(), "s3cret") {
+	if _, err := openDatabase("user=u password=s3cret host=::1"); err == nil || strings.Contains(err.Error(), "s3cret") {
 		t.Errorf("got %v, want an error without the password", err)
 	}
 }
@@ -151,7 +151,7 @@ func TestHelpDoesNotShowTheURL(t *testing.T) {
 }
 
 func TestMySQLNeedsADatabase(t *testing.T) {
-	if _, err := open("mysql://u@127.0.0.1"); err == nil || !strings.Contains(err.Error(), "names no database") {
+	if _, err := openDatabase("mysql://u@127.0.0.1"); err == nil || !strings.Contains(err.Error(), "names no database") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -187,14 +187,14 @@ func TestSystemCAsVerifyTheName(t *testing.T) {
 	}
 }
 
-// certificate writes a self-signed certificate for 127.0.0.1 and its key, where servers can read them.
-func certificate(t *testing.T) (cert, key string) {
+// writeCertificate writes a self-signed certificate for 127.0.0.1 and its key, where servers can read them.
+func writeCertificate(t *testing.T) (cert, key string) {
 	s := httptest.NewUnstartedServer(nil)
 	s.StartTLS()
 	s.Close()
 	der, err := x509.MarshalPKCS8PrivateKey(s.TLS.Certificates[0].PrivateKey)
 	must(t, err)
-	dir, _ := home(t)
+	dir, _ := newServerDir(t)
 	cert, key = dir+"/cert.pem", dir+"/key.pem"
 	must(t, os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o644))
 	must(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600))
@@ -205,16 +205,16 @@ func certificate(t *testing.T) (cert, key string) {
 }
 
 // Each spelling of a TLS parameter has its effect on a real connection.
-func TestTLS(t *testing.T) {
+func TestTLSParametersTakeEffect(t *testing.T) {
 	t.Parallel()
-	cert, key := certificate(t)
+	cert, key := writeCertificate(t)
 	servers := map[string]struct{ address, encrypted string }{
 		"mysql": {
-			mariadbWith(t, "--ssl-cert="+cert, "--ssl-key="+key),
+			startMariaDBWith(t, "--ssl-cert="+cert, "--ssl-key="+key),
 			"SHOW SESSION STATUS WHERE Variable_name = 'Ssl_version' AND Value LIKE 'TLS%'",
 		},
 		"postgres": {
-			postgresWith(t, "-c", "ssl=on", "-c", "ssl_cert_file="+cert, "-c", "ssl_key_file="+key),
+			startPostgresWith(t, "-c", "ssl=on", "-c", "ssl_cert_file="+cert, "-c", "ssl_key_file="+key),
 			"SELECT 1 FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl",
 		},
 	}
@@ -235,7 +235,7 @@ func TestTLS(t *testing.T) {
 			otherName + "?sslca=" + cert:                           "encrypted",
 			otherName + "?sslmode=verify-full&sslrootcert=" + cert: "not localhost",
 		} {
-			if got := transport(t, url, s.encrypted); !strings.Contains(got, want) {
+			if got := probeTransport(t, url, s.encrypted); !strings.Contains(got, want) {
 				t.Errorf("%s: %s: got %s, want %s", name, url, got, want)
 			}
 		}

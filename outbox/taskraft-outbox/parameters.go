@@ -15,8 +15,8 @@ type parameters map[string]parameter
 
 type parameter struct{ name, value string }
 
-// fold makes one word of ssl-mode, ssl_mode and sslMode.
-func fold(word string) string {
+// normalizeName makes one word of ssl-mode, ssl_mode and sslMode.
+func normalizeName(word string) string {
 	return strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(word))
 }
 
@@ -28,10 +28,10 @@ func parseParameters(query string) (parameters, error) {
 	p := parameters{}
 	for name, list := range values {
 		for _, value := range list {
-			if old, ok := p[fold(name)]; ok && old.value != value {
+			if old, ok := p[normalizeName(name)]; ok && old.value != value {
 				return nil, fmt.Errorf("the parameter %s has two values", name)
 			}
-			p[fold(name)] = parameter{name, value}
+			p[normalizeName(name)] = parameter{name, value}
 		}
 	}
 	return p, nil
@@ -41,9 +41,9 @@ func parseParameters(query string) (parameters, error) {
 func (p parameters) take(names ...string) (value string) {
 	for _, name := range names {
 		if value == "" {
-			value = p[fold(name)].value
+			value = p[normalizeName(name)].value
 		}
-		delete(p, fold(name))
+		delete(p, normalizeName(name))
 	}
 	return value
 }
@@ -55,14 +55,14 @@ func (p parameters) names() (names []string) {
 	return names
 }
 
-// protective matches the names of parameters that protect a connection.
-var protective = regexp.MustCompile(`ssl|tls|cert|crypt|secur|verif|gss|cipher|pub(lic)?key|driveroptions|defaultfile`)
+// securityParameter matches the names of parameters that protect a connection.
+var securityParameter = regexp.MustCompile(`ssl|tls|cert|crypt|secur|verif|gss|cipher|pub(lic)?key|driveroptions|defaultfile`)
 
-// checkRest rejects the remaining parameters that must not be ignored. The others configure the
+// checkRemaining rejects the remaining parameters that must not be ignored. The others configure the
 // application's own pool and driver.
-func (p parameters) checkRest() error {
+func (p parameters) checkRemaining() error {
 	for _, name := range p.names() {
-		if protective.MatchString(fold(name)) {
+		if securityParameter.MatchString(normalizeName(name)) {
 			return fmt.Errorf("the parameter %s is not supported: configure TLS with sslmode, sslrootcert, sslcert and sslkey (PEM files)", name)
 		}
 	}

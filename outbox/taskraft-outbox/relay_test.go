@@ -25,15 +25,15 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// cluster starts three masters.
-func cluster(t *testing.T) (*localcluster.Cluster, *client.Client) {
+// startCluster starts three masters.
+func startCluster(t *testing.T) (*localcluster.Cluster, *client.Client) {
 	t.Helper()
 	dir, _, err := localcluster.MakeRunDir(filepath.Join("..", "..", ".data", "outbox"))
 	must(t, err)
 	binary := os.Getenv("E2E_BINARY")
 	if binary == "" {
 		binary = filepath.Join(dir, "taskraft")
-		build(t, "../..", "./cmd/taskraft", binary)
+		buildBinary(t, "../..", "./cmd/taskraft", binary)
 	}
 	c, err := localcluster.NewCluster(binary, dir, 3)
 	must(t, err)
@@ -46,7 +46,7 @@ func cluster(t *testing.T) (*localcluster.Cluster, *client.Client) {
 		must(t, os.RemoveAll(dir))
 	})
 	must(t, c.Start())
-	_, err = c.Leader(within(t, time.Minute))
+	_, err = c.Leader(timeoutContext(t, time.Minute))
 	must(t, err)
 	api, err := client.New(client.Config{Masters: c.Addrs()})
 	must(t, err)
@@ -54,7 +54,7 @@ func cluster(t *testing.T) (*localcluster.Cluster, *client.Client) {
 	return c, api
 }
 
-func build(t *testing.T, dir, pkg, out string) {
+func buildBinary(t *testing.T, dir, pkg, out string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", out, pkg)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
@@ -63,33 +63,33 @@ func build(t *testing.T, dir, pkg, out string) {
 	}
 }
 
-// TestDatabases has the same rows in each of them. When all are tasks, and no submit of them can come
+// TestRelayWithEachDatabase has the same rows in each of them. When all are tasks, and no submit of them can come
 // any more, the masters remember none of their ids.
-func TestDatabases(t *testing.T) {
-	c, api := cluster(t)
+func TestRelayWithEachDatabase(t *testing.T) {
+	c, api := startCluster(t)
 	t.Run("each", func(t *testing.T) {
 		for name, start := range databases {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				address := start(t)
 				db, d := connect(t, address)
-				s := &shop{db: db, dialect: d, api: api, name: name, address: address}
+				s := &testApp{db: db, dialect: d, api: api, name: name, address: address}
 				t.Run("open transactions", s.testOpenTransactions)
 				t.Run("silent connections", s.testSilentConnections)
 				t.Run("no plaintext", s.testNoPlaintext)
 				t.Run("time zone", s.testTimeZone)
 				t.Run("schema", func(t *testing.T) { s.testSchema(t, c) })
 				for range 3 {
-					relaying(t, db, d, api)
+					startRelay(t, db, d, api)
 				}
 				testDatabase(t, db, d, api, name)
 				t.Run("order", s.testOrder)
 				t.Run("unstorable rows", s.testUnstorableRows)
-				must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, "no id is left", func() bool { return count(t, db, all) == 0 }))
+				must(t, localcluster.Poll(timeoutContext(t, time.Minute), 50*time.Millisecond, "no id is left", func() bool { return countRows(t, db, allRows) == 0 }))
 			})
 		}
 	})
-	if n := remembered(t, c); n != 0 {
+	if n := countRequestIDs(t, c); n != 0 {
 		t.Errorf("the masters remember %d request ids, want none", n)
 	}
 }
@@ -113,15 +113,15 @@ func testDatabase(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client
 	if _, err := db.ExecContext(t.Context(), "INSERT INTO taskraft_outbox (task) VALUES ('no JSON')"); err == nil {
 		t.Error("a row that is no JSON was taken")
 	}
-	must(t, localcluster.Poll(within(t, 30*time.Second), 50*time.Millisecond, "one task is left", func() bool { return count(t, db, waiting) == 1 }))
-	var why string
-	must(t, db.QueryRowContext(t.Context(), "SELECT COALESCE(refused, '') FROM taskraft_outbox WHERE "+waiting).Scan(&why))
-	if !strings.Contains(why, "max_attempts") {
-		t.Errorf("refused because of %q, want max_attempts", why)
+	must(t, localcluster.Poll(timeoutContext(t, 30*time.Second), 50*time.Millisecond, "one task is left", func() bool { return countRows(t, db, unsentRows) == 1 }))
+	var cause string
+	must(t, db.QueryRowContext(t.Context(), "SELECT COALESCE(refused, '') FROM taskraft_outbox WHERE "+unsentRows).Scan(&cause))
+	if !strings.Contains(cause, "max_attempts") {
+		t.Errorf("refused because of %q, want max_attempts", cause)
 	}
 	_, err := db.ExecContext(t.Context(), `UPDATE taskraft_outbox SET refused = NULL, task = '{"queue": "`+name+`", "kind": "mended"}' WHERE refused IS NOT NULL`)
 	must(t, err)
-	must(t, localcluster.Poll(within(t, 30*time.Second), 50*time.Millisecond, "no task is left", func() bool { return count(t, db, waiting) == 0 }))
+	must(t, localcluster.Poll(timeoutContext(t, 30*time.Second), 50*time.Millisecond, "no task is left", func() bool { return countRows(t, db, unsentRows) == 0 }))
 
 	got := map[string]int{}
 	for task, err := range api.List(t.Context(), "queue="+name, client.WithLinearizable()) {
@@ -134,8 +134,8 @@ func testDatabase(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client
 	}
 }
 
-// relaying has a relay in this process until the test ends.
-func relaying(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client) {
+// startRelay has a relay in this process until the test ends.
+func startRelay(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client) {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
@@ -161,20 +161,20 @@ func inTransaction(t *testing.T, db *sql.DB, commit bool, change func(*sql.Tx)) 
 
 // Conditions for count.
 const (
-	all     = "1 = 1"
-	waiting = "sent_ids IS NULL" // rows that are no tasks yet
+	allRows    = "1 = 1"
+	unsentRows = "sent_ids IS NULL" // rows that are no tasks yet
 )
 
-func count(t *testing.T, db *sql.DB, which string) (n int) {
+func countRows(t *testing.T, db *sql.DB, condition string) (n int) {
 	t.Helper()
-	must(t, db.QueryRowContext(t.Context(), "SELECT count(*) FROM taskraft_outbox WHERE "+which).Scan(&n))
+	must(t, db.QueryRowContext(t.Context(), "SELECT count(*) FROM taskraft_outbox WHERE "+condition).Scan(&n))
 	return n
 }
 
-// remembered returns how many request ids the masters know.
-func remembered(t *testing.T, c *localcluster.Cluster) int {
+// countRequestIDs returns how many request ids the masters know.
+func countRequestIDs(t *testing.T, c *localcluster.Cluster) int {
 	t.Helper()
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(timeoutContext(t, time.Minute))
 	must(t, err)
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+leader.HTTP+"/metrics", nil)
 	must(t, err)
@@ -192,15 +192,15 @@ func remembered(t *testing.T, c *localcluster.Cluster) int {
 	return n
 }
 
-// TestThroughKills makes 10,000 transactions, rolls half of them back, and kills relays and the
+// TestOneTaskPerCommitDespiteKills makes 10,000 transactions, rolls half of them back, and kills relays and the
 // leader meanwhile: there is one task for each commit, and in the end no request id is remembered.
-func TestThroughKills(t *testing.T) {
+func TestOneTaskPerCommitDespiteKills(t *testing.T) {
 	const transactions, clients = 10_000, 8
-	c, api := cluster(t)
-	address := postgres(t)
+	c, api := startCluster(t)
+	address := startPostgres(t)
 	db, d := connect(t, address)
 	program := filepath.Join(c.Dir(), "taskraft-outbox")
-	build(t, ".", ".", program)
+	buildBinary(t, ".", ".", program)
 	start := func() *localcluster.Process {
 		p, err := localcluster.Start(localcluster.Spec{
 			Name: "relay", Path: program, Dir: c.Dir(), Log: filepath.Join(c.Dir(), "relay.log"),
@@ -219,7 +219,7 @@ func TestThroughKills(t *testing.T) {
 			for n := range transactions / clients {
 				kind := strconv.Itoa(i) + "-" + strconv.Itoa(n)
 				commit := random.IntN(2) == 0
-				if err := transact(t.Context(), db, d, kind, commit); err != nil {
+				if err := submitInTransaction(t.Context(), db, d, kind, commit); err != nil {
 					t.Error(err)
 					return
 				}
@@ -236,23 +236,23 @@ func TestThroughKills(t *testing.T) {
 	relays := []*localcluster.Process{start(), start()}
 	kill := time.NewTicker(500 * time.Millisecond)
 	defer kill.Stop()
-	for i, under := 0, true; under || i < 6; i++ {
+	for i, submitting := 0, true; submitting || i < 6; i++ {
 		select {
 		case <-done:
-			under = false
+			submitting = false
 		case <-kill.C:
 		}
 		must(t, relays[i%2].Kill())
 		relays[i%2] = start()
 		if i%3 == 0 {
-			leader, err := c.Leader(within(t, time.Minute))
+			leader, err := c.Leader(timeoutContext(t, time.Minute))
 			must(t, err)
 			must(t, leader.Kill())
 			must(t, leader.Start())
 		}
 	}
-	must(t, localcluster.Poll(within(t, 2*time.Minute), 100*time.Millisecond, "all rows are tasks", func() bool { return count(t, db, waiting) == 0 }))
-	must(t, localcluster.Poll(within(t, time.Minute), 100*time.Millisecond, "the outbox is empty", func() bool { return count(t, db, all) == 0 }))
+	must(t, localcluster.Poll(timeoutContext(t, 2*time.Minute), 100*time.Millisecond, "all rows are tasks", func() bool { return countRows(t, db, unsentRows) == 0 }))
+	must(t, localcluster.Poll(timeoutContext(t, time.Minute), 100*time.Millisecond, "the outbox is empty", func() bool { return countRows(t, db, allRows) == 0 }))
 	for _, p := range relays {
 		must(t, p.Stop(10*time.Second))
 	}
@@ -264,14 +264,14 @@ func TestThroughKills(t *testing.T) {
 	if !maps.Equal(want, got) {
 		t.Error(invariant.Violation("S1, S3", "%d commits made %d tasks: %s", len(want), len(got), cmp.Diff(want, got)))
 	}
-	ids := remembered(t, c)
+	ids := countRequestIDs(t, c)
 	if ids != 0 {
 		t.Errorf("the masters remember %d request ids, want none", ids)
 	}
 	t.Logf("%d transactions, %d committed, %d tasks, %d request ids left", transactions, len(want), len(got), ids)
 }
 
-func transact(ctx context.Context, db *sql.DB, d outbox.Dialect, kind string, commit bool) error {
+func submitInTransaction(ctx context.Context, db *sql.DB, d outbox.Dialect, kind string, commit bool) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err

@@ -21,9 +21,9 @@ import (
 
 // databases starts an empty database of each kind, and returns its address.
 var databases = map[string]func(*testing.T) string{
-	"postgres":  postgres,
-	"pgbouncer": pgbouncer,
-	"mysql":     mariadb,
+	"postgres":  startPostgres,
+	"pgbouncer": startPgBouncer,
+	"mysql":     startMariaDB,
 	"sqlite": func(t *testing.T) string {
 		file := filepath.Join(t.TempDir(), "app data.db")
 		must(t, os.WriteFile(file, nil, 0o600))
@@ -31,28 +31,28 @@ var databases = map[string]func(*testing.T) string{
 	},
 }
 
-func postgres(t *testing.T) string { return postgresWith(t) }
+func startPostgres(t *testing.T) string { return startPostgresWith(t) }
 
-func postgresWith(t *testing.T, options ...string) string {
-	bin := filepath.Dir(program(t, "initdb", "/usr/lib/postgresql/*/bin"))
-	dir, as := home(t)
-	output(t, dir, append(as, filepath.Join(bin, "initdb"), "--no-sync", "-D", dir+"/data", "-U", "app", "--auth=trust", "--encoding=UTF8", "--locale=C"))
-	port := serve(t, dir, as, func(port string) []string {
+func startPostgresWith(t *testing.T, options ...string) string {
+	bin := filepath.Dir(findProgram(t, "initdb", "/usr/lib/postgresql/*/bin"))
+	dir, runAs := newServerDir(t)
+	mustRun(t, dir, append(runAs, filepath.Join(bin, "initdb"), "--no-sync", "-D", dir+"/data", "-U", "app", "--auth=trust", "--encoding=UTF8", "--locale=C"))
+	port := startServer(t, dir, runAs, func(port string) []string {
 		return append([]string{filepath.Join(bin, "postgres"), "-D", dir + "/data", "-h", "127.0.0.1", "-p", port, "-k", dir, "-c", "max_connections=100"}, options...)
 	})
 	return "postgres://app@127.0.0.1:" + port + "/postgres?sslmode=disable"
 }
 
-// pgbouncer starts PostgreSQL behind PgBouncer in transaction mode, without prepared statements.
-func pgbouncer(t *testing.T) string {
-	server := program(t, "pgbouncer", "/usr/sbin")
-	direct, err := url.Parse(postgres(t))
+// startPgBouncer starts PostgreSQL behind PgBouncer in transaction mode, without prepared statements.
+func startPgBouncer(t *testing.T) string {
+	server := findProgram(t, "pgbouncer", "/usr/sbin")
+	direct, err := url.Parse(startPostgres(t))
 	must(t, err)
 	connect(t, direct.String()) // PgBouncer waits for 15 s after a failed connection
 	version, err := exec.CommandContext(t.Context(), server, "--version").Output()
 	must(t, err)
-	dir, as := home(t)
-	port := serve(t, dir, as, func(port string) []string {
+	dir, runAs := newServerDir(t)
+	port := startServer(t, dir, runAs, func(port string) []string {
 		ini := "[databases]\npostgres = host=127.0.0.1 user=app port=" + direct.Port() + "\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = " + port +
 			"\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\nserver_round_robin = 1\n"
 		if !regexp.MustCompile(`PgBouncer 1\.(1|20)`).Match(version) {
@@ -64,29 +64,29 @@ func pgbouncer(t *testing.T) string {
 	return "postgres://app@127.0.0.1:" + port + "/postgres"
 }
 
-func mariadb(t *testing.T) string { return mariadbWith(t) }
+func startMariaDB(t *testing.T) string { return startMariaDBWith(t) }
 
-// mariadbWith starts MariaDB with options. If the environment variable MYSQLD names MySQL's server, it
+// startMariaDBWith starts MariaDB with options. If the environment variable MYSQLD names MySQL's server, it
 // starts that instead.
-func mariadbWith(t *testing.T, options ...string) string {
-	dir, as := home(t)
+func startMariaDBWith(t *testing.T, options ...string) string {
+	dir, runAs := newServerDir(t)
 	server := os.Getenv("MYSQLD")
 	if server != "" {
-		output(t, dir, append(as, server, "--no-defaults", "--initialize-insecure", "--datadir="+dir+"/data"))
+		mustRun(t, dir, append(runAs, server, "--no-defaults", "--initialize-insecure", "--datadir="+dir+"/data"))
 		must(t, os.WriteFile(dir+"/init.sql", []byte("CREATE DATABASE test;\n"), 0o644))
 		options = append(options, "--mysqlx=OFF", "--init-file="+dir+"/init.sql")
 	} else {
-		server = program(t, "mariadbd", "/usr/sbin")
-		output(t, dir, append(as, program(t, "mariadb-install-db", "/usr/bin"), "--no-defaults", "--auth-root-authentication-method=normal", "--datadir="+dir+"/data"))
+		server = findProgram(t, "mariadbd", "/usr/sbin")
+		mustRun(t, dir, append(runAs, findProgram(t, "mariadb-install-db", "/usr/bin"), "--no-defaults", "--auth-root-authentication-method=normal", "--datadir="+dir+"/data"))
 	}
-	port := serve(t, dir, as, func(port string) []string {
+	port := startServer(t, dir, runAs, func(port string) []string {
 		return append([]string{server, "--no-defaults", "--datadir=" + dir + "/data", "--bind-address=127.0.0.1", "--port=" + port, "--socket=" + dir + "/s"}, options...)
 	})
 	return "mysql://root@127.0.0.1:" + port + "/test"
 }
 
-// program finds a server's program, or skips the test where it is not installed.
-func program(t *testing.T, name, dir string) string {
+// findProgram finds a server's program, or skips the test where it is not installed.
+func findProgram(t *testing.T, name, dir string) string {
 	t.Helper()
 	if path, err := exec.LookPath(name); err == nil {
 		return path
@@ -98,10 +98,10 @@ func program(t *testing.T, name, dir string) string {
 	return slices.Max(found)
 }
 
-// home returns a directory for a server, and the command that runs the server as the directory's
+// newServerDir returns a directory for a server, and the command that runs the server as the directory's
 // owner. Database servers refuse to run as root, so root runs them as nobody. They keep the capability
 // to read any file, because their programs may be in a clone that only root can enter.
-func home(t *testing.T) (dir string, as []string) {
+func newServerDir(t *testing.T) (dir string, runAs []string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "outbox-")
 	must(t, err)
@@ -122,13 +122,13 @@ func home(t *testing.T) (dir string, as []string) {
 	}
 }
 
-// serve runs a server until the test ends, and returns its port once it answers.
-func serve(t *testing.T, dir string, as []string, args func(port string) []string) string {
+// startServer runs a server until the test ends, and returns its port once it answers.
+func startServer(t *testing.T, dir string, runAs []string, args func(port string) []string) string {
 	t.Helper()
 	ports, err := localcluster.FreePorts(1)
 	must(t, err)
 	port := strconv.Itoa(ports[0])
-	all := append(slices.Clone(as), args(port)...)
+	all := append(slices.Clone(runAs), args(port)...)
 	path, err := exec.LookPath(all[0])
 	must(t, err)
 	p, err := localcluster.Start(localcluster.Spec{Name: "database", Path: path, Args: all[1:], Dir: dir, Log: filepath.Join(dir, "log")})
@@ -142,7 +142,7 @@ func serve(t *testing.T, dir string, as []string, args func(port string) []strin
 	return port
 }
 
-func output(t *testing.T, dir string, args []string) {
+func mustRun(t *testing.T, dir string, args []string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 	cmd.Dir = dir
@@ -154,11 +154,11 @@ func output(t *testing.T, dir string, args []string) {
 // connect waits until a database answers, and makes the outbox's table.
 func connect(t *testing.T, address string) (*sql.DB, outbox.Dialect) {
 	t.Helper()
-	opened, err := open(address)
+	opened, err := openDatabase(address)
 	must(t, err)
 	db, d := opened.DB, opened.dialect
 	t.Cleanup(func() { must(t, db.Close()) })
-	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, "the database answers", func() bool {
+	must(t, localcluster.Poll(timeoutContext(t, time.Minute), 50*time.Millisecond, "the database answers", func() bool {
 		return db.PingContext(t.Context()) == nil
 	}))
 	for range 2 { // also when it is there
@@ -168,7 +168,7 @@ func connect(t *testing.T, address string) (*sql.DB, outbox.Dialect) {
 	return db, d
 }
 
-func within(t *testing.T, limit time.Duration) context.Context {
+func timeoutContext(t *testing.T, limit time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, fmt.Errorf("not within %v", limit))
 	t.Cleanup(cancel)

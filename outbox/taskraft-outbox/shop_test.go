@@ -29,8 +29,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// shop is an application with a database, whose queues begin with its name.
-type shop struct {
+// testApp is an application with a database, whose queues begin with its name.
+type testApp struct {
 	db            *sql.DB
 	dialect       outbox.Dialect
 	api           *client.Client
@@ -38,7 +38,7 @@ type shop struct {
 }
 
 // insert adds n rows for a queue, whose kinds count up from first.
-func (s *shop) insert(t *testing.T, tx outbox.Execer, queue string, first, n int) {
+func (s *testApp) insert(t *testing.T, tx outbox.Execer, queue string, first, n int) {
 	t.Helper()
 	values := make([]string, n)
 	for i := range values {
@@ -48,11 +48,11 @@ func (s *shop) insert(t *testing.T, tx outbox.Execer, queue string, first, n int
 	must(t, err)
 }
 
-// kinds waits until a queue has n tasks, and returns their kinds in the order of their submits.
-func (s *shop) kinds(t *testing.T, queue string, n int) (kinds []string) {
+// awaitKinds waits until a queue has n tasks, and returns their kinds in the order of their submits.
+func (s *testApp) awaitKinds(t *testing.T, queue string, n int) (kinds []string) {
 	t.Helper()
 	var found []*taskraftv1.Task
-	must(t, localcluster.Poll(within(t, 2*time.Minute), 100*time.Millisecond, fmt.Sprintf("%s has %d tasks", queue, n), func() bool {
+	must(t, localcluster.Poll(timeoutContext(t, 2*time.Minute), 100*time.Millisecond, fmt.Sprintf("%s has %d tasks", queue, n), func() bool {
 		found = nil
 		for task, err := range s.api.List(t.Context(), "queue="+s.name+"-"+queue, client.WithLinearizable()) {
 			must(t, err)
@@ -67,27 +67,27 @@ func (s *shop) kinds(t *testing.T, queue string, n int) (kinds []string) {
 	return kinds
 }
 
-func (s *shop) wantInOrder(t *testing.T, queue string, n int) {
+func (s *testApp) expectInOrder(t *testing.T, queue string, n int) {
 	t.Helper()
 	want := make([]string, n)
 	for i := range want {
 		want[i] = strconv.Itoa(i)
 	}
-	if diff := cmp.Diff(want, s.kinds(t, queue, n)); diff != "" {
+	if diff := cmp.Diff(want, s.awaitKinds(t, queue, n)); diff != "" {
 		t.Error(invariant.Violation("S1, S3", "tasks of %s, -want +got:\n%s", queue, diff))
 	}
 }
 
-func (s *shop) await(t *testing.T, which string, n int) {
+func (s *testApp) awaitRowCount(t *testing.T, condition string, n int) {
 	t.Helper()
-	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, fmt.Sprintf("%d rows have %s", n, which), func() bool {
-		return count(t, s.db, which) == n
+	must(t, localcluster.Poll(timeoutContext(t, time.Minute), 50*time.Millisecond, fmt.Sprintf("%d rows have %s", n, condition), func() bool {
+		return countRows(t, s.db, condition) == n
 	}))
 }
 
 // A full queue and a rejected row neither hold up nor shuffle other rows, with three relays. The full
 // queue keeps its order too.
-func (s *shop) testOrder(t *testing.T) {
+func (s *testApp) testOrder(t *testing.T) {
 	limit := func(n uint64) {
 		_, err := s.api.UpdateQueue(t.Context(), s.name+"-full", client.QueueSettings{MaxTasks: &n})
 		must(t, err)
@@ -104,18 +104,18 @@ func (s *shop) testOrder(t *testing.T) {
 	for i := range 50 {
 		s.insert(t, s.db, "account", 500+i, 1)
 	}
-	s.wantInOrder(t, "account", 550)
-	s.wantInOrder(t, "full", 3)
+	s.expectInOrder(t, "account", 550)
+	s.expectInOrder(t, "full", 3)
 	limit(1000)
-	s.wantInOrder(t, "full", 905)
-	s.await(t, "refused IS NOT NULL", 5)
+	s.expectInOrder(t, "full", 905)
+	s.awaitRowCount(t, "refused IS NOT NULL", 5)
 	_, err := s.db.ExecContext(t.Context(), "DELETE FROM taskraft_outbox WHERE refused IS NOT NULL")
 	must(t, err)
 }
 
 // A row that is too large to read or to send, or whose error the database cannot store as it is, is refused
 // like any other. Large rows are read a few at a time.
-func (s *shop) testUnstorableRows(t *testing.T) {
+func (s *testApp) testUnstorableRows(t *testing.T) {
 	query, _, err := s.dialect.Insert(client.Task{Kind: "k"})
 	must(t, err)
 	unreadable, payload := 33<<20, 16<<20
@@ -134,15 +134,15 @@ func (s *shop) testUnstorableRows(t *testing.T) {
 			must(t, err)
 		}
 	})
-	s.wantInOrder(t, "large", 5)
-	s.await(t, "refused IS NOT NULL", 4)
+	s.expectInOrder(t, "large", 5)
+	s.awaitRowCount(t, "refused IS NOT NULL", 4)
 	_, err = s.db.ExecContext(t.Context(), "DELETE FROM taskraft_outbox WHERE refused IS NOT NULL")
 	must(t, err)
 }
 
 // Rows become tasks and are deleted while transactions with rows before, between and after them stay
 // open. MySQL chooses how to read a table by its size, so several sizes are tried.
-func (s *shop) testOpenTransactions(t *testing.T) {
+func (s *testApp) testOpenTransactions(t *testing.T) {
 	if s.dialect == outbox.SQLite {
 		return // it has one writer at a time
 	}
@@ -157,16 +157,16 @@ func (s *shop) testOpenTransactions(t *testing.T) {
 					s.insert(t, s.db, queue, i*n, n)
 				}
 			}
-			relaying(t, s.db, s.dialect, s.api)
-			s.wantInOrder(t, queue, 2*n)
-			s.await(t, waiting, 0)
+			startRelay(t, s.db, s.dialect, s.api)
+			s.expectInOrder(t, queue, 2*n)
+			s.awaitRowCount(t, unsentRows, 0)
 		})
 	}
 }
 
 // After a failover the old connections stay open and silent. Here that happens just before a commit,
 // for which database/sql has no deadline.
-func (s *shop) testSilentConnections(t *testing.T) {
+func (s *testApp) testSilentConnections(t *testing.T) {
 	if s.dialect == outbox.SQLite || s.name == "pgbouncer" {
 		return
 	}
@@ -190,20 +190,20 @@ func (s *shop) testSilentConnections(t *testing.T) {
 	must(t, err)
 	t.Cleanup(proxy.Close)
 	u.Host, u.RawQuery = proxy.Addr(), "sslmode=disable"
-	db, err := open(u.String())
+	db, err := openDatabase(u.String())
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
 	s.insert(t, s.db, "failover", 0, 2)
-	relaying(t, db.DB, s.dialect, s.api)
-	s.wantInOrder(t, "failover", 2)
-	s.await(t, waiting, 0)
+	startRelay(t, db.DB, s.dialect, s.api)
+	s.expectInOrder(t, "failover", 2)
+	s.awaitRowCount(t, unsentRows, 0)
 	if !silenced.Load() {
 		t.Error("no connection went silent")
 	}
 }
 
 // MySQL's times do not depend on the session's time zone.
-func (s *shop) testTimeZone(t *testing.T) {
+func (s *testApp) testTimeZone(t *testing.T) {
 	if s.dialect != outbox.MySQL {
 		return
 	}
@@ -222,13 +222,13 @@ func (s *shop) testTimeZone(t *testing.T) {
 		must(t, err)
 	}
 	s.insert(t, db, "summer", 0, 1)
-	s.await(t, "created_at = '2025-10-26 01:30:00'", 1)
-	relaying(t, db, s.dialect, s.api)
-	s.await(t, fmt.Sprintf("sent_ids IS NOT NULL AND sent_at = %d000", instant), 1)
+	s.awaitRowCount(t, "created_at = '2025-10-26 01:30:00'", 1)
+	startRelay(t, db, s.dialect, s.api)
+	s.awaitRowCount(t, fmt.Sprintf("sent_ids IS NOT NULL AND sent_at = %d000", instant), 1)
 }
 
 // The program finds the table in the schema that Prisma's URL names, also behind PgBouncer.
-func (s *shop) testSchema(t *testing.T, c *localcluster.Cluster) {
+func (s *testApp) testSchema(t *testing.T, c *localcluster.Cluster) {
 	if s.dialect != outbox.PostgreSQL {
 		return
 	}
@@ -247,8 +247,8 @@ func (s *shop) testSchema(t *testing.T, c *localcluster.Cluster) {
 		}, io.Discard)
 	}()
 	defer func() { stop(); must(t, <-ended) }()
-	s.wantInOrder(t, "schema", 2)
-	must(t, localcluster.Poll(within(t, time.Minute), 100*time.Millisecond, "the ids are freed", func() bool {
+	s.expectInOrder(t, "schema", 2)
+	must(t, localcluster.Poll(timeoutContext(t, time.Minute), 100*time.Millisecond, "the ids are freed", func() bool {
 		var n int
 		must(t, s.db.QueryRowContext(t.Context(), `SELECT count(*) FROM "Shop".taskraft_outbox`).Scan(&n))
 		return n == 0
@@ -256,7 +256,7 @@ func (s *shop) testSchema(t *testing.T, c *localcluster.Cluster) {
 }
 
 // testNoPlaintext: a URL that requires TLS does not connect to a server that has none.
-func (s *shop) testNoPlaintext(t *testing.T) {
+func (s *testApp) testNoPlaintext(t *testing.T) {
 	if s.dialect == outbox.SQLite || s.dialect == outbox.MySQL && os.Getenv("MYSQLD") != "" {
 		return // MySQL generates a certificate
 	}
@@ -266,15 +266,15 @@ func (s *shop) testNoPlaintext(t *testing.T) {
 		queries = append(queries, "sslaccept=accept_invalid_certs")
 	}
 	for _, query := range queries {
-		if got := transport(t, address+"?"+query, "SELECT 1"); !strings.Contains(got, "TLS") {
+		if got := probeTransport(t, address+"?"+query, "SELECT 1"); !strings.Contains(got, "TLS") {
 			t.Errorf("%s: got %q, want an error about TLS", query, got)
 		}
 	}
 }
 
-// transport connects, and returns "encrypted" if a query finds a row, "plaintext" if not, or the error.
-func transport(t *testing.T, address, query string) string {
-	db, err := open(address)
+// probeTransport connects, and returns "encrypted" if a query finds a row, "plaintext" if not, or the error.
+func probeTransport(t *testing.T, address, query string) string {
+	db, err := openDatabase(address)
 	must(t, err)
 	defer db.Close()
 	rows, err := db.QueryContext(t.Context(), query)
@@ -290,11 +290,11 @@ func transport(t *testing.T, address, query string) string {
 
 // Queues that the relay's token may not use back off, more of them than fit into a page. The rows behind
 // them become tasks, and so do their own once they are allowed.
-func TestForbiddenQueues(t *testing.T) {
+func TestForbiddenQueuesDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	c, api := cluster(t)
+	c, api := startCluster(t)
 	db, d := connect(t, databases["sqlite"](t))
-	s := &shop{db: db, dialect: d, api: api, name: "shop"}
+	s := &testApp{db: db, dialect: d, api: api, name: "shop"}
 	inTransaction(t, db, true, func(tx *sql.Tx) {
 		for i := range 250 {
 			s.insert(t, tx, "forbidden-"+strconv.Itoa(i), 0, 2)
@@ -303,18 +303,18 @@ func TestForbiddenQueues(t *testing.T) {
 		s.insert(t, tx, "mail", 0, 3)
 	})
 	var allowed atomic.Bool
-	relaying(t, db, d, through(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	startRelay(t, db, d, newInterceptedClient(t, c, func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		m, _ := req.(*taskraftv1.SubmitTasksRequest)
 		if !allowed.Load() && slices.ContainsFunc(m.GetTasks(), func(s *taskraftv1.TaskSpec) bool { return s.GetQueue() != "shop-mail" }) {
 			return leaderconntest.Status(codes.PermissionDenied, reason.NoRight, nil)
 		}
 		return next(ctx, method, req, reply, conn, opts...)
 	}))
-	s.wantInOrder(t, "mail", 3)
-	s.await(t, "refused LIKE 'queue: %'", 1) // no permission would help this row
+	s.expectInOrder(t, "mail", 3)
+	s.awaitRowCount(t, "refused LIKE 'queue: %'", 1) // no permission would help this row
 	_, err := db.ExecContext(t.Context(), "DELETE FROM taskraft_outbox WHERE refused IS NOT NULL")
 	must(t, err)
 	allowed.Store(true)
-	s.await(t, waiting, 0)
-	s.wantInOrder(t, "forbidden-249", 2)
+	s.awaitRowCount(t, unsentRows, 0)
+	s.expectInOrder(t, "forbidden-249", 2)
 }

@@ -42,19 +42,19 @@ var tlsModes = map[string]map[string]tlsMode{
 		"true": tlsRequire, "1": tlsRequire, "false": tlsDisable, "0": tlsDisable,
 		`{"rejectunauthorized":true}`: tlsVerifyFull, `{"rejectunauthorized":false}`: tlsRequire, // mysql2 for Node.js
 	},
-	"sslverifyservercert": boolean(tlsVerifyFull, tlsUnset), // MariaDB
-	"sslverify":           boolean(tlsVerifyFull, tlsUnset), // Rails
-	"sslverifycert":       boolean(tlsVerifyCA, tlsUnset),   // from here on, SQLAlchemy's MySQL drivers
-	"sslverifyidentity":   boolean(tlsVerifyFull, tlsUnset),
-	"sslcheckhostname":    boolean(tlsVerifyFull, tlsRequire),
-	"ssldisabled":         boolean(tlsDisable, tlsUnset),
+	"sslverifyservercert": booleanModes(tlsVerifyFull, tlsUnset), // MariaDB
+	"sslverify":           booleanModes(tlsVerifyFull, tlsUnset), // Rails
+	"sslverifycert":       booleanModes(tlsVerifyCA, tlsUnset),   // from here on, SQLAlchemy's MySQL drivers
+	"sslverifyidentity":   booleanModes(tlsVerifyFull, tlsUnset),
+	"sslcheckhostname":    booleanModes(tlsVerifyFull, tlsRequire),
+	"ssldisabled":         booleanModes(tlsDisable, tlsUnset),
 	"tls": { // Go's MySQL driver
 		"true": tlsVerifyFull, "1": tlsVerifyFull, "false": tlsDisable, "0": tlsDisable, "skipverify": tlsRequire, "preferred": tlsPrefer,
 	},
 }
 
-// boolean returns the values of a parameter that is on or off.
-func boolean(on, off tlsMode) map[string]tlsMode {
+// booleanModes returns the values of a parameter that is on or off.
+func booleanModes(on, off tlsMode) map[string]tlsMode {
 	return map[string]tlsMode{"true": on, "1": on, "false": off, "0": off}
 }
 
@@ -67,21 +67,21 @@ type tlsOptions struct {
 // takeTLS reads the TLS parameters. Of several modes, the strictest applies. A certificate requires
 // TLS, and a CA verification, unless the URL turns them off.
 func (p parameters) takeTLS() (o tlsOptions, err error) {
-	anyCertificate := fold(p["sslaccept"].value) == "acceptinvalidcerts"
+	anyCertificate := normalizeName(p["sslaccept"].value) == "acceptinvalidcerts"
 	var disabledBy, enabledBy string
 	for _, key := range slices.Sorted(maps.Keys(tlsModes)) {
-		given, ok := p[key]
+		param, ok := p[key]
 		if delete(p, key); !ok {
 			continue
 		}
-		mode, ok := tlsModes[key][fold(strings.ReplaceAll(given.value, " ", ""))]
+		mode, ok := tlsModes[key][normalizeName(strings.ReplaceAll(param.value, " ", ""))]
 		switch {
 		case !ok:
-			return o, fmt.Errorf("%s: got %q, which is not a TLS mode: use sslmode=disable, prefer, require, verify-ca or verify-full", given.name, given.value)
+			return o, fmt.Errorf("%s: got %q, which is not a TLS mode: use sslmode=disable, prefer, require, verify-ca or verify-full", param.name, param.value)
 		case mode == tlsDisable:
-			disabledBy = given.name
+			disabledBy = param.name
 		case mode >= tlsRequire:
-			enabledBy = given.name
+			enabledBy = param.name
 		}
 		o.mode = max(o.mode, mode)
 	}
