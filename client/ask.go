@@ -13,21 +13,27 @@ import (
 )
 
 var (
-	// ErrRejected reports that a handler has rejected a request. The [Error] has its reason in Metadata["error"].
+	// ErrRejected reports that a handler has rejected a request from [Client.Ask]. The [Error] has
+	// the handler's reason in Metadata["error"].
 	ErrRejected = errors.New("the request was rejected")
-	// ErrNoAnswer reports that a task has finished or restarted without answering a request, or no longer has the answer.
+	// ErrNoAnswer reports that a task has finished or restarted without answering a request, or no
+	// longer retains the answer.
 	ErrNoAnswer = errors.New("the request has no answer")
 )
 
-// initialAnswerTimeout is how long the call that sends a request also waits for the answer. It is short because a numbered call
-// that is under way holds back later ones.
+// initialAnswerTimeout is how long the AskTask call itself waits for the answer, before Ask
+// continues with reads. It is short because AskTask is a numbered call, and an unfinished numbered
+// call blocks later calls once the call window is full.
 const initialAnswerTimeout = 50 * time.Millisecond
 
-// Ask sends a signal, and waits until the task's handler answers it (see worker.NextRequest). It fails with [ErrRejected] if
-// the handler rejects the request, and with [ErrNoAnswer] if the task finishes first.
+// Ask sends a signal to a task as a request, and waits until the task's handler answers it (see
+// worker.NextRequest). It fails with [ErrRejected] if the handler rejects the request, and with
+// [ErrNoAnswer] if the task finishes first.
 //
-// The request is delivered once, also through a failover. If ctx ends, the request stays with the task: set s.RequestID
-// to be able to ask again for the same answer. It needs feature level 6, and the permission to read the task's result.
+// The request is delivered once, even across a failover. Cancelling ctx does not withdraw the
+// request. Set s.RequestID if you want to call Ask again and receive the same answer.
+//
+// Ask requires feature level 6, and the permission to read the task's result.
 func (c *Client) Ask(ctx context.Context, s Signal) (Value, error) {
 	const op = "ask task"
 	if s.RequestID == "" {

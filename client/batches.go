@@ -16,13 +16,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxChunkBytes is what one message of a batch carries at most, below the masters' 1 MiB.
+// maxChunkBytes is the size at which a batch is split into another stream message. It is well below
+// the masters' message limit of 1 MiB.
 const maxChunkBytes = 512 << 10
 
 // Batch is a group of tasks that are submitted atomically and whose progress is tracked together.
 type Batch struct {
-	Name  string // a display name
-	Tasks []Task // at most 100,000, without RequestID; an empty batch succeeds immediately
+	Name string // a display name
+	// Tasks holds at most 100,000 tasks, none of which may have a RequestID. An empty batch
+	// succeeds immediately.
+	Tasks []Task
 
 	// FollowUp and OnSuccess are callbacks. They are submitted once, in the same log entry in which
 	// the last task finishes. OnSuccess is submitted only if all tasks SUCCEEDED. The restrictions
@@ -45,7 +48,7 @@ type BatchReceipt struct {
 	ID       uint64
 	First    uint64
 	Total    uint64
-	Existing bool   // an earlier batch has the same RequestID
+	Existing bool   // true if an earlier batch has the same RequestID
 	Index    uint64 // the log index; see WithMinIndex
 	Cluster  string // see Receipt.Cluster
 }
@@ -90,7 +93,8 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 	}, nil
 }
 
-// splitRequests cuts the batch into messages, the same each time.
+// splitRequests splits the batch into the messages of a SubmitBatch stream. It generates a request
+// id if the batch has none, so every retry must send the same messages.
 func (b *Batch) splitRequests(tasks []*taskraftv1.TaskSpec) []*taskraftv1.SubmitBatchRequest {
 	id := b.RequestID
 	if id == "" {
@@ -113,7 +117,8 @@ func (b *Batch) splitRequests(tasks []*taskraftv1.TaskSpec) []*taskraftv1.Submit
 	return chunks
 }
 
-// sendBatch makes one try.
+// sendBatch sends the requests over one SubmitBatch stream, and returns the response. It does not
+// retry.
 func sendBatch(ctx context.Context, conn grpc.ClientConnInterface, requests []*taskraftv1.SubmitBatchRequest) (*taskraftv1.SubmitBatchResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -123,7 +128,7 @@ func sendBatch(ctx context.Context, conn grpc.ClientConnInterface, requests []*t
 	}
 	for _, req := range requests {
 		if err := stream.Send(req); errors.Is(err, io.EOF) {
-			break // the answer has the reason
+			break // CloseAndRecv returns the actual error
 		} else if err != nil {
 			return nil, err
 		}
@@ -154,7 +159,8 @@ func (c *Client) Batches(ctx context.Context, opts ...ReadOption) iter.Seq2[*tas
 	})
 }
 
-// iteratePages iterates over the rows of all pages, and ends after the first error.
+// iteratePages iterates over the rows of all pages that fetchPage returns. It stops after the first
+// error.
 func iteratePages[T any](fetchPage func(token string) (rows []T, next string, err error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for token := ""; ; {
@@ -191,8 +197,8 @@ func (c *Client) WaitBatch(ctx context.Context, id uint64) (*taskraftv1.Batch, e
 	}
 }
 
-// CancelBatch cancels the unfinished tasks of a batch and returns their number. The outcome is
-// ACCEPTED, DUPLICATE (already cancelled) or ALREADY_TERMINAL.
+// CancelBatch cancels the unfinished tasks of a batch, and returns how many it cancelled. The
+// outcome is ACCEPTED, DUPLICATE (already cancelled) or ALREADY_TERMINAL.
 func (c *Client) CancelBatch(ctx context.Context, id uint64, reason string) (outcome taskraftv1.Outcome, count uint64, err error) {
 	const op = "cancel batch"
 	if bad := checkText(nil, "reason", reason); bad != nil {

@@ -12,16 +12,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Download returns a blob of a task: an attachment, or a payload or result that a record has only as a reference.
-// If retention has removed it, the call fails with reason.BlobGone.
+// Download returns the contents of one of a task's blobs. id is the task's id, and ref is the
+// blob's reference. The blob is an attachment, or a large payload or result for which the task's
+// record has only a reference. If retention has removed the blob, the call fails with
+// reason.BlobGone.
 func (c *Client) Download(ctx context.Context, id uint64, ref string) ([]byte, error) {
 	var data []byte
 	err := c.resolveBlob(ctx, id, 0, &ref, &data)
 	return data, err
 }
 
-// Load returns a record with its large payload, result and step results in place of their references. A value that
-// retention has removed keeps its reference, in PayloadBlob or ResultBlob. t is not changed.
+// Load downloads the large payload, result and step results of t, and returns a record that has
+// these values in place of their references. A value that retention has removed keeps its
+// reference, in PayloadBlob or ResultBlob. Load does not modify t.
 func (c *Client) Load(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	isLarge := func(s *taskraftv1.Step) bool { return s.GetResultBlob() != "" && !s.GetOmitted() }
 	if t.GetSpec().GetPayloadBlob() == "" && t.GetResultBlob() == "" && !slices.ContainsFunc(t.GetSteps(), isLarge) {
@@ -52,8 +55,8 @@ func (c *Client) Load(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task
 	return t, err
 }
 
-// LoadResult is like [Client.Load] for the result alone, and fails with reason.BlobGone if retention has removed it.
-// It returns the record also with an error.
+// LoadResult is like [Client.Load], but downloads only the result. It fails with reason.BlobGone if
+// retention has removed the result. It returns the record even if it also returns an error.
 func (c *Client) LoadResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if t.GetResultBlob() == "" {
 		return t, nil
@@ -62,7 +65,8 @@ func (c *Client) LoadResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv
 	return t, c.resolveBlob(ctx, t.GetId(), 0, &t.ResultBlob, &t.Result)
 }
 
-// loadAfterRead completes a read of a whole record.
+// loadAfterRead takes the results of a call that has read a task record, and downloads the record's
+// large values. It returns t and err unchanged if the read failed or Config.KeepReferences is set.
 func (c *Client) loadAfterRead(ctx context.Context, t *taskraftv1.Task, err error) (*taskraftv1.Task, error) {
 	if err != nil || c.keepReferences {
 		return t, err
@@ -70,7 +74,9 @@ func (c *Client) loadAfterRead(ctx context.Context, t *taskraftv1.Task, err erro
 	return c.Load(ctx, t)
 }
 
-// loadFinalResult completes the record of a finished task. The result of a failure may be gone: its error says enough.
+// loadFinalResult downloads the large result of a finished task, unless Config.KeepReferences is
+// set. If the task did not succeed, a result that retention has removed is not an error, because
+// the task's own error describes the failure.
 func (c *Client) loadFinalResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if c.keepReferences {
 		return t, nil
@@ -82,7 +88,9 @@ func (c *Client) loadFinalResult(ctx context.Context, t *taskraftv1.Task) (*task
 	return t, err
 }
 
-// resolveBlob replaces a reference, if there is one, with its bytes.
+// resolveBlob downloads the blob with the reference *ref into *data, and clears *ref. It does
+// nothing if *ref is empty. The blob belongs to the task with the given id or, if input is not 0,
+// to that task's input or child with the id input.
 func (c *Client) resolveBlob(ctx context.Context, id, input uint64, ref *string, data *[]byte) (err error) {
 	if *ref == "" {
 		return nil
@@ -96,6 +104,8 @@ func (c *Client) resolveBlob(ctx context.Context, id, input uint64, ref *string,
 	return nil
 }
 
+// ignoreBlobGone returns nil if err reports that retention has removed a blob or its task.
+// Otherwise it returns err.
 func ignoreBlobGone(err error) error {
 	if hasReason(err, reason.BlobGone) || hasReason(err, reason.Forgotten) {
 		return nil

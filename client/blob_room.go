@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Blobs returns the limits for large values and the bytes in use, or nil below feature level 5.
+// Blobs returns the cluster's limits for large values, and the number of bytes in use. It returns
+// nil if the cluster's feature level is below 5.
 func (c *Client) Blobs(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
@@ -18,12 +19,13 @@ func (c *Client) Blobs(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	return s, wrapError("get the status of blobs", err, false)
 }
 
-// SetBlobBytes limits the total size of large values and attachments, and returns the limit now in effect. It is at
-// least 32 MiB, and zero restores the default of 2 GiB. It requires feature level 5.
+// SetBlobBytes limits the total size of large values and attachments, and returns the resulting
+// limit in bytes. The limit is at least 32 MiB, and zero restores the default of 2 GiB. It requires
+// feature level 5.
 func (c *Client) SetBlobBytes(ctx context.Context, limit uint64) (uint64, error) {
 	var resp *taskraftv1.SetRetentionResponse
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if err = c.checkVersion(ctx, conn, feature.Blobs); err == nil { // an older master would reset the number of records
+		if err = c.checkVersion(ctx, conn, feature.Blobs); err == nil { // An older master would ignore BlobBytes, and reset the limit on the number of records instead.
 			resp, err = taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{BlobBytes: &limit})
 		}
 		return err
@@ -32,8 +34,9 @@ func (c *Client) SetBlobBytes(ctx context.Context, limit uint64) (uint64, error)
 	return resp.GetBlobBytes(), wrapError("set the limit for blobs", err, true)
 }
 
-// ReleaseAttachments frees the attachments of SUCCEEDED tasks that you have submitted or may operate, and keeps their
-// records. It ignores other tasks.
+// ReleaseAttachments frees the attachments of the given tasks, and keeps the tasks' records. It
+// applies to SUCCEEDED tasks that you have submitted or have the permission to operate, and ignores
+// all other tasks.
 func (c *Client) ReleaseAttachments(ctx context.Context, ids ...uint64) error {
 	for ids := range slices.Chunk(ids, maxTasksPerCall) {
 		err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {

@@ -16,15 +16,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxUploadRounds is how often one call uploads its blobs. Uploads expire, and a concurrent submit can use them up.
+// maxUploadRounds limits how many times one call uploads its blobs. One round may not be enough,
+// because uploads expire and a concurrent submit can consume them.
 const maxUploadRounds = 50
 
-// minClusterBlobBytes is the lowest limit that a cluster can have for all large values.
+// minClusterBlobBytes is the lowest limit that a cluster can have for the total size of large
+// values.
 const minClusterBlobBytes = 32 << 20
 
-// Upload stores 1 byte to 16 MiB for tasks of a queue, and returns the reference for [Task.Attachments] or
-// [Task.PayloadBlob]. Submit them within 10 minutes, and upload again if that fails with reason.NoBlob. A large
-// Payload is uploaded automatically. It requires feature level 5.
+// Upload stores a blob of 1 byte to 16 MiB for tasks of a queue, and returns a reference to use in
+// [Task.Attachments] or [Task.PayloadBlob]. Submit the tasks within 10 minutes. If the submit fails
+// with reason.NoBlob, upload the blob again. Upload requires feature level 5.
+//
+// You need not call Upload for a large Payload, which is uploaded automatically.
 func (c *Client) Upload(ctx context.Context, queue string, data []byte) (string, error) {
 	const op = "upload"
 	if len(data) == 0 {
@@ -40,6 +44,7 @@ func (c *Client) Upload(ctx context.Context, queue string, data []byte) (string,
 	return ref, nil
 }
 
+// blobUpload is a blob to upload, with its reference and the queue that is charged for it.
 type blobUpload struct {
 	queue, ref string
 	data       []byte
@@ -60,8 +65,9 @@ func (c *Client) uploadAll(ctx context.Context, op string, uploads []blobUpload)
 	}), false)
 }
 
-// checkTotalSize rejects the values of one call if they can never be stored together. Uploading them would only take room
-// from other tasks.
+// checkTotalSize rejects the uploads of one call if their total size exceeds the cluster's limit.
+// The call could never succeed, and its uploads would only take blob capacity away from other
+// tasks.
 func (c *Client) checkTotalSize(ctx context.Context, op string, uploads []blobUpload) error {
 	counted, total := make(map[string]bool), uint64(0)
 	for _, u := range uploads {
@@ -83,12 +89,15 @@ func (c *Client) checkTotalSize(ctx context.Context, op string, uploads []blobUp
 
 // largePayloads are the payloads that a call sends as blobs.
 type largePayloads struct {
-	uploads       []blobUpload
-	hasCallerRefs bool // the call also has references whose bytes the Client lacks
+	uploads []blobUpload
+	// hasCallerRefs is true if the caller has supplied blob references of its own. The Client does
+	// not have their bytes, so it cannot upload them again.
+	hasCallerRefs bool
 }
 
-// extractLargePayloads replaces the payloads that have to be blobs with references. name is their field in errors, where
-// [] gets the index.
+// extractLargePayloads replaces each payload in specs that is too large to send inline with a blob
+// reference, and returns the blobs to upload. fieldName names the payload field in errors, and a
+// "[]" in it is filled with the index of the task.
 func (c *Client) extractLargePayloads(ctx context.Context, op, fieldName string, specs ...*taskraftv1.TaskSpec) (large largePayloads, _ error) {
 	var seen map[[2]string]bool
 	for i, s := range specs {
@@ -121,15 +130,16 @@ func (c *Client) extractLargePayloads(ctx context.Context, op, fieldName string,
 	return large, nil
 }
 
-// blobLimits returns the masters' limits for large values, which it asks for only once.
+// blobLimits returns the masters' limits for large values. They are fetched once, and then cached.
 func (c *Client) blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
 	return c.blobs.Limits(ctx)
 }
 
-// mutateWithBlobs is change for a call that may have large payloads. It uploads them when the masters ask for them, so
-// that rejections and duplicates cost no upload.
+// mutateWithBlobs is like mutate, for a call that may have large payloads. It uploads them only
+// after the masters have reported a missing blob, so that rejected and duplicate calls cost no
+// upload.
 func mutateWithBlobs[Resp positionedResponse](ctx context.Context, c *Client, op string, large largePayloads, call mutation[Resp]) (Resp, error) {
 	if large.hasCallerRefs || large.uploads != nil {
 		ctx = withRequiredLevel(ctx, feature.Blobs)
@@ -149,7 +159,8 @@ func mutateWithBlobs[Resp positionedResponse](ctx context.Context, c *Client, op
 	}
 }
 
-// mayHaveBlobs reports whether a task needs a call of its own, so that no other task waits for its upload.
+// mayHaveBlobs reports whether t may refer to blobs. Such a task is submitted in a separate call,
+// so that no other task waits for its upload.
 func (t *Task) mayHaveBlobs() bool {
 	return len(t.Payload) > blobcall.AlwaysInlineBytes || t.PayloadBlob != "" || len(t.Attachments) > 0
 }

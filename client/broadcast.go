@@ -36,7 +36,8 @@ func (b *Broadcast) spec() *taskraftv1.BroadcastSpec {
 	}
 }
 
-// check returns what is wrong with b beyond what the masters check.
+// check returns the invalid fields of b that the masters cannot detect. prefix is prepended to the
+// field names.
 func (b *Broadcast) check(prefix string) []Field {
 	if b == nil {
 		return nil

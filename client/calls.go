@@ -9,26 +9,27 @@ import (
 )
 
 const (
-	// callWindow is how far call numbers may run ahead of the oldest call under way:
-	// the table remembers as many outcomes per client.
+	// callWindow limits how far call numbers may run ahead of the oldest unfinished call. The state
+	// machine stores that many outcomes for each client.
 	callWindow = 1024
-	// clientIDIdleTimeout is the time without calls after which a new client id is taken:
-	// the table forgets clients after an hour.
+	// clientIDIdleTimeout is the time without calls after which the Client takes a new client id,
+	// because the state machine evicts idle clients after an hour.
 	clientIDIdleTimeout = 30 * time.Minute
 )
 
-// callTracker numbers mutating calls and keeps below which number all are answered.
+// callTracker assigns sequence numbers to mutating calls, so that the masters can deduplicate
+// retries. It also tracks the oldest unfinished call, below which the masters may discard outcomes.
 type callTracker struct {
 	mu             sync.Mutex
-	clientID       []byte // 16 random bytes; replaced, never changed
+	clientID       []byte // 16 random bytes; replaced, but never modified in place
 	nextSeq        uint64
-	oldestPending  uint64                  // every call below is over
-	finished       [callWindow / 64]uint64 // a ring of bits for the numbers from acked on
-	lastStart      time.Time               // when a call last began
-	windowAdvanced chan struct{}           // closed when acked rises; nil when no call waits
+	oldestPending  uint64                  // all calls with lower numbers have finished
+	finished       [callWindow / 64]uint64 // ring buffer with one bit for each call from oldestPending on
+	lastStart      time.Time               // when the latest call started
+	windowAdvanced chan struct{}           // closed when oldestPending rises; nil if no call is waiting
 }
 
-// callNumber is one call's name in the table.
+// callNumber identifies a mutating call in the state machine.
 type callNumber struct {
 	clientID []byte
 	seq      uint64
@@ -40,22 +41,24 @@ func newCallTracker() *callTracker {
 	return c
 }
 
-// newNonce tells a call from an identical one that a copy of this process makes under the same
-// number. It comes from the operating system: a generator in this process would be copied, too.
+// newNonce returns a random number that distinguishes a call from an identical call that a clone of
+// this process makes with the same call number. It uses the operating system's generator, because a
+// generator inside the process would be cloned too.
 func newNonce() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
 	return binary.LittleEndian.Uint64(b[:])
 }
 
+// renewClientID takes a new random client id, and restarts the numbering at 1.
 func (c *callTracker) renewClientID() {
 	c.clientID = make([]byte, 16)
 	rand.Read(c.clientID)
 	c.nextSeq, c.oldestPending, c.finished = 1, 1, [callWindow / 64]uint64{}
 }
 
-// start takes the next number. It waits while the oldest call under way is a
-// whole window behind.
+// start returns the number for a new call. It blocks while the oldest unfinished call is callWindow
+// numbers behind. The caller must pass the sequence number to finish.
 func (c *callTracker) start(ctx context.Context) (callNumber, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +86,7 @@ func (c *callTracker) start(ctx context.Context) (callNumber, error) {
 	return n, nil
 }
 
-// finish notes that the call is over: answered, or given up for good.
+// finish records that a call will not be sent again, because it has a response or was abandoned.
 func (c *callTracker) finish(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -33,7 +33,7 @@ func TestAckedBelowFollowsTheOldestCall(t *testing.T) {
 	}
 }
 
-// The ring of bits is used over and over.
+// The ring buffer of finished calls can be reused many times.
 func TestCallWindowWrapsAround(t *testing.T) {
 	c := newCallTracker()
 	for range 3 * callWindow {
@@ -46,7 +46,8 @@ func TestCallWindowWrapsAround(t *testing.T) {
 	}
 }
 
-// One stuck call stops the others a window later: the table remembers no more.
+// One stuck call blocks new calls once they are a whole window ahead, because the state machine
+// stores no more outcomes than that.
 func TestFullCallWindowBlocksNewCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCallTracker()
@@ -74,7 +75,8 @@ func TestFullCallWindowBlocksNewCalls(t *testing.T) {
 	})
 }
 
-// The table forgets an idle client: a fresh id cannot be mistaken for it.
+// The state machine evicts an idle client, so the client continues with a new id that cannot be
+// confused with the evicted one.
 func TestIdleClientRenewsItsID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCallTracker()

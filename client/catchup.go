@@ -7,14 +7,17 @@ import (
 	"time"
 )
 
-// leaderPollInterval is how often CatchUp asks all masters for their leader, while no leader has answered.
+// leaderPollInterval is how often CatchUp asks all masters who the leader is, while it waits for
+// the leader's response.
 const leaderPollInterval = 100 * time.Millisecond
 
-// CatchUp asks the leader how far the log has come. Every later read of this Client, even a stale one, then
-// includes everything that was acknowledged before the call. CatchUp needs the role watch on some queue.
+// CatchUp fetches the leader's current log index. Every later read by this Client, even a stale
+// one, then includes everything that was acknowledged before CatchUp was called. CatchUp requires
+// the watch role on at least one queue.
 //
-// It reports whether a leader has answered. It gives up as soon as no master knows a reachable leader,
-// and after two seconds at the latest, so that a stale read can follow while the cluster has no quorum.
+// It reports whether a leader has responded. It returns false as soon as no master knows a
+// reachable leader, and after two seconds at the latest, so that you can still make a stale read
+// while the cluster has no quorum.
 func (c *Client) CatchUp(ctx context.Context) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var poller sync.WaitGroup
@@ -27,8 +30,9 @@ func (c *Client) CatchUp(ctx context.Context) bool {
 	return c.fetchLeaderIndex(ctx) != 0
 }
 
-// awaitNoLeader returns when no master knows a reachable leader, or ctx is done. It takes two polls in a
-// row, because the first call to a leader that is only reachable through another master fails.
+// awaitNoLeader blocks until no master knows a reachable leader, or ctx is done. It requires two
+// such polls in a row, because the first call fails if the leader is reachable only through another
+// master.
 func (c *Client) awaitNoLeader(ctx context.Context) {
 	for misses := 0; misses < 2; {
 		select {
@@ -44,8 +48,9 @@ func (c *Client) awaitNoLeader(ctx context.Context) {
 	}
 }
 
-// mayHaveLeader reports whether a master names a leader that has not failed to answer. It asks all masters, because
-// one that is cut off knows no leader, and the others still name a dead leader until their election begins.
+// mayHaveLeader reports whether any master names a leader whose own status call has not failed. It
+// queries all masters, because a partitioned master knows no leader, and the others keep naming a
+// dead leader until their election starts.
 func (c *Client) mayHaveLeader(ctx context.Context) bool {
 	masters := c.Masters()
 	leaders := make([]string, len(masters))

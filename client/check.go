@@ -7,15 +7,15 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/blobcall"
 )
 
-// The masters check every field. Checked here is only what cannot reach them:
-// strings that are not UTF-8 (protobuf refuses them as INTERNAL, which would
-// leave open whether the call took effect), and options that exclude each other.
+// The masters validate every field. The client checks only for errors that cannot reach them:
+// options that exclude each other, and strings that are not UTF-8. Protobuf rejects such strings
+// with INTERNAL, which would leave it unknown whether the call took effect.
 
 func fieldError(name, format string, args ...any) Field {
 	return Field{Name: name, Description: fmt.Sprintf(format, args...)}
 }
 
-// check returns what is wrong with t; prefix stands before the fields' names.
+// check returns the invalid fields of t. prefix is prepended to the field names.
 func (t *Task) check(prefix string) []Field {
 	var bad []Field
 	if t.Delay != 0 && !t.RunAt.IsZero() {
@@ -45,7 +45,9 @@ func (t *Task) checkLargePayload(bad []Field, prefix string) []Field {
 	return bad
 }
 
-// checkInline rejects a value that cannot be a blob, and may be too large to reach the masters' own check.
+// checkInline appends an error to bad if data, which cannot be sent as a blob, may be too large
+// even to reach the masters' own validation. subject names the owner of the data in that error,
+// such as "broadcast", "schedule" or "signal".
 func checkInline(bad []Field, name, subject string, data []byte) []Field {
 	if len(data) <= blobcall.MaxInlineBytes {
 		return bad
@@ -53,10 +55,12 @@ func checkInline(bad []Field, name, subject string, data []byte) []Field {
 	return append(bad, fieldError(name, "got %d bytes, want at most %d with the masters' defaults: a %s cannot have a large payload", len(data), blobcall.AlwaysInlineBytes, subject))
 }
 
-// isText reports whether s is UTF-8. Most of a task's strings are empty, and then it makes no call.
+// isText reports whether s is valid UTF-8. It avoids a function call for the empty string, because
+// most strings of a task are empty.
 func isText(s string) bool { return s == "" || utf8.ValidString(s) }
 
-// checkCollections appends what is wrong with the lists and maps of t, which most tasks do without.
+// checkCollections appends the errors in the lists and maps of t to bad. It is separate from check
+// because most tasks have neither.
 func (t *Task) checkCollections(bad []Field, prefix string) []Field {
 	bad = append(bad, checkCallbacks(prefix+"on_success", t.OnSuccess)...)
 	bad = append(bad, checkCallbacks(prefix+"on_dead", t.OnDead)...)
@@ -73,7 +77,8 @@ func (t *Task) checkCollections(bad []Field, prefix string) []Field {
 	return bad
 }
 
-// checkCallbacks checks a list of callbacks.
+// checkCallbacks returns the invalid fields of a list of callbacks. name is the field name of the
+// list.
 func checkCallbacks(name string, tasks []Task) []Field {
 	var bad []Field
 	for i := range tasks {
@@ -86,7 +91,8 @@ func checkCallbacks(name string, tasks []Task) []Field {
 	return bad
 }
 
-// checkText appends to bad each named string that is not UTF-8.
+// checkText takes pairs of a field name and a value, and appends an error to bad for each value
+// that is not valid UTF-8.
 func checkText(bad []Field, namesAndValues ...string) []Field {
 	for i := 0; i < len(namesAndValues); i += 2 {
 		if !utf8.ValidString(namesAndValues[i+1]) {

@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// mutationRetryTimeout is how long one mutating call is repeated: well under the hour
-	// for which the table remembers a client's outcomes.
+	// mutationRetryTimeout limits how long one mutating call is retried. It is well below the hour
+	// for which the state machine stores a client's outcomes.
 	mutationRetryTimeout = 10 * time.Minute
-	// staleReadTimeout is how long one master may take over a stale read before another
-	// is asked.
+	// staleReadTimeout is how long a stale read initially waits for one master before it tries
+	// another.
 	staleReadTimeout = time.Second
-	// maxClientIDRenewals is how many new client ids one call may take.
+	// maxClientIDRenewals limits how many times one call may switch to a new client id.
 	maxClientIDRenewals = 3
 )
 
@@ -32,19 +32,21 @@ var errRetryTimeout = errors.New("retried for ten minutes without a response")
 // Client is a client of one cluster. It is safe for concurrent use, so one Client per process is
 // enough.
 type Client struct {
-	leaderConn       *leaderconn.Tracker
-	tracker          atomic.Pointer[callTracker]
-	knownLevel       atomic.Uint32        // a feature level that the cluster is known to have
-	tracerProvider   trace.TracerProvider // Config.TracerProvider
-	canReuseMessages bool                 // of sent messages: no DialOptions, whose code may keep them
-	placement        *clusterPlacement    // nil: there is no map of clusters
+	leaderConn     *leaderconn.Tracker
+	tracker        atomic.Pointer[callTracker]
+	knownLevel     atomic.Uint32        // the cluster is known to have at least this feature level
+	tracerProvider trace.TracerProvider // Config.TracerProvider
+	// canReuseMessages is true if a request message may be reused after it has been sent. It is
+	// false with Config.DialOptions, whose code may retain the messages.
+	canReuseMessages bool
+	placement        *clusterPlacement // nil without a cluster map
 
 	blobs          *blobcall.Client
 	keepReferences bool          // Config.KeepReferences
 	callTimeout    time.Duration // Config.CallTimeout
 	onWarning      func(text string)
 
-	closeCtx       context.Context // ends with Close
+	closeCtx       context.Context // cancelled by Close
 	cancelCloseCtx context.CancelFunc
 	batcher        submitBatcher
 	watcher        taskWatcher
@@ -85,7 +87,8 @@ func (c *Client) Close() error {
 }
 
 // Unreachable returns nil while a master is reachable. Otherwise it returns an error that lists
-// each address with the reason. It makes no network call, and calls keep retrying in the meantime.
+// each address with the reason why it is unreachable. It makes no network call, and does not stop
+// other calls from retrying.
 func (c *Client) Unreachable() error { return c.leaderConn.Unreachable() }
 
 // ReadOption sets the consistency of a read.
@@ -96,8 +99,8 @@ type readOptions struct {
 	minIndex    uint64
 }
 
-// WithStale lets any master answer from its local state. The result is still never older than one
-// that this Client has already seen.
+// WithStale lets any master serve the read from its local state, which may lag behind the leader's.
+// The result is still never older than a result that this Client has already received.
 func WithStale() ReadOption {
 	return func(o *readOptions) { o.consistency = taskraftv1.Consistency_STALE }
 }
@@ -122,13 +125,13 @@ func applyReadOptions(defaultConsistency taskraftv1.Consistency, opts []ReadOpti
 	return o
 }
 
-// positionedResponse is implemented by every answer.
+// positionedResponse is a response that carries its log position, as every response does.
 type positionedResponse interface {
 	GetPosition() *taskraftv1.Position
 }
 
-// read makes one read and never returns an answer older than one that was seen
-// when the read began.
+// read performs a read with retries. It never returns a response that is older than the latest log
+// position that the Client had seen when the read started.
 func read[Resp positionedResponse](ctx context.Context, c *Client, op string, o readOptions, call func(context.Context, grpc.ClientConnInterface) (Resp, error)) (Resp, error) {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()
@@ -155,7 +158,7 @@ func read[Resp positionedResponse](ctx context.Context, c *Client, op string, o 
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			err := try(ctx, conn)
-			if time.Since(start) > timeout/2 { // a read that is slow on every master must still finish
+			if time.Since(start) > timeout/2 { // Raise the timeout, so that a read that is slow on every master can still finish.
 				timeout = min(2*timeout, 16*staleReadTimeout)
 			}
 			return err
@@ -166,12 +169,12 @@ func read[Resp positionedResponse](ctx context.Context, c *Client, op string, o 
 	return resp, wrapError(op, err, false)
 }
 
-// mutation sends a mutating call once.
+// mutation sends one try of a mutating call, with the given call id.
 type mutation[Resp positionedResponse] func(context.Context, grpc.ClientConnInterface, *taskraftv1.Call) (Resp, error)
 
-// mutate makes one mutating call. If its number belongs to another call, this process is a copy of
-// another one, such as a restored VM snapshot. The call was not applied then, and is made again under
-// a new client id.
+// mutate performs a mutating call with retries. If the masters report that the call number belongs
+// to a different call, this process is a clone of another one, such as a restored VM snapshot. The
+// call has not been applied in that case, and mutate sends it again with a new client id.
 func mutate[Resp positionedResponse](ctx context.Context, c *Client, op string, call mutation[Resp]) (Resp, error) {
 	ctx, release := c.withCallTimeout(ctx, 0)
 	defer release()
@@ -190,7 +193,8 @@ func mutate[Resp positionedResponse](ctx context.Context, c *Client, op string, 
 	}
 }
 
-// sendNumbered makes a mutating call under one call number, with its retries.
+// sendNumbered takes one call number, and retries the mutating call with that number until it gets
+// a response or ctx is done.
 func sendNumbered[Resp positionedResponse](ctx context.Context, c *Client, tracker *callTracker, op string, call mutation[Resp]) (Resp, error) {
 	var resp Resp
 	n, err := tracker.start(ctx)

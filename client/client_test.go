@@ -25,16 +25,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeState is a fake task table that all masters of a test share: it remembers calls
-// as the real one does.
+// fakeState is a fake state machine that all masters of a test share. It deduplicates calls by
+// their numbers, as the real one does.
 type fakeState struct {
 	cluster *leaderconntest.Cluster
 
 	mu           sync.Mutex
-	ids          map[string]uint64 // by client id and seq
+	ids          map[string]uint64 // task ids, keyed by client id, call number and position in the call
 	calls        []*taskraftv1.Call
 	lastID       uint64
-	dropResponse func(n int) bool // whether to apply the n-th call and lose its answer
+	dropResponse func(n int) bool // reports whether to apply the n-th call, but lose its response and kill the leader
 }
 
 func newFakeState(t *testing.T, masters int) *fakeState {
@@ -68,7 +68,7 @@ func (state *fakeState) handleCall(_ context.Context, m *leaderconntest.Master, 
 	return &taskraftv1.SubmitTaskResponse{Id: ids[0], Position: state.cluster.Position(ids[0])}, nil
 }
 
-// taskID is what the table remembers under a key.
+// taskID returns the task id that is stored under key, and assigns the next id to a new key.
 func (state *fakeState) taskID(key string) uint64 {
 	id, known := state.ids[key]
 	if !known {
@@ -95,7 +95,8 @@ func newClient(t *testing.T, addrs ...string) *Client {
 	return c
 }
 
-// awaitLeader waits until the leader is known: a try on another master would count.
+// awaitLeader waits until c knows the leader, and returns c. Tests that count calls need this,
+// because a try on another master would be counted too.
 func awaitLeader(t *testing.T, c *Client) *Client {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -127,8 +128,8 @@ func TestSubmitNumbersItsCalls(t *testing.T) {
 	}
 }
 
-// The leader applies a submit and dies before it answers: the repeat carries the
-// same number, and the next master returns the first outcome (S3).
+// The leader applies a submit and dies before it responds. The retry carries the same call number,
+// and the next leader returns the first outcome (S3).
 func TestLostResponseDoesNotDuplicateTask(t *testing.T) {
 	state := newFakeState(t, 3)
 	state.dropResponse = func(n int) bool { return n == 2 }
@@ -147,7 +148,7 @@ func TestLostResponseDoesNotDuplicateTask(t *testing.T) {
 	}
 }
 
-// Many callers, and leaders that die in turn with their answers.
+// Concurrent submits create one task each, although several leaders die before they respond.
 func TestConcurrentSubmitsSurviveLeaderKills(t *testing.T) {
 	state := newFakeState(t, 5)
 	state.dropResponse = func(n int) bool { return n%700 == 0 && n <= 2800 }
@@ -192,7 +193,7 @@ func TestCancelledSubmitIsUncertain(t *testing.T) {
 	if c.tracker.Load().ackedBelow() != 2 {
 		t.Fatal("a call that was given up still holds the window")
 	}
-	// The same as a read leaves nothing open.
+	// A cancelled read is not uncertain, because it changes nothing.
 	ctx, cancel = context.WithCancel(t.Context())
 	defer cancel()
 	if _, err := c.Get(ctx, 1); errors.Is(err, ErrUncertain) || !errors.Is(err, context.Canceled) {
@@ -200,7 +201,7 @@ func TestCancelledSubmitIsUncertain(t *testing.T) {
 	}
 }
 
-// A submit that Close cut short may have taken effect.
+// A submit that Close interrupts may have taken effect.
 func TestCloseLeavesASentCallUncertain(t *testing.T) {
 	c := leaderconntest.New(t, 1)
 	c.Lead(c.Masters[0])

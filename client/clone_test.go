@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A copy of a process finds its call numbers taken, and continues under a new client id.
+// A clone of a process finds that its call numbers are taken, and continues with a new client id.
 func TestReusedCallNumberRenewsClientID(t *testing.T) {
 	for name, always := range map[string]bool{"once": false, "always": true} {
 		t.Run(name, func(t *testing.T) {

@@ -52,7 +52,8 @@ func (c *Client) Status(ctx context.Context, addr string) (*taskraftv1.GetStatus
 	})
 }
 
-// callMaster makes one call of op to the one master at addr.
+// callMaster makes one call to the cluster service of the master at addr, without retries. op names
+// the operation in errors.
 func callMaster[R any](c *Client, op, addr string, call func(taskraftv1.ClusterServiceClient) (R, error)) (R, error) {
 	conn, err := c.leaderConn.Conn(addr)
 	if err != nil {
@@ -93,7 +94,7 @@ func (c *Client) StateHash(ctx context.Context, addr string, index uint64) (*tas
 	})
 }
 
-// Members returns all masters as one of them sees them.
+// Members returns all masters of the cluster, as reported by any one master.
 func (c *Client) Members(ctx context.Context) ([]*taskraftv1.Member, error) {
 	resp, err := read(ctx, c, "list members", readOptions{consistency: taskraftv1.Consistency_STALE}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.ListMembersResponse, error) {
 		return taskraftv1.NewClusterServiceClient(conn).ListMembers(ctx, &taskraftv1.ListMembersRequest{})
@@ -109,9 +110,10 @@ func (c *Client) MembersSeenBy(ctx context.Context, addr string) ([]*taskraftv1.
 	return resp.GetMembers(), err
 }
 
-// AddMember adds the master that is waiting to join at a Raft address (host:port). With replace, it
-// takes the place of the member with the same name, whose data is lost. The new member becomes a
-// voter when it has caught up. Calling AddMember again for the same master changes nothing.
+// AddMember adds a master that is waiting to join at a Raft address (host:port). If req.Replace is
+// set, the new master replaces the member with the same name, whose data has been lost. The new
+// member becomes a voter when it has caught up. Calling AddMember again for the same master changes
+// nothing.
 func (c *Client) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest) (*taskraftv1.AddMemberResponse, error) {
 	const op = "add member"
 	bad := checkText(nil, "name", req.GetName())
@@ -133,8 +135,9 @@ func (c *Client) RemoveMember(ctx context.Context, name string) error {
 	return c.removeMember(ctx, name, false)
 }
 
-// ForceRemoveMember is [Client.RemoveMember] even while another master is still copying the archive,
-// stored output or events. What only the removed master has of them is lost.
+// ForceRemoveMember is like [Client.RemoveMember], but proceeds even while another master is still
+// copying the archive, stored output or events. Any of that data that only the removed master has
+// is lost.
 func (c *Client) ForceRemoveMember(ctx context.Context, name string) error {
 	return c.removeMember(ctx, name, true)
 }
@@ -145,7 +148,8 @@ func (c *Client) removeMember(ctx context.Context, name string, force bool) erro
 		return invalidArgument(op, bad...)
 	}
 	err := c.leaderConn.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
-		// The try's own context would end with the leadership that this call may end.
+		// Use the caller's context. The context of the try is cancelled when the leader changes,
+		// which this call can cause.
 		_, err := taskraftv1.NewClusterServiceClient(conn).RemoveMember(ctx, &taskraftv1.RemoveMemberRequest{Name: name, Force: force})
 		return err
 	})
@@ -153,7 +157,7 @@ func (c *Client) removeMember(ctx context.Context, name string, force bool) erro
 }
 
 // Finalize permanently raises the cluster's feature level, and returns the resulting level. With
-// validateOnly, it only checks whether that is possible.
+// validateOnly, it only checks whether the level can be raised.
 func (c *Client) Finalize(ctx context.Context, level uint32, validateOnly bool) (uint32, error) {
 	var out *taskraftv1.FinalizeResponse
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -164,8 +168,9 @@ func (c *Client) Finalize(ctx context.Context, level uint32, validateOnly bool) 
 	return out.GetFeatureLevel(), wrapError("finalize", err, true)
 }
 
-// SetLock makes all masters require TLS, or accept plaintext again. Every member must respond. With
-// validateOnly, it only checks whether the change is possible.
+// SetLock makes all masters require TLS if locked is true, and accept plaintext again if it is
+// false. Every member must respond. With validateOnly, it only checks whether the change is
+// possible.
 func (c *Client) SetLock(ctx context.Context, locked, validateOnly bool) error {
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := taskraftv1.NewClusterServiceClient(conn).SetLock(ctx, &taskraftv1.SetLockRequest{Locked: locked, ValidateOnly: validateOnly})
@@ -187,8 +192,8 @@ func (c *Client) SetRetention(ctx context.Context, count uint64) (uint64, error)
 	return out.GetRetainCount(), wrapError("set the retention", err, true)
 }
 
-// SetArchive sets how long after it finishes a task is kept in the archive. Zero turns the archive off,
-// and deletes it. It requires feature level 4.
+// SetArchive sets how long the archive retains a task after the task has finished. Zero turns the
+// archive off, and deletes its contents. It requires feature level 4.
 func (c *Client) SetArchive(ctx context.Context, retain time.Duration) error {
 	err := c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetArchive(ctx, &taskraftv1.SetArchiveRequest{Retain: durationpb.New(retain)})
@@ -207,7 +212,8 @@ func (c *Client) Transfer(ctx context.Context, to string) (*taskraftv1.LeaderInf
 	}
 	var info *taskraftv1.LeaderInfo
 	err := c.leaderConn.DoOnce(ctx, func(_ context.Context, conn grpc.ClientConnInterface) error {
-		// The try's own context would end with the leadership that this call ends.
+		// Use the caller's context. The context of the try is cancelled when the leader changes,
+		// which this call causes.
 		resp, err := taskraftv1.NewClusterServiceClient(conn).TransferLeadership(ctx, &taskraftv1.TransferLeadershipRequest{To: to})
 		if err != nil {
 			return err

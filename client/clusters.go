@@ -16,7 +16,7 @@ import (
 type Clusters struct {
 	clusterMap *clustermap.Map
 	clients    map[string]*Client
-	single     *Client // without a map: for every queue
+	single     *Client // serves every queue if there is no cluster map
 }
 
 // OpenClusters reads the cluster map in file, usually named by the environment variable
@@ -43,8 +43,8 @@ func OpenClusters(file string, cfg Config) (*Clusters, error) {
 	return cs, nil
 }
 
-// OpenCluster is like [OpenClusters], but opens only one cluster of the map. It needs no
-// credentials for the others.
+// OpenCluster is like [OpenClusters], but opens only the named cluster of the map. It does not
+// require credentials for the other clusters.
 func OpenCluster(file, cluster string, cfg Config) (*Client, error) {
 	clusterMap, err := clustermap.Read(file)
 	if err != nil {
@@ -99,7 +99,8 @@ func (cs *Clusters) Close() error {
 	return errors.Join(errs...)
 }
 
-// clusterPlacement is where a Client stands in a map.
+// clusterPlacement identifies a Client's cluster within a cluster map. Its methods accept a nil
+// receiver, which stands for a Client without a map.
 type clusterPlacement struct {
 	cluster    string
 	clusterMap *clustermap.Map
@@ -119,8 +120,9 @@ func describeCluster(name string) string {
 	return "cluster " + name
 }
 
-// check returns what of a task is in another cluster. What is submitted together, and what follows,
-// is in one log entry.
+// check returns the fields of t that refer to a different cluster. Tasks that are submitted
+// together share one log entry, as do a task's completion and its callbacks, so they must all be in
+// one cluster.
 func (p *clusterPlacement) check(t *Task, prefix string) []Field {
 	var bad []Field
 	if p != nil {
@@ -138,8 +140,8 @@ func (p *clusterPlacement) check(t *Task, prefix string) []Field {
 	return bad
 }
 
-// checkCallbackQueues checks tasks that the masters submit themselves. Their queues may be about to leave
-// the cluster, as long as workers serve them there.
+// checkCallbackQueues checks the queues of callbacks, which the masters submit themselves. Such a
+// queue may be moving to another cluster, as long as workers still serve it in this one.
 func (p *clusterPlacement) checkCallbackQueues(tasks []Task, name string) []Field {
 	if p == nil {
 		return nil
@@ -153,8 +155,8 @@ func (p *clusterPlacement) checkCallbackQueues(tasks []Task, name string) []Fiel
 	return bad
 }
 
-// check returns what is wrong with t, as far as that can be told here; prefix stands before the
-// fields' names.
+// check returns the invalid fields of t that the client can detect, including references to other
+// clusters. prefix is prepended to the field names.
 func (c *Client) check(t *Task, prefix string) []Field {
 	bad := t.check(prefix)
 	if c.placement != nil || t.AfterReceipts != nil {
@@ -163,7 +165,7 @@ func (c *Client) check(t *Task, prefix string) []Field {
 	return bad
 }
 
-// checkTasks checks the tasks of a list.
+// checkTasks returns the invalid fields of a list of tasks. name is the field name of the list.
 func (c *Client) checkTasks(tasks []Task, name string) []Field {
 	var bad []Field
 	for i := range tasks {

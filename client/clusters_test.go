@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// openClusters starts the clusters old and new. The queue moving is about to go from one to the other.
+// openClusters starts two clusters named "old" and "new", and opens a cluster map for them. The
+// queue "moving" is being moved from old to new.
 func openClusters(t *testing.T) (clusters *client.Clusters, oldMaster, newMaster *tasktest.Master) {
 	t.Helper()
 	oldMaster, newMaster = tasktest.Start(t), tasktest.Start(t)
@@ -59,7 +60,7 @@ func TestTasksAreRoutedToTheirQueuesCluster(t *testing.T) {
 	}
 }
 
-// A program that calls one cluster needs no token for the others.
+// A client that calls only one cluster needs no token for the others.
 func TestOpenClusterOpensOnlyOneCluster(t *testing.T) {
 	m, file := tasktest.Start(t), filepath.Join(t.TempDir(), "clusters.json")
 	clusterMap, err := json.Marshal(map[string]any{
@@ -90,7 +91,7 @@ func TestOpenClusterOpensOnlyOneCluster(t *testing.T) {
 	}
 }
 
-// One log entry has all that is submitted together, so nothing of it can be in another cluster.
+// Tasks that are submitted together share one log entry, so none of them can be in another cluster.
 func TestSubmitsCannotSpanClusters(t *testing.T) {
 	clusters, _, _ := openClusters(t)
 	old := clusters.Named("old")
@@ -155,7 +156,7 @@ func TestSubmitsCannotSpanClusters(t *testing.T) {
 	}
 }
 
-// A program that is ready for several clusters needs none.
+// Code that is written for a cluster map also works with a single cluster and no map.
 func TestClustersWithoutAMap(t *testing.T) {
 	m := tasktest.Start(t)
 	clusters, err := client.OpenClusters("", client.Config{Masters: m.Addrs()})

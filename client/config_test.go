@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// However a Config is printed, of its token only the id shows.
+// However a Config is printed, the output has the token's id and not the token.
 func TestConfigHidesItsToken(t *testing.T) {
 	line := trust.NewToken(trust.Pin{1})
 	token, err := trust.ParseToken(line)
@@ -36,7 +36,7 @@ func TestConfigHidesItsToken(t *testing.T) {
 	}
 }
 
-// A token that cannot work is refused before any call, and no error shows it.
+// A token that cannot work is rejected before any call, and no error reveals the token.
 func TestInvalidTokenIsRejectedByNew(t *testing.T) {
 	line := trust.NewToken(trust.Pin{1})
 	file := filepath.Join(t.TempDir(), "token")

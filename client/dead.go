@@ -20,7 +20,7 @@ func (f *DeadFilter) toProto() *taskraftv1.DeadFilter {
 	return &taskraftv1.DeadFilter{Queue: f.Queue, Kind: f.Kind, Group: f.Group}
 }
 
-// check returns what cannot reach the masters.
+// check returns the fields of f that are not valid UTF-8, and so cannot be sent.
 func (f *DeadFilter) check() []Field {
 	kind := ""
 	if f.Kind != nil {
@@ -71,7 +71,8 @@ func (c *Client) RetryDead(ctx context.Context, f DeadFilter) (count uint64, err
 	return c.RetryDeadWith(ctx, f, RetryOptions{})
 }
 
-// RetryDeadWith is like [Client.RetryDead], with options. The count does not include dependents.
+// RetryDeadWith is like [Client.RetryDead], with options. It rejects the options FromStep, Changes
+// and Payload. The count does not include dependents.
 func (c *Client) RetryDeadWith(ctx context.Context, f DeadFilter, o RetryOptions) (count uint64, err error) {
 	const op = "retry dead tasks"
 	if o.FromStep != "" {

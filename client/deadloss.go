@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// PreviewUpdateQueue returns how many dead letters [Client.UpdateQueue] would delete, and changes nothing.
+// PreviewUpdateQueue returns how many dead letters [Client.UpdateQueue] would delete. It changes
+// nothing.
 func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSettings) (deadLetters uint64, err error) {
 	const op = "update queue"
 	m := s.toProto()
@@ -24,8 +25,8 @@ func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSet
 	})
 }
 
-// PreviewResumeQueue returns how many dead letters [Client.ResumeQueue] would delete, and changes nothing. That
-// is more than 0 only if a restore has paused the queue's retention.
+// PreviewResumeQueue returns how many dead letters [Client.ResumeQueue] would delete. It changes
+// nothing. The count is 0 unless a restore has paused the queue's retention.
 func (c *Client) PreviewResumeQueue(ctx context.Context, name string) (deadLetters uint64, err error) {
 	const op = "resume queue"
 	if bad := checkText(nil, "name", name); bad != nil {
@@ -37,7 +38,8 @@ func (c *Client) PreviewResumeQueue(ctx context.Context, name string) (deadLette
 	})
 }
 
-// PreviewRetention returns how many dead letters [Client.SetRetention] would delete, and changes nothing.
+// PreviewRetention returns how many dead letters [Client.SetRetention] would delete. It changes
+// nothing.
 func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetters uint64, err error) {
 	return c.preview(ctx, "set the retention", func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 		resp, err := taskraftv1.NewClusterServiceClient(conn).SetRetention(ctx, &taskraftv1.SetRetentionRequest{RetainCount: count, ValidateOnly: true})
@@ -46,7 +48,8 @@ func (c *Client) PreviewRetention(ctx context.Context, count uint64) (deadLetter
 	})
 }
 
-// preview asks each master for its version first: an older one would ignore validate_only, and make the change.
+// preview makes a validate_only call on the leader. It checks the master's version first, because
+// an older master would ignore validate_only and apply the change.
 func (c *Client) preview(ctx context.Context, op string, call func(context.Context, grpc.ClientConnInterface) (uint64, error)) (n uint64, err error) {
 	err = c.callLeader(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if err = c.checkVersion(ctx, conn, feature.DeadLetterFloor); err == nil {

@@ -9,9 +9,9 @@
 //
 // A [Client] discovers the leader and follows it across failovers. It retries every call until it
 // gets a response or the context is done. A retried call never takes effect twice: each Client has
-// a random id and numbers its calls, and the masters remember the outcomes until the Client
-// acknowledges them. The context is the only timeout, except that a mutating call is retried for at
-// most ten minutes.
+// a random id and numbers its calls, and the masters store the outcomes until the Client
+// acknowledges them. Unless you set [Config.CallTimeout], the context is the only timeout, except
+// that a mutating call is retried for at most ten minutes.
 //
 // To retry a submit safely from another process, or after [ErrUncertain], set an idempotency key in
 // Task.RequestID.
@@ -41,25 +41,25 @@
 //
 // # Source files
 //
-//	config.go         configuration
-//	client.go         start and end, how reads and changes are made
-//	calls.go          call numbers
-//	clusters.go       a Client for each of several clusters
-//	submit.go         one submit
-//	submitbatcher.go  few calls for many submits
-//	resuming.go       callers that the next of these calls waits for
-//	handle.go         one submit and its task, asynchronously
-//	runall.go         many tasks, one iteration over their results
-//	watch.go          one stream for the ends of many tasks
-//	follow.go         one task's states, progress and output
-//	value.go          values that workflows publish
-//	ask.go            requests that they answer
-//	blob_upload.go    large payloads
-//	blob_download.go  large values of records
-//	blob_room.go      the cluster's room for them
-//	events.go         the event log
-//	errors.go         what callers see of errors
-//	ended.go          tasks that ended without success
-//	check.go          what the client checks before a call
-//	tasks.go, batches.go, queues.go, schedules.go, cluster.go …  the calls
+//	config.go          configuration
+//	client.go          New and Close, and the retry loops of reads and mutating calls
+//	call_numbers.go    numbering of mutating calls, for deduplication
+//	clusters.go        one Client for each cluster of a cluster map
+//	submit.go          Submit
+//	submit_batcher.go  combining concurrent submits into few calls
+//	resume_barrier.go  delaying the batcher's next call until its callers have resumed
+//	handle.go          SubmitAsync and Handle
+//	runall.go          RunAll, TryAll and WaitAll
+//	watch.go           the shared stream that reports finished tasks
+//	follow.go          streaming one task's states, progress and output
+//	value.go           values that workflows publish
+//	ask.go             requests that workflows answer
+//	blob_upload.go     uploading large payloads
+//	blob_download.go   downloading the large values of task records
+//	blob_limits.go     the cluster's limits for large values
+//	events.go          the event log
+//	errors.go          error types, and conversion from gRPC errors
+//	ended.go           errors for tasks that finished without success
+//	check.go           client-side validation
+//	tasks.go, batches.go, queues.go, schedules.go, cluster.go …  the other calls, by subject
 package client

@@ -18,14 +18,17 @@ var (
 	// ErrNoLeader reports that no leader was reached before the context was done. Nothing was
 	// changed.
 	ErrNoLeader = errors.New("no leader found")
-	// ErrNoMaster reports that something other than a master answers at every address, and that
+	// ErrNoMaster reports that every address is served by something other than a master, and that
 	// this Client has never reached a master. Retrying does not help. The error also matches
 	// ErrNoLeader.
 	ErrNoMaster = leaderconn.ErrNoMaster
-	// ErrNotTrusted reports that authentication failed. The token is unknown, revoked, expired,
-	// malformed or for another cluster, or the cluster requires a credential and the client has
-	// none, or the client has one and the cluster uses plaintext. Retrying does not help.
-	// With an expired JWT in a token file, a call first waits up to 70 s for a new one.
+	// ErrNotTrusted reports that authentication failed, for one of these reasons:
+	//   - The token is unknown, revoked, expired, malformed or for another cluster.
+	//   - The cluster requires a credential, and the client has none.
+	//   - The client has a credential, and the cluster uses plaintext.
+	//
+	// Retrying does not help. If a token file holds an expired JWT, a call waits up to 70 s for a
+	// new JWT before it fails.
 	ErrNotTrusted = leaderconn.ErrNotTrusted
 	// ErrNotAllowed reports that the token lacks the permission for this call. Retrying does not
 	// help until the token is granted the role. Other calls may succeed.
@@ -53,8 +56,9 @@ type Field struct{ Name, Description string }
 func (e *Error) Error() string { return e.Op + ": " + e.Message }
 
 // Is supports errors.Is. It matches [ErrUncertain] if the call may have taken effect,
-// [ErrNotTrusted] and [ErrNotAllowed] for authentication and permission errors, [ErrRejected] and [ErrNoAnswer]
-// for requests, and the context errors after a timeout.
+// [ErrNotTrusted] and [ErrNotAllowed] for authentication and permission errors, [ErrRejected] and
+// [ErrNoAnswer] for the requests of [Client.Ask], and the context errors after a timeout or a
+// cancellation.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrUncertain:
@@ -78,7 +82,8 @@ func hasReason(err error, want string) bool {
 	return ok && e.Reason == want
 }
 
-// invalidArgument is an Error of this side: the call is not made.
+// invalidArgument returns the Error for a request that the client itself rejects, without sending
+// it.
 func invalidArgument(op string, fields ...Field) error {
 	e := &Error{Op: op, Code: codes.InvalidArgument, Reason: reason.InvalidField, Fields: fields}
 	for i, f := range fields {
@@ -90,7 +95,8 @@ func invalidArgument(op string, fields ...Field) error {
 	return e
 }
 
-// wrapError turns what package leaderconn returns into what callers see.
+// wrapError converts an error of package leaderconn into the error that callers see. Only if
+// isMutation is true can the result match ErrUncertain.
 func wrapError(op string, err error, isMutation bool) error {
 	if err == nil {
 		return nil
@@ -128,12 +134,12 @@ func wrapError(op string, err error, isMutation bool) error {
 	return e
 }
 
-// isUnknownMethod reports whether the server has the service, and lacks the call.
+// isUnknownMethod reports whether the server implements the gRPC service, but not the method.
 func (e *Error) isUnknownMethod() bool {
 	return e.Code == codes.Unimplemented && strings.HasPrefix(e.Message, "unknown method")
 }
 
-// isIndefinite reports whether the answer leaves open what happened.
+// isIndefinite reports whether the error leaves it unknown whether the call took effect.
 func (e *Error) isIndefinite() bool {
 	switch e.Reason {
 	case reason.CallForgotten, reason.OutcomeUnknown, reason.Internal:

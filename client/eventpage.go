@@ -10,9 +10,11 @@ import (
 )
 
 // EventPage returns one page of the events that [Client.Events] would yield. size is at most 1,000,
-// and 0 means 100. Use the page's Next as Since to get the following page. A page can be empty even
-// though more events follow: you have reached the end when no entry before the index of its
-// Position is left. The query's Follow and Limit are ignored.
+// and 0 means 100. The query's Follow and Limit are ignored.
+//
+// To get the following page, set q.Since to the page's Next. A page can be empty even though more
+// events follow. You have reached the end when no log entry before the index in the page's Position
+// remains to be read.
 func (c *Client) EventPage(ctx context.Context, q EventQuery, size int) (*taskraftv1.ListEventsResponse, error) {
 	const op = "read events"
 	bad := checkText(nil, "since", q.Since, "queue", q.Queue, "worker_id", q.Worker)

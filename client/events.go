@@ -22,15 +22,17 @@ import (
 const (
 	Oldest = "oldest" // the oldest event that the master retains
 	Now    = "now"    // only new events
-	// BeforeRestore selects the events of the cluster from whose backup this one was restored.
+	// BeforeRestore selects the events of the original cluster, if this cluster was restored from a
+	// backup.
 	BeforeRestore = "before-restore"
 )
 
 const (
-	// eventStreamIdleTimeout is how long a master may send nothing, not even that nothing
-	// happened, before another is asked.
+	// eventStreamIdleTimeout is how long an event stream may deliver nothing, not even an empty
+	// message, before the reader switches to another master.
 	eventStreamIdleTimeout = 6 * time.Second
-	// maxEventStaleness is how long a master may have been without contact to a leader.
+	// maxEventStaleness is how long a master may have had no contact with a leader, before a reader
+	// that follows the log switches to another master.
 	maxEventStaleness = 5 * time.Second
 )
 
@@ -50,7 +52,8 @@ type EventQuery struct {
 }
 
 // CompactedError reports that no reachable master still retains the events after a cursor. To
-// recover, read the current state of the tasks, and continue from the index of that response.
+// recover, read the current state of the tasks, and then read events from the log index of that
+// response.
 type CompactedError struct {
 	Since  string
 	Oldest uint64 // the oldest log entry whose events some master retains
@@ -101,12 +104,13 @@ func (c *Client) Events(ctx context.Context, q EventQuery) iter.Seq2[*taskraftv1
 	}
 }
 
-// leaderIndexTimeout bounds the search for a leader: without one, any master answers with the
-// events that it has.
+// leaderIndexTimeout limits the search for a leader in fetchLeaderIndex. Without a leader, any
+// master serves the events that it has.
 const leaderIndexTimeout = 2 * time.Second
 
-// fetchLeaderIndex returns the index of an entry that is not before anything acknowledged before
-// the call; 0 when no leader answers soon.
+// fetchLeaderIndex makes a linearizable read, and returns its log index. Everything that was
+// acknowledged before the call is at or below that index. It returns 0 if no leader responds within
+// leaderIndexTimeout.
 func (c *Client) fetchLeaderIndex(ctx context.Context) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, leaderIndexTimeout)
 	defer cancel()
@@ -114,27 +118,28 @@ func (c *Client) fetchLeaderIndex(ctx context.Context) uint64 {
 		return taskraftv1.NewQueueServiceClient(conn).ListQueues(ctx, &taskraftv1.ListQueuesRequest{PageSize: 1, Consistency: taskraftv1.Consistency_LINEARIZABLE})
 	})
 	if err != nil {
-		return 0 // without a leader the caller still gets the events so far
+		return 0 // without a leader, the caller still gets the events so far
 	}
 	return resp.GetPosition().GetIndex()
 }
 
-// eventReader is one Events.
+// eventReader holds the state of one Events iteration, which may span several streams and masters.
 type eventReader struct {
 	c         *Client
 	yield     func(*taskraftv1.Event, error) bool
 	follow    bool
-	req       *taskraftv1.WatchEventsRequest // as the next stream needs it
+	req       *taskraftv1.WatchEventsRequest // advanced after each event, so that a new stream resumes there
 	clusterID string
 
-	compactedMasters map[grpc.ClientConnInterface]bool // masters that do not keep what is next
-	oldestIndex      uint64                            // the lowest that they named
+	compactedMasters map[grpc.ClientConnInterface]bool // masters that no longer retain the next event
+	oldestIndex      uint64                            // the lowest index that those masters retain
 	lastErr          error
 	compacted        *CompactedError
 }
 
-// stream is a leaderconn.Call. Nil means that everything was yielded, that the caller has
-// left the iteration, or that no master has more.
+// stream is a leaderconn.Call that yields the events of one master. It returns nil if all events
+// have been yielded, if the caller has stopped the iteration, or if no master retains the next
+// event.
 func (r *eventReader) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -162,7 +167,8 @@ func (r *eventReader) stream(ctx context.Context, conn grpc.ClientConnInterface)
 	return err
 }
 
-// yieldEvents yields the events of a message.
+// yieldEvents yields the events of one stream message, and advances the cursor. It reports whether
+// the stream should be closed.
 func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool, err error) {
 	id := m.GetPosition().GetClusterId()
 	if r.clusterID != "" && id != r.clusterID {
@@ -185,13 +191,15 @@ func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool,
 	}
 	r.req.Since = m.GetCursor()
 	if r.follow && m.GetPosition().GetAge().AsDuration() > maxEventStaleness {
-		return true, leaderconn.ErrStaleResponse // another master may have contact to the leader
+		return true, leaderconn.ErrStaleResponse // another master may be in contact with the leader
 	}
 	return false, nil
 }
 
-// handleCompacted notes that a master does not keep what is next, and gives up when it answers so
-// again: the others were asked meanwhile.
+// handleCompacted records that a master no longer retains the next event, and returns an error that
+// makes the reader try another master. It sets r.compacted and returns nil instead if the cluster
+// was restored, if there is only one master, or if this master has already reported the same event
+// as missing, which means that the others have been tried since.
 func (r *eventReader) handleCompacted(conn grpc.ClientConnInterface, err error) error {
 	e, _ := errors.AsType[*Error](wrapError("", err, false))
 	oldest, _ := strconv.ParseUint(e.Metadata[reason.MetaOldest], 10, 64)

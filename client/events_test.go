@@ -10,8 +10,7 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// TestEventsResumeAfterRestart follows events over a restart of the only master: none is missing, and
-// none comes twice.
+// Following the events across a restart of the only master yields no gaps and no duplicates.
 func TestEventsResumeAfterRestart(t *testing.T) {
 	const tasks = 40
 	m := tasktest.Start(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Many tasks, and one loop over what becomes of them.
+// This example submits several tasks, and handles their results in one loop.
 func ExampleClient_RunAll() {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -39,7 +39,7 @@ func ExampleClient_RunAll() {
 	// Output: ["HELLO" "task 2 is DEAD: it had to" "WORLD"]
 }
 
-// A handle is there at once; the task comes after it.
+// SubmitAsync returns a Handle immediately, and the Handle later delivers the task's result.
 func ExampleClient_SubmitAsync() {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -60,7 +60,8 @@ func ExampleClient_SubmitAsync() {
 	// Output: HELLO <nil>
 }
 
-// A queue may move to another cluster: the file that the variable names says where it is.
+// The cluster map in the file that TASKRAFT_CLUSTERS names determines each queue's cluster, so a
+// queue can move without a change to this code.
 func ExampleOpenClusters() {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {

@@ -14,7 +14,7 @@ type TaskFilter struct {
 	States []string // any of these states, such as READY
 	Queue  string
 	Kind   string
-	Labels map[string]string // all of these
+	Labels map[string]string // the task must have all of these labels
 	Batch  uint64
 	Worker string // the worker that is running the task, or ran it last
 	Error  string // id of a DeadGroup
@@ -23,11 +23,12 @@ type TaskFilter struct {
 
 	Since, Until time.Time // submitted at or after Since, and before Until
 
-	// Text must occur in the payload, the result, an error or a key, in any case. Encrypted data is not
-	// searched. Text and UniqueKey have no index in the replicated state, so combine them with other terms.
+	// Text must occur in the payload, the result, an error or a key. The match is case-insensitive,
+	// and encrypted data is not searched. Text and UniqueKey have no index in the replicated state,
+	// so combine them with other fields.
 	Text      string
-	UniqueKey string // also of finished tasks
-	Archived  *bool  // true: only archived tasks; false: none of them; nil: both
+	UniqueKey string // matches finished tasks too
+	Archived  *bool  // true: only archived tasks; false: no archived tasks; nil: both
 }
 
 // String returns the filter as space-separated terms.
@@ -64,7 +65,8 @@ func (f TaskFilter) String() string {
 	return strings.Join(terms, " ")
 }
 
-// quoteIfNeeded is a value as a term has it: in quotes unless it is plain.
+// quoteIfNeeded formats s as a value in a filter term. It quotes s if s contains a space, a
+// quotation mark, an equals sign, or a character that is not printable ASCII.
 func quoteIfNeeded(s string) string {
 	for _, r := range s {
 		if r <= ' ' || r == '"' || r == '\'' || r == '=' || r >= 0x7f {

@@ -17,9 +17,9 @@ import (
 
 // Update is a change to a task that [Client.Follow] reports.
 type Update struct {
-	Task     *taskraftv1.Task     // the record without the payload, if it changed
-	Output   []Output             // in order
-	Progress *taskraftv1.Progress // the current attempt's progress, if it changed
+	Task     *taskraftv1.Task     // the task's record without the payload; nil if it has not changed
+	Output   []Output             // new output, in order
+	Progress *taskraftv1.Progress // the current attempt's progress; nil if it has not changed
 	Done     bool                 // the task has finished, and this is the last Update
 }
 
@@ -43,8 +43,9 @@ func WithoutOutput() FollowOption {
 	return func(r *taskraftv1.FollowTaskRequest) { r.NoOutput = true }
 }
 
-// WithoutWaiting yields the current state and the output so far, and stops. Right after a
-// failover, it waits up to 3 s for the worker to resend its output.
+// WithoutWaiting yields the current state and the output so far, and then stops without waiting for
+// the task to finish. Right after a failover, it waits up to 3 s for the worker to resend its
+// output.
 func WithoutWaiting() FollowOption {
 	return func(r *taskraftv1.FollowTaskRequest) { r.Once = true }
 }
@@ -52,9 +53,9 @@ func WithoutWaiting() FollowOption {
 // Follow streams a task's state changes, progress and live output until the task finishes, even
 // across failovers. The iteration stops after an Update with Done set, or after the first error.
 //
-// Output arrives once and in order, beginning with the stored output of all attempts. Output that
-// was neither stored nor streamed in time is reported as Dropped. To lose none, submit the task with
-// CompleteOutput.
+// Each byte of output arrives once and in order, starting with the stored output of all attempts.
+// Output that was neither stored nor streamed in time is counted in Output.Dropped. To lose no
+// output, submit the task with CompleteOutput.
 func (c *Client) Follow(ctx context.Context, id uint64, opts ...FollowOption) iter.Seq2[Update, error] {
 	return func(yield func(Update, error) bool) {
 		f := taskFollower{c: c, req: &taskraftv1.FollowTaskRequest{Id: id}}
@@ -73,15 +74,15 @@ func (c *Client) Follow(ctx context.Context, id uint64, opts ...FollowOption) it
 	}
 }
 
-// taskFollower is one Follow.
+// taskFollower holds the state of one Follow iteration, which may span several streams.
 type taskFollower struct {
 	c     *Client
 	yield func(Update, error) bool
-	req   *taskraftv1.FollowTaskRequest // as the next stream needs it
+	req   *taskraftv1.FollowTaskRequest // advanced after each message, so that a new stream resumes there
 }
 
-// stream is a leaderconn.Call. Nil means that the task has ended, or that the caller
-// has left the iteration.
+// stream is a leaderconn.Call that yields the updates of one stream. It returns nil if the task has
+// finished, or if the caller has stopped the iteration.
 func (f *taskFollower) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -109,7 +110,7 @@ func (f *taskFollower) stream(ctx context.Context, conn grpc.ClientConnInterface
 	return err
 }
 
-// convertOutput converts chunks and notes where they end.
+// convertOutput converts chunks to Output, and advances the resume position in f.req past them.
 func (f *taskFollower) convertOutput(chunks []*taskraftv1.OutputChunk) []Output {
 	cursor := outputCursor{f.req.GetFence(), f.req.GetOffset()}
 	out := cursor.advance(chunks)

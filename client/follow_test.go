@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// followLog is all that a follower of a task got.
+// followLog accumulates the updates that Follow has yielded for a task.
 type followLog struct {
 	out, err string
 	attempts []int
@@ -49,8 +49,8 @@ func (l *followLog) lastState() taskraftv1.TaskState {
 	return l.states[len(l.states)-1]
 }
 
-// Each line arrives once, also when the leader goes away in the middle, and the
-// last line although the task ends while there is no leader.
+// Each line arrives exactly once, even if the leader restarts in the middle. The last line arrives
+// although the task finishes while there is no leader.
 func TestFollowDeliversOutputAcrossRestarts(t *testing.T) {
 	const lines = 60
 	m := tasktest.Start(t)
@@ -113,8 +113,8 @@ func TestFollowDeliversOutputAcrossRestarts(t *testing.T) {
 	}
 }
 
-// Each attempt's output arrives, the first's before the second's, and afterwards
-// what is left of it.
+// The output of the first attempt arrives before that of the second, both while the task runs and
+// from the stored output afterwards.
 func TestFollowDeliversAllAttemptsInOrder(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
@@ -160,7 +160,7 @@ func TestFollowDeliversAllAttemptsInOrder(t *testing.T) {
 	}
 }
 
-// What is lost is counted: nothing is lost silently.
+// Every byte of output is either delivered or counted as dropped.
 func TestFollowCountsDroppedOutput(t *testing.T) {
 	const size = 8 << 20 // more than a queue stores by default
 	m := tasktest.Start(t)

@@ -17,9 +17,11 @@ var errClosed = errors.New("the client is closed")
 // Handle tracks an asynchronous submit and the resulting task. It is safe for concurrent use.
 type Handle struct {
 	task       Task
-	ctx        context.Context // the caller's
-	inputIndex int             // in RunAll's input
-	finishedCh chan<- *Handle  // RunAll's; has room; nil: the Handle is SubmitAsync's
+	ctx        context.Context // the caller's context
+	inputIndex int             // position in the input of RunAll
+	// finishedCh receives the Handle when it finishes. RunAll gives the channel enough capacity
+	// that the send does not block. It is nil for SubmitAsync.
+	finishedCh chan<- *Handle
 	accepted   chan struct{}
 	done       chan struct{}
 
@@ -28,24 +30,26 @@ type Handle struct {
 	receipt       Receipt
 	record        *taskraftv1.Task
 	err           error
-	stopAfterFunc func() bool // ends the watch over the context
-	span          trace.Span  // of the submit, until it is answered; nil: none
+	stopAfterFunc func() bool // unregisters the callback that bindContext has set on ctx
+	span          trace.Span  // the submit's span, until the submit has a response; may be nil
 }
 
+// submitStage is the progress of one submit, and of its task.
 type submitStage uint8
 
 const (
-	stageQueued   submitStage = iota // not sent
-	stageSent                        // not answered
-	stageAccepted                    // accepted, not ended
+	stageQueued   submitStage = iota // not sent yet
+	stageSent                        // sent, but without a response yet
+	stageAccepted                    // accepted, but the task has not finished
 	stageFinished
 )
 
-// SubmitAsync starts to submit a task and returns immediately. The Handle tracks the task until it
-// finishes or ctx is done. Cancelling ctx does not cancel the task.
+// SubmitAsync starts to submit a task and returns immediately. The Handle tracks the task until the
+// task finishes or ctx is done. Cancelling ctx does not cancel the task.
 //
 // Handles are cheap, because their submits share calls and their results share one stream.
-// SubmitAsync does not limit their number. [Client.RunAll] does.
+// SubmitAsync does not limit the number of tasks in flight. Use [Client.RunAll] if you need such a
+// limit.
 func (c *Client) SubmitAsync(ctx context.Context, t Task) *Handle {
 	h := newHandle(t, 0, nil)
 	c.startSubmit(ctx, h)
@@ -76,7 +80,8 @@ func (c *Client) startSubmit(ctx context.Context, h *Handle) {
 	}
 }
 
-// bindContext makes the handle finish when ctx is done. It returns false if the handle has already finished.
+// bindContext arranges for h to finish when ctx is done. It returns false if h has already
+// finished.
 func (c *Client) bindContext(ctx context.Context, h *Handle) bool {
 	stop := context.AfterFunc(ctx, func() { c.abandon(h, context.Cause(ctx)) })
 	h.mu.Lock()
@@ -85,7 +90,8 @@ func (c *Client) bindContext(ctx context.Context, h *Handle) bool {
 	return h.stage != stageFinished
 }
 
-// abandon finishes a handle whose context has ended.
+// abandon finishes h with the error of its context, and stops watching its task. If the submit has
+// been sent but has no response, the error matches ErrUncertain.
 func (c *Client) abandon(h *Handle, cause error) {
 	h.mu.Lock()
 	if h.stage == stageSent {
@@ -98,7 +104,7 @@ func (c *Client) abandon(h *Handle, cause error) {
 	}
 }
 
-// markSent returns the task if it is still to be sent, which it is from now on.
+// markSent implements submitter.
 func (h *Handle) markSent() (Task, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,7 +119,7 @@ func (h *Handle) callerContext() context.Context { return h.ctx }
 
 func (h *Handle) reject(err error) { h.finish(nil, err) }
 
-// accept notes that the task is on a majority's disks.
+// accept records that the task is stored durably on a quorum.
 func (h *Handle) accept(r Receipt) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -128,7 +134,8 @@ func (h *Handle) accept(r Receipt) {
 	}
 }
 
-// finish notes the end, once.
+// finish records the task's final record or an error, and wakes all waiters. Only the first call
+// has an effect.
 func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -155,11 +162,12 @@ func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	}
 }
 
-// Accepted returns a channel that is closed when the submit has succeeded or failed.
-// [Handle.Receipt] tells which.
+// Accepted returns a channel that is closed when the submit has succeeded or failed. Call
+// [Handle.Receipt] to find out whether it has succeeded.
 func (h *Handle) Accepted() <-chan struct{} { return h.accepted }
 
-// Receipt returns the task's receipt, and whether there is one yet.
+// Receipt returns the task's receipt. It returns false if the submit has failed or has no response
+// yet. It does not block.
 func (h *Handle) Receipt() (Receipt, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -170,9 +178,9 @@ func (h *Handle) Receipt() (Receipt, bool) {
 // tracking it.
 func (h *Handle) Done() <-chan struct{} { return h.done }
 
-// Result waits for Done and returns the task's record, without its payload. The error is nil if the
-// task SUCCEEDED, and an [*EndedError] if it finished in another state. If there is no record, the
-// error is that of the submit or of the context.
+// Result waits until [Handle.Done] is closed, and returns the task's record without its payload.
+// The error is nil if the task SUCCEEDED, and an [*EndedError] if it finished in another state. If
+// the record is nil, the error comes from the submit or from the context.
 func (h *Handle) Result() (*taskraftv1.Task, error) {
 	<-h.done
 	h.mu.Lock()

@@ -10,9 +10,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Inputs iterates over the tasks that came before a task, with their results and errors: its
-// dependencies, the task that it follows, or the tasks of the batch that it follows. They come in the
-// order of their ids. The iteration stops after the first error.
+// Inputs iterates over the inputs of a task, in the order of their ids, with their results and
+// errors. The inputs of a task are its dependencies. The input of a task's callback is that task,
+// and the inputs of a batch's callback are the tasks of the batch. The iteration stops after the
+// first error.
 func (c *Client) Inputs(ctx context.Context, id uint64) iter.Seq2[*taskraftv1.Input, error] {
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	inputs := iteratePages(func(token string) ([]*taskraftv1.Input, string, error) {

@@ -13,12 +13,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A master ignores the fields of a request that its version does not know. So before the client sends a newer
-// option, it asks that very master for its version. Once the cluster has reached the option's level, it stops asking.
+// A master ignores request fields that its version does not know. Before the client sends a newer
+// option, it therefore asks the receiving master for its version. It skips that check once it knows
+// that the cluster has reached the option's feature level.
 
 type requiredLevelKey struct{}
 
-// withRequiredLevel marks the changes of a context as needing a feature level.
+// withRequiredLevel returns a context whose mutating calls require at least the given feature
+// level.
 func withRequiredLevel(ctx context.Context, level uint32) context.Context {
 	if level <= requiredLevel(ctx) {
 		return ctx
@@ -31,7 +33,8 @@ func requiredLevel(ctx context.Context) uint32 {
 	return level
 }
 
-// checkVersion returns a gRPC error if the version of a master does not know a feature level.
+// checkVersion returns a gRPC error if the master at conn runs a version that does not support the
+// feature level.
 func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface, level uint32) error {
 	if c.knownLevel.Load() >= level {
 		return nil
@@ -52,7 +55,8 @@ func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface
 	return rejection.Err()
 }
 
-// tasksLevel returns the feature level of the options that a released master would ignore, or 0.
+// tasksLevel returns the highest feature level among those options of the tasks that an older
+// release of the master would ignore. It returns 0 if the tasks use no such option.
 func tasksLevel(tasks []Task) (level uint32) {
 	for i := range tasks {
 		level = max(level, tasks[i].featureLevel())
@@ -71,7 +75,7 @@ func (b *Batch) featureLevel() (level uint32) {
 	return max(level, tasksLevel(b.Tasks), tasksLevel(b.FollowUp), tasksLevel(b.OnSuccess))
 }
 
-// settingsLevel is tasksLevel for the names of a queue's settings.
+// settingsLevel is like tasksLevel, for the names of queue settings.
 func settingsLevel(names []string) (level uint32) {
 	levels := map[string]uint32{
 		"keep_steps": feature.KeptSteps, "key_limits": feature.KeyOverrides,

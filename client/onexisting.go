@@ -6,19 +6,21 @@ import "github.com/taskraft/taskraft/rpc/taskraftv1"
 type OnExisting int
 
 const (
-	// Keep deduplicates: it returns the existing task and changes nothing.
+	// Keep deduplicates the submit: it returns the existing task and changes nothing.
 	Keep OnExisting = iota
-	// Replace debounces: if the existing task has never started, it gets the payload, options and
-	// start time of the new submit, and keeps its id. After a burst of submits, only the last one
-	// runs. If the task has started, a new task is created, and no older one of the key runs after it.
-	// Below feature level 4, Replace then behaves like Keep.
+	// Replace debounces submits, so that only the last of a burst runs. If the existing task has
+	// never started, it gets the payload, options and start time of the new submit, and keeps its
+	// id.
+	//
+	// If the existing task has started, a new task is created, and no older task with the same key
+	// runs after the new one. Below feature level 4, Replace behaves like Keep in that case.
 	Replace
 )
 
-// fillOnExisting writes what a submit does to the task that has its unique key.
+// fillOnExisting copies the OnExisting and AtLatest options of t to s.
 func (t *Task) fillOnExisting(s *taskraftv1.TaskSpec) {
 	if t.OnExisting != Keep {
-		s.OnExisting = taskraftv1.OnExisting(t.OnExisting + 1) // masters refuse what is none
+		s.OnExisting = taskraftv1.OnExisting(t.OnExisting + 1) // the masters reject invalid values
 	}
 	s.AtLatest = duration(t.AtLatest)
 }

@@ -35,10 +35,10 @@ func setNonZero(t *testing.T, v reflect.Value) {
 	}
 }
 
-// TestTaskHasEveryOption compares Task with TaskSpec in task.proto, the one description of a task's
-// options: every field of Task is sent, and every option can be set.
+// TestTaskHasEveryOption compares Task with TaskSpec in task.proto, which defines a task's options.
+// Every field of Task must be sent, and every option must be settable.
 func TestTaskHasEveryOption(t *testing.T) {
-	settable := map[protoreflect.Name]bool{"cmd": true} // Go code passes a command's words as the payload
+	settable := map[protoreflect.Name]bool{"cmd": true} // Go code passes a command's arguments as the payload
 	for field := range reflect.TypeFor[Task]().Fields() {
 		var task Task
 		setNonZero(t, reflect.ValueOf(&task).Elem().FieldByIndex(field.Index))

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxOutputPageBytes is the largest page of output that masters return, in bytes.
+// maxOutputPageBytes is the size of the largest page of output that the masters return.
 const maxOutputPageBytes = 2 << 20
 
 // ErrOutputIncomplete means that a part of an attempt's output is missing, or may be missing.
@@ -23,20 +23,20 @@ var ErrOutputIncomplete = errors.New("the output is incomplete")
 
 // OutputSelector selects a part of a task's output. The zero value selects all attempts.
 type OutputSelector struct {
-	Attempt int    // only the attempt with this number, from 1
-	Fence   uint64 // only the attempt with this fencing token
+	Attempt int    // if not 0, selects only the attempt with this number, counted from 1
+	Fence   uint64 // if not 0, selects only the attempt with this fencing token
 }
 
-// OutputPage is a part of a task's output.
+// OutputPage is one page of a task's output, as [Client.ReadOutput] yields it.
 type OutputPage struct {
 	Output []Output // in order
 	// Attempts describes all selected attempts, oldest first, and whether their output is complete.
 	Attempts []*taskraftv1.AttemptOutput
 }
 
-// ReadOutput iterates over the output that a task has written so far, oldest attempt first. It does not wait
-// for more: see [Client.Follow]. With [WithStale], any master answers from the stored output. The iteration
-// stops after the first error.
+// ReadOutput iterates over the output that a task has written so far, oldest attempt first. To wait
+// for more output, use [Client.Follow] instead. With [WithStale], any master can serve the read
+// from its stored output. The iteration stops after the first error.
 func (c *Client) ReadOutput(ctx context.Context, id uint64, sel OutputSelector, opts ...ReadOption) iter.Seq2[OutputPage, error] {
 	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	return func(yield func(OutputPage, error) bool) {
@@ -64,12 +64,13 @@ func (c *Client) ReadOutput(ctx context.Context, id uint64, sel OutputSelector, 
 	}
 }
 
-// CopyOutput writes the standard output and standard error of a finished task's last attempt to two
-// writers. t is the task's record with its result, as [Client.Wait] returns it. If the result of a command
-// holds all of its output, CopyOutput makes no call.
+// CopyOutput writes the standard output and standard error of a finished task's last attempt to
+// stdout and stderr. t is the task's record with its result, as [Client.Wait] returns it. If the
+// task ran a command and its result holds all of the output, CopyOutput makes no network call.
 //
-// It returns nil only if it has written every byte. Otherwise it writes what is available and returns
-// [ErrOutputIncomplete]. Submit the task with CompleteOutput to prevent that.
+// It returns nil only if it has written every byte. If some output is missing, it writes the
+// available output and returns [ErrOutputIncomplete]. Submit the task with CompleteOutput to
+// prevent that.
 func (c *Client) CopyOutput(ctx context.Context, t *taskraftv1.Task, stdout, stderr io.Writer) error {
 	write := func(outputs ...Output) error {
 		for _, o := range outputs {
@@ -94,7 +95,7 @@ func (c *Client) CopyOutput(ctx context.Context, t *taskraftv1.Task, stdout, std
 		fence = ended[len(ended)-1].GetFence()
 	}
 	if fence == 0 {
-		return nil // it never ran
+		return nil // the task never ran
 	}
 	var last *taskraftv1.AttemptOutput
 	var written uint64
@@ -124,14 +125,15 @@ func (c *Client) CopyOutput(ctx context.Context, t *taskraftv1.Task, stdout, std
 	return nil
 }
 
-// OutputSearch is a search in the stored output of tasks.
+// OutputSearch is a query for [Client.SearchOutput].
 type OutputSearch struct {
 	Text       string // plain text, without line breaks
 	IgnoreCase bool
 	Filter     string // selects the tasks, as for [Client.List]
 	// PageTimeout limits each of the calls that the search makes. The default is no limit.
 	PageTimeout time.Duration
-	// Warn, if set, is called once for each reason why lines may be missing.
+	// Warn, if set, is called once for each distinct warning that lines may be missing from the
+	// results.
 	Warn func(warning string)
 }
 
@@ -167,7 +169,8 @@ func (c *Client) SearchOutput(ctx context.Context, s OutputSearch, opts ...ReadO
 // outputCursor is the position after the last chunk that was received.
 type outputCursor struct{ fence, offset uint64 }
 
-// advance converts the next chunks, with the number of bytes that are missing before each.
+// advance converts chunks to Output, and moves the cursor past them. It reports a gap before a
+// chunk in Dropped.
 func (cursor *outputCursor) advance(chunks []*taskraftv1.OutputChunk) []Output {
 	var out []Output
 	for _, c := range chunks {

@@ -26,23 +26,25 @@ type QueueSettings struct {
 
 	Retain      time.Duration // how long finished task records are retained
 	RetainCount *uint64       // the maximum number of finished task records
-	RetainBytes *uint64       // their maximum total size
+	RetainBytes *uint64       // the maximum total size of finished task records
 
-	// Dead letters have their own retention, so successes never evict them. RetainDead is how
-	// long they are kept (default: Retain if that is set, else 14 days), and also applies to
-	// the dead letters that the queue already has. RetainDeadCount (default 100,000) and
-	// RetainDeadBytes (default 64 MiB) limit their number and total size. All three need
-	// feature level 3.
+	// Dead letters have their own retention, so successful tasks never evict them. RetainDead is
+	// how long dead letters are retained, including those that the queue already has. It defaults
+	// to Retain if that is set, and otherwise to 14 days. RetainDeadCount (default 100,000) and
+	// RetainDeadBytes (default 64 MiB) limit their number and total size. All three require feature
+	// level 3.
 	RetainDead                       time.Duration
 	RetainDeadCount, RetainDeadBytes *uint64
 
-	// IdempotencyWindow is how long the Task.RequestID of a submit is kept, from a second to a year, and at least until
-	// its task has finished. The default is 24 hours. A change also applies to the stored keys. It needs feature level 6.
+	// IdempotencyWindow is how long the idempotency key of a submit (Task.RequestID) is retained,
+	// from a second to a year. A key is always retained until its task has finished. The default is
+	// 24 hours. A change also applies to the keys that are already stored. It requires feature
+	// level 6.
 	IdempotencyWindow time.Duration
 
 	MaxRunning       uint32        // concurrency limit, including STOPPING tasks
 	MaxRunningPerKey uint32        // concurrency limit for each ConcurrencyKey; the default is 1
-	Rate             *RateLimit    // rate limit on attempts that start
+	Rate             *RateLimit    // rate limit on the starts of attempts
 	Ageing           time.Duration // the waiting time that raises a task's priority by one
 
 	// Share turns on fair scheduling: concurrency keys are served by weighted round-robin, however
@@ -67,59 +69,63 @@ type QueueSettings struct {
 	// NoSelfFence turns self-fencing off.
 	NoSelfFence bool
 
-	// RequireSignalRole, if true, lets only tokens with the role signal or admin send signals to the
-	// queue's tasks: neither their submitter nor an operator. It requires feature level 4.
+	// RequireSignalRole, if true, allows only tokens with the signal or admin role to send signals
+	// to the queue's tasks. Having submitted the task, or being an operator, is then not enough. It
+	// requires feature level 4.
 	RequireSignalRole *bool
-	// KeepSteps, if true, keeps the results of a workflow's steps after it has succeeded. It needs feature level 5.
+	// KeepSteps, if true, retains the results of a workflow's steps after the workflow has
+	// succeeded. It requires feature level 5.
 	KeepSteps *bool
-	// KeyLimits sets the concurrency limits of single keys, in place of MaxRunningPerKey and of a limit in the key. Keys
-	// that are not listed keep theirs, and 0 removes one. A queue stores up to 1,000. It needs feature level 5.
+	// KeyLimits sets concurrency limits for individual concurrency keys. Such a limit overrides
+	// MaxRunningPerKey, and any limit that is written in the key itself. Keys that are not listed
+	// keep their limits, and 0 removes a key's limit. A queue stores up to 1,000 limits. It
+	// requires feature level 5.
 	KeyLimits map[string]uint32
 
-	// Ordered makes the tasks of each ConcurrencyKey run one at a time in the order of their ids, also
-	// across retries. It requires feature level 4.
+	// Ordered makes the tasks of each ConcurrencyKey run one at a time in the order of their ids,
+	// even across retries. It requires feature level 4.
 	Ordered Ordering
 
-	// KeepOutput is how many bytes from the beginning of each attempt's output are stored, in addition
-	// to its last 64 KiB. The default is 1 MiB, and 0 stores none. It requires feature level 4.
+	// KeepOutput is how many bytes from the start of each attempt's output are stored, in addition
+	// to the last 64 KiB. The default is 1 MiB, and 0 stores none. It requires feature level 4.
 	KeepOutput *uint64
 
-	// Archive selects the tasks that go to the archive when retention removes them. With ArchivePayloads
-	// false, they go there without payloads, results and steps. Both require feature level 4.
+	// Archive selects the tasks that are archived when retention removes them. If ArchivePayloads
+	// is false, they are archived without their payloads, results and steps. Both require feature
+	// level 4.
 	Archive         Archiving
 	ArchivePayloads *bool
 
-	// Unset names settings that take the cluster's default again, by their names in
-	// the API: priority, timeout, max_attempts, backoff, retain, retain_count,
-	// retain_bytes, retain_dead, retain_dead_count, retain_dead_bytes,
-	// max_running, max_running_per_key, rate, ageing, max_tasks,
-	// max_bytes, self_fence, share, weights, rate_per_key, require_signal_role, keep_steps, key_limits, ordered, keep_output,
-	// archive, archive_payloads, idempotency_window.
+	// Unset lists the settings to reset to the cluster's default. It takes their names in the API:
+	// priority, timeout, max_attempts, backoff, retain, retain_count, retain_bytes, retain_dead,
+	// retain_dead_count, retain_dead_bytes, max_running, max_running_per_key, rate, ageing,
+	// max_tasks, max_bytes, self_fence, share, weights, rate_per_key, require_signal_role,
+	// keep_steps, key_limits, ordered, keep_output, archive, archive_payloads, idempotency_window.
 	Unset []string
 }
 
 // Ordering decides whether a task waits for the earlier tasks of its concurrency key.
 type Ordering int32
 
-// The orderings. The zero value leaves a queue's setting unchanged.
+// Values of QueueSettings.Ordered. The zero value leaves the queue's setting unchanged.
 const (
-	Unordered       Ordering = iota + 1 // a task that waits for a retry lets later ones start
-	Ordered                             // a task starts when all earlier ones have finished, in any state
+	Unordered       Ordering = iota + 1 // later tasks may start while a task waits for a retry
+	Ordered                             // a task starts when all earlier tasks have finished, in any state
 	OrderedStrictly                     // a DEAD task also blocks its key, until it is retried or deleted
 )
 
 // Archiving selects the tasks of a queue that are archived.
 type Archiving int32
 
-// The choices. The zero value leaves a queue's setting unchanged.
+// Values of QueueSettings.Archive. The zero value leaves the queue's setting unchanged.
 const (
-	ArchiveAll    Archiving = iota + 1 // also tasks for which a retention period is set
+	ArchiveAll    Archiving = iota + 1 // all tasks, even those for which a retention period is set
 	ArchiveFailed                      // DEAD and CANCELLED tasks
 	ArchiveNone
 )
 
-// RateLimit is a token bucket. It lets Tokens attempts start in every Period, and up to Burst
-// attempts together after an idle period.
+// RateLimit is a token bucket. It allows Tokens attempts to start in every Period, and up to Burst
+// attempts to start together after an idle period.
 type RateLimit struct {
 	Tokens uint32
 	Period time.Duration
@@ -170,7 +176,8 @@ func (r *RateLimit) toProto() *taskraftv1.RateLimit {
 	return &taskraftv1.RateLimit{Tokens: r.Tokens, Period: duration(r.Period), Burst: r.Burst}
 }
 
-// updateMask names what is set in m and what is to be unset.
+// updateMask returns a field mask with the fields that are set in m and those listed in s.Unset. It
+// also returns the invalid fields of s.
 func (s *QueueSettings) updateMask(m *taskraftv1.QueueSettings) (*fieldmaskpb.FieldMask, []Field) {
 	mask := new(fieldmaskpb.FieldMask)
 	m.ProtoReflect().Range(func(fd protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
@@ -262,7 +269,8 @@ func (c *Client) ResumeQueue(ctx context.Context, name string) (*taskraftv1.Queu
 }
 
 // UpdateQueue changes the settings that are set in s, and leaves the others unchanged. It creates
-// the queue if necessary. [Config.OnWarning] is told if finished tasks are now kept for a shorter time.
+// the queue if necessary. If the change shortens the retention of finished tasks,
+// [Config.OnWarning] receives a warning.
 func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) (*taskraftv1.Queue, error) {
 	const op = "update queue"
 	m := s.toProto()
@@ -282,8 +290,8 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 // Unused queues are also removed automatically.
 //
 // The call fails with QUEUE_IN_USE if the queue has unfinished tasks, a schedule or finished task
-// records. With records set, the finished task records are deleted too, and their number is
-// returned.
+// records. If records is true, finished task records do not prevent the call: it deletes them too,
+// and returns their number.
 func (c *Client) DeleteQueue(ctx context.Context, name string, records bool) (deleted uint64, err error) {
 	const op = "delete queue"
 	if bad := checkText(nil, "name", name); bad != nil {

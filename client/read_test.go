@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A stale read never shows less than was seen before (S13): the lagging masters
-// are passed over.
+// A stale read never returns an older state than the client has already seen (S13). Lagging masters
+// are skipped.
 func TestStaleReadsAreMonotonic(t *testing.T) {
 	state := newFakeState(t, 3)
 	state.cluster.EveryMaster = func(proto.Message) bool { return true }
@@ -78,7 +78,7 @@ func TestListFetchesAllPages(t *testing.T) {
 		case "":
 			resp.Tasks, resp.NextPageToken = []*taskraftv1.Task{{Id: 9}, {Id: 8}}, "8"
 		case "8":
-			resp.NextPageToken = "5" // a page may be empty before the last
+			resp.NextPageToken = "5" // a page before the last may be empty
 		case "5":
 			resp.Tasks = []*taskraftv1.Task{{Id: 4}}
 		}
@@ -113,7 +113,7 @@ func TestWaitPollsUntilTaskFinishes(t *testing.T) {
 		switch rounds.Add(1) {
 		case 1:
 			return &taskraftv1.WaitTaskResponse{Task: &taskraftv1.Task{State: taskraftv1.TaskState_RUNNING}, Position: state.cluster.Position(1)}, nil
-		case 2: // leadership moves meanwhile
+		case 2: // leadership moves during the wait
 			state.cluster.Lead(state.cluster.Masters[1])
 			return nil, leaderconntest.Status(codes.Unavailable, reason.NoLeader, nil)
 		}
@@ -133,7 +133,7 @@ func TestLeaderAndTransfer(t *testing.T) {
 		if _, ok := req.(*taskraftv1.GetStatusRequest); ok {
 			return &taskraftv1.GetStatusResponse{Name: m.Name, Leader: state.cluster.Info(), Position: state.cluster.Position(1)}, nil
 		}
-		// The news of the new leader is out before the old one answers.
+		// The new leader is announced before the old one responds.
 		state.cluster.Lead(state.cluster.Masters[1])
 		return &taskraftv1.TransferLeadershipResponse{Leader: state.cluster.Info()}, nil
 	}

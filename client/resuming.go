@@ -5,15 +5,16 @@ import (
 	"time"
 )
 
-// maxResumeWait bounds how long the next call waits for callers to wake up: the processors may be busy
-// with other things, and a caller that has given up never does.
+// maxResumeWait limits how long the batcher waits for callers to resume. The CPUs may be busy with
+// other work, and a caller whose context is done never reports back.
 const maxResumeWait = time.Millisecond
 
-// resumeBarrier counts the callers of Submit that a call has answered and that have not run since. Those that
-// submit in a loop are back a moment after they have. Were the next call to leave before that, they would
-// wait for all of it, and need another log entry.
+// resumeBarrier lets the batcher wait until the callers of Submit that one call has served are
+// running again. Callers that submit in a loop come back right after they resume. If the next call
+// were sent before then, they would have to wait for that whole call, and would need another log
+// entry.
 type resumeBarrier struct {
-	pending    atomic.Int32 // with one for who waits
+	pending    atomic.Int32 // callers that have not resumed, plus one until wait is called
 	allResumed chan struct{}
 }
 
@@ -25,14 +26,15 @@ func newResumeBarrier() *resumeBarrier {
 
 func (b *resumeBarrier) add() { b.pending.Add(1) }
 
-// done is called by each caller that was added; r may be nil.
+// done records that one added caller has resumed. It does nothing if b is nil.
 func (b *resumeBarrier) done() {
 	if b != nil && b.pending.Add(-1) == 0 {
 		close(b.allResumed)
 	}
 }
 
-// wait returns when all have run. None may be added any more.
+// wait blocks until all added callers have resumed, or for at most maxResumeWait. add must not be
+// called afterwards.
 func (b *resumeBarrier) wait() {
 	if b.pending.Add(-1) == 0 {
 		return

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestResumeBarrierWaitsForLastCaller: the next call waits for the last caller that wakes up, and not long for one that does not.
+// The barrier waits for the last caller to resume, but for at most maxResumeWait.
 func TestResumeBarrierWaitsForLastCaller(t *testing.T) {
 	for _, tt := range []struct {
 		callers []time.Duration

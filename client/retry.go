@@ -15,23 +15,25 @@ type RetryOptions struct {
 	// Dependents also retries the tasks that were cancelled because this task did not succeed,
 	// directly or indirectly. They wait for their dependencies again.
 	Dependents bool
-	// AtOnce retries the task without waiting for its own dependencies, and even if it is the child of a
-	// workflow that has gone on without it, or FromStep keeps steps that a saga may have undone.
-	// RetryDeadWith ignores it.
+	// AtOnce retries the task without waiting for its dependencies. It also overrides two safety
+	// checks: it retries a child task even if the parent workflow has continued without it, and it
+	// lets FromStep keep steps that a saga may have undone. RetryDeadWith ignores it.
 	AtOnce bool
-	// FromStep redoes the workflow step with this name, and all that the handler did after it, under
-	// new step keys. It requires feature level 4. RetryDeadWith rejects it.
+	// FromStep reruns the workflow step with this name, and everything that the handler did after
+	// that step, with new step keys. It requires feature level 4. RetryDeadWith rejects it.
 	FromStep string
-	// Changes are options for the new generation. RetryDeadWith rejects them: use RetryAll.
+	// Changes sets new options for the retried task. RetryDeadWith rejects it, so use RetryAll
+	// instead.
 	Changes Changes
-	// Payload replaces the task's payload. It requires feature level 4, and only RetryWith takes it.
+	// Payload replaces the task's payload. It requires feature level 4, and only RetryWith accepts
+	// it.
 	Payload *Payload
 }
 
 // Payload is a new payload for a task that is retried.
 type Payload struct {
 	Data        []byte
-	ContentType string // empty: the task keeps its content type
+	ContentType string // if empty, the task keeps its content type
 }
 
 // Retry runs a DEAD or CANCELLED task again, with a fresh set of attempts. The task waits for its
@@ -48,7 +50,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 	var payload []byte
 	var contentType *string
 	if p := o.Payload; p != nil {
-		payload, bad = append([]byte{}, p.Data...), checkText(bad, "content_type", p.ContentType) // nil would be no payload
+		payload, bad = append([]byte{}, p.Data...), checkText(bad, "content_type", p.ContentType) // nil would leave the payload unchanged
 		if p.ContentType != "" {
 			contentType = &p.ContentType
 		}
@@ -56,11 +58,11 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 	if bad = checkText(bad, "from_step", o.FromStep); bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
-	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore them
+	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore these options
 		ctx = withRequiredLevel(ctx, o.Changes.featureLevel())
 	}
 	newSpec := &taskraftv1.TaskSpec{Payload: payload}
-	if len(payload) > blobcall.AlwaysInlineBytes { // its upload needs the queue
+	if len(payload) > blobcall.AlwaysInlineBytes { // the upload needs the name of the task's queue
 		old, err := read(ctx, c, op, readOptions{}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: taskraftv1.Consistency_LINEARIZABLE})
 		})
@@ -84,9 +86,11 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 	return resp.GetTask(), err
 }
 
-// RetryAll retries the tasks that match a filter, in the order of their ids: DEAD ones, unless the filter
-// names CANCELLED. It returns their number, and an id for [Client.Sweep]. A task that cannot be retried is
-// skipped. Of the options it takes Dependents and Changes. It requires feature level 4.
+// RetryAll retries the tasks that match a filter, in the order of their ids. It retries DEAD tasks,
+// unless the filter names the state CANCELLED. Tasks that cannot be retried are skipped. It returns
+// an id for [Client.Sweep], and the number of matching tasks.
+//
+// Only the options Dependents and Changes are allowed. It requires feature level 4.
 func (c *Client) RetryAll(ctx context.Context, filter string, o RetryOptions) (sweep, count uint64, err error) {
 	return c.retryAll(ctx, "retry tasks", filter, o, false)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// A pipeline whose first step failed for good goes on after a retry, and its batch succeeds. Then its
-// queue can be deleted.
+// A pipeline whose first task is DEAD continues after a retry, and its batch succeeds. Its queue
+// can then be deleted.
 func TestRetryResumesDependentsOfDeadTask(t *testing.T) {
 	m := tasktest.Start(t)
 	c, ctx := m.Client(), testContext(t)

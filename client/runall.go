@@ -12,12 +12,12 @@ import (
 
 const defaultMaxInFlight = 1000
 
-// errStopped is the cause when the iteration over results was left.
+// errStopped is the cancellation cause when the caller stops iterating over the results.
 var errStopped = errors.New("the iteration was stopped")
 
 // Ended is the result of one task of [Client.RunAll].
 type Ended struct {
-	Place int              // the task's position in the input, from 0
+	Place int              // the task's position in the input, counted from 0
 	ID    uint64           // 0 if the task was not accepted
 	Task  *taskraftv1.Task // the record without the payload; nil if the task is not known to have finished
 }
@@ -31,13 +31,13 @@ type runOptions struct {
 }
 
 // WithInFlight limits the number of tasks that are submitted but not finished. The default is
-// 1,000. It also limits how far RunAll reads ahead of the results that you have consumed.
+// 1,000. It also limits how far RunAll reads its input ahead of the results that you have consumed.
 func WithInFlight(n int) RunOption {
 	return func(o *runOptions) { o.maxInFlight = max(n, 1) }
 }
 
-// WithOrder yields the results in the order of the input. A slow task then also holds back the tasks that are
-// more than [WithInFlight] places behind it.
+// WithOrder yields the results in the order of the input. A slow task then also delays the submit
+// of tasks that come more than the [WithInFlight] limit after it in the input.
 func WithOrder() RunOption {
 	return func(o *runOptions) { o.ordered = true }
 }
@@ -62,7 +62,7 @@ func (c *Client) RunAll(ctx context.Context, tasks iter.Seq[Task], opts ...RunOp
 }
 
 // TryAll is like [Client.RunAll], for an input that can yield errors in place of tasks. Each such
-// error becomes the result for its position.
+// error is yielded as the result for its position in the input.
 func (c *Client) TryAll(ctx context.Context, tasks iter.Seq2[Task, error], opts ...RunOption) iter.Seq2[Ended, error] {
 	return c.runAll(ctx, opts, func(r *runState) {
 		for t, err := range tasks {
@@ -98,7 +98,8 @@ func (c *Client) WaitAll(ctx context.Context, ids iter.Seq[uint64], opts ...RunO
 	})
 }
 
-// runAll yields the results of the handles that start begins.
+// runAll calls start in a separate goroutine, and yields the results of the handles that start
+// creates with nextHandle.
 func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*runState)) iter.Seq2[Ended, error] {
 	o := runOptions{maxInFlight: defaultMaxInFlight}
 	for _, opt := range opts {
@@ -122,17 +123,18 @@ func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*runSt
 	}
 }
 
-// runState is one RunAll.
+// runState holds the state of one RunAll, TryAll or WaitAll iteration.
 type runState struct {
 	ctx        context.Context
 	ordered    bool
-	finished   chan *Handle  // as many as can be in flight
-	inFlight   chan struct{} // holds a token for each in flight
-	started    int           // belongs to the goroutine that reads the input
-	inputTotal chan int      // how many there were, at the end of the input
+	finished   chan *Handle  // has capacity for all handles in flight
+	inFlight   chan struct{} // semaphore with one element for each handle in flight
+	started    int           // number of handles created; owned by the goroutine that reads the input
+	inputTotal chan int      // receives the final value of started when the input is exhausted
 }
 
-// nextHandle waits for room, and returns the handle for the next place. It returns nil if the run has stopped.
+// nextHandle waits until the in-flight limit allows another task, and returns the handle for the
+// next input position. It returns nil if the iteration has stopped.
 func (r *runState) nextHandle(t Task) *Handle {
 	select {
 	case r.inFlight <- struct{}{}:
@@ -145,10 +147,11 @@ func (r *runState) nextHandle(t Task) *Handle {
 	return newHandle(t, r.started-1, r.finished)
 }
 
-// collect yields what ends until everything has.
+// collect yields the results of finished handles, until the input is exhausted and all its results
+// have been yielded.
 func (r *runState) collect(yield func(Ended, error) bool) {
 	inputTotal := r.inputTotal
-	outOfOrder := make(map[int]*Handle) // by place
+	outOfOrder := make(map[int]*Handle) // keyed by input position
 	for yielded, total := 0, -1; total < 0 || yielded < total; {
 		select {
 		case total = <-inputTotal:

@@ -24,7 +24,7 @@ import (
 
 const testTimeout = time.Minute
 
-// testContext is a context that only a broken build exhausts.
+// testContext returns a context with a timeout that is so long that only a broken build reaches it.
 func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -32,7 +32,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// upper answers a task with its payload in upper case; "die" makes it DEAD.
+// upper is a handler that returns its payload in upper case. The payload "die" makes the task DEAD.
 func upper(_ context.Context, t *worker.Task) (worker.Result, error) {
 	if string(t.Payload) == "die" {
 		return worker.Result{}, worker.Permanent(errors.New("it had to"))
@@ -50,7 +50,7 @@ func numberedTasks(n int) iter.Seq[client.Task] {
 	}
 }
 
-// Every task of the input is yielded once, also over a restart of the master.
+// Every task of the input is yielded exactly once, even across a restart of the master.
 func TestRunAllYieldsEachTaskOnce(t *testing.T) {
 	const n = 4000
 	m := tasktest.Start(t)
@@ -77,8 +77,8 @@ func TestRunAllYieldsEachTaskOnce(t *testing.T) {
 	}
 }
 
-// An error concerns its own task and no other, whatever it is and wherever it is
-// found out.
+// An error affects only its own task, whether the input, the client, the masters or the handler
+// causes it.
 func TestRunAllIsolatesErrors(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: upper})
@@ -139,8 +139,8 @@ func matchInvalidField(name string) func(error) bool {
 	}
 }
 
-// A loop that is left early leaves nothing behind (TestMain looks for goroutines), reads
-// at most as far ahead as is allowed, and what was submitted goes on.
+// Breaking out of the loop leaks no goroutines (TestMain checks that). RunAll reads no further
+// ahead than its limit allows, and the submitted tasks keep running.
 func TestRunAllCleansUpAfterBreak(t *testing.T) {
 	m := tasktest.Start(t)
 	hold := make(chan struct{})
@@ -175,15 +175,15 @@ func TestRunAllCleansUpAfterBreak(t *testing.T) {
 	}
 }
 
-// When the context ends, every task that is under way is yielded.
+// When the context is cancelled, every task in flight is yielded.
 func TestRunAllYieldsTasksInFlightOnCancel(t *testing.T) {
-	m := tasktest.Start(t) // without a worker: nothing ends
+	m := tasktest.Start(t) // without a worker, no task finishes
 	ctx, cancel := context.WithCancelCause(t.Context())
 	enough := errors.New("enough")
 	idByPlace := map[int]uint64{}
 	for e, err := range m.Client().RunAll(ctx, func(yield func(client.Task) bool) {
 		for task := range numberedTasks(1 << 30) {
-			if len(task.Payload) == len("n1234") { // in flight are n0 to n999
+			if len(task.Payload) == len("n1234") { // n0 to n999 are in flight
 				break
 			}
 			if !yield(task) {
@@ -202,7 +202,7 @@ func TestRunAllYieldsTasksInFlightOnCancel(t *testing.T) {
 	}
 }
 
-// rpcCounter counts what goes over the wire.
+// rpcCounter counts a client's unary calls and WatchTasks streams.
 type rpcCounter struct{ submits, watches atomic.Int64 }
 
 func (n *rpcCounter) dialOptions() []grpc.DialOption {
@@ -220,7 +220,7 @@ func (n *rpcCounter) dialOptions() []grpc.DialOption {
 	}
 }
 
-// Ten thousand handles cost some tens of calls and one stream.
+// Ten thousand handles cost a few dozen calls and one stream.
 func TestHandlesAreCheap(t *testing.T) {
 	const n = 10_000
 	m := tasktest.Start(t)
@@ -283,7 +283,7 @@ func TestHandleFinishesWhenContextIsDone(t *testing.T) {
 	}
 }
 
-// Close fails what is under way, and what comes after it.
+// Close fails the handles in flight, and those that are created afterwards.
 func TestCloseFailsHandles(t *testing.T) {
 	m := tasktest.Start(t)
 	c, err := client.New(client.Config{Masters: m.Addrs()})
@@ -303,7 +303,7 @@ func TestCloseFailsHandles(t *testing.T) {
 	}
 }
 
-// A task whose record retention has removed a moment ago still has its result.
+// A handle gets the result of a task whose record retention has just removed.
 func TestHandleGetsResultOfRecentlyRemovedTask(t *testing.T) {
 	m := tasktest.Start(t)
 	c := m.Client()
@@ -316,7 +316,7 @@ func TestHandleGetsResultOfRecentlyRemovedTask(t *testing.T) {
 	ctx := testContext(t)
 	for r, _ := first.Receipt(); ; {
 		if _, err := c.Get(ctx, r.ID); err != nil {
-			break // trimmed
+			break // retention has removed the record
 		}
 	}
 	again := c.SubmitAsync(ctx, client.Task{RequestID: "r", Retain: time.Second})
@@ -335,8 +335,8 @@ func receiptWithoutIndex(h *client.Handle) client.Receipt {
 	return r
 }
 
-// BenchmarkRunAll measures tasks from submit to result: client, a master that
-// writes to its disk, and worker in one process.
+// BenchmarkRunAll measures the throughput from submit to result. The client, the worker and a
+// master that writes to disk all run in one process.
 func BenchmarkRunAll(b *testing.B) {
 	m, err := tasktest.Open(tasktest.Config{Dir: b.TempDir()})
 	if err != nil {

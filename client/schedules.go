@@ -18,7 +18,7 @@ type Schedule struct {
 	Name     string
 	Cron     string // a five-field cron expression, a shortcut such as @daily, or @every DURATION
 	TimeZone string // an IANA time zone name; default UTC
-	Task     Task   // without RunAt and RequestID
+	Task     Task   // the task to submit; must not have RunAt or RequestID
 
 	Misfire     taskraftv1.MisfirePolicy // default MISFIRE_LAST
 	MaxMisfires int                      // with MISFIRE_ALL: 1…1,000, default 10
@@ -27,7 +27,8 @@ type Schedule struct {
 	Replace bool // overwrite an existing schedule with this name
 	Paused  bool // create the schedule paused
 
-	// Jitter delays the task of each fire time by a random duration below this one, at most 24 hours.
+	// Jitter delays the task of each fire time by a random duration that is less than Jitter. It is
+	// at most 24 hours.
 	Jitter time.Duration
 }
 
@@ -47,7 +48,7 @@ func (s *Schedule) Spec() *taskraftv1.ScheduleSpec {
 type ScheduleReceipt struct {
 	Schedule *taskraftv1.Schedule // with its next five fire times
 	Existing bool                 // an identical schedule already existed
-	Warning  string               // for example, that the schedule never fires; it also goes to Config.OnWarning
+	Warning  string               // for example, that the schedule never fires; also sent to Config.OnWarning
 }
 
 // CreateSchedule creates a schedule. Creating an identical schedule again is not an error.
@@ -73,8 +74,8 @@ func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceip
 	return ScheduleReceipt{Schedule: resp.GetSchedule(), Existing: resp.GetExisting(), Warning: resp.GetWarning()}, err
 }
 
-// Schedule returns a schedule with the requested number of upcoming fire times. The maximum is 100,
-// and 0 means five. The schedule includes its history and its unfinished runs.
+// Schedule returns a schedule, including its history and its unfinished runs. next is the number of
+// upcoming fire times to include. It is at most 100, and 0 means five.
 func (c *Client) Schedule(ctx context.Context, name string, next int, opts ...ReadOption) (*taskraftv1.Schedule, error) {
 	const op = "get schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
@@ -140,15 +141,15 @@ func (c *Client) TriggerSchedule(ctx context.Context, name string) (uint64, erro
 	return c.TriggerScheduleAt(ctx, name, time.Time{})
 }
 
-// TriggerScheduleAt is TriggerSchedule for a task whose handler sees the given fire time. The zero time
-// means none.
+// TriggerScheduleAt is like [Client.TriggerSchedule], but sets the fire time that the task's
+// handler sees. With the zero time, the task has no fire time.
 func (c *Client) TriggerScheduleAt(ctx context.Context, name string, fireTime time.Time) (uint64, error) {
 	const op = "trigger schedule"
 	if bad := checkText(nil, "name", name); bad != nil {
 		return 0, invalidArgument(op, bad...)
 	}
 	req := taskraftv1.TriggerScheduleRequest{Name: name}
-	if !fireTime.IsZero() { // an older master would ignore it
+	if !fireTime.IsZero() { // an older master would ignore the fire time
 		ctx = withRequiredLevel(ctx, feature.ScheduleRuns)
 		req.FireTime = timestamppb.New(fireTime)
 	}
@@ -159,7 +160,8 @@ func (c *Client) TriggerScheduleAt(ctx context.Context, name string, fireTime ti
 	return resp.GetTask(), err
 }
 
-// Backfill is a past range with up to 1,000 of a schedule's fire times.
+// Backfill is a time range in the past for [Client.BackfillSchedule]. It may contain up to 1,000 of
+// the schedule's fire times.
 type Backfill struct {
 	Start, End time.Time // End is exclusive
 	DryRun     bool      // return the fire times without submitting tasks
@@ -171,8 +173,8 @@ type BackfilledRun struct {
 	Task     uint64 // 0 after a dry run
 }
 
-// BackfillSchedule submits one task for each fire time in the range, all of them or none. The tasks
-// run one after another, oldest first, unless the overlap policy is OVERLAP_ALLOW.
+// BackfillSchedule atomically submits one task for each fire time in the range. The tasks run one
+// after another, oldest first, unless the overlap policy is OVERLAP_ALLOW.
 func (c *Client) BackfillSchedule(ctx context.Context, name string, b Backfill) ([]BackfilledRun, error) {
 	const op = "backfill schedule"
 	if bad := checkText(nil, "name", name); bad != nil {

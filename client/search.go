@@ -9,16 +9,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Search asks for one page of tasks.
+// Search is a request for one page of tasks.
 type Search struct {
 	Filter string // see [TaskFilter]
-	Size   int    // at most 1,000; 0 means 100
-	Token  string // of the page; empty for the first
-	Full   bool   // include payloads, results and steps; large ones are references, see [Client.Load]
+	Size   int    // the page size, at most 1,000; 0 means 100
+	Token  string // the page token; empty for the first page
+	// Full includes payloads, results and steps. Large values are returned as references, which
+	// [Client.Load] resolves.
+	Full bool
 }
 
-// Search is like [Client.ListPage], and returns the whole response. That also says how far a long search
-// has come, and warns if the master lacks a part of the archive.
+// Search is like [Client.ListPage], but returns the whole response. The response also reports the
+// progress of a long search, and has a warning if the master is missing a part of the archive.
 func (c *Client) Search(ctx context.Context, s Search, opts ...ReadOption) (*taskraftv1.ListTasksResponse, error) {
 	const op = "list tasks"
 	if bad := checkText(nil, "filter", s.Filter, "page_token", s.Token); bad != nil {

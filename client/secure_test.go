@@ -20,7 +20,8 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// Who has a key or a token does not speak plain text, and says so at once.
+// A client with a key or a token never falls back to plaintext, and reports the mismatch
+// immediately.
 func TestClientWithCredentialRejectsPlaintextMaster(t *testing.T) {
 	m := tasktest.Start(t)
 	key := filepath.Join(t.TempDir(), "key")
@@ -46,7 +47,8 @@ func TestClientWithCredentialRejectsPlaintextMaster(t *testing.T) {
 	}
 }
 
-// Whatever the reason, not to be let in and to have no right are the end of a call, and told apart.
+// Authentication and permission errors fail a call without a retry, whatever their reason code, and
+// match different sentinel errors.
 func TestAuthErrorsAreNotRetried(t *testing.T) {
 	masters := leaderconntest.New(t, 1)
 	masters.Lead(masters.Masters[0])

@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Signal sends a named signal to a task, whether or not its handler is already waiting for it. The
-// handler receives v, encoded as JSON, from worker.WaitSignal. It receives the signals of one name in
-// the order in which they were sent.
+// Signal sends a named signal to a task, whether or not its handler is already waiting for the
+// signal. The handler receives v, encoded as JSON, from worker.WaitSignal. Signals with the same
+// name arrive in the order in which they were sent.
 func (c *Client) Signal(ctx context.Context, id uint64, name string, v any) error {
 	_, err := c.SendSignal(ctx, Signal{Task: id, Name: name, Value: v})
 	return err
@@ -23,24 +23,24 @@ func (c *Client) Signal(ctx context.Context, id uint64, name string, v any) erro
 // Signal is a signal with its options, which require feature level 4.
 type Signal struct {
 	Task      uint64
-	UniqueKey string // instead of Task: the unfinished task that holds this key
+	UniqueKey string // alternative to Task: selects the unfinished task with this unique key
 	Name      string
 	Value     any // encoded as JSON, unless it is an [Encoded]
-	// RequestID is an idempotency key, such as the id of a webhook's event: a task takes one signal
-	// with this name and key.
+	// RequestID is an idempotency key, such as the id of a webhook's event. A task accepts only one
+	// signal with the same Name and RequestID.
 	RequestID string
-	// Start makes this a signal-with-start: if no unfinished task holds UniqueKey, this task is submitted with that
-	// key and gets the signal, atomically. It requires feature level 5.
+	// Start makes this a signal-with-start. If no unfinished task has UniqueKey, Start is submitted
+	// with that key and receives the signal, atomically. It requires feature level 5.
 	Start *Task
 }
 
-// Encoded is the value of a signal as bytes.
+// Encoded is a signal value that is already encoded, and is sent unchanged.
 type Encoded struct {
 	Data        []byte
 	ContentType string
 }
 
-// Encode returns the signal's value as it is sent.
+// Encode returns the signal's value in the form in which it is sent.
 func (s Signal) Encode() (Encoded, error) {
 	if encoded, ok := s.Value.(Encoded); ok {
 		return encoded, nil
@@ -57,7 +57,8 @@ func (c *Client) SendSignal(ctx context.Context, s Signal) (uint64, error) {
 	return max(resp.GetId(), s.Task), err
 }
 
-// sendSignal checks and encodes a signal, and makes a numbered call with it.
+// sendSignal validates and encodes a signal, and passes the request to send as a mutating call with
+// retries.
 func sendSignal[Resp positionedResponse](
 	ctx context.Context, c *Client, op string, s Signal, send func(context.Context, grpc.ClientConnInterface, *taskraftv1.SignalTaskRequest) (Resp, error),
 ) (resp Resp, err error) {

@@ -52,12 +52,12 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, minIndex uint64,
 	}
 }
 
-// restoreChunkBytes is what one message of a backup carries.
+// restoreChunkBytes is how much of a backup one stream message carries.
 const restoreChunkBytes = 256 << 10
 
-// RestoreSnapshot restores the backup in r into this cluster, in which nothing may ever have
-// been submitted or configured. The restore is atomic. If the leader fails meanwhile, the
-// backup is read again from its start and sent to the next leader.
+// RestoreSnapshot restores the backup in r into this cluster. The cluster must be new: nothing may
+// ever have been submitted to it or configured in it. The restore is atomic. If the leader fails
+// during the call, the backup is read again from its start and sent to the next leader.
 func (c *Client) RestoreSnapshot(ctx context.Context, r io.ReadSeeker) (*taskraftv1.RestoreSnapshotResponse, error) {
 	return c.RestoreSnapshotWith(ctx, r, RestoreOptions{})
 }
@@ -90,7 +90,8 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, r io.ReadSeeker, o Res
 	return out, wrapError(op, err, true)
 }
 
-// sendBackup makes one attempt at a restore.
+// sendBackup streams the whole backup to one master. first is the stream's opening message, which
+// holds the options. It does not retry.
 func sendBackup(ctx context.Context, conn grpc.ClientConnInterface, first *taskraftv1.SnapshotChunk, r io.ReadSeeker) (*taskraftv1.RestoreSnapshotResponse, error) {
 	if _, err := r.Seek(0, io.SeekStart); err != nil {
 		return nil, err
@@ -102,7 +103,7 @@ func sendBackup(ctx context.Context, conn grpc.ClientConnInterface, first *taskr
 		return nil, err
 	}
 	b := make([]byte, restoreChunkBytes)
-	for chunk := first; stream.Send(chunk) == nil; { // after a failed send, the answer has the reason
+	for chunk := first; stream.Send(chunk) == nil; { // after a failed Send, CloseAndRecv returns the actual error
 		n, err := io.ReadFull(r, b)
 		if errors.Is(err, io.EOF) {
 			break

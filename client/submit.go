@@ -25,7 +25,8 @@ func (c *Client) Submit(ctx context.Context, t Task) (Receipt, error) {
 	return r, err
 }
 
-// submit makes a call for a task, or lets it share one with others.
+// submit sends a task in its own call if the task may have blobs or the batcher has capacity for a
+// direct call. Otherwise it queues the task for a shared call.
 func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
 	if t.mayHaveBlobs() {
 		return c.submitOne(ctx, t)
@@ -48,14 +49,14 @@ func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
 	}
 }
 
-// syncSubmit is the task of one Submit that shares a call with others.
+// syncSubmit is the submitter for a Submit call whose task shares an RPC with other tasks.
 type syncSubmit struct {
-	ctx   context.Context // the caller's
+	ctx   context.Context // the caller's context
 	task  Task
-	stage atomic.Uint32 // a stage: queued, sent, or over when the caller has given up
+	stage atomic.Uint32 // a submitStage: stageQueued, stageSent, or stageFinished if abandoned before it was sent
 	done  chan submitResult
 
-	barrier *resumeBarrier // of its call, which sets it before it answers
+	barrier *resumeBarrier // set by the batcher before it delivers the result
 }
 
 type submitResult struct {
@@ -72,7 +73,7 @@ func newSyncSubmit(ctx context.Context, t Task) *syncSubmit {
 	return s
 }
 
-// recycle takes back a submission whose answer was received.
+// recycle returns s to the pool. The caller must have received the result from s.done.
 func (s *syncSubmit) recycle() {
 	s.ctx, s.task, s.barrier = nil, Task{}, nil
 	syncSubmitPool.Put(s)
@@ -88,11 +89,13 @@ func (s *syncSubmit) accept(r Receipt) { s.done <- submitResult{receipt: r} }
 
 func (s *syncSubmit) reject(err error) { s.done <- submitResult{err: err} }
 
-// abandon returns what is known of a task whose caller has given up.
+// abandon is called when the caller's context is done. It withdraws the task if the task is still
+// queued, and returns the result if that has just arrived. Otherwise it returns an error, which
+// matches ErrUncertain if the task has been sent.
 func (s *syncSubmit) abandon(ctx context.Context, leaderConn *leaderconn.Tracker) (Receipt, error) {
 	unsent := s.stage.CompareAndSwap(uint32(stageQueued), uint32(stageFinished))
 	select {
-	case result := <-s.done: // it came at the same moment
+	case result := <-s.done: // the result arrived at the same moment
 		return result.receipt, result.err
 	default:
 		return Receipt{}, wrapError("submit", &leaderconn.GaveUpError{

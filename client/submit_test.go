@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// TestQueuedSubmitWithoutLeader: a submit that waits for others and was
-// never sent found no leader, and nothing of it is uncertain.
+// A submit that is still queued in the batcher when its context expires fails with ErrNoLeader. It
+// was never sent, so it is not uncertain.
 func TestQueuedSubmitWithoutLeader(t *testing.T) {
 	state := newFakeState(t, 2)
 	for _, m := range state.cluster.Masters {
 		m.Kill()
 	}
 	c := newClient(t, state.cluster.Addrs()...)
-	// With a free call, a submit that comes more than slowCallThreshold after the first would take the queued ones along.
+	// Occupy all of the batcher's calls. Otherwise a submit that arrives more than
+	// slowCallThreshold after the first would start a call with the queued submits.
 	c.batcher.inFlight = maxBatcherCalls
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()

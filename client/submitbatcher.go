@@ -11,35 +11,42 @@ import (
 )
 
 const (
-	maxBatcherCalls     = 2                     // calls of the batcher under way,
-	slowCallThreshold   = 10 * time.Millisecond // or one, while they take no longer
-	maxCallPayloadBytes = 768 << 10             // of payload in one of them; its limit is 1 MiB in all
-	taskOverheadBytes   = 256                   // counted for what a task has besides its payload
+	// maxBatcherCalls limits the batcher's concurrent calls.
+	maxBatcherCalls = 2
+	// slowCallThreshold is the call duration up to which the batcher makes only one call at a time.
+	slowCallThreshold = 10 * time.Millisecond
+	// maxCallPayloadBytes limits the payloads in one call, whose whole message must fit into 1 MiB.
+	maxCallPayloadBytes = 768 << 10
+	// taskOverheadBytes is the size assumed for the fields of a task other than its payload.
+	taskOverheadBytes = 256
 )
 
-// submitter is the caller's side of one submit in the batcher: a submission of
-// Submit, or the Handle of SubmitAsync.
+// submitter is the caller's side of one submit in the batcher. It is a syncSubmit for Submit, and a
+// Handle for SubmitAsync.
 type submitter interface {
-	markSent() (Task, bool) // false: it was abandoned; else its task counts as sent from now on
+	// markSent marks the task as sent, and returns it. It returns false if the caller has abandoned
+	// the submit, which must then be skipped.
+	markSent() (Task, bool)
 	callerContext() context.Context
 	accept(Receipt)
 	reject(error)
 }
 
-// queuedSubmit waits for a call, and counts for size bytes of it.
+// queuedSubmit is a submit that waits for a call. size is its estimated number of bytes in that
+// call.
 type queuedSubmit struct {
 	submitter
 	size int
 }
 
-// submitGroup are those of one call. The batcher keeps their tasks: a submitter may give up,
-// and drop its own, before the call ends.
+// submitGroup holds the submits of one call. It has its own copies of the tasks, because a
+// submitter that is abandoned during the call drops its task.
 type submitGroup struct {
 	submitters []submitter
 	tasks      []Task
 }
 
-// submitGroupPool holds empty submitGroup, for their memory.
+// submitGroupPool holds empty submitGroups, so that their slices are reused.
 var submitGroupPool = sync.Pool{New: func() any { return new(submitGroup) }}
 
 func (s *submitGroup) reset() {
@@ -48,30 +55,30 @@ func (s *submitGroup) reset() {
 	s.submitters, s.tasks = s.submitters[:0], s.tasks[:0]
 }
 
-// submitBatcher sends many submits in few calls. A call takes the submits that arrived while earlier
-// calls were under way and their callers woke up, so a lone submit never waits.
+// submitBatcher combines many submits into few calls. Each call carries the submits that arrived
+// while earlier calls were in flight, or while the callers of those calls were resuming. A submit
+// to an idle batcher is therefore sent without delay.
 type submitBatcher struct {
 	client          *Client
-	separateCallSem chan struct{} // holds a token for each call of submitSeparately
+	separateCallSem chan struct{} // semaphore that limits the concurrent calls of submitSeparately
 
 	mu               sync.Mutex
 	queue            []queuedSubmit
-	inFlight         int           // calls
-	lastCallStart    time.Time     // when the latest call did
-	lastCallDuration time.Duration // by the call that ended last
+	inFlight         int           // number of shared and direct calls in flight
+	lastCallStart    time.Time     // when the latest call started
+	lastCallDuration time.Duration // duration of the call that finished last
 	closed           bool
 	wg               sync.WaitGroup
 }
 
-// submit sends a task with that many bytes of payload, together with others if
-// there are any.
+// submit queues a task, which is sent together with any other queued tasks.
 func (b *submitBatcher) submit(s submitter, payloadBytes int) {
 	if !b.enqueue(queuedSubmit{s, payloadBytes + taskOverheadBytes}) {
 		s.reject(errClosed)
 	}
 }
 
-// submitSeparately sends a task in a call of its own, beside the shared calls.
+// submitSeparately sends a task in its own call, concurrently with the shared calls.
 func (b *submitBatcher) submitSeparately(s submitter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,15 +95,16 @@ func (b *submitBatcher) submitSeparately(s submitter) {
 	})
 }
 
-// canStartCall reports whether another call may be made beside those under way. While calls
-// are fast, one after the other carries more tasks in each. Over a slow link, or
-// behind large payloads, a submit must not wait for the whole call of others.
+// canStartCall reports whether another call may start in addition to those in flight. While calls
+// are fast, making one at a time puts more tasks into each. Over a slow link or behind large
+// payloads, a second call is allowed, so that a submit need not wait for the whole call of other
+// tasks. The caller must hold b.mu.
 func (b *submitBatcher) canStartCall() bool {
 	return b.inFlight == 0 || b.inFlight < maxBatcherCalls && max(b.lastCallDuration, time.Since(b.lastCallStart)) > slowCallThreshold
 }
 
-// tryStartDirect reports whether a submit may make its own call at once, without the
-// queue. finishDirect must follow that call.
+// tryStartDirect reports whether a submit may bypass the queue and make its own call immediately.
+// If it returns true, the caller must call finishDirect after that call.
 func (b *submitBatcher) tryStartDirect() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,7 +116,8 @@ func (b *submitBatcher) tryStartDirect() bool {
 	return true
 }
 
-// finishDirect ends a direct call: another takes its place if anything is queued.
+// finishDirect records that a direct call has finished. If submits are queued, it starts a shared
+// call in its place.
 func (b *submitBatcher) finishDirect() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -134,8 +143,8 @@ func (b *submitBatcher) enqueue(s queuedSubmit) bool {
 	return true
 }
 
-// close fails what was not sent, and later submits, once the client's context has
-// ended.
+// close fails all queued and future submits, and waits for the batcher's goroutines. The client's
+// closeCtx must already be cancelled.
 func (b *submitBatcher) close() {
 	b.mu.Lock()
 	queue := b.queue
@@ -147,7 +156,7 @@ func (b *submitBatcher) close() {
 	b.wg.Wait()
 }
 
-// run makes calls until nothing is queued.
+// run sends shared calls until the queue is empty.
 func (b *submitBatcher) run() {
 	batch := submitGroupPool.Get().(*submitGroup)
 	defer submitGroupPool.Put(batch)
@@ -163,19 +172,20 @@ func (b *submitBatcher) run() {
 		batch.reset()
 		b.recordDuration(start)
 		barrier.wait()
-		runtime.Gosched() // callers that were just answered can submit again, into the next call
+		runtime.Gosched() // lets the callers that just got their results join the next call
 	}
 }
 
-// recordDuration keeps how long a call took.
+// recordDuration records the duration of a call that has just finished.
 func (b *submitBatcher) recordDuration(start time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lastCallDuration = time.Since(start)
 }
 
-// dequeue fills an empty batch, without submits whose context has ended. False: the
-// queue is empty, and the calling goroutine no longer counts as a call.
+// dequeue moves submits from the queue to an empty batch, and skips those that were abandoned. It
+// returns false if the queue is empty, in which case the calling goroutine no longer counts in
+// b.inFlight.
 func (b *submitBatcher) dequeue(batch *submitGroup) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -207,8 +217,9 @@ func (b *submitBatcher) dequeue(batch *submitGroup) bool {
 	return false
 }
 
-// send submits a batch. A batch is accepted whole or not at all, so one that is
-// refused is cut in two, until only the tasks that cause the refusal are refused.
+// send submits a batch, and delivers the results to its submitters. The masters accept or reject a
+// call as a whole, so send bisects a rejected batch until only the tasks that cause the rejection
+// fail.
 func (b *submitBatcher) send(batch []submitter, tasks []Task) {
 	receipts, err := b.submitAll(tasks)
 	switch {
@@ -236,7 +247,7 @@ func (b *submitBatcher) send(batch []submitter, tasks []Task) {
 }
 
 func (b *submitBatcher) submitAll(tasks []Task) ([]Receipt, error) {
-	if len(tasks) == 1 { // errors then name its fields without an index
+	if len(tasks) == 1 { // errors then name the task's fields without an index
 		if bad := b.client.check(&tasks[0], ""); bad != nil {
 			return nil, invalidArgument("submit", bad...)
 		}
@@ -247,8 +258,8 @@ func (b *submitBatcher) submitAll(tasks []Task) ([]Receipt, error) {
 	return receipts, b.annotateClosed(err)
 }
 
-// annotateClosed adds errClosed to an error that only reports the end of the client's own
-// context.
+// annotateClosed adds errClosed to err if the Client has been closed, because err then only reports
+// a cancelled context. It leaves ErrUncertain unchanged.
 func (b *submitBatcher) annotateClosed(err error) error {
 	if err != nil && b.client.closeCtx.Err() != nil && !errors.Is(err, ErrUncertain) {
 		return errors.Join(errClosed, err)
@@ -256,7 +267,7 @@ func (b *submitBatcher) annotateClosed(err error) error {
 	return err
 }
 
-// mayBeCausedByOneTask reports whether a batch may be refused because of a single task.
+// mayBeCausedByOneTask reports whether the rejection of a batch may be due to a single task in it.
 func mayBeCausedByOneTask(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	if !ok || errors.Is(err, ErrUncertain) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {

@@ -9,12 +9,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// sweepPollInterval is how often WaitSweep asks.
+// sweepPollInterval is how often WaitSweep reads the progress of a sweep.
 const sweepPollInterval = 50 * time.Millisecond
 
 // CancelAll cancels all unfinished tasks that match a filter (see [TaskFilter]) at the moment of
-// the call, and returns their number. None of them starts after that. The cancellation proceeds in
-// the background, and [Client.WaitSweep] waits for it.
+// the call. None of these tasks starts afterwards. The cancellation proceeds in the background.
+// CancelAll returns the id of that bulk operation, which you can pass to [Client.WaitSweep], and
+// the number of tasks.
 func (c *Client) CancelAll(ctx context.Context, filter, reason string) (sweep, count uint64, err error) {
 	const op = "cancel tasks"
 	if bad := checkText(nil, "filter", filter, "reason", reason); bad != nil {
@@ -39,7 +40,7 @@ func (c *Client) CountLive(ctx context.Context, filter string) (count uint64, er
 	return resp.GetCount(), err
 }
 
-// PurgeQueue cancels the waiting tasks of a queue, like [Client.CancelAll]. With running set, it
+// PurgeQueue cancels the waiting tasks of a queue, like [Client.CancelAll]. If running is true, it
 // also cancels the running tasks.
 func (c *Client) PurgeQueue(ctx context.Context, name string, running bool) (sweep, count uint64, err error) {
 	const op = "purge queue"
@@ -74,7 +75,8 @@ func (c *Client) Sweep(ctx context.Context, id uint64, opts ...ReadOption) (*tas
 	return resp.GetSweep(), err
 }
 
-// WaitSweep waits until a bulk cancel has processed its last task, and returns its status.
+// WaitSweep waits until a bulk cancel, update or retry has processed its last task, and returns its
+// status.
 func (c *Client) WaitSweep(ctx context.Context, id uint64) (*taskraftv1.Sweep, error) {
 	ctx = withoutCallTimeout(ctx)
 	ticker := time.NewTicker(sweepPollInterval)

@@ -19,39 +19,45 @@ import (
 )
 
 const (
-	maxTasksPerCall = 1000 // tasks in one atomic submit
+	maxTasksPerCall = 1000 // the limit of one atomic submit
 	listPageSize    = 500
 	longPollTimeout = 30 * time.Second
 )
 
 // Task describes a task to submit. Zero fields take the queue's defaults.
 type Task struct {
-	Queue       string // default "default"
-	Kind        string // selects the worker's handler
-	Payload     []byte // at most 16 MiB; in a schedule, broadcast or callback 64 KiB by default
+	Queue string // default "default"
+	Kind  string // selects the worker's handler
+	// Payload is at most 16 MiB. In a schedule, a broadcast or a callback, the limit is 64 KiB by
+	// default.
+	Payload     []byte
 	ContentType string
 	Priority    *int32 // −100…100, higher first
 
-	Delay time.Duration // the minimum wait before the start, where a negative one means now; cannot be combined with RunAt
-	RunAt time.Time     // the earliest start time
+	// Delay is the minimum wait before the task starts. A negative delay means no wait. It cannot
+	// be combined with RunAt.
+	Delay time.Duration
+	RunAt time.Time // the earliest start time
 
 	Timeout     time.Duration // the time limit of one attempt, counted from its assignment
-	MaxAttempts int           // 1…100; failures and timeouts count, crashes do not
-	BackoffBase time.Duration // the retry delay after the first failure; doubles after each further one
+	MaxAttempts int           // 1…100; failures and timeouts count, worker crashes do not
+	BackoffBase time.Duration // the retry delay after the first failure; doubles after each further failure
 	BackoffMax  time.Duration
-	ExpiresIn   time.Duration // the task is CANCELLED if it has not started by then
-	Deadline    time.Duration // the time limit of the whole task, with all its attempts and waits; then it is DEAD
-	Retain      time.Duration // how long the record is kept after the task finishes
+	ExpiresIn   time.Duration // the task is CANCELLED if it has not started within this time
+	// Deadline is the time limit of the whole task, including all its attempts and waits. A task
+	// that exceeds it becomes DEAD.
+	Deadline time.Duration
+	Retain   time.Duration // how long the record is kept after the task finishes
 
-	// CompleteOutput keeps all of the task's output, up to 1 GiB for each attempt. The worker slows
-	// the task down instead of dropping bytes, and reports the result only when a majority of the
-	// masters has the output. See [Client.CopyOutput].
+	// CompleteOutput stores all of the task's output, up to 1 GiB for each attempt. The worker
+	// slows the task down instead of dropping bytes, and reports the result only when a quorum of
+	// the masters has the output. See [Client.CopyOutput].
 	CompleteOutput bool
 
 	// Require routes the task to workers that have all of these labels, at most 16.
 	Require map[string]string
 	// Needs lists up to 8 resource requests, such as {"gpu": 1, "mem": 8 << 30}. The task starts
-	// only on a worker with that much free capacity, and holds it while it runs.
+	// only on a worker with that much free capacity, and reserves the capacity while it runs.
 	Needs map[string]uint64
 	// ConcurrencyKey groups tasks, for example by tenant. At most MaxRunningPerKey tasks with the
 	// same key run concurrently in a queue, and the default is 1. Fair scheduling and per-key rate
@@ -60,24 +66,25 @@ type Task struct {
 	// Labels are up to 16 key-value pairs to search by. See [TaskFilter].
 	Labels map[string]string
 	// UniqueKey deduplicates tasks across the cluster. While an unfinished task has the key, a
-	// submit returns that task instead of creating another. The key is freed when its task
-	// finishes, or with UniqueUntilStart when it starts. It is at most 128 bytes long.
+	// submit returns that task instead of creating another. The key is freed when its task finishes
+	// or, if UniqueUntilStart is set, when its task starts. It is at most 128 bytes long.
 	UniqueKey        string
 	UniqueUntilStart bool
 	// OnExisting determines what happens to a task that already has the UniqueKey. See [Replace].
 	OnExisting OnExisting
 	// AtLatest is the maximum wait of a debounced task. However often the task is replaced, it
-	// becomes ready this long after its first submit. It requires Replace, and must be between
-	// Delay and one year.
+	// becomes ready at most this long after its first submit. It requires Replace, and must be
+	// between Delay and one year.
 	AtLatest time.Duration
 
 	// After and AfterItems are the task's dependencies. The task stays SCHEDULED until all of them
-	// have SUCCEEDED. If one is DEAD or CANCELLED, the task is cancelled, unless AfterRun is set.
+	// have SUCCEEDED. If a dependency is DEAD or CANCELLED, the task is cancelled, unless AfterRun
+	// is set.
 	After      []uint64 // by id
 	AfterItems []uint32 // by position in the same SubmitMany or Batch, from 0
 	AfterRun   bool
-	// AfterReceipts are dependencies too. A receipt from another cluster is rejected, whereas a
-	// plain id is always taken to be in the same cluster.
+	// AfterReceipts lists further dependencies by their receipts. A receipt from another cluster is
+	// rejected, whereas an id in After is always assumed to belong to the same cluster.
 	AfterReceipts []Receipt
 
 	// OnSuccess and OnDead are callbacks. They are submitted in the same log entry in which this
@@ -97,17 +104,19 @@ type Task struct {
 	// empty, the task joins the trace of the submit's context, if there is one.
 	Traceparent, Tracestate string
 
-	// PayloadBlob is a reference from [Client.Upload], instead of Payload.
+	// PayloadBlob is a reference from [Client.Upload] to use as the payload. It cannot be combined
+	// with Payload.
 	PayloadBlob string
-	// Attachments are up to 256 references from [Client.Upload], whose blobs the task keeps. They are not sealed.
+	// Attachments are up to 256 references from [Client.Upload]. The task keeps their blobs from
+	// being deleted. Package sealed does not encrypt attachments.
 	Attachments []string
 }
 
 // Receipt confirms that a task is stored durably on a quorum.
 type Receipt struct {
 	ID       uint64
-	Existing bool   // an earlier task has the same RequestID or UniqueKey
-	Replaced bool   // this submit replaced that task; see OnExisting
+	Existing bool   // true if an earlier task has the same RequestID or UniqueKey
+	Replaced bool   // true if this submit has replaced that earlier task; see OnExisting
 	Index    uint64 // the log index; see WithMinIndex
 	Cluster  string // the cluster's name in the cluster map; empty without a map
 }
@@ -119,7 +128,7 @@ func (t *Task) Spec() *taskraftv1.TaskSpec {
 	return s
 }
 
-// fillSpec writes the task into s, which is empty.
+// fillSpec copies t into s, which must be empty.
 func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	t.fillPlain(s)
 	s.Queue, s.Payload, s.Priority, s.Broadcast = t.Queue, t.Payload, t.Priority, t.Broadcast.spec()
@@ -145,7 +154,8 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	}
 }
 
-// dependencyIDs returns the ids of those that are not in the same call.
+// dependencyIDs returns the ids in After and AfterReceipts, which are the dependencies outside the
+// same call.
 func (t *Task) dependencyIDs() []uint64 {
 	if t.AfterReceipts == nil {
 		return t.After
@@ -157,7 +167,7 @@ func (t *Task) dependencyIDs() []uint64 {
 	return ids
 }
 
-// toSpecs is nil for no tasks.
+// toSpecs converts tasks to API messages. It returns nil if there are no tasks.
 func toSpecs(tasks []Task) []*taskraftv1.TaskSpec {
 	if len(tasks) == 0 {
 		return nil
@@ -165,7 +175,8 @@ func toSpecs(tasks []Task) []*taskraftv1.TaskSpec {
 	return fillSpecs(make([]taskraftv1.TaskSpec, len(tasks)), tasks)
 }
 
-// fillSpecs turns tasks into as many empty messages.
+// fillSpecs converts tasks to API messages, and returns pointers to them. storage must hold one
+// empty message for each task.
 func fillSpecs(storage []taskraftv1.TaskSpec, tasks []Task) []*taskraftv1.TaskSpec {
 	out := make([]*taskraftv1.TaskSpec, len(tasks))
 	for i := range tasks {
@@ -175,10 +186,11 @@ func fillSpecs(storage []taskraftv1.TaskSpec, tasks []Task) []*taskraftv1.TaskSp
 	return out
 }
 
-// specSlabPool holds slabs of TaskSpec, in which calls with many tasks are made.
+// specSlabPool holds slabs of TaskSpec, so that calls with many tasks need not allocate their
+// messages.
 var specSlabPool = sync.Pool{New: func() any { return new(slab.Slab[taskraftv1.TaskSpec]) }}
 
-// duration leaves zero unset.
+// duration converts d to an optional protobuf field. It returns nil for zero.
 func duration(d time.Duration) *durationpb.Duration {
 	if d == 0 {
 		return nil
@@ -186,7 +198,8 @@ func duration(d time.Duration) *durationpb.Duration {
 	return durationpb.New(d)
 }
 
-// integer leaves zero unset.
+// integer converts n to an optional protobuf field, clamped to the range of int32. It returns nil
+// for zero.
 func integer(n int) *int32 {
 	if n == 0 {
 		return nil
@@ -194,7 +207,7 @@ func integer(n int) *int32 {
 	return new(int32(min(max(n, math.MinInt32), math.MaxInt32)))
 }
 
-// submitOne makes a call of its own for one task that was checked.
+// submitOne submits one task in its own call. The caller must have validated the task.
 func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	const op = "submit"
 	ctx = withRequiredLevel(ctx, t.featureLevel())
@@ -272,7 +285,8 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	return receipts, nil
 }
 
-// Get returns a task's record, with its large values (see [Client.Load]). It is a linearizable read by default.
+// Get returns a task's record, and downloads its large values (see [Client.Load]). It is a
+// linearizable read by default.
 func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskraftv1.Task, error) {
 	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	resp, err := read(ctx, c, "get task", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
@@ -281,8 +295,8 @@ func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskr
 	return c.loadAfterRead(ctx, resp.GetTask(), err)
 }
 
-// Find is like [Client.Get], for the unfinished task that holds a unique key. If there is none, it
-// fails with reason.TaskNotFound.
+// Find is like [Client.Get], for the unfinished task that has a unique key. If there is no such
+// task, it fails with reason.TaskNotFound.
 func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption) (*taskraftv1.Task, error) {
 	const op = "find task"
 	if uniqueKey == "" {
@@ -322,7 +336,8 @@ func (c *Client) List(ctx context.Context, filter string, opts ...ReadOption) it
 }
 
 // ListPage returns one page of tasks and the token of the next page, which is empty after the last
-// page. size is at most 1,000, and 0 means 100. A page can be short or empty and still have a successor.
+// page. Pass an empty token to get the first page. size is at most 1,000, and 0 means 100. A page
+// can be short or empty even though more pages follow.
 func (c *Client) ListPage(ctx context.Context, filter string, size int, token string, opts ...ReadOption) (tasks []*taskraftv1.Task, next string, err error) {
 	page, err := c.Search(ctx, Search{Filter: filter, Size: size, Token: token}, opts...)
 	return page.GetTasks(), page.GetNextPageToken(), err
@@ -347,8 +362,8 @@ func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) 
 	}
 }
 
-// Cancel cancels a task. A running task is STOPPING until its worker confirms. The outcome is
-// ACCEPTED, DUPLICATE (already cancelled) or ALREADY_TERMINAL.
+// Cancel cancels a task. A running task is STOPPING until its worker confirms that it has stopped.
+// The outcome is ACCEPTED, DUPLICATE (already cancelled) or ALREADY_TERMINAL.
 func (c *Client) Cancel(ctx context.Context, id uint64, reason string) (taskraftv1.Outcome, *taskraftv1.Task, error) {
 	const op = "cancel task"
 	if bad := checkText(nil, "reason", reason); bad != nil {

@@ -8,12 +8,14 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 )
 
-// minTransferBytesPerSecond is the rate, in bytes per second, by which a large value extends Config.CallTimeout.
+// minTransferBytesPerSecond is the transfer rate that is assumed when Config.CallTimeout is
+// extended for a large value.
 const minTransferBytesPerSecond = 128 << 10
 
 type noCallTimeoutKey struct{}
 
-// withoutCallTimeout returns a context to which Config.CallTimeout does not apply, for a call that waits or serves several callers.
+// withoutCallTimeout returns a context to which Config.CallTimeout does not apply. It is for calls
+// that wait, or that serve several callers.
 func withoutCallTimeout(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noCallTimeoutKey{}, true)
 }
@@ -31,7 +33,7 @@ func (c *Client) withCallTimeout(ctx context.Context, transferBytes int) (contex
 	return context.WithTimeoutCause(ctx, timeout, callTimeoutError(c.callTimeout))
 }
 
-// callTimeoutError is the cause of a context that Config.CallTimeout has ended.
+// callTimeoutError is the cancellation cause of a context whose Config.CallTimeout has expired.
 type callTimeoutError time.Duration
 
 func (e callTimeoutError) Error() string {
@@ -40,7 +42,8 @@ func (e callTimeoutError) Error() string {
 
 func (callTimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// callLeader makes a call that is safe to repeat and has no number.
+// callLeader makes a call on the leader, with retries. The call has no call number, so it must be
+// idempotent.
 func (c *Client) callLeader(ctx context.Context, call leaderconn.Call) error {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()

@@ -11,15 +11,15 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// joinTrace makes a task without a trace of its own part of the span's.
+// joinTrace adds t to the trace of span, unless t already has a trace.
 func (t *Task) joinTrace(span trace.Span) {
 	if t.Traceparent == "" {
 		t.Traceparent, t.Tracestate = tracing.Format(span.SpanContext())
 	}
 }
 
-// startSpan begins the span of a submit; nil when there is no tracer. A context that only
-// carries a remote trace is passed on as it is.
+// startSpan starts the span of a submit. It returns a nil span if there is no tracer provider and
+// ctx has no span. If ctx carries only a remote span context, that is passed on unchanged.
 func (c *Client) startSpan(ctx context.Context) (context.Context, trace.Span) {
 	provider := c.tracerProvider
 	if provider == nil {
@@ -32,7 +32,8 @@ func (c *Client) startSpan(ctx context.Context) (context.Context, trace.Span) {
 	return provider.Tracer(tracing.Scope).Start(ctx, tracing.SubmitSpan, trace.WithSpanKind(trace.SpanKindProducer))
 }
 
-// startCallSpan is span for a call with several tasks: the trace is in its metadata.
+// startCallSpan is like startSpan, for a call with several tasks. It puts the trace context into
+// the call's gRPC metadata.
 func (c *Client) startCallSpan(ctx context.Context) (context.Context, trace.Span) {
 	ctx, span := c.startSpan(ctx)
 	if span == nil {
@@ -48,7 +49,8 @@ func (c *Client) startCallSpan(ctx context.Context) (context.Context, trace.Span
 	return ctx, span
 }
 
-// endSpan ends a submit's span with its result.
+// endSpan ends a submit's span. It records err if that is not nil, and otherwise the attributes in
+// success.
 func endSpan(span trace.Span, err error, success ...attribute.KeyValue) {
 	if err != nil {
 		span.SetStatus(codes.Error, err.Error())

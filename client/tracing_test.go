@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// traceRecorder collects which trace each handler found in its context.
+// traceRecorder records the span context that each handler finds in its context.
 type traceRecorder struct {
 	mu     sync.Mutex
 	traces map[uint64]trace.SpanContext
@@ -34,9 +34,8 @@ func (r *traceRecorder) handle(ctx context.Context, t *worker.Task) (worker.Resu
 	return worker.Result{}, nil
 }
 
-// Whichever way a task is submitted, its handler belongs to the trace of its
-// submitter, below a span of the submit and one of the run. Without a tracer nothing is
-// traced.
+// However a task is submitted, its handler joins the submitter's trace, below a submit span and a
+// run span. A submit without a tracer gives the task no trace.
 func TestHandlerJoinsSubmittersTrace(t *testing.T) {
 	exported := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exported))
@@ -111,7 +110,7 @@ func TestHandlerJoinsSubmittersTrace(t *testing.T) {
 	})
 }
 
-// spanAncestry lists the names from a span up to its root.
+// spanAncestry returns the names of a span and its ancestors, up to the root.
 func spanAncestry(spans tracetest.SpanStubs, id trace.SpanID) (names []string) {
 	for id.IsValid() {
 		i := slices.IndexFunc(spans, func(s tracetest.SpanStub) bool { return s.SpanContext.SpanID() == id })
@@ -124,8 +123,8 @@ func spanAncestry(spans tracetest.SpanStubs, id trace.SpanID) (names []string) {
 	return names
 }
 
-// A client with a provider of its own begins traces; one without passes on a context
-// that only carries a remote trace.
+// A client with its own TracerProvider starts traces. A client without one passes on the remote
+// trace that its context carries.
 func TestOnlyClientWithProviderStartsTraces(t *testing.T) {
 	m := tasktest.Start(t)
 	exported := tracetest.NewInMemoryExporter()

@@ -16,22 +16,24 @@ import (
 // Changes are new options for an existing task. A zero field leaves its option unchanged. Changes
 // require feature level 4.
 type Changes struct {
-	Queue    string // moves the task, which keeps its id and its other options
+	Queue    string // moves the task to this queue; it keeps its id and its other options
 	Priority *int32
 
-	// At most one of these sets the start time. Delay counts from now.
+	// RunNow, Delay and RunAt change the start time. Set at most one of them. Delay counts from the
+	// time of the call.
 	RunNow bool
 	Delay  time.Duration
 	RunAt  time.Time
-	// KeepStart is only for a retry: a task that has never started keeps a start time that is still
-	// ahead. It requires feature level 7.
+	// KeepStart applies only to a retry. If the task has never started and its start time is still
+	// in the future, it keeps that start time. It requires feature level 7.
 	KeepStart bool
 
-	Timeout     time.Duration // of each further attempt
-	MaxAttempts int           // including those that have failed; the task keeps at least one more
+	Timeout     time.Duration // the time limit of each further attempt
+	MaxAttempts int           // includes the failed attempts; the task gets at least one more attempt
 }
 
-// toProto returns nil if nothing is changed.
+// toProto converts c to its API message, and returns the invalid fields. The message is nil if c
+// changes nothing.
 func (c Changes) toProto() (*taskraftv1.TaskChanges, []Field) {
 	if c == (Changes{}) {
 		return nil, nil
@@ -59,7 +61,8 @@ func (c Changes) toProto() (*taskraftv1.TaskChanges, []Field) {
 	return m, bad
 }
 
-// featureLevel returns the feature level that the changes require. An older master would ignore them.
+// featureLevel returns the feature level that the changes require. An older master would ignore
+// them.
 func (c Changes) featureLevel() uint32 {
 	if c.KeepStart {
 		return feature.KeptStarts
@@ -83,9 +86,9 @@ func (c *Client) Update(ctx context.Context, id uint64, changes Changes) (*taskr
 	return resp.GetTask(), err
 }
 
-// UpdateAll changes the waiting tasks that match a filter, as in [Client.CancelAll]. It returns their
-// number, and an id for [Client.Sweep]. A task that starts before its turn, or cannot take the changes,
-// is skipped.
+// UpdateAll changes the waiting tasks that match a filter. Like [Client.CancelAll], it proceeds in
+// the background, and returns an id for [Client.Sweep] and the number of matching tasks. A task is
+// skipped if it starts before the update reaches it, or if the changes cannot be applied to it.
 func (c *Client) UpdateAll(ctx context.Context, filter string, changes Changes) (sweep, count uint64, err error) {
 	return c.updateAll(ctx, "update tasks", filter, changes, false)
 }

@@ -15,21 +15,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ErrNoValue reports that a task has not published the value, or no newer version of it.
+// ErrNoValue reports that a task has not published the value, or no version of it that is newer
+// than ValueQuery.After.
 var ErrNoValue = errors.New("the task has published no such value")
 
 // Value is a value that a workflow has published, or its answer to a request.
 type Value struct {
 	Task        uint64
-	Queue, Kind string               // of the task
-	State       taskraftv1.TaskState // of the task, when the value was read
-	Version     uint32               // counts the published values of one name from 1; 0 in an answer
+	Queue, Kind string               // the task's queue and kind
+	State       taskraftv1.TaskState // the task's state when the value was read
+	Version     uint32               // numbers the values published under one name, from 1; 0 in an answer
 	Time        time.Time
 	Data        []byte
 	ContentType string
 }
 
-// Decode decodes the value's JSON into out.
+// Decode decodes the value's JSON into out. If the value is empty, it leaves out unchanged.
 func (v Value) Decode(out any) error {
 	if len(v.Data) == 0 {
 		return nil
@@ -42,25 +43,29 @@ func (v Value) Decode(out any) error {
 
 // ValueQuery names a published value.
 type ValueQuery struct {
-	Task      uint64
-	UniqueKey string // instead of Task: the task that holds this key, or else the newest one that has finished with it
+	Task uint64
+	// UniqueKey is an alternative to Task. It selects the unfinished task with this unique key or,
+	// if there is none, the newest finished task that had the key.
+	UniqueKey string
 	Name      string
-	After     uint32 // the version that the caller has, which is not returned again
+	After     uint32 // only versions newer than this one are returned
 }
 
-// Value returns the latest value that a task has published under a name (see worker.Publish), or [ErrNoValue]. It needs
-// no worker, and works for as long as the task's record is kept. It needs feature level 6.
+// Value returns the latest value that a task has published under a name (see worker.Publish), or
+// [ErrNoValue]. No worker is involved, and the value can be read for as long as the task's record
+// is retained. It requires feature level 6.
 func (c *Client) Value(ctx context.Context, q ValueQuery) (Value, error) {
 	return c.readValue(ctx, "read value", q.toProto(), false)
 }
 
-// AwaitValue is like [Client.Value], but waits for a value. It fails with [ErrNoValue] if the task finishes without one.
+// AwaitValue is like [Client.Value], but waits until the value is published. It fails with
+// [ErrNoValue] if the task finishes without publishing it.
 func (c *Client) AwaitValue(ctx context.Context, q ValueQuery) (Value, error) {
 	return c.readValue(ctx, "await value", q.toProto(), true)
 }
 
-// WatchValue yields a value and then each newer version, until the task has finished. It leaves out the versions that are
-// replaced before it asks again.
+// WatchValue yields a published value and then each newer version, until the task has finished. It
+// skips versions that are replaced before its next read. The iteration stops after the first error.
 func (c *Client) WatchValue(ctx context.Context, q ValueQuery) iter.Seq2[Value, error] {
 	return func(yield func(Value, error) bool) {
 		next := q
@@ -78,7 +83,8 @@ func (q ValueQuery) toProto() *taskraftv1.GetValueRequest {
 	return &taskraftv1.GetValueRequest{Id: q.Task, UniqueKey: q.UniqueKey, Name: q.Name, After: q.After}
 }
 
-// readValue returns a value or an answer. With wait, it polls until there is one or the task has finished.
+// readValue returns a published value or the answer to a request. If wait is true, it polls until
+// the value exists or the task has finished.
 func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetValueRequest, wait bool) (Value, error) {
 	if bad := checkText(checkText(nil, "name", req.GetName()), "unique_key", req.GetUniqueKey()); bad != nil {
 		return Value{}, invalidArgument(op, bad...)
@@ -88,7 +94,7 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		req.Timeout = durationpb.New(longPollTimeout)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
-	missingBlob := "" // the blob that could not be downloaded last
+	missingBlob := "" // the blob whose download failed last
 	for {
 		resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetValueResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).GetValue(ctx, req)
@@ -96,7 +102,7 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		if err != nil {
 			return Value{}, err
 		}
-		req.Id, req.UniqueKey = resp.GetId(), "" // the key may pass to another task
+		req.Id, req.UniqueKey = resp.GetId(), "" // pin the task, because its unique key may pass to another task
 		step := resp.GetValue()
 		if step == nil {
 			if wait && !isFinished(resp.GetState()) {
@@ -108,7 +114,7 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		if !hasReason(err, reason.BlobGone) || step.GetResultBlob() == missingBlob {
 			return v, err
 		}
-		missingBlob = step.GetResultBlob() // a newer version may have replaced it
+		missingBlob = step.GetResultBlob() // read again, because a newer version may have replaced the blob
 	}
 }
 
@@ -116,7 +122,7 @@ func isFinished(s taskraftv1.TaskState) bool {
 	return s == taskraftv1.TaskState_SUCCEEDED || s == taskraftv1.TaskState_DEAD || s == taskraftv1.TaskState_CANCELLED
 }
 
-// valueSource is a response that names the task of a value.
+// valueSource is a response that describes the task that a value belongs to.
 type valueSource interface {
 	GetId() uint64
 	GetQueue() string
@@ -124,7 +130,7 @@ type valueSource interface {
 	GetState() taskraftv1.TaskState
 }
 
-// loadValue converts a step, and downloads its result if that is large.
+// loadValue converts a step to a Value, and downloads the step's result if it is a blob.
 func (c *Client) loadValue(ctx context.Context, source valueSource, step *taskraftv1.Step) (Value, error) {
 	v := Value{
 		Task: source.GetId(), Queue: source.GetQueue(), Kind: source.GetKind(), Version: step.GetIndex(), Time: step.GetTime().AsTime(),

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 )
 
-// maxLoggedWarnings is how many texts a client remembers, so that a loop of submits logs its warning once.
+// maxLoggedWarnings limits the set of warnings that a client has already logged. The set ensures
+// that a loop of submits logs its warning only once.
 const maxLoggedWarnings = 1000
 
 // warningHandler returns the function that receives the masters' warnings.
@@ -35,14 +36,15 @@ func (c Config) warningHandler() func(text string) {
 	}
 }
 
-// reportWarnings passes on the warnings of a response.
+// reportWarnings passes the warnings of a response to the warning handler.
 func (c *Client) reportWarnings(warnings []string) {
 	for _, text := range warnings {
 		c.onWarning(text)
 	}
 }
 
-// warnIfOwnTask warns a handler whose submit has returned the handler's own task, so that no successor will run.
+// warnIfOwnTask warns if a handler's submit was deduplicated against the task that the handler is
+// running. The successor that the handler meant to submit will then never run.
 func (c *Client) warnIfOwnTask(ctx context.Context, t *Task, r Receipt) {
 	if !r.Existing || r.Replaced || !handlerinfo.IsOwnTask(ctx, r.Cluster, r.ID) {
 		return

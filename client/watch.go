@@ -19,24 +19,24 @@ import (
 )
 
 const (
-	maxWatchedTasks       = 1 << 16 // by the masters' rule
-	maxWatchIDsPerMessage = 10_000  // in one message
+	maxWatchedTasks       = 1 << 16 // the masters' limit for one stream
+	maxWatchIDsPerMessage = 10_000
 	// watchIdleTimeout is how long the stream stays open when there is nothing to watch.
 	watchIdleTimeout = 5 * time.Second
 )
 
-// taskWatcher follows the tasks of handles to their ends, over one stream to the
-// leader while there are any.
+// taskWatcher waits for the tasks of handles to finish. It shares one WatchTasks stream to the
+// leader among all handles, and closes the stream when it is idle.
 type taskWatcher struct {
 	client *Client
 
 	mu            sync.Mutex
-	handles       map[uint64][]*Handle // by task
-	subscribed    map[uint64]struct{}  // of them, those that the present stream was asked for
-	toSubscribe   []uint64             // to be asked for, in this order; some may be gone
-	toUnsubscribe []uint64             // asked for and forgotten since
-	running       bool                 // a goroutine holds the stream
-	wakeup        chan struct{}        // holds a token when there is something to send
+	handles       map[uint64][]*Handle // keyed by task id
+	subscribed    map[uint64]struct{}  // tasks in handles that the current stream watches
+	toSubscribe   []uint64             // in order; may include tasks that have left handles
+	toUnsubscribe []uint64             // subscribed tasks that no handle watches any more
+	running       bool                 // the run goroutine is active
+	wakeup        chan struct{}        // signalled when there may be a request to send
 	wg            sync.WaitGroup
 }
 
@@ -45,8 +45,8 @@ func (w *taskWatcher) init(client *Client) {
 	w.wakeup = make(chan struct{}, 1)
 }
 
-// close fails what is left, once the client's life has ended and nothing is
-// submitted any more.
+// close fails the remaining handles. The client's closeCtx must be cancelled, and the batcher
+// closed, so that no more handles are added.
 func (w *taskWatcher) close() {
 	w.wg.Wait()
 	w.mu.Lock()
@@ -59,7 +59,7 @@ func (w *taskWatcher) close() {
 	clear(w.handles)
 }
 
-// watch follows the handles' tasks.
+// watch starts to watch the tasks of handles that have a receipt.
 func (w *taskWatcher) watch(handles []*Handle) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,7 +89,8 @@ func (w *taskWatcher) wakeSender() {
 	}
 }
 
-// unwatch no longer follows a task for h.
+// unwatch stops watching the task id for h. It unsubscribes from the task if no other handle
+// watches it.
 func (w *taskWatcher) unwatch(id uint64, h *Handle) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -106,7 +107,8 @@ func (w *taskWatcher) unwatch(id uint64, h *Handle) {
 	}
 }
 
-// run holds one stream after another while there is something to watch.
+// run keeps a stream open, and reopens it as needed, until there is nothing to watch. An error that
+// cannot be retried fails all handles.
 func (w *taskWatcher) run() {
 	for {
 		err := w.client.leaderConn.Do(w.client.closeCtx, w.stream)
@@ -131,8 +133,8 @@ func (w *taskWatcher) run() {
 	}
 }
 
-// stream is a leaderconn.Call: it watches on conn until nothing was left to watch for a
-// while.
+// stream is a leaderconn.Call that watches tasks on conn. It returns nil when the stream closes,
+// which sendLoop causes after watchIdleTimeout without a task.
 func (w *taskWatcher) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -166,7 +168,7 @@ func (w *taskWatcher) stream(ctx context.Context, conn grpc.ClientConnInterface)
 	}
 }
 
-// resubscribeAll asks for everything again, on a new stream.
+// resubscribeAll queues a subscription for every watched task. It is called for each new stream.
 func (w *taskWatcher) resubscribeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -179,8 +181,8 @@ func (w *taskWatcher) resubscribeAll() {
 	w.wakeSender()
 }
 
-// sendLoop asks for tasks until ctx ends or there is nothing to watch. An error only
-// means that the stream ended: the receiver gets the reason.
+// sendLoop sends subscription changes until ctx is done or the watcher is idle. It returns silently
+// if a Send fails, because Recv reports why the stream has closed.
 func (w *taskWatcher) sendLoop(ctx context.Context, s grpc.BidiStreamingClient[taskraftv1.WatchTasksRequest, taskraftv1.WatchTasksResponse]) {
 	idle := time.NewTimer(watchIdleTimeout)
 	defer idle.Stop()
@@ -199,7 +201,7 @@ func (w *taskWatcher) sendLoop(ctx context.Context, s grpc.BidiStreamingClient[t
 			idle.Reset(watchIdleTimeout)
 		case <-idle.C:
 			if w.isIdle() {
-				_ = s.CloseSend() // never fails: the stream was open a moment ago
+				_ = s.CloseSend() // cannot fail, because the stream was open a moment ago
 				return
 			}
 			idle.Reset(watchIdleTimeout)
@@ -213,7 +215,8 @@ func (w *taskWatcher) isIdle() bool {
 	return len(w.handles) == 0
 }
 
-// nextRequest returns what to ask for next, within the masters' limits.
+// nextRequest removes the next subscription changes from their queues, within the masters' limits,
+// and returns them as a request.
 func (w *taskWatcher) nextRequest() *taskraftv1.WatchTasksRequest {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -233,11 +236,11 @@ func (w *taskWatcher) nextRequest() *taskraftv1.WatchTasksRequest {
 	return req
 }
 
-// handleResponse finishes the handles of tasks that have ended.
+// handleResponse finishes the handles of the tasks that m reports as finished, deleted or unknown.
 func (w *taskWatcher) handleResponse(m *taskraftv1.WatchTasksResponse) {
 	for _, t := range m.GetEnded() {
 		for _, h := range w.remove(t.GetId()) {
-			if t.GetResultBlob() == "" || h.finishedCh != nil { // RunAll downloads one result at a time
+			if t.GetResultBlob() == "" || h.finishedCh != nil { // RunAll downloads the results itself, one at a time
 				h.finish(t, nil)
 			} else {
 				w.wg.Go(func() { h.finish(w.client.loadFinalResult(w.client.closeCtx, t)) })
@@ -253,11 +256,11 @@ func (w *taskWatcher) handleResponse(m *taskraftv1.WatchTasksResponse) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.toSubscribe) > 0 {
-		w.wakeSender() // there is room for more
+		w.wakeSender() // the stream may have capacity for more subscriptions
 	}
 }
 
-// remove returns the handles that followed the task.
+// remove stops watching a task, and returns the handles that watched it.
 func (w *taskWatcher) remove(id uint64) []*Handle {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Workers returns the workers that have a session, sorted by id. With gone set, it includes workers
-// that had a session within the last 24 hours. Their running tasks are counted but not listed.
+// Workers returns the workers that have a session, sorted by id. If gone is true, it also includes
+// workers that had a session within the last 24 hours. The running tasks of a worker are counted
+// but not listed.
 func (c *Client) Workers(ctx context.Context, gone bool, opts ...ReadOption) ([]*taskraftv1.Worker, error) {
 	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
 	var all []*taskraftv1.Worker
@@ -78,7 +79,7 @@ func (c *Client) AddPushWorker(ctx context.Context, addr string) error {
 
 // RemoveWorker closes a worker's session, unregisters its push address, and permanently rejects its
 // process. Another process can reuse the id. If the worker is running tasks, the call fails with
-// reason.WorkerBusy, unless force is set, which returns those tasks to their queues.
+// reason.WorkerBusy, unless force is true. With force, those tasks return to their queues.
 func (c *Client) RemoveWorker(ctx context.Context, id string, force bool) error {
 	const op = "remove worker"
 	if bad := checkText(nil, "worker_id", id); bad != nil {

@@ -6,35 +6,38 @@ import (
 	"time"
 )
 
-// A queue that rejects a row backs off for minBackoff, and for twice as long each time that it
-// accepts none in between. It is logged once in rejectionLogInterval.
+// A queue that rejects a row backs off for minBackoff. The delay doubles with each further
+// rejection, up to maxBackoff, until the queue accepts a row. A queue's rejections are logged at
+// most once per rejectionLogInterval.
 const (
 	minBackoff           = 250 * time.Millisecond
 	maxBackoff           = 8 * time.Second
 	rejectionLogInterval = time.Minute
 )
 
-// queueTag returns a queue's value for the column holder. A claim's key never begins with q.
+// queueTag returns the value of the holder column for the parked rows of a queue. A tag starts with
+// q, so it never equals the hexadecimal key of a claim.
 func queueTag(queue string) string {
 	sum := sha256.Sum256([]byte(queue))
 	return "q" + hex.EncodeToString(sum[:])[:31]
 }
 
-// backoffTable are the queues that have rejected a row lately, by their tags.
+// backoffTable tracks the queues that have recently rejected a row, keyed by their tags.
 type backoffTable struct {
 	queues        map[string]*queueBackoff
-	hasNewBackoff bool // a queue has begun to wait since the last round
+	hasNewBackoff bool // a queue has started a backoff since the last round
 }
 
 type queueBackoff struct {
 	waiting  bool
 	until    time.Time
-	delay    time.Duration // the last one; zero after the queue has accepted a row
+	delay    time.Duration // the previous delay, or zero after the queue has accepted a row
 	loggedAt time.Time
 }
 
-// skippedTags returns the tags whose parked rows the next round skips. Backoffs expire only after a round
-// in which none began. Otherwise many failing queues could take every round for their retries.
+// skippedTags returns the tags of the queues whose parked rows the next round skips. Backoffs
+// expire only after a round in which no backoff started. Otherwise the retries of many failing
+// queues could fill every round.
 func (b *backoffTable) skippedTags(now time.Time) (tags []string) {
 	for tag, q := range b.queues {
 		if q.waiting = q.waiting && (b.hasNewBackoff || now.Before(q.until)); q.waiting {
@@ -52,7 +55,7 @@ func (b *backoffTable) isWaiting(tag string) bool {
 	return q != nil && q.waiting
 }
 
-// waitUntil makes a queue wait.
+// waitUntil makes a queue back off until a time, and returns the queue's state.
 func (b *backoffTable) waitUntil(tag string, until time.Time) *queueBackoff {
 	if b.queues == nil {
 		b.queues = map[string]*queueBackoff{}
@@ -66,7 +69,8 @@ func (b *backoffTable) waitUntil(tag string, until time.Time) *queueBackoff {
 	return q
 }
 
-// recordRejection begins a queue's next backoff. It returns the delay, and whether to log the rejection.
+// recordRejection starts a queue's next backoff. It returns the delay, and whether to log the
+// rejection.
 func (b *backoffTable) recordRejection(tag string, now time.Time) (delay time.Duration, shouldLog bool) {
 	q := b.waitUntil(tag, now)
 	q.delay = min(max(2*q.delay, minBackoff), maxBackoff)

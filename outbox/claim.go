@@ -11,21 +11,22 @@ import (
 	"time"
 )
 
-// leaseDuration is how long rows belong to the relay that took them: longer than it tries to send them, and
-// as long as they wait when it is killed.
+// leaseDuration is how long claimed rows belong to their relay. It is longer than the relay
+// normally tries to send them. It is also how long the rows wait if the relay is killed.
 const leaseDuration = 10 * time.Second
 
-// claim is the rows that one relay has taken. Another one may have them once the hold is over, so
-// no statement changes a row that is not held by this claim.
+// claim is a set of rows that one relay has leased. Another relay may claim the rows once the lease
+// has expired, so a claim's statements change only the rows whose holder is still this claim.
 type claim struct {
 	outboxTable
 	holder         string
-	submitDeadline int64 // of this sending
+	submitDeadline int64 // the deadline of the claim's submits, in Unix milliseconds on the masters' clock
 	claimedAt      time.Time
 	rows           []row
 }
 
-// lockFreeRows locks those of the rows that are still free, and returns them. It waits for no lock.
+// lockFreeRows locks the rows that are still free, and returns them. It skips locked rows instead
+// of waiting for them.
 func (tx *transaction) lockFreeRows(rows []row) ([]row, error) {
 	var seq int64
 	var ids string
@@ -38,8 +39,8 @@ func (tx *transaction) lockFreeRows(rows []row) ([]row, error) {
 	}), err
 }
 
-// rowsInOrder returns the locked rows that come before the first wanted row of their queue that is not
-// locked. Another relay has that row.
+// rowsInOrder returns the locked rows that can be sent without reordering their queues. A wanted
+// row that is not locked belongs to another relay, so the later rows of its queue are omitted.
 func rowsInOrder(wanted, locked []row) (rows []row) {
 	blocked := map[string]bool{}
 	for _, r := range wanted {
@@ -54,7 +55,8 @@ func rowsInOrder(wanted, locked []row) (rows []row) {
 	return rows
 }
 
-// claimRows holds free rows, to be sent by that time. Other relays may have been quicker with some.
+// claimRows leases the wanted rows for submits with this deadline. The claim can have fewer rows
+// than wanted, because other relays may have claimed some first.
 func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int64) (*claim, error) {
 	var key [16]byte
 	_, _ = rand.Read(key[:]) // never fails
@@ -114,19 +116,19 @@ func (t *outboxTable) park(ctx context.Context, rows []row) (parked bool, err er
 
 const removeStatement = "REMOVE WHERE holder = ? AND seq IN "
 
-// remove deletes rows that are done with.
+// remove deletes rows that need no further work.
 func (c *claim) remove(ctx context.Context, rows []row) error {
 	return c.execOnRows(ctx, "remove rows", removeStatement, rows)
 }
 
-// reject keeps a row that will never be a task, with the reason.
+// reject marks a row that can never become a task, and stores the cause in its refused column.
 func (c *claim) reject(ctx context.Context, r row, cause string) error {
 	const statement = "UPDATE TABLE SET refused = ?, sent_at = NULL, held_until = 0 WHERE holder = ? AND seq IN "
 	return c.execOnRows(ctx, "refuse row", statement, []row{r}, sanitizeText(cause))
 }
 
-// sanitizeText returns a text that fits a column in any character set. A reason that could not be stored
-// would leave its row at the head of the outbox forever.
+// sanitizeText escapes and truncates a text, so that it fits a column in any character set. A cause
+// that could not be stored would leave its row at the head of the outbox forever.
 func sanitizeText(text string) string {
 	const maxBytes = 4 << 10
 	var b strings.Builder
@@ -143,7 +145,7 @@ func sanitizeText(text string) string {
 	return b.String()
 }
 
-// backOff parks a rejected row for a delay, during which it holds back the rest of its queue.
+// backOff parks a rejected row for a delay, during which the row blocks the rest of its queue.
 func (c *claim) backOff(ctx context.Context, r row, delay time.Duration) error {
 	set := "holder = ?, held_until = NOW + ?"
 	if r.isFirstSend {
@@ -152,8 +154,9 @@ func (c *claim) backOff(ctx context.Context, r row, delay time.Duration) error {
 	return c.execOnRows(ctx, "park row", "UPDATE TABLE SET "+set+" WHERE holder = ? AND seq IN ", []row{r}, r.tag, delay.Milliseconds())
 }
 
-// release lets any relay have the rows after a pause. Unsent are those that the masters
-// have certainly not taken.
+// release gives up the lease on rows, so that any relay may claim them after a delay. unsent
+// specifies that the masters have certainly not accepted these rows. In that case, release also
+// clears sent_at of the rows that no earlier claim has sent.
 func (c *claim) release(ctx context.Context, rows []row, delay time.Duration, unsent bool) error {
 	var neverSent, maybeSent []row
 	for _, r := range rows {
@@ -171,6 +174,8 @@ func (c *claim) release(ctx context.Context, rows []row, delay time.Duration, un
 	return c.execOnRows(ctx, op, "UPDATE TABLE SET held_until = NOW + ? WHERE holder = ? AND seq IN ", maybeSent, delay.Milliseconds())
 }
 
+// execOnRows runs a statement on those of the rows that the claim still holds. The statement must
+// end with "holder = ? AND seq IN ". op names the operation in the error.
 func (c *claim) execOnRows(ctx context.Context, op, statement string, rows []row, args ...any) error {
 	if len(rows) == 0 {
 		return nil

@@ -16,22 +16,23 @@ const (
 	SQLite     Dialect = "sqlite"
 )
 
-// sqlSyntax is the SQL in which the databases differ.
+// sqlSyntax holds the SQL fragments that differ between the databases.
 type sqlSyntax struct {
-	// now is the database's time, which all relays share, in milliseconds since 1970. It does not
-	// pass through local time, in which an hour repeats when daylight saving ends.
+	// now is an expression for the database's time, which all relays share, in Unix milliseconds.
+	// It avoids local time, in which an hour repeats when daylight saving ends.
 	now string
-	// size is the size of the column task in bytes.
+	// size is an expression for the size of the task column in bytes.
 	size string
-	// beginRead and write begin a transaction. Isolation is set for each one, because the connection may
-	// belong to the application's pool, or be shared through PgBouncer.
+	// beginRead and beginWrite start a transaction. The isolation level is set for each
+	// transaction, because the connection may belong to the application's pool, or be shared
+	// through PgBouncer.
 	beginRead, beginWrite []string
 	// table names the table in a statement that locks rows. MySQL locks, and waits for, every row
 	// that it examines, and prefers to scan a small table unless it is forced to use the key.
 	table string
-	// deleteFrom is DELETE up to its WHERE.
+	// deleteFrom is a DELETE statement up to its WHERE clause.
 	deleteFrom string
-	// lockClause ends a SELECT that locks rows without waiting for them.
+	// lockClause is the suffix that makes a SELECT lock rows without waiting for them.
 	lockClause string
 }
 
@@ -52,7 +53,7 @@ var syntaxes = map[Dialect]sqlSyntax{
 		now: "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000)", size: "LENGTH(task)",
 		beginRead: beginMySQL, beginWrite: beginMySQL,
 		table:      "taskraft_outbox FORCE INDEX (PRIMARY)",
-		deleteFrom: "DELETE taskraft_outbox FROM taskraft_outbox FORCE INDEX (PRIMARY)", // only this form takes a hint
+		deleteFrom: "DELETE taskraft_outbox FROM taskraft_outbox FORCE INDEX (PRIMARY)", // only this form accepts an index hint
 		lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	SQLite: {
@@ -93,7 +94,7 @@ func (d Dialect) Schema() string {
 )`, columns[0], columns[1], columns[2], columns[3])
 }
 
-// validate refuses a dialect that there is not.
+// validate returns an error for an unsupported dialect.
 func (d Dialect) validate() error {
 	if _, ok := syntaxes[d]; !ok {
 		return fmt.Errorf("outbox: got dialect %q, want %s, %s or %s", string(d), PostgreSQL, MySQL, SQLite)
@@ -101,7 +102,8 @@ func (d Dialect) validate() error {
 	return nil
 }
 
-// translate translates a statement with the placeholders ?, NOW, SIZE, TABLE and REMOVE.
+// translate converts a statement with the placeholders ?, NOW, SIZE, TABLE and REMOVE to the
+// dialect.
 func (d Dialect) translate(statement string) string {
 	s := syntaxes[d]
 	statement = strings.NewReplacer("NOW", s.now, "SIZE", s.size, "TABLE", s.table, "REMOVE", s.deleteFrom).Replace(statement)

@@ -16,23 +16,23 @@
 //
 // # Order
 //
-// The rows of a queue become tasks in the order of their inserts, with any number of relays. A relay
-// sends a row only while it also holds every earlier row of that queue, and it finds those rows in
-// one statement, which sees all of a transaction or none of it.
+// The rows of a queue become tasks in the order of their inserts, with any number of relays. A
+// relay sends a row only while it also holds every earlier row of that queue, and it finds those
+// rows in one statement, which sees all of a transaction or none of it.
 //
-// When a queue rejects a row for now, as a full queue does, that queue backs off and the others
-// continue. Its rows are parked: their column holder names the queue, so that the search for rows
-// skips them without reading their tasks.
+// When a queue rejects a row temporarily, as a full queue does, that queue backs off and the others
+// continue. The queue's rows are parked: their holder column identifies the queue, so that the
+// search for rows skips them without reading their tasks.
 //
 // # Source files
 //
-//	dialect.go  the SQL of each database
-//	submit.go   a task becomes a row
-//	relay.go    configuration, and the relay's loop
-//	table.go    transactions and their deadlines
-//	page.go     the oldest rows, and which of them are next
-//	claim.go    which relay has which rows, and for how long
-//	send.go     rows become tasks
-//	backoff.go  the queues that back off
-//	freeing.go  idempotency keys are released
+//	dialect.go      the SQL of each database
+//	submit.go       inserting a task as a row
+//	relay.go        the configuration and the main loop of a relay
+//	table.go        transactions and their deadlines
+//	page.go         reading the oldest rows, and choosing the rows to send
+//	claim.go        leasing rows to one relay
+//	send.go         submitting rows as tasks
+//	backoff.go      the backoff of queues that reject rows
+//	request_ids.go  freeing idempotency keys
 package outbox

@@ -15,42 +15,47 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// The masters remember the request id of a submit with an end for at least a day, whatever its queue's window.
-// That takes memory, and below feature level 6 their number is limited. So relays free the ids of rows
-// that are gone. A submit that counted after that would make a second task. It could come from a relay that
-// hangs, from one that was killed while its call was under way, or from a master that hangs. Therefore:
+// The masters remember the request id of a submit that has a deadline for at least a day, whatever
+// the window of its queue. That takes memory, and below feature level 6 the number of ids is
+// limited. Relays therefore free the ids of deleted rows.
 //
-//  1. Each submit has an end by the masters' clock, later than which it does nothing.
-//  2. Before a relay sends a row, sent_until has the latest end of all its submits. A take changes
-//     the holder and sent_until in one statement.
-//  3. Once the masters have taken a row, one transaction removes it and keeps its id in sent_ids,
-//     with that end. It does so only while the relay is the holder: otherwise another one has taken
-//     the row since, and may send it later than that end.
-//  4. The id is freed when an answer of the masters has a later time, which never goes back.
+// A submit that took effect after its id was freed would create a second task. Such a submit could
+// come from a relay that hangs, from a relay that was killed during its call, or from a master that
+// hangs. These rules prevent that:
 //
-// What fails between these steps leaves a row, with which the next relay goes on. To free an id twice
-// does no harm, since a row's id is never used for another one.
+// 1. Each submit has a deadline on the masters' clock, after which it has no effect.
+// 2. Before a relay sends a row, sent_until holds the latest deadline of all of the row's
+//    submits. Claiming a row changes holder and sent_until in one statement.
+// 3. Once the masters have accepted a row, one transaction removes the row and stores its id in
+//    sent_ids, with that deadline. It does so only while the relay is still the holder.
+//    Otherwise another relay has claimed the row since, and may send it after that deadline.
+// 4. The id is freed once a response from the masters shows a time after the deadline. Their
+//    clock never goes backwards.
 //
-// A row that went to masters that know no ends is just deleted, and its id kept for a day.
+// A failure between these steps leaves a row, from which the next relay continues. Freeing an id
+// twice is harmless, because a row's id is never used for another row.
+//
+// If the masters are too old to support deadlines, a submitted row is simply deleted, and the
+// masters keep its id for a day.
 
-// noDeadline is sent_until of a row with a submit that has no end.
+// noDeadline is the sent_until of a row that has had a submit without a deadline.
 const noDeadline = math.MaxInt64
 
-// maxIDsPerCall are freed in one call.
+// maxIDsPerCall is the maximum number of request ids that one call frees.
 const maxIDsPerCall = 1000
 
-// maxClockAge is how old an answer may be from which the masters' time is reckoned. It is also how often a
-// relay asks older masters whether they know ends.
+// maxClockAge is the maximum age of the response from which a relay estimates the masters' time. It
+// is also how often a relay checks whether older masters support deadlines yet.
 const maxClockAge = time.Minute
 
-// masterClock is what a relay knows of the masters' time.
+// masterClock is a relay's latest reading of the masters' clock.
 type masterClock struct {
-	masterTime time.Time // by them; zero: they know no ends
-	observedAt time.Time // when it was so; zero: not known
+	masterTime time.Time // zero if the masters do not support deadlines
+	observedAt time.Time // the local time of the reading, or zero if there is none
 }
 
-// submitDeadline returns when the submits of a take end, in milliseconds since 1970 by the masters' clock, or
-// forever.
+// submitDeadline returns the deadline for the submits of a new claim, in Unix milliseconds on the
+// masters' clock. It returns noDeadline if the masters do not support deadlines.
 func (r *relay) submitDeadline(ctx context.Context) (int64, error) {
 	if r.clock.observedAt.IsZero() || time.Since(r.clock.observedAt) > maxClockAge {
 		if err := r.forgetRequests(ctx); err != nil {
@@ -63,11 +68,12 @@ func (r *relay) submitDeadline(ctx context.Context) (int64, error) {
 	return r.clock.masterTime.Add(time.Since(r.clock.observedAt) + leaseDuration).UnixMilli(), nil
 }
 
-// forgetRequests frees request ids, and notes the masters' time.
+// forgetRequests frees request ids, and records the masters' time from the response. Without ids it
+// only reads the clock.
 func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	requestedAt := time.Now() // before the answer's time, so that no end is reckoned too early
+	requestedAt := time.Now() // precedes the time in the response, so that no deadline is estimated too early
 	at, err := r.Client.ForgetRequests(ctx, ids...)
 	if clientErr, ok := errors.AsType[*client.Error](err); ok && (clientErr.Reason == reason.LevelRefused || clientErr.Code == codes.Unimplemented) {
 		at, err = time.Time{}, nil
@@ -79,8 +85,9 @@ func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
 	return nil
 }
 
-// retainIDs removes rows that are tasks now, and keeps their ids until they can be freed. If another
-// relay holds some of them, it changes nothing: they are sent once more, and stay the same tasks.
+// retainIDs removes rows that have become tasks, and stores their ids until they can be freed. A
+// row that has had a submit without a deadline is simply deleted. If another relay has claimed any
+// of the other rows, all of those stay. They are then sent again, which creates no new tasks.
 func (c *claim) retainIDs(ctx context.Context, rows []row, retention time.Duration) error {
 	var withDeadline, withoutDeadline []row
 	var ids []string
@@ -101,7 +108,8 @@ func (c *claim) retainIDs(ctx context.Context, rows []row, retention time.Durati
 	return nil
 }
 
-// replaceWithIDRow has the first of the rows stand for all of them, or changes nothing.
+// replaceWithIDRow turns the first of the rows into a row that lists the ids of all of them, and
+// deletes the others. It changes nothing unless the claim still holds every row.
 func (c *claim) replaceWithIDRow(ctx context.Context, rows []row, ids string, until int64, retention time.Duration) error {
 	err := c.write(ctx, func(tx *transaction) error {
 		const keep = `UPDATE TABLE SET task = 'null', sent_ids = ?, sent_until = ?, held_until = NOW + ? WHERE holder = ? AND seq IN `
@@ -122,7 +130,8 @@ func (c *claim) replaceWithIDRow(ctx context.Context, rows []row, ids string, un
 	return err
 }
 
-// freeIDs frees the ids of rows that were submitted, and removes what is left of them.
+// freeIDs frees the request ids that the rows list, and then deletes those rows. It releases the
+// rows whose ids cannot be freed yet.
 func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 	for chunk := range slices.Chunk(rows, maxIDsPerCall/maxPageRows) {
 		ids, until := []string{}, int64(0)
@@ -147,14 +156,15 @@ func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 	}
 }
 
-// freeIDsAfter frees ids if the masters' time is past until, and reports whether nothing is left to do.
+// freeIDsAfter frees ids if the masters' time is past until, and reports whether the ids need no
+// further work.
 func (r *relay) freeIDsAfter(ctx context.Context, until int64, ids []string) (bool, error) {
 	if r.clock.masterTime.UnixMilli() <= until {
 		if err := r.forgetRequests(ctx); err != nil {
 			return false, err
 		}
 	}
-	if r.clock.masterTime.IsZero() { // these masters keep ids for a day
+	if r.clock.masterTime.IsZero() { // masters without deadlines keep ids for a day
 		return true, nil
 	}
 	if r.clock.masterTime.UnixMilli() <= until {

@@ -15,35 +15,37 @@ import (
 )
 
 const (
-	// maxPageRows is the number of rows in a page.
+	// maxPageRows is the maximum number of rows in a page.
 	maxPageRows = 200
-	// maxPageBytes limits the tasks that are read at once, unless the first alone is larger.
+	// maxPageBytes limits the total size of the tasks in a page, unless the first task alone is
+	// larger.
 	maxPageBytes = 8 << 20
-	// maxRowBytes is twice the largest payload, which leaves room for base64.
+	// maxRowBytes is twice the largest payload, which allows for base64.
 	maxRowBytes = 32 << 20
 )
 
-// row is one task of the outbox, or what is left of submitted ones.
+// row is a row of the outbox. It holds either a task, or the request ids of tasks that were already
+// submitted.
 type row struct {
 	seq            int64
-	size           int           // of the task's JSON
+	size           int           // the size of the task's JSON
 	holder         string        // a claim's key, or the tag of the queue for which the row is parked
-	leaseRemaining time.Duration // how much longer; not positive if the row is free
-	sentIDs        string        // of submitted tasks, with commas; empty: the row is a task
+	leaseRemaining time.Duration // the row is free if this is not positive
+	sentIDs        string        // the comma-separated ids of submitted rows; empty if the row holds a task
 
 	task       client.Task
-	invalidErr error  // why there is no task
-	tag        string // of the task's queue; empty without a task, so that the row has no order
+	invalidErr error  // why the row does not hold a valid task
+	tag        string // the tag of the task's queue; empty for a row without a task, which is not ordered
 
-	// These are known once the row is claimed.
+	// The following fields are set once the row is claimed.
 	id             string
-	sinceFirstSend time.Duration // how long ago it was first sent
-	isFirstSend    bool          // nobody has sent it before
-	sentUntil      int64         // no submit of it counts later; see freeing.go
+	sinceFirstSend time.Duration
+	isFirstSend    bool  // no relay has sent the row before
+	sentUntil      int64 // no submit of the row takes effect after this time; see request_ids.go
 }
 
-// readPage returns the oldest rows, at most limit of them, without the rows that are parked with one of
-// the skipped tags. cut reports that their size allowed no more.
+// readPage returns up to limit of the oldest rows, except for the rows that are parked with one of
+// the skipped tags. truncated reports that maxPageBytes cut the page short.
 func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string) (page []row, truncated bool, err error) {
 	find := `SELECT seq, SIZE, COALESCE(holder, ''), held_until - NOW, COALESCE(sent_ids, '') FROM taskraft_outbox
 		WHERE refused IS NULL AND (sent_ids IS NULL OR held_until <= NOW)`
@@ -76,7 +78,8 @@ func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string)
 	return page, truncated, nil
 }
 
-// loadTasks reads the tasks of a page. It drops the rows that another relay has sent in the meantime.
+// loadTasks reads and decodes the tasks of a page. It drops the rows that another relay has sent in
+// the meantime.
 func (tx *transaction) loadTasks(page []row) ([]row, error) {
 	wanted := slices.DeleteFunc(slices.Clone(page), func(r row) bool { return r.sentIDs != "" || r.invalidErr != nil })
 	if len(wanted) == 0 {
@@ -123,9 +126,9 @@ func checkQueue(name string) error {
 	return nil
 }
 
-// chooseRows returns the rows of a page that are next, and the rows to park because their queue backs
-// off. No row is next that has a held row of its queue before it. learned reports a backoff that
-// another relay has begun.
+// chooseRows returns the rows of a page to send next, and the rows to park because their queue is
+// backing off. It does not choose a row while an earlier row of the same queue is leased.
+// foundBackoff reports that the page shows a backoff that another relay has started.
 func (r *relay) chooseRows(page []row) (next, toPark []row, foundBackoff bool) {
 	blocked := map[string]bool{}
 	for _, row := range page {
@@ -145,7 +148,7 @@ func (r *relay) chooseRows(page []row) (next, toPark []row, foundBackoff bool) {
 	return next, toPark, foundBackoff
 }
 
-// seqList writes the rows' numbers for IN.
+// seqList formats the rows' sequence numbers as the list of an SQL IN clause.
 func seqList(rows []row) string {
 	texts := make([]string, len(rows))
 	for i, r := range rows {

@@ -68,7 +68,8 @@ func Relay(ctx context.Context, cfg Config) error {
 			cfg.Logger.Warn("outbox not read", "err", err)
 			sleepContext(ctx, retryDelay)
 		case !busy:
-			// Passing over millions of parked rows takes time. Such polls leave the database idle in between.
+			// Skipping millions of parked rows takes time. Wait longer after a slow poll, so that
+			// the database is mostly idle.
 			sleepContext(ctx, max(cfg.Every, min(4*time.Since(start), 5*time.Second)))
 		}
 	}
@@ -87,10 +88,10 @@ type relay struct {
 	table    outboxTable
 	clock    masterClock
 	backoffs backoffTable
-	pageRows int // how many rows the next round looks at: fewer while they are large
+	pageRows int // the row limit of the next round, which is lower while the rows are large
 }
 
-// runRound handles the oldest rows, and reports whether there was anything to do.
+// runRound handles one page of the oldest rows, and reports whether there was any work.
 func (r *relay) runRound(ctx context.Context) (busy bool, err error) {
 	page, truncated, err := r.table.readPage(ctx, r.pageRows, r.backoffs.skippedTags(time.Now()))
 	if err != nil {
@@ -116,8 +117,8 @@ func (r *relay) runRound(ctx context.Context) (busy bool, err error) {
 	return busy || len(c.rows) > 0, nil
 }
 
-// logWriteError logs the failure of a statement that records an outcome. Its rows stay held, and are sent
-// again afterwards. Their idempotency keys prevent duplicates.
+// logWriteError logs err, if a statement that records an outcome has failed. The statement's rows
+// stay leased, and are sent again afterwards. Their idempotency keys prevent duplicates.
 func (r *relay) logWriteError(err error) {
 	if err != nil {
 		r.Logger.Warn("outbox not written", "err", err)

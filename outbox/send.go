@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// maxResendAge is how long after it was first sent a row may be sent again. Masters know a request
-	// id for 24 hours; afterwards the same row would be a second task.
+	// maxResendAge is how long after its first send a row may be sent again. The masters remember a
+	// request id for 24 hours. After that, the same row would create a second task.
 	maxResendAge = 23 * time.Hour
-	// callTimeout is the limit of one call. Rows are held for longer.
+	// callTimeout limits one call to the masters. It is shorter than leaseDuration.
 	callTimeout = 5 * time.Second
-	// targetCallBytes is how much one call carries, as far as that is up to the relay.
+	// targetCallBytes limits the size of the tasks in one call, unless a single task is larger.
 	targetCallBytes = 512 << 10
-	// minUploadBytesPerSecond, in bytes per second, extends the limit for large payloads. If the hold runs out meanwhile, the
-	// submit is too late, and the next one finds the upload.
+	// minUploadBytesPerSecond extends callTimeout for large payloads. If the lease expires during
+	// the upload, the submit misses its deadline, and the next submit reuses the upload.
 	minUploadBytesPerSecond = 128 << 10
 )
 
@@ -32,16 +32,16 @@ func requestID(rowID string) string { return "outbox-" + rowID }
 type delivery struct {
 	*relay
 	claim         *claim
-	stoppedQueues map[string]bool // the tags of the queues that have rejected a row for now
-	halted        bool            // a failure concerns all queues
-	madeProgress  bool            // a row has an outcome, so the delivery has made progress
-	unsent        []row           // the rows behind those failures
+	stoppedQueues map[string]bool // the tags of the queues that have temporarily rejected a row
+	halted        bool            // a failure affects all queues, so nothing more is sent
+	madeProgress  bool            // at least one row has an outcome
+	unsent        []row           // the rows that were skipped because of those failures
 }
 
 // deliver sends a claim's tasks, and frees the ids of rows that were sent earlier.
 func (r *relay) deliver(ctx context.Context, c *claim) {
 	d := &delivery{relay: r, claim: c, stoppedQueues: map[string]bool{}}
-	// Outcomes are recorded also when the relay stops.
+	// Outcomes are recorded even while the relay is stopping.
 	recordCtx, cancel := withGracePeriod(ctx, callTimeout)
 	defer cancel()
 	var batch, idRows []row
@@ -67,17 +67,18 @@ func (r *relay) deliver(ctx context.Context, c *claim) {
 	r.freeIDs(ctx, c, idRows)
 }
 
-// withGracePeriod returns a context that is done a grace period after ctx is.
+// withGracePeriod returns a context that is cancelled a grace period after ctx is done.
 func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
 	return later, func() { stop(); cancel() }
 }
 
-// send submits rows in one call. The masters accept or reject a call as a whole, so a rejected call
-// is halved until the row that causes the rejection is alone.
+// send submits rows in one call. The masters accept or reject a call as a whole, so send bisects a
+// rejected call until it has isolated the row that causes the rejection.
 func (d *delivery) send(ctx, recordCtx context.Context, rows []row) {
-	// On a slow link the hold runs out, and any relay may have the rest.
+	// Stop if the lease could expire during the next call, as on a slow link. Any relay may then
+	// claim the remaining rows.
 	d.halted = d.halted || ctx.Err() != nil || d.madeProgress && time.Since(d.claim.claimedAt) > leaseDuration-callTimeout
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
 		blocked := d.halted || d.stoppedQueues[r.tag]
@@ -136,7 +137,7 @@ func (d *delivery) submit(ctx context.Context, rows []row) error {
 	return err
 }
 
-// backOff makes the queue of a rejected row wait.
+// backOff starts a backoff for the queue of a rejected row, and parks the row.
 func (d *delivery) backOff(ctx context.Context, r row, cause error) {
 	d.stoppedQueues[r.tag] = true
 	delay, shouldLog := d.backoffs.recordRejection(r.tag, time.Now())
@@ -151,7 +152,7 @@ func (d *delivery) reject(ctx context.Context, r row, cause string) {
 	d.logWriteError(d.claim.reject(ctx, r, cause))
 }
 
-// isGeneralError reports whether an answer says nothing about single tasks.
+// isGeneralError reports whether an error concerns the call as a whole, and not a particular task.
 func isGeneralError(e *client.Error) bool {
 	switch e.Reason {
 	case reason.Overloaded, reason.DiskLow, reason.MemoryLow, reason.RequestIDsFull, reason.Stopping, reason.NoLeader, reason.OutcomeUnknown,
@@ -161,12 +162,12 @@ func isGeneralError(e *client.Error) bool {
 	return errors.Is(e, client.ErrUncertain) || errors.Is(e, client.ErrNotTrusted)
 }
 
-// isPermanentError reports whether the same task would be refused again.
+// isPermanentError reports whether the masters would reject the same task again.
 func isPermanentError(e *client.Error) bool {
 	switch e.Code {
 	case codes.InvalidArgument, codes.AlreadyExists, codes.NotFound, codes.FailedPrecondition:
 		return !errors.Is(e, client.ErrUncertain) && e.Reason != reason.NotLeader && e.Reason != reason.TooLate
-	case codes.ResourceExhausted: // gRPC rejects a message that is too large by itself, without a reason
+	case codes.ResourceExhausted: // gRPC itself rejects a message that is too large, without a reason code
 		return strings.Contains(e.Message, "larger than max")
 	}
 	return false

@@ -48,7 +48,8 @@ func (d Dialect) Insert(t client.Task) (query string, args []any, err error) {
 	return d.translate("INSERT INTO taskraft_outbox (task) VALUES (?)"), []any{string(text)}, nil
 }
 
-// checkSelfContained rejects the options that depend on the call in which a relay sends the task.
+// checkSelfContained rejects the options that would depend on the call in which a relay sends the
+// task.
 func checkSelfContained(t client.Task) error {
 	switch {
 	case t.RequestID != "":

@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-// transactionTimeout limits a transaction, from connecting to its commit. After a failover, the
-// connections to the old server may stay open without ever answering.
+// transactionTimeout limits a transaction, from connecting until its commit. After a failover, the
+// connections to the old server may stay open without ever responding.
 const transactionTimeout = 10 * time.Second
 
 // errRollback rolls a transaction back although no statement has failed.
 var errRollback = errors.New("rolled back")
 
-// outboxTable is taskraft_outbox as one relay sees it. None of its statements waits for a transaction of
-// the application: rows are found without a lock, and locked by their number. The exception is
-// SQLite, which has one writer at a time.
+// outboxTable gives one relay access to the table taskraft_outbox. None of its statements waits for
+// a transaction of the application, because rows are found without locks and then locked by their
+// sequence numbers. The exception is SQLite, which allows only one writer at a time.
 type outboxTable struct {
 	db         *sql.DB
 	dialect    Dialect
@@ -54,7 +54,7 @@ func (t *outboxTable) transact(ctx context.Context, begin []string, body func(*t
 		if err != nil {
 			tx.abort()
 		}
-		_ = conn.Close() // fails only if abort has closed it
+		_ = conn.Close() // fails only if abort has already closed the connection
 	}()
 	for _, statement := range begin {
 		if _, err := conn.ExecContext(ctx, statement); err != nil {
@@ -84,14 +84,16 @@ func (t *outboxTable) withAdvice(err error) error {
 	return fmt.Errorf("%w: create it with the SQL from taskraft-outbox schema %s", err, t.dialect)
 }
 
-// abort rolls back. A connection to a server is closed for that, because it may be dead or lead to a
-// former primary. SQLite's connection is kept, because a database in memory would be lost with it.
+// abort rolls the transaction back. For a database server it does so by discarding the connection,
+// which may be dead or lead to a former primary. It keeps a connection to SQLite, because an
+// in-memory database would be lost with it.
 func (tx *transaction) abort() {
 	if tx.dialect == SQLite {
-		_, _ = tx.conn.ExecContext(context.WithoutCancel(tx.ctx), "ROLLBACK") // fails if nothing has begun
+		_, _ = tx.conn.ExecContext(context.WithoutCancel(tx.ctx), "ROLLBACK") // fails if no transaction has started
 		return
 	}
-	_ = tx.conn.Raw(func(any) error { return driver.ErrBadConn }) // returns that error
+	// returns ErrBadConn, which makes the pool discard the connection
+	_ = tx.conn.Raw(func(any) error { return driver.ErrBadConn })
 }
 
 // exec runs a statement, and returns the number of rows that it has changed.
@@ -103,7 +105,7 @@ func (tx *transaction) exec(statement string, args ...any) (int64, error) {
 	return result.RowsAffected()
 }
 
-// query runs a statement without parameters. It scans each row into columns, and then calls found.
+// query runs a statement without parameters. It scans each row into columns, and then calls onRow.
 func (tx *transaction) query(statement string, columns []any, onRow func()) error {
 	rows, err := tx.conn.QueryContext(tx.ctx, tx.dialect.translate(statement))
 	if err != nil {

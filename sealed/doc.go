@@ -1,6 +1,6 @@
 // Package sealed provides end-to-end encryption of payloads and results. Producers and workers
-// share a key file, so masters, their disks and their backups hold only ciphertext. To seal is to
-// encrypt, and to open is to decrypt.
+// share a key file, so masters, their disks and their backups hold only ciphertext. In this
+// package, to seal is to encrypt, and to open is to decrypt.
 //
 //	keys, err := sealed.ReadKeys("sealing.json")
 //	t, err := keys.Seal(client.Task{Kind: "send", Payload: letter})     // a producer
@@ -13,9 +13,9 @@
 // key encrypts, and all keys decrypt. A result is encrypted with the key of its payload, so the
 // producer can always read it.
 //
-// To rotate the key, call [AddKey], then distribute the file to all workers, and then to the
-// producers. A process rereads the file when it meets an unknown key. A producer starts to use the
-// new key when it restarts.
+// To rotate the key, call [AddKey]. Then distribute the file to all workers, and after that to the
+// producers. A process rereads the file when it encounters an unknown key. A producer starts to use
+// the new key when it restarts.
 //
 // # What masters can see
 //
@@ -30,16 +30,17 @@
 //
 //	length of the content type (1 byte), content type, payload
 //
-// The associated data is "payload", the queue and the kind, separated by zero bytes. A result uses
-// "result" instead of "payload", and so do steps, published values and answers. A signal uses "signal", "default" and
-// its name. A ciphertext therefore cannot be passed off as belonging to another queue or kind, nor a payload as a result.
+// The associated data is "payload", the queue and the kind, separated by zero bytes. Results,
+// steps, published values and answers use "result" instead of "payload". A signal uses "signal",
+// "default" and the signal's name. A ciphertext therefore cannot be passed off as belonging to
+// another queue or kind, nor a payload as a result.
 //
 // # Source files
 //
-//	keys.go     what seals and opens
-//	keyfile.go  the file that has the keys
-//	task.go     the submitter's side
-//	handler.go  the worker's side
-//	steps.go    steps of its handlers
-//	values.go   published values, requests and answers
+//	keys.go     encryption and decryption
+//	keyfile.go  creating, rotating and reading the key file
+//	task.go     sealing tasks and opening their records, for producers
+//	handler.go  the middleware for workers
+//	steps.go    the steps, child tasks and inputs of workflows
+//	values.go   signals, requests, answers and published values
 package sealed

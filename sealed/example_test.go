@@ -16,7 +16,7 @@ var Greet = task.Define[string, string]("greet")
 
 func greet(_ context.Context, name string) (string, error) { return "Hello, " + name, nil }
 
-// A typed task that the masters cannot read.
+// This example runs a typed task whose payload and result the masters cannot read.
 func Example() {
 	dir, err := os.MkdirTemp("", "sealed")
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// goldenKeys has the bytes 0 to 63 as key 1, which seals, and 64 to 127 as key 2. The Python SDK's
-// test has the same file and the same sealed bytes: what one seals, the other opens.
+// goldenKeys is a key file in which key 1, the primary key, has the bytes 0 to 63, and key 2 has
+// the bytes 64 to 127. The Python SDK's test has the same file and the same ciphertexts, so each
+// SDK can decrypt what the other has encrypted.
 const goldenKeys = `{"primaryKeyId": 1, "key": [
 {"keyId": 1, "status": "ENABLED", "outputPrefixType": "TINK", "keyData": {
 "typeUrl": "type.googleapis.com/google.crypto.tink.AesSivKey", "keyMaterialType": "SYMMETRIC",

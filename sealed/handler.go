@@ -9,13 +9,14 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Handler is a worker.Middleware that decrypts the payload for next, and encrypts its result, steps,
-// published values, answers and callbacks. Errors are not encrypted, and signals only by [Keys.SealSignal].
+// Handler is a worker.Middleware that decrypts the payload for next, and encrypts next's result,
+// steps, published values, answers and callbacks. Errors are not encrypted. Signals are encrypted
+// only if their sender uses [Keys.SealSignal].
 //
-// A task whose payload is unencrypted or damaged fails permanently. A task that was encrypted with
+// A task whose payload is unencrypted or corrupt fails permanently. A task that was encrypted with
 // an unknown key fails and is retried after its backoff, by which time a worker may have the key.
-// It is not released with worker.CannotRun, because the worker would then stop receiving that kind,
-// and any producer could halt the kind on all workers.
+// Such a task is not released with worker.CannotRun, because the worker would then stop receiving
+// that kind, and any producer could halt the kind on all workers.
 //
 // worker.TaskOf still returns the encrypted task.
 func (k *Keys) Handler(next worker.Handler) worker.Handler {
@@ -41,8 +42,9 @@ func (k *Keys) Handler(next worker.Handler) worker.Handler {
 	}
 }
 
-// sealResult seals with the key of the payload, which the submitter has. On an error there is no
-// result: it must not leave in plain text.
+// sealResult encrypts a handler's result and follow-ups with the key of the payload, which the
+// submitter is known to have. On an error it returns an empty result, so that no plaintext leaves
+// the worker.
 func (k *Keys) sealResult(t *worker.Task, res worker.Result, keyPrefix string, failed bool) (worker.Result, error) {
 	var sealed worker.Result
 	if !failed || len(res.Data) > 0 {
@@ -53,10 +55,10 @@ func (k *Keys) sealResult(t *worker.Task, res worker.Result, keyPrefix string, f
 		sealed.Data, sealed.ContentType = data, ContentType
 	}
 	if failed {
-		return sealed, nil // the masters submit no follow-ups
+		return sealed, nil // the masters submit no follow-ups of a failed attempt
 	}
 	for _, spec := range res.FollowUp {
-		// The handler may use its own again.
+		// Clone the spec, because the handler may reuse it.
 		spec = proto.CloneOf(spec)
 		plain := plaintext{data: spec.GetPayload(), contentType: spec.GetContentType(), keyPrefix: keyPrefix}
 		data, err := k.sealPayload(spec.GetQueue(), spec.GetKind(), plain)

@@ -31,8 +31,8 @@ func ReadKeys(file string) (*Keys, error) {
 }
 
 // NewKeys generates a key and writes it to a new file that only its owner can read. If the file
-// exists, the error matches fs.ErrExist. If you lose the file, you cannot decrypt what it has
-// encrypted.
+// already exists, the error matches fs.ErrExist. If you lose the file, you cannot decrypt the data
+// that was encrypted with it.
 func NewKeys(file string) error {
 	text, err := addPrimaryKey(keyset.NewManager())
 	if err != nil {
@@ -49,7 +49,8 @@ func NewKeys(file string) error {
 }
 
 // AddKey rotates the keys: it adds a new primary key to a file, and keeps the old keys for
-// decryption. The file is replaced by one with the same mode, owned by the caller.
+// decryption. It replaces the file atomically. The new file has the same mode, and is owned by the
+// calling user.
 func AddKey(file string) error {
 	keys, mode, err := readKeyset(file)
 	if err != nil {
@@ -59,7 +60,8 @@ func AddKey(file string) error {
 	if err != nil {
 		return err
 	}
-	// A crash must not leave half a file: what the old keys have sealed would be lost.
+	// Write a temporary file and rename it. A partial key file after a crash would lose all data
+	// that the old keys have encrypted.
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*")
 	if err != nil {
 		return err
@@ -74,7 +76,8 @@ func AddKey(file string) error {
 	return nil
 }
 
-// addPrimaryKey adds a primary key and returns the file that has all of them.
+// addPrimaryKey generates a new primary key in m, and returns the contents of a key file with all
+// keys of m.
 func addPrimaryKey(m *keyset.Manager) ([]byte, error) {
 	id, err := m.Add(daead.AESSIVKeyTemplate())
 	if err != nil {
@@ -114,11 +117,11 @@ func readKeyset(file string) (*keyset.Handle, os.FileMode, error) {
 		return nil, 0, err
 	}
 	mode := info.Mode().Perm()
-	// Windows has no such bits, and says that everybody may read everything.
+	// Windows has no permission bits, and reports every file as world-readable.
 	if info.Mode().IsRegular() && mode&0o006 != 0 && runtime.GOOS != "windows" {
 		return nil, 0, fmt.Errorf("%s: the keys are readable by all users (mode %04o): chmod 600 %s", file, mode, file)
 	}
-	const maxFileBytes = 1 << 20 // bytes, for thousands of keys
+	const maxFileBytes = 1 << 20 // enough for thousands of keys
 	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err != nil {
 		return nil, 0, err
@@ -144,7 +147,7 @@ func readKeyring(file string) (*keyring, error) {
 		if entry.KeyStatus() != keyset.Enabled {
 			continue
 		}
-		// Without the prefix nothing tells which key has sealed.
+		// Without Tink's prefix, a ciphertext does not identify its key.
 		key, ok := entry.Key().(*aessiv.Key)
 		if !ok || key.Parameters().(*aessiv.Parameters).Variant() != aessiv.VariantTink {
 			return nil, fmt.Errorf("%s: key %d is not for AES256_SIV with Tink's prefix", file, entry.KeyID())

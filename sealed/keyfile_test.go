@@ -32,7 +32,7 @@ func mustReadKeys(t *testing.T, file string) *sealed.Keys {
 	return keys
 }
 
-// sealedRecord returns what the masters have of a task that is sealed.
+// sealedRecord encrypts a task, and returns the record that the masters would store for it.
 func sealedRecord(t *testing.T, keys *sealed.Keys, task client.Task) *taskraftv1.Task {
 	t.Helper()
 	task, err := keys.Seal(task)
@@ -59,7 +59,7 @@ func TestKeyRotation(t *testing.T) {
 	if string(fresh.GetSpec().GetPayload()) == string(old.GetSpec().GetPayload()) {
 		t.Error("the new key does not seal")
 	}
-	// before was read when there was one key, and finds the second by itself.
+	// before was read when the file had one key, and reloads the file to find the second.
 	for _, keys := range []*sealed.Keys{before, after} {
 		for _, r := range []*taskraftv1.Task{old, fresh} {
 			if open, err := keys.Open(r); err != nil || string(open.GetSpec().GetPayload()) != "old" {

@@ -23,11 +23,12 @@ var (
 )
 
 const (
-	maxContentTypeBytes = 128 // bytes, as for tasks that are not sealed
-	keyPrefixBytes      = 5   // of what Tink seals: a 1 and the key's id
+	maxContentTypeBytes = 128 // the same limit as for unencrypted tasks
+	keyPrefixBytes      = 5   // Tink's ciphertext prefix: the byte 1 and the key's id
 )
 
-// purpose tells payloads, results and signals apart, which must not pass for each other.
+// purpose is the part of the associated data that distinguishes payloads, results and signals, so
+// that one cannot be passed off as another.
 type purpose string
 
 const (
@@ -43,26 +44,26 @@ type Keys struct {
 	ring       atomic.Pointer[keyring]
 }
 
-// keyring is what a file had when it was read.
+// keyring is an immutable snapshot of the enabled keys in a key file.
 type keyring struct {
-	primaryPrefix string // the prefix of the key that seals
+	primaryPrefix string // the prefix of the key that encrypts
 	byPrefix      map[string]*subtle.AESSIV
 }
 
-// AllowPlain returns a copy of the keys that also accepts unencrypted data. Use it in workers and
-// readers while some producers have no keys yet. The result of an unencrypted payload is not
-// encrypted either.
+// AllowPlain returns a copy of k that also accepts unencrypted data. Use it in workers and readers
+// while some producers have no keys yet. If a payload is unencrypted, its result is not encrypted
+// either.
 func (k *Keys) AllowPlain() *Keys {
 	lenient := &Keys{file: k.file, allowPlain: true}
 	lenient.ring.Store(k.ring.Load())
 	return lenient
 }
 
-// plaintext is what was or will be sealed.
+// plaintext is data before encryption or after decryption.
 type plaintext struct {
 	data        []byte
 	contentType string
-	keyPrefix   string // the prefix of its key; empty: the primary one
+	keyPrefix   string // identifies the key; seal uses the primary key if this is empty or unknown
 }
 
 func (k *Keys) seal(purpose purpose, queue, kind string, c plaintext) ([]byte, error) {
@@ -104,7 +105,8 @@ func (k *Keys) open(purpose purpose, queue, kind string, data []byte, contentTyp
 	return plaintext{data: plain[end:], contentType: string(plain[1:end]), keyPrefix: prefix}, nil
 }
 
-// findKey returns the key with a prefix. The file may have got it since it was read.
+// findKey returns the key with a prefix. If the key is unknown, findKey rereads the key file, to
+// which the key may have been added.
 func (k *Keys) findKey(prefix string) (*subtle.AESSIV, error) {
 	if key := k.ring.Load().byPrefix[prefix]; key != nil {
 		return key, nil
@@ -122,8 +124,9 @@ func (k *Keys) findKey(prefix string) (*subtle.AESSIV, error) {
 
 func parseKeyID(prefix string) uint32 { return binary.BigEndian.Uint32([]byte(prefix[1:])) }
 
-// associatedData is the associated data. Masters write the default queue's name into every task that
-// names none.
+// associatedData returns the associated data that binds a ciphertext to its purpose, queue and
+// kind. An empty queue counts as "default", because the masters write that name into every task
+// without a queue.
 func associatedData(purpose purpose, queue, kind string) []byte {
 	if queue == "" {
 		queue = "default"

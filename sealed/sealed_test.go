@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestMastersStoreOnlyCiphertext runs a task with follow-ups and looks at all that a master has of them.
+// The records of an encrypted task and of its follow-ups contain no plaintext.
 func TestMastersStoreOnlyCiphertext(t *testing.T) {
 	_, keys := newKeys(t)
 	m := tasktest.Start(t)
@@ -43,7 +43,7 @@ func TestMastersStoreOnlyCiphertext(t *testing.T) {
 	if again, err := c.Submit(ctx, task); err != nil || again.ID != receipt.ID {
 		t.Errorf("a repeat gives %+v, %v", again, err)
 	}
-	// The other two are there once the first has ended.
+	// The two follow-ups exist once the first task has finished.
 	for id := receipt.ID; id < receipt.ID+3; id++ {
 		if _, err := c.Wait(ctx, id); err != nil {
 			t.Fatal(err)

@@ -7,11 +7,12 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// stepSealer seals what one attempt records, as results are sealed.
+// stepSealer implements worker.Sealer for one attempt. It encrypts steps in the same way as
+// results.
 type stepSealer struct {
 	keys      *Keys
-	task      *worker.Task // as it came
-	keyPrefix string       // that of its payload
+	task      *worker.Task // the task as it arrived, still encrypted
+	keyPrefix string       // identifies the key of the task's payload
 }
 
 func (s *stepSealer) SealStep(r worker.Result) (worker.Result, error) {

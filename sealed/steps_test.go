@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// While a task waits, a master has its steps and what it calls, and can read neither.
+// While a workflow is suspended, the master stores its steps and child calls, and can read neither.
 func TestStepsAreSealed(t *testing.T) {
 	_, keys := newKeys(t)
 	m := tasktest.Start(t)
@@ -68,7 +68,7 @@ func TestStepsAreSealed(t *testing.T) {
 	}
 }
 
-// A task reads what came before it, and keeps its new payload secret when it restarts.
+// A handler gets its inputs decrypted, and the new payload of a restart is encrypted.
 func TestInputsAndRestartsAreSealed(t *testing.T) {
 	_, keys := newKeys(t)
 	m := tasktest.Start(t)
@@ -109,7 +109,8 @@ func TestInputsAndRestartsAreSealed(t *testing.T) {
 	}
 }
 
-// The mark of a nested step is encrypted with its result.
+// A replay recognizes nested steps, although the marker of a nested step is encrypted together with
+// its result.
 func TestReplayOfNestedSteps(t *testing.T) {
 	_, keys := newKeys(t)
 	handler := func(outer string) worker.Handler {

@@ -43,8 +43,9 @@ func (k *Keys) sealAll(tasks []client.Task) ([]client.Task, error) {
 	return sealed, nil
 }
 
-// sealPayload seals what is not sealed yet. The rest has to be for this queue and kind: its
-// worker would find out too late.
+// sealPayload encrypts a payload. If the payload is already encrypted, sealPayload only verifies
+// that it belongs to this queue and kind, because otherwise the error would not appear until a
+// worker runs the task.
 func (k *Keys) sealPayload(queue, kind string, c plaintext) ([]byte, error) {
 	if c.contentType != ContentType {
 		return k.seal(purposePayload, queue, kind, c)
@@ -56,10 +57,11 @@ func (k *Keys) sealPayload(queue, kind string, c plaintext) ([]byte, error) {
 }
 
 // Open returns a copy of a task's record with the payload and result decrypted, if the record has
-// them. It can fail with [ErrNotSealed], [ErrUnknownKey] or [ErrDamaged].
+// them. It can fail with [ErrNotSealed], [ErrUnknownKey] or [ErrDamaged]. It also fails if the
+// result is a large value that has not been downloaded.
 //
-// To decrypt a broadcast's response, build a record from the task's queue and kind and the target's
-// result.
+// To decrypt the result of a broadcast's target, build a record from the task's queue and kind and
+// the target's result.
 func (k *Keys) Open(record *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if record == nil {
 		return nil, nil
@@ -76,7 +78,8 @@ func (k *Keys) Open(record *taskraftv1.Task) (*taskraftv1.Task, error) {
 		}
 		spec.Payload, spec.ContentType = c.data, c.contentType
 	}
-	// Even an empty result is sealed, so that nobody can take one away. A broadcast has none.
+	// Even an empty result is encrypted, so that removing a result is detected. A broadcast has no
+	// result of its own.
 	needsResult := decrypted.GetState() == taskraftv1.TaskState_SUCCEEDED && decrypted.GetBroadcast() == nil
 	if needsResult || len(decrypted.GetResult()) > 0 {
 		c, err := k.openOrPassThrough(purposeResult, spec, decrypted.GetResult(), decrypted.GetResultContentType())
@@ -88,7 +91,7 @@ func (k *Keys) Open(record *taskraftv1.Task) (*taskraftv1.Task, error) {
 	return decrypted, nil
 }
 
-// openOrPassThrough opens what is sealed, and takes the rest if plain text is allowed.
+// openOrPassThrough decrypts data. If plaintext is allowed, it returns unencrypted data unchanged.
 func (k *Keys) openOrPassThrough(purpose purpose, spec *taskraftv1.TaskSpec, data []byte, contentType string) (plaintext, error) {
 	if k.allowPlain && contentType != ContentType {
 		return plaintext{data: data, contentType: contentType}, nil

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// SealSignal returns a signal or a request with its value encrypted, and the payload of its Start too. The signal's name
-// is authenticated. Only the handler of an encrypted task can read it.
+// SealSignal returns a copy of a signal or a request with its value encrypted. If s.Start is set,
+// that task is encrypted too. The signal's name is authenticated, and must not change afterwards.
+// Only the handler of an encrypted task can read the value.
 func (k *Keys) SealSignal(s client.Signal) (client.Signal, error) {
 	plain, err := s.Encode()
 	if err != nil {
@@ -45,7 +46,8 @@ func (k *Keys) OpenValue(v client.Value) (client.Value, error) {
 	return v, nil
 }
 
-// OpenSignal implements worker.SignalOpener. A sender may have no key, so a plain signal is accepted.
+// OpenSignal implements worker.SignalOpener. It accepts an unencrypted signal, because the sender
+// may have no key.
 func (s *stepSealer) OpenSignal(name string, r worker.Result) (worker.Result, error) {
 	if r.ContentType != ContentType {
 		return r, nil

@@ -9,14 +9,17 @@ import (
 )
 
 // Call submits a child task from a handler, and waits for its result without occupying a slot. name
-// identifies the call among the calling task's steps. The calling handler must return any error
-// other than a *worker.CallError, including worker.ErrParked. See worker.CallTask.
+// identifies the call among the calling task's steps.
+//
+// If the child does not succeed, the error is a *worker.CallError, which the handler may deal with
+// itself. The handler must return every other error, including worker.ErrParked. See
+// worker.CallTask.
 func (d *Definition[In, Out]) Call(ctx context.Context, name string, in In, opts ...Option) (Out, error) {
 	return d.Start(ctx, name, in, opts...).Get(ctx)
 }
 
-// Start is [Definition.Call] as a future, for child tasks that run side by side. See worker.Select
-// and worker.All.
+// Start is like [Definition.Call], but returns a future, so that several child tasks can run
+// concurrently. See worker.Select and worker.All.
 func (d *Definition[In, Out]) Start(ctx context.Context, name string, in In, opts ...Option) *worker.Future[Out] {
 	t, err := d.Task(in, opts...)
 	if err != nil {
@@ -25,9 +28,9 @@ func (d *Definition[In, Out]) Start(ctx context.Context, name string, in In, opt
 	return d.decodeFuture(name, worker.StartTask(ctx, name, t.Spec()))
 }
 
-// FanOut starts a child task for each input, of which at most limit run at once; 0 means no limit.
-// The future ends when all of them have finished, with their results in order. See worker.All for
-// its error.
+// FanOut starts a child task for each input. At most limit of them run concurrently, and 0 means no
+// limit. The future completes when all child tasks have finished, and has their results in the
+// order of the inputs. See worker.All for its error.
 func (d *Definition[In, Out]) FanOut(ctx context.Context, name string, inputs []In, limit int, opts ...Option) *worker.Future[[]Out] {
 	specs := make([]*taskraftv1.TaskSpec, len(inputs))
 	for i, in := range inputs {
@@ -53,8 +56,9 @@ func (d *Definition[In, Out]) decodeFuture(name string, f *worker.Future[worker.
 	})
 }
 
-// Restart returns an error that runs the calling handler again with a new input and an empty
-// history (continue-as-new). d must be the handler's own Definition. See worker.Restart.
+// Restart returns an error that, when the handler returns it, runs the handler again with a new
+// input and an empty history (continue-as-new). d must be the handler's own Definition. See
+// worker.Restart.
 func (d *Definition[In, Out]) Restart(ctx context.Context, in In) error {
 	if t := worker.TaskOf(ctx); t != nil && t.Kind != d.kind {
 		return worker.Permanent(fmt.Errorf("a task of kind %s cannot restart as kind %s", t.Kind, d.kind))

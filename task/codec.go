@@ -23,9 +23,9 @@ func (jsonCodec) ContentType() string                { return "application/json"
 func (jsonCodec) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
 func (jsonCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
-// decode reads data into v. No data at all leaves the zero value, so that a task
-// of a kind that needs nothing may be submitted without a payload; no content type
-// is taken for the codec's, since a person may have written the payload.
+// decode unmarshals data into v. Empty data leaves v unchanged, so that a kind that needs no input
+// can be submitted without a payload. An empty content type is accepted as the codec's own, because
+// the payload may have been written by hand.
 func decode(c Codec, contentType string, data []byte, v any) error {
 	if contentType != "" && mediaType(contentType) != mediaType(c.ContentType()) {
 		return fmt.Errorf("content type %.128q, want %s", contentType, c.ContentType())
@@ -36,7 +36,7 @@ func decode(c Codec, contentType string, data []byte, v any) error {
 	return c.Unmarshal(data, v)
 }
 
-// mediaType is a content type without its parameters.
+// mediaType returns a content type without its parameters.
 func mediaType(s string) string {
 	if m, _, err := mime.ParseMediaType(s); err == nil {
 		return m

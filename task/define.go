@@ -38,8 +38,9 @@ func (d *Definition[In, Out]) WithCodec(c Codec) *Definition[In, Out] {
 // Kind returns the name of the kind.
 func (d *Definition[In, Out]) Kind() string { return d.kind }
 
-// defaultQueue returns the queue that the Definition's own options select, or "" if an option panics. An option may depend on
-// state that only producers have.
+// defaultQueue returns the queue that the Definition's own options select. It returns "" if an
+// option panics, which can happen in a worker if the option depends on state that only producers
+// have.
 func (d *Definition[In, Out]) defaultQueue() string {
 	defer func() { _ = recover() }()
 	var t client.Task

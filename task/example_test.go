@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Mail and Sent are shared by both sides.
+// Producers and workers share the types Mail and Sent.
 type (
 	Mail struct{ To, Text string }
 	Sent struct{ Bytes int }
@@ -23,7 +23,7 @@ type (
 
 var SendMail = task.Define[Mail, Sent]("send-mail", func(t *client.Task) { t.Queue = "mail" })
 
-// A handler of Go types, run by a worker and called by a submitter.
+// This example defines a typed handler, runs it in a worker, and submits tasks to it.
 func Example() {
 	m, err := tasktest.Open(tasktest.Config{})
 	if err != nil {
@@ -85,7 +85,7 @@ func ExampleDefinition_WithCodec() {
 	// Output: 42 <nil>
 }
 
-// A thousand inputs, and one loop over what the handlers return.
+// This example submits a thousand inputs, and handles their results in one loop.
 func ExampleDefinition_RunAll() {
 	square := task.Define[int, int]("square")
 	m, err := tasktest.Open(tasktest.Config{})

@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Input is a task that came before the running task, with its payload and result decoded.
+// Input is a predecessor of the running task, such as a dependency, with its payload and result
+// decoded.
 type Input[In, Out any] struct {
 	ID      uint64
 	Payload In
@@ -18,8 +19,9 @@ type Input[In, Out any] struct {
 	Err     error // a *worker.CallError if the task did not succeed
 }
 
-// Inputs iterates over the tasks of this kind that came before the running task: see worker.Inputs.
-// An input that was deleted or may not be read is a permanent error, because its kind is unknown.
+// Inputs iterates over those inputs of the running task that have this Definition's kind. See
+// worker.Inputs. An input that has been deleted, or that the task is not allowed to read, causes a
+// permanent error, because its kind is unknown. The iteration stops after the first error.
 func (d *Definition[In, Out]) Inputs(ctx context.Context) iter.Seq2[Input[In, Out], error] {
 	return func(yield func(Input[In, Out], error) bool) {
 		for raw, err := range worker.Inputs(ctx) {
@@ -56,7 +58,7 @@ func (d *Definition[In, Out]) decodeInput(raw worker.Input) (Input[In, Out], err
 		return in, worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
 	}
 	err := decode(d.codec, raw.ContentType, raw.Payload, &in.Payload)
-	if raw.State != taskraftv1.TaskState_SUCCEEDED { // perhaps because of its payload
+	if raw.State != taskraftv1.TaskState_SUCCEEDED { // ignore err: the payload may be why the task failed
 		cause := raw.Error
 		if cause == "" {
 			cause = raw.Reason

@@ -10,7 +10,7 @@ import (
 
 // Ended is the result of one task of [Definition.RunAll].
 type Ended[Out any] struct {
-	Place int    // the task's position in the input, from 0
+	Place int    // the task's position in the input, counted from 0
 	ID    uint64 // 0 if the task was not accepted
 	Out   Out    // the handler's return value, if the task succeeded
 }
@@ -55,7 +55,7 @@ func (d *Definition[In, Out]) SubmitAsync(ctx context.Context, c *client.Client,
 	return &Future[Out]{c.SubmitAsync(ctx, t), d.Result}, nil
 }
 
-// Out waits for Done, and returns the handler's result or an error.
+// Out waits until the Done channel is closed, and returns the handler's result or an error.
 func (f *Future[Out]) Out() (Out, error) {
 	t, err := f.Result()
 	if err != nil {

@@ -20,9 +20,10 @@ import (
 	"github.com/taskraft/taskraft/tasktest"
 )
 
-// These tests give every field of the client's option structs the ordinary values of its type. A call either has the
-// expected effect on a real master, or fails with the field's name. A new field is tested without a change here, unless
-// it has a new type or another name in the API.
+// These tests set every field of the client's option structs to typical values of its type. Each
+// call must either have the expected effect on a real master, or fail with an error that names the
+// field. A new field is tested without a change to this file, unless it has a new type or a
+// different name in the API.
 
 const (
 	day         = 24 * time.Hour
@@ -36,7 +37,8 @@ var typicalStrings = []string{
 	traceparent, tracestate,
 }
 
-// typicalValues returns the values that programs pass for a type, or nil if the type is unknown.
+// typicalValues returns values that applications typically pass for a type, or nil if the type is
+// unknown.
 func typicalValues(typ reflect.Type) (values []reflect.Value) {
 	add := func(all ...any) {
 		for _, v := range all {
@@ -89,13 +91,15 @@ func newMap(typ reflect.Type, key, element reflect.Value) reflect.Value {
 type optionsTest[T any] struct {
 	// base returns valid options, to which the test adds one field.
 	base func(field string) T
-	// call makes the call, and returns the message in which the master shows the options.
+	// call makes the call, and returns the message in which the master reports the options.
 	call func(T) (proto.Message, error)
-	// apiPaths has the names in the API that differ from a field's name in snake case.
+	// apiPaths maps a field to its name in the API, if that is not the field's name in snake case.
 	apiPaths map[string]string
-	// effectChecks checks the fields that the master does not show as they were given.
+	// effectChecks has checks for the fields that the master does not report exactly as they were
+	// set.
 	effectChecks map[string]func(given T, shown proto.Message) bool
-	// skipped lists the fields that are no plain values, or that the master does not show. They have their own tests.
+	// skipped lists the fields that are not simple values, or that the master does not report. They
+	// have their own tests.
 	skipped []string
 }
 
@@ -147,7 +151,8 @@ func errorNamesField(err error, path string) bool {
 	return ok && slices.ContainsFunc(rejection.Fields, func(f client.Field) bool { return strings.Contains(f.Name, name) })
 }
 
-// formatFieldAt formats the field at a path such as backoff.base as fmt formats the Go value.
+// formatFieldAt formats the field at a path such as backoff.base in the same way as fmt formats the
+// Go value.
 func formatFieldAt(m protoreflect.Message, path string) string {
 	name, rest, nested := strings.Cut(path, ".")
 	field := m.Descriptor().Fields().ByName(protoreflect.Name(name))
@@ -168,7 +173,8 @@ func formatFieldAt(m protoreflect.Message, path string) string {
 	return fmt.Sprint(m.Get(field).Interface())
 }
 
-// startsAt reports whether a task that has just been submitted or changed starts at a time, or now if that is past.
+// startsAt reports whether a task that has just been submitted or changed is due at want, or is
+// READY if want is in the past.
 func startsAt(shown proto.Message, want time.Time) bool {
 	task := shown.(*taskraftv1.Task)
 	if time.Until(want) < -time.Minute {
@@ -177,7 +183,8 @@ func startsAt(shown proto.Message, want time.Time) bool {
 	return task.GetEligibleTime().AsTime().Sub(want).Abs() < time.Minute
 }
 
-// recordOrSpec returns the message that shows a task's options. Only the whole record shows its start and its expiry.
+// recordOrSpec returns the message that reports a task's options: the whole record if wantsTimes is
+// set, because only that has the start and expiry times, and otherwise the spec.
 func recordOrSpec(record *taskraftv1.Task, wantsTimes bool) proto.Message {
 	if wantsTimes {
 		return record
@@ -185,7 +192,7 @@ func recordOrSpec(record *taskraftv1.Task, wantsTimes bool) proto.Message {
 	return record.GetSpec()
 }
 
-// uniqueNames returns a function that returns another name in each call.
+// uniqueNames returns a function that returns a different name on each call.
 func uniqueNames() func() string {
 	n := 0
 	return func() string {

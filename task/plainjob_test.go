@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// logRecorder collects warnings and errors.
+// logRecorder collects log lines at the warn and error levels.
 type logRecorder struct {
 	mu    sync.Mutex
 	lines []string
@@ -40,7 +40,7 @@ func (l *logRecorder) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-// wantLines fails the test unless n lines contain all the parts.
+// wantLines fails the test unless exactly n lines contain all the parts.
 func (l *logRecorder) wantLines(t *testing.T, n int, parts ...string) {
 	t.Helper()
 	l.mu.Lock()

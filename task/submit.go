@@ -36,8 +36,9 @@ func (d *Definition[In, Out]) Submit(ctx context.Context, c *client.Client, in I
 	return c.Submit(ctx, t)
 }
 
-// SignalWithStart sends a signal to the unfinished task that holds s.UniqueKey. If there is none, it submits one with
-// this input, atomically. It returns the id of the task.
+// SignalWithStart sends a signal to the unfinished task that has s.UniqueKey. If there is no such
+// task, it atomically submits one with this input and key, and sends the signal to it. It returns
+// the id of the task that receives the signal.
 func (d *Definition[In, Out]) SignalWithStart(ctx context.Context, c *client.Client, s client.Signal, in In, opts ...Option) (uint64, error) {
 	t, err := d.Task(in, opts...)
 	if err != nil {
@@ -68,7 +69,8 @@ func (d *Definition[In, Out]) Run(ctx context.Context, c *client.Client, in In, 
 	return d.Wait(ctx, c, r.ID)
 }
 
-// Result decodes the handler's result from the record of a finished task.
+// Result decodes the handler's result from the record of a finished task. If the task did not
+// succeed, the error is a *client.EndedError.
 func (d *Definition[In, Out]) Result(t *taskraftv1.Task) (Out, error) {
 	var out Out
 	if err := client.Success(t); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Target names a task by its id or by its unique key.
+// Target identifies a task, either by its id or by its unique key.
 type Target struct {
 	ID        uint64
 	UniqueKey string
@@ -20,12 +20,13 @@ type Target struct {
 //	var Status = task.Value[string]("status")
 type Value[T any] string
 
-// Publish is worker.Publish for this value.
+// Publish publishes value under this name, from a handler. It is the typed form of worker.Publish.
 func (name Value[T]) Publish(ctx context.Context, value T) error {
 	return worker.Publish(ctx, string(name), value)
 }
 
-// Get returns a task's latest value, or client.ErrNoValue.
+// Get returns the latest value that a task has published under this name. If there is none, it
+// fails with client.ErrNoValue.
 func (name Value[T]) Get(ctx context.Context, c *client.Client, target Target) (T, error) {
 	return decodeValue[T](c.Value(ctx, name.toQuery(target)))
 }
@@ -35,7 +36,8 @@ func (name Value[T]) Await(ctx context.Context, c *client.Client, target Target)
 	return decodeValue[T](c.AwaitValue(ctx, name.toQuery(target)))
 }
 
-// Watch yields the value and then each newer one, until the task has finished.
+// Watch yields the published value and then each newer version, until the task has finished. It is
+// the typed form of client.Client.WatchValue.
 func (name Value[T]) Watch(ctx context.Context, c *client.Client, target Target) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for v, err := range c.WatchValue(ctx, name.toQuery(target)) {
@@ -63,14 +65,15 @@ func decodeValue[T any](v client.Value, err error) (T, error) {
 //	var AddItem = task.Request[Item, Cart]("add")
 type Request[In, Out any] string
 
-// Ask sends a request to the task that to names, and returns the answer. It sets to.Name and to.Value. See
-// client.Client.Ask.
+// Ask sends a request with the input in, and returns the handler's answer. to selects the task and
+// sets the options, and its Name and Value are ignored. See client.Client.Ask.
 func (name Request[In, Out]) Ask(ctx context.Context, c *client.Client, to client.Signal, in In) (Out, error) {
 	to.Name, to.Value = string(name), in
 	return decodeValue[Out](c.Ask(ctx, to))
 }
 
-// Next is worker.NextRequest for this request. A timeout of 0 means none.
+// Next returns a future for the next request with this name, for use in a handler. It is the typed
+// form of worker.NextRequest. A timeout of 0 means no timeout.
 func (name Request[In, Out]) Next(ctx context.Context, timeout time.Duration) *worker.Future[worker.Request[In, Out]] {
 	return worker.NextRequest[In, Out](ctx, string(name), timeout)
 }

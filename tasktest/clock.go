@@ -14,22 +14,24 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// pollInterval is how often the master's state is read while time is skipped.
+// pollInterval is how often Advance and SkipWaits read the master's state.
 const pollInterval = time.Millisecond
 
 var errNotRunning = errors.New("the master is not running")
 
-// Now returns the time of the master, which is ahead of the real time by all that was skipped.
+// Now returns the master's time, which is ahead of real time by the total that has been skipped.
 func (m *Master) Now() time.Time {
 	return time.Now().Add(time.Duration(m.skipped.Load()))
 }
 
-// Advance lets d pass for the master, in next to no real time. Delays, backoffs, sleeps, timeouts of signals, deadlines,
-// schedules and retention all fall due in their order. Whenever a worker can run a task, the clock
-// waits until it has finished or is suspended. So does Advance before it returns.
+// Advance moves the master's clock forward by d, in almost no real time. Delays, backoffs, sleeps,
+// signal timeouts, deadlines, schedules and retention all fall due in order. Whenever a worker can
+// run a task, Advance stops skipping until the task has finished or is suspended. It also waits for
+// such tasks before it returns.
 //
-// The real time that handlers take does not count towards d, so waits that add up to exactly d expire.
-// Only the master's clock moves. In a handler, time.Now and the timeout of an attempt keep to the real time.
+// The real time that handlers take does not count towards d, so waits that add up to exactly d
+// expire. Only the master's clock moves. In a handler, time.Now and the timeout of an attempt still
+// follow real time.
 func (m *Master) Advance(ctx context.Context, d time.Duration) error {
 	goal := m.jumped.Load() + int64(d)
 	for {
@@ -49,24 +51,25 @@ func (m *Master) Advance(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// SkipWaits makes the master skip delays, backoffs and sleeps from now on, whenever no task can run. It skips nothing while a
-// task waits for a signal, so that your test can send one. To let such a wait time out, call [Master.Advance].
+// SkipWaits makes the master skip delays, backoffs and sleeps from now on, whenever no task can
+// run. It skips nothing while a task waits for a signal, so that your test can send the signal. To
+// let such a wait time out, call [Master.Advance].
 func (m *Master) SkipWaits() {
 	m.skipLoops.Go(func() {
 		for sleep.For(m.closeCtx, pollInterval) == nil {
 			if o, err := m.observe(m.closeCtx); err == nil && !o.busy && o.sleeping && !o.awaitingSignal {
-				_ = m.jumpTo(m.closeCtx, o.node, o.nextDue, math.MaxInt64) // a master that is down is asked again
+				_ = m.jumpTo(m.closeCtx, o.node, o.nextDue, math.MaxInt64) // if the master is down, the next poll tries again
 			}
 		}
 	})
 }
 
-// clockObservation is what decides whether time can be skipped.
+// clockObservation is a summary of the master's state that determines whether time can be skipped.
 type clockObservation struct {
 	node           *cluster.Node
 	now, nextDue   int64 // Unix nanoseconds; nextDue is 0 if nothing will be due
-	busy           bool  // something runs or is due
-	sleeping       bool  // a task waits for a time
+	busy           bool  // a task is running or can start, a timer is due, or a worker is connecting
+	sleeping       bool  // a task waits for a point in time, or for a step other than a signal
 	awaitingSignal bool  // a task waits for a signal
 }
 
@@ -97,7 +100,7 @@ func (m *Master) observe(ctx context.Context) (o clockObservation, err error) {
 	return o, err
 }
 
-// addTask adds a task to an observation.
+// addTask updates the observation with the state of one task.
 func (o *clockObservation) addTask(state *fsm.Machine, t *fsm.Task) {
 	switch t.State {
 	case fsm.Running, fsm.Stopping:
@@ -118,7 +121,8 @@ func canStart(state *fsm.Machine, t *fsm.Task) bool {
 	return !lacksWorker && state.HeldBy(t) == 0 && state.WaitsBehind(t) == 0
 }
 
-// jumpTo moves a node's clock forward to a time, but only until m.jumped has reached goal.
+// jumpTo moves a node's clock forward to target, in Unix nanoseconds. It stops early where m.jumped
+// reaches goal.
 func (m *Master) jumpTo(ctx context.Context, node *cluster.Node, target, goal int64) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()
@@ -130,14 +134,15 @@ func (m *Master) jumpTo(ctx context.Context, node *cluster.Node, target, goal in
 	return nil
 }
 
-// restoreClock moves the clock of a restarted node, which knows only the time of its last entry, to the master's time.
+// restoreClock moves the clock of a restarted node forward to m.Now. After a restart, the node
+// knows only the time of its last log entry.
 func (m *Master) restoreClock(ctx context.Context, node *cluster.Node) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()
 	return m.skipLocked(ctx, node, max(m.Now().UnixNano()-node.Now(), 0))
 }
 
-// skipLocked moves a node's clock forward by some nanoseconds. Called with skipMu held.
+// skipLocked moves a node's clock forward by nanos. The caller must hold m.skipMu.
 func (m *Master) skipLocked(ctx context.Context, node *cluster.Node, nanos int64) error {
 	ahead, err := node.SkipTime(ctx, time.Duration(nanos))
 	if err == nil {
@@ -146,7 +151,7 @@ func (m *Master) skipLocked(ctx context.Context, node *cluster.Node, nanos int64
 	return err
 }
 
-// earliest returns the earlier of two times, of which 0 is none.
+// earliest returns the earlier of two times, where 0 means no time.
 func earliest(a, b int64) int64 {
 	if a == 0 || (b != 0 && b < a) {
 		return b

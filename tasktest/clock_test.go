@@ -21,7 +21,7 @@ var (
 	reminders = task.Value[int]("reminders")
 )
 
-// runTrial sends a reminder every ten days, and then waits a week for a payment.
+// runTrial publishes n reminders, one every ten days, and then waits a week for a payment.
 func runTrial(ctx context.Context, n int) (string, error) {
 	for i := range n {
 		if err := errors.Join(worker.Sleep(ctx, fmt.Sprint("pause ", i), 10*day), reminders.Publish(ctx, i+1)); err != nil {
@@ -65,7 +65,7 @@ func TestAdvanceFiresTimersAcrossRestart(t *testing.T) {
 	}
 	advance(9*day, 0)
 	advance(12*day, 2)
-	if got := reports.Load(); got != 21 && got != 22 { // 22 if the test begins just before a fire time
+	if got := reports.Load(); got != 21 && got != 22 { // 22 if the test starts just before a fire time
 		t.Errorf("%d daily reports in 21 days", got)
 	}
 	if err := m.Restart(); err != nil {

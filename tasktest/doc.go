@@ -9,12 +9,13 @@
 //	}
 //
 // A master starts within tens of milliseconds. Use [Master.Restart] to test how your application
-// handles an outage, and [Master.Advance] or [Master.SkipWaits] to skip time. The package links Raft and the server code, so import it only in tests.
+// handles an outage, and [Master.Advance] or [Master.SkipWaits] to skip time. The package links
+// Raft and the server code, so import it only in tests.
 //
 // # Source files
 //
-//	master.go   a master from start to end
-//	work.go     workers of it
-//	clock.go    skipping its time
-//	history.go  exported workflows, for worker.Replay
+//	master.go   starting, restarting and stopping the master
+//	work.go     in-process workers
+//	clock.go    advancing the master's clock
+//	history.go  loading workflow histories for worker.Replay
 package tasktest

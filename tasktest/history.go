@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// ReadHistory reads a file that `taskraft task get ID -o json` or GET /v1/tasks/ID has written, for worker.Replay.
+// ReadHistory reads a task's history from a file, for worker.Replay. The file holds the output of
+// `taskraft task get ID -o json`, or the response to GET /v1/tasks/ID.
 func ReadHistory(path string) (worker.History, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -35,8 +36,9 @@ func ReadHistory(path string) (worker.History, error) {
 	return worker.History{Task: record}, nil
 }
 
-// LoadHistory reads a task's history from a cluster, for worker.Replay. Unlike a file, it has the task's inputs and the
-// large results of its children. It changes nothing, and needs the role read.
+// LoadHistory reads a task's history from a cluster, for worker.Replay. Unlike a history from
+// [ReadHistory], the result includes the task's inputs and the large results of its child tasks.
+// LoadHistory changes nothing, and requires the read role.
 func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.History, error) {
 	record, err := c.Get(ctx, id)
 	if err != nil {
@@ -53,7 +55,7 @@ func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.Histo
 		}
 		h.Inputs = append(h.Inputs, child)
 	}
-	if record.GetArchived() { // it has no inputs any more
+	if record.GetArchived() { // an archived task has no inputs
 		return h, nil
 	}
 	for in, err := range c.Inputs(ctx, id) {
@@ -65,7 +67,9 @@ func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.Histo
 	return h, nil
 }
 
-// loadChild returns the outcome of a call that its caller's record omits. The caller may own a result whose task is gone.
+// loadChild returns the outcome of a child task whose result is omitted from the caller's record.
+// If the child's record cannot be read, it downloads the result through the caller, which may own
+// the blob after the child has been deleted.
 func loadChild(ctx context.Context, c *client.Client, caller uint64, call *taskraftv1.Step) (*taskraftv1.Input, error) {
 	child, err := c.Get(ctx, call.GetTask())
 	if err == nil {

@@ -40,7 +40,8 @@ func runPurchase(ctx context.Context, size int) (int, error) {
 	return price + len(text), err
 }
 
-// suspendedPurchase returns a purchase that waits for its approval, with an invoice of this size.
+// suspendedPurchase runs a purchase until it waits for its approval, and returns its id. size is
+// the length of its invoice.
 func suspendedPurchase(t *testing.T, size int) (*client.Client, uint64) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Handlers: task.Handlers(task.Handle(purchase, runPurchase), task.Handle(invoice, func(_ context.Context, n int) (string, error) {
@@ -53,7 +54,8 @@ func suspendedPurchase(t *testing.T, size int) (*client.Client, uint64) {
 	return m.Client(), receipt.ID
 }
 
-// exportHistory returns a task's history as it is read from a file that begins with a byte order mark.
+// exportHistory writes a task's record to a file that starts with a byte order mark, and reads it
+// back with ReadHistory.
 func exportHistory(t *testing.T, c *client.Client, id uint64) worker.History {
 	record, err := c.Get(t.Context(), id)
 	if err != nil {
@@ -115,7 +117,8 @@ func TestReplayReportsHandlerChanges(t *testing.T) {
 	}
 }
 
-// nestedStepsHandler returns a handler whose first step has steps inside it. The tests of the other SDKs have the same one.
+// nestedStepsHandler returns a handler whose first step contains other steps. The tests of the
+// other SDKs have the same handler.
 func nestedStepsHandler(outer string) func(context.Context, int) (int, error) {
 	decline := func(ctx context.Context, name string) error {
 		_, err := worker.StepWith(ctx, name, worker.StepPolicy{MaxAttempts: 1}, func(context.Context) (int, error) { return 0, errors.New("no") })
@@ -164,8 +167,9 @@ func TestReplayOfNestedStepsFailuresAndSleeps(t *testing.T) {
 	}
 }
 
-// waitSequenceHandler returns a handler that publishes a value before each of some waits. "a|b" is a race, and "a&b" needs both signals.
-// A name that begins with "ask" is a request.
+// waitSequenceHandler returns a handler that performs a space-separated list of waits, and
+// publishes a value before each. "a|b" waits for either signal, and "a&b" for both. A name that
+// starts with "ask" is a request.
 func waitSequenceHandler(waits string) func(context.Context, int) (int, error) {
 	return func(ctx context.Context, _ int) (int, error) {
 		next := func(name string) *worker.Future[worker.Signal[int]] { return worker.NextSignal[int](ctx, name, 0) }
@@ -202,7 +206,7 @@ func TestReplayOfSignalsAndValues(t *testing.T) {
 	c := m.Client()
 	for i, v := range []struct {
 		old, changed string
-		early, late  string // the signals before and after the first suspension
+		early, late  string // the signals sent before and after the first suspension
 		unused       []string
 	}{
 		{old: "go end", late: "go", changed: "start end", unused: []string{"go"}},

@@ -135,7 +135,7 @@ func TestLargeWorkflow(t *testing.T) {
 				if in != "" {
 					return in, nil
 				}
-				for i := range 120 { // enough to be kept
+				for i := range 120 { // enough steps that the handler is kept
 					want := text([]int{50_000, 10, 50_000, 100_000}[i%4] + i)
 					got, err := worker.Step(ctx, fmt.Sprint("step", i), func(context.Context) (string, error) { effects.Add(1); return want, nil })
 					if err != nil || got != want {

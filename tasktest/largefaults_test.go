@@ -19,7 +19,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// observeUnaryCalls calls see with the outcome of each unary call.
+// observeUnaryCalls returns dial options that call observe with the outcome of each unary call.
 func observeUnaryCalls(observe func(reply any, err error)) []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(ctx, method, req, reply, cc, opts...)
@@ -74,7 +74,7 @@ func TestLargeResultsAreAcceptedWhenBlobsAreFull(t *testing.T) {
 	_, err = c.Submit(ctx, client.Task{Queue: "idle", Payload: patternBytes(minLargeBytes)})
 	wantReason(t, err, reason.BlobsFull)
 
-	const size = 9 << 20 // two of them exceed the queue's share and its reserve
+	const size = 9 << 20 // two such results exceed the queue's quota and its reserve
 	m.Work(worker.Config{TTL: time.Minute, Default: func(_ context.Context, t *worker.Task) (worker.Result, error) {
 		return worker.Result{Data: patternBytes(size + len(t.Payload))}, nil
 	}})

@@ -21,7 +21,8 @@ import (
 
 const shortTimeout = 3 * time.Second
 
-// shortTimeoutStream shows a worker a timeout that the master has not got, as if the master had extended each attempt.
+// shortTimeoutStream shortens the timeout in a worker's assignments, while the master keeps the
+// longer one. To the worker it looks as if the master had extended each attempt.
 type shortTimeoutStream struct{ grpc.ClientStream }
 
 func (s shortTimeoutStream) RecvMsg(m any) error {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	heartbeatTimeout = 300 * time.Millisecond // longer than what asks for a measured disk
-	startStopTimeout = 30 * time.Second       // for a start or an end on a busy machine
+	heartbeatTimeout = 300 * time.Millisecond // long enough that the node does not measure its disk at startup
+	startStopTimeout = 30 * time.Second       // generous, for a busy machine
 )
 
 // Config configures a test master.
@@ -31,8 +31,10 @@ type Config struct {
 	Dir string
 	// Logger receives the logs of the master and its workers. If it is nil, they are discarded.
 	Logger *slog.Logger
-	// MaxPayload and MaxResult are the sizes above which values travel as blobs, at most 1 MiB.
-	// Zero means the default of 64 KiB.
+	// MaxPayload and MaxResult are the sizes in bytes above which payloads and results are
+	// transferred as blobs. They are at most 1 MiB. Zero means the default of 64 KiB. A client
+	// never uploads a payload of 64 KiB or less as a blob, so the master rejects such a payload if
+	// it exceeds MaxPayload.
 	MaxPayload, MaxResult int
 }
 
@@ -40,25 +42,25 @@ type Config struct {
 type Master struct {
 	cfg      Config
 	ownsDir  bool
-	raftAddr string // address
-	grpcAddr string // address
+	raftAddr string
+	grpcAddr string
 	ports    []*testport.Port
 
-	closeCtx       context.Context // ends with Close
+	closeCtx       context.Context // cancelled by Close
 	cancelCloseCtx context.CancelFunc
-	skipLoops      sync.WaitGroup // see SkipWaits
+	skipLoops      sync.WaitGroup // the goroutines of SkipWaits
 	skipMu         sync.Mutex     // held while the clock is moved
 	skipped        atomic.Int64   // nanoseconds by which the master's clock is ahead
 	jumped         atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
 
 	mu      sync.Mutex
-	srv     *server.Server // nil while it is down
+	srv     *server.Server // nil while the master is stopped
 	client  *client.Client
 	workers []*Worker
 	closed  bool
 }
 
-// Start runs a master until the test ends.
+// Start starts a master in a temporary directory, and closes it when the test finishes.
 func Start(tb testing.TB) *Master {
 	tb.Helper()
 	m, err := Open(Config{Dir: tb.TempDir()})
@@ -109,7 +111,7 @@ func (m *Master) open() error {
 	return err
 }
 
-// startServer starts the master on its addresses and waits until it leads.
+// startServer starts a server on the master's addresses, and waits until it is the leader.
 func (m *Master) startServer() (*server.Server, error) {
 	nodeCfg := cluster.DefaultConfig()
 	nodeCfg.Name, nodeCfg.DataDir = "n1", filepath.Join(m.cfg.Dir, "n1")
@@ -165,7 +167,7 @@ func awaitLeadership(ctx context.Context, node *cluster.Node) error {
 // Addrs returns the master's gRPC address, in the form that client.Config and worker.Config expect.
 func (m *Master) Addrs() []string { return []string{m.grpcAddr} }
 
-// Client returns a client of the master. Close closes it.
+// Client returns a client that is connected to the master. [Master.Close] closes it.
 func (m *Master) Client() *client.Client { return m.client }
 
 // Stop simulates an outage. Calls block and handlers keep running until [Master.Restart].

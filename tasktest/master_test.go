@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A master that goes and comes back has what it had, and a worker goes on.
+// A master keeps its tasks across a restart, and a worker reconnects to it.
 func TestRestartPreservesTasks(t *testing.T) {
 	m := Start(t)
 	c := m.Client()
@@ -33,7 +33,7 @@ func TestRestartPreservesTasks(t *testing.T) {
 	m.Work(worker.Config{Queues: []worker.Queue{{Name: "q"}}, Default: func(_ context.Context, t *worker.Task) (worker.Result, error) {
 		return worker.Result{Data: t.Payload}, nil
 	}})
-	for range 2 { // from down, and from up
+	for range 2 { // first while it is stopped, and then while it is running
 		if err := m.Restart(); err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +51,8 @@ func TestRestartPreservesTasks(t *testing.T) {
 	}
 }
 
-// Linux assigns no port that has a socket. A bind without SO_REUSEADDR, as a dialer does it, fails on the same ports.
+// Linux does not assign a port that has a socket. The test checks for that socket with a bind
+// without SO_REUSEADDR, as a dialer makes it, which fails on exactly those ports.
 func TestStoppedMasterKeepsItsPorts(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("depends on how Linux assigns ports")
@@ -101,12 +102,12 @@ func TestMaxPayloadIsEnforced(t *testing.T) {
 	}
 }
 
-// A worker that cannot run returns its error at its stop.
+// Stop returns the error of a worker that failed to start.
 func TestWorkerStopReturnsRunError(t *testing.T) {
 	m := Start(t)
 	w := m.Work(worker.Config{Slots: -1, Default: func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }})
 	if err := w.Stop(); err == nil {
 		t.Error("no error for -1 slots")
 	}
-	m.workers = nil // Close would report it again
+	m.workers = nil // otherwise Close would report the error again
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// A task that fails twice shows three outputs after a restart, also from a push worker.
+// The output of all three attempts of a task can be read after a restart of the master, for
+// ordinary and push workers alike.
 func TestOutputSurvivesARestart(t *testing.T) {
 	m := tasktest.Start(t)
 	text := func(attempt int) string { return strings.Repeat(fmt.Sprintln("attempt", attempt), 20_000) }

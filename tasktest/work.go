@@ -11,13 +11,14 @@ import (
 // Worker is a worker that runs in this process.
 type Worker struct {
 	stop   func() error
-	runCtx context.Context // ends when it stops
+	runCtx context.Context // cancelled when the worker stops
 	id     string
 }
 
 // Work starts a worker that runs until [Worker.Stop] or [Master.Close]. Unset fields of cfg get
-// defaults: the master's address, an id, eight slots and the master's logger. Unless you set MaxKept, a workflow is
-// replayed after every wait, as it can be in production.
+// defaults: the master's address, a unique id, eight slots and the master's logger. Unless you set
+// MaxKept, the worker keeps no handlers alive, so a workflow is replayed after every wait, as can
+// happen in production.
 func (m *Master) Work(cfg worker.Config) *Worker {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -53,7 +54,7 @@ func (m *Master) Work(cfg worker.Config) *Worker {
 	return w
 }
 
-// runningWorkers returns the ids of the workers that have not stopped. Called with mu held.
+// runningWorkers returns the ids of the workers that have not stopped. The caller must hold m.mu.
 func (m *Master) runningWorkers() (ids []string) {
 	for _, w := range m.workers {
 		if w.runCtx.Err() == nil {

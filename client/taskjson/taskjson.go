@@ -1,5 +1,4 @@
-// Package taskjson reads a client.Task from JSON, as people write it. It serves the CLI and the outbox,
-// and is not part of the SDK's stable API.
+// Package taskjson decodes a client.Task from hand-written JSON. The CLI and the outbox use it.
 package taskjson
 
 import (
@@ -15,8 +14,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Decode turns a JSON object, as people write it, into a task. What it leaves open it takes
-// from base. doubts are about values that can be read in two ways.
+// Decode converts a hand-written JSON object to a task. Options that the object does not set are
+// taken from base, as described for [Overlay]. The warnings describe values that are accepted but
+// may not mean what the author intended, such as a payload that is read as base64.
 func Decode(data []byte, base client.Task) (t client.Task, warnings []string, err error) {
 	spec, warnings, err := Parse(data)
 	if err != nil {
@@ -25,7 +25,8 @@ func Decode(data []byte, base client.Task) (t client.Task, warnings []string, er
 	return Overlay(base, spec), warnings, nil
 }
 
-// Parse is the first half of Decode, and Overlay the second.
+// Parse decodes and validates a JSON object like [Decode], but returns the API message. Pass the
+// message to [Overlay] to get a client.Task.
 func Parse(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
 	if spec, warnings, err = taskinput.ParseTask(data); err != nil {
 		return nil, nil, err
@@ -39,8 +40,9 @@ func Parse(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error
 	return spec, warnings, nil
 }
 
-// checkRepresentable refuses what a client.Task cannot say, for which zero means not set: a master would
-// refuse it, too. Not to expire is what expires_in means without a value.
+// checkRepresentable rejects values that would be lost in a client.Task, where zero means unset. A
+// master would reject them too. A zero expires_in is allowed, because it means the same as leaving
+// it unset: the task does not expire. prefix is prepended to the field names in errors.
 func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 	if problem := plainZero(spec); problem != "" {
 		return errors.New(prefix + problem)
@@ -84,7 +86,15 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 	return nil
 }
 
-// Overlay puts the fields of the spec on top of t.
+// Overlay returns t with the options that are set in spec. Options that spec does not set keep
+// their values from t, with these exceptions:
+//   - Traceparent, Tracestate, Attachments, AfterItems, OnSuccess and OnDead always come from spec.
+//   - If spec has a unique key, UniqueUntilStart comes from spec too.
+//   - If spec sets one option of a pair, it replaces both. The pairs are Payload and PayloadBlob,
+//     Delay and RunAt, and BackoffBase and BackoffMax.
+//
+// For most options, a zero value in spec counts as not set. For example, "complete_output": false
+// does not turn off CompleteOutput in t.
 func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	overlayPlain(&t, spec)
 	t.Queue = cmp.Or(spec.GetQueue(), t.Queue)
@@ -137,7 +147,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	return t
 }
 
-// toCallbacks turns the tasks of a key like on_success into the SDK's.
+// toCallbacks converts the specs of on_success or on_dead to client tasks.
 func toCallbacks(specs []*taskraftv1.TaskSpec) (out []client.Task) {
 	for _, spec := range specs {
 		out = append(out, Overlay(client.Task{}, spec))

@@ -52,7 +52,7 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-// TestDecodeRejectsUnrepresentableValues: what a client.Task has no place for is refused.
+// Decode rejects values that a client.Task cannot represent, instead of dropping them.
 func TestDecodeRejectsUnrepresentableValues(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"timeout": 0}`:                                "timeout: got 0s, want at least 1ms",

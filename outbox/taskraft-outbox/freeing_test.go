@@ -21,7 +21,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newInterceptedClient returns a client whose calls pass by between.
+// newInterceptedClient returns a client whose unary calls pass through an interceptor.
 func newInterceptedClient(t *testing.T, c *localcluster.Cluster, interceptor grpc.UnaryClientInterceptor) *client.Client {
 	t.Helper()
 	api, err := client.New(client.Config{Masters: c.Addrs(), DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(interceptor)}})
@@ -30,7 +30,7 @@ func newInterceptedClient(t *testing.T, c *localcluster.Cluster, interceptor grp
 	return api
 }
 
-// newOutboxWithOneRow is an outbox with one task.
+// newOutboxWithOneRow returns an SQLite outbox that holds one task.
 func newOutboxWithOneRow(t *testing.T) (*sql.DB, outbox.Dialect) {
 	t.Helper()
 	db, d := connect(t, databases["sqlite"](t))
@@ -47,8 +47,8 @@ func countTasks(t *testing.T, api *client.Client) (n int) {
 	return n
 }
 
-// TestLateSubmitCreatesNoDuplicate ends a relay while its submit is under way. The submit arrives when another relay has
-// submitted the row and freed its id: it makes no second task.
+// TestLateSubmitCreatesNoDuplicate stops a relay while its submit is in flight. The submit arrives
+// after another relay has submitted the row and freed its id, and must not create a second task.
 func TestLateSubmitCreatesNoDuplicate(t *testing.T) {
 	c, api := startCluster(t)
 	db, d := newOutboxWithOneRow(t)
@@ -87,7 +87,8 @@ func TestLateSubmitCreatesNoDuplicate(t *testing.T) {
 	}
 }
 
-// TestOlderMastersKeepRequestIDs: where masters cannot free ids, a row is one task all the same, and its id is kept.
+// TestOlderMastersKeepRequestIDs checks that a row becomes exactly one task on masters that cannot
+// free request ids, and that those masters keep its id.
 func TestOlderMastersKeepRequestIDs(t *testing.T) {
 	c, api := startCluster(t)
 	db, d := newOutboxWithOneRow(t)

@@ -1,5 +1,6 @@
-// Taskraft-outbox makes the outbox's table and takes its tasks to the masters, for programs in any
-// language. It is a module of its own, so that masters and SDKs link no database driver.
+// Taskraft-outbox prints the schema of the outbox table and relays the table's tasks to the
+// masters, for applications in any language. It is a separate module, so that masters and SDKs link
+// no database driver.
 package main
 
 import (
@@ -32,7 +33,7 @@ You can run several relays concurrently. Flags of run, with their environment va
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	stderr := logqueue.New(os.Stderr) // a log that nobody reads must not stop the relay
+	stderr := logqueue.New(os.Stderr) // a blocked stderr must not stop the relay
 	log.SetOutput(stderr)
 	stderr.ReportTo(slog.Default())
 	err := run(ctx, os.Args[1:], os.Stdout)
@@ -46,7 +47,7 @@ func main() {
 	}
 }
 
-// errUsage: the help was printed.
+// errUsage means that the arguments were invalid, and that the help has already been printed.
 var errUsage = errors.New("usage")
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -84,7 +85,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return fmt.Errorf("got %q, want schema or run: see taskraft-outbox help", redactArg(args[0]))
 }
 
-// redactArg returns the part of a misplaced argument that cannot be a database's password.
+// redactArg truncates a misplaced argument, so that an error cannot show a database password.
 func redactArg(arg string) string {
 	if i := strings.IndexAny(arg, ":="); i >= 0 {
 		return arg[:i+1] + "…"
@@ -92,7 +93,7 @@ func redactArg(arg string) string {
 	return arg
 }
 
-// relaySettings are the flags of run.
+// relaySettings holds the flags of the run command.
 type relaySettings struct {
 	database, masters, tokenFile, keyFile, caFile string
 	pollInterval, keepIDs                         time.Duration
@@ -102,7 +103,7 @@ func relayFlags() (*relaySettings, *flag.FlagSet) {
 	s := new(relaySettings)
 	f := flag.NewFlagSet("run", flag.ContinueOnError)
 	f.StringVar(&s.database, "database", "", "postgres://…, mysql://… or sqlite:FILE [DATABASE_URL]")
-	s.database = os.Getenv("DATABASE_URL") // the help would print a default, with its password
+	s.database = os.Getenv("DATABASE_URL") // not the flag's default, because the help would print it with its password
 	f.StringVar(&s.masters, "masters", os.Getenv("TASKRAFT_MASTERS"), "comma-separated gRPC addresses of the masters [TASKRAFT_MASTERS]")
 	f.StringVar(&s.tokenFile, "token-file", os.Getenv("TASKRAFT_TOKEN_FILE"), "file with a token that has the submit role [TASKRAFT_TOKEN_FILE]")
 	f.StringVar(&s.caFile, "ca-file", os.Getenv("TASKRAFT_CA_FILE"), "file with the output of taskraft key ca, if the token is a JWT [TASKRAFT_CA_FILE]")
@@ -122,13 +123,13 @@ func runRelay(ctx context.Context, s *relaySettings) error {
 		return err
 	}
 	defer db.Close()
-	// A relay runs one statement at a time. It reconnects regularly, because a former primary may keep
-	// answering after a failover, without the new rows.
+	// A relay runs one statement at a time. It reconnects regularly, because after a failover a
+	// former primary may keep responding without having the new rows.
 	db.SetMaxOpenConns(1)
 	db.SetConnMaxLifetime(time.Minute)
 	connectCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	if err := db.PingContext(connectCtx); err != nil && !errors.Is(err, errNoSQLiteFile) { // the relay logs that, and waits
+	if err := db.PingContext(connectCtx); err != nil && !errors.Is(err, errNoSQLiteFile) { // the relay logs a missing SQLite file, and waits for it
 		return fmt.Errorf("connect to the database: %w", withTLSAdvice(err))
 	}
 	if len(db.ignored) > 0 {

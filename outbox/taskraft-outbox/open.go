@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// parseDialect reads a database's name as people and frameworks write it.
+// parseDialect parses the name of a database, in the spellings that users and frameworks use.
 func parseDialect(name string) (outbox.Dialect, error) {
 	base, _, _ := strings.Cut(normalizeName(name), "+") // SQLAlchemy appends the driver
 	switch strings.TrimPrefix(base, "pdo") {
@@ -23,7 +23,7 @@ func parseDialect(name string) (outbox.Dialect, error) {
 	return "", fmt.Errorf("got database %q, want postgres, mysql or sqlite", redactArg(name))
 }
 
-// database is an opened database URL.
+// database is a connection pool, together with the settings from its URL.
 type database struct {
 	*sql.DB
 	dialect    outbox.Dialect
@@ -31,8 +31,8 @@ type database struct {
 	ignored    []string // the names of the parameters that are meant for the application
 }
 
-// openDatabase opens the database at a URL as frameworks have it in DATABASE_URL. Errors never show the URL,
-// which may have a password.
+// openDatabase opens the database at a URL, in the forms that frameworks use for DATABASE_URL.
+// Errors never show the URL, which may contain a password.
 func openDatabase(address string) (*database, error) {
 	address = strings.TrimSpace(address)
 	if n := len(address); n > 1 && address[0] == address[n-1] && strings.Contains(`"'`, address[:1]) {
@@ -72,8 +72,9 @@ func openDatabase(address string) (*database, error) {
 	return d, nil
 }
 
-// hasStrayAtSign reports whether a password seems to reach into the URL's path or query. Its middle would
-// be looked up as a host name, and errors would show its end.
+// hasStrayAtSign reports whether an unescaped password seems to extend into the URL's path or
+// query. The middle of that password would be looked up as a host name, and errors would show its
+// end.
 func hasStrayAtSign(rest, query string) bool {
 	rest = strings.TrimPrefix(rest, "//")
 	name, _, _ := strings.Cut(query, "=")

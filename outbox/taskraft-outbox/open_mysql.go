@@ -24,11 +24,11 @@ func openMySQL(rest string, p parameters) (*sql.DB, error) {
 	return sql.OpenDB(connector), nil
 }
 
-// socketHost matches a URL whose host is the path of a socket, as Django's users write it:
-// percent-encoded, or as it is in django-environ.
+// socketHost matches a URL whose host is the path of a socket, as Django's users write it. The path
+// is either percent-encoded, or unescaped as in django-environ.
 var socketHost = regexp.MustCompile(`^(//(?:[^/]*@)?)((?:%2[fF][^/]*)|(?:/.+))(/[^/]*)$`)
 
-// mysqlConfig reads //USER:PASSWORD@HOST:PORT/NAME and its parameters.
+// mysqlConfig parses //USER:PASSWORD@HOST:PORT/NAME and its parameters.
 func mysqlConfig(rest string, p parameters) (*mysql.Config, error) {
 	malformed := errors.New("want mysql://USER:PASSWORD@HOST:PORT/NAME, with a percent-encoded password")
 	socket := p.take("socket", "unix_socket", "socketPath")
@@ -60,11 +60,12 @@ func mysqlConfig(rest string, p parameters) (*mysql.Config, error) {
 	if cfg.DBName == "" {
 		return nil, errors.New("the URL names no database: want mysql://USER:PASSWORD@HOST:PORT/NAME")
 	}
-	cfg.InterpolateParams = true // one round trip for a statement
-	// The server then drops the row locks of a relay that freezes or loses its network.
+	cfg.InterpolateParams = true // saves a round trip for each statement
+	// The timeout makes the server release the row locks of a relay that freezes or loses its
+	// network.
 	cfg.Params = map[string]string{"wait_timeout": "30"}
 
-	_, prisma := p["sslaccept"] // with either value, it asks for TLS
+	_, prisma := p["sslaccept"] // Prisma's parameter requests TLS with either of its values
 	o, err := p.takeTLS()
 	if err != nil {
 		return nil, err

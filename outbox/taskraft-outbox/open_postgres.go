@@ -42,7 +42,7 @@ func postgresConfig(rest string, p parameters) (cfg *pgx.ConnConfig, searchPath 
 		}
 	}
 	if o.mode == tlsVerifyCA && os.Getenv("PGSSLMODE") == "verify-full" {
-		o.mode = tlsVerifyFull // a CA in the URL must not weaken it
+		o.mode = tlsVerifyFull // a CA in the URL must not weaken PGSSLMODE
 	}
 	set("sslmode", o.mode.String())
 	set("sslrootcert", o.ca)
@@ -53,7 +53,7 @@ func postgresConfig(rest string, p parameters) (cfg *pgx.ConnConfig, searchPath 
 		set(name, p.take(name))
 	}
 	searchPath = p.take("search_path", "schema_search_path", "currentSchema")
-	if schema := p.take("schema"); schema != "" { // Prisma's is one name, whose case matters
+	if schema := p.take("schema"); schema != "" { // Prisma's schema is a single, case-sensitive name
 		searchPath = cmp.Or(searchPath, pgx.Identifier{schema}.Sanitize())
 	}
 	if mode := p["gssencmode"].value; mode == "disable" || mode == "prefer" {
@@ -63,7 +63,7 @@ func postgresConfig(rest string, p parameters) (cfg *pgx.ConnConfig, searchPath 
 		return nil, "", errors.New("the parameter hostaddr is not supported: use host")
 	}
 	for _, name := range p.names() {
-		if strings.Contains(name, ".") && !securityParameter.MatchString(normalizeName(name)) { // a custom setting, as row security uses
+		if strings.Contains(name, ".") && !securityParameter.MatchString(normalizeName(name)) { // a custom setting, such as row-level security uses
 			set(name, p.take(name))
 		}
 	}

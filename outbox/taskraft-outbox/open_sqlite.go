@@ -25,8 +25,8 @@ func openSQLite(rest string) (*sql.DB, error) {
 	return sql.OpenDB(sqliteConnector(rest)), nil
 }
 
-// sqliteConnector looks for the file of a URL at each connection. It never creates one: an empty file in
-// the wrong place would hide the one that the application creates later.
+// sqliteConnector resolves the file of a URL for each new connection. It never creates the file,
+// because an empty file in the wrong place would hide the file that the application creates later.
 type sqliteConnector string
 
 func (c sqliteConnector) Connect(context.Context) (driver.Conn, error) {
@@ -39,9 +39,9 @@ func (c sqliteConnector) Connect(context.Context) (driver.Conn, error) {
 
 func (sqliteConnector) Driver() driver.Driver { return &sqlite.Driver{} }
 
-// findSQLiteFile returns the file that the rest of a URL names. Frameworks disagree: sqlite:///app.db is
-// absolute in Rails and relative in Django and Symfony, and Prisma's paths begin in its own
-// directory. The first reading under which the file exists applies.
+// findSQLiteFile returns the file that a URL names, given the URL without its scheme. Frameworks
+// disagree: sqlite:///app.db is absolute in Rails but relative in Django and Symfony, and Prisma's
+// paths are relative to its own directory. findSQLiteFile returns the first candidate that exists.
 func findSQLiteFile(rest string) (string, error) {
 	path, slashes := strings.CutPrefix(rest, "//")
 	if name := strings.Trim(path, "/"); name == "" || name == ":memory:" {
@@ -57,7 +57,7 @@ func findSQLiteFile(rest string) (string, error) {
 		candidates = append(candidates, filepath.Join("prisma", path))
 	}
 	for _, file := range candidates {
-		decoded, _ := url.PathUnescape(file) // empty if the file has a % of its own
+		decoded, _ := url.PathUnescape(file) // empty if the name contains a literal %
 		for _, file := range []string{file, decoded} {
 			if _, err := os.Stat(file); err == nil {
 				return filepath.Clean(file), nil

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// describeURL returns where a URL leads, without connecting.
+// describeURL returns the connection settings that a URL specifies, without connecting.
 func describeURL(address string) (string, error) {
 	if db, err := openDatabase(address); err != nil {
 		return "", err
@@ -74,7 +74,8 @@ func TestFrameworkURLsAreParsed(t *testing.T) {
 	}
 }
 
-// A relay that starts before the application's first migration finds the file wherever that puts it.
+// TestSQLiteFileIsNotCreated checks that a relay that starts before the application's first
+// migration finds the file wherever the migration creates it.
 func TestSQLiteFileIsNotCreated(t *testing.T) {
 	t.Chdir(t.TempDir())
 	db, err := openDatabase("file:./dev.db")
@@ -187,7 +188,8 @@ func TestSystemCAsVerifyTheName(t *testing.T) {
 	}
 }
 
-// writeCertificate writes a self-signed certificate for 127.0.0.1 and its key, where servers can read them.
+// writeCertificate writes a self-signed certificate for 127.0.0.1 and its key to files that the
+// database servers can read.
 func writeCertificate(t *testing.T) (cert, key string) {
 	s := httptest.NewUnstartedServer(nil)
 	s.StartTLS()
@@ -204,7 +206,8 @@ func writeCertificate(t *testing.T) (cert, key string) {
 	return cert, key
 }
 
-// Each spelling of a TLS parameter has its effect on a real connection.
+// TestTLSParametersTakeEffect checks the effect of each spelling of a TLS parameter on a real
+// connection.
 func TestTLSParametersTakeEffect(t *testing.T) {
 	t.Parallel()
 	cert, key := writeCertificate(t)

@@ -10,19 +10,20 @@ import (
 	"strings"
 )
 
-// parameters is the query of a database URL, by folded name. Reading a parameter removes it.
+// parameters holds the query parameters of a database URL, keyed by normalized name. Reading a
+// parameter with take removes it.
 type parameters map[string]parameter
 
 type parameter struct{ name, value string }
 
-// normalizeName makes one word of ssl-mode, ssl_mode and sslMode.
+// normalizeName maps spellings such as ssl-mode, ssl_mode and sslMode to the same string.
 func normalizeName(word string) string {
 	return strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(word))
 }
 
 func parseParameters(query string) (parameters, error) {
 	values, err := url.ParseQuery(query)
-	if err != nil { // it has dropped a parameter
+	if err != nil { // ParseQuery has dropped a parameter
 		return nil, errors.New("cannot read the URL's parameters: separate them with &, and percent-encode % and ; in values")
 	}
 	p := parameters{}
@@ -37,7 +38,7 @@ func parseParameters(query string) (parameters, error) {
 	return p, nil
 }
 
-// take removes parameters that mean the same, and returns the value of the first that has one.
+// take removes the parameters with these synonymous names, and returns the first non-empty value.
 func (p parameters) take(names ...string) (value string) {
 	for _, name := range names {
 		if value == "" {
@@ -55,11 +56,11 @@ func (p parameters) names() (names []string) {
 	return names
 }
 
-// securityParameter matches the names of parameters that protect a connection.
+// securityParameter matches the names of parameters that affect the security of a connection.
 var securityParameter = regexp.MustCompile(`ssl|tls|cert|crypt|secur|verif|gss|cipher|pub(lic)?key|driveroptions|defaultfile`)
 
-// checkRemaining rejects the remaining parameters that must not be ignored. The others configure the
-// application's own pool and driver.
+// checkRemaining returns an error if a remaining parameter affects security, and therefore must not
+// be ignored. The other parameters configure the application's own pool and driver.
 func (p parameters) checkRemaining() error {
 	for _, name := range p.names() {
 		if securityParameter.MatchString(normalizeName(name)) {

@@ -25,7 +25,7 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// startCluster starts three masters.
+// startCluster starts three masters, and returns them with a client.
 func startCluster(t *testing.T) (*localcluster.Cluster, *client.Client) {
 	t.Helper()
 	dir, _, err := localcluster.MakeRunDir(filepath.Join("..", "..", ".data", "outbox"))
@@ -63,8 +63,8 @@ func buildBinary(t *testing.T, dir, pkg, out string) {
 	}
 }
 
-// TestRelayWithEachDatabase has the same rows in each of them. When all are tasks, and no submit of them can come
-// any more, the masters remember none of their ids.
+// TestRelayWithEachDatabase runs the same scenarios on each database. Once all rows are tasks and
+// their submit deadlines have passed, the masters must remember none of their request ids.
 func TestRelayWithEachDatabase(t *testing.T) {
 	c, api := startCluster(t)
 	t.Run("each", func(t *testing.T) {
@@ -101,7 +101,8 @@ func testDatabase(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client
 	inTransaction(t, db, false, func(tx *sql.Tx) {
 		must(t, d.Submit(t.Context(), tx, client.Task{Queue: name, Kind: "rolled back"}))
 	})
-	// What other languages write; the second is no task, and holds up no other.
+	// Insert rows as applications in other languages do. The second row is invalid, and must not
+	// block the others.
 	byHand := func(task string) {
 		t.Helper()
 		_, err := db.ExecContext(t.Context(), "INSERT INTO taskraft_outbox (task) VALUES ('"+task+"')")
@@ -134,7 +135,7 @@ func testDatabase(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client
 	}
 }
 
-// startRelay has a relay in this process until the test ends.
+// startRelay runs a relay in this process until the test ends.
 func startRelay(t *testing.T, db *sql.DB, d outbox.Dialect, api *client.Client) {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -159,10 +160,10 @@ func inTransaction(t *testing.T, db *sql.DB, commit bool, change func(*sql.Tx)) 
 	must(t, tx.Rollback())
 }
 
-// Conditions for count.
+// Conditions for countRows.
 const (
 	allRows    = "1 = 1"
-	unsentRows = "sent_ids IS NULL" // rows that are no tasks yet
+	unsentRows = "sent_ids IS NULL" // rows that have not become tasks yet
 )
 
 func countRows(t *testing.T, db *sql.DB, condition string) (n int) {
@@ -171,7 +172,7 @@ func countRows(t *testing.T, db *sql.DB, condition string) (n int) {
 	return n
 }
 
-// countRequestIDs returns how many request ids the masters know.
+// countRequestIDs returns how many request ids the leader remembers.
 func countRequestIDs(t *testing.T, c *localcluster.Cluster) int {
 	t.Helper()
 	leader, err := c.Leader(timeoutContext(t, time.Minute))
@@ -192,8 +193,9 @@ func countRequestIDs(t *testing.T, c *localcluster.Cluster) int {
 	return n
 }
 
-// TestOneTaskPerCommitDespiteKills makes 10,000 transactions, rolls half of them back, and kills relays and the
-// leader meanwhile: there is one task for each commit, and in the end no request id is remembered.
+// TestOneTaskPerCommitDespiteKills runs 10,000 transactions and rolls half of them back, while it
+// kills relays and the leader. There must be one task for each commit, and in the end no request id
+// may be remembered.
 func TestOneTaskPerCommitDespiteKills(t *testing.T) {
 	const transactions, clients = 10_000, 8
 	c, api := startCluster(t)

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/outbox"
 )
 
-// databases starts an empty database of each kind, and returns its address.
+// databases has a function for each kind of database, which starts an empty database and returns
+// its address.
 var databases = map[string]func(*testing.T) string{
 	"postgres":  startPostgres,
 	"pgbouncer": startPgBouncer,
@@ -66,8 +67,8 @@ func startPgBouncer(t *testing.T) string {
 
 func startMariaDB(t *testing.T) string { return startMariaDBWith(t) }
 
-// startMariaDBWith starts MariaDB with options. If the environment variable MYSQLD names MySQL's server, it
-// starts that instead.
+// startMariaDBWith starts MariaDB with extra options. If the environment variable MYSQLD names a
+// MySQL server binary, it starts that server instead.
 func startMariaDBWith(t *testing.T, options ...string) string {
 	dir, runAs := newServerDir(t)
 	server := os.Getenv("MYSQLD")
@@ -85,7 +86,8 @@ func startMariaDBWith(t *testing.T, options ...string) string {
 	return "mysql://root@127.0.0.1:" + port + "/test"
 }
 
-// findProgram finds a server's program, or skips the test where it is not installed.
+// findProgram returns the path of a server's program, or skips the test if the program is not
+// installed.
 func findProgram(t *testing.T, name, dir string) string {
 	t.Helper()
 	if path, err := exec.LookPath(name); err == nil {
@@ -98,9 +100,10 @@ func findProgram(t *testing.T, name, dir string) string {
 	return slices.Max(found)
 }
 
-// newServerDir returns a directory for a server, and the command that runs the server as the directory's
-// owner. Database servers refuse to run as root, so root runs them as nobody. They keep the capability
-// to read any file, because their programs may be in a clone that only root can enter.
+// newServerDir returns a directory for a server, and the command prefix that runs the server as the
+// directory's owner. Database servers refuse to run as root, so root runs them as the user nobody.
+// They keep the capability to read any file, because their programs may be in a clone that only
+// root can enter.
 func newServerDir(t *testing.T) (dir string, runAs []string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "outbox-")
@@ -122,7 +125,8 @@ func newServerDir(t *testing.T) (dir string, runAs []string) {
 	}
 }
 
-// startServer runs a server until the test ends, and returns its port once it answers.
+// startServer runs a server until the test ends, and returns its port. It does not wait until the
+// server responds.
 func startServer(t *testing.T, dir string, runAs []string, args func(port string) []string) string {
 	t.Helper()
 	ports, err := localcluster.FreePorts(1)
@@ -151,7 +155,7 @@ func mustRun(t *testing.T, dir string, args []string) {
 	}
 }
 
-// connect waits until a database answers, and makes the outbox's table.
+// connect waits until a database responds, and creates the outbox table.
 func connect(t *testing.T, address string) (*sql.DB, outbox.Dialect) {
 	t.Helper()
 	opened, err := openDatabase(address)
@@ -161,7 +165,7 @@ func connect(t *testing.T, address string) (*sql.DB, outbox.Dialect) {
 	must(t, localcluster.Poll(timeoutContext(t, time.Minute), 50*time.Millisecond, "the database answers", func() bool {
 		return db.PingContext(t.Context()) == nil
 	}))
-	for range 2 { // also when it is there
+	for range 2 { // the second run checks that an existing table is no error
 		_, err = db.ExecContext(t.Context(), d.Schema())
 		must(t, err)
 	}

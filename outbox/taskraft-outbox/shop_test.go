@@ -29,7 +29,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// testApp is an application with a database, whose queues begin with its name.
+// testApp represents an application with a database. The names of its queues start with its name.
 type testApp struct {
 	db            *sql.DB
 	dialect       outbox.Dialect
@@ -48,7 +48,8 @@ func (s *testApp) insert(t *testing.T, tx outbox.Execer, queue string, first, n 
 	must(t, err)
 }
 
-// awaitKinds waits until a queue has n tasks, and returns their kinds in the order of their submits.
+// awaitKinds waits until a queue has n tasks, and returns their kinds in the order of their
+// submits.
 func (s *testApp) awaitKinds(t *testing.T, queue string, n int) (kinds []string) {
 	t.Helper()
 	var found []*taskraftv1.Task
@@ -85,8 +86,8 @@ func (s *testApp) awaitRowCount(t *testing.T, condition string, n int) {
 	}))
 }
 
-// A full queue and a rejected row neither hold up nor shuffle other rows, with three relays. The full
-// queue keeps its order too.
+// testOrder checks that a full queue and a rejected row neither block nor reorder other rows, with
+// three relays. The full queue must keep its order too.
 func (s *testApp) testOrder(t *testing.T) {
 	limit := func(n uint64) {
 		_, err := s.api.UpdateQueue(t.Context(), s.name+"-full", client.QueueSettings{MaxTasks: &n})
@@ -113,8 +114,8 @@ func (s *testApp) testOrder(t *testing.T) {
 	must(t, err)
 }
 
-// A row that is too large to read or to send, or whose error the database cannot store as it is, is refused
-// like any other. Large rows are read a few at a time.
+// testUnstorableRows checks that a row is rejected like any other if it is too large to read or to
+// send, or if the database cannot store its error unchanged. Large rows are read a few at a time.
 func (s *testApp) testUnstorableRows(t *testing.T) {
 	query, _, err := s.dialect.Insert(client.Task{Kind: "k"})
 	must(t, err)
@@ -140,11 +141,12 @@ func (s *testApp) testUnstorableRows(t *testing.T) {
 	must(t, err)
 }
 
-// Rows become tasks and are deleted while transactions with rows before, between and after them stay
-// open. MySQL chooses how to read a table by its size, so several sizes are tried.
+// testOpenTransactions checks that rows become tasks and are deleted while transactions with rows
+// before, between and after them stay open. MySQL chooses its query plan by the table's size, so
+// the test tries several sizes.
 func (s *testApp) testOpenTransactions(t *testing.T) {
 	if s.dialect == outbox.SQLite {
-		return // it has one writer at a time
+		return // SQLite allows only one writer at a time
 	}
 	for _, n := range []int{1, 4, 75} {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
@@ -164,8 +166,8 @@ func (s *testApp) testOpenTransactions(t *testing.T) {
 	}
 }
 
-// After a failover the old connections stay open and silent. Here that happens just before a commit,
-// for which database/sql has no deadline.
+// testSilentConnections imitates a failover, after which the old connections stay open but never
+// respond. It happens just before a commit, for which database/sql has no deadline.
 func (s *testApp) testSilentConnections(t *testing.T) {
 	if s.dialect == outbox.SQLite || s.name == "pgbouncer" {
 		return
@@ -202,7 +204,7 @@ func (s *testApp) testSilentConnections(t *testing.T) {
 	}
 }
 
-// MySQL's times do not depend on the session's time zone.
+// testTimeZone checks that the times in MySQL do not depend on the session's time zone.
 func (s *testApp) testTimeZone(t *testing.T) {
 	if s.dialect != outbox.MySQL {
 		return
@@ -227,7 +229,8 @@ func (s *testApp) testTimeZone(t *testing.T) {
 	s.awaitRowCount(t, fmt.Sprintf("sent_ids IS NOT NULL AND sent_at = %d000", instant), 1)
 }
 
-// The program finds the table in the schema that Prisma's URL names, also behind PgBouncer.
+// testSchema checks that the program finds the table in the schema that Prisma's URL names, even
+// behind PgBouncer.
 func (s *testApp) testSchema(t *testing.T, c *localcluster.Cluster) {
 	if s.dialect != outbox.PostgreSQL {
 		return
@@ -255,7 +258,7 @@ func (s *testApp) testSchema(t *testing.T, c *localcluster.Cluster) {
 	}))
 }
 
-// testNoPlaintext: a URL that requires TLS does not connect to a server that has none.
+// testNoPlaintext checks that a URL that requires TLS does not connect to a server without TLS.
 func (s *testApp) testNoPlaintext(t *testing.T) {
 	if s.dialect == outbox.SQLite || s.dialect == outbox.MySQL && os.Getenv("MYSQLD") != "" {
 		return // MySQL generates a certificate
@@ -272,7 +275,8 @@ func (s *testApp) testNoPlaintext(t *testing.T) {
 	}
 }
 
-// probeTransport connects, and returns "encrypted" if a query finds a row, "plaintext" if not, or the error.
+// probeTransport connects and runs a query. It returns "encrypted" if the query finds a row,
+// "plaintext" if it finds none, and otherwise the text of the error.
 func probeTransport(t *testing.T, address, query string) string {
 	db, err := openDatabase(address)
 	must(t, err)
@@ -288,8 +292,9 @@ func probeTransport(t *testing.T, address, query string) string {
 	return "plaintext"
 }
 
-// Queues that the relay's token may not use back off, more of them than fit into a page. The rows behind
-// them become tasks, and so do their own once they are allowed.
+// TestForbiddenQueuesDoNotBlockOthers checks that the queues that the relay's token may not use
+// back off, even if there are more of them than fit into a page. The rows behind them must become
+// tasks, and so must their own rows once they are allowed.
 func TestForbiddenQueuesDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	c, api := startCluster(t)

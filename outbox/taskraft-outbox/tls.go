@@ -30,7 +30,8 @@ func (m tlsMode) String() string {
 	return [...]string{"", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"}[m]
 }
 
-// tlsModes has the parameters that choose a mode, and their values, both folded.
+// tlsModes maps each parameter that selects a mode, and then its value, to that mode. Both keys are
+// normalized.
 var tlsModes = map[string]map[string]tlsMode{
 	"sslmode": { // libpq, MySQL's clients, Rails and node-postgres
 		"disable": tlsDisable, "disabled": tlsDisable, "allow": tlsAllow, "prefer": tlsPrefer, "preferred": tlsPrefer,
@@ -44,7 +45,7 @@ var tlsModes = map[string]map[string]tlsMode{
 	},
 	"sslverifyservercert": booleanModes(tlsVerifyFull, tlsUnset), // MariaDB
 	"sslverify":           booleanModes(tlsVerifyFull, tlsUnset), // Rails
-	"sslverifycert":       booleanModes(tlsVerifyCA, tlsUnset),   // from here on, SQLAlchemy's MySQL drivers
+	"sslverifycert":       booleanModes(tlsVerifyCA, tlsUnset),   // this and the next three are for SQLAlchemy's MySQL drivers
 	"sslverifyidentity":   booleanModes(tlsVerifyFull, tlsUnset),
 	"sslcheckhostname":    booleanModes(tlsVerifyFull, tlsRequire),
 	"ssldisabled":         booleanModes(tlsDisable, tlsUnset),
@@ -53,19 +54,20 @@ var tlsModes = map[string]map[string]tlsMode{
 	},
 }
 
-// booleanModes returns the values of a parameter that is on or off.
+// booleanModes returns the modes for the values of a boolean parameter.
 func booleanModes(on, off tlsMode) map[string]tlsMode {
 	return map[string]tlsMode{"true": on, "1": on, "false": off, "0": off}
 }
 
-// tlsOptions is the TLS parameters of a URL, in any framework's spelling.
+// tlsOptions holds the TLS parameters of a URL, whichever framework's spelling it uses.
 type tlsOptions struct {
 	mode          tlsMode
-	ca, cert, key string // files
+	ca, cert, key string // file paths
 }
 
-// takeTLS reads the TLS parameters. Of several modes, the strictest applies. A certificate requires
-// TLS, and a CA verification, unless the URL turns them off.
+// takeTLS removes and parses the TLS parameters. If they specify several modes, the strictest
+// applies. A client certificate implies TLS, and a CA implies verification, unless the URL turns
+// them off.
 func (p parameters) takeTLS() (o tlsOptions, err error) {
 	anyCertificate := normalizeName(p["sslaccept"].value) == "acceptinvalidcerts"
 	var disabledBy, enabledBy string
@@ -91,7 +93,7 @@ func (p parameters) takeTLS() (o tlsOptions, err error) {
 	o.ca, o.cert, o.key = p.take("sslrootcert", "sslca"), p.take("sslcert"), p.take("sslkey")
 	if o.ca == "" && o.key == "" { // in Prisma, sslcert is the server's CA
 		o.ca, o.cert = o.cert, ""
-		if _, err := os.Stat(o.ca); err != nil && filepath.IsLocal(o.ca) { // and its path begins in Prisma's directory
+		if _, err := os.Stat(o.ca); err != nil && filepath.IsLocal(o.ca) { // Prisma's paths are relative to its own directory
 			o.ca = filepath.Join("prisma", o.ca)
 		}
 	}
@@ -102,7 +104,7 @@ func (p parameters) takeTLS() (o tlsOptions, err error) {
 		return o, errors.New("a client certificate needs both sslcert and sslkey")
 	case o.ca != "" && anyCertificate && o.mode < tlsVerifyCA:
 		o.mode, o.ca = tlsRequire, ""
-	case strings.EqualFold(o.ca, "system"): // as in libpq: a public CA signs for anyone, so the name must match
+	case strings.EqualFold(o.ca, "system"): // as in libpq: a public CA signs for anyone, so the host name must match
 		o.mode = tlsVerifyFull
 	case o.ca != "":
 		o.mode = max(o.mode, tlsVerifyCA)
@@ -131,7 +133,7 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}
-	if o.mode == tlsVerifyCA { // the chain without the host name
+	if o.mode == tlsVerifyCA { // verify the chain, but not the host name
 		cfg.VerifyConnection = func(s tls.ConnectionState) error {
 			chain := x509.VerifyOptions{Roots: cfg.RootCAs, Intermediates: x509.NewCertPool()}
 			for _, c := range s.PeerCertificates[1:] {
