@@ -15,101 +15,101 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestAmountsHoldAcrossLeaderKills: tasks need one card, two, or a part of the memory, while the leader
+// TestResourceLimitsHoldAcrossLeaderKills: tasks need one card, two, or a part of the memory, while the leader
 // is killed again and again. The programs themselves write down what they take and give back.
-func TestAmountsHoldAcrossLeaderKills(t *testing.T) {
+func TestResourceLimitsHoldAcrossLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	for _, id := range []string{"w1", "w2"} {
 		startWorker(t, c, id, c.Addrs(), "--slots", "8", "--has", "gpu=2", "--has", "mem=4GiB")
 	}
 	cl := newClient(t, c.Addrs())
-	took := filepath.Join(c.Dir(), "took")
+	usageLog := filepath.Join(c.Dir(), "took")
 	var ids []uint64
 	for range 40 {
 		for _, needs := range []map[string]uint64{{"gpu": 1}, {"gpu": 2}, {"mem": 3 << 30}, {"gpu": 1, "mem": 1 << 30}, nil} {
-			task := program(t, "default", taking(took, needs))
+			task := shellTask(t, "default", usageLoggingScript(usageLog, needs))
 			task.Needs = needs
-			r, err := cl.Submit(within(t, time.Minute), task)
+			r, err := cl.Submit(withTimeout(t, time.Minute), task)
 			must(t, err)
 			ids = append(ids, r.ID)
 		}
 	}
 	for range 3 {
-		pass(t, 500*time.Millisecond)
-		leader, err := c.Leader(within(t, time.Minute))
+		sleepFor(t, 500*time.Millisecond)
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
 		killAndRestart(t, c, leader)
-		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
 	}
 	for _, id := range ids {
-		got, err := cl.Wait(within(t, 2*time.Minute), id)
+		got, err := cl.Wait(withTimeout(t, 2*time.Minute), id)
 		must(t, err)
 		if got.GetState() != taskraftv1.TaskState_SUCCEEDED {
 			t.Errorf("task %d is %v: %s %s", id, got.GetState(), got.GetError(), got.GetResult())
 		}
 	}
 	must(t, c.StopWorkers())
-	most := mostTaken(t, took)
+	peak := readPeakUsage(t, usageLog)
 	for _, id := range []string{"w1", "w2"} {
-		if gpu, mem := most[id+" gpu"], most[id+" mem"]; gpu != 2 || mem < 3<<30 || mem > 4<<30 {
-			t.Errorf("%s had up to %d of 2 cards and %d bytes of 4 GiB in use: %v", id, gpu, mem, most)
+		if gpu, mem := peak[id+" gpu"], peak[id+" mem"]; gpu != 2 || mem < 3<<30 || mem > 4<<30 {
+			t.Errorf("%s had up to %d of 2 cards and %d bytes of 4 GiB in use: %v", id, gpu, mem, peak)
 		}
 	}
-	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
+	if _, _, err := c.Digest(withTimeout(t, time.Minute)); err != nil {
 		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
 
-// taking is a script that writes a line to a file for all that it takes, and another one when it gives
+// usageLoggingScript is a script that writes a line to a file for all that it takes, and another one when it gives
 // that back.
-func taking(file string, needs map[string]uint64) string {
-	var take, give strings.Builder
+func usageLoggingScript(file string, needs map[string]uint64) string {
+	var acquire, release strings.Builder
 	for name, n := range needs {
-		fmt.Fprintf(&take, "echo $TASKRAFT_WORKER %s %d >> %s; ", name, n, file)
-		fmt.Fprintf(&give, "; echo $TASKRAFT_WORKER %s -%d >> %s", name, n, file)
+		fmt.Fprintf(&acquire, "echo $TASKRAFT_WORKER %s %d >> %s; ", name, n, file)
+		fmt.Fprintf(&release, "; echo $TASKRAFT_WORKER %s -%d >> %s", name, n, file)
 	}
-	return take.String() + "sleep 0.05" + give.String()
+	return acquire.String() + "sleep 0.05" + release.String()
 }
 
-// mostTaken returns the most that was in use at a time, by worker and name.
-func mostTaken(t *testing.T, file string) map[string]int {
+// readPeakUsage returns the most that was in use at a time, by worker and name.
+func readPeakUsage(t *testing.T, file string) map[string]int {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	must(t, err)
-	now, most := make(map[string]int), make(map[string]int)
+	inUse, peak := make(map[string]int), make(map[string]int)
 	for line := range strings.Lines(string(text)) {
 		i := strings.LastIndexByte(line, ' ')
 		n, err := strconv.Atoi(strings.TrimSpace(line[i+1:]))
 		must(t, err)
-		now[line[:i]] += n
-		most[line[:i]] = max(most[line[:i]], now[line[:i]])
+		inUse[line[:i]] += n
+		peak[line[:i]] = max(peak[line[:i]], inUse[line[:i]])
 	}
-	for of, n := range now {
+	for resource, n := range inUse {
 		if n != 0 {
-			t.Errorf("%d of %s were not given back", n, of)
+			t.Errorf("%d of %s were not given back", n, resource)
 		}
 	}
-	return most
+	return peak
 }
 
-// TestAmountsPage runs the example of docs/guides/routing.md, and says what a task waits for that no worker has
+// TestResourcesExampleInRoutingPage runs the example of docs/guides/routing.md, and says what a task waits for that no worker has
 // enough for.
-func TestAmountsPage(t *testing.T) {
+func TestResourcesExampleInRoutingPage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	startWorker(t, c, "w1", c.Addrs(), "--has", "gpu=2,mem=64GiB")
 	cl := newClient(t, c.Addrs())
-	must(t, localcluster.Poll(within(t, time.Minute), 20*time.Millisecond, "the worker is there", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 20*time.Millisecond, "the worker is there", func() bool {
 		all, err := cl.Workers(t.Context(), false)
 		return err == nil && len(all) == 1
 	}))
-	runExample(t, c, "docs/guides/routing.md")
+	runPageBlockOnCluster(t, c, "docs/guides/routing.md")
 
 	r, err := cl.Submit(t.Context(), client.Task{Kind: "command", Needs: map[string]uint64{"gpu": 3}})
 	must(t, err)
 	for _, args := range [][]string{{"task", "get", strconv.FormatUint(r.ID, 10)}, {"queue", "get", "default"}, {"cluster", "health"}} {
-		if out, _ := run(t, c, args...); !strings.Contains(out, "amount gpu=3") {
+		if out, _ := runCLI(t, c, args...); !strings.Contains(out, "amount gpu=3") {
 			t.Errorf("taskraft %s does not say what is missing:\n%s", strings.Join(args, " "), out)
 		}
 	}

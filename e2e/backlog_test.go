@@ -21,7 +21,7 @@ import (
 // one disk, and each then runs with its own payload.
 func TestBacklogOnDisk(t *testing.T) {
 	c := newCluster(t, "--payload-memory", "4MiB", "--snapshot-bytes", "64KiB", "--tail-bytes", "1MiB")
-	ctx, submitter := within(t, 2*time.Minute), newClient(t, c.Addrs())
+	ctx, submitter := withTimeout(t, 2*time.Minute), newClient(t, c.Addrs())
 	payloads := make(map[uint64]string)
 	submit := func() {
 		tasks := make([]client.Task, 500) // in more entries than stay behind a snapshot
@@ -39,14 +39,14 @@ func TestBacklogOnDisk(t *testing.T) {
 	}
 	// At least 128 entries stay behind a snapshot. Any master may lead later, so each must have cut its log, or
 	// a master without data would need no snapshot. A snapshot is logged after the cut.
-	taken := regexp.MustCompile(`(?s).*snapshot taken .*? index=(\d+)`)
+	snapshotLine := regexp.MustCompile(`(?s).*snapshot taken .*? index=(\d+)`)
 	for _, m := range c.Masters() {
 		must(t, localcluster.Poll(ctx, 200*time.Millisecond, m.Name+" has a local snapshot and has cut its log", func() bool {
 			files, err := filepath.Glob(filepath.Join(c.Dir(), m.Name, "snapshots", "*[0-9]", "tasks-*"))
 			must(t, err)
 			log, err := os.ReadFile(filepath.Join(c.Dir(), m.Name+".log"))
 			must(t, err)
-			if last := taken.FindSubmatch(log); last != nil && len(files) > 0 {
+			if last := snapshotLine.FindSubmatch(log); last != nil && len(files) > 0 {
 				if index, _ := strconv.Atoi(string(last[1])); index > 160 {
 					return true
 				}
@@ -71,16 +71,16 @@ func TestBacklogOnDisk(t *testing.T) {
 
 	followers, err := c.Followers(ctx)
 	must(t, err)
-	lost := followers[0]
-	must(t, lost.Kill())
-	must(t, lost.Wipe())
-	must(t, lost.Start())
-	must(t, c.AwaitCatchUp(ctx, lost))
-	voters(t, c, "n1", "n2", "n3")
-	status, err := lost.AwaitStatus(ctx)
+	wiped := followers[0]
+	must(t, wiped.Kill())
+	must(t, wiped.Wipe())
+	must(t, wiped.Start())
+	must(t, c.AwaitCatchUp(ctx, wiped))
+	awaitVoters(t, c, "n1", "n2", "n3")
+	status, err := wiped.AwaitStatus(ctx)
 	must(t, err)
 	if status.GetCounters()["snapshots_installed"] == 0 {
-		t.Errorf("%s was sent no snapshot", lost.Name)
+		t.Errorf("%s was sent no snapshot", wiped.Name)
 	}
 	_, _, err = c.Digest(ctx)
 	must(t, err)
@@ -93,7 +93,7 @@ func TestBacklogOnDisk(t *testing.T) {
 // runBacklog works until each of these tasks has run, and fails if one has another payload.
 func runBacklog(t *testing.T, c *localcluster.Cluster, payloads map[uint64]string) {
 	t.Helper()
-	ctx, stop := context.WithCancel(within(t, time.Minute))
+	ctx, stop := context.WithCancel(withTimeout(t, time.Minute))
 	defer stop()
 	var mu sync.Mutex
 	ran := make(map[uint64]bool)

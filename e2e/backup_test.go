@@ -24,26 +24,26 @@ func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	old := newClient(t, c.Addrs())
-	worker := newPuller(t, c, "old-worker", "held")
-	held, err := old.Submit(within(t, time.Minute), client.Task{Queue: "held", Kind: "stand"})
+	worker := newPullWorker(t, c, "old-worker", "held")
+	held, err := old.Submit(withTimeout(t, time.Minute), client.Task{Queue: "held", Kind: "stand"})
 	must(t, err)
-	given := worker.take()
+	oldAssignment := worker.mustRequest()
 	acked := make(map[uint64]bool)
 	for range 50 {
-		r, err := old.Submit(within(t, time.Minute), client.Task{Queue: "bulk", Kind: "stand"})
+		r, err := old.Submit(withTimeout(t, time.Minute), client.Task{Queue: "bulk", Kind: "stand"})
 		must(t, err)
 		acked[r.ID] = true
 	}
 	l := startLoad(t, c.Addrs(), "load", 10*time.Millisecond)
 	file := filepath.Join(t.TempDir(), "monday.backup")
-	t.Log(cli(t, c, "snapshot", "save", file))
+	t.Log(mustRunCLI(t, c, "snapshot", "save", file))
 	// D13: a follower's backup holds what the leader held when it was asked.
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
-	other := file + ".follower"
-	cli(t, c, "snapshot", "save", other, "--from", followers[0].GRPC)
+	followerFile := file + ".follower"
+	mustRunCLI(t, c, "snapshot", "save", followerFile, "--from", followers[0].GRPC)
 	l.finish(t)
-	for _, name := range []string{file, other} {
+	for _, name := range []string{file, followerFile} {
 		var v struct {
 			Counts struct{ Tasks int }
 		}
@@ -57,30 +57,30 @@ func TestRestoreDrill(t *testing.T) {
 	must(t, c.Close())
 
 	next := newCluster(t)
-	t.Log(cli(t, next, "snapshot", "restore", file))
-	now := newClient(t, next.Addrs())
+	t.Log(mustRunCLI(t, next, "snapshot", "restore", file))
+	restored := newClient(t, next.Addrs())
 	for id := range acked {
-		if _, err := now.Get(within(t, time.Minute), id); err != nil {
+		if _, err := restored.Get(withTimeout(t, time.Minute), id); err != nil {
 			t.Error(invariant.Violation("S1", "task %d was acknowledged before the backup: %v", id, err))
 		}
 	}
-	ghost := newPuller(t, next, "old-worker", "nothing")
-	if o := ghost.complete(given, "late"); o == taskraftv1.Outcome_ACCEPTED || o == taskraftv1.Outcome_DUPLICATE {
+	staleWorker := newPullWorker(t, next, "old-worker", "nothing")
+	if o := staleWorker.complete(oldAssignment, "late"); o == taskraftv1.Outcome_ACCEPTED || o == taskraftv1.Outcome_DUPLICATE {
 		t.Error(invariant.Violation("S6", "a fence of the old cluster was answered %s", o))
 	}
-	again := newPuller(t, next, "new-worker", "held").take()
-	if again.GetTask() != held.ID || again.GetFence() <= given.GetFence() || again.GetFence() < 1<<40 {
-		t.Error(invariant.Violation("S6", "task %d runs with fence %d after fence %d", again.GetTask(), again.GetFence(), given.GetFence()))
+	newAssignment := newPullWorker(t, next, "new-worker", "held").mustRequest()
+	if newAssignment.GetTask() != held.ID || newAssignment.GetFence() <= oldAssignment.GetFence() || newAssignment.GetFence() < 1<<40 {
+		t.Error(invariant.Violation("S6", "task %d runs with fence %d after fence %d", newAssignment.GetTask(), newAssignment.GetFence(), oldAssignment.GetFence()))
 	}
-	refuseRestore(t, next, file)
-	_, _, err = next.Digest(within(t, time.Minute))
+	checkInvalidRestoresRejected(t, next, file)
+	_, _, err = next.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }
 
-// refuseRestore tries what must not be restored.
-func refuseRestore(t *testing.T, c *localcluster.Cluster, good string) {
+// checkInvalidRestoresRejected tries what must not be restored.
+func checkInvalidRestoresRejected(t *testing.T, c *localcluster.Cluster, validBackup string) {
 	t.Helper()
-	data, err := os.ReadFile(good)
+	data, err := os.ReadFile(validBackup)
 	must(t, err)
 	dir := t.TempDir()
 	write := func(name string, b []byte) string {
@@ -96,19 +96,19 @@ func refuseRestore(t *testing.T, c *localcluster.Cluster, good string) {
 		{"B19 no archive", write("text", []byte("hello, this is no backup at all")), 10, "not a backup"},
 		{"B19 truncated", write("short", data[:len(data)/2]), 10, "damaged"},
 		{"B19 one bit", write("bit", append(append([]byte(nil), data[:100]...), append([]byte{data[100] ^ 1}, data[101:]...)...)), 10, "damaged"},
-		{"B19 not empty", good, 6, "not empty"},
+		{"B19 not empty", validBackup, 6, "not empty"},
 		{"missing", filepath.Join(dir, "none"), 10, "no such file"},
 	} {
-		cmd := exec.CommandContext(within(t, time.Minute), binary, "snapshot", "restore", tt.file, "--masters", strings.Join(c.Addrs(), ","))
+		cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "snapshot", "restore", tt.file, "--masters", strings.Join(c.Addrs(), ","))
 		out, err := cmd.CombinedOutput()
 		if code := cmd.ProcessState.ExitCode(); code != tt.code || !strings.Contains(string(out), tt.want) {
 			t.Errorf("%s: exit code %d, want %d and %q: %v\n%s", tt.row, code, tt.code, tt.want, err, out)
 		}
 	}
-	f, err := os.Open(good)
+	f, err := os.Open(validBackup)
 	must(t, err)
 	defer f.Close()
-	_, err = newClient(t, c.Addrs()).RestoreSnapshot(within(t, time.Minute), f)
+	_, err = newClient(t, c.Addrs()).RestoreSnapshot(withTimeout(t, time.Minute), f)
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != reason.NotEmpty {
 		t.Errorf("restored over tasks: %v", err)
 	}

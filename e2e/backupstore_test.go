@@ -19,12 +19,12 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-const drillStore = "s3://backups/drill"
+const drillStoreURL = "s3://backups/drill"
 
 // startS3 starts an S3-compatible server. It returns the flags for encrypted backups to it.
 func startS3(t *testing.T) []string {
 	t.Helper()
-	rclone := filepath.Join(repository, ".tools", "rclone", "bin", "rclone")
+	rclone := filepath.Join(repoRoot, ".tools", "rclone", "bin", "rclone")
 	if _, err := os.Stat(rclone); err != nil {
 		t.Skip("needs rclone, which scripts/install-tools.sh e2e installs with micromamba")
 	}
@@ -44,7 +44,7 @@ func startS3(t *testing.T) []string {
 			t.Log(err, p.LogTail(4096))
 		}
 	})
-	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, "the S3 server listens", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 50*time.Millisecond, "the S3 server listens", func() bool {
 		return strings.Contains(p.LogTail(4096), "http://"+addr)
 	}))
 	return []string{"--backup-endpoint", "http://" + addr, "--backup-region", "local", "--backup-credentials-file", in("credentials"), "--backup-key-file", in("key")}
@@ -54,15 +54,15 @@ func startS3(t *testing.T) []string {
 // the latest state into one cluster, and an earlier one into another.
 func TestDisasterDrill(t *testing.T) {
 	t.Parallel()
-	access, ctx := startS3(t), within(t, 10*time.Minute)
-	flags := slices.Concat(access, []string{"--backup-store", drillStore, "--backup-log-interval", "300ms", "--backup-interval", "3s"})
+	s3Flags, ctx := startS3(t), withTimeout(t, 10*time.Minute)
+	flags := slices.Concat(s3Flags, []string{"--backup-store", drillStoreURL, "--backup-log-interval", "300ms", "--backup-interval", "3s"})
 	command := func(args ...string) *exec.Cmd {
-		return exec.CommandContext(ctx, binary, slices.Concat([]string{"snapshot"}, args, access, []string{"--store", drillStore})...)
+		return exec.CommandContext(ctx, binary, slices.Concat([]string{"snapshot"}, args, s3Flags, []string{"--store", drillStoreURL})...)
 	}
 	// Unlike S3, rclone lists an object while it is being uploaded.
 	verify := func() {
 		t.Helper()
-		must(t, localcluster.Poll(within(t, 2*time.Minute), time.Second, "the store passes verification", func() bool {
+		must(t, localcluster.Poll(withTimeout(t, 2*time.Minute), time.Second, "the store passes verification", func() bool {
 			out, err := command("verify").CombinedOutput()
 			t.Logf("%s", out)
 			return err == nil
@@ -122,7 +122,7 @@ func TestDisasterDrill(t *testing.T) {
 	}
 	shipMarker()
 	first, leader := shipMarker()
-	point := list.Backups[0]
+	restorePoint := list.Backups[0]
 	must(t, leader.Kill())
 	second, _ := shipMarker()
 	for _, m := range old.Masters() {
@@ -156,12 +156,12 @@ func TestDisasterDrill(t *testing.T) {
 		return restored
 	}
 	restore(second)
-	earlier := restore(first, "--cluster-id", point.ClusterID, "--until", point.Until.Format(time.RFC3339Nano))
+	earlier := restore(first, "--cluster-id", restorePoint.ClusterID, "--until", restorePoint.Until.Format(time.RFC3339Nano))
 	if q, err := earlier.Queue(ctx, "marker"); err != nil || q.GetReady() != 2 {
 		t.Errorf("the earlier state has %d markers, want 2: %v", q.GetReady(), err)
 	}
 	must(t, localcluster.Poll(ctx, 200*time.Millisecond, "a restored cluster is backed up", func() bool {
 		must(t, json.Unmarshal(snapshot("list", "-o", "json"), &list))
-		return list.Backups[0].ClusterID != point.ClusterID
+		return list.Backups[0].ClusterID != restorePoint.ClusterID
 	}))
 }

@@ -21,25 +21,25 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestBatchIsWholeOrNotAtAll kills the leader in the middle of the staging of a
+// TestBatchIsAtomicAcrossLeaderKills kills the leader in the middle of the staging of a
 // batch of 10,000 tasks, which the client goes on with, and beside it leaves
 // another one half staged. The first is there whole, the other not at all. Then the
 // batch is worked off through another kill, some of it dies and is retried: what
 // was to follow its end was submitted once.
-func TestBatchIsWholeOrNotAtAll(t *testing.T) {
+func TestBatchIsAtomicAcrossLeaderKills(t *testing.T) {
 	const n = 10_000
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 3*time.Minute)
+	ctx := withTimeout(t, 3*time.Minute)
 	b := client.Batch{Name: "whole", FollowUp: []client.Task{{Queue: "after", Kind: "report"}}, OnSuccess: []client.Task{{Queue: "after", Kind: "cheers"}}}
 	for i := range n {
 		b.Tasks = append(b.Tasks, client.Task{Queue: "bulk", Kind: "step", Payload: fmt.Appendf(make([]byte, 0, 1100), "%01000d", i), MaxAttempts: 1})
 	}
-	left, drop := context.WithCancel(ctx)
-	dropped := make(chan error, 1)
+	abandonedCtx, abandon := context.WithCancel(ctx)
+	abandonedErr := make(chan error, 1)
 	go func() {
-		_, err := newClient(t, c.Addrs()).SubmitBatch(left, client.Batch{Name: "left", Tasks: b.Tasks})
-		dropped <- err
+		_, err := newClient(t, c.Addrs()).SubmitBatch(abandonedCtx, client.Batch{Name: "left", Tasks: b.Tasks})
+		abandonedErr <- err
 	}()
 	staged := func(name string) uint64 {
 		for x, err := range cl.Batches(ctx) {
@@ -51,18 +51,18 @@ func TestBatchIsWholeOrNotAtAll(t *testing.T) {
 		return 0
 	}
 	must(t, localcluster.Poll(ctx, time.Millisecond, "the batch to leave is staged in part", func() bool { return staged("left") > 0 }))
-	drop()
-	if err := <-dropped; err == nil {
+	abandon()
+	if err := <-abandonedErr; err == nil {
 		t.Error("the batch to leave was submitted before it could be left")
 	}
-	type answer struct {
+	type submitResult struct {
 		r   client.BatchReceipt
 		err error
 	}
-	got := make(chan answer, 1)
+	got := make(chan submitResult, 1)
 	go func() {
 		r, err := cl.SubmitBatch(ctx, b)
-		got <- answer{r, err}
+		got <- submitResult{r, err}
 	}()
 	must(t, localcluster.Poll(ctx, time.Millisecond, "the batch is staged in part", func() bool { return staged("whole") > 0 }))
 	leader, err := c.Leader(ctx)
@@ -90,19 +90,19 @@ func TestBatchIsWholeOrNotAtAll(t *testing.T) {
 	if total != n {
 		t.Error(invariant.Violation("S1", "%d tasks are listed, want %d", total, n))
 	}
-	workOff(t, c, cl, a.r)
-	followed(t, c, cl)
+	runBatchThroughLeaderKill(t, c, cl, a.r)
+	checkFollowUpsSubmittedOnce(t, c, cl)
 }
 
-// workOff completes the batch but for a hundred tasks, which die; the leader is
+// runBatchThroughLeaderKill completes the batch but for a hundred tasks, which die; the leader is
 // killed in between. Then the dead are retried in bulk and succeed.
-func workOff(t *testing.T, c *localcluster.Cluster, cl *client.Client, r client.BatchReceipt) {
-	ctx := within(t, 2*time.Minute)
-	run, stop := context.WithCancel(ctx)
-	ended := make(chan error, 1)
+func runBatchThroughLeaderKill(t *testing.T, c *localcluster.Cluster, cl *client.Client, r client.BatchReceipt) {
+	ctx := withTimeout(t, 2*time.Minute)
+	workerCtx, stop := context.WithCancel(ctx)
+	workerDone := make(chan error, 1)
 	var failed sync.Map // by task id
 	go func() {
-		ended <- worker.Run(run, worker.Config{
+		workerDone <- worker.Run(workerCtx, worker.Config{
 			Masters: c.Addrs(), ID: "stepper", Slots: 64, Queues: []worker.Queue{{Name: "bulk"}},
 			Handlers: map[string]worker.Handler{"step": func(_ context.Context, task *worker.Task) (worker.Result, error) {
 				if _, again := failed.LoadOrStore(task.ID, true); !again && bytes.HasSuffix(task.Payload, []byte("42")) {
@@ -139,16 +139,16 @@ func workOff(t *testing.T, c *localcluster.Cluster, cl *client.Client, r client.
 		t.Errorf("after a retry of %d: %v, %v", retried, b, err)
 	}
 	stop()
-	if err := <-ended; err != nil && run.Err() == nil {
+	if err := <-workerDone; err != nil && workerCtx.Err() == nil {
 		t.Error(err)
 	}
 }
 
-// followed checks that each follow-up was submitted once.
-func followed(t *testing.T, c *localcluster.Cluster, cl *client.Client) {
+// checkFollowUpsSubmittedOnce checks that each follow-up was submitted once.
+func checkFollowUpsSubmittedOnce(t *testing.T, c *localcluster.Cluster, cl *client.Client) {
 	t.Helper()
 	var kinds []string
-	for task, err := range cl.List(within(t, time.Minute), "queue=after", client.WithLinearizable()) {
+	for task, err := range cl.List(withTimeout(t, time.Minute), "queue=after", client.WithLinearizable()) {
 		must(t, err)
 		kinds = append(kinds, task.GetSpec().GetKind())
 	}
@@ -156,7 +156,7 @@ func followed(t *testing.T, c *localcluster.Cluster, cl *client.Client) {
 	if got := strings.Join(kinds, " "); got != "cheers report" {
 		t.Error(invariant.Violation("S16", "submitted with the batch's end: %q, want each once", got))
 	}
-	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
+	if _, _, err := c.Digest(withTimeout(t, time.Minute)); err != nil {
 		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
@@ -166,17 +166,17 @@ func followed(t *testing.T, c *localcluster.Cluster, cl *client.Client) {
 func TestWordcount(t *testing.T) {
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	program := filepath.Join(scratch, "wordcount")
-	must(t, build(t.Context(), "./examples/wordcount", program))
-	files, err := filepath.Glob(filepath.Join(repository, "*.md"))
+	program := filepath.Join(scratchDir, "wordcount")
+	must(t, goBuild(t.Context(), "./examples/wordcount", program))
+	files, err := filepath.Glob(filepath.Join(repoRoot, "*.md"))
 	must(t, err)
-	more, err := filepath.Glob(filepath.Join(repository, "docs", "*", "*.md"))
+	more, err := filepath.Glob(filepath.Join(repoRoot, "docs", "*", "*.md"))
 	must(t, err)
 	files = append(files, more...)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	cmd := exec.CommandContext(ctx, program, append([]string{"-masters", strings.Join(c.Addrs(), ","), "-slow", "100ms", "-top", "50"}, files...)...)
-	var out, talk bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &talk
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	must(t, cmd.Start())
 	must(t, localcluster.Poll(ctx, 5*time.Millisecond, "some map tasks succeed", func() bool {
 		b, err := cl.Batch(ctx, 1, client.WithStale())
@@ -186,7 +186,7 @@ func TestWordcount(t *testing.T) {
 	must(t, err)
 	must(t, leader.Kill())
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, talk.String())
+		t.Fatalf("%v\n%s", err, stderr.String())
 	}
 	if want := countWords(t, files, 50); out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)

@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// targets returns the states and the output of a broadcast's workers.
-func targets(t *testing.T, c *client.Client, id uint64) (*taskraftv1.Task, map[string]*taskraftv1.Target) {
+// getBroadcastTargets returns the states and the output of a broadcast's workers.
+func getBroadcastTargets(t *testing.T, c *client.Client, id uint64) (*taskraftv1.Task, map[string]*taskraftv1.Target) {
 	t.Helper()
-	task, all, err := c.Targets(within(t, time.Minute), id)
+	task, all, err := c.Targets(withTimeout(t, time.Minute), id)
 	must(t, err)
 	byWorker := make(map[string]*taskraftv1.Target)
 	for _, x := range all {
@@ -34,7 +34,7 @@ func TestBroadcastWithFaults(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	ran := filepath.Join(c.Dir(), "ran")
 	var workers []*localcluster.Worker
 	for i := range 3 {
@@ -42,16 +42,16 @@ func TestBroadcastWithFaults(t *testing.T) {
 	}
 	startWorker(t, c, "db", c.Addrs(), "--slots", "1", "--label", "role=db")
 	for range 4 {
-		busy, err := cl.Submit(ctx, command(t, "default", "", "sleep", "300"))
+		busy, err := cl.Submit(ctx, commandTask(t, "default", "", "sleep", "300"))
 		must(t, err)
-		running(t, cl, busy.ID, 0)
+		awaitRunning(t, cl, busy.ID, 0)
 	}
 	gate := filepath.Join(c.Dir(), "gate")
-	task := command(t, "default", "", "sh", "-c", "echo $TASKRAFT_WORKER >> "+ran+"; "+untilExists(gate))
+	task := commandTask(t, "default", "", "sh", "-c", "echo $TASKRAFT_WORKER >> "+ran+"; "+waitForFileScript(gate))
 	task.Broadcast = &client.Broadcast{Selector: map[string]string{"role": "web"}, Deadline: time.Minute}
 	r, err := cl.Submit(ctx, task)
 	must(t, err)
-	must(t, localcluster.Poll(ctx, 5*time.Millisecond, "all three run it", func() bool { return executions(t, ran) == 3 }))
+	must(t, localcluster.Poll(ctx, 5*time.Millisecond, "all three run it", func() bool { return countExecutions(t, ran) == 3 }))
 	must(t, workers[0].Kill())
 	leader, err := c.Leader(ctx)
 	must(t, err)
@@ -59,24 +59,24 @@ func TestBroadcastWithFaults(t *testing.T) {
 	must(t, os.WriteFile(gate, nil, 0o600))
 	startWorker(t, c, "w4", c.Addrs(), "--slots", "1", "--label", "role=web") // too late
 	must(t, localcluster.Poll(ctx, 10*time.Millisecond, "two have acknowledged", func() bool {
-		now, _ := targets(t, cl, r.ID)
-		return now.GetBroadcast().GetAcked() == 2
+		current, _ := getBroadcastTargets(t, cl, r.ID)
+		return current.GetBroadcast().GetAcked() == 2
 	}))
-	now, all := targets(t, cl, r.ID)
-	if now.GetState() != taskraftv1.TaskState_RUNNING || all["w1"].GetState() == taskraftv1.TargetState_TARGET_ACKED || len(all) != 3 {
-		t.Errorf("without w1: %v, %v", now.GetState(), all)
+	current, all := getBroadcastTargets(t, cl, r.ID)
+	if current.GetState() != taskraftv1.TaskState_RUNNING || all["w1"].GetState() == taskraftv1.TargetState_TARGET_ACKED || len(all) != 3 {
+		t.Errorf("without w1: %v, %v", current.GetState(), all)
 	}
 	startWorker(t, c, "w1", c.Addrs(), "--slots", "1", "--label", "role=web")
-	end, err := cl.Wait(ctx, r.ID)
+	finished, err := cl.Wait(ctx, r.ID)
 	must(t, err)
-	if end.GetState() != taskraftv1.TaskState_SUCCEEDED || end.GetBroadcast().GetAcked() != 3 {
-		t.Errorf("in the end: %v, %v", end.GetState(), end.GetBroadcast())
+	if finished.GetState() != taskraftv1.TaskState_SUCCEEDED || finished.GetBroadcast().GetAcked() != 3 {
+		t.Errorf("in the end: %v, %v", finished.GetState(), finished.GetBroadcast())
 	}
-	_, all = targets(t, cl, r.ID)
+	_, all = getBroadcastTargets(t, cl, r.ID)
 	if all["w1"].GetAttempts() != 2 || all["w2"].GetAttempts() != 1 || all["w3"].GetAttempts() != 1 {
 		t.Errorf("attempts %d, %d, %d, want 2, 1, 1", all["w1"].GetAttempts(), all["w2"].GetAttempts(), all["w3"].GetAttempts())
 	}
-	if n := executions(t, ran); n != 4 { // w1 twice: its first execution was killed with it
+	if n := countExecutions(t, ran); n != 4 { // w1 twice: its first execution was killed with it
 		t.Error(invariant.Violation("S7", "it was executed %d times, want 4", n))
 	}
 }
@@ -90,20 +90,20 @@ func TestBroadcastPage(t *testing.T) {
 	startWorker(t, c, "w2", c.Addrs(), "--label", "role=web")
 	startWorker(t, c, "w3", c.Addrs(), "--label", "role=db")
 	cl := newClient(t, c.Addrs())
-	must(t, localcluster.Poll(within(t, time.Minute), 20*time.Millisecond, "three workers are there", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 20*time.Millisecond, "three workers are there", func() bool {
 		all, err := cl.Workers(t.Context(), false)
 		return err == nil && len(all) == 3
 	}))
-	runExample(t, c, "docs/guides/broadcast.md")
+	runPageBlockOnCluster(t, c, "docs/guides/broadcast.md")
 
-	out, code := run(t, c, "submit", "--broadcast", "role=web", "--max-attempts", "1", "--wait", "--", "sh", "-c", "echo no >&2; exit 1")
+	out, code := runCLI(t, c, "submit", "--broadcast", "role=web", "--max-attempts", "1", "--wait", "--", "sh", "-c", "echo no >&2; exit 1")
 	if code != 3 || strings.Count(out, "failed") != 2 {
 		t.Errorf("failing at both exited %d and printed\n%s", code, out)
 	}
-	if _, code = run(t, c, "submit", "--broadcast", "role=none", "--wait", "--", "true"); code != 3 {
+	if _, code = runCLI(t, c, "submit", "--broadcast", "role=none", "--wait", "--", "true"); code != 3 {
 		t.Errorf("a broadcast to nobody exited %d, want 3", code)
 	}
-	if out, code = run(t, c, "submit", "--broadcast", "all", "--acks", "any", "--wait", "-o", "json", "--", "true"); code != 0 {
+	if out, code = runCLI(t, c, "submit", "--broadcast", "all", "--acks", "any", "--wait", "-o", "json", "--", "true"); code != 0 {
 		t.Errorf("a broadcast to all exited %d", code)
 	}
 	var got struct {

@@ -27,10 +27,10 @@ type browser struct {
 	t   testing.TB
 	ctx context.Context
 
-	mu       sync.Mutex // guards the rest
-	faults   []string   // exceptions, errors of the console, violations of the policy
-	requests []string   // addresses
-	bytes    float64    // transferred
+	mu            sync.Mutex // guards the rest
+	pageErrors    []string   // exceptions, errors of the console, violations of the policy
+	requestURLs   []string   // addresses
+	receivedBytes float64    // transferred
 }
 
 // newBrowser opens a tab of a size; the test's clean-up closes it.
@@ -42,20 +42,20 @@ func newBrowser(t testing.TB, width, height int, flags ...chromedp.ExecAllocator
 	}
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox,
 		chromedp.WindowSize(width, height), chromedp.Flag("force-device-scale-factor", "1"), chromedp.Flag("hide-scrollbars", true))
-	ctx, cancel := chromedp.NewExecAllocator(within(t, 15*time.Minute), append(opts, flags...)...)
+	ctx, cancel := chromedp.NewExecAllocator(withTimeout(t, 15*time.Minute), append(opts, flags...)...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
 	b := &browser{t: t, ctx: ctx}
-	must(t, chromedp.Listen(ctx, b.hear))
+	must(t, chromedp.Listen(ctx, b.recordEvent))
 	b.run(
-		protocol(network.Enable, network.EnableParams{}), protocol(cdplog.Enable, cdp.Empty{}),
-		protocol(cdpruntime.Enable, cdp.Empty{}), chromedp.EmulateViewport(int64(width), int64(height)),
+		cdpAction(network.Enable, network.EnableParams{}), cdpAction(cdplog.Enable, cdp.Empty{}),
+		cdpAction(cdpruntime.Enable, cdp.Empty{}), chromedp.EmulateViewport(int64(width), int64(height)),
 	)
 	return b
 }
 
-func (b *browser) hear(event any) {
+func (b *browser) recordEvent(event any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch e := event.(type) {
@@ -64,21 +64,21 @@ func (b *browser) hear(event any) {
 		if x := e.ExceptionDetails.Exception; x != nil {
 			text += " " + x.Description
 		}
-		b.faults = append(b.faults, "exception: "+text)
+		b.pageErrors = append(b.pageErrors, "exception: "+text)
 	case *cdplog.EventEntryAdded:
 		// Errors about a master that is gone are here, too; some tests are about that.
 		if e.Entry.Level == "error" && e.Entry.Source != "network" {
-			b.faults = append(b.faults, string(e.Entry.Source)+": "+e.Entry.Text)
+			b.pageErrors = append(b.pageErrors, string(e.Entry.Source)+": "+e.Entry.Text)
 		}
 	case *network.EventRequestWillBeSent:
-		b.requests = append(b.requests, e.Request.URL)
+		b.requestURLs = append(b.requestURLs, e.Request.URL)
 	case *network.EventDataReceived:
-		b.bytes += float64(e.DataLength)
+		b.receivedBytes += float64(e.DataLength)
 	}
 }
 
-// protocol is a command of the protocol as a step.
-func protocol[P, R any](c cdp.Command[P, R], p P) chromedp.Action[chromedp.Void] {
+// cdpAction is a command of the protocol as a step.
+func cdpAction[P, R any](c cdp.Command[P, R], p P) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		_, err := cdp.Call(ctx, t, c, p)
 		return err
@@ -92,8 +92,8 @@ func (b *browser) run(steps ...chromedp.Action[chromedp.Void]) {
 	must(b.t, chromedp.Do(ctx, steps...))
 }
 
-// value returns what an expression is on the page.
-func value[T any](b *browser, expression string, opts ...chromedp.EvaluateOption) T {
+// evalJS returns what an expression is on the page.
+func evalJS[T any](b *browser, expression string, opts ...chromedp.EvaluateOption) T {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, pageTimeout)
 	defer cancel()
@@ -109,10 +109,10 @@ func (b *browser) open(url string) {
 
 // poll waits until an expression is true, and returns how long that took.
 func (b *browser) poll(expression string) (time.Duration, error) {
-	for begin := time.Now(); ; pass(b.t, 20*time.Millisecond) {
+	for start := time.Now(); ; sleepFor(b.t, 20*time.Millisecond) {
 		// While a page gives way to the next there is nothing to ask.
 		ok, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](expression))
-		switch took := time.Since(begin); {
+		switch took := time.Since(start); {
 		case err == nil && ok:
 			return took, nil
 		case took > pageTimeout:
@@ -121,27 +121,27 @@ func (b *browser) poll(expression string) (time.Duration, error) {
 	}
 }
 
-func (b *browser) until(expression string) {
+func (b *browser) waitUntil(expression string) {
 	b.t.Helper()
 	_, err := b.poll(expression)
 	must(b.t, err)
 }
 
-// shows waits until an element holds a text, and returns how long that took.
-func (b *browser) shows(selector, text string) time.Duration {
+// waitForText waits until an element holds a text, and returns how long that took.
+func (b *browser) waitForText(selector, text string) time.Duration {
 	b.t.Helper()
 	shown := fmt.Sprintf("(document.querySelector(%q)?.innerText ?? '')", selector)
 	took, err := b.poll(shown + fmt.Sprintf(".includes(%q)", text))
 	if err != nil {
-		b.t.Fatalf("%s does not show %q within %v, but %q", selector, text, pageTimeout, value[string](b, shown))
+		b.t.Fatalf("%s does not show %q within %v, but %q", selector, text, pageTimeout, evalJS[string](b, shown))
 	}
 	return took
 }
 
-// press clicks a button by its text and waits for the page that follows.
-func (b *browser) press(text string) {
+// clickButton clicks a button by its text and waits for the page that follows.
+func (b *browser) clickButton(text string) {
 	b.t.Helper()
-	found := value[bool](b, fmt.Sprintf(`(() => {
+	found := evalJS[bool](b, fmt.Sprintf(`(() => {
 		const button = [...document.querySelectorAll("button")].find((x) => x.innerText === %q || x.ariaLabel === %q);
 		if (!button) return false;
 		window.old = true;
@@ -149,22 +149,22 @@ func (b *browser) press(text string) {
 		return true;
 	})()`, text, text))
 	if !found {
-		b.t.Fatalf("no button %q on %q", text, value[string](b, "document.body.innerText"))
+		b.t.Fatalf("no button %q on %q", text, evalJS[string](b, "document.body.innerText"))
 	}
-	b.until("!window.old && document.readyState === 'complete'")
+	b.waitUntil("!window.old && document.readyState === 'complete'")
 }
 
-// audit runs axe-core on the page and wants no violation.
-func (b *browser) audit(page string) {
+// checkAccessibility runs axe-core on the page and wants no violation.
+func (b *browser) checkAccessibility(page string) {
 	b.t.Helper()
-	source, err := os.ReadFile(filepath.Join(repository, ".tools", "axe", "node_modules", "axe-core", "axe.min.js"))
+	source, err := os.ReadFile(filepath.Join(repoRoot, ".tools", "axe", "node_modules", "axe-core", "axe.min.js"))
 	if err != nil {
 		b.t.Fatalf("%v: make e2e installs it", err)
 	}
-	if !value[bool](b, "'axe' in window") {
-		value[bool](b, string(source)+";true")
+	if !evalJS[bool](b, "'axe' in window") {
+		evalJS[bool](b, string(source)+";true")
 	}
-	for _, f := range value[[]string](b, `axe.run(document, {resultTypes: ["violations"]}).then((r) =>
+	for _, f := range evalJS[[]string](b, `axe.run(document, {resultTypes: ["violations"]}).then((r) =>
 		r.violations.flatMap((v) => v.nodes.map((n) => v.id + " (" + v.impact + "): " + n.target + ": " + n.failureSummary)))`, chromedp.EvalAwaitPromise) {
 		b.t.Errorf("axe on %s: %s", page, f)
 	}
@@ -183,39 +183,39 @@ var (
 	darkPhone   = display{"narrow-dark", "dark", 390}
 )
 
-// auditOn audits the open page on each display, wants it to fit, and stays on the last one. The page is not loaded
+// checkOnDisplays audits the open page on each display, wants it to fit, and stays on the last one. The page is not loaded
 // again, which would also compile axe-core again. picture names the screenshots, if there are to be any.
-func (b *browser) auditOn(picture string, displays ...display) {
+func (b *browser) checkOnDisplays(screenshotName string, displays ...display) {
 	b.t.Helper()
-	page := value[string](b, "location.pathname + location.search")
+	page := evalJS[string](b, "location.pathname + location.search")
 	for _, d := range displays {
-		b.run(chromedp.EmulateViewport(d.width, 860), protocol(emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+		b.run(chromedp.EmulateViewport(d.width, 860), cdpAction(emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: d.scheme}},
 		}))
-		b.until(fmt.Sprintf("matchMedia('(width: %dpx) and (prefers-color-scheme: %s)').matches", d.width, d.scheme))
-		if over := value[int](b, "document.documentElement.scrollWidth - innerWidth"); over > 0 {
-			b.t.Errorf("%s is %d pixels wider than a screen of %d", page, over, d.width)
+		b.waitUntil(fmt.Sprintf("matchMedia('(width: %dpx) and (prefers-color-scheme: %s)').matches", d.width, d.scheme))
+		if overflow := evalJS[int](b, "document.documentElement.scrollWidth - innerWidth"); overflow > 0 {
+			b.t.Errorf("%s is %d pixels wider than a screen of %d", page, overflow, d.width)
 		}
-		b.audit(page + " (" + d.name + ")")
-		if picture != "" {
-			b.picture(picture + "-" + d.name)
+		b.checkAccessibility(page + " (" + d.name + ")")
+		if screenshotName != "" {
+			b.saveScreenshot(screenshotName + "-" + d.name)
 		}
 	}
 }
 
-// clean wants no exception, error or violation so far.
-func (b *browser) clean() {
+// checkNoErrors wants no exception, error or violation so far.
+func (b *browser) checkNoErrors() {
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, f := range b.faults {
+	for _, f := range b.pageErrors {
 		b.t.Error(f)
 	}
-	b.faults = nil
+	b.pageErrors = nil
 }
 
-// picture writes a screenshot to the directory that SCREENSHOTS names, if it is set.
-func (b *browser) picture(name string) {
+// saveScreenshot writes a screenshot to the directory that SCREENSHOTS names, if it is set.
+func (b *browser) saveScreenshot(name string) {
 	b.t.Helper()
 	dir := os.Getenv("SCREENSHOTS")
 	if dir == "" {

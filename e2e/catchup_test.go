@@ -25,30 +25,30 @@ import (
 // has no token yet. It gives no final refusal, so a worker outlasts the outage.
 func TestTokenAfterPowerCut(t *testing.T) {
 	t.Parallel()
-	c, key := lockedCluster(t)
+	c, key := newLockedCluster(t)
 	token := newToken(t, c, key, "app", "work")
 	w := startWorker(t, c, "w1", c.Addrs(), "--queue", "jobs", "--slots", "4", "--token-file", token)
-	load := startLoadOf(t, clientWithKey(t, c.Addrs(), key), "jobs", 25*time.Millisecond)
+	load := startLoadWithClient(t, clientWithKey(t, c.Addrs(), key), "jobs", 25*time.Millisecond)
 	tally := localcluster.NewTally()
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 	for _, m := range c.Masters() {
 		must(t, m.Kill())
 	}
 	first := c.Masters()[0]
 	must(t, first.Start())
 
-	holder, err := trust.FromTokenFile(token, "")
+	creds, err := trust.FromTokenFile(token, "")
 	must(t, err)
-	conn, err := grpc.NewClient(first.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(holder.Client(trust.GRPC))))
+	conn, err := grpc.NewClient(first.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(creds.Client(trust.GRPC))))
 	must(t, err)
 	defer conn.Close()
 	for range 10 { // three seconds, in which the worker asks too
-		_, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(within(t, time.Minute), &taskraftv1.GetStatusRequest{}, grpc.WaitForReady(true))
+		_, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(withTimeout(t, time.Minute), &taskraftv1.GetStatusRequest{}, grpc.WaitForReady(true))
 		if status.Code(err) != codes.Unavailable {
 			t.Fatalf("a master that cannot know the token answers %v", err)
 		}
 	}
-	web := http.Client{Transport: &http.Transport{TLSClientConfig: holder.Client(trust.HTTP), DisableKeepAlives: true}}
+	web := http.Client{Transport: &http.Transport{TLSClientConfig: creds.Client(trust.HTTP), DisableKeepAlives: true}}
 	for path, want := range map[string]int{"/v1/cluster/status": 503, "/ui/": 503, "/readyz": 503, "/livez": 200} {
 		resp, err := web.Get("https://" + first.HTTP + path)
 		must(t, err)
@@ -59,20 +59,20 @@ func TestTokenAfterPowerCut(t *testing.T) {
 	}
 
 	must(t, c.Start())
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 	load.finish(t)
 	if !w.Running() {
 		t.Errorf("the worker has exited: %s", w.Exit())
 	}
 }
 
-// TestFollowersDenyNothingThatExists: a stale read at a follower finds a task that was just
+// TestStaleReadAtFollowerFindsAcknowledgedTask: a stale read at a follower finds a task that was just
 // acknowledged, also right after that follower's start.
-func TestFollowersDenyNothingThatExists(t *testing.T) {
+func TestStaleReadAtFollowerFindsAcknowledgedTask(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
 	m := followers[0]
 	for i := range 10 {
@@ -80,22 +80,22 @@ func TestFollowersDenyNothingThatExists(t *testing.T) {
 		if restart {
 			must(t, m.Kill())
 		}
-		r, err := cl.Submit(within(t, time.Minute), client.Task{Kind: "nobody-runs-this"})
+		r, err := cl.Submit(withTimeout(t, time.Minute), client.Task{Kind: "nobody-runs-this"})
 		must(t, err)
 		if restart {
 			must(t, m.Start())
 		}
-		var a *answer
-		err = localcluster.Poll(within(t, time.Minute), time.Millisecond, m.Name+" answers", func() bool {
-			a, _ = ask(t.Context(), http.MethodGet, fmt.Sprintf("http://%s/v1/tasks/%d?consistency=STALE", m.HTTP, r.ID), "")
+		var a *jsonResponse
+		err = localcluster.Poll(withTimeout(t, time.Minute), time.Millisecond, m.Name+" answers", func() bool {
+			a, _ = doHTTP(t.Context(), http.MethodGet, fmt.Sprintf("http://%s/v1/tasks/%d?consistency=STALE", m.HTTP, r.ID), "")
 			return a != nil && a.status != http.StatusServiceUnavailable
 		})
 		if err == nil && a.status != http.StatusOK {
-			err = errors.New(a.text("detail"))
+			err = errors.New(a.stringField("detail"))
 		}
 		must(t, err)
 	}
-	mustAsk(t, http.StatusNotFound, http.MethodGet, "http://"+m.HTTP+"/v1/tasks/999?consistency=STALE", "")
+	mustHTTP(t, http.StatusNotFound, http.MethodGet, "http://"+m.HTTP+"/v1/tasks/999?consistency=STALE", "")
 }
 
 // TestCommandsWithAFrozenMaster: the commands that an operator reaches for when a machine is lost
@@ -104,29 +104,29 @@ func TestCommandsWithAFrozenMaster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	for _, role := range []string{"follower", "leader"} {
-		m, err := c.Leader(within(t, time.Minute))
+		m, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
 		if role == "follower" {
-			followers, err := c.Followers(within(t, time.Minute))
+			followers, err := c.Followers(withTimeout(t, time.Minute))
 			must(t, err)
 			m = followers[0]
 		}
 		must(t, m.Process().Freeze())
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for _, line := range []string{"cluster members", "cluster health", "cluster status", "cluster digest", "cluster finalize", "worker list"} {
-			all.Go(func() {
-				began := time.Now()
+			wg.Go(func() {
+				start := time.Now()
 				args := append(strings.Fields(line), "--masters", strings.Join(c.Addrs(), ","))
-				out, err := exec.CommandContext(within(t, time.Minute), binary, args...).CombinedOutput()
-				t.Logf("%s, frozen %s: %v after %v", line, role, err, time.Since(began).Round(time.Millisecond))
+				out, err := exec.CommandContext(withTimeout(t, time.Minute), binary, args...).CombinedOutput()
+				t.Logf("%s, frozen %s: %v after %v", line, role, err, time.Since(start).Round(time.Millisecond))
 				// Some report the lost master by their status; none may run into its timeout of 30 s.
-				if time.Since(began) > 25*time.Second || line == "cluster members" && err != nil {
+				if time.Since(start) > 25*time.Second || line == "cluster members" && err != nil {
 					t.Errorf("%s with a frozen %s: %v\n%s", line, role, err, out)
 				}
 			})
 		}
-		all.Wait()
+		wg.Wait()
 		must(t, m.Process().Thaw())
-		must(t, c.AwaitCatchUp(within(t, time.Minute), m))
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
 	}
 }

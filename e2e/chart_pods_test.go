@@ -13,18 +13,18 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// container is what the tests need of a container in a manifest.
-type container struct {
+// containerSpec is what the tests need of a container in a manifest.
+type containerSpec struct {
 	Command, Args []string
 	Env           []struct{ Name, Value string }
 	EnvFrom       []struct {
 		Secret struct{ Name string } `yaml:"secretRef"`
 	} `yaml:"envFrom"`
-	Startup   probe `yaml:"startupProbe"`
-	Readiness probe `yaml:"readinessProbe"`
+	Startup   probeSpec `yaml:"startupProbe"`
+	Readiness probeSpec `yaml:"readinessProbe"`
 }
 
-type probe struct {
+type probeSpec struct {
 	Get struct{ Path, Scheme string } `yaml:"httpGet"`
 }
 
@@ -33,10 +33,10 @@ type probe struct {
 // each does in an upgrade, and another one loses its volume.
 func TestChartRuns(t *testing.T) {
 	t.Parallel()
-	manifest := render(t, map[string]any{"workers": map[string]any{"replicas": 1, "image": "x", "allowCommands": []any{"gzip"}}}, manifests...)
-	master, worker := containerOf(t, manifest, "StatefulSet"), containerOf(t, manifest, "Deployment")
-	r := newRack(t)
-	key := filepath.Join(r.dir, "cluster.key")
+	manifest := renderChart(t, map[string]any{"workers": map[string]any{"replicas": 1, "image": "x", "allowCommands": []any{"gzip"}}}, chartTemplates...)
+	master, worker := parseContainer(t, manifest, "StatefulSet"), parseContainer(t, manifest, "Deployment")
+	r := newMachineNetwork(t)
+	key := filepath.Join(r.sharedDir, "cluster.key")
 	if out, err := exec.CommandContext(t.Context(), binary, "key", "new", key).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -44,27 +44,27 @@ func TestChartRuns(t *testing.T) {
 	for i := range 3 {
 		names[fmt.Sprintf("taskraft-%d.taskraft-masters.tasks.svc", i)] = fmt.Sprintf("10.0.0.%d", 11+i)
 	}
-	r.resolve(t, names)
+	r.writeHostsFile(t, names)
 
 	var pods []*machine
 	for i := range 3 {
 		m := r.boot(t, fmt.Sprintf("taskraft-%d", i), fmt.Sprintf("10.0.0.%d", 11+i))
-		m.becomePod(t)
-		m.start(t, master)
+		m.setUpAsPod(t)
+		m.startContainer(t, master)
 		pods = append(pods, m)
 	}
 	for _, m := range pods {
-		m.probe(t, master)
+		m.awaitProbes(t, master)
 	}
-	const keyed = "export TASKRAFT_MASTERS=taskraft:7400 TASKRAFT_CLUSTER_KEY_FILE=/etc/taskraft/cluster.key\n"
-	const healthy = "export TASKRAFT_CLUSTER_KEY_FILE=/etc/taskraft/cluster.key; set +x; until taskraft cluster health; do sleep 0.2; done"
-	pods[0].run(t, healthy)
+	const exportEnv = "export TASKRAFT_MASTERS=taskraft:7400 TASKRAFT_CLUSTER_KEY_FILE=/etc/taskraft/cluster.key\n"
+	const awaitHealthy = "export TASKRAFT_CLUSTER_KEY_FILE=/etc/taskraft/cluster.key; set +x; until taskraft cluster health; do sleep 0.2; done"
+	pods[0].run(t, awaitHealthy)
 	pods[0].run(t, "taskraft token create workers --may work --cluster-key-file /etc/taskraft/cluster.key > /run/wire/"+worker.EnvFrom[0].Secret.Name)
-	pods[0].start(t, worker)
-	if out := pods[0].run(t, keyed+"taskraft submit --wait -- gzip --version"); !strings.Contains(out, "gzip 1") {
+	pods[0].startContainer(t, worker)
+	if out := pods[0].run(t, exportEnv+"taskraft submit --wait -- gzip --version"); !strings.Contains(out, "gzip 1") {
 		t.Errorf("a worker of the chart printed %q", out)
 	}
-	pods[0].run(t, keyed+`
+	pods[0].run(t, exportEnv+`
 cd /var/log
 taskraft key ca > ca.pem
 taskraft key cert me.pem
@@ -72,33 +72,33 @@ curl --fail --cacert ca.pem --cert me.pem https://taskraft:7402/v1/queues
 `)
 
 	names["taskraft-2.taskraft-masters.tasks.svc"] = "10.0.0.20"
-	r.resolve(t, names)
-	pods[2].restart(t, master, "ip addr flush dev eth0; ip addr add 10.0.0.20/24 dev eth0")
-	pods[0].run(t, healthy)
+	r.writeHostsFile(t, names)
+	pods[2].restartContainer(t, master, "ip addr flush dev eth0; ip addr add 10.0.0.20/24 dev eth0")
+	pods[0].run(t, awaitHealthy)
 
-	rejoin := containerOf(t, render(t, map[string]any{"extraArgs": []any{"--rejoin"}}, manifests...), "StatefulSet")
-	pods[2].restart(t, rejoin, "")
-	pods[1].restart(t, rejoin, "rm -r /var/lib/taskraft/*")
-	pods[0].run(t, healthy)
+	rejoin := parseContainer(t, renderChart(t, map[string]any{"extraArgs": []any{"--rejoin"}}, chartTemplates...), "StatefulSet")
+	pods[2].restartContainer(t, rejoin, "")
+	pods[1].restartContainer(t, rejoin, "rm -r /var/lib/taskraft/*")
+	pods[0].run(t, awaitHealthy)
 }
 
-// restart replaces a pod's container by another; the commands run in between.
-func (m *machine) restart(t *testing.T, c container, between string) {
+// restartContainer replaces a pod's container by another; the commands run in between.
+func (m *machine) restartContainer(t *testing.T, c containerSpec, between string) {
 	t.Helper()
 	m.run(t, "set +x; kill $(cat /var/log/pid); while kill -0 $(cat /var/log/pid); do sleep 0.05; done 2> /dev/null; "+between)
-	m.start(t, c)
-	m.probe(t, c)
+	m.startContainer(t, c)
+	m.awaitProbes(t, c)
 }
 
-// containerOf returns the container of the first object of a kind.
-func containerOf(t *testing.T, manifest, kind string) container {
+// parseContainer returns the container of the first object of a kind.
+func parseContainer(t *testing.T, manifest, kind string) containerSpec {
 	t.Helper()
 	for documents := yaml.NewDecoder(strings.NewReader(manifest)); ; {
 		var object struct {
 			Kind string
 			Spec struct {
 				Template struct {
-					Spec struct{ Containers []container }
+					Spec struct{ Containers []containerSpec }
 				}
 			}
 		}
@@ -112,20 +112,20 @@ func containerOf(t *testing.T, manifest, kind string) container {
 	}
 }
 
-// resolve has the machines' names stand for these addresses.
-func (r *rack) resolve(t *testing.T, names map[string]string) {
+// writeHostsFile has the machines' names stand for these addresses.
+func (n *machineNetwork) writeHostsFile(t *testing.T, names map[string]string) {
 	t.Helper()
 	lines := []string{"127.0.0.1 localhost"}
 	for name, addr := range names {
 		lines = append(lines, addr+" "+name)
 	}
 	slices.Sort(lines)
-	must(t, os.WriteFile(filepath.Join(r.dir, "hosts"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
+	must(t, os.WriteFile(filepath.Join(n.sharedDir, "hosts"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 }
 
-// becomePod gives a machine what a pod of the chart has: the binary, a volume that belongs to its
+// setUpAsPod gives a machine what a pod of the chart has: the binary, a volume that belongs to its
 // group, the secret, and no other file that it could write.
-func (m *machine) becomePod(t *testing.T) {
+func (m *machine) setUpAsPod(t *testing.T) {
 	t.Helper()
 	m.run(t, `
 install /run/wire/taskraft /usr/bin/taskraft
@@ -140,8 +140,8 @@ mount -o remount,bind,ro /
 `)
 }
 
-// start runs a container in a pod.
-func (m *machine) start(t *testing.T, c container) {
+// startContainer runs a container in a pod.
+func (m *machine) startContainer(t *testing.T, c containerSpec) {
 	t.Helper()
 	command := []string{`env -i PATH="$PATH"`}
 	for _, variable := range c.Env {
@@ -164,11 +164,11 @@ echo $! > /var/log/pid
 `)
 }
 
-// probe waits until both probes of the container are answered, as the kubelet asks: by address,
+// awaitProbes waits until both probes of the container are answered, as the kubelet asks: by address,
 // and whatever the certificate.
-func (m *machine) probe(t *testing.T, c container) {
+func (m *machine) awaitProbes(t *testing.T, c containerSpec) {
 	t.Helper()
-	for _, p := range []probe{c.Startup, c.Readiness} {
+	for _, p := range []probeSpec{c.Startup, c.Readiness} {
 		url := strings.ToLower(p.Get.Scheme) + "://$(hostname -I | tr -d ' '):7402" + p.Get.Path
 		m.run(t, "set +x; until curl -sk --fail "+url+"; do sleep 0.1; done")
 	}

@@ -19,18 +19,18 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-var update = flag.Bool("update", false, "write deploy/kubernetes/taskraft.yaml anew from the chart")
+var updateManifest = flag.Bool("update", false, "write deploy/kubernetes/taskraft.yaml anew from the chart")
 
-const chart = repository + "/deploy/chart/taskraft"
+const chartDir = repoRoot + "/deploy/chart/taskraft"
 
-// manifests are the chart's templates, in the order in which they are rendered here.
-var manifests = []string{"services.yaml", "masters.yaml", "workers.yaml", "servicemonitor.yaml", "networkpolicy.yaml", "ingress.yaml"}
+// chartTemplates are the chart's templates, in the order in which they are rendered here.
+var chartTemplates = []string{"services.yaml", "masters.yaml", "workers.yaml", "servicemonitor.yaml", "networkpolicy.yaml", "ingress.yaml"}
 
 // TestKubernetesManifest: who has no Helm applies what the chart makes by default.
 func TestKubernetesManifest(t *testing.T) {
-	const file = repository + "/deploy/kubernetes/taskraft.yaml"
-	want := render(t, nil, manifests...)
-	if *update {
+	const file = repoRoot + "/deploy/kubernetes/taskraft.yaml"
+	want := renderChart(t, nil, chartTemplates...)
+	if *updateManifest {
 		must(t, os.WriteFile(file, []byte(want), 0o644))
 	}
 	got, err := os.ReadFile(file)
@@ -42,7 +42,7 @@ func TestKubernetesManifest(t *testing.T) {
 
 // TestChartBackups renders both kinds of store, and looks up each variable in the configuration reference.
 func TestChartBackups(t *testing.T) {
-	reference, err := os.ReadFile(repository + "/docs/reference/configuration.md")
+	reference, err := os.ReadFile(repoRoot + "/docs/reference/configuration.md")
 	must(t, err)
 	for _, tt := range []struct {
 		backup map[string]any
@@ -57,8 +57,8 @@ func TestChartBackups(t *testing.T) {
 			[]string{`STORE, value: "/backups"`, "mountPath: /backups}", `claimName: "shared"`, `secretName: "k"`, "BACKUP_KEY_FILE"},
 		},
 	} {
-		out := render(t, map[string]any{"backup": tt.backup, "serviceAccountName": "a"}, "masters.yaml")
-		kindsOf(t, out)
+		out := renderChart(t, map[string]any{"backup": tt.backup, "serviceAccountName": "a"}, "masters.yaml")
+		parseKinds(t, out)
 		for _, want := range tt.want {
 			if !strings.Contains(out, want) {
 				t.Errorf("%q is not in the manifest for %v", want, tt.backup)
@@ -74,13 +74,13 @@ func TestChartBackups(t *testing.T) {
 
 // TestChartRenders: every value has its place, and the result stays YAML.
 func TestChartRenders(t *testing.T) {
-	out := render(t, map[string]any{
+	out := renderChart(t, map[string]any{
 		"masters": 5, "shareNodes": true, "httpHosts": []any{"tasks.example"}, "extraArgs": []any{"--raft-timing=wan"},
 		"nodeSelector": map[string]any{"disk": "fast"}, "tolerations": []any{map[string]any{"key": "tasks"}},
 		"imagePullSecrets": []any{map[string]any{"name": "registry"}}, "image": map[string]any{"repository": "example/taskraft", "tag": "2.0"},
 		"storage": map[string]any{"size": "1Ti", "className": "local"},
 		"workers": map[string]any{"replicas": 2, "image": "example/work", "allowCommands": []any{"gzip"}, "extraArgs": []any{"--ttl=5s"}},
-	}, manifests...)
+	}, chartTemplates...)
 	for _, want := range []string{
 		"replicas: 5\n", "taskraft-4=taskraft-4.taskraft-masters.$(NAMESPACE).svc:7401\n", "local,tasks.example\n", `- "--raft-timing=wan"`,
 		`nodeSelector: {"disk":"fast"}`, `tolerations: [{"key":"tasks"}]`, `imagePullSecrets: [{"name":"registry"}]`, "image: example/taskraft:2.0\n",
@@ -93,10 +93,10 @@ func TestChartRenders(t *testing.T) {
 	if strings.Contains(out, "podAntiAffinity") {
 		t.Error("masters may not share a node, though shareNodes is set")
 	}
-	if kinds := kindsOf(t, out); !slices.Equal(kinds, []string{"Service", "Service", "PodDisruptionBudget", "StatefulSet", "Deployment"}) {
+	if kinds := parseKinds(t, out); !slices.Equal(kinds, []string{"Service", "Service", "PodDisruptionBudget", "StatefulSet", "Deployment"}) {
 		t.Errorf("the chart makes %v", kinds)
 	}
-	if notes := render(t, nil, "NOTES.txt"); !strings.Contains(notes, "create secret generic taskraft --from-file=cluster.key") {
+	if notes := renderChart(t, nil, "NOTES.txt"); !strings.Contains(notes, "create secret generic taskraft --from-file=cluster.key") {
 		t.Errorf("the notes do not say how to make the secret:\n%s", notes)
 	}
 }
@@ -108,11 +108,11 @@ var identityValues = map[string]any{
 }
 
 func TestChartIdentity(t *testing.T) {
-	manifest := render(t, identityValues, manifests...)
-	if c := containerOf(t, manifest, "Deployment"); len(c.EnvFrom) != 0 || len(c.Env) != 2 {
+	manifest := renderChart(t, identityValues, chartTemplates...)
+	if c := parseContainer(t, manifest, "Deployment"); len(c.EnvFrom) != 0 || len(c.Env) != 2 {
 		t.Errorf("want a token file and a CA file in place of the secret: %+v", c)
 	}
-	out := manifest + render(t, identityValues, "NOTES.txt")
+	out := manifest + renderChart(t, identityValues, "NOTES.txt")
 	for _, want := range []string{
 		"--oidc-secret-file=/etc/taskraft-oidc/oidc.secret\n", "mountPath: /etc/taskraft-oidc,", `{secretName: "sso", defaultMode: 0440}`,
 		`path: token, audience: "queue"`, `configMap: {name: "taskraft-ca"}`, "--audience queue\n", "--audience queue --keys -\n", "--subject system:serviceaccount:tasks:mailer\n",
@@ -125,8 +125,8 @@ func TestChartIdentity(t *testing.T) {
 
 func TestChartRoutesOneHost(t *testing.T) {
 	set := map[string]any{"host": "tasks.example", "className": "nginx", "tlsSecret": "public", "annotations": map[string]any{"a/b": "c: d"}}
-	out := render(t, map[string]any{"ingress": set}, "masters.yaml", "ingress.yaml")
-	if kinds := kindsOf(t, out); !slices.Equal(kinds, []string{"StatefulSet", "Ingress"}) {
+	out := renderChart(t, map[string]any{"ingress": set}, "masters.yaml", "ingress.yaml")
+	if kinds := parseKinds(t, out); !slices.Equal(kinds, []string{"StatefulSet", "Ingress"}) {
 		t.Errorf("the chart makes %v", kinds)
 	}
 	for _, want := range []string{
@@ -141,8 +141,8 @@ func TestChartRoutesOneHost(t *testing.T) {
 
 func TestChartLeavesReplicasToAnAutoscaler(t *testing.T) {
 	for _, replicas := range []int{0, 2} {
-		out := render(t, map[string]any{"workers": map[string]any{"autoscaled": true, "replicas": replicas, "image": "example/work"}}, "workers.yaml")
-		if !slices.Equal(kindsOf(t, out), []string{"Deployment"}) || strings.Contains(out, "replicas") {
+		out := renderChart(t, map[string]any{"workers": map[string]any{"autoscaled": true, "replicas": replicas, "image": "example/work"}}, "workers.yaml")
+		if !slices.Equal(parseKinds(t, out), []string{"Deployment"}) || strings.Contains(out, "replicas") {
 			t.Errorf("want a Deployment without replicas:\n%s", out)
 		}
 	}
@@ -157,7 +157,7 @@ func TestChartAnnotatesPodsAndTurnsOffServiceLinks(t *testing.T) {
 				Template struct{ Metadata, Spec map[string]any }
 			}
 		}
-		must(t, yaml.Unmarshal([]byte(render(t, set, name)), &object))
+		must(t, yaml.Unmarshal([]byte(renderChart(t, set, name)), &object))
 		if pod := object.Spec.Template; !cmp.Equal(pod.Metadata["annotations"], any(annotations)) || pod.Spec["enableServiceLinks"] != false {
 			t.Errorf("%s: metadata %v, enableServiceLinks %v", name, pod.Metadata, pod.Spec["enableServiceLinks"])
 		}
@@ -165,14 +165,14 @@ func TestChartAnnotatesPodsAndTurnsOffServiceLinks(t *testing.T) {
 }
 
 func TestChartPlacesPods(t *testing.T) {
-	place := map[string]any{
+	placement := map[string]any{
 		"autoscaled": true, "nodeSelector": map[string]any{"gpu": "yes"}, "tolerations": []any{map[string]any{"key": "gpu"}},
 		"priorityClassName": "high", "serviceAccountName": "a",
 	}
-	for _, out := range []string{render(t, place, "masters.yaml"), render(t, map[string]any{"workers": place}, "workers.yaml")} {
+	for _, out := range []string{renderChart(t, placement, "masters.yaml"), renderChart(t, map[string]any{"workers": placement}, "workers.yaml")} {
 		for _, want := range []string{`nodeSelector: {"gpu":"yes"}`, `tolerations: [{"key":"gpu"}]`, `priorityClassName: "high"`, `serviceAccountName: "a"`} {
 			if !strings.Contains(out, want) {
-				t.Errorf("%q is not in the %v", want, kindsOf(t, out))
+				t.Errorf("%q is not in the %v", want, parseKinds(t, out))
 			}
 		}
 	}
@@ -189,7 +189,7 @@ func TestChartNetworkPolicy(t *testing.T) {
 				}
 			}
 		}
-		out := render(t, map[string]any{"networkPolicy": map[string]any{"enabled": true, "clients": clients}}, "networkpolicy.yaml")
+		out := renderChart(t, map[string]any{"networkPolicy": map[string]any{"enabled": true, "clients": clients}}, "networkpolicy.yaml")
 		must(t, yaml.Unmarshal([]byte(out), &policy))
 		// A rule without peers would admit everything, and a rule without ports includes the Raft port.
 		rules := policy.Spec.Ingress
@@ -201,8 +201,8 @@ func TestChartNetworkPolicy(t *testing.T) {
 }
 
 func TestChartServiceMonitor(t *testing.T) {
-	out := render(t, map[string]any{"serviceMonitor": map[string]any{"enabled": true, "labels": map[string]any{"release": "prometheus"}}}, "servicemonitor.yaml")
-	if kinds := kindsOf(t, out); !slices.Equal(kinds, []string{"ServiceMonitor"}) {
+	out := renderChart(t, map[string]any{"serviceMonitor": map[string]any{"enabled": true, "labels": map[string]any{"release": "prometheus"}}}, "servicemonitor.yaml")
+	if kinds := parseKinds(t, out); !slices.Equal(kinds, []string{"ServiceMonitor"}) {
 		t.Errorf("the chart makes %v", kinds)
 	}
 	for _, want := range []string{
@@ -217,12 +217,12 @@ func TestChartServiceMonitor(t *testing.T) {
 
 // TestChartSchema: the schema, which refuses other values, knows all that there are.
 func TestChartSchema(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(chart, "values.schema.json"))
+	text, err := os.ReadFile(filepath.Join(chartDir, "values.schema.json"))
 	must(t, err)
-	var schema schema
+	var schema valuesSchema
 	must(t, json.Unmarshal(text, &schema))
 	delete(schema.Properties, "global") // Helm's own
-	schema.compare(t, "values.yaml", values(t, nil))
+	schema.checkSameKeys(t, "values.yaml", chartValues(t, nil))
 	if masters := schema.Properties["masters"].Enum; !slices.Equal(masters, []any{1.0, 3.0, 5.0}) {
 		t.Errorf("the schema allows %v masters", masters)
 	}
@@ -233,7 +233,7 @@ func TestChartArchive(t *testing.T) {
 	var packed [2][]byte
 	for i, umask := range []string{"022", "077"} {
 		dir := t.TempDir()
-		runIn(t, repository, append(os.Environ(), "SOURCE_DATE_EPOCH=1000000000"), "sh", "-c", "umask "+umask+"; scripts/chart.sh v2.3.4-rc.1 "+dir)
+		runInDir(t, repoRoot, append(os.Environ(), "SOURCE_DATE_EPOCH=1000000000"), "sh", "-c", "umask "+umask+"; scripts/chart.sh v2.3.4-rc.1 "+dir)
 		var err error
 		packed[i], err = os.ReadFile(filepath.Join(dir, "taskraft-2.3.4-rc.1.tgz"))
 		must(t, err)
@@ -254,42 +254,42 @@ func TestChartArchive(t *testing.T) {
 		must(t, err)
 		files[header.Name] = string(text)
 	}
-	if about := files["taskraft/Chart.yaml"]; !strings.Contains(about, "\nversion: 2.3.4-rc.1\nappVersion: 2.3.4-rc.1\n") {
-		t.Errorf("the chart says of itself\n%s", about)
+	if metadata := files["taskraft/Chart.yaml"]; !strings.Contains(metadata, "\nversion: 2.3.4-rc.1\nappVersion: 2.3.4-rc.1\n") {
+		t.Errorf("the chart says of itself\n%s", metadata)
 	}
 	for _, name := range []string{"values.yaml", "values.schema.json", "templates/masters.yaml"} {
-		if files["taskraft/"+name] != readIn(t, "deploy/chart/taskraft/"+name) {
+		if files["taskraft/"+name] != readRepoFile(t, "deploy/chart/taskraft/"+name) {
 			t.Errorf("%s is missing or another one", name)
 		}
 	}
 }
 
-type schema struct {
-	Properties map[string]schema
+type valuesSchema struct {
+	Properties map[string]valuesSchema
 	Enum       []any
 }
 
-func (s schema) compare(t *testing.T, at string, values map[string]any) {
+func (s valuesSchema) checkSameKeys(t *testing.T, path string, values map[string]any) {
 	t.Helper()
 	known, used := slices.Sorted(maps.Keys(s.Properties)), slices.Sorted(maps.Keys(values))
 	if diff := cmp.Diff(known, used); diff != "" {
-		t.Errorf("%s: the schema has other keys (-schema +values)\n%s", at, diff)
+		t.Errorf("%s: the schema has other keys (-schema +values)\n%s", path, diff)
 	}
 	for key, value := range values {
 		if inner, ok := value.(map[string]any); ok && len(s.Properties[key].Properties) > 0 {
-			s.Properties[key].compare(t, at+": "+key, inner)
+			s.Properties[key].checkSameKeys(t, path+": "+key, inner)
 		}
 	}
 }
 
-// render makes text from the chart as Helm does for a release named taskraft in the namespace
+// renderChart makes text from the chart as Helm does for a release named taskraft in the namespace
 // tasks. It knows the functions that the chart uses, and no others.
-func render(t *testing.T, set map[string]any, names ...string) string {
+func renderChart(t *testing.T, overrides map[string]any, names ...string) string {
 	t.Helper()
-	var about struct {
+	var metadata struct {
 		AppVersion string `yaml:"appVersion"`
 	}
-	readYAML(t, filepath.Join(chart, "Chart.yaml"), &about)
+	readYAML(t, filepath.Join(chartDir, "Chart.yaml"), &metadata)
 	root := template.New("").Option("missingkey=error").Funcs(template.FuncMap{
 		"int": func(n float64) int { return int(n) },
 		"until": func(n int) []int {
@@ -299,9 +299,9 @@ func render(t *testing.T, set map[string]any, names ...string) string {
 			}
 			return list
 		},
-		"default": func(instead, value any) any {
+		"default": func(fallback, value any) any {
 			if value == "" {
-				return instead
+				return fallback
 			}
 			return value
 		},
@@ -310,13 +310,13 @@ func render(t *testing.T, set map[string]any, names ...string) string {
 			return string(text), err
 		},
 	})
-	_, err := root.ParseGlob(filepath.Join(chart, "templates", "*"))
+	_, err := root.ParseGlob(filepath.Join(chartDir, "templates", "*"))
 	must(t, err)
 	var documents []string
 	for _, name := range names {
 		var out bytes.Buffer
 		must(t, root.ExecuteTemplate(&out, name, map[string]any{
-			"Values": values(t, set), "Chart": about, "Release": map[string]any{"Name": "taskraft", "Namespace": "tasks"},
+			"Values": chartValues(t, overrides), "Chart": metadata, "Release": map[string]any{"Name": "taskraft", "Namespace": "tasks"},
 		}))
 		if text := strings.TrimSpace(out.String()); text != "" {
 			documents = append(documents, text+"\n")
@@ -325,13 +325,13 @@ func render(t *testing.T, set map[string]any, names ...string) string {
 	return strings.Join(documents, "---\n")
 }
 
-// values returns the chart's values with some of them set, as Helm merges them. All numbers are
+// chartValues returns the chart's values with some of them set, as Helm merges them. All numbers are
 // as in JSON, which is how templates get them.
-func values(t *testing.T, set map[string]any) map[string]any {
+func chartValues(t *testing.T, overrides map[string]any) map[string]any {
 	t.Helper()
 	var values map[string]any
-	readYAML(t, filepath.Join(chart, "values.yaml"), &values)
-	merge(values, set)
+	readYAML(t, filepath.Join(chartDir, "values.yaml"), &values)
+	mergeValues(values, overrides)
 	text, err := json.Marshal(values)
 	must(t, err)
 	values = nil
@@ -339,14 +339,14 @@ func values(t *testing.T, set map[string]any) map[string]any {
 	return values
 }
 
-func merge(into, from map[string]any) {
-	for key, value := range from {
-		old, ok := into[key].(map[string]any)
-		if inner, both := value.(map[string]any); ok && both {
-			merge(old, inner)
+func mergeValues(dst, src map[string]any) {
+	for key, value := range src {
+		old, ok := dst[key].(map[string]any)
+		if inner, isMap := value.(map[string]any); ok && isMap {
+			mergeValues(old, inner)
 			continue
 		}
-		into[key] = value
+		dst[key] = value
 	}
 }
 
@@ -357,8 +357,8 @@ func readYAML(t *testing.T, file string, into any) {
 	must(t, yaml.Unmarshal(text, into))
 }
 
-// kindsOf returns the kinds of the objects in a manifest.
-func kindsOf(t *testing.T, manifest string) []string {
+// parseKinds returns the kinds of the objects in a manifest.
+func parseKinds(t *testing.T, manifest string) []string {
 	t.Helper()
 	var kinds []string
 	for documents := yaml.NewDecoder(strings.NewReader(manifest)); ; {

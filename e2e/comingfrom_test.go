@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// TestComingFromPage runs the first hour of docs/start/migrating.md. A second submit with the same unique
+// TestMigratingPage runs the first hour of docs/start/migrating.md. A second submit with the same unique
 // key makes no second task.
-func TestComingFromPage(t *testing.T) {
+func TestMigratingPage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	runExample(t, c, "docs/start/migrating.md")
+	runPageBlockOnCluster(t, c, "docs/start/migrating.md")
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	if task, err := cl.Get(ctx, 1); err != nil || task.GetSpec().GetMaxAttempts() != 25 || task.GetSpec().GetUniqueKey() != "welcome-ada" {
 		t.Errorf("the first task is %v (%v)", task, err)
 	}
 	if task, err := cl.Get(ctx, 2); err == nil {
 		t.Errorf("there is a second task: %v", task)
 	}
-	if out, _ := run(t, c, "schedule", "list", "-o", "name"); out == "" {
+	if out, _ := runCLI(t, c, "schedule", "list", "-o", "name"); out == "" {
 		t.Error("the line of the crontab has made no schedule")
 	}
 }

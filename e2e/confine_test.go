@@ -26,7 +26,7 @@ func TestConfinedWorker(t *testing.T) {
 	}
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	dir := t.TempDir()
 	results, token, config := filepath.Join(dir, "results"), filepath.Join(dir, "token"), filepath.Join(dir, "worker.yaml")
 	must(t, os.Mkdir(results, 0o700))
@@ -34,13 +34,13 @@ func TestConfinedWorker(t *testing.T) {
 	must(t, os.WriteFile(config, []byte("worker:\n  confine: true\n  allow_write: ["+results+"]\n  cgroup: true\n"), 0o600))
 	startWorker(t, c, "w1", c.Addrs(), "--config", config)
 
-	written, err := cl.Submit(ctx, command(t, "default", "", "sh", "-c", "echo done >"+results+"/file && cat "+results+"/file"))
+	written, err := cl.Submit(ctx, commandTask(t, "default", "", "sh", "-c", "echo done >"+results+"/file && cat "+results+"/file"))
 	must(t, err)
-	stolen, err := cl.Submit(ctx, command(t, "default", "", "sh", "-c", "cat "+token))
+	stolen, err := cl.Submit(ctx, commandTask(t, "default", "", "sh", "-c", "cat "+token))
 	must(t, err)
 	task, err := cl.Wait(ctx, written.ID)
 	must(t, err)
-	if got, err := stdout(task); err != nil || got != "done\n" {
+	if got, err := commandStdout(task); err != nil || got != "done\n" {
 		t.Errorf("the program printed %q, %v", got, err)
 	}
 	task, err = cl.Wait(ctx, stolen.ID)
@@ -50,27 +50,27 @@ func TestConfinedWorker(t *testing.T) {
 	}
 }
 
-// TestHiddenFromPrograms: nobody but root reads the environment of a worker, where its token may
+// TestWorkerEnvironmentIsHiddenFromPrograms: nobody but root reads the environment of a worker, where its token may
 // be, unless it was started to leave core dumps.
-func TestHiddenFromPrograms(t *testing.T) {
+func TestWorkerEnvironmentIsHiddenFromPrograms(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("other systems have no /proc")
 	}
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // the worker waits for a master here
+	fakeMaster, err := net.Listen("tcp", "127.0.0.1:0") // the worker waits for a master here
 	must(t, err)
-	defer silent.Close()
+	defer fakeMaster.Close()
 	for name, tt := range map[string]struct {
 		env    string
 		hidden bool
 	}{"as always": {"GOTRACEBACK=single", true}, "for core dumps": {"GOTRACEBACK=crash", false}} {
 		t.Run(name, func(t *testing.T) {
-			exe, attributes := forOthers(t)
-			logs, logged := io.Pipe()
-			cmd := exec.Command(exe, "worker", "run", "--allow-command", "true", "--masters", silent.Addr().String())
-			cmd.Dir, cmd.SysProcAttr, cmd.Stderr = "/", attributes, logged
+			exe, attributes := nonRootBinary(t)
+			logs, logWriter := io.Pipe()
+			cmd := exec.Command(exe, "worker", "run", "--allow-command", "true", "--masters", fakeMaster.Addr().String())
+			cmd.Dir, cmd.SysProcAttr, cmd.Stderr = "/", attributes, logWriter
 			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/", tt.env}
 			must(t, cmd.Start())
-			conn, err := silent.Accept() // it calls once it is set up
+			conn, err := fakeMaster.Accept() // it calls once it is set up
 			must(t, err)
 			go func() { _, _ = io.Copy(io.Discard, logs) }()
 			read := exec.Command("cat", "/proc/"+strconv.Itoa(cmd.Process.Pid)+"/environ")
@@ -81,13 +81,13 @@ func TestHiddenFromPrograms(t *testing.T) {
 			must(t, cmd.Process.Kill())
 			_ = cmd.Wait() // it was killed
 			must(t, conn.Close())
-			must(t, logged.Close())
+			must(t, logWriter.Close())
 		})
 	}
 }
 
-// forOthers returns the binary, and how to start it as a user who is not root.
-func forOthers(t *testing.T) (exe string, as *syscall.SysProcAttr) {
+// nonRootBinary returns the binary, and how to start it as a user who is not root.
+func nonRootBinary(t *testing.T) (exe string, attr *syscall.SysProcAttr) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		return binary, nil

@@ -20,7 +20,7 @@ func TestHundredWorkers(t *testing.T) {
 	for i := range 100 {
 		w := startWorker(t, c, fmt.Sprintf("w%03d", i), c.Addrs(), "--queue", "crowd", "--slots", "1", "--ttl", "3s")
 		leaving = append(leaving, w)
-		pass(t, 30*time.Millisecond) // a worker every 30 ms
+		sleepFor(t, 30*time.Millisecond) // a worker every 30 ms
 		if i < 20 || i%4 != 0 {
 			continue
 		}
@@ -30,36 +30,36 @@ func TestHundredWorkers(t *testing.T) {
 		leaving = leaving[2:]
 	}
 	l.finish(t)
-	l.check(t, c, localcluster.NewTally(), killed)
+	l.checkResults(t, c, localcluster.NewTally(), killed)
 	must(t, c.StopWorkers())
-	_, _, err := c.Digest(within(t, time.Minute))
+	_, _, err := c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 	t.Logf("%d tasks completed once by a hundred workers, of whom %d were killed", len(l.want), len(killed))
 }
 
-// Case 6 (the same, with nothing held): TestRestartedWorkerIsNew restarts a worker under its id while nothing is known
+// Case 6 (the same, with nothing held): TestRestartedWorkerGetsNewFences restarts a worker under its id while nothing is known
 // of it but that id: it gets new tasks under new fences, like any other.
-func TestRestartedWorkerIsNew(t *testing.T) {
+func TestRestartedWorkerGetsNewFences(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
-	var last uint64
-	for life := range 3 {
+	ctx := withTimeout(t, 2*time.Minute)
+	var lastFence uint64
+	for incarnation := range 3 {
 		w := startWorker(t, c, "w01", c.Addrs(), "--slots", "1")
-		receipt, err := cl.Submit(ctx, command(t, "", fmt.Sprint(life), "sha256sum"))
+		receipt, err := cl.Submit(ctx, commandTask(t, "", fmt.Sprint(incarnation), "sha256sum"))
 		must(t, err)
 		task, err := cl.Wait(ctx, receipt.ID)
 		must(t, err)
-		if got, err := stdout(task); err != nil || got != sum(fmt.Sprint(life)) {
-			t.Errorf("life %d: task printed %q (%v)", life, got, err)
+		if got, err := commandStdout(task); err != nil || got != sha256sumOutput(fmt.Sprint(incarnation)) {
+			t.Errorf("life %d: task printed %q (%v)", incarnation, got, err)
 		}
-		ended := task.GetEnded()
-		for i, a := range ended { // the task may be given to the life before, until its death is noticed
-			if done := i == len(ended)-1; a.GetWorkerId() != "w01" || a.GetFence() <= last || done != (a.GetCause() == "completed") {
-				t.Fatalf("life %d: attempts %v, want the last alone completed, all by w01 above fence %d", life, ended, last)
+		attempts := task.GetEnded()
+		for i, a := range attempts { // the task may be given to the life before, until its death is noticed
+			if done := i == len(attempts)-1; a.GetWorkerId() != "w01" || a.GetFence() <= lastFence || done != (a.GetCause() == "completed") {
+				t.Fatalf("life %d: attempts %v, want the last alone completed, all by w01 above fence %d", incarnation, attempts, lastFence)
 			}
-			last = a.GetFence()
+			lastFence = a.GetFence()
 		}
 		must(t, w.Kill())
 	}

@@ -11,18 +11,18 @@ import (
 // BenchmarkDashboardUpdate measures how long after its response a change shows on an open page in Chromium.
 // The manual promises a second.
 func BenchmarkDashboardUpdate(b *testing.B) {
-	url := scene(b)
+	url := startPopulatedCluster(b)
 	for _, tt := range []struct {
 		name string
 		// prepare returns the page, and a request that makes it show text.
 		prepare func(b *testing.B, text string) (page string, change func())
 	}{
 		{"new queue", func(b *testing.B, text string) (string, func()) {
-			return "queues", func() { mustAsk(b, 201, "POST", url+"/tasks", fmt.Sprintf(`{"queue": %q, "kind": "none"}`, text)) }
+			return "queues", func() { mustHTTP(b, 201, "POST", url+"/tasks", fmt.Sprintf(`{"queue": %q, "kind": "none"}`, text)) }
 		}},
 		{"cancelled task", func(b *testing.B, text string) (string, func()) {
-			task := "tasks/" + mustAsk(b, 201, "POST", url+"/tasks", `{"queue": "billing", "kind": "none"}`).text("id")
-			return task, func() { mustAsk(b, 200, "POST", url+"/v1/"+task+":cancel", fmt.Sprintf(`{"reason": %q}`, text)) }
+			task := "tasks/" + mustHTTP(b, 201, "POST", url+"/tasks", `{"queue": "billing", "kind": "none"}`).stringField("id")
+			return task, func() { mustHTTP(b, 200, "POST", url+"/v1/"+task+":cancel", fmt.Sprintf(`{"reason": %q}`, text)) }
 		}},
 	} {
 		b.Run(tt.name, func(b *testing.B) {
@@ -32,9 +32,9 @@ func BenchmarkDashboardUpdate(b *testing.B) {
 				text := fmt.Sprintf("change-%08x", rand.Uint32())
 				page, change := tt.prepare(b, text)
 				tab.open(url + "/ui/" + page)
-				pass(b, time.Second+rand.N(time.Second)) // any phase of the page's updates
+				sleepFor(b, time.Second+rand.N(time.Second)) // any phase of the page's updates
 				change()
-				delays = append(delays, tab.shows("main", text))
+				delays = append(delays, tab.waitForText("main", text))
 			}
 			slices.Sort(delays)
 			b.ReportMetric(0, "ns/op")

@@ -18,7 +18,7 @@ import (
 // own; under the other one, a proxy shows it below a path.
 func TestDashboardByName(t *testing.T) {
 	c := newCluster(t, "--http-host", "tasks.example")
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	_, port, _ := strings.Cut(leader.HTTP, ":")
 	forward := http.StripPrefix("/queue", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
@@ -29,43 +29,43 @@ func TestDashboardByName(t *testing.T) {
 	proxy := httptest.NewServer(http.MaxBytesHandler(forward, 1<<20))
 	defer proxy.Close()
 	_, proxyPort, _ := strings.Cut(strings.TrimPrefix(proxy.URL, "http://"), ":")
-	for name, at := range map[string]string{"own": "http://tasks.example:" + port, "proxy": "http://tasks.example:" + proxyPort + "/queue"} {
+	for name, baseURL := range map[string]string{"own": "http://tasks.example:" + port, "proxy": "http://tasks.example:" + proxyPort + "/queue"} {
 		t.Run(name, func(t *testing.T) {
 			queue := "by-" + name
-			mustAsk(t, 201, "POST", "http://"+leader.HTTP+"/tasks", `{"queue": "`+queue+`"}`)
+			mustHTTP(t, 201, "POST", "http://"+leader.HTTP+"/tasks", `{"queue": "`+queue+`"}`)
 			b := newBrowser(t, 1280, 860, chromedp.Flag("host-resolver-rules", "MAP tasks.example 127.0.0.1"))
-			b.open(at + "/")
-			b.until("document.querySelectorAll('.graph').length === 5")
-			b.open(at + "/ui/queues")
-			b.press("Pause " + queue)
-			b.shows("#says", "paused")
-			b.shows("#q-"+queue, "Resume")
-			pass(t, time.Second) // for the stream to be open
-			mustAsk(t, 200, "POST", "http://"+leader.HTTP+"/v1/queues/"+queue+":resume", "")
-			b.shows("#q-"+queue, "Pause")
+			b.open(baseURL + "/")
+			b.waitUntil("document.querySelectorAll('.graph').length === 5")
+			b.open(baseURL + "/ui/queues")
+			b.clickButton("Pause " + queue)
+			b.waitForText("#says", "paused")
+			b.waitForText("#q-"+queue, "Resume")
+			sleepFor(t, time.Second) // for the stream to be open
+			mustHTTP(t, 200, "POST", "http://"+leader.HTTP+"/v1/queues/"+queue+":resume", "")
+			b.waitForText("#q-"+queue, "Pause")
 
-			b.open(at + "/ui/submit")
+			b.open(baseURL + "/ui/submit")
 			b.run(chromedp.SendKeys("[name=cmd]", "echo 'from the page'"), chromedp.SendKeys("[name=delay]", "1h"))
-			b.press("Submit")
-			b.shows("main", "from the page")
-			b.press("Cancel")
-			b.press("Yes, cancel")
-			b.shows("main", "cancelled")
-			b.clean()
+			b.clickButton("Submit")
+			b.waitForText("main", "from the page")
+			b.clickButton("Cancel")
+			b.clickButton("Yes, cancel")
+			b.waitForText("main", "cancelled")
+			b.checkNoErrors()
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			for _, r := range b.requests {
-				if !strings.HasPrefix(r, at+"/") {
+			for _, r := range b.requestURLs {
+				if !strings.HasPrefix(r, baseURL+"/") {
 					t.Errorf("the page asked %s", r)
 				}
 			}
 
 			// A page of another origin may show a form for this one, and it is refused.
-			page := "data:text/html,<main><form method=post action='" + at + "/ui/do'><input name=verb value=queue.pause><input name=target value=" + queue + "><button>Send</button></form></main>"
+			page := "data:text/html,<main><form method=post action='" + baseURL + "/ui/do'><input name=verb value=queue.pause><input name=target value=" + queue + "><button>Send</button></form></main>"
 			other := newBrowser(t, 1280, 860, chromedp.Flag("host-resolver-rules", "MAP tasks.example 127.0.0.1"))
 			other.open(page)
-			other.press("Send")
-			other.shows("body", "ross-origin requests are not allowed")
+			other.clickButton("Send")
+			other.waitForText("body", "ross-origin requests are not allowed")
 		})
 	}
 }

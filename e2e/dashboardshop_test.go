@@ -28,7 +28,7 @@ type store struct {
 
 func newStore(t *testing.T) *store {
 	c := newCluster(t)
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	s := &store{t: t, c: c, url: "http://" + leader.HTTP}
 	s.deploy("41")
@@ -36,7 +36,7 @@ func newStore(t *testing.T) *store {
 	cfg := worker.DefaultConfig()
 	cfg.Masters, cfg.ID, cfg.Slots = c.Addrs(), "media-1", 40
 	cfg.Queues = []worker.Queue{{Name: "thumbnails"}, {Name: "imports"}, {Name: "orders"}}
-	cfg.Handlers = map[string]worker.Handler{"resize": s.resize, "import": s.importRow, "fulfil": fulfil, "pack": pack}
+	cfg.Handlers = map[string]worker.Handler{"resize": s.resize, "import": s.importRow, "fulfil": handleFulfil, "pack": handlePack}
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(t.Context(), cfg) }()
 	t.Cleanup(func() { must(t, <-done) })
@@ -50,7 +50,7 @@ func (s *store) deploy(release string) {
 	}
 	env, err := exec.LookPath("env")
 	must(s.t, err)
-	path := filepath.Join(repository, "sdk", "python") + ":" + filepath.Join(repository, "e2e", "testdata", "shop")
+	path := filepath.Join(repoRoot, "sdk", "python") + ":" + filepath.Join(repoRoot, "e2e", "testdata", "shop")
 	python, err := localcluster.Start(localcluster.Spec{Name: "shop", Path: env, Log: filepath.Join(s.c.Dir(), "shop-"+release+".log"), Args: []string{
 		"RELEASE=" + release, "PYTHONPATH=" + path, "PYTHONDONTWRITEBYTECODE=1", "TASKRAFT_HTTP=" + strings.TrimPrefix(s.url, "http://"),
 		"python3", "-m", "taskraft", "shop", "--id", "shop-v" + release, "--slots", "8",
@@ -61,9 +61,9 @@ func (s *store) deploy(release string) {
 	s.broken.Store(release == "42")
 }
 
-func (s *store) post(path, body string, args ...any) *answer {
+func (s *store) post(path, body string, args ...any) *jsonResponse {
 	s.t.Helper()
-	a, err := ask(within(s.t, time.Minute), "POST", s.url+path, fmt.Sprintf(body, args...))
+	a, err := doHTTP(withTimeout(s.t, time.Minute), "POST", s.url+path, fmt.Sprintf(body, args...))
 	must(s.t, err)
 	if a.status >= 300 {
 		s.t.Fatalf("POST %s: %d %v", path, a.status, a.body)
@@ -71,12 +71,12 @@ func (s *store) post(path, body string, args ...any) *answer {
 	return a
 }
 
-// trade submits the tasks of a few orders every second, until the page satisfies a condition.
-func (s *store) trade(b *browser, until string) {
+// submitOrdersUntil submits the tasks of a few orders every second, until the page satisfies a condition.
+func (s *store) submitOrdersUntil(b *browser, condition string) {
 	s.t.Helper()
-	for began := time.Now(); !value[bool](b, until); pass(s.t, time.Second) {
-		if time.Since(began) > 3*time.Minute || !s.python.Running() {
-			s.t.Fatalf("never %s on %s\n%s", until, value[string](b, "document.body.innerText"), s.python.LogTail(2000))
+	for start := time.Now(); !evalJS[bool](b, condition); sleepFor(s.t, time.Second) {
+		if time.Since(start) > 3*time.Minute || !s.python.Running() {
+			s.t.Fatalf("never %s on %s\n%s", condition, evalJS[string](b, "document.body.innerText"), s.python.LogTail(2000))
 		}
 		var tasks []string
 		for range 6 {
@@ -90,8 +90,8 @@ func (s *store) trade(b *browser, until string) {
 	}
 }
 
-// work takes time, as a handler's real work does.
-func work(ctx context.Context, d time.Duration) {
+// simulateWork takes time, as a handler's real work does.
+func simulateWork(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
@@ -99,8 +99,8 @@ func work(ctx context.Context, d time.Duration) {
 }
 
 func (s *store) resize(ctx context.Context, _ *worker.Task) (worker.Result, error) {
-	if work(ctx, 20*time.Millisecond); s.broken.Load() {
-		work(ctx, 4*time.Second)
+	if simulateWork(ctx, 20*time.Millisecond); s.broken.Load() {
+		simulateWork(ctx, 4*time.Second)
 	}
 	return worker.Result{}, nil
 }
@@ -113,23 +113,23 @@ func (s *store) importRow(_ context.Context, t *worker.Task) (worker.Result, err
 	return worker.Result{Data: []byte(row.Columns[2])}, nil
 }
 
-func step(ctx context.Context, name string, d time.Duration) error {
+func runSimulatedStep(ctx context.Context, name string, d time.Duration) error {
 	_, err := worker.Step(ctx, name, func(ctx context.Context) (string, error) {
-		work(ctx, d)
+		simulateWork(ctx, d)
 		return "ok", nil
 	})
 	return err
 }
 
-func pack(ctx context.Context, _ *worker.Task) (worker.Result, error) {
-	if err := step(ctx, "pick", 200*time.Millisecond); err != nil {
+func handlePack(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+	if err := runSimulatedStep(ctx, "pick", 200*time.Millisecond); err != nil {
 		return worker.Result{}, err
 	}
-	return worker.Result{}, step(ctx, "print label", 100*time.Millisecond)
+	return worker.Result{}, runSimulatedStep(ctx, "print label", 100*time.Millisecond)
 }
 
-func fulfil(ctx context.Context, _ *worker.Task) (worker.Result, error) {
-	if err := step(ctx, "reserve stock", 300*time.Millisecond); err != nil {
+func handleFulfil(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+	if err := runSimulatedStep(ctx, "reserve stock", 300*time.Millisecond); err != nil {
 		return worker.Result{}, err
 	}
 	parcel := &taskraftv1.TaskSpec{Queue: "orders", Kind: "pack"}

@@ -20,7 +20,7 @@ import (
 // streams open, the seventh page would not load.
 func TestDashboardReleasesItsStreams(t *testing.T) {
 	c := newCluster(t)
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: leader.HTTP})
@@ -41,13 +41,13 @@ func TestDashboardReleasesItsStreams(t *testing.T) {
 		t.Helper()
 		before := opened.Load()
 		do()
-		must(t, localcluster.Poll(within(t, time.Minute), 10*time.Millisecond, "one stream after "+what, func() bool {
+		must(t, localcluster.Poll(withTimeout(t, time.Minute), 10*time.Millisecond, "one stream after "+what, func() bool {
 			return opened.Load() > before && opened.Load()-closed.Load() == 1
 		}))
 	}
 	evaluate := func(script string) func() {
 		return func() {
-			value[bool](b, script+"; true", func(p *cdpruntime.EvaluateParams) { p.UserGesture = new(true) })
+			evalJS[bool](b, script+"; true", func(p *cdpruntime.EvaluateParams) { p.UserGesture = new(true) })
 		}
 	}
 
@@ -55,8 +55,8 @@ func TestDashboardReleasesItsStreams(t *testing.T) {
 	for i := range 8 {
 		step(fmt.Sprintf("tab %d", i), evaluate("(window.tabs ??= []).push(open(location.href))"))
 	}
-	mustAsk(t, 201, "POST", "http://"+leader.HTTP+"/tasks", `{"queue": "while-hidden"}`)
+	mustHTTP(t, 201, "POST", "http://"+leader.HTTP+"/tasks", `{"queue": "while-hidden"}`)
 	step("closing the tabs", evaluate("tabs.forEach((tab) => tab.close())"))
-	b.shows("main", "while-hidden")
-	b.clean()
+	b.waitForText("main", "while-hidden")
+	b.checkNoErrors()
 }

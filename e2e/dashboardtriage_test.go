@@ -9,28 +9,28 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// click follows the first link that contains a text, inside an element.
-func (b *browser) click(inside, text string) {
+// clickLink follows the first link that contains a text, inside an element.
+func (b *browser) clickLink(selector, text string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`(() => {
+	b.waitUntil(fmt.Sprintf(`(() => {
 		const link = [...document.querySelectorAll(%q)].find((x) => x.textContent.includes(%q));
 		if (link) { window.old = true; link.click(); }
 		return !!link;
-	})()`, inside+" a", text))
-	b.until("!window.old && document.readyState === 'complete'")
+	})()`, selector+" a", text))
+	b.waitUntil("!window.old && document.readyState === 'complete'")
 }
 
 // search types into the search box until the page that follows shows a text.
-func (b *browser) search(text, shown string) {
+func (b *browser) search(text, want string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`(() => {
+	b.waitUntil(fmt.Sprintf(`(() => {
 		if (document.readyState !== "complete" || window.old) return false;
 		if (document.querySelector("main").innerText.includes(%q)) return true;
 		window.old = true;
 		document.getElementById("find").value = %q;
 		document.getElementById("find").form.requestSubmit();
 		return false;
-	})()`, shown, text))
+	})()`, want, text))
 }
 
 // TestDashboardAfterABadDeployment answers seven questions from the overview, each with at most three
@@ -38,23 +38,23 @@ func (b *browser) search(text, shown string) {
 func TestDashboardAfterABadDeployment(t *testing.T) {
 	s := newStore(t)
 	b := newBrowser(t, 1280, 900)
-	b.run(protocol(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kolkata"}))
+	b.run(cdpAction(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kolkata"}))
 	home := func() { b.open(s.url + "/ui/") }
 	pages := make(map[string]string)
-	keep := func(name string) {
-		pages[name] = value[string](b, "location.href")
-		b.picture("triage-" + name)
+	recordPage := func(name string) {
+		pages[name] = evalJS[string](b, "location.href")
+		b.saveScreenshot("triage-" + name)
 	}
 
 	// The day before.
-	mustAsk(t, 200, "PATCH", s.url+"/v1/queues/reports", `{"archive": "ARCHIVING_ALL"}`)
-	ledger := s.post("/tasks", `{"queue": "reports", "retain": "1s", "argv": ["sh", "-c", "echo $((4700 + 11)) rows", "close-ledger"]}`).text("id")
-	mustAsk(t, 200, "PATCH", s.url+"/v1/queues/ledger", `{"archive": "ARCHIVING_ALL"}`)
-	statement := s.post("/tasks", `{"queue": "ledger", "kind": "reconcile", "retain": "1s"}`).text("id")
+	mustHTTP(t, 200, "PATCH", s.url+"/v1/queues/reports", `{"archive": "ARCHIVING_ALL"}`)
+	ledger := s.post("/tasks", `{"queue": "reports", "retain": "1s", "argv": ["sh", "-c", "echo $((4700 + 11)) rows", "close-ledger"]}`).stringField("id")
+	mustHTTP(t, 200, "PATCH", s.url+"/v1/queues/ledger", `{"archive": "ARCHIVING_ALL"}`)
+	statement := s.post("/tasks", `{"queue": "ledger", "kind": "reconcile", "retain": "1s"}`).stringField("id")
 	for _, to := range []string{"ada@example.org", "full-1@example.org", "full-2@example.net", "grace@example.com"} {
 		s.post("/tasks", `{"queue": "mail", "kind": "send", "payload": {"to": %q}}`, to)
 	}
-	order := s.post("/tasks", `{"queue": "orders", "kind": "fulfil", "unique_key": "order-1042", "payload": {"order": 1042}}`).text("id")
+	order := s.post("/tasks", `{"queue": "orders", "kind": "fulfil", "unique_key": "order-1042", "payload": {"order": 1042}}`).stringField("id")
 	s.post("/v1/schedules", `{"name": "nightly-backup", "spec": {"cron": "30 2 1 1 *", "task": {"queue": "reports", "cmd": "ls /backups/today", "max_attempts": 1}}}`)
 	s.post("/v1/schedules", `{"name": "sitemap", "spec": {"cron": "0 5 1 1 *", "task": {"queue": "reports", "cmd": "echo 1204 pages"}}}`)
 	for range 4 {
@@ -65,7 +65,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 		{"queue": "reports", "cmd": "echo orders", "after_items": [0]}, {"queue": "reports", "cmd": "echo refunds", "after_items": [0]},
 		{"queue": "reports", "cmd": "echo join", "after_items": [1, 2]}, {"queue": "reports", "cmd": "echo publish", "after_items": [3], "delay": "1h"}]}`).body["ids"].([]any)
 	b.open(s.url + "/ui/queues")
-	s.trade(b, fmt.Sprintf(`(() => {
+	s.submitOrdersUntil(b, fmt.Sprintf(`(() => {
 		const enough = (queue) => {
 			const request = new XMLHttpRequest();
 			request.open("GET", "ui/charts?queue=" + queue, false);
@@ -82,131 +82,131 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	rows := strings.Repeat(`{"queue": "imports", "kind": "import", "max_attempts": 1, "payload": {"columns": ["a", "b", "c"]}},`, 9) +
 		strings.Repeat(`{"queue": "imports", "kind": "import", "max_attempts": 1, "payload": {"columns": ["a", "b"]}},`, 3)
 	s.post("/v1/batches", `{"batch": {"name": "Catalogue import"}, "tasks": [%s]}`, strings.TrimSuffix(rows, ","))
-	s.trade(b, `["slow since", "failing since"].every((text) => document.querySelector("main").innerText.includes(text))`)
+	s.submitOrdersUntil(b, `["slow since", "failing since"].every((text) => document.querySelector("main").innerText.includes(text))`)
 	home()
 	for _, text := range []string{"New error", "Queue billing is failing", "Schedule nightly-backup is failing"} {
-		b.shows("#trouble", text)
+		b.waitForText("#trouble", text)
 	}
-	keep("overview")
+	recordPage("overview")
 
 	t.Log("which error began after the deployment?")
-	b.click("#trouble", "View new errors")
-	b.shows("main", "KeyError in convert (shop.py)")
-	b.shows("main", "panic: index out of range [#] with length # in e2e.(*store).importRow")
-	titles := value[[]string](b, `[...document.querySelectorAll("tbody th")].map((x) => x.innerText)`)
+	b.clickLink("#trouble", "View new errors")
+	b.waitForText("main", "KeyError in convert (shop.py)")
+	b.waitForText("main", "panic: index out of range [#] with length # in e2e.(*store).importRow")
+	titles := evalJS[[]string](b, `[...document.querySelectorAll("tbody th")].map((x) => x.innerText)`)
 	if newest := strings.Join(titles[:2], " "); len(titles) != 4 || !strings.Contains(newest, "shop-v42") || !strings.Contains(newest, "panic") {
 		t.Errorf("want four causes, with the deployment's two first, got %q", titles)
 	}
-	keep("errors")
-	b.click("main", "KeyError in convert")
-	b.shows(".trace", "return amount * RATES[currency]")
-	b.shows(".trace", "1 library frame")
-	keep("error")
+	recordPage("errors")
+	b.clickLink("main", "KeyError in convert")
+	b.waitForText(".trace", "return amount * RATES[currency]")
+	b.waitForText(".trace", "1 library frame")
+	recordPage("error")
 
 	t.Log("what did this task print yesterday?")
 	home()
 	b.search("close-ledger", "4711 rows")
-	b.shows("h1", "Task "+ledger)
-	b.shows(".top", "archived")
+	b.waitForText("h1", "Task "+ledger)
+	b.waitForText(".top", "archived")
 	home()
 	b.search("No such host", "312 payments matched") // only in the output of a handler's first attempt
-	b.shows("h1", "Task "+statement)
-	b.shows(".top", "archived")
-	b.shows(".printed + .printed .err.hit", "lookup bank.example: no such host")
-	keep("output")
+	b.waitForText("h1", "Task "+statement)
+	b.waitForText(".top", "archived")
+	b.waitForText(".printed + .printed .err.hit", "lookup bank.example: no such host")
+	recordPage("output")
 
 	t.Log("where is the task for this customer's address?")
 	home()
 	b.search("grace@example.com", `"to": "grace@example.com"`)
 	home()
 	b.search("1204 pages", "In output")
-	b.shows("main", "In payloads, results and errors")
-	keep("search")
+	b.waitForText("main", "In payloads, results and errors")
+	recordPage("search")
 
 	t.Log("does this schedule succeed?")
 	home()
-	b.click("nav", "Schedules")
-	b.shows("main section", "The last 4 runs failed")
-	b.shows("#s-sitemap", "4 of 4 runs succeeded")
-	keep("schedules")
+	b.clickLink("nav", "Schedules")
+	b.waitForText("main section", "The last 4 runs failed")
+	b.waitForText("#s-sitemap", "4 of 4 runs succeeded")
+	recordPage("schedules")
 
 	t.Log("which queue is slow, and since when?")
 	home()
-	b.click("nav", "Queues")
-	b.shows("#q-thumbnails", "slow since")
-	if !value[bool](b, `[document.querySelector("#q-thumbnails .marks time")].every((x) =>
+	b.clickLink("nav", "Queues")
+	b.waitForText("#q-thumbnails", "slow since")
+	if !evalJS[bool](b, `[document.querySelector("#q-thumbnails .marks time")].every((x) =>
 		x.textContent.includes(new Date(x.dateTime).toLocaleTimeString("en-GB", {timeZone: "Asia/Kolkata"}).slice(0, 5)))`) {
 		t.Error("the time is not in the viewer's zone")
 	}
-	keep("queues")
-	b.click("main", "thumbnails")
-	b.shows("main", "The typical run time rose from")
-	keep("queue")
+	recordPage("queues")
+	b.clickLink("main", "thumbnails")
+	b.waitForText("main", "The typical run time rose from")
+	recordPage("queue")
 
 	t.Log("retry all that failed in this batch")
 	home()
-	b.click("nav", "Batches")
-	b.shows("#b-1", "100 %")
-	keep("batches")
+	b.clickLink("nav", "Batches")
+	b.waitForText("#b-1", "100 %")
+	recordPage("batches")
 	s.broken.Store(false)
-	b.press("Retry failed")
-	b.shows("h1", "Retry 3 tasks?")
-	b.press("Retry all") // the preview's confirmation
-	b.shows("main", "12 succeeded")
-	keep("batch")
+	b.clickButton("Retry failed")
+	b.waitForText("h1", "Retry 3 tasks?")
+	b.clickButton("Retry all") // the preview's confirmation
+	b.waitForText("main", "12 succeeded")
+	recordPage("batch")
 
 	b.open(s.url + "/ui/tasks/" + fmt.Sprint(pipeline[3]))
-	b.until(`document.querySelectorAll(".pipeline a").length === 5 && document.querySelectorAll(".pipeline path").length === 5`)
-	keep("pipeline")
-	holdsTheList(t, s, b)
-	keep("tasks")
+	b.waitUntil(`document.querySelectorAll(".pipeline a").length === 5 && document.querySelectorAll(".pipeline path").length === 5`)
+	recordPage("pipeline")
+	checkListPausesUpdates(t, s, b)
+	recordPage("tasks")
 	pages["workflow"], pages["limits"], pages["rerun"] = s.url+"/ui/tasks/"+order, s.url+"/ui/limits/mail", s.url+"/ui/rerun/"+ledger
 	pages["workflows"] = s.url + "/ui/workflows"
 	pages["backfill"] = s.url + "/ui/backfill/sitemap"
 	for name, url := range pages {
 		b.open(url)
-		b.auditOn("triage-"+name, darkPhone, desktop)
+		b.checkOnDisplays("triage-"+name, darkPhone, desktop)
 	}
 
 	t.Log("approve this order")
 	home()
 	b.search("order-1042", "Waiting for the signal")
-	b.shows(".flow .depth1", "pick")
+	b.waitForText(".flow .depth1", "pick")
 	b.run(chromedp.Click("[aria-label='Dismiss: New error']"))
 	home()
-	b.shows("#trouble", "is failing")
-	if strings.Contains(value[string](b, "document.getElementById('trouble').innerText"), "New error") {
+	b.waitForText("#trouble", "is failing")
+	if strings.Contains(evalJS[string](b, "document.getElementById('trouble').innerText"), "New error") {
 		t.Error("a dismissed banner is back")
 	}
 	b.open(pages["workflow"])
-	keep("workflow")
+	recordPage("workflow")
 	b.run(chromedp.SendKeys("[name=payload]", `{"by": "finance"}`))
-	b.press("Send signal")
-	b.shows("main", "shipped, approved by finance")
+	b.clickButton("Send signal")
+	b.waitForText("main", "shipped, approved by finance")
 
-	b.clean()
+	b.checkNoErrors()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, r := range b.requests {
+	for _, r := range b.requestURLs {
 		if !strings.HasPrefix(r, s.url+"/") {
 			t.Errorf("the page asked %s", r)
 		}
 	}
 }
 
-// holdsTheList checks that a list stays as it is while a task is selected, and while it is paused.
-func holdsTheList(t *testing.T, s *store, b *browser) {
+// checkListPausesUpdates checks that a list stays as it is while a task is selected, and while it is paused.
+func checkListPausesUpdates(t *testing.T, s *store, b *browser) {
 	b.open(s.url + "/ui/tasks")
 	for _, control := range []string{"tbody [type=checkbox]", "[data-pause]"} {
 		toggle := fmt.Sprintf("document.querySelector(%q).click(); true", control)
-		value[bool](b, toggle)
-		b.shows("#held", "Paused")
-		row := "t" + s.post("/tasks", `{"queue": "mail", "kind": "send", "payload": {"to": "linus@example.org"}}`).text("id")
-		b.until(fmt.Sprintf(`(fetch(location.href).then((r) => r.text()).then((page) => window.has = page.includes('id="%s"') && %[1]q), window.has === %[1]q)`, row))
-		if value[bool](b, fmt.Sprintf("!!document.getElementById(%q)", row)) {
+		evalJS[bool](b, toggle)
+		b.waitForText("#held", "Paused")
+		row := "t" + s.post("/tasks", `{"queue": "mail", "kind": "send", "payload": {"to": "linus@example.org"}}`).stringField("id")
+		b.waitUntil(fmt.Sprintf(`(fetch(location.href).then((r) => r.text()).then((page) => window.has = page.includes('id="%s"') && %[1]q), window.has === %[1]q)`, row))
+		if evalJS[bool](b, fmt.Sprintf("!!document.getElementById(%q)", row)) {
 			t.Errorf("the list has changed after a click on %s", control)
 		}
-		value[bool](b, toggle)
-		b.shows("#"+row, "linus@example.org")
+		evalJS[bool](b, toggle)
+		b.waitForText("#"+row, "linus@example.org")
 	}
 }

@@ -17,36 +17,36 @@ func TestDebounceThroughALeaderKill(t *testing.T) {
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "search")
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	killed := make(chan error, 1)
-	began := time.Now()
+	start := time.Now()
 	for n := range submits {
 		if n == submits/2 {
 			go func() { killed <- leader.Kill() }()
 		}
-		task := command(t, "search", "", "echo", fmt.Sprint("change ", n+1))
+		task := commandTask(t, "search", "", "echo", fmt.Sprint("change ", n+1))
 		task.UniqueKey, task.OnExisting, task.Delay, task.AtLatest = "reindex-7", client.Replace, 5*time.Second, 10*time.Minute
-		r, err := cl.Submit(within(t, time.Minute), task)
+		r, err := cl.Submit(withTimeout(t, time.Minute), task)
 		must(t, err)
 		if again := n > 0; r.ID != 1 || r.Replaced != again || r.Existing != again {
 			t.Fatalf("submit %d: %+v, want task 1, replaced %t", n+1, r, again)
 		}
 	}
-	t.Logf("%d submits took %v", submits, time.Since(began).Round(time.Millisecond))
+	t.Logf("%d submits took %v", submits, time.Since(start).Round(time.Millisecond))
 	must(t, <-killed)
 	must(t, leader.Start())
-	task, err := cl.Wait(within(t, time.Minute), 1)
+	task, err := cl.Wait(withTimeout(t, time.Minute), 1)
 	must(t, err)
-	if got, err := stdout(task); err != nil || got != fmt.Sprintf("change %d\n", submits) || task.GetAttempts() != 1 {
+	if got, err := commandStdout(task); err != nil || got != fmt.Sprintf("change %d\n", submits) || task.GetAttempts() != 1 {
 		t.Errorf("attempt %d printed %q (%v), want the last change in the first one", task.GetAttempts(), got, err)
 	}
-	tasks, _, err := cl.ListPage(within(t, time.Minute), "", 10, "", client.WithLinearizable())
+	tasks, _, err := cl.ListPage(withTimeout(t, time.Minute), "", 10, "", client.WithLinearizable())
 	must(t, err)
 	if len(tasks) != 1 {
 		t.Error(invariant.Violation("S20", "there are %d tasks, want one", len(tasks)))
 	}
-	must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
-	_, _, err = c.Digest(within(t, time.Minute))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
+	_, _, err = c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }

@@ -13,24 +13,24 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestFirstAidWithoutALeader takes a debug bundle of a healthy cluster. Then it kills two masters, and
+// TestDebugBundleAndBackupWithoutALeader takes a debug bundle of a healthy cluster. Then it kills two masters, and
 // takes a bundle and a backup of the third.
-func TestFirstAidWithoutALeader(t *testing.T) {
+func TestDebugBundleAndBackupWithoutALeader(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	key := filepath.Join(dir, "cluster.key")
-	runIn(t, dir, os.Environ(), binary, "key", "new", key)
+	runInDir(t, dir, os.Environ(), binary, "key", "new", key)
 	c := newClusterWithKey(t, binary, key, "--log-level", "error")
-	ctx := within(t, 3*time.Minute)
+	ctx := withTimeout(t, 3*time.Minute)
 	const payload = "a private payload"
 	_, err := clientWithKey(t, c.Addrs(), key).Submit(ctx, client.Task{Queue: "mail", Payload: []byte(payload)})
 	must(t, err)
 	secret, err := os.ReadFile(key)
 	must(t, err)
-	bundle := func(name, cpu string, want map[string]string) {
+	checkBundle := func(name, cpu string, want map[string]string) {
 		t.Helper()
 		name = filepath.Join(dir, name)
-		cli(t, c, "debug", "bundle", name, "--cpu-profile", cpu, "--cluster-key-file", key)
+		mustRunCLI(t, c, "debug", "bundle", name, "--cpu-profile", cpu, "--cluster-key-file", key)
 		archive, err := zip.OpenReader(name)
 		must(t, err)
 		defer archive.Close()
@@ -60,8 +60,8 @@ func TestFirstAidWithoutALeader(t *testing.T) {
 			all["master-"+m.Name+"/"+name] = want
 		}
 	}
-	bundle("healthy.zip", "1s", all)
-	wantExit(t, c, 6, "already exists", "debug", "bundle", filepath.Join(dir, "healthy.zip"), "--cluster-key-file", key)
+	checkBundle("healthy.zip", "1s", all)
+	expectCLIFailure(t, c, 6, "already exists", "debug", "bundle", filepath.Join(dir, "healthy.zip"), "--cluster-key-file", key)
 
 	survivor := c.Masters()[0]
 	must(t, c.Masters()[1].Kill())
@@ -70,17 +70,17 @@ func TestFirstAidWithoutALeader(t *testing.T) {
 		s, err := survivor.Status(ctx)
 		return err == nil && s.GetLeader().GetName() == ""
 	}))
-	bundle("leaderless.zip", "0s", map[string]string{"missing.txt": "master-n3/: ", "master-n1/log.jsonl": "starting", "queues.json": `"mail"`})
+	checkBundle("leaderless.zip", "0s", map[string]string{"missing.txt": "master-n3/: ", "master-n1/log.jsonl": "starting", "queues.json": `"mail"`})
 
 	backup := filepath.Join(dir, "survivor.backup")
 	save := []string{"snapshot", "save", backup, "--cluster-key-file", key}
-	wantExit(t, c, 7, "--stale", save...)
-	wantExit(t, c, 7, "--stale", append(save, "--from", survivor.GRPC)...)
-	wantExit(t, c, 7, c.Addrs()[1], append(save, "--stale", "--from", c.Addrs()[1])...)
-	if out := runIn(t, dir, os.Environ(), binary, append(save, "--stale", "--masters", strings.Join(c.Addrs(), ","))...); !strings.Contains(out, "the state of n1") {
+	expectCLIFailure(t, c, 7, "--stale", save...)
+	expectCLIFailure(t, c, 7, "--stale", append(save, "--from", survivor.GRPC)...)
+	expectCLIFailure(t, c, 7, c.Addrs()[1], append(save, "--stale", "--from", c.Addrs()[1])...)
+	if out := runInDir(t, dir, os.Environ(), binary, append(save, "--stale", "--masters", strings.Join(c.Addrs(), ","))...); !strings.Contains(out, "the state of n1") {
 		t.Errorf("no warning that the backup is stale:\n%s", out)
 	}
-	if out := runIn(t, dir, os.Environ(), binary, "snapshot", "verify", backup); !strings.Contains(out, "1 task in") {
+	if out := runInDir(t, dir, os.Environ(), binary, "snapshot", "verify", backup); !strings.Contains(out, "1 task in") {
 		t.Errorf("the backup lacks the task:\n%s", out)
 	}
 }

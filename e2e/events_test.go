@@ -13,19 +13,19 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// happened is a line of taskraft events -o jsonl.
-type happened struct {
+// eventLine is a line of taskraft events -o jsonl.
+type eventLine struct {
 	Cursor string `json:"cursor"`
 	Task   string `json:"task"`
 }
 
-func readEvents(t *testing.T, text string) (all []happened) {
+func parseEvents(t *testing.T, text string) (all []eventLine) {
 	t.Helper()
 	for line := range strings.Lines(text) {
 		if !strings.HasSuffix(line, "\n") {
 			break // it is being written
 		}
-		var e happened
+		var e eventLine
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
 			t.Fatalf("%v: %s", err, line)
 		}
@@ -41,8 +41,8 @@ func TestEventsOverLeaderKills(t *testing.T) {
 	t.Parallel()
 	const tasks = 300
 	c := newCluster(t)
-	ctx := within(t, 3*time.Minute)
-	follower := runTaskraft(ctx, t, c, "events", "-f", "--since", "oldest", "--type", "created", "-o", "jsonl")
+	ctx := withTimeout(t, 3*time.Minute)
+	follower := startCLI(ctx, t, c, "events", "-f", "--since", "oldest", "--type", "created", "-o", "jsonl")
 	cl := newClient(t, c.Addrs())
 	var want []string
 	for i := range tasks {
@@ -57,9 +57,9 @@ func TestEventsOverLeaderKills(t *testing.T) {
 		killAndRestart(t, c, leader)
 	}
 	must(t, localcluster.Poll(ctx, 10*time.Millisecond, "all is told", func() bool {
-		return len(readEvents(t, follower.out.String())) >= tasks
+		return len(parseEvents(t, follower.stdout.String())) >= tasks
 	}))
-	events := readEvents(t, follower.out.String())
+	events := parseEvents(t, follower.stdout.String())
 	var got []string
 	for _, e := range events {
 		got = append(got, e.Task)
@@ -76,21 +76,21 @@ func TestEventsOverLeaderKills(t *testing.T) {
 	must(t, c.AwaitCatchUp(ctx, m))
 	first := ""
 	for _, m := range c.Masters() {
-		all := runTaskraft(ctx, t, c, "events", "--masters", m.GRPC, "--since", "1", "-o", "jsonl")
-		if code := all.exit(t); code != 0 {
-			t.Fatalf("%s: exit code %d: %s", m.Name, code, all.err.String())
+		all := startCLI(ctx, t, c, "events", "--masters", m.GRPC, "--since", "1", "-o", "jsonl")
+		if code := all.waitExitCode(t); code != 0 {
+			t.Fatalf("%s: exit code %d: %s", m.Name, code, all.stderr.String())
 		}
 		if first == "" {
-			first = all.out.String()
+			first = all.stdout.String()
 		}
-		if n := len(readEvents(t, all.out.String())); n < tasks || all.out.String() != first {
+		if n := len(parseEvents(t, all.stdout.String())); n < tasks || all.stdout.String() != first {
 			t.Error(invariant.Violation("C4", "%s tells of %d events, or other ones than the first master", m.Name, n))
 		}
 	}
 	last := events[len(events)-1].Cursor
-	rest := runTaskraft(ctx, t, c, "events", "--masters", m.GRPC, "--since", events[len(events)-2].Cursor, "--type", "created", "-o", "name")
-	if code := rest.exit(t); code != 0 || rest.out.String() != last+"\n" {
-		t.Errorf("behind the last but one: exit code %d, %q, want %s: %s", code, rest.out.String(), last, rest.err.String())
+	rest := startCLI(ctx, t, c, "events", "--masters", m.GRPC, "--since", events[len(events)-2].Cursor, "--type", "created", "-o", "name")
+	if code := rest.waitExitCode(t); code != 0 || rest.stdout.String() != last+"\n" {
+		t.Errorf("behind the last but one: exit code %d, %q, want %s: %s", code, rest.stdout.String(), last, rest.stderr.String())
 	}
 }
 
@@ -98,27 +98,27 @@ func TestEventsOverLeaderKills(t *testing.T) {
 // by the command, too, with where to go on.
 func TestCompactedEvents(t *testing.T) {
 	c := newCluster(t, "--event-bytes", "0B")
-	ctx := within(t, 3*time.Minute)
+	ctx := withTimeout(t, 3*time.Minute)
 	for _, batch := range []string{"many", "more"} { // together over twice the events that stay in memory
-		many := runTaskraft(ctx, t, c, "submit", "--batch", batch, "--count", "75000", "--kind", "nobody", "-o", "name")
-		if code := many.exit(t); code != 0 {
-			t.Fatalf("exit code %d: %s", code, many.err.String())
+		many := startCLI(ctx, t, c, "submit", "--batch", batch, "--count", "75000", "--kind", "nobody", "-o", "name")
+		if code := many.waitExitCode(t); code != 0 {
+			t.Fatalf("exit code %d: %s", code, many.stderr.String())
 		}
 	}
 	for _, m := range c.Masters() { // one that lags would still have the first events
 		must(t, localcluster.Poll(ctx, 50*time.Millisecond, m.Name+" has unpacked the batches", func() bool {
-			one := runTaskraft(ctx, t, c, "events", "--masters", m.GRPC, "--since", "oldest", "--task", "150000", "-o", "name")
-			return one.exit(t) == 0 && one.out.String() != ""
+			one := startCLI(ctx, t, c, "events", "--masters", m.GRPC, "--since", "oldest", "--task", "150000", "-o", "name")
+			return one.waitExitCode(t) == 0 && one.stdout.String() != ""
 		}))
 	}
-	gone := runTaskraft(ctx, t, c, "events", "--since", "1")
-	if code := gone.exit(t); code != 6 || !strings.Contains(gone.err.String(), "no longer retained") || !strings.Contains(gone.err.String(), "taskraft events --since ") {
-		t.Errorf("exit code %d: %s", code, gone.err.String())
+	compacted := startCLI(ctx, t, c, "events", "--since", "1")
+	if code := compacted.waitExitCode(t); code != 6 || !strings.Contains(compacted.stderr.String(), "no longer retained") || !strings.Contains(compacted.stderr.String(), "taskraft events --since ") {
+		t.Errorf("exit code %d: %s", code, compacted.stderr.String())
 	}
-	_, from, _ := strings.Cut(gone.err.String(), "taskraft events --since ")
+	_, from, _ := strings.Cut(compacted.stderr.String(), "taskraft events --since ")
 	from, _, _ = strings.Cut(from, "\n")
-	some := runTaskraft(ctx, t, c, "events", "--since", from, "--limit", "10", "-o", "name")
-	if code := some.exit(t); code != 0 || strings.Count(some.out.String(), "\n") != 10 {
-		t.Errorf("from %s on: exit code %d, %q: %s", from, code, some.out.String(), some.err.String())
+	resumed := startCLI(ctx, t, c, "events", "--since", from, "--limit", "10", "-o", "name")
+	if code := resumed.waitExitCode(t); code != 0 || strings.Count(resumed.stdout.String(), "\n") != 10 {
+		t.Errorf("from %s on: exit code %d, %q: %s", from, code, resumed.stdout.String(), resumed.stderr.String())
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// fault is one thing that was done to the cluster, and when.
-type fault struct {
-	kind   string
-	at, to time.Time     // until the cluster was whole again
-	leader time.Duration // until another leader served
+// faultRecord is one thing that was done to the cluster, and when.
+type faultRecord struct {
+	kind         string
+	start, end   time.Time     // until the cluster was whole again
+	failoverTime time.Duration // until another leader served
 }
 
 // TestFailover does to a cluster under continuous submits and completions what
@@ -28,78 +28,78 @@ func TestFailover(t *testing.T) {
 	}
 	l := startLoad(t, c.Addrs(), "load", 10*time.Millisecond)
 	tally := localcluster.NewTally()
-	var faults []fault
+	var faults []faultRecord
 	inject := func(kind string, f func(*testing.T, *localcluster.Cluster, *localcluster.Master)) {
 		t.Helper()
-		steady(t, c, tally)
-		leader, err := c.Leader(within(t, time.Minute))
+		awaitProgress(t, c, tally)
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
-		one := fault{kind: kind, at: time.Now()}
-		heir := make(chan time.Duration, 1)
-		go func() { heir <- untilNextLeader(t, c, leader) }()
+		record := faultRecord{kind: kind, start: time.Now()}
+		failoverTime := make(chan time.Duration, 1)
+		go func() { failoverTime <- measureFailover(t, c, leader) }()
 		f(t, c, leader)
-		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
-		one.to, one.leader = time.Now(), <-heir
-		faults = append(faults, one)
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
+		record.end, record.failoverTime = time.Now(), <-failoverTime
+		faults = append(faults, record)
 	}
 	for range 10 { // what the machine itself does to the gaps
-		steady(t, c, tally)
-		at := time.Now()
-		pass(t, 300*time.Millisecond)
-		faults = append(faults, fault{kind: "nothing, for comparison", at: at, to: time.Now()})
+		awaitProgress(t, c, tally)
+		start := time.Now()
+		sleepFor(t, 300*time.Millisecond)
+		faults = append(faults, faultRecord{kind: "nothing, for comparison", start: start, end: time.Now()})
 	}
 	for range 10 {
 		inject("kill -9 of the leader", killAndRestart)
 	}
-	before := l.failures()
+	before := l.failureCount()
 	for range 5 {
 		inject("SIGTERM to the leader", stopAndRestart)
 	}
-	if n := l.failures() - before; n > 0 {
+	if n := l.failureCount() - before; n > 0 {
 		t.Errorf("%d client calls failed while leaders were stopped with SIGTERM, want none", n)
 	}
-	inject("SIGSTOP of the leader for 3 s", freeze)
-	t.Run("worker killed and restarted", func(t *testing.T) { workerKilled(t, c, true) })
-	t.Run("worker killed for good", func(t *testing.T) { workerKilled(t, c, false) })
-	steady(t, c, tally)
+	inject("SIGSTOP of the leader for 3 s", freezeAndThaw)
+	t.Run("worker killed and restarted", func(t *testing.T) { checkWorkerKill(t, c, true) })
+	t.Run("worker killed for good", func(t *testing.T) { checkWorkerKill(t, c, false) })
+	awaitProgress(t, c, tally)
 	l.finish(t)
-	l.check(t, c, tally, nil)
+	l.checkResults(t, c, tally, nil)
 	must(t, c.StopWorkers())
-	index, digest, err := c.Digest(within(t, time.Minute))
+	index, digest, err := c.Digest(withTimeout(t, time.Minute))
 	if err != nil {
 		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 	t.Logf("%d tasks acknowledged and completed once; outcomes in the journals: %v", len(l.want), tally.Outcomes())
 	t.Logf("all three tables have digest %s at index %d", digest, index)
-	report(t, faults, tally)
+	logFaultTimings(t, faults, tally)
 }
 
-// steady waits until a hundred more tasks are completed.
-func steady(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally) {
+// awaitProgress waits until a hundred more tasks are completed.
+func awaitProgress(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally) {
 	t.Helper()
-	enough := tally.Completed() + 100
-	must(t, localcluster.Poll(within(t, time.Minute), 10*time.Millisecond, "100 more tasks are completed", func() bool {
+	target := tally.Completed() + 100
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 10*time.Millisecond, "100 more tasks are completed", func() bool {
 		lines, err := c.Settled()
 		must(t, err)
 		tally.Add(lines...)
-		return tally.Completed() >= enough
+		return tally.Completed() >= target
 	}))
 }
 
-// untilNextLeader returns how long it takes from now until another master serves
+// measureFailover returns how long it takes from now until another master serves
 // as leader in a later term.
-func untilNextLeader(t *testing.T, c *localcluster.Cluster, old *localcluster.Master) time.Duration {
-	began := time.Now()
-	if _, err := c.NextLeader(within(t, time.Minute), old); err != nil {
+func measureFailover(t *testing.T, c *localcluster.Cluster, old *localcluster.Master) time.Duration {
+	start := time.Now()
+	if _, err := c.NextLeader(withTimeout(t, time.Minute), old); err != nil {
 		t.Error(err)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }
 
 func killAndRestart(t *testing.T, c *localcluster.Cluster, leader *localcluster.Master) {
 	t.Helper()
 	must(t, leader.Kill())
-	_, err := c.NextLeader(within(t, time.Minute), leader)
+	_, err := c.NextLeader(withTimeout(t, time.Minute), leader)
 	must(t, err)
 	must(t, leader.Start())
 }
@@ -113,36 +113,36 @@ func stopAndRestart(t *testing.T, _ *localcluster.Cluster, leader *localcluster.
 	must(t, leader.Start())
 }
 
-func freeze(t *testing.T, _ *localcluster.Cluster, leader *localcluster.Master) {
+func freezeAndThaw(t *testing.T, _ *localcluster.Cluster, leader *localcluster.Master) {
 	t.Helper()
 	must(t, leader.Process().Signal(syscall.SIGSTOP))
-	pass(t, 3*time.Second)
+	sleepFor(t, 3*time.Second)
 	must(t, leader.Process().Signal(syscall.SIGCONT))
 }
 
-// Case 6 (a worker is killed and restarted with its id): workerKilled kills a worker in the middle of a task. The task must run again:
+// Case 6 (a worker is killed and restarted with its id): checkWorkerKill kills a worker in the middle of a task. The task must run again:
 // at once when the worker comes back under its id, else when its session has
 // expired. It counts as a crash, not as a failure.
-func workerKilled(t *testing.T, c *localcluster.Cluster, restart bool) {
-	ctx := within(t, 2*time.Minute)
+func checkWorkerKill(t *testing.T, c *localcluster.Cluster, restart bool) {
+	ctx := withTimeout(t, 2*time.Minute)
 	queue := fmt.Sprintf("slow-%t", restart)
 	cl := newClient(t, c.Addrs())
 	victim := startWorker(t, c, "victim-"+queue, c.Addrs(), "--queue", queue, "--slots", "1")
-	receipt, err := cl.Submit(ctx, command(t, queue, "", "sh", "-c", "sleep 1; echo done"))
+	receipt, err := cl.Submit(ctx, commandTask(t, queue, "", "sh", "-c", "sleep 1; echo done"))
 	must(t, err)
-	first := running(t, cl, receipt.ID, 0)
+	first := awaitRunning(t, cl, receipt.ID, 0)
 	must(t, victim.Kill())
 	killed := time.Now()
 	id := "heir-" + queue
 	if restart {
 		id = victim.ID
 	}
-	heir := startWorker(t, c, id, c.Addrs(), "--queue", queue, "--slots", "1")
-	second := running(t, cl, receipt.ID, first.GetAttempt().GetFence())
+	successor := startWorker(t, c, id, c.Addrs(), "--queue", queue, "--slots", "1")
+	second := awaitRunning(t, cl, receipt.ID, first.GetAttempt().GetFence())
 	t.Logf("its task ran again %v after the kill", time.Since(killed).Round(time.Millisecond))
 	task, err := cl.Wait(ctx, receipt.ID)
 	must(t, err)
-	if got, err := stdout(task); err != nil || got != "done\n" {
+	if got, err := commandStdout(task); err != nil || got != "done\n" {
 		t.Errorf("the task printed %q (%v), want done", got, err)
 	}
 	if second.GetAttempt().GetFence() <= first.GetAttempt().GetFence() {
@@ -154,12 +154,12 @@ func workerKilled(t *testing.T, c *localcluster.Cluster, restart bool) {
 	if len(task.GetEnded()) == 0 || !slices.Contains([]string{"taken_over", "expired"}, task.GetEnded()[0].GetCause()) {
 		t.Errorf("ended attempts %v, want the first taken over or expired", task.GetEnded())
 	}
-	must(t, heir.Stop(time.Minute))
+	must(t, successor.Stop(time.Minute))
 }
 
-// report prints, for each kind of fault, the longest gap between two completions
+// logFaultTimings prints, for each kind of fault, the longest gap between two completions
 // around it and the time until another leader served.
-func report(t *testing.T, faults []fault, tally *localcluster.Tally) {
+func logFaultTimings(t *testing.T, faults []faultRecord, tally *localcluster.Tally) {
 	t.Helper()
 	gaps, leaders := make(map[string][]time.Duration), make(map[string][]time.Duration)
 	var kinds []string
@@ -167,16 +167,16 @@ func report(t *testing.T, faults []fault, tally *localcluster.Tally) {
 		if gaps[f.kind] == nil {
 			kinds = append(kinds, f.kind)
 		}
-		gaps[f.kind] = append(gaps[f.kind], tally.Gap(f.at, f.to))
-		leaders[f.kind] = append(leaders[f.kind], f.leader)
+		gaps[f.kind] = append(gaps[f.kind], tally.Gap(f.start, f.end))
+		leaders[f.kind] = append(leaders[f.kind], f.failoverTime)
 	}
 	t.Log("under load, in ms:              times  longest gap in completions  until the next leader")
 	for _, kind := range kinds {
-		t.Logf("  %-30s %4d  %s  %s", kind, len(gaps[kind]), percentiles(gaps[kind]), percentiles(leaders[kind]))
+		t.Logf("  %-30s %4d  %s  %s", kind, len(gaps[kind]), formatPercentiles(gaps[kind]), formatPercentiles(leaders[kind]))
 	}
 }
 
-func percentiles(d []time.Duration) string {
+func formatPercentiles(d []time.Duration) string {
 	slices.Sort(d)
 	return fmt.Sprintf("p50 %5d  max %5d       ", d[len(d)/2].Milliseconds(), d[len(d)-1].Milliseconds())
 }

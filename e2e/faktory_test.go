@@ -16,24 +16,24 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// answersFaktory is the address in a master's log.
-var answersFaktory = regexp.MustCompile(`listening for Faktory clients.* addr=(127\.0\.0\.1:\d+)`)
+// faktoryListenPattern is the address in a master's log.
+var faktoryListenPattern = regexp.MustCompile(`listening for Faktory clients.* addr=(127\.0\.0\.1:\d+)`)
 
 // A library for Faktory runs as it comes. All its jobs are done once, though the leader is killed while it
 // pushes them: the master that it is connected to finds the next one.
 func TestFaktoryLibrary(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "--fwp-addr", "127.0.0.1:0")
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
 	script, err := filepath.Abs(filepath.Join("testdata", "faktory", "jobs.cjs"))
 	must(t, err)
-	libraries, err := filepath.Abs(filepath.Join(repository, ".tools", "faktory", "node_modules"))
+	libraries, err := filepath.Abs(filepath.Join(repoRoot, ".tools", "faktory", "node_modules"))
 	must(t, err)
 
-	cmd := exec.CommandContext(within(t, 3*time.Minute), "node", script, "tcp://"+faktoryAddr(t, c, followers[0]), "300")
+	cmd := exec.CommandContext(withTimeout(t, 3*time.Minute), "node", script, "tcp://"+faktoryAddr(t, c, followers[0]), "300")
 	cmd.Env, cmd.Stderr = append(os.Environ(), "NODE_PATH="+libraries), os.Stderr
 	out, err := cmd.StdoutPipe()
 	must(t, err)
@@ -60,11 +60,11 @@ func TestFaktoryPage(t *testing.T) {
 	secret, err := os.ReadFile(key)
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(dir, "cluster.key"), secret, 0o600))
-	libraries, err := filepath.Abs(filepath.Join(repository, ".tools", "faktory", "node_modules"))
+	libraries, err := filepath.Abs(filepath.Join(repoRoot, ".tools", "faktory", "node_modules"))
 	must(t, err)
 	must(t, os.Symlink(libraries, filepath.Join(dir, "node_modules")))
-	block := strings.ReplaceAll(operateBlocks(t, "docs/sdks/faktory.md", 1)[0], "127.0.0.1:7419", faktoryAddr(t, c, c.Masters()[0]))
-	if out := runOperateBlock(t, c, dir, block); !strings.Contains(out, "\npushed ") {
+	block := strings.ReplaceAll(readTestedBlocks(t, "docs/sdks/faktory.md", 1)[0], "127.0.0.1:7419", faktoryAddr(t, c, c.Masters()[0]))
+	if out := runTestedBlock(t, c, dir, block); !strings.Contains(out, "\npushed ") {
 		t.Error("the example pushes no job")
 	}
 }
@@ -74,7 +74,7 @@ func TestFaktoryPage(t *testing.T) {
 func TestFaktoryRestart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "--fwp-addr", "127.0.0.1:0")
-	m, err := c.Leader(within(t, time.Minute))
+	m, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	if got := fetchOnce(t, faktoryAddr(t, c, m), `PUSH {"jid":"once-0001","jobtype":"a","args":[]}`); !strings.HasPrefix(got, "$") || got == "$-1" {
 		t.Fatalf("the first FETCH: got %q, want a job", got)
@@ -82,7 +82,7 @@ func TestFaktoryRestart(t *testing.T) {
 	for starts := 2; starts <= 4; starts++ {
 		must(t, m.Kill())
 		must(t, m.Start())
-		must(t, localcluster.Poll(within(t, time.Minute), time.Millisecond, "the port of a master that starts again", func() bool {
+		must(t, localcluster.Poll(withTimeout(t, time.Minute), time.Millisecond, "the port of a master that starts again", func() bool {
 			return len(faktoryAddrs(t, c, m)) == starts
 		}))
 		if got := fetchOnce(t, faktoryAddr(t, c, m)); got != "$-1" {
@@ -98,14 +98,14 @@ func fetchOnce(t *testing.T, addr string, lines ...string) string {
 	must(t, err)
 	defer conn.Close()
 	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
-	answers := bufio.NewScanner(conn)
+	responses := bufio.NewScanner(conn)
 	for _, line := range slices.Concat([]string{`HELLO {"v":2,"wid":"same"}`}, lines, []string{"FETCH default"}) {
-		answers.Scan() // the greeting, or the answer to the line before
+		responses.Scan() // the greeting, or the answer to the line before
 		_, err := io.WriteString(conn, line+"\r\n")
 		must(t, err)
 	}
-	answers.Scan()
-	return answers.Text()
+	responses.Scan()
+	return responses.Text()
 }
 
 // faktoryAddr returns where a master answers libraries for Faktory.
@@ -123,7 +123,7 @@ func faktoryAddrs(t *testing.T, c *localcluster.Cluster, m *localcluster.Master)
 	t.Helper()
 	log, err := os.ReadFile(filepath.Join(c.Dir(), m.Name+".log"))
 	must(t, err)
-	for _, found := range answersFaktory.FindAllSubmatch(log, -1) {
+	for _, found := range faktoryListenPattern.FindAllSubmatch(log, -1) {
 		addrs = append(addrs, string(found[1]))
 	}
 	return addrs

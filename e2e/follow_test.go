@@ -17,10 +17,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// commandLine is one run of the program, with its streams apart.
-type commandLine struct {
-	cmd      *exec.Cmd
-	out, err lockedBuffer
+// cliProcess is one run of the program, with its streams apart.
+type cliProcess struct {
+	cmd            *exec.Cmd
+	stdout, stderr lockedBuffer
 }
 
 // lockedBuffer can be read while a process writes to it.
@@ -47,19 +47,19 @@ var waitNotice = regexp.MustCompile(`(?m)^taskraft: waiting for a master, .*\n`)
 // as it can on a busy machine.
 func withoutWaitNotice(text string) string { return waitNotice.ReplaceAllString(text, "") }
 
-func runTaskraft(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) *commandLine {
+func startCLI(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) *cliProcess {
 	t.Helper()
-	l := &commandLine{cmd: exec.CommandContext(ctx, binary, args...)}
-	l.cmd.Env = append(os.Environ(), "TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","))
-	l.cmd.Stdout, l.cmd.Stderr = &l.out, &l.err
-	must(t, l.cmd.Start())
-	return l
+	p := &cliProcess{cmd: exec.CommandContext(ctx, binary, args...)}
+	p.cmd.Env = append(os.Environ(), "TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","))
+	p.cmd.Stdout, p.cmd.Stderr = &p.stdout, &p.stderr
+	must(t, p.cmd.Start())
+	return p
 }
 
-// exit waits for the end and returns the exit code.
-func (l *commandLine) exit(t *testing.T) int {
+// waitExitCode waits for the end and returns the exit code.
+func (p *cliProcess) waitExitCode(t *testing.T) int {
 	t.Helper()
-	err := l.cmd.Wait()
+	err := p.cmd.Wait()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode()
 	}
@@ -67,9 +67,9 @@ func (l *commandLine) exit(t *testing.T) int {
 	return 0
 }
 
-func (l *commandLine) prints(ctx context.Context, t *testing.T, text string) {
+func (p *cliProcess) awaitOutput(ctx context.Context, t *testing.T, text string) {
 	t.Helper()
-	must(t, localcluster.Poll(ctx, 5*time.Millisecond, "output "+text, func() bool { return strings.Contains(l.out.String(), text) }))
+	must(t, localcluster.Poll(ctx, 5*time.Millisecond, "output "+text, func() bool { return strings.Contains(p.stdout.String(), text) }))
 }
 
 // TestFollowOverALeaderKill follows a program that writes a line every few
@@ -80,16 +80,16 @@ func TestFollowOverALeaderKill(t *testing.T) {
 	t.Parallel()
 	const lines = 300
 	c := newCluster(t)
-	ctx := within(t, 3*time.Minute)
+	ctx := withTimeout(t, 3*time.Minute)
 	startWorker(t, c, "w1", c.Addrs())
 	var want strings.Builder
 	for i := range lines {
 		fmt.Fprintf(&want, "line %d\n", i+1)
 	}
 	script := fmt.Sprintf(`i=1; while [ $i -le %d ]; do echo "line $i"; sleep 0.01; i=$((i+1)); done; exit 3`, lines)
-	followed := runTaskraft(ctx, t, c, "submit", "--follow", "--max-attempts", "1", "--", "sh", "-c", script)
-	for _, at := range []int{lines / 4, lines / 2} {
-		followed.prints(ctx, t, fmt.Sprintf("line %d\n", at))
+	followed := startCLI(ctx, t, c, "submit", "--follow", "--max-attempts", "1", "--", "sh", "-c", script)
+	for _, line := range []int{lines / 4, lines / 2} {
+		followed.awaitOutput(ctx, t, fmt.Sprintf("line %d\n", line))
 		leader, err := c.Leader(ctx)
 		must(t, err)
 		must(t, leader.Kill())
@@ -98,45 +98,45 @@ func TestFollowOverALeaderKill(t *testing.T) {
 		must(t, err)
 		must(t, c.AwaitCatchUp(ctx, leader))
 	}
-	if code := followed.exit(t); code != 3 {
-		t.Errorf("exit code %d, want 3 for a DEAD task\n%s", code, followed.err.String())
+	if code := followed.waitExitCode(t); code != 3 {
+		t.Errorf("exit code %d, want 3 for a DEAD task\n%s", code, followed.stderr.String())
 	}
-	if got := followed.out.String(); got != want.String() {
-		t.Errorf("%d lines, want each of %d once:\n%s\n%s", strings.Count(got, "\n"), lines, got, followed.err.String())
+	if got := followed.stdout.String(); got != want.String() {
+		t.Errorf("%d lines, want each of %d once:\n%s\n%s", strings.Count(got, "\n"), lines, got, followed.stderr.String())
 	}
 
 	gate := filepath.Join(c.Dir(), "gate")
 	script = fmt.Sprintf(`echo begun; while [ ! -e '%s' ]; do sleep 0.01; done; echo done`, gate)
-	left := runTaskraft(ctx, t, c, "submit", "--follow", "--", "sh", "-c", script)
-	left.prints(ctx, t, "begun\n")
-	must(t, left.cmd.Process.Signal(os.Interrupt))
-	if code := left.exit(t); code != 130 {
+	interrupted := startCLI(ctx, t, c, "submit", "--follow", "--", "sh", "-c", script)
+	interrupted.awaitOutput(ctx, t, "begun\n")
+	must(t, interrupted.cmd.Process.Signal(os.Interrupt))
+	if code := interrupted.waitExitCode(t); code != 130 {
 		t.Errorf("exit code %d, want 130 for an interruption", code)
 	}
-	_, again, found := strings.Cut(left.err.String(), "try: taskraft ")
-	if !found || !strings.Contains(left.err.String(), "continues") {
-		t.Fatalf("the interrupted follower says %q", left.err.String())
+	_, resumeArgs, found := strings.Cut(interrupted.stderr.String(), "try: taskraft ")
+	if !found || !strings.Contains(interrupted.stderr.String(), "continues") {
+		t.Fatalf("the interrupted follower says %q", interrupted.stderr.String())
 	}
-	resumed := runTaskraft(ctx, t, c, strings.Fields(again)...)
-	resumed.prints(ctx, t, "begun\n")
+	resumed := startCLI(ctx, t, c, strings.Fields(resumeArgs)...)
+	resumed.awaitOutput(ctx, t, "begun\n")
 	must(t, os.WriteFile(gate, nil, 0o600))
-	if code := resumed.exit(t); code != 0 || resumed.out.String() != "begun\ndone\n" {
-		t.Errorf("exit code %d, output %q", code, resumed.out.String())
+	if code := resumed.waitExitCode(t); code != 0 || resumed.stdout.String() != "begun\ndone\n" {
+		t.Errorf("exit code %d, output %q", code, resumed.stdout.String())
 	}
 }
 
 // TestOutputPage runs the commands of docs/guides/output.md.
 func TestOutputPage(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join(repository, "docs/guides/output.md"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "docs/guides/output.md"))
 	must(t, err)
-	block := tested.FindSubmatch(text)
+	block := testedBlockPattern.FindSubmatch(text)
 	if block == nil {
 		t.Fatal("docs/guides/output.md has no block of tested commands")
 	}
 	c := newCluster(t)
 	startWorker(t, c, "w1", c.Addrs())
-	cmd := exec.CommandContext(within(t, time.Minute), "bash", "-euxo", "pipefail")
+	cmd := exec.CommandContext(withTimeout(t, time.Minute), "bash", "-euxo", "pipefail")
 	cmd.Env = append(os.Environ(), "TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","), "PATH="+c.Dir()+":"+os.Getenv("PATH"))
 	must(t, os.Symlink(c.Binary(), filepath.Join(c.Dir(), "taskraft")))
 	cmd.Dir, cmd.Stdin = c.Dir(), bytes.NewReader(block[1])

@@ -12,22 +12,22 @@ import (
 func TestOneFollowerIsEnough(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	followers, err := c.Followers(ctx)
 	must(t, err)
-	only := []string{followers[0].GRPC}
-	startWorker(t, c, "w1", only, "--slots", "2")
-	cl := newClient(t, only)
+	followerAddr := []string{followers[0].GRPC}
+	startWorker(t, c, "w1", followerAddr, "--slots", "2")
+	cl := newClient(t, followerAddr)
 	round := func(when string) {
 		t.Helper()
 		for n := range 20 {
 			text := fmt.Sprintf("%s %d", when, n)
-			receipt, err := cl.Submit(ctx, command(t, "", text, "sha256sum"))
+			receipt, err := cl.Submit(ctx, commandTask(t, "", text, "sha256sum"))
 			must(t, err)
 			task, err := cl.Wait(ctx, receipt.ID)
 			must(t, err)
-			if got, err := stdout(task); err != nil || got != sum(text) {
-				t.Errorf("%s the kill: task %d printed %q (%v), want %q", when, receipt.ID, got, err, sum(text))
+			if got, err := commandStdout(task); err != nil || got != sha256sumOutput(text) {
+				t.Errorf("%s the kill: task %d printed %q (%v), want %q", when, receipt.ID, got, err, sha256sumOutput(text))
 			}
 		}
 	}

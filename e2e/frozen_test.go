@@ -17,14 +17,14 @@ func TestFrozenWorkerIsFencedOff(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	frozen := startWorker(t, c, "frozen", c.Addrs(), "--queue", "q", "--slots", "1", "--ttl", "3s")
 	gate := filepath.Join(c.Dir(), "gate-") // with a worker's id, it lets the program finish there
-	task := program(t, "q", "touch "+gate+"reached; "+untilExists(gate+"$TASKRAFT_WORKER")+"; echo $TASKRAFT_WORKER; touch "+gate+"passed")
+	task := shellTask(t, "q", "touch "+gate+"reached; "+waitForFileScript(gate+"$TASKRAFT_WORKER")+"; echo $TASKRAFT_WORKER; touch "+gate+"passed")
 	task.MaxAttempts = 3
 	r, err := cl.Submit(ctx, task)
 	must(t, err)
-	first := running(t, cl, r.ID, 0)
+	first := awaitRunning(t, cl, r.ID, 0)
 	await := func(mark string) {
 		t.Helper()
 		must(t, localcluster.Poll(ctx, 10*time.Millisecond, "the program has "+mark+" the gate", func() bool {
@@ -35,7 +35,7 @@ func TestFrozenWorkerIsFencedOff(t *testing.T) {
 	await("reached")
 	must(t, frozen.Signal(syscall.SIGSTOP))
 	startWorker(t, c, "heir", c.Addrs(), "--queue", "q", "--slots", "1")
-	second := running(t, cl, r.ID, first.GetAttempt().GetFence())
+	second := awaitRunning(t, cl, r.ID, first.GetAttempt().GetFence())
 	if second.GetAttempt().GetWorkerId() != "heir" {
 		t.Fatalf("it runs at %v", second.GetAttempt())
 	}
@@ -56,7 +56,7 @@ func TestFrozenWorkerIsFencedOff(t *testing.T) {
 	must(t, os.WriteFile(gate+"heir", nil, 0o600))
 	done, err := cl.Wait(ctx, r.ID)
 	must(t, err)
-	if got, err := stdout(done); err != nil || got != "heir\n" || done.GetFailures() != 0 {
+	if got, err := commandStdout(done); err != nil || got != "heir\n" || done.GetFailures() != 0 {
 		t.Errorf("the result is %q (%v), %d failures counted", got, err, done.GetFailures())
 	}
 }

@@ -13,12 +13,12 @@ import (
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	healthy := func(code int, want string) {
+	awaitHealth := func(code int, want string) {
 		t.Helper()
 		var out []byte
 		var got int
-		err := localcluster.Poll(within(t, time.Minute), 100*time.Millisecond, "health is as it should be", func() bool {
-			cmd := exec.CommandContext(within(t, time.Minute), binary, "cluster", "health", "--masters", strings.Join(c.Addrs(), ","))
+		err := localcluster.Poll(withTimeout(t, time.Minute), 100*time.Millisecond, "health is as it should be", func() bool {
+			cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "cluster", "health", "--masters", strings.Join(c.Addrs(), ","))
 			out, _ = cmd.CombinedOutput()
 			got = cmd.ProcessState.ExitCode()
 			return got == code && strings.Contains(string(out), want)
@@ -27,16 +27,16 @@ func TestHealth(t *testing.T) {
 			t.Fatalf("%v: exit code %d, want %d and %q in:\n%s", err, got, code, want, out)
 		}
 	}
-	healthy(0, "healthy: 3 masters")
-	followers, err := c.Followers(within(t, time.Minute))
+	awaitHealth(0, "healthy: 3 masters")
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
 	dead := followers[0]
 	must(t, dead.Kill())
-	healthy(1, "problem  quorum: "+dead.Name+" does not answer the leader: the cluster cannot survive another failure")
+	awaitHealth(1, "problem  quorum: "+dead.Name+" does not answer the leader: the cluster cannot survive another failure")
 	must(t, followers[1].Kill())
-	healthy(7, "problem  quorum: there is no leader: 1 of 3 masters respond")
+	awaitHealth(7, "problem  quorum: there is no leader: 1 of 3 masters respond")
 	must(t, dead.Start())
-	healthy(1, followers[1].Name)
+	awaitHealth(1, followers[1].Name)
 	must(t, followers[1].Start())
-	healthy(0, "healthy: 3 masters")
+	awaitHealth(0, "healthy: 3 masters")
 }

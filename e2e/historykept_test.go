@@ -15,8 +15,8 @@ import (
 // TestHistoryOutlivesItsMasters replaces every master in turn, and then restores the cluster from S3.
 func TestHistoryOutlivesItsMasters(t *testing.T) {
 	t.Parallel()
-	access, ctx := startS3(t), within(t, 10*time.Minute)
-	flags := slices.Concat(access, []string{"--backup-store", drillStore, "--backup-log-interval", "200ms"})
+	s3Flags, ctx := startS3(t), withTimeout(t, 10*time.Minute)
+	flags := slices.Concat(s3Flags, []string{"--backup-store", drillStoreURL, "--backup-log-interval", "200ms"})
 	c := newCluster(t, flags...)
 	try := func(line string, more ...string) (string, error) {
 		out, err := exec.CommandContext(ctx, binary, slices.Concat(strings.Fields(line), []string{"--masters", strings.Join(c.Addrs(), ",")}, more)...).CombinedOutput()
@@ -33,7 +33,7 @@ func TestHistoryOutlivesItsMasters(t *testing.T) {
 	healthy := func() {
 		t.Helper()
 		var out string
-		if err := localcluster.Poll(within(t, 2*time.Minute), 100*time.Millisecond, "the cluster is healthy", func() bool {
+		if err := localcluster.Poll(withTimeout(t, 2*time.Minute), 100*time.Millisecond, "the cluster is healthy", func() bool {
 			var err error
 			out, err = try("cluster health")
 			return err == nil
@@ -72,14 +72,14 @@ func TestHistoryOutlivesItsMasters(t *testing.T) {
 	want = history("oldest")
 	must(t, localcluster.Poll(ctx, 200*time.Millisecond, "the store has the deletion", func() bool {
 		do("submit --queue marker --kind x")
-		out, err := exec.CommandContext(ctx, binary, append([]string{"snapshot", "verify", "-o", "jsonl", "--store", drillStore}, access...)...).Output()
+		out, err := exec.CommandContext(ctx, binary, append([]string{"snapshot", "verify", "-o", "jsonl", "--store", drillStoreURL}, s3Flags...)...).Output()
 		return err == nil && strings.Contains(string(out), `"queues":3`)
 	}))
 	for _, m := range c.Masters() {
 		must(t, m.Stop())
 	}
 	c = newCluster(t, append(flags, "--await-restore")...)
-	do("snapshot restore --store "+drillStore, access...)
+	do("snapshot restore --store "+drillStoreURL, s3Flags...)
 	healthy()
 	if diff := cmp.Diff(want, history("before-restore")); diff != "" {
 		t.Errorf("after the restore (-want +got):\n%.2000s", diff)

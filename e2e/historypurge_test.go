@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// storedHistory returns the bytes of a backup store's history files, with those of the zstd frames in them.
-func storedHistory(t *testing.T, store string) string {
+// readStoredHistory returns the bytes of a backup store's history files, with those of the zstd frames in them.
+func readStoredHistory(t *testing.T, store string) string {
 	paths, err := filepath.Glob(filepath.Join(store, "*_history", "*.history"))
 	must(t, err)
 	frames, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
@@ -36,9 +36,9 @@ func storedHistory(t *testing.T, store string) string {
 	return all.String()
 }
 
-func TestDeletedTasksLeaveTheStoredHistory(t *testing.T) {
+func TestDeletedTasksArePurgedFromStoredHistory(t *testing.T) {
 	t.Parallel()
-	store, ctx := t.TempDir(), within(t, 5*time.Minute)
+	store, ctx := t.TempDir(), withTimeout(t, 5*time.Minute)
 	c := newCluster(t, "--backup-store", store, "--backup-log-interval", "200ms", "--backup-interval", "1s", "--backup-retention", "1s")
 	do := func(line string, more ...string) {
 		t.Helper()
@@ -49,10 +49,10 @@ func TestDeletedTasksLeaveTheStoredHistory(t *testing.T) {
 	}
 	has := func(want bool, owners ...string) bool {
 		do("submit --queue marker --kind x") // an idle cluster takes no backups
-		all := storedHistory(t, store)
+		all := readStoredHistory(t, store)
 		for _, owner := range owners {
-			for _, place := range []string{"payload", "large", "output", "reason"} {
-				if strings.Contains(all, place+"-of-"+owner) != want {
+			for _, field := range []string{"payload", "large", "output", "reason"} {
+				if strings.Contains(all, field+"-of-"+owner) != want {
 					return false
 				}
 			}

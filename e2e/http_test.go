@@ -16,17 +16,17 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// answer is a master's answer over HTTP.
-type answer struct {
+// jsonResponse is a master's answer over HTTP.
+type jsonResponse struct {
 	status int
 	header http.Header
 	body   map[string]any
 }
 
-func (a *answer) text(name string) string { s, _ := a.body[name].(string); return s }
+func (r *jsonResponse) stringField(name string) string { s, _ := r.body[name].(string); return s }
 
-// ask makes one request. header is NAME, VALUE, ….
-func ask(ctx context.Context, method, url, body string, header ...string) (*answer, error) {
+// doHTTP makes one request. header is NAME, VALUE, ….
+func doHTTP(ctx context.Context, method, url, body string, header ...string) (*jsonResponse, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -46,14 +46,14 @@ func ask(ctx context.Context, method, url, body string, header ...string) (*answ
 	if err != nil {
 		return nil, err
 	}
-	a := &answer{status: resp.StatusCode, header: resp.Header}
+	a := &jsonResponse{status: resp.StatusCode, header: resp.Header}
 	return a, json.Unmarshal(text, &a.body)
 }
 
-// mustAsk wants an answer with that status.
-func mustAsk(t testing.TB, status int, method, url, body string, header ...string) *answer {
+// mustHTTP wants an answer with that status.
+func mustHTTP(t testing.TB, status int, method, url, body string, header ...string) *jsonResponse {
 	t.Helper()
-	a, err := ask(within(t, time.Minute), method, url, body, header...)
+	a, err := doHTTP(withTimeout(t, time.Minute), method, url, body, header...)
 	must(t, err)
 	if a.status != status {
 		t.Fatalf("%s %s: got %d, want %d: %v", method, url, a.status, status, a.body)
@@ -64,13 +64,13 @@ func mustAsk(t testing.TB, status int, method, url, body string, header ...strin
 // submitOverHTTP submits with an Idempotency-Key and repeats until a master answers.
 func submitOverHTTP(t *testing.T, masters []*localcluster.Master, i int, body string) string {
 	t.Helper()
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	for n := i; ; n++ {
 		m := masters[n%len(masters)]
-		a, err := ask(ctx, "POST", "http://"+m.HTTP+"/tasks", body, "Idempotency-Key", fmt.Sprintf("key-%d", i))
+		a, err := doHTTP(ctx, "POST", "http://"+m.HTTP+"/tasks", body, "Idempotency-Key", fmt.Sprintf("key-%d", i))
 		switch {
 		case err == nil && (a.status == 201 || a.status == 200):
-			return a.text("id")
+			return a.stringField("id")
 		case err == nil && a.status < 500:
 			t.Fatalf("submit %d: %d %v", i, a.status, a.body)
 		case ctx.Err() != nil:
@@ -84,11 +84,11 @@ func submitOverHTTP(t *testing.T, masters []*localcluster.Master, i int, body st
 func TestPythonWorker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
-	args := []string{filepath.Join(repository, "examples", "python", "worker.py"), "py", leader.HTTP}
+	args := []string{filepath.Join(repoRoot, "examples", "python", "worker.py"), "py", leader.HTTP}
 	for _, f := range followers {
 		args = append(args, f.HTTP)
 	}
@@ -110,19 +110,19 @@ func TestPythonWorker(t *testing.T) {
 	}
 	url := "http://" + followers[0].HTTP
 	for i, id := range ids {
-		var got *answer
-		must(t, localcluster.Poll(within(t, time.Minute), 10*time.Millisecond, "task "+id+" has ended", func() bool {
-			got, err = ask(t.Context(), "GET", url+"/tasks/"+id, "", "Prefer", "wait=20")
-			return err == nil && got.status == 200 && got.text("state") == "SUCCEEDED"
+		var got *jsonResponse
+		must(t, localcluster.Poll(withTimeout(t, time.Minute), 10*time.Millisecond, "task "+id+" has ended", func() bool {
+			got, err = doHTTP(t.Context(), "GET", url+"/tasks/"+id, "", "Prefer", "wait=20")
+			return err == nil && got.status == 200 && got.stringField("state") == "SUCCEEDED"
 		}))
 		want := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "TASK %d", i))
-		if got.text("result") != want || got.body["attempts"] != 1.0 {
+		if got.stringField("result") != want || got.body["attempts"] != 1.0 {
 			t.Errorf("task %s: got %v", id, got.body)
 		}
 	}
 	must(t, leader.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
-	_, _, err = c.Digest(within(t, time.Minute))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
+	_, _, err = c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }
 
@@ -131,43 +131,43 @@ func TestPythonWorker(t *testing.T) {
 func TestFollowerHTTP(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
 	url := "http://" + followers[0].HTTP
-	at := "http://" + leader.HTTP
+	leaderURL := "http://" + leader.HTTP
 
-	a := mustAsk(t, 201, "POST", url+"/tasks", `{"cmd": "touch test.txt"}`)
-	if got := a.header.Get("Taskraft-Leader"); got != at {
-		t.Errorf("Taskraft-Leader %q, want %q", got, at)
+	a := mustHTTP(t, 201, "POST", url+"/tasks", `{"cmd": "touch test.txt"}`)
+	if got := a.header.Get("Taskraft-Leader"); got != leaderURL {
+		t.Errorf("Taskraft-Leader %q, want %q", got, leaderURL)
 	}
-	mustAsk(t, 200, "GET", url+"/tasks/"+a.text("id"), "")
-	mustAsk(t, 200, "GET", url+"/v1/tasks/"+a.text("id")+"?consistency=stale&min_index="+a.header.Get("Taskraft-Index"), "")
-	mustAsk(t, 200, "POST", url+"/v1/tasks/"+a.text("id")+":cancel", `{"reason": "F11"}`, "Origin", url)
-	if got := mustAsk(t, 307, "POST", url+"/v1/tasks?redirect=1", `{}`); got.header.Get("Location") != at+"/v1/tasks" {
-		t.Errorf("Location %q, want %s/v1/tasks", got.header.Get("Location"), at)
+	mustHTTP(t, 200, "GET", url+"/tasks/"+a.stringField("id"), "")
+	mustHTTP(t, 200, "GET", url+"/v1/tasks/"+a.stringField("id")+"?consistency=stale&min_index="+a.header.Get("Taskraft-Index"), "")
+	mustHTTP(t, 200, "POST", url+"/v1/tasks/"+a.stringField("id")+":cancel", `{"reason": "F11"}`, "Origin", url)
+	if got := mustHTTP(t, 307, "POST", url+"/v1/tasks?redirect=1", `{}`); got.header.Get("Location") != leaderURL+"/v1/tasks" {
+		t.Errorf("Location %q, want %s/v1/tasks", got.header.Get("Location"), leaderURL)
 	}
-	mustAsk(t, 200, "GET", url+"/readyz", "")
+	mustHTTP(t, 200, "GET", url+"/readyz", "")
 
 	must(t, leader.Kill())
 	must(t, followers[1].Kill())
-	mustAsk(t, 200, "GET", url+"/livez", "")
-	must(t, localcluster.Poll(within(t, time.Minute), pollEvery, "a master alone is not ready", func() bool {
-		got, err := ask(t.Context(), "GET", url+"/readyz", "")
+	mustHTTP(t, 200, "GET", url+"/livez", "")
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), pollInterval, "a master alone is not ready", func() bool {
+		got, err := doHTTP(t.Context(), "GET", url+"/readyz", "")
 		return err == nil && got.status == 503 && strings.Contains(fmt.Sprint(got.body["checks"]), "no leader is known")
 	}))
-	got := mustAsk(t, 503, "POST", url+"/tasks", `{}`)
-	if got.header.Get("Retry-After") == "" || got.text("reason") != "NO_LEADER" {
+	got := mustHTTP(t, 503, "POST", url+"/tasks", `{}`)
+	if got.header.Get("Retry-After") == "" || got.stringField("reason") != "NO_LEADER" {
 		t.Errorf("without a leader: %v %v", got.header, got.body)
 	}
-	mustAsk(t, 200, "GET", url+"/v1/tasks?consistency=stale", "")
+	mustHTTP(t, 200, "GET", url+"/v1/tasks?consistency=stale", "")
 
 	must(t, leader.Start())
-	must(t, localcluster.Poll(within(t, time.Minute), pollEvery, "two masters accept", func() bool {
-		got, err := ask(t.Context(), "POST", "http://"+leader.HTTP+"/tasks", `{}`)
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), pollInterval, "two masters accept", func() bool {
+		got, err := doHTTP(t.Context(), "POST", "http://"+leader.HTTP+"/tasks", `{}`)
 		return err == nil && got.status == 201
 	}))
 }
 
-const pollEvery = 20 * time.Millisecond
+const pollInterval = 20 * time.Millisecond

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// released is the version under which the tests publish the module.
-const released = "v0.0.1"
+// publishedVersion is the version under which the tests publish the module.
+const publishedVersion = "v0.0.1"
 
 // TestInstallFromAProxy: whoever has only Go installs the binary, which knows its version and runs a
 // task, and tests a program of another module against a master.
@@ -18,11 +18,11 @@ func TestInstallFromAProxy(t *testing.T) {
 		t.Skip("too slow for -short: compiles the module once more")
 	}
 	dir := t.TempDir()
-	env := append(os.Environ(), "GOPROXY="+proxy(t, dir), "GOMODCACHE="+filepath.Join(dir, "modules"), "GOBIN="+dir,
+	env := append(os.Environ(), "GOPROXY="+publishToModuleProxy(t, dir), "GOMODCACHE="+filepath.Join(dir, "modules"), "GOBIN="+dir,
 		"GOFLAGS=-trimpath -modcacherw", "GOSUMDB=off", "CGO_ENABLED=0", "GOWORK=off")
 	const module = "github.com/taskraft/taskraft"
-	runIn(t, dir, env, "go", "install", "-ldflags", "-s -w", module+"/cmd/taskraft@"+released)
-	if out := runIn(t, dir, env, filepath.Join(dir, "taskraft"), "version"); !strings.HasPrefix(out, "taskraft "+released+" ") {
+	runInDir(t, dir, env, "go", "install", "-ldflags", "-s -w", module+"/cmd/taskraft@"+publishedVersion)
+	if out := runInDir(t, dir, env, filepath.Join(dir, "taskraft"), "version"); !strings.HasPrefix(out, "taskraft "+publishedVersion+" ") {
 		t.Errorf("the installed binary says %q", out)
 	}
 
@@ -31,7 +31,7 @@ func TestInstallFromAProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for from, to := range map[string]string{"tasktest/example_test.go": "greet_test.go", "go.sum": "go.sum"} {
-		data, err := os.ReadFile(filepath.Join(repository, from))
+		data, err := os.ReadFile(filepath.Join(repoRoot, from))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(program, to), data, 0o600)
 		}
@@ -39,41 +39,41 @@ func TestInstallFromAProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	runIn(t, program, env, "go", "mod", "init", "example.org/program")
-	runIn(t, program, env, "go", "get", "-t", module+"@"+released)
-	runIn(t, program, env, "go", "mod", "tidy")
-	runIn(t, program, env, "go", "test", "./...")
+	runInDir(t, program, env, "go", "mod", "init", "example.org/program")
+	runInDir(t, program, env, "go", "get", "-t", module+"@"+publishedVersion)
+	runInDir(t, program, env, "go", "mod", "tidy")
+	runInDir(t, program, env, "go", "test", "./...")
 }
 
-// proxy publishes the commit that is checked out, as a file tree, and returns a value for GOPROXY.
+// publishToModuleProxy publishes the commit that is checked out, as a file tree, and returns a value for GOPROXY.
 // Other modules come from this machine's cache, or else from its usual proxy: `go mod tidy` reads
 // go.mod files that no build needs, so the cache may lack them.
-func proxy(t *testing.T, dir string) string {
+func publishToModuleProxy(t *testing.T, dir string) string {
 	t.Helper()
 	const path = "github.com/taskraft/taskraft"
-	at := filepath.Join(dir, "proxy", path, "@v")
-	if err := os.MkdirAll(at, 0o700); err != nil {
+	versionDir := filepath.Join(dir, "proxy", path, "@v")
+	if err := os.MkdirAll(versionDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	mod, err := os.ReadFile(filepath.Join(repository, "go.mod"))
+	mod, err := os.ReadFile(filepath.Join(repoRoot, "go.mod"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"list": released + "\n", released + ".info": `{"Version": "` + released + `"}`, released + ".mod": string(mod)} {
-		if err := os.WriteFile(filepath.Join(at, name), []byte(text), 0o600); err != nil {
+	for name, text := range map[string]string{"list": publishedVersion + "\n", publishedVersion + ".info": `{"Version": "` + publishedVersion + `"}`, publishedVersion + ".mod": string(mod)} {
+		if err := os.WriteFile(filepath.Join(versionDir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// Modules of their own are no part of it.
-	runIn(t, repository, os.Environ(), "git", "archive", "--format=zip", "--prefix="+path+"@"+released+"/",
-		"-o", filepath.Join(at, released+".zip"), "HEAD", ":!bench", ":!tools", ":!outbox/taskraft-outbox")
-	cache := strings.TrimSpace(runIn(t, repository, os.Environ(), "go", "env", "GOMODCACHE"))
-	usual := strings.TrimSpace(runIn(t, repository, os.Environ(), "go", "env", "GOPROXY"))
-	return "file://" + filepath.Join(dir, "proxy") + ",file://" + filepath.Join(cache, "cache", "download") + "," + usual
+	runInDir(t, repoRoot, os.Environ(), "git", "archive", "--format=zip", "--prefix="+path+"@"+publishedVersion+"/",
+		"-o", filepath.Join(versionDir, publishedVersion+".zip"), "HEAD", ":!bench", ":!tools", ":!outbox/taskraft-outbox")
+	cache := strings.TrimSpace(runInDir(t, repoRoot, os.Environ(), "go", "env", "GOMODCACHE"))
+	upstream := strings.TrimSpace(runInDir(t, repoRoot, os.Environ(), "go", "env", "GOPROXY"))
+	return "file://" + filepath.Join(dir, "proxy") + ",file://" + filepath.Join(cache, "cache", "download") + "," + upstream
 }
 
-// runIn runs a program and returns what it prints.
-func runIn(t *testing.T, dir string, env []string, name string, args ...string) string {
+// runInDir runs a program and returns what it prints.
+func runInDir(t *testing.T, dir string, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Dir, cmd.Env = dir, env

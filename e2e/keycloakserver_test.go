@@ -17,17 +17,17 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// keycloak is a real Keycloak on loopback, with the realm of testdata/keycloak-realm.json.
-type keycloak struct {
+// keycloakServer is a real Keycloak on loopback, with the realm of testdata/keycloak-realm.json.
+type keycloakServer struct {
 	*localcluster.Process
 	url, caFile, adminPassword string
 	client                     *http.Client
 }
 
-// needKeycloak returns the directory of the installation, or skips the test.
-func needKeycloak(t *testing.T) string {
+// requireKeycloak returns the directory of the installation, or skips the test.
+func requireKeycloak(t *testing.T) string {
 	t.Helper()
-	dir, err := filepath.EvalSymlinks(filepath.Join(repository, ".tools", "keycloak"))
+	dir, err := filepath.EvalSymlinks(filepath.Join(repoRoot, ".tools", "keycloak"))
 	if err != nil {
 		t.Skip("needs Keycloak: scripts/install-tools.sh keycloak")
 	}
@@ -35,24 +35,24 @@ func needKeycloak(t *testing.T) string {
 }
 
 // startKeycloak starts Keycloak with the TLS certificate of a test server, and waits until it serves the realm.
-func startKeycloak(t *testing.T, certified *httptest.Server, redirectURL, clientSecret string) *keycloak {
+func startKeycloak(t *testing.T, certSource *httptest.Server, redirectURL, clientSecret string) *keycloakServer {
 	t.Helper()
 	home := t.TempDir()
-	must(t, os.Symlink(filepath.Join(needKeycloak(t), "lib"), filepath.Join(home, "lib")))
+	must(t, os.Symlink(filepath.Join(requireKeycloak(t), "lib"), filepath.Join(home, "lib")))
 	write := func(name string, content []byte) string {
 		file := filepath.Join(home, name)
 		must(t, os.MkdirAll(filepath.Dir(file), 0o700))
 		must(t, os.WriteFile(file, content, 0o600))
 		return file
 	}
-	key, err := x509.MarshalPKCS8PrivateKey(certified.TLS.Certificates[0].PrivateKey)
+	key, err := x509.MarshalPKCS8PrivateKey(certSource.TLS.Certificates[0].PrivateKey)
 	must(t, err)
 	address, err := localcluster.FreeAddress()
 	must(t, err)
 	host, port, _ := strings.Cut(address, ":")
-	k := &keycloak{url: "https://" + address, adminPassword: rand.Text(), client: certified.Client()}
-	k.caFile = write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certified.Certificate().Raw}))
-	write("data/import/shop-realm.json", []byte(read(t, "testdata/keycloak-realm.json")))
+	k := &keycloakServer{url: "https://" + address, adminPassword: rand.Text(), client: certSource.Client()}
+	k.caFile = write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certSource.Certificate().Raw}))
+	write("data/import/shop-realm.json", []byte(mustReadFile(t, "testdata/keycloak-realm.json")))
 
 	// Unlike kc.sh, this keeps the data out of the installation, and leaves no child process behind when it is killed.
 	k.Process, err = localcluster.Start(localcluster.Spec{
@@ -76,7 +76,7 @@ func startKeycloak(t *testing.T, certified *httptest.Server, redirectURL, client
 			t.Log(k.LogTail(4 << 10))
 		}
 	})
-	must(t, localcluster.Poll(within(t, 10*time.Minute), time.Second, "Keycloak serves the realm", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, 10*time.Minute), time.Second, "Keycloak serves the realm", func() bool {
 		if !k.Running() {
 			t.Fatal("Keycloak has exited:", k.Exit())
 		}
@@ -87,7 +87,7 @@ func startKeycloak(t *testing.T, certified *httptest.Server, redirectURL, client
 }
 
 // rotateKey adds a key with a higher priority, with which the realm signs from now on.
-func (k *keycloak) rotateKey(t *testing.T) {
+func (k *keycloakServer) rotateKey(t *testing.T) {
 	t.Helper()
 	login, err := k.client.PostForm(k.url+"/realms/master/protocol/openid-connect/token",
 		url.Values{"grant_type": {"password"}, "client_id": {"admin-cli"}, "username": {"admin"}, "password": {k.adminPassword}})

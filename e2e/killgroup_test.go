@@ -18,7 +18,7 @@ import (
 func TestCancelKillsTheProcessGroup(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	startWorker(t, c, "w1", c.Addrs())
 	cl := newClient(t, c.Addrs())
 	pids := filepath.Join(c.Dir(), "pids")
@@ -27,7 +27,7 @@ sh -c 'trap "" TERM; echo $$ >> %[1]s; while :; do sleep 1; done' &
 sh -c 'echo $$ >> %[1]s; exec sleep 1000' &
 echo $$ >> %[1]s
 while :; do sleep 1; done`, pids)
-	task := program(t, "default", script)
+	task := shellTask(t, "default", script)
 	task.Timeout = time.Minute
 	r, err := cl.Submit(ctx, task)
 	must(t, err)
@@ -43,7 +43,7 @@ while :; do sleep 1; done`, pids)
 		return len(group) == 3
 	}))
 	for _, pid := range group {
-		if !runs(pid) {
+		if !isProcessRunning(pid) {
 			t.Fatalf("process %d does not run", pid)
 		}
 	}
@@ -58,14 +58,14 @@ while :; do sleep 1; done`, pids)
 		t.Errorf("the task is %v, %q", got.GetState(), got.GetReason())
 	}
 	for _, pid := range group {
-		if runs(pid) {
+		if isProcessRunning(pid) {
 			t.Errorf("process %d outlives its task", pid)
 		}
 	}
 }
 
-// runs reports whether a process runs; one that only waits to be buried does not.
-func runs(pid int) bool {
+// isProcessRunning reports whether a process runs; one that only waits to be buried does not.
+func isProcessRunning(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false
@@ -74,16 +74,16 @@ func runs(pid int) bool {
 	return !strings.HasPrefix(state, "Z")
 }
 
-// TestMastersEndWithTheirParent: nothing of taskraft dev outlives its hard end.
-func TestMastersEndWithTheirParent(t *testing.T) {
+// TestMastersExitWhenDevIsKilled: nothing of taskraft dev outlives its hard end.
+func TestMastersExitWhenDevIsKilled(t *testing.T) {
 	dir := t.TempDir()
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	for range 3 { // it would depend on threads
 		dev, err := localcluster.Start(localcluster.Spec{
-			Name: "dev", Path: binary, Args: []string{"dev", "--masters", "3", "--workers", "0", "--keep", dir}, Log: filepath.Join(scratch, "dev.log"),
+			Name: "dev", Path: binary, Args: []string{"dev", "--masters", "3", "--workers", "0", "--keep", dir}, Log: filepath.Join(scratchDir, "dev.log"),
 		})
 		must(t, err)
-		masters := func() (n int) {
+		countMasters := func() (n int) {
 			lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 			for _, line := range lines {
 				if text, _ := os.ReadFile(line); strings.Contains(string(text), "\x00master\x00") && strings.Contains(string(text), dir) {
@@ -92,8 +92,8 @@ func TestMastersEndWithTheirParent(t *testing.T) {
 			}
 			return n
 		}
-		must(t, localcluster.Poll(ctx, 10*time.Millisecond, "three masters", func() bool { return masters() == 3 && strings.Contains(dev.LogTail(4<<10), "submit") }))
+		must(t, localcluster.Poll(ctx, 10*time.Millisecond, "three masters", func() bool { return countMasters() == 3 && strings.Contains(dev.LogTail(4<<10), "submit") }))
 		must(t, dev.Kill())
-		must(t, localcluster.Poll(ctx, 10*time.Millisecond, "no masters", func() bool { return masters() == 0 }))
+		must(t, localcluster.Poll(ctx, 10*time.Millisecond, "no masters", func() bool { return countMasters() == 0 }))
 	}
 }

@@ -18,7 +18,7 @@ func TestLargeValuesInTheCLI(t *testing.T) {
 	}))
 	defer echo.Close()
 	startWorker(t, c, "w1", c.Addrs(), "--post", echo.URL)
-	_, sh := runDirectory(t, c)
+	_, sh := newRunDir(t, c)
 	sh(`set -exo pipefail; head -c 16777216 /dev/urandom > big; seq 100000 > text
 		id=$(taskraft submit --kind echo --payload-file - < big)
 		taskraft task result $id | cmp - big
@@ -35,6 +35,6 @@ func TestLargeValuesInTheCLI(t *testing.T) {
 		taskraft task get $id -o json > archived; grep -q '"archived"' archived; test $(wc -c < archived) -gt 22000000
 		taskraft task retry $id --to-queue default >&2; taskraft task result $id | cmp - big
 		taskraft run --stdin cat < text | cmp - text
-		taskraft run --env PATH --max-attempts 2 'taskraft step once -- sh -c "cat text; mv text gone" && test $TASKRAFT_ATTEMPT = 2' | cmp - <(seq 100000)`).want(t, 0, "2\n")
-	sh(`echo >> big; taskraft submit --kind echo --payload-file big`).want(t, 2, "", "16MiB")
+		taskraft run --env PATH --max-attempts 2 'taskraft step once -- sh -c "cat text; mv text gone" && test $TASKRAFT_ATTEMPT = 2' | cmp - <(seq 100000)`).expectExit(t, 0, "2\n")
+	sh(`echo >> big; taskraft submit --kind echo --payload-file big`).expectExit(t, 2, "", "16MiB")
 }

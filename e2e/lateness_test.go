@@ -11,111 +11,111 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const overrun = 3 * time.Second // the timeout of every task here
+const lateTaskTimeout = 3 * time.Second // the timeout of every task here
 
-// lesson is the classic one of master and worker: five tasks, two workers that
+// lateWorkerScenario is the classic one of master and worker: five tasks, two workers that
 // pull, and w01 overruns the timeout on task 3.
-type lesson struct {
-	t        *testing.T
-	client   *client.Client
-	w01, w02 *puller
-	ids      []uint64
-	third    *taskraftv1.Assignment // held by w01
+type lateWorkerScenario struct {
+	t              *testing.T
+	client         *client.Client
+	w01, w02       *pullWorker
+	ids            []uint64
+	lateAssignment *taskraftv1.Assignment // held by w01
 }
 
-// newLesson plays up to the point where w01 holds task 3 and w02 has completed
+// newLateWorkerScenario plays up to the point where w01 holds task 3 and w02 has completed
 // all others.
-func newLesson(t *testing.T, c *localcluster.Cluster, queue string, backoff time.Duration) *lesson {
+func newLateWorkerScenario(t *testing.T, c *localcluster.Cluster, queue string, backoff time.Duration) *lateWorkerScenario {
 	t.Helper()
-	l := &lesson{t: t, client: newClient(t, c.Addrs()), w01: newPuller(t, c, queue+"-w01", queue), w02: newPuller(t, c, queue+"-w02", queue)}
+	s := &lateWorkerScenario{t: t, client: newClient(t, c.Addrs()), w01: newPullWorker(t, c, queue+"-w01", queue), w02: newPullWorker(t, c, queue+"-w02", queue)}
 	for n := 1; n <= 5; n++ {
-		receipt, err := l.client.Submit(within(t, time.Minute), client.Task{
-			Queue: queue, Kind: "lesson", Payload: fmt.Appendf(nil, "%d", n), Timeout: overrun, BackoffBase: backoff, BackoffMax: backoff,
+		receipt, err := s.client.Submit(withTimeout(t, time.Minute), client.Task{
+			Queue: queue, Kind: "lesson", Payload: fmt.Appendf(nil, "%d", n), Timeout: lateTaskTimeout, BackoffBase: backoff, BackoffMax: backoff,
 		})
 		must(t, err)
-		l.ids = append(l.ids, receipt.ID)
+		s.ids = append(s.ids, receipt.ID)
 	}
 	for n := 1; n <= 5; n++ {
-		w := l.w02
+		w := s.w02
 		if n == 3 {
-			w = l.w01
+			w = s.w01
 		}
-		a := w.take()
-		if a.GetTask() != l.ids[n-1] || string(a.GetPayload()) != fmt.Sprint(n) {
-			t.Fatal(invariant.Violation("S9", "%s got task %d %q, want task %d: the order of submits", w.id, a.GetTask(), a.GetPayload(), l.ids[n-1]))
+		a := w.mustRequest()
+		if a.GetTask() != s.ids[n-1] || string(a.GetPayload()) != fmt.Sprint(n) {
+			t.Fatal(invariant.Violation("S9", "%s got task %d %q, want task %d: the order of submits", w.id, a.GetTask(), a.GetPayload(), s.ids[n-1]))
 		}
 		if n == 3 {
-			l.third = a
+			s.lateAssignment = a
 			continue
 		}
-		expect(t, fmt.Sprintf("%s completes task %d", w.id, n), w.complete(a, "ok"), taskraftv1.Outcome_ACCEPTED)
+		expectOutcome(t, fmt.Sprintf("%s completes task %d", w.id, n), w.complete(a, "ok"), taskraftv1.Outcome_ACCEPTED)
 	}
-	return l
+	return s
 }
 
-// end checks that task 3 has w02's result, that w01's is kept aside, and that both
+// checkFinalState checks that task 3 has w02's result, that w01's is kept aside, and that both
 // workers learn that nothing is left.
-func (l *lesson) end() {
-	l.t.Helper()
-	task, err := l.client.Wait(within(l.t, time.Minute), l.ids[2])
-	must(l.t, err)
+func (s *lateWorkerScenario) checkFinalState() {
+	s.t.Helper()
+	task, err := s.client.Wait(withTimeout(s.t, time.Minute), s.ids[2])
+	must(s.t, err)
 	if task.GetState() != taskraftv1.TaskState_SUCCEEDED || string(task.GetResult()) != "in time" {
-		l.t.Error(invariant.Violation("S5", "task 3 is %v with %q, want SUCCEEDED with w02's result", task.GetState(), task.GetResult()))
+		s.t.Error(invariant.Violation("S5", "task 3 is %v with %q, want SUCCEEDED with w02's result", task.GetState(), task.GetResult()))
 	}
 	if task.GetFailures() != 1 || len(task.GetEnded()) == 0 || task.GetEnded()[0].GetCause() != "timed_out" {
-		l.t.Errorf("task 3 has %d failures and attempts %v, want one that timed out", task.GetFailures(), task.GetEnded())
+		s.t.Errorf("task 3 has %d failures and attempts %v, want one that timed out", task.GetFailures(), task.GetEnded())
 	}
 	if len(task.GetSuperseded()) == 0 || string(task.GetSuperseded()[0].GetResult()) != "too late" {
-		l.t.Errorf("superseded results %v, want w01's", task.GetSuperseded())
+		s.t.Errorf("superseded results %v, want w01's", task.GetSuperseded())
 	}
-	for _, w := range []*puller{l.w01, l.w02} {
+	for _, w := range []*pullWorker{s.w01, s.w02} {
 		if a := w.request(); a != nil {
-			l.t.Errorf("%s got task %d after the last", w.id, a.GetTask())
+			s.t.Errorf("%s got task %d after the last", w.id, a.GetTask())
 		}
 	}
 }
 
-// TestLateness shows the three answers to a submission that comes too late.
-func TestLateness(t *testing.T) {
+// TestLateCompletionOutcomes shows the three answers to a submission that comes too late.
+func TestLateCompletionOutcomes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	t.Run("waiting to be assigned again", func(t *testing.T) {
 		t.Parallel()
-		l := newLesson(t, c, "waiting", 3*time.Second)
-		l.overrun(taskraftv1.TaskState_STOPPING)
-		expect(t, "w01 is late, nobody else has it", l.w01.complete(l.third, "too late"), taskraftv1.Outcome_STALE_TIMED_OUT)
-		again := l.w02.take()
-		expect(t, "w02 completes task 3", l.w02.complete(again, "in time"), taskraftv1.Outcome_ACCEPTED)
-		l.end()
+		s := newLateWorkerScenario(t, c, "waiting", 3*time.Second)
+		s.awaitTimeout(taskraftv1.TaskState_STOPPING)
+		expectOutcome(t, "w01 is late, nobody else has it", s.w01.complete(s.lateAssignment, "too late"), taskraftv1.Outcome_STALE_TIMED_OUT)
+		secondAttempt := s.w02.mustRequest()
+		expectOutcome(t, "w02 completes task 3", s.w02.complete(secondAttempt, "in time"), taskraftv1.Outcome_ACCEPTED)
+		s.checkFinalState()
 	})
 	t.Run("another attempt runs", func(t *testing.T) {
 		t.Parallel()
-		l := newLesson(t, c, "reassigned", 100*time.Millisecond)
-		again := l.w02.take() // once the grace for w01 to confirm its stop is over
-		expect(t, "w01 is late, w02 works on it", l.w01.complete(l.third, "too late"), taskraftv1.Outcome_STALE_REASSIGNED)
-		expect(t, "w02 completes task 3", l.w02.complete(again, "in time"), taskraftv1.Outcome_ACCEPTED)
-		l.end()
+		s := newLateWorkerScenario(t, c, "reassigned", 100*time.Millisecond)
+		secondAttempt := s.w02.mustRequest() // once the grace for w01 to confirm its stop is over
+		expectOutcome(t, "w01 is late, w02 works on it", s.w01.complete(s.lateAssignment, "too late"), taskraftv1.Outcome_STALE_REASSIGNED)
+		expectOutcome(t, "w02 completes task 3", s.w02.complete(secondAttempt, "in time"), taskraftv1.Outcome_ACCEPTED)
+		s.checkFinalState()
 	})
 	t.Run("someone else finished it", func(t *testing.T) {
 		t.Parallel()
-		l := newLesson(t, c, "finished", 100*time.Millisecond)
-		again := l.w02.take()
-		if again.GetTask() != l.third.GetTask() || again.GetFence() <= l.third.GetFence() || again.GetAttempt() != 2 {
-			t.Errorf("w02 got %v, want attempt 2 of task %d above fence %d", again, l.third.GetTask(), l.third.GetFence())
+		s := newLateWorkerScenario(t, c, "finished", 100*time.Millisecond)
+		secondAttempt := s.w02.mustRequest()
+		if secondAttempt.GetTask() != s.lateAssignment.GetTask() || secondAttempt.GetFence() <= s.lateAssignment.GetFence() || secondAttempt.GetAttempt() != 2 {
+			t.Errorf("w02 got %v, want attempt 2 of task %d above fence %d", secondAttempt, s.lateAssignment.GetTask(), s.lateAssignment.GetFence())
 		}
-		expect(t, "w02 completes task 3", l.w02.complete(again, "in time"), taskraftv1.Outcome_ACCEPTED)
-		expect(t, "w01 is late, w02 has finished", l.w01.complete(l.third, "too late"), taskraftv1.Outcome_ALREADY_TERMINAL)
-		l.end()
+		expectOutcome(t, "w02 completes task 3", s.w02.complete(secondAttempt, "in time"), taskraftv1.Outcome_ACCEPTED)
+		expectOutcome(t, "w01 is late, w02 has finished", s.w01.complete(s.lateAssignment, "too late"), taskraftv1.Outcome_ALREADY_TERMINAL)
+		s.checkFinalState()
 	})
 }
 
-// overrun waits until task 3 has left RUNNING because of its timeout.
-func (l *lesson) overrun(want taskraftv1.TaskState) {
-	l.t.Helper()
-	ctx := within(l.t, time.Minute)
-	must(l.t, localcluster.Poll(ctx, 10*time.Millisecond, "task 3 has timed out", func() bool {
-		task, err := l.client.Get(ctx, l.ids[2])
-		must(l.t, err)
+// awaitTimeout waits until task 3 has left RUNNING because of its timeout.
+func (s *lateWorkerScenario) awaitTimeout(want taskraftv1.TaskState) {
+	s.t.Helper()
+	ctx := withTimeout(s.t, time.Minute)
+	must(s.t, localcluster.Poll(ctx, 10*time.Millisecond, "task 3 has timed out", func() bool {
+		task, err := s.client.Get(ctx, s.ids[2])
+		must(s.t, err)
 		return task.GetState() == want
 	}))
 }
@@ -126,10 +126,10 @@ func TestExitWhenDone(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	var ids []uint64
 	for range 20 {
-		receipt, err := cl.Submit(ctx, command(t, "errands", "", "sh", "-c", "sleep 0.2; echo done"))
+		receipt, err := cl.Submit(ctx, commandTask(t, "errands", "", "sh", "-c", "sleep 0.2; echo done"))
 		must(t, err)
 		ids = append(ids, receipt.ID)
 	}
@@ -140,7 +140,7 @@ func TestExitWhenDone(t *testing.T) {
 	for _, id := range ids {
 		task, err := cl.Get(ctx, id)
 		must(t, err)
-		if got, err := stdout(task); err != nil || got != "done\n" {
+		if got, err := commandStdout(task); err != nil || got != "done\n" {
 			t.Errorf("after the workers ended, task %d printed %q (%v)", id, got, err)
 		}
 	}

@@ -27,33 +27,33 @@ func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 		startWorker(t, c, id, c.Addrs(), "--queue", "one", "--queue", "slow", "--slots", "4")
 	}
 	cl := newClient(t, c.Addrs())
-	const every, tasks = 50 * time.Millisecond, 80
+	const interval, tasks = 50 * time.Millisecond, 80
 	_, err := cl.UpdateQueue(t.Context(), "one", client.QueueSettings{MaxRunning: 1})
 	must(t, err)
-	_, err = cl.UpdateQueue(t.Context(), "slow", client.QueueSettings{Rate: &client.RateLimit{Tokens: 1, Period: every, Burst: 1}})
+	_, err = cl.UpdateQueue(t.Context(), "slow", client.QueueSettings{Rate: &client.RateLimit{Tokens: 1, Period: interval, Burst: 1}})
 	must(t, err)
-	lock, begun := filepath.Join(c.Dir(), "lock"), filepath.Join(c.Dir(), "begun")
-	alone := "mkdir " + lock + " && sleep 0.02 && rmdir " + lock
-	began := "date +%s%N >> " + begun
+	lock, startLog := filepath.Join(c.Dir(), "lock"), filepath.Join(c.Dir(), "begun")
+	exclusiveScript := "mkdir " + lock + " && sleep 0.02 && rmdir " + lock
+	logStartScript := "date +%s%N >> " + startLog
 	var ids []uint64
-	opened := time.Now()
+	firstSubmit := time.Now()
 	for range tasks {
-		for queue, script := range map[string]string{"one": alone, "slow": began} {
-			r, err := cl.Submit(t.Context(), program(t, queue, script))
+		for queue, script := range map[string]string{"one": exclusiveScript, "slow": logStartScript} {
+			r, err := cl.Submit(t.Context(), shellTask(t, queue, script))
 			must(t, err)
 			ids = append(ids, r.ID)
 		}
 	}
 	for range 4 {
-		pass(t, 500*time.Millisecond)
-		leader, err := c.Leader(within(t, time.Minute))
+		sleepFor(t, 500*time.Millisecond)
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
 		killAndRestart(t, c, leader)
-		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
 	}
 	var assigned []time.Time
 	for _, id := range ids {
-		got, err := cl.Wait(within(t, time.Minute), id)
+		got, err := cl.Wait(withTimeout(t, time.Minute), id)
 		must(t, err)
 		if got.GetState() != taskraftv1.TaskState_SUCCEEDED {
 			t.Errorf("task %d of queue %s is %v: %s %s", id, got.GetSpec().GetQueue(), got.GetState(), got.GetError(), got.GetResult())
@@ -64,16 +64,16 @@ func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 			}
 		}
 	}
-	checkStarts(t, begun, tasks, opened, every)
-	checkRate(t, assigned, every)
+	checkStartTimes(t, startLog, tasks, firstSubmit, interval)
+	checkAssignmentRate(t, assigned, interval)
 	must(t, c.StopWorkers())
-	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
+	if _, _, err := c.Digest(withTimeout(t, time.Minute)); err != nil {
 		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
 
-// program is a task that runs a shell script, once.
-func program(t *testing.T, queue, script string) client.Task {
+// shellTask is a task that runs a shell script, once.
+func shellTask(t *testing.T, queue, script string) client.Task {
 	t.Helper()
 	return client.Task{
 		Queue: queue, Kind: "command", ContentType: "application/json", MaxAttempts: 1,
@@ -81,9 +81,9 @@ func program(t *testing.T, queue, script string) client.Task {
 	}
 }
 
-// checkStarts reads when the programs started. A slow machine can only delay a start, so none may
+// checkStartTimes reads when the programs started. A slow machine can only delay a start, so none may
 // come earlier than the rate limit allows, counted from the first submit.
-func checkStarts(t *testing.T, file string, want int, opened time.Time, every time.Duration) {
+func checkStartTimes(t *testing.T, file string, want int, firstSubmit time.Time, interval time.Duration) {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	must(t, err)
@@ -95,21 +95,21 @@ func checkStarts(t *testing.T, file string, want int, opened time.Time, every ti
 	for i, word := range starts {
 		ns, err := strconv.ParseInt(word, 10, 64)
 		must(t, err)
-		if took, least := time.Unix(0, ns).Sub(opened), time.Duration(i-1)*every; took < least {
-			t.Fatalf("%d tasks started within %v, want at least %v", i+1, took, least)
+		if took, minElapsed := time.Unix(0, ns).Sub(firstSubmit), time.Duration(i-1)*interval; took < minElapsed {
+			t.Fatalf("%d tasks started within %v, want at least %v", i+1, took, minElapsed)
 		}
 	}
 }
 
-// checkRate checks every interval between the masters' times of assignment against the rate limit.
+// checkAssignmentRate checks every interval between the masters' times of assignment against the rate limit.
 // The margin of one token covers rounding.
-func checkRate(t *testing.T, at []time.Time, every time.Duration) {
+func checkAssignmentRate(t *testing.T, times []time.Time, interval time.Duration) {
 	t.Helper()
-	slices.SortFunc(at, time.Time.Compare)
-	for i := range at {
-		for j := i + 1; j < len(at); j++ {
-			if took, least := at[j].Sub(at[i]), time.Duration(j-i-1)*every; took < least {
-				t.Fatalf("%d tasks were assigned within %v, want at least %v", j-i+1, took, least)
+	slices.SortFunc(times, time.Time.Compare)
+	for i := range times {
+		for j := i + 1; j < len(times); j++ {
+			if took, minElapsed := times[j].Sub(times[i]), time.Duration(j-i-1)*interval; took < minElapsed {
+				t.Fatalf("%d tasks were assigned within %v, want at least %v", j-i+1, took, minElapsed)
 			}
 		}
 	}
@@ -121,19 +121,19 @@ func TestRequiredLabels(t *testing.T) {
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
 	startWorker(t, c, "cpu", c.Addrs(), "--queue", "q", "--slots", "8", "--label", "zone=a")
-	task := program(t, "q", "true")
+	task := shellTask(t, "q", "true")
 	task.Require = map[string]string{"gpu": "a100", "zone": "a"}
 	special, err := cl.Submit(t.Context(), task)
 	must(t, err)
-	plain, err := cl.Submit(t.Context(), program(t, "q", "true"))
+	plain, err := cl.Submit(t.Context(), shellTask(t, "q", "true"))
 	must(t, err)
-	_, err = cl.Wait(within(t, time.Minute), plain.ID)
+	_, err = cl.Wait(withTimeout(t, time.Minute), plain.ID)
 	must(t, err)
 	if got, err := cl.Get(t.Context(), special.ID); err != nil || got.GetState() != taskraftv1.TaskState_READY {
 		t.Fatalf("without a worker for it the task is %v (%v)", got.GetState(), err)
 	}
 	startWorker(t, c, "gpu", c.Addrs(), "--queue", "q", "--label", "zone=a", "--label", "gpu=a100")
-	got, err := cl.Wait(within(t, time.Minute), special.ID)
+	got, err := cl.Wait(withTimeout(t, time.Minute), special.ID)
 	must(t, err)
 	if ended := got.GetEnded(); len(ended) != 1 || ended[0].GetWorkerId() != "gpu" {
 		t.Errorf("the task ran at %v", ended)
@@ -149,34 +149,34 @@ func TestUniqueKeyAcrossLeaderKills(t *testing.T) {
 	one := uint64(1)
 	_, err := cl.UpdateQueue(t.Context(), "reports", client.QueueSettings{MaxTasks: &one})
 	must(t, err)
-	task := program(t, "reports", "true")
+	task := shellTask(t, "reports", "true")
 	task.UniqueKey = "daily"
 	first, err := cl.Submit(t.Context(), task)
 	must(t, err)
 	for range 2 {
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
 		killAndRestart(t, c, leader)
-		again, err := cl.Submit(within(t, time.Minute), task)
+		again, err := cl.Submit(withTimeout(t, time.Minute), task)
 		must(t, err)
 		if again.ID != first.ID || !again.Existing {
 			t.Error(invariant.Violation("S20", "submitted as task %d, existing %v, want task %d", again.ID, again.Existing, first.ID))
 		}
-		_, err = cl.Submit(within(t, time.Minute), program(t, "reports", "true"))
-		if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Reason != reason.QueueFull {
+		_, err = cl.Submit(withTimeout(t, time.Minute), shellTask(t, "reports", "true"))
+		if rejection, ok := errors.AsType[*client.Error](err); !ok || rejection.Reason != reason.QueueFull {
 			t.Errorf("a second task in a queue of one: %v", err)
 		}
-		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
 	}
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "reports")
-	_, err = cl.Wait(within(t, time.Minute), first.ID)
+	_, err = cl.Wait(withTimeout(t, time.Minute), first.ID)
 	must(t, err)
 	next, err := cl.Submit(t.Context(), task)
 	must(t, err)
 	if next.ID == first.ID || next.Existing {
 		t.Error(invariant.Violation("S20", "after its end the key is still taken: %+v", next))
 	}
-	_, err = cl.Wait(within(t, time.Minute), next.ID)
+	_, err = cl.Wait(withTimeout(t, time.Minute), next.ID)
 	must(t, err)
 	must(t, cl.Delete(t.Context(), next.ID))
 	if _, err := cl.Get(t.Context(), next.ID); err == nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// command is a task that runs a program with this text as its standard input.
-func command(t *testing.T, queue, stdin string, argv ...string) client.Task {
+// commandTask is a task that runs a program with this text as its standard input.
+func commandTask(t *testing.T, queue, stdin string, argv ...string) client.Task {
 	t.Helper()
 	body, err := json.Marshal(struct {
 		Argv  []string `json:"argv"`
@@ -31,11 +31,11 @@ func command(t *testing.T, queue, stdin string, argv ...string) client.Task {
 	return client.Task{Queue: queue, Kind: "command", Payload: body, ContentType: "application/json"}
 }
 
-// untilExists returns shell code that waits for a file, by which a test decides when a task finishes.
-func untilExists(file string) string { return "until [ -e " + file + " ]; do sleep 0.02; done" }
+// waitForFileScript returns shell code that waits for a file, by which a test decides when a task finishes.
+func waitForFileScript(file string) string { return "until [ -e " + file + " ]; do sleep 0.02; done" }
 
-// stdout returns what a command task printed.
-func stdout(task *taskraftv1.Task) (string, error) {
+// commandStdout returns what a command task printed.
+func commandStdout(task *taskraftv1.Task) (string, error) {
 	var r struct {
 		ExitCode int    `json:"exit_code"`
 		Stdout   string `json:"stdout"`
@@ -53,52 +53,52 @@ func stdout(task *taskraftv1.Task) (string, error) {
 	return r.Stdout, nil
 }
 
-// running waits until an attempt with a fence above the given one runs the task,
+// awaitRunning waits until an attempt with a fence above the given one runs the task,
 // and returns the record.
-func running(t *testing.T, c *client.Client, id, above uint64) *taskraftv1.Task {
+func awaitRunning(t *testing.T, c *client.Client, id, afterFence uint64) *taskraftv1.Task {
 	t.Helper()
 	var task *taskraftv1.Task
-	ctx := within(t, time.Minute)
-	must(t, localcluster.Poll(ctx, 5*time.Millisecond, fmt.Sprintf("task %d runs under a fence above %d", id, above), func() bool {
+	ctx := withTimeout(t, time.Minute)
+	must(t, localcluster.Poll(ctx, 5*time.Millisecond, fmt.Sprintf("task %d runs under a fence above %d", id, afterFence), func() bool {
 		var err error
 		task, err = c.Get(ctx, id)
 		must(t, err)
-		return task.GetState() == taskraftv1.TaskState_RUNNING && task.GetAttempt().GetFence() > above
+		return task.GetState() == taskraftv1.TaskState_RUNNING && task.GetAttempt().GetFence() > afterFence
 	}))
 	return task
 }
 
-// sum is what sha256sum prints for text on its standard input.
-func sum(text string) string { return fmt.Sprintf("%x  -\n", sha256.Sum256([]byte(text))) }
+// sha256sumOutput is what sha256sum prints for text on its standard input.
+func sha256sumOutput(text string) string { return fmt.Sprintf("%x  -\n", sha256.Sum256([]byte(text))) }
 
-// load submits tasks at a steady pace, whatever happens to the masters, and keeps
+// loadGenerator submits tasks at a steady pace, whatever happens to the masters, and keeps
 // its own list of those that were acknowledged. Nothing else uses its queue.
-type load struct {
+type loadGenerator struct {
 	client *client.Client
 	queue  string
 	stop   context.CancelFunc
-	done   sync.WaitGroup
+	wg     sync.WaitGroup
 
-	mu     sync.Mutex // guards the rest
-	want   map[uint64]string
-	twice  []uint64 // ids that two submits were answered with
-	failed []error
+	mu           sync.Mutex // guards the rest
+	want         map[uint64]string
+	duplicateIDs []uint64 // ids that two submits were answered with
+	submitErrors []error
 }
 
 // startLoad submits a sha256sum task to queue every interval. At most 256 calls
 // are under way; each may take a minute.
-func startLoad(t *testing.T, masters []string, queue string, interval time.Duration) *load {
+func startLoad(t *testing.T, masters []string, queue string, interval time.Duration) *loadGenerator {
 	t.Helper()
-	return startLoadOf(t, newClient(t, masters), queue, interval)
+	return startLoadWithClient(t, newClient(t, masters), queue, interval)
 }
 
-// startLoadOf is startLoad with a client.
-func startLoadOf(t *testing.T, c *client.Client, queue string, interval time.Duration) *load {
+// startLoadWithClient is startLoad with a client.
+func startLoadWithClient(t *testing.T, c *client.Client, queue string, interval time.Duration) *loadGenerator {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{client: c, queue: queue, stop: cancel, want: make(map[uint64]string)}
+	l := &loadGenerator{client: c, queue: queue, stop: cancel, want: make(map[uint64]string)}
 	calls := make(chan struct{}, 256)
-	l.done.Go(func() {
+	l.wg.Go(func() {
 		ticker := time.NewTicker(interval)
 		defer ticker.Stop()
 		for n := 0; ; n++ {
@@ -108,22 +108,22 @@ func startLoadOf(t *testing.T, c *client.Client, queue string, interval time.Dur
 			case <-ticker.C:
 			}
 			text := fmt.Sprintf("%s %d\n", queue, n)
-			task := command(t, queue, text, "sha256sum")
+			task := commandTask(t, queue, text, "sha256sum")
 			calls <- struct{}{}
-			l.done.Go(func() {
+			l.wg.Go(func() {
 				defer func() { <-calls }()
-				l.submit(t.Context(), task, sum(text))
+				l.submit(t.Context(), task, sha256sumOutput(text))
 			})
 		}
 	})
 	t.Cleanup(func() {
 		l.stop()
-		l.done.Wait()
+		l.wg.Wait()
 	})
 	return l
 }
 
-func (l *load) submit(ctx context.Context, task client.Task, want string) {
+func (l *loadGenerator) submit(ctx context.Context, task client.Task, want string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	receipt, err := l.client.Submit(ctx, task)
@@ -131,9 +131,9 @@ func (l *load) submit(ctx context.Context, task client.Task, want string) {
 	defer l.mu.Unlock()
 	switch _, seen := l.want[receipt.ID]; {
 	case err != nil:
-		l.failed = append(l.failed, err)
+		l.submitErrors = append(l.submitErrors, err)
 	case seen:
-		l.twice = append(l.twice, receipt.ID)
+		l.duplicateIDs = append(l.duplicateIDs, receipt.ID)
 	default:
 		l.want[receipt.ID] = want
 	}
@@ -141,77 +141,77 @@ func (l *load) submit(ctx context.Context, task client.Task, want string) {
 
 // finish stops submitting, waits until every call has returned and checks that
 // none failed.
-func (l *load) finish(t *testing.T) {
+func (l *loadGenerator) finish(t *testing.T) {
 	t.Helper()
 	l.stop()
-	l.done.Wait()
-	if len(l.failed) > 0 {
-		t.Errorf("%d of %d submits failed, want none: %v", len(l.failed), len(l.failed)+len(l.want), errors.Join(l.failed...))
+	l.wg.Wait()
+	if len(l.submitErrors) > 0 {
+		t.Errorf("%d of %d submits failed, want none: %v", len(l.submitErrors), len(l.submitErrors)+len(l.want), errors.Join(l.submitErrors...))
 	}
-	if len(l.twice) > 0 {
-		t.Error(invariant.Violation("S3", "two submits were answered with one task: %v", l.twice))
+	if len(l.duplicateIDs) > 0 {
+		t.Error(invariant.Violation("S3", "two submits were answered with one task: %v", l.duplicateIDs))
 	}
 }
 
-// failures returns how many calls have failed so far.
-func (l *load) failures() int {
+// failureCount returns how many calls have failed so far.
+func (l *loadGenerator) failureCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.failed)
+	return len(l.submitErrors)
 }
 
-// check waits for every acknowledged task and compares its result (S1, S5), then
+// checkResults waits for every acknowledged task and compares its result (S1, S5), then
 // its completions in the workers' journals: exactly one each (S4). A worker that
 // was killed may have died between the completion and its line in the journal.
-func (l *load) check(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally, killed map[string]bool) {
+func (l *loadGenerator) checkResults(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally, killed map[string]bool) {
 	t.Helper()
-	unwritten := make(map[uint64]bool)
-	for id, task := range l.await(t) {
-		switch got, err := stdout(task); {
+	mayBeUnjournaled := make(map[uint64]bool)
+	for id, task := range l.awaitTasks(t) {
+		switch got, err := commandStdout(task); {
 		case err != nil:
 			t.Error(err)
 		case got != l.want[id]:
 			t.Error(invariant.Violation("S5", "task %d printed %q, want %q", id, got, l.want[id]))
 		}
 		if n := len(task.GetEnded()); n > 0 && killed[task.GetEnded()[n-1].GetWorkerId()] {
-			unwritten[id] = true
+			mayBeUnjournaled[id] = true
 		}
 	}
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	for task, err := range l.client.List(ctx, "queue="+l.queue, client.WithLinearizable()) {
 		if _, ours := l.want[task.GetId()]; err != nil || !ours {
 			t.Error(invariant.Violation("S2", "the masters list task %d, which nobody submitted, or fail: %v", task.GetId(), err))
 		}
 	}
-	var broken error
+	var readErr error
 	err := localcluster.Poll(ctx, 20*time.Millisecond, "every completion is in a journal", func() bool {
 		lines, err := c.Settled()
 		tally.Add(lines...)
-		broken = err
-		return err != nil || len(l.missing(tally, unwritten)) == 0
+		readErr = err
+		return err != nil || len(l.missingCompletions(tally, mayBeUnjournaled)) == 0
 	})
-	if err := errors.Join(err, broken); err != nil {
-		t.Errorf("%v: tasks %v", err, l.missing(tally, unwritten))
+	if err := errors.Join(err, readErr); err != nil {
+		t.Errorf("%v: tasks %v", err, l.missingCompletions(tally, mayBeUnjournaled))
 	}
-	if twice := tally.Duplicates(); len(twice) > 0 {
-		t.Error(invariant.Violation("S4", "completions recorded more than once: tasks %v", twice))
+	if duplicates := tally.Duplicates(); len(duplicates) > 0 {
+		t.Error(invariant.Violation("S4", "completions recorded more than once: tasks %v", duplicates))
 	}
 }
 
-// await returns the final record of every acknowledged task. Its time limit is on progress, not
+// awaitTasks returns the final record of every acknowledged task. Its time limit is on progress, not
 // on the total: on a slow machine a test runs longer, and so it leaves more tasks to wait for.
-func (l *load) await(t *testing.T) map[uint64]*taskraftv1.Task {
+func (l *loadGenerator) awaitTasks(t *testing.T) map[uint64]*taskraftv1.Task {
 	t.Helper()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	stalled := time.AfterFunc(time.Minute, func() { cancel(errors.New("no task has finished for a minute")) })
 	defer stalled.Stop()
 	records := make(map[uint64]*taskraftv1.Task, len(l.want))
-	for ended, err := range l.client.WaitAll(ctx, slices.Values(slices.Sorted(maps.Keys(l.want)))) {
-		if ended.Task == nil {
-			t.Fatal(invariant.Violation("S1", "acknowledged task %d, after %d of %d had finished: %v", ended.ID, len(records), len(l.want), err))
+	for finished, err := range l.client.WaitAll(ctx, slices.Values(slices.Sorted(maps.Keys(l.want)))) {
+		if finished.Task == nil {
+			t.Fatal(invariant.Violation("S1", "acknowledged task %d, after %d of %d had finished: %v", finished.ID, len(records), len(l.want), err))
 		}
-		records[ended.ID] = ended.Task
+		records[finished.ID] = finished.Task
 		stalled.Reset(time.Minute)
 	}
 	if len(records) != len(l.want) {
@@ -220,10 +220,10 @@ func (l *load) await(t *testing.T) map[uint64]*taskraftv1.Task {
 	return records
 }
 
-// missing returns the tasks whose completion should be in a journal and is not.
-func (l *load) missing(tally *localcluster.Tally, unwritten map[uint64]bool) (ids []uint64) {
+// missingCompletions returns the tasks whose completion should be in a journal and is not.
+func (l *loadGenerator) missingCompletions(tally *localcluster.Tally, mayBeUnjournaled map[uint64]bool) (ids []uint64) {
 	for id := range l.want {
-		if !tally.Has(id) && !unwritten[id] {
+		if !tally.Has(id) && !mayBeUnjournaled[id] {
 			ids = append(ids, id)
 		}
 	}

@@ -15,13 +15,13 @@ import (
 func TestLogsAfterALeaderKill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	w := startWorker(t, c, "w1", c.Addrs())
 	run := func(args ...string) (out, errOut string, code int) {
 		t.Helper()
-		l := runTaskraft(ctx, t, c, args...)
-		code = l.exit(t)
-		return l.out.String(), withoutWaitNotice(l.err.String()), code
+		l := startCLI(ctx, t, c, args...)
+		code = l.waitExitCode(t)
+		return l.stdout.String(), withoutWaitNotice(l.stderr.String()), code
 	}
 	submit := func(args ...string) string {
 		t.Helper()
@@ -35,7 +35,7 @@ func TestLogsAfterALeaderKill(t *testing.T) {
 		t.Fatal(errOut)
 	}
 	gate := filepath.Join(c.Dir(), "gate")
-	runs := submit("--", "sh", "-c", fmt.Sprintf(`echo begun; while [ ! -e '%s' ]; do sleep 0.01; done; echo done`, gate))
+	runningTask := submit("--", "sh", "-c", fmt.Sprintf(`echo begun; while [ ! -e '%s' ]; do sleep 0.01; done; echo done`, gate))
 	long := submit("--complete-output", "--", "sh", "-c", "seq 20000; echo why >&2; exit 3")
 	unstored := submit("--", "sh", "-c", "seq 20000; echo why >&2; exit 3")
 	stopped := submit("--timeout", "2s", "--", "sh", "-c", "echo started; sleep 60")
@@ -44,20 +44,20 @@ func TestLogsAfterALeaderKill(t *testing.T) {
 			t.Fatalf("task %s: %d, %s", id, code, errOut)
 		}
 	}
-	followed := runTaskraft(ctx, t, c, "task", "logs", "-f", runs)
-	followed.prints(ctx, t, "begun\n")
+	followed := startCLI(ctx, t, c, "task", "logs", "-f", runningTask)
+	followed.awaitOutput(ctx, t, "begun\n")
 
 	leader, err := c.Leader(ctx)
 	must(t, err)
 	must(t, leader.Kill())
 	_, err = c.NextLeader(ctx, leader)
 	must(t, err)
-	if out, errOut, code := run("task", "logs", runs); out != "begun\n" || code != 0 {
+	if out, errOut, code := run("task", "logs", runningTask); out != "begun\n" || code != 0 {
 		t.Errorf("of the task that runs: %q, %q, exit code %d", out, errOut, code)
 	}
 	must(t, os.WriteFile(gate, nil, 0o600))
-	if code := followed.exit(t); code != 0 || followed.out.String() != "begun\ndone\n" {
-		t.Errorf("followed: %q, %q, exit code %d", followed.out.String(), followed.err.String(), code)
+	if code := followed.waitExitCode(t); code != 0 || followed.stdout.String() != "begun\ndone\n" {
+		t.Errorf("followed: %q, %q, exit code %d", followed.stdout.String(), followed.stderr.String(), code)
 	}
 
 	must(t, w.Kill())
@@ -69,60 +69,60 @@ func TestLogsAfterALeaderKill(t *testing.T) {
 	if code != 0 || lines[len(lines)-1] != "20000" || strings.Contains(out, "exit_code") {
 		t.Errorf("of the failed task: exit code %d, the end is %.100q", code, lines[max(len(lines)-3, 0):])
 	}
-	whole := 0
+	totalBytes := 0
 	for i := range 20000 {
-		whole += len(fmt.Sprintln(i + 1))
+		totalBytes += len(fmt.Sprintln(i + 1))
 	}
-	if len(out) != whole || errOut != "why\n" {
-		t.Errorf("of the failed task: %d of %d bytes, and %q on stderr", len(out), whole, errOut)
+	if len(out) != totalBytes || errOut != "why\n" {
+		t.Errorf("of the failed task: %d of %d bytes, and %q on stderr", len(out), totalBytes, errOut)
 	}
 	out, errOut, code = run("task", "logs", unstored)
-	lost := fmt.Sprintf("taskraft: %d bytes before this are lost\nwhy\n", whole-len(out))
+	lost := fmt.Sprintf("taskraft: %d bytes before this are lost\nwhy\n", totalBytes-len(out))
 	if code != 1 || !strings.HasSuffix(out, "\n20000\n") || !strings.HasPrefix(errOut, lost) {
 		t.Errorf("of the task whose output is not stored: exit code %d, got %q on stderr, want %q", code, errOut, lost)
 	}
 	if out, errOut, code := run("task", "logs", stopped); out != "started\n" || code != 0 {
 		t.Errorf("of the task that ran too long: %q, %q, exit code %d", out, errOut, code)
 	}
-	if out, errOut, code := run("task", "logs", runs); out != "begun\ndone\n" || code != 0 {
+	if out, errOut, code := run("task", "logs", runningTask); out != "begun\ndone\n" || code != 0 {
 		t.Errorf("of the task that succeeded: %q, %q, exit code %d", out, errOut, code)
 	}
 }
 
 // Short commands together write faster than a worker's stream allows, while the next leader is down.
-func TestGrepFindsEveryLineOnAMasterThatWasAway(t *testing.T) {
+func TestGrepFindsEveryLineOnAMasterThatWasDown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	run := func(args ...string) string {
 		t.Helper()
-		l := runTaskraft(ctx, t, c, args...)
-		if code := l.exit(t); code != 0 {
-			t.Fatalf("%q: exit code %d: %s", args, code, l.err.String())
+		l := startCLI(ctx, t, c, args...)
+		if code := l.waitExitCode(t); code != 0 {
+			t.Fatalf("%q: exit code %d: %s", args, code, l.stderr.String())
 		}
-		return l.out.String()
+		return l.stdout.String()
 	}
-	away, err := c.Leader(ctx)
+	downMaster, err := c.Leader(ctx)
 	must(t, err)
-	must(t, away.Kill())
-	_, err = c.NextLeader(ctx, away)
+	must(t, downMaster.Kill())
+	_, err = c.NextLeader(ctx, downMaster)
 	must(t, err)
 	startWorker(t, c, "w1", c.Addrs())
 	const tasks = 300
 	run("submit", "--wait", "--count", fmt.Sprint(tasks), "--", "sh", "-c", "seq 5000")
 	run("submit", "--wait", "--", "sh", "-c", "yes | head -n 50000") // complete output makes the leader write what it has
-	must(t, away.Start())
-	for runTaskraft(ctx, t, c, "cluster", "transfer", away.Name).exit(t) != 0 { // until it has the log
+	must(t, downMaster.Start())
+	for startCLI(ctx, t, c, "cluster", "transfer", downMaster.Name).waitExitCode(t) != 0 { // until it has the log
 		must(t, ctx.Err())
 	}
 	for {
-		l := runTaskraft(ctx, t, c, "task", "logs", "--grep", "4999", "--limit", "0")
-		code := l.exit(t)
-		if strings.Contains(l.err.String(), "not caught up") {
+		l := startCLI(ctx, t, c, "task", "logs", "--grep", "4999", "--limit", "0")
+		code := l.waitExitCode(t)
+		if strings.Contains(l.stderr.String(), "not caught up") {
 			continue
 		}
-		if n := strings.Count(l.out.String(), "\n"); code != 0 || n != tasks {
-			t.Errorf("%d of %d lines, exit code %d: %s", n, tasks, code, l.err.String())
+		if n := strings.Count(l.stdout.String(), "\n"); code != 0 || n != tasks {
+			t.Errorf("%d of %d lines, exit code %d: %s", n, tasks, code, l.stderr.String())
 		}
 		return
 	}

@@ -20,67 +20,67 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lossy is a way to a master that can swallow what comes back.
-type lossy struct {
+// lossyProxy is a way to a master that can swallow what comes back.
+type lossyProxy struct {
 	*faultproxy.Proxy
-	swallow   atomic.Bool
-	swallowed atomic.Int64 // bytes
+	dropReplies  atomic.Bool
+	droppedBytes atomic.Int64 // bytes
 }
 
-// newLossy listens for one test and passes on to a master.
-func newLossy(t *testing.T, to string) *lossy {
+// newLossyProxy listens for one test and passes on to a master.
+func newLossyProxy(t *testing.T, target string) *lossyProxy {
 	t.Helper()
-	p := new(lossy)
+	p := new(lossyProxy)
 	var err error
 	p.Proxy, err = faultproxy.Listen("127.0.0.1:0", faultproxy.Config{
-		To:      to,
-		Connect: func(*bufio.Reader) (faultproxy.Filters, error) { return faultproxy.Filters{Replies: p.passes}, nil },
+		To:      target,
+		Connect: func(*bufio.Reader) (faultproxy.Filters, error) { return faultproxy.Filters{Replies: p.allowReply}, nil },
 	})
 	must(t, err)
 	t.Cleanup(p.Close)
 	return p
 }
 
-func (p *lossy) passes(reply []byte) bool {
-	if !p.swallow.Load() {
+func (p *lossyProxy) allowReply(reply []byte) bool {
+	if !p.dropReplies.Load() {
 		return true
 	}
-	p.swallowed.Add(int64(len(reply)))
+	p.droppedBytes.Add(int64(len(reply)))
 	return false
 }
 
-// lose makes one poll whose answer is swallowed: it returns when the task was
+// pollAndDropReply makes one poll whose answer is swallowed: it returns when the task was
 // assigned by a committed entry and the answer was on its way. The poll's number is
 // used.
-func (p *puller) lose(leader *localcluster.Master, cl *client.Client, id uint64) *taskraftv1.Task {
+func (p *pullWorker) pollAndDropReply(leader *localcluster.Master, cl *client.Client, id uint64) *taskraftv1.Task {
 	p.t.Helper()
-	way := newLossy(p.t, leader.GRPC)
-	conn, err := grpc.NewClient(way.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	proxy := newLossyProxy(p.t, leader.GRPC)
+	conn, err := grpc.NewClient(proxy.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(p.t, err)
 	defer conn.Close()
 	c := taskraftv1.NewWorkerServiceClient(conn)
-	ctx := within(p.t, time.Minute)
+	ctx := withTimeout(p.t, time.Minute)
 	_, err = c.GetWorker(ctx, &taskraftv1.GetWorkerRequest{WorkerId: p.id}) // the connection stands
 	if err != nil && status.Code(err) != codes.NotFound {
 		p.t.Fatal(err)
 	}
-	way.swallow.Store(true)
-	p.polls++
-	lost := make(chan error, 1)
+	proxy.dropReplies.Store(true)
+	p.pollSeq++
+	pollErr := make(chan error, 1)
 	go func() {
 		_, err := c.RequestTask(ctx, &taskraftv1.RequestTaskRequest{
-			WorkerId: p.id, BootId: p.boot, Slots: 1, Max: 1, PollSeq: p.polls,
+			WorkerId: p.id, BootId: p.bootID, Slots: 1, Max: 1, PollSeq: p.pollSeq,
 			Queues: []*taskraftv1.QueueWeight{{Queue: p.queue}}, Wait: durationpb.New(10 * time.Second),
 		})
-		lost <- err
+		pollErr <- err
 	}()
-	task := running(p.t, cl, id, 0)
-	must(p.t, localcluster.Poll(ctx, time.Millisecond, "the answer is under way", func() bool { return way.swallowed.Load() > 0 }))
-	way.Close()
-	if err := <-lost; err == nil {
+	task := awaitRunning(p.t, cl, id, 0)
+	must(p.t, localcluster.Poll(ctx, time.Millisecond, "the answer is under way", func() bool { return proxy.droppedBytes.Load() > 0 }))
+	proxy.Close()
+	if err := <-pollErr; err == nil {
 		p.t.Fatal("the answer arrived")
 	}
-	p.polls-- // request will use the same number
+	p.pollSeq-- // request will use the same number
 	return task
 }
 
@@ -91,21 +91,21 @@ func TestLostPollReply(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	p := newPuller(t, c, "w1", "lost")
-	leader, err := c.Leader(within(t, time.Minute))
+	p := newPullWorker(t, c, "w1", "lost")
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	for n := range 20 {
-		r, err := cl.Submit(within(t, time.Minute), client.Task{Queue: "lost", Kind: "k", Payload: fmt.Append(nil, n)})
+		r, err := cl.Submit(withTimeout(t, time.Minute), client.Task{Queue: "lost", Kind: "k", Payload: fmt.Append(nil, n)})
 		must(t, err)
 		var want uint64
 		if n%2 == 0 {
-			want = p.lose(leader, cl, r.ID).GetAttempt().GetFence()
+			want = p.pollAndDropReply(leader, cl, r.ID).GetAttempt().GetFence()
 		}
-		a := p.take()
+		a := p.mustRequest()
 		if a.GetTask() != r.ID || want != 0 && a.GetFence() != want || a.GetAttempt() != 1 {
 			t.Fatal(invariant.Violation("S7", "the poll again got %v, want task %d, fence %d, attempt 1", a, r.ID, want))
 		}
-		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
+		expectOutcome(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
 	}
 }
 
@@ -116,50 +116,50 @@ func TestLeaderDiesBetweenCommitAndSend(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	p := newPuller(t, c, "w1", "lost")
+	p := newPullWorker(t, c, "w1", "lost")
 	for range 3 {
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
-		r, err := cl.Submit(within(t, time.Minute), client.Task{Queue: "lost", Kind: "k"})
+		r, err := cl.Submit(withTimeout(t, time.Minute), client.Task{Queue: "lost", Kind: "k"})
 		must(t, err)
-		task := p.lose(leader, cl, r.ID)
+		task := p.pollAndDropReply(leader, cl, r.ID)
 		killAndRestart(t, c, leader)
-		began := time.Now()
-		a := p.take()
+		start := time.Now()
+		a := p.mustRequest()
 		if a.GetTask() != r.ID || a.GetFence() != task.GetAttempt().GetFence() || a.GetAttempt() != 1 {
 			t.Fatal(invariant.Violation("S7", "the next leader gave %v, want task %d, fence %d, attempt 1", a, r.ID, task.GetAttempt().GetFence()))
 		}
-		t.Logf("%v after the next leader served", time.Since(began).Round(time.Millisecond))
-		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
-		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
+		t.Logf("%v after the next leader served", time.Since(start).Round(time.Millisecond))
+		expectOutcome(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
 	}
 }
 
 // A worker that gives a poll up, whose answer is lost, and goes on with the next
 // number lists in it what it runs: it gets the task that it has not received, with the
 // same fence, also from the next leader, and no attempt is burnt.
-func TestTheNextPollGetsWhatTheLastOneLost(t *testing.T) {
+func TestNextPollGetsLostAssignment(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	p := newPuller(t, c, "w1", "lost")
+	p := newPullWorker(t, c, "w1", "lost")
 	for round := range 4 {
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
-		r, err := cl.Submit(within(t, time.Minute), client.Task{Queue: "lost", Kind: "k"})
+		r, err := cl.Submit(withTimeout(t, time.Minute), client.Task{Queue: "lost", Kind: "k"})
 		must(t, err)
-		task := p.lose(leader, cl, r.ID)
-		p.polls++ // it will not ask under that number again
+		task := p.pollAndDropReply(leader, cl, r.ID)
+		p.pollSeq++ // it will not ask under that number again
 		if round%2 == 1 {
 			killAndRestart(t, c, leader)
 		}
-		a := p.take()
+		a := p.mustRequest()
 		if a.GetTask() != r.ID || a.GetFence() != task.GetAttempt().GetFence() || a.GetAttempt() != 1 {
 			t.Fatal(invariant.Violation("S7", "the next poll got %v, want task %d, fence %d, attempt 1", a, r.ID, task.GetAttempt().GetFence()))
 		}
-		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
+		expectOutcome(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
 		if round%2 == 1 {
-			must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
+			must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
 		}
 	}
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-const repository = ".."
+const repoRoot = ".."
 
 // The binary under test, and the directory that the tests' data lies under.
-var binary, scratch string
+var binary, scratchDir string
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -27,40 +27,40 @@ func TestMain(m *testing.M) {
 		fmt.Println("testing: warning: no tests to run\ne2e: select tests with -run, or use make e2e") // go test reports the first line
 		return
 	}
-	os.Exit(setUp(m))
+	os.Exit(setUpAndRun(m))
 }
 
-// setUp builds the binary, unless E2E_BINARY names one, and runs the tests.
-func setUp(m *testing.M) int {
+// setUpAndRun builds the binary, unless E2E_BINARY names one, and runs the tests.
+func setUpAndRun(m *testing.M) int {
 	var storage string
 	var err error
-	scratch, storage, err = localcluster.MakeRunDir(filepath.Join(repository, ".data", "e2e"))
+	scratchDir, storage, err = localcluster.MakeRunDir(filepath.Join(repoRoot, ".data", "e2e"))
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
 	}
-	fmt.Printf("e2e: data in %s on %s\n", scratch, storage)
+	fmt.Printf("e2e: data in %s on %s\n", scratchDir, storage)
 	binary = os.Getenv("E2E_BINARY")
 	if binary == "" {
-		binary = filepath.Join(scratch, "taskraft")
-		if err := build(context.Background(), "./cmd/taskraft", binary); err != nil {
+		binary = filepath.Join(scratchDir, "taskraft")
+		if err := goBuild(context.Background(), "./cmd/taskraft", binary); err != nil {
 			fmt.Fprintln(os.Stderr, "e2e:", err)
 			return 1
 		}
 	}
 	status := m.Run()
 	if status != 0 {
-		fmt.Printf("e2e: data, logs and journals are kept in %s\n", scratch)
-	} else if err := os.RemoveAll(scratch); err != nil {
+		fmt.Printf("e2e: data, logs and journals are kept in %s\n", scratchDir)
+	} else if err := os.RemoveAll(scratchDir); err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
 	}
 	return status
 }
 
-func build(ctx context.Context, pkg, out string, flags ...string) error {
+func goBuild(ctx context.Context, pkg, out string, flags ...string) error {
 	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", out}, flags, []string{pkg})...)
-	cmd.Dir = repository
+	cmd.Dir = repoRoot
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build %s: %w\n%s", pkg, err, text)
@@ -72,11 +72,11 @@ func build(ctx context.Context, pkg, out string, flags ...string) error {
 // every process's output is in its log.
 func newCluster(t testing.TB, args ...string) *localcluster.Cluster {
 	t.Helper()
-	return newClusterOf(t, binary, args...)
+	return newClusterWithBinary(t, binary, args...)
 }
 
-// newClusterOf does the same with another binary.
-func newClusterOf(t testing.TB, binary string, args ...string) *localcluster.Cluster {
+// newClusterWithBinary does the same with another binary.
+func newClusterWithBinary(t testing.TB, binary string, args ...string) *localcluster.Cluster {
 	t.Helper()
 	return newClusterWithKey(t, binary, "", args...)
 }
@@ -84,7 +84,7 @@ func newClusterOf(t testing.TB, binary string, args ...string) *localcluster.Clu
 // newClusterWithKey does the same with the cluster key in a file; "": it has none.
 func newClusterWithKey(t testing.TB, binary, key string, args ...string) *localcluster.Cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp(scratch, "cluster-")
+	dir, err := os.MkdirTemp(scratchDir, "cluster-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func newClusterWithKey(t testing.TB, binary, key string, args ...string) *localc
 	})
 	must(t, c.UseKey(key))
 	must(t, c.Start())
-	if _, err := c.Leader(within(t, time.Minute)); err != nil {
+	if _, err := c.Leader(withTimeout(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -132,10 +132,10 @@ func startWorker(t testing.TB, c *localcluster.Cluster, id string, masters []str
 	return w
 }
 
-// within returns the test's context with a time limit.
-func within(t testing.TB, limit time.Duration) context.Context {
+// withTimeout returns the test's context with a time limit.
+func withTimeout(t testing.TB, timeout time.Duration) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, fmt.Errorf("not within %v", limit))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("not within %v", timeout))
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -148,8 +148,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// pass waits for d, where the passing of time is itself the fault or the subject.
-func pass(t testing.TB, d time.Duration) {
+// sleepFor waits for d, where the passing of time is itself the fault or the subject.
+func sleepFor(t testing.TB, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -24,74 +24,74 @@ import (
 func TestMembersChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	first := c.Addrs()
+	initialAddrs := c.Addrs()
 	for i := range 2 {
-		startWorker(t, c, fmt.Sprintf("w%d", i+1), first, "--queue", "load", "--slots", "4")
+		startWorker(t, c, fmt.Sprintf("w%d", i+1), initialAddrs, "--queue", "load", "--slots", "4")
 	}
-	l := startLoad(t, first, "load", 10*time.Millisecond)
+	l := startLoad(t, initialAddrs, "load", 10*time.Millisecond)
 	tally := localcluster.NewTally()
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 
 	fourth, err := c.Join("n4")
 	must(t, err)
-	cli(t, c, "cluster", "add", "n4="+fourth.Raft)
-	voters(t, c, "n1", "n2", "n3", "n4")
-	steady(t, c, tally)
-	sameHash(t, c, 4)
+	mustRunCLI(t, c, "cluster", "add", "n4="+fourth.Raft)
+	awaitVoters(t, c, "n1", "n2", "n3", "n4")
+	awaitProgress(t, c, tally)
+	checkSameHash(t, c, 4)
 
-	t.Log(cli(t, c, "cluster", "transfer", "n4"))
-	leader, err := c.Leader(within(t, time.Minute))
+	t.Log(mustRunCLI(t, c, "cluster", "transfer", "n4"))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 	must(t, leader.Kill()) // the leader dies while the cluster has four members
-	_, err = c.NextLeader(within(t, time.Minute), leader)
+	_, err = c.NextLeader(withTimeout(t, time.Minute), leader)
 	must(t, err)
 	must(t, leader.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
 
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
-	remove(t, c, followers[0])
-	steady(t, c, tally)
-	leader, err = c.Leader(within(t, time.Minute))
+	removeMaster(t, c, followers[0])
+	awaitProgress(t, c, tally)
+	leader, err = c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	left := c.Masters()
-	for _, m := range left {
-		must(t, c.AwaitCatchUp(within(t, time.Minute), m))
+	remaining := c.Masters()
+	for _, m := range remaining {
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
 	}
 
-	followers, err = c.Followers(within(t, time.Minute))
+	followers, err = c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
-	lost := followers[0]
-	must(t, lost.Kill())
-	must(t, lost.Wipe())
-	must(t, lost.Start())
-	cli(t, c, "cluster", "add", lost.Name+"="+lost.Raft, "--replace")
-	steady(t, c, tally)
+	wiped := followers[0]
+	must(t, wiped.Kill())
+	must(t, wiped.Wipe())
+	must(t, wiped.Start())
+	mustRunCLI(t, c, "cluster", "add", wiped.Name+"="+wiped.Raft, "--replace")
+	awaitProgress(t, c, tally)
 
-	remove(t, c, leader)
-	steady(t, c, tally)
+	removeMaster(t, c, leader)
+	awaitProgress(t, c, tally)
 	l.finish(t)
-	l.check(t, c, tally, nil)
+	l.checkResults(t, c, tally, nil)
 	must(t, c.StopWorkers())
-	_, _, err = c.Digest(within(t, time.Minute))
+	_, _, err = c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }
 
-// remove removes a master with the command line and waits until its process has ended.
-func remove(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
+// removeMaster removes a master with the command line and waits until its process has ended.
+func removeMaster(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
 	t.Helper()
-	t.Log(cli(t, c, "cluster", "remove", m.Name))
-	if err := m.Process().Wait(within(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 13") {
+	t.Log(mustRunCLI(t, c, "cluster", "remove", m.Name))
+	if err := m.Process().Wait(withTimeout(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 13") {
 		t.Errorf("%s was removed and ended with %v, want exit status 13", m.Name, err)
 	}
 	must(t, c.Forget(m))
 }
 
-// cli runs the program against the cluster and returns what it printed.
-func cli(t *testing.T, c *localcluster.Cluster, args ...string) string {
+// mustRunCLI runs the program against the cluster and returns what it printed.
+func mustRunCLI(t *testing.T, c *localcluster.Cluster, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, time.Minute), binary, append(args, "--masters", strings.Join(c.Addrs(), ","))...)
+	cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, append(args, "--masters", strings.Join(c.Addrs(), ","))...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("taskraft %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -99,11 +99,11 @@ func cli(t *testing.T, c *localcluster.Cluster, args ...string) string {
 	return withoutWaitNotice(string(out))
 }
 
-// voters waits until these masters, and no others, are members and vote.
-func voters(t *testing.T, c *localcluster.Cluster, want ...string) {
+// awaitVoters waits until these masters, and no others, are members and vote.
+func awaitVoters(t *testing.T, c *localcluster.Cluster, want ...string) {
 	t.Helper()
 	client := newClient(t, c.Addrs())
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	must(t, localcluster.Poll(ctx, 50*time.Millisecond, fmt.Sprintf("the voters are %v", want), func() bool {
 		members, err := client.Members(ctx)
 		var got []string
@@ -118,9 +118,9 @@ func voters(t *testing.T, c *localcluster.Cluster, want ...string) {
 	}))
 }
 
-// TestD02JoinersThatAreRefused starts masters that must not get in: each ends at once
+// TestUnsafeMembershipChangesAreRejected starts masters that must not get in: each ends at once
 // with its code and the reason, and the cluster stays as it is.
-func TestD02JoinersThatAreRefused(t *testing.T) {
+func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	live := c.Masters()[1]
@@ -142,15 +142,15 @@ func TestD02JoinersThatAreRefused(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			args := append([]string{"master", "--data-dir", t.TempDir(), "--grpc-addr", addr(1), "--http-addr", addr(2)}, tt.args...)
-			cmd := exec.CommandContext(within(t, 30*time.Second), binary, args...)
+			cmd := exec.CommandContext(withTimeout(t, 30*time.Second), binary, args...)
 			out, _ := cmd.CombinedOutput()
 			if code := cmd.ProcessState.ExitCode(); code != tt.code || !strings.Contains(string(out), tt.want) {
 				t.Errorf("exit code %d, want %d and %q in:\n%s", code, tt.code, tt.want, out)
 			}
 		})
 	}
-	voters(t, c, "n1", "n2", "n3")
-	leader, err := c.Leader(within(t, time.Minute))
+	awaitVoters(t, c, "n1", "n2", "n3")
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	down := c.Masters()[0]
 	if leader == down {
@@ -161,20 +161,20 @@ func TestD02JoinersThatAreRefused(t *testing.T) {
 		if m == down || m == leader {
 			continue
 		}
-		out, err := exec.CommandContext(within(t, time.Minute), binary, "cluster", "remove", m.Name, "--masters", strings.Join(c.Addrs(), ",")).CombinedOutput()
+		out, err := exec.CommandContext(withTimeout(t, time.Minute), binary, "cluster", "remove", m.Name, "--masters", strings.Join(c.Addrs(), ",")).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "lose its quorum") {
 			t.Errorf("D05: the last follower that answers was removed: %v\n%s", err, out)
 		}
 	}
-	if s := statusOf(t, leader); !s.GetServing() {
+	if s := awaitStatus(t, leader); !s.GetServing() {
 		t.Error("the leader does not serve any more")
 	}
 }
 
-func statusOf(t *testing.T, m *localcluster.Master) *taskraftv1.GetStatusResponse {
+func awaitStatus(t *testing.T, m *localcluster.Master) *taskraftv1.GetStatusResponse {
 	t.Helper()
 	var s *taskraftv1.GetStatusResponse
-	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, m.Name+" answers", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 50*time.Millisecond, m.Name+" answers", func() bool {
 		var err error
 		s, err = m.Status(context.WithoutCancel(t.Context()))
 		return err == nil
@@ -182,11 +182,11 @@ func statusOf(t *testing.T, m *localcluster.Master) *taskraftv1.GetStatusRespons
 	return s
 }
 
-// sameHash sees that `debug hash` compares n masters at one entry while work goes on.
-func sameHash(t *testing.T, c *localcluster.Cluster, n int) {
+// checkSameHash sees that `debug hash` compares n masters at one entry while work goes on.
+func checkSameHash(t *testing.T, c *localcluster.Cluster, n int) {
 	t.Helper()
 	found := map[string]int{}
-	for line := range strings.Lines(cli(t, c, "debug", "hash", "-o", "jsonl")) {
+	for line := range strings.Lines(mustRunCLI(t, c, "debug", "hash", "-o", "jsonl")) {
 		var v struct{ Index, Hash string }
 		must(t, json.Unmarshal([]byte(line), &v))
 		found[v.Index+" "+v.Hash]++
@@ -198,7 +198,7 @@ func sameHash(t *testing.T, c *localcluster.Cluster, n int) {
 
 // TestDrill kills the leader of a cluster that the drill starts itself.
 func TestDrill(t *testing.T) {
-	cmd := exec.CommandContext(within(t, 2*time.Minute), binary, "drill", "kill-leader", "--n", "2", "--producers", "8", "--slots", "8", "--data-dir", scratch, "-o", "json")
+	cmd := exec.CommandContext(withTimeout(t, 2*time.Minute), binary, "drill", "kill-leader", "--n", "2", "--producers", "8", "--slots", "8", "--data-dir", scratchDir, "-o", "json")
 	checkDrill(t, cmd, `"kills": 2`, `"gap_p50_ms"`, `"gap_p99_ms"`)
 }
 
@@ -233,7 +233,7 @@ func TestDrillFreeze(t *testing.T) {
 		}
 		return `case "$TASKRAFT_LEADER" in ` + strings.Join(cases, " ") + " esac"
 	}
-	cmd := exec.CommandContext(within(t, 2*time.Minute), binary, "drill", "freeze-leader", "--n", "1", "--producers", "4", "--slots", "4", "-o", "json",
+	cmd := exec.CommandContext(withTimeout(t, 2*time.Minute), binary, "drill", "freeze-leader", "--n", "1", "--producers", "4", "--slots", "4", "-o", "json",
 		"--masters", strings.Join(c.Addrs(), ","), "--freeze-command", signal("STOP"), "--thaw-command", signal("CONT"))
 	checkDrill(t, cmd, `"fault": "freeze"`, `"kills": 1`)
 }

@@ -15,7 +15,7 @@ import (
 func TestTypeScriptFromOpenAPI(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	url := "http://" + leader.HTTP
 
@@ -24,7 +24,7 @@ func TestTypeScriptFromOpenAPI(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte(`{"type": "module"}`), 0o600))
 	run := func(name string, args ...string) string {
 		t.Helper()
-		cmd := exec.CommandContext(within(t, 2*time.Minute), name, args...)
+		cmd := exec.CommandContext(withTimeout(t, 2*time.Minute), name, args...)
 		cmd.Dir = dir
 		out, err := cmd.CombinedOutput()
 		if err != nil {
@@ -32,14 +32,14 @@ func TestTypeScriptFromOpenAPI(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	tools, err := filepath.Abs(filepath.Join(repository, ".tools", "typescript", "node_modules", ".bin"))
+	tools, err := filepath.Abs(filepath.Join(repoRoot, ".tools", "typescript", "node_modules", ".bin"))
 	must(t, err)
 	if out := run(filepath.Join(tools, "openapi-typescript"), url+"/openapi3.json", "-o", "schema.d.ts"); strings.Contains(strings.ToLower(out), "warn") {
 		t.Errorf("the generator warns: %s", out)
 	}
 	run(filepath.Join(tools, "tsc"), "--strict", "--target", "es2022", "--module", "nodenext", "--lib", "es2022,dom", "submit.ts")
 	id := run("node", "submit.js", url)
-	if a := mustAsk(t, http.StatusOK, "GET", url+"/v1/tasks/"+id, ""); a.body["spec"].(map[string]any)["kind"] != "send" {
+	if a := mustHTTP(t, http.StatusOK, "GET", url+"/v1/tasks/"+id, ""); a.body["spec"].(map[string]any)["kind"] != "send" {
 		t.Errorf("task %q is %v", id, a.body)
 	}
 }

@@ -24,7 +24,7 @@ func TestOrderPerKey(t *testing.T) {
 	const keys, perKey = 200, 50
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 5*time.Minute)
+	ctx := withTimeout(t, 5*time.Minute)
 	_, err := cl.UpdateQueue(ctx, "ledger", client.QueueSettings{Ordered: client.Ordered, MaxAttempts: 100, BackoffBase: 5 * time.Millisecond, BackoffMax: 20 * time.Millisecond})
 	must(t, err)
 	var batch client.Batch
@@ -47,31 +47,31 @@ func TestOrderPerKey(t *testing.T) {
 		return worker.Result{}, nil
 	}
 	for round := range 4 {
-		working, stop := context.WithCancel(ctx)
+		workerCtx, stop := context.WithCancel(ctx)
 		var workers sync.WaitGroup
 		for n := range 3 {
 			workers.Go(func() {
-				err := worker.Run(working, worker.Config{
+				err := worker.Run(workerCtx, worker.Config{
 					Masters: c.Addrs(), ID: fmt.Sprintf("w%d-%d", round, n), Slots: 32, Queues: []worker.Queue{{Name: "ledger"}},
 					Handlers: map[string]worker.Handler{"book": book}, Logger: slog.New(slog.DiscardHandler),
 				})
-				if err != nil && working.Err() == nil {
+				if err != nil && workerCtx.Err() == nil {
 					t.Error(err)
 				}
 			})
 		}
-		succeeded := func(n int) error {
+		awaitSucceeded := func(n int) error {
 			return localcluster.Poll(ctx, 5*time.Millisecond, "more is done", func() bool {
 				q, err := cl.Queue(ctx, "ledger", client.WithStale())
 				return err == nil && q.GetSucceeded() >= uint64(n)
 			})
 		}
 		const eighth = keys * perKey / 8
-		err := succeeded((2*round + 1) * eighth)
+		err := awaitSucceeded((2*round + 1) * eighth)
 		if leader, e := c.Leader(ctx); err == nil && e == nil && round%2 == 0 {
 			killAndRestart(t, c, leader)
 		}
-		err = errors.Join(err, succeeded((2*round+2)*eighth))
+		err = errors.Join(err, awaitSucceeded((2*round+2)*eighth))
 		stop()
 		workers.Wait()
 		must(t, err)

@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// noiseFile writes a file that cannot be compressed.
-func noiseFile(tb testing.TB, size int) (path string, data []byte) {
+// writeRandomFile writes a file that cannot be compressed.
+func writeRandomFile(tb testing.TB, size int) (path string, data []byte) {
 	path, data = filepath.Join(tb.TempDir(), "noise"), make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 	if err := os.WriteFile(path, data, 0o600); err != nil {
@@ -39,8 +39,8 @@ func followThroughKill(ctx context.Context, c *localcluster.Cluster, path string
 	quarter, gate := len(want)/4, filepath.Join(c.Dir(), "gate")
 	script := fmt.Sprintf(`head -c %d "$0"; while [ ! -e "$1" ]; do sleep 0.01; done; tail -c %d "$0"`, len(want)-quarter, quarter)
 	cmd := exec.CommandContext(ctx, binary, "submit", "--masters", strings.Join(c.Addrs(), ","), "--follow", "--", "sh", "-c", script, path, gate)
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -51,9 +51,9 @@ func followThroughKill(ctx context.Context, c *localcluster.Cluster, path string
 	got := bytes.NewBuffer(make([]byte, 0, len(want)+bytes.MinRead))
 	_, err = io.CopyN(got, out, int64(quarter))
 	err = errors.Join(err, leader.Kill(), os.WriteFile(gate, nil, 0o600))
-	_, rest := got.ReadFrom(out)
-	if err = errors.Join(err, rest, cmd.Wait()); err != nil || !bytes.Equal(got.Bytes(), want) {
-		return errors.Join(err, fmt.Errorf("got %d bytes, want the %d that were written: %s", got.Len(), len(want), &said))
+	_, readErr := got.ReadFrom(out)
+	if err = errors.Join(err, readErr, cmd.Wait()); err != nil || !bytes.Equal(got.Bytes(), want) {
+		return errors.Join(err, fmt.Errorf("got %d bytes, want the %d that were written: %s", got.Len(), len(want), &stderr))
 	}
 	return nil
 }
@@ -62,14 +62,14 @@ func followThroughKill(ctx context.Context, c *localcluster.Cluster, path string
 func TestCompleteOutputThroughALeaderKill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, 3*time.Minute)
+	ctx := withTimeout(t, 3*time.Minute)
 	startWorker(t, c, "w1", c.Addrs())
-	path, want := noiseFile(t, 24<<20)
+	path, want := writeRandomFile(t, 24<<20)
 	must(t, followThroughKill(ctx, c, path, want))
 	for _, args := range [][]string{{"task", "result", "1"}, {"task", "logs", "--stale", "1"}} {
-		l := runTaskraft(ctx, t, c, args...)
-		if code := l.exit(t); code != 0 || l.out.String() != string(want) {
-			t.Errorf("%q: exit code %d, %d of %d bytes: %s", args, code, len(l.out.String()), len(want), l.err.String())
+		l := startCLI(ctx, t, c, args...)
+		if code := l.waitExitCode(t); code != 0 || l.stdout.String() != string(want) {
+			t.Errorf("%q: exit code %d, %d of %d bytes: %s", args, code, len(l.stdout.String()), len(want), l.stderr.String())
 		}
 	}
 }
@@ -77,10 +77,10 @@ func TestCompleteOutputThroughALeaderKill(t *testing.T) {
 // BenchmarkCompleteOutput times submit --follow for 100 MiB of random bytes, with three masters and a leader kill.
 func BenchmarkCompleteOutput(b *testing.B) {
 	const mib = 100
-	path, want := noiseFile(b, mib<<20)
+	path, want := writeRandomFile(b, mib<<20)
 	for b.Loop() {
 		b.StopTimer()
-		c, stop := benchCluster(b)
+		c, stop := startBenchCluster(b)
 		_, err := c.Worker("w1", c.Addrs())
 		if err == nil { // the worker is attached before the clock starts
 			err = exec.CommandContext(b.Context(), binary, "submit", "--masters", strings.Join(c.Addrs(), ","), "--wait", "--", "sh", "-c", "true").Run()

@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	startInBackground = " &> /var/log/taskraft-start.log < /dev/null & echo $! > /run/start.pid;"
-	stopStart         = "kill $(< /run/start.pid); while kill -0 $(< /run/start.pid); do sleep 0.1; done;"
+	backgroundSuffix     = " &> /var/log/taskraft-start.log < /dev/null & echo $! > /run/start.pid;"
+	stopSupervisorScript = "kill $(< /run/start.pid); while kill -0 $(< /run/start.pid); do sleep 0.1; done;"
 )
 
-// awaitStartLog returns commands that wait for a text in the log of `taskraft cluster start`, and fail if that exits.
-func awaitStartLog(text string) string {
+// awaitStartLogScript returns commands that wait for a text in the log of `taskraft cluster start`, and fail if that exits.
+func awaitStartLogScript(text string) string {
 	return "set +x; until grep -q -- '" + text + "' /var/log/taskraft-start.log; do kill -0 $(< /run/start.pid); sleep 0.1; done; set -x;"
 }
 
@@ -20,19 +20,19 @@ func awaitStartLog(text string) string {
 func TestClusterStartSupervises(t *testing.T) {
 	t.Parallel()
 	const task = "taskraft submit --queue mail --wait -- true;"
-	m := newRack(t).bootWithBinary(t, "laptop", "10.0.0.1")
+	m := newMachineNetwork(t).bootWithBinary(t, "laptop", "10.0.0.1")
 	m.startCluster(t, "taskraft cluster start --queue mail --audit-log audit.log")
-	m.run(t, task+"kill -9 $(ps -o pid= --ppid $(< /run/start.pid));"+awaitStartLog("worker restarted")+task)
+	m.run(t, task+"kill -9 $(ps -o pid= --ppid $(< /run/start.pid));"+awaitStartLogScript("worker restarted")+task)
 	m.run(t, "taskraft submit --queue mail -- sh -c 'echo run >> /run/ran; until test -e /run/moved; do sleep 0.1; done' > id; until test -e /run/ran; do sleep 0.1; done")
-	m.run(t, "ip addr flush dev eth0; ip addr add 10.0.0.9/24 dev eth0; touch /run/moved;"+awaitStartLog("--masters 10.0.0.9:7400"))
-	m.run(t, "taskraft task wait $(< id); test \"$(< /run/ran)\" = run;"+task+stopStart)
+	m.run(t, "ip addr flush dev eth0; ip addr add 10.0.0.9/24 dev eth0; touch /run/moved;"+awaitStartLogScript("--masters 10.0.0.9:7400"))
+	m.run(t, "taskraft task wait $(< id); test \"$(< /run/ran)\" = run;"+task+stopSupervisorScript)
 
 	m.run(t, "rm audit.log")
 	m.startCluster(t, "cd /tmp; taskraft cluster start --queue= --host 10.0.0.9")
-	m.run(t, "test -e audit.log; taskraft submit --wait -- true;"+stopStart)
+	m.run(t, "test -e audit.log; taskraft submit --wait -- true;"+stopSupervisorScript)
 
-	m.run(t, "ip addr flush dev eth0; taskraft cluster start"+startInBackground+awaitStartLog("restarting it"))
-	m.run(t, "ip addr add 10.0.0.9/24 dev eth0;"+awaitStartLog("is up"))
+	m.run(t, "ip addr flush dev eth0; taskraft cluster start"+backgroundSuffix+awaitStartLogScript("restarting it"))
+	m.run(t, "ip addr add 10.0.0.9/24 dev eth0;"+awaitStartLogScript("is up"))
 	if out := m.run(t, "! taskraft cluster start --raft-timing fast"); !strings.Contains(out, "--raft-timing") {
 		t.Errorf("want the wrong flag named:\n%s", out)
 	}
@@ -41,7 +41,7 @@ func TestClusterStartSupervises(t *testing.T) {
 // TestClusterStartAfterAnOutage: all machines return late and with new addresses, and then one is reinstalled.
 func TestClusterStartAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	r := newRack(t)
+	r := newMachineNetwork(t)
 	var machines []*machine
 	for i := 1; i <= 3; i++ {
 		machines = append(machines, r.bootWithBinary(t, fmt.Sprint("n", i), fmt.Sprint("10.0.0.", i)))
@@ -54,14 +54,14 @@ func TestClusterStartAfterAnOutage(t *testing.T) {
 		m.startCluster(t, join+"10.0.0.1")
 	}
 	for i, m := range machines {
-		m.run(t, stopStart+fmt.Sprintf("ip addr flush dev eth0; ip addr add 10.0.0.1%d/24 dev eth0", i+1))
+		m.run(t, stopSupervisorScript+fmt.Sprintf("ip addr flush dev eth0; ip addr add 10.0.0.1%d/24 dev eth0", i+1))
 	}
 
-	first.run(t, "taskraft cluster start --peers n1=10.0.0.11:7401,n2=10.0.0.12:7401,n3=10.0.0.13:7401"+startInBackground+awaitStartLog("waiting for a majority"))
+	first.run(t, "taskraft cluster start --peers n1=10.0.0.11:7401,n2=10.0.0.12:7401,n3=10.0.0.13:7401"+backgroundSuffix+awaitStartLogScript("waiting for a majority"))
 	for _, m := range machines[1:] {
 		m.startCluster(t, "taskraft cluster start")
 	}
-	first.run(t, awaitStartLog("is up")+"until taskraft cluster health; do sleep 1; done;"+stopStart+"rm -r .local/share/taskraft/data")
+	first.run(t, awaitStartLogScript("is up")+"until taskraft cluster health; do sleep 1; done;"+stopSupervisorScript+"rm -r .local/share/taskraft/data")
 	if out := first.run(t, "! taskraft cluster start"); !strings.Contains(out, "--rejoin --join 10.0.0.1") {
 		t.Errorf("want the advice to rejoin instead of a new cluster:\n%s", out)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var workerLine = regexp.MustCompile(`TASKRAFT_TOKEN=(tktok1_\S+) .*`)
+var workerCommandPattern = regexp.MustCompile(`TASKRAFT_TOKEN=(tktok1_\S+) .*`)
 
 // startCluster leaves a `taskraft cluster start` running, and returns what it has printed.
 func (m *machine) startCluster(t *testing.T, command string) string {
@@ -19,11 +19,11 @@ set +x; until grep -q TASKRAFT_TOKEN= /var/log/taskraft-start.log; do kill -0 $!
 cat /var/log/taskraft-start.log`)
 }
 
-const stopCluster = "kill $(< /run/start.pid); while kill -0 $(< /run/start.pid); do sleep 0.1; done; ! grep '^taskraft: .*exited' /var/log/taskraft-start.log"
+const stopClusterScript = "kill $(< /run/start.pid); while kill -0 $(< /run/start.pid); do sleep 0.1; done; ! grep '^taskraft: .*exited' /var/log/taskraft-start.log"
 
-func (r *rack) bootWithBinary(t *testing.T, name, addr string) *machine {
+func (n *machineNetwork) bootWithBinary(t *testing.T, name, addr string) *machine {
 	t.Helper()
-	m := r.boot(t, name, addr)
+	m := n.boot(t, name, addr)
 	m.run(t, "ln -s /run/wire/taskraft /usr/bin/taskraft")
 	return m
 }
@@ -31,24 +31,24 @@ func (r *rack) bootWithBinary(t *testing.T, name, addr string) *machine {
 // TestOwnMachinesPage follows docs/start/own-machines.md on five machines, and then loses the first.
 func TestOwnMachinesPage(t *testing.T) {
 	t.Parallel()
-	r := newRack(t)
+	r := newMachineNetwork(t)
 	for i, name := range []string{"laptop", "w1", "w2", "w3", "w4"} {
 		r.bootWithBinary(t, name, fmt.Sprint("10.0.0.", i+1))
 	}
 	var printed []string
-	for _, block := range marked.FindAllStringSubmatch(readIn(t, "docs/start/own-machines.md"), -1) {
+	for _, block := range machineBlockPattern.FindAllStringSubmatch(readRepoFile(t, "docs/start/own-machines.md"), -1) {
 		for name := range strings.FieldsSeq(block[2]) {
 			switch m, text := r.machines[name], strings.TrimSpace(block[4]); {
 			case strings.HasPrefix(text, "taskraft cluster start"):
-				printed = workerLine.FindStringSubmatch(m.startCluster(t, text))
-			case workerLine.MatchString(text):
+				printed = workerCommandPattern.FindStringSubmatch(m.startCluster(t, text))
+			case workerCommandPattern.MatchString(text):
 				if text = strings.Replace(text, "tktok1_…", printed[1], 1); text != printed[0] {
 					t.Fatalf("the page has %q, and the command printed %q", text, printed[0])
 				}
 				m.run(t, text+" &> /var/log/taskraft-worker.log < /dev/null &")
 				r.machines["laptop"].run(t, "until [[ $(taskraft worker list) == *"+name+"-* ]]; do sleep 0.1; done")
 			default:
-				t.Log(m.run(t, oneLook.ReplaceAllString(text, "until $0; do sleep 1; done")))
+				t.Log(m.run(t, healthCommandPattern.ReplaceAllString(text, "until $0; do sleep 1; done")))
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func TestOwnMachinesPage(t *testing.T) {
 		r.machines[name].run(t, "until [[ $(ss -Htn state established dst 10.0.0.3:7400) ]]; do sleep 0.1; done")
 	}
 	r.machines["laptop"].run(t, "until [[ $(taskraft context -o json) == *10.0.0.3:7400* ]]; do sleep 0.1; done")
-	r.machines["laptop"].unplug()
+	r.machines["laptop"].powerOff()
 	// Each task waits for the others, and only all four workers together have 32 slots.
 	out := r.machines["w1"].run(t, `mkdir /run/wire/met
 taskraft run --range 1-32 --shell -- 'touch /run/wire/met/{}; until [ $(ls /run/wire/met | wc -l) = 32 ]; do sleep 1; done; echo on $(hostname)'`)
@@ -76,17 +76,17 @@ taskraft run --range 1-32 --shell -- 'touch /run/wire/met/{}; until [ $(ls /run/
 // TestClusterStartAgain: the cluster survives a new address and host name, and a removed token stays removed.
 func TestClusterStartAgain(t *testing.T) {
 	t.Parallel()
-	m := newRack(t).bootWithBinary(t, "laptop", "10.0.0.1")
-	first := workerLine.FindStringSubmatch(m.startCluster(t, "taskraft cluster start --port 7500"))[1]
-	m.run(t, "taskraft submit --queue later -- true > id;"+stopCluster)
+	m := newMachineNetwork(t).bootWithBinary(t, "laptop", "10.0.0.1")
+	first := workerCommandPattern.FindStringSubmatch(m.startCluster(t, "taskraft cluster start --port 7500"))[1]
+	m.run(t, "taskraft submit --queue later -- true > id;"+stopClusterScript)
 
 	m.run(t, "hostname other; ip addr flush dev eth0; ip addr add 10.0.0.9/24 dev eth0")
 	if out := m.startCluster(t, "taskraft cluster start"); strings.Contains(out, "tktok1_") || !strings.Contains(out, "--masters 10.0.0.9:7500 ") {
 		t.Errorf("want the new address and no secret in the log of the second start:\n%s", out)
 	}
-	m.run(t, "taskraft task get $(< id); taskraft submit --wait -- true; taskraft token remove laptop-workers --yes; rm .local/share/taskraft/admin.token;"+stopCluster)
+	m.run(t, "taskraft task get $(< id); taskraft submit --wait -- true; taskraft token remove laptop-workers --yes; rm .local/share/taskraft/admin.token;"+stopClusterScript)
 
-	if next := workerLine.FindStringSubmatch(m.startCluster(t, "taskraft cluster start")); next == nil || next[1] == first {
+	if next := workerCommandPattern.FindStringSubmatch(m.startCluster(t, "taskraft cluster start")); next == nil || next[1] == first {
 		t.Errorf("after the token was removed, the command printed %q", next)
 	}
 	m.run(t, "taskraft submit --wait -- true; ! TASKRAFT_TOKEN="+first+" taskraft whoami --masters 10.0.0.9:7500")

@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// packaged is a file in the packages, from deploy/package/nfpm.yaml.
-type packaged struct {
+// packageFile is a file in the packages, from deploy/package/nfpm.yaml.
+type packageFile struct {
 	Src, Dst, Type string
 	FileInfo       struct{ Mode, Owner, Group any } `yaml:"file_info"`
 }
@@ -22,15 +22,15 @@ type packaged struct {
 // as its owner, and the units start what is installed with settings that are valid.
 func TestPackageContents(t *testing.T) {
 	var spec struct {
-		Contents []packaged
+		Contents []packageFile
 		Scripts  map[string]string
 	}
-	must(t, yaml.Unmarshal([]byte(readIn(t, "deploy/package/nfpm.yaml")), &spec))
-	files := map[string]packaged{}
+	must(t, yaml.Unmarshal([]byte(readRepoFile(t, "deploy/package/nfpm.yaml")), &spec))
+	files := map[string]packageFile{}
 	for _, f := range spec.Contents {
 		files[f.Dst] = f
 		if !strings.HasPrefix(f.Src, "${STAGE}/") {
-			found, err := filepath.Glob(filepath.Join(repository, f.Src))
+			found, err := filepath.Glob(filepath.Join(repoRoot, f.Src))
 			if err != nil || len(found) == 0 {
 				t.Errorf("there is no %s (%v)", f.Src, err)
 			}
@@ -42,7 +42,7 @@ func TestPackageContents(t *testing.T) {
 	program, err := filepath.Abs(binary)
 	must(t, err)
 	for name, secret := range map[string]string{"master": "cluster_key_file: /etc/taskraft/cluster.key", "worker": "token_file: /etc/taskraft/worker.token"} {
-		u := parseUnit(readIn(t, "deploy/systemd/taskraft-"+name+".service"))
+		u := parseUnit(readRepoFile(t, "deploy/systemd/taskraft-"+name+".service"))
 		command := strings.Fields(u["ExecStart"])
 		if files[command[0]].Src != "${STAGE}/taskraft" {
 			t.Errorf("the unit of the %s starts %s, which is not in the packages", name, command[0])
@@ -51,8 +51,8 @@ func TestPackageContents(t *testing.T) {
 		if config.Type != "config|noreplace" {
 			t.Errorf("the configuration of the %s is of type %q: an upgrade would replace what was edited", name, config.Type)
 		}
-		runIn(t, repository, os.Environ(), program, "config", "validate", config.Src)
-		if text := readIn(t, config.Src); !strings.Contains(text, "\n"+secret+"\n") ||
+		runInDir(t, repoRoot, os.Environ(), program, "config", "validate", config.Src)
+		if text := readRepoFile(t, config.Src); !strings.Contains(text, "\n"+secret+"\n") ||
 			name == "master" && !strings.Contains(text, "\n  data_dir: /var/lib/"+u["StateDirectory"]+"\n") {
 			t.Errorf("the %s has no key or token, or its data are not where its unit lets it write:\n%s", name, text)
 		}
@@ -70,11 +70,11 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 `
 		reload = "systemctl daemon-reload\n"
 	)
-	stop := "systemctl --no-reload disable --now " + units(t) + "\n"
+	stop := "systemctl --no-reload disable --now " + packagedUnitNames(t) + "\n"
 	for _, tt := range []struct {
 		name, script string
 		args         []string
-		known        bool // the users exist
+		usersExist   bool // the users exist
 		want         string
 	}{
 		{"deb installed", "postinstall", []string{"configure", ""}, false, users + reload},
@@ -93,25 +93,25 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 			dir := t.TempDir()
 			must(t, os.Chmod(filepath.Dir(dir), 0o755)) // for nobody, see below
 			must(t, os.Chmod(dir, 0o777))
-			found := "exit 2"
-			if tt.known {
-				found = "exit 0"
+			getentBody := "exit 2"
+			if tt.usersExist {
+				getentBody = "exit 0"
 			}
 			for _, name := range []string{"systemctl", "groupadd", "useradd", "getent"} {
 				code := `echo "${0##*/} $*" >>"${0%/*}/calls"`
 				if name == "getent" {
-					code = found
+					code = getentBody
 				}
 				program := filepath.Join(dir, name)
 				must(t, os.WriteFile(program, []byte("#!/bin/sh\n"+code+"\n"), 0o600))
 				must(t, os.Chmod(program, 0o755))
 			}
-			for name := range strings.FieldsSeq(units(t)) {
+			for name := range strings.FieldsSeq(packagedUnitNames(t)) {
 				must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 			}
 			// The directory by which scripts know that systemd runs. They find no other programs.
 			script := strings.NewReplacer("/run/systemd/system", dir, "/usr/lib/systemd/system", dir).
-				Replace(readIn(t, "deploy/package/"+tt.script+".sh"))
+				Replace(readRepoFile(t, "deploy/package/"+tt.script+".sh"))
 			cmd := exec.CommandContext(t.Context(), "/bin/sh", slices.Concat([]string{"-c", script, "sh"}, tt.args)...)
 			cmd.Dir, cmd.Env = dir, []string{"PATH=" + dir}
 			if os.Geteuid() == 0 { // whatever a script does, it must not change this machine
@@ -131,10 +131,10 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 	}
 }
 
-// units are the names of all units in the packages.
-func units(t *testing.T) string {
+// packagedUnitNames are the names of all units in the packages.
+func packagedUnitNames(t *testing.T) string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(repository, "deploy/systemd/taskraft-*"))
+	found, err := filepath.Glob(filepath.Join(repoRoot, "deploy/systemd/taskraft-*"))
 	must(t, err)
 	for i, name := range found {
 		found[i] = filepath.Base(name)
@@ -142,10 +142,10 @@ func units(t *testing.T) string {
 	return strings.Join(found, " ")
 }
 
-// readIn reads a file of the repository.
-func readIn(t *testing.T, name string) string {
+// readRepoFile reads a file of the repository.
+func readRepoFile(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repository, name))
+	text, err := os.ReadFile(filepath.Join(repoRoot, name))
 	must(t, err)
 	return string(text)
 }

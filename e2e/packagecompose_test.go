@@ -13,13 +13,13 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// composed is what this test uses of deploy/compose.yaml.
-type composed struct {
-	Services map[string]composedService
+// composeFile is what this test uses of deploy/compose.yaml.
+type composeFile struct {
+	Services map[string]composeService
 	Secrets  map[string]struct{ File string }
 }
 
-type composedService struct {
+type composeService struct {
 	Command     []string
 	Environment map[string]string
 	Healthcheck struct{ Test []string }
@@ -30,10 +30,10 @@ type composedService struct {
 // TestPackageCompose runs the services of deploy/compose.yaml from the image's files as an engine
 // would, but all on one loopback: n2:7401 is 127.0.0.1:21021. They form a healthy cluster with TLS.
 func TestPackageCompose(t *testing.T) {
-	root := newPackageRoot(t)
+	root := newPackageMachine(t)
 	unpackImage(t, root)
-	var c composed
-	must(t, yaml.Unmarshal([]byte(readIn(t, "deploy/compose.yaml")), &c))
+	var c composeFile
+	must(t, yaml.Unmarshal([]byte(readRepoFile(t, "deploy/compose.yaml")), &c))
 	names := slices.Sorted(maps.Keys(c.Services))
 	if len(names) != 3 || c.Secrets["cluster_key"].File == "" {
 		t.Fatalf("services %q, secrets %v", names, c.Secrets)
@@ -41,20 +41,20 @@ func TestPackageCompose(t *testing.T) {
 	var pairs []string
 	for i, name := range names {
 		for port := range 3 {
-			pairs = append(pairs, fmt.Sprintf("%s:%d", name, 7400+port), loopback(i, port))
+			pairs = append(pairs, fmt.Sprintf("%s:%d", name, 7400+port), loopbackAddr(i, port))
 		}
 	}
 	addresses := strings.NewReplacer(pairs...)
 	root.run(t, `cd /mnt/image; mkdir -p run/secrets volumes proc
 		usr/bin/taskraft key new run/secrets/cluster_key; chown 65532 run/secrets/cluster_key`)
 
-	inside := map[string]string{}
+	commandPrefix := map[string]string{}
 	var masters []*localcluster.Process
 	for i, name := range names {
 		s := c.Services[name]
-		s.Environment["TASKRAFT_GRPC_ADDR"], s.Environment["TASKRAFT_HTTP_ADDR"] = loopback(i, 0), loopback(i, 2)
-		inside[name] = root.container(t, s, addresses)
-		p := root.background(t, name, inside[name]+"/usr/bin/taskraft "+strings.Join(s.Command, " "))
+		s.Environment["TASKRAFT_GRPC_ADDR"], s.Environment["TASKRAFT_HTTP_ADDR"] = loopbackAddr(i, 0), loopbackAddr(i, 2)
+		commandPrefix[name] = root.containerCommandPrefix(t, s, addresses)
+		p := root.startBackground(t, name, commandPrefix[name]+"/usr/bin/taskraft "+strings.Join(s.Command, " "))
 		masters = append(masters, p)
 	}
 	for i, name := range names {
@@ -62,12 +62,12 @@ func TestPackageCompose(t *testing.T) {
 		if check[0] != "CMD" {
 			t.Fatalf("the health check %q needs a shell, which the image has not", check)
 		}
-		script := inside[name] + strings.ReplaceAll(strings.Join(check[1:], " "), "127.0.0.1:7402", loopback(i, 2))
-		must(t, localcluster.Poll(within(t, patience), 200*time.Millisecond, name+" to be healthy", func() bool {
+		script := commandPrefix[name] + strings.ReplaceAll(strings.Join(check[1:], " "), "127.0.0.1:7402", loopbackAddr(i, 2))
+		must(t, localcluster.Poll(withTimeout(t, commandTimeout), 200*time.Millisecond, name+" to be healthy", func() bool {
 			return strings.Contains(root.run(t, "("+script+" 2>&1) || true"), `"ready":true`)
 		}))
 	}
-	if out := root.run(t, inside["n1"]+"/usr/bin/taskraft cluster health"); strings.Contains(out, "problem") {
+	if out := root.run(t, commandPrefix["n1"]+"/usr/bin/taskraft cluster health"); strings.Contains(out, "problem") {
 		t.Errorf("the cluster is not healthy:\n%s", out)
 	}
 	for _, p := range masters {
@@ -75,18 +75,20 @@ func TestPackageCompose(t *testing.T) {
 	}
 }
 
-// loopback is where the port 7400+port of the i-th service is.
-func loopback(i, port int) string { return fmt.Sprintf("127.0.0.1:%d", 21010+10*i+port) }
+// loopbackAddr is where the port 7400+port of the i-th service is.
+func loopbackAddr(i, portOffset int) string {
+	return fmt.Sprintf("127.0.0.1:%d", 21010+10*i+portOffset)
+}
 
-// container returns the start of a shell command that runs a program of the image as a service does:
+// containerCommandPrefix returns the start of a shell command that runs a program of the image as a service does:
 // as the image's user, with the service's variables, secret and volume, and nothing else.
-func (r *packageRoot) container(t *testing.T, s composedService, addresses *strings.Replacer) string {
+func (m *packageMachine) containerCommandPrefix(t *testing.T, s composeService, addresses *strings.Replacer) string {
 	t.Helper()
 	if len(s.Secrets) != 1 || len(s.Volumes) != 1 {
 		t.Fatalf("a service has the secrets %q and the volumes %q, want one of each", s.Secrets, s.Volumes)
 	}
 	volume, target, _ := strings.Cut(s.Volumes[0], ":")
-	r.run(t, "cp -a /mnt/image"+target+" /mnt/image/volumes/"+volume) // an engine gives a new volume the owner of what it covers
+	m.run(t, "cp -a /mnt/image"+target+" /mnt/image/volumes/"+volume) // an engine gives a new volume the owner of what it covers
 	var env strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(s.Environment)) {
 		fmt.Fprintf(&env, " %s=%s", key, addresses.Replace(s.Environment[key]))

@@ -11,27 +11,27 @@ import (
 )
 
 // unpackImage exports the released image of this machine's architecture to /mnt/image.
-func unpackImage(t *testing.T, root *packageRoot) {
+func unpackImage(t *testing.T, root *packageMachine) {
 	t.Helper()
-	archive := filepath.Join(root.releases, "old", "dist", "taskraft_0.0.1_image_"+runtime.GOARCH+".tar")
-	crane(t, "", "validate", "--tarball", archive)
+	archive := filepath.Join(root.releasesDir, "old", "dist", "taskraft_0.0.1_image_"+runtime.GOARCH+".tar")
+	runCrane(t, "", "validate", "--tarball", archive)
 	files := filepath.Join(t.TempDir(), "files.tar")
-	crane(t, archive, "export", "-", files)
-	dir := filepath.Join(root.releases, "image")
+	runCrane(t, archive, "export", "-", files)
+	dir := filepath.Join(root.releasesDir, "image")
 	must(t, os.Mkdir(dir, 0o755))
 	t.Cleanup(func() {
 		if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
 	})
-	runIn(t, dir, os.Environ(), "tar", "--extract", "--same-owner", "--preserve-permissions", "--file", files)
+	runInDir(t, dir, os.Environ(), "tar", "--extract", "--same-owner", "--preserve-permissions", "--file", files)
 }
 
-// crane runs that tool on images, with a file as its standard input.
-func crane(t *testing.T, input string, args ...string) {
+// runCrane runs that tool on images, with a file as its standard input.
+func runCrane(t *testing.T, input string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"tool", "crane"}, args...)...)
-	cmd.Dir = filepath.Join(repository, "tools", "release")
+	cmd.Dir = filepath.Join(repoRoot, "tools", "release")
 	if input != "" {
 		f, err := os.Open(input)
 		must(t, err)
@@ -45,11 +45,11 @@ func crane(t *testing.T, input string, args ...string) {
 
 // TestPackageImage: the image has what its binary needs, and its user runs it.
 func TestPackageImage(t *testing.T) {
-	root := newPackageRoot(t)
+	root := newPackageMachine(t)
 	unpackImage(t, root)
-	root.wants(t, "cd /mnt/image; find . -type f | sort; stat -c '%u %a %n' tmp var/lib/taskraft",
+	root.expectOutput(t, "cd /mnt/image; find . -type f | sort; stat -c '%u %a %n' tmp var/lib/taskraft",
 		"./etc/group\n./etc/passwd\n./etc/ssl/certs/ca-certificates.crt\n./usr/bin/taskraft\n0 1777 tmp\n65532 700 var/lib/taskraft")
-	root.wants(t, "chroot --userspec=65532:65532 /mnt/image /usr/bin/taskraft version | cut -d' ' -f2", "v0.0.1")
+	root.expectOutput(t, "chroot --userspec=65532:65532 /mnt/image /usr/bin/taskraft version | cut -d' ' -f2", "v0.0.1")
 	if list := root.run(t, "cat /mnt/image/etc/ssl/certs/ca-certificates.crt"); !x509.NewCertPool().AppendCertsFromPEM([]byte(list)) || strings.Count(list, "BEGIN") < 50 {
 		t.Errorf("the image has no list of public CAs:\n%.1000s", list)
 	}

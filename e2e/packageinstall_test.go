@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// configure does what the installed master.yaml says, for a cluster of one master on loopback.
-const configure = `cd /tmp
+// configureMasterScript does what the installed master.yaml says, for a cluster of one master on loopback.
+const configureMasterScript = `cd /tmp
 	taskraft key new cluster.key
 	install -g taskraft -m 640 cluster.key /etc/taskraft/cluster.key
 	sed -i 's|^  # peers: .*|  peers: [n1=127.0.0.1:21001]\n  grpc_addr: 127.0.0.1:21000\n  http_addr: 127.0.0.1:21002|' /etc/taskraft/master.yaml
@@ -16,33 +16,33 @@ const configure = `cd /tmp
 // TestPackageDeb installs the deb, runs a task by its units, upgrades it under the running
 // master, removes and purges it.
 func TestPackageDeb(t *testing.T) {
-	root := newPackageRoot(t)
-	root.systemd(t)
-	root.run(t, "dpkg --no-triggers --install "+deb("old", "0.0.1"))
-	if calls := root.calls(t); calls != "daemon-reload" {
+	root := newPackageMachine(t)
+	root.installFakeSystemd(t)
+	root.run(t, "dpkg --no-triggers --install "+debPath("old", "0.0.1"))
+	if calls := root.takeSystemctlCalls(t); calls != "daemon-reload" {
 		t.Errorf("the installation calls systemctl %q", calls)
 	}
-	root.wants(t, `perl -e 'eval join "", <>; print $@, grep { "taskraft-master.service" =~ $_ } keys %{$nrconf{override_rc}}' /etc/needrestart/conf.d/taskraft.conf`,
+	root.expectOutput(t, `perl -e 'eval join "", <>; print $@, grep { "taskraft-master.service" =~ $_ } keys %{$nrconf{override_rc}}' /etc/needrestart/conf.d/taskraft.conf`,
 		"(?^:^taskraft-master)")
-	root.run(t, configure)
+	root.run(t, configureMasterScript)
 
-	master := root.start(t, "taskraft-master", "")
-	master.wants(t, "READY=1")
+	master := root.startUnit(t, "taskraft-master", "")
+	master.expectNotification(t, "READY=1")
 	const cli = "TASKRAFT_CONFIG=/etc/taskraft/master.yaml taskraft "
 	root.run(t, cli+`token create workers --may work --out /tmp/worker.token
 		install -g taskraft-worker -m 640 /tmp/worker.token /etc/taskraft/worker.token`)
-	worker := root.start(t, "taskraft-worker", "")
+	worker := root.startUnit(t, "taskraft-worker", "")
 	if out := root.run(t, cli+"submit --wait -- id --user --name"); !strings.Contains(out, "taskraft-worker") {
 		t.Errorf("a task prints %q, want the worker's user", out)
 	}
 	root.run(t, "! setpriv --reuid=taskraft-worker --regid=taskraft-worker --clear-groups cat /etc/taskraft/cluster.key")
 
 	// As an unattended upgrade does it.
-	root.run(t, "dpkg --no-triggers --force-confdef --force-confold --install "+deb("new", "0.0.2"))
-	if calls := root.calls(t); calls != "daemon-reload" || !master.Running() || !worker.Running() {
+	root.run(t, "dpkg --no-triggers --force-confdef --force-confold --install "+debPath("new", "0.0.2"))
+	if calls := root.takeSystemctlCalls(t); calls != "daemon-reload" || !master.Running() || !worker.Running() {
 		t.Errorf("the upgrade calls systemctl %q; master runs: %v, worker runs: %v", calls, master.Running(), worker.Running())
 	}
-	root.wants(t, "taskraft version | cut -d' ' -f2; grep -c grpc_addr /etc/taskraft/master.yaml; tail -n1 /etc/taskraft/master.yaml.dpkg-dist",
+	root.expectOutput(t, "taskraft version | cut -d' ' -f2; grep -c grpc_addr /etc/taskraft/master.yaml; tail -n1 /etc/taskraft/master.yaml.dpkg-dist",
 		"v0.0.2\n1\n# A line of the next version.")
 	if out := root.run(t, cli+"cluster status -o json"); !strings.Contains(out, "v0.0.1") {
 		t.Errorf("the running master is not the old one:\n%s", out)
@@ -50,16 +50,16 @@ func TestPackageDeb(t *testing.T) {
 
 	root.stop(t, worker.Process)
 	root.stop(t, master.Process)
-	master.wants(t, "STOPPING=1")
+	master.expectNotification(t, "STOPPING=1")
 
 	const data = "cd /var/lib/taskraft; stat -c '%U %a' .; find . -type f"
 	before := root.run(t, data)
 	root.run(t, "dpkg --no-triggers --remove taskraft; test -e /etc/taskraft/master.yaml")
-	if calls := root.calls(t); calls != "--no-reload disable --now "+units(t)+"\ndaemon-reload" {
+	if calls := root.takeSystemctlCalls(t); calls != "--no-reload disable --now "+packagedUnitNames(t)+"\ndaemon-reload" {
 		t.Errorf("the removal calls systemctl %q", calls)
 	}
 	root.run(t, "dpkg --no-triggers --purge taskraft; ! test -e /usr/bin/taskraft")
-	root.wants(t, "ls /etc/taskraft; "+data, "cluster.key\nworker.token\n"+before)
+	root.expectOutput(t, "ls /etc/taskraft; "+data, "cluster.key\nworker.token\n"+before)
 	if !strings.Contains(before, "taskraft 700\n./") {
 		t.Errorf("the master's data are %q", before)
 	}

@@ -12,31 +12,31 @@ import (
 // TestPackageUnits: systemd understands the units, finds them well locked up, and would let the
 // master make every system call that it makes.
 func TestPackageUnits(t *testing.T) {
-	root := newPackageRoot(t)
+	root := newPackageMachine(t)
 	if root.run(t, "command -v systemd-analyze || true") == "" {
 		t.Skip("systemd is not installed")
 	}
-	root.run(t, "dpkg --no-triggers --install "+deb("old", "0.0.1"))
-	root.wants(t, "cd /usr/lib/systemd/system; systemd-analyze verify taskraft-* 2>&1", "")
-	root.wants(t, "XDG_RUNTIME_DIR=/tmp systemd-analyze --user verify /usr/lib/systemd/user/taskraft-* 2>&1", "")
+	root.run(t, "dpkg --no-triggers --install "+debPath("old", "0.0.1"))
+	root.expectOutput(t, "cd /usr/lib/systemd/system; systemd-analyze verify taskraft-* 2>&1", "")
+	root.expectOutput(t, "XDG_RUNTIME_DIR=/tmp systemd-analyze --user verify /usr/lib/systemd/user/taskraft-* 2>&1", "")
 	root.run(t, `systemd-analyze security --offline=true --threshold=20 taskraft-master.service
 		systemd-analyze security --offline=true --threshold=30 taskraft-worker.service`)
 
-	root.run(t, configure)
-	master := root.start(t, "taskraft-master", "strace -D -f -qq -c -U name -o /tmp/made ")
-	master.wants(t, "READY=1")
+	root.run(t, configureMasterScript)
+	master := root.startUnit(t, "taskraft-master", "strace -D -f -qq -c -U name -o /tmp/made ")
+	master.expectNotification(t, "READY=1")
 	root.run(t, "TASKRAFT_CONFIG=/etc/taskraft/master.yaml taskraft submit -- true")
 	root.stop(t, master.Process)
-	var made []string
-	must(t, localcluster.Poll(within(t, patience), 50*time.Millisecond, "strace to end", func() bool {
-		made = strings.Fields(root.run(t, "cat /tmp/made"))
-		return len(made) > 0
+	var syscalls []string
+	must(t, localcluster.Poll(withTimeout(t, commandTimeout), 50*time.Millisecond, "strace to end", func() bool {
+		syscalls = strings.Fields(root.run(t, "cat /tmp/made"))
+		return len(syscalls) > 0
 	}))
 
 	u := parseUnit(root.run(t, "cat /usr/lib/systemd/system/taskraft-master.service"))
-	allowed := callsOf(t, root, strings.Fields(u["SystemCallFilter"]))
+	allowed := expandSyscallFilter(t, root, strings.Fields(u["SystemCallFilter"]))
 	counted := 0
-	for _, call := range made {
+	for _, call := range syscalls {
 		if strings.Trim(call, "-") == "" || call == "syscall" || call == "total" {
 			continue
 		}
@@ -46,12 +46,12 @@ func TestPackageUnits(t *testing.T) {
 		}
 	}
 	if counted < 30 {
-		t.Errorf("strace saw only %d system calls: %q", counted, made)
+		t.Errorf("strace saw only %d system calls: %q", counted, syscalls)
 	}
 }
 
-// callsOf returns the system calls of a SystemCallFilter=, whose sets hold other sets.
-func callsOf(t *testing.T, root *packageRoot, names []string) []string {
+// expandSyscallFilter returns the system calls of a SystemCallFilter=, whose sets hold other sets.
+func expandSyscallFilter(t *testing.T, root *packageMachine, names []string) []string {
 	t.Helper()
 	sets := map[string][]string{}
 	set := ""

@@ -23,8 +23,8 @@ func TestInstallCommands(t *testing.T) {
 		npmInit    = "npm init -y\n"
 	)
 	home := t.TempDir()
-	runIn(t, repository, os.Environ(), "git", "clone", "--quiet", "--shared", ".", filepath.Join(home, "taskraft"))
-	root, err := filepath.Abs(repository)
+	runInDir(t, repoRoot, os.Environ(), "git", "clone", "--quiet", "--shared", ".", filepath.Join(home, "taskraft"))
+	root, err := filepath.Abs(repoRoot)
 	must(t, err)
 	program, err := filepath.Abs(binary)
 	must(t, err)
@@ -70,13 +70,13 @@ func TestInstallCommands(t *testing.T) {
 func runInstallBlock(t *testing.T, dir, page, name, before, after string) string {
 	t.Helper()
 	master := newCluster(t).Masters()[0]
-	text := strings.NewReplacer("127.0.0.1:7400", master.GRPC, "bin/taskraft dev &", "").Replace(readIn(t, page))
+	text := strings.NewReplacer("127.0.0.1:7400", master.GRPC, "bin/taskraft dev &", "").Replace(readRepoFile(t, page))
 	block := regexp.MustCompile("(?s)<!-- install: " + name + " -->\n```sh\n(.*?)```").FindStringSubmatch(text)
 	if block == nil {
 		t.Fatalf("%s has no install block %q", page, name)
 	}
 	must(t, os.MkdirAll(dir, 0o700))
-	for _, m := range exampleBlock.FindAllStringSubmatch(text, -1) {
+	for _, m := range exampleBlockPattern.FindAllStringSubmatch(text, -1) {
 		if file, ok := strings.CutPrefix(m[1], "file: "); ok {
 			must(t, os.WriteFile(filepath.Join(dir, file), []byte(m[2]), 0o600))
 		}

@@ -16,10 +16,10 @@ import (
 // TestBackupPage takes a backup of one cluster and restores it into another.
 func TestBackupPage(t *testing.T) {
 	t.Parallel()
-	blocks, dir := operateBlocks(t, "docs/operate/backup.md", 2), t.TempDir()
-	runOperateBlock(t, newCluster(t), dir, blocks[0])
+	blocks, dir := readTestedBlocks(t, "docs/operate/backup.md", 2), t.TempDir()
+	runTestedBlock(t, newCluster(t), dir, blocks[0])
 	restored := newCluster(t)
-	runOperateBlock(t, restored, dir, blocks[1])
+	runTestedBlock(t, restored, dir, blocks[1])
 	if _, err := newClient(t, restored.Addrs()).Get(t.Context(), 20); err != nil {
 		t.Errorf("the last task of the backup is not in the restored cluster: %v", err)
 	}
@@ -28,13 +28,13 @@ func TestBackupPage(t *testing.T) {
 // TestMembershipPage adds, replaces and removes a fourth master.
 func TestMembershipPage(t *testing.T) {
 	t.Parallel()
-	block := operateBlocks(t, "docs/operate/membership.md", 1)[0]
+	block := readTestedBlocks(t, "docs/operate/membership.md", 1)[0]
 	ports, err := localcluster.FreePorts(3)
 	must(t, err)
 	for i, port := range ports {
 		block = strings.ReplaceAll(block, "127.0.0.1:"+strconv.Itoa(7430+i), "127.0.0.1:"+strconv.Itoa(port))
 	}
-	if out := runOperateBlock(t, newCluster(t), t.TempDir(), block); !strings.Contains(out, "\nn4 exited with status 13\n") {
+	if out := runTestedBlock(t, newCluster(t), t.TempDir(), block); !strings.Contains(out, "\nn4 exited with status 13\n") {
 		t.Error("the removed master did not exit with status 13")
 	}
 }
@@ -42,12 +42,12 @@ func TestMembershipPage(t *testing.T) {
 // TestSecurityPage creates, uses and revokes tokens on a cluster with a key.
 func TestSecurityPage(t *testing.T) {
 	t.Parallel()
-	c, key := lockedCluster(t)
+	c, key := newLockedCluster(t)
 	dir := t.TempDir()
 	secret, err := os.ReadFile(key)
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(dir, "cluster.key"), secret, 0o600))
-	out := runOperateBlock(t, c, dir, operateBlocks(t, "docs/operate/security.md", 1)[0])
+	out := runTestedBlock(t, c, dir, readTestedBlocks(t, "docs/operate/security.md", 1)[0])
 	for _, want := range []string{"rejected with status 6", "rejected with status 14"} {
 		if !strings.Contains(out, "\n"+want+"\n") {
 			t.Errorf("the example does not print %q", want)
@@ -57,9 +57,9 @@ func TestSecurityPage(t *testing.T) {
 
 // TestEveryAlertHasARunbookEntry looks for the name of each Prometheus alert on the monitoring page.
 func TestEveryAlertHasARunbookEntry(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(repository, "docs/operate/monitoring.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs/operate/monitoring.md"))
 	must(t, err)
-	alerts, err := os.ReadFile(filepath.Join(repository, "deploy/monitoring/alerts.yml"))
+	alerts, err := os.ReadFile(filepath.Join(repoRoot, "deploy/monitoring/alerts.yml"))
 	must(t, err)
 	names := regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(alerts), -1)
 	if len(names) == 0 {
@@ -72,13 +72,13 @@ func TestEveryAlertHasARunbookEntry(t *testing.T) {
 	}
 }
 
-// operateBlocks returns the tested blocks of a page, which must have n of them.
+// readTestedBlocks returns the tested blocks of a page, which must have n of them.
 // These examples need more than the one plaintext cluster that other pages run against.
-func operateBlocks(t *testing.T, page string, n int) (blocks []string) {
+func readTestedBlocks(t *testing.T, page string, n int) (blocks []string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repository, page))
+	text, err := os.ReadFile(filepath.Join(repoRoot, page))
 	must(t, err)
-	for _, m := range tested.FindAllStringSubmatch(string(text), -1) {
+	for _, m := range testedBlockPattern.FindAllStringSubmatch(string(text), -1) {
 		blocks = append(blocks, m[1])
 	}
 	if len(blocks) != n {
@@ -87,13 +87,13 @@ func operateBlocks(t *testing.T, page string, n int) (blocks []string) {
 	return blocks
 }
 
-// runOperateBlock runs a block in dir, with c in place of taskraft dev, and returns its output.
-func runOperateBlock(t *testing.T, c *localcluster.Cluster, dir, block string) string {
+// runTestedBlock runs a block in dir, with c in place of taskraft dev, and returns its output.
+func runTestedBlock(t *testing.T, c *localcluster.Cluster, dir, block string) string {
 	t.Helper()
 	first := c.Masters()[0]
 	block = strings.NewReplacer("127.0.0.1:7400", first.GRPC, "127.0.0.1:7402", first.HTTP).Replace(block)
 	const stopJobs = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
-	cmd := exec.CommandContext(within(t, 3*time.Minute), "bash", "-euxo", "pipefail", "-c", stopJobs+block)
+	cmd := exec.CommandContext(withTimeout(t, 3*time.Minute), "bash", "-euxo", "pipefail", "-c", stopJobs+block)
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
 	cmd.Env = append(os.Environ(), "TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","),
 		"PATH="+filepath.Dir(c.Binary())+":"+os.Getenv("PATH"))

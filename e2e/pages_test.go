@@ -14,17 +14,17 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// exampleBlock finds the code blocks of a page that TestPageExamples uses, by the comment above them:
+// exampleBlockPattern finds the code blocks of a page that TestPageExamples uses, by the comment above them:
 //
 //	<!-- example -->     shell commands to run
 //	<!-- file: NAME -->  a file to write before the next commands
 //	<!-- output -->      lines that the commands must print
-var exampleBlock = regexp.MustCompile("(?s)<!-- (example|output|file: [^ ]+) -->\n```[a-z]*\n(.*?)```")
+var exampleBlockPattern = regexp.MustCompile("(?s)<!-- (example|output|file: [^ ]+) -->\n```[a-z]*\n(.*?)```")
 
 // TestPageExamples runs the examples of every page of the manual as a reader would: from top to
 // bottom in one shell, in an empty directory, against a new cluster like that of taskraft dev.
 func TestPageExamples(t *testing.T) {
-	root, err := filepath.Abs(repository)
+	root, err := filepath.Abs(repoRoot)
 	must(t, err)
 	pages, err := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
 	must(t, err)
@@ -51,7 +51,7 @@ func runPageExamples(t *testing.T, root, page string) {
 	startWorker(t, c, "w1", c.Addrs())
 	startWorker(t, c, "w2", c.Addrs())
 	cl := newClient(t, c.Addrs())
-	must(t, localcluster.Poll(within(t, time.Minute), 20*time.Millisecond, "both workers are connected", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 20*time.Millisecond, "both workers are connected", func() bool {
 		all, err := cl.Workers(t.Context(), false)
 		return err == nil && len(all) == 2
 	}))
@@ -62,7 +62,7 @@ func runPageExamples(t *testing.T, root, page string) {
 	// The SDKs come from this checkout, where a reader has run go get or pip install.
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example\n\ngo 1.26\n"), 0o644))
-	cmd := exec.CommandContext(within(t, 5*time.Minute), "bash", "-euxo", "pipefail", "-c", script)
+	cmd := exec.CommandContext(withTimeout(t, 5*time.Minute), "bash", "-euxo", "pipefail", "-c", script)
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
 	cmd.Env = append(os.Environ(),
 		"TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","), "TASKRAFT_HTTP="+first.HTTP,
@@ -93,7 +93,7 @@ func runPageExamples(t *testing.T, root, page string) {
 func pageScript(page string) (script string, output []string) {
 	var b strings.Builder
 	b.WriteString("trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")
-	for _, m := range exampleBlock.FindAllStringSubmatch(page, -1) {
+	for _, m := range exampleBlockPattern.FindAllStringSubmatch(page, -1) {
 		switch name, isFile := strings.CutPrefix(m[1], "file: "); {
 		case isFile:
 			fmt.Fprintf(&b, "cat >%s <<'END_OF_FILE'\n%sEND_OF_FILE\n", name, m[2])

@@ -18,7 +18,7 @@ import (
 // plainest check before them. A pod that comes back finds its volume's rights set anew.
 func TestStartedByAPlatform(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp(scratch, "platform-")
+	dir, err := os.MkdirTemp(scratchDir, "platform-")
 	must(t, err)
 	c, err := localcluster.NewCluster(binary, dir, 3)
 	must(t, err)
@@ -31,28 +31,28 @@ func TestStartedByAPlatform(t *testing.T) {
 	for i, m := range c.Masters() {
 		volume := filepath.Join(dir, m.Name)
 		must(t, os.MkdirAll(filepath.Join(volume, "lost+found"), 0o700))
-		mount(t, volume)
+		applyFSGroup(t, volume)
 		must(t, m.Start())
-		checked(t, m, "/livez", "200")
+		awaitProbeStatus(t, m, "/livez", "200")
 		if i == 0 {
-			checked(t, m, "/readyz", "503") // nobody else is there yet
+			awaitProbeStatus(t, m, "/readyz", "503") // nobody else is there yet
 		}
 	}
-	_, err = c.Leader(within(t, time.Minute))
+	_, err = c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	for _, m := range c.Masters() {
-		checked(t, m, "/readyz", "200")
+		awaitProbeStatus(t, m, "/readyz", "200")
 	}
 	last := c.Masters()[2]
 	must(t, last.Stop())
-	mount(t, filepath.Join(dir, last.Name))
+	applyFSGroup(t, filepath.Join(dir, last.Name))
 	must(t, last.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), last))
-	checked(t, last, "/readyz", "200")
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), last))
+	awaitProbeStatus(t, last, "/readyz", "200")
 }
 
-// mount gives a volume the rights that fsGroup does.
-func mount(t *testing.T, volume string) {
+// applyFSGroup gives a volume the rights that fsGroup does.
+func applyFSGroup(t *testing.T, volume string) {
 	t.Helper()
 	if os.Geteuid() == 0 {
 		must(t, os.Chown(volume, -1, 1000))
@@ -60,10 +60,10 @@ func mount(t *testing.T, volume string) {
 	must(t, os.Chmod(volume, 0o775|os.ModeSetgid))
 }
 
-// checked waits until a master answers a check without a Host with this status.
-func checked(t *testing.T, m *localcluster.Master, path, status string) {
+// awaitProbeStatus waits until a master answers a check without a Host with this status.
+func awaitProbeStatus(t *testing.T, m *localcluster.Master, path, status string) {
 	t.Helper()
-	must(t, localcluster.Poll(within(t, time.Minute), 10*time.Millisecond, m.Name+" answers "+path+" with "+status, func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 10*time.Millisecond, m.Name+" answers "+path+" with "+status, func() bool {
 		conn, err := net.Dial("tcp", m.HTTP)
 		if err != nil {
 			return false

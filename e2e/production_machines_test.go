@@ -17,84 +17,84 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// patience is for commands that take some seconds at most on a quiet machine.
-const patience = 5 * time.Minute
+// commandTimeout is for commands that take some seconds at most on a quiet machine.
+const commandTimeout = 5 * time.Minute
 
 // machine is a host of its own as far as programs can see: name, address, processes and
 // files. It runs what this machine has installed. See testdata/machine.
 type machine struct {
 	name, addr string
 	init       *exec.Cmd
-	plug       io.Closer // pulled, the machine is gone at once
+	initStdin  io.Closer // pulled, the machine is gone at once
 }
 
-// rack is a network of machines, 10.0.0.0/24, that nothing else reaches.
-type rack struct {
-	wire     *os.File // the network namespace with the bridge
-	dir      string   // all machines have it as /run/wire, and the binary under test in it
-	machines map[string]*machine
-	cables   int
+// machineNetwork is a network of machines, 10.0.0.0/24, that nothing else reaches.
+type machineNetwork struct {
+	bridgeNamespace *os.File // the network namespace with the bridge
+	sharedDir       string   // all machines have it as /run/wire, and the binary under test in it
+	machines        map[string]*machine
+	vethCount       int
 }
 
-// newRack skips the test where namespaces are not allowed.
-func newRack(t *testing.T) *rack {
+// newMachineNetwork skips the test where namespaces are not allowed.
+func newMachineNetwork(t *testing.T) *machineNetwork {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("machines with users of their own need root")
 	}
-	wire, err := localcluster.NewNetwork()
+	bridgeNamespace, err := localcluster.NewNetwork()
 	if err != nil {
 		t.Skipf("no network namespaces here: %v", err)
 	}
-	t.Cleanup(func() { must(t, wire.Close()) })
-	r := &rack{wire: wire, dir: t.TempDir(), machines: make(map[string]*machine)}
+	t.Cleanup(func() { must(t, bridgeNamespace.Close()) })
+	r := &machineNetwork{bridgeNamespace: bridgeNamespace, sharedDir: t.TempDir(), machines: make(map[string]*machine)}
 	program, err := os.ReadFile(binary)
 	must(t, err)
-	must(t, os.WriteFile(filepath.Join(r.dir, "taskraft"), program, 0o755))
-	if err := r.ip("link add br0 type bridge", "link set br0 up"); err != nil {
+	must(t, os.WriteFile(filepath.Join(r.sharedDir, "taskraft"), program, 0o755))
+	if err := r.runIP("link add br0 type bridge", "link set br0 up"); err != nil {
 		t.Skipf("no bridge for a network of machines here: %v", err)
 	}
 	return r
 }
 
 // boot starts a new machine, in place of the one with this name.
-func (r *rack) boot(t *testing.T, name, addr string) *machine {
+func (n *machineNetwork) boot(t *testing.T, name, addr string) *machine {
 	t.Helper()
-	if old := r.machines[name]; old != nil {
-		old.unplug()
+	if old := n.machines[name]; old != nil {
+		old.powerOff()
 	}
-	repository, err := filepath.Abs(repository)
+	repository, err := filepath.Abs(repoRoot)
 	must(t, err)
-	m := &machine{name: name, addr: addr, init: exec.Command(filepath.Join(repository, "e2e/testdata/machine/init"), name, r.dir, repository)}
+	m := &machine{name: name, addr: addr, init: exec.Command(filepath.Join(repository, "e2e/testdata/machine/init"), name, n.sharedDir, repository)}
 	m.init.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 	}
-	var problem bytes.Buffer
-	m.init.Stderr = &problem
-	m.plug, err = m.init.StdinPipe()
+	var stderr bytes.Buffer
+	m.init.Stderr = &stderr
+	m.initStdin, err = m.init.StdinPipe()
 	must(t, err)
 	out, err := m.init.StdoutPipe()
 	must(t, err)
 	if err := m.init.Start(); err != nil {
 		t.Skipf("no namespaces for a machine here: %v", err)
 	}
-	t.Cleanup(m.unplug)
+	t.Cleanup(m.powerOff)
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		m.unplug()
-		t.Skipf("no file system for a machine here: %q, %v: %s", line, err, &problem)
+		m.powerOff()
+		t.Skipf("no file system for a machine here: %q, %v: %s", line, err, &stderr)
 	}
-	r.machines[name] = m
-	r.cables++
-	port := "port" + strconv.Itoa(r.cables)
-	must(t, r.ip(fmt.Sprintf("link add %s type veth peer name eth0 netns %d", port, m.init.Process.Pid),
+	n.machines[name] = m
+	n.vethCount++
+	port := "port" + strconv.Itoa(n.vethCount)
+	must(t, n.runIP(fmt.Sprintf("link add %s type veth peer name eth0 netns %d", port, m.init.Process.Pid),
 		"link set "+port+" master br0", "link set "+port+" up"))
 	m.run(t, fmt.Sprintf("ip link set lo up; ip addr add %s/24 dev eth0; ip link set eth0 up", addr))
 	return m
 }
 
-// unplug ends a machine and all that runs on it.
-func (m *machine) unplug() {
-	_ = m.plug.Close() // a second time at the end of the test
+// powerOff ends a machine and all that runs on it.
+func (m *machine) powerOff() {
+	_ = m.initStdin.Close() // a second time at the end of the test
 	_ = m.init.Wait()
 }
 
@@ -105,48 +105,48 @@ func (m *machine) run(t *testing.T, commands string) string {
 if [ -d /run/wire/$ADDRESS ]; then cp -a /run/wire/$ADDRESS/. /; rm -r /run/wire/$ADDRESS; fi
 cd; set -euxo pipefail
 `
-	out, err := m.command(t, login+commands).CombinedOutput()
+	out, err := m.shellCommand(t, login+commands).CombinedOutput()
 	if err != nil {
-		t.Fatalf("on %s: %v\n%s\n%s", m.name, err, out, m.logs(t))
+		t.Fatalf("on %s: %v\n%s\n%s", m.name, err, out, m.tailLogs(t))
 	}
 	return string(out)
 }
 
-// shell returns the arguments with which nsenter starts a shell on the machine. Only machines have
+// nsenterArgs returns the arguments with which nsenter starts a shell on the machine. Only machines have
 // /run/bash: what is not let in fails, and never runs here.
-func (m *machine) shell(args ...string) []string {
+func (m *machine) nsenterArgs(args ...string) []string {
 	return append([]string{
 		"--target", strconv.Itoa(m.init.Process.Pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--root", "--wd", "/run/bash",
 	}, args...)
 }
 
-// command is a new shell on the machine that gets these commands.
-func (m *machine) command(t *testing.T, commands string) *exec.Cmd {
+// shellCommand is a new shell on the machine that gets these commands.
+func (m *machine) shellCommand(t *testing.T, commands string) *exec.Cmd {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, patience), "nsenter", m.shell("--login")...)
+	cmd := exec.CommandContext(withTimeout(t, commandTimeout), "nsenter", m.nsenterArgs("--login")...)
 	cmd.Env = []string{"HOME=/root", "TERM=dumb", "ADDRESS=" + m.addr}
 	cmd.Stdin = strings.NewReader(commands)
 	cmd.WaitDelay = time.Second // what the shell left behind ends with the machine
 	return cmd
 }
 
-// logs returns the end of what the machine's services have written.
-func (m *machine) logs(t *testing.T) string {
+// tailLogs returns the end of what the machine's services have written.
+func (m *machine) tailLogs(t *testing.T) string {
 	t.Helper()
-	out, err := m.command(t, "tail -n 30 /var/log/taskraft-*.log 2> /dev/null || true").CombinedOutput()
+	out, err := m.shellCommand(t, "tail -n 30 /var/log/taskraft-*.log 2> /dev/null || true").CombinedOutput()
 	if err != nil {
 		return err.Error()
 	}
 	return string(out)
 }
 
-// ip runs lines of ip(8) where the bridge is.
-func (r *rack) ip(lines ...string) error {
+// runIP runs lines of ip(8) where the bridge is.
+func (n *machineNetwork) runIP(lines ...string) error {
 	cmd := exec.Command("ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := localcluster.RunInNetwork(r.wire, cmd.Run); err != nil {
+	if err := localcluster.RunInNetwork(n.bridgeNamespace, cmd.Run); err != nil {
 		return fmt.Errorf("ip: %w\n%s", err, &out)
 	}
 	return nil

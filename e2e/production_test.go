@@ -10,34 +10,34 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// marked finds a page's blocks, and on which machines each of them is to run.
-var marked = regexp.MustCompile("(?s)(?:<!-- tested on (new )?([^\n]*?)(?:, with fewer tasks)? -->\n)?```(\\w+)\n(.*?)```\n")
+// machineBlockPattern finds a page's blocks, and on which machines each of them is to run.
+var machineBlockPattern = regexp.MustCompile("(?s)(?:<!-- tested on (new )?([^\n]*?)(?:, with fewer tasks)? -->\n)?```(\\w+)\n(.*?)```\n")
 
-// resume and keep have all blocks of a machine run as in one shell: what the page sets up for the
+// restoreShellEnv and keep have all blocks of a machine run as in one shell: what the page sets up for the
 // next login is not there yet.
 const (
-	resume = `unset "${!TASKRAFT_@}"; [ ! -e /run/shell ] || source /run/shell` + "\n"
-	keep   = "export -p > /run/shell\n"
+	restoreShellEnv = `unset "${!TASKRAFT_@}"; [ ! -e /run/shell ] || source /run/shell` + "\n"
+	saveShellEnv    = "export -p > /run/shell\n"
 )
 
-// oneLook is a command that fails while a busy machine delays the masters.
-var oneLook = regexp.MustCompile(`(?m)^taskraft cluster health$`)
+// healthCommandPattern is a command that fails while a busy machine delays the masters.
+var healthCommandPattern = regexp.MustCompile(`(?m)^taskraft cluster health$`)
 
 // TestProductionPage runs every block of docs/operate/production.md where the page says, on three
 // machines with addresses of their own, and then looks at what has come of it.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
-	page := readPage(t)
-	r := newRack(t)
+	page := readProductionPage(t)
+	r := newMachineNetwork(t)
 	addrs := map[string]string{"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
-	must(t, build(t.Context(), "./cmd/taskraft", filepath.Join(r.dir, "next"), "-trimpath", "-ldflags", "-s -w -X main.version=v1.1.0"))
+	must(t, goBuild(t.Context(), "./cmd/taskraft", filepath.Join(r.sharedDir, "next"), "-trimpath", "-ldflags", "-s -w -X main.version=v1.1.0"))
 	boot := func(name string) {
 		r.boot(t, name, addrs[name]).run(t, "ln -s /run/wire/taskraft taskraft_1.0.0_amd64.deb; ln -s /run/wire/next taskraft_1.1.0_amd64.deb")
 	}
 	for name := range addrs {
 		boot(name)
 	}
-	for _, block := range marked.FindAllStringSubmatch(page, -1) {
+	for _, block := range machineBlockPattern.FindAllStringSubmatch(page, -1) {
 		fresh, machines, language, text := block[1] != "", strings.Fields(block[2]), block[3], block[4]
 		if len(machines) == 0 {
 			t.Errorf("the page does not say where this runs:\n%s", text)
@@ -47,12 +47,12 @@ func TestProductionPage(t *testing.T) {
 				boot(name)
 			}
 			if language == "yaml" {
-				scrape(t, r.machines[name], text)
+				checkMetricsScrape(t, r.machines[name], text)
 				continue
 			}
 			text = strings.Replace(text, "tasks=1000000", "tasks=1000", 1)
-			text = oneLook.ReplaceAllString(text, "until $0; do sleep 1; done")
-			t.Logf("%s\n%s", name, r.machines[name].run(t, resume+text+keep))
+			text = healthCommandPattern.ReplaceAllString(text, "until $0; do sleep 1; done")
+			t.Logf("%s\n%s", name, r.machines[name].run(t, restoreShellEnv+text+saveShellEnv))
 		}
 	}
 
@@ -64,18 +64,18 @@ func TestProductionPage(t *testing.T) {
 	if settings := n3.run(t, "cat /etc/taskraft/master.yaml"); strings.Contains(settings, "rejoin") || !strings.Contains(settings, "name: n3") {
 		t.Errorf("the new machine has the settings\n%s", settings)
 	}
-	rotated(t, n1)
+	checkBackupRotation(t, n1)
 }
 
-func readPage(t *testing.T) string {
+func readProductionPage(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repository, "docs/operate/production.md"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "docs/operate/production.md"))
 	must(t, err)
 	return string(text)
 }
 
-// scrape asks every target for its metrics, as Prometheus does with these settings.
-func scrape(t *testing.T, m *machine, settings string) {
+// checkMetricsScrape asks every target for its metrics, as Prometheus does with these settings.
+func checkMetricsScrape(t *testing.T, m *machine, settings string) {
 	t.Helper()
 	var config struct {
 		Jobs []struct {
@@ -99,9 +99,9 @@ func scrape(t *testing.T, m *machine, settings string) {
 	}
 }
 
-// rotated has the service make one more backup beside forty old ones: the oldest go, the new one
+// checkBackupRotation has the service make one more backup beside forty old ones: the oldest go, the new one
 // is whole.
-func rotated(t *testing.T, m *machine) {
+func checkBackupRotation(t *testing.T, m *machine) {
 	t.Helper()
 	out := m.run(t, `
 cd /var/lib/taskraft-backup

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// tested finds the block of commands that a page vouches for.
-var tested = regexp.MustCompile("(?s)<!-- tested:[^\n]*-->\n```sh\n(.*?)```")
+// testedBlockPattern finds the block of commands that a page vouches for.
+var testedBlockPattern = regexp.MustCompile("(?s)<!-- tested:[^\n]*-->\n```sh\n(.*?)```")
 
 // TestReadmeCommands runs the README's commands for a newcomer, line by line
 // in one shell, with another port and directory for the cluster.
@@ -24,15 +24,15 @@ func TestReadmeCommands(t *testing.T) { runPage(t, "README.md") }
 // runPage runs a page's block of tested commands.
 func runPage(t *testing.T, page string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repository, page))
+	text, err := os.ReadFile(filepath.Join(repoRoot, page))
 	must(t, err)
-	block := tested.FindSubmatch(text)
+	block := testedBlockPattern.FindSubmatch(text)
 	if block == nil {
 		t.Fatal(page + " has no block of tested commands")
 	}
-	dir, err := os.MkdirTemp(scratch, "readme-")
+	dir, err := os.MkdirTemp(scratchDir, "readme-")
 	must(t, err)
-	first := freeStretch(t)
+	first := freePortRange(t)
 	var masters []string
 	for i := range 3 {
 		masters = append(masters, "127.0.0.1:"+strconv.Itoa(first+10*i))
@@ -40,13 +40,13 @@ func runPage(t *testing.T, page string) {
 	env := append(os.Environ(), "CLUSTER_DIR="+dir, "CLUSTER_PORT="+strconv.Itoa(first), "TASKRAFT_MASTERS="+strings.Join(masters, ","))
 	t.Cleanup(func() {
 		down := exec.Command("scripts/cluster.sh", "down")
-		down.Dir, down.Env = repository, env
+		down.Dir, down.Env = repoRoot, env
 		if out, err := down.CombinedOutput(); err != nil {
 			t.Errorf("cluster.sh down: %v\n%s", err, out)
 		}
 	})
-	cmd := exec.CommandContext(within(t, 3*time.Minute), "bash", "-euxo", "pipefail")
-	cmd.Dir, cmd.Env, cmd.Stdin = repository, env, bytes.NewReader(block[1])
+	cmd := exec.CommandContext(withTimeout(t, 3*time.Minute), "bash", "-euxo", "pipefail")
+	cmd.Dir, cmd.Env, cmd.Stdin = repoRoot, env, bytes.NewReader(block[1])
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -54,8 +54,8 @@ func runPage(t *testing.T, page string) {
 	t.Logf("\n%s", out)
 }
 
-// freeStretch returns a port from which on a cluster of cluster.sh finds its ports free.
-func freeStretch(t *testing.T) int {
+// freePortRange returns a port from which on a cluster of cluster.sh finds its ports free.
+func freePortRange(t *testing.T) int {
 	t.Helper()
 	for range 100 {
 		ports, err := localcluster.FreePorts(24)

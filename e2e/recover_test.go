@@ -18,17 +18,17 @@ func TestRecoverDrill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	acked := make(map[uint64]bool)
 	for range 50 {
 		r, err := cl.Submit(ctx, client.Task{Kind: "stand"})
 		must(t, err)
 		acked[r.ID] = true
 	}
-	last, err := c.Leader(ctx) // it has all that it has acknowledged
+	survivor, err := c.Leader(ctx) // it has all that it has acknowledged
 	must(t, err)
 	must(t, c.Close())
-	dir, file := filepath.Join(c.Dir(), last.Name), filepath.Join(t.TempDir(), "rest.backup")
+	dir, file := filepath.Join(c.Dir(), survivor.Name), filepath.Join(t.TempDir(), "rest.backup")
 
 	recoverFrom := func(code int, want string, args ...string) string {
 		t.Helper()
@@ -39,23 +39,23 @@ func TestRecoverDrill(t *testing.T) {
 		}
 		return string(out)
 	}
-	look := recoverFrom(0, "--confirm")
-	if _, err := os.Stat(file); err == nil || !strings.Contains(look, "50 tasks") {
-		t.Errorf("without --confirm a file was written, or not said what there is:\n%s", look)
+	preview := recoverFrom(0, "--confirm")
+	if _, err := os.Stat(file); err == nil || !strings.Contains(preview, "50 tasks") {
+		t.Errorf("without --confirm a file was written, or not said what there is:\n%s", preview)
 	}
 	recoverFrom(6, "holds cluster", "--confirm", "another")
-	id := strings.Fields(look[strings.Index(look, "--confirm "):])[1]
+	id := strings.Fields(preview[strings.Index(preview, "--confirm "):])[1]
 	t.Log(recoverFrom(0, "retired", "--confirm", id))
 	recoverFrom(10, "recovered into", "--confirm", id)
 
 	next := newCluster(t)
-	t.Log(cli(t, next, "snapshot", "restore", file))
-	now := newClient(t, next.Addrs())
+	t.Log(mustRunCLI(t, next, "snapshot", "restore", file))
+	restored := newClient(t, next.Addrs())
 	for id := range acked {
-		if _, err := now.Get(within(t, time.Minute), id); err != nil {
+		if _, err := restored.Get(withTimeout(t, time.Minute), id); err != nil {
 			t.Error(invariant.Violation("S1", "task %d was acknowledged before the disaster: %v", id, err))
 		}
 	}
-	_, _, err = next.Digest(within(t, time.Minute))
+	_, _, err = next.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }

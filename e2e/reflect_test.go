@@ -25,26 +25,26 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// reflected calls a master as grpcurl does: it gets the whole API from the master's
+// reflectionClient calls a master as grpcurl does: it gets the whole API from the master's
 // reflection service.
-type reflected struct {
-	t      *testing.T
-	conn   *grpc.ClientConn
-	stream reflectionpb.ServerReflection_ServerReflectionInfoClient
-	known  descriptorpb.FileDescriptorSet // all it sent: a stream sends each import once
+type reflectionClient struct {
+	t           *testing.T
+	conn        *grpc.ClientConn
+	stream      reflectionpb.ServerReflection_ServerReflectionInfoClient
+	descriptors descriptorpb.FileDescriptorSet // all it sent: a stream sends each import once
 }
 
-func newReflected(ctx context.Context, t *testing.T, addr string) *reflected {
+func newReflectionClient(ctx context.Context, t *testing.T, addr string) *reflectionClient {
 	t.Helper()
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
 	stream, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)
 	must(t, err)
 	t.Cleanup(func() { must(t, conn.Close()) })
-	return &reflected{t: t, conn: conn, stream: stream}
+	return &reflectionClient{t: t, conn: conn, stream: stream}
 }
 
-func (r *reflected) ask(req *reflectionpb.ServerReflectionRequest) *reflectionpb.ServerReflectionResponse {
+func (r *reflectionClient) query(req *reflectionpb.ServerReflectionRequest) *reflectionpb.ServerReflectionResponse {
 	r.t.Helper()
 	must(r.t, r.stream.Send(req))
 	resp, err := r.stream.Recv()
@@ -55,38 +55,38 @@ func (r *reflected) ask(req *reflectionpb.ServerReflectionRequest) *reflectionpb
 	return resp
 }
 
-// services lists what the master serves.
-func (r *reflected) services() (names []string) {
-	resp := r.ask(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
+// listServices lists what the master serves.
+func (r *reflectionClient) listServices() (names []string) {
+	resp := r.query(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
 	for _, s := range resp.GetListServicesResponse().GetService() {
 		names = append(names, s.GetName())
 	}
 	return names
 }
 
-// files are the descriptors known so far, with those that a service needs.
-func (r *reflected) files(service string) *protoregistry.Files {
+// loadDescriptors are the descriptors known so far, with those that a service needs.
+func (r *reflectionClient) loadDescriptors(service string) *protoregistry.Files {
 	r.t.Helper()
-	resp := r.ask(&reflectionpb.ServerReflectionRequest{
+	resp := r.query(&reflectionpb.ServerReflectionRequest{
 		MessageRequest: &reflectionpb.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: service},
 	})
 	for _, raw := range resp.GetFileDescriptorResponse().GetFileDescriptorProto() {
 		file := new(descriptorpb.FileDescriptorProto)
 		must(r.t, proto.Unmarshal(raw, file))
-		if !slices.ContainsFunc(r.known.File, func(f *descriptorpb.FileDescriptorProto) bool { return f.GetName() == file.GetName() }) {
-			r.known.File = append(r.known.File, file)
+		if !slices.ContainsFunc(r.descriptors.File, func(f *descriptorpb.FileDescriptorProto) bool { return f.GetName() == file.GetName() }) {
+			r.descriptors.File = append(r.descriptors.File, file)
 		}
 	}
-	files, err := protodesc.NewFiles(&r.known)
+	files, err := protodesc.NewFiles(&r.descriptors)
 	must(r.t, err)
 	return files
 }
 
 // call sends JSON to service/method and returns the answer as JSON.
-func (r *reflected) call(ctx context.Context, name, body string) string {
+func (r *reflectionClient) call(ctx context.Context, name, body string) string {
 	r.t.Helper()
 	service, method, _ := strings.Cut(name, "/")
-	files := r.files(service)
+	files := r.loadDescriptors(service)
 	found, err := files.FindDescriptorByName(protoreflect.FullName(service))
 	must(r.t, err)
 	m := found.(protoreflect.ServiceDescriptor).Methods().ByName(protoreflect.Name(method))
@@ -105,32 +105,32 @@ func (r *reflected) call(ctx context.Context, name, body string) string {
 	} else {
 		must(r.t, r.conn.Invoke(ctx, "/"+name, in, out))
 	}
-	answer, err := protojson.MarshalOptions{Resolver: types}.Marshal(out)
+	response, err := protojson.MarshalOptions{Resolver: types}.Marshal(out)
 	must(r.t, err)
-	return string(answer)
+	return string(response)
 }
 
-var grpcurlBlock = regexp.MustCompile("(?s)```sh\n(grpcurl.*?)```(?:\n\n```json\n(.*?)```)?")
+var grpcurlBlockPattern = regexp.MustCompile("(?s)```sh\n(grpcurl.*?)```(?:\n\n```json\n(.*?)```)?")
 
 // TestPullPage makes every call of docs/sdks/pull-workers.md through reflection, without any
 // generated code of ours, and checks the answers against the page.
 func TestPullPage(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join(repository, "docs/sdks/pull-workers.md"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "docs/sdks/pull-workers.md"))
 	must(t, err)
 	c := newCluster(t)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	leader, err := c.Leader(ctx)
 	must(t, err)
-	r := newReflected(ctx, t, leader.GRPC)
+	r := newReflectionClient(ctx, t, leader.GRPC)
 	calls := 0
-	for _, block := range grpcurlBlock.FindAllStringSubmatch(string(text), -1) {
-		answer := ""
+	for _, block := range grpcurlBlockPattern.FindAllStringSubmatch(string(text), -1) {
+		response := ""
 		for line := range strings.Lines(block[1]) {
 			words, err := shellquote.Split(line)
 			must(t, err)
 			if words[len(words)-1] == "list" {
-				if got := r.services(); !slices.Contains(got, "taskraft.v1.WorkerService") {
+				if got := r.listServices(); !slices.Contains(got, "taskraft.v1.WorkerService") {
 					t.Errorf("the services are %v", got)
 				}
 				continue
@@ -138,7 +138,7 @@ func TestPullPage(t *testing.T) {
 			if len(words) != 6 || words[2] != "-d" || words[4] != "127.0.0.1:7400" {
 				t.Fatalf("a call of another form: %s", line)
 			}
-			answer = r.call(ctx, words[5], words[3])
+			response = r.call(ctx, words[5], words[3])
 			calls++
 		}
 		if block[2] == "" {
@@ -146,9 +146,9 @@ func TestPullPage(t *testing.T) {
 		}
 		var want, got any
 		must(t, json.Unmarshal([]byte(block[2]), &want))
-		must(t, json.Unmarshal([]byte(answer), &got))
-		if diff := missing("", want, got); diff != "" {
-			t.Errorf("%s\nanswers %s: %s", block[1], answer, diff)
+		must(t, json.Unmarshal([]byte(response), &got))
+		if diff := firstMismatch("", want, got); diff != "" {
+			t.Errorf("%s\nanswers %s: %s", block[1], response, diff)
 		}
 	}
 	if calls < 9 {
@@ -156,29 +156,29 @@ func TestPullPage(t *testing.T) {
 	}
 }
 
-// missing returns the first thing of want that got lacks or has otherwise.
-func missing(at string, want, got any) string {
+// firstMismatch returns the first thing of want that got lacks or has otherwise.
+func firstMismatch(path string, want, got any) string {
 	switch want := want.(type) {
 	case map[string]any:
 		got, _ := got.(map[string]any)
 		for key, v := range want {
-			if diff := missing(at+"."+key, v, got[key]); diff != "" {
+			if diff := firstMismatch(path+"."+key, v, got[key]); diff != "" {
 				return diff
 			}
 		}
 	case []any:
 		got, _ := got.([]any)
 		if len(got) != len(want) {
-			return fmt.Sprintf("%s has %d items, want %d", at, len(got), len(want))
+			return fmt.Sprintf("%s has %d items, want %d", path, len(got), len(want))
 		}
 		for i := range want {
-			if diff := missing(fmt.Sprintf("%s[%d]", at, i), want[i], got[i]); diff != "" {
+			if diff := firstMismatch(fmt.Sprintf("%s[%d]", path, i), want[i], got[i]); diff != "" {
 				return diff
 			}
 		}
 	default:
 		if want != got {
-			return fmt.Sprintf("%s is %v, want %v", at, got, want)
+			return fmt.Sprintf("%s is %v, want %v", path, got, want)
 		}
 	}
 	return ""

@@ -24,25 +24,25 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 	for range tasks {
 		payload := make([]byte, 60_000)
 		rand.Read(payload)
-		_, err := producer.Submit(within(t, time.Minute), client.Task{Queue: "bulk", Kind: "stand", Payload: payload})
+		_, err := producer.Submit(withTimeout(t, time.Minute), client.Task{Queue: "bulk", Kind: "stand", Payload: payload})
 		must(t, err)
 	}
 	var file bytes.Buffer
-	must(t, producer.SaveSnapshot(within(t, time.Minute), "", 0, &file))
+	must(t, producer.SaveSnapshot(withTimeout(t, time.Minute), "", 0, &file))
 	must(t, old.Close())
 
 	c := newCluster(t, "--await-restore")
-	now, ctx := newClient(t, c.Addrs()), within(t, 5*time.Minute)
-	brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+	app, ctx := newClient(t, c.Addrs()), withTimeout(t, 5*time.Minute)
+	shortCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if _, err := now.Get(brief, 1); err == nil || brief.Err() == nil {
+	if _, err := app.Get(shortCtx, 1); err == nil || shortCtx.Err() == nil {
 		t.Errorf("a task of the backup was looked up before the restore: %v", err)
 	}
 	var early client.Receipt
 	submitted, restored := make(chan error, 1), make(chan error, 1)
 	go func() {
 		var err error
-		early, err = now.Submit(ctx, client.Task{Queue: "early", Kind: "stand"})
+		early, err = app.Submit(ctx, client.Task{Queue: "early", Kind: "stand"})
 		submitted <- err
 	}()
 	leader, err := c.Leader(ctx)
@@ -53,7 +53,7 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 		t.Errorf("alarms before the restore: %s", alarms)
 	}
 	go func() {
-		_, err := now.RestoreSnapshotWith(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{Paused: true})
+		_, err := app.RestoreSnapshotWith(ctx, bytes.NewReader(file.Bytes()), client.RestoreOptions{Paused: true})
 		restored <- err
 	}()
 	must(t, localcluster.Poll(ctx, time.Millisecond, "the backup enters the log", func() bool {
@@ -66,7 +66,7 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 	must(t, leader.Start())
 	must(t, c.AwaitCatchUp(ctx, leader))
 
-	q, err := now.Queue(ctx, "bulk")
+	q, err := app.Queue(ctx, "bulk")
 	must(t, err)
 	if q.GetReady() != tasks || !q.GetPaused() || early.ID <= 1_000_000_000 {
 		t.Error(invariant.Violation("S1", "the queue is %v, and the early submit got id %d", q, early.ID))

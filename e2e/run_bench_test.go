@@ -23,9 +23,9 @@ var (
 	runInputs   = flag.Int("run-inputs", 1_000_000, "BenchmarkRunAccept: number of inputs")
 )
 
-// benchCluster starts three masters, and returns them with the function that stops them.
-func benchCluster(b *testing.B) (c *localcluster.Cluster, stop func()) {
-	dir, err := os.MkdirTemp(scratch, "bench-")
+// startBenchCluster starts three masters, and returns them with the function that stops them.
+func startBenchCluster(b *testing.B) (c *localcluster.Cluster, stop func()) {
+	dir, err := os.MkdirTemp(scratchDir, "bench-")
 	if err == nil {
 		c, err = localcluster.NewCluster(binary, dir, 3)
 	}
@@ -46,8 +46,8 @@ func benchCluster(b *testing.B) (c *localcluster.Cluster, stop func()) {
 	}
 }
 
-// timeLines runs a program with n lines on standard input, and returns its time and its peak memory in MiB.
-func timeLines(b *testing.B, n int, argv ...string) (took time.Duration, peak float64) {
+// timeWithInputLines runs a program with n lines on standard input, and returns its time and its peak memory in MiB.
+func timeWithInputLines(b *testing.B, n int, argv ...string) (took time.Duration, peakMiB float64) {
 	names := exec.CommandContext(b.Context(), "seq", "-f", "in/image-%07.0f.jpg", strconv.Itoa(n))
 	cmd := exec.CommandContext(b.Context(), argv[0], argv[1:]...)
 	var err error
@@ -57,11 +57,11 @@ func timeLines(b *testing.B, n int, argv ...string) (took time.Duration, peak fl
 	if err != nil {
 		b.Fatal(err)
 	}
-	began := time.Now()
+	start := time.Now()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		b.Fatalf("%s: %v\n%s", argv[0], err, out)
 	}
-	took = time.Since(began)
+	took = time.Since(start)
 	if err := names.Wait(); err != nil {
 		b.Fatal(err)
 	}
@@ -71,35 +71,35 @@ func timeLines(b *testing.B, n int, argv ...string) (took time.Duration, peak fl
 // BenchmarkRunTrue runs true many times under GNU parallel and under taskraft run, by turns and with the same
 // number of slots. The three masters share the machine, and run only during Taskraft's turn.
 func BenchmarkRunTrue(b *testing.B) {
-	var theirs, ours time.Duration
+	var parallelTime, taskraftTime time.Duration
 	for b.Loop() {
-		took, _ := timeLines(b, *runCommands, "parallel", fmt.Sprint("-j", *runSlots), "true", "{}")
-		theirs += took
-		c, stop := benchCluster(b)
+		took, _ := timeWithInputLines(b, *runCommands, "parallel", fmt.Sprint("-j", *runSlots), "true", "{}")
+		parallelTime += took
+		c, stop := startBenchCluster(b)
 		if _, err := c.Worker("w1", c.Addrs(), "--slots", strconv.Itoa(*runSlots)); err != nil {
 			b.Fatal(err)
 		}
-		took, _ = timeLines(b, *runCommands, binary, "run", "--masters", strings.Join(c.Addrs(), ","), "true", "{}")
-		ours += took
+		took, _ = timeWithInputLines(b, *runCommands, binary, "run", "--masters", strings.Join(c.Addrs(), ","), "true", "{}")
+		taskraftTime += took
 		stop()
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(theirs.Seconds()/float64(b.N), "s-parallel")
-	b.ReportMetric(ours.Seconds()/float64(b.N), "s-taskraft")
-	b.ReportMetric(theirs.Seconds()/ours.Seconds(), "times-as-fast")
+	b.ReportMetric(parallelTime.Seconds()/float64(b.N), "s-parallel")
+	b.ReportMetric(taskraftTime.Seconds()/float64(b.N), "s-taskraft")
+	b.ReportMetric(parallelTime.Seconds()/taskraftTime.Seconds(), "times-as-fast")
 }
 
 // BenchmarkRunAccept measures how long the masters take to accept a large run, and the client's memory.
 func BenchmarkRunAccept(b *testing.B) {
 	var total time.Duration
-	var most float64
+	var maxPeak float64
 	for b.Loop() {
-		c, stop := benchCluster(b)
-		took, peak := timeLines(b, *runInputs, binary, "run", "--masters", strings.Join(c.Addrs(), ","), "--detach", "convert", "{}", "-resize", "50%", "out/{/}")
-		total, most = total+took, max(most, peak)
+		c, stop := startBenchCluster(b)
+		took, peak := timeWithInputLines(b, *runInputs, binary, "run", "--masters", strings.Join(c.Addrs(), ","), "--detach", "convert", "{}", "-resize", "50%", "out/{/}")
+		total, maxPeak = total+took, max(maxPeak, peak)
 		stop()
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(total.Seconds()/float64(b.N), "s")
-	b.ReportMetric(most, "MiB-client")
+	b.ReportMetric(maxPeak, "MiB-client")
 }

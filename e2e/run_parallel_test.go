@@ -19,9 +19,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// besideParallel are command lines of GNU parallel, and ours for the same work. Where ours is empty, it is the
+// gnuParallelCases are command lines of GNU parallel, and ours for the same work. Where ours is empty, it is the
 // same line with "taskraft run" for "parallel".
-var besideParallel = []struct{ theirs, ours string }{
+var gnuParallelCases = []struct{ theirs, ours string }{
 	{theirs: `parallel -k echo ::: a 'b  c' "it's" '$(echo no)' '*'`},
 	{theirs: `parallel -k echo {} {.} {/} {//} {/.} {#} ::: in/*.txt in/sub.d/plain https://example.org/a/b.tar.gz`},
 	{theirs: `parallel wc -l ::: in/*.txt | sort`},
@@ -46,30 +46,30 @@ var besideParallel = []struct{ theirs, ours string }{
 	{theirs: `parallel -k 'echo begin {}; until test -e gate; do sleep 0.05; done; echo end {}' ::: a b`},
 }
 
-var runFiles = map[string]string{
+var runFixtureFiles = map[string]string{
 	"in/a.txt": "one\ntwo\n", "in/b c.txt": "three\n", "in/it's.v2.txt": "four\nfive\nsix\n",
 	"words": "alpha\nbeta gamma\n-n\n", "commands": "echo a | tr a b\nprintf '%s\\n' c d\n", "pairs.tsv": "a\t1\nb c\t2\n",
 	"sweep.csv": "lr,seed\n0.1,1\n0.01,2\n", "train.sh": "#!/bin/sh\necho \"$#: $*\"\n", "gate": "",
 }
 
-// shellLine is a command line that runs in its own process group.
-type shellLine struct {
+// shellProcess is a command line that runs in its own process group.
+type shellProcess struct {
 	cmd            *exec.Cmd
 	stdout, stderr bytes.Buffer
 }
 
-// runDirectory returns a directory with runFiles, and a function that starts a command line there.
-func runDirectory(t *testing.T, c *localcluster.Cluster) (dir string, start func(line string) *shellLine) {
+// newRunDir returns a directory with runFixtureFiles, and a function that starts a command line there.
+func newRunDir(t *testing.T, c *localcluster.Cluster) (dir string, start func(line string) *shellProcess) {
 	dir, home := t.TempDir(), t.TempDir()
-	for name, text := range runFiles {
+	for name, text := range runFixtureFiles {
 		must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755))
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755))
 	}
 	program, err := filepath.Abs(binary)
 	must(t, err)
 	must(t, os.Symlink(program, filepath.Join(home, "taskraft")))
-	return dir, func(line string) *shellLine {
-		l := &shellLine{cmd: exec.CommandContext(within(t, 5*time.Minute), "bash", "-c", line)}
+	return dir, func(line string) *shellProcess {
+		l := &shellProcess{cmd: exec.CommandContext(withTimeout(t, 5*time.Minute), "bash", "-c", line)}
 		l.cmd.Dir, l.cmd.Stdout, l.cmd.Stderr, l.cmd.SysProcAttr = dir, &l.stdout, &l.stderr, &syscall.SysProcAttr{Setpgid: true}
 		l.cmd.Env = []string{"PATH=" + home + ":" + os.Getenv("PATH"), "HOME=" + home, "LC_ALL=C", "TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}
 		l.cmd.Cancel = func() error { return syscall.Kill(-l.cmd.Process.Pid, syscall.SIGKILL) }
@@ -78,14 +78,14 @@ func runDirectory(t *testing.T, c *localcluster.Cluster) (dir string, start func
 	}
 }
 
-// want waits for the line, and compares its exit code and its standard output.
-func (l *shellLine) want(t *testing.T, code int, stdout string, onStderr ...string) {
+// expectExit waits for the line, and compares its exit code and its standard output.
+func (p *shellProcess) expectExit(t *testing.T, code int, stdout string, onStderr ...string) {
 	t.Helper()
-	_ = l.cmd.Wait() // the exit code says it
-	missing := slices.ContainsFunc(onStderr, func(text string) bool { return !strings.Contains(l.stderr.String(), text) })
-	if got := l.cmd.ProcessState.ExitCode(); got != code || l.stdout.String() != stdout || missing {
+	_ = p.cmd.Wait() // the exit code says it
+	missing := slices.ContainsFunc(onStderr, func(text string) bool { return !strings.Contains(p.stderr.String(), text) })
+	if got := p.cmd.ProcessState.ExitCode(); got != code || p.stdout.String() != stdout || missing {
 		t.Errorf("%s\nexit code %d, want %d\ngot  %.300q (%d bytes)\nwant %.300q (%d bytes)\nstderr, which must have %q:\n%s",
-			l.cmd.Args[2], got, code, &l.stdout, l.stdout.Len(), stdout, len(stdout), onStderr, &l.stderr)
+			p.cmd.Args[2], got, code, &p.stdout, p.stdout.Len(), stdout, len(stdout), onStderr, &p.stderr)
 	}
 }
 
@@ -96,24 +96,24 @@ func TestRunMatchesGNUParallel(t *testing.T) {
 		t.Skip("GNU parallel is not installed")
 	}
 	c := newCluster(t)
-	cl, ctx := newClient(t, c.Addrs()), within(t, 10*time.Minute)
-	dir, start := runDirectory(t, c)
+	cl, ctx := newClient(t, c.Addrs()), withTimeout(t, 10*time.Minute)
+	dir, start := newRunDir(t, c)
 	w := startWorker(t, c, "w1", c.Addrs())
-	ours := func(i int, round string) *shellLine {
-		line := besideParallel[i].ours
+	startTaskraft := func(i int, round string) *shellProcess {
+		line := gnuParallelCases[i].ours
 		if line == "" {
-			line = strings.Replace(besideParallel[i].theirs, "parallel", "taskraft run", 1)
+			line = strings.Replace(gnuParallelCases[i].theirs, "parallel", "taskraft run", 1)
 		}
 		return start(strings.Replace(line, "taskraft run", fmt.Sprintf("taskraft run --name %s-%d", round, i), 1))
 	}
 	var want []string
-	for i, pair := range besideParallel {
+	for i, pair := range gnuParallelCases {
 		theirs := start(pair.theirs)
 		if err := theirs.cmd.Wait(); err != nil || theirs.stdout.Len() == 0 {
 			t.Fatalf("%s: %v\n%s", pair.theirs, err, &theirs.stderr)
 		}
 		want = append(want, theirs.stdout.String())
-		ours(i, "calm").want(t, 0, want[i])
+		startTaskraft(i, "calm").expectExit(t, 0, want[i])
 	}
 
 	queue := func() *taskraftv1.Queue {
@@ -121,29 +121,31 @@ func TestRunMatchesGNUParallel(t *testing.T) {
 		must(t, err)
 		return q
 	}
-	until := func(what string, reached func(*taskraftv1.Queue) bool) {
+	awaitQueue := func(what string, reached func(*taskraftv1.Queue) bool) {
 		t.Helper()
 		must(t, localcluster.Poll(ctx, 20*time.Millisecond, what, func() bool { return reached(queue()) }))
 	}
-	tasks, calm := queue().GetSubmittedTotal(), queue().GetSucceeded()
+	tasks, succeededBefore := queue().GetSubmittedTotal(), queue().GetSucceeded()
 	must(t, os.Remove(filepath.Join(dir, "gate")))
-	lines := make([]*shellLine, len(besideParallel))
+	lines := make([]*shellProcess, len(gnuParallelCases))
 	gated := len(lines) - 1
-	lines[gated] = ours(gated, "kills")
-	until("the gated tasks run", func(q *taskraftv1.Queue) bool { return q.GetRunning() == 2 })
+	lines[gated] = startTaskraft(gated, "kills")
+	awaitQueue("the gated tasks run", func(q *taskraftv1.Queue) bool { return q.GetRunning() == 2 })
 	_, err := cl.UpdateQueue(ctx, "default", client.QueueSettings{Rate: &client.RateLimit{Tokens: 20, Period: time.Second}})
 	must(t, err)
 	for i := range gated {
-		lines[i] = ours(i, "kills")
+		lines[i] = startTaskraft(i, "kills")
 	}
-	until("some tasks succeed", func(q *taskraftv1.Queue) bool { return q.GetSucceeded() >= calm+5 })
+	awaitQueue("some tasks succeed", func(q *taskraftv1.Queue) bool { return q.GetSucceeded() >= succeededBefore+5 })
 	leader, err := c.Leader(ctx)
 	must(t, err)
 	must(t, leader.Kill())
-	until("more tasks succeed", func(q *taskraftv1.Queue) bool { return q.GetSucceeded() >= calm+15 })
+	awaitQueue("more tasks succeed", func(q *taskraftv1.Queue) bool { return q.GetSucceeded() >= succeededBefore+15 })
 	must(t, w.Kill())
 	startWorker(t, c, "w1", c.Addrs())
-	until("the new worker runs tasks", func(q *taskraftv1.Queue) bool { return q.GetSucceeded() >= calm+25 && q.GetSubmittedTotal() >= 2*tasks })
+	awaitQueue("the new worker runs tasks", func(q *taskraftv1.Queue) bool {
+		return q.GetSucceeded() >= succeededBefore+25 && q.GetSubmittedTotal() >= 2*tasks
+	})
 
 	// In the paused queue, a batch with waiting or gated tasks cannot finish before its command is killed.
 	_, err = cl.PauseQueue(ctx, "default")
@@ -154,14 +156,14 @@ func TestRunMatchesGNUParallel(t *testing.T) {
 		if _, err := fmt.Sscanf(b.GetName(), "kills-%d", &i); err == nil && (b.GetReady() > 0 || i == gated) {
 			must(t, lines[i].cmd.Cancel())
 			_ = lines[i].cmd.Wait() // it was killed
-			lines[i] = ours(i, "kills")
+			lines[i] = startTaskraft(i, "kills")
 		}
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "gate"), nil, 0o644))
 	_, err = cl.ResumeQueue(ctx, "default")
 	must(t, err)
 	for i, l := range lines {
-		l.want(t, 0, want[i])
+		l.expectExit(t, 0, want[i])
 	}
 	if got := queue().GetSubmittedTotal(); got != 2*tasks {
 		t.Errorf("%d tasks were submitted under kills, want %d as without them", got-tasks, tasks)

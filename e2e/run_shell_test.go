@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// besideBash are arguments of taskraft run, and the same work in Bash. Both must print the same, and leave the same files.
-var besideBash = []struct {
+// bashCases are arguments of taskraft run, and the same work in Bash. Both must print the same, and leave the same files.
+var bashCases = []struct {
 	before, args, bash string
 	onlyBash           bool   // GNU parallel has no such line, or does not wait for it
 	says               string // on standard error; "": nothing
@@ -60,19 +60,19 @@ func TestRunMatchesBash(t *testing.T) {
 	c := newCluster(t)
 	startWorker(t, c, "w1", c.Addrs())
 	installed := hasGNUParallel()
-	for _, row := range besideBash {
-		start := func(line string) *shellLine {
-			_, sh := runDirectory(t, c)
+	for _, row := range bashCases {
+		start := func(line string) *shellProcess {
+			_, sh := newRunDir(t, c)
 			return sh(fmt.Sprintf("(:\n%s\n%s\n); code=$?; find . -type f -exec cksum {} + | sort; exit $code", row.before, line))
 		}
 		bash, ours := start(row.bash), start("taskraft run -k --quiet "+row.args)
 		must(t, bash.cmd.Wait())
-		ours.want(t, row.code, bash.stdout.String(), row.says)
+		ours.expectExit(t, row.code, bash.stdout.String(), row.says)
 		if row.says == "" && strings.Contains(ours.stderr.String(), "warning") {
 			t.Errorf("%s: %s", row.args, &ours.stderr)
 		}
 		if installed && row.code == 0 && !row.onlyBash {
-			start("parallel -k "+row.args).want(t, 0, bash.stdout.String())
+			start("parallel -k "+row.args).expectExit(t, 0, bash.stdout.String())
 		}
 	}
 }

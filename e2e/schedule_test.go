@@ -13,64 +13,64 @@ import (
 )
 
 // Cases 7 and 8 (the leader dies before a schedule's time; two leaders overlap):
-// TestScheduleSurvivesItsLeader kills the leader within the second before a time
+// TestScheduleFiresOnceAcrossLeaderFaults kills the leader within the second before a time
 // at which a schedule fires, again and again, or freezes it then and lets it go on
 // when another one leads: each time makes exactly one task (S11).
-func TestScheduleSurvivesItsLeader(t *testing.T) {
+func TestScheduleFiresOnceAcrossLeaderFaults(t *testing.T) {
 	t.Parallel()
 	const period, faults = 2 * time.Second, 8
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "ticks", "--slots", "4")
-	made, err := cl.CreateSchedule(within(t, time.Minute), client.Schedule{
-		Name: "tick", Cron: "@every 2s", Task: command(t, "ticks", "", "sh", "-c", "echo $TASKRAFT_SCHEDULE $TASKRAFT_FIRE_TIME"),
+	created, err := cl.CreateSchedule(withTimeout(t, time.Minute), client.Schedule{
+		Name: "tick", Cron: "@every 2s", Task: commandTask(t, "ticks", "", "sh", "-c", "echo $TASKRAFT_SCHEDULE $TASKRAFT_FIRE_TIME"),
 	})
 	must(t, err)
 	for n := range faults {
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
 		early := time.Duration(rand.Int64N(int64(time.Second)))
 		tick := time.Now().Add(time.Second).Truncate(period).Add(period)
-		pass(t, time.Until(tick.Add(-early)))
-		what, end, back := "killed", leader.Kill, leader.Start
+		sleepFor(t, time.Until(tick.Add(-early)))
+		faultName, inject, undo := "killed", leader.Kill, leader.Start
 		if n%4 == 3 {
-			what = "frozen"
-			end = func() error { return leader.Process().Signal(syscall.SIGSTOP) }
-			back = func() error { return leader.Process().Signal(syscall.SIGCONT) }
+			faultName = "frozen"
+			inject = func() error { return leader.Process().Signal(syscall.SIGSTOP) }
+			undo = func() error { return leader.Process().Signal(syscall.SIGCONT) }
 		}
-		must(t, end())
-		_, err = c.NextLeader(within(t, time.Minute), leader)
+		must(t, inject())
+		_, err = c.NextLeader(withTimeout(t, time.Minute), leader)
 		must(t, err)
-		t.Logf("%s %v before the time, the next leader served %v after it", what, early.Round(time.Millisecond), time.Since(tick).Round(time.Millisecond))
-		must(t, back())
-		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
-		ctx := within(t, time.Minute)
+		t.Logf("%s %v before the time, the next leader served %v after it", faultName, early.Round(time.Millisecond), time.Since(tick).Round(time.Millisecond))
+		must(t, undo())
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), leader))
+		ctx := withTimeout(t, time.Minute)
 		must(t, localcluster.Poll(ctx, 20*time.Millisecond, "the schedule has fired for that time", func() bool {
 			tasks, _, err := cl.ListPage(ctx, "", 1, "", client.WithLinearizable())
 			must(t, err)
 			return len(tasks) > 0 && !tasks[0].GetFireTime().AsTime().Before(tick)
 		}))
 	}
-	pass(t, period)
-	_, err = cl.PauseSchedule(within(t, time.Minute), "tick")
+	sleepFor(t, period)
+	_, err = cl.PauseSchedule(withTimeout(t, time.Minute), "tick")
 	must(t, err)
-	allTimes(t, cl, made.Schedule.GetNextTimes()[0].AsTime(), period, faults)
-	_, _, err = c.Digest(within(t, time.Minute))
+	checkOneTaskPerFireTime(t, cl, created.Schedule.GetNextTimes()[0].AsTime(), period, faults)
+	_, _, err = c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }
 
-// allTimes checks that every time from the first one on has made one task, and
+// checkOneTaskPerFireTime checks that every time from the first one on has made one task, and
 // that the task knew it.
-func allTimes(t *testing.T, cl *client.Client, first time.Time, period time.Duration, least int) {
+func checkOneTaskPerFireTime(t *testing.T, cl *client.Client, first time.Time, period time.Duration, minCount int) {
 	t.Helper()
 	var times []time.Time
-	for task, err := range cl.List(within(t, time.Minute), "", client.WithLinearizable()) {
+	for task, err := range cl.List(withTimeout(t, time.Minute), "", client.WithLinearizable()) {
 		must(t, err)
 		times = append(times, task.GetFireTime().AsTime())
-		done, err := cl.Wait(within(t, time.Minute), task.GetId())
+		done, err := cl.Wait(withTimeout(t, time.Minute), task.GetId())
 		must(t, err)
 		want := "tick " + task.GetFireTime().AsTime().Format(time.RFC3339) + "\n"
-		if got, err := stdout(done); err != nil || got != want {
+		if got, err := commandStdout(done); err != nil || got != want {
 			t.Errorf("task %d printed %q (%v), want %q", task.GetId(), got, err, want)
 		}
 	}
@@ -80,7 +80,7 @@ func allTimes(t *testing.T, cl *client.Client, first time.Time, period time.Dura
 			t.Fatal(invariant.Violation("S11", "nominal time %d is %v, want %v: %v", i, at, want, times))
 		}
 	}
-	if len(times) < least {
+	if len(times) < minCount {
 		t.Errorf("only %d times passed", len(times))
 	}
 	t.Logf("%d nominal times from %v on, one task each", len(times), first)

@@ -21,9 +21,9 @@ func TestLockUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "plain", "--slots", "4")
-	plain := startLoad(t, c.Addrs(), "plain", 25*time.Millisecond)
+	plaintextLoad := startLoad(t, c.Addrs(), "plain", 25*time.Millisecond)
 	tally := localcluster.NewTally()
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	if out, err := exec.CommandContext(t.Context(), binary, "key", "new", key).CombinedOutput(); err != nil {
@@ -31,47 +31,47 @@ func TestLockUnderLoad(t *testing.T) {
 	}
 	must(t, c.UseKey(key))
 	for _, m := range c.Masters() {
-		restart(t, c, m, "")
-		steady(t, c, tally)
+		restartWithBinary(t, c, m, "")
+		awaitProgress(t, c, tally)
 	}
-	keyed := startLoadOf(t, clientWithKey(t, c.Addrs(), key), "keyed", 25*time.Millisecond)
+	tlsLoad := startLoadWithClient(t, clientWithKey(t, c.Addrs(), key), "keyed", 25*time.Millisecond)
 	startWorker(t, c, "w2", c.Addrs(), "--queue", "keyed", "--slots", "4")
-	steady(t, c, tally)
-	if out := cli(t, c, "cluster", "lock", "--cluster-key-file", key); !strings.Contains(out, "127.0.0.1 used plaintext with") {
+	awaitProgress(t, c, tally)
+	if out := mustRunCLI(t, c, "cluster", "lock", "--cluster-key-file", key); !strings.Contains(out, "127.0.0.1 used plaintext with") {
 		t.Errorf("cluster lock does not say who speaks plain text:\n%s", out)
 	}
-	plain.finish(t)
-	plain.check(t, c, tally, nil)
+	plaintextLoad.finish(t)
+	plaintextLoad.checkResults(t, c, tally, nil)
 
-	cli(t, c, "cluster", "lock", "--confirm", "--cluster-key-file", key)
-	wantExit(t, c, 14, "this cluster requires TLS", "queue", "list")
-	_, err := plain.client.Submit(within(t, time.Minute), client.Task{Queue: "plain"})
+	mustRunCLI(t, c, "cluster", "lock", "--confirm", "--cluster-key-file", key)
+	expectCLIFailure(t, c, 14, "this cluster requires TLS", "queue", "list")
+	_, err := plaintextLoad.client.Submit(withTimeout(t, time.Minute), client.Task{Queue: "plain"})
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != reason.TLSOnly {
 		t.Errorf("a caller in plain text got %v, want %s", err, reason.TLSOnly)
 	}
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	killAndRestart(t, c, leader)
-	steady(t, c, tally)
-	keyForgotten(t, c, key)
+	awaitProgress(t, c, tally)
+	checkStartWithoutKeyFails(t, c, key)
 
-	cli(t, c, "cluster", "unlock", "--cluster-key-file", key)
-	again := startLoad(t, c.Addrs(), "plain", 25*time.Millisecond) // the worker has waited
-	steady(t, c, tally)
-	keyed.finish(t)
-	keyed.check(t, c, tally, nil)
+	mustRunCLI(t, c, "cluster", "unlock", "--cluster-key-file", key)
+	unlockedLoad := startLoad(t, c.Addrs(), "plain", 25*time.Millisecond) // the worker has waited
+	awaitProgress(t, c, tally)
+	tlsLoad.finish(t)
+	tlsLoad.checkResults(t, c, tally, nil)
 	must(t, c.UseKey(""))
 	for _, m := range c.Masters() {
-		restart(t, c, m, "")
-		steady(t, c, tally)
+		restartWithBinary(t, c, m, "")
+		awaitProgress(t, c, tally)
 	}
-	again.finish(t)
-	for id := range plain.want { // both loads have used the queue
-		again.want[id] = plain.want[id]
+	unlockedLoad.finish(t)
+	for id := range plaintextLoad.want { // both loads have used the queue
+		unlockedLoad.want[id] = plaintextLoad.want[id]
 	}
-	again.check(t, c, tally, nil)
+	unlockedLoad.checkResults(t, c, tally, nil)
 	must(t, c.StopWorkers())
-	_, _, err = c.Digest(within(t, time.Minute))
+	_, _, err = c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }
 
@@ -83,26 +83,26 @@ func clientWithKey(t *testing.T, masters []string, key string) *client.Client {
 	return c
 }
 
-// wantExit runs a command that must end with this code, and say this.
-func wantExit(t *testing.T, c *localcluster.Cluster, code int, why string, args ...string) {
+// expectCLIFailure runs a command that must end with this code, and say this.
+func expectCLIFailure(t *testing.T, c *localcluster.Cluster, code int, message string, args ...string) {
 	t.Helper()
-	out, err := exec.CommandContext(within(t, time.Minute), binary, append(args, "--masters", strings.Join(c.Addrs(), ","))...).CombinedOutput()
+	out, err := exec.CommandContext(withTimeout(t, time.Minute), binary, append(args, "--masters", strings.Join(c.Addrs(), ","))...).CombinedOutput()
 	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok || exit.ExitCode() != code || !strings.Contains(string(out), why) {
-		t.Errorf("taskraft %s: %v, want exit status %d and %q in:\n%s", strings.Join(args, " "), err, code, why, out)
+	if !ok || exit.ExitCode() != code || !strings.Contains(string(out), message) {
+		t.Errorf("taskraft %s: %v, want exit status %d and %q in:\n%s", strings.Join(args, " "), err, code, message, out)
 	}
 }
 
-// keyForgotten restarts a master of a locked cluster without the key: it must refuse to start.
-func keyForgotten(t *testing.T, c *localcluster.Cluster, key string) {
+// checkStartWithoutKeyFails restarts a master of a locked cluster without the key: it must refuse to start.
+func checkStartWithoutKeyFails(t *testing.T, c *localcluster.Cluster, key string) {
 	t.Helper()
-	followers, err := c.Followers(within(t, time.Minute))
+	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
 	m := followers[0]
 	must(t, m.Stop())
 	must(t, c.UseKey(""))
 	must(t, m.Start())
-	if err := m.Process().Wait(within(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 13") {
+	if err := m.Process().Wait(withTimeout(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 13") {
 		t.Errorf("%s without the key ended with %v, want exit status 13", m.Name, err)
 	}
 	if log := m.Process().LogTail(4 << 10); !strings.Contains(log, "this data belongs to a locked cluster") {
@@ -110,5 +110,5 @@ func keyForgotten(t *testing.T, c *localcluster.Cluster, key string) {
 	}
 	must(t, c.UseKey(key))
 	must(t, m.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), m))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// lockedCluster starts a cluster with a key, and returns its file.
-func lockedCluster(t *testing.T) (c *localcluster.Cluster, key string) {
+// newLockedCluster starts a cluster with a key, and returns its file.
+func newLockedCluster(t *testing.T) (c *localcluster.Cluster, key string) {
 	t.Helper()
 	key, _ = newKey(t)
 	return newClusterWithKey(t, binary, key), key
@@ -33,10 +33,10 @@ func newKey(t *testing.T) (file, name string) {
 }
 
 // newToken makes a token, and returns the file with it.
-func newToken(t *testing.T, c *localcluster.Cluster, key, name, may string) string {
+func newToken(t *testing.T, c *localcluster.Cluster, key, name, role string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name+".token")
-	cli(t, c, "token", "create", name, "--may", may, "--out", file, "--cluster-key-file", key)
+	mustRunCLI(t, c, "token", "create", name, "--may", role, "--out", file, "--cluster-key-file", key)
 	return file
 }
 
@@ -44,76 +44,76 @@ func newToken(t *testing.T, c *localcluster.Cluster, key, name, may string) stri
 // had is lost (S1, S4). One with another token goes on.
 func TestTokenRemovedUnderLoad(t *testing.T) {
 	t.Parallel()
-	c, key := lockedCluster(t)
+	c, key := newLockedCluster(t)
 	tally := localcluster.NewTally()
 	first := startWorker(t, c, "w1", c.Addrs(), "--queue", "jobs", "--slots", "4", "--token-file", newToken(t, c, key, "first", "work:jobs"))
 	startWorker(t, c, "w2", c.Addrs(), "--queue", "jobs", "--slots", "4", "--token-file", newToken(t, c, key, "second", "work"))
-	load := startLoadOf(t, clientWithKey(t, c.Addrs(), key), "jobs", 25*time.Millisecond)
-	steady(t, c, tally)
+	load := startLoadWithClient(t, clientWithKey(t, c.Addrs(), key), "jobs", 25*time.Millisecond)
+	awaitProgress(t, c, tally)
 
 	submitter := newToken(t, c, key, "submitter", "submit:reports")
-	cli(t, c, "submit", "--kind", "nobody-runs-this", "--queue", "reports", "--token-file", submitter)
-	wantExit(t, c, 6, "taskraft token allow submitter --may submit:mail", "submit", "--kind", "x", "--queue", "mail", "--token-file", submitter)
-	wantExit(t, c, 6, "taskraft token allow submitter --may", "queue", "pause", "jobs", "--token-file", submitter)
+	mustRunCLI(t, c, "submit", "--kind", "nobody-runs-this", "--queue", "reports", "--token-file", submitter)
+	expectCLIFailure(t, c, 6, "taskraft token allow submitter --may submit:mail", "submit", "--kind", "x", "--queue", "mail", "--token-file", submitter)
+	expectCLIFailure(t, c, 6, "taskraft token allow submitter --may", "queue", "pause", "jobs", "--token-file", submitter)
 
-	cli(t, c, "token", "remove", "first", "--yes", "--cluster-key-file", key)
-	if err := first.Wait(within(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 14") {
+	mustRunCLI(t, c, "token", "remove", "first", "--yes", "--cluster-key-file", key)
+	if err := first.Wait(withTimeout(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 14") {
 		t.Errorf("the worker of the removed token ended with %v, want exit status 14", err)
 	}
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 	load.finish(t)
-	load.check(t, c, tally, map[string]bool{"w1": true})
+	load.checkResults(t, c, tally, map[string]bool{"w1": true})
 }
 
 // TestNewClusterKeyUnderLoad replaces the cluster key as docs/operate/security.md says: nothing is restarted,
 // no call fails and no task is lost (S1, S4).
 func TestNewClusterKeyUnderLoad(t *testing.T) {
 	t.Parallel()
-	c, key := lockedCluster(t)
+	c, key := newLockedCluster(t)
 	tally := localcluster.NewTally()
 	token := newToken(t, c, key, "worker", "work")
 	w := startWorker(t, c, "w1", c.Addrs(), "--queue", "jobs", "--slots", "4", "--token-file", token)
-	load := startLoadOf(t, clientWithKey(t, c.Addrs(), key), "jobs", 25*time.Millisecond)
-	steady(t, c, tally)
+	load := startLoadWithClient(t, clientWithKey(t, c.Addrs(), key), "jobs", 25*time.Millisecond)
+	awaitProgress(t, c, tally)
 
 	next, name := newKey(t)
-	oldLine, newLine := read(t, key), read(t, next)
-	followed := func(what string) { // until every master says that it has it
+	oldLine, newLine := mustReadFile(t, key), mustReadFile(t, next)
+	awaitKeyReload := func(logText string) { // until every master says that it has it
 		for _, m := range c.Masters() {
-			logged(t, m.Process(), what)
+			awaitLogText(t, m.Process(), logText)
 		}
 		must(t, c.UseKey(key))
-		steady(t, c, tally)
+		awaitProgress(t, c, tally)
 	}
 	must(t, os.WriteFile(key, []byte(oldLine+newLine), 0o600))
-	followed(" " + name)
+	awaitKeyReload(" " + name)
 	must(t, os.WriteFile(key, []byte(newLine+oldLine), 0o600))
-	followed(name + " ")
-	if out := cli(t, c, "token", "list", "--cluster-key-file", key); !strings.Contains(out, "old key") {
+	awaitKeyReload(name + " ")
+	if out := mustRunCLI(t, c, "token", "list", "--cluster-key-file", key); !strings.Contains(out, "old key") {
 		t.Errorf("token list does not say that the token ends with the old key:\n%s", out)
 	}
-	cli(t, c, "token", "renew", "worker", "--out", token, "--cluster-key-file", key)
-	var now struct{ ID string }
-	must(t, json.Unmarshal([]byte(cli(t, c, "token", "get", "worker", "-o", "json", "--cluster-key-file", key)), &now))
-	logged(t, w.Process, now.ID[:8])
+	mustRunCLI(t, c, "token", "renew", "worker", "--out", token, "--cluster-key-file", key)
+	var renewed struct{ ID string }
+	must(t, json.Unmarshal([]byte(mustRunCLI(t, c, "token", "get", "worker", "-o", "json", "--cluster-key-file", key)), &renewed))
+	awaitLogText(t, w.Process, renewed.ID[:8])
 
 	must(t, os.WriteFile(key, []byte(newLine), 0o600))
-	followed("key=" + name + " ")
+	awaitKeyReload("key=" + name + " ")
 	load.finish(t)
-	load.check(t, c, tally, nil)
+	load.checkResults(t, c, tally, nil)
 }
 
-func read(t *testing.T, file string) string {
+func mustReadFile(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	must(t, err)
 	return string(text)
 }
 
-// logged waits until a process has logged a text.
-func logged(t *testing.T, p *localcluster.Process, text string) {
+// awaitLogText waits until a process has logged a text.
+func awaitLogText(t *testing.T, p *localcluster.Process, text string) {
 	t.Helper()
-	must(t, localcluster.Poll(within(t, time.Minute), 100*time.Millisecond, p.Name()+" logs "+text, func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 100*time.Millisecond, p.Name()+" logs "+text, func() bool {
 		return strings.Contains(p.LogTail(64<<10), text)
 	}))
 }

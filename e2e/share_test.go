@@ -24,17 +24,17 @@ import (
 func TestFairShare(t *testing.T) {
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 3*time.Minute)
+	ctx := withTimeout(t, 3*time.Minute)
 	weights := map[string]int{"flood": 1, "large": 3, "small": 2}
 	_, err := cl.UpdateQueue(ctx, "imports", client.QueueSettings{
 		Share: true, MaxRunningPerKey: 100, Weights: map[string]uint32{"large": 3, "small": 2},
 	})
 	must(t, err)
 	tenant := make(map[uint64]string)
-	left := map[string]int{"flood": 12000, "large": 4500, "small": 3000}
+	remaining := map[string]int{"flood": 12000, "large": 4500, "small": 3000}
 	for _, key := range []string{"flood", "large", "small"} {
 		batch := client.Batch{Name: key}
-		for range left[key] {
+		for range remaining[key] {
 			batch.Tasks = append(batch.Tasks, client.Task{Queue: "imports", Kind: "import", ConcurrencyKey: key})
 		}
 		r, err := cl.SubmitBatch(ctx, batch)
@@ -59,16 +59,16 @@ func TestFairShare(t *testing.T) {
 	}))
 	stop()
 	started, compared := make(map[string]int), 0
-	furthest := 0.0 // from its share, while all three have tasks
-	for _, id := range starts(ctx, t, cl, "imports") {
+	maxDeviation := 0.0 // from its share, while all three have tasks
+	for _, id := range listAssignedTasks(ctx, t, cl, "imports") {
 		key := tenant[id]
 		started[key]++
-		left[key]--
-		if n := started["flood"] + started["large"] + started["small"]; min(left["flood"], left["large"], left["small"]) > 0 {
-			furthest = max(furthest, math.Abs(float64(started[key])-float64(n*weights[key])/6))
+		remaining[key]--
+		if n := started["flood"] + started["large"] + started["small"]; min(remaining["flood"], remaining["large"], remaining["small"]) > 0 {
+			maxDeviation = max(maxDeviation, math.Abs(float64(started[key])-float64(n*weights[key])/6))
 		}
 		for other, n := range started {
-			if left[key] < 0 || left[other] < 1 {
+			if remaining[key] < 0 || remaining[other] < 1 {
 				continue // it has no more tasks that wait
 			}
 			compared++
@@ -81,7 +81,7 @@ func TestFairShare(t *testing.T) {
 	if compared < 10_000 {
 		t.Errorf("only %d starts were compared: %v", compared, started)
 	}
-	t.Logf("%d starts over four leader kills, %d comparisons; the furthest from its share that a tenant was: %.2f turns", len(tenant), compared, furthest)
+	t.Logf("%d starts over four leader kills, %d comparisons; the furthest from its share that a tenant was: %.2f turns", len(tenant), compared, maxDeviation)
 	_, _, err = c.Digest(ctx)
 	must(t, err)
 }
@@ -91,10 +91,10 @@ func startImporters(ctx context.Context, t *testing.T, masters []string) (stop f
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	const workers = 3
-	ended := make(chan error, workers)
+	workerErrs := make(chan error, workers)
 	for i := range workers {
 		go func() {
-			ended <- worker.Run(ctx, worker.Config{
+			workerErrs <- worker.Run(ctx, worker.Config{
 				Masters: masters, ID: fmt.Sprint("importer", i), Slots: 8, Queues: []worker.Queue{{Name: "imports"}},
 				Handlers: map[string]worker.Handler{"import": func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 					select {
@@ -109,15 +109,15 @@ func startImporters(ctx context.Context, t *testing.T, masters []string) (stop f
 	return func() {
 		cancel()
 		for range workers {
-			if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
+			if err := <-workerErrs; err != nil && !errors.Is(err, context.Canceled) {
 				t.Error(err)
 			}
 		}
 	}
 }
 
-// starts returns the tasks of a queue in the order in which attempts of them began.
-func starts(ctx context.Context, t *testing.T, cl *client.Client, queue string) (ids []uint64) {
+// listAssignedTasks returns the tasks of a queue in the order in which attempts of them began.
+func listAssignedTasks(ctx context.Context, t *testing.T, cl *client.Client, queue string) (ids []uint64) {
 	t.Helper()
 	for e, err := range cl.Events(ctx, client.EventQuery{Queue: queue, Types: []string{"assigned"}}) {
 		must(t, err)
@@ -126,15 +126,15 @@ func starts(ctx context.Context, t *testing.T, cl *client.Client, queue string) 
 	return ids
 }
 
-// TestImport runs examples/import through a kill of the leader: a thousand shops have their lists
+// TestImportExampleIsFair runs examples/import through a kill of the leader: a thousand shops have their lists
 // before the one that flooded the queue has more than its turns.
-func TestImport(t *testing.T) {
+func TestImportExampleIsFair(t *testing.T) {
 	const flood, shops, lists = 5000, 1000, 3
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	program := filepath.Join(scratch, "import")
-	must(t, build(t.Context(), "./examples/import", program))
-	ctx := within(t, 2*time.Minute)
+	program := filepath.Join(scratchDir, "import")
+	must(t, goBuild(t.Context(), "./examples/import", program))
+	ctx := withTimeout(t, 2*time.Minute)
 	cmd := exec.CommandContext(ctx, program, "-masters", strings.Join(c.Addrs(), ","))
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -150,16 +150,16 @@ func TestImport(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	t.Logf("\n%s", out.String())
-	before, others := 0, 0
-	for _, id := range starts(ctx, t, cl, "imports") {
+	floodStarts, otherStarts := 0, 0
+	for _, id := range listAssignedTasks(ctx, t, cl, "imports") {
 		if id > flood {
-			others++
-		} else if others < (shops-1)*lists {
-			before++
+			otherStarts++
+		} else if otherStarts < (shops-1)*lists {
+			floodStarts++
 		}
 	}
-	if others != (shops-1)*lists || before > lists+1 {
+	if otherStarts != (shops-1)*lists || floodStarts > lists+1 {
 		t.Errorf("%d lists of %d other shops were started, and meanwhile %d of the one that flooded the queue, want at most %d",
-			others, shops-1, before, lists+1)
+			otherStarts, shops-1, floodStarts, lists+1)
 	}
 }

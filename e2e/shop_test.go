@@ -17,11 +17,11 @@ import (
 func TestShopThroughKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, 5*time.Minute)
-	dir, err := os.MkdirTemp(scratch, "shop-")
+	ctx := withTimeout(t, 5*time.Minute)
+	dir, err := os.MkdirTemp(scratchDir, "shop-")
 	must(t, err)
 	program := filepath.Join(dir, "shop")
-	must(t, build(ctx, "./examples/shop", program))
+	must(t, goBuild(ctx, "./examples/shop", program))
 	start := func(name string, args ...string) *localcluster.Process {
 		args = append(args, "-masters", strings.Join(c.Addrs(), ","))
 		p, err := localcluster.Start(localcluster.Spec{Name: name, Path: program, Log: filepath.Join(dir, name+".log"), Args: args})
@@ -53,29 +53,29 @@ func TestShopThroughKills(t *testing.T) {
 
 	b := newBrowser(t, 800, 600)
 	b.open("http://" + addr)
-	b.press("Check out")
-	b.shows("#message", "the cart is empty")
+	b.clickButton("Check out")
+	b.waitForText("#message", "the cart is empty")
 	const items = 24 // beyond that from which the worker keeps the handler
 	for n := 1; n <= items; n++ {
 		// The click comes a little later each time, so that the kills meet every stage of a request.
-		value[bool](b, fmt.Sprintf(`window.old = true; setTimeout(() => document.querySelector("button").click(), %d); true`, n%8*3))
+		evalJS[bool](b, fmt.Sprintf(`window.old = true; setTimeout(() => document.querySelector("button").click(), %d); true`, n%8*3))
 		if n%2 == 0 {
 			kills[n/2%2]()
 		}
-		b.until(`!window.old && document.readyState === "complete"`)
-		text := value[string](b, "document.body.innerText")
+		b.waitUntil(`!window.old && document.readyState === "complete"`)
+		text := evalJS[string](b, "document.body.innerText")
 		if !strings.Contains(text, fmt.Sprintf("Added tea as item %d.", n)) || !strings.Contains(text, fmt.Sprintf("%d in your cart", n)) {
 			t.Fatal(invariant.Violation("S55", "click %d shows %q", n, text))
 		}
 	}
-	b.press("Check out")
-	b.shows("#message", fmt.Sprintf("Thank you: %d items", items))
+	b.clickButton("Check out")
+	b.waitForText("#message", fmt.Sprintf("Thank you: %d items", items))
 	for _, kill := range kills {
 		kill()
 	}
-	b.shows("#status", "shipped")
+	b.waitForText("#status", "shipped")
 
 	must(t, worker.Kill())
-	b.open(value[string](b, "location.origin + location.pathname"))
-	b.shows("#status", "shipped")
+	b.open(evalJS[string](b, "location.origin + location.pathname"))
+	b.waitForText("#status", "shipped")
 }

@@ -15,57 +15,57 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestB14RealFullDisks fills real file systems: first the leader's, which hands over to
+// TestRealFullDisks fills real file systems: first the leader's, which hands over to
 // a master with space, then all of them: submits are refused, a task that runs is
 // completed all the same, and with space everything is accepted again (B14).
-func TestB14RealFullDisks(t *testing.T) {
-	dir, err := os.MkdirTemp(scratch, "full-")
+func TestRealFullDisks(t *testing.T) {
+	dir, err := os.MkdirTemp(scratchDir, "full-")
 	must(t, err)
 	c, err := localcluster.NewCluster(binary, dir, 3)
 	must(t, err)
 	for _, m := range c.Masters() {
-		mountSmall(t, filepath.Join(dir, m.Name))
+		mountSmallTmpfs(t, filepath.Join(dir, m.Name))
 	}
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.Start())
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	cl := newClient(t, c.Addrs())
 
-	fillers := []string{fill(t, dir, leader)}
-	other, err := c.NextLeader(within(t, time.Minute), leader)
+	fillers := []string{fillDisk(t, dir, leader)}
+	other, err := c.NextLeader(withTimeout(t, time.Minute), leader)
 	must(t, err)
 	t.Logf("%s is full, %s leads", leader.Name, other.Name)
-	p := newPuller(t, c, "p1", "p1")
-	held, err := cl.Submit(within(t, time.Minute), program(t, "p1", "true"))
+	p := newPullWorker(t, c, "p1", "p1")
+	held, err := cl.Submit(withTimeout(t, time.Minute), shellTask(t, "p1", "true"))
 	must(t, err)
-	a := p.take()
+	a := p.mustRequest()
 	if a.GetTask() != held.ID {
 		t.Fatalf("the puller got task %d, want %d", a.GetTask(), held.ID)
 	}
-	requests := unansweredRequest(t, cl)
+	requests := makeUnansweredAsk(t, cl)
 	for _, m := range c.Masters() {
 		if m != leader {
-			fillers = append(fillers, fill(t, dir, m))
+			fillers = append(fillers, fillDisk(t, dir, m))
 		}
 	}
-	untilSubmit(t, cl, reason.DiskLow)
-	expect(t, "a completion while all disks are low", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
+	awaitSubmitReason(t, cl, reason.DiskLow)
+	expectOutcome(t, "a completion while all disks are low", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
 	for _, repeat := range requests {
-		if _, err := cl.Ask(within(t, time.Minute), repeat); !errors.Is(err, client.ErrNoAnswer) {
+		if _, err := cl.Ask(withTimeout(t, time.Minute), repeat); !errors.Is(err, client.ErrNoAnswer) {
 			t.Errorf("a repeated request while all disks are low: %v, want its first outcome", err)
 		}
 	}
 	for _, f := range fillers {
 		must(t, os.Remove(f))
 	}
-	untilSubmit(t, cl, "")
+	awaitSubmitReason(t, cl, "")
 }
 
-// unansweredRequest asks a task and cancels it. It returns that request by unique key and by id.
-func unansweredRequest(t *testing.T, cl *client.Client) []client.Signal {
+// makeUnansweredAsk asks a task and cancels it. It returns that request by unique key and by id.
+func makeUnansweredAsk(t *testing.T, cl *client.Client) []client.Signal {
 	t.Helper()
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	byKey := client.Signal{UniqueKey: "cart", Name: "add", RequestID: "r1", Start: &client.Task{Queue: "carts"}}
 	asked := make(chan error, 1)
 	go func() {
@@ -86,22 +86,22 @@ func unansweredRequest(t *testing.T, cl *client.Client) []client.Signal {
 	return []client.Signal{byKey, {Task: id, Name: byKey.Name, RequestID: byKey.RequestID}}
 }
 
-// mountSmall mounts a file system of 640 MiB, or skips the test where that is not allowed.
-func mountSmall(t *testing.T, at string) {
+// mountSmallTmpfs mounts a file system of 640 MiB, or skips the test where that is not allowed.
+func mountSmallTmpfs(t *testing.T, dir string) {
 	t.Helper()
-	must(t, os.Mkdir(at, 0o700))
-	if err := unix.Mount("tmpfs", at, "tmpfs", 0, "size=640m,mode=0700"); err != nil {
+	must(t, os.Mkdir(dir, 0o700))
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=640m,mode=0700"); err != nil {
 		t.Skipf("skipped: no small file system can be mounted: %v", err)
 	}
 	t.Cleanup(func() {
-		if err := unix.Unmount(at, unix.MNT_DETACH); err != nil {
+		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// fill takes space of a master's file system until less than the watermark is free.
-func fill(t *testing.T, dir string, m *localcluster.Master) string {
+// fillDisk takes space of a master's file system until less than the watermark is free.
+func fillDisk(t *testing.T, dir string, m *localcluster.Master) string {
 	t.Helper()
 	name := filepath.Join(dir, m.Name, "filler")
 	f, err := os.Create(name)
@@ -111,14 +111,14 @@ func fill(t *testing.T, dir string, m *localcluster.Master) string {
 	return name
 }
 
-// untilSubmit waits until a submit is answered with this reason, "" for accepted.
-func untilSubmit(t *testing.T, cl *client.Client, want string) {
+// awaitSubmitReason waits until a submit is answered with this reason, "" for accepted.
+func awaitSubmitReason(t *testing.T, cl *client.Client, want string) {
 	t.Helper()
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	must(t, localcluster.Poll(ctx, 100*time.Millisecond, "a submit is answered with "+want, func() bool {
-		_, err := cl.Submit(ctx, program(t, "other", "true"))
-		e, refused := errors.AsType[*client.Error](err)
-		return err == nil && want == "" || refused && e.Reason == want
+		_, err := cl.Submit(ctx, shellTask(t, "other", "true"))
+		e, isRejection := errors.AsType[*client.Error](err)
+		return err == nil && want == "" || isRejection && e.Reason == want
 	}))
 }
 
@@ -127,10 +127,10 @@ func untilSubmit(t *testing.T, cl *client.Client, want string) {
 func TestMemoryLow(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "64MiB")
 	c := newCluster(t)
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	cl := newClient(t, c.Addrs())
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	task := client.Task{Queue: "much", Kind: "none", Delay: time.Hour, Payload: make([]byte, 900)}
 	many := make([]client.Task, 500)
 	for i := range many {
@@ -147,15 +147,15 @@ func TestMemoryLow(t *testing.T) {
 		t.Fatalf("after %d tasks: %v, want %s", accepted, err, reason.MemoryLow)
 	}
 	t.Logf("%d tasks were accepted", accepted)
-	cli(t, c, "queue", "purge", "much", "--yes")
-	cli(t, c, "queue", "set", "much", "--retain-count", "0")
-	untilSubmit(t, cl, "")
+	mustRunCLI(t, c, "queue", "purge", "much", "--yes")
+	mustRunCLI(t, c, "queue", "set", "much", "--retain-count", "0")
+	awaitSubmitReason(t, cl, "")
 	for _, m := range c.Masters() {
 		if !m.Running() {
 			t.Errorf("%s has died", m.Name)
 		}
 	}
-	if s := statusOf(t, leader); !s.GetServing() {
+	if s := awaitStatus(t, leader); !s.GetServing() {
 		t.Logf("leadership moved from %s meanwhile", leader.Name)
 	}
 }

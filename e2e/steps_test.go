@@ -17,13 +17,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// act is one line of the ledger of examples/order: something was done to the world.
-type act struct {
+// ledgerEntry is one line of the ledger of examples/order: something was done to the world.
+type ledgerEntry struct {
 	task, fence uint64
-	key, what   string
+	key, action string
 }
 
-func readLedger(t *testing.T, file string) (acts []act) {
+func readLedger(t *testing.T, file string) (entries []ledgerEntry) {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	must(t, err)
@@ -36,13 +36,13 @@ func readLedger(t *testing.T, file string) (acts []act) {
 		must(t, err)
 		fence, err := strconv.ParseUint(f[1], 10, 64)
 		must(t, err)
-		acts = append(acts, act{task, fence, f[2], f[3]})
+		entries = append(entries, ledgerEntry{task, fence, f[2], f[3]})
 	}
-	return acts
+	return entries
 }
 
-// shop runs workers of examples/order, each a process that can be killed.
-type shop struct {
+// orderWorkers runs workers of examples/order, each a process that can be killed.
+type orderWorkers struct {
 	t       *testing.T
 	program string
 	ledger  string
@@ -50,17 +50,17 @@ type shop struct {
 	workers []*localcluster.Process
 }
 
-func newShop(t *testing.T, c *localcluster.Cluster) *shop {
+func newOrderWorkers(t *testing.T, c *localcluster.Cluster) *orderWorkers {
 	t.Helper()
-	dir, err := os.MkdirTemp(scratch, "order-")
+	dir, err := os.MkdirTemp(scratchDir, "order-")
 	must(t, err)
-	s := &shop{t: t, program: filepath.Join(dir, "order"), ledger: filepath.Join(dir, "ledger.tsv"), masters: strings.Join(c.Addrs(), ",")}
-	must(t, build(t.Context(), "./examples/order", s.program))
+	s := &orderWorkers{t: t, program: filepath.Join(dir, "order"), ledger: filepath.Join(dir, "ledger.tsv"), masters: strings.Join(c.Addrs(), ",")}
+	must(t, goBuild(t.Context(), "./examples/order", s.program))
 	return s
 }
 
 // start starts a worker, also in the place of one that was killed.
-func (s *shop) start(i, slots int) {
+func (s *orderWorkers) start(i, slots int) {
 	s.t.Helper()
 	p, err := localcluster.Start(localcluster.Spec{
 		Name: fmt.Sprint("shop", i), Path: s.program, Log: s.ledger + fmt.Sprint(".log", i),
@@ -77,7 +77,7 @@ func (s *shop) start(i, slots int) {
 
 // checkSteps compares the ledger with the steps of the tasks (S23): what is recorded was not done
 // again, and nothing that was done is missing.
-func (s *shop) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) (done, again int) {
+func (s *orderWorkers) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) (done, repeated int) {
 	s.t.Helper()
 	recorded := make(map[string]uint64) // key → the fence under which it was recorded
 	for _, id := range ids {
@@ -86,10 +86,10 @@ func (s *shop) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) 
 		if task.GetState() != taskraftv1.TaskState_SUCCEEDED {
 			s.t.Fatalf("order %d is %v: %s", id, task.GetState(), task.GetError())
 		}
-		begin := strconv.FormatUint(id, 10) + "-" + strconv.FormatInt(task.GetSubmitTime().AsTime().UnixNano(), 36) + "/"
+		keyPrefix := strconv.FormatUint(id, 10) + "-" + strconv.FormatInt(task.GetSubmitTime().AsTime().UnixNano(), 36) + "/"
 		for _, step := range task.GetSteps() {
 			if step.GetKind() == taskraftv1.StepKind_STEP_RUN {
-				recorded[begin+step.GetName()] = step.GetFence()
+				recorded[keyPrefix+step.GetName()] = step.GetFence()
 			}
 		}
 	}
@@ -97,17 +97,17 @@ func (s *shop) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) 
 	for _, a := range readLedger(s.t, s.ledger) {
 		fence, ok := recorded[a.key]
 		if !ok || a.fence > fence {
-			s.t.Error(invariant.Violation("S23", "order %d was %s under fence %d, and recorded under %d", a.task, a.what, a.fence, fence))
+			s.t.Error(invariant.Violation("S23", "order %d was %s under fence %d, and recorded under %d", a.task, a.action, a.fence, fence))
 		}
 		if seen[a.key] {
-			again++
+			repeated++
 		}
 		seen[a.key] = true
 	}
 	if len(seen) != len(recorded) {
 		s.t.Error(invariant.Violation("S23", "%d steps are recorded, and %d in the ledger", len(recorded), len(seen)))
 	}
-	return len(seen), again
+	return len(seen), repeated
 }
 
 // TestOrderKilledAtEveryStep kills the worker as soon as each step has been done, whether it is
@@ -116,16 +116,16 @@ func TestOrderKilledAtEveryStep(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	s := newShop(t, c)
+	s := newOrderWorkers(t, c)
 	s.start(0, 1)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	r, err := cl.Submit(ctx, client.Task{Queue: "orders", Kind: "order", Payload: []byte(`{"Item": "tea"}`), ContentType: "application/json"})
 	must(t, err)
 	must(t, cl.Signal(ctx, r.ID, "approve", map[string]string{"By": "ada"}))
-	for _, what := range []string{"paid", "packed", "shipped", "written to"} {
-		must(t, localcluster.Poll(ctx, time.Millisecond, what, func() bool {
+	for _, action := range []string{"paid", "packed", "shipped", "written to"} {
+		must(t, localcluster.Poll(ctx, time.Millisecond, action, func() bool {
 			data, err := os.ReadFile(s.ledger)
-			return err == nil && strings.Contains(string(data), "\t"+what+"\n")
+			return err == nil && strings.Contains(string(data), "\t"+action+"\n")
 		}))
 		must(t, s.workers[0].Kill())
 		s.start(0, 1)
@@ -136,11 +136,11 @@ func TestOrderKilledAtEveryStep(t *testing.T) {
 	if err := json.Unmarshal(task.GetResult(), &parcel); err != nil || parcel.ApprovedBy != "ada" || !strings.HasSuffix(parcel.Number, "/ship") {
 		t.Errorf("got %s, %v", task.GetResult(), err)
 	}
-	done, again := s.checkSteps(ctx, cl, []uint64{r.ID})
+	done, repeated := s.checkSteps(ctx, cl, []uint64{r.ID})
 	if done != 4 {
 		t.Error(invariant.Violation("S23", "%d steps were done, want 4", done))
 	}
-	t.Logf("4 steps, of which %d were done again since the kill came before the record", again)
+	t.Logf("4 steps, of which %d were done again since the kill came before the record", repeated)
 }
 
 // TestStepsThroughKills has many orders under way while a worker or the leader dies every second.
@@ -148,19 +148,19 @@ func TestStepsThroughKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	s := newShop(t, c)
+	s := newOrderWorkers(t, c)
 	const orders, workers = 200, 3
 	for i := range workers {
 		s.start(i, 20)
 	}
-	ctx := within(t, 4*time.Minute)
+	ctx := withTimeout(t, 4*time.Minute)
 	ids := make([]uint64, orders)
 	for i := range ids {
 		r, err := cl.Submit(ctx, client.Task{Queue: "orders", Kind: "order", Payload: []byte(`{"Item": "tea"}`), ContentType: "application/json"})
 		must(t, err)
 		ids[i] = r.ID
 	}
-	left := func() int {
+	countUnfinished := func() int {
 		n := 0
 		for task, err := range cl.List(ctx, "queue=orders", client.WithLinearizable()) {
 			must(t, err)
@@ -170,7 +170,7 @@ func TestStepsThroughKills(t *testing.T) {
 		}
 		return n
 	}
-	for round := 0; left() > 0; round++ {
+	for round := 0; countUnfinished() > 0; round++ {
 		for _, id := range ids[min(round*40, orders):min(round*40+40, orders)] { // some wait already, some will
 			must(t, cl.Signal(ctx, id, "approve", map[string]string{"By": "ada"}))
 		}
@@ -185,11 +185,11 @@ func TestStepsThroughKills(t *testing.T) {
 				s.start(round%workers, 20)
 			}
 		}
-		pass(t, time.Second)
+		sleepFor(t, time.Second)
 	}
-	done, again := s.checkSteps(ctx, cl, ids)
+	done, repeated := s.checkSteps(ctx, cl, ids)
 	if done != orders*4 {
 		t.Error(invariant.Violation("S23", "%d steps were done, want %d", done, orders*4))
 	}
-	t.Logf("%d steps of %d orders, %d of them done again since a kill came before the record", done, orders, again)
+	t.Logf("%d steps of %d orders, %d of them done again since a kill came before the record", done, orders, repeated)
 }

@@ -12,56 +12,56 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// silentStrangers is how many connections say nothing, on all ports of three masters.
-const silentStrangers = 9_999
+// idleConnCount is how many connections say nothing, on all ports of three masters.
+const idleConnCount = 9_999
 
-// TestSilentStrangersInFailover has ten thousand connections of one address, which say nothing and
+// TestFailoverWithIdleUnauthenticatedConnections has ten thousand connections of one address, which say nothing and
 // come back when they are closed, at all ports of a locked cluster while leaders are killed. The
 // masters elect the next one, and work goes on.
-func TestSilentStrangersInFailover(t *testing.T) {
-	c, key := lockedCluster(t)
+func TestFailoverWithIdleUnauthenticatedConnections(t *testing.T) {
+	c, key := newLockedCluster(t)
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "keyed", "--slots", "4")
-	l := startLoadOf(t, clientWithKey(t, c.Addrs(), key), "keyed", 25*time.Millisecond)
+	l := startLoadWithClient(t, clientWithKey(t, c.Addrs(), key), "keyed", 25*time.Millisecond)
 	tally := localcluster.NewTally()
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	var came, there atomic.Int64
-	var strangers sync.WaitGroup
-	for i := range silentStrangers {
+	var everConnected, openConns atomic.Int64
+	var wg sync.WaitGroup
+	for i := range idleConnCount {
 		m := c.Masters()[i%3]
 		addr := []string{m.Raft, m.GRPC, m.HTTP}[i/3%3]
-		strangers.Go(func() { staySilent(ctx, addr, sync.OnceFunc(func() { came.Add(1) }), &there) })
+		wg.Go(func() { holdIdleConnection(ctx, addr, sync.OnceFunc(func() { everConnected.Add(1) }), &openConns) })
 	}
-	must(t, localcluster.Poll(within(t, time.Minute), 10*time.Millisecond, "all strangers have come", func() bool {
-		return came.Load() == silentStrangers
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 10*time.Millisecond, "all strangers have come", func() bool {
+		return everConnected.Load() == idleConnCount
 	}))
 	for range 3 {
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
 		killAndRestart(t, c, leader)
-		steady(t, c, tally)
+		awaitProgress(t, c, tally)
 	}
-	t.Logf("%d strangers are connected after the last kill", there.Load())
+	t.Logf("%d strangers are connected after the last kill", openConns.Load())
 	cancel()
-	strangers.Wait()
+	wg.Wait()
 	l.finish(t)
-	l.check(t, c, tally, nil)
+	l.checkResults(t, c, tally, nil)
 }
 
-// staySilent keeps a connection until ctx ends, and makes another when the master closes it or is
+// holdIdleConnection keeps a connection until ctx ends, and makes another when the master closes it or is
 // dead. It calls came when it has one, and counts it in there.
-func staySilent(ctx context.Context, addr string, came func(), there *atomic.Int64) {
+func holdIdleConnection(ctx context.Context, addr string, onConnect func(), openConns *atomic.Int64) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	for {
 		if conn, err := dialer.DialContext(ctx, "tcp", addr); err == nil {
-			came()
-			there.Add(1)
+			onConnect()
+			openConns.Add(1)
 			stop := context.AfterFunc(ctx, func() { conn.Close() })
 			_, _ = conn.Read(make([]byte, 1))
 			stop()
 			conn.Close()
-			there.Add(-1)
+			openConns.Add(-1)
 		}
 		if sleep.For(ctx, time.Second) != nil {
 			return

@@ -17,17 +17,17 @@ import (
 func TestPurgeAcrossLeaderKill(t *testing.T) {
 	const n = 60_000
 	c := newCluster(t)
-	ctx := within(t, 4*time.Minute)
+	ctx := withTimeout(t, 4*time.Minute)
 	cl := newClient(t, c.Addrs())
-	backlog(t, cl, n, "long", map[string]string{"tenant": "7"})
-	other := backlog(t, cl, 10, "other", nil)
-	waits, err := cl.CountPurge(ctx, "long", false)
+	submitBacklog(t, cl, n, "long", map[string]string{"tenant": "7"})
+	other := submitBacklog(t, cl, 10, "other", nil)
+	waiting, err := cl.CountPurge(ctx, "long", false)
 	must(t, err)
-	if waits != n {
-		t.Fatalf("%d tasks wait, want %d", waits, n)
+	if waiting != n {
+		t.Fatalf("%d tasks wait, want %d", waiting, n)
 	}
 
-	purge := runTaskraft(ctx, t, c, "queue", "purge", "long", "--yes")
+	purge := startCLI(ctx, t, c, "queue", "purge", "long", "--yes")
 	leader, err := c.Leader(ctx)
 	must(t, err)
 	var after client.Receipt
@@ -36,14 +36,14 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 		must(t, err)
 		if q.GetCancelled() > 0 {
 			killAndRestart(t, c, leader)
-			after, err = cl.Submit(ctx, program(t, "long", "true"))
+			after, err = cl.Submit(ctx, shellTask(t, "long", "true"))
 			must(t, err)
 			break
 		}
 	}
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "long", "--queue", "other", "--slots", "4")
-	if code := purge.exit(t); code != 0 || strings.TrimSpace(purge.out.String()) != fmt.Sprint(n) {
-		t.Errorf("the purge ends with %d and says %q, want %d:\n%s", code, purge.out.String(), n, purge.err.String())
+	if code := purge.waitExitCode(t); code != 0 || strings.TrimSpace(purge.stdout.String()) != fmt.Sprint(n) {
+		t.Errorf("the purge ends with %d and says %q, want %d:\n%s", code, purge.stdout.String(), n, purge.stderr.String())
 	}
 	done, err := cl.Wait(ctx, after.ID)
 	must(t, err)
@@ -59,12 +59,12 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 	if q.GetCancelled()+q.GetTrimmedTotal() != n || q.GetSucceeded() != 1 || q.GetSubmittedTotal() != n+1 {
 		t.Error(invariant.Violation("S14, S16", "the purged queue: %v", q))
 	}
-	if ran, err := cl.CountLive(ctx, "queue=long"); err != nil || ran != 0 {
-		t.Errorf("%d tasks are left, %v", ran, err)
+	if live, err := cl.CountLive(ctx, "queue=long"); err != nil || live != 0 {
+		t.Errorf("%d tasks are left, %v", live, err)
 	}
 	must(t, c.AwaitCatchUp(ctx, leader))
 	must(t, c.StopWorkers())
-	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
+	if _, _, err := c.Digest(withTimeout(t, time.Minute)); err != nil {
 		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
 	}
 }
@@ -74,10 +74,10 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 func TestBulkCancelAcrossLeaderKill(t *testing.T) {
 	const n = 20_000
 	c := newCluster(t)
-	ctx := within(t, 4*time.Minute)
+	ctx := withTimeout(t, 4*time.Minute)
 	cl := newClient(t, c.Addrs())
-	backlog(t, cl, n, "mixed", map[string]string{"tenant": "7"})
-	kept := backlog(t, cl, 20, "mixed", map[string]string{"tenant": "8"})
+	submitBacklog(t, cl, n, "mixed", map[string]string{"tenant": "7"})
+	kept := submitBacklog(t, cl, 20, "mixed", map[string]string{"tenant": "8"})
 	leader, err := c.Leader(ctx)
 	must(t, err)
 	sweep, count, err := cl.CancelAll(ctx, client.TaskFilter{Labels: map[string]string{"tenant": "7"}}.String(), "unwanted")
@@ -103,16 +103,16 @@ func TestBulkCancelAcrossLeaderKill(t *testing.T) {
 	must(t, c.StopWorkers())
 }
 
-// backlog submits n programs that do nothing and returns their ids.
-func backlog(t *testing.T, cl *client.Client, n int, queue string, labels map[string]string) (ids []uint64) {
+// submitBacklog submits n programs that do nothing and returns their ids.
+func submitBacklog(t *testing.T, cl *client.Client, n int, queue string, labels map[string]string) (ids []uint64) {
 	t.Helper()
 	for len(ids) < n {
 		tasks := make([]client.Task, min(1000, n-len(ids)))
 		for i := range tasks {
-			tasks[i] = program(t, queue, "true")
+			tasks[i] = shellTask(t, queue, "true")
 			tasks[i].Labels = labels
 		}
-		receipts, err := cl.SubmitMany(within(t, time.Minute), tasks)
+		receipts, err := cl.SubmitMany(withTimeout(t, time.Minute), tasks)
 		must(t, err)
 		for _, r := range receipts {
 			ids = append(ids, r.ID)

@@ -14,56 +14,56 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// terminal is a program in a terminal without a screen: a tmux of the test's own.
-type terminal struct {
+// tmuxSession is a program in a terminal without a screen: a tmux of the test's own.
+type tmuxSession struct {
 	t      *testing.T
 	socket string
 }
 
-// inTerminal runs a program at a size. The test's clean-up ends it.
-func inTerminal(t *testing.T, width, height int, env []string, command ...string) *terminal {
+// startInTmux runs a program at a size. The test's clean-up ends it.
+func startInTmux(t *testing.T, width, height int, env []string, command ...string) *tmuxSession {
 	t.Helper()
 	if _, err := exec.LookPath("tmux"); err != nil {
 		t.Fatalf("%v: make e2e installs it", err)
 	}
-	x := &terminal{t, filepath.Join(t.TempDir(), "tmux")}
+	s := &tmuxSession{t, filepath.Join(t.TempDir(), "tmux")}
 	args := []string{"-f", os.DevNull, "new-session", "-d", "-x", fmt.Sprint(width), "-y", fmt.Sprint(height)}
 	for _, kv := range env {
 		args = append(args, "-e", kv)
 	}
 	args = append(args, "timeout", "--foreground", "5m") // tmux outlives a test that is killed
-	x.tmux(append(args, command...)...)
-	t.Cleanup(func() { _, _ = x.run("kill-server") }) // it has ended by itself if all went well
-	return x
+	s.mustTmux(append(args, command...)...)
+	t.Cleanup(func() { _, _ = s.tryTmux("kill-server") }) // it has ended by itself if all went well
+	return s
 }
 
-func (x *terminal) run(args ...string) (string, error) {
-	cmd := exec.Command("tmux", append([]string{"-S", x.socket}, args...)...)
+func (s *tmuxSession) tryTmux(args ...string) (string, error) {
+	cmd := exec.Command("tmux", append([]string{"-S", s.socket}, args...)...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "TERM=xterm-256color")
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-func (x *terminal) tmux(args ...string) string {
-	x.t.Helper()
-	out, err := x.run(args...)
+func (s *tmuxSession) mustTmux(args ...string) string {
+	s.t.Helper()
+	out, err := s.tryTmux(args...)
 	if err != nil {
-		x.t.Fatalf("tmux %v: %v\n%s", args, err, out)
+		s.t.Fatalf("tmux %v: %v\n%s", args, err, out)
 	}
 	return out
 }
 
-func (x *terminal) press(keys ...string) {
-	x.t.Helper()
-	x.tmux(append([]string{"send-keys"}, keys...)...)
+func (s *tmuxSession) sendKeys(keys ...string) {
+	s.t.Helper()
+	s.mustTmux(append([]string{"send-keys"}, keys...)...)
 }
 
-// shows waits until the screen has all the texts, and returns it.
-func (x *terminal) shows(ctx context.Context, texts ...string) string {
-	x.t.Helper()
+// waitForText waits until the screen has all the texts, and returns it.
+func (s *tmuxSession) waitForText(ctx context.Context, texts ...string) string {
+	s.t.Helper()
 	var screen string
 	err := localcluster.Poll(ctx, 50*time.Millisecond, fmt.Sprintf("the screen shows %q", texts), func() bool {
-		screen = x.tmux("capture-pane", "-p")
+		screen = s.mustTmux("capture-pane", "-p")
 		for _, text := range texts {
 			if !strings.Contains(screen, text) {
 				return false
@@ -72,7 +72,7 @@ func (x *terminal) shows(ctx context.Context, texts ...string) string {
 		return true
 	})
 	if err != nil {
-		x.t.Fatalf("%v; it shows\n%s", err, screen)
+		s.t.Fatalf("%v; it shows\n%s", err, screen)
 	}
 	return screen
 }
@@ -82,7 +82,7 @@ func (x *terminal) shows(ctx context.Context, texts ...string) string {
 func TestTop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, 2*time.Minute)
+	ctx := withTimeout(t, 2*time.Minute)
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "default", "--queue", "mail=3")
 	cl := newClient(t, c.Addrs())
 	for _, q := range []string{"default", "mail", "nobody-serves"} {
@@ -93,31 +93,31 @@ func TestTop(t *testing.T) {
 	}
 	leader, err := c.Leader(ctx)
 	must(t, err)
-	x := inTerminal(t, 80, 24, []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}, c.Binary(), "top")
-	t.Logf("at 80 × 24:\n%s", x.shows(ctx, "● "+leader.Name+" leads", "running 6 of 8 slots", "ready 3", "nobody-serves", "mail", "○ n", "q quit"))
-	x.press("3")
-	t.Logf("workers:\n%s", x.shows(ctx, "w1", "online", "6/8", "default,mail=3"))
-	x.press("4")
-	t.Logf("tasks:\n%s", x.shows(ctx, "running  default  command", "running  mail"))
-	x.press("5")
-	x.shows(ctx, c.Addrs()[0], c.Addrs()[2], "ADDRESS")
-	x.press("?")
-	x.shows(ctx, "pause or resume the display")
-	x.press("1")
-	x.shows(ctx, "● "+leader.Name+" leads")
+	term := startInTmux(t, 80, 24, []string{"TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}, c.Binary(), "top")
+	t.Logf("at 80 × 24:\n%s", term.waitForText(ctx, "● "+leader.Name+" leads", "running 6 of 8 slots", "ready 3", "nobody-serves", "mail", "○ n", "q quit"))
+	term.sendKeys("3")
+	t.Logf("workers:\n%s", term.waitForText(ctx, "w1", "online", "6/8", "default,mail=3"))
+	term.sendKeys("4")
+	t.Logf("tasks:\n%s", term.waitForText(ctx, "running  default  command", "running  mail"))
+	term.sendKeys("5")
+	term.waitForText(ctx, c.Addrs()[0], c.Addrs()[2], "ADDRESS")
+	term.sendKeys("?")
+	term.waitForText(ctx, "pause or resume the display")
+	term.sendKeys("1")
+	term.waitForText(ctx, "● "+leader.Name+" leads")
 
 	must(t, leader.Kill())
 	next, err := c.NextLeader(ctx, leader)
 	must(t, err)
-	t.Logf("after the kill:\n%s", x.shows(ctx, "● "+next.Name+" leads", next.Name+" leads now, in term", "✗ "+leader.Name, "running 6 of 8 slots"))
+	t.Logf("after the kill:\n%s", term.waitForText(ctx, "● "+next.Name+" leads", next.Name+" leads now, in term", "✗ "+leader.Name, "running 6 of 8 slots"))
 
-	x.tmux("resize-window", "-x", "132", "-y", "43")
-	t.Logf("at 132 × 43:\n%s", x.shows(ctx, "DONE/S, the last", "● "+next.Name+" leads"))
+	term.mustTmux("resize-window", "-x", "132", "-y", "43")
+	t.Logf("at 132 × 43:\n%s", term.waitForText(ctx, "DONE/S, the last", "● "+next.Name+" leads"))
 	must(t, leader.Start())
-	x.shows(ctx, leader.Name+" is back")
-	x.press("q")
+	term.waitForText(ctx, leader.Name+" is back")
+	term.sendKeys("q")
 	must(t, localcluster.Poll(ctx, 50*time.Millisecond, "top has ended", func() bool {
-		_, err := x.run("has-session")
+		_, err := term.tryTmux("has-session")
 		return err != nil
 	}))
 }
@@ -127,22 +127,22 @@ func TestTop(t *testing.T) {
 func TestTopWithoutColour(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	masters := "TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")
-	coloured := func(env ...string) bool {
-		x := inTerminal(t, 80, 24, append(env, masters), c.Binary(), "top")
-		x.shows(ctx, " leads")
-		screen := x.tmux("capture-pane", "-p", "-e")
+	hasColour := func(env ...string) bool {
+		term := startInTmux(t, 80, 24, append(env, masters), c.Binary(), "top")
+		term.waitForText(ctx, " leads")
+		screen := term.mustTmux("capture-pane", "-p", "-e")
 		return strings.Contains(screen, "\x1b[32m") || strings.Contains(screen, "\x1b[38;")
 	}
-	if !coloured() {
+	if !hasColour() {
 		t.Error("no colour on a terminal")
 	}
-	if coloured("NO_COLOR=1") {
+	if hasColour("NO_COLOR=1") {
 		t.Error("colour in spite of NO_COLOR")
 	}
-	l := runTaskraft(ctx, t, c, "top")
-	if code := l.exit(t); code != 2 || !strings.Contains(l.err.String(), "terminal") || !strings.Contains(l.err.String(), "taskraft cluster status") {
-		t.Errorf("into a pipe: exit code %d, %q", code, l.err.String())
+	l := startCLI(ctx, t, c, "top")
+	if code := l.waitExitCode(t); code != 2 || !strings.Contains(l.stderr.String(), "terminal") || !strings.Contains(l.stderr.String(), "taskraft cluster status") {
+		t.Errorf("into a pipe: exit code %d, %q", code, l.stderr.String())
 	}
 }

@@ -16,26 +16,26 @@ import (
 
 var nextLevel = strconv.Itoa(feature.Newest + 1)
 
-// nextVersion builds the imagined next version: the build tag vnext adds a command and
+// buildNextVersion builds the imagined next version: the build tag vnext adds a command and
 // a field at the next feature level.
-func nextVersion(t *testing.T) string {
+func buildNextVersion(t *testing.T) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "taskraft-next")
 	const build = `overlay=$(go run ./devtools/vnext "$1-log") && go build -tags vnext -overlay "$overlay" -ldflags '-X main.version=vnext' -o "$1" ./cmd/taskraft`
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", build, "sh", out)
-	cmd.Dir, cmd.Env = repository, append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir, cmd.Env = repoRoot, append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the next version: %v\n%s", err, text)
 	}
 	return out
 }
 
-// TestF37RollingUpgrade replaces the masters of a cluster by the next version, one
+// TestRollingUpgrade replaces the masters of a cluster by the next version, one
 // after the other and back again, while tasks are submitted and completed: either
 // version leads with followers of the other, and one dies as the leader. Finalize is
 // refused until every master can, and afterwards no old one takes part (C5, D07, D08).
-func TestF37RollingUpgrade(t *testing.T) {
-	next := nextVersion(t)
+func TestRollingUpgrade(t *testing.T) {
+	next := buildNextVersion(t)
 	t.Parallel() // only now: compiling would starve the other tests
 	c := newCluster(t)
 	n1, n2, n3 := c.Masters()[0], c.Masters()[1], c.Masters()[2]
@@ -44,106 +44,106 @@ func TestF37RollingUpgrade(t *testing.T) {
 	}
 	l := startLoad(t, c.Addrs(), "load", 10*time.Millisecond)
 	tally := localcluster.NewTally()
-	steady(t, c, tally)
+	awaitProgress(t, c, tally)
 
-	restart(t, c, n1, next)
-	cli(t, c, "cluster", "transfer", "n1")
-	steady(t, c, tally) // the new version leads old ones
-	refusedLevel(t, c, "n2 runs version")
+	restartWithBinary(t, c, n1, next)
+	mustRunCLI(t, c, "cluster", "transfer", "n1")
+	awaitProgress(t, c, tally) // the new version leads old ones
+	checkFinalizeRejected(t, c, "n2 runs version")
 	must(t, n1.Kill())
-	_, err := c.NextLeader(within(t, time.Minute), n1)
+	_, err := c.NextLeader(withTimeout(t, time.Minute), n1)
 	must(t, err)
 	must(t, n1.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), n1))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), n1))
 
-	restart(t, c, n1, "") // back, as long as nothing is finalized
-	restart(t, c, n1, next)
-	restart(t, c, n2, next)
-	cli(t, c, "cluster", "transfer", "n3")
-	steady(t, c, tally) // the old version leads new ones
-	cli(t, c, "debug", "hash")
-	refusedLevel(t, c, "n3 runs version")
+	restartWithBinary(t, c, n1, "") // back, as long as nothing is finalized
+	restartWithBinary(t, c, n1, next)
+	restartWithBinary(t, c, n2, next)
+	mustRunCLI(t, c, "cluster", "transfer", "n3")
+	awaitProgress(t, c, tally) // the old version leads new ones
+	mustRunCLI(t, c, "debug", "hash")
+	checkFinalizeRejected(t, c, "n3 runs version")
 	must(t, n3.Stop())
-	refusedLevel(t, c, "no answer from n3")
+	checkFinalizeRejected(t, c, "no answer from n3")
 	n3.Binary = next
 	must(t, n3.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), n3))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), n3))
 
-	if out := cli(t, c, "cluster", "finalize"); !strings.Contains(out, "--level "+nextLevel) {
+	if out := mustRunCLI(t, c, "cluster", "finalize"); !strings.Contains(out, "--level "+nextLevel) {
 		t.Errorf("nothing is offered:\n%s", out)
 	}
-	cli(t, c, "cluster", "finalize", "--level", nextLevel)
+	mustRunCLI(t, c, "cluster", "finalize", "--level", nextLevel)
 	for _, m := range c.Masters() {
 		awaitLevel(t, m, feature.Newest+1)
 	}
-	noted(t, c)
-	steady(t, c, tally)
+	awaitNextLevelCommand(t, c)
+	awaitProgress(t, c, tally)
 
 	for _, m := range []*localcluster.Master{n1, n2} {
-		tooOld(t, c, m)
+		checkOldBinaryExits(t, c, m)
 		m.Binary = next
 		must(t, m.Start())
-		must(t, c.AwaitCatchUp(within(t, time.Minute), m))
+		must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
 	}
-	oldJoiner(t, c)
-	steady(t, c, tally)
+	checkOldBinaryCannotJoin(t, c)
+	awaitProgress(t, c, tally)
 	l.finish(t)
-	l.check(t, c, tally, nil)
+	l.checkResults(t, c, tally, nil)
 	must(t, c.StopWorkers())
-	_, _, err = c.Digest(within(t, time.Minute))
+	_, _, err = c.Digest(withTimeout(t, time.Minute))
 	must(t, err)
 }
 
-// restart replaces a master's binary, "" for the one under test, and waits until it
+// restartWithBinary replaces a master's binary, "" for the one under test, and waits until it
 // has caught up.
-func restart(t *testing.T, c *localcluster.Cluster, m *localcluster.Master, to string) {
+func restartWithBinary(t *testing.T, c *localcluster.Cluster, m *localcluster.Master, binaryPath string) {
 	t.Helper()
 	must(t, m.Stop())
-	m.Binary = to
+	m.Binary = binaryPath
 	must(t, m.Start())
-	must(t, c.AwaitCatchUp(within(t, time.Minute), m))
+	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
 }
 
-// refusedLevel tries to raise the feature level, which must be refused with this
+// checkFinalizeRejected tries to raise the feature level, which must be refused with this
 // reason, and whatever level the table has must stay.
-func refusedLevel(t *testing.T, c *localcluster.Cluster, why string) {
+func checkFinalizeRejected(t *testing.T, c *localcluster.Cluster, reason string) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, time.Minute), binary, "cluster", "finalize", "--level", nextLevel, "--masters", strings.Join(c.Addrs(), ","))
+	cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "cluster", "finalize", "--level", nextLevel, "--masters", strings.Join(c.Addrs(), ","))
 	out, err := cmd.CombinedOutput()
 	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok || exit.ExitCode() != 6 || !strings.Contains(string(out), why) {
-		t.Errorf("finalize: %v, want exit status 6 and %q in:\n%s", err, why, out)
+	if !ok || exit.ExitCode() != 6 || !strings.Contains(string(out), reason) {
+		t.Errorf("finalize: %v, want exit status 6 and %q in:\n%s", err, reason, out)
 	}
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	awaitLevel(t, leader, feature.Newest)
 }
 
 func awaitLevel(t *testing.T, m *localcluster.Master, level uint32) {
 	t.Helper()
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	must(t, localcluster.Poll(ctx, 20*time.Millisecond, m.Name+" has the level", func() bool {
 		s, err := m.Status(ctx)
 		return err == nil && s.GetFeatureLevel() == level
 	}))
 }
 
-// noted waits until a leader has written the command that the next level adds.
-func noted(t *testing.T, c *localcluster.Cluster) {
+// awaitNextLevelCommand waits until a leader has written the command that the next level adds.
+func awaitNextLevelCommand(t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
-	must(t, localcluster.Poll(within(t, time.Minute), 50*time.Millisecond, "a leader writes the new command", func() bool {
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 50*time.Millisecond, "a leader writes the new command", func() bool {
 		return strings.Contains(c.Logs(), "leadership noted")
 	}))
 }
 
-// tooOld starts a master with the version under test, which must end with its code and
+// checkOldBinaryExits starts a master with the version under test, which must end with its code and
 // print what to do.
-func tooOld(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
+func checkOldBinaryExits(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
 	t.Helper()
 	must(t, m.Stop())
 	m.Binary = ""
 	must(t, m.Start())
-	if err := m.Process().Wait(within(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 13") {
+	if err := m.Process().Wait(withTimeout(t, time.Minute)); err == nil || !strings.Contains(err.Error(), "exit status 13") {
 		t.Errorf("%s of the old version ended with %v, want exit status 13", m.Name, err)
 	}
 	if log := c.Logs(); !strings.Contains(log, "upgrade this node") {
@@ -151,14 +151,14 @@ func tooOld(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
 	}
 }
 
-// oldJoiner tries to add a master of the version under test.
-func oldJoiner(t *testing.T, c *localcluster.Cluster) {
+// checkOldBinaryCannotJoin tries to add a master of the version under test.
+func checkOldBinaryCannotJoin(t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ports, err := localcluster.FreePorts(3)
 	must(t, err)
-	at := func(i int) string { return "127.0.0.1:" + strconv.Itoa(ports[i]) }
-	cmd := exec.CommandContext(within(t, time.Minute), binary, "master", "--name", "n4", "--data-dir", t.TempDir(),
-		"--join", c.Addrs()[0], "--grpc-addr", at(0), "--raft-addr", at(1), "--http-addr", at(2))
+	addr := func(i int) string { return "127.0.0.1:" + strconv.Itoa(ports[i]) }
+	cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "master", "--name", "n4", "--data-dir", t.TempDir(),
+		"--join", c.Addrs()[0], "--grpc-addr", addr(0), "--raft-addr", addr(1), "--http-addr", addr(2))
 	out, _ := cmd.CombinedOutput()
 	if code := cmd.ProcessState.ExitCode(); code != 13 || !strings.Contains(string(out), "upgrade it") {
 		t.Errorf("an old joiner ended with code %d, want 13 and what to do:\n%s", code, out)
@@ -167,6 +167,6 @@ func oldJoiner(t *testing.T, c *localcluster.Cluster) {
 
 // TestUpgradePage runs the example of docs/operate/upgrade.md.
 func TestUpgradePage(t *testing.T) {
-	nextVersion(t) // fills the build cache, so that the page's timeout does not include compiling
+	buildNextVersion(t) // fills the build cache, so that the page's timeout does not include compiling
 	runPage(t, "docs/operate/upgrade.md")
 }

@@ -21,40 +21,40 @@ import (
 
 const workloadSubject = "system:serviceaccount:shop:mailer"
 
-var numberLine = regexp.MustCompile(`(?m)^\d+\n`)
+var numberLinePattern = regexp.MustCompile(`(?m)^\d+\n`)
 
-// pod has workers and clients that share a projected token. Each language has a queue with one task, which
+// workloadPod has workers and clients that share a projected token. Each language has a queue with one task, which
 // writes numbered lines until finish, and a client that follows it.
-type pod struct {
-	t        *testing.T
-	cluster  *localcluster.Cluster
-	root     *client.Client
-	dir, key string
-	env      []string
-	tasks    map[string]uint64
-	workers  []*localcluster.Process
-	clients  map[string]*localcluster.Process
-	watchers sync.WaitGroup // the Go client's
+type workloadPod struct {
+	t          *testing.T
+	cluster    *localcluster.Cluster
+	rootClient *client.Client
+	dir, key   string
+	env        []string
+	tasks      map[string]uint64
+	workers    []*localcluster.Process
+	clients    map[string]*localcluster.Process
+	watchers   sync.WaitGroup // the Go client's
 }
 
-func newPod(t *testing.T, masterArgs ...string) *pod {
-	p := &pod{t: t, dir: t.TempDir(), tasks: map[string]uint64{}, clients: map[string]*localcluster.Process{}}
+func newWorkloadPod(t *testing.T, masterArgs ...string) *workloadPod {
+	p := &workloadPod{t: t, dir: t.TempDir(), tasks: map[string]uint64{}, clients: map[string]*localcluster.Process{}}
 	p.key, _ = newKey(t)
 	p.cluster = newClusterWithKey(t, binary, p.key, masterArgs...)
-	p.root = clientWithKey(t, p.cluster.Addrs(), p.key)
+	p.rootClient = clientWithKey(t, p.cluster.Addrs(), p.key)
 	followers, err := p.cluster.Followers(t.Context())
 	must(t, err)
 	p.env = []string{
 		"TASKRAFT_MASTERS=" + strings.Join(p.cluster.Addrs(), ","), "TASKRAFT_HTTP=" + followers[0].HTTP, // which forwards
 		"TASKRAFT_TOKEN_FILE=" + p.path("token"), "TASKRAFT_CA_FILE=" + p.path("ca.pem"), "FINISH=" + p.path("finish"),
-		"PYTHONPATH=testdata/workload:" + repository + "/sdk/python", "SDK=" + p.path("sdk/dist/index.js"),
+		"PYTHONPATH=testdata/workload:" + repoRoot + "/sdk/python", "SDK=" + p.path("sdk/dist/index.js"),
 	}
-	p.admin("taskraft key ca > ca.pem; ln -s ..data/token token")
+	p.runAsAdmin("taskraft key ca > ca.pem; ln -s ..data/token token")
 	t.Cleanup(func() {
 		p.watchers.Wait()
 		logs, _ := filepath.Glob(p.path("*.log"))
 		for _, file := range logs {
-			if text := read(t, file); strings.Contains(text, "eyJ") {
+			if text := mustReadFile(t, file); strings.Contains(text, "eyJ") {
 				t.Errorf("%s has a JWT", file)
 			} else if t.Failed() {
 				t.Logf("%s:\n%s", filepath.Base(file), text[max(0, len(text)-2000):])
@@ -64,12 +64,12 @@ func newPod(t *testing.T, masterArgs ...string) *pod {
 	return p
 }
 
-func (p *pod) path(name string) string { return filepath.Join(p.dir, name) }
+func (p *workloadPod) path(name string) string { return filepath.Join(p.dir, name) }
 
-// admin runs a script with the cluster key, and returns its standard output.
-func (p *pod) admin(script string, env ...string) string {
+// runAsAdmin runs a script with the cluster key, and returns its standard output.
+func (p *workloadPod) runAsAdmin(script string, env ...string) string {
 	p.t.Helper()
-	cmd := exec.CommandContext(within(p.t, time.Minute), "bash", "-euo", "pipefail", "-c", `taskraft() { "$0" "$@"; }; `+script, p.cluster.Binary())
+	cmd := exec.CommandContext(withTimeout(p.t, time.Minute), "bash", "-euo", "pipefail", "-c", `taskraft() { "$0" "$@"; }; `+script, p.cluster.Binary())
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr, cmd.Env = p.dir, &stderr, append(append(os.Environ(), env...), p.env[0], "TASKRAFT_CLUSTER_KEY_FILE="+p.key)
 	out, err := cmd.Output()
@@ -79,8 +79,8 @@ func (p *pod) admin(script string, env ...string) string {
 	return string(out)
 }
 
-// project replaces the token as the kubelet does: it swaps a symbolic link to a new directory.
-func (p *pod) project(jwt string) {
+// projectToken replaces the token as the kubelet does: it swaps a symbolic link to a new directory.
+func (p *workloadPod) projectToken(jwt string) {
 	dir, err := os.MkdirTemp(p.dir, "..version")
 	must(p.t, err)
 	must(p.t, os.WriteFile(filepath.Join(dir, "token"), []byte(jwt), 0o600))
@@ -90,13 +90,13 @@ func (p *pod) project(jwt string) {
 }
 
 // buildTypeScript compiles a copy of the SDK, because its own tests replace dist.
-func (p *pod) buildTypeScript() {
-	runIn(p.t, repository+"/sdk/typescript", os.Environ(), "sh", "-ec",
+func (p *workloadPod) buildTypeScript() {
+	runInDir(p.t, repoRoot+"/sdk/typescript", os.Environ(), "sh", "-ec",
 		`mkdir "$0"; cp -r src *.json build.mjs "$0"; ln -s "$PWD/node_modules" "$0"; PATH=../../.tools/bin:$PATH node "$0/build.mjs"`, p.path("sdk"))
 }
 
-func (p *pod) process(name string, argv ...string) *localcluster.Process {
-	path, err := exec.LookPath(repository + "/.tools/bin/" + argv[0])
+func (p *workloadPod) startProcess(name string, argv ...string) *localcluster.Process {
+	path, err := exec.LookPath(repoRoot + "/.tools/bin/" + argv[0])
 	if err != nil {
 		path, err = exec.LookPath(argv[0])
 	}
@@ -107,14 +107,14 @@ func (p *pod) process(name string, argv ...string) *localcluster.Process {
 	return started
 }
 
-func (p *pod) start(languages ...string) {
+func (p *workloadPod) startWorkloads(languages ...string) {
 	for _, language := range languages {
 		task := client.Task{Queue: language, Kind: "hold", MaxAttempts: 1, Timeout: time.Hour, CompleteOutput: true}
 		if language == "cli" {
 			const script = `env | grep -e eyJ -e TASKRAFT_TOKEN && exit 1; n=0; until [ -e "$0" ]; do echo $n; n=$((n+1)); sleep 0.2; done`
 			task.Kind, task.Payload = "command", fmt.Appendf(nil, `{"argv": ["sh", "-c", %q, %q]}`, script, p.path("finish"))
 		}
-		receipt, err := p.root.Submit(p.t.Context(), task)
+		receipt, err := p.rootClient.Submit(p.t.Context(), task)
 		must(p.t, err)
 		p.tasks[language] = receipt.ID
 		if language == "go" {
@@ -126,12 +126,12 @@ func (p *pod) start(languages ...string) {
 			"python":     {{"python3", "-B", "-m", "taskraft", "pod"}, {"python3", "-B", "-m", "pod"}},
 			"typescript": {{"node", "testdata/workload/pod.mjs"}, {"node", "testdata/workload/pod.mjs"}},
 		}[language]
-		p.workers = append(p.workers, p.process(language, argv[0]...))
-		p.clients[language] = p.process(language+"-client", append(argv[1], fmt.Sprint(receipt.ID))...)
+		p.workers = append(p.workers, p.startProcess(language, argv[0]...))
+		p.clients[language] = p.startProcess(language+"-client", append(argv[1], fmt.Sprint(receipt.ID))...)
 	}
 }
 
-func (p *pod) startGo(id uint64) {
+func (p *workloadPod) startGo(id uint64) {
 	t, ctx := p.t, p.t.Context()
 	log, err := os.Create(p.path("go.log"))
 	must(t, err)
@@ -177,27 +177,27 @@ func (p *pod) startGo(id uint64) {
 	})
 }
 
-// running reports whether every task has started.
-func (p *pod) running() bool {
+// haveTasksStarted reports whether every task has started.
+func (p *workloadPod) haveTasksStarted() bool {
 	for _, id := range p.tasks {
-		if task, err := p.root.Get(p.t.Context(), id); err != nil || task.GetAttempts() == 0 {
+		if task, err := p.rootClient.Get(p.t.Context(), id); err != nil || task.GetAttempts() == 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// finish checks that each task succeeds in its first attempt, and that its client has seen every line once.
-func (p *pod) finish() {
-	t, ctx := p.t, within(p.t, time.Minute)
+// finishAndCheck checks that each task succeeds in its first attempt, and that its client has seen every line once.
+func (p *workloadPod) finishAndCheck() {
+	t, ctx := p.t, withTimeout(p.t, time.Minute)
 	must(t, os.WriteFile(p.path("finish"), nil, 0o600))
 	for language, id := range p.tasks {
-		task, err := p.root.Wait(ctx, id)
+		task, err := p.rootClient.Wait(ctx, id)
 		if err != nil || task.GetState() != taskraftv1.TaskState_SUCCEEDED || task.GetAttempts() != 1 {
 			t.Fatalf("%s: %v: %v", language, task, err)
 		}
 		var output, want strings.Builder
-		must(t, p.root.CopyOutput(ctx, task, &output, &output))
+		must(t, p.rootClient.CopyOutput(ctx, task, &output, &output))
 		for n := range max(1, strings.Count(output.String(), "\n")) {
 			fmt.Fprintln(&want, n)
 		}
@@ -205,7 +205,7 @@ func (p *pod) finish() {
 			t.Errorf("%s: the stored output is %q", language, &output)
 		}
 		if c := p.clients[language]; c != nil {
-			if err := c.Wait(ctx); err != nil || strings.Join(numberLine.FindAllString(c.LogTail(1<<20), -1), "") != want.String() {
+			if err := c.Wait(ctx); err != nil || strings.Join(numberLinePattern.FindAllString(c.LogTail(1<<20), -1), "") != want.String() {
 				t.Errorf("%s has not followed the task to its end: %v", c.Name(), err)
 			}
 		}

@@ -17,58 +17,58 @@ import (
 const jwtLeeway = time.Minute
 
 // addIssuer returns a function that signs JWTs which the masters accept for so long.
-func (p *pod) addIssuer() func(time.Duration) string {
+func (p *workloadPod) addIssuer() func(time.Duration) string {
 	provider := ssotest.New("https://issuer.test")
 	must(p.t, os.WriteFile(p.path("keys"), []byte(provider.Keys()), 0o600))
-	p.admin(`taskraft issuer set k8s --url https://issuer.test --audience taskraft --keys keys
+	p.runAsAdmin(`taskraft issuer set k8s --url https://issuer.test --audience taskraft --keys keys
 taskraft token create mailer --may admin --may work --issuer k8s --subject ` + workloadSubject)
-	return func(valid time.Duration) string {
-		return provider.Sign(ssotest.Claims{"sub": workloadSubject, "exp": time.Now().Add(valid - jwtLeeway).Unix()})
+	return func(validFor time.Duration) string {
+		return provider.Sign(ssotest.Claims{"sub": workloadSubject, "exp": time.Now().Add(validFor - jwtLeeway).Unix()})
 	}
 }
 
-// outliveJWTs starts workers and clients with JWTs that last two seconds. Then the rotation stops, until
+// checkSurvivesJWTExpiry starts workers and clients with JWTs that last two seconds. Then the rotation stops, until
 // every worker has logged the expiry.
-func (p *pod) outliveJWTs(sign func(time.Duration) string, languages ...string) {
-	ctx := within(p.t, 2*time.Minute)
-	p.project(sign(2 * time.Second))
-	p.start(languages...)
+func (p *workloadPod) checkSurvivesJWTExpiry(sign func(time.Duration) string, languages ...string) {
+	ctx := withTimeout(p.t, 2*time.Minute)
+	p.projectToken(sign(2 * time.Second))
+	p.startWorkloads(languages...)
 	must(p.t, localcluster.Poll(ctx, 200*time.Millisecond, "the tasks run", func() bool {
-		p.project(sign(2 * time.Second))
-		return p.running()
+		p.projectToken(sign(2 * time.Second))
+		return p.haveTasksStarted()
 	}))
 	must(p.t, localcluster.Poll(ctx, 100*time.Millisecond, "the workers log the expiry", func() bool {
 		return !slices.ContainsFunc(languages, func(l string) bool {
-			log := read(p.t, p.path(l+".log")) // Go logs only the first rejection of a minute, which may be a stream's end
+			log := mustReadFile(p.t, p.path(l+".log")) // Go logs only the first rejection of a minute, which may be a stream's end
 			return !strings.Contains(log, "expired at") && !strings.Contains(log, "the masters reject the JWT")
 		})
 	}))
-	p.project(sign(time.Hour))
-	p.finish()
+	p.projectToken(sign(time.Hour))
+	p.finishAndCheck()
 }
 
 func TestWorkloadJWTsInAllSDKs(t *testing.T) {
-	p := newPod(t, publicCertificate(t)...)
+	p := newWorkloadPod(t, untrustedCertFlags(t)...)
 	p.buildTypeScript()
-	p.outliveJWTs(p.addIssuer(), "python", "typescript")
+	p.checkSurvivesJWTExpiry(p.addIssuer(), "python", "typescript")
 }
 
-// publicCertificate returns the flags of masters with a certificate that no client trusts, and long sessions.
-func publicCertificate(t *testing.T) []string {
+// untrustedCertFlags returns the flags of masters with a certificate that no client trusts, and long sessions.
+func untrustedCertFlags(t *testing.T) []string {
 	other, _ := newKey(t)
 	file := filepath.Join(t.TempDir(), "public.pem")
-	runIn(t, ".", os.Environ(), binary, "key", "cert", file, "--cluster-key-file", other)
+	runInDir(t, ".", os.Environ(), binary, "key", "cert", file, "--cluster-key-file", other)
 	return []string{"--tls-cert", file, "--tls-key", file, "--session-ttl", "1m"}
 }
 
 func TestWorkloadJWTs(t *testing.T) {
 	t.Parallel()
-	p := newPod(t, publicCertificate(t)...)
+	p := newWorkloadPod(t, untrustedCertFlags(t)...)
 	sign := p.addIssuer()
-	p.outliveJWTs(sign, "go", "cli")
+	p.checkSurvivesJWTExpiry(sign, "go", "cli")
 
 	must(t, os.WriteFile(p.path("expired"), []byte(sign(-time.Hour)), 0o600))
-	p.admin(`taskraft key new other.key; taskraft key ca --cluster-key-file other.key > other.pem; cat other.pem ca.pem > both.pem
+	p.runAsAdmin(`taskraft key new other.key; taskraft key ca --cluster-key-file other.key > other.pem; cat other.pem ca.pem > both.pem
 taskraft token create plain --may watch --out plain
 echo '{"clusters": {"a": {"masters": ["` + p.cluster.Addrs()[0] + `"], "token_file": "token", "ca_file": "ca.pem"}}, "queues": {"*": "a"}}' > map.json`)
 	const jwt = " --token-file token --ca-file ca.pem"
@@ -98,7 +98,7 @@ echo '{"clusters": {"a": {"masters": ["` + p.cluster.Addrs()[0] + `"], "token_fi
 		{"TASKRAFT_CA_FILE=missing", "whoami --token-file plain", 0, "plain"},
 		{"TASKRAFT_CA_FILE=", "whoami --token-file plain", 0, "plain"},
 	} {
-		cmd := exec.CommandContext(within(t, time.Minute), p.cluster.Binary(), strings.Fields(tt.line)...)
+		cmd := exec.CommandContext(withTimeout(t, time.Minute), p.cluster.Binary(), strings.Fields(tt.line)...)
 		cmd.Dir, cmd.Env = p.dir, append(os.Environ(), p.env[0], tt.env)
 		out, err := cmd.CombinedOutput()
 		if text := string(out); cmd.ProcessState.ExitCode() != tt.exit || !strings.Contains(text, tt.want) || strings.Contains(text, "eyJ") {

@@ -33,48 +33,48 @@ var stages = []struct {
 
 // The roles of processes.
 const (
-	leader = iota
-	followers
-	clients
-	others
-	roles
+	roleLeader = iota
+	roleFollowers
+	roleClients
+	roleOthers
+	numRoles
 )
 
-// account is how many samples each stage and role has.
-type account struct {
-	counts [][roles]int
+// cpuBreakdown is how many samples each stage and role has.
+type cpuBreakdown struct {
+	counts [][numRoles]int
 	total  int
 }
 
-// take sorts samples of the processes with a command's name: the one that answers
+// classifySamples sorts samples of the processes with a command's name: the one that answers
 // submits leads, the one that has a load is the clients'.
-func take(stacks []stack, command string) account {
+func classifySamples(stacks []stackSample, command string) cpuBreakdown {
 	role := make(map[int]int)
 	for _, s := range stacks {
 		switch {
 		case s.command != command: // or before it became the command
 		case strings.Contains(s.frames, "lab/loadgen."):
-			role[s.process] = clients
+			role[s.pid] = roleClients
 		case strings.Contains(s.frames, "cluster/leader.(*leadership).proposeEntries"):
-			role[s.process] = leader
+			role[s.pid] = roleLeader
 		default:
-			if _, known := role[s.process]; !known {
-				role[s.process] = followers
+			if _, known := role[s.pid]; !known {
+				role[s.pid] = roleFollowers
 			}
 		}
 	}
-	a := account{counts: make([][roles]int, len(stages)), total: len(stacks)}
+	a := cpuBreakdown{counts: make([][numRoles]int, len(stages)), total: len(stacks)}
 	for _, s := range stacks {
-		r, known := role[s.process]
+		r, known := role[s.pid]
 		if !known {
-			r = others
+			r = roleOthers
 		}
-		a.counts[stageOf(s)][r]++
+		a.counts[findStage(s)][r]++
 	}
 	return a
 }
 
-func stageOf(s stack) int {
+func findStage(s stackSample) int {
 	for i, stage := range stages {
 		for _, frame := range stage.frames {
 			if strings.Contains(s.frames, frame) {
@@ -87,27 +87,27 @@ func stageOf(s stack) int {
 
 // write prints microseconds per lifecycle, of which rate were done in a second on
 // that many cores.
-func (a account) write(w io.Writer, cores int, rate float64) error {
-	each := float64(cores) * 1e6 / rate / float64(max(a.total, 1))
+func (a cpuBreakdown) write(w io.Writer, cores int, rate float64) error {
+	microsPerSample := float64(cores) * 1e6 / rate / float64(max(a.total, 1))
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(tw, "µs of CPU per lifecycle\tleader\tfollowers\tclients\tothers\tall\t")
-	var sum [roles]int
+	var sum [numRoles]int
 	for i, stage := range stages {
-		row(tw, stage.name, a.counts[i], each)
+		writeRow(tw, stage.name, a.counts[i], microsPerSample)
 		for r, n := range a.counts[i] {
 			sum[r] += n
 		}
 	}
-	row(tw, "all", sum, each)
+	writeRow(tw, "all", sum, microsPerSample)
 	return tw.Flush()
 }
 
-func row(w io.Writer, name string, counts [roles]int, each float64) {
+func writeRow(w io.Writer, name string, counts [numRoles]int, microsPerSample float64) {
 	all := 0
 	fmt.Fprintf(w, "%s\t", name)
 	for _, n := range counts {
 		all += n
-		fmt.Fprintf(w, "%.2f\t", float64(n)*each)
+		fmt.Fprintf(w, "%.2f\t", float64(n)*microsPerSample)
 	}
-	fmt.Fprintf(w, "%.2f\t\n", float64(all)*each)
+	fmt.Fprintf(w, "%.2f\t\n", float64(all)*microsPerSample)
 }

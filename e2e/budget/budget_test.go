@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-const script = `
+const perfScriptOutput = `
 taskraft  1935
 	ffffffff8225fd19 clear_page_erms
 	ffffffff8225fc41 exc_page_fault
@@ -28,16 +28,16 @@ Web Content  7
 	           b180a main
 `
 
-func TestAccount(t *testing.T) {
-	stacks, err := readStacks(strings.NewReader(script))
+func TestCPUBreakdown(t *testing.T) {
+	stacks, err := readStacks(strings.NewReader(perfScriptOutput))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(stacks) != 5 || stacks[4].command != "Web Content" || stacks[4].process != 7 {
+	if len(stacks) != 5 || stacks[4].command != "Web Content" || stacks[4].pid != 7 {
 		t.Fatalf("read %d samples: %+v", len(stacks), stacks)
 	}
 	var out strings.Builder
-	if err := take(stacks, "taskraft").write(&out, 2, 200_000); err != nil { // 10 µs per lifecycle, 2 per sample
+	if err := classifySamples(stacks, "taskraft").write(&out, 2, 200_000); err != nil { // 10 µs per lifecycle, 2 per sample
 		t.Fatal(err)
 	}
 	for stage, want := range map[string]string{
@@ -63,7 +63,7 @@ func TestAccount(t *testing.T) {
 	}
 }
 
-func TestSamplesThatNameNobody(t *testing.T) {
+func TestReadStacksRejectsSampleWithoutPID(t *testing.T) {
 	if _, err := readStacks(strings.NewReader("taskraft x\n\tb180a main\n")); err == nil {
 		t.Error("no error")
 	}

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	warmup  = 4 * time.Second
-	measure = 8 * time.Second
-	margin  = time.Second // of the measure, before and after the samples
+	warmup          = 4 * time.Second
+	measureDuration = 8 * time.Second
+	sampleMargin    = time.Second // of the measure, before and after the samples
 )
 
 func main() {
@@ -52,7 +52,7 @@ func run(ctx context.Context, taskraft string, args []string) (err error) {
 	data := filepath.Join(dir, "perf.data")
 
 	args = append([]string{
-		"bench", "--start", "3", "--warmup", warmup.String(), "--duration", measure.String(), "-o", "json",
+		"bench", "--start", "3", "--warmup", warmup.String(), "--duration", measureDuration.String(), "-o", "json",
 	}, args...)
 	bench := exec.CommandContext(ctx, taskraft, args...)
 	bench.Cancel = func() error { return bench.Process.Signal(syscall.SIGTERM) } // it ends its masters
@@ -61,8 +61,8 @@ func run(ctx context.Context, taskraft string, args []string) (err error) {
 	if err := bench.Start(); err != nil {
 		return err
 	}
-	sampled := sample(ctx, perf, data)
-	if err := errors.Join(bench.Wait(), sampled); err != nil {
+	sampleErr := recordSamples(ctx, perf, data)
+	if err := errors.Join(bench.Wait(), sampleErr); err != nil {
 		return err
 	}
 	var found struct {
@@ -75,9 +75,9 @@ func run(ctx context.Context, taskraft string, args []string) (err error) {
 		return errors.New("no lifecycle was done")
 	}
 	var script bytes.Buffer
-	print := exec.CommandContext(ctx, perf, "script", "-i", data, "-F", "comm,pid,ip,sym")
-	print.Stdout = &script
-	if err := print.Run(); err != nil {
+	scriptCmd := exec.CommandContext(ctx, perf, "script", "-i", data, "-F", "comm,pid,ip,sym")
+	scriptCmd.Stdout = &script
+	if err := scriptCmd.Run(); err != nil {
 		return fmt.Errorf("perf script: %w", err)
 	}
 	stacks, err := readStacks(&script)
@@ -85,15 +85,15 @@ func run(ctx context.Context, taskraft string, args []string) (err error) {
 		return err
 	}
 	fmt.Printf("%.0f lifecycles/s, %d samples of %d cores\n\n", found.Rate, len(stacks), runtime.NumCPU())
-	return take(stacks, filepath.Base(taskraft)).write(os.Stdout, runtime.NumCPU(), found.Rate)
+	return classifySamples(stacks, filepath.Base(taskraft)).write(os.Stdout, runtime.NumCPU(), found.Rate)
 }
 
-// sample records what all cores do in the middle of the measure.
-func sample(ctx context.Context, perf, data string) error {
-	if sleep.For(ctx, warmup+2*margin) != nil { // masters start in less than margin
+// recordSamples records what all cores do in the middle of the measure.
+func recordSamples(ctx context.Context, perf, data string) error {
+	if sleep.For(ctx, warmup+2*sampleMargin) != nil { // masters start in less than margin
 		return ctx.Err()
 	}
-	seconds := strconv.Itoa(int((measure - 2*margin) / time.Second))
+	seconds := strconv.Itoa(int((measureDuration - 2*sampleMargin) / time.Second))
 	record := exec.CommandContext(ctx, perf, "record", "-a", "-g", "-F", "999", "-o", data, "--", "sleep", seconds)
 	if out, err := record.CombinedOutput(); err != nil {
 		return fmt.Errorf("perf record: %w: %s", err, bytes.TrimSpace(out))

@@ -8,25 +8,25 @@ import (
 	"strings"
 )
 
-// stack is one sample: the program that ran, and its functions, innermost first.
-type stack struct {
-	process int
+// stackSample is one sample: the program that ran, and its functions, innermost first.
+type stackSample struct {
+	pid     int
 	command string
 	frames  string // each on a line
 }
 
 // readStacks reads what `perf script -F comm,pid,ip,sym` prints: a line that names
 // the process, a line for each frame, an empty line.
-func readStacks(r io.Reader) ([]stack, error) {
-	var stacks []stack
+func readStacks(r io.Reader) ([]stackSample, error) {
+	var stacks []stackSample
 	var frames strings.Builder
-	var open *stack
-	end := func() {
-		if open != nil {
-			open.frames = frames.String()
-			stacks = append(stacks, *open)
+	var current *stackSample
+	flush := func() {
+		if current != nil {
+			current.frames = frames.String()
+			stacks = append(stacks, *current)
 		}
-		open = nil
+		current = nil
 		frames.Reset()
 	}
 	lines := bufio.NewScanner(r)
@@ -35,20 +35,20 @@ func readStacks(r io.Reader) ([]stack, error) {
 		line := strings.TrimSpace(lines.Text())
 		switch {
 		case line == "":
-			end()
-		case open == nil:
+			flush()
+		case current == nil:
 			at := strings.LastIndexByte(line, ' ')
-			process, err := strconv.Atoi(line[at+1:])
+			pid, err := strconv.Atoi(line[at+1:])
 			if err != nil {
 				return nil, fmt.Errorf("read samples: %q names no process", line)
 			}
-			open = &stack{process: process, command: strings.TrimSpace(line[:max(at, 0)])}
+			current = &stackSample{pid: pid, command: strings.TrimSpace(line[:max(at, 0)])}
 		default:
 			_, symbol, _ := strings.Cut(line, " ")
 			frames.WriteString(symbol)
 			frames.WriteByte('\n')
 		}
 	}
-	end()
+	flush()
 	return stacks, lines.Err()
 }

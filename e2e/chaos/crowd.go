@@ -26,13 +26,13 @@ import (
 // callTimeout is short, so that faults leave unknown outcomes behind.
 const callTimeout = time.Second
 
-// crowd is the clients: each makes one call after the other and notes it.
-type crowd struct {
-	stage   *stage
-	pause   time.Duration // of a client between two calls, at most
-	working sync.WaitGroup
-	end     context.CancelFunc
-	ballast atomic.Int64 // bytes that a submit carries beside its work
+// clientPool is the clients: each makes one call after the other and notes it.
+type clientPool struct {
+	bed          *testbed
+	maxPause     time.Duration // of a client between two calls, at most
+	running      sync.WaitGroup
+	cancelAll    context.CancelFunc
+	paddingBytes atomic.Int64 // bytes that a submit carries beside its work
 
 	archived []checker.ArchivedTask // belongs to writeHistory until stop returns
 
@@ -42,65 +42,65 @@ type crowd struct {
 	finals []checker.Final
 }
 
-func newCrowd(s *stage, pause time.Duration) *crowd {
-	return &crowd{stage: s, pause: pause, ops: make(map[string][]checker.Op)}
+func newClientPool(s *testbed, pause time.Duration) *clientPool {
+	return &clientPool{bed: s, maxPause: pause, ops: make(map[string][]checker.Op)}
 }
 
-func (c *crowd) start(ctx context.Context, n int, history bool) {
-	ctx, c.end = context.WithCancel(ctx)
+func (c *clientPool) start(ctx context.Context, n int, history bool) {
+	ctx, c.cancelAll = context.WithCancel(ctx)
 	if history {
-		c.working.Go(func() { c.writeHistory(ctx) })
+		c.running.Go(func() { c.writeHistory(ctx) })
 	}
 	for i := range n {
-		c.working.Go(func() { c.work(ctx, fmt.Sprintf("c%d", i+1)) })
+		c.running.Go(func() { c.runClient(ctx, fmt.Sprintf("c%d", i+1)) })
 	}
 }
 
-func (c *crowd) stop() {
-	c.end()
-	c.working.Wait()
+func (c *clientPool) stop() {
+	c.cancelAll()
+	c.running.Wait()
 }
 
-// work is one client's life.
-func (c *crowd) work(ctx context.Context, name string) {
-	party := here
+// runClient is one client's life.
+func (c *clientPool) runClient(ctx context.Context, name string) {
+	party := mainParty
 	if name == "c3" || name == "c4" {
-		party = side
+		party = sideParty
 	}
 	cl, err := client.New(client.Config{
-		Masters: c.stage.cluster.Addrs(),
+		Masters: c.bed.cluster.Addrs(),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return c.stage.net.Dial(ctx, party, addr)
+			return c.bed.net.Dial(ctx, party, addr)
 		})},
 	})
 	if err != nil {
 		panic(err) // the configuration is ours
 	}
 	defer cl.Close()
-	var mine []uint64
+	var ownTasks []uint64
 	stream := 0
 	for n := 0; ctx.Err() == nil; n++ {
 		op := checker.Op{Client: fmt.Sprintf("%s.%d", name, stream)}
 		switch p := rand.IntN(10); {
-		case p < 6 || len(mine) == 0:
+		case p < 6 || len(ownTasks) == 0:
 			c.submit(cl, &op, fmt.Sprintf("%s-%d", name, n))
 			if op.Outcome == checker.OK {
-				mine = append(mine, op.Task)
+				ownTasks = append(ownTasks, op.Task)
 			}
 		case p < 9:
-			c.get(cl, &op, mine[max(0, len(mine)-1-rand.IntN(20))])
+			c.get(cl, &op, ownTasks[max(0, len(ownTasks)-1-rand.IntN(20))])
 		default:
-			c.cancel(cl, &op, mine[max(0, len(mine)-1-rand.IntN(5))])
+			c.cancel(cl, &op, ownTasks[max(0, len(ownTasks)-1-rand.IntN(5))])
 		}
 		if op.Outcome == checker.Maybe {
 			stream++ // it may take effect at any time: later calls count as another client's
 		}
-		c.note(name, op)
-		_ = sleep.For(ctx, rand.N(max(c.pause, 1))) // the loop looks at ctx
+		c.recordOp(name, op)
+		_ = sleep.For(ctx, rand.N(max(c.maxPause, 1))) // the loop looks at ctx
 	}
 }
 
-func (c *crowd) note(name string, op checker.Op) {
+func (c *clientPool) recordOp(name string, op checker.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ops[name] = append(c.ops[name], op)
@@ -109,13 +109,13 @@ func (c *crowd) note(name string, op checker.Op) {
 	}
 }
 
-// answered counts the calls that clients of a party, or of all if it is "", made and had
+// countCalls counts the calls that clients of a party, or of all if it is "", made and had
 // answered between two times, and those of them that changed something.
-func (c *crowd) answered(party string, from, to time.Time) (calls, changes int) {
+func (c *clientPool) countCalls(party string, from, to time.Time) (calls, changes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, ops := range c.ops {
-		if party == side && name != "c3" && name != "c4" {
+		if party == sideParty && name != "c3" && name != "c4" {
 			continue
 		}
 		for _, op := range ops {
@@ -131,8 +131,8 @@ func (c *crowd) answered(party string, from, to time.Time) (calls, changes int) 
 	return calls, changes
 }
 
-// call makes a call of limited length and notes when, and how it ended.
-func call(op *checker.Op, do func(context.Context) error) {
+// timeCall makes a call of limited length and notes when, and how it ended.
+func timeCall(op *checker.Op, do func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	op.Call = time.Now().UnixNano()
@@ -141,14 +141,14 @@ func call(op *checker.Op, do func(context.Context) error) {
 	op.Outcome = checker.OK
 	if err != nil {
 		op.Outcome = checker.Maybe
-		if certain(err) {
+		if isDefiniteFailure(err) {
 			op.Outcome = checker.Fail
 		}
 	}
 }
 
-// certain reports whether an error means that nothing happened.
-func certain(err error) bool {
+// isDefiniteFailure reports whether an error means that nothing happened.
+func isDefiniteFailure(err error) bool {
 	if errors.Is(err, client.ErrUncertain) || errors.Is(err, context.DeadlineExceeded) {
 		return false
 	}
@@ -158,7 +158,7 @@ func certain(err error) bool {
 	return errors.Is(err, client.ErrNoLeader)
 }
 
-func (c *crowd) submit(cl *client.Client, op *checker.Op, request string) {
+func (c *clientPool) submit(cl *client.Client, op *checker.Op, request string) {
 	op.Kind, op.Request = "submit", request
 	sleep, failures := "0.02", 0
 	switch rand.IntN(40) {
@@ -167,13 +167,13 @@ func (c *crowd) submit(cl *client.Client, op *checker.Op, request string) {
 	case 1, 2, 3:
 		failures = 1
 	}
-	body, err := json.Marshal(map[string]any{"argv": []string{"sh", "-c", c.stage.script(sleep, failures), strings.Repeat("-", int(c.ballast.Load()))}})
+	body, err := json.Marshal(map[string]any{"argv": []string{"sh", "-c", c.bed.taskScript(sleep, failures), strings.Repeat("-", int(c.paddingBytes.Load()))}})
 	if err != nil {
 		panic(err) // of strings alone
 	}
-	call(op, func(ctx context.Context) error {
+	timeCall(op, func(ctx context.Context) error {
 		r, err := cl.Submit(ctx, client.Task{
-			Queue: queue, Kind: "command", Payload: body, ContentType: "application/json", RequestID: request,
+			Queue: queueName, Kind: "command", Payload: body, ContentType: "application/json", RequestID: request,
 			BackoffBase: 100 * time.Millisecond, MaxAttempts: 5, Timeout: time.Minute,
 		})
 		op.Task, op.Index = r.ID, r.Index
@@ -181,31 +181,31 @@ func (c *crowd) submit(cl *client.Client, op *checker.Op, request string) {
 	})
 }
 
-func (c *crowd) get(cl *client.Client, op *checker.Op, id uint64) {
+func (c *clientPool) get(cl *client.Client, op *checker.Op, id uint64) {
 	op.Kind, op.Task = "get", id
-	call(op, func(ctx context.Context) error {
+	timeCall(op, func(ctx context.Context) error {
 		t, err := cl.Get(ctx, id)
-		op.State, op.Result = word(t.GetState()), string(t.GetResult())
+		op.State, op.Result = stateName(t.GetState()), string(t.GetResult())
 		return err
 	})
 }
 
-func (c *crowd) cancel(cl *client.Client, op *checker.Op, id uint64) {
+func (c *clientPool) cancel(cl *client.Client, op *checker.Op, id uint64) {
 	op.Kind, op.Task = "cancel", id
-	call(op, func(ctx context.Context) error {
+	timeCall(op, func(ctx context.Context) error {
 		_, t, err := cl.Cancel(ctx, id, "chaos")
-		op.State = word(t.GetState())
+		op.State = stateName(t.GetState())
 		return err
 	})
 }
 
-// word is a state as the table names it.
-func word(s taskraftv1.TaskState) string { return strings.TrimPrefix(s.String(), "TASK_STATE_") }
+// stateName is a state as the table names it.
+func stateName(s taskraftv1.TaskState) string { return strings.TrimPrefix(s.String(), "TASK_STATE_") }
 
 // drain waits for every acknowledged task to finish, and records its state. Past the deadline of ctx it only reads
 // the remaining tasks, because reading thousands of finished ones can take that long on a busy machine.
-func (c *crowd) drain(ctx context.Context) error {
-	cl, err := client.New(client.Config{Masters: c.stage.cluster.Addrs()})
+func (c *clientPool) drain(ctx context.Context) error {
+	cl, err := client.New(client.Config{Masters: c.bed.cluster.Addrs()})
 	if err != nil {
 		return err
 	}
@@ -213,12 +213,12 @@ func (c *crowd) drain(ctx context.Context) error {
 	for _, id := range c.acked {
 		t, err := cl.Wait(ctx, id)
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the checker reports an unfinished task (L1)
-			err = within(context.WithoutCancel(ctx), healLimit, func(ctx context.Context) (err error) {
+			err = withTimeout(context.WithoutCancel(ctx), healTimeout, func(ctx context.Context) (err error) {
 				t, err = cl.Get(ctx, id)
 				return err
 			})
 		}
-		f := checker.Final{Task: id, State: word(t.GetState()), Result: string(t.GetResult())}
+		f := checker.Final{Task: id, State: stateName(t.GetState()), Result: string(t.GetResult())}
 		switch e, rejected := errors.AsType[*client.Error](err); {
 		case rejected && e.Code == codes.NotFound:
 			f.Gone = true
@@ -230,10 +230,10 @@ func (c *crowd) drain(ctx context.Context) error {
 	return nil
 }
 
-func (c *crowd) save() error {
-	errs := []error{save(filepath.Join(c.stage.dir, "archived.jsonl"), c.archived)}
+func (c *clientPool) save() error {
+	errs := []error{writeJSONLines(filepath.Join(c.bed.dir, "archived.jsonl"), c.archived)}
 	for name, ops := range c.ops {
-		errs = append(errs, save(filepath.Join(c.stage.dir, "ops-"+name+".jsonl"), ops))
+		errs = append(errs, writeJSONLines(filepath.Join(c.bed.dir, "ops-"+name+".jsonl"), ops))
 	}
-	return errors.Join(append(errs, save(filepath.Join(c.stage.dir, "final.jsonl"), c.finals))...)
+	return errors.Join(append(errs, writeJSONLines(filepath.Join(c.bed.dir, "final.jsonl"), c.finals))...)
 }

@@ -13,46 +13,46 @@ import (
 )
 
 // processKinds are faults of processes, and of the contents of logs.
-var processKinds = []kind{
-	{name: "kill leader", do: killLeader},
-	{name: "kill follower", do: killFollower},
-	{name: "kill all masters", do: killAll},
-	{name: "stop leader", do: stopLeader},
-	{name: "freeze leader", do: freezeLeader(bySignal)},
-	{name: "freeze leader by cgroup", do: freezeLeader(byCgroup), needs: needsCgroup},
-	{name: "freeze follower", do: freezeFollower},
-	{name: "kill worker", do: killWorker, worker: true},
-	{name: "lose worker", do: loseWorker, worker: true},
-	{name: "freeze worker", do: freezeWorker(bySignal), worker: true},
-	{name: "freeze worker and its programs", do: freezeWorker(byCgroup), worker: true, needs: needsCgroup},
-	{name: "flip a bit", do: flipBit},
-	{name: "truncate log", do: truncateLog},
-	{name: "flip a bit of a snapshot", do: flipSnapshotBit},
-	{name: "flip bits of tasks on two", do: rotTasks},
+var processKinds = []faultKind{
+	{name: "kill leader", inject: killLeader},
+	{name: "kill follower", inject: killFollower},
+	{name: "kill all masters", inject: killAll},
+	{name: "stop leader", inject: stopLeader},
+	{name: "freeze leader", inject: freezeLeader(freezeBySignal)},
+	{name: "freeze leader by cgroup", inject: freezeLeader(freezeByCgroup), needs: needsCgroup},
+	{name: "freeze follower", inject: freezeFollower},
+	{name: "kill worker", inject: killWorker, worker: true},
+	{name: "lose worker", inject: loseWorker, worker: true},
+	{name: "freeze worker", inject: freezeWorker(freezeBySignal), worker: true},
+	{name: "freeze worker and its programs", inject: freezeWorker(freezeByCgroup), worker: true, needs: needsCgroup},
+	{name: "flip a bit", inject: flipBit},
+	{name: "truncate log", inject: truncateLog},
+	{name: "flip a bit of a snapshot", inject: flipSnapshotBit},
+	{name: "flip bits of tasks on two", inject: corruptSpilledTasks},
 }
 
-func killLeader(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	return endLeader(ctx, n, f, (*localcluster.Master).Kill)
+func killLeader(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return restartLeader(ctx, inj, f, (*localcluster.Master).Kill)
 }
 
-func stopLeader(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	return endLeader(ctx, n, f, (*localcluster.Master).Stop)
+func stopLeader(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return restartLeader(ctx, inj, f, (*localcluster.Master).Stop)
 }
 
-func endLeader(ctx context.Context, n *hand, f *checker.Fault, end func(*localcluster.Master) error) (string, error) {
-	m, term, err := n.leader(ctx, f)
+func restartLeader(ctx context.Context, inj *injector, f *checker.Fault, terminate func(*localcluster.Master) error) (string, error) {
+	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	if err := end(m); err != nil {
+	if err := terminate(m); err != nil {
 		return "", err
 	}
-	effect, err := n.deposed(ctx, m, term)
-	return effect, errors.Join(err, n.back(ctx, m))
+	effect, err := inj.waitUntilDeposed(ctx, m, term)
+	return effect, errors.Join(err, inj.startAndRejoin(ctx, m))
 }
 
-func killFollower(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	m, err := n.follower(ctx, f)
+func killFollower(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
 		return "", err
 	}
@@ -60,124 +60,124 @@ func killFollower(ctx context.Context, n *hand, f *checker.Fault) (string, error
 		return "", err
 	}
 	effect := m.Process().Exit()
-	return effect, errors.Join(sleep.For(ctx, n.between(0.1, 2)), n.back(ctx, m))
+	return effect, errors.Join(sleep.For(ctx, inj.randomDuration(0.1, 2)), inj.startAndRejoin(ctx, m))
 }
 
-func killAll(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	return restartAll(ctx, n, f, syscall.SIGKILL)
+func killAll(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return restartAll(ctx, inj, f, syscall.SIGKILL)
 }
 
 // restartAll ends all masters together with a signal, and starts them again.
-func restartAll(ctx context.Context, n *hand, f *checker.Fault, signal syscall.Signal) (string, error) {
+func restartAll(ctx context.Context, inj *injector, f *checker.Fault, signal syscall.Signal) (string, error) {
 	f.Target = "all"
-	for _, m := range n.stage.cluster.Masters() { // all signals first, then all funerals
+	for _, m := range inj.bed.cluster.Masters() { // all signals first, then all funerals
 		if err := m.Process().Signal(signal); err != nil {
 			return "", err
 		}
 	}
-	for _, m := range n.stage.cluster.Masters() {
+	for _, m := range inj.bed.cluster.Masters() {
 		<-m.Process().Done()
 	}
-	began := time.Now()
-	if err := n.stage.cluster.Start(); err != nil {
+	startTime := time.Now()
+	if err := inj.bed.cluster.Start(); err != nil {
 		return "", err
 	}
-	_, err := n.stage.cluster.Leader(ctx)
-	return fmt.Sprintf("a leader serves %d ms after the start", time.Since(began).Milliseconds()), err
+	_, err := inj.bed.cluster.Leader(ctx)
+	return fmt.Sprintf("a leader serves %d ms after the start", time.Since(startTime).Milliseconds()), err
 }
 
-func freezeLeader(freeze freezing) fault {
-	return func(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-		m, term, err := n.leader(ctx, f)
+func freezeLeader(freeze freezeFunc) faultFunc {
+	return func(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+		m, term, err := inj.targetLeader(ctx, f)
 		if err != nil {
 			return "", err
 		}
-		thaw, err := freeze(ctx, n.stage, m.Process())
+		thaw, err := freeze(ctx, inj.bed, m.Process())
 		if err != nil {
 			return "", err
 		}
-		effect, err := n.deposed(ctx, m, term)
-		err = errors.Join(err, sleep.For(ctx, n.between(0, 3)), thaw())
-		return effect, errors.Join(err, n.stage.cluster.AwaitCatchUp(ctx, m))
+		effect, err := inj.waitUntilDeposed(ctx, m, term)
+		err = errors.Join(err, sleep.For(ctx, inj.randomDuration(0, 3)), thaw())
+		return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 	}
 }
 
-func freezeFollower(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	m, err := n.follower(ctx, f)
+func freezeFollower(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	thaw, err := bySignal(ctx, n.stage, m.Process())
+	thaw, err := freezeBySignal(ctx, inj.bed, m.Process())
 	if err != nil {
 		return "", err
 	}
-	err = sleep.For(ctx, n.between(1, 4))
+	err = sleep.For(ctx, inj.randomDuration(1, 4))
 	effect := ""
-	if _, deaf := m.Status(ctx); deaf != nil {
+	if _, statusErr := m.Status(ctx); statusErr != nil {
 		effect = "it did not answer"
 	}
-	return effect, errors.Join(err, thaw(), n.stage.cluster.AwaitCatchUp(ctx, m))
+	return effect, errors.Join(err, thaw(), inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// anyWorker returns the place of one of the workers. One that has ended by itself, as
+// pickWorker returns the place of one of the workers. One that has ended by itself, as
 // when its predecessor's connection was still thought to live, is started again first.
-func (n *hand) anyWorker(f *checker.Fault) (int, error) {
-	i := n.rng.IntN(len(n.stage.workers))
-	w := n.stage.workers[i]
+func (inj *injector) pickWorker(f *checker.Fault) (int, error) {
+	i := inj.rng.IntN(len(inj.bed.workers))
+	w := inj.bed.workers[i]
 	f.Target = w.ID
 	if w.Running() {
 		return i, nil
 	}
-	again, err := n.stage.worker(w.ID)
+	restarted, err := inj.bed.startWorker(w.ID)
 	if err == nil {
-		n.stage.workers[i] = again
+		inj.bed.workers[i] = restarted
 	}
 	return i, err
 }
 
 // killWorker kills a worker's process; the next one of that id takes over at once.
-func killWorker(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	return n.replaceWorker(ctx, f, 0)
+func killWorker(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.replaceWorker(ctx, f, 0)
 }
 
 // loseWorker kills a worker's process, and the next one comes after its session has
 // expired.
-func loseWorker(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-	return n.replaceWorker(ctx, f, 11*time.Second)
+func loseWorker(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.replaceWorker(ctx, f, 11*time.Second)
 }
 
-func (n *hand) replaceWorker(ctx context.Context, f *checker.Fault, after time.Duration) (effect string, err error) {
-	i, err := n.anyWorker(f)
+func (inj *injector) replaceWorker(ctx context.Context, f *checker.Fault, delay time.Duration) (effect string, err error) {
+	i, err := inj.pickWorker(f)
 	if err != nil {
 		return "", err
 	}
-	w := n.stage.workers[i]
+	w := inj.bed.workers[i]
 	if err := w.Kill(); err != nil {
 		return "", err
 	}
 	effect = w.Exit()
-	if err := sleep.For(ctx, after); err != nil {
+	if err := sleep.For(ctx, delay); err != nil {
 		return effect, err
 	}
-	again, err := n.stage.worker(w.ID)
+	restarted, err := inj.bed.startWorker(w.ID)
 	if err == nil {
-		n.stage.workers[i] = again
+		inj.bed.workers[i] = restarted
 	}
 	return effect, err
 }
 
 // freezeWorker stops a worker for longer than its session lives.
-func freezeWorker(freeze freezing) fault {
-	return func(ctx context.Context, n *hand, f *checker.Fault) (string, error) {
-		i, err := n.anyWorker(f)
+func freezeWorker(freeze freezeFunc) faultFunc {
+	return func(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+		i, err := inj.pickWorker(f)
 		if err != nil {
 			return "", err
 		}
-		thaw, err := freeze(ctx, n.stage, n.stage.workers[i].Process)
+		thaw, err := freeze(ctx, inj.bed, inj.bed.workers[i].Process)
 		if err != nil {
 			return "", err
 		}
-		err = sleep.For(ctx, n.between(11, 13))
+		err = sleep.For(ctx, inj.randomDuration(11, 13))
 		return "it was silent for longer than its TTL", errors.Join(err, thaw(), sleep.For(ctx, time.Second))
 	}
 }

@@ -17,17 +17,17 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// freezing stops a process where it is, and returns what lets it go on.
-type freezing func(ctx context.Context, s *stage, p *localcluster.Process) (thaw func() error, err error)
+// freezeFunc stops a process where it is, and returns what lets it go on.
+type freezeFunc func(ctx context.Context, s *testbed, p *localcluster.Process) (thaw func() error, err error)
 
-// bySignal stops the process alone: the programs of a worker run on.
-func bySignal(_ context.Context, _ *stage, p *localcluster.Process) (func() error, error) {
+// freezeBySignal stops the process alone: the programs of a worker run on.
+func freezeBySignal(_ context.Context, _ *testbed, p *localcluster.Process) (func() error, error) {
 	return func() error { return p.Signal(syscall.SIGCONT) }, p.Signal(syscall.SIGSTOP)
 }
 
-// byCgroup stops the process and all its programs at once, as a paused container or
+// freezeByCgroup stops the process and all its programs at once, as a paused container or
 // virtual machine is.
-func byCgroup(ctx context.Context, s *stage, p *localcluster.Process) (func() error, error) {
+func freezeByCgroup(ctx context.Context, s *testbed, p *localcluster.Process) (func() error, error) {
 	g, err := newCgroup(fmt.Sprintf("%s-%d", s.label, p.PID()))
 	if err != nil {
 		return nil, err
@@ -39,15 +39,15 @@ func byCgroup(ctx context.Context, s *stage, p *localcluster.Process) (func() er
 }
 
 // cgroup is a group of processes of version 2, below this program's own.
-type cgroup struct{ home, dir string }
+type cgroup struct{ parentDir, dir string }
 
 // newCgroup makes one, where the kernel has them and lets us.
 func newCgroup(name string) (*cgroup, error) {
-	home, err := ownCgroup()
+	parentDir, err := ownCgroup()
 	if err != nil {
 		return nil, err
 	}
-	g := &cgroup{home: home, dir: filepath.Join(home, fmt.Sprintf("taskraft-chaos-%d-%s", os.Getpid(), name))}
+	g := &cgroup{parentDir: parentDir, dir: filepath.Join(parentDir, fmt.Sprintf("taskraft-chaos-%d-%s", os.Getpid(), name))}
 	if err := os.Mkdir(g.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make a cgroup: %w", err)
 	}
@@ -57,8 +57,8 @@ func newCgroup(name string) (*cgroup, error) {
 	return g, nil
 }
 
-// canFreeze returns why processes cannot be frozen by cgroup.
-func canFreeze(name string) error {
+// checkCgroupFreezer returns why processes cannot be frozen by cgroup.
+func checkCgroupFreezer(name string) error {
 	g, err := newCgroup(name)
 	if err != nil {
 		return err
@@ -100,16 +100,16 @@ func (g *cgroup) freeze(ctx context.Context, pid int) error {
 	}
 	for settled := false; !settled; { // one that was born meanwhile is in the next family
 		settled = true
-		all, err := family(pid)
+		all, err := processTree(pid)
 		if err != nil {
 			return err
 		}
-		in, err := g.members()
+		members, err := g.members()
 		if err != nil {
 			return err
 		}
 		for _, p := range all {
-			if slices.Contains(in, p) {
+			if slices.Contains(members, p) {
 				continue
 			}
 			settled = false
@@ -129,17 +129,17 @@ func (g *cgroup) thaw(ctx context.Context) error {
 	if err := g.write("cgroup.freeze", "0"); err != nil {
 		return err
 	}
-	var last error
+	var lastErr error
 	err := localcluster.Poll(ctx, 10*time.Millisecond, "the cgroup is empty", func() bool {
-		in, err := g.members()
-		for _, p := range in {
-			err = errors.Join(err, g.move(p, g.home))
+		members, err := g.members()
+		for _, p := range members {
+			err = errors.Join(err, g.move(p, g.parentDir))
 		}
-		last = errors.Join(err, os.Remove(g.dir))
-		return last == nil
+		lastErr = errors.Join(err, os.Remove(g.dir))
+		return lastErr == nil
 	})
 	if err != nil {
-		return errors.Join(err, last)
+		return errors.Join(err, lastErr)
 	}
 	return nil
 }
@@ -173,8 +173,8 @@ func (g *cgroup) members() (pids []int, err error) {
 	return pids, nil
 }
 
-// family returns a process and all that descend from it.
-func family(pid int) ([]int, error) {
+// processTree returns a process and all that descend from it.
+func processTree(pid int) ([]int, error) {
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
 		return nil, err

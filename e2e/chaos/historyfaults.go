@@ -17,12 +17,12 @@ import (
 )
 
 // historyKinds threaten the archive, stored output and the event log.
-var historyKinds = []kind{
-	{name: "replace all masters", do: replaceAll, history: true},
-	{name: "one disk stays full", do: fillOne, needs: needsDisk, history: true, unwritable: true},
-	{name: "all disks stay full", do: fillAll, needs: needsDisk, history: true, unwritable: true},
-	{name: "stop all with slow archives", do: restartAllWithSlowArchives(syscall.SIGTERM), history: true},
-	{name: "kill all with slow archives", do: restartAllWithSlowArchives(syscall.SIGKILL), history: true},
+var historyKinds = []faultKind{
+	{name: "replace all masters", inject: replaceAll, history: true},
+	{name: "one disk stays full", inject: keepOneDiskFull, needs: needsDisk, history: true, unwritable: true},
+	{name: "all disks stay full", inject: keepAllDisksFull, needs: needsDisk, history: true, unwritable: true},
+	{name: "stop all with slow archives", inject: restartAllWithSlowArchives(syscall.SIGTERM), history: true},
+	{name: "kill all with slow archives", inject: restartAllWithSlowArchives(syscall.SIGKILL), history: true},
 }
 
 // archiveWriteDelay makes an archive lag for longer than a master waits at a stop, but not so long that it counts as hung.
@@ -30,36 +30,36 @@ const archiveWriteDelay = 20 * time.Second
 
 // restartAllWithSlowArchives restarts all masters while their archives lag and snapshots are due. Only the log then has
 // the tasks that were archived last.
-func restartAllWithSlowArchives(signal syscall.Signal) fault {
-	return func(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-		for _, m := range h.stage.cluster.Masters() {
-			path := filepath.Join(h.stage.dir, fmt.Sprintf("archive-%d", m.Process().PID()))
+func restartAllWithSlowArchives(signal syscall.Signal) faultFunc {
+	return func(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+		for _, m := range inj.bed.cluster.Masters() {
+			path := filepath.Join(inj.bed.dir, fmt.Sprintf("archive-%d", m.Process().PID()))
 			if err := os.WriteFile(path, []byte(archiveWriteDelay.String()), 0o600); err != nil {
 				return "", err
 			}
 			defer os.Remove(path)
 		}
-		h.crowd.ballast.Store(ballast) // the log grows until every master begins a snapshot
-		err := sleep.For(ctx, h.between(6, 10))
-		h.crowd.ballast.Store(0)
+		inj.clients.paddingBytes.Store(largePaddingBytes) // the log grows until every master begins a snapshot
+		err := sleep.For(ctx, inj.randomDuration(6, 10))
+		inj.clients.paddingBytes.Store(0)
 		if err != nil {
 			return "", err
 		}
-		return restartAll(ctx, h, f, signal)
+		return restartAll(ctx, inj, f, signal)
 	}
 }
 
 // replaceAll gives one master after the other an empty disk, and waits for health in between, as the manual says.
-func replaceAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+func replaceAll(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	if err := h.outrun(ctx); err != nil { // or the new masters could rebuild the history from the log
+	if err := inj.forceLogCompaction(ctx); err != nil { // or the new masters could rebuild the history from the log
 		return "", err
 	}
-	for _, m := range h.stage.cluster.Masters() {
+	for _, m := range inj.bed.cluster.Masters() {
 		if err := m.Stop(); err != nil {
 			return "", err
 		}
-		if err := h.stage.wipe(m); err != nil {
+		if err := inj.bed.wipe(m); err != nil {
 			return "", err
 		}
 		if err := m.Start(); err != nil {
@@ -67,7 +67,7 @@ func replaceAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) 
 		}
 		var health error
 		if err := localcluster.Poll(ctx, 250*time.Millisecond, "the cluster is healthy", func() bool {
-			if err := h.stage.cluster.CLI(ctx, "cluster health"); ctx.Err() == nil {
+			if err := inj.bed.cluster.CLI(ctx, "cluster health"); ctx.Err() == nil {
 				health = err
 			}
 			return health == nil && ctx.Err() == nil
@@ -78,52 +78,52 @@ func replaceAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) 
 	return "all three rejoined with empty disks, and the cluster is healthy", nil
 }
 
-func fillOne(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, err := h.anyMaster(ctx, f)
+func keepOneDiskFull(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, err := inj.targetAnyMaster(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	return h.fill(ctx, m)
+	return inj.keepDisksFull(ctx, m)
 }
 
-func fillAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+func keepAllDisksFull(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	return h.fill(ctx, h.stage.cluster.Masters()...)
+	return inj.keepDisksFull(ctx, inj.bed.cluster.Masters()...)
 }
 
-// fill keeps disks full for several of the five-second periods in which masters fit their history to the free space.
-func (h *hand) fill(ctx context.Context, masters ...*localcluster.Master) (effect string, err error) {
+// keepDisksFull keeps disks full for several of the five-second periods in which masters fit their history to the free space.
+func (inj *injector) keepDisksFull(ctx context.Context, masters ...*localcluster.Master) (effect string, err error) {
 	for _, m := range masters {
-		h.stage.disks[m.Name].Set(faultdisk.Faults{Full: true})
+		inj.bed.disks[m.Name].Set(faultdisk.Faults{Full: true})
 	}
 	for _, m := range masters {
-		err = errors.Join(err, h.alarmed(ctx, m, "DISK_LOW"))
+		err = errors.Join(err, inj.waitForAlarm(ctx, m, "DISK_LOW"))
 	}
-	err = errors.Join(err, sleep.For(ctx, h.between(12, 16)))
+	err = errors.Join(err, sleep.For(ctx, inj.randomDuration(12, 16)))
 	exited := 0
 	for _, m := range masters {
-		h.stage.disks[m.Name].Set(faultdisk.Faults{})
+		inj.bed.disks[m.Name].Set(faultdisk.Faults{})
 		if !m.Running() { // its log found no room
 			exited++
-			err = errors.Join(err, ended(ctx, m))
+			err = errors.Join(err, waitForDiskErrorExit(ctx, m))
 		}
 	}
 	for _, m := range masters {
-		err = errors.Join(err, h.up(ctx, m))
+		err = errors.Join(err, inj.ensureRejoined(ctx, m))
 	}
 	return fmt.Sprintf("%d stayed up with DISK_LOW, and %d exited", len(masters)-exited, exited), err
 }
 
-// historySettled waits until every master has copied the history and can write it. Otherwise the next fault could
+// waitForHistoryCopies waits until every master has copied the history and can write it. Otherwise the next fault could
 // take the last copy.
-func (n *nemesis) historySettled(ctx context.Context) error {
-	unsettled := func(alarm string) bool {
+func (n *nemesis) waitForHistoryCopies(ctx context.Context) error {
+	isHistoryAlarm := func(alarm string) bool {
 		return alarm == "HISTORY_COPYING" || alarm == "DISK_LOW" || alarm == "ARCHIVE_FAILED" || alarm == "HISTORY_UNSAVED"
 	}
 	return localcluster.Poll(ctx, 100*time.Millisecond, "all masters have the history, and room for it", func() bool {
-		return !slices.ContainsFunc(n.stage.cluster.Masters(), func(m *localcluster.Master) bool {
+		return !slices.ContainsFunc(n.bed.cluster.Masters(), func(m *localcluster.Master) bool {
 			s, err := m.Status(ctx)
-			return err != nil || slices.ContainsFunc(s.GetAlarms(), unsettled)
+			return err != nil || slices.ContainsFunc(s.GetAlarms(), isHistoryAlarm)
 		})
 	})
 }

@@ -16,29 +16,29 @@ import (
 // historyQueue archives its tasks as soon as they finish. It has its own worker, and a client of the same name.
 const historyQueue = "history"
 
-func (s *stage) startHistoryQueue(ctx context.Context) error {
-	if err := s.cluster.CLI(ctx, "queue set "+historyQueue+" --retain-count 0 --retain-dead-count 0 --archive all"); err != nil {
+func (tb *testbed) startHistoryQueue(ctx context.Context) error {
+	if err := tb.cluster.CLI(ctx, "queue set "+historyQueue+" --retain-count 0 --retain-dead-count 0 --archive all"); err != nil {
 		return err
 	}
-	_, err := s.cluster.WorkerIn(s.net.Home(here), historyQueue, s.cluster.Addrs(), "--queue", historyQueue)
+	_, err := tb.cluster.WorkerIn(tb.net.Home(mainParty), historyQueue, tb.cluster.Addrs(), "--queue", historyQueue)
 	return err
 }
 
 // writeHistory runs one task after the other. In between, it deletes some, and tries to read them again.
-func (c *crowd) writeHistory(ctx context.Context) {
-	cl, err := client.New(client.Config{Masters: c.stage.cluster.Addrs()})
+func (c *clientPool) writeHistory(ctx context.Context) {
+	cl, err := client.New(client.Config{Masters: c.bed.cluster.Addrs()})
 	if err != nil {
 		panic(err) // the configuration is ours
 	}
 	defer cl.Close()
 	for n := 0; sleep.For(ctx, 200*time.Millisecond) == nil; n++ {
-		if !c.archiveOne(ctx, cl, n) {
+		if !c.runArchivedTask(ctx, cl, n) {
 			continue
 		}
 		t := &c.archived[rand.IntN(len(c.archived))]
 		var op checker.Op
 		if t.Deletion == "" && n%5 == 0 {
-			call(&op, func(ctx context.Context) error { return cl.Delete(ctx, t.Task) })
+			timeCall(&op, func(ctx context.Context) error { return cl.Delete(ctx, t.Task) })
 			t.Deletion = op.Outcome
 		}
 		if t.Deletion == checker.OK {
@@ -48,8 +48,8 @@ func (c *crowd) writeHistory(ctx context.Context) {
 	}
 }
 
-// archiveOne runs task number n, and reports whether it has seen it finish.
-func (c *crowd) archiveOne(ctx context.Context, cl *client.Client, n int) bool {
+// runArchivedTask runs task number n, and reports whether it has seen it finish.
+func (c *clientPool) runArchivedTask(ctx context.Context, cl *client.Client, n int) bool {
 	last := n
 	if n%4 == 0 {
 		last += 15_000 // more than a result holds, so only the stored output has it
@@ -60,7 +60,7 @@ func (c *crowd) archiveOne(ctx context.Context, cl *client.Client, n int) bool {
 	}
 	payload := fmt.Appendf(nil, `{"argv":["sh","-c","seq %d %d; %t"]}`, n, last, n%3 > 0)
 	op := checker.Op{Client: historyQueue, Kind: "submit", Request: fmt.Sprint(historyQueue, n)}
-	call(&op, func(ctx context.Context) error {
+	timeCall(&op, func(ctx context.Context) error {
 		r, err := cl.Submit(ctx, client.Task{
 			Queue: historyQueue, Kind: "command", Payload: payload, ContentType: "application/json", RequestID: op.Request,
 			MaxAttempts: 1, CompleteOutput: true,
@@ -68,7 +68,7 @@ func (c *crowd) archiveOne(ctx context.Context, cl *client.Client, n int) bool {
 		op.Task, op.Index = r.ID, r.Index
 		return err
 	})
-	c.note(historyQueue, op)
+	c.recordOp(historyQueue, op)
 	if op.Outcome != checker.OK {
 		return false
 	}
@@ -77,15 +77,15 @@ func (c *crowd) archiveOne(ctx context.Context, cl *client.Client, n int) bool {
 		return false // drain waits for it
 	}
 	c.archived = append(c.archived, checker.ArchivedTask{
-		Task: op.Task, Fence: t.GetEnded()[len(t.GetEnded())-1].GetFence(), Record: record(t, payload), Output: digest(output),
+		Task: op.Task, Fence: t.GetEnded()[len(t.GetEnded())-1].GetFence(), Record: recordFingerprint(t, payload), Output: digest(output),
 		Start: op.Call, End: time.Now().UnixNano(),
 	})
 	return true
 }
 
-// record describes what the archive must keep of a task.
-func record(t *taskraftv1.Task, payload []byte) string {
-	return word(t.GetState()) + " " + digest(fmt.Appendf(nil, "%q %q %q", payload, t.GetResult(), t.GetError()))
+// recordFingerprint describes what the archive must keep of a task.
+func recordFingerprint(t *taskraftv1.Task, payload []byte) string {
+	return stateName(t.GetState()) + " " + digest(fmt.Appendf(nil, "%q %q %q", payload, t.GetResult(), t.GetError()))
 }
 
 func digest(data []byte) string {

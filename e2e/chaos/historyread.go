@@ -20,37 +20,37 @@ import (
 
 // readHistory records what the masters have kept. They fetch what they lack about once a minute, so it reads up
 // to three times while something is missing. A deleted task gets no such second chance (S41).
-func (n *nemesis) readHistory(ctx context.Context, h *checker.History) (err error) {
-	final := func(f checker.Finding) bool { return f.ID == "S41" }
+func (n *nemesis) readHistory(ctx context.Context, history *checker.History) (err error) {
+	isFinal := func(f checker.Finding) bool { return f.ID == "S41" }
 	for reads := 1; ; reads++ {
-		if h.Kept, err = n.readApart(ctx, h.Archived); err != nil {
+		if history.Kept, err = n.readPartitioned(ctx, history.Archived); err != nil {
 			return err
 		}
-		found := checker.CheckStoredHistory(h)
-		if len(found) == 0 || slices.ContainsFunc(found, final) || reads == 3 {
-			return save(filepath.Join(n.stage.dir, "kept.jsonl"), h.Kept)
+		found := checker.CheckStoredHistory(history)
+		if len(found) == 0 || slices.ContainsFunc(found, isFinal) || reads == 3 {
+			return writeJSONLines(filepath.Join(n.bed.dir, "kept.jsonl"), history.Kept)
 		}
-		fmt.Printf("chaos: %s: waiting for the history: %s\n", n.stage.label, found[0].Text)
+		fmt.Printf("chaos: %s: waiting for the history: %s\n", n.bed.label, found[0].Text)
 		if err := sleep.For(ctx, 70*time.Second); err != nil {
 			return err
 		}
 	}
 }
 
-// readApart partitions the masters and reads each, because a master asks the others for what it lacks.
-func (n *nemesis) readApart(ctx context.Context, tasks []checker.ArchivedTask) (all []checker.StoredHistory, err error) {
-	ctx, cancel := context.WithTimeout(ctx, faultLimit)
+// readPartitioned partitions the masters and reads each, because a master asks the others for what it lacks.
+func (n *nemesis) readPartitioned(ctx context.Context, tasks []checker.ArchivedTask) (all []checker.StoredHistory, err error) {
+	ctx, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()
-	defer func() { err = errors.Join(err, n.stage.net.Heal()) }()
-	for _, m := range n.stage.cluster.Masters() {
-		if err := n.stage.net.Block([]string{m.Name}, n.others(m)); err != nil {
+	defer func() { err = errors.Join(err, n.bed.net.Heal()) }()
+	for _, m := range n.bed.cluster.Masters() {
+		if err := n.bed.net.Block([]string{m.Name}, n.otherMasterNames(m)); err != nil {
 			return nil, err
 		}
 	}
-	if err := n.stage.cluster.AwaitNoLeader(ctx); err != nil {
+	if err := n.bed.cluster.AwaitNoLeader(ctx); err != nil {
 		return nil, err
 	}
-	for _, m := range n.stage.cluster.Masters() {
+	for _, m := range n.bed.cluster.Masters() {
 		api, err := m.Tasks()
 		if err != nil {
 			return nil, err
@@ -69,7 +69,7 @@ func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *check
 	for {
 		page, err := api.ListTasks(ctx, req)
 		for _, t := range page.GetTasks() {
-			k.Records[t.GetId()] = append(k.Records[t.GetId()], record(t, t.GetSpec().GetPayload()))
+			k.Records[t.GetId()] = append(k.Records[t.GetId()], recordFingerprint(t, t.GetSpec().GetPayload()))
 		}
 		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
 			return err
@@ -81,12 +81,12 @@ func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *check
 func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []checker.ArchivedTask, k *checker.StoredHistory) error {
 	pages, errs := make([]*taskraftv1.ReadOutputResponse, len(tasks)), make([]error, len(tasks))
 	var reading sync.WaitGroup
-	places := make(chan struct{}, 32)
+	semaphore := make(chan struct{}, 32)
 	for i, t := range tasks {
-		places <- struct{}{}
+		semaphore <- struct{}{}
 		reading.Go(func() {
 			pages[i], errs[i] = api.ReadOutput(ctx, &taskraftv1.ReadOutputRequest{Id: t.Task, Fence: t.Fence, Consistency: taskraftv1.Consistency_STALE})
-			<-places
+			<-semaphore
 		})
 	}
 	reading.Wait()

@@ -15,12 +15,12 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// links are the connections between masters. Each master is dialled through a
+// proxyNetwork are the connections between masters. Each master is dialled through a
 // proxy, which learns the caller from the first frame, so that a link can be cut or
 // slowed, also in one direction, without closing a connection: what is under way then
 // waits, as in a network that drops packets. Clients on the side are held by their
 // own end of a connection.
-type links struct {
+type proxyNetwork struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	blocked map[link]bool
@@ -35,71 +35,71 @@ type links struct {
 // link is one direction.
 type link struct{ from, to string }
 
-// resent is how long what was lost takes until it is sent again.
-const resent = 200 * time.Millisecond
+// retransmitDelay is how long what was lost takes until it is sent again.
+const retransmitDelay = 200 * time.Millisecond
 
-func newLinks() *links {
-	l := &links{blocked: make(map[link]bool), closing: make(chan struct{}), masters: make(map[string]string)}
+func newProxyNetwork() *proxyNetwork {
+	l := &proxyNetwork{blocked: make(map[link]bool), closing: make(chan struct{}), masters: make(map[string]string)}
 	l.changed = sync.NewCond(&l.mu)
 	return l
 }
 
-func (l *links) Name() string { return "proxies" }
+func (pn *proxyNetwork) Name() string { return "proxies" }
 
-func (l *links) Home(string) *os.File { return nil }
+func (pn *proxyNetwork) Home(string) *os.File { return nil }
 
-func (l *links) Place(m *localcluster.Master) error {
+func (pn *proxyNetwork) Place(m *localcluster.Master) error {
 	ports, err := localcluster.FreePorts(1)
 	if err != nil {
 		return err
 	}
 	m.Bind = fmt.Sprintf("127.0.0.1:%d", ports[0])
-	l.masters[m.GRPC] = m.Name
+	pn.masters[m.GRPC] = m.Name
 	proxy, err := faultproxy.Listen(m.Raft, faultproxy.Config{
 		To:      m.Bind,
-		Connect: func(conn *bufio.Reader) (faultproxy.Filters, error) { return l.connect(conn, m.Name) },
+		Connect: func(conn *bufio.Reader) (faultproxy.Filters, error) { return pn.connect(conn, m.Name) },
 	})
 	if err != nil {
 		return fmt.Errorf("place %s: %w", m.Name, err)
 	}
-	l.proxies = append(l.proxies, proxy)
+	pn.proxies = append(pn.proxies, proxy)
 	return nil
 }
 
-func (l *links) Block(from, to []string) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (pn *proxyNetwork) Block(from, to []string) error {
+	pn.mu.Lock()
+	defer pn.mu.Unlock()
 	for _, a := range from {
 		for _, b := range to {
-			l.blocked[link{a, b}] = true
+			pn.blocked[link{a, b}] = true
 		}
 	}
 	return nil
 }
 
-func (l *links) Slow(delay time.Duration, loss float64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.delay, l.loss = delay, loss
+func (pn *proxyNetwork) Slow(delay time.Duration, loss float64) error {
+	pn.mu.Lock()
+	defer pn.mu.Unlock()
+	pn.delay, pn.loss = delay, loss
 	return nil
 }
 
-func (l *links) Heal() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	clear(l.blocked)
-	l.delay, l.loss = 0, 0
-	l.changed.Broadcast()
+func (pn *proxyNetwork) Heal() error {
+	pn.mu.Lock()
+	defer pn.mu.Unlock()
+	clear(pn.blocked)
+	pn.delay, pn.loss = 0, 0
+	pn.changed.Broadcast()
 	return nil
 }
 
-func (l *links) Close() error {
-	l.mu.Lock()
-	l.closed = true
-	close(l.closing)
-	l.changed.Broadcast()
-	l.mu.Unlock()
-	for _, proxy := range l.proxies {
+func (pn *proxyNetwork) Close() error {
+	pn.mu.Lock()
+	pn.closed = true
+	close(pn.closing)
+	pn.changed.Broadcast()
+	pn.mu.Unlock()
+	for _, proxy := range pn.proxies {
 		proxy.Close()
 	}
 	return nil
@@ -107,27 +107,27 @@ func (l *links) Close() error {
 
 // The first frame: magic, version, kind, length of the body, and then fields with
 // a byte of length each: cluster, caller …
-const helloHead = 8
+const helloHeaderBytes = 8
 
 // connect learns who calls a master, and waits until their link is open in both directions.
-func (l *links) connect(conn *bufio.Reader, callee string) (faultproxy.Filters, error) {
-	if _, err := conn.Peek(helloHead + 1); err != nil {
+func (pn *proxyNetwork) connect(conn *bufio.Reader, callee string) (faultproxy.Filters, error) {
+	if _, err := conn.Peek(helloHeaderBytes + 1); err != nil {
 		return faultproxy.Filters{}, err
 	}
 	first, _ := conn.Peek(conn.Buffered()) // it reads nothing, so it cannot fail
-	caller := callerOf(first)
-	if !l.pass(caller, callee) || !l.pass(callee, caller) {
+	caller := parseCallerName(first)
+	if !pn.waitForLink(caller, callee) || !pn.waitForLink(callee, caller) {
 		return faultproxy.Filters{}, net.ErrClosed
 	}
 	return faultproxy.Filters{
-		Requests: func([]byte) bool { return l.pass(caller, callee) },
-		Replies:  func([]byte) bool { return l.pass(callee, caller) },
+		Requests: func([]byte) bool { return pn.waitForLink(caller, callee) },
+		Replies:  func([]byte) bool { return pn.waitForLink(callee, caller) },
 	}, nil
 }
 
-// callerOf returns the name of the master that sent a first frame.
-func callerOf(frame []byte) string {
-	body := frame[helloHead:]
+// parseCallerName returns the name of the master that sent a first frame.
+func parseCallerName(frame []byte) string {
+	body := frame[helloHeaderBytes:]
 	for field := 0; len(body) > int(body[0]); field++ {
 		text := string(body[1 : 1+body[0]])
 		body = body[1+len(text):]
@@ -142,50 +142,50 @@ func callerOf(frame []byte) string {
 	return ""
 }
 
-// pass waits until a link lets something through; false: for ever.
-func (l *links) pass(from, to string) bool {
-	l.mu.Lock()
-	for l.blocked[link{from, to}] && !l.closed {
-		l.changed.Wait()
+// waitForLink waits until a link lets something through; false: for ever.
+func (pn *proxyNetwork) waitForLink(from, to string) bool {
+	pn.mu.Lock()
+	for pn.blocked[link{from, to}] && !pn.closed {
+		pn.changed.Wait()
 	}
-	delay, ok := l.delay, !l.closed
-	if from == side || to == side {
+	delay, ok := pn.delay, !pn.closed
+	if from == sideParty || to == sideParty {
 		delay = 0
-	} else if l.loss > 0 && rand.Float64() < l.loss {
-		delay += resent
+	} else if pn.loss > 0 && rand.Float64() < pn.loss {
+		delay += retransmitDelay
 	}
-	l.mu.Unlock()
+	pn.mu.Unlock()
 	if delay > 0 {
 		select {
 		case <-time.After(delay):
-		case <-l.closing:
+		case <-pn.closing:
 		}
 	}
 	return ok
 }
 
-func (l *links) Dial(ctx context.Context, party, addr string) (net.Conn, error) {
+func (pn *proxyNetwork) Dial(ctx context.Context, party, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil || party != side {
+	if err != nil || party != sideParty {
 		return conn, err
 	}
-	return &held{Conn: conn, links: l, party: party, master: l.masters[addr]}, nil
+	return &gatedConn{Conn: conn, network: pn, party: party, master: pn.masters[addr]}, nil
 }
 
-// held is a client's connection that stands still while its link is cut.
-type held struct {
+// gatedConn is a client's connection that stands still while its link is cut.
+type gatedConn struct {
 	net.Conn
-	links         *links
+	network       *proxyNetwork
 	party, master string
 }
 
-func (h *held) Read(b []byte) (int, error) {
-	n, err := h.Conn.Read(b)
-	h.links.pass(h.master, h.party)
+func (g *gatedConn) Read(b []byte) (int, error) {
+	n, err := g.Conn.Read(b)
+	g.network.waitForLink(g.master, g.party)
 	return n, err
 }
 
-func (h *held) Write(b []byte) (int, error) {
-	h.links.pass(h.party, h.master)
-	return h.Conn.Write(b)
+func (g *gatedConn) Write(b []byte) (int, error) {
+	g.network.waitForLink(g.party, g.master)
+	return g.Conn.Write(b)
 }

@@ -19,47 +19,47 @@ import (
 )
 
 // memberKinds are what operators do, clocks, and absence.
-var memberKinds = []kind{
-	{name: "rolling restart", do: rollingRestart},
-	{name: "replace a member", do: replaceMember},
-	{name: "away until a snapshot", do: awayUntilSnapshot, long: true},
-	{name: "clock of leader jumps", do: clockOfLeader},
-	{name: "clock of follower jumps", do: clockOfFollower},
-	{name: "all clocks jump", do: allClocksJump},
+var memberKinds = []faultKind{
+	{name: "rolling restart", inject: rollingRestart},
+	{name: "replace a member", inject: replaceMember},
+	{name: "away until a snapshot", inject: keepDownUntilSnapshot, long: true},
+	{name: "clock of leader jumps", inject: skewLeaderClock},
+	{name: "clock of follower jumps", inject: skewFollowerClock},
+	{name: "all clocks jump", inject: skewAllClocks},
 }
 
 // rollingRestart stops and starts every master, the leader among them.
-func rollingRestart(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+func rollingRestart(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	began := time.Now()
-	for _, m := range h.stage.cluster.Masters() {
+	startTime := time.Now()
+	for _, m := range inj.bed.cluster.Masters() {
 		if err := m.Stop(); err != nil {
 			return "", err
 		}
-		if err := h.back(ctx, m); err != nil {
+		if err := inj.startAndRejoin(ctx, m); err != nil {
 			return "", err
 		}
 	}
-	return fmt.Sprintf("all three restarted within %d ms", time.Since(began).Milliseconds()), nil
+	return fmt.Sprintf("all three restarted within %d ms", time.Since(startTime).Milliseconds()), nil
 }
 
 // replaceMember has a master lose its disk and enter the cluster again as another.
-func replaceMember(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, err := h.anyMaster(ctx, f)
+func replaceMember(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, err := inj.targetAnyMaster(ctx, f)
 	if err != nil {
 		return "", err
 	}
 	if err := m.Kill(); err != nil {
 		return "", err
 	}
-	if err := h.stage.wipe(m); err != nil {
+	if err := inj.bed.wipe(m); err != nil {
 		return "", err
 	}
-	began := time.Now()
+	startTime := time.Now()
 	if err := m.Start(); err != nil {
 		return "", err
 	}
-	cl, err := client.New(client.Config{Masters: h.stage.cluster.Addrs()})
+	cl, err := client.New(client.Config{Masters: inj.bed.cluster.Addrs()})
 	if err != nil {
 		return "", err
 	}
@@ -77,17 +77,17 @@ func replaceMember(ctx context.Context, h *hand, f *checker.Fault) (string, erro
 		}
 		return false
 	})
-	err = errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
-	return fmt.Sprintf("its disk was lost, and it votes again after %d ms", time.Since(began).Milliseconds()), err
+	err = errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
+	return fmt.Sprintf("its disk was lost, and it votes again after %d ms", time.Since(startTime).Milliseconds()), err
 }
 
-// restored is what a master logs when it has got a snapshot.
-var restored = regexp.MustCompile(`table restored from a snapshot.* index=(\d+)`)
+// snapshotRestoredLine is what a master logs when it has got a snapshot.
+var snapshotRestoredLine = regexp.MustCompile(`table restored from a snapshot.* index=(\d+)`)
 
-// awayUntilSnapshot keeps a follower away until the others do not have its next entry
+// keepDownUntilSnapshot keeps a follower away until the others do not have its next entry
 // any more, kills it while it is sent the snapshot, and has it get that at last.
-func awayUntilSnapshot(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, err := h.follower(ctx, f)
+func keepDownUntilSnapshot(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
 		return "", err
 	}
@@ -98,28 +98,28 @@ func awayUntilSnapshot(ctx context.Context, h *hand, f *checker.Fault) (string, 
 	if err := m.Kill(); err != nil {
 		return "", err
 	}
-	if err := h.outrun(ctx); err != nil {
+	if err := inj.forceLogCompaction(ctx); err != nil {
 		return "", err
 	}
 	for range 2 {
 		if err := m.Start(); err != nil {
 			return "", err
 		}
-		if err := sleep.For(ctx, h.between(0.05, 0.6)); err != nil {
+		if err := sleep.For(ctx, inj.randomDuration(0.05, 0.6)); err != nil {
 			return "", err
 		}
 		if err := m.Kill(); err != nil {
 			return "", err
 		}
 	}
-	if err := h.back(ctx, m); err != nil {
+	if err := inj.startAndRejoin(ctx, m); err != nil {
 		return "", err
 	}
-	text, err := h.log(m)
+	text, err := inj.readLog(m)
 	if err != nil {
 		return "", err
 	}
-	for _, line := range restored.FindAllSubmatch(text, -1) {
+	for _, line := range snapshotRestoredLine.FindAllSubmatch(text, -1) {
 		if index, err := strconv.ParseUint(string(line[1]), 10, 64); err == nil && index > before.GetAppliedIndex() {
 			return fmt.Sprintf("at entry %d it was sent the snapshot of entry %d, killed twice meanwhile", before.GetAppliedIndex(), index), nil
 		}
@@ -127,15 +127,15 @@ func awayUntilSnapshot(ctx context.Context, h *hand, f *checker.Fault) (string, 
 	return "", nil
 }
 
-// outrun has the log grow until the leader's newest snapshot is by more than the tail
+// forceLogCompaction has the log grow until the leader's newest snapshot is by more than the tail
 // that is kept behind it ahead of where the log is now.
-func (h *hand) outrun(ctx context.Context) error {
-	h.crowd.ballast.Store(ballast)
-	defer h.crowd.ballast.Store(0)
-	began := time.Now()
-	var from, passed uint64
+func (inj *injector) forceLogCompaction(ctx context.Context) error {
+	inj.clients.paddingBytes.Store(largePaddingBytes)
+	defer inj.clients.paddingBytes.Store(0)
+	startTime := time.Now()
+	var startIndex, targetIndex uint64
 	return localcluster.Poll(ctx, 100*time.Millisecond, "the others have dropped what it needs", func() bool {
-		leader, err := h.stage.cluster.Leader(ctx)
+		leader, err := inj.bed.cluster.Leader(ctx)
 		if err != nil {
 			return false
 		}
@@ -143,69 +143,69 @@ func (h *hand) outrun(ctx context.Context) error {
 		if err != nil {
 			return false
 		}
-		from = cmp.Or(from, s.GetLastIndex())
-		_, changes := h.crowd.answered("", began, time.Now())
-		if passed == 0 && changes*ballast > 3*tailBytes && s.GetLastIndex() > from+2*tailEntries {
-			passed = s.GetLastIndex()
+		startIndex = cmp.Or(startIndex, s.GetLastIndex())
+		_, changes := inj.clients.countCalls("", startTime, time.Now())
+		if targetIndex == 0 && changes*largePaddingBytes > 3*tailBytes && s.GetLastIndex() > startIndex+2*tailEntries {
+			targetIndex = s.GetLastIndex()
 		}
-		return passed > 0 && s.GetSnapshotIndex() >= passed
+		return targetIndex > 0 && s.GetSnapshotIndex() >= targetIndex
 	})
 }
 
-// offsets are how wrong a clock may be, but for the sign.
-var offsets = []time.Duration{time.Minute, 288 * time.Second, 365 * 24 * time.Hour, 50 * 365 * 24 * time.Hour}
+// clockOffsets are how wrong a clock may be, but for the sign.
+var clockOffsets = []time.Duration{time.Minute, 288 * time.Second, 365 * 24 * time.Hour, 50 * 365 * 24 * time.Hour}
 
-func clockOfLeader(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, _, err := h.leader(ctx, f)
+func skewLeaderClock(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, _, err := inj.targetLeader(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	return h.clockJumps(ctx, m)
+	return inj.skewClock(ctx, m)
 }
 
-func clockOfFollower(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, err := h.follower(ctx, f)
+func skewFollowerClock(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	return h.clockJumps(ctx, m)
+	return inj.skewClock(ctx, m)
 }
 
-// clockJumps makes a master's clock wrong until the master reports it, and, half of the time,
+// skewClock makes a master's clock wrong until the master reports it, and, half of the time,
 // has another leader elected meanwhile. No lease may end early for it, and nothing
 // that waits for a time may start before.
-func (h *hand) clockJumps(ctx context.Context, m *localcluster.Master) (string, error) {
-	wrong := offsets[h.rng.IntN(len(offsets))]
-	if h.rng.IntN(2) == 0 {
-		wrong = -wrong
+func (inj *injector) skewClock(ctx context.Context, m *localcluster.Master) (string, error) {
+	offset := clockOffsets[inj.rng.IntN(len(clockOffsets))]
+	if inj.rng.IntN(2) == 0 {
+		offset = -offset
 	}
-	path := filepath.Join(h.stage.dir, fmt.Sprintf("clock-%d", m.Process().PID()))
-	if err := os.WriteFile(path, []byte(wrong.String()), 0o600); err != nil {
+	path := filepath.Join(inj.bed.dir, fmt.Sprintf("clock-%d", m.Process().PID()))
+	if err := os.WriteFile(path, []byte(offset.String()), 0o600); err != nil {
 		return "", err
 	}
-	err := h.alarmed(ctx, m, "CLOCK_SKEW")
-	effect := fmt.Sprintf("wrong by %v: it says CLOCK_SKEW", wrong)
-	if err == nil && h.rng.IntN(2) == 0 {
+	err := inj.waitForAlarm(ctx, m, "CLOCK_SKEW")
+	effect := fmt.Sprintf("wrong by %v: it says CLOCK_SKEW", offset)
+	if err == nil && inj.rng.IntN(2) == 0 {
 		var leader *localcluster.Master
-		leader, err = h.stage.cluster.Leader(ctx)
+		leader, err = inj.bed.cluster.Leader(ctx)
 		if err == nil {
-			err = errors.Join(leader.Kill(), h.back(ctx, leader))
+			err = errors.Join(leader.Kill(), inj.startAndRejoin(ctx, leader))
 			effect += "; an election meanwhile"
 		}
 	}
-	err = errors.Join(err, sleep.For(ctx, h.between(0, 2)), os.Remove(path))
-	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
+	err = errors.Join(err, sleep.For(ctx, inj.randomDuration(0, 2)), os.Remove(path))
+	return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// allClocksJump sets every clock forward, and back when the cluster's time has followed. It must follow that, too.
-func allClocksJump(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+// skewAllClocks sets every clock forward, and back when the cluster's time has followed. It must follow that, too.
+func skewAllClocks(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	const by = 5 * time.Second // going back takes twice as long
-	began := time.Now()
-	for _, wrong := range []time.Duration{by, 0} {
-		for _, m := range h.stage.cluster.Masters() {
-			path := filepath.Join(h.stage.dir, fmt.Sprintf("clock-%d", m.Process().PID()))
-			if err := os.WriteFile(path, []byte(wrong.String()), 0o600); err != nil {
+	const jump = 5 * time.Second // going back takes twice as long
+	startTime := time.Now()
+	for _, offset := range []time.Duration{jump, 0} {
+		for _, m := range inj.bed.cluster.Masters() {
+			path := filepath.Join(inj.bed.dir, fmt.Sprintf("clock-%d", m.Process().PID()))
+			if err := os.WriteFile(path, []byte(offset.String()), 0o600); err != nil {
 				return "", err
 			}
 		}
@@ -213,7 +213,7 @@ func allClocksJump(ctx context.Context, h *hand, f *checker.Fault) (string, erro
 			return "", err
 		}
 		err := localcluster.Poll(ctx, 50*time.Millisecond, "the cluster's time has followed", func() bool {
-			m, err := h.stage.cluster.Leader(ctx)
+			m, err := inj.bed.cluster.Leader(ctx)
 			if err != nil {
 				return false
 			}
@@ -224,5 +224,5 @@ func allClocksJump(ctx context.Context, h *hand, f *checker.Fault) (string, erro
 			return "", err
 		}
 	}
-	return fmt.Sprintf("the cluster's time went %v forward and back with them within %d ms", by, time.Since(began).Milliseconds()), nil
+	return fmt.Sprintf("the cluster's time went %v forward and back with them within %d ms", jump, time.Since(startTime).Milliseconds()), nil
 }

@@ -18,29 +18,29 @@ import (
 // nemesis does one fault to the masters after the other, and beside them one to the
 // workers after the other, and notes each with its effect.
 type nemesis struct {
-	stage   *stage
-	crowd   *crowd
+	bed     *testbed
+	clients *clientPool
 	history bool // the flag -history
 
 	mu     sync.Mutex
 	faults []checker.Fault
 }
 
-// hand does the faults of one class.
-type hand struct {
+// injector does the faults of one class.
+type injector struct {
 	*nemesis
 	rng   *rand.Rand
-	kinds []kind
+	kinds []faultKind
 }
 
-// fault returns how it was seen to take effect, and does not return before it is over;
+// faultFunc returns how it was seen to take effect, and does not return before it is over;
 // its target is set at once.
-type fault func(ctx context.Context, n *hand, f *checker.Fault) (effect string, err error)
+type faultFunc func(ctx context.Context, n *injector, f *checker.Fault) (effect string, err error)
 
-// kind is a kind of fault.
-type kind struct {
+// faultKind is a kind of fault.
+type faultKind struct {
 	name   string
-	do     fault
+	inject faultFunc
 	needs  string // what not every stage has
 	worker bool   // done to workers, beside those done to masters
 	long   bool   // half a minute and more: only where it was asked for
@@ -53,14 +53,14 @@ var allKinds = slices.Concat(processKinds, networkKinds, silenceKinds, diskKinds
 
 // newNemesis returns a nemesis of these kinds of faults, all but long ones if there
 // are none, and its hands.
-func newNemesis(s *stage, c *crowd, seed uint64, only []string, long, history bool) (*nemesis, []*hand) {
-	n := &nemesis{stage: s, crowd: c, history: history}
-	masters := &hand{nemesis: n, rng: rand.New(rand.NewPCG(seed, 1))}
-	workers := &hand{nemesis: n, rng: rand.New(rand.NewPCG(seed, 2))}
+func newNemesis(s *testbed, c *clientPool, seed uint64, only []string, long, history bool) (*nemesis, []*injector) {
+	n := &nemesis{bed: s, clients: c, history: history}
+	masters := &injector{nemesis: n, rng: rand.New(rand.NewPCG(seed, 1))}
+	workers := &injector{nemesis: n, rng: rand.New(rand.NewPCG(seed, 2))}
 	for _, k := range allKinds {
-		h := masters
+		inj := masters
 		if k.worker {
-			h = workers
+			inj = workers
 		}
 		switch missing := s.missing[k.needs]; {
 		case len(only) > 0 && !slices.Contains(only, k.name), len(only) == 0 && k.long && !long, len(only) == 0 && k.history && !history:
@@ -68,30 +68,30 @@ func newNemesis(s *stage, c *crowd, seed uint64, only []string, long, history bo
 			fmt.Printf("chaos: %s: %s is SKIPPED: no %s: %s\n", s.label, k.name, k.needs, missing)
 			n.faults = append(n.faults, checker.Fault{Kind: k.name, Skipped: missing})
 		default:
-			h.kinds = append(h.kinds, k)
+			inj.kinds = append(inj.kinds, k)
 		}
 	}
-	return n, []*hand{masters, workers}
+	return n, []*injector{masters, workers}
 }
 
-// faultLimit is when a fault with its healing counts as hung. It is no bound on speed: on an overloaded
+// faultTimeout is when a fault with its healing counts as hung. It is no bound on speed: on an overloaded
 // machine, a rolling restart of three healthy masters can take more than 90 s.
-const faultLimit = 5 * time.Minute
+const faultTimeout = 5 * time.Minute
 
 // run does every kind once, in an order of its own, and then again, until the time
 // is over; a kind that was begun is finished. A few slow faults can take all that time, so it also
 // continues until the run has as many as the checker demands.
-func (h *hand) run(ctx context.Context, length time.Duration) error {
-	until := time.Now().Add(length)
-	for len(h.kinds) > 0 {
-		for _, i := range h.rng.Perm(len(h.kinds)) {
-			if err := sleep.For(ctx, time.Duration(200+h.rng.IntN(800))*time.Millisecond); err != nil {
+func (inj *injector) run(ctx context.Context, duration time.Duration) error {
+	deadline := time.Now().Add(duration)
+	for len(inj.kinds) > 0 {
+		for _, i := range inj.rng.Perm(len(inj.kinds)) {
+			if err := sleep.For(ctx, time.Duration(200+inj.rng.IntN(800))*time.Millisecond); err != nil {
 				return err
 			}
-			if time.Now().After(until) && h.injected() >= floor(length, nil)["fault"] {
+			if time.Now().After(deadline) && inj.injectedCount() >= minimumCounts(duration, nil)["fault"] {
 				return nil
 			}
-			if err := h.one(ctx, h.kinds[i]); err != nil {
+			if err := inj.injectOne(ctx, inj.kinds[i]); err != nil {
 				return err
 			}
 		}
@@ -100,20 +100,20 @@ func (h *hand) run(ctx context.Context, length time.Duration) error {
 }
 
 // runHistoryKinds does each of those once, so that a short run has them too.
-func (h *hand) runHistoryKinds(ctx context.Context) error {
-	for _, k := range h.kinds {
+func (inj *injector) runHistoryKinds(ctx context.Context) error {
+	for _, k := range inj.kinds {
 		if !k.history {
 			continue
 		}
-		if err := h.one(ctx, k); err != nil {
+		if err := inj.injectOne(ctx, k); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// injected returns how many faults are over.
-func (n *nemesis) injected() (count int) {
+// injectedCount returns how many faults are over.
+func (n *nemesis) injectedCount() (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, f := range n.faults {
@@ -124,19 +124,19 @@ func (n *nemesis) injected() (count int) {
 	return count
 }
 
-func (h *hand) one(ctx context.Context, k kind) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, faultLimit, fmt.Errorf("%s: not over within %v", k.name, faultLimit))
+func (inj *injector) injectOne(ctx context.Context, k faultKind) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, faultTimeout, fmt.Errorf("%s: not over within %v", k.name, faultTimeout))
 	defer cancel()
 	f := checker.Fault{Kind: k.name, Unwritable: k.unwritable, Start: time.Now().UnixNano()}
-	effect, err := k.do(ctx, h, &f)
-	if err == nil && h.history && !k.worker {
-		err = h.historySettled(ctx)
+	effect, err := k.inject(ctx, inj, &f)
+	if err == nil && inj.history && !k.worker {
+		err = inj.waitForHistoryCopies(ctx)
 	}
 	f.End, f.Effect = time.Now().UnixNano(), effect
-	h.mu.Lock()
-	h.faults = append(h.faults, f)
-	h.mu.Unlock()
-	fmt.Printf("chaos: %s: %-28s %-4s %5.1f s  %s\n", h.stage.label, f.Kind, f.Target, time.Duration(f.End-f.Start).Seconds(), effect)
+	inj.mu.Lock()
+	inj.faults = append(inj.faults, f)
+	inj.mu.Unlock()
+	fmt.Printf("chaos: %s: %-28s %-4s %5.1f s  %s\n", inj.bed.label, f.Kind, f.Target, time.Duration(f.End-f.Start).Seconds(), effect)
 	if err != nil {
 		return fmt.Errorf("%s of %s: %w", k.name, f.Target, err)
 	}
@@ -144,18 +144,18 @@ func (h *hand) one(ctx context.Context, k kind) error {
 }
 
 func (n *nemesis) save() error {
-	return save(filepath.Join(n.stage.dir, "nemesis.jsonl"), n.faults)
+	return writeJSONLines(filepath.Join(n.bed.dir, "nemesis.jsonl"), n.faults)
 }
 
-// between returns a time from least to most seconds.
-func (h *hand) between(least, most float64) time.Duration {
-	return time.Duration((least + h.rng.Float64()*(most-least)) * float64(time.Second))
+// randomDuration returns a time from least to most seconds.
+func (inj *injector) randomDuration(minSeconds, maxSeconds float64) time.Duration {
+	return time.Duration((minSeconds + inj.rng.Float64()*(maxSeconds-minSeconds)) * float64(time.Second))
 }
 
-// leader returns the leader and its term.
-func (n *nemesis) leader(ctx context.Context, f *checker.Fault) (*localcluster.Master, uint64, error) {
+// targetLeader returns the leader and its term.
+func (n *nemesis) targetLeader(ctx context.Context, f *checker.Fault) (*localcluster.Master, uint64, error) {
 	for {
-		m, err := n.stage.cluster.Leader(ctx)
+		m, err := n.bed.cluster.Leader(ctx)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -166,55 +166,55 @@ func (n *nemesis) leader(ctx context.Context, f *checker.Fault) (*localcluster.M
 	}
 }
 
-// follower returns one of the followers.
-func (h *hand) follower(ctx context.Context, f *checker.Fault) (*localcluster.Master, error) {
-	followers, err := h.stage.cluster.Followers(ctx)
+// targetFollower returns one of the followers.
+func (inj *injector) targetFollower(ctx context.Context, f *checker.Fault) (*localcluster.Master, error) {
+	followers, err := inj.bed.cluster.Followers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if len(followers) == 0 {
 		return nil, errors.New("no follower runs")
 	}
-	m := followers[h.rng.IntN(len(followers))]
+	m := followers[inj.rng.IntN(len(followers))]
 	f.Target = m.Name
 	return m, nil
 }
 
-// anyMaster returns the leader or a follower.
-func (h *hand) anyMaster(ctx context.Context, f *checker.Fault) (*localcluster.Master, error) {
-	if h.rng.IntN(2) == 0 {
-		m, _, err := h.leader(ctx, f)
+// targetAnyMaster returns the leader or a follower.
+func (inj *injector) targetAnyMaster(ctx context.Context, f *checker.Fault) (*localcluster.Master, error) {
+	if inj.rng.IntN(2) == 0 {
+		m, _, err := inj.targetLeader(ctx, f)
 		return m, err
 	}
-	return h.follower(ctx, f)
+	return inj.targetFollower(ctx, f)
 }
 
-// deposed waits until another master serves in a later term.
-func (n *nemesis) deposed(ctx context.Context, old *localcluster.Master, term uint64) (string, error) {
-	began := time.Now()
-	heir, err := n.stage.cluster.NextLeader(ctx, old)
+// waitUntilDeposed waits until another master serves in a later term.
+func (n *nemesis) waitUntilDeposed(ctx context.Context, old *localcluster.Master, term uint64) (string, error) {
+	startTime := time.Now()
+	newLeader, err := n.bed.cluster.NextLeader(ctx, old)
 	if err != nil {
 		return "", err
 	}
-	s, err := heir.AwaitStatus(ctx)
+	s, err := newLeader.AwaitStatus(ctx)
 	if err != nil || s.GetTerm() <= term {
 		return "", err
 	}
-	return fmt.Sprintf("%s leads in term %d after term %d, within %d ms", heir.Name, s.GetTerm(), term, time.Since(began).Milliseconds()), nil
+	return fmt.Sprintf("%s leads in term %d after term %d, within %d ms", newLeader.Name, s.GetTerm(), term, time.Since(startTime).Milliseconds()), nil
 }
 
-// back starts a master and waits until it has caught up.
-func (n *nemesis) back(ctx context.Context, m *localcluster.Master) error {
+// startAndRejoin starts a master and waits until it has caught up.
+func (n *nemesis) startAndRejoin(ctx context.Context, m *localcluster.Master) error {
 	if err := m.Start(); err != nil {
 		return err
 	}
-	return n.stage.cluster.AwaitCatchUp(ctx, m)
+	return n.bed.cluster.AwaitCatchUp(ctx, m)
 }
 
-// others returns the names of all masters but one.
-func (n *nemesis) others(m *localcluster.Master) []string {
+// otherMasterNames returns the names of all masters but one.
+func (n *nemesis) otherMasterNames(m *localcluster.Master) []string {
 	var names []string
-	for _, o := range n.stage.cluster.Masters() {
+	for _, o := range n.bed.cluster.Masters() {
 		if o != m {
 			names = append(names, o.Name)
 		}

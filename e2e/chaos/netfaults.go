@@ -13,116 +13,116 @@ import (
 )
 
 // networkKinds are faults of what connects masters and clients.
-var networkKinds = []kind{
-	{name: "cut leader off", do: cutLeader},
-	{name: "cut leader off with clients", do: cutLeaderWithClients},
-	{name: "leader is not heard", do: leaderNotHeard},
-	{name: "leader does not hear", do: leaderDoesNotHear},
-	{name: "cut follower off", do: cutFollower},
-	{name: "follower is not heard", do: followerNotHeard},
-	{name: "cut every master off", do: cutAll},
-	{name: "slow links", do: slowLinks, needs: needsDelay},
-	{name: "lossy links", do: lossyLinks, needs: needsDelay},
+var networkKinds = []faultKind{
+	{name: "cut leader off", inject: partitionLeader},
+	{name: "cut leader off with clients", inject: partitionLeaderWithClients},
+	{name: "leader is not heard", inject: blockLeaderOutbound},
+	{name: "leader does not hear", inject: blockLeaderInbound},
+	{name: "cut follower off", inject: partitionFollower},
+	{name: "follower is not heard", inject: blockFollowerOutbound},
+	{name: "cut every master off", inject: partitionAllMasters},
+	{name: "slow links", inject: slowLinks, needs: needsDelay},
+	{name: "lossy links", inject: lossyLinks, needs: needsDelay},
 }
 
-func cutLeader(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.loseLeader(ctx, f, func(m *localcluster.Master) error {
-		return part(h.stage.net, []string{m.Name}, h.others(m))
+func partitionLeader(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
+		return partition(inj.bed.net, []string{m.Name}, inj.otherMasterNames(m))
 	})
 }
 
-// leaderNotHeard: followers stand for election; their votes and heartbeats reach the
+// blockLeaderOutbound: followers stand for election; their votes and heartbeats reach the
 // old leader, its answers do not reach them.
-func leaderNotHeard(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.loseLeader(ctx, f, func(m *localcluster.Master) error {
-		return h.stage.net.Block([]string{m.Name}, h.others(m))
+func blockLeaderOutbound(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
+		return inj.bed.net.Block([]string{m.Name}, inj.otherMasterNames(m))
 	})
 }
 
-// leaderDoesNotHear: it gets no messages and must step down, since it sees no
+// blockLeaderInbound: it gets no messages and must step down, since it sees no
 // confirmation of what it sends.
-func leaderDoesNotHear(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.loseLeader(ctx, f, func(m *localcluster.Master) error {
-		return h.stage.net.Block(h.others(m), []string{m.Name})
+func blockLeaderInbound(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
+		return inj.bed.net.Block(inj.otherMasterNames(m), []string{m.Name})
 	})
 }
 
-// loseLeader cuts the leader off in some way until another has led for a while.
-func (h *hand) loseLeader(ctx context.Context, f *checker.Fault, cut func(*localcluster.Master) error) (string, error) {
-	m, term, err := h.leader(ctx, f)
+// disconnectLeader cuts the leader off in some way until another has led for a while.
+func (inj *injector) disconnectLeader(ctx context.Context, f *checker.Fault, disconnect func(*localcluster.Master) error) (string, error) {
+	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	if err := cut(m); err != nil {
+	if err := disconnect(m); err != nil {
 		return "", err
 	}
-	effect, err := h.deposed(ctx, m, term)
-	err = errors.Join(err, sleep.For(ctx, h.between(0, 3)), h.stage.net.Heal())
-	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
+	effect, err := inj.waitUntilDeposed(ctx, m, term)
+	err = errors.Join(err, sleep.For(ctx, inj.randomDuration(0, 3)), inj.bed.net.Heal())
+	return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// grace is how long a leader that lost its followers may still answer what came in
+// ackGracePeriod is how long a leader that lost its followers may still answer what came in
 // before, and how long a lease lasts, generously.
-const grace = 1500 * time.Millisecond
+const ackGracePeriod = 1500 * time.Millisecond
 
-// cutLeaderWithClients leaves half of the clients and workers on the old leader's
+// partitionLeaderWithClients leaves half of the clients and workers on the old leader's
 // side. They go on writing to it, until it is healed and after (F10, F45): nothing
 // may be acknowledged there.
-func cutLeaderWithClients(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, term, err := h.leader(ctx, f)
+func partitionLeaderWithClients(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	began := time.Now()
+	startTime := time.Now()
 	f.CutOff = sideWorkers
-	if err := part(h.stage.net, []string{m.Name, side}, append(h.others(m), here)); err != nil {
+	if err := partition(inj.bed.net, []string{m.Name, sideParty}, append(inj.otherMasterNames(m), mainParty)); err != nil {
 		return "", err
 	}
-	effect, err := h.deposed(ctx, m, term)
-	err = errors.Join(err, sleep.For(ctx, grace+h.between(1, 3)))
-	calls, changes := h.crowd.answered(side, began.Add(grace), time.Now())
-	if err = errors.Join(err, h.stage.net.Heal()); err != nil {
+	effect, err := inj.waitUntilDeposed(ctx, m, term)
+	err = errors.Join(err, sleep.For(ctx, ackGracePeriod+inj.randomDuration(1, 3)))
+	calls, changes := inj.clients.countCalls(sideParty, startTime.Add(ackGracePeriod), time.Now())
+	if err = errors.Join(err, inj.bed.net.Heal()); err != nil {
 		return effect, err
 	}
 	switch {
 	case changes > 0:
 		return effect, invariant.Violation("L3", "%d of %d calls on the side of the old leader were acknowledged", changes, calls)
 	case calls == 0:
-		return "", h.stage.cluster.AwaitCatchUp(ctx, m)
+		return "", inj.bed.cluster.AwaitCatchUp(ctx, m)
 	}
-	return fmt.Sprintf("%s; %d calls on the other side, none acknowledged", effect, calls), h.stage.cluster.AwaitCatchUp(ctx, m)
+	return fmt.Sprintf("%s; %d calls on the other side, none acknowledged", effect, calls), inj.bed.cluster.AwaitCatchUp(ctx, m)
 }
 
-func cutFollower(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.loseFollower(ctx, f, func(m *localcluster.Master) error {
-		return part(h.stage.net, []string{m.Name}, h.others(m))
+func partitionFollower(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.disconnectFollower(ctx, f, func(m *localcluster.Master) error {
+		return partition(inj.bed.net, []string{m.Name}, inj.otherMasterNames(m))
 	})
 }
 
-// followerNotHeard: it gets all messages, but its answers are lost.
-func followerNotHeard(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.loseFollower(ctx, f, func(m *localcluster.Master) error {
-		return h.stage.net.Block([]string{m.Name}, h.others(m))
+// blockFollowerOutbound: it gets all messages, but its answers are lost.
+func blockFollowerOutbound(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.disconnectFollower(ctx, f, func(m *localcluster.Master) error {
+		return inj.bed.net.Block([]string{m.Name}, inj.otherMasterNames(m))
 	})
 }
 
-func (h *hand) loseFollower(ctx context.Context, f *checker.Fault, cut func(*localcluster.Master) error) (string, error) {
-	m, err := h.follower(ctx, f)
+func (inj *injector) disconnectFollower(ctx context.Context, f *checker.Fault, disconnect func(*localcluster.Master) error) (string, error) {
+	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	if err := cut(m); err != nil {
+	if err := disconnect(m); err != nil {
 		return "", err
 	}
-	err = sleep.For(ctx, h.between(1, 4))
-	effect := h.behind(ctx, m)
-	err = errors.Join(err, h.stage.net.Heal())
-	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
+	err = sleep.For(ctx, inj.randomDuration(1, 4))
+	effect := inj.describeLag(ctx, m)
+	err = errors.Join(err, inj.bed.net.Heal())
+	return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// behind is how far a master is behind the leader, "" if it is not.
-func (n *nemesis) behind(ctx context.Context, m *localcluster.Master) string {
-	leader, err := n.stage.cluster.Leader(ctx)
+// describeLag is how far a master is behind the leader, "" if it is not.
+func (n *nemesis) describeLag(ctx context.Context, m *localcluster.Master) string {
+	leader, err := n.bed.cluster.Leader(ctx)
 	if err != nil {
 		return ""
 	}
@@ -137,53 +137,53 @@ func (n *nemesis) behind(ctx context.Context, m *localcluster.Master) string {
 	return fmt.Sprintf("it was %d entries behind", want.GetAppliedIndex()-have.GetAppliedIndex())
 }
 
-// cutAll leaves no master with a majority: all clients reach all masters, and none of
+// partitionAllMasters leaves no master with a majority: all clients reach all masters, and none of
 // these may acknowledge anything (F11).
-func cutAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
+func partitionAllMasters(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	began := time.Now()
-	for _, m := range h.stage.cluster.Masters() {
-		if err := h.stage.net.Block([]string{m.Name}, h.others(m)); err != nil {
+	startTime := time.Now()
+	for _, m := range inj.bed.cluster.Masters() {
+		if err := inj.bed.net.Block([]string{m.Name}, inj.otherMasterNames(m)); err != nil {
 			return "", err
 		}
 	}
-	err := h.stage.cluster.AwaitNoLeader(ctx)
-	alone := time.Since(began)
-	err = errors.Join(err, sleep.For(ctx, grace+h.between(1, 3)))
-	calls, changes := h.crowd.answered("", began.Add(grace), time.Now())
-	if err = errors.Join(err, h.stage.net.Heal()); err != nil {
+	err := inj.bed.cluster.AwaitNoLeader(ctx)
+	timeToLeaderless := time.Since(startTime)
+	err = errors.Join(err, sleep.For(ctx, ackGracePeriod+inj.randomDuration(1, 3)))
+	calls, changes := inj.clients.countCalls("", startTime.Add(ackGracePeriod), time.Now())
+	if err = errors.Join(err, inj.bed.net.Heal()); err != nil {
 		return "", err
 	}
 	if changes > 0 {
 		return "", invariant.Violation("L3", "%d of %d calls were acknowledged without a majority", changes, calls)
 	}
 	healed := time.Now()
-	if _, err := h.stage.cluster.Leader(ctx); err != nil {
+	if _, err := inj.bed.cluster.Leader(ctx); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("nobody led after %d ms, %d calls, none acknowledged; a leader %d ms after the heal",
-		alone.Milliseconds(), calls, time.Since(healed).Milliseconds()), nil
+		timeToLeaderless.Milliseconds(), calls, time.Since(healed).Milliseconds()), nil
 }
 
-func slowLinks(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.badLinks(ctx, f, h.between(0.005, 0.06), 0)
+func slowLinks(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.degradeLinks(ctx, f, inj.randomDuration(0.005, 0.06), 0)
 }
 
-func lossyLinks(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.badLinks(ctx, f, 2*time.Millisecond, 0.05+0.1*h.rng.Float64())
+func lossyLinks(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.degradeLinks(ctx, f, 2*time.Millisecond, 0.05+0.1*inj.rng.Float64())
 }
 
-// badLinks makes links bad; the effect is how long a change then takes.
-func (h *hand) badLinks(ctx context.Context, f *checker.Fault, delay time.Duration, loss float64) (string, error) {
+// degradeLinks makes links bad; the effect is how long a change then takes.
+func (inj *injector) degradeLinks(ctx context.Context, f *checker.Fault, delay time.Duration, loss float64) (string, error) {
 	f.Target = "all"
-	if err := h.stage.net.Slow(delay, loss); err != nil {
+	if err := inj.bed.net.Slow(delay, loss); err != nil {
 		return "", err
 	}
-	began := time.Now()
-	err := sleep.For(ctx, h.between(2, 5))
-	if err = errors.Join(err, h.stage.net.Heal()); err != nil {
+	startTime := time.Now()
+	err := sleep.For(ctx, inj.randomDuration(2, 5))
+	if err = errors.Join(err, inj.bed.net.Heal()); err != nil {
 		return "", err
 	}
-	calls, changes := h.crowd.answered("", began, time.Now())
+	calls, changes := inj.clients.countCalls("", startTime, time.Now())
 	return fmt.Sprintf("%d ms and %.0f %% loss: %d calls, %d changes acknowledged", delay.Milliseconds(), 100*loss, calls, changes), nil
 }

@@ -33,12 +33,12 @@ type network interface {
 // The parties beside the masters, which have their names: clients and workers, half
 // of them here and half on a side that can be cut off with a master.
 const (
-	here = netspace.Here
-	side = netspace.Side
+	mainParty = netspace.Here
+	sideParty = netspace.Side
 )
 
-// part cuts two groups of parties off from each other.
-func part(n network, a, b []string) error {
+// partition cuts two groups of parties off from each other.
+func partition(n network, a, b []string) error {
 	if err := n.Block(a, b); err != nil {
 		return err
 	}

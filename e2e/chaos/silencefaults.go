@@ -13,40 +13,40 @@ import (
 )
 
 // silenceKinds are faults around the followers' agreement that the leader is silent.
-var silenceKinds = []kind{
-	{name: "pause leader", do: pauseLeader},
-	{name: "pause all followers", do: pauseFollowers},
-	{name: "cut leader off link by link", do: loseLinkThenLeader},
-	{name: "freeze leader under HTTP", do: freezeUnderHTTP},
+var silenceKinds = []faultKind{
+	{name: "pause leader", inject: pauseLeader},
+	{name: "pause all followers", inject: pauseFollowers},
+	{name: "cut leader off link by link", inject: partitionLeaderLinkByLink},
+	{name: "freeze leader under HTTP", inject: freezeUnderHTTP},
 }
 
 // pauseLeader freezes the leader for about as long as the followers need to suspect it, so that it
 // resumes before, during or just after the election.
-func pauseLeader(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	m, term, err := h.leader(ctx, f)
+func pauseLeader(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	return h.pause(ctx, term, h.between(0.25, 0.65), m)
+	return inj.freezeBriefly(ctx, term, inj.randomDuration(0.25, 0.65), m)
 }
 
 // pauseFollowers freezes all followers together. When they resume, they have heard nothing for
 // longer than the silence period, although the leader was never silent.
-func pauseFollowers(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	_, term, err := h.leader(ctx, f)
+func pauseFollowers(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	_, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	followers, err := h.stage.cluster.Followers(ctx)
+	followers, err := inj.bed.cluster.Followers(ctx)
 	if err != nil {
 		return "", err
 	}
 	f.Target = "rest"
-	return h.pause(ctx, term, h.between(0.3, 0.4), followers...)
+	return inj.freezeBriefly(ctx, term, inj.randomDuration(0.3, 0.4), followers...)
 }
 
-// pause freezes masters for a moment, and reports the terms before and after.
-func (h *hand) pause(ctx context.Context, term uint64, d time.Duration, masters ...*localcluster.Master) (string, error) {
+// freezeBriefly freezes masters for a moment, and reports the terms before and after.
+func (inj *injector) freezeBriefly(ctx context.Context, term uint64, d time.Duration, masters ...*localcluster.Master) (string, error) {
 	var err error
 	for _, m := range masters {
 		err = errors.Join(err, m.Process().Freeze())
@@ -58,43 +58,43 @@ func (h *hand) pause(ctx context.Context, term uint64, d time.Duration, masters 
 	if err = errors.Join(err, sleep.For(ctx, 500*time.Millisecond)); err != nil {
 		return "", err
 	}
-	_, now, err := h.leader(ctx, new(checker.Fault))
-	return fmt.Sprintf("frozen for %d ms in term %d, a leader in term %d", d.Milliseconds(), term, now), err
+	_, newTerm, err := inj.targetLeader(ctx, new(checker.Fault))
+	return fmt.Sprintf("frozen for %d ms in term %d, a leader in term %d", d.Milliseconds(), term, newTerm), err
 }
 
-// loseLinkThenLeader cuts one follower off from the leader, and later the other: by then the first
+// partitionLeaderLinkByLink cuts one follower off from the leader, and later the other: by then the first
 // has stopped following it.
-func loseLinkThenLeader(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	return h.loseLeader(ctx, f, func(m *localcluster.Master) error {
-		others := h.others(m)
-		err := errors.Join(h.stage.net.Block([]string{m.Name}, others[:1]), sleep.For(ctx, h.between(0.2, 2)))
-		return errors.Join(err, part(h.stage.net, []string{m.Name}, others))
+func partitionLeaderLinkByLink(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
+		others := inj.otherMasterNames(m)
+		err := errors.Join(inj.bed.net.Block([]string{m.Name}, others[:1]), sleep.For(ctx, inj.randomDuration(0.2, 2)))
+		return errors.Join(err, partition(inj.bed.net, []string{m.Name}, others))
 	})
 }
 
-// answerWithin is far more than a failover takes, and far less than TCP needs to give up.
-const answerWithin = 15 * time.Second
+// httpTimeout is far more than a failover takes, and far less than TCP needs to give up.
+const httpTimeout = 15 * time.Second
 
 // freezeUnderHTTP has a follower forward a request to a frozen leader. The next leader must answer it.
-func freezeUnderHTTP(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
-	via, err := h.follower(ctx, f)
+func freezeUnderHTTP(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
+	via, err := inj.targetFollower(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	m, _, err := h.leader(ctx, f)
+	m, _, err := inj.targetLeader(ctx, f)
 	if err != nil || m == via {
 		return "", err
 	}
 	if err := m.Process().Freeze(); err != nil {
 		return "", err
 	}
-	began := time.Now()
+	startTime := time.Now()
 	status, err := getStatus(ctx, "http://"+via.HTTP+"/v1/queues?consistency=LINEARIZABLE")
-	effect := fmt.Sprintf("%s answered with %d after %d ms", via.Name, status, time.Since(began).Milliseconds())
+	effect := fmt.Sprintf("%s answered with %d after %d ms", via.Name, status, time.Since(startTime).Milliseconds())
 	if err == nil && status != http.StatusOK {
 		err = errors.New(effect)
 	}
-	return effect, errors.Join(err, m.Process().Thaw(), h.stage.cluster.AwaitCatchUp(ctx, m))
+	return effect, errors.Join(err, m.Process().Thaw(), inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
 func getStatus(ctx context.Context, url string) (int, error) {
@@ -102,7 +102,7 @@ func getStatus(ctx context.Context, url string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	direct := http.Client{Timeout: answerWithin, Transport: &http.Transport{DisableKeepAlives: true}}
+	direct := http.Client{Timeout: httpTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := direct.Do(r)
 	if err != nil {
 		return 0, err

@@ -19,11 +19,11 @@ import (
 	"github.com/taskraft/taskraft/verify/faultdisk"
 )
 
-const queue = "chaos"
+const queueName = "chaos"
 
-// stage is one cluster with its workers, the network between them and the disks that
+// testbed is one cluster with its workers, the network between them and the disks that
 // its masters have.
-type stage struct {
+type testbed struct {
 	label   string // for lines of output
 	dir     string
 	cluster *localcluster.Cluster
@@ -43,27 +43,27 @@ const (
 // tailBytes of log are kept behind a snapshot, the least that there can be, but never fewer than
 // tailEntries entries (minTrailing in package cluster). ballast is what submits carry when the log should grow.
 const (
-	tailBytes   = 1 << 20
-	tailEntries = 128
-	ballast     = 32 << 10
+	tailBytes         = 1 << 20
+	tailEntries       = 128
+	largePaddingBytes = 32 << 10
 )
 
-// newStage prepares cluster number n of the run. Inside namespaces of our own odd ones
+// newTestbed prepares cluster number n of the run. Inside namespaces of our own odd ones
 // have a network of namespaces, and all have disks that fail.
-func newStage(binary, dir string, number int, outside error) (s *stage, err error) {
-	s = &stage{label: fmt.Sprintf("c%d", number), dir: dir, disks: make(map[string]*faultdisk.Disk), missing: make(map[string]string)}
+func newTestbed(binary, dir string, number int, namespaceErr error) (s *testbed, err error) {
+	s = &testbed{label: fmt.Sprintf("c%d", number), dir: dir, disks: make(map[string]*faultdisk.Disk), missing: make(map[string]string)}
 	if s.cluster, err = localcluster.NewCluster(binary, dir, 3, "--insecure",
 		"--payload-memory", "0B", "--scrub-interval", "1s", "--scrub-rate", "32MiB",
 		"--snapshot-bytes", "1MiB", "--tail-bytes", fmt.Sprintf("%dMiB", tailBytes>>20)); err != nil {
 		return nil, err
 	}
 	s.cluster.Env = []string{"CHAOS_TAP=" + dir}
-	if err := canFreeze(s.label); err != nil {
+	if err := checkCgroupFreezer(s.label); err != nil {
 		s.missing[needsCgroup] = err.Error()
 	}
-	s.net = newLinks()
-	if outside == nil && number%2 == 1 {
-		if err := s.part(number); err != nil {
+	s.net = newProxyNetwork()
+	if namespaceErr == nil && number%2 == 1 {
+		if err := s.useNamespaces(number); err != nil {
 			return nil, err
 		}
 	}
@@ -74,67 +74,69 @@ func newStage(binary, dir string, number int, outside error) (s *stage, err erro
 		if s.missing[needsDisk] != "" {
 			continue
 		}
-		if err := s.mount(m, outside); err != nil {
+		if err := s.mountFaultDisk(m, namespaceErr); err != nil {
 			s.missing[needsDisk] = err.Error()
 		}
 	}
 	return s, nil
 }
 
-// part makes a network of namespaces, where the kernel has what that takes.
-func (s *stage) part(number int) error {
-	spaces, err := netspace.NewBridge(number, s.cluster.Masters())
+// useNamespaces makes a network of namespaces, where the kernel has what that takes.
+func (tb *testbed) useNamespaces(number int) error {
+	spaces, err := netspace.NewBridge(number, tb.cluster.Masters())
 	if err != nil {
-		fmt.Printf("chaos: %s has masters behind proxies, not in network namespaces: %v\n", s.label, err)
+		fmt.Printf("chaos: %s has masters behind proxies, not in network namespaces: %v\n", tb.label, err)
 		return nil
 	}
-	s.net = spaces
+	tb.net = spaces
 	if err := spaces.Slow(time.Millisecond, 0); err != nil {
-		s.missing[needsDelay] = err.Error()
+		tb.missing[needsDelay] = err.Error()
 		return nil
 	}
 	return spaces.Heal()
 }
 
-// mount gives a master a disk that can fail.
-func (s *stage) mount(m *localcluster.Master, outside error) error {
-	if outside != nil {
-		return outside
+// mountFaultDisk gives a master a disk that can fail.
+func (tb *testbed) mountFaultDisk(m *localcluster.Master, namespaceErr error) error {
+	if namespaceErr != nil {
+		return namespaceErr
 	}
-	if err := os.Mkdir(s.backing(m), 0o700); err != nil {
+	if err := os.Mkdir(tb.backingDir(m), 0o700); err != nil {
 		return err
 	}
-	d, err := faultdisk.Mount(s.backing(m), filepath.Join(s.dir, m.Name))
+	d, err := faultdisk.Mount(tb.backingDir(m), filepath.Join(tb.dir, m.Name))
 	if err == nil {
-		s.disks[m.Name] = d
+		tb.disks[m.Name] = d
 	}
 	return err
 }
 
-// backing is where the files of a master's disk are, for access that must not go through that disk.
-func (s *stage) backing(m *localcluster.Master) string { return filepath.Join(s.dir, m.Name+".disk") }
+// backingDir is where the files of a master's disk are, for access that must not go through that disk.
+func (tb *testbed) backingDir(m *localcluster.Master) string {
+	return filepath.Join(tb.dir, m.Name+".disk")
+}
 
-// data is the directory of a master that does not run, seen from behind its disk.
-func (s *stage) data(m *localcluster.Master) string {
-	if s.disks[m.Name] != nil {
-		return s.backing(m)
+// dataDir is the directory of a master that does not run, seen from behind its disk.
+func (tb *testbed) dataDir(m *localcluster.Master) string {
+	if tb.disks[m.Name] != nil {
+		return tb.backingDir(m)
 	}
-	return filepath.Join(s.dir, m.Name)
+	return filepath.Join(tb.dir, m.Name)
 }
 
 // wipe removes the data of a master that does not run, as if its disk were a new one.
-func (s *stage) wipe(m *localcluster.Master) error {
-	if d := s.disks[m.Name]; d != nil {
+func (tb *testbed) wipe(m *localcluster.Master) error {
+	if d := tb.disks[m.Name]; d != nil {
 		if _, err := d.PowerCut(false); err != nil {
 			return err
 		}
 	}
-	entries, err := os.ReadDir(s.data(m))
+	entries, err := os.ReadDir(tb.dataDir(m))
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		if err := os.RemoveAll(filepath.Join(s.data(m), e.Name())); err != nil {
+		if err := os.RemoveAll(filepath.Join(tb.dataDir(m), e.Name())); err != nil {
 			return err
 		}
 	}
@@ -143,21 +145,21 @@ func (s *stage) wipe(m *localcluster.Master) error {
 }
 
 // start starts masters and workers.
-func (s *stage) start(ctx context.Context) error {
-	if err := s.cluster.Start(); err != nil {
+func (tb *testbed) start(ctx context.Context) error {
+	if err := tb.cluster.Start(); err != nil {
 		return err
 	}
-	forming, cancel := context.WithTimeoutCause(ctx, time.Minute, errors.New("not within a minute"))
+	electionCtx, cancel := context.WithTimeoutCause(ctx, time.Minute, errors.New("not within a minute"))
 	defer cancel()
-	if _, err := s.cluster.Leader(forming); err != nil {
+	if _, err := tb.cluster.Leader(electionCtx); err != nil {
 		return err
 	}
 	for i := range 4 {
-		w, err := s.worker(fmt.Sprintf("w%d", i+1))
+		w, err := tb.startWorker(fmt.Sprintf("w%d", i+1))
 		if err != nil {
 			return err
 		}
-		s.workers = append(s.workers, w)
+		tb.workers = append(tb.workers, w)
 	}
 	return nil
 }
@@ -165,83 +167,83 @@ func (s *stage) start(ctx context.Context) error {
 // sideWorkers are the workers that are cut off together with a master.
 var sideWorkers = []string{"w3", "w4"}
 
-func (s *stage) worker(id string) (*localcluster.Worker, error) {
-	party := here
+func (tb *testbed) startWorker(id string) (*localcluster.Worker, error) {
+	party := mainParty
 	if slices.Contains(sideWorkers, id) {
-		party = side
+		party = sideParty
 	}
-	return s.cluster.WorkerIn(s.net.Home(party), id, s.cluster.Addrs(), "--queue", queue, "--slots", "3")
+	return tb.cluster.WorkerIn(tb.net.Home(party), id, tb.cluster.Addrs(), "--queue", queueName, "--slots", "3")
 }
 
-// script is what every task runs: it records by itself when it began and ended. Some
+// taskScriptFormat is what every task runs: it records by itself when it began and ended. Some
 // fail at first.
-const script = `echo "start $TASKRAFT_WORKER $TASKRAFT_TASK $TASKRAFT_FENCE $(date +%%s%%N)" >>%[1]s
+const taskScriptFormat = `echo "start $TASKRAFT_WORKER $TASKRAFT_TASK $TASKRAFT_FENCE $(date +%%s%%N)" >>%[1]s
 sleep %[2]s
 echo "end $TASKRAFT_WORKER $TASKRAFT_TASK $TASKRAFT_FENCE $(date +%%s%%N)" >>%[1]s
 [ "$TASKRAFT_ATTEMPT" -gt %[3]d ] || exit 1
 echo "$TASKRAFT_TASK"`
 
-func (s *stage) script(sleep string, failures int) string {
-	return fmt.Sprintf(script, filepath.Join(s.dir, "runs.raw"), sleep, failures)
+func (tb *testbed) taskScript(sleep string, failures int) string {
+	return fmt.Sprintf(taskScriptFormat, filepath.Join(tb.dir, "runs.raw"), sleep, failures)
 }
 
 // heal undoes all faults and waits until every master has caught up.
-func (s *stage) heal(ctx context.Context) error {
-	if err := s.net.Heal(); err != nil {
+func (tb *testbed) heal(ctx context.Context) error {
+	if err := tb.net.Heal(); err != nil {
 		return err
 	}
-	for _, d := range s.disks {
+	for _, d := range tb.disks {
 		d.Set(faultdisk.Faults{})
 	}
-	if err := s.cluster.Start(); err != nil {
+	if err := tb.cluster.Start(); err != nil {
 		return err
 	}
-	for i, w := range s.workers {
+	for i, w := range tb.workers {
 		if w.Running() {
 			continue
 		}
-		again, err := s.worker(w.ID)
+		restarted, err := tb.startWorker(w.ID)
 		if err != nil {
 			return err
 		}
-		s.workers[i] = again
+		tb.workers[i] = restarted
 	}
-	for _, m := range s.cluster.Masters() {
-		if err := s.cluster.AwaitCatchUp(ctx, m); err != nil {
+	for _, m := range tb.cluster.Masters() {
+		if err := tb.cluster.AwaitCatchUp(ctx, m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// compare ends the workers and holds the tables to each other (C1).
-func (s *stage) compare(ctx context.Context) error {
-	if err := s.cluster.StopWorkers(); err != nil {
+// compareStates ends the workers and holds the tables to each other (C1).
+func (tb *testbed) compareStates(ctx context.Context) error {
+	if err := tb.cluster.StopWorkers(); err != nil {
 		return err
 	}
-	index, digest, err := s.cluster.Digest(ctx)
+	index, digest, err := tb.cluster.Digest(ctx)
 	if err != nil {
 		return invariant.Violation("C1", "the masters' tables: %w", err)
 	}
-	fmt.Printf("chaos: %s: all three tables have digest %.16s at index %d\n", s.label, digest, index)
+	fmt.Printf("chaos: %s: all three tables have digest %.16s at index %d\n", tb.label, digest, index)
 	return nil
 }
 
-func (s *stage) close() error {
-	for _, d := range s.disks {
+func (tb *testbed) close() error {
+	for _, d := range tb.disks {
 		d.Set(faultdisk.Faults{}) // a process that waits for a disk cannot be killed
 	}
-	errs := []error{s.cluster.Close()}
-	for _, d := range s.disks {
+	errs := []error{tb.cluster.Close()}
+	for _, d := range tb.disks {
 		errs = append(errs, d.Close())
 	}
-	return errors.Join(append(errs, s.net.Close())...)
+	return errors.Join(append(errs, tb.net.Close())...)
 }
 
 // saveRuns turns what the scripts wrote into executions. One without an end was
 // cut off.
-func (s *stage) saveRuns() error {
-	f, err := os.Open(filepath.Join(s.dir, "runs.raw"))
+func (tb *testbed) saveRuns() error {
+	f, err := os.Open(filepath.Join(tb.dir, "runs.raw"))
 	if err != nil {
 		return fmt.Errorf("read executions: %w", err)
 	}
@@ -254,18 +256,18 @@ func (s *stage) saveRuns() error {
 		if _, err := fmt.Sscan(strings.TrimSpace(lines.Text()), &verb, &r.Worker, &r.Task, &r.Fence, &r.Start); err != nil {
 			return fmt.Errorf("read executions: %q: %w", lines.Text(), err)
 		}
-		if i, began := byFence[r.Fence]; began && verb == "end" {
+		if i, started := byFence[r.Fence]; started && verb == "end" {
 			runs[i].End = r.Start
 			continue
 		}
 		byFence[r.Fence] = len(runs)
 		runs = append(runs, r)
 	}
-	return save(filepath.Join(s.dir, "runs.jsonl"), runs)
+	return writeJSONLines(filepath.Join(tb.dir, "runs.jsonl"), runs)
 }
 
-// save writes values, one a line.
-func save[T any](path string, values []T) (err error) {
+// writeJSONLines writes values, one a line.
+func writeJSONLines[T any](path string, values []T) (err error) {
 	f, err := os.Create(path)
 	if err != nil {
 		return fmt.Errorf("record: %w", err)

@@ -21,17 +21,17 @@ func compare(w io.Writer, results []result) error {
 	fmt.Fprintf(w, "%-28s %11s %11s %7s\n", "per task, on three masters", "release", "current", "ratio")
 	for _, r := range results {
 		for _, name := range []string{allocations, bytesAllocated, bytesWritten, instructions, cpuTime} {
-			title, was, is := r.scenario+": "+name, r.released[name], r.current[name]
-			if was <= 0 || is <= 0 {
+			title, released, current := r.scenario+": "+name, r.released[name], r.current[name]
+			if released <= 0 || current <= 0 {
 				fmt.Fprintf(w, "%-28s %11s\n", title, "not counted")
 				if name != instructions && name != cpuTime {
 					errs = append(errs, fmt.Errorf("%s: not counted", title))
 				}
 				continue
 			}
-			fmt.Fprintf(w, "%-28s %11.2f %11.2f %7.3f\n", title, was, is, is/was)
-			if is/was >= failingRatio && name != cpuTime { // it varies with the machine's load
-				errs = append(errs, fmt.Errorf("%s: %.1f %% more than the release", title, 100*(is/was-1)))
+			fmt.Fprintf(w, "%-28s %11.2f %11.2f %7.3f\n", title, released, current, current/released)
+			if current/released >= failingRatio && name != cpuTime { // it varies with the machine's load
+				errs = append(errs, fmt.Errorf("%s: %.1f %% more than the release", title, 100*(current/released-1)))
 			}
 		}
 	}

@@ -26,9 +26,9 @@ const (
 // counts are sums over the masters.
 type counts map[string]float64
 
-// sources maps lines of /metrics and /proc/PID/io to counts. wchar covers files and sockets. write_bytes
+// countByMetric maps lines of /metrics and /proc/PID/io to counts. wchar covers files and sockets. write_bytes
 // would count whole folios of the page cache, as often as the kernel happens to flush them.
-var sources = map[string]string{
+var countByMetric = map[string]string{
 	"go_memstats_mallocs_total":     allocations,
 	"go_memstats_alloc_bytes_total": bytesAllocated,
 	"wchar":                         bytesWritten,
@@ -49,12 +49,12 @@ func readCounts(ctx context.Context, c *localcluster.Cluster) (counts, error) {
 		if err != nil {
 			return nil, err
 		}
-		accounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", m.Process().PID()))
+		procIO, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", m.Process().PID()))
 		if err != nil {
 			return nil, err
 		}
-		for line := range strings.Lines(string(metrics) + string(accounts)) {
-			name, wanted := sources[line[:max(strings.IndexAny(line, " {:"), 0)]]
+		for line := range strings.Lines(string(metrics) + string(procIO)) {
+			name, wanted := countByMetric[line[:max(strings.IndexAny(line, " {:"), 0)]]
 			if !wanted {
 				continue
 			}

@@ -19,14 +19,14 @@ import (
 const (
 	stepTasks    = 500
 	payloadBytes = 256
-	// settleTime is the pause before a run's last step. It exceeds finishedGrace in fsm, so that step packs
+	// settleTime is the pause before a run's last step. It exceeds finishedGracePeriod in fsm, so that step packs
 	// the finished tasks that are left. Otherwise the number of packed tasks would depend on the machine's speed.
 	settleTime = 6 * time.Second
 )
 
-// lockstep is a producer and a worker with one request in flight between them, so timing cannot change how
+// lockstepLoad is a producer and a worker with one request in flight between them, so timing cannot change how
 // tasks are grouped into log entries. Package worker would send completions as its handlers happen to return.
-type lockstep struct {
+type lockstepLoad struct {
 	client    *client.Client
 	stream    taskraftv1.WorkerService_WorkClient
 	shape     shape.Shape
@@ -34,17 +34,17 @@ type lockstep struct {
 	submitted uint64
 }
 
-// queueOf returns the queue of the i-th task of a step.
-func (l *lockstep) queueOf(i int) string { return "cost-" + strconv.Itoa(i%l.queues) }
+// queueName returns the queue of the i-th task of a step.
+func (l *lockstepLoad) queueName(i int) string { return "cost-" + strconv.Itoa(i%l.queues) }
 
 // attach opens the worker's stream, which closes with ctx.
-func (l *lockstep) attach(ctx context.Context, leader *grpc.ClientConn) (err error) {
+func (l *lockstepLoad) attach(ctx context.Context, leader *grpc.ClientConn) (err error) {
 	if l.stream, err = taskraftv1.NewWorkerServiceClient(leader).Work(ctx); err != nil {
 		return err
 	}
 	var queues []*taskraftv1.QueueWeight
 	for i := range l.queues {
-		queues = append(queues, &taskraftv1.QueueWeight{Queue: l.queueOf(i)})
+		queues = append(queues, &taskraftv1.QueueWeight{Queue: l.queueName(i)})
 	}
 	return l.stream.Send(&taskraftv1.WorkerMessage{Attach: &taskraftv1.Attach{
 		WorkerId: "w", BootId: "1", Slots: stepTasks, Queues: queues,
@@ -53,20 +53,20 @@ func (l *lockstep) attach(ctx context.Context, leader *grpc.ClientConn) (err err
 }
 
 // run takes count tasks through their lifecycle. After each step it pauses for rest times the step's duration.
-func (l *lockstep) run(ctx context.Context, count, rest int) error {
+func (l *lockstepLoad) run(ctx context.Context, count, pauseFactor int) error {
 	tasks := make([]client.Task, stepTasks)
 	var pause time.Duration
-	for left := count; left > 0; left -= stepTasks {
-		if left == stepTasks {
+	for remaining := count; remaining > 0; remaining -= stepTasks {
+		if remaining == stepTasks {
 			pause = settleTime
 		}
 		if err := sleep.For(ctx, pause); err != nil {
 			return err
 		}
-		began := time.Now()
+		startTime := time.Now()
 		for i := range tasks {
 			l.submitted++
-			tasks[i].Queue, tasks[i].Payload = l.queueOf(i), make([]byte, payloadBytes)
+			tasks[i].Queue, tasks[i].Payload = l.queueName(i), make([]byte, payloadBytes)
 			rand.Read(tasks[i].Payload) // so that bytes written depend little on compression
 			l.shape.Apply(&tasks[i], l.submitted)
 		}
@@ -76,13 +76,13 @@ func (l *lockstep) run(ctx context.Context, count, rest int) error {
 		if err := l.complete(); err != nil {
 			return fmt.Errorf("complete tasks: %w", err)
 		}
-		pause = time.Since(began) * time.Duration(rest)
+		pause = time.Since(startTime) * time.Duration(pauseFactor)
 	}
 	return nil
 }
 
 // complete receives a step's tasks, completes them in one message, and waits for the outcomes.
-func (l *lockstep) complete() error {
+func (l *lockstepLoad) complete() error {
 	var report taskraftv1.WorkerMessage
 	for len(report.Completions) < stepTasks {
 		m, err := l.stream.Recv()

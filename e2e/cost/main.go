@@ -35,7 +35,7 @@ func run(released, current string) error {
 		var trials sync.WaitGroup
 		for i, binary := range []string{released, current} {
 			trials.Go(func() {
-				if got[i], errs[i] = trial(ctx, binary, s); errs[i] != nil {
+				if got[i], errs[i] = runTrial(ctx, binary, s); errs[i] != nil {
 					errs[i] = fmt.Errorf("run %s tasks on %s: %w", s.name, binary, errs[i])
 				}
 			})

@@ -10,34 +10,34 @@ type scenario struct {
 	retain uint64 // finished tasks over all queues; 0: the default
 
 	warmupTasks, countedTasks int
-	// rest is the pause after each counted step, as a multiple of its duration. It lets the archive compress every block,
+	// pauseFactor is the pause after each counted step, as a multiple of its duration. It lets the archive compress every block,
 	// for which it has a twentieth of the elapsed time.
-	rest int
+	pauseFactor int
 
 	flags, env []string
-	mustSee    []string // counts that must grow, or the scenario would miss their cost
+	mustGrow   []string // counts that must grow, or the scenario would miss their cost
 }
 
-var scenarios = []scenario{exact(shape.Bare), exact(shape.Ordinary), steady}
+var scenarios = []scenario{deterministicScenario(shape.Bare), deterministicScenario(shape.Ordinary), steadyScenario}
 
-// exact leaves out what depends on timing: a collection empties pools, and idle threads spin. Its log stays too short for
+// deterministicScenario leaves out what depends on timing: a collection empties pools, and idle threads spin. Its log stays too short for
 // a snapshot.
-func exact(s shape.Shape) scenario {
+func deterministicScenario(s shape.Shape) scenario {
 	return scenario{
 		name: string(s), shape: s, queues: 1,
 		warmupTasks:  110_000, // a queue retains 100,000 finished tasks
-		countedTasks: 50_000, rest: 3,
-		env:     []string{"GOGC=off", "GOMEMLIMIT=off", "GOMAXPROCS=1"},
-		mustSee: []string{archived},
+		countedTasks: 50_000, pauseFactor: 3,
+		env:      []string{"GOGC=off", "GOMEMLIMIT=off", "GOMAXPROCS=1"},
+		mustGrow: []string{archived},
 	}
 }
 
-// steady is a cluster that has run for long, with a tenth of the default limits. Finished tasks go to disk and come back
+// steadyScenario is a cluster that has run for long, with a tenth of the default limits. Finished tasks go to disk and come back
 // for the archive, and masters take snapshots and collect garbage.
-var steady = scenario{
+var steadyScenario = scenario{
 	name: "steady", shape: shape.Ordinary, queues: 50, retain: 100_000,
-	warmupTasks: 150_000, countedTasks: 500_000, rest: 1,
-	flags:   []string{"--snapshot-bytes", "25MiB", "--payload-memory", "3MiB"},
-	env:     []string{"GOGC=100", "GOMEMLIMIT=off", "GOMAXPROCS=1"},
-	mustSee: []string{archived, snapshots, collections},
+	warmupTasks: 150_000, countedTasks: 500_000, pauseFactor: 1,
+	flags:    []string{"--snapshot-bytes", "25MiB", "--payload-memory", "3MiB"},
+	env:      []string{"GOGC=100", "GOMEMLIMIT=off", "GOMAXPROCS=1"},
+	mustGrow: []string{archived, snapshots, collections},
 }

@@ -16,8 +16,8 @@ import (
 
 const trialTimeout = 10 * time.Minute
 
-// trial returns the counts per task of three new masters.
-func trial(ctx context.Context, binary string, s scenario) (_ counts, err error) {
+// runTrial returns the counts per task of three new masters.
+func runTrial(ctx context.Context, binary string, s scenario) (_ counts, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
 	dir, _, err := localcluster.MakeRunDir(".data/cost")
@@ -40,7 +40,7 @@ func trial(ctx context.Context, binary string, s scenario) (_ counts, err error)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, c.Logs())
 	}
-	load := &lockstep{shape: s.shape, queues: s.queues}
+	load := &lockstepLoad{shape: s.shape, queues: s.queues}
 	if load.client, err = client.New(client.Config{Masters: []string{leader.GRPC}}); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func trial(ctx context.Context, binary string, s scenario) (_ counts, err error)
 	return countPerTask(ctx, c, load, s)
 }
 
-func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep, s scenario) (counts, error) {
+func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstepLoad, s scenario) (counts, error) {
 	before, err := readCounts(ctx, c)
 	if err != nil {
 		return nil, err
@@ -75,8 +75,8 @@ func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep, 
 		pids = append(pids, m.Process().PID())
 	}
 	stop := countInstructions(pids)
-	err = load.run(ctx, s.countedTasks, s.rest)
-	executed, uncounted := stop()
+	err = load.run(ctx, s.countedTasks, s.pauseFactor)
+	executed, countErr := stop()
 	if err != nil {
 		return nil, err
 	}
@@ -84,15 +84,15 @@ func countPerTask(ctx context.Context, c *localcluster.Cluster, load *lockstep, 
 	if err != nil {
 		return nil, err
 	}
-	if uncounted == nil {
+	if countErr == nil {
 		after[instructions] = float64(executed)
 	} else {
-		fmt.Fprintln(os.Stderr, "cost: instructions are not counted:", uncounted)
+		fmt.Fprintln(os.Stderr, "cost: instructions are not counted:", countErr)
 	}
 	for name := range after {
 		after[name] = (after[name] - before[name]) / float64(s.countedTasks)
 	}
-	for _, name := range s.mustSee {
+	for _, name := range s.mustGrow {
 		if after[name] <= 0 {
 			return nil, fmt.Errorf("the run has no %s, so their cost would be missed", name)
 		}

@@ -16,7 +16,7 @@ func TestVerdict(t *testing.T) {
 	if diff := cmp.Diff(want, v.String()); diff != "" {
 		t.Errorf("last line (-want +got):\n%s", diff)
 	}
-	if !v.good() {
+	if !v.passed() {
 		t.Error("a perfect run is not good")
 	}
 	for name, spoil := range map[string]func(*verdict){
@@ -29,13 +29,13 @@ func TestVerdict(t *testing.T) {
 	} {
 		bad := v
 		spoil(&bad)
-		if bad.good() {
+		if bad.passed() {
 			t.Errorf("a run with other %s is good", name)
 		}
 	}
 }
 
-func TestChoose(t *testing.T) {
+func TestChooseFiles(t *testing.T) {
 	tests := []struct {
 		names []string
 		n     int
@@ -46,21 +46,21 @@ func TestChoose(t *testing.T) {
 		{[]string{"a", "b"}, 2, []string{"a", "b"}},
 	}
 	for _, tt := range tests {
-		if diff := cmp.Diff(tt.want, choose(tt.names, tt.n)); diff != "" {
+		if diff := cmp.Diff(tt.want, chooseFiles(tt.names, tt.n)); diff != "" {
 			t.Errorf("choose %d of %v (-want +got):\n%s", tt.n, tt.names, diff)
 		}
 	}
 }
 
-// TestExpectation compares what is computed here with what the task's own script
+// TestExpectedOutputMatchesScript compares what is computed here with what the task's own script
 // prints, on a file whose name would not survive a shell.
-func TestExpectation(t *testing.T) {
+func TestExpectedOutputMatchesScript(t *testing.T) {
 	dir := t.TempDir()
 	name := "a file; echo 'oops' $(date) \"*\"\n.txt"
 	if err := os.WriteFile(filepath.Join(dir, name), []byte("some\ncontent"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want, err := expect(t.Context(), dir, name)
+	want, err := expectedOutput(t.Context(), dir, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestExpectation(t *testing.T) {
 	}
 }
 
-func TestMatches(t *testing.T) {
+func TestResultMatches(t *testing.T) {
 	tests := []struct {
 		result string
 		want   bool
@@ -87,19 +87,19 @@ func TestMatches(t *testing.T) {
 		{``, false},
 	}
 	for _, tt := range tests {
-		if got := matches([]byte(tt.result), "x\n"); got != tt.want {
+		if got := resultMatches([]byte(tt.result), "x\n"); got != tt.want {
 			t.Errorf("matches(%q) is %v", tt.result, got)
 		}
 	}
 }
 
-// TestFiles finds this repository's own files, with and without git.
-func TestFiles(t *testing.T) {
-	names, err := files(t.Context(), "../..")
+// TestListFiles finds this repository's own files, with and without git.
+func TestListFiles(t *testing.T) {
+	names, err := listFiles(t.Context(), "../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	walked, err := walk("../..")
+	walked, err := walkFiles("../..")
 	if err != nil {
 		t.Fatal(err)
 	}

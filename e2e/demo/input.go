@@ -19,15 +19,15 @@ import (
 // is an argument of its own, never part of the program's text.
 const script = `sha256sum < "$1"; gzip -nc "$1" | sha256sum`
 
-// files returns the repository's own files, relative to tree, sorted: what git
+// listFiles returns the repository's own files, relative to tree, sorted: what git
 // tracks, or all that is there when this is not a git checkout.
-func files(ctx context.Context, tree string) ([]string, error) {
+func listFiles(ctx context.Context, tree string) ([]string, error) {
 	var names []string
 	cmd := exec.CommandContext(ctx, "git", "ls-files", "-z")
 	cmd.Dir = tree
 	if out, err := cmd.Output(); err == nil && len(out) > 0 {
 		names = strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })
-	} else if names, err = walk(tree); err != nil {
+	} else if names, err = walkFiles(tree); err != nil {
 		return nil, fmt.Errorf("list the repository's files: %w", err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
@@ -41,7 +41,7 @@ func files(ctx context.Context, tree string) ([]string, error) {
 	return names, nil
 }
 
-func walk(tree string) (names []string, err error) {
+func walkFiles(tree string) (names []string, err error) {
 	err = fs.WalkDir(os.DirFS(tree), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -57,9 +57,9 @@ func walk(tree string) (names []string, err error) {
 	return names, err
 }
 
-// choose returns n names for n tasks: as many rounds over all files as that
+// chooseFiles returns n names for n tasks: as many rounds over all files as that
 // takes, or an even selection when there are more files than tasks.
-func choose(names []string, n int) []string {
+func chooseFiles(names []string, n int) []string {
 	chosen := make([]string, n)
 	for i := range chosen {
 		if len(names) > n {
@@ -71,16 +71,16 @@ func choose(names []string, n int) []string {
 	return chosen
 }
 
-// payload is the command task that runs the script on one file.
-func payload(dir, name string) ([]byte, error) {
+// commandPayload is the command task that runs the script on one file.
+func commandPayload(dir, name string) ([]byte, error) {
 	return json.Marshal(struct {
 		Argv []string `json:"argv"`
 		Dir  string   `json:"dir"`
 	}{[]string{"sh", "-c", script, "sh", name}, dir})
 }
 
-// expect computes here what the task on a file must print.
-func expect(ctx context.Context, dir, name string) (string, error) {
+// expectedOutput computes here what the task on a file must print.
+func expectedOutput(ctx context.Context, dir, name string) (string, error) {
 	plain, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
 		return "", fmt.Errorf("compute the expected result: %w", err)
@@ -94,8 +94,8 @@ func expect(ctx context.Context, dir, name string) (string, error) {
 	return fmt.Sprintf("%x  -\n%x  -\n", sha256.Sum256(plain), sha256.Sum256(zipped)), nil
 }
 
-// matches reports whether a command task's result is success with this output.
-func matches(result []byte, want string) bool {
+// resultMatches reports whether a command task's result is success with this output.
+func resultMatches(result []byte, want string) bool {
 	var r struct {
 		ExitCode int    `json:"exit_code"`
 		Stdout   string `json:"stdout"`

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// limit is how long the whole demo may take before it counts as failed.
-const limit = 2 * time.Minute
+// demoTimeout is how long the whole demo may take before it counts as failed.
+const demoTimeout = 2 * time.Minute
 
 var errInterrupted = errors.New("interrupted")
 
@@ -32,7 +32,7 @@ func main() {
 		<-signals
 		cancel(errInterrupted)
 	}()
-	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done after %v", limit))
+	ctx, stop := context.WithTimeoutCause(ctx, demoTimeout, fmt.Errorf("not done after %v", demoTimeout))
 	verdict, err := run(ctx, *binary, *data, *tree)
 	stop()
 	switch {
@@ -54,33 +54,33 @@ func run(ctx context.Context, binary, data, tree string) (v verdict, err error) 
 		return v, err
 	}
 	screen := newScreen(os.Stdout)
-	screen.say("data in %s on %s", relative(dir), storage)
+	screen.printf("data in %s on %s", relativePath(dir), storage)
 	cluster, err := localcluster.NewCluster(binary, dir, 3)
 	if err != nil {
 		return v, err
 	}
-	s := &show{cluster: cluster, tree: tree, screen: screen, tally: localcluster.NewTally()}
-	err = s.play(ctx)
+	s := &demoRun{cluster: cluster, tree: tree, screen: screen, tally: localcluster.NewTally()}
+	err = s.run(ctx)
 	if err == nil {
-		screen.say("all %d tasks are completed; comparing each result with the one computed here", tasks)
-		v, err = s.judge(ctx)
+		screen.printf("all %d tasks are completed; comparing each result with the one computed here", taskCount)
+		v, err = s.verify(ctx)
 	}
-	if err == nil && !v.good() {
+	if err == nil && !v.passed() {
 		err = invariant.Violation("S1, S4, S5", "this is not what was promised")
 	}
 	err = errors.Join(err, s.close())
 	if err != nil && !errors.Is(err, errInterrupted) {
 		fmt.Fprint(os.Stderr, cluster.Logs())
-		screen.say("data, logs and journals are kept in %s", relative(dir))
+		screen.printf("data, logs and journals are kept in %s", relativePath(dir))
 		return v, err
 	}
 	err = errors.Join(err, os.RemoveAll(dir))
-	screen.say("every process is stopped, the data is removed")
+	screen.printf("every process is stopped, the data is removed")
 	return v, err
 }
 
-// relative shortens a path for people.
-func relative(path string) string {
+// relativePath shortens a path for people.
+func relativePath(path string) string {
 	wd, err := os.Getwd()
 	if err != nil {
 		return path

@@ -18,7 +18,7 @@ import (
 
 const repository = "../.."
 
-var goodDemo = regexp.MustCompile(`(?m)^demo: submitted=300 completed=300 wrong=0 lost=0 duplicate_completions=0 leader_kills=1 gap_ms=\d+$`)
+var passingVerdict = regexp.MustCompile(`(?m)^demo: submitted=300 completed=300 wrong=0 lost=0 duplicate_completions=0 leader_kills=1 gap_ms=\d+$`)
 
 // TestDemo runs what `make demo` runs and looks at its last line and its status.
 func TestDemo(t *testing.T) {
@@ -32,16 +32,16 @@ func TestDemo(t *testing.T) {
 		t.Fatalf("demo: %v\n%s\n%s", err, out, &stderr)
 	}
 	lines := strings.Split(strings.TrimRight(string(out), "\n"), "\n")
-	if last := lines[len(lines)-1]; !goodDemo.MatchString(last) {
+	if last := lines[len(lines)-1]; !passingVerdict.MatchString(last) {
 		t.Errorf("the last line is %q\n%s", last, out)
 	}
 	readme, err := os.ReadFile(filepath.Join(repository, "README.md"))
 	must(t, err)
-	if !goodDemo.Match(readme) {
+	if !passingVerdict.Match(readme) {
 		t.Error("README.md has no recording of the demo with this last line")
 	}
 	t.Log(lines[len(lines)-1])
-	empty(t, data)
+	assertEmptyDir(t, data)
 }
 
 // TestDemoInterrupted presses Ctrl-C in the middle of the demo: status 130, no
@@ -65,7 +65,7 @@ func TestDemoInterrupted(t *testing.T) {
 			t.Errorf("process %s still runs: %q", pid[1], line)
 		}
 	}
-	empty(t, data)
+	assertEmptyDir(t, data)
 }
 
 // buildDemo builds the demo, and taskraft unless E2E_BINARY names it. data is a directory on the checkout's disk.
@@ -100,11 +100,11 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func empty(t *testing.T, dir string) {
+func assertEmptyDir(t *testing.T, dir string) {
 	t.Helper()
-	left, err := os.ReadDir(dir)
+	entries, err := os.ReadDir(dir)
 	must(t, err)
-	for _, entry := range left {
+	for _, entry := range entries {
 		t.Errorf("%s was left behind in %s", entry.Name(), dir)
 	}
 }

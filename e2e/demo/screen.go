@@ -9,33 +9,33 @@ import (
 	"time"
 )
 
-// lineEvery is how often progress is a line where there is no terminal.
-const lineEvery = 200 * time.Millisecond
+// progressInterval is how often progress is a line where there is no terminal.
+const progressInterval = 200 * time.Millisecond
 
 // screen prints what happens with the time since the start. On a terminal a
 // progress bar stays below the last line; elsewhere progress is a line now and then.
 type screen struct {
-	out      io.Writer
-	terminal bool
-	began    time.Time
+	out       io.Writer
+	terminal  bool
+	startTime time.Time
 
-	mu      sync.Mutex
-	bar     string
-	printed time.Time // of the last progress line off a terminal
+	mu           sync.Mutex
+	bar          string
+	lastProgress time.Time // of the last progress line off a terminal
 }
 
 func newScreen(out *os.File) *screen {
 	info, err := out.Stat()
 	terminal := err == nil && info.Mode()&os.ModeCharDevice != 0 && os.Getenv("TERM") != "dumb"
-	return &screen{out: out, terminal: terminal, began: time.Now()}
+	return &screen{out: out, terminal: terminal, startTime: time.Now()}
 }
 
-// say prints one line.
-func (s *screen) say(format string, args ...any) {
+// printf prints one line.
+func (s *screen) printf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.wipe()
-	s.line(fmt.Sprintf(format, args...))
+	s.eraseBar()
+	s.printLine(fmt.Sprintf(format, args...))
 	fmt.Fprint(s.out, s.bar)
 }
 
@@ -46,14 +46,14 @@ func (s *screen) progress(done, total int) {
 	if s.terminal {
 		const width = 40
 		full := width * done / total
-		s.wipe()
+		s.eraseBar()
 		s.bar = fmt.Sprintf("         [%s%s] %d/%d", strings.Repeat("#", full), strings.Repeat(".", width-full), done, total)
 		fmt.Fprint(s.out, s.bar)
 		return
 	}
-	if time.Since(s.printed) >= lineEvery {
-		s.printed = time.Now()
-		s.line(fmt.Sprintf("%d of %d completed", done, total))
+	if time.Since(s.lastProgress) >= progressInterval {
+		s.lastProgress = time.Now()
+		s.printLine(fmt.Sprintf("%d of %d completed", done, total))
 	}
 }
 
@@ -61,15 +61,15 @@ func (s *screen) progress(done, total int) {
 func (s *screen) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.wipe()
+	s.eraseBar()
 	s.bar = ""
 }
 
-func (s *screen) line(text string) {
-	fmt.Fprintf(s.out, "%6.2f s  %s\n", time.Since(s.began).Seconds(), text)
+func (s *screen) printLine(text string) {
+	fmt.Fprintf(s.out, "%6.2f s  %s\n", time.Since(s.startTime).Seconds(), text)
 }
 
-func (s *screen) wipe() {
+func (s *screen) eraseBar() {
 	if s.bar != "" {
 		fmt.Fprint(s.out, "\r\x1b[K")
 	}

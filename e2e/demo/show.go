@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	tasks      = 300
-	killFrom   = 100 // completions: the leader is killed from here …
-	killBefore = 200 // … and no 200th task is submitted before that
-	submitters = 4
-	watchEvery = 10 * time.Millisecond
+	taskCount            = 300
+	killAfterCompletions = 100 // completions: the leader is killed from here …
+	killBeforeSubmit     = 200 // … and no 200th task is submitted before that
+	submitters           = 4
+	pollInterval         = 10 * time.Millisecond
 )
 
-// show is one run of the demo.
-type show struct {
+// demoRun is one run of the demo.
+type demoRun struct {
 	cluster *localcluster.Cluster
 	tree    string
 	screen  *screen
@@ -34,96 +34,96 @@ type show struct {
 	killed   chan struct{}     // closed when the leader has been killed
 
 	mu    sync.Mutex // guards the two below
-	acked []ack
+	acked []ackedTask
 	kills int
 }
 
-// ack is a task whose submit was acknowledged.
-type ack struct {
+// ackedTask is a task whose submit was acknowledged.
+type ackedTask struct {
 	id   uint64
 	file string
 }
 
-// play runs the demo until every task is completed and the killed master is back,
+// run runs the demo until every task is completed and the killed master is back,
 // then checks nothing: that is the verdict's part.
-func (s *show) play(ctx context.Context) error {
-	if err := s.prepare(ctx); err != nil {
+func (d *demoRun) run(ctx context.Context) error {
+	if err := d.prepare(ctx); err != nil {
 		return err
 	}
-	if err := s.open(ctx); err != nil {
+	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var acts sync.WaitGroup
-	act := func(f func(context.Context) error) {
-		acts.Go(func() {
+	var running sync.WaitGroup
+	spawn := func(f func(context.Context) error) {
+		running.Go(func() {
 			if err := f(ctx); err != nil {
 				cancel(err)
 			}
 		})
 	}
-	s.killed = make(chan struct{})
-	act(s.submitAll)
-	act(s.killLeader)
-	act(func(ctx context.Context) error { return s.watch(ctx, tasks) })
-	acts.Wait()
-	s.screen.finish()
+	d.killed = make(chan struct{})
+	spawn(d.submitAll)
+	spawn(d.killLeader)
+	spawn(func(ctx context.Context) error { return d.waitForCompletions(ctx, taskCount) })
+	running.Wait()
+	d.screen.finish()
 	return context.Cause(ctx)
 }
 
 // prepare chooses the files and computes what each task must print.
-func (s *show) prepare(ctx context.Context) error {
-	tree, err := filepath.Abs(s.tree)
+func (d *demoRun) prepare(ctx context.Context) error {
+	tree, err := filepath.Abs(d.tree)
 	if err != nil {
 		return err
 	}
-	s.tree = tree
-	names, err := files(ctx, tree)
+	d.tree = tree
+	names, err := listFiles(ctx, tree)
 	if err != nil {
 		return err
 	}
-	s.files = choose(names, tasks)
-	s.expected = make(map[string]string)
-	for _, name := range s.files {
-		if _, ok := s.expected[name]; ok {
+	d.files = chooseFiles(names, taskCount)
+	d.expected = make(map[string]string)
+	for _, name := range d.files {
+		if _, ok := d.expected[name]; ok {
 			continue
 		}
-		if s.expected[name], err = expect(ctx, tree, name); err != nil {
+		if d.expected[name], err = expectedOutput(ctx, tree, name); err != nil {
 			return err
 		}
 	}
-	s.screen.say("%d tasks over %d of the repository's files: sha256sum of the file and of gzip -n of it", tasks, len(s.expected))
+	d.screen.printf("%d tasks over %d of the repository's files: sha256sum of the file and of gzip -n of it", taskCount, len(d.expected))
 	return nil
 }
 
-// open starts the masters and the workers.
-func (s *show) open(ctx context.Context) error {
-	if err := s.cluster.Start(); err != nil {
+// startCluster starts the masters and the workers.
+func (d *demoRun) startCluster(ctx context.Context) error {
+	if err := d.cluster.Start(); err != nil {
 		return err
 	}
-	for _, m := range s.cluster.Masters() {
-		s.screen.say("master %s on %s and http://%s, pid %d", m.Name, m.GRPC, m.HTTP, m.Process().PID())
+	for _, m := range d.cluster.Masters() {
+		d.screen.printf("master %s on %s and http://%s, pid %d", m.Name, m.GRPC, m.HTTP, m.Process().PID())
 	}
-	leader, err := s.cluster.Leader(ctx)
+	leader, err := d.cluster.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	s.screen.say("%s leads", leader.Name)
+	d.screen.printf("%s leads", leader.Name)
 	for _, id := range []string{"w1", "w2", "w3"} {
-		w, err := s.cluster.Worker(id, s.cluster.Addrs(), "--slots", "4")
+		w, err := d.cluster.Worker(id, d.cluster.Addrs(), "--slots", "4")
 		if err != nil {
 			return err
 		}
-		s.screen.say("worker %s, pid %d", id, w.PID())
+		d.screen.printf("worker %s, pid %d", id, w.PID())
 	}
 	return nil
 }
 
 // submitAll submits every task through the SDK, with several calls under way at
 // any time, also while there is no leader.
-func (s *show) submitAll(ctx context.Context) error {
-	c, err := client.New(client.Config{Masters: s.cluster.Addrs()})
+func (d *demoRun) submitAll(ctx context.Context) error {
+	c, err := client.New(client.Config{Masters: d.cluster.Addrs()})
 	if err != nil {
 		return err
 	}
@@ -133,8 +133,8 @@ func (s *show) submitAll(ctx context.Context) error {
 	errs := make([]error, submitters)
 	for caller := range submitters {
 		callers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < tasks && errs[caller] == nil; i = int(next.Add(1)) - 1 {
-				errs[caller] = s.submit(ctx, c, i)
+			for i := int(next.Add(1)) - 1; i < taskCount && errs[caller] == nil; i = int(next.Add(1)) - 1 {
+				errs[caller] = d.submit(ctx, c, i)
 			}
 		})
 	}
@@ -142,15 +142,15 @@ func (s *show) submitAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (s *show) submit(ctx context.Context, c *client.Client, i int) error {
-	if i >= killBefore-1 {
+func (d *demoRun) submit(ctx context.Context, c *client.Client, i int) error {
+	if i >= killBeforeSubmit-1 {
 		select {
-		case <-s.killed:
+		case <-d.killed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
-	body, err := payload(s.tree, s.files[i])
+	body, err := commandPayload(d.tree, d.files[i])
 	if err != nil {
 		return err
 	}
@@ -158,94 +158,94 @@ func (s *show) submit(ctx context.Context, c *client.Client, i int) error {
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	s.acked = append(s.acked, ack{receipt.ID, s.files[i]})
-	s.mu.Unlock()
+	d.mu.Lock()
+	d.acked = append(d.acked, ackedTask{receipt.ID, d.files[i]})
+	d.mu.Unlock()
 	return nil
 }
 
 // killLeader kills the leader once enough tasks are completed, waits for the next
 // one, starts the killed master again and waits until it has caught up.
-func (s *show) killLeader(ctx context.Context) error {
-	if err := s.watch(ctx, killFrom); err != nil {
+func (d *demoRun) killLeader(ctx context.Context) error {
+	if err := d.waitForCompletions(ctx, killAfterCompletions); err != nil {
 		return err
 	}
-	leader, err := s.cluster.Leader(ctx)
+	leader, err := d.cluster.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	s.screen.say("kill -9 %d: that was %s, the leader, with %d of %d tasks completed", leader.Process().PID(), leader.Name, s.completed(), tasks)
+	d.screen.printf("kill -9 %d: that was %s, the leader, with %d of %d tasks completed", leader.Process().PID(), leader.Name, d.completed(), taskCount)
 	if err := leader.Kill(); err != nil {
 		return err
 	}
-	at := time.Now()
-	s.mu.Lock()
-	s.kills++
-	s.mu.Unlock()
-	close(s.killed)
-	heir, err := s.cluster.Leader(ctx)
+	killedAt := time.Now()
+	d.mu.Lock()
+	d.kills++
+	d.mu.Unlock()
+	close(d.killed)
+	newLeader, err := d.cluster.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	s.screen.say("%s leads, %d ms after the kill", heir.Name, time.Since(at).Milliseconds())
+	d.screen.printf("%s leads, %d ms after the kill", newLeader.Name, time.Since(killedAt).Milliseconds())
 	if err := leader.Start(); err != nil {
 		return err
 	}
-	s.screen.say("%s is started again, pid %d", leader.Name, leader.Process().PID())
-	if err := s.cluster.AwaitCatchUp(ctx, leader); err != nil {
+	d.screen.printf("%s is started again, pid %d", leader.Name, leader.Process().PID())
+	if err := d.cluster.AwaitCatchUp(ctx, leader); err != nil {
 		return err
 	}
-	s.screen.say("%s has caught up and follows %s", leader.Name, heir.Name)
+	d.screen.printf("%s has caught up and follows %s", leader.Name, newLeader.Name)
 	return nil
 }
 
-// watch reads the workers' journals until they hold n completed tasks.
-func (s *show) watch(ctx context.Context, n int) error {
-	var broken error
-	err := localcluster.Poll(ctx, watchEvery, fmt.Sprintf("%d tasks are completed", n), func() bool {
-		broken = s.read()
-		return broken != nil || s.completed() >= n
+// waitForCompletions reads the workers' journals until they hold n completed tasks.
+func (d *demoRun) waitForCompletions(ctx context.Context, n int) error {
+	var readErr error
+	err := localcluster.Poll(ctx, pollInterval, fmt.Sprintf("%d tasks are completed", n), func() bool {
+		readErr = d.readJournals()
+		return readErr != nil || d.completed() >= n
 	})
-	return errors.Join(err, broken)
+	return errors.Join(err, readErr)
 }
 
-func (s *show) read() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	lines, err := s.cluster.Settled()
+func (d *demoRun) readJournals() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	lines, err := d.cluster.Settled()
 	if err != nil {
 		return err
 	}
-	s.tally.Add(lines...)
-	s.screen.progress(s.tally.Completed(), tasks)
+	d.tally.Add(lines...)
+	d.screen.progress(d.tally.Completed(), taskCount)
 	return nil
 }
 
-func (s *show) completed() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.tally.Completed()
+func (d *demoRun) completed() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.tally.Completed()
 }
 
 // close ends every process: workers as an operator would, masters at once, since
 // their data is thrown away.
-func (s *show) close() error {
-	return errors.Join(s.cluster.StopWorkers(), s.cluster.Close())
+func (d *demoRun) close() error {
+	return errors.Join(d.cluster.StopWorkers(), d.cluster.Close())
 }
 
-// judge compares the record of every acknowledged task with what was expected.
-func (s *show) judge(ctx context.Context) (verdict, error) {
-	v := verdict{submitted: len(s.acked), completed: s.tally.Completed(), leaderKills: s.kills}
-	v.duplicates = len(s.tally.Duplicates())
-	v.gap = s.tally.Gap(time.Time{}, time.Time{})
-	c, err := client.New(client.Config{Masters: s.cluster.Addrs()})
+// verify compares the record of every acknowledged task with what was expected.
+func (d *demoRun) verify(ctx context.Context) (verdict, error) {
+	v := verdict{submitted: len(d.acked), completed: d.tally.Completed(), leaderKills: d.kills}
+	v.duplicates = len(d.tally.Duplicates())
+	v.gap = d.tally.Gap(time.Time{}, time.Time{})
+	c, err := client.New(client.Config{Masters: d.cluster.Addrs()})
 	if err != nil {
 		return v, err
 	}
 	defer c.Close()
 	seen := make(map[uint64]bool)
-	for _, a := range s.acked {
-		if !s.tally.Has(a.id) || seen[a.id] {
+	for _, a := range d.acked {
+		if !d.tally.Has(a.id) || seen[a.id] {
 			v.lost++ // never completed, or two submits were answered with one task
 			continue
 		}
@@ -254,8 +254,8 @@ func (s *show) judge(ctx context.Context) (verdict, error) {
 		if err != nil {
 			return v, fmt.Errorf("read the result of task %d: %w", a.id, err)
 		}
-		if t.GetState() != taskraftv1.TaskState_SUCCEEDED || !matches(t.GetResult(), s.expected[a.file]) {
-			s.screen.say("wrong: task %d on %s is %v with result %q", a.id, a.file, t.GetState(), t.GetResult())
+		if t.GetState() != taskraftv1.TaskState_SUCCEEDED || !resultMatches(t.GetResult(), d.expected[a.file]) {
+			d.screen.printf("wrong: task %d on %s is %v with result %q", a.id, a.file, t.GetState(), t.GetResult())
 			v.wrong++
 		}
 	}

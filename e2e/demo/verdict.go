@@ -16,9 +16,9 @@ type verdict struct {
 	gap         time.Duration // longest time between two completions
 }
 
-// good reports whether all is as promised.
-func (v verdict) good() bool {
-	return v == verdict{submitted: tasks, completed: tasks, leaderKills: 1, gap: v.gap}
+// passed reports whether all is as promised.
+func (v verdict) passed() bool {
+	return v == verdict{submitted: taskCount, completed: taskCount, leaderKills: 1, gap: v.gap}
 }
 
 func (v verdict) String() string {

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	kind = "nothing"
-	// think is a caller's pause between two submits, and so the resolution of a gap.
-	think = 5 * time.Millisecond
+	taskKind = "nothing"
+	// thinkTime is a caller's pause between two submits, and so the resolution of a gap.
+	thinkTime = 5 * time.Millisecond
 )
 
 // route says where callers submit.
@@ -39,15 +39,15 @@ type caller struct {
 	name string
 	submitter
 
-	mu      sync.Mutex
-	last    time.Time // of the last acknowledged submit
-	used    *route    // by that submit
-	longest time.Duration
-	failed  int
+	mu          sync.Mutex
+	lastAck     time.Time // of the last acknowledged submit
+	lastRoute   *route    // by that submit
+	longestGap  time.Duration
+	failedCalls int
 }
 
 func (c *caller) run(ctx context.Context, current *atomic.Pointer[route]) {
-	for sleep.For(ctx, think) == nil {
+	for sleep.For(ctx, thinkTime) == nil {
 		r := current.Load()
 		if r == nil {
 			continue
@@ -58,83 +58,83 @@ func (c *caller) run(ctx context.Context, current *atomic.Pointer[route]) {
 		}
 		c.mu.Lock()
 		if now := time.Now(); err == nil {
-			c.longest, c.last, c.used = max(c.longest, now.Sub(c.last)), now, r
-		} else if c.failed++; c.failed <= 5 {
+			c.longestGap, c.lastAck, c.lastRoute = max(c.longestGap, now.Sub(c.lastAck)), now, r
+		} else if c.failedCalls++; c.failedCalls <= 5 {
 			fmt.Fprintf(os.Stderr, "failover: a call failed: %s: %v\n", c.name, err)
 		}
 		c.mu.Unlock()
 	}
 }
 
-// crowd is all callers, and a worker that keeps the queue short.
-type crowd struct {
+// callerGroup is all callers, and a worker that keeps the queue short.
+type callerGroup struct {
 	callers []*caller
 	current atomic.Pointer[route]
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
-func startCallers(ctx context.Context, s *site, sdkDir string) (*crowd, error) {
+func startCallers(ctx context.Context, s *testbed, sdkDir string) (*callerGroup, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	all := &crowd{cancel: cancel}
+	g := &callerGroup{cancel: cancel}
 	for _, c := range []struct {
 		name  string
 		start func() (submitter, error)
 	}{
-		{"Go", func() (submitter, error) { return &goSDK{site: s}, nil }},
-		{"HTTP", func() (submitter, error) { return newHTTP(s), nil }},
+		{"Go", func() (submitter, error) { return &goSubmitter{bed: s}, nil }},
+		{"HTTP", func() (submitter, error) { return newHTTPSubmitter(s), nil }},
 		{"Python", func() (submitter, error) { return newPythonSDK(s, sdkDir) }},
 		{"TypeScript", func() (submitter, error) { return newTypeScriptSDK(s, sdkDir) }},
-		{"Faktory", func() (submitter, error) { return &faktory{site: s}, nil }},
+		{"Faktory", func() (submitter, error) { return &faktorySubmitter{bed: s}, nil }},
 	} {
 		started, err := c.start()
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("start the %s caller: %w", c.name, err), all.stop())
+			return nil, errors.Join(fmt.Errorf("start the %s caller: %w", c.name, err), g.stop())
 		}
 		one := &caller{name: c.name, submitter: started}
-		all.callers = append(all.callers, one)
-		all.running.Go(func() { one.run(ctx, &all.current) })
+		g.callers = append(g.callers, one)
+		g.running.Go(func() { one.run(ctx, &g.current) })
 	}
-	all.running.Go(func() {
+	g.running.Go(func() {
 		nothing := func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }
-		err := worker.Run(ctx, worker.Config{Masters: s.Addrs(), ClusterKeyFile: s.keyFile, Slots: 64, Logger: slog.New(slog.DiscardHandler), Handlers: map[string]worker.Handler{kind: nothing}})
+		err := worker.Run(ctx, worker.Config{Masters: s.Addrs(), ClusterKeyFile: s.keyFile, Slots: 64, Logger: slog.New(slog.DiscardHandler), Handlers: map[string]worker.Handler{taskKind: nothing}})
 		if ctx.Err() == nil {
 			fmt.Fprintln(os.Stderr, "failover: the worker has ended:", err)
 		}
 	})
-	return all, nil
+	return g, nil
 }
 
 // stop ends the callers, and returns an error if any of their calls failed.
-func (all *crowd) stop() (err error) {
-	all.cancel()
-	all.running.Wait()
-	for _, c := range all.callers {
-		if err = errors.Join(err, c.close()); c.failed > 0 {
-			err = errors.Join(err, fmt.Errorf("%s: %d calls failed", c.name, c.failed))
+func (g *callerGroup) stop() (err error) {
+	g.cancel()
+	g.running.Wait()
+	for _, c := range g.callers {
+		if err = errors.Join(err, c.close()); c.failedCalls > 0 {
+			err = errors.Join(err, fmt.Errorf("%s: %d calls failed", c.name, c.failedCalls))
 		}
 	}
 	return err
 }
 
-// route sends the callers along r, and waits until each has had a task acknowledged there.
-func (all *crowd) route(ctx context.Context, r route) error {
-	all.current.Store(&r)
-	return all.await(ctx, func(c *caller) bool { return c.used == &r })
+// setRoute sends the callers along r, and waits until each has had a task acknowledged there.
+func (g *callerGroup) setRoute(ctx context.Context, r route) error {
+	g.current.Store(&r)
+	return g.waitForAll(ctx, func(c *caller) bool { return c.lastRoute == &r })
 }
 
-// flowing waits until each caller has had another task acknowledged.
-func (all *crowd) flowing(ctx context.Context) error {
+// waitForAcks waits until each caller has had another task acknowledged.
+func (g *callerGroup) waitForAcks(ctx context.Context) error {
 	now := time.Now()
-	return all.await(ctx, func(c *caller) bool { return c.last.After(now) })
+	return g.waitForAll(ctx, func(c *caller) bool { return c.lastAck.After(now) })
 }
 
-func (all *crowd) await(ctx context.Context, holds func(*caller) bool) error {
-	for _, c := range all.callers {
-		err := localcluster.Poll(ctx, think, "a task of the "+c.name+" caller is acknowledged", func() bool {
+func (g *callerGroup) waitForAll(ctx context.Context, condition func(*caller) bool) error {
+	for _, c := range g.callers {
+		err := localcluster.Poll(ctx, thinkTime, "a task of the "+c.name+" caller is acknowledged", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			return holds(c)
+			return condition(c)
 		})
 		if err != nil {
 			return err
@@ -143,19 +143,19 @@ func (all *crowd) await(ctx context.Context, holds func(*caller) bool) error {
 	return nil
 }
 
-func (all *crowd) resetGaps() {
-	for _, c := range all.callers {
+func (g *callerGroup) resetGaps() {
+	for _, c := range g.callers {
 		c.mu.Lock()
-		c.longest = 0
+		c.longestGap = 0
 		c.mu.Unlock()
 	}
 }
 
 // gaps returns each caller's longest gap since resetGaps.
-func (all *crowd) gaps() (gaps []time.Duration) {
-	for _, c := range all.callers {
+func (g *callerGroup) gaps() (gaps []time.Duration) {
+	for _, c := range g.callers {
 		c.mu.Lock()
-		gaps = append(gaps, c.longest.Round(time.Millisecond))
+		gaps = append(gaps, c.longestGap.Round(time.Millisecond))
 		c.mu.Unlock()
 	}
 	return gaps

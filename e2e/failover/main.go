@@ -74,14 +74,14 @@ func exit(status int, err error) {
 	os.Exit(status)
 }
 
-// site is a running cluster, and what callers need to reach it.
-type site struct {
+// testbed is a running cluster, and what callers need to reach it.
+type testbed struct {
 	*localcluster.Cluster
-	bridge  *netspace.Bridge  // nil: the masters are on loopback
-	faktory map[string]string // address by master name
-	keyFile string            // "" without TLS
-	token   string
-	party   *trust.Credentials // the holder of token
+	bridge       *netspace.Bridge  // nil: the masters are on loopback
+	faktoryAddrs map[string]string // address by master name
+	keyFile      string            // "" without TLS
+	token        string
+	credentials  *trust.Credentials // the holder of token
 }
 
 func run(ctx context.Context, o options) (err error) {
@@ -90,7 +90,7 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	fmt.Fprintf(os.Stderr, "failover: data in %s on %s\n", dir, storage)
-	s := &site{faktory: map[string]string{}}
+	s := &testbed{faktoryAddrs: map[string]string{}}
 	if s.Cluster, err = localcluster.NewCluster(o.binary, dir, 3, o.masterFlags...); err != nil {
 		return err
 	}
@@ -107,71 +107,71 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	if o.load > 0 {
-		return steady(ctx, s, o.load)
+		return runSteadyLoad(ctx, s, o.load)
 	}
-	return measure(ctx, s, o)
+	return measureFaults(ctx, s, o)
 }
 
 // start gives the masters their addresses, starts them, and creates the token.
-func (s *site) start(ctx context.Context, o options) (err error) {
+func (tb *testbed) start(ctx context.Context, o options) (err error) {
 	if o.namespaces {
-		if s.bridge, err = netspace.NewBridge(1, s.Masters()); err != nil {
+		if tb.bridge, err = netspace.NewBridge(1, tb.Masters()); err != nil {
 			return err
 		}
 	}
-	ports, err := localcluster.FreePorts(len(s.Masters()))
+	ports, err := localcluster.FreePorts(len(tb.Masters()))
 	if err != nil {
 		return err
 	}
-	for i, m := range s.Masters() {
-		if s.bridge != nil {
-			if err := s.bridge.Place(m); err != nil {
+	for i, m := range tb.Masters() {
+		if tb.bridge != nil {
+			if err := tb.bridge.Place(m); err != nil {
 				return err
 			}
 		}
 		host, _, _ := net.SplitHostPort(m.HTTP) // it is host:port
-		s.faktory[m.Name] = net.JoinHostPort(host, strconv.Itoa(ports[i]))
-		if m.Args = []string{"--fwp-addr", s.faktory[m.Name]}; o.namespaces && !o.tokens {
+		tb.faktoryAddrs[m.Name] = net.JoinHostPort(host, strconv.Itoa(ports[i]))
+		if m.Args = []string{"--fwp-addr", tb.faktoryAddrs[m.Name]}; o.namespaces && !o.tokens {
 			m.Args = append(m.Args, "--insecure")
 		}
 	}
 	if o.tokens {
-		if err := s.useTLS(); err != nil {
+		if err := tb.useTLS(); err != nil {
 			return err
 		}
 	}
-	if err := s.Start(); err != nil {
+	if err := tb.Start(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if _, err := s.Leader(ctx); err != nil || !o.tokens {
+	if _, err := tb.Leader(ctx); err != nil || !o.tokens {
 		return err
 	}
-	return s.createToken(ctx)
+	return tb.createToken(ctx)
 }
 
 // useTLS gives the masters a cluster key. With one, the Faktory port needs a file of passwords,
 // although the caller here authenticates with its token's certificate.
-func (s *site) useTLS() error {
-	s.keyFile = filepath.Join(s.Dir(), "cluster.key")
-	key, err := trust.WriteKey(s.keyFile)
+func (tb *testbed) useTLS() error {
+	tb.keyFile = filepath.Join(tb.Dir(), "cluster.key")
+	key, err := trust.WriteKey(tb.keyFile)
 	if err != nil {
 		return err
 	}
-	passwords := filepath.Join(s.Dir(), "faktory.passwords")
-	for _, m := range s.Masters() {
+	passwords := filepath.Join(tb.Dir(), "faktory.passwords")
+	for _, m := range tb.Masters() {
 		m.Args = append(m.Args, "--fwp-password-file", passwords)
 	}
-	return errors.Join(os.WriteFile(passwords, []byte(trust.NewToken(key.Pin())+"\n"), 0o600), s.UseKey(s.keyFile))
+	return errors.Join(os.WriteFile(passwords, []byte(trust.NewToken(key.Pin())+"\n"), 0o600), tb.UseKey(tb.keyFile))
 }
 
 // createToken creates the callers' token. No snapshot has it, so a master that restarts knows
 // it only once it has caught up.
-func (s *site) createToken(ctx context.Context) error {
-	file := filepath.Join(s.Dir(), "token")
-	create := exec.CommandContext(ctx, s.Binary(), "token", "create", "callers", "--may", "submit", "--out", file)
-	create.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(s.Addrs(), ","), "TASKRAFT_CLUSTER_KEY_FILE=" + s.keyFile}
+func (tb *testbed) createToken(ctx context.Context) error {
+	file := filepath.Join(tb.Dir(), "token")
+	create := exec.CommandContext(ctx, tb.Binary(), "token", "create", "callers", "--may", "submit", "--out", file)
+	create.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(tb.Addrs(), ","), "TASKRAFT_CLUSTER_KEY_FILE=" + tb.keyFile}
 	if out, err := create.CombinedOutput(); err != nil {
 		return fmt.Errorf("create a token: %w: %s", err, out)
 	}
@@ -179,28 +179,28 @@ func (s *site) createToken(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.token = lines[0]
-	s.party, err = trust.FromTokenFile(file, "")
+	tb.token = lines[0]
+	tb.credentials, err = trust.FromTokenFile(file, "")
 	return err
 }
 
-// measure runs all rounds, and prints the table.
-func measure(ctx context.Context, s *site, o options) (err error) {
-	all, err := startCallers(ctx, s, o.sdk)
+// measureFaults runs all rounds, and prints the table.
+func measureFaults(ctx context.Context, s *testbed, o options) (err error) {
+	callers, err := startCallers(ctx, s, o.sdk)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, all.stop()) }()
+	defer func() { err = errors.Join(err, callers.stop()) }()
 	var table strings.Builder
 	table.WriteString("| fault |")
-	for _, c := range all.callers {
+	for _, c := range callers.callers {
 		table.WriteString(" " + c.name + " |")
 	}
-	table.WriteString("\n|---|" + strings.Repeat("---:|", len(all.callers)) + "\n")
+	table.WriteString("\n|---|" + strings.Repeat("---:|", len(callers.callers)) + "\n")
 	for _, f := range o.faults {
-		gaps := make([][]time.Duration, len(all.callers))
+		gaps := make([][]time.Duration, len(callers.callers))
 		for i := range o.rounds {
-			round, err := f.round(ctx, s, all, i)
+			round, err := f.runRound(ctx, s, callers, i)
 			if err != nil {
 				return fmt.Errorf("%s, round %d: %w", f.name, i+1, err)
 			}

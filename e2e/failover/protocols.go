@@ -18,29 +18,29 @@ import (
 )
 
 // dial connects to a master's port, with the token if there is one. It waits until the master listens.
-func (s *site) dial(ctx context.Context, service trust.Service, addr string) (net.Conn, error) {
+func (tb *testbed) dial(ctx context.Context, service trust.Service, addr string) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-		if errors.Is(err, syscall.ECONNREFUSED) && sleep.For(ctx, think) == nil {
+		if errors.Is(err, syscall.ECONNREFUSED) && sleep.For(ctx, thinkTime) == nil {
 			continue
 		}
-		if err != nil || s.party == nil {
+		if err != nil || tb.credentials == nil {
 			return conn, err
 		}
-		return tls.Client(conn, s.party.Client(service)), nil
+		return tls.Client(conn, tb.credentials.Client(service)), nil
 	}
 }
 
-// plainHTTP submits as curl would, with an Idempotency-Key. It retries nothing.
-type plainHTTP struct{ client http.Client }
+// httpSubmitter submits as curl would, with an Idempotency-Key. It retries nothing.
+type httpSubmitter struct{ client http.Client }
 
-func newHTTP(s *site) *plainHTTP {
+func newHTTPSubmitter(s *testbed) *httpSubmitter {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return s.dial(ctx, trust.HTTP, addr) }
-	return &plainHTTP{http.Client{Transport: &http.Transport{DialContext: dial}}}
+	return &httpSubmitter{http.Client{Transport: &http.Transport{DialContext: dial}}}
 }
 
-func (h *plainHTTP) submit(ctx context.Context, r *route) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+r.single.HTTP+"/v1/tasks", strings.NewReader(`{"kind": "`+kind+`"}`))
+func (h *httpSubmitter) submit(ctx context.Context, r *route) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+r.single.HTTP+"/v1/tasks", strings.NewReader(`{"kind": "`+taskKind+`"}`))
 	if err != nil {
 		return err
 	}
@@ -58,25 +58,25 @@ func (h *plainHTTP) submit(ctx context.Context, r *route) error {
 	return err
 }
 
-func (h *plainHTTP) close() error {
+func (h *httpSubmitter) close() error {
 	h.client.CloseIdleConnections()
 	return nil
 }
 
-// faktory pushes jobs as a Faktory library does. It retries nothing.
-type faktory struct {
-	site  *site
+// faktorySubmitter pushes jobs as a Faktory library does. It retries nothing.
+type faktorySubmitter struct {
+	bed   *testbed
 	route *route // of conn
 	conn  net.Conn
 	in    *bufio.Reader
 }
 
-func (f *faktory) submit(ctx context.Context, r *route) (err error) {
+func (f *faktorySubmitter) submit(ctx context.Context, r *route) (err error) {
 	if r != f.route {
 		if err := f.close(); err != nil {
 			return err
 		}
-		if f.conn, err = f.site.dial(ctx, trust.Faktory, f.site.faktory[r.single.Name]); err != nil {
+		if f.conn, err = f.bed.dial(ctx, trust.Faktory, f.bed.faktoryAddrs[r.single.Name]); err != nil {
 			return err
 		}
 		f.in = bufio.NewReader(f.conn)
@@ -85,11 +85,11 @@ func (f *faktory) submit(ctx context.Context, r *route) (err error) {
 		}
 		f.route = r
 	}
-	return f.exchange(ctx, `PUSH {"jid":"`+rand.Text()+`","jobtype":"`+kind+`","args":[]}`+"\r\n")
+	return f.exchange(ctx, `PUSH {"jid":"`+rand.Text()+`","jobtype":"`+taskKind+`","args":[]}`+"\r\n")
 }
 
 // exchange sends a command, which may be empty, and reads one reply.
-func (f *faktory) exchange(ctx context.Context, command string) error {
+func (f *faktorySubmitter) exchange(ctx context.Context, command string) error {
 	conn := f.conn
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if _, err := io.WriteString(conn, command); err != nil {
@@ -102,7 +102,7 @@ func (f *faktory) exchange(ctx context.Context, command string) error {
 	return err
 }
 
-func (f *faktory) close() error {
+func (f *faktorySubmitter) close() error {
 	if f.conn != nil {
 		_ = f.conn.Close() // the end of a run has closed it already
 	}

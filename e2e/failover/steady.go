@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// steady runs a batched load as fast as the cluster takes it, and fails if the term changes.
-func steady(ctx context.Context, s *site, d time.Duration) error {
-	before, err := s.tally(ctx)
+// runSteadyLoad runs a batched load as fast as the cluster takes it, and fails if the term changes.
+func runSteadyLoad(ctx context.Context, s *testbed, d time.Duration) error {
+	before, err := s.readCounters(ctx)
 	if err != nil {
 		return err
 	}
@@ -31,36 +31,36 @@ func steady(ctx context.Context, s *site, d time.Duration) error {
 	if err != nil {
 		return err
 	}
-	after, err := s.tally(ctx)
+	after, err := s.readCounters(ctx)
 	if err != nil {
 		return err
 	}
 	elections := after.term - before.term
 	fmt.Printf("| duration | tasks/s | snapshots | elections | of them for silence | longest gap | lost |\n|---:|---:|---:|---:|---:|---:|---:|\n")
 	fmt.Printf("| %v | %.0f | %d | %d | %d | %d ms | %d |\n", d, float64(report.Completed)/report.Elapsed.Seconds(),
-		after.snapshots-before.snapshots, elections, after.silences-before.silences, gap.Milliseconds(), report.Lost)
+		after.snapshots-before.snapshots, elections, after.silentFailovers-before.silentFailovers, gap.Milliseconds(), report.Lost)
 	if elections > 0 || report.Lost > 0 {
 		return fmt.Errorf("%d elections and %d lost tasks without any fault", elections, report.Lost)
 	}
 	return nil
 }
 
-// counts are the highest term, and sums over all masters.
-type counts struct{ term, snapshots, silences uint64 }
+// clusterCounters are the highest term, and sums over all masters.
+type clusterCounters struct{ term, snapshots, silentFailovers uint64 }
 
-func (s *site) tally(ctx context.Context) (c counts, err error) {
-	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+func (tb *testbed) readCounters(ctx context.Context) (c clusterCounters, err error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	err = localcluster.Poll(ctx, think, "all masters report their status", func() bool {
-		c = counts{}
-		for _, m := range s.Masters() {
+	err = localcluster.Poll(ctx, thinkTime, "all masters report their status", func() bool {
+		c = clusterCounters{}
+		for _, m := range tb.Masters() {
 			st, err := m.Status(ctx)
 			if err != nil {
 				return false
 			}
 			c.term = max(c.term, st.GetTerm())
 			c.snapshots += st.GetCounters()["snapshots"]
-			c.silences += st.GetCounters()["silent_leader_failovers"]
+			c.silentFailovers += st.GetCounters()["silent_leader_failovers"]
 		}
 		return true
 	})

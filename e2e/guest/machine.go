@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// machine is the guest. Its serial ports carry the console, the steps, and the ids of acknowledged tasks.
-type machine struct {
+// virtualMachine is the guest. Its serial ports carry the console, the steps, and the ids of acknowledged tasks.
+type virtualMachine struct {
 	dir        string        // with the files kernel and disk
 	clockAhead time.Duration // of its hardware clock at the next boot
 
@@ -22,7 +22,7 @@ type machine struct {
 }
 
 // boot returns when the guest takes steps.
-func (m *machine) boot(ctx context.Context) (err error) {
+func (m *virtualMachine) boot(ctx context.Context) (err error) {
 	m.qemu = exec.CommandContext(ctx, "qemu-system-x86_64",
 		"-accel", "tcg", "-cpu", "Westmere", "-m", "1024", "-nodefaults", "-nic", "none", "-display", "none", "-no-reboot",
 		"-kernel", "kernel", "-append", "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off systemd.getty_auto=0",
@@ -47,15 +47,15 @@ func (m *machine) boot(ctx context.Context) (err error) {
 	return m.awaitStatus("boot")
 }
 
-// run calls a function of inside.sh, and prints its output.
-func (m *machine) run(step string, args ...string) error {
+// runStep calls a function of inside.sh, and prints its output.
+func (m *virtualMachine) runStep(step string, args ...string) error {
 	if _, err := fmt.Fprintln(m.steps, step, strings.Join(args, " ")); err != nil {
 		return err
 	}
 	return m.awaitStatus(step)
 }
 
-func (m *machine) awaitStatus(step string) error {
+func (m *virtualMachine) awaitStatus(step string) error {
 	for m.replies.Scan() {
 		switch _, status, done := strings.Cut(m.replies.Text(), "step-status "); {
 		case !done:
@@ -70,7 +70,7 @@ func (m *machine) awaitStatus(step string) error {
 }
 
 // reboot shuts the guest down in good order, and boots it.
-func (m *machine) reboot(ctx context.Context) error {
+func (m *virtualMachine) reboot(ctx context.Context) error {
 	if _, err := fmt.Fprintln(m.steps, "systemctl reboot"); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (m *machine) reboot(ctx context.Context) error {
 }
 
 // cutPower stops the guest, which loses its page cache.
-func (m *machine) cutPower() {
+func (m *virtualMachine) cutPower() {
 	if m.qemu.Process != nil {
 		_ = m.qemu.Process.Kill() // it may have exited
 		_ = m.qemu.Wait()

@@ -19,34 +19,34 @@ import (
 )
 
 const (
-	shortEvery = 50 * time.Millisecond // between two short tasks
-	longEach   = 12                    // of so many tasks one is long
-	longTime   = 3                     // seconds; longer than a worker's grace period
+	submitInterval  = 50 * time.Millisecond // between two short tasks
+	longTaskPeriod  = 12                    // of so many tasks one is long
+	longTaskSeconds = 3                     // seconds; longer than a worker's grace period
 )
 
-// load submits tasks and knows what it has submitted.
-type load struct {
+// taskLoad submits tasks and knows what it has submitted.
+type taskLoad struct {
 	c   *client.Client
 	dir string
 	ids []uint64
 }
 
-func newLoad(masters []string, dir string) (*load, error) {
+func newTaskLoad(masters []string, dir string) (*taskLoad, error) {
 	c, err := client.New(client.Config{Masters: masters})
 	if err != nil {
 		return nil, err
 	}
-	return &load{c: c, dir: dir}, nil
+	return &taskLoad{c: c, dir: dir}, nil
 }
 
-func (l *load) close() { _ = l.c.Close() }
+func (l *taskLoad) close() { _ = l.c.Close() }
 
 // start submits tasks for the newest program until the returned function is called.
-func (l *load) start(ctx context.Context, newest func() int) (stop func() error) {
-	submitting, end := context.WithCancel(ctx)
+func (l *taskLoad) start(ctx context.Context, newest func() int) (stop func() error) {
+	submitting, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() {
-		tick := time.NewTicker(shortEvery)
+		tick := time.NewTicker(submitInterval)
 		defer tick.Stop()
 		for n := 1; ; n++ {
 			select {
@@ -62,18 +62,18 @@ func (l *load) start(ctx context.Context, newest func() int) (stop func() error)
 		}
 	}()
 	return func() error {
-		end()
+		cancel()
 		return <-done
 	}
 }
 
-func (l *load) submit(ctx context.Context, n, version int) error {
+func (l *taskLoad) submit(ctx context.Context, n, version int) error {
 	seconds := 0
-	if n%longEach == 0 {
-		seconds = longTime
+	if n%longTaskPeriod == 0 {
+		seconds = longTaskSeconds
 	}
 	body, err := json.Marshal(map[string]any{
-		"argv": []string{programOf(l.dir, version), strconv.Itoa(n), strconv.Itoa(seconds)},
+		"argv": []string{programPath(l.dir, version), strconv.Itoa(n), strconv.Itoa(seconds)},
 		"env":  map[string]string{"ROLLOUT_DIR": l.dir},
 	})
 	if err != nil {
@@ -87,14 +87,14 @@ func (l *load) submit(ctx context.Context, n, version int) error {
 	return nil
 }
 
-// judge waits for every task and says what became of them.
-func (l *load) judge(ctx context.Context) (v verdict, err error) {
+// verify waits for every task and says what became of them.
+func (l *taskLoad) verify(ctx context.Context) (v verdict, err error) {
 	v.submitted = len(l.ids)
 	for _, id := range l.ids {
 		t, err := l.c.Wait(ctx, id)
-		refused, answered := errors.AsType[*client.Error](err)
+		clientErr, isClientErr := errors.AsType[*client.Error](err)
 		switch {
-		case answered && refused.Code == codes.NotFound:
+		case isClientErr && clientErr.Code == codes.NotFound:
 			v.missing++
 			continue
 		case err != nil:
@@ -114,6 +114,6 @@ func (l *load) judge(ctx context.Context) (v verdict, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	v.twice = bytes.Count(twice, []byte("\n"))
+	v.concurrentRuns = bytes.Count(twice, []byte("\n"))
 	return v, err
 }

@@ -52,12 +52,12 @@ type options struct {
 
 // verdict is what became of the tasks.
 type verdict struct {
-	replaced, submitted, succeeded, unsuccessful, crashes, missing, twice int
+	replaced, submitted, succeeded, unsuccessful, crashes, missing, concurrentRuns int
 }
 
 func (v verdict) String() string {
 	return fmt.Sprintf("rollout: workers_replaced=%d submitted=%d succeeded=%d unsuccessful=%d crashes=%d missing=%d twice_at_once=%d",
-		v.replaced, v.submitted, v.succeeded, v.unsuccessful, v.crashes, v.missing, v.twice)
+		v.replaced, v.submitted, v.succeeded, v.unsuccessful, v.crashes, v.missing, v.concurrentRuns)
 }
 
 func run(ctx context.Context, o options) (v verdict, err error) {
@@ -103,12 +103,12 @@ func rollOut(ctx context.Context, c *localcluster.Cluster, o options) (v verdict
 	if fmt.Println(masters); err != nil || o.rounds == 0 {
 		return v, err
 	}
-	fleet, err := newFleet(c, o)
+	fleet, err := newWorkerFleet(c, o)
 	if err != nil {
 		return v, err
 	}
 	defer func() { err = errors.Join(err, fleet.close()) }()
-	load, err := newLoad(c.Addrs(), c.Dir())
+	load, err := newTaskLoad(c.Addrs(), c.Dir())
 	if err != nil {
 		return v, err
 	}
@@ -116,22 +116,22 @@ func rollOut(ctx context.Context, c *localcluster.Cluster, o options) (v verdict
 	if err := fleet.deploy(ctx); err != nil {
 		return v, err
 	}
-	submitting := load.start(ctx, fleet.newest)
+	stopLoad := load.start(ctx, fleet.newestVersion)
 	for range o.rounds {
 		if err = fleet.deploy(ctx); err != nil {
 			break
 		}
 	}
-	if err = errors.Join(err, submitting()); err != nil {
+	if err = errors.Join(err, stopLoad()); err != nil {
 		return v, err
 	}
-	if v, err = load.judge(ctx); err != nil {
+	if v, err = load.verify(ctx); err != nil {
 		return v, err
 	}
 	v.replaced = fleet.replaced
 	switch {
-	case v.missing+v.twice > 0:
-		err = invariant.Violation("S1, S7", "%d tasks are lost, and %d ran twice at once", v.missing, v.twice)
+	case v.missing+v.concurrentRuns > 0:
+		err = invariant.Violation("S1, S7", "%d tasks are lost, and %d ran twice at once", v.missing, v.concurrentRuns)
 	case v.crashes > 0:
 		err = invariant.Violation("S8", "deployments count as a crash for %d tasks", v.crashes)
 	case v.submitted == 0 || v.succeeded != v.submitted:

@@ -34,8 +34,8 @@ func (v mastersVerdict) String() string {
 		v.restarts, v.submitted, v.completed, v.failed, v.gap.Milliseconds(), v.gapEnd.UTC().Format("15:04:05.000"))
 }
 
-// completions remembers when the last one was, and the longest time between two.
-type completions struct {
+// completionTracker remembers when the last one was, and the longest time between two.
+type completionTracker struct {
 	mu   sync.Mutex
 	n    int
 	last time.Time
@@ -44,7 +44,7 @@ type completions struct {
 	gapEnd time.Time
 }
 
-func (c *completions) add(worker.Settled) {
+func (c *completionTracker) add(worker.Settled) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
@@ -54,37 +54,37 @@ func (c *completions) add(worker.Settled) {
 	c.last = now
 }
 
-func (c *completions) count() int {
+func (c *completionTracker) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.n
 }
 
 // restartMasters restarts all masters once with each of these binaries, "" for the one under test.
-func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Config, rounds []string) (v mastersVerdict, err error) {
+func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Config, binaries []string) (v mastersVerdict, err error) {
 	cl, err := client.New(cfg)
 	if err != nil {
 		return v, err
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
-	done := new(completions)
-	working, stopWorker := context.WithCancel(ctx)
+	done := new(completionTracker)
+	workerCtx, stopWorker := context.WithCancel(ctx)
 	var running, submitting sync.WaitGroup
 	defer running.Wait()
 	defer stopWorker()
 	running.Go(func() {
 		nothing := func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }
-		_ = worker.Run(working, worker.Config{
+		_ = worker.Run(workerCtx, worker.Config{
 			Masters: cfg.Masters, ClusterKeyFile: cfg.ClusterKeyFile, Queues: []worker.Queue{{Name: "restarts"}}, Slots: 2 * submitters,
 			Handlers: map[string]worker.Handler{"nothing": nothing}, OnOutcome: done.add,
 		})
 	})
 	var submitted, failed atomic.Int64
-	load, stopLoad := context.WithCancel(ctx)
+	loadCtx, stopLoad := context.WithCancel(ctx)
 	defer stopLoad()
 	for range submitters {
 		submitting.Go(func() {
-			for load.Err() == nil {
+			for loadCtx.Err() == nil {
 				r, err := cl.Submit(ctx, client.Task{Queue: "restarts", Kind: "nothing"})
 				if err == nil {
 					submitted.Add(1)
@@ -97,7 +97,7 @@ func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Con
 			}
 		})
 	}
-	for _, binary := range rounds {
+	for _, binary := range binaries {
 		for _, m := range c.Masters() {
 			m.Binary = binary
 			if err := restartMaster(ctx, c, cl, m); err != nil {
@@ -109,9 +109,9 @@ func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Con
 	stopLoad()
 	submitting.Wait()
 	// A submitter may know that its task has ended before the worker does.
-	soon, cancel := context.WithTimeout(ctx, 10*time.Second)
+	pollCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	err = localcluster.Poll(soon, 10*time.Millisecond, "the worker knows what became of its reports", func() bool {
+	err = localcluster.Poll(pollCtx, 10*time.Millisecond, "the worker knows what became of its reports", func() bool {
 		return done.count() >= int(submitted.Load())
 	})
 	done.mu.Lock()

@@ -52,7 +52,7 @@ func startShop(ctx context.Context, admin *client.Client, cfg client.Config, lev
 		_ = worker.Run(working, worker.Config{
 			Masters: cfg.Masters, TokenFile: cfg.TokenFile, Queues: []worker.Queue{{Name: "shop"}, {Name: "receipts"}}, Slots: 16,
 			Handlers: map[string]worker.Handler{
-				"mail": count(new(atomic.Int64)), "report": count(&s.reports), "clock": count(&s.clocks), "ship": s.ship, "checkout": s.checkout,
+				"mail": countingHandler(new(atomic.Int64)), "report": countingHandler(&s.reports), "clock": countingHandler(&s.clocks), "ship": s.ship, "checkout": s.checkout,
 			},
 		})
 	})
@@ -92,7 +92,7 @@ func (s *shop) order(ctx context.Context) error {
 	return err
 }
 
-func count(n *atomic.Int64) worker.Handler {
+func countingHandler(n *atomic.Int64) worker.Handler {
 	return func(context.Context, *worker.Task) (worker.Result, error) {
 		n.Add(1)
 		return worker.Result{}, nil
@@ -131,7 +131,7 @@ func (s *shop) finish(ctx context.Context, admin *client.Client) error {
 			return err
 		}
 	}
-	if _, err := s.unsuccessful(ctx); err != nil {
+	if _, err := s.countUnsuccessful(ctx); err != nil {
 		return err
 	}
 	s.repaired.Store(true)
@@ -139,7 +139,7 @@ func (s *shop) finish(ctx context.Context, admin *client.Client) error {
 	if err = errors.Join(err, admin.DeleteSchedule(ctx, "clock"), awaitEmpty(ctx, admin)); err != nil {
 		return err
 	}
-	failed, err := s.unsuccessful(ctx)
+	failed, err := s.countUnsuccessful(ctx)
 	fmt.Printf("rollout: orders=%d dead_letters_retried=%d batch_callbacks=%d workflows=%d charges=%d schedule_runs=%d unsuccessful=%d\n",
 		s.orders, dead, s.reports.Load(), len(s.workflows), s.charges.Load(), s.clocks.Load(), failed)
 	if err == nil && (failed > 0 || int(dead) != s.orders || int(s.reports.Load()) != s.orders || int(s.charges.Load()) != len(s.workflows)) {
@@ -148,8 +148,8 @@ func (s *shop) finish(ctx context.Context, admin *client.Client) error {
 	return err
 }
 
-// unsuccessful waits until the orders' tasks have finished, and counts those that have not succeeded.
-func (s *shop) unsuccessful(ctx context.Context) (n int, err error) {
+// countUnsuccessful waits until the orders' tasks have finished, and counts those that have not succeeded.
+func (s *shop) countUnsuccessful(ctx context.Context) (n int, err error) {
 	for _, id := range s.tasks {
 		t, err := s.client.Wait(ctx, id)
 		if err != nil {

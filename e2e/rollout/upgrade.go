@@ -71,19 +71,19 @@ func startReleased(ctx context.Context, c *localcluster.Cluster, o options) (roo
 	if _, err := c.Leader(ctx); err != nil || user.TokenFile == "" {
 		return root, user, err
 	}
-	return root, user, cli(ctx, o.released, root, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)
+	return root, user, runCLI(ctx, o.released, root, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)
 }
 
 // submitFromShell runs the commands that use new features by default. They must work without them, too.
 func submitFromShell(ctx context.Context, binary string, root client.Config) error {
 	return errors.Join(
-		cli(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--follow"),
-		cli(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--batch", "mails", "--count", "2", "--wait"),
-		cli(ctx, binary, root, "queue", "set", "shop", "--max-running", "100"),
+		runCLI(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--follow"),
+		runCLI(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--batch", "mails", "--count", "2", "--wait"),
+		runCLI(ctx, binary, root, "queue", "set", "shop", "--max-running", "100"),
 	)
 }
 
-func cli(ctx context.Context, binary string, root client.Config, args ...string) error {
+func runCLI(ctx context.Context, binary string, root client.Config, args ...string) error {
 	cmd := exec.CommandContext(ctx, binary, args...)
 	if cmd.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(root.Masters, ",")}; root.ClusterKeyFile != "" {
 		cmd.Env = append(cmd.Env, "TASKRAFT_CLUSTER_KEY_FILE="+root.ClusterKeyFile)

@@ -15,20 +15,20 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// program is what every task runs: NAME ID SECONDS. It holds a lock as long as it or
+// taskScript is what every task runs: NAME ID SECONDS. It holds a lock as long as it or
 // what it started lives, and notes a task whose lock is taken already.
-const program = `#!/bin/sh
+const taskScript = `#!/bin/sh
 exec 9>>"$ROLLOUT_DIR/locks/$1"
 flock -n 9 || echo "$1" >>"$ROLLOUT_DIR/twice"
 sleep "$2" &
 wait
 `
 
-// beside is how long a new worker runs beside the one that it replaces.
-const beside = 600 * time.Millisecond
+// overlapTime is how long a new worker runs beside the one that it replaces.
+const overlapTime = 600 * time.Millisecond
 
-// fleet is the workers of a cluster, one version after the other.
-type fleet struct {
+// workerFleet is the workers of a cluster, one version after the other.
+type workerFleet struct {
 	c       *localcluster.Cluster
 	o       options
 	dir     string
@@ -41,8 +41,8 @@ type fleet struct {
 	err      error
 }
 
-func newFleet(c *localcluster.Cluster, o options) (*fleet, error) {
-	f := &fleet{c: c, o: o, dir: c.Dir(), workers: make([]*localcluster.Process, o.workers)}
+func newWorkerFleet(c *localcluster.Cluster, o options) (*workerFleet, error) {
+	f := &workerFleet{c: c, o: o, dir: c.Dir(), workers: make([]*localcluster.Process, o.workers)}
 	for _, sub := range []string{"locks", "programs"} {
 		if err := os.Mkdir(filepath.Join(f.dir, sub), 0o755); err != nil {
 			return nil, err
@@ -51,18 +51,18 @@ func newFleet(c *localcluster.Cluster, o options) (*fleet, error) {
 	return f, nil
 }
 
-// newest returns the newest version that some worker runs.
-func (f *fleet) newest() int { return int(f.version.Load()) }
+// newestVersion returns the newest version that some worker runs.
+func (f *workerFleet) newestVersion() int { return int(f.version.Load()) }
 
-// programOf is the path of the program that a version brings.
-func programOf(dir string, version int) string {
+// programPath is the path of the program that a version brings.
+func programPath(dir string, version int) string {
 	return filepath.Join(dir, "programs", fmt.Sprintf("job-%d", version))
 }
 
 // deploy replaces every worker by one of the next version.
-func (f *fleet) deploy(ctx context.Context) error {
-	next := f.newest() + 1
-	if err := os.WriteFile(programOf(f.dir, next), []byte(program), 0o755); err != nil {
+func (f *workerFleet) deploy(ctx context.Context) error {
+	next := f.newestVersion() + 1
+	if err := os.WriteFile(programPath(f.dir, next), []byte(taskScript), 0o755); err != nil {
 		return err
 	}
 	for i, old := range f.workers {
@@ -73,30 +73,30 @@ func (f *fleet) deploy(ctx context.Context) error {
 		f.workers[i] = w
 		f.version.Store(int64(next)) // from the first worker on: its tasks meet old ones, too
 		select {
-		case <-time.After(beside):
+		case <-time.After(overlapTime):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 		if old != nil {
 			f.replaced++
-			f.stopping.Go(func() { f.stop(old, f.released(i, next-1)) })
+			f.stopping.Go(func() { f.stop(old, f.runsReleasedBinary(i, next-1)) })
 		}
 	}
 	return f.failure()
 }
 
-// released reports whether a worker runs the released version.
-func (f *fleet) released(i, version int) bool {
+// runsReleasedBinary reports whether a worker runs the released version.
+func (f *workerFleet) runsReleasedBinary(i, version int) bool {
 	return f.o.released != "" && (i+version)%3 == 0
 }
 
-func (f *fleet) start(i, version int) (*localcluster.Process, error) {
+func (f *workerFleet) start(i, version int) (*localcluster.Process, error) {
 	var programs []string
 	for v := 1; v <= version; v++ {
-		programs = append(programs, programOf(f.dir, v))
+		programs = append(programs, programPath(f.dir, v))
 	}
 	binary := f.c.Binary()
-	if f.released(i, version) {
+	if f.runsReleasedBinary(i, version) {
 		binary = f.o.released
 	}
 	name := fmt.Sprintf("w%d-v%d", i+1, version)
@@ -111,7 +111,7 @@ func (f *fleet) start(i, version int) (*localcluster.Process, error) {
 
 // stop ends a worker as platforms do. The released version leaves its programs behind
 // when it is killed, so it may finish them.
-func (f *fleet) stop(w *localcluster.Process, released bool) {
+func (f *workerFleet) stop(w *localcluster.Process, released bool) {
 	grace := f.o.grace
 	if released {
 		grace = time.Minute
@@ -127,14 +127,14 @@ func (f *fleet) stop(w *localcluster.Process, released bool) {
 	f.err = errors.Join(f.err, err)
 }
 
-func (f *fleet) failure() error {
+func (f *workerFleet) failure() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.err
 }
 
 // close ends all workers.
-func (f *fleet) close() error {
+func (f *workerFleet) close() error {
 	f.stopping.Wait()
 	err := f.failure()
 	for _, w := range f.workers {

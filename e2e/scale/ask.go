@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	askWarmUp = 100 // requests, after which the handler is kept
-	askTurn   = 50  // calls of one kind in a row
-	maxAsks   = 8000
+	askWarmupCalls  = 100 // requests, after which the handler is kept
+	askCallsPerTurn = 50  // calls of one kind in a row
+	maxAsks         = 8000
 	// askPause lets the handler's task be suspended again. Without it, a request also waits for that entry.
 	askPause = 20 * time.Millisecond
 )
 
-// ask compares asking a kept handler with submitting a task and waiting for its result, in alternating turns of one caller.
-func (b *bench) ask(ctx context.Context) error {
-	return b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+// measureAsk compares asking a kept handler with submitting a task and waiting for its result, in alternating turns of one caller.
+func (b *bench) measureAsk(ctx context.Context) error {
+	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		caller, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			return err
@@ -40,8 +40,8 @@ func (b *bench) ask(ctx context.Context) error {
 			}
 			return err
 		}
-		return b.handling(ctx, c, 2, echo, func(context.Context) error {
-			if _, err := timeCalls(ctx, askWarmUp, 0, ask); err != nil {
+		return b.withWorker(ctx, c, 2, echoHandler, func(context.Context) error {
+			if _, err := timeCalls(ctx, askWarmupCalls, 0, ask); err != nil {
 				return err
 			}
 			return errors.Join(b.compareCalls(ctx, "after a pause", askPause, ask, run), b.compareCalls(ctx, "back to back", 0, ask, run))
@@ -53,8 +53,8 @@ func (b *bench) ask(ctx context.Context) error {
 func (b *bench) compareCalls(ctx context.Context, how string, pause time.Duration, ask, run func() error) error {
 	var asks, runs []time.Duration
 	for end := time.Now().Add(b.measure); time.Now().Before(end) && len(asks) < maxAsks; {
-		asked, askErr := timeCalls(ctx, askTurn, pause, ask)
-		ran, runErr := timeCalls(ctx, askTurn, pause, run)
+		asked, askErr := timeCalls(ctx, askCallsPerTurn, pause, ask)
+		ran, runErr := timeCalls(ctx, askCallsPerTurn, pause, run)
 		if err := errors.Join(askErr, runErr); err != nil {
 			return err
 		}
@@ -64,14 +64,14 @@ func (b *bench) compareCalls(ctx context.Context, how string, pause time.Duratio
 	slices.Sort(asks)
 	slices.Sort(runs)
 	asking, running := millis(asks[len(asks)/2]), millis(runs[len(runs)/2])
-	b.note("asking a kept handler, p50, "+how, asking, "ms")
-	b.note("submit to result, p50, "+how, running, "ms")
-	b.judge("asking, as a multiple of submit to result, "+how, asking/running, "x", atMost(1.5))
+	b.reportFigure("asking a kept handler, p50, "+how, asking, "ms")
+	b.reportFigure("submit to result, p50, "+how, running, "ms")
+	b.reportWithTarget("asking, as a multiple of submit to result, "+how, asking/running, "x", atMost(1.5))
 	return nil
 }
 
-// echo answers requests in a task of its kind, and finishes any other task at once.
-func echo(ctx context.Context, t *worker.Task) (worker.Result, error) {
+// echoHandler answers requests in a task of its kind, and finishes any other task at once.
+func echoHandler(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	for t.Kind == "echo" {
 		request, err := worker.NextRequest[any, any](ctx, "echo", 0).Get(ctx)
 		if err == nil {
@@ -84,16 +84,16 @@ func echo(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	return worker.Result{}, nil
 }
 
-func timeCalls(ctx context.Context, n int, pause time.Duration, call func() error) (took []time.Duration, err error) {
+func timeCalls(ctx context.Context, n int, pause time.Duration, call func() error) (elapsed []time.Duration, err error) {
 	for range n {
 		if err := sleep.For(ctx, pause); err != nil {
 			return nil, err
 		}
-		began := time.Now()
+		startTime := time.Now()
 		if err := call(); err != nil {
 			return nil, err
 		}
-		took = append(took, time.Since(began))
+		elapsed = append(elapsed, time.Since(startTime))
 	}
-	return took, nil
+	return elapsed, nil
 }

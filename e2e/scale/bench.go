@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	payload = 256 // bytes, by default
+	defaultPayloadBytes = 256 // bytes, by default
 	// startTimeout is how long masters may take to have a leader.
 	startTimeout = 30 * time.Second
 )
@@ -22,55 +22,57 @@ const (
 // bench is one run.
 type bench struct {
 	options
-	began   time.Time
-	step    string
-	key     string // file with a cluster key, for the steps with TLS
-	storage string
-	figures []figure
+	startTime time.Time
+	step      string
+	keyFile   string // file with a cluster key, for the steps with TLS
+	storage   string
+	figures   []figure
 	// failedTrials are reported at the end, so that one shape that exceeds a limit does not cost the others' figures.
 	failedTrials []error
 	preloaded    bool // the steps that share a backlog have run
 }
 
-func (b *bench) say(format string, args ...any) {
-	fmt.Fprintf(os.Stderr, "%5.1f s  %-10s %s\n", time.Since(b.began).Seconds(), b.step, fmt.Sprintf(format, args...))
+func (b *bench) logf(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "%5.1f s  %-10s %s\n", time.Since(b.startTime).Seconds(), b.step, fmt.Sprintf(format, args...))
 }
 
-// note records one figure of the step.
-func (b *bench) note(what string, value float64, unit string) { b.judge(what, value, unit, bound{}) }
-
-// judge records a figure that has a target, which only a full run must meet.
-func (b *bench) judge(what string, value float64, unit string, want bound) {
-	b.add(b.step, what, value, unit, want)
-	b.say("%s: %s %s", what, number(value), unit)
+// reportFigure records one figure of the step.
+func (b *bench) reportFigure(what string, value float64, unit string) {
+	b.reportWithTarget(what, value, unit, target{})
 }
 
-// add records a figure of any step without printing it.
-func (b *bench) add(step, what string, value float64, unit string, want bound) {
+// reportWithTarget records a figure that has a target, which only a full run must meet.
+func (b *bench) reportWithTarget(what string, value float64, unit string, want target) {
+	b.addFigure(b.step, what, value, unit, want)
+	b.logf("%s: %s %s", what, formatNumber(value), unit)
+}
+
+// addFigure records a figure of any step without printing it.
+func (b *bench) addFigure(step, what string, value float64, unit string, want target) {
 	f := figure{Step: step, What: what, Value: value, Unit: unit, Short: b.short, Time: time.Now().UTC().Truncate(time.Second), Command: b.command}
-	if want != (bound{}) {
-		f.Target, f.Met = want.String(), new(want.holds(value))
+	if want != (target{}) {
+		f.Target, f.Met = want.String(), new(want.isMetBy(value))
 	}
 	b.figures = append(b.figures, f)
 }
 
-// with starts a cluster of n masters, has it used and ends it.
-func (b *bench) with(ctx context.Context, n int, args []string, use func(context.Context, *localcluster.Cluster) error) error {
-	return b.withKey(ctx, n, "", args, use)
+// withCluster starts a cluster of n masters, has it used and ends it.
+func (b *bench) withCluster(ctx context.Context, n int, args []string, use func(context.Context, *localcluster.Cluster) error) error {
+	return b.withKeyedCluster(ctx, n, "", args, use)
 }
 
-// withKey is with for a cluster whose key is in a file; "": it has none.
-func (b *bench) withKey(ctx context.Context, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) error {
+// withKeyedCluster is with for a cluster whose key is in a file; "": it has none.
+func (b *bench) withKeyedCluster(ctx context.Context, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) error {
 	return b.withBinary(ctx, b.binary, n, keyFile, args, use)
 }
 
-// withBinary is withKey for any version.
+// withBinary is withKeyedCluster for any version.
 func (b *bench) withBinary(ctx context.Context, binary string, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) error {
-	return b.prepared(binary, n, keyFile, args, func(c *localcluster.Cluster) error { return started(ctx, c, use) })
+	return b.withUnstartedCluster(binary, n, keyFile, args, func(c *localcluster.Cluster) error { return startAndUse(ctx, c, use) })
 }
 
-// prepared passes use a cluster that is not started yet, and removes its processes and data afterwards.
-func (b *bench) prepared(binary string, n int, keyFile string, args []string, use func(*localcluster.Cluster) error) (err error) {
+// withUnstartedCluster passes use a cluster that is not started yet, and removes its processes and data afterwards.
+func (b *bench) withUnstartedCluster(binary string, n int, keyFile string, args []string, use func(*localcluster.Cluster) error) (err error) {
 	dir, storage, err := localcluster.MakeRunDir(b.data)
 	if err != nil {
 		return err
@@ -88,15 +90,15 @@ func (b *bench) prepared(binary string, n int, keyFile string, args []string, us
 	return use(c)
 }
 
-// started starts the masters and calls use when they have a leader.
-func started(ctx context.Context, c *localcluster.Cluster, use func(context.Context, *localcluster.Cluster) error) error {
+// startAndUse starts the masters and calls use when they have a leader.
+func startAndUse(ctx context.Context, c *localcluster.Cluster, use func(context.Context, *localcluster.Cluster) error) error {
 	err := c.Start()
 	if err != nil {
 		return err
 	}
-	starting, cancel := context.WithTimeout(ctx, startTimeout)
+	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if _, err = c.Leader(starting); err == nil {
+	if _, err = c.Leader(startCtx); err == nil {
 		err = use(ctx, c)
 	}
 	if err != nil {
@@ -105,35 +107,35 @@ func started(ctx context.Context, c *localcluster.Cluster, use func(context.Cont
 	return nil
 }
 
-// batched and single are the two loads; both keep the masters busy.
-func (b *bench) batched(c *localcluster.Cluster) loadgen.Config {
-	return b.load(c, loadgen.Config{Producers: 8, Batch: 500, Workers: 4, Slots: 4000})
+// batchedLoad and single are the two loads; both keep the masters busy.
+func (b *bench) batchedLoad(c *localcluster.Cluster) loadgen.Config {
+	return b.completeLoadConfig(c, loadgen.Config{Producers: 8, Batch: 500, Workers: 4, Slots: 4000})
 }
 
-func (b *bench) single(c *localcluster.Cluster) loadgen.Config {
-	return b.load(c, loadgen.Config{Producers: 64, Batch: 1, Workers: 4, Slots: 64})
+func (b *bench) unbatchedLoad(c *localcluster.Cluster) loadgen.Config {
+	return b.completeLoadConfig(c, loadgen.Config{Producers: 64, Batch: 1, Workers: 4, Slots: 64})
 }
 
-func (b *bench) load(c *localcluster.Cluster, cfg loadgen.Config) loadgen.Config {
-	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), payload, slog.New(slog.DiscardHandler)
+func (b *bench) completeLoadConfig(c *localcluster.Cluster, cfg loadgen.Config) loadgen.Config {
+	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), defaultPayloadBytes, slog.New(slog.DiscardHandler)
 	cfg.Warmup, cfg.Duration = b.measure/5, b.measure
 	return cfg
 }
 
-// outcome is what a load came to.
-type outcome struct {
+// loadResult is what a load came to.
+type loadResult struct {
 	*loadgen.Report
 	perSecond float64       // lifecycles
 	cost      time.Duration // CPU of all masters per lifecycle
 }
 
-// put puts a load on the cluster; a lost or doubled task is an error.
-func (b *bench) put(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config) (outcome, error) {
+// runLoad puts a load on the cluster; a lost or doubled task is an error.
+func (b *bench) runLoad(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config) (loadResult, error) {
 	during := cfg.During
 	var cpu time.Duration
 	cfg.During = func(ctx context.Context, gaps *loadgen.Gaps) error {
-		before := usage(c)
-		defer func() { cpu = usage(c).CPU - before.CPU }()
+		before := clusterUsage(c)
+		defer func() { cpu = clusterUsage(c).CPU - before.CPU }()
 		if during != nil {
 			return during(ctx, gaps)
 		}
@@ -141,19 +143,19 @@ func (b *bench) put(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Co
 	}
 	r, err := loadgen.Run(ctx, cfg)
 	if err != nil {
-		return outcome{}, err
+		return loadResult{}, err
 	}
 	if r.Lost > 0 || r.Duplicates > 0 {
-		return outcome{}, fmt.Errorf("lost %d acknowledged tasks, %d completions recorded twice", r.Lost, r.Duplicates)
+		return loadResult{}, fmt.Errorf("lost %d acknowledged tasks, %d completions recorded twice", r.Lost, r.Duplicates)
 	}
 	if r.Completed == 0 {
-		return outcome{}, fmt.Errorf("no task was completed; the last error of a submit: %w", r.LastError)
+		return loadResult{}, fmt.Errorf("no task was completed; the last error of a submit: %w", r.LastError)
 	}
-	return outcome{r, float64(r.Completed) / r.Elapsed.Seconds(), cpu / time.Duration(r.Completed)}, nil
+	return loadResult{r, float64(r.Completed) / r.Elapsed.Seconds(), cpu / time.Duration(r.Completed)}, nil
 }
 
-// usage adds up the masters' CPU and takes the largest memory.
-func usage(c *localcluster.Cluster) localcluster.Usage {
+// clusterUsage adds up the masters' CPU and takes the largest memory.
+func clusterUsage(c *localcluster.Cluster) localcluster.Usage {
 	var all localcluster.Usage
 	for _, m := range c.Masters() {
 		u := m.Process().Usage()

@@ -13,36 +13,36 @@ import (
 
 const (
 	fewWorkers = 100
-	// attaching workers at a time: each attach is a commit.
-	attaching = 64
+	// attachConcurrency workers at a time: each attach is a commit.
+	attachConcurrency = 64
 	// attachTimeout is how long all workers may take to be attached.
 	attachTimeout = 2 * time.Minute
 	// spareFiles are not used for workers' connections.
 	spareFiles = 500
 )
 
-// crowd compares a few idle workers with many.
-func (b *bench) crowd(ctx context.Context) error {
-	return b.withCrowd(ctx, func(ctx context.Context, c *localcluster.Cluster, crowd *crowd) error {
+// measureManyWorkers compares a few idle workers with many.
+func (b *bench) measureManyWorkers(ctx context.Context) error {
+	return b.withIdleWorkers(ctx, func(ctx context.Context, c *localcluster.Cluster, pool *idleWorkerPool) error {
 		var few idleCost
 		for _, n := range []int{fewWorkers, b.workers} {
-			leader, err := crowd.grow(ctx, n)
+			leader, err := pool.grow(ctx, n)
 			if err != nil {
 				return err
 			}
-			cost, err := b.idleCost(ctx, c)
+			cost, err := b.measureIdleCost(ctx, c)
 			if err != nil {
 				return err
 			}
-			if crowd.attached() != n || crowd.leader() != leader {
+			if pool.attachedCount() != n || pool.leader() != leader {
 				return errors.New("the leader changed under idle workers")
 			}
-			b.note(fmt.Sprintf("leader's CPU with %s idle workers", count(n)), cost.cpu[leader.Name], "% of a core")
-			b.note(fmt.Sprintf("leader's RSS with %s idle workers", count(n)), mib(cost.rss[leader.Name]), "MiB")
-			b.judge(fmt.Sprintf("log entries/s with %s idle workers", count(n)), cost.entries, "/s", atMost(0.5))
+			b.reportFigure(fmt.Sprintf("leader's CPU with %s idle workers", formatCount(n)), cost.cpu[leader.Name], "% of a core")
+			b.reportFigure(fmt.Sprintf("leader's RSS with %s idle workers", formatCount(n)), mib(cost.rss[leader.Name]), "MiB")
+			b.reportWithTarget(fmt.Sprintf("log entries/s with %s idle workers", formatCount(n)), cost.entryRate, "/s", atMost(0.5))
 			if n > fewWorkers {
 				more := float64(cost.rss[leader.Name]-few.rss[leader.Name]) / float64(n-fewWorkers)
-				b.note("leader's memory per idle worker", more/1024, "KiB")
+				b.reportFigure("leader's memory per idle worker", more/1024, "KiB")
 			}
 			few = cost
 		}
@@ -50,26 +50,26 @@ func (b *bench) crowd(ctx context.Context) error {
 	})
 }
 
-// withCrowd starts a cluster with a crowd that has no workers yet, has both used and ends them.
-func (b *bench) withCrowd(ctx context.Context, use func(context.Context, *localcluster.Cluster, *crowd) error) error {
-	connections, err := connectionsFor(b.workers)
+// withIdleWorkers starts a cluster with a crowd that has no workers yet, has both used and ends them.
+func (b *bench) withIdleWorkers(ctx context.Context, use func(context.Context, *localcluster.Cluster, *idleWorkerPool) error) error {
+	connections, err := maxConnections(b.workers)
 	if err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("connections of %s workers", count(b.workers)), float64(connections), "")
-	return b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+	b.reportFigure(fmt.Sprintf("connections of %s workers", formatCount(b.workers)), float64(connections), "")
+	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		defer debug.SetGCPercent(debug.SetGCPercent(800)) // the workers share the cores with what is measured
-		crowd := &crowd{cluster: c, connections: connections}
+		pool := &idleWorkerPool{cluster: c, connections: connections}
 		ctx, cancel := context.WithCancel(ctx)
-		defer crowd.wait()
+		defer pool.wait()
 		defer cancel()
-		return use(ctx, c, crowd)
+		return use(ctx, c, pool)
 	})
 }
 
-// connectionsFor is how many connections this process, and a master with the same
+// maxConnections is how many connections this process, and a master with the same
 // limit, may have for n workers.
-func connectionsFor(n int) (int, error) {
+func maxConnections(n int) (int, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return 0, fmt.Errorf("read the limit of open files: %w", err)

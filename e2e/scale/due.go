@@ -18,33 +18,33 @@ import (
 const (
 	// dueWarmup is how long the load on the other queues runs before the tasks are due.
 	dueWarmup = time.Second
-	// dueWithin bounds the wait until all due tasks are ready.
-	dueWithin = 5 * time.Minute
+	// dueTimeout bounds the wait until all due tasks are ready.
+	dueTimeout = 5 * time.Minute
 )
 
 // errDueTooEarly reports that the tasks were due before all of them were submitted.
 var errDueTooEarly = errors.New("the tasks were due before the backlog was full")
 
-// due measures the submit latency of other queues while a backlog of delayed tasks becomes ready. The
+// measureDue measures the submit latency of other queues while a backlog of delayed tasks becomes ready. The
 // due time must be chosen before the backlog is filled, so a sample on another cluster estimates how
 // long filling takes. If that was too short, the trial is repeated with the time that it took.
-func (b *bench) due(ctx context.Context) error {
+func (b *bench) measureDue(ctx context.Context) error {
 	// Every task gets the same delay, so the shape delayed would repeat ordinary.
-	return b.compare(ctx, b.shapesThat(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
-		var filling time.Duration
+	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
+		var fillTime time.Duration
 		err := t.onCluster(ctx, func(ctx context.Context, c *localcluster.Cluster) error {
 			const fraction = 10
-			began := time.Now()
-			_, err := t.preload(ctx, c, max(t.queued/fraction, 1), dueIn(began.Add(time.Hour)))
-			filling = fraction * time.Since(began)
+			startTime := time.Now()
+			_, err := t.preload(ctx, c, max(t.queued/fraction, 1), dueIn(startTime.Add(time.Hour)))
+			fillTime = fraction * time.Since(startTime)
 			return err
 		})
-		attempt := func(ctx context.Context, c *localcluster.Cluster) error { return t.burst(ctx, c, &filling) }
+		attempt := func(ctx context.Context, c *localcluster.Cluster) error { return t.measureDueBurst(ctx, c, &fillTime) }
 		if err == nil {
 			err = t.onCluster(ctx, attempt)
 		}
 		if errors.Is(err, errDueTooEarly) {
-			t.say("%s: %s: repeating the trial", t.variant, errDueTooEarly)
+			t.logf("%s: %s: repeating the trial", t.variant, errDueTooEarly)
 			err = t.onCluster(ctx, attempt)
 		}
 		return err
@@ -56,45 +56,45 @@ func dueIn(second time.Time) func(*client.Task) {
 	return func(task *client.Task) { task.RunAt = second.Add(rand.N(time.Second)) }
 }
 
-// burst fills the backlog and measures. It replaces the estimate of filling with the time that it took.
-func (t *trial) burst(ctx context.Context, c *localcluster.Cluster, filling *time.Duration) error {
-	began := time.Now()
-	second := began.Add(*filling*3/2 + 3*dueWarmup)
+// measureDueBurst fills the backlog and measures. It replaces the estimate of filling with the time that it took.
+func (t *trial) measureDueBurst(ctx context.Context, c *localcluster.Cluster, fillTime *time.Duration) error {
+	startTime := time.Now()
+	second := startTime.Add(*fillTime*3/2 + 3*dueWarmup)
 	queues, err := t.preload(ctx, c, t.queued, dueIn(second))
 	if err != nil {
 		return err
 	}
-	if *filling = time.Since(began); time.Until(second) < dueWarmup {
+	if *fillTime = time.Since(startTime); time.Until(second) < dueWarmup {
 		return errDueTooEarly
 	}
-	cfg := t.steady(c)
+	cfg := t.fixedRateLoad(c)
 	cfg.Warmup = time.Until(second)
-	var took time.Duration
+	var elapsed time.Duration
 	cfg.During = func(ctx context.Context, _ *loadgen.Gaps) error {
-		err := untilReady(ctx, c, queues, t.queued)
-		took = time.Since(second)
+		err := waitUntilReady(ctx, c, queues, t.queued)
+		elapsed = time.Since(second)
 		// Submits that stalled are counted when they return.
 		return errors.Join(err, sleep.For(ctx, 200*time.Millisecond))
 	}
-	o, err := t.putAll(ctx, c, cfg)
+	o, err := t.runStrictLoad(ctx, c, cfg)
 	if err != nil {
 		return err
 	}
-	what := count(t.queued) + " due in one second, "
-	t.record(metric{what: what + "other queues' submit p99", unit: "ms", want: t.at(1_000_000, atMost(50))}, millis(o.Submits.Quantile(0.99)))
-	t.record(metric{what: what + "other queues' submit to start p99", unit: "ms"}, millis(o.Starts.Quantile(0.99)))
-	t.record(metric{what: what + "until all are ready", unit: "s", want: t.at(1_000_000, atMost(5))}, took.Seconds())
+	what := formatCount(t.queued) + " due in one second, "
+	t.record(metric{name: what + "other queues' submit p99", unit: "ms", want: t.targetAt(1_000_000, atMost(50))}, millis(o.Submits.Quantile(0.99)))
+	t.record(metric{name: what + "other queues' submit to start p99", unit: "ms"}, millis(o.Starts.Quantile(0.99)))
+	t.record(metric{name: what + "until all are ready", unit: "s", want: t.targetAt(1_000_000, atMost(5))}, elapsed.Seconds())
 	return nil
 }
 
-// untilReady waits until the queues have n ready tasks together.
-func untilReady(ctx context.Context, c *localcluster.Cluster, queues []string, n int) error {
+// waitUntilReady waits until the queues have n ready tasks together.
+func waitUntilReady(ctx context.Context, c *localcluster.Cluster, queues []string, n int) error {
 	reader, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	ctx, cancel := context.WithTimeout(ctx, dueWithin)
+	ctx, cancel := context.WithTimeout(ctx, dueTimeout)
 	defer cancel()
 	return localcluster.Poll(ctx, 100*time.Millisecond, "all due tasks are ready", func() bool {
 		all, _ := reader.Queues(ctx) // the next poll retries

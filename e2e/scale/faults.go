@@ -11,44 +11,44 @@ import (
 )
 
 const (
-	// killPause is how far kills are apart: observed death acts at most once in 5 s.
-	killPause = 6 * time.Second
-	// settle is how long after a kill completions must flow for the gap to be over.
-	settle  = 2 * time.Second
-	flowing = 100 * time.Millisecond
+	// killInterval is how far kills are apart: observed death acts at most once in 5 s.
+	killInterval = 6 * time.Second
+	// minWatchTime is how long after a kill completions must flow for the gap to be over.
+	minWatchTime = 2 * time.Second
+	maxNormalGap = 100 * time.Millisecond
 )
 
-// restarted kills a master, and returns how long it takes from its start until it has caught up. A wiped
+// timeRestart kills a master, and returns how long it takes from its start until it has caught up. A wiped
 // one has lost its data.
-func restarted(ctx context.Context, c *localcluster.Cluster, m *localcluster.Master, wiped bool) (time.Duration, error) {
+func timeRestart(ctx context.Context, c *localcluster.Cluster, m *localcluster.Master, wipe bool) (time.Duration, error) {
 	if err := m.Kill(); err != nil {
 		return 0, err
 	}
-	if wiped {
+	if wipe {
 		if err := m.Wipe(); err != nil {
 			return 0, err
 		}
 	}
-	began := time.Now()
+	startTime := time.Now()
 	if err := m.Start(); err != nil {
 		return 0, err
 	}
 	err := c.AwaitCatchUp(ctx, m)
-	return time.Since(began), err
+	return time.Since(startTime), err
 }
 
-// beat is a load well below what the masters can do, of single submits in a queue
+// lightLoad is a load well below what the masters can do, of single submits in a queue
 // of its own: what it waits for is not its own queue.
-func (b *bench) beat(c *localcluster.Cluster) loadgen.Config {
-	return b.load(c, loadgen.Config{Producers: 16, Batch: 1, Workers: 4, Slots: 64, Backlog: 16})
+func (b *bench) lightLoad(c *localcluster.Cluster) loadgen.Config {
+	return b.completeLoadConfig(c, loadgen.Config{Producers: 16, Batch: 1, Workers: 4, Slots: 64, Backlog: 16})
 }
 
-// killed kills the leader under a load, so many times, and returns the gaps, the shortest first.
-func (b *bench) killed(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config, times int) ([]time.Duration, error) {
+// measureFailovers kills the leader under a load, so many times, and returns the gaps, the shortest first.
+func (b *bench) measureFailovers(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config, times int) ([]time.Duration, error) {
 	var gaps []time.Duration
 	cfg.During = func(ctx context.Context, g *loadgen.Gaps) error {
 		for range times {
-			gap, err := b.kill(ctx, c, g)
+			gap, err := b.killLeaderAndMeasureGap(ctx, c, g)
 			if err != nil {
 				return err
 			}
@@ -61,18 +61,18 @@ func (b *bench) killed(ctx context.Context, c *localcluster.Cluster, cfg loadgen
 	return gaps, err
 }
 
-func (b *bench) kill(ctx context.Context, c *localcluster.Cluster, g *loadgen.Gaps) (time.Duration, error) {
+func (b *bench) killLeaderAndMeasureGap(ctx context.Context, c *localcluster.Cluster, g *loadgen.Gaps) (time.Duration, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return 0, err
 	}
 	g.Reset()
-	at := time.Now()
+	killedAt := time.Now()
 	if err := leader.Kill(); err != nil {
 		return 0, err
 	}
 	err = localcluster.Poll(ctx, 10*time.Millisecond, "completions flow again", func() bool {
-		return time.Since(at) > settle && g.SinceLastCompletion() < flowing
+		return time.Since(killedAt) > minWatchTime && g.SinceLastCompletion() < maxNormalGap
 	})
 	if err != nil {
 		return 0, err
@@ -84,5 +84,5 @@ func (b *bench) kill(ctx context.Context, c *localcluster.Cluster, g *loadgen.Ga
 	if err := c.AwaitCatchUp(ctx, leader); err != nil {
 		return 0, err
 	}
-	return gap, sleep.For(ctx, killPause-time.Since(at))
+	return gap, sleep.For(ctx, killInterval-time.Since(killedAt))
 }

@@ -18,56 +18,56 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// posters is how many keep-alive connections submit at once.
-const posters = 64
+// postConnections is how many keep-alive connections submit at once.
+const postConnections = 64
 
-// http measures submits by POST, and what an open dashboard costs a full load. No
+// measureHTTP measures submits by POST, and what an open dashboard costs a full load. No
 // snapshot falls into the one or the other half of that.
-func (b *bench) http(ctx context.Context) error {
-	return b.with(ctx, 3, []string{"--snapshot-bytes", "16GiB"}, func(ctx context.Context, c *localcluster.Cluster) error {
+func (b *bench) measureHTTP(ctx context.Context) error {
+	return b.withCluster(ctx, 3, []string{"--snapshot-bytes", "16GiB"}, func(ctx context.Context, c *localcluster.Cluster) error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
 		}
-		before := usage(c).CPU
-		took, err := b.posts(ctx, leader.HTTP)
+		before := clusterUsage(c).CPU
+		elapsed, err := b.runPosts(ctx, leader.HTTP)
 		if err != nil {
 			return err
 		}
-		b.judge(fmt.Sprintf("POST /tasks, %d connections", posters), float64(len(took))/b.measure.Seconds(), "/s", atLeast(5000))
-		b.note("its p50", millis(took[len(took)/2]), "ms")
-		b.note("its p99", millis(took[len(took)*99/100]), "ms")
-		b.note("CPU of all masters for each", float64((usage(c).CPU-before).Microseconds())/float64(len(took)), "µs")
-		return b.watched(ctx, c)
+		b.reportWithTarget(fmt.Sprintf("POST /tasks, %d connections", postConnections), float64(len(elapsed))/b.measure.Seconds(), "/s", atLeast(5000))
+		b.reportFigure("its p50", millis(elapsed[len(elapsed)/2]), "ms")
+		b.reportFigure("its p99", millis(elapsed[len(elapsed)*99/100]), "ms")
+		b.reportFigure("CPU of all masters for each", float64((clusterUsage(c).CPU-before).Microseconds())/float64(len(elapsed)), "µs")
+		return b.measureDashboardCost(ctx, c)
 	})
 }
 
-// posts submits on all connections for the time of a measurement, and returns how long
+// runPosts submits on all connections for the time of a measurement, and returns how long
 // each took, sorted.
-func (b *bench) posts(ctx context.Context, addr string) ([]time.Duration, error) {
+func (b *bench) runPosts(ctx context.Context, addr string) ([]time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.measure)
 	defer cancel()
 	var all []time.Duration
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	errs := make([]error, posters)
-	for i := range posters {
+	errs := make([]error, postConnections)
+	for i := range postConnections {
 		wg.Go(func() {
-			p, err := dialPoster(addr)
+			p, err := dialPostConn(addr)
 			if err != nil {
 				errs[i] = err
 				return
 			}
 			defer p.conn.Close()
-			var took []time.Duration
+			var elapsed []time.Duration
 			for errs[i] == nil && ctx.Err() == nil {
 				start := time.Now()
 				errs[i] = p.post()
-				took = append(took, time.Since(start))
+				elapsed = append(elapsed, time.Since(start))
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, took...)
+			all = append(all, elapsed...)
 		})
 	}
 	wg.Wait()
@@ -75,25 +75,25 @@ func (b *bench) posts(ctx context.Context, addr string) ([]time.Duration, error)
 	return all, errors.Join(errs...)
 }
 
-// poster is one connection. It does as little as it can: it shares the machine with
+// postConn is one connection. It does as little as it can: it shares the machine with
 // what it measures.
-type poster struct {
+type postConn struct {
 	conn    net.Conn
 	in      *bufio.Reader
 	request []byte
 }
 
-func dialPoster(addr string) (*poster, error) {
+func dialPostConn(addr string) (*postConn, error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
 	body := `{"cmd": "touch test.txt"}`
-	return &poster{conn, bufio.NewReader(conn), fmt.Appendf(nil,
+	return &postConn{conn, bufio.NewReader(conn), fmt.Appendf(nil,
 		"POST /tasks HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", addr, len(body), body)}, nil
 }
 
-func (p *poster) post() error {
+func (p *postConn) post() error {
 	if _, err := p.conn.Write(p.request); err != nil {
 		return err
 	}
@@ -110,75 +110,75 @@ func (p *poster) post() error {
 	return err
 }
 
-// watchRounds is how often a load is measured with and without a page in turn: one
+// dashboardRounds is how often a load is measured with and without a page in turn: one
 // machine is not equally fast twice.
-const watchRounds = 4
+const dashboardRounds = 4
 
-// watched measures a full load without and with an open dashboard on the leader, each
+// measureDashboardCost measures a full load without and with an open dashboard on the leader, each
 // as often before as after the other: the table grows all the time.
-func (b *bench) watched(ctx context.Context, c *localcluster.Cluster) error {
+func (b *bench) measureDashboardCost(ctx context.Context, c *localcluster.Cluster) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	var alone, seen float64
-	for round := range watchRounds {
+	var withoutPage, withPage float64
+	for round := range dashboardRounds {
 		for turn := range 2 {
 			if round%2 == turn {
-				o, err := b.put(ctx, c, b.batched(c))
+				o, err := b.runLoad(ctx, c, b.batchedLoad(c))
 				if err != nil {
 					return err
 				}
-				alone += o.perSecond / watchRounds
+				withoutPage += o.perSecond / dashboardRounds
 				continue
 			}
-			o, err := b.putWatched(ctx, c, leader.HTTP)
+			o, err := b.runLoadWithDashboard(ctx, c, leader.HTTP)
 			if err != nil {
 				return err
 			}
-			seen += o.perSecond / watchRounds
+			withPage += o.perSecond / dashboardRounds
 		}
 	}
-	b.note("lifecycles/s without a dashboard", alone, "/s")
-	b.note("lifecycles/s with one open", seen, "/s")
-	b.judge("what it costs", 100*(1-seen/alone), "%", atMost(3))
+	b.reportFigure("lifecycles/s without a dashboard", withoutPage, "/s")
+	b.reportFigure("lifecycles/s with one open", withPage, "/s")
+	b.reportWithTarget("what it costs", 100*(1-withPage/withoutPage), "%", atMost(3))
 	return nil
 }
 
-// putWatched measures a full load while a dashboard is open at addr.
-func (b *bench) putWatched(ctx context.Context, c *localcluster.Cluster, addr string) (outcome, error) {
+// runLoadWithDashboard measures a full load while a dashboard is open at addr.
+func (b *bench) runLoadWithDashboard(ctx context.Context, c *localcluster.Cluster, addr string) (loadResult, error) {
 	page, err := openPage(ctx, addr)
 	if err != nil {
-		return outcome{}, err
+		return loadResult{}, err
 	}
-	o, err := b.put(ctx, c, b.batched(c))
+	o, err := b.runLoad(ctx, c, b.batchedLoad(c))
 	fetched, failed := page.close()
-	b.say("%d fetches of the page", fetched)
+	b.logf("%d fetches of the page", fetched)
 	return o, errors.Join(err, failed)
 }
 
-// page is a dashboard that is open: it listens to the stream of news and, as the
+// dashboardPage is a dashboard that is open: it listens to the stream of news and, as the
 // page's script does, fetches itself again when there are any, after a pause of four
 // times as long as that took.
-type page struct {
+type dashboardPage struct {
 	cancel  context.CancelFunc
-	over    sync.WaitGroup
+	running sync.WaitGroup
 	fetched atomic.Int64
 	err     error
 }
 
-const refetch = 300 * time.Millisecond // the shortest pause
+const minRefetchDelay = 300 * time.Millisecond // the shortest pause
 
-func openPage(ctx context.Context, addr string) (*page, error) {
+func openPage(ctx context.Context, addr string) (*dashboardPage, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	p := &page{cancel: cancel}
-	stream, err := get(ctx, "http://"+addr+"/ui/live")
+	p := &dashboardPage{cancel: cancel}
+	stream, err := httpGet(ctx, "http://"+addr+"/ui/live")
 	if err != nil {
 		cancel()
 		return nil, err
 	}
 	news := make(chan struct{}, 1)
-	p.over.Go(func() {
+	p.running.Go(func() {
 		defer stream.Close()
 		for in := bufio.NewScanner(stream); in.Scan(); {
 			if strings.HasPrefix(in.Text(), "event: news") {
@@ -189,19 +189,19 @@ func openPage(ctx context.Context, addr string) (*page, error) {
 			}
 		}
 	})
-	p.over.Go(func() { p.err = p.follow(ctx, addr, news) })
+	p.running.Go(func() { p.err = p.follow(ctx, addr, news) })
 	return p, nil
 }
 
-func (p *page) follow(ctx context.Context, addr string, news <-chan struct{}) error {
+func (p *dashboardPage) follow(ctx context.Context, addr string, news <-chan struct{}) error {
 	for {
 		select {
 		case <-news:
 		case <-ctx.Done():
 			return nil
 		}
-		began := time.Now()
-		body, err := get(ctx, "http://"+addr+"/ui/")
+		startTime := time.Now()
+		body, err := httpGet(ctx, "http://"+addr+"/ui/")
 		if err == nil {
 			_, err = io.Copy(io.Discard, body)
 			body.Close()
@@ -210,20 +210,20 @@ func (p *page) follow(ctx context.Context, addr string, news <-chan struct{}) er
 			return err
 		}
 		p.fetched.Add(1)
-		if sleep.For(ctx, max(refetch, 4*time.Since(began))) != nil {
+		if sleep.For(ctx, max(minRefetchDelay, 4*time.Since(startTime))) != nil {
 			return nil
 		}
 	}
 }
 
 // close ends the page and returns how often it was fetched.
-func (p *page) close() (int64, error) {
+func (p *dashboardPage) close() (int64, error) {
 	p.cancel()
-	p.over.Wait()
+	p.running.Wait()
 	return p.fetched.Load(), p.err
 }
 
-func get(ctx context.Context, url string) (io.ReadCloser, error) {
+func httpGet(ctx context.Context, url string) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err

@@ -14,46 +14,46 @@ import (
 
 // idleCost is what masters use while nothing happens.
 type idleCost struct {
-	cpu     map[string]float64 // percent of a core
-	rss     map[string]int64
-	entries float64 // of the log per second
+	cpu       map[string]float64 // percent of a core
+	rss       map[string]int64
+	entryRate float64 // of the log per second
 }
 
-// idleCost waits until what came before has settled, and looks for a while.
-func (b *bench) idleCost(ctx context.Context, c *localcluster.Cluster) (idleCost, error) {
-	quiet, look := 5*time.Second, 20*time.Second
+// measureIdleCost waits until what came before has settled, and looks for a while.
+func (b *bench) measureIdleCost(ctx context.Context, c *localcluster.Cluster) (idleCost, error) {
+	settleTime, sampleTime := 5*time.Second, 20*time.Second
 	if b.short {
-		quiet, look = 2*time.Second, 4*time.Second
+		settleTime, sampleTime = 2*time.Second, 4*time.Second
 	}
 	cost := idleCost{cpu: map[string]float64{}, rss: map[string]int64{}}
-	if err := sleep.For(ctx, quiet); err != nil {
+	if err := sleep.For(ctx, settleTime); err != nil {
 		return cost, err
 	}
 	before := map[string]time.Duration{}
-	first, err := applied(ctx, c)
+	first, err := leaderAppliedIndex(ctx, c)
 	if err != nil {
 		return cost, err
 	}
-	began := time.Now()
+	startTime := time.Now()
 	for _, m := range c.Masters() {
 		before[m.Name] = m.Process().Usage().CPU
 	}
-	if err := sleep.For(ctx, look); err != nil {
+	if err := sleep.For(ctx, sampleTime); err != nil {
 		return cost, err
 	}
-	took := time.Since(began)
+	elapsed := time.Since(startTime)
 	for _, m := range c.Masters() {
 		u := m.Process().Usage()
-		cost.cpu[m.Name] = 100 * float64(u.CPU-before[m.Name]) / float64(took)
+		cost.cpu[m.Name] = 100 * float64(u.CPU-before[m.Name]) / float64(elapsed)
 		cost.rss[m.Name] = u.RSS
 	}
-	last, err := applied(ctx, c)
-	cost.entries = float64(last-first) / took.Seconds()
+	last, err := leaderAppliedIndex(ctx, c)
+	cost.entryRate = float64(last-first) / elapsed.Seconds()
 	return cost, err
 }
 
-// applied is how many entries the leader has applied.
-func applied(ctx context.Context, c *localcluster.Cluster) (uint64, error) {
+// leaderAppliedIndex is how many entries the leader has applied.
+func leaderAppliedIndex(ctx context.Context, c *localcluster.Cluster) (uint64, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return 0, err
@@ -62,16 +62,16 @@ func applied(ctx context.Context, c *localcluster.Cluster) (uint64, error) {
 	return s.GetAppliedIndex(), err
 }
 
-// idle measures a cluster with a hundred workers of the SDK and nothing to do.
-func (b *bench) idle(ctx context.Context) error {
-	return b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+// measureIdle measures a cluster with a hundred workers of the SDK and nothing to do.
+func (b *bench) measureIdle(ctx context.Context) error {
+	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
 		}
-		workers, cancel := context.WithCancel(ctx)
-		var over sync.WaitGroup
-		defer over.Wait()
+		workerCtx, cancel := context.WithCancel(ctx)
+		var running sync.WaitGroup
+		defer running.Wait()
 		defer cancel()
 		failed := make(chan error, fewWorkers)
 		for i := range fewWorkers {
@@ -79,8 +79,8 @@ func (b *bench) idle(ctx context.Context) error {
 			cfg.Masters, cfg.ID, cfg.Slots = c.Addrs(), fmt.Sprintf("idle-%d", i), 4
 			cfg.Logger = slog.New(slog.DiscardHandler)
 			cfg.Default = func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }
-			over.Go(func() {
-				if err := worker.Run(workers, cfg); err != nil {
+			running.Go(func() {
+				if err := worker.Run(workerCtx, cfg); err != nil {
 					failed <- err
 				}
 			})
@@ -88,7 +88,7 @@ func (b *bench) idle(ctx context.Context) error {
 				return err
 			}
 		}
-		cost, err := b.idleCost(ctx, c)
+		cost, err := b.measureIdleCost(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -102,10 +102,10 @@ func (b *bench) idle(ctx context.Context) error {
 			if m == leader {
 				role = "leader"
 			}
-			b.judge(fmt.Sprintf("CPU of %s, %s", m.Name, role), cost.cpu[m.Name], "% of a core", atMost(1))
-			b.judge(fmt.Sprintf("RSS of %s, %s", m.Name, role), mib(cost.rss[m.Name]), "MiB", atMost(60))
+			b.reportWithTarget(fmt.Sprintf("CPU of %s, %s", m.Name, role), cost.cpu[m.Name], "% of a core", atMost(1))
+			b.reportWithTarget(fmt.Sprintf("RSS of %s, %s", m.Name, role), mib(cost.rss[m.Name]), "MiB", atMost(60))
 		}
-		b.judge("log entries/s", cost.entries, "/s", atMost(0.5))
+		b.reportWithTarget("log entries/s", cost.entryRate, "/s", atMost(0.5))
 		return nil
 	})
 }

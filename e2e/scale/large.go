@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// oftenSnapshots has masters snapshot every few seconds under a load, to see
+	// frequentSnapshotBytes has masters snapshot every few seconds under a load, to see
 	// what that costs.
-	oftenSnapshots = "8MiB"
-	// pagesAtMost bounds the walk to the end of the list.
-	pagesAtMost = 1000
+	frequentSnapshotBytes = "8MiB"
+	// maxListPages bounds the walk to the end of the list.
+	maxListPages = 1000
 )
 
-// large fills a queue that no worker serves, and measures lists and snapshots beside it.
-func (b *bench) large(ctx context.Context) error {
-	return b.with(ctx, 3, []string{"--snapshot-bytes", oftenSnapshots}, func(ctx context.Context, c *localcluster.Cluster) error {
-		cfg := b.batched(c)
+// measureLargeBacklog fills a queue that no worker serves, and measures lists and snapshots beside it.
+func (b *bench) measureLargeBacklog(ctx context.Context) error {
+	return b.withCluster(ctx, 3, []string{"--snapshot-bytes", frequentSnapshotBytes}, func(ctx context.Context, c *localcluster.Cluster) error {
+		cfg := b.batchedLoad(c)
 		cfg.Backlog, cfg.Fill, cfg.Duration, cfg.Warmup = b.queued, true, time.Millisecond, time.Millisecond
-		cfg.Filled = func(ctx context.Context) error { return b.beside(ctx, c) }
+		cfg.Filled = func(ctx context.Context) error { return b.measureListsAndSnapshots(ctx, c) }
 		r, err := loadgen.Run(ctx, cfg)
 		if err == nil && r.Lost > 0 {
 			err = fmt.Errorf("%d of %d queued tasks are lost", r.Lost, r.Acknowledged)
@@ -35,26 +35,26 @@ func (b *bench) large(ctx context.Context) error {
 	})
 }
 
-func (b *bench) beside(ctx context.Context, c *localcluster.Cluster) error {
+func (b *bench) measureListsAndSnapshots(ctx context.Context, c *localcluster.Cluster) error {
 	if err := sleep.For(ctx, time.Second); err != nil {
 		return err
 	}
-	if err := b.lists(ctx, c); err != nil {
+	if err := b.measureLists(ctx, c); err != nil {
 		return err
 	}
-	return b.snapshots(ctx, c)
+	return b.measureSnapshotImpact(ctx, c)
 }
 
-// million is a target that is set for a million tasks of 256 bytes.
-func (b *bench) million(t bound) bound {
+// targetAtMillion is a target that is set for a million tasks of 256 bytes.
+func (b *bench) targetAtMillion(t target) target {
 	if b.queued != 1_000_000 {
-		return bound{}
+		return target{}
 	}
 	return t
 }
 
-// lists measures pages of tasks at the front and as deep as the list goes.
-func (b *bench) lists(ctx context.Context, c *localcluster.Cluster) error {
+// measureLists measures pages of tasks at the front and as deep as the list goes.
+func (b *bench) measureLists(ctx context.Context, c *localcluster.Cluster) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return err
@@ -63,10 +63,10 @@ func (b *bench) lists(ctx context.Context, c *localcluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	deep, walked := "", 0
-	began := time.Now()
-	for walked < pagesAtMost {
-		page, err := tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: 1000, PageToken: deep})
+	deepToken, walked := "", 0
+	startTime := time.Now()
+	for walked < maxListPages {
+		page, err := tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: 1000, PageToken: deepToken})
 		if err != nil {
 			return fmt.Errorf("list tasks: %w", err)
 		}
@@ -74,38 +74,38 @@ func (b *bench) lists(ctx context.Context, c *localcluster.Cluster) error {
 		if page.GetNextPageToken() == "" {
 			break
 		}
-		deep = page.GetNextPageToken()
+		deepToken = page.GetNextPageToken()
 	}
-	b.note("page of 1,000 tasks, mean of "+count(walked), millis(time.Since(began))/float64(walked), "ms")
+	b.reportFigure("page of 1,000 tasks, mean of "+formatCount(walked), millis(time.Since(startTime))/float64(walked), "ms")
 	for _, level := range []taskraftv1.Consistency{taskraftv1.Consistency_STALE, taskraftv1.Consistency_LINEARIZABLE} {
-		for _, at := range []struct{ name, token string }{{"first", ""}, {"deep", deep}} {
-			var took []time.Duration
+		for _, at := range []struct{ name, token string }{{"first", ""}, {"deep", deepToken}} {
+			var elapsed []time.Duration
 			for range 50 {
 				start := time.Now()
 				_, err := tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: 100, PageToken: at.token, Consistency: level})
 				if err != nil {
 					return fmt.Errorf("list tasks: %w", err)
 				}
-				took = append(took, time.Since(start))
+				elapsed = append(elapsed, time.Since(start))
 			}
-			slices.Sort(took)
+			slices.Sort(elapsed)
 			name := "stale"
 			if level == taskraftv1.Consistency_LINEARIZABLE {
 				name = "linearizable"
 			}
-			b.note(fmt.Sprintf("%s page of 100, %s, p50", at.name, name), millis(took[len(took)/2]), "ms")
+			b.reportFigure(fmt.Sprintf("%s page of 100, %s, p50", at.name, name), millis(elapsed[len(elapsed)/2]), "ms")
 		}
 	}
-	return b.httpLists(ctx, leader.HTTP)
+	return b.measureHTTPLists(ctx, leader.HTTP)
 }
 
-// httpLists measures the same as JSON, and as pages of the dashboard.
-func (b *bench) httpLists(ctx context.Context, addr string) error {
+// measureHTTPLists measures the same as JSON, and as pages of the dashboard.
+func (b *bench) measureHTTPLists(ctx context.Context, addr string) error {
 	for _, path := range []string{"/v1/tasks?page_size=100", "/v1/tasks?page_size=100&filter=state%3DREADY", "/ui/tasks", "/ui/"} {
-		var took []time.Duration
+		var elapsed []time.Duration
 		for range 100 {
 			start := time.Now()
-			body, err := get(ctx, "http://"+addr+path)
+			body, err := httpGet(ctx, "http://"+addr+path)
 			if err != nil {
 				return err
 			}
@@ -114,34 +114,34 @@ func (b *bench) httpLists(ctx context.Context, addr string) error {
 			if err != nil {
 				return fmt.Errorf("GET %s: %w", path, err)
 			}
-			took = append(took, time.Since(start))
+			elapsed = append(elapsed, time.Since(start))
 		}
-		slices.Sort(took)
-		b.note("GET "+path+", p50", millis(took[len(took)/2]), "ms")
-		b.judge("GET "+path+", p99", millis(took[len(took)*99/100]), "ms", b.million(atMost(20)))
+		slices.Sort(elapsed)
+		b.reportFigure("GET "+path+", p50", millis(elapsed[len(elapsed)/2]), "ms")
+		b.reportWithTarget("GET "+path+", p99", millis(elapsed[len(elapsed)*99/100]), "ms", b.targetAtMillion(atMost(20)))
 	}
 	return nil
 }
 
-// snapshots compares submits while a master writes a snapshot with the others.
-func (b *bench) snapshots(ctx context.Context, c *localcluster.Cluster) error {
+// measureSnapshotImpact compares submits while a master writes a snapshot with the others.
+func (b *bench) measureSnapshotImpact(ctx context.Context, c *localcluster.Cluster) error {
 	w := watchSnapshots(c)
 	defer w.stop()
-	cfg := b.beat(c)
+	cfg := b.lightLoad(c)
 	cfg.Duration = 3 * b.measure
-	cfg.Submitted = w.submitted
-	if _, err := b.put(ctx, c, cfg); err != nil {
+	cfg.Submitted = w.recordSubmit
+	if _, err := b.runLoad(ctx, c, cfg); err != nil {
 		return err
 	}
 	w.stop()
-	calm, busy := w.calm.Quantile(0.99), w.busy.Quantile(0.99)
-	b.note("submit p99 without snapshots", millis(calm), "ms")
-	if w.busy.Count() == 0 {
-		b.say("no snapshot was taken in that time")
+	idleP99, snapshotP99 := w.outsideSnapshot.Quantile(0.99), w.duringSnapshot.Quantile(0.99)
+	b.reportFigure("submit p99 without snapshots", millis(idleP99), "ms")
+	if w.duringSnapshot.Count() == 0 {
+		b.logf("no snapshot was taken in that time")
 		return nil
 	}
-	b.judge("added to submit p99 by snapshots", millis(busy-calm), "ms", b.million(atMost(20)))
-	b.note("longest snapshot", w.longest.Seconds(), "s")
-	b.note("share of the time with a snapshot under way", 100*w.share(), "%")
+	b.reportWithTarget("added to submit p99 by snapshots", millis(snapshotP99-idleP99), "ms", b.targetAtMillion(atMost(20)))
+	b.reportFigure("longest snapshot", w.longest.Seconds(), "s")
+	b.reportFigure("share of the time with a snapshot under way", 100*w.busyFraction(), "%")
 	return nil
 }

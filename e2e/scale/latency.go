@@ -20,37 +20,37 @@ const (
 	cloudFsync     = 2 * time.Millisecond
 )
 
-// steady is a load of single submits at the fixed rate of -rate.
-func (t *trial) steady(c *localcluster.Cluster) loadgen.Config {
-	cfg := t.load(c, singleArrival.load)
+// fixedRateLoad is a load of single submits at the fixed rate of -rate.
+func (t *trial) fixedRateLoad(c *localcluster.Cluster) loadgen.Config {
+	cfg := t.completeLoadConfig(c, singleArrival.load)
 	cfg.Shape, cfg.Rate, cfg.Warmup = t.shape, t.rate, max(cfg.Warmup, time.Second)
 	return cfg
 }
 
-// latency measures the time from submit to start at a fixed rate.
-func (b *bench) latency(ctx context.Context) error {
-	return b.compare(ctx, b.shapesThat(shape.Shape.Runs), []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
-		return t.onCluster(ctx, t.latency)
+// measureLatency measures the time from submit to start at a fixed rate.
+func (b *bench) measureLatency(ctx context.Context) error {
+	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
+		return t.onCluster(ctx, t.recordLatency)
 	})
 }
 
-// cloud is latency with a slower network between the masters, and slower disks.
-func (b *bench) cloud(ctx context.Context) error {
-	if b.noNamespaces != nil {
-		b.say("skipped: its disks need a mount namespace: %v", b.noNamespaces)
+// measureCloudLatency is latency with a slower network between the masters, and slower disks.
+func (b *bench) measureCloudLatency(ctx context.Context) error {
+	if b.namespaceErr != nil {
+		b.logf("skipped: its disks need a mount namespace: %v", b.namespaceErr)
 		return nil
 	}
-	return b.compare(ctx, b.shapesThat(shape.Shape.Runs), []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
-		return b.prepared(t.program, 3, "", nil, func(c *localcluster.Cluster) (err error) {
+	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
+		return b.withUnstartedCluster(t.masterBinary, 3, "", nil, func(c *localcluster.Cluster) (err error) {
 			for _, m := range c.Masters() {
-				proxy, failed := slowNetwork(m)
-				if failed != nil {
-					return failed
+				proxy, setupErr := startDelayProxy(m)
+				if setupErr != nil {
+					return setupErr
 				}
 				defer proxy.Close()
-				disk, failed := slowDisk(filepath.Join(c.Dir(), m.Name))
-				if failed != nil {
-					return failed
+				disk, setupErr := mountSlowDisk(filepath.Join(c.Dir(), m.Name))
+				if setupErr != nil {
+					return setupErr
 				}
 				defer func() {
 					if m.Running() { // a disk that is in use cannot be unmounted
@@ -59,21 +59,21 @@ func (b *bench) cloud(ctx context.Context) error {
 					err = errors.Join(err, disk.Close())
 				}()
 			}
-			return started(ctx, c, t.latency)
+			return startAndUse(ctx, c, t.recordLatency)
 		})
 	})
 }
 
-// slowNetwork puts a proxy at the address that the other masters dial.
-func slowNetwork(m *localcluster.Master) (proxy *faultproxy.Proxy, err error) {
+// startDelayProxy puts a proxy at the address that the other masters dial.
+func startDelayProxy(m *localcluster.Master) (proxy *faultproxy.Proxy, err error) {
 	if m.Bind, err = localcluster.FreeAddress(); err != nil {
 		return nil, err
 	}
 	return faultproxy.Listen(m.Raft, faultproxy.Config{To: m.Bind, Delay: cloudRoundTrip / 2})
 }
 
-// slowDisk mounts a disk with a slow fsync at dir.
-func slowDisk(dir string) (*faultdisk.Disk, error) {
+// mountSlowDisk mounts a disk with a slow fsync at dir.
+func mountSlowDisk(dir string) (*faultdisk.Disk, error) {
 	backing := dir + ".disk"
 	if err := os.Mkdir(backing, 0o700); err != nil {
 		return nil, err
@@ -85,8 +85,8 @@ func slowDisk(dir string) (*faultdisk.Disk, error) {
 	return disk, err
 }
 
-func (t *trial) latency(ctx context.Context, c *localcluster.Cluster) error {
-	o, err := t.putAll(ctx, c, t.steady(c))
+func (t *trial) recordLatency(ctx context.Context, c *localcluster.Cluster) error {
+	o, err := t.runStrictLoad(ctx, c, t.fixedRateLoad(c))
 	if err != nil {
 		return err
 	}
@@ -98,11 +98,11 @@ func (t *trial) latency(ctx context.Context, c *localcluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	t.record(metric{what: "tasks/s", unit: "/s", want: atLeast(0.98 * float64(t.rate))}, o.perSecond)
-	t.record(metric{what: "submit to start p50", unit: "ms"}, millis(o.Starts.Quantile(0.5)))
-	t.record(metric{what: "submit to start p99", unit: "ms"}, millis(o.Starts.Quantile(0.99)))
-	t.record(metric{what: "submit p50", unit: "ms"}, millis(o.Submits.Quantile(0.5)))
-	t.record(metric{what: "submit p99", unit: "ms"}, millis(o.Submits.Quantile(0.99)))
-	t.record(metric{what: "leader's fsync p50", unit: "ms"}, millis(status.GetFsyncP50().AsDuration()))
+	t.record(metric{name: "tasks/s", unit: "/s", want: atLeast(0.98 * float64(t.rate))}, o.perSecond)
+	t.record(metric{name: "submit to start p50", unit: "ms"}, millis(o.Starts.Quantile(0.5)))
+	t.record(metric{name: "submit to start p99", unit: "ms"}, millis(o.Starts.Quantile(0.99)))
+	t.record(metric{name: "submit p50", unit: "ms"}, millis(o.Submits.Quantile(0.5)))
+	t.record(metric{name: "submit p99", unit: "ms"}, millis(o.Submits.Quantile(0.99)))
+	t.record(metric{name: "leader's fsync p50", unit: "ms"}, millis(status.GetFsyncP50().AsDuration()))
 	return nil
 }

@@ -22,30 +22,30 @@ var steps = []struct {
 	name string
 	run  func(*bench, context.Context) error
 }{
-	{"backlog", (*bench).backlog},
-	{"large", (*bench).large},
-	{"huge", (*bench).huge},
-	{"workers", (*bench).crowd},
-	{"reconnect", (*bench).reconnect},
-	{"queues", (*bench).queues},
-	{"ordered", (*bench).ordered},
-	{"payload", (*bench).payloads},
-	{"masters", (*bench).masters},
-	{"idle", (*bench).idle},
-	{"http", (*bench).http},
-	{"tls", (*bench).tls},
-	{"scrub", (*bench).scrub},
-	{"steps", (*bench).steps},
-	{"ask", (*bench).ask},
-	{"throughput", (*bench).throughput},
-	{"sustained", (*bench).sustained},
-	{"memory", (*bench).waiting},
-	{"search", (*bench).waiting},
-	{"restart", (*bench).waiting},
-	{"due", (*bench).due},
-	{"latency", (*bench).latency},
-	{"values", (*bench).values},
-	{"cloud", (*bench).cloud},
+	{"backlog", (*bench).measureBacklog},
+	{"large", (*bench).measureLargeBacklog},
+	{"huge", (*bench).measureHugeBacklog},
+	{"workers", (*bench).measureManyWorkers},
+	{"reconnect", (*bench).measureReconnect},
+	{"queues", (*bench).measureManyQueues},
+	{"ordered", (*bench).measureOrdered},
+	{"payload", (*bench).measurePayloadSizes},
+	{"masters", (*bench).measureClusterSizes},
+	{"idle", (*bench).measureIdle},
+	{"http", (*bench).measureHTTP},
+	{"tls", (*bench).measureTLS},
+	{"scrub", (*bench).measureScrub},
+	{"steps", (*bench).measureSteps},
+	{"ask", (*bench).measureAsk},
+	{"throughput", (*bench).measureThroughput},
+	{"sustained", (*bench).measureSustained},
+	{"memory", (*bench).measureWaitingBacklog},
+	{"search", (*bench).measureWaitingBacklog},
+	{"restart", (*bench).measureWaitingBacklog},
+	{"due", (*bench).measureDue},
+	{"latency", (*bench).measureLatency},
+	{"values", (*bench).measureLargeValues},
+	{"cloud", (*bench).measureCloudLatency},
 }
 
 // options are what to measure.
@@ -60,10 +60,10 @@ type options struct {
 	kills             int
 	measure           time.Duration
 	trialOptions
-	noNamespaces error // why the step cloud cannot mount its disks
+	namespaceErr error // why the step cloud cannot mount its disks
 }
 
-func parse(args []string) (options, error) {
+func parseOptions(args []string) (options, error) {
 	var o options
 	var only string
 	var names []string
@@ -81,7 +81,7 @@ func parse(args []string) (options, error) {
 	flags.IntVar(&o.workers, "workers", 10_000, "workers in the steps workers and reconnect")
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader with the largest backlog")
 	flags.DurationVar(&o.measure, "measure", 10*time.Second, "how long a load is measured")
-	o.trialOptions.declare(flags)
+	o.trialOptions.defineFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -118,7 +118,7 @@ func parse(args []string) (options, error) {
 }
 
 func main() {
-	o, err := parse(os.Args[1:])
+	o, err := parseOptions(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
@@ -131,7 +131,7 @@ func main() {
 		if ran {
 			os.Exit(status)
 		}
-		o.noNamespaces = err
+		o.namespaceErr = err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
@@ -147,26 +147,26 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	b := &bench{options: o, began: time.Now(), key: filepath.Join(dir, "cluster.key")}
-	if err := b.makeKey(ctx, b.key); err != nil {
+	b := &bench{options: o, startTime: time.Now(), keyFile: filepath.Join(dir, "cluster.key")}
+	if err := b.createKey(ctx, b.keyFile); err != nil {
 		return err
 	}
-	var failed error
+	var stepErr error
 	for _, s := range steps {
-		if failed != nil || !slices.Contains(o.only, s.name) {
+		if stepErr != nil || !slices.Contains(o.only, s.name) {
 			continue
 		}
 		b.step = s.name
 		if err := s.run(b, ctx); err != nil {
-			failed = fmt.Errorf("%s: %w", s.name, err)
+			stepErr = fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
-	failed = errors.Join(append(b.failedTrials, failed)...)
-	f, err := b.report()
+	stepErr = errors.Join(append(b.failedTrials, stepErr)...)
+	f, err := b.buildReport()
 	if err != nil {
-		return errors.Join(failed, err)
+		return errors.Join(stepErr, err)
 	}
-	if err := errors.Join(failed, f.table(os.Stdout)); err != nil || o.out == "" {
+	if err := errors.Join(stepErr, f.writeTable(os.Stdout)); err != nil || o.out == "" {
 		return err
 	}
 	return f.write(o.out)

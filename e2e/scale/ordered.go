@@ -13,26 +13,26 @@ import (
 // orderedKeys is over how many keys the load is spread, and how many others are blocked.
 const orderedKeys = 10_000
 
-// ordered puts the batched load on a queue that is not ordered, on one that is, and on one in which as many
+// measureOrdered puts the batched load on a queue that is not ordered, on one that is, and on one in which as many
 // keys again are blocked, with -queued tasks behind them. Each is compared with the one before in its turn.
-func (b *bench) ordered(ctx context.Context) error {
+func (b *bench) measureOrdered(ctx context.Context) error {
 	queues := []struct {
 		name         string
 		prepare      func(context.Context, *client.Client, string) error
 		least        float64 // percent of the one before
 		rates, costs []float64
-	}{{name: "an unordered queue"}, {name: "an ordered queue", prepare: order, least: 75}, {name: "an ordered queue with blocked keys", prepare: b.blockKeys, least: 90}}
-	for i := range turns * len(queues) {
+	}{{name: "an unordered queue"}, {name: "an ordered queue", prepare: makeQueueOrdered, least: 75}, {name: "an ordered queue with blocked keys", prepare: b.blockKeys, least: 90}}
+	for i := range backlogRounds * len(queues) {
 		if b.short && i == len(queues) {
 			break
 		}
 		q := &queues[i%len(queues)]
-		err := b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
-			cfg := b.batched(c)
+		err := b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+			cfg := b.batchedLoad(c)
 			cfg.Keys, cfg.Prepare = orderedKeys, q.prepare
-			o, err := b.put(ctx, c, cfg)
+			o, err := b.runLoad(ctx, c, cfg)
 			q.rates, q.costs = append(q.rates, o.perSecond), append(q.costs, float64(o.cost)/1e3)
-			b.say("%s: %.0f lifecycles/s", q.name, o.perSecond)
+			b.logf("%s: %.0f lifecycles/s", q.name, o.perSecond)
 			return err
 		})
 		if err != nil {
@@ -40,32 +40,32 @@ func (b *bench) ordered(ctx context.Context) error {
 		}
 	}
 	for i, q := range queues {
-		b.note("lifecycles/s in "+q.name, middle(q.rates), "/s")
-		b.note("masters' CPU per lifecycle in "+q.name, middle(q.costs), "µs")
+		b.reportFigure("lifecycles/s in "+q.name, median(q.rates), "/s")
+		b.reportFigure("masters' CPU per lifecycle in "+q.name, median(q.costs), "µs")
 		if i == 0 {
 			continue
 		}
-		shares := make([]float64, len(q.rates))
-		for turn := range shares {
-			shares[turn] = 100 * q.rates[turn] / queues[i-1].rates[turn]
+		percents := make([]float64, len(q.rates))
+		for turn := range percents {
+			percents[turn] = 100 * q.rates[turn] / queues[i-1].rates[turn]
 		}
-		b.judge("lifecycles/s in "+q.name+" against "+queues[i-1].name, middle(shares), "%", atLeast(q.least))
+		b.reportWithTarget("lifecycles/s in "+q.name+" against "+queues[i-1].name, median(percents), "%", atLeast(q.least))
 	}
 	return nil
 }
 
-func order(ctx context.Context, c *client.Client, queue string) error {
+func makeQueueOrdered(ctx context.Context, c *client.Client, queue string) error {
 	_, err := c.UpdateQueue(ctx, queue, client.QueueSettings{Ordered: client.Ordered})
 	return err
 }
 
 // blockKeys orders a queue and fills it with keys whose first task is due tomorrow.
 func (b *bench) blockKeys(ctx context.Context, c *client.Client, queue string) error {
-	if err := order(ctx, c, queue); err != nil {
+	if err := makeQueueOrdered(ctx, c, queue); err != nil {
 		return err
 	}
 	const perCall = 1000
-	total, data := orderedKeys+b.queued/perCall*perCall, make([]byte, payload)
+	total, data := orderedKeys+b.queued/perCall*perCall, make([]byte, defaultPayloadBytes)
 	for first := 0; first < total; first += perCall {
 		tasks := make([]client.Task, perCall)
 		for i := range tasks {

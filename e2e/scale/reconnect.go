@@ -17,54 +17,54 @@ import (
 
 const (
 	roundQueue = "round"
-	// sdkWorkers run in this process: each has a connection to every master, and dials
+	// maxSDKWorkers run in this process: each has a connection to every master, and dials
 	// the dead one again and again, which many more on one machine would measure instead.
-	sdkWorkers = 1000
+	maxSDKWorkers = 1000
 	// roundTimeout is how long workers may take to have a task each.
 	roundTimeout = 2 * time.Minute
 )
 
-// reconnect kills the leader under many workers that have nothing to do, and then under workers of
+// measureReconnect kills the leader under many workers that have nothing to do, and then under workers of
 // the SDK.
-func (b *bench) reconnect(ctx context.Context) error {
-	if err := b.withCrowd(ctx, b.herd); err != nil {
+func (b *bench) measureReconnect(ctx context.Context) error {
+	if err := b.withIdleWorkers(ctx, b.measureThunderingHerd); err != nil {
 		return err
 	}
-	return b.sdkReconnect(ctx)
+	return b.measureSDKReconnect(ctx)
 }
 
-// sdkReconnect kills the leader under workers of the SDK, each with connections of its
+// measureSDKReconnect kills the leader under workers of the SDK, each with connections of its
 // own and one slot, and waits until every one of them has a task of the next leader.
 // None may lose its session, and each task runs once.
-func (b *bench) sdkReconnect(ctx context.Context) error {
-	return b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+func (b *bench) measureSDKReconnect(ctx context.Context) error {
+	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		cl, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			return err
 		}
 		defer cl.Close()
-		r := &rounds{c: c, client: cl, n: min(b.workers, sdkWorkers)}
+		r := &taskRounds{c: c, client: cl, n: min(b.workers, maxSDKWorkers)}
 		ctx, cancel := context.WithCancelCause(ctx)
-		defer r.over.Wait()
+		defer r.running.Wait()
 		defer cancel(nil)
 		for i := range r.n {
-			r.start(ctx, cancel, i)
-			if i%attaching == 0 {
+			r.startWorker(ctx, cancel, i)
+			if i%attachConcurrency == 0 {
 				if err := sleep.For(ctx, 10*time.Millisecond); err != nil { // not all at the same time
 					return err
 				}
 			}
 		}
-		took, err := r.round(ctx)
+		elapsed, err := r.runRound(ctx)
 		if err != nil {
 			return err
 		}
-		b.say("%s workers have their first task after %s", count(r.n), took.Round(time.Millisecond))
-		steady, err := r.round(ctx)
+		b.logf("%s workers have their first task after %s", formatCount(r.n), elapsed.Round(time.Millisecond))
+		steady, err := r.runRound(ctx)
 		if err != nil {
 			return err
 		}
-		b.note(fmt.Sprintf("a task for each of %s workers", count(r.n)), millis(steady), "ms")
+		b.reportFigure(fmt.Sprintf("a task for each of %s workers", formatCount(r.n)), millis(steady), "ms")
 
 		leader, err := c.Leader(ctx)
 		if err != nil {
@@ -73,10 +73,10 @@ func (b *bench) sdkReconnect(ctx context.Context) error {
 		if err := leader.Kill(); err != nil {
 			return err
 		}
-		if took, err = r.round(ctx); err != nil {
+		if elapsed, err = r.runRound(ctx); err != nil {
 			return err
 		}
-		b.judge(fmt.Sprintf("kill -9 of the leader until each of %s workers has a task", count(r.n)), took.Seconds(), "s", atMost(10))
+		b.reportWithTarget(fmt.Sprintf("kill -9 of the leader until each of %s workers has a task", formatCount(r.n)), elapsed.Seconds(), "s", atMost(10))
 		next, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -85,45 +85,45 @@ func (b *bench) sdkReconnect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.judge("sessions that expired", float64(s.GetCounters()["sessions_expired"]), "", atMost(0))
-		b.judge("executions of a task", float64(r.started.Load())/float64(3*r.n), "", atMost(1))
-		b.note("next leader's RSS", mib(next.Process().Usage().RSS), "MiB")
+		b.reportWithTarget("sessions that expired", float64(s.GetCounters()["sessions_expired"]), "", atMost(0))
+		b.reportWithTarget("executions of a task", float64(r.started.Load())/float64(3*r.n), "", atMost(1))
+		b.reportFigure("next leader's RSS", mib(next.Process().Usage().RSS), "MiB")
 		return nil
 	})
 }
 
-// rounds hands each of n workers one task at a time, which lasts until all have one.
-type rounds struct {
+// taskRounds hands each of n workers one task at a time, which lasts until all have one.
+type taskRounds struct {
 	c       *localcluster.Cluster
 	client  *client.Client
 	n       int
-	over    sync.WaitGroup
+	running sync.WaitGroup
 	started atomic.Int64 // executions in all
 
-	mu   sync.Mutex
-	held int           // tasks that run in this round
-	all  chan struct{} // closed when n do
+	mu      sync.Mutex
+	held    int           // tasks that run in this round
+	allHeld chan struct{} // closed when n do
 }
 
-func (r *rounds) start(ctx context.Context, fail context.CancelCauseFunc, i int) {
+func (r *taskRounds) startWorker(ctx context.Context, fail context.CancelCauseFunc, i int) {
 	cfg := worker.DefaultConfig()
 	cfg.Masters, cfg.ID, cfg.Slots = r.c.Addrs(), fmt.Sprintf("round-%d", i), 1
 	cfg.Queues = []worker.Queue{{Name: roundQueue}}
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	cfg.Default = r.hold
-	r.over.Go(func() {
+	cfg.Default = r.holdTask
+	r.running.Go(func() {
 		if err := worker.Run(ctx, cfg); err != nil && ctx.Err() == nil {
 			fail(fmt.Errorf("worker %d: %w", i, err))
 		}
 	})
 }
 
-// hold keeps a worker until all have a task.
-func (r *rounds) hold(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+// holdTask keeps a worker until all have a task.
+func (r *taskRounds) holdTask(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 	r.started.Add(1)
 	r.mu.Lock()
 	r.held++
-	all := r.all
+	all := r.allHeld
 	if r.held == r.n {
 		close(all)
 	}
@@ -136,18 +136,18 @@ func (r *rounds) hold(ctx context.Context, _ *worker.Task) (worker.Result, error
 	}
 }
 
-// round submits a task for each worker, and returns after how long all of them had one.
-func (r *rounds) round(ctx context.Context) (time.Duration, error) {
+// runRound submits a task for each worker, and returns after how long all of them had one.
+func (r *taskRounds) runRound(ctx context.Context) (time.Duration, error) {
 	all := make(chan struct{})
 	r.mu.Lock()
-	r.held, r.all = 0, all
+	r.held, r.allHeld = 0, all
 	r.mu.Unlock()
-	began := time.Now()
+	startTime := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	const batch = 500
-	for left := r.n; left > 0; left -= batch {
-		tasks := make([]client.Task, min(left, batch))
+	for remaining := r.n; remaining > 0; remaining -= batch {
+		tasks := make([]client.Task, min(remaining, batch))
 		for i := range tasks {
 			tasks[i].Queue = roundQueue
 		}
@@ -157,7 +157,7 @@ func (r *rounds) round(ctx context.Context) (time.Duration, error) {
 	}
 	select {
 	case <-all:
-		return time.Since(began), nil
+		return time.Since(startTime), nil
 	case <-ctx.Done():
 		r.mu.Lock()
 		defer r.mu.Unlock()

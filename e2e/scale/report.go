@@ -19,14 +19,14 @@ import (
 	"github.com/taskraft/taskraft/lab/measure"
 )
 
-// file is scale.json.
-type file struct {
-	Machine machine  `json:"machine"`
-	Version string   `json:"version"` // of the binary of the last run
-	Figures []figure `json:"figures"`
+// reportFile is scale.json.
+type reportFile struct {
+	Machine machineInfo `json:"machine"`
+	Version string      `json:"version"` // of the binary of the last run
+	Figures []figure    `json:"figures"`
 }
 
-type machine struct {
+type machineInfo struct {
 	CPU     string `json:"cpu"`
 	CPUs    int    `json:"cpus"`
 	Memory  string `json:"memory"`
@@ -48,26 +48,28 @@ type figure struct {
 	Command string `json:"command"` // repeats it on any machine
 }
 
-// bound is a target; zero is none.
-type bound struct {
-	limit float64
-	least bool // not less, instead of not more
+// target is a target; zero is none.
+type target struct {
+	limit     float64
+	isMinimum bool // not less, instead of not more
 }
 
-func atMost(v float64) bound  { return bound{limit: v} }
-func atLeast(v float64) bound { return bound{v, true} }
+func atMost(v float64) target  { return target{limit: v} }
+func atLeast(v float64) target { return target{v, true} }
 
-func (t bound) holds(v float64) bool { return t.least && v >= t.limit || !t.least && v <= t.limit }
+func (t target) isMetBy(v float64) bool {
+	return t.isMinimum && v >= t.limit || !t.isMinimum && v <= t.limit
+}
 
-func (t bound) String() string {
-	if t.least {
-		return "≥ " + number(t.limit)
+func (t target) String() string {
+	if t.isMinimum {
+		return "≥ " + formatNumber(t.limit)
 	}
-	return "≤ " + number(t.limit)
+	return "≤ " + formatNumber(t.limit)
 }
 
-// number writes three digits that count.
-func number(v float64) string {
+// formatNumber writes three digits that count.
+func formatNumber(v float64) string {
 	if v == 0 {
 		return "0"
 	}
@@ -83,22 +85,22 @@ func number(v float64) string {
 	return whole + "." + fraction
 }
 
-// report gathers what this run found out.
-func (b *bench) report() (*file, error) {
+// buildReport gathers what this run found out.
+func (b *bench) buildReport() (*reportFile, error) {
 	version, err := exec.Command(b.binary, "version").Output()
 	if err != nil {
 		return nil, fmt.Errorf("ask for the version: %w", err)
 	}
 	first, _, _ := strings.Cut(string(version), "\n")
 	host := measure.ThisHost()
-	return &file{
-		Machine: machine{CPU: host.CPU, CPUs: host.CPUs, Memory: host.Memory, Kernel: host.Kernel, Storage: b.storage},
+	return &reportFile{
+		Machine: machineInfo{CPU: host.CPU, CPUs: host.CPUs, Memory: host.Memory, Kernel: host.Kernel, Storage: b.storage},
 		Version: first, Figures: b.figures,
 	}, nil
 }
 
-// table prints the figures.
-func (f *file) table(w io.Writer) error {
+// writeTable prints the figures.
+func (f *reportFile) writeTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(tw, "STEP\tFIGURE\tVALUE\tUNIT\tTARGET\t")
 	for _, x := range f.Figures {
@@ -106,19 +108,19 @@ func (f *file) table(w io.Writer) error {
 		if x.Met != nil && !*x.Met {
 			verdict = "missed"
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\n", x.Step, x.What, number(x.Value), x.Unit, x.Target, verdict)
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\n", x.Step, x.What, formatNumber(x.Value), x.Unit, x.Target, verdict)
 	}
 	return tw.Flush()
 }
 
 // write writes scale.json and, if the backlog was measured, scale.svg; steps that did not run keep the figures
 // that are there.
-func (f *file) write(dir string) error {
+func (f *reportFile) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	path := filepath.Join(dir, "scale.json")
-	var before file
+	var before reportFile
 	data, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -130,7 +132,7 @@ func (f *file) write(dir string) error {
 		}
 	}
 	all := *f
-	all.Figures = merge(before.Figures, f.Figures)
+	all.Figures = mergeFigures(before.Figures, f.Figures)
 	text, err := json.MarshalIndent(all, "", "  ")
 	if err != nil {
 		return err
@@ -138,24 +140,24 @@ func (f *file) write(dir string) error {
 	if err := os.WriteFile(path, append(text, '\n'), 0o644); err != nil {
 		return err
 	}
-	points := all.points()
+	points := all.chartPoints()
 	if len(points) == 0 {
 		return nil
 	}
-	return os.WriteFile(filepath.Join(dir, "scale.svg"), []byte(all.chart(points)), 0o644)
+	return os.WriteFile(filepath.Join(dir, "scale.svg"), []byte(all.renderChart(points)), 0o644)
 }
 
-// merge puts the steps of now in the place of those of before, in their order.
-func merge(before, now []figure) []figure {
+// mergeFigures puts the steps of now in the place of those of before, in their order.
+func mergeFigures(old, current []figure) []figure {
 	var all []figure
 	for _, s := range steps {
-		of := func(from []figure) []figure {
+		ofStep := func(from []figure) []figure {
 			return slices.DeleteFunc(slices.Clone(from), func(f figure) bool { return f.Step != s.name })
 		}
-		if fresh := of(now); len(fresh) > 0 {
+		if fresh := ofStep(current); len(fresh) > 0 {
 			all = append(all, fresh...)
 		} else {
-			all = append(all, of(before)...)
+			all = append(all, ofStep(old)...)
 		}
 	}
 	return all

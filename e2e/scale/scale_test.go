@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-func TestParse(t *testing.T) {
+func TestParseOptions(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		want string // of the error, "" for none
@@ -35,49 +35,49 @@ func TestParse(t *testing.T) {
 		{"-payload 4096", "from 8 to 1800"},
 		{"extra", "unexpected argument"},
 	} {
-		_, err := parse(strings.Fields(tt.args))
+		_, err := parseOptions(strings.Fields(tt.args))
 		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%q: %v, want %q", tt.args, err, tt.want)
 		}
 	}
-	o, err := parse([]string{"-short"})
+	o, err := parseOptions([]string{"-short"})
 	if err != nil || len(o.only) != len(steps) || o.queued != 100_000 || o.workers != 1000 {
 		t.Errorf("-short: %+v, %v", o, err)
 	}
-	o, err = parse([]string{"-taskraft", "/here/taskraft", "-data", "/here", "-out", "/there", "-short", "-only", "idle"})
+	o, err = parseOptions([]string{"-taskraft", "/here/taskraft", "-data", "/here", "-out", "/there", "-short", "-only", "idle"})
 	if want := "bin/scale -only=idle -short=true"; err != nil || o.command != want {
 		t.Errorf("the command to repeat it is %q, %v; want %q", o.command, err, want)
 	}
 }
 
-func TestBacklogs(t *testing.T) {
+func TestBacklogSizes(t *testing.T) {
 	for queued, want := range map[int][]int{
 		1000:      {0},
 		100_000:   {0, 10_000, 100_000},
 		5_000_000: {0, 10_000, 100_000, 1_000_000, 5_000_000},
 	} {
 		b := &bench{options: options{queued: queued}}
-		if diff := cmp.Diff(want, b.backlogs()); diff != "" {
+		if diff := cmp.Diff(want, b.backlogSizes()); diff != "" {
 			t.Errorf("up to %d (-want +got):\n%s", queued, diff)
 		}
 	}
 }
 
-func TestNumber(t *testing.T) {
+func TestFormatNumber(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 0.0123: "0.0123", 0.5: "0.500", 1.5: "1.50", 12.34: "12.3", 123.4: "123", 1234: "1,234", 1234567: "1,234,567",
 	} {
-		if got := number(v); got != want {
+		if got := formatNumber(v); got != want {
 			t.Errorf("%v is written %q, want %q", v, got, want)
 		}
 	}
 }
 
-func TestBounds(t *testing.T) {
-	if b := atMost(8); b.holds(8.1) || !b.holds(8) || b.String() != "≤ 8.00" {
+func TestTargets(t *testing.T) {
+	if b := atMost(8); b.isMetBy(8.1) || !b.isMetBy(8) || b.String() != "≤ 8.00" {
 		t.Errorf("at most 8: %v", b)
 	}
-	if b := atLeast(8); b.holds(7.9) || !b.holds(8) || b.String() != "≥ 8.00" {
+	if b := atLeast(8); b.isMetBy(7.9) || !b.isMetBy(8) || b.String() != "≥ 8.00" {
 		t.Errorf("at least 8: %v", b)
 	}
 }
@@ -86,13 +86,13 @@ func TestBounds(t *testing.T) {
 func TestFileKeepsOtherSteps(t *testing.T) {
 	dir := t.TempDir()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	first := &file{Figures: []figure{
-		{Step: "backlog", What: costAt(0), Value: 20, Unit: "µs", Time: at},
-		{Step: "backlog", What: costAt(1_000_000), Value: 22, Unit: "µs", Time: at},
+	first := &reportFile{Figures: []figure{
+		{Step: "backlog", What: costFigureName(0), Value: 20, Unit: "µs", Time: at},
+		{Step: "backlog", What: costFigureName(1_000_000), Value: 22, Unit: "µs", Time: at},
 		{Step: "idle", What: "CPU", Value: 9, Time: at},
 	}}
-	second := &file{Figures: []figure{{Step: "idle", What: "CPU", Value: 1, Target: "≤ 1.00", Met: new(true), Time: at}}}
-	for _, f := range []*file{first, second} {
+	second := &reportFile{Figures: []figure{{Step: "idle", What: "CPU", Value: 1, Target: "≤ 1.00", Met: new(true), Time: at}}}
+	for _, f := range []*reportFile{first, second} {
 		if err := f.write(dir); err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +101,7 @@ func TestFileKeepsOtherSteps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got file
+	var got reportFile
 	if err := json.Unmarshal(data, &got); err != nil {
 		t.Fatal(err)
 	}
@@ -125,23 +125,23 @@ func TestFileKeepsOtherSteps(t *testing.T) {
 	}
 }
 
-func TestSnapshotsAreSeen(t *testing.T) {
+func TestSnapshotWatcherGroupsSubmits(t *testing.T) {
 	dir := t.TempDir()
 	c, err := localcluster.NewCluster("taskraft", dir, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &snapwatch{}
-	since := map[string]time.Time{}
-	w.submitted(time.Millisecond)
-	w.look(c, since)
+	w := &snapshotWatcher{}
+	firstSeen := map[string]time.Time{}
+	w.recordSubmit(time.Millisecond)
+	w.poll(c, firstSeen)
 	if err := os.MkdirAll(filepath.Join(dir, "n1", "snapshots", "1-2-3.tmp"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	w.look(c, since)
-	w.submitted(time.Millisecond)
-	w.submitted(time.Millisecond)
-	if calm, busy := w.calm.Count(), w.busy.Count(); calm != 1 || busy != 2 || w.share() != 0.5 {
-		t.Errorf("%d submits without and %d with a snapshot under way in %v of the time; want 1, 2 and 0.5", calm, busy, w.share())
+	w.poll(c, firstSeen)
+	w.recordSubmit(time.Millisecond)
+	w.recordSubmit(time.Millisecond)
+	if calm, busy := w.outsideSnapshot.Count(), w.duringSnapshot.Count(); calm != 1 || busy != 2 || w.busyFraction() != 0.5 {
+		t.Errorf("%d submits without and %d with a snapshot under way in %v of the time; want 1, 2 and 0.5", calm, busy, w.busyFraction())
 	}
 }

@@ -10,45 +10,45 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-const scrubTurns = 3
+const scrubRounds = 3
 
-// upkeep is the background work of the masters in one measurement.
-type upkeep struct {
+// upkeepMode is the background work of the masters in one measurement.
+type upkeepMode struct {
 	name          string
 	scrubs, ships bool
 }
 
-var upkeeps = [...]upkeep{{"no scrubbing", false, false}, {"continuous scrubbing", true, false}, {"continuous scrubbing and log shipping", true, true}}
+var upkeepModes = [...]upkeepMode{{"no scrubbing", false, false}, {"continuous scrubbing", true, false}, {"continuous scrubbing and log shipping", true, true}}
 
-// scrub compares masters that scrub at the default rate almost without a pause, and masters that also ship their log,
+// measureScrub compares masters that scrub at the default rate almost without a pause, and masters that also ship their log,
 // with masters that do neither. The queue has a backlog, so that there are tasks on disk to read.
-func (b *bench) scrub(ctx context.Context) error {
-	turns := scrubTurns
+func (b *bench) measureScrub(ctx context.Context) error {
+	roundCount := scrubRounds
 	if b.short {
-		turns = 1
+		roundCount = 1
 	}
-	var perSecond, scrubbed, shipped [len(upkeeps)][]float64
-	for i := range len(upkeeps) * turns {
-		k := (i + i/len(upkeeps)) % len(upkeeps) // each goes first in turn
-		n, read, written, err := b.scrubbing(ctx, upkeeps[k])
+	var perSecond, scrubbed, shipped [len(upkeepModes)][]float64
+	for i := range len(upkeepModes) * roundCount {
+		k := (i + i/len(upkeepModes)) % len(upkeepModes) // each goes first in turn
+		n, read, written, err := b.runWithUpkeep(ctx, upkeepModes[k])
 		if err != nil {
 			return err
 		}
-		b.say("%s: %.0f/s, scrubbed %.1f MiB/s, shipped %.1f MiB/s", upkeeps[k].name, n, read, written)
+		b.logf("%s: %.0f/s, scrubbed %.1f MiB/s, shipped %.1f MiB/s", upkeepModes[k].name, n, read, written)
 		perSecond[k], scrubbed[k], shipped[k] = append(perSecond[k], n), append(scrubbed[k], read), append(shipped[k], written)
 	}
-	what, base := fmt.Sprintf("lifecycles/s with %s queued, ", count(b.queued)), middle(perSecond[0])
-	b.note(what+upkeeps[0].name, base, "/s")
-	b.judge(what+upkeeps[1].name, middle(perSecond[1]), "/s", atLeast(0.95*base))
-	b.note("scrubbed by each master meanwhile", middle(scrubbed[1]), "MiB/s")
-	b.judge(what+upkeeps[2].name, middle(perSecond[2]), "/s", atLeast(0.95*base))
-	b.note("shipped by the leader meanwhile", middle(shipped[2]), "MiB/s")
+	what, base := fmt.Sprintf("lifecycles/s with %s queued, ", formatCount(b.queued)), median(perSecond[0])
+	b.reportFigure(what+upkeepModes[0].name, base, "/s")
+	b.reportWithTarget(what+upkeepModes[1].name, median(perSecond[1]), "/s", atLeast(0.95*base))
+	b.reportFigure("scrubbed by each master meanwhile", median(scrubbed[1]), "MiB/s")
+	b.reportWithTarget(what+upkeepModes[2].name, median(perSecond[2]), "/s", atLeast(0.95*base))
+	b.reportFigure("shipped by the leader meanwhile", median(shipped[2]), "MiB/s")
 	return nil
 }
 
-// scrubbing measures one cluster. It returns lifecycles a second, and the MiB a second that a master has scrubbed
+// runWithUpkeep measures one cluster. It returns lifecycles a second, and the MiB a second that a master has scrubbed
 // and that the leader has shipped.
-func (b *bench) scrubbing(ctx context.Context, u upkeep) (perSecond, scrubbed, shipped float64, err error) {
+func (b *bench) runWithUpkeep(ctx context.Context, u upkeepMode) (perSecond, scrubbed, shipped float64, err error) {
 	args := []string{"--scrub-rate", "0B"}
 	if u.scrubs {
 		args = []string{"--scrub-interval", "1s"}
@@ -62,26 +62,26 @@ func (b *bench) scrubbing(ctx context.Context, u upkeep) (perSecond, scrubbed, s
 		// A short interval keeps the shipping of the measured entries inside the measurement.
 		args = append(args, "--backup-store", store, "--backup-log-interval", "2s")
 	}
-	err = b.with(ctx, 3, args, func(ctx context.Context, c *localcluster.Cluster) error {
-		cfg := b.batched(c)
-		cfg.Producers, cfg.Slots = keepingUp, fewerSlots
+	err = b.withCluster(ctx, 3, args, func(ctx context.Context, c *localcluster.Cluster) error {
+		cfg := b.batchedLoad(c)
+		cfg.Producers, cfg.Slots = backlogProducers, backlogSlots
 		cfg.Backlog, cfg.Fill = b.queued+cfg.Producers*cfg.Batch+cfg.Slots, true
-		cfg.Filled = func(ctx context.Context) error { return untilSnapshotsEnd(ctx, c) }
+		cfg.Filled = func(ctx context.Context) error { return waitForSnapshots(ctx, c) }
 		cfg.During = func(ctx context.Context, _ *loadgen.Gaps) error {
 			before, err := summedCounters(ctx, c)
-			began := time.Now()
+			startTime := time.Now()
 			if err == nil {
-				_, err = snapshotsIn(ctx, c, cfg.Duration)
+				_, err = countSnapshotsDuring(ctx, c, cfg.Duration)
 			}
 			if err != nil {
 				return err
 			}
 			after, err := summedCounters(ctx, c)
-			rate := func(name string) float64 { return mib(after[name]-before[name]) / time.Since(began).Seconds() }
+			rate := func(name string) float64 { return mib(after[name]-before[name]) / time.Since(startTime).Seconds() }
 			scrubbed, shipped = rate("scrubbed_bytes")/float64(len(c.Masters())), rate("backup_bytes")
 			return err
 		}
-		o, err := b.putAll(ctx, c, cfg)
+		o, err := b.runStrictLoad(ctx, c, cfg)
 		perSecond = o.perSecond
 		return err
 	})

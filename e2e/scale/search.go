@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// searches is how many different values each kind of search looks for.
-	searches = 5
-	// searchPage is the default page size of `taskraft task list`.
-	searchPage = 100
+	// searchesPerKind is how many different values each kind of search looks for.
+	searchesPerKind = 5
+	// searchPageSize is the default page size of `taskraft task list`.
+	searchPageSize = 100
 )
 
-// search lists tasks by label. No value is searched twice, so no cache of results can answer.
-func (t *trial) search(ctx context.Context, c *localcluster.Cluster) error {
+// measureSearch lists tasks by label. No value is searched twice, so no cache of results can answer.
+func (t *trial) measureSearch(ctx context.Context, c *localcluster.Cluster) error {
 	if !t.shape.HasLabels() {
 		return nil
 	}
@@ -38,33 +38,33 @@ func (t *trial) search(ctx context.Context, c *localcluster.Cluster) error {
 		value       func(i int) int
 		matches     int // -1: any number
 	}{
-		{"a label of one task", shape.OrderLabel, func(i int) int { return 1 + i*(t.queued-1)/(searches-1) }, 1},
+		{"a label of one task", shape.OrderLabel, func(i int) int { return 1 + i*(t.queued-1)/(searchesPerKind-1) }, 1},
 		{"a label of no task", shape.OrderLabel, func(i int) int { return t.queued + 1 + i }, 0},
 		{"a label of 1 task in 1,000, first 100", shape.TenantLabel, func(i int) int { return i }, -1},
 	} {
-		var took []float64
-		for i := range searches {
-			began := time.Now()
-			found, err := firstMatches(ctx, reader, s.label, strconv.Itoa(s.value(i)))
+		var elapsed []float64
+		for i := range searchesPerKind {
+			startTime := time.Now()
+			found, err := countFirstMatches(ctx, reader, s.label, strconv.Itoa(s.value(i)))
 			if err != nil {
 				return err
 			}
 			if s.matches >= 0 && found != s.matches {
 				return fmt.Errorf("a list by %s=%d has %d tasks, want %d", s.label, s.value(i), found, s.matches)
 			}
-			took = append(took, millis(time.Since(began)))
+			elapsed = append(elapsed, millis(time.Since(startTime)))
 		}
-		t.record(metric{what: t.among("slowest list by " + s.what), unit: "ms", want: t.at(tenMillion, atMost(200))}, slices.Max(took))
+		t.record(metric{name: t.backlogMetricName("slowest list by " + s.what), unit: "ms", want: t.targetAt(tenMillion, atMost(200))}, slices.Max(elapsed))
 	}
 	return nil
 }
 
-// firstMatches follows the page tokens until it has searchPage tasks or the list ends: a master can
+// countFirstMatches follows the page tokens until it has searchPageSize tasks or the list ends: a master can
 // return a short page to bound its work.
-func firstMatches(ctx context.Context, c *client.Client, label, value string) (found int, err error) {
+func countFirstMatches(ctx context.Context, c *client.Client, label, value string) (found int, err error) {
 	filter := client.TaskFilter{Labels: map[string]string{label: value}}.String()
-	for token := ""; found < searchPage; {
-		page, next, err := c.ListPage(ctx, filter, searchPage, token, client.WithLinearizable())
+	for token := ""; found < searchPageSize; {
+		page, next, err := c.ListPage(ctx, filter, searchPageSize, token, client.WithLinearizable())
 		if err != nil {
 			return 0, err
 		}

@@ -12,64 +12,64 @@ import (
 	"github.com/taskraft/taskraft/lab/measure"
 )
 
-// snapwatch sees from the masters' directories when snapshots are written, and
+// snapshotWatcher sees from the masters' directories when snapshots are written, and
 // sorts the submits by that.
-type snapwatch struct {
-	calm, busy measure.Histogram
-	writing    atomic.Int64 // a snapshot was under way in this look, else 0
-	looks      int
-	writes     int
-	longest    time.Duration
+type snapshotWatcher struct {
+	outsideSnapshot, duringSnapshot measure.Histogram
+	inProgress                      atomic.Int64 // a snapshot was under way in this look, else 0
+	polls                           int
+	busyPolls                       int
+	longest                         time.Duration
 
-	end  sync.Once
-	done chan struct{}
-	over sync.WaitGroup
+	stopOnce sync.Once
+	done     chan struct{}
+	running  sync.WaitGroup
 }
 
-const lookEvery = 10 * time.Millisecond
+const snapshotPollInterval = 10 * time.Millisecond
 
-func watchSnapshots(c *localcluster.Cluster) *snapwatch {
-	w := &snapwatch{done: make(chan struct{})}
-	w.over.Go(func() {
-		tick := time.NewTicker(lookEvery)
+func watchSnapshots(c *localcluster.Cluster) *snapshotWatcher {
+	w := &snapshotWatcher{done: make(chan struct{})}
+	w.running.Go(func() {
+		tick := time.NewTicker(snapshotPollInterval)
 		defer tick.Stop()
-		since := map[string]time.Time{} // by unfinished snapshot
+		firstSeen := map[string]time.Time{} // by unfinished snapshot
 		for {
 			select {
 			case <-tick.C:
 			case <-w.done:
 				return
 			}
-			w.look(c, since)
+			w.poll(c, firstSeen)
 		}
 	})
 	return w
 }
 
-// unfinished are the snapshots that masters are writing.
-func unfinished(c *localcluster.Cluster) []string {
+// unfinishedSnapshots are the snapshots that masters are writing.
+func unfinishedSnapshots(c *localcluster.Cluster) []string {
 	found, _ := filepath.Glob(filepath.Join(c.Dir(), "*", "snapshots", "*.tmp"))
 	return found
 }
 
-// untilSnapshotsEnd waits until no master has written a snapshot for more than the second
+// waitForSnapshots waits until no master has written a snapshot for more than the second
 // in which each decides about its next one.
-func untilSnapshotsEnd(ctx context.Context, c *localcluster.Cluster) error {
+func waitForSnapshots(ctx context.Context, c *localcluster.Cluster) error {
 	const quiet = 2 * time.Second
 	last := time.Now()
 	for time.Since(last) < quiet {
-		if len(unfinished(c)) > 0 {
+		if len(unfinishedSnapshots(c)) > 0 {
 			last = time.Now()
 		}
-		if err := sleep.For(ctx, lookEvery); err != nil {
+		if err := sleep.For(ctx, snapshotPollInterval); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// snapshotsIn waits and returns how many snapshots all masters have finished meanwhile.
-func snapshotsIn(ctx context.Context, c *localcluster.Cluster, d time.Duration) (uint64, error) {
+// countSnapshotsDuring waits and returns how many snapshots all masters have finished meanwhile.
+func countSnapshotsDuring(ctx context.Context, c *localcluster.Cluster, d time.Duration) (uint64, error) {
 	before, err := snapshotsTaken(ctx, c)
 	if err != nil {
 		return 0, err
@@ -92,34 +92,36 @@ func snapshotsTaken(ctx context.Context, c *localcluster.Cluster) (n uint64, err
 	return n, nil
 }
 
-func (w *snapwatch) look(c *localcluster.Cluster, since map[string]time.Time) {
-	found := unfinished(c)
-	w.writing.Store(int64(len(found)))
-	w.looks++
+func (w *snapshotWatcher) poll(c *localcluster.Cluster, firstSeen map[string]time.Time) {
+	found := unfinishedSnapshots(c)
+	w.inProgress.Store(int64(len(found)))
+	w.polls++
 	if len(found) > 0 {
-		w.writes++
+		w.busyPolls++
 	}
 	for _, path := range found {
-		if since[path].IsZero() {
-			since[path] = time.Now()
+		if firstSeen[path].IsZero() {
+			firstSeen[path] = time.Now()
 		}
-		w.longest = max(w.longest, time.Since(since[path]))
+		w.longest = max(w.longest, time.Since(firstSeen[path]))
 	}
 }
 
-// submitted sorts a submit by whether a snapshot was under way at its end.
-func (w *snapwatch) submitted(took time.Duration) {
-	if w.writing.Load() > 0 {
-		w.busy.Add(took)
+// recordSubmit sorts a submit by whether a snapshot was under way at its end.
+func (w *snapshotWatcher) recordSubmit(elapsed time.Duration) {
+	if w.inProgress.Load() > 0 {
+		w.duringSnapshot.Add(elapsed)
 	} else {
-		w.calm.Add(took)
+		w.outsideSnapshot.Add(elapsed)
 	}
 }
 
-// share is how much of the time any master was writing one.
-func (w *snapwatch) share() float64 { return float64(w.writes) / float64(max(w.looks, 1)) }
+// busyFraction is how much of the time any master was writing one.
+func (w *snapshotWatcher) busyFraction() float64 {
+	return float64(w.busyPolls) / float64(max(w.polls, 1))
+}
 
-func (w *snapwatch) stop() {
-	w.end.Do(func() { close(w.done) })
-	w.over.Wait()
+func (w *snapshotWatcher) stop() {
+	w.stopOnce.Do(func() { close(w.done) })
+	w.running.Wait()
 }

@@ -19,12 +19,12 @@ import (
 
 const (
 	workflowRate   = 500 // tasks a second
-	workflowWarmUp = time.Second
+	workflowWarmup = time.Second
 )
 
-// threeSteps measures how long a task of three steps takes, from its submit until its producer has
+// measureWorkflowLatency measures how long a task of three steps takes, from its submit until its producer has
 // the result.
-func (b *bench) threeSteps(ctx context.Context, c *localcluster.Cluster) error {
+func (b *bench) measureWorkflowLatency(ctx context.Context, c *localcluster.Cluster) error {
 	handler := func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 		for _, name := range []string{"reserve", "charge", "ship"} {
 			if _, err := worker.Step(ctx, name, func(context.Context) (string, error) { return name, nil }); err != nil {
@@ -38,27 +38,27 @@ func (b *bench) threeSteps(ctx context.Context, c *localcluster.Cluster) error {
 		return err
 	}
 	defer producer.Close()
-	return b.handling(ctx, c, workflowRate, handler, func(ctx context.Context) error {
-		took, err := runSteadily(ctx, producer, workflowWarmUp+b.measure)
+	return b.withWorker(ctx, c, workflowRate, handler, func(ctx context.Context) error {
+		elapsed, err := submitAtFixedRate(ctx, producer, workflowWarmup+b.measure)
 		if err != nil {
 			return err
 		}
-		slices.Sort(took)
+		slices.Sort(elapsed)
 		what := fmt.Sprintf("a task of three steps at %d/s, ", workflowRate)
-		b.judge(what+"p50", millis(took[len(took)/2]), "ms", atMost(10))
-		b.judge(what+"p99", millis(took[len(took)*99/100]), "ms", atMost(30))
+		b.reportWithTarget(what+"p50", millis(elapsed[len(elapsed)/2]), "ms", atMost(10))
+		b.reportWithTarget(what+"p99", millis(elapsed[len(elapsed)*99/100]), "ms", atMost(30))
 		return nil
 	})
 }
 
-// runSteadily returns the latencies of the tasks after the warm-up. Each counts from when its task
+// submitAtFixedRate returns the latencies of the tasks after the warm-up. Each counts from when its task
 // was due, so a stall shows in all the tasks that it delays.
-func runSteadily(ctx context.Context, c *client.Client, d time.Duration) (took []time.Duration, err error) {
+func submitAtFixedRate(ctx context.Context, c *client.Client, d time.Duration) (elapsed []time.Duration, err error) {
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
-	began := time.Now()
-	for at := time.Duration(0); at < d && err == nil; at += time.Second / workflowRate {
-		err = sleep.For(ctx, time.Until(began.Add(at)))
+	startTime := time.Now()
+	for due := time.Duration(0); due < d && err == nil; due += time.Second / workflowRate {
+		err = sleep.For(ctx, time.Until(startTime.Add(due)))
 		g.Go(func() error {
 			receipt, err := c.Submit(ctx, client.Task{})
 			if err != nil {
@@ -70,14 +70,14 @@ func runSteadily(ctx context.Context, c *client.Client, d time.Duration) (took [
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if at >= workflowWarmUp {
-				took = append(took, time.Since(began)-at)
+			if due >= workflowWarmup {
+				elapsed = append(elapsed, time.Since(startTime)-due)
 			}
 			return err
 		})
 	}
-	if failed := g.Wait(); failed != nil {
-		return nil, failed
+	if waitErr := g.Wait(); waitErr != nil {
+		return nil, waitErr
 	}
-	return took, err
+	return elapsed, err
 }

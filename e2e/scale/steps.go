@@ -19,15 +19,15 @@ import (
 // stepSlots is how many handlers record steps at the same time.
 const stepSlots = 2000
 
-// steps measures handlers that record what they do, and handlers that wait without a worker.
-func (b *bench) steps(ctx context.Context) error {
+// measureSteps measures handlers that record what they do, and handlers that wait without a worker.
+func (b *bench) measureSteps(ctx context.Context) error {
 	// The latency comes first: removing a cluster that was under full load can stall the disk for seconds.
-	if err := b.with(ctx, 3, nil, b.threeSteps); err != nil {
+	if err := b.withCluster(ctx, 3, nil, b.measureWorkflowLatency); err != nil {
 		return err
 	}
-	err := b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+	err := b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		var recorded atomic.Int64
-		busy := func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		steppingHandler := func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			for i := 0; ctx.Err() == nil; i++ {
 				if _, err := worker.Step(ctx, strconv.Itoa(i), func(context.Context) (int, error) { return i, nil }); err != nil {
 					return worker.Result{}, err
@@ -36,49 +36,49 @@ func (b *bench) steps(ctx context.Context) error {
 			}
 			return worker.Result{}, ctx.Err()
 		}
-		return b.handling(ctx, c, stepSlots, busy, func(ctx context.Context) error {
-			if err := reach(ctx, &recorded, stepSlots); err != nil {
+		return b.withWorker(ctx, c, stepSlots, steppingHandler, func(ctx context.Context) error {
+			if err := waitForCount(ctx, &recorded, stepSlots); err != nil {
 				return err
 			}
-			began, before := time.Now(), recorded.Load()
+			startTime, before := time.Now(), recorded.Load()
 			if err := sleep.For(ctx, b.measure); err != nil {
 				return err
 			}
-			b.judge("recorded steps/s", float64(recorded.Load()-before)/time.Since(began).Seconds(), "/s", atLeast(60_000))
+			b.reportWithTarget("recorded steps/s", float64(recorded.Load()-before)/time.Since(startTime).Seconds(), "/s", atLeast(60_000))
 			return nil
 		})
 	})
 	if err != nil {
 		return err
 	}
-	return b.with(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
-		before, err := b.idleCost(ctx, c)
+	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+		before, err := b.measureIdleCost(ctx, c)
 		if err != nil {
 			return err
 		}
 		var parked atomic.Int64
-		waits := func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
+		waitingHandler := func(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			_, err := worker.WaitSignal[string](ctx, "approve", 24*time.Hour)
 			parked.Add(1)
 			return worker.Result{}, err
 		}
-		err = b.handling(ctx, c, b.workers, waits, func(ctx context.Context) error { return reach(ctx, &parked, int64(b.workers)) })
+		err = b.withWorker(ctx, c, b.workers, waitingHandler, func(ctx context.Context) error { return waitForCount(ctx, &parked, int64(b.workers)) })
 		if err != nil {
 			return err
 		}
-		after, err := b.idleCost(ctx, c)
+		after, err := b.measureIdleCost(ctx, c)
 		if err != nil {
 			return err
 		}
 		for _, m := range c.Masters() {
-			b.judge(fmt.Sprintf("memory of %s for %s waiting handlers", m.Name, count(b.workers)), mib(after.rss[m.Name]-before.rss[m.Name]), "MiB", atMost(20))
+			b.reportWithTarget(fmt.Sprintf("memory of %s for %s waiting handlers", m.Name, formatCount(b.workers)), mib(after.rss[m.Name]-before.rss[m.Name]), "MiB", atMost(20))
 		}
 		return nil
 	})
 }
 
-// handling has a worker handle n tasks at once while use runs.
-func (b *bench) handling(ctx context.Context, c *localcluster.Cluster, n int, handler worker.Handler, use func(context.Context) error) (err error) {
+// withWorker has a worker handle n tasks at once while use runs.
+func (b *bench) withWorker(ctx context.Context, c *localcluster.Cluster, n int, handler worker.Handler, use func(context.Context) error) (err error) {
 	caller, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
@@ -92,15 +92,15 @@ func (b *bench) handling(ctx context.Context, c *localcluster.Cluster, n int, ha
 	cfg := worker.DefaultConfig()
 	cfg.Masters, cfg.ID, cfg.Slots, cfg.Logger, cfg.Default = c.Addrs(), "steps", min(n, stepSlots), slog.New(slog.DiscardHandler), handler
 	cfg.DrainTimeout = time.Millisecond
-	works, cancel := context.WithCancel(ctx)
-	var over sync.WaitGroup
+	workerCtx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
 	defer func() {
 		cancel()
-		over.Wait()
+		running.Wait()
 	}()
 	failed := make(chan error, 1)
-	over.Go(func() {
-		if err := worker.Run(works, cfg); err != nil && works.Err() == nil {
+	running.Go(func() {
+		if err := worker.Run(workerCtx, cfg); err != nil && workerCtx.Err() == nil {
 			failed <- err
 		}
 	})
@@ -115,8 +115,8 @@ func (b *bench) handling(ctx context.Context, c *localcluster.Cluster, n int, ha
 	}
 }
 
-// reach waits until a count is there.
-func reach(ctx context.Context, n *atomic.Int64, want int64) error {
+// waitForCount waits until a count is there.
+func waitForCount(ctx context.Context, n *atomic.Int64, want int64) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for n.Load() < want {

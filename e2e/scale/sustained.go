@@ -10,33 +10,33 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-// sustainedWarmup is the warm-up of the step sustained, as a multiple of -measure. In that time retention reaches its
+// sustainedWarmupFactor is the warm-up of the step sustained, as a multiple of -measure. In that time retention reaches its
 // limits, and finished tasks go to disk.
-const sustainedWarmup = 3
+const sustainedWarmupFactor = 3
 
-// sustained measures the throughput of a cluster that has run for a while, and then restarts all its masters: after
+// measureSustained measures the throughput of a cluster that has run for a while, and then restarts all its masters: after
 // kill -9, and after more load and SIGTERM.
-func (b *bench) sustained(ctx context.Context) error {
-	return b.compare(ctx, b.shapesThat(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
-		return t.onCluster(ctx, t.sustain)
+func (b *bench) measureSustained(ctx context.Context) error {
+	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
+		return t.onCluster(ctx, t.runSustained)
 	})
 }
 
-func (t *trial) sustain(ctx context.Context, c *localcluster.Cluster) error {
-	cfg := t.config(c)
-	cfg.Warmup = sustainedWarmup * t.measure
-	o, err := t.putAll(ctx, c, cfg)
+func (t *trial) runSustained(ctx context.Context, c *localcluster.Cluster) error {
+	cfg := t.loadConfig(c)
+	cfg.Warmup = sustainedWarmupFactor * t.measure
+	o, err := t.runStrictLoad(ctx, c, cfg)
 	if err != nil {
 		return err
 	}
-	t.record(metric{what: "sustained lifecycles/s", unit: "/s"}, o.perSecond)
-	t.record(metric{what: "masters' CPU per sustained lifecycle", unit: "µs"}, float64(o.cost)/1e3)
-	t.record(metric{what: "anonymous RSS under sustained load", unit: "MiB"}, mib(usage(c).AnonRSS))
+	t.record(metric{name: "sustained lifecycles/s", unit: "/s"}, o.perSecond)
+	t.record(metric{name: "masters' CPU per sustained lifecycle", unit: "µs"}, float64(o.cost)/1e3)
+	t.record(metric{name: "anonymous RSS under sustained load", unit: "MiB"}, mib(clusterUsage(c).AnonRSS))
 	if err := t.restartAll(ctx, c, "kill -9", (*localcluster.Master).Kill); err != nil {
 		return err
 	}
 	cfg.Warmup, cfg.Duration = 0, t.measure/3
-	if _, err := t.putAll(ctx, c, cfg); err != nil {
+	if _, err := t.runStrictLoad(ctx, c, cfg); err != nil {
 		return err
 	}
 	return t.restartAll(ctx, c, "SIGTERM", (*localcluster.Master).Stop)
@@ -45,7 +45,7 @@ func (t *trial) sustain(ctx context.Context, c *localcluster.Cluster) error {
 // restartAll stops all masters at once, and records how long that takes, and how long they then need until all have
 // caught up.
 func (t *trial) restartAll(ctx context.Context, c *localcluster.Cluster, how string, stop func(*localcluster.Master) error) error {
-	began := time.Now()
+	startTime := time.Now()
 	errs := make([]error, len(c.Masters()))
 	var stopping sync.WaitGroup
 	for i, m := range c.Masters() {
@@ -61,7 +61,7 @@ func (t *trial) restartAll(ctx context.Context, c *localcluster.Cluster, how str
 			return err
 		}
 	}
-	t.record(metric{what: "stop of all masters by " + how, unit: "s"}, stopped.Sub(began).Seconds())
-	t.record(metric{what: "restart of all masters after " + how, unit: "s"}, time.Since(stopped).Seconds())
+	t.record(metric{name: "stop of all masters by " + how, unit: "s"}, stopped.Sub(startTime).Seconds())
+	t.record(metric{name: "restart of all masters after " + how, unit: "s"}, time.Since(stopped).Seconds())
 	return nil
 }

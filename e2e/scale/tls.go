@@ -12,70 +12,70 @@ import (
 )
 
 const (
-	// tlsTurns is how often clusters with and without TLS are measured, by turns.
-	tlsTurns = 3
+	// tlsRounds is how often clusters with and without TLS are measured, by turns.
+	tlsRounds = 3
 	// tlsKills is how often each of them loses its leader in a turn.
 	tlsKills = 4
 	// tlsWarmup is how long a new cluster's memory grows, which costs more than TLS does.
 	tlsWarmup = 4 * time.Second
 )
 
-// secured is what one cluster came to, with or without TLS.
-type secured struct {
+// tlsResult is what one cluster came to, with or without TLS.
+type tlsResult struct {
 	batched, single, submit, gap float64
 }
 
-// tls compares clusters that have a key with ones that speak plain text.
-func (b *bench) tls(ctx context.Context) error {
-	turns := tlsTurns
+// measureTLS compares clusters that have a key with ones that speak plain text.
+func (b *bench) measureTLS(ctx context.Context) error {
+	roundCount := tlsRounds
 	if b.short {
-		turns = 1
+		roundCount = 1
 	}
-	seen := map[bool][]secured{}
-	for i := range turns {
+	seen := map[bool][]tlsResult{}
+	for i := range roundCount {
 		for _, on := range []bool{i%2 == 0, i%2 != 0} {
 			file := ""
 			if on {
-				file = b.key
+				file = b.keyFile
 			}
-			s, err := b.security(ctx, file)
+			s, err := b.measureTLSCluster(ctx, file)
 			if err != nil {
 				return err
 			}
-			b.say("TLS %v: %+v", on, s)
+			b.logf("TLS %v: %+v", on, s)
 			seen[on] = append(seen[on], s)
 		}
 	}
-	median := func(on bool, value func(secured) float64) float64 {
-		all := make([]float64, 0, turns)
+	medianOf := func(on bool, value func(tlsResult) float64) float64 {
+		all := make([]float64, 0, roundCount)
 		for _, s := range seen[on] {
 			all = append(all, value(s))
 		}
-		return middle(all)
+		return median(all)
 	}
 	for _, f := range []struct {
 		what, unit string
-		value      func(secured) float64
-		want       func(plain float64) bound // nil: no target
+		value      func(tlsResult) float64
+		want       func(plain float64) target // nil: no target
 	}{
-		{"lifecycles/s, 500 tasks per call", "/s", func(s secured) float64 { return s.batched }, func(plain float64) bound { return atLeast(0.95 * plain) }},
-		{"lifecycles/s, 1 task per call", "/s", func(s secured) float64 { return s.single }, func(plain float64) bound { return atLeast(0.90 * plain) }},
-		{"submit p50 of one producer", "ms", func(s secured) float64 { return s.submit }, nil},
-		{"gap after kill -9 of the leader, p50", "ms", func(s secured) float64 { return s.gap }, func(plain float64) bound { return atMost(plain + 10) }},
+		{"lifecycles/s, 500 tasks per call", "/s", func(s tlsResult) float64 { return s.batched }, func(plain float64) target { return atLeast(0.95 * plain) }},
+		{"lifecycles/s, 1 task per call", "/s", func(s tlsResult) float64 { return s.single }, func(plain float64) target { return atLeast(0.90 * plain) }},
+		{"submit p50 of one producer", "ms", func(s tlsResult) float64 { return s.submit }, nil},
+		{"gap after kill -9 of the leader, p50", "ms", func(s tlsResult) float64 { return s.gap }, func(plain float64) target { return atMost(plain + 10) }},
 	} {
-		plain, tls := median(false, f.value), median(true, f.value)
-		b.note(f.what+", plain text", plain, f.unit)
-		var want bound
+		plain, tls := medianOf(false, f.value), medianOf(true, f.value)
+		b.reportFigure(f.what+", plain text", plain, f.unit)
+		var want target
 		if f.want != nil {
 			want = f.want(plain)
 		}
-		b.judge(f.what+", TLS", tls, f.unit, want)
+		b.reportWithTarget(f.what+", TLS", tls, f.unit, want)
 	}
-	for name, file := range map[string]string{"plain text": "", "TLS": b.key} { // this needs no turns
-		err := b.withKey(ctx, 3, file, nil, func(ctx context.Context, c *localcluster.Cluster) error {
-			memory, err := b.perWorker(ctx, c)
+	for name, file := range map[string]string{"plain text": "", "TLS": b.keyFile} { // this needs no turns
+		err := b.withKeyedCluster(ctx, 3, file, nil, func(ctx context.Context, c *localcluster.Cluster) error {
+			memory, err := b.memoryPerWorker(ctx, c)
 			if err == nil {
-				b.note(fmt.Sprintf("leader's memory for each of %s idle workers, %s", count(b.workers), name), memory, "KiB")
+				b.reportFigure(fmt.Sprintf("leader's memory for each of %s idle workers, %s", formatCount(b.workers), name), memory, "KiB")
 			}
 			return err
 		})
@@ -86,23 +86,23 @@ func (b *bench) tls(ctx context.Context) error {
 	return nil
 }
 
-// security measures one cluster: with the key in a file, or without one.
-func (b *bench) security(ctx context.Context, keyFile string) (s secured, err error) {
+// measureTLSCluster measures one cluster: with the key in a file, or without one.
+func (b *bench) measureTLSCluster(ctx context.Context, keyFile string) (s tlsResult, err error) {
 	use := func(ctx context.Context, c *localcluster.Cluster) error {
-		load := func(cfg loadgen.Config) (outcome, error) {
+		load := func(cfg loadgen.Config) (loadResult, error) {
 			cfg.Caller.ClusterKeyFile = keyFile
 			cfg.Warmup = max(cfg.Warmup, tlsWarmup)
-			return b.put(ctx, c, cfg)
+			return b.runLoad(ctx, c, cfg)
 		}
-		many, err := load(b.batched(c))
+		many, err := load(b.batchedLoad(c))
 		if err != nil {
 			return err
 		}
-		one, err := load(b.single(c))
+		one, err := load(b.unbatchedLoad(c))
 		if err != nil {
 			return err
 		}
-		alone, err := load(b.load(c, loadgen.Config{Producers: 1, Batch: 1, Workers: 1, Slots: 4}))
+		alone, err := load(b.completeLoadConfig(c, loadgen.Config{Producers: 1, Batch: 1, Workers: 1, Slots: 4}))
 		if err != nil {
 			return err
 		}
@@ -110,40 +110,40 @@ func (b *bench) security(ctx context.Context, keyFile string) (s secured, err er
 		s.gap, err = b.medianGap(ctx, c, keyFile)
 		return err
 	}
-	return s, b.withKey(ctx, 3, keyFile, nil, use)
+	return s, b.withKeyedCluster(ctx, 3, keyFile, nil, use)
 }
 
 func (b *bench) medianGap(ctx context.Context, c *localcluster.Cluster, keyFile string) (float64, error) {
-	cfg := b.beat(c)
+	cfg := b.lightLoad(c)
 	cfg.Caller.ClusterKeyFile = keyFile
-	gaps, err := b.killed(ctx, c, cfg, tlsKills)
+	gaps, err := b.measureFailovers(ctx, c, cfg, tlsKills)
 	if err != nil {
 		return 0, err
 	}
 	return millis(gaps[len(gaps)/2]), nil
 }
 
-// perWorker returns the leader's memory for each of many idle workers, in KiB.
-func (b *bench) perWorker(ctx context.Context, c *localcluster.Cluster) (float64, error) {
-	connections, err := connectionsFor(b.workers)
+// memoryPerWorker returns the leader's memory for each of many idle workers, in KiB.
+func (b *bench) memoryPerWorker(ctx context.Context, c *localcluster.Cluster) (float64, error) {
+	connections, err := maxConnections(b.workers)
 	if err != nil {
 		return 0, err
 	}
-	crowd := &crowd{cluster: c, connections: connections}
+	pool := &idleWorkerPool{cluster: c, connections: connections}
 	ctx, cancel := context.WithCancel(ctx)
-	defer crowd.wait()
+	defer pool.wait()
 	defer cancel()
 	var rss [2]int64
 	for i, n := range []int{fewWorkers, b.workers} {
-		leader, err := crowd.grow(ctx, n)
+		leader, err := pool.grow(ctx, n)
 		if err != nil {
 			return 0, err
 		}
-		cost, err := b.idleCost(ctx, c)
+		cost, err := b.measureIdleCost(ctx, c)
 		if err != nil {
 			return 0, err
 		}
-		if crowd.leader() != leader {
+		if pool.leader() != leader {
 			return 0, errors.New("the leader changed under idle workers")
 		}
 		rss[i] = cost.rss[leader.Name]
@@ -151,8 +151,8 @@ func (b *bench) perWorker(ctx context.Context, c *localcluster.Cluster) (float64
 	return float64(rss[1]-rss[0]) / float64(b.workers-fewWorkers) / 1024, nil
 }
 
-// makeKey has the binary draw a cluster key.
-func (b *bench) makeKey(ctx context.Context, file string) error {
+// createKey has the binary draw a cluster key.
+func (b *bench) createKey(ctx context.Context, file string) error {
 	if out, err := exec.CommandContext(ctx, b.binary, "key", "new", file).CombinedOutput(); err != nil {
 		return fmt.Errorf("key new: %w: %s", err, out)
 	}

@@ -15,10 +15,10 @@ import (
 type trial struct {
 	*bench
 	variant
-	arrival  arrival
-	program  string // the binary of its masters
-	turn     int
-	readings *readings
+	arrival      arrival
+	masterBinary string // the binary of its masters
+	round        int
+	readings     *seriesList
 }
 
 // variant identifies the trials whose readings are repeats of each other.
@@ -37,10 +37,10 @@ func (v variant) String() string {
 
 // metric is something that trials measure, with its targets.
 type metric struct {
-	what, unit string
-	want       bound
-	ofBare     bound // in percent of the same reading for bare tasks
-	ofEarlier  bound // for bare tasks, in percent of the earlier version's reading
+	name, unit      string
+	want            target
+	targetVsBare    target // in percent of the same reading for bare tasks
+	targetVsEarlier target // for bare tasks, in percent of the earlier version's reading
 }
 
 // series is the readings of one metric in one variant, by turn. A trial that failed leaves a gap.
@@ -51,11 +51,11 @@ type series struct {
 	values map[int]float64
 }
 
-// readings are all series of a comparison, in the order of their first values.
-type readings []*series
+// seriesList are all series of a comparison, in the order of their first values.
+type seriesList []*series
 
-func (all readings) find(what string, v variant) *series {
-	i := slices.IndexFunc(all, func(s *series) bool { return s.what == what && s.variant == v })
+func (all seriesList) find(what string, v variant) *series {
+	i := slices.IndexFunc(all, func(s *series) bool { return s.name == what && s.variant == v })
 	if i < 0 {
 		return nil
 	}
@@ -64,47 +64,47 @@ func (all readings) find(what string, v variant) *series {
 
 // record adds a reading of this trial.
 func (t *trial) record(m metric, value float64) {
-	s := t.readings.find(m.what, t.variant)
+	s := t.readings.find(m.name, t.variant)
 	if s == nil {
 		s = &series{metric: m, variant: t.variant, step: t.step, values: map[int]float64{}}
 		*t.readings = append(*t.readings, s)
 	}
-	s.values[t.turn] = value
-	t.say("turn %d, %s: %s: %s %s", t.turn+1, t.variant, m.what, number(value), m.unit)
+	s.values[t.round] = value
+	t.logf("turn %d, %s: %s: %s %s", t.round+1, t.variant, m.name, formatNumber(value), m.unit)
 }
 
-// config returns the trial's load for a cluster.
-func (t *trial) config(c *localcluster.Cluster) loadgen.Config {
-	cfg := t.load(c, t.arrival.load)
+// loadConfig returns the trial's load for a cluster.
+func (t *trial) loadConfig(c *localcluster.Cluster) loadgen.Config {
+	cfg := t.completeLoadConfig(c, t.arrival.load)
 	cfg.Shape = t.shape
 	return cfg
 }
 
 // onCluster calls use with three new masters.
 func (t *trial) onCluster(ctx context.Context, use func(context.Context, *localcluster.Cluster) error) error {
-	return t.withBinary(ctx, t.program, 3, "", nil, use)
+	return t.withBinary(ctx, t.masterBinary, 3, "", nil, use)
 }
 
-// compare runs a trial for each arrival pattern, shape and binary, in every turn, and records the medians.
-func (b *bench) compare(ctx context.Context, shapes []shape.Shape, patterns []arrival, run func(*trial, context.Context) error) error {
-	var all readings
+// runTrials runs a trial for each arrival pattern, shape and binary, in every turn, and records the medians.
+func (b *bench) runTrials(ctx context.Context, shapes []shape.Shape, patterns []arrival, run func(*trial, context.Context) error) error {
+	var all seriesList
 	binaries := []bool{false}
 	if b.against != "" {
 		binaries = append(binaries, true)
 	}
-	for turn := range b.turns {
+	for round := range b.turns {
 		for _, a := range patterns {
 			for _, s := range shapes {
 				for _, earlier := range binaries {
-					t := &trial{bench: b, variant: variant{s, a.name, earlier}, arrival: a, program: b.binary, turn: turn, readings: &all}
+					t := &trial{bench: b, variant: variant{s, a.name, earlier}, arrival: a, masterBinary: b.binary, round: round, readings: &all}
 					if earlier {
-						t.program = b.against
+						t.masterBinary = b.against
 					}
 					if err := run(t, ctx); ctx.Err() != nil {
 						b.summarize(all)
 						return context.Cause(ctx)
 					} else if err != nil {
-						b.say("turn %d, %s: failed", turn+1, t.variant)
+						b.logf("turn %d, %s: failed", round+1, t.variant)
 						b.failedTrials = append(b.failedTrials, fmt.Errorf("%s: %s: %w", b.step, t.variant, err))
 					}
 				}
@@ -117,48 +117,48 @@ func (b *bench) compare(ctx context.Context, shapes []shape.Shape, patterns []ar
 }
 
 // summarize turns the readings into figures. Targets apply only to the binary under test.
-func (b *bench) summarize(all readings) {
+func (b *bench) summarize(all seriesList) {
 	for _, s := range all {
-		name := fmt.Sprintf("%s: %s", s.variant, s.what)
+		name := fmt.Sprintf("%s: %s", s.variant, s.name)
 		if s.earlier {
-			b.add(s.step, name, s.median(), s.unit, bound{})
+			b.addFigure(s.step, name, s.median(), s.unit, target{})
 			continue
 		}
-		b.add(s.step, name, s.median(), s.unit, s.want)
-		if share, ok := s.percentOf(all.find(s.what, variant{shape.Bare, s.pattern, false})); ok && s.shape != shape.Bare && s.ofBare != (bound{}) {
-			b.add(s.step, name+" against bare", share, "%", s.ofBare)
+		b.addFigure(s.step, name, s.median(), s.unit, s.want)
+		if percent, ok := s.percentOf(all.find(s.name, variant{shape.Bare, s.pattern, false})); ok && s.shape != shape.Bare && s.targetVsBare != (target{}) {
+			b.addFigure(s.step, name+" against bare", percent, "%", s.targetVsBare)
 		}
-		if share, ok := s.percentOf(all.find(s.what, variant{s.shape, s.pattern, true})); ok {
-			var want bound
+		if percent, ok := s.percentOf(all.find(s.name, variant{s.shape, s.pattern, true})); ok {
+			var want target
 			if s.shape == shape.Bare {
-				want = s.ofEarlier
+				want = s.targetVsEarlier
 			}
-			b.add(s.step, name+" against the earlier version", share, "%", want)
+			b.addFigure(s.step, name+" against the earlier version", percent, "%", want)
 		}
 	}
 }
 
-func (s *series) median() float64 { return middle(slices.Collect(maps.Values(s.values))) }
+func (s *series) median() float64 { return median(slices.Collect(maps.Values(s.values))) }
 
 // percentOf returns the median ratio to the readings that base, which may be nil, has of the same turns.
 func (s *series) percentOf(base *series) (float64, bool) {
-	var shares []float64
-	for turn, value := range s.values {
-		if base != nil && base.values[turn] > 0 {
-			shares = append(shares, 100*value/base.values[turn])
+	var percents []float64
+	for round, value := range s.values {
+		if base != nil && base.values[round] > 0 {
+			percents = append(percents, 100*value/base.values[round])
 		}
 	}
-	if len(shares) == 0 {
+	if len(percents) == 0 {
 		return 0, false
 	}
-	return middle(shares), true
+	return median(percents), true
 }
 
-// shapesThat returns the shapes of -shapes for which keep is true.
-func (b *bench) shapesThat(keep func(shape.Shape) bool) []shape.Shape {
+// filterShapes returns the shapes of -shapes for which keep is true.
+func (b *bench) filterShapes(keep func(shape.Shape) bool) []shape.Shape {
 	shapes := slices.DeleteFunc(slices.Clone(b.shapes), func(s shape.Shape) bool { return !keep(s) })
 	if len(shapes) == 0 {
-		b.say("skipped: it does not apply to the selected shapes")
+		b.logf("skipped: it does not apply to the selected shapes")
 	}
 	return shapes
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-func TestCompareAlternatesAndRelatesTrialsOfTheSameTurn(t *testing.T) {
+func TestTrialsAlternateAndAreComparedWithinARound(t *testing.T) {
 	b := &bench{options: options{binary: "new", against: "old", trialOptions: trialOptions{turns: 3}}}
 	rates := map[string][]float64{ // by turn; 0: the trial fails
 		"new bare": {100, 200, 400}, "old bare": {125, 250, 100},
 		"new keyed": {90, 100, 320}, "old keyed": {30, 0, 0},
 	}
 	var order string
-	err := b.compare(t.Context(), []shape.Shape{shape.Bare, shape.Keyed}, []arrival{batchedArrival}, func(tr *trial, _ context.Context) error {
-		order += tr.program[:1]
-		rate := rates[fmt.Sprint(tr.program, " ", tr.shape)][tr.turn]
+	err := b.runTrials(t.Context(), []shape.Shape{shape.Bare, shape.Keyed}, []arrival{batchedArrival}, func(tr *trial, _ context.Context) error {
+		order += tr.masterBinary[:1]
+		rate := rates[fmt.Sprint(tr.masterBinary, " ", tr.shape)][tr.round]
 		if rate == 0 {
 			return errors.New("rejected")
 		}
-		tr.record(metric{what: "rate", ofBare: atLeast(75), ofEarlier: atLeast(100)}, rate)
+		tr.record(metric{name: "rate", targetVsBare: atLeast(75), targetVsEarlier: atLeast(100)}, rate)
 		return nil
 	})
 	if err != nil || order != "nonoononnono" || len(b.failedTrials) != 2 {
@@ -52,8 +52,8 @@ func TestCompareAlternatesAndRelatesTrialsOfTheSameTurn(t *testing.T) {
 	}
 }
 
-func TestMedianOfTwoTurnsFavoursNeither(t *testing.T) {
-	if two, three := middle([]float64{4, 2}), middle([]float64{9, 1, 2}); two != 3 || three != 2 {
+func TestMedianOfEvenCountIsMeanOfMiddleValues(t *testing.T) {
+	if two, three := median([]float64{4, 2}), median([]float64{9, 1, 2}); two != 3 || three != 2 {
 		t.Errorf("the medians are %v and %v", two, three)
 	}
 }

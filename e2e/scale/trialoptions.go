@@ -28,8 +28,8 @@ var (
 	arrivals = []arrival{batchedArrival, singleArrival, mixedArrival, smallArrival}
 )
 
-// largestPayload keeps 500 tasks of any shape within the size limit of one call.
-const largestPayload = 1800
+// maxWaitingPayloadBytes keeps 500 tasks of any shape within the size limit of one call.
+const maxWaitingPayloadBytes = 1800
 
 // trialOptions select the trials of the steps that compare task shapes.
 type trialOptions struct {
@@ -38,17 +38,17 @@ type trialOptions struct {
 	arrivals                 []arrival
 	turns                    int
 	waitingPayload           int // bytes
-	value                    int // bytes
+	valueBytes               int // bytes
 	rate                     int // tasks per second
 	maxRSS                   int // MiB
 }
 
-func (o *trialOptions) declare(flags *flag.FlagSet) {
+func (o *trialOptions) defineFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.shapeNames, "shapes", "", "task shapes in the steps from throughput on, by comma: "+strings.Join(shape.Names(), ",")+" (default all; with -short bare,ordinary)")
 	flags.StringVar(&o.arrivalNames, "arrivals", "", "arrival patterns in those steps, by comma: batched (500 per call, 1 queue), single (1 per call, 128 clients, 100 queues), mixed (500 per call, 100 queues), small (50 per call, 100 queues) (default batched,single; with -short batched)")
 	flags.IntVar(&o.turns, "turns", 1, "how often those steps repeat all their trials; figures are medians")
 	flags.IntVar(&o.waitingPayload, "payload", 1024, "bytes of each waiting task in the steps memory, search, restart and due")
-	flags.IntVar(&o.value, "value", 4<<20, "bytes of each large payload in the step values")
+	flags.IntVar(&o.valueBytes, "value", 4<<20, "bytes of each large payload in the step values")
 	flags.IntVar(&o.rate, "rate", 1000, "tasks per second in the steps latency and cloud, and beside the due tasks")
 	flags.IntVar(&o.maxRSS, "max-rss", 4096, "MiB of a master's memory at which filling a backlog fails, to protect the machine")
 }
@@ -58,10 +58,10 @@ func (o *trialOptions) resolve(short bool) error {
 	if o.turns < 1 || o.rate < 1 || o.maxRSS < 1 {
 		return errors.New("turns, rate and max-rss must be above 0")
 	}
-	if o.waitingPayload < 8 || o.waitingPayload > largestPayload {
-		return fmt.Errorf("payload must be from 8 to %d bytes", largestPayload)
+	if o.waitingPayload < 8 || o.waitingPayload > maxWaitingPayloadBytes {
+		return fmt.Errorf("payload must be from 8 to %d bytes", maxWaitingPayloadBytes)
 	}
-	if o.value < 8 {
+	if o.valueBytes < 8 {
 		return errors.New("value must be at least 8 bytes")
 	}
 	defaultShapes, defaultArrivals := strings.Join(shape.Names(), ","), "batched,single"

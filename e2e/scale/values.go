@@ -21,79 +21,79 @@ import (
 )
 
 const (
-	valueRate    = 20 << 20 // bytes per second
-	valueTotal   = 1 << 30
-	valueCallers = 4
+	valueRate       = 20 << 20 // bytes per second
+	valueTotalBytes = 1 << 30
+	valueCallers    = 4
 )
 
-// values measures what large payloads cost the masters' memory and the small tasks beside them.
-func (b *bench) values(ctx context.Context) error {
-	return b.compare(ctx, []shape.Shape{shape.Ordinary}, []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
-		return errors.Join(t.onCluster(ctx, t.besideValues), t.onCluster(ctx, t.valueMemory))
+// measureLargeValues measures what large payloads cost the masters' memory and the small tasks beside them.
+func (b *bench) measureLargeValues(ctx context.Context) error {
+	return b.runTrials(ctx, []shape.Shape{shape.Ordinary}, []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
+		return errors.Join(t.onCluster(ctx, t.measureValueInterference), t.onCluster(ctx, t.measureValueMemory))
 	})
 }
 
-// besideValues measures small tasks first alone, and then beside a steady flow of large payloads.
-func (t *trial) besideValues(ctx context.Context, c *localcluster.Cluster) error {
-	alone, err := t.smallTasks(ctx, c, "alone")
+// measureValueInterference measures small tasks first alone, and then beside a steady flow of large payloads.
+func (t *trial) measureValueInterference(ctx context.Context, c *localcluster.Cluster) error {
+	baselineP99, err := t.measureSmallTasks(ctx, c, "alone")
 	if err != nil {
 		return err
 	}
-	flowing, stop := context.WithCancel(ctx)
+	valuesCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	var sent int
-	began, ended := time.Now(), make(chan error, 1)
+	startTime, done := time.Now(), make(chan error, 1)
 	go func() {
 		var err error
-		sent, err = t.submitValues(flowing, c, math.MaxInt, valueRate)
-		ended <- err
+		sent, err = t.submitValues(valuesCtx, c, math.MaxInt, valueRate)
+		done <- err
 	}()
-	beside, err := t.smallTasks(ctx, c, "beside large values")
+	loadedP99, err := t.measureSmallTasks(ctx, c, "beside large values")
 	stop()
-	if err = errors.Join(err, <-ended); err != nil {
+	if err = errors.Join(err, <-done); err != nil {
 		return err
 	}
-	t.record(metric{what: "large values", unit: "MiB/s"}, mib(int64(sent))/time.Since(began).Seconds())
-	t.record(metric{what: "p99 beside large values against alone", unit: "%", want: atMost(200)}, 100*beside/alone)
+	t.record(metric{name: "large values", unit: "MiB/s"}, mib(int64(sent))/time.Since(startTime).Seconds())
+	t.record(metric{name: "p99 beside large values against alone", unit: "%", want: atMost(200)}, 100*loadedP99/baselineP99)
 	return nil
 }
 
-// smallTasks records the latency and the failover gap, and returns the p99.
-func (t *trial) smallTasks(ctx context.Context, c *localcluster.Cluster, how string) (float64, error) {
-	o, err := t.putAll(ctx, c, t.steady(c))
+// measureSmallTasks records the latency and the failover gap, and returns the p99.
+func (t *trial) measureSmallTasks(ctx context.Context, c *localcluster.Cluster, how string) (float64, error) {
+	o, err := t.runStrictLoad(ctx, c, t.fixedRateLoad(c))
 	if err != nil {
 		return 0, err
 	}
 	p99 := millis(o.Starts.Quantile(0.99))
-	t.record(metric{what: "submit to start p50, " + how, unit: "ms"}, millis(o.Starts.Quantile(0.5)))
-	t.record(metric{what: "submit to start p99, " + how, unit: "ms"}, p99)
+	t.record(metric{name: "submit to start p50, " + how, unit: "ms"}, millis(o.Starts.Quantile(0.5)))
+	t.record(metric{name: "submit to start p99, " + how, unit: "ms"}, p99)
 	if t.kills == 0 {
 		return p99, nil
 	}
-	gaps, err := t.killed(ctx, c, t.beat(c), t.kills)
+	gaps, err := t.measureFailovers(ctx, c, t.lightLoad(c), t.kills)
 	if err == nil {
 		slices.Sort(gaps)
-		t.record(metric{what: "median gap after kill -9 of the leader, " + how, unit: "ms"}, millis(gaps[len(gaps)/2]))
+		t.record(metric{name: "median gap after kill -9 of the leader, " + how, unit: "ms"}, millis(gaps[len(gaps)/2]))
 	}
 	return p99, err
 }
 
-// valueMemory measures how much the largest master grows.
-func (t *trial) valueMemory(ctx context.Context, c *localcluster.Cluster) error {
-	total, before, began := valueTotal, usage(c), time.Now()
+// measureValueMemory measures how much the largest master grows.
+func (t *trial) measureValueMemory(ctx context.Context, c *localcluster.Cluster) error {
+	total, before, startTime := valueTotalBytes, clusterUsage(c), time.Now()
 	if t.short {
 		total /= 16
 	}
 	if _, err := t.submitValues(ctx, c, total, math.MaxInt); err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	t.record(metric{what: "large values at full speed", unit: "MiB/s"}, mib(int64(total))/time.Since(began).Seconds())
-	if err := errors.Join(untilSnapshotsEnd(ctx, c), sleep.For(ctx, t.measure)); err != nil {
+	t.record(metric{name: "large values at full speed", unit: "MiB/s"}, mib(int64(total))/time.Since(startTime).Seconds())
+	if err := errors.Join(waitForSnapshots(ctx, c), sleep.For(ctx, t.measure)); err != nil {
 		return err
 	}
-	what, after := fmt.Sprintf("%d MiB of values add to ", total>>20), usage(c)
-	t.record(metric{what: what + "the anonymous RSS", unit: "MiB", want: atMost(100)}, mib(after.AnonRSS-before.AnonRSS))
-	t.record(metric{what: what + "the peak RSS", unit: "MiB"}, mib(after.PeakRSS-before.PeakRSS))
+	what, after := fmt.Sprintf("%d MiB of values add to ", total>>20), clusterUsage(c)
+	t.record(metric{name: what + "the anonymous RSS", unit: "MiB", want: atMost(100)}, mib(after.AnonRSS-before.AnonRSS))
+	t.record(metric{name: what + "the peak RSS", unit: "MiB"}, mib(after.PeakRSS-before.PeakRSS))
 	return nil
 }
 
@@ -106,14 +106,14 @@ func (t *trial) submitValues(ctx context.Context, c *localcluster.Cluster, total
 	defer producer.Close()
 	var started, accepted atomic.Int64
 	var callers errgroup.Group
-	began, size := time.Now(), int64(t.value)
+	startTime, size := time.Now(), int64(t.valueBytes)
 	for range valueCallers {
 		callers.Go(func() error {
 			value := make([]byte, size)
 			rand.Read(value)
 			for at := started.Add(size); at <= int64(total); at = started.Add(size) {
 				binary.BigEndian.PutUint64(value, uint64(at))
-				_ = sleep.For(ctx, time.Duration(float64(at-size)/float64(perSecond)*float64(time.Second))-time.Since(began))
+				_ = sleep.For(ctx, time.Duration(float64(at-size)/float64(perSecond)*float64(time.Second))-time.Since(startTime))
 				if _, err := producer.Submit(ctx, client.Task{Queue: "values", Payload: value}); ctx.Err() != nil {
 					break
 				} else if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// mark is the payload, output and error of the task that fails in round n.
-func mark(n int) string { return fmt.Sprintf("soak-mark-%d-end", n) }
+// roundMarker is the payload, output and error of the task that fails in round n.
+func roundMarker(n int) string { return fmt.Sprintf("soak-mark-%d-end", n) }
 
 // checkErased stops the masters, and searches their files for the first task that was deleted. It must find the failed
 // task of the next round, which shows that it can read the files, and that no size limit did the erasing.
@@ -22,26 +22,26 @@ func checkErased(c *localcluster.Cluster) error {
 	var errs []error
 	for _, m := range c.Masters() {
 		errs = append(errs, m.Kill())
-		kept := false
-		for path := range files(filepath.Join(c.Dir(), m.Name)) {
-			data, err := readExpanded(path)
+		foundControl := false
+		for path := range fileSizes(filepath.Join(c.Dir(), m.Name)) {
+			data, err := readDecompressed(path)
 			if err != nil {
 				return err
 			}
-			kept = kept || bytes.Contains(data, []byte(mark(1)))
-			if bytes.Contains(data, []byte(mark(0))) {
+			foundControl = foundControl || bytes.Contains(data, []byte(roundMarker(1)))
+			if bytes.Contains(data, []byte(roundMarker(0))) {
 				errs = append(errs, fmt.Errorf("%s has the deleted task", path))
 			}
 		}
-		if !kept {
+		if !foundControl {
 			errs = append(errs, fmt.Errorf("no file of %s has the task that was not deleted", m.Name))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// readExpanded returns a file, followed by the contents of all zstd frames in it.
-func readExpanded(path string) ([]byte, error) {
+// readDecompressed returns a file, followed by the contents of all zstd frames in it.
+func readDecompressed(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

@@ -15,9 +15,9 @@ import (
 
 // gauges holds the samples of everything that must stay level. The name of a series ends with its unit.
 type gauges struct {
-	cluster *localcluster.Cluster
-	store   string
-	series  map[string][]int64
+	cluster   *localcluster.Cluster
+	backupDir string
+	series    map[string][]int64
 }
 
 func (g *gauges) add(name string, value int64) { g.series[name] = append(g.series[name], value) }
@@ -36,7 +36,7 @@ func (g *gauges) sample() error {
 			g.addDir(name, filepath.Join(g.cluster.Dir(), name))
 		}
 	}
-	g.addDir("store", g.store)
+	g.addDir("store", g.backupDir)
 	var text []byte
 	for _, name := range slices.Sorted(maps.Keys(g.series)) {
 		text = append(text, name...)
@@ -50,15 +50,15 @@ func (g *gauges) sample() error {
 
 func (g *gauges) addDir(name, dir string) {
 	var count, bytes int64
-	for _, size := range files(dir) {
+	for _, size := range fileSizes(dir) {
 		count, bytes = count+1, bytes+size
 	}
 	g.add(name+" files", count)
 	g.add(name+" KiB", bytes>>10)
 }
 
-// files returns the sizes of the files under dir, by path. It skips those that a master removes meanwhile.
-func files(dir string) map[string]int64 {
+// fileSizes returns the sizes of the files under dir, by path. It skips those that a master removes meanwhile.
+func fileSizes(dir string) map[string]int64 {
 	sizes := make(map[string]int64)
 	_ = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && info.Mode().IsRegular() {
@@ -86,7 +86,7 @@ func (g *gauges) report() error {
 		if !strings.HasSuffix(name, "KiB") {
 			slack = max(slack, 3)
 		}
-		if whole, _ := filepath.Match("n? KiB", name); whole {
+		if isDataDir, _ := filepath.Match("n? KiB", name); isDataDir {
 			slack += 32 << 10 // a data directory briefly has one more log segment
 		}
 		if peaks[3] == 0 || peaks[3] > before+slack {

@@ -14,36 +14,36 @@ import (
 )
 
 const (
-	queue = "soak"
+	queueName = "soak"
 	// A round starts every second. Its first task fails.
-	roundTasks   = 40
-	sampleRounds = 10
-	deleteRounds = 120
+	tasksPerRound     = 40
+	roundsPerSample   = 10
+	roundsPerDeletion = 120
 )
 
-// load runs rounds of tasks, and calls sample between some of them.
-func load(ctx context.Context, cl *client.Client, masters []string, length time.Duration, sample func() error) error {
+// runLoad runs rounds of tasks, and calls sample between some of them.
+func runLoad(ctx context.Context, cl *client.Client, masters []string, duration time.Duration, sample func() error) error {
 	var working sync.WaitGroup
 	defer working.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.ID, cfg.Slots, cfg.Logger = masters, "soak", roundTasks, slog.New(slog.DiscardHandler)
-	cfg.Queues = []worker.Queue{{Name: queue}}
+	cfg.Masters, cfg.ID, cfg.Slots, cfg.Logger = masters, "soak", tasksPerRound, slog.New(slog.DiscardHandler)
+	cfg.Queues = []worker.Queue{{Name: queueName}}
 	cfg.Handlers = map[string]worker.Handler{"succeed": handle, "fail": handle}
 	working.Go(func() { cancel(worker.Run(ctx, cfg)) })
 
-	var doomed uint64
+	var nextToDelete uint64
 	tick := time.Tick(time.Second)
-	for n, end := 0, time.Now().Add(length); time.Now().Before(end); n++ {
-		failed, err := round(ctx, cl, n)
-		if err == nil && n%deleteRounds == 0 {
-			if doomed != 0 { // it has reached the files by now
-				err = cl.Delete(ctx, doomed)
+	for n, end := 0, time.Now().Add(duration); time.Now().Before(end); n++ {
+		failed, err := runRound(ctx, cl, n)
+		if err == nil && n%roundsPerDeletion == 0 {
+			if nextToDelete != 0 { // it has reached the files by now
+				err = cl.Delete(ctx, nextToDelete)
 			}
-			doomed = failed
+			nextToDelete = failed
 		}
-		if err == nil && n%sampleRounds == 0 {
+		if err == nil && n%roundsPerSample == 0 {
 			err = sample()
 		}
 		if err != nil {
@@ -54,16 +54,16 @@ func load(ctx context.Context, cl *client.Client, masters []string, length time.
 	return nil
 }
 
-// round submits the tasks of round n, waits for the one that fails, and returns its id.
-func round(ctx context.Context, cl *client.Client, n int) (uint64, error) {
+// runRound submits the tasks of round n, waits for the one that fails, and returns its id.
+func runRound(ctx context.Context, cl *client.Client, n int) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	tasks := make([]client.Task, roundTasks)
+	tasks := make([]client.Task, tasksPerRound)
 	for i := range tasks {
-		tasks[i] = client.Task{Queue: queue, Kind: "succeed", Payload: make([]byte, 256), MaxAttempts: 1}
+		tasks[i] = client.Task{Queue: queueName, Kind: "succeed", Payload: make([]byte, 256), MaxAttempts: 1}
 		rand.Read(tasks[i].Payload) // incompressible, so that the size limits are reached
 	}
-	tasks[0].Kind, tasks[0].Payload = "fail", []byte(mark(n))
+	tasks[0].Kind, tasks[0].Payload = "fail", []byte(roundMarker(n))
 	receipts, err := cl.SubmitMany(ctx, tasks)
 	if err != nil {
 		return 0, err

@@ -19,7 +19,7 @@ import (
 const (
 	limits = `--archive-bytes 4MiB --output-bytes 4MiB --event-bytes 2MiB --payload-memory 1MiB --snapshot-bytes 2MiB
 		--tail-bytes 1MiB --backup-interval 2m --backup-retention 3m`
-	retention = "queue set " + queue + " --retain-count 2000 --retain-dead-count 20 --archive all"
+	retention = "queue set " + queueName + " --retain-count 2000 --retain-dead-count 20 --archive all"
 )
 
 func main() {
@@ -64,8 +64,8 @@ func run(binary string, length time.Duration) error {
 	}
 	defer cl.Close()
 
-	g := &gauges{cluster: c, store: store, series: make(map[string][]int64)}
-	if err := load(ctx, cl, c.Addrs(), length, g.sample); err != nil {
+	g := &gauges{cluster: c, backupDir: store, series: make(map[string][]int64)}
+	if err := runLoad(ctx, cl, c.Addrs(), length, g.sample); err != nil {
 		return err
 	}
 	return errors.Join(g.report(), c.CLI(ctx, "cluster health"), checkErased(c))

@@ -11,231 +11,231 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-var cases = map[string]func(*run){
-	"all of several waits":                  allOf,
-	"a replay decides a race the same":      race,
-	"a timeout cancels its children":        timeout,
-	"lost races leave signals alone":        votes,
-	"a signal after a timeout":              signalAfterTimeout,
-	"a fan-out with large results":          func(r *run) { fanOut(r, 30, 50_000, false) },
-	"a fan-out in the language's own form":  func(r *run) { fanOut(r, 100, 1, true) },
-	"a fan-out keeps its limit":             limit,
-	"a fan-out in another order":            func(r *run) { reordered(r, false) },
-	"numbered calls in another order":       func(r *run) { reordered(r, true) },
-	"a step's policy":                       policy,
-	"a saga that succeeds undoes nothing":   sagaSucceeds,
-	"a saga undoes after a failed child":    sagaAfterChild,
-	"a compensated saga does not continue":  sagaAfterStep,
-	"a retry does not ship after a refund":  func(r *run) { lostRefund(r, "plain") },
-	"a retried saga goes on compensating":   func(r *run) { lostRefund(r, "saga") },
-	"a saga stops its other branches":       sagaBranches,
-	"a step is recorded beside an error":    stepBesideError,
-	"a saga undoes an unnoticed child":      unnoticedChild,
-	"a child is cancelled before a step":    cancelBeforeStep,
-	"a signal wait has its own timeout":     func(r *run) { r.succeeds(r.start("impatient", nil), `"timed out"`) },
-	"a refund keeps a failed child":         func(r *run) { markedRefund(r, "child") },
-	"a refund keeps a timeout":              func(r *run) { markedRefund(r, "signal") },
-	"a refund keeps a failed fan-out":       func(r *run) { markedRefund(r, "fan") },
-	"a compensation's name is used twice":   repeatedCompensation,
-	"an unrecordable result is no failure":  func(r *run) { r.dies(r.start("unrecordable", nil), "charge") },
-	"an unsafe fallback causes a warning":   unsafeFallback,
-	"a child after a compensated saga":      func(r *run) { r.succeeds(r.start("afterwards", nil), `"x"`) },
-	"a restart keeps signals":               restart,
-	"a chain":                               chain,
-	"a fan-in":                              fanIn,
-	"on_dead reads the failure":             onDead,
-	"ordinary IO beside a wait":             ordinaryIO,
-	"sleeps are not shortened":              longSleeps,
-	"the limit is checked before an effect": full,
+var workflowCases = map[string]func(*caseRun){
+	"all of several waits":                  testAllOfSeveralWaits,
+	"a replay decides a race the same":      testReplayKeepsRaceWinner,
+	"a timeout cancels its children":        testTimeoutCancelsChildren,
+	"lost races leave signals alone":        testLostRacesKeepSignals,
+	"a signal after a timeout":              testSignalAfterTimeout,
+	"a fan-out with large results":          func(r *caseRun) { testFanOut(r, 30, 50_000, false) },
+	"a fan-out in the language's own form":  func(r *caseRun) { testFanOut(r, 100, 1, true) },
+	"a fan-out keeps its limit":             testFanOutLimit,
+	"a fan-out in another order":            func(r *caseRun) { testReorderedChildren(r, false) },
+	"numbered calls in another order":       func(r *caseRun) { testReorderedChildren(r, true) },
+	"a step's policy":                       testStepPolicy,
+	"a saga that succeeds undoes nothing":   testSagaSucceeds,
+	"a saga undoes after a failed child":    testSagaUndoesAfterFailedChild,
+	"a compensated saga does not continue":  testCompensatedSagaDoesNotContinue,
+	"a retry does not ship after a refund":  func(r *caseRun) { testRetryAfterFailedRefund(r, "plain") },
+	"a retried saga goes on compensating":   func(r *caseRun) { testRetryAfterFailedRefund(r, "saga") },
+	"a saga stops its other branches":       testSagaStopsOtherBranches,
+	"a step is recorded beside an error":    testStepRecordedDespiteConcurrentError,
+	"a saga undoes an unnoticed child":      testSagaUndoesUnobservedChild,
+	"a child is cancelled before a step":    testCancelPrecedesStep,
+	"a signal wait has its own timeout":     func(r *caseRun) { r.expectResult(r.start("impatient", nil), `"timed out"`) },
+	"a refund keeps a failed child":         func(r *caseRun) { testStartedRefundKeepsFailure(r, "child") },
+	"a refund keeps a timeout":              func(r *caseRun) { testStartedRefundKeepsFailure(r, "signal") },
+	"a refund keeps a failed fan-out":       func(r *caseRun) { testStartedRefundKeepsFailure(r, "fan") },
+	"a compensation's name is used twice":   testDuplicateCompensationName,
+	"an unrecordable result is no failure":  func(r *caseRun) { r.expectDead(r.start("unrecordable", nil), "charge") },
+	"an unsafe fallback causes a warning":   testUnsafeFallbackWarns,
+	"a child after a compensated saga":      func(r *caseRun) { r.expectResult(r.start("afterwards", nil), `"x"`) },
+	"a restart keeps signals":               testRestartKeepsSignals,
+	"a chain":                               testChain,
+	"a fan-in":                              testFanIn,
+	"on_dead reads the failure":             testOnDeadReadsFailure,
+	"ordinary IO beside a wait":             testOrdinaryIODuringWait,
+	"sleeps are not shortened":              testLongSleeps,
+	"the limit is checked before an effect": testHistoryLimitCheckedBeforeEffect,
 }
 
-func allOf(r *run) {
+func testAllOfSeveralWaits(r *caseRun) {
 	id := r.start("all", nil)
-	a, b := r.waitsFor(id, "a"), r.waitsFor(id, "b")
-	r.hasStep(id, "rested")
+	a, b := r.awaitOpenWait(id, "a"), r.awaitOpenWait(id, "b")
+	r.awaitStep(id, "rested")
 	r.signal(id, "go", "g")
 	r.signal(b.GetTask(), "open", "b")
-	r.hasStep(id, "b")
+	r.awaitStep(id, "b")
 	r.signal(a.GetTask(), "open", "a")
-	r.succeeds(id, `["a","b","g","rested"]`)
-	r.did(id, "rested")
+	r.expectResult(id, `["a","b","g","rested"]`)
+	r.expectEffects(id, "rested")
 }
 
-func race(r *run) {
+func testReplayKeepsRaceWinner(r *caseRun) {
 	id := r.start("race", nil)
-	r.waitsFor(id, "reject")
+	r.awaitOpenWait(id, "reject")
 	r.signal(id, "reject", true)
 	r.signal(id, "approve", true)
-	r.waitsFor(id, "finish")
+	r.awaitOpenWait(id, "finish")
 	r.signal(id, "finish", true)
-	r.succeeds(id, `"reject"`)
-	r.did(id, "reject")
+	r.expectResult(id, `"reject"`)
+	r.expectEffects(id, "reject")
 }
 
-func timeout(r *run) {
+func testTimeoutCancelsChildren(r *caseRun) {
 	id := r.start("timeout", nil)
-	r.waitsFor(id, "finish")
+	r.awaitOpenWait(id, "finish")
 	children := 0
-	for _, s := range r.until(id, "record", func(*taskraftv1.Task) bool { return true }).GetSteps() {
+	for _, s := range r.awaitTask(id, "record", func(*taskraftv1.Task) bool { return true }).GetSteps() {
 		if s.GetTask() != 0 {
 			children++
-			r.ends(s.GetTask(), taskraftv1.TaskState_CANCELLED)
+			r.awaitState(s.GetTask(), taskraftv1.TaskState_CANCELLED)
 		}
 	}
 	if children != 2 {
 		r.Errorf("%d children were cancelled, want 2", children)
 	}
 	r.signal(id, "finish", true)
-	r.succeeds(id, `"timed out"`)
+	r.expectResult(id, `"timed out"`)
 }
 
-func votes(r *run) {
+func testLostRacesKeepSignals(r *caseRun) {
 	id := r.start("votes", nil)
-	r.hasStep(id, "tick 2")
+	r.awaitStep(id, "tick 2")
 	r.signal(id, "vote", 1, "of the wrong form", 2, 2)
-	r.succeeds(id, `[1,2,2]`)
+	r.expectResult(id, `[1,2,2]`)
 }
 
-func signalAfterTimeout(r *run) {
+func testSignalAfterTimeout(r *caseRun) {
 	id := r.start("patience", nil)
-	r.hasStep(id, "word")
+	r.awaitStep(id, "word")
 	r.signal(id, "word", "late")
-	r.succeeds(id, `["none","late"]`)
+	r.expectResult(id, `["none","late"]`)
 }
 
-func fanOut(r *run, n, size int, native bool) {
-	r.succeeds(r.start("fan", map[string]any{"n": n, "size": size, "limit": 100, "native": native}), fmt.Sprint(n*size))
+func testFanOut(r *caseRun, n, size int, native bool) {
+	r.expectResult(r.start("fan", map[string]any{"n": n, "size": size, "limit": 100, "native": native}), fmt.Sprint(n*size))
 }
 
-// reordered runs a handler that starts its children in another order in each replay, and fails once to get a replay.
-func reordered(r *run, native bool) {
-	t := r.task("reordered", native)
+// testReorderedChildren runs a handler that starts its children in another order in each replay, and fails once to get a replay.
+func testReorderedChildren(r *caseRun, native bool) {
+	t := r.newTask("reordered", native)
 	t.MaxAttempts, t.BackoffBase, t.BackoffMax = 3, 10*time.Millisecond, 10*time.Millisecond
-	r.succeeds(r.submit(t), `["1 x","2 xx","2 xx","3 xxx","4 xxxx"]`)
+	r.expectResult(r.submit(t), `["1 x","2 xx","2 xx","3 xxx","4 xxxx"]`)
 }
 
-// fullQueue limits the queue, so no other case can run beside it. The large fan-out takes several messages.
-func fullQueue(r *run) {
-	limit := func(tasks uint64) {
-		_, err := r.site.client.UpdateQueue(r.ctx, r.queue, client.QueueSettings{MaxTasks: &tasks})
+// testFullQueue limits the queue, so no other case can run beside it. The large fan-out takes several messages.
+func testFullQueue(r *caseRun) {
+	setMaxTasks := func(tasks uint64) {
+		_, err := r.env.client.UpdateQueue(r.ctx, r.queue, client.QueueSettings{MaxTasks: &tasks})
 		must(r.T, err)
 	}
-	defer limit(1_000_000)
-	limit(1)
+	defer setMaxTasks(1_000_000)
+	setMaxTasks(1)
 	id := r.start("limited", nil)
 	for i := range 3 {
-		gate := r.waitsFor(id, fmt.Sprint("gate/", i)).GetTask()
-		r.until(id, "wait for room", func(t *taskraftv1.Task) bool {
+		gate := r.awaitOpenWait(id, fmt.Sprint("gate/", i)).GetTask()
+		r.awaitTask(id, "wait for room", func(t *taskraftv1.Task) bool {
 			return len(t.GetWaits()) == 1 && (i == 2 || t.GetHeldBy() == "queue_full" && t.GetFullQueue() == r.queue)
 		})
 		r.signal(gate, "open", fmt.Sprint(i))
 	}
-	r.succeeds(id, `["0","1","2"]`)
-	fanOut(r, 10, 1, true)
-	reordered(r, false)
-	limit(400)
-	fanOut(r, 1100, 1, false)
+	r.expectResult(id, `["0","1","2"]`)
+	testFanOut(r, 10, 1, true)
+	testReorderedChildren(r, false)
+	setMaxTasks(400)
+	testFanOut(r, 1100, 1, false)
 }
 
-func limit(r *run) {
+func testFanOutLimit(r *caseRun) {
 	id := r.start("limited", nil)
 	var gates []uint64
 	for i := range 3 {
-		gates = append(gates, r.waitsFor(id, fmt.Sprint("gate/", i)).GetTask())
+		gates = append(gates, r.awaitOpenWait(id, fmt.Sprint("gate/", i)).GetTask())
 	}
 	for i, gate := range gates {
-		r.waitsFor(gate, "open")
+		r.awaitOpenWait(gate, "open")
 		for _, later := range gates[i+1:] {
-			r.until(later, "waiting child", func(t *taskraftv1.Task) bool { return t.GetAttempts() == 0 })
+			r.awaitTask(later, "waiting child", func(t *taskraftv1.Task) bool { return t.GetAttempts() == 0 })
 		}
 		r.signal(gate, "open", fmt.Sprint(i))
 	}
-	r.succeeds(id, `["0","1","2"]`)
+	r.expectResult(id, `["0","1","2"]`)
 }
 
-func policy(r *run) {
+func testStepPolicy(r *caseRun) {
 	id := r.start("policy", nil)
-	r.succeeds(id, `["flaky","timed out","slow"]`)
-	r.did(id, "flaky", "flaky", "flaky", "slow")
+	r.expectResult(id, `["flaky","timed out","slow"]`)
+	r.expectEffects(id, "flaky", "flaky", "flaky", "slow")
 }
 
-func saga(r *run, how string) uint64 {
-	t := r.task("saga", how)
+func submitSaga(r *caseRun, mode string) uint64 {
+	t := r.newTask("saga", mode)
 	t.MaxAttempts, t.BackoffBase, t.BackoffMax = 3, 10*time.Millisecond, 10*time.Millisecond
 	return r.submit(t)
 }
 
-func sagaSucceeds(r *run) {
-	id := saga(r, "well")
-	r.succeeds(id, `"x"`)
-	r.did(id, "charge", "reserve", "reserve")
+func testSagaSucceeds(r *caseRun) {
+	id := submitSaga(r, "well")
+	r.expectResult(id, `"x"`)
+	r.expectEffects(id, "charge", "reserve", "reserve")
 }
 
-func sagaAfterChild(r *run) {
-	id := saga(r, "child")
-	r.dies(id, "no such size")
-	r.did(id, "charge", "reserve", "reserve", "release", "refund", "refund")
+func testSagaUndoesAfterFailedChild(r *caseRun) {
+	id := submitSaga(r, "child")
+	r.expectDead(id, "no such size")
+	r.expectEffects(id, "charge", "reserve", "reserve", "release", "refund", "refund")
 }
 
 // The step would succeed the second time, when the failed refund has the handler run again.
-func sagaAfterStep(r *run) {
-	id := saga(r, "step")
-	if task, err := r.site.client.Wait(r.ctx, id); err == nil && r.disturbed() && task.GetState() == taskraftv1.TaskState_SUCCEEDED {
-		r.did(id, "charge", "reserve", "ship") // killed before the failure was recorded
+func testCompensatedSagaDoesNotContinue(r *caseRun) {
+	id := submitSaga(r, "step")
+	if task, err := r.env.client.Wait(r.ctx, id); err == nil && r.isUnderKills() && task.GetState() == taskraftv1.TaskState_SUCCEEDED {
+		r.expectEffects(id, "charge", "reserve", "ship") // killed before the failure was recorded
 		return
 	}
-	r.dies(id, "no such address")
-	r.did(id, "charge", "reserve", "reserve", "ship", "release", "refund", "refund")
+	r.expectDead(id, "no such address")
+	r.expectEffects(id, "charge", "reserve", "reserve", "ship", "release", "refund", "refund")
 }
 
 // The refund reaches the bank, but fails. Shipping would succeed if it were tried again.
-func lostRefund(r *run, how string) {
-	if r.disturbed() {
+func testRetryAfterFailedRefund(r *caseRun, mode string) {
+	if r.isUnderKills() {
 		r.Skip("a kill would repeat the refund before the retry")
 	}
-	id := r.start("lost", how)
-	r.dies(id, "reset")
-	_, err := r.site.client.Retry(r.ctx, id)
+	id := r.start("lost", mode)
+	r.expectDead(id, "reset")
+	_, err := r.env.client.Retry(r.ctx, id)
 	must(r.T, err)
-	if how == "saga" {
-		r.dies(id, "no such address")
-		r.did(id, "check", "refund", "refund")
+	if mode == "saga" {
+		r.expectDead(id, "no such address")
+		r.expectEffects(id, "check", "refund", "refund")
 		return
 	}
-	r.succeeds(id, `"refund"`)
-	r.did(id, "ship", "refund", "refund")
+	r.expectResult(id, `"refund"`)
+	r.expectEffects(id, "ship", "refund", "refund")
 }
 
-func markedRefund(r *run, how string) {
-	if r.disturbed() {
+func testStartedRefundKeepsFailure(r *caseRun, mode string) {
+	if r.isUnderKills() {
 		r.Skip("a kill would repeat the refund before the retry")
 	}
-	id := r.start("lost", how)
-	r.dies(id, "reset")
-	r.hasStep(id, "refund (started)")
-	_, err := r.site.client.Retry(r.ctx, id)
+	id := r.start("lost", mode)
+	r.expectDead(id, "reset")
+	r.awaitStep(id, "refund (started)")
+	_, err := r.env.client.Retry(r.ctx, id)
 	must(r.T, err)
-	r.succeeds(id, `"refund"`)
-	r.did(id, "refund", "refund")
+	r.expectResult(id, `"refund"`)
+	r.expectEffects(id, "refund", "refund")
 }
 
-func repeatedCompensation(r *run) {
+func testDuplicateCompensationName(r *caseRun) {
 	id := r.start("twice", nil)
-	r.dies(id, "used twice")
-	r.did(id, "charge a", "charge b", "refund b", "refund a")
+	r.expectDead(id, "used twice")
+	r.expectEffects(id, "charge a", "charge b", "refund b", "refund a")
 }
 
 // The fallback keeps running, so that its live output can be read.
-func unsafeFallback(r *run) {
+func testUnsafeFallbackWarns(r *caseRun) {
 	id := r.start("fallback", nil)
 	var text strings.Builder
-	for update, err := range r.site.client.Follow(r.ctx, id) {
+	for update, err := range r.env.client.Follow(r.ctx, id) {
 		must(r.T, err)
 		for _, out := range update.Output {
 			text.Write(out.Data)
 		}
 		if strings.Contains(text.String(), "failed and runs again in a replay") {
-			_, _, err := r.site.client.Cancel(r.ctx, id, "the warning was read")
+			_, _, err := r.env.client.Cancel(r.ctx, id, "the warning was read")
 			must(r.T, err)
 			return
 		}
@@ -243,91 +243,91 @@ func unsafeFallback(r *run) {
 	r.Errorf("got the output %q, want a warning", text.String())
 }
 
-// cancelledBefore checks that the masters had cancelled a call when they recorded a step.
-func cancelledBefore(r *run, task *taskraftv1.Task, call, step string) {
+// checkCancelledBeforeStep checks that the masters had cancelled a call when they recorded a step.
+func checkCancelledBeforeStep(r *caseRun, task *taskraftv1.Task, call, step string) {
 	r.Helper()
-	at := func(name string) int {
+	stepIndex := func(name string) int {
 		return slices.IndexFunc(task.GetSteps(), func(s *taskraftv1.Step) bool { return s.GetName() == name })
 	}
-	if at(call) < 0 || at(call) > at(step) {
+	if stepIndex(call) < 0 || stepIndex(call) > stepIndex(step) {
 		r.Fatalf("%s was not cancelled before %s: %v", call, step, task.GetSteps())
 	}
-	r.ends(task.GetSteps()[at(call)].GetTask(), taskraftv1.TaskState_CANCELLED)
+	r.awaitState(task.GetSteps()[stepIndex(call)].GetTask(), taskraftv1.TaskState_CANCELLED)
 }
 
 // The invoice fails while one branch is packing, and another waits for a child.
-func sagaBranches(r *run) {
-	if r.disturbed() {
+func testSagaStopsOtherBranches(r *caseRun) {
+	if r.isUnderKills() {
 		r.Skip("a kill would break off the packing")
 	}
 	id := r.start("branches", nil)
-	cancelledBefore(r, r.dies(id, "no such customer"), "courier", "unpack")
-	r.did(id, "pack", "invoice", "packed", "unpack", "refund")
+	checkCancelledBeforeStep(r, r.expectDead(id, "no such customer"), "courier", "unpack")
+	r.expectEffects(id, "pack", "invoice", "packed", "unpack", "refund")
 }
 
 // The stock check fails while the charge is running.
-func stepBesideError(r *run) {
-	if r.disturbed() {
+func testStepRecordedDespiteConcurrentError(r *caseRun) {
+	if r.isUnderKills() {
 		r.Skip("a kill would break off the charge")
 	}
 	id := r.start("beside", nil)
-	r.hasStep(id, "check")
-	r.allow(id, "answer")
-	r.dies(id, "no stock")
-	_, err := r.site.client.Retry(r.ctx, id)
+	r.awaitStep(id, "check")
+	r.writeEffect(id, "answer")
+	r.expectDead(id, "no stock")
+	_, err := r.env.client.Retry(r.ctx, id)
 	must(r.T, err)
-	r.succeeds(id, `"ordered"`)
-	r.did(id, "charge", "check", "answer", "charged", "check")
+	r.expectResult(id, `"ordered"`)
+	r.expectEffects(id, "charge", "check", "answer", "charged", "check")
 }
 
 // The child succeeds while a step is running, so the attempt in which that step fails does not see it.
-func unnoticedChild(r *run) {
-	if r.disturbed() {
+func testSagaUndoesUnobservedChild(r *caseRun) {
+	if r.isUnderKills() {
 		r.Skip("a kill would make the task run alone, so that the only worker could not run its child")
 	}
 	id := r.start("unnoticed", nil)
-	r.hasStep(id, "charge")
-	r.allow(id, "fail")
-	r.dies(id, "sold out")
-	r.did(id, "fail", "refund")
+	r.awaitStep(id, "charge")
+	r.writeEffect(id, "fail")
+	r.expectDead(id, "sold out")
+	r.expectEffects(id, "fail", "refund")
 }
 
-func cancelBeforeStep(r *run) {
+func testCancelPrecedesStep(r *caseRun) {
 	id := r.start("late", nil)
-	r.waitsFor(id, "finish")
-	cancelledBefore(r, r.until(id, "record", func(*taskraftv1.Task) bool { return true }), "ship", "refund")
+	r.awaitOpenWait(id, "finish")
+	checkCancelledBeforeStep(r, r.awaitTask(id, "record", func(*taskraftv1.Task) bool { return true }), "ship", "refund")
 	r.signal(id, "finish", true)
-	r.succeeds(id, `"refund"`)
-	r.did(id, "refund")
+	r.expectResult(id, `"refund"`)
+	r.expectEffects(id, "refund")
 }
 
-func restart(r *run) {
+func testRestartKeepsSignals(r *caseRun) {
 	id := r.start("counter", 0)
 	r.signal(id, "add", 1, 2, 0)
-	r.succeeds(id, `3`)
-	r.did(id, "count 0", "count 1", "count 3")
-	if keys := slices.CompactFunc(r.effects(id), func(a, b effect) bool { return a.key == b.key }); len(keys) != 3 {
+	r.expectResult(id, `3`)
+	r.expectEffects(id, "count 0", "count 1", "count 3")
+	if keys := slices.CompactFunc(r.readEffects(id), func(a, b ledgerEffect) bool { return a.key == b.key }); len(keys) != 3 {
 		r.Errorf("want a new key after each restart: %v", keys)
 	}
 }
 
-func chain(r *run) {
-	tasks := []client.Task{r.task("add", 1)}
+func testChain(r *caseRun) {
+	tasks := []client.Task{r.newTask("add", 1)}
 	for i := range uint32(5) {
-		tasks = append(tasks, r.task("add", 1))
+		tasks = append(tasks, r.newTask("add", 1))
 		tasks[i+1].AfterItems = []uint32{i}
 	}
-	receipts, err := r.site.client.SubmitMany(r.ctx, tasks)
+	receipts, err := r.env.client.SubmitMany(r.ctx, tasks)
 	must(r.T, err)
-	r.succeeds(receipts[5].ID, `6`)
+	r.expectResult(receipts[5].ID, `6`)
 }
 
-// labelled returns a callback, and a function that waits for its id.
-func labelled(r *run, t client.Task) (client.Task, func() uint64) {
+// withUniqueLabel returns a callback, and a function that waits for its id.
+func withUniqueLabel(r *caseRun, t client.Task) (client.Task, func() uint64) {
 	t.Labels = map[string]string{"callback": fmt.Sprint(time.Now().UnixNano(), r.queue)}
 	return t, func() (id uint64) {
 		must(r.T, localcluster.Poll(r.ctx, 50*time.Millisecond, "callback", func() bool {
-			for found := range r.site.client.List(r.ctx, client.TaskFilter{Labels: t.Labels}.String()) {
+			for found := range r.env.client.List(r.ctx, client.TaskFilter{Labels: t.Labels}.String()) {
 				id = found.GetId()
 			}
 			return id != 0
@@ -337,43 +337,43 @@ func labelled(r *run, t client.Task) (client.Task, func() uint64) {
 }
 
 // More tasks than fit on a page of inputs.
-func fanIn(r *run) {
-	sum, await := labelled(r, r.task("add", 0))
-	_, err := r.site.client.SubmitBatch(r.ctx, client.Batch{Tasks: slices.Repeat([]client.Task{r.task("add", 1)}, 1001), OnSuccess: []client.Task{sum}})
+func testFanIn(r *caseRun) {
+	sum, await := withUniqueLabel(r, r.newTask("add", 0))
+	_, err := r.env.client.SubmitBatch(r.ctx, client.Batch{Tasks: slices.Repeat([]client.Task{r.newTask("add", 1)}, 1001), OnSuccess: []client.Task{sum}})
 	must(r.T, err)
-	r.succeeds(await(), `1001`)
+	r.expectResult(await(), `1001`)
 }
 
-func onDead(r *run) {
-	mourn, await := labelled(r, r.task("mourn", nil))
-	t := r.task("pad", -1)
-	t.OnDead = []client.Task{mourn}
+func testOnDeadReadsFailure(r *caseRun) {
+	callback, await := withUniqueLabel(r, r.newTask("mourn", nil))
+	t := r.newTask("pad", -1)
+	t.OnDead = []client.Task{callback}
 	r.submit(t)
-	r.succeeds(await(), `["DEAD -1 no such size"]`)
+	r.expectResult(await(), `["DEAD -1 no such size"]`)
 }
 
-func ordinaryIO(r *run) {
+func testOrdinaryIODuringWait(r *caseRun) {
 	id := r.start("io", nil)
-	r.hasStep(id, "ask")
+	r.awaitStep(id, "ask")
 	r.signal(id, "answer", "yes")
-	r.succeeds(id, `"yes"`)
+	r.expectResult(id, `"yes"`)
 }
 
-func longSleeps(r *run) {
-	w := r.waitsFor(r.start("years", 7), "keep")
+func testLongSleeps(r *caseRun) {
+	w := r.awaitOpenWait(r.start("years", 7), "keep")
 	if got := w.GetUntil().AsTime().Sub(w.GetSince().AsTime()); got != 7*365*24*time.Hour {
 		r.Errorf("seven years last %v", got)
 	}
-	r.dies(r.start("years", 200), "at most 100 years")
+	r.expectDead(r.start("years", 200), "at most 100 years")
 }
 
-func full(r *run) {
+func testHistoryLimitCheckedBeforeEffect(r *caseRun) {
 	id := r.start("full", nil)
 	var recorded []string
-	for _, s := range r.dies(id, "was not started").GetSteps() {
+	for _, s := range r.expectDead(id, "was not started").GetSteps() {
 		if s.GetError() == "" && !strings.HasPrefix(s.GetName(), "refund") {
 			recorded = append(recorded, s.GetName())
 		}
 	}
-	r.did(id, append(recorded, "refund")...)
+	r.expectEffects(id, append(recorded, "refund")...)
 }

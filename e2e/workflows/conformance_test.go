@@ -21,20 +21,20 @@ func TestConformanceBehindAProxy(t *testing.T) {
 		"python":     {"tests/test_conformance.py", "-k", "not test_calls_go_to_the_leader"},
 		"typescript": {"conformance"},
 	}
-	binary := binaryWithMastersHere(t)
+	binary := writeMasterNamespaceWrapper(t)
 	for _, kind := range ingress.Kinds {
 		t.Run(kind, func(t *testing.T) {
 			for sdk, args := range suites {
 				t.Run(sdk, func(t *testing.T) {
 					t.Parallel()
-					runSuiteBehind(t, kind, binary, exec.CommandContext(t.Context(), filepath.Join(repository, "sdk", sdk, "check.sh"), args...))
+					runSuiteBehindProxy(t, kind, binary, exec.CommandContext(t.Context(), filepath.Join(repoRoot, "sdk", sdk, "check.sh"), args...))
 				})
 			}
 		})
 	}
 }
 
-func runSuiteBehind(t *testing.T, kind, binary string, suite *exec.Cmd) {
+func runSuiteBehindProxy(t *testing.T, kind, binary string, suite *exec.Cmd) {
 	first := reservePorts(t)
 	cfg := ingress.Config{Kind: kind, Dir: t.TempDir()}
 	for _, offset := range []int{12, 22, 32} { // as in the suites' places files
@@ -53,7 +53,7 @@ func runSuiteBehind(t *testing.T, kind, binary string, suite *exec.Cmd) {
 
 // reservePorts returns the first port of a block that no other suite uses until the test ends.
 func reservePorts(t *testing.T) (first int) {
-	holder := exec.Command("bash", "-c", `source "$0" && echo "$TASKRAFT_TEST_PORT" && exec cat`, filepath.Join(repository, "scripts", "ports.sh"))
+	holder := exec.Command("bash", "-c", `source "$0" && echo "$TASKRAFT_TEST_PORT" && exec cat`, filepath.Join(repoRoot, "scripts", "ports.sh"))
 	holder.Env = append(os.Environ(), "TASKRAFT_TEST_PORT=")
 	input, err := holder.StdinPipe()
 	must(t, err)
@@ -66,13 +66,13 @@ func reservePorts(t *testing.T) (first int) {
 	return first
 }
 
-// binaryWithMastersHere returns a program that runs taskraft, and its masters in the test's own network namespace.
-func binaryWithMastersHere(t *testing.T) string {
-	here, err := os.Open("/proc/thread-self/ns/net")
+// writeMasterNamespaceWrapper returns a program that runs taskraft, and its masters in the test's own network namespace.
+func writeMasterNamespaceWrapper(t *testing.T) string {
+	testNamespace, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Skipf("no network namespaces here: %v", err)
 	}
-	t.Cleanup(func() { must(t, here.Close()) })
+	t.Cleanup(func() { must(t, testNamespace.Close()) })
 	binary := os.Getenv("E2E_BINARY")
 	if binary == "" {
 		t.Skip("needs the binary and all SDKs: make sdk-workflows builds them")
@@ -80,7 +80,7 @@ func binaryWithMastersHere(t *testing.T) string {
 	script := fmt.Sprintf(`#!/bin/sh
 [ "$1" != master ] || exec nsenter --net=/proc/%d/fd/%d %[3]q "$@"
 exec %[3]q "$@"
-`, os.Getpid(), here.Fd(), binary)
+`, os.Getpid(), testNamespace.Fd(), binary)
 	file := filepath.Join(t.TempDir(), "taskraft")
 	must(t, os.WriteFile(file, []byte(script), 0o700))
 	return file

@@ -18,22 +18,22 @@ const releaseBeforeBlobs = "1c673be"
 // TestFinalizeReachesConnectedWorkers is conformance case 24. Workers that connected below the level of
 // large values get such tasks after cluster finalize, and keep their running attempts.
 func TestFinalizeReachesConnectedWorkers(t *testing.T) {
-	s := prepareSite(t, languages)
-	list, err := exec.Command(repository+"/scripts/released.sh", "--list").Output()
+	s := prepareEnv(t, languages)
+	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
 	must(t, err)
 	if !strings.Contains(string(list), releaseBeforeBlobs) {
 		t.Skip("this clone lacks the released commits")
 	}
-	released, err := filepath.Abs(repository + "/bin/taskraft-" + releaseBeforeBlobs)
+	released, err := filepath.Abs(repoRoot + "/bin/taskraft-" + releaseBeforeBlobs)
 	must(t, err)
-	must(t, exec.Command(repository+"/scripts/released.sh", released, releaseBeforeBlobs).Run())
+	must(t, exec.Command(repoRoot+"/scripts/released.sh", released, releaseBeforeBlobs).Run())
 	for _, m := range s.Masters() {
 		m.Binary = released
 	}
 	s.startMasters(t, "")
 	s.startWorkers(t, languages)
 	for _, language := range languages {
-		fanOut(s.run(t, language), 1, 1, false)
+		testFanOut(s.newCaseRun(t, language), 1, 1, false)
 	}
 	for _, m := range s.Masters() {
 		must(t, m.Kill())
@@ -42,30 +42,30 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 		must(t, s.AwaitCatchUp(t.Context(), m))
 	}
 
-	r := s.run(t, "push")
-	must(t, s.startProcess("push", repository, s.Binary(), "worker", "run", "-q", "push", "--allow-command", "true", "--push", "127.0.0.1:0"))
-	command := r.task("command", map[string]any{"argv": []string{"true"}})
-	r.ends(r.submit(command), taskraftv1.TaskState_SUCCEEDED)
+	r := s.newCaseRun(t, "push")
+	must(t, s.startProcess("push", repoRoot, s.Binary(), "worker", "run", "-q", "push", "--allow-command", "true", "--push", "127.0.0.1:0"))
+	command := r.newTask("command", map[string]any{"argv": []string{"true"}})
+	r.awaitState(r.submit(command), taskraftv1.TaskState_SUCCEEDED)
 	running := map[string]uint64{}
 	for _, language := range languages {
-		running[language] = s.run(t, language).start("beside", nil)
-		r.hasStep(running[language], "check")
+		running[language] = s.newCaseRun(t, language).start("beside", nil)
+		r.awaitStep(running[language], "check")
 	}
 
 	_, err = s.client.Finalize(r.ctx, feature.Blobs, false)
 	must(t, err)
-	r.ends(r.submit(enlarged(command)), taskraftv1.TaskState_SUCCEEDED)
+	r.awaitState(r.submit(padToBlob(command)), taskraftv1.TaskState_SUCCEEDED)
 	for language, id := range running {
-		r.succeeds(r.submit(enlarged(s.run(t, language).task("pad", 1))), `"x"`)
-		r.allow(id, "answer")
-		if attempts := r.dies(id, "no stock").GetAttempts(); attempts != 1 {
+		r.expectResult(r.submit(padToBlob(s.newCaseRun(t, language).newTask("pad", 1))), `"x"`)
+		r.writeEffect(id, "answer")
+		if attempts := r.expectDead(id, "no stock").GetAttempts(); attempts != 1 {
 			t.Errorf("%s: the running task took %d attempts, want 1", language, attempts)
 		}
 	}
 }
 
-// enlarged pads a JSON payload, so that it becomes a blob.
-func enlarged(t client.Task) client.Task {
+// padToBlob pads a JSON payload, so that it becomes a blob.
+func padToBlob(t client.Task) client.Task {
 	t.Payload = slices.Concat(t.Payload, []byte(strings.Repeat(" ", 200_000)))
 	return t
 }

@@ -22,17 +22,17 @@ import (
 func TestIngress(t *testing.T) {
 	for _, kind := range ingress.Kinds {
 		t.Run(kind, func(t *testing.T) {
-			s := newSiteBehind(t, kind)
-			t.Run("untrusted", s.keepsTokensFromAnUntrustedProxy)
-			t.Run("large", s.passesLargeValues)
+			s := newEnvBehindProxy(t, kind)
+			t.Run("untrusted", s.testTokensWithheldFromUntrustedProxy)
+			t.Run("large", s.testLargeValuesThroughProxy)
 			s.startWorkers(t, languages)
 			t.Run("kills", s.runCasesWithKills)
 		})
 	}
 }
 
-func newSiteBehind(t *testing.T, kind string) *site {
-	s := prepareSite(t, languages, "--http-host", ingress.Host)
+func newEnvBehindProxy(t *testing.T, kind string) *testEnv {
+	s := prepareEnv(t, languages, "--http-host", ingress.Host)
 	key := filepath.Join(s.Dir(), "cluster.key")
 	admin := func(args ...string) string {
 		cmd := exec.CommandContext(t.Context(), s.Binary(), args...)
@@ -53,8 +53,8 @@ func newSiteBehind(t *testing.T, kind string) *site {
 	proxy, outside := startProxy(t, cfg)
 
 	token, _, _ := strings.Cut(admin("token", "create", "outside", "--may", "work", "--may", "submit", "--may", "operate"), "\n")
-	s.net = outside
-	s.env = []string{
+	s.netNamespace = outside
+	s.processEnv = []string{
 		token, "TASKRAFT_MASTERS=" + proxy.URL, "TASKRAFT_HTTP=" + proxy.URL, "TASKRAFT_CA_FILE=" + proxy.CAFile, "TASKRAFT_TRUST_PROXY=" + ingress.Host,
 	}
 	must(t, s.client.Close())
@@ -66,7 +66,7 @@ func newSiteBehind(t *testing.T, kind string) *site {
 
 // startProxy returns a proxy, and a network namespace that reaches nothing else.
 func startProxy(t *testing.T, cfg ingress.Config) (*ingress.Proxy, *os.File) {
-	cfg.Manual = repository + "/docs/operate/ingress.md"
+	cfg.Manual = repoRoot + "/docs/operate/ingress.md"
 	proxy, err := ingress.Start(t.Context(), cfg)
 	if errors.Is(err, exec.ErrNotFound) {
 		t.Skipf("%s is not installed", cfg.Kind)
@@ -82,29 +82,29 @@ func startProxy(t *testing.T, cfg ingress.Config) (*ingress.Proxy, *os.File) {
 	return proxy, outside.Net
 }
 
-// runOutsiders runs the Python and the TypeScript program, and returns their errors with their output.
-func (s *site) runOutsiders(t *testing.T, size int, env []string) []error {
-	r := s.run(t, "")
+// runExternalClients runs the Python and the TypeScript program, and returns their errors with their output.
+func (s *testEnv) runExternalClients(t *testing.T, size int, env []string) []error {
+	r := s.newCaseRun(t, "")
 	failures := make([]error, 2)
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, argv := range [][]string{{"python3", "-B", "testdata/outsider.py"}, {"node", "testdata/outsider.mjs"}} {
-		all.Go(func() {
+		wg.Go(func() {
 			var out bytes.Buffer
 			cmd := exec.CommandContext(r.ctx, argv[0], append(argv[1:], strconv.Itoa(size))...)
-			cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "PYTHONPATH=" + repository + "/sdk/python"}, env...)
+			cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "PYTHONPATH=" + repoRoot + "/sdk/python"}, env...)
 			cmd.Stdout, cmd.Stderr = &out, &out
-			if err := localcluster.RunInNetwork(s.net, cmd.Run); err != nil {
+			if err := localcluster.RunInNetwork(s.netNamespace, cmd.Run); err != nil {
 				failures[i] = errors.Join(err, errors.New(out.String()))
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return failures
 }
 
-func (s *site) keepsTokensFromAnUntrustedProxy(t *testing.T) {
-	for _, env := range [][]string{s.env[:3], s.env[:4]} { // without and with the proxy's CA
-		for _, err := range s.runOutsiders(t, 1024, env) {
+func (s *testEnv) testTokensWithheldFromUntrustedProxy(t *testing.T) {
+	for _, env := range [][]string{s.processEnv[:3], s.processEnv[:4]} { // without and with the proxy's CA
+		for _, err := range s.runExternalClients(t, 1024, env) {
 			if err == nil || !strings.Contains(err.Error(), "set TASKRAFT_TRUST_PROXY") {
 				t.Errorf("got %v, want advice to trust the proxy", err)
 			}
@@ -112,19 +112,19 @@ func (s *site) keepsTokensFromAnUntrustedProxy(t *testing.T) {
 	}
 }
 
-// passesLargeValues kills the leader during the uploads.
-func (s *site) passesLargeValues(t *testing.T) {
+// testLargeValuesThroughProxy kills the leader during the uploads.
+func (s *testEnv) testLargeValuesThroughProxy(t *testing.T) {
 	const size = 16 << 20
-	r := s.run(t, "unserved")
+	r := s.newCaseRun(t, "unserved")
 	payload := bytes.Repeat([]byte(rand.Text()+"......"), size/32)
 	var id uint64
 	var failures []error
-	var submitted error
-	var all sync.WaitGroup
-	all.Go(func() { failures = s.runOutsiders(t, size, s.env) })
-	all.Go(func() {
+	var submitErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { failures = s.runExternalClients(t, size, s.processEnv) })
+	wg.Go(func() {
 		var receipt client.Receipt
-		receipt, submitted = s.client.Submit(r.ctx, client.Task{Queue: r.queue, Kind: "none", Payload: payload})
+		receipt, submitErr = s.client.Submit(r.ctx, client.Task{Queue: r.queue, Kind: "none", Payload: payload})
 		id = receipt.ID
 	})
 	for _, used := range []int{size, size * 3 / 2, size * 5 / 2} {
@@ -140,8 +140,8 @@ func (s *site) passesLargeValues(t *testing.T) {
 		must(t, leader.Kill())
 		must(t, leader.Start())
 	}
-	all.Wait()
-	must(t, errors.Join(append(failures, submitted)...))
+	wg.Wait()
+	must(t, errors.Join(append(failures, submitErr)...))
 	if got, err := s.client.Get(r.ctx, id); err != nil || !bytes.Equal(got.GetSpec().GetPayload(), payload) {
 		t.Errorf("the payload came back with %d bytes: %v", len(got.GetSpec().GetPayload()), err)
 	}

@@ -15,51 +15,51 @@ import (
 
 var longSteps = flag.Int("steps", 2100, "steps of the long histories; 19,999 reach both limits")
 
-// longResult is the size of each result in a long history.
-const longResult = 3350
+// longResultBytes is the size of each result in a long history.
+const longResultBytes = 3350
 
 // TestLongHistories fills a history with small results and with early signals, and replays it in new workers.
 func TestLongHistories(t *testing.T) {
-	s := newSite(t)
-	var all sync.WaitGroup
+	s := newEnv(t)
+	var wg sync.WaitGroup
 	var restarting sync.Mutex
 	for _, language := range languages {
-		all.Go(func() {
+		wg.Go(func() {
 			t.Run(language, func(t *testing.T) {
-				longHistory(s.run(t, language), func() {
+				testLongHistory(s.newCaseRun(t, language), func() {
 					restarting.Lock()
 					defer restarting.Unlock()
-					must(t, s.startWorker(language, repository))
+					must(t, s.startWorker(language, repoRoot))
 				})
 			})
 		})
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-func longHistory(r *run, killWorker func()) {
+func testLongHistory(r *caseRun, restartWorker func()) {
 	n := *longSteps
-	id := r.start("long", map[string]int{"n": n, "size": longResult})
+	id := r.start("long", map[string]int{"n": n, "size": longResultBytes})
 	row := strings.Repeat("x", 60_000)
 	for range 34 {
 		r.signal(id, "unread", row)
 	}
-	if err := r.site.client.Signal(r.ctx, id, "unread", row); err == nil || !strings.Contains(err.Error(), "no room for this signal") {
+	if err := r.env.client.Signal(r.ctx, id, "unread", row); err == nil || !strings.Contains(err.Error(), "no room for this signal") {
 		r.Errorf("a signal beyond 2 MiB: got %v", err)
 	}
 	r.awaitEffect(id, "most")
-	killWorker()
+	restartWorker()
 	r.awaitEffect(id, "last")
-	r.waitsFor(id, "finish")
-	killWorker()
+	r.awaitOpenWait(id, "finish")
+	restartWorker()
 
-	record, err := r.site.client.Get(r.ctx, id)
+	record, err := r.env.client.Get(r.ctx, id)
 	must(r.T, err)
 	steps := 0
 	for _, s := range record.GetSteps() {
 		if s.GetKind() == taskraftv1.StepKind_STEP_RUN {
 			steps++
-			if result := string(s.GetResult()); len(result) != longResult || !strings.HasPrefix(result, `"`+s.GetName()+"x") {
+			if result := string(s.GetResult()); len(result) != longResultBytes || !strings.HasPrefix(result, `"`+s.GetName()+"x") {
 				r.Fatalf("step %s has the result %.20s of %d bytes", s.GetName(), result, len(result))
 			}
 		}
@@ -68,15 +68,15 @@ func longHistory(r *run, killWorker func()) {
 		r.Errorf("got %d steps, want %d", steps, n)
 	}
 	r.signal(id, "finish", true)
-	r.succeeds(id, strconv.Itoa(n))
+	r.expectResult(id, strconv.Itoa(n))
 }
 
 // awaitEffect polls only the ledger, because reading a long history is slow.
-func (r *run) awaitEffect(id uint64, name string) {
+func (r *caseRun) awaitEffect(id uint64, name string) {
 	r.Helper()
-	named := func(e effect) bool { return e.name == name }
-	if err := localcluster.Poll(r.ctx, 20*time.Millisecond, "the effect "+name, func() bool { return slices.ContainsFunc(r.effects(id), named) }); err != nil {
-		task, _ := r.site.client.Get(r.Context(), id)
+	named := func(e ledgerEffect) bool { return e.name == name }
+	if err := localcluster.Poll(r.ctx, 20*time.Millisecond, "the effect "+name, func() bool { return slices.ContainsFunc(r.readEffects(id), named) }); err != nil {
+		task, _ := r.env.client.Get(r.Context(), id)
 		r.Fatalf("%v: the task is %v with %d steps after %v", err, task.GetState(), len(task.GetSteps()), task.GetEnded())
 	}
 }

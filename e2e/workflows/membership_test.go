@@ -19,74 +19,74 @@ import (
 // TestEveryMasterIsReplaced is conformance case 22. Workers and clients of every SDK finish their
 // workflows, although none of the addresses that they started with is left.
 func TestEveryMasterIsReplaced(t *testing.T) {
-	s := prepareSite(t, languages)
+	s := prepareEnv(t, languages)
 	key := filepath.Join(s.Dir(), "cluster.key")
 	must(t, trust.WriteSecret(key, trust.NewKey()))
 	s.startMasters(t, key)
 	s.useToken(t, key, "workers", "--may", "work", "--may", "submit")
 	s.startWorkers(t, languages)
 
-	r := s.run(t, languages[0])
+	r := s.newCaseRun(t, languages[0])
 	jobs := map[string]uint64{}
 	for _, language := range languages {
-		jobs[language] = s.run(t, language).start("limited", nil) // three child tasks in turn
+		jobs[language] = s.newCaseRun(t, language).start("limited", nil) // three child tasks in turn
 	}
 	s.useToken(t, key, "producers", "--may", "submit")
-	must(t, s.startProcess("patient.py", repository, "python3", "-B", "testdata/patient.py", r.queue))
-	must(t, s.startProcess("patient.mjs", repository, "node", "testdata/patient.mjs", r.queue))
-	clientsPrint := func(text string) { r.prints(map[string]string{"patient.py": text, "patient.mjs": text}) }
-	clientsPrint("ready")
+	must(t, s.startProcess("patient.py", repoRoot, "python3", "-B", "testdata/patient.py", r.queue))
+	must(t, s.startProcess("patient.mjs", repoRoot, "node", "testdata/patient.mjs", r.queue))
+	awaitClientOutput := func(text string) { r.awaitOutput(map[string]string{"patient.py": text, "patient.mjs": text}) }
+	awaitClientOutput("ready")
 
 	for i, old := range slices.Clone(s.Masters()) {
 		added := r.addMaster(fmt.Sprint("new", i))
-		clientsPrint(added.HTTP)
+		awaitClientOutput(added.HTTP)
 		var fans []uint64
 		for language, job := range jobs {
-			r.signal(r.waitsFor(job, fmt.Sprint("gate/", i)).GetTask(), "open", fmt.Sprint(i))
-			fans = append(fans, s.run(t, language).start("fan", map[string]any{"n": 100, "size": 1, "limit": 4, "native": false}))
+			r.signal(r.awaitOpenWait(job, fmt.Sprint("gate/", i)).GetTask(), "open", fmt.Sprint(i))
+			fans = append(fans, s.newCaseRun(t, language).start("fan", map[string]any{"n": 100, "size": 1, "limit": 4, "native": false}))
 		}
 		if i == 1 { // the other two leave in good order
 			must(t, old.Kill())
-			fanOut(r, 1, 1, false) // finds the next leader, because a removal is not retried
+			testFanOut(r, 1, 1, false) // finds the next leader, because a removal is not retried
 		}
 		r.removeMaster(old)
 		for _, fan := range fans {
-			r.succeeds(fan, "100")
+			r.expectResult(fan, "100")
 		}
 	}
 
 	for language, job := range jobs {
-		r.succeeds(job, `["0","1","2"]`)
-		fanOut(s.run(t, language), 3, 100_000, false)
+		r.expectResult(job, `["0","1","2"]`)
+		testFanOut(s.newCaseRun(t, language), 3, 100_000, false)
 	}
-	must(t, os.WriteFile(s.ledger+".replaced", nil, 0o600))
-	clientsPrint("results: xxx opened")
+	must(t, os.WriteFile(s.ledgerPath+".replaced", nil, 0o600))
+	awaitClientOutput("results: xxx opened")
 }
 
 // useToken gives a new token to the processes that start from now on.
-func (s *site) useToken(t *testing.T, keyFile, name string, roles ...string) {
+func (s *testEnv) useToken(t *testing.T, keyFile, name string, roles ...string) {
 	t.Helper()
 	args := []string{"token", "create", name, "--cluster-key-file", keyFile, "--masters", strings.Join(s.Addrs(), ",")}
 	out, err := exec.Command(s.Binary(), append(args, roles...)...).Output()
 	must(t, err)
-	s.env = []string{"TASKRAFT_TOKEN=" + regexp.MustCompile(`tktok1_\w+`).FindString(string(out))}
+	s.processEnv = []string{"TASKRAFT_TOKEN=" + regexp.MustCompile(`tktok1_\w+`).FindString(string(out))}
 }
 
 // addMaster returns a new master once it votes.
-func (r *run) addMaster(name string) *localcluster.Master {
+func (r *caseRun) addMaster(name string) *localcluster.Master {
 	r.Helper()
-	added, err := r.site.Join(name)
+	added, err := r.env.Join(name)
 	must(r.T, err)
 	must(r.T, localcluster.Poll(r.ctx, 50*time.Millisecond, name+" votes", func() bool {
-		members, _ := r.site.client.Members(r.ctx)
+		members, _ := r.env.client.Members(r.ctx)
 		return slices.ContainsFunc(members, func(m *taskraftv1.Member) bool { return m.GetName() == name && m.GetVoter() })
 	}))
 	return added
 }
 
-func (r *run) removeMaster(m *localcluster.Master) {
+func (r *caseRun) removeMaster(m *localcluster.Master) {
 	r.Helper()
-	must(r.T, r.site.client.RemoveMember(r.ctx, m.Name))
+	must(r.T, r.env.client.RemoveMember(r.ctx, m.Name))
 	must(r.T, m.Kill())
-	must(r.T, r.site.Forget(m))
+	must(r.T, r.env.Forget(m))
 }

@@ -12,18 +12,18 @@ import (
 )
 
 var (
-	parked = flag.Int("parked", 100_000, "suspended workflows of BenchmarkParked")
-	settle = flag.Duration("settle", 90*time.Second, "how long BenchmarkParked lets them settle")
+	parkedCount = flag.Int("parked", 100_000, "suspended workflows of BenchmarkParked")
+	settleTime  = flag.Duration("settle", 90*time.Second, "how long BenchmarkParked lets them settle")
 )
 
 // BenchmarkParked suspends workflows on a race in one cluster, and compares ordinary tasks of their queues with those of
 // a second cluster, by turns. It also counts the workflows' attempts, of which each needs one.
 func BenchmarkParked(b *testing.B) {
-	crowded, empty := newSiteWith(b, languages), newSiteWith(b, languages)
+	crowded, empty := newEnvWith(b, languages), newEnvWith(b, languages)
 	for _, language := range languages {
-		crowded.runMany(b, client.Task{Queue: language, Kind: "race"}, *parked)
+		crowded.runMany(b, client.Task{Queue: language, Kind: "race"}, *parkedCount)
 	}
-	must(b, sleep.For(b.Context(), *settle))
+	must(b, sleep.For(b.Context(), *settleTime))
 	for _, language := range languages {
 		b.Run(language, func(b *testing.B) {
 			const tasks = 20_000
@@ -34,7 +34,7 @@ func BenchmarkParked(b *testing.B) {
 			}
 			slices.Sort(ratios)
 			b.ReportMetric(ratios[len(ratios)/2], "throughput-ratio")
-			extra := -*parked
+			extra := -*parkedCount
 			for task, err := range crowded.client.List(b.Context(), client.TaskFilter{Queue: language, Kind: "race"}.String()) {
 				must(b, err)
 				extra += int(task.GetAttempts())
@@ -45,15 +45,15 @@ func BenchmarkParked(b *testing.B) {
 }
 
 // runMany returns how long it takes until n copies of a task have finished or are suspended.
-func (s *site) runMany(b *testing.B, task client.Task, n int) time.Duration {
-	began := time.Now()
-	for part := range slices.Chunk(slices.Repeat([]client.Task{task}, n), 1000) {
-		_, err := s.client.SubmitMany(b.Context(), part)
+func (s *testEnv) runMany(b *testing.B, task client.Task, n int) time.Duration {
+	start := time.Now()
+	for chunk := range slices.Chunk(slices.Repeat([]client.Task{task}, n), 1000) {
+		_, err := s.client.SubmitMany(b.Context(), chunk)
 		must(b, err)
 	}
 	must(b, localcluster.Poll(b.Context(), 5*time.Millisecond, "an idle queue", func() bool {
 		q, err := s.client.Queue(b.Context(), task.Queue)
 		return err == nil && q.GetReady()+q.GetRunning() == 0
 	}))
-	return time.Since(began)
+	return time.Since(start)
 }

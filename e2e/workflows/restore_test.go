@@ -17,61 +17,61 @@ import (
 // TestClientsThroughRestore loses all masters, and restores a backup at their addresses. No client is
 // restarted: each continues, or gets an error that says what was lost.
 func TestClientsThroughRestore(t *testing.T) {
-	s := newSite(t)
-	r := s.run(t, "go")
+	s := newEnv(t)
+	r := s.newCaseRun(t, "go")
 	kept, running := r.start("gate", nil), map[string]uint64{}
 	for _, language := range languages {
-		running[language] = s.run(t, language).start("beside", nil)
-		r.hasStep(running[language], "check")
+		running[language] = s.newCaseRun(t, language).start("beside", nil)
+		r.awaitStep(running[language], "check")
 	}
-	must(t, s.startProcess("pull", repository, "python3", repository+"/examples/python/worker.py", "pull", s.Masters()[0].HTTP))
-	runs := func(queue, kind string) {
-		r.ends(s.run(t, queue).start(kind, map[string]any{"argv": []string{"true"}}), taskraftv1.TaskState_SUCCEEDED)
+	must(t, s.startProcess("pull", repoRoot, "python3", repoRoot+"/examples/python/worker.py", "pull", s.Masters()[0].HTTP))
+	checkTaskRuns := func(queue, kind string) {
+		r.awaitState(s.newCaseRun(t, queue).start(kind, map[string]any{"argv": []string{"true"}}), taskraftv1.TaskState_SUCCEEDED)
 	}
-	runs("pull", "shout")
+	checkTaskRuns("pull", "shout")
 	var backup bytes.Buffer
 	must(t, s.client.SaveSnapshot(r.ctx, "", 0, &backup))
 
 	// The backup knows none of these clients.
 	lost := r.start("gate", nil)
-	must(t, s.startProcess("producer.py", repository, "python3", "-B", "testdata/producer.py", fmt.Sprint(kept)))
-	must(t, s.startProcess("producer.mjs", repository, "node", "testdata/producer.mjs", fmt.Sprint(kept)))
+	must(t, s.startProcess("producer.py", repoRoot, "python3", "-B", "testdata/producer.py", fmt.Sprint(kept)))
+	must(t, s.startProcess("producer.mjs", repoRoot, "node", "testdata/producer.mjs", fmt.Sprint(kept)))
 	for name, args := range map[string]string{
 		"push": "worker run -q push --allow-command true --push 127.0.0.1:0", "events": fmt.Sprint("events -f --since oldest --task ", lost),
 		"kept": fmt.Sprint("task result ", kept), "lost": fmt.Sprint("task wait ", lost),
 	} {
-		must(t, s.startProcess(name, repository, append([]string{s.Binary()}, strings.Fields(args)...)...))
+		must(t, s.startProcess(name, repoRoot, append([]string{s.Binary()}, strings.Fields(args)...)...))
 	}
-	runs("push", "command")
+	checkTaskRuns("push", "command")
 	submitted := make(chan error, 1)
 	go func() { submitted <- r.submitUntilRestored() }()
-	r.prints(map[string]string{"producer.py": "ready", "producer.mjs": "ready", "events": "created"})
+	r.awaitOutput(map[string]string{"producer.py": "ready", "producer.mjs": "ready", "events": "created"})
 
 	r.replaceMasters()
 	_, err := s.client.RestoreSnapshotWith(r.ctx, bytes.NewReader(backup.Bytes()), client.RestoreOptions{})
 	must(t, err)
 
 	must(t, <-submitted)
-	runs("push", "command")
-	runs("pull", "shout")
+	checkTaskRuns("push", "command")
+	checkTaskRuns("pull", "shout")
 	r.signal(kept, "open", "opened")
 	const outcomes = "submitted opened TASK_NOT_FOUND COMPACTED"
-	r.prints(map[string]string{"producer.py": outcomes, "producer.mjs": outcomes, "events": "was restored", "kept": "opened", "lost": "no such task"})
+	r.awaitOutput(map[string]string{"producer.py": outcomes, "producer.mjs": outcomes, "events": "was restored", "kept": "opened", "lost": "no such task"})
 	for language, id := range running {
-		r.allow(id, "answer")
-		if task := r.dies(id, "no stock"); task.GetAttempts() < 2 {
+		r.writeEffect(id, "answer")
+		if task := r.expectDead(id, "no stock"); task.GetAttempts() < 2 {
 			t.Error(invariant.Violation("S6", "%s: an attempt of the old cluster finished its task: %v", language, task))
 		}
-		fanOut(s.run(t, language), 20, 1, false) // with large ids and fences
+		testFanOut(s.newCaseRun(t, language), 20, 1, false) // with large ids and fences
 	}
 }
 
 // replaceMasters kills all masters, and starts empty ones that wait for a restore.
-func (r *run) replaceMasters() {
-	for _, m := range r.site.Masters() {
+func (r *caseRun) replaceMasters() {
+	for _, m := range r.env.Masters() {
 		must(r.T, m.Kill())
 	}
-	for _, m := range r.site.Masters() {
+	for _, m := range r.env.Masters() {
 		m.Args = []string{"--await-restore"}
 		must(r.T, m.Reset())
 		must(r.T, m.Start())
@@ -79,8 +79,8 @@ func (r *run) replaceMasters() {
 }
 
 // submitUntilRestored keeps a submit of a new client under way until the restored cluster answers it.
-func (r *run) submitUntilRestored() error {
-	c, err := client.New(client.Config{Masters: r.site.Addrs()})
+func (r *caseRun) submitUntilRestored() error {
+	c, err := client.New(client.Config{Masters: r.env.Addrs()})
 	if err != nil {
 		return err
 	}
@@ -91,11 +91,11 @@ func (r *run) submitUntilRestored() error {
 	}
 }
 
-// prints waits for a text in the output of each named process.
-func (r *run) prints(texts map[string]string) {
+// awaitOutput waits for a text in the output of each named process.
+func (r *caseRun) awaitOutput(texts map[string]string) {
 	r.Helper()
 	for name, text := range texts {
-		p := r.site.workers[name]
+		p := r.env.processes[name]
 		has := func() bool { return strings.Contains(p.LogTail(4096), text) }
 		if err := localcluster.Poll(r.ctx, 20*time.Millisecond, text, func() bool { return has() || !p.Running() }); !has() {
 			r.Errorf("%s did not print %q (%v):\n%s", name, text, err, p.LogTail(4096))

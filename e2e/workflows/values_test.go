@@ -24,28 +24,28 @@ import (
 // whole cluster is restored from its backup store.
 func TestLargeValues(t *testing.T) {
 	for name, size := range map[string]int{"smallest": 64<<10 + 1, "largest": 16 << 20} {
-		t.Run(name, func(t *testing.T) { largeValues(t, size) })
+		t.Run(name, func(t *testing.T) { testLargeValueRelay(t, size) })
 	}
 }
 
-func largeValues(t *testing.T, size int) {
+func testLargeValueRelay(t *testing.T, size int) {
 	store := t.TempDir()
-	s := newSiteWith(t, nil, "--backup-store", store, "--backup-log-interval", "300ms")
-	r := s.run(t, "relay.py")
-	must(t, sealed.NewKeys(s.ledger+".keys"))
-	keys, err := sealed.ReadKeys(s.ledger + ".keys")
+	s := newEnvWith(t, nil, "--backup-store", store, "--backup-log-interval", "300ms")
+	r := s.newCaseRun(t, "relay.py")
+	must(t, sealed.NewKeys(s.ledgerPath+".keys"))
+	keys, err := sealed.ReadKeys(s.ledgerPath + ".keys")
 	must(t, err)
 	restartWorkers := func() {
-		must(t, s.startProcess("relay.py", repository, repository+"/.tools/venv/bin/python", "-B", "-m", "taskraft", "relay", "--queue", "relay.py", "--slots", "4", "--id", "relay.py"))
-		must(t, s.startProcess("relay.mjs", repository, "node", "testdata/relay.mjs"))
+		must(t, s.startProcess("relay.py", repoRoot, repoRoot+"/.tools/venv/bin/python", "-B", "-m", "taskraft", "relay", "--queue", "relay.py", "--slots", "4", "--id", "relay.py"))
+		must(t, s.startProcess("relay.mjs", repoRoot, "node", "testdata/relay.mjs"))
 	}
 	restartWorkers()
-	arrived := r.endOfRelay(keys)
+	arrived := r.startLastRelayWorker(keys)
 
 	text := strings.Repeat(rand.Text(), size/26+1)[:size-2] // JSON adds quotes
-	secret, err := keys.Seal(r.task("sealed", text))
+	secret, err := keys.Seal(r.newTask("sealed", text))
 	must(t, err)
-	sent := []*client.Handle{s.client.SubmitAsync(r.ctx, r.task("plain", text)), s.client.SubmitAsync(r.ctx, secret)}
+	sent := []*client.Handle{s.client.SubmitAsync(r.ctx, r.newTask("plain", text)), s.client.SubmitAsync(r.ctx, secret)}
 	for _, blobs := range []int{1, 3, 5} { // the producer's first upload has begun, then Python's, then TypeScript's
 		must(t, localcluster.Poll(r.ctx, 10*time.Millisecond, "the uploads proceed", func() bool {
 			status, _ := s.client.Blobs(r.ctx)
@@ -67,10 +67,10 @@ func largeValues(t *testing.T, size int) {
 		}
 	}
 
-	lost := s.Masters()[0]
-	must(t, errors.Join(lost.Kill(), lost.Wipe()))
-	must(t, lost.Start())
-	must(t, s.AwaitCatchUp(r.ctx, lost))
+	wiped := s.Masters()[0]
+	must(t, errors.Join(wiped.Kill(), wiped.Wipe()))
+	must(t, wiped.Start())
+	must(t, s.AwaitCatchUp(r.ctx, wiped))
 	r.restoreFromStore(store)
 
 	for id := range waiting {
@@ -87,11 +87,11 @@ func largeValues(t *testing.T, size int) {
 	}
 }
 
-// endOfRelay starts the Go worker. Its tasks report their arrival, and return after a signal.
-func (r *run) endOfRelay(keys *sealed.Keys) <-chan uint64 {
+// startLastRelayWorker starts the Go worker. Its tasks report their arrival, and return after a signal.
+func (r *caseRun) startLastRelayWorker(keys *sealed.Keys) <-chan uint64 {
 	arrived, stopped := make(chan uint64, 1000), make(chan error)
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.Queues, cfg.Logger = r.site.Addrs(), []worker.Queue{{Name: "relay.go"}}, slog.New(slog.DiscardHandler)
+	cfg.Masters, cfg.Queues, cfg.Logger = r.env.Addrs(), []worker.Queue{{Name: "relay.go"}}, slog.New(slog.DiscardHandler)
 	cfg.Handlers = task.Handlers(task.Handle(task.Define[string, string]("plain"), func(ctx context.Context, text string) (string, error) {
 		kept, err := worker.Step(ctx, "keep", func(context.Context) (string, error) { return text[1:] + "g", nil })
 		if err == nil {
@@ -107,8 +107,8 @@ func (r *run) endOfRelay(keys *sealed.Keys) <-chan uint64 {
 }
 
 // restoreFromStore waits until the store has the present state, and then restores that into new masters.
-func (r *run) restoreFromStore(store string) {
-	leader, err := r.site.Leader(r.ctx)
+func (r *caseRun) restoreFromStore(store string) {
+	leader, err := r.env.Leader(r.ctx)
 	must(r.T, err)
 	status, err := leader.AwaitStatus(r.ctx)
 	must(r.T, err)
@@ -118,9 +118,9 @@ func (r *run) restoreFromStore(store string) {
 				LastIndex uint64 `json:"last_index"`
 			}
 		}
-		out, _ := exec.CommandContext(r.ctx, r.site.Binary(), "snapshot", "list", "--store", store, "-o", "json").Output()
+		out, _ := exec.CommandContext(r.ctx, r.env.Binary(), "snapshot", "list", "--store", store, "-o", "json").Output()
 		return json.Unmarshal(out, &list) == nil && len(list.Backups) > 0 && list.Backups[0].LastIndex >= status.GetCommitIndex()
 	}))
 	r.replaceMasters()
-	must(r.T, r.site.CLI(r.ctx, "snapshot restore --store "+store))
+	must(r.T, r.env.CLI(r.ctx, "snapshot restore --store "+store))
 }

@@ -14,35 +14,35 @@ import (
 )
 
 var (
-	children = flag.Int("children", 1500, "child tasks of the large fan-outs")
-	patience = flag.Duration("patience", 5*time.Minute, "after which a case counts as hung")
+	childCount  = flag.Int("children", 1500, "child tasks of the large fan-outs")
+	caseTimeout = flag.Duration("patience", 5*time.Minute, "after which a case counts as hung")
 )
 
 func TestWorkflows(t *testing.T) {
-	s := newSite(t)
+	s := newEnv(t)
 	t.Run("full queue", func(t *testing.T) { // first, while the queues are empty
 		for _, language := range languages {
-			t.Run(language, func(t *testing.T) { fullQueue(s.run(t, language)) })
+			t.Run(language, func(t *testing.T) { testFullQueue(s.newCaseRun(t, language)) })
 		}
 	})
 	t.Run("calm", s.runCases)
 	t.Run("large", func(t *testing.T) {
 		for _, language := range languages {
 			for form, native := range map[string]bool{"helper": false, "native": true} {
-				t.Run(language+"/"+form, func(t *testing.T) { fanOut(s.run(t, language), *children, 1, native) })
+				t.Run(language+"/"+form, func(t *testing.T) { testFanOut(s.newCaseRun(t, language), *childCount, 1, native) })
 			}
 		}
 	})
-	t.Run("released", s.runReleased)
+	t.Run("released", s.testReleasedWorker)
 	t.Run("kills", s.runCasesWithKills)
 }
 
 // runCasesWithKills repeats the cases until the last kill.
-func (s *site) runCasesWithKills(t *testing.T) {
+func (s *testEnv) runCasesWithKills(t *testing.T) {
 	killed := make(chan struct{})
 	go func() {
 		defer close(killed)
-		if err := s.kill(t.Context()); err != nil {
+		if err := s.killWorkersAndLeaders(t.Context()); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -58,24 +58,24 @@ func (s *site) runCasesWithKills(t *testing.T) {
 }
 
 // runCases runs all cases in all languages at once, whatever -parallel is: they mostly wait.
-func (s *site) runCases(t *testing.T) {
-	var all sync.WaitGroup
+func (s *testEnv) runCases(t *testing.T) {
+	var wg sync.WaitGroup
 	for _, language := range languages {
-		for name, check := range cases {
-			all.Go(func() { t.Run(language+"/"+name, func(t *testing.T) { check(s.run(t, language)) }) })
+		for name, check := range workflowCases {
+			wg.Go(func() { t.Run(language+"/"+name, func(t *testing.T) { check(s.newCaseRun(t, language)) }) })
 		}
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// kill kills every worker three times, which is too few to make a poison task, and the leader twice.
-func (s *site) kill(ctx context.Context) error {
+// killWorkersAndLeaders kills every worker three times, which is too few to make a poison task, and the leader twice.
+func (s *testEnv) killWorkersAndLeaders(ctx context.Context) error {
 	for round := range 3 {
 		if err := sleep.For(ctx, time.Duration(300+700*round)*time.Millisecond); err != nil {
 			return err
 		}
 		for _, language := range languages {
-			if err := s.startWorker(language, repository); err != nil {
+			if err := s.startWorker(language, repoRoot); err != nil {
 				return err
 			}
 		}
@@ -99,20 +99,20 @@ func (s *site) kill(ctx context.Context) error {
 	return nil
 }
 
-// runReleased has the worker of the latest release finish a workflow at the present feature level.
-func (s *site) runReleased(t *testing.T) {
-	list, err := exec.Command(repository+"/scripts/released.sh", "--list").Output()
+// testReleasedWorker has the worker of the latest release finish a workflow at the present feature level.
+func (s *testEnv) testReleasedWorker(t *testing.T) {
+	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
 	must(t, err)
 	commits := strings.Fields(string(list))
 	if len(commits) == 0 {
 		t.Skip("this clone lacks the released commits")
 	}
-	tree, err := exec.Command(repository+"/scripts/released.sh", "--tree", commits[len(commits)-1]).Output()
+	tree, err := exec.Command(repoRoot+"/scripts/released.sh", "--tree", commits[len(commits)-1]).Output()
 	must(t, err)
 	must(t, s.startWorker("released", strings.TrimSpace(string(tree))))
-	r := s.run(t, "released")
+	r := s.newCaseRun(t, "released")
 	id := r.start("order", nil)
-	r.waitsFor(id, "approve")
+	r.awaitOpenWait(id, "approve")
 	r.signal(id, "approve", 2)
-	r.succeeds(id, `[1,2,4]`)
+	r.expectResult(id, `[1,2,4]`)
 }

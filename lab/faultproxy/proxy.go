@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// inTransit is how many reads of one direction can be delayed together.
-const inTransit = 256
+// maxDelayedPackets is how many reads of one direction can be delayed together.
+const maxDelayedPackets = 256
 
 // Config describes a proxy. Only To is required.
 type Config struct {
@@ -37,10 +37,10 @@ type Filters struct{ Requests, Replies Filter }
 
 // Proxy forwards connections to one address.
 type Proxy struct {
-	cfg     Config
-	addr    string
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	cfg        Config
+	addr       string
+	stop       context.CancelFunc
+	goroutines sync.WaitGroup
 }
 
 // Listen starts a proxy at an address, whose port may be 0. The caller must call Close.
@@ -51,17 +51,17 @@ func Listen(addr string, cfg Config) (*Proxy, error) {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Proxy{cfg: cfg, addr: l.Addr().String(), stop: stop}
-	p.running.Go(func() {
+	p.goroutines.Go(func() {
 		<-ctx.Done()
 		l.Close()
 	})
-	p.running.Go(func() {
+	p.goroutines.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			p.running.Go(func() { p.serve(ctx, conn) })
+			p.goroutines.Go(func() { p.serve(ctx, conn) })
 		}
 	})
 	return p, nil
@@ -74,14 +74,14 @@ func (p *Proxy) Addr() string { return p.addr }
 // filters that block. It may be called again.
 func (p *Proxy) Close() {
 	p.stop()
-	p.running.Wait()
+	p.goroutines.Wait()
 }
 
 // serve forwards both directions until either side closes.
 func (p *Proxy) serve(ctx context.Context, caller net.Conn) {
-	ctx, hangUp := context.WithCancel(ctx)
-	defer hangUp()
-	p.running.Go(func() {
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	p.goroutines.Go(func() {
 		<-ctx.Done()
 		caller.Close() // also interrupts a Connect that peeks
 	})
@@ -102,11 +102,11 @@ func (p *Proxy) serve(ctx context.Context, caller net.Conn) {
 	forward := func(to io.Writer, from io.Reader, filter Filter) {
 		err := p.copy(ctx, to, from, filter)
 		if err != nil || filter.passes(nil) {
-			hangUp()
+			disconnect()
 		}
 	}
-	p.running.Go(func() { forward(callee, requests, filters.Requests) })
-	p.running.Go(func() { forward(caller, callee, filters.Replies) })
+	p.goroutines.Go(func() { forward(callee, requests, filters.Requests) })
+	p.goroutines.Go(func() { forward(caller, callee, filters.Replies) })
 	<-ctx.Done()
 }
 
@@ -124,8 +124,8 @@ func (p *Proxy) copy(ctx context.Context, to io.Writer, from io.Reader, filter F
 			return err
 		})
 	}
-	packets := make(chan packet, inTransit)
-	p.running.Go(func() {
+	packets := make(chan packet, maxDelayedPackets)
+	p.goroutines.Go(func() {
 		defer close(packets)
 		_ = receive(from, filter, func(data []byte) error { // it fails only after a hang-up
 			select {

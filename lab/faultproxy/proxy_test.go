@@ -39,18 +39,18 @@ func dialEcho(t *testing.T, n int, cfg Config) (net.Conn, *Proxy) {
 	return conn, proxy
 }
 
-func TestDataArrivesWholeAndNeverEarly(t *testing.T) {
+func TestDataArrivesIntactAndNeverEarly(t *testing.T) {
 	const oneWay = 20 * time.Millisecond
 	sent := make([]byte, 1<<20)
 	rand.Read(sent)
 	conn, _ := dialEcho(t, len(sent), Config{Delay: oneWay})
-	began := time.Now()
+	start := time.Now()
 	go conn.Write(sent)
 	got, err := io.ReadAll(conn)
 	if err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("%d of %d bytes came back before the connection closed: %v", len(got), len(sent), err)
 	}
-	if took := time.Since(began); took < 2*oneWay {
+	if took := time.Since(start); took < 2*oneWay {
 		t.Errorf("the round trip took %v, want at least %v", took, 2*oneWay)
 	}
 }

@@ -54,7 +54,7 @@ func Start(ctx context.Context, cfg Config) (*Proxy, error) {
 	if cfg.MastersCA == nil {
 		p.URL = "http://" + Host + ":" + port + cfg.Prefix
 	}
-	text, err := configuration(cfg, addr)
+	text, err := buildConfigText(cfg, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -81,14 +81,14 @@ func Start(ctx context.Context, cfg Config) (*Proxy, error) {
 		return err == nil && conn.Close() == nil
 	})
 	if err != nil {
-		said, _ := os.ReadFile(log)
-		return nil, errors.Join(fmt.Errorf("%w: %s", err, said), p.Kill())
+		output, _ := os.ReadFile(log)
+		return nil, errors.Join(fmt.Errorf("%w: %s", err, output), p.Kill())
 	}
 	return p, nil
 }
 
-// nginxFrame has nothing that concerns requests.
-const nginxFrame = `daemon off;
+// nginxTemplate has nothing that concerns requests.
+const nginxTemplate = `daemon off;
 master_process off;
 pid nginx.pid;
 events {}
@@ -105,8 +105,8 @@ scgi_temp_path temp;
 // tlsSettings matches the end of a directive from its keyword ssl on.
 var tlsSettings = regexp.MustCompile(` ssl\b[^;\n]*`)
 
-// configuration returns the manual's block, with the addresses and files of this proxy.
-func configuration(cfg Config, addr string) (string, error) {
+// buildConfigText returns the manual's block, with the addresses and files of this proxy.
+func buildConfigText(cfg Config, addr string) (string, error) {
 	manual, err := os.ReadFile(cfg.Manual)
 	if err != nil {
 		return "", err
@@ -128,7 +128,7 @@ func configuration(cfg Config, addr string) (string, error) {
 	}
 	block = strings.NewReplacer(pairs...).Replace(block)
 	if cfg.Kind == "nginx" {
-		return fmt.Sprintf(nginxFrame, block), nil
+		return fmt.Sprintf(nginxTemplate, block), nil
 	}
 	return block, nil
 }

@@ -2,29 +2,29 @@ package loadgen
 
 import "github.com/taskraft/taskraft/client"
 
-// clients are the connections of a run's producers.
-type clients []*client.Client
+// clientPool are the connections of a run's producers.
+type clientPool []*client.Client
 
-func newClients(cfg *Config) (clients, error) {
+func newClientPool(cfg *Config) (clientPool, error) {
 	caller := cfg.Caller
 	caller.Masters, caller.Logger = cfg.Masters, cfg.Logger
-	var all clients
+	var pool clientPool
 	for range max(cfg.Clients, 1) {
 		c, err := client.New(caller)
 		if err != nil {
-			all.close()
+			pool.close()
 			return nil, err
 		}
-		all = append(all, c)
+		pool = append(pool, c)
 	}
-	return all, nil
+	return pool, nil
 }
 
-// of returns the client of a producer.
-func (all clients) of(producer int) *client.Client { return all[producer%len(all)] }
+// forProducer returns the client of a producer.
+func (pool clientPool) forProducer(producer int) *client.Client { return pool[producer%len(pool)] }
 
-func (all clients) close() {
-	for _, c := range all {
+func (pool clientPool) close() {
+	for _, c := range pool {
 		c.Close()
 	}
 }

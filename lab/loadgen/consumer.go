@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// consume runs one worker until ctx ends.
-func (r *run) consume(ctx context.Context, i, slots int) error {
+// runWorker runs one worker until ctx ends.
+func (r *loadRun) runWorker(ctx context.Context, i, slots int) error {
 	cfg := worker.DefaultConfig()
 	caller := &r.cfg.Caller
 	cfg.Masters, cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile = r.cfg.Masters, caller.ClusterKeyFile, caller.Token, caller.TokenFile
@@ -23,34 +23,34 @@ func (r *run) consume(ctx context.Context, i, slots int) error {
 		}
 	}
 	cfg.Slots = slots
-	cfg.Default = r.handle
-	cfg.OnOutcome = r.settled
+	cfg.Default = r.handleTask
+	cfg.OnOutcome = r.onOutcome
 	cfg.Logger = r.cfg.Logger
 	return worker.Run(ctx, cfg)
 }
 
-// handle does nothing but note how long its task was on the way.
-func (r *run) handle(_ context.Context, t *worker.Task) (worker.Result, error) {
+// handleTask does nothing but note how long its task was on the way.
+func (r *loadRun) handleTask(_ context.Context, t *worker.Task) (worker.Result, error) {
 	now := r.now()
-	if r.measuring.Load() && len(t.Payload) >= stampBytes {
-		r.starts.Add(now - time.Duration(binary.LittleEndian.Uint64(t.Payload)))
+	if r.measuring.Load() && len(t.Payload) >= timestampBytes {
+		r.startLatency.Add(now - time.Duration(binary.LittleEndian.Uint64(t.Payload)))
 	}
-	r.recorder.ran(t.Worker, t.ID, t.Fence, now, r.now())
+	r.recorder.recordRun(t.Worker, t.ID, t.Fence, now, r.now())
 	return worker.Result{}, nil
 }
 
-// settled counts a completion that a master confirmed: DUPLICATE is the answer
+// onOutcome counts a completion that a master confirmed: DUPLICATE is the answer
 // to a repeat whose first answer was lost.
-func (r *run) settled(s worker.Settled) {
+func (r *loadRun) onOutcome(s worker.Settled) {
 	if s.Verb != worker.VerbComplete || s.Outcome != taskraftv1.Outcome_ACCEPTED && s.Outcome != taskraftv1.Outcome_DUPLICATE {
-		r.refusals.Add(1)
+		r.rejections.Add(1)
 		return
 	}
-	r.recorder.confirmed(s.Task, s.Fence)
+	r.recorder.recordConfirmation(s.Task, s.Fence)
 	if r.ledger.complete(s.Task) {
-		r.room.Give(1)
+		r.backlogLimit.Give(1)
 	}
-	r.gaps.completed()
+	r.gaps.recordCompletion()
 	if r.measuring.Load() {
 		r.completed.Add(1)
 	}

@@ -7,14 +7,14 @@ import (
 
 // Gaps measures the time between neighbouring confirmed completions.
 type Gaps struct {
-	epoch   time.Time
-	last    atomic.Int64 // since epoch
-	longest atomic.Int64
+	epoch          time.Time
+	lastCompletion atomic.Int64 // since epoch
+	longest        atomic.Int64
 }
 
-func (g *Gaps) completed() {
+func (g *Gaps) recordCompletion() {
 	now := int64(time.Since(g.epoch))
-	gap := now - g.last.Swap(now)
+	gap := now - g.lastCompletion.Swap(now)
 	for {
 		longest := g.longest.Load()
 		if gap <= longest || g.longest.CompareAndSwap(longest, gap) {
@@ -31,5 +31,5 @@ func (g *Gaps) Longest() time.Duration { return time.Duration(g.longest.Load()) 
 
 // SinceLastCompletion returns how long the last completion is ago.
 func (g *Gaps) SinceLastCompletion() time.Duration {
-	return time.Since(g.epoch) - time.Duration(g.last.Load())
+	return time.Since(g.epoch) - time.Duration(g.lastCompletion.Load())
 }

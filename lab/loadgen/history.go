@@ -13,13 +13,13 @@ import (
 
 // historyRecorder records what happens to tasks, for the checker. Nil records nothing.
 type historyRecorder struct {
-	epoch time.Time
-	base  int64 // epoch in nanoseconds of the machine's clock
-	most  int
+	epoch      time.Time
+	epochNanos int64 // epoch in nanoseconds of the machine's clock
+	maxTasks   int
 
-	mu    sync.Mutex
-	every uint64 // one of so many tasks is followed: doubled when most is not enough
-	tasks map[uint64]*taskHistory
+	mu           sync.Mutex
+	sampleStride uint64 // one of so many tasks is followed: doubled when most is not enough
+	tasks        map[uint64]*taskHistory
 }
 
 // taskHistory is what is known of one task.
@@ -28,69 +28,69 @@ type taskHistory struct {
 	runs   []checker.Run
 }
 
-func newHistoryRecorder(most int, epoch time.Time) *historyRecorder {
-	if most == 0 {
+func newHistoryRecorder(maxTasks int, epoch time.Time) *historyRecorder {
+	if maxTasks == 0 {
 		return nil
 	}
-	return &historyRecorder{epoch: epoch, base: epoch.UnixNano(), most: most, every: 1, tasks: make(map[uint64]*taskHistory)}
+	return &historyRecorder{epoch: epoch, epochNanos: epoch.UnixNano(), maxTasks: maxTasks, sampleStride: 1, tasks: make(map[uint64]*taskHistory)}
 }
 
-// change notes something about a task, if it is followed.
-func (t *historyRecorder) change(id uint64, note func(*taskHistory)) {
+// update notes something about a task, if it is followed.
+func (t *historyRecorder) update(id uint64, apply func(*taskHistory)) {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if id%t.every != 0 {
+	if id%t.sampleStride != 0 {
 		return
 	}
-	known := t.tasks[id]
-	if known == nil {
-		known = new(taskHistory)
-		t.tasks[id] = known
+	entry := t.tasks[id]
+	if entry == nil {
+		entry = new(taskHistory)
+		t.tasks[id] = entry
 	}
-	note(known)
-	for len(t.tasks) > t.most {
-		t.every *= 2
+	apply(entry)
+	for len(t.tasks) > t.maxTasks {
+		t.sampleStride *= 2
 		for id := range t.tasks {
-			if id%t.every != 0 {
+			if id%t.sampleStride != 0 {
 				delete(t.tasks, id)
 			}
 		}
 	}
 }
 
-// at is a moment of the run on the machine's clock.
-func (t *historyRecorder) at(since time.Duration) int64 { return t.base + int64(since) }
+// unixNanos is a moment of the run on the machine's clock.
+func (t *historyRecorder) unixNanos(since time.Duration) int64 { return t.epochNanos + int64(since) }
 
-func (t *historyRecorder) submitted(producer int, r client.Receipt, call, ret time.Duration) {
-	t.change(r.ID, func(known *taskHistory) {
+func (t *historyRecorder) recordSubmit(producer int, r client.Receipt, call, ret time.Duration) {
+	t.update(r.ID, func(entry *taskHistory) {
 		name := fmt.Sprintf("producer-%d", producer)
-		known.submit = checker.Op{
+		entry.submit = checker.Op{
 			Client: name, Kind: "submit", Task: r.ID, Intent: fmt.Sprintf("%s at %d", name, call),
-			Call: t.at(call), Return: t.at(ret), Outcome: checker.OK, Index: r.Index,
+			Call: t.unixNanos(call), Return: t.unixNanos(ret), Outcome: checker.OK, Index: r.Index,
 		}
 	})
 }
 
-func (t *historyRecorder) ran(worker string, id, fence uint64, start, end time.Duration) {
-	t.change(id, func(known *taskHistory) {
-		known.runs = append(known.runs, checker.Run{Worker: worker, Task: id, Fence: fence, Start: t.at(start), End: t.at(end)})
+func (t *historyRecorder) recordRun(worker string, id, fence uint64, start, end time.Duration) {
+	t.update(id, func(entry *taskHistory) {
+		entry.runs = append(entry.runs, checker.Run{Worker: worker, Task: id, Fence: fence, Start: t.unixNanos(start), End: t.unixNanos(end)})
 	})
 }
 
-func (t *historyRecorder) confirmed(id, fence uint64) {
-	t.change(id, func(known *taskHistory) {
-		for i := range known.runs {
-			known.runs[i].Confirmed = known.runs[i].Confirmed || known.runs[i].Fence == fence
+func (t *historyRecorder) recordConfirmation(id, fence uint64) {
+	t.update(id, func(entry *taskHistory) {
+		for i := range entry.runs {
+			entry.runs[i].Confirmed = entry.runs[i].Confirmed || entry.runs[i].Fence == fence
 		}
 	})
 }
 
-// history is everything that was noted, with the tasks of the queues as the masters
+// buildHistory is everything that was noted, with the tasks of the queues as the masters
 // have them now. A completed one that they do not have any more fell to retention.
-func (t *historyRecorder) history(ctx context.Context, c *client.Client, queues []string) (*checker.History, error) {
+func (t *historyRecorder) buildHistory(ctx context.Context, c *client.Client, queues []string) (*checker.History, error) {
 	if t == nil {
 		return nil, nil
 	}
@@ -106,20 +106,20 @@ func (t *historyRecorder) history(ctx context.Context, c *client.Client, queues 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h := new(checker.History)
-	for id, known := range t.tasks {
-		if known.submit.Kind != "" {
-			h.Ops = append(h.Ops, known.submit)
+	for id, entry := range t.tasks {
+		if entry.submit.Kind != "" {
+			h.Ops = append(h.Ops, entry.submit)
 		}
-		h.Runs = append(h.Runs, known.runs...)
-		end := checker.Final{Task: id, State: states[id]}
-		if end.State == "" {
-			if slices.ContainsFunc(known.runs, func(r checker.Run) bool { return r.Confirmed }) {
-				end.State = "SUCCEEDED"
+		h.Runs = append(h.Runs, entry.runs...)
+		final := checker.Final{Task: id, State: states[id]}
+		if final.State == "" {
+			if slices.ContainsFunc(entry.runs, func(r checker.Run) bool { return r.Confirmed }) {
+				final.State = "SUCCEEDED"
 			} else {
-				end.Gone = true
+				final.Gone = true
 			}
 		}
-		h.Finals = append(h.Finals, end)
+		h.Finals = append(h.Finals, final)
 	}
 	return h, nil
 }

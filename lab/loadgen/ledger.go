@@ -6,30 +6,30 @@ import (
 )
 
 const (
-	chunkTasks = 1 << 16
-	chunkWords = chunkTasks / 64
+	tasksPerChunk = 1 << 16
+	wordsPerChunk = tasksPerChunk / 64
 )
 
 // ledger keeps two bits per task id: acknowledged to a producer, and confirmed
 // as completed to a worker. Ids are dense, so a chunk of 64 Ki tasks takes 16 KiB.
 type ledger struct {
-	mu         sync.Mutex
-	chunks     map[uint64]*chunk
-	open       int64 // acknowledged and not completed
-	acked      uint64
-	completed  uint64
-	duplicates uint64
+	mu          sync.Mutex
+	chunks      map[uint64]*ledgerChunk
+	outstanding int64 // acknowledged and not completed
+	acked       uint64
+	completed   uint64
+	duplicates  uint64
 }
 
-type chunk struct{ acked, completed [chunkWords]uint64 }
+type ledgerChunk struct{ acked, completed [wordsPerChunk]uint64 }
 
-func (l *ledger) at(id uint64) (c *chunk, word int, bit uint64) {
-	c = l.chunks[id/chunkTasks]
+func (l *ledger) locate(id uint64) (c *ledgerChunk, word int, bit uint64) {
+	c = l.chunks[id/tasksPerChunk]
 	if c == nil {
-		c = new(chunk)
-		l.chunks[id/chunkTasks] = c
+		c = new(ledgerChunk)
+		l.chunks[id/tasksPerChunk] = c
 	}
-	return c, int(id % chunkTasks / 64), 1 << (id % 64)
+	return c, int(id % tasksPerChunk / 64), 1 << (id % 64)
 }
 
 // ack notes acknowledged ids.
@@ -37,14 +37,14 @@ func (l *ledger) ack(ids ...uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, id := range ids {
-		c, w, bit := l.at(id)
+		c, w, bit := l.locate(id)
 		if c.acked[w]&bit != 0 {
 			continue
 		}
 		c.acked[w] |= bit
 		l.acked++
 		if c.completed[w]&bit == 0 {
-			l.open++
+			l.outstanding++
 		}
 	}
 }
@@ -53,7 +53,7 @@ func (l *ledger) ack(ids ...uint64) {
 func (l *ledger) complete(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c, w, bit := l.at(id)
+	c, w, bit := l.locate(id)
 	if c.completed[w]&bit != 0 {
 		l.duplicates++
 		return false
@@ -61,7 +61,7 @@ func (l *ledger) complete(id uint64) bool {
 	c.completed[w] |= bit
 	l.completed++
 	if c.acked[w]&bit != 0 {
-		l.open--
+		l.outstanding--
 	}
 	return true
 }
@@ -70,7 +70,7 @@ func (l *ledger) complete(id uint64) bool {
 func (l *ledger) unfinished() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.open
+	return l.outstanding
 }
 
 func (l *ledger) totals() (acked, completed, duplicates uint64) {
@@ -80,17 +80,17 @@ func (l *ledger) totals() (acked, completed, duplicates uint64) {
 }
 
 // lost returns up to most acknowledged ids without a completion, and their number.
-func (l *ledger) lost(most int) (some []uint64, count int) {
+func (l *ledger) lost(limit int) (ids []uint64, count int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for base, c := range l.chunks {
 		for w := range c.acked {
-			left := c.acked[w] &^ c.completed[w]
-			count += bits.OnesCount64(left)
-			for ; left != 0 && len(some) < most; left &= left - 1 {
-				some = append(some, base*chunkTasks+uint64(w*64+bits.TrailingZeros64(left)))
+			missing := c.acked[w] &^ c.completed[w]
+			count += bits.OnesCount64(missing)
+			for ; missing != 0 && len(ids) < limit; missing &= missing - 1 {
+				ids = append(ids, base*tasksPerChunk+uint64(w*64+bits.TrailingZeros64(missing)))
 			}
 		}
 	}
-	return some, count
+	return ids, count
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-func TestLedger(t *testing.T) {
-	l := ledger{chunks: make(map[uint64]*chunk)}
-	l.ack(1, 2, 3, chunkTasks+5)
+func TestLedgerCountsLostAndDuplicateTasks(t *testing.T) {
+	l := ledger{chunks: make(map[uint64]*ledgerChunk)}
+	l.ack(1, 2, 3, tasksPerChunk+5)
 	l.complete(2)
 	if !l.complete(9) { // completed before its acknowledgement was seen
 		t.Error("the first completion of 9 is called a second one")
@@ -29,23 +29,23 @@ func TestLedger(t *testing.T) {
 	}
 	some, n := l.lost(10)
 	if n != 3 || len(some) != 3 {
-		t.Errorf("lost %v, %d; want 1, 3 and %d", some, n, chunkTasks+5)
+		t.Errorf("lost %v, %d; want 1, 3 and %d", some, n, tasksPerChunk+5)
 	}
 	if some, n := l.lost(1); n != 3 || len(some) != 1 {
 		t.Errorf("lost %v, %d; want one of 3", some, n)
 	}
 }
 
-// TestHistoryRecorder: of more tasks than are to be followed every other is, and each wholly.
-func TestHistoryRecorder(t *testing.T) {
+// TestHistoryRecorderSamplesWholeTasks: of more tasks than are to be followed every other is, and each wholly.
+func TestHistoryRecorderSamplesWholeTasks(t *testing.T) {
 	tr := newHistoryRecorder(10, time.Unix(100, 0))
 	for id := range uint64(35) {
 		if id%2 == 0 {
-			tr.ran("w1", id, id+1, 2, 3) // before its acknowledgement is seen
+			tr.recordRun("w1", id, id+1, 2, 3) // before its acknowledgement is seen
 		}
-		tr.submitted(1, client.Receipt{ID: id, Index: id}, time.Duration(id), time.Duration(id+1))
-		tr.ran("w2", id, id+2, 4, 5)
-		tr.confirmed(id, id+2)
+		tr.recordSubmit(1, client.Receipt{ID: id, Index: id}, time.Duration(id), time.Duration(id+1))
+		tr.recordRun("w2", id, id+2, 4, 5)
+		tr.recordConfirmation(id, id+2)
 	}
 	if len(tr.tasks) != 9 {
 		t.Errorf("%d tasks are followed, want those of 35 that 4 divides", len(tr.tasks))
@@ -60,15 +60,15 @@ func TestHistoryRecorder(t *testing.T) {
 		}
 	}
 	var none *historyRecorder
-	none.confirmed(1, 1)
-	if h, err := none.history(t.Context(), nil, nil); h != nil || err != nil {
+	none.recordConfirmation(1, 1)
+	if h, err := none.buildHistory(t.Context(), nil, nil); h != nil || err != nil {
 		t.Errorf("a history of nothing: %v, %v", h, err)
 	}
 }
 
 func TestLateTasksCountFromTheirDueTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &run{cfg: Config{Rate: 100}, epoch: time.Now()}
+		r := &loadRun{cfg: Config{Rate: 100}, epoch: time.Now()}
 		if start, err := r.pace(t.Context(), 3); err != nil || start != 30*time.Millisecond || r.now() != start {
 			t.Errorf("task 3 starts at %v and counts from %v (%v), want 30ms for both", r.now(), start, err)
 		}
@@ -79,12 +79,12 @@ func TestLateTasksCountFromTheirDueTime(t *testing.T) {
 	})
 }
 
-func TestGaps(t *testing.T) {
+func TestGapsTrackLongestPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &Gaps{epoch: time.Now()}
 		for _, pause := range []time.Duration{time.Millisecond, 30 * time.Millisecond, 2 * time.Millisecond} {
 			time.Sleep(pause)
-			g.completed()
+			g.recordCompletion()
 		}
 		if got := g.Longest(); got != 30*time.Millisecond {
 			t.Errorf("longest gap %v, want 30ms", got)
@@ -95,7 +95,7 @@ func TestGaps(t *testing.T) {
 		if got := g.SinceLastCompletion(); got != 10*time.Millisecond {
 			t.Errorf("silence %v, want 10ms", got)
 		}
-		g.completed()
+		g.recordCompletion()
 		if got := g.Longest(); got != 10*time.Millisecond {
 			t.Errorf("gap across a reset %v, want 10ms", got)
 		}

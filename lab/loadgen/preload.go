@@ -11,7 +11,7 @@ import (
 // the names of their queues. adjust, if not nil, changes each task after its shape was applied, from
 // several goroutines. The first submit that fails stops it.
 func Preload(ctx context.Context, cfg Config, n int, adjust func(*client.Task)) (queues []string, err error) {
-	r, err := newRun(cfg)
+	r, err := newLoadRun(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func Preload(ctx context.Context, cfg Config, n int, adjust func(*client.Task)) 
 }
 
 func (p *producer) preload(ctx context.Context, n uint64, adjust func(*client.Task), fail context.CancelCauseFunc) {
-	for first := p.reserve(); first <= n; first = p.reserve() {
+	for first := p.reserveNumbers(); first <= n; first = p.reserveNumbers() {
 		p.prepare(first, p.now())
 		tasks := p.tasks[:min(uint64(len(p.tasks)), n-first+1)]
 		if adjust != nil {

@@ -12,25 +12,25 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// stampBytes at the start of a payload hold when its submit began.
-const stampBytes = 8
+// timestampBytes at the start of a payload hold when its submit began.
+const timestampBytes = 8
 
 // producer makes one submit call at a time. Its tasks are reused: a call has sent them when it returns.
 type producer struct {
-	*run
+	*loadRun
 	index  int
 	client *client.Client
 	tasks  []client.Task
 	next   int // selects the queue and the concurrency key of the next task
 }
 
-func (r *run) newProducer(index int) *producer {
+func (r *loadRun) newProducer(index int) *producer {
 	p := &producer{
-		run: r, index: index, client: r.clients.of(index),
+		loadRun: r, index: index, client: r.clients.forProducer(index),
 		tasks: make([]client.Task, r.cfg.Batch), next: rand.IntN(max(len(r.queues), r.cfg.Keys)),
 	}
 	for i := range p.tasks {
-		p.tasks[i].Payload = make([]byte, max(r.cfg.Payload, stampBytes))
+		p.tasks[i].Payload = make([]byte, max(r.cfg.Payload, timestampBytes))
 		for j := range p.tasks[i].Payload {
 			p.tasks[i].Payload[j] = byte(rand.Uint32())
 		}
@@ -39,19 +39,19 @@ func (r *run) newProducer(index int) *producer {
 }
 
 // produce submits until ctx ends. A call in progress can then still finish, until calls ends.
-func (p *producer) produce(ctx, calls context.Context) {
+func (p *producer) produce(ctx, callCtx context.Context) {
 	ids := make([]uint64, 0, len(p.tasks))
-	for p.room.Take(ctx, len(p.tasks)) {
-		first := p.reserve()
+	for p.backlogLimit.Take(ctx, len(p.tasks)) {
+		first := p.reserveNumbers()
 		start, err := p.pace(ctx, first)
 		if err != nil {
 			return
 		}
 		p.prepare(first, start)
-		receipts, err := p.submit(calls, p.tasks)
+		receipts, err := p.submit(callCtx, p.tasks)
 		if err != nil {
 			p.tasks[0].Labels = nil // the client can still read the labels of an abandoned unary submit
-			if !p.refused(ctx, err, len(p.tasks)) {
+			if !p.handleSubmitError(ctx, err, len(p.tasks)) {
 				return
 			}
 			continue
@@ -60,11 +60,11 @@ func (p *producer) produce(ctx, calls context.Context) {
 		ids = ids[:0]
 		for _, receipt := range receipts {
 			ids = append(ids, receipt.ID)
-			p.recorder.submitted(p.index, receipt, start, start+took)
+			p.recorder.recordSubmit(p.index, receipt, start, start+took)
 		}
 		p.ledger.ack(ids...)
 		if p.measuring.Load() {
-			p.submits.Add(took)
+			p.submitLatency.Add(took)
 			if p.cfg.Submitted != nil {
 				p.cfg.Submitted(took)
 			}
@@ -73,16 +73,16 @@ func (p *producer) produce(ctx, calls context.Context) {
 	}
 }
 
-// reserve takes the numbers for the tasks of one call, and returns the first.
-func (p *producer) reserve() uint64 {
+// reserveNumbers takes the numbers for the tasks of one call, and returns the first.
+func (p *producer) reserveNumbers() uint64 {
 	n := uint64(len(p.tasks))
-	return p.numbered.Add(n) - n + 1
+	return p.lastTaskNumber.Add(n) - n + 1
 }
 
 // pace waits until the task with this number is due, and returns the time from which its latency
 // counts. A task that is already late counts from its due time, so a stall shows in every task that
 // it delays (no coordinated omission).
-func (r *run) pace(ctx context.Context, number uint64) (time.Duration, error) {
+func (r *loadRun) pace(ctx context.Context, number uint64) (time.Duration, error) {
 	if r.cfg.Rate == 0 {
 		return r.now(), nil
 	}
@@ -117,16 +117,16 @@ func (p *producer) submit(ctx context.Context, tasks []client.Task) ([]client.Re
 	return []client.Receipt{receipt}, err
 }
 
-// refused notes a submit without an acknowledgement and reports whether to go on.
-func (r *run) refused(ctx context.Context, err error, tasks int) bool {
+// handleSubmitError notes a submit without an acknowledgement and reports whether to go on.
+func (r *loadRun) handleSubmitError(ctx context.Context, err error, tasks int) bool {
 	if errors.Is(err, client.ErrUncertain) {
 		r.uncertain.Add(uint64(tasks)) // they may come to the workers: their room is not given back
 	} else {
-		r.room.Give(tasks)
+		r.backlogLimit.Give(tasks)
 	}
 	if ctx.Err() != nil {
 		return false
 	}
-	r.fail(err)
+	r.recordError(err)
 	return sleep.For(ctx, 10*time.Millisecond) == nil
 }

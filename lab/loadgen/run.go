@@ -89,41 +89,41 @@ type Report struct {
 }
 
 const (
-	// lastCalls is how long submits under way may take after the measurement.
-	lastCalls = 30 * time.Second
+	// finalSubmitTimeout is how long submits under way may take after the measurement.
+	finalSubmitTimeout = 30 * time.Second
 	// drainTimeout is how long the drain waits without any completion.
-	drainTimeout = 15 * time.Second
-	shownLost    = 10
+	drainTimeout       = 15 * time.Second
+	maxReportedLostIDs = 10
 )
 
-type run struct {
-	cfg      Config
-	clients  clients
-	queues   []string
-	epoch    time.Time
-	ledger   ledger
-	recorder *historyRecorder
-	room     *measure.Semaphore
-	gaps     *Gaps
+type loadRun struct {
+	cfg          Config
+	clients      clientPool
+	queues       []string
+	epoch        time.Time
+	ledger       ledger
+	recorder     *historyRecorder
+	backlogLimit *measure.Semaphore
+	gaps         *Gaps
 
-	phase                          atomic.Pointer[string] // for Progress
-	measuring                      atomic.Bool
-	submits, starts                *measure.Histogram
-	numbered, submitted, completed atomic.Uint64
-	uncertain, refusals, errors    atomic.Uint64
-	lastError                      atomic.Pointer[error]
+	phase                                atomic.Pointer[string] // for Progress
+	measuring                            atomic.Bool
+	submitLatency, startLatency          *measure.Histogram
+	lastTaskNumber, submitted, completed atomic.Uint64
+	uncertain, rejections, errors        atomic.Uint64
+	lastError                            atomic.Pointer[error]
 }
 
-func (r *run) now() time.Duration { return time.Since(r.epoch) }
+func (r *loadRun) now() time.Duration { return time.Since(r.epoch) }
 
-func (r *run) fail(err error) {
+func (r *loadRun) recordError(err error) {
 	r.errors.Add(1)
 	r.lastError.Store(&err)
 }
 
-// backlog is enough that no slot waits for a producer, and little enough that
+// backlogSize is enough that no slot waits for a producer, and little enough that
 // tasks hardly wait for a slot.
-func (c *Config) backlog() int {
+func (c *Config) backlogSize() int {
 	if c.Backlog > 0 {
 		return max(c.Backlog, c.Batch)
 	}
@@ -136,7 +136,7 @@ func (c *Config) backlog() int {
 // Run puts the load on the cluster. It returns an error when it could not be
 // carried out; lost tasks are in the report.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
-	r, err := newRun(cfg)
+	r, err := newLoadRun(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -144,18 +144,18 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	return r.run(ctx)
 }
 
-func newRun(cfg Config) (*run, error) {
-	all, err := newClients(&cfg)
+func newLoadRun(cfg Config) (*loadRun, error) {
+	pool, err := newClientPool(&cfg)
 	if err != nil {
 		return nil, err
 	}
 	var suffix [4]byte
 	rand.Read(suffix[:])
 	now := time.Now()
-	r := &run{
-		cfg: cfg, clients: all, epoch: now,
-		ledger: ledger{chunks: make(map[uint64]*chunk)}, recorder: newHistoryRecorder(cfg.Follow, now), gaps: &Gaps{epoch: now},
-		submits: new(measure.Histogram), starts: new(measure.Histogram), room: measure.NewSemaphore(cfg.backlog()),
+	r := &loadRun{
+		cfg: cfg, clients: pool, epoch: now,
+		ledger: ledger{chunks: make(map[uint64]*ledgerChunk)}, recorder: newHistoryRecorder(cfg.Follow, now), gaps: &Gaps{epoch: now},
+		submitLatency: new(measure.Histogram), startLatency: new(measure.Histogram), backlogLimit: measure.NewSemaphore(cfg.backlogSize()),
 	}
 	for i := range max(cfg.Queues, 1) {
 		r.queues = append(r.queues, fmt.Sprintf("bench-%s-%d", hex.EncodeToString(suffix[:]), i))
@@ -163,7 +163,7 @@ func newRun(cfg Config) (*run, error) {
 	return r, nil
 }
 
-func (r *run) run(ctx context.Context) (*Report, error) {
+func (r *loadRun) run(ctx context.Context) (*Report, error) {
 	for i := 0; r.cfg.Prepare != nil && i < len(r.queues); i++ {
 		if err := r.cfg.Prepare(ctx, r.clients[0], r.queues[i]); err != nil {
 			return nil, fmt.Errorf("prepare queue %s: %w", r.queues[i], err)
@@ -175,11 +175,11 @@ func (r *run) run(ctx context.Context) (*Report, error) {
 	var workers sync.WaitGroup
 	loadCtx, stopLoad := context.WithCancelCause(ctx)
 	defer stopLoad(nil)
-	calls, cutCalls := context.WithCancel(ctx)
-	defer cutCalls()
+	callCtx, cancelCalls := context.WithCancel(ctx)
+	defer cancelCalls()
 	var producers sync.WaitGroup
 	for i := range r.cfg.Producers {
-		producers.Go(func() { r.newProducer(i).produce(loadCtx, calls) })
+		producers.Go(func() { r.newProducer(i).produce(loadCtx, callCtx) })
 	}
 	go func() {
 		select {
@@ -188,29 +188,29 @@ func (r *run) run(ctx context.Context) (*Report, error) {
 		case <-loadCtx.Done():
 		}
 	}()
-	r.enter("start")
-	stopProgress := r.progress(ctx)
+	r.setPhase("start")
+	stopProgress := r.startProgressReports(ctx)
 	err := r.fill(loadCtx)
 	var elapsed time.Duration
 	var unfinished int64
 	if err == nil {
 		if r.cfg.Shape.Runs() {
-			r.work(workCtx, &workers, failed)
+			r.startWorkers(workCtx, &workers, failed)
 		}
 		elapsed, err = r.measure(loadCtx)
 		unfinished = r.ledger.unfinished()
 	}
 	stopLoad(errors.New("measured"))
-	late := time.AfterFunc(lastCalls, cutCalls)
+	cancelTimer := time.AfterFunc(finalSubmitTimeout, cancelCalls)
 	producers.Wait()
-	late.Stop()
+	cancelTimer.Stop()
 	if err == nil && r.cfg.Shape.Runs() {
-		r.enter("drain")
+		r.setPhase("drain")
 		err = r.drain(ctx)
 	}
 	var history *checker.History
 	if err == nil {
-		history, err = r.recorder.history(ctx, r.clients[0], r.queues)
+		history, err = r.recorder.buildHistory(ctx, r.clients[0], r.queues)
 	}
 	stopProgress()
 	stopWorkers()
@@ -221,15 +221,15 @@ func (r *run) run(ctx context.Context) (*Report, error) {
 	rep := r.report(elapsed)
 	rep.History, rep.Unfinished = history, unfinished
 	if r.cfg.Shape.Runs() {
-		rep.LostIDs, rep.Lost = r.ledger.lost(shownLost)
+		rep.LostIDs, rep.Lost = r.ledger.lost(maxReportedLostIDs)
 		return rep, nil
 	}
-	rep.Lost, err = r.notScheduled(ctx, rep.Acknowledged)
+	rep.Lost, err = r.countMissingScheduled(ctx, rep.Acknowledged)
 	return rep, err
 }
 
-// notScheduled returns how many of the acknowledged tasks are missing from the run's queues.
-func (r *run) notScheduled(ctx context.Context, acknowledged uint64) (int, error) {
+// countMissingScheduled returns how many of the acknowledged tasks are missing from the run's queues.
+func (r *loadRun) countMissingScheduled(ctx context.Context, acknowledged uint64) (int, error) {
 	queues, err := r.clients[0].Queues(ctx, client.WithLinearizable())
 	if err != nil {
 		return 0, fmt.Errorf("count the scheduled tasks: %w", err)
@@ -243,15 +243,15 @@ func (r *run) notScheduled(ctx context.Context, acknowledged uint64) (int, error
 	return max(missing, 0), nil // an uncertain submit can add tasks
 }
 
-// work starts the workers.
-func (r *run) work(ctx context.Context, workers *sync.WaitGroup, failed chan<- error) {
+// startWorkers starts the workers.
+func (r *loadRun) startWorkers(ctx context.Context, workers *sync.WaitGroup, failed chan<- error) {
 	for i := range r.cfg.Workers {
 		slots := r.cfg.Slots / r.cfg.Workers
 		if i < r.cfg.Slots%r.cfg.Workers {
 			slots++
 		}
 		workers.Go(func() {
-			if err := r.consume(ctx, i, slots); err != nil {
+			if err := r.runWorker(ctx, i, slots); err != nil {
 				failed <- fmt.Errorf("worker %d: %w", i, err)
 			}
 		})
@@ -259,12 +259,12 @@ func (r *run) work(ctx context.Context, workers *sync.WaitGroup, failed chan<- e
 }
 
 // fill waits until the producers have submitted the backlog.
-func (r *run) fill(ctx context.Context) error {
+func (r *loadRun) fill(ctx context.Context) error {
 	if !r.cfg.Fill {
 		return nil
 	}
-	r.enter("fill")
-	full := int64(r.cfg.backlog() / r.cfg.Batch * r.cfg.Batch)
+	r.setPhase("fill")
+	full := int64(r.cfg.backlogSize() / r.cfg.Batch * r.cfg.Batch)
 	for r.ledger.unfinished() < full {
 		if err := sleep.For(ctx, 5*time.Millisecond); err != nil {
 			return err
@@ -277,12 +277,12 @@ func (r *run) fill(ctx context.Context) error {
 }
 
 // measure warms up and measures, and returns how long the measurement took.
-func (r *run) measure(ctx context.Context) (time.Duration, error) {
-	r.enter("warm-up")
+func (r *loadRun) measure(ctx context.Context) (time.Duration, error) {
+	r.setPhase("warm-up")
 	if err := sleep.For(ctx, r.cfg.Warmup); err != nil {
 		return 0, err
 	}
-	r.enter("measure")
+	r.setPhase("measure")
 	start := time.Now()
 	r.measuring.Store(true)
 	defer r.measuring.Store(false)
@@ -294,14 +294,14 @@ func (r *run) measure(ctx context.Context) (time.Duration, error) {
 	return time.Since(start), err
 }
 
-func (r *run) enter(phase string) { r.phase.Store(&phase) }
+func (r *loadRun) setPhase(phase string) { r.phase.Store(&phase) }
 
 // drain waits until every acknowledged task is completed, or nothing happens any more.
-func (r *run) drain(ctx context.Context) error {
+func (r *loadRun) drain(ctx context.Context) error {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
-	began := time.Now()
-	for r.ledger.unfinished() > 0 && (r.gaps.SinceLastCompletion() < drainTimeout || time.Since(began) < drainTimeout) {
+	start := time.Now()
+	for r.ledger.unfinished() > 0 && (r.gaps.SinceLastCompletion() < drainTimeout || time.Since(start) < drainTimeout) {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -311,8 +311,8 @@ func (r *run) drain(ctx context.Context) error {
 	return nil
 }
 
-// progress reports once a second until it is stopped.
-func (r *run) progress(ctx context.Context) (stop func()) {
+// startProgressReports reports once a second until it is stopped.
+func (r *loadRun) startProgressReports(ctx context.Context) (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}
 	}
@@ -332,7 +332,7 @@ func (r *run) progress(ctx context.Context) (stop func()) {
 			_, done, _ := r.ledger.totals()
 			p := Progress{
 				Phase: *r.phase.Load(), Elapsed: r.now(), Unfinished: r.ledger.unfinished(),
-				PerSecond: float64(done-before) / time.Since(then).Seconds(), SubmitP99: r.submits.Quantile(0.99),
+				PerSecond: float64(done-before) / time.Since(then).Seconds(), SubmitP99: r.submitLatency.Quantile(0.99),
 			}
 			before, then = done, time.Now()
 			r.cfg.Progress(p)
@@ -344,12 +344,12 @@ func (r *run) progress(ctx context.Context) (stop func()) {
 	}
 }
 
-func (r *run) report(elapsed time.Duration) *Report {
+func (r *loadRun) report(elapsed time.Duration) *Report {
 	acked, _, duplicates := r.ledger.totals()
 	rep := &Report{
-		Elapsed: elapsed, Completed: r.completed.Load(), Submitted: r.submitted.Load(), Submits: r.submits, Starts: r.starts,
+		Elapsed: elapsed, Completed: r.completed.Load(), Submitted: r.submitted.Load(), Submits: r.submitLatency, Starts: r.startLatency,
 		Acknowledged: acked, Duplicates: duplicates,
-		Uncertain: r.uncertain.Load(), Refusals: r.refusals.Load(), Errors: r.errors.Load(),
+		Uncertain: r.uncertain.Load(), Refusals: r.rejections.Load(), Errors: r.errors.Load(),
 	}
 	if err := r.lastError.Load(); err != nil {
 		rep.LastError = *err

@@ -4,7 +4,7 @@ package localcluster
 
 import "syscall"
 
-// attr puts the process into its own group.
-func attr() *syscall.SysProcAttr {
+// sysProcAttr puts the process into its own group.
+func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

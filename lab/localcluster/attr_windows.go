@@ -2,4 +2,4 @@ package localcluster
 
 import "syscall"
 
-func attr() *syscall.SysProcAttr { return nil }
+func sysProcAttr() *syscall.SysProcAttr { return nil }

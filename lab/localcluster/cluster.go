@@ -13,26 +13,26 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// stopGrace is how long a process may take to stop after SIGTERM.
-const stopGrace = 20 * time.Second
+// stopGracePeriod is how long a process may take to stop after SIGTERM.
+const stopGracePeriod = 20 * time.Second
 
-// pollEvery is how often a state is asked for while waiting for it.
-const pollEvery = 5 * time.Millisecond
+// pollInterval is how often a state is asked for while waiting for it.
+const pollInterval = 5 * time.Millisecond
 
 // Cluster is a set of masters on loopback ports of their own.
 type Cluster struct {
 	// Env is added to the environment of every process. Set before the first Start.
 	Env []string
 
-	binary  string
-	dir     string
-	args    []string
-	key     clusterKey
-	masters []*Master
-	formed  []*Master // the masters in --peers
+	binary   string
+	dir      string
+	args     []string
+	key      clusterKey
+	masters  []*Master
+	founders []*Master // the masters in --peers
 
-	following sync.WaitGroup // of key files
-	unfollow  []context.CancelFunc
+	keyWatchers     sync.WaitGroup // of key files
+	stopKeyWatchers []context.CancelFunc
 
 	mu       sync.Mutex // guards the rest
 	workers  []*Worker
@@ -55,13 +55,13 @@ func NewCluster(binary, dir string, n int, args ...string) (*Cluster, error) {
 	for i := range n {
 		c.masters = append(c.masters, &Master{
 			Name:    fmt.Sprintf("n%d", i+1),
-			GRPC:    loopback(ports[3*i]),
-			Raft:    loopback(ports[3*i+1]),
-			HTTP:    loopback(ports[3*i+2]),
+			GRPC:    loopbackAddr(ports[3*i]),
+			Raft:    loopbackAddr(ports[3*i+1]),
+			HTTP:    loopbackAddr(ports[3*i+2]),
 			cluster: c,
 		})
 	}
-	c.formed = slices.Clone(c.masters)
+	c.founders = slices.Clone(c.masters)
 	return c, nil
 }
 
@@ -99,16 +99,16 @@ func (c *Cluster) Start() error {
 // Leader waits for a master that leads and serves, and returns it.
 func (c *Cluster) Leader(ctx context.Context) (*Master, error) {
 	var leader *Master
-	err := Poll(ctx, pollEvery, "a leader serves", func() bool {
-		leader = c.leaderNow(ctx)
+	err := Poll(ctx, pollInterval, "a leader serves", func() bool {
+		leader = c.findLeader(ctx)
 		return leader != nil
 	})
 	return leader, err
 }
 
-// leaderNow asks all masters once, and returns the serving leader of the highest
+// findLeader asks all masters once, and returns the serving leader of the highest
 // term, nil if there is none.
-func (c *Cluster) leaderNow(ctx context.Context) *Master {
+func (c *Cluster) findLeader(ctx context.Context) *Master {
 	var leader *Master
 	var term uint64
 	for _, m := range c.masters {
@@ -125,8 +125,8 @@ func (c *Cluster) leaderNow(ctx context.Context) *Master {
 // NextLeader waits for a serving leader other than old.
 func (c *Cluster) NextLeader(ctx context.Context, old *Master) (*Master, error) {
 	var leader *Master
-	err := Poll(ctx, pollEvery, "a leader other than "+old.Name+" serves", func() bool {
-		leader = c.leaderNow(ctx)
+	err := Poll(ctx, pollInterval, "a leader other than "+old.Name+" serves", func() bool {
+		leader = c.findLeader(ctx)
 		return leader != nil && leader != old
 	})
 	return leader, err
@@ -134,7 +134,7 @@ func (c *Cluster) NextLeader(ctx context.Context, old *Master) (*Master, error) 
 
 // AwaitNoLeader waits until no master leads and serves.
 func (c *Cluster) AwaitNoLeader(ctx context.Context) error {
-	return Poll(ctx, pollEvery, "no master serves as leader", func() bool { return c.leaderNow(ctx) == nil })
+	return Poll(ctx, pollInterval, "no master serves as leader", func() bool { return c.findLeader(ctx) == nil })
 }
 
 // Followers waits for a leader and returns the other running masters.
@@ -156,8 +156,8 @@ func (c *Cluster) Followers(ctx context.Context) ([]*Master, error) {
 // answered in its term. The target stays fixed, because under load a follower always trails its leader.
 func (c *Cluster) AwaitCatchUp(ctx context.Context, m *Master) error {
 	var term, target uint64
-	return Poll(ctx, pollEvery, m.Name+" has caught up", func() bool {
-		leader := c.leaderNow(ctx)
+	return Poll(ctx, pollInterval, m.Name+" has caught up", func() bool {
+		leader := c.findLeader(ctx)
 		if leader == nil {
 			return false
 		}
@@ -213,7 +213,7 @@ func (c *Cluster) StopWorkers() error {
 	running := c.runningWorkers()
 	errs := make([]error, len(running))
 	for i, w := range running {
-		stopping.Go(func() { errs[i] = w.Stop(stopGrace) })
+		stopping.Go(func() { errs[i] = w.Stop(stopGracePeriod) })
 	}
 	stopping.Wait()
 	return errors.Join(errs...)
@@ -232,10 +232,10 @@ func (c *Cluster) Close() error {
 		}
 		errs = append(errs, m.close())
 	}
-	for _, stop := range c.unfollow {
+	for _, stop := range c.stopKeyWatchers {
 		stop()
 	}
-	c.following.Wait()
+	c.keyWatchers.Wait()
 	return errors.Join(errs...)
 }
 
@@ -244,14 +244,14 @@ func (c *Cluster) Logs() string {
 	var b strings.Builder
 	paths, _ := filepath.Glob(filepath.Join(c.dir, "*.log"))
 	for _, path := range paths {
-		fmt.Fprintf(&b, "=== %s\n%s\n", filepath.Base(path), tail(path, 8<<10))
+		fmt.Fprintf(&b, "=== %s\n%s\n", filepath.Base(path), readTail(path, 8<<10))
 	}
 	return b.String()
 }
 
-func (c *Cluster) peers() string {
+func (c *Cluster) peersFlag() string {
 	peers := make([]string, 0, len(c.masters))
-	for _, m := range c.formed {
+	for _, m := range c.founders {
 		peers = append(peers, m.Name+"="+m.Raft)
 	}
 	return strings.Join(peers, ",")

@@ -43,7 +43,7 @@ func (n *Number) UnmarshalJSON(text []byte) error {
 type Journal struct {
 	worker, path string
 	offset       int64
-	rest         []byte // a line without its end yet
+	partialLine  []byte // a line without its end yet
 }
 
 // NewJournal returns a reader of the journal of worker at path, which need not
@@ -66,12 +66,12 @@ func (j *Journal) Read() ([]Settled, error) {
 		return nil, fmt.Errorf("read journal: %w", err)
 	}
 	j.offset += int64(len(data))
-	data = append(j.rest, data...)
+	data = append(j.partialLine, data...)
 	var settled []Settled
 	for {
 		line, after, found := bytes.Cut(data, []byte("\n"))
 		if !found {
-			j.rest = bytes.Clone(data)
+			j.partialLine = bytes.Clone(data)
 			return settled, nil
 		}
 		data = after

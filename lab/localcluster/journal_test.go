@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestJournalGrows(t *testing.T) {
+func TestJournalReadsAppendedLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "w1.journal")
 	j := NewJournal("w1", path)
 	read := func() []Settled {
@@ -53,7 +53,7 @@ func TestJournalGrows(t *testing.T) {
 	}
 }
 
-func TestTally(t *testing.T) {
+func TestTallyCountsCompletionsAndDuplicates(t *testing.T) {
 	at := func(ms int) time.Time { return time.UnixMilli(int64(1_000_000 + ms)) }
 	line := func(ms int, task, fence Number, verb, outcome string) Settled {
 		return Settled{Time: at(ms), Task: task, Fence: fence, Verb: verb, Outcome: outcome}
@@ -114,7 +114,7 @@ func TestTally(t *testing.T) {
 	}
 }
 
-func TestGapWindow(t *testing.T) {
+func TestGapOverlapsWindow(t *testing.T) {
 	tally := NewTally()
 	for i, ms := range []int64{0, 10, 500, 510, 800} {
 		tally.Add(Settled{Time: time.UnixMilli(ms), Task: Number(i + 1), Fence: Number(i + 1), Verb: "complete", Outcome: "ACCEPTED"})

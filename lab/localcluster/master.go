@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// askTimeout bounds one question to a master: a frozen one does not answer.
-const askTimeout = 250 * time.Millisecond
+// probeTimeout bounds one question to a master: a frozen one does not answer.
+const probeTimeout = 250 * time.Millisecond
 
 // Master is one master of a Cluster. Its process is replaced by every Start, its
 // name, addresses and data stay.
@@ -36,26 +36,26 @@ type Master struct {
 	// Args are further flags of this master alone.
 	Args []string
 
-	cluster *Cluster
-	joined  bool       // later, to a cluster that existed
-	enter   []string   // flags by which it enters the cluster; nil: --peers
-	mu      sync.Mutex // guards the rest
-	key     clusterKey // of its process
-	process *Process
-	conn    *grpc.ClientConn
+	cluster         *Cluster
+	joined          bool       // later, to a cluster that existed
+	membershipFlags []string   // flags by which it enters the cluster; nil: --peers
+	mu              sync.Mutex // guards the rest
+	key             clusterKey // of its process
+	process         *Process
+	conn            *grpc.ClientConn
 }
 
 // Start starts the master's process; the one before must have ended.
 func (m *Master) Start() error {
-	enter := m.enter
-	if enter == nil {
-		enter = []string{"--peers", m.cluster.peers()}
+	membershipFlags := m.membershipFlags
+	if membershipFlags == nil {
+		membershipFlags = []string{"--peers", m.cluster.peersFlag()}
 	}
 	args := slices.Concat([]string{
 		"master", "--name", m.Name,
 		"--data-dir", filepath.Join(m.cluster.dir, m.Name),
 		"--grpc-addr", m.GRPC, "--http-addr", m.HTTP,
-	}, enter, m.cluster.args, m.Args)
+	}, membershipFlags, m.cluster.args, m.Args)
 	if m.Bind == "" {
 		args = append(args, "--raft-addr", m.Raft)
 	} else {
@@ -71,7 +71,7 @@ func (m *Master) Start() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.process = p
-	if m.conn != nil && m.key.party != m.cluster.key.party {
+	if m.conn != nil && m.key.creds != m.cluster.key.creds {
 		err = m.conn.Close()
 		m.conn = nil
 	}
@@ -96,12 +96,12 @@ func (m *Master) Running() bool {
 func (m *Master) Kill() error { return m.Process().Kill() }
 
 // Stop ends the master with SIGTERM and waits until it is gone.
-func (m *Master) Stop() error { return m.Process().Stop(stopGrace) }
+func (m *Master) Stop() error { return m.Process().Stop(stopGracePeriod) }
 
 // Status probes a master that may be down or frozen, and gives up after a moment. A healthy master on a busy machine
 // can take longer, so call it in a loop, or use AwaitStatus.
 func (m *Master) Status(ctx context.Context) (*taskraftv1.GetStatusResponse, error) {
-	return m.status(ctx, askTimeout)
+	return m.status(ctx, probeTimeout)
 }
 
 // AwaitStatus returns the status of a master that is known to run. It waits up to a minute for the answer.
@@ -109,12 +109,12 @@ func (m *Master) AwaitStatus(ctx context.Context) (*taskraftv1.GetStatusResponse
 	return m.status(ctx, time.Minute, grpc.WaitForReady(true))
 }
 
-func (m *Master) status(ctx context.Context, limit time.Duration, options ...grpc.CallOption) (*taskraftv1.GetStatusResponse, error) {
+func (m *Master) status(ctx context.Context, timeout time.Duration, options ...grpc.CallOption) (*taskraftv1.GetStatusResponse, error) {
 	conn, err := m.dial()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{}, options...)
 }
@@ -136,10 +136,10 @@ func (m *Master) dial() (*grpc.ClientConn, error) {
 	if m.conn != nil {
 		return m.conn, nil
 	}
-	again := backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
+	reconnectBackoff := backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
 	conn, err := grpc.NewClient(m.GRPC,
 		grpc.WithTransportCredentials(m.key.credentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: again, MinConnectTimeout: askTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnectBackoff, MinConnectTimeout: probeTimeout}),
 		grpc.WithIdleTimeout(0))
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", m.Name, err)

@@ -15,8 +15,8 @@ func (c *Cluster) Join(name string) (*Master, error) {
 		return nil, err
 	}
 	m := &Master{
-		Name: name, GRPC: loopback(ports[0]), Raft: loopback(ports[1]), HTTP: loopback(ports[2]),
-		cluster: c, joined: true, enter: []string{"--join", strings.Join(c.Addrs(), ",")},
+		Name: name, GRPC: loopbackAddr(ports[0]), Raft: loopbackAddr(ports[1]), HTTP: loopbackAddr(ports[2]),
+		cluster: c, joined: true, membershipFlags: []string{"--join", strings.Join(c.Addrs(), ",")},
 	}
 	if err := m.Start(); err != nil {
 		return nil, err
@@ -37,15 +37,15 @@ func (m *Master) Wipe() error {
 // Reset removes the data of a master that does not run, which then starts as a founder of a new cluster.
 func (m *Master) Reset() error {
 	err := m.Wipe()
-	m.enter = nil
+	m.membershipFlags = nil
 	return err
 }
 
 // Rejoin has the master start with --rejoin from now on: its data is gone.
 func (m *Master) Rejoin() {
-	m.enter = []string{"--peers", m.cluster.peers(), "--rejoin"}
+	m.membershipFlags = []string{"--peers", m.cluster.peersFlag(), "--rejoin"}
 	if m.joined {
-		m.enter = []string{"--join", strings.Join(m.cluster.Addrs(), ","), "--rejoin"}
+		m.membershipFlags = []string{"--join", strings.Join(m.cluster.Addrs(), ","), "--rejoin"}
 	}
 }
 

@@ -11,26 +11,26 @@ import (
 // NewNetwork makes an empty network namespace, which lives as long as the file is
 // open or a process runs in it. It needs the right to.
 func NewNetwork() (*os.File, error) {
-	type made struct {
+	type result struct {
 		ns  *os.File
 		err error
 	}
-	done := make(chan made)
+	done := make(chan result)
 	go func() {
 		runtime.LockOSThread() // and it ends locked: no other goroutine gets this thread
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			done <- made{nil, fmt.Errorf("make a network namespace: %w", err)}
+			done <- result{nil, fmt.Errorf("make a network namespace: %w", err)}
 			return
 		}
-		ns, err := network()
-		done <- made{ns, err}
+		ns, err := openThreadNetwork()
+		done <- result{ns, err}
 	}()
 	m := <-done
 	return m.ns, m.err
 }
 
-// network opens the calling thread's network namespace.
-func network() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
+// openThreadNetwork opens the calling thread's network namespace.
+func openThreadNetwork() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
 
 // RunInNetwork calls do with the calling goroutine in a network namespace: sockets that it
 // makes and processes that it starts belong there. Nil is where this process is.
@@ -39,20 +39,20 @@ func RunInNetwork(ns *os.File, do func() error) error {
 		return do()
 	}
 	runtime.LockOSThread()
-	home, err := network()
+	original, err := openThreadNetwork()
 	if err != nil {
 		runtime.UnlockOSThread()
 		return fmt.Errorf("enter a network namespace: %w", err)
 	}
-	defer home.Close()
+	defer original.Close()
 	if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
 		runtime.UnlockOSThread()
 		return fmt.Errorf("enter a network namespace: %w", err)
 	}
-	failed := do()
-	if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
+	doErr := do()
+	if err := unix.Setns(int(original.Fd()), unix.CLONE_NEWNET); err != nil {
 		panic(fmt.Sprintf("leave a network namespace: %v", err)) // other goroutines would run in it
 	}
 	runtime.UnlockOSThread()
-	return failed
+	return doErr
 }

@@ -8,13 +8,13 @@ import (
 
 // Poll calls ready every interval until it returns true. When ctx ends first,
 // the error has what it waited for.
-func Poll(ctx context.Context, interval time.Duration, what string, ready func() bool) error {
+func Poll(ctx context.Context, interval time.Duration, description string, ready func() bool) error {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for !ready() {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s: %w", what, context.Cause(ctx))
+			return fmt.Errorf("wait until %s: %w", description, context.Cause(ctx))
 		case <-ticker.C:
 		}
 	}

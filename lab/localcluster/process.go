@@ -48,9 +48,9 @@ func Start(spec Spec) (*Process, error) {
 		out = f
 	}
 	cmd := exec.Command(spec.Path, spec.Args...)
-	cmd.Dir, cmd.Env = spec.Dir, append(environment(), spec.Env...)
+	cmd.Dir, cmd.Env = spec.Dir, append(inheritedEnv(), spec.Env...)
 	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = attr()
+	cmd.SysProcAttr = sysProcAttr()
 	if spec.In != nil {
 		cmd.Stdin = spec.In
 	}
@@ -63,10 +63,10 @@ func Start(spec Spec) (*Process, error) {
 	return p, nil
 }
 
-// environment is ours without a cluster key or a token: who starts a process says whether it has one.
-func environment() []string {
+// inheritedEnv is ours without a cluster key or a token: who starts a process says whether it has one.
+func inheritedEnv() []string {
 	return slices.DeleteFunc(os.Environ(), func(kv string) bool {
-		return strings.HasPrefix(kv, keyVariable) || strings.HasPrefix(kv, "TASKRAFT_TOKEN")
+		return strings.HasPrefix(kv, keyFileEnvPrefix) || strings.HasPrefix(kv, "TASKRAFT_TOKEN")
 	})
 }
 
@@ -168,10 +168,10 @@ func (p *Process) ExitCode() int {
 }
 
 // LogTail returns at most the last n bytes of the process's output.
-func (p *Process) LogTail(n int64) string { return tail(p.log, n) }
+func (p *Process) LogTail(n int64) string { return readTail(p.log, n) }
 
-// tail returns at most the last n bytes of a file, or why it cannot be read.
-func tail(path string, n int64) string {
+// readTail returns at most the last n bytes of a file, or why it cannot be read.
+func readTail(path string, n int64) string {
 	f, err := os.Open(path)
 	if err != nil {
 		return err.Error()

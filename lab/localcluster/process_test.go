@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func start(t *testing.T, script string) *Process {
+func startScript(t *testing.T, script string) *Process {
 	t.Helper()
 	p, err := Start(Spec{Name: "p", Path: "/bin/sh", Args: []string{"-c", script}, Log: filepath.Join(t.TempDir(), "log")})
 	if err != nil {
@@ -23,8 +23,8 @@ func start(t *testing.T, script string) *Process {
 	return p
 }
 
-func TestProcessEnds(t *testing.T) {
-	p := start(t, "echo hello; exit 3")
+func TestProcessReportsExit(t *testing.T) {
+	p := startScript(t, "echo hello; exit 3")
 	if err := p.Wait(t.Context()); err == nil || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("Wait returned %v, want the exit status", err)
 	}
@@ -39,11 +39,11 @@ func TestProcessEnds(t *testing.T) {
 	}
 }
 
-func TestProcessStops(t *testing.T) {
-	if err := start(t, "exec sleep 100").Stop(time.Minute); err != nil {
+func TestStopKillsAfterGracePeriod(t *testing.T) {
+	if err := startScript(t, "exec sleep 100").Stop(time.Minute); err != nil {
 		t.Error(err)
 	}
-	stubborn := start(t, "trap '' TERM; echo ready; while :; do sleep 0.01; done")
+	stubborn := startScript(t, "trap '' TERM; echo ready; while :; do sleep 0.01; done")
 	err := Poll(t.Context(), time.Millisecond, "the trap is set", func() bool { return stubborn.LogTail(9) != "" })
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestStartFails(t *testing.T) {
 	}
 }
 
-func TestPollSaysWhatItWaitedFor(t *testing.T) {
+func TestPollErrorNamesCondition(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err := Poll(ctx, time.Millisecond, "pigs fly", func() bool { return false })

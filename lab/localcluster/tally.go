@@ -7,9 +7,9 @@ import (
 
 // Tally counts completions from the workers' own journals.
 type Tally struct {
-	fences   map[uint64]map[uint64]int // task → fence → times ACCEPTED was answered
-	times    []time.Time               // of the first confirmation of each fence
-	outcomes map[string]int
+	fences       map[uint64]map[uint64]int // task → fence → times ACCEPTED was answered
+	confirmTimes []time.Time               // of the first confirmation of each fence
+	outcomes     map[string]int
 }
 
 // NewTally returns an empty tally.
@@ -31,7 +31,7 @@ func (t *Tally) Add(lines ...Settled) {
 		}
 		if _, seen := fences[uint64(s.Fence)]; !seen {
 			fences[uint64(s.Fence)] = 0
-			t.times = append(t.times, s.Time)
+			t.confirmTimes = append(t.confirmTimes, s.Time)
 		}
 		if s.Outcome == "ACCEPTED" {
 			fences[uint64(s.Fence)]++
@@ -69,7 +69,7 @@ func (t *Tally) Duplicates() []uint64 {
 // between two neighbours of which the second is after from and the first is
 // before to. Zero times stand for no limit.
 func (t *Tally) Gap(from, to time.Time) time.Duration {
-	times := slices.SortedFunc(slices.Values(t.times), time.Time.Compare)
+	times := slices.SortedFunc(slices.Values(t.confirmTimes), time.Time.Compare)
 	var longest time.Duration
 	for i := 1; i < len(times); i++ {
 		before, after := times[i-1], times[i]

@@ -26,13 +26,13 @@ func (p *Process) Usage() Usage {
 			u.CPU = time.Duration(user+system) * clockTick
 		}
 	}
-	u.RSS, u.PeakRSS = kibibytes(dir+"/status", "VmRSS:"), kibibytes(dir+"/status", "VmHWM:")
-	u.AnonRSS = kibibytes(dir+"/status", "RssAnon:")
+	u.RSS, u.PeakRSS = readProcBytes(dir+"/status", "VmRSS:"), readProcBytes(dir+"/status", "VmHWM:")
+	u.AnonRSS = readProcBytes(dir+"/status", "RssAnon:")
 	return u
 }
 
-// kibibytes returns the bytes in a line like "VmRSS:  123 kB", 0 without one.
-func kibibytes(path, name string) int64 {
+// readProcBytes returns the bytes in a line like "VmRSS:  123 kB", 0 without one.
+func readProcBytes(path, name string) int64 {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return 0

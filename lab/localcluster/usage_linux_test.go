@@ -6,7 +6,7 @@ import (
 )
 
 func TestUsage(t *testing.T) {
-	p := start(t, "while :; do :; done")
+	p := startScript(t, "while :; do :; done")
 	err := Poll(t.Context(), time.Millisecond, "it has used 50 ms", func() bool {
 		return p.Usage().CPU >= 50*time.Millisecond
 	})

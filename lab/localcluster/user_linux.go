@@ -15,15 +15,15 @@ func RunAsUser(uid int, do func() error) error {
 		return os.ErrPermission
 	}
 	runtime.LockOSThread()
-	was, err := unix.SetfsuidRetUid(uid)
+	previousUID, err := unix.SetfsuidRetUid(uid)
 	if err != nil {
 		runtime.UnlockOSThread()
 		return fmt.Errorf("play user %d: %w", uid, err)
 	}
-	failed := do()
-	if _, err := unix.SetfsuidRetUid(was); err != nil {
+	doErr := do()
+	if _, err := unix.SetfsuidRetUid(previousUID); err != nil {
 		panic(fmt.Sprintf("play user %d no more: %v", uid, err)) // other goroutines would run as him
 	}
 	runtime.UnlockOSThread()
-	return failed
+	return doErr
 }

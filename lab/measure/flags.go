@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// places are the flags of the measuring programs that name files of one machine.
-var places = []string{"taskraft", "against", "data", "out"}
+// localPathFlags are the flags of the measuring programs that name files of one machine.
+var localPathFlags = []string{"taskraft", "against", "data", "out"}
 
 // Flags returns the flags that were set, as a published figure names them: without those
 // that name places on this machine.
 func Flags(all *flag.FlagSet) string {
 	var set []string
 	all.Visit(func(f *flag.Flag) {
-		if !slices.Contains(places, f.Name) {
+		if !slices.Contains(localPathFlags, f.Name) {
 			value := f.Value.String()
 			if strings.ContainsAny(value, " ;") {
 				value = strconv.Quote(value)

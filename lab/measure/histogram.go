@@ -14,7 +14,7 @@ type Histogram struct {
 	counts [64 * subBuckets]atomic.Uint64
 }
 
-func bucket(d time.Duration) int {
+func bucketIndex(d time.Duration) int {
 	v := uint64(max(d, 0))
 	if v < subBuckets {
 		return int(v)
@@ -23,8 +23,8 @@ func bucket(d time.Duration) int {
 	return (shift+1)*subBuckets + int(v>>shift) - subBuckets
 }
 
-// middle is the duration in the middle of a bucket.
-func middle(i int) time.Duration {
+// bucketMidpoint is the duration in the middle of a bucket.
+func bucketMidpoint(i int) time.Duration {
 	if i < subBuckets {
 		return time.Duration(i)
 	}
@@ -34,7 +34,7 @@ func middle(i int) time.Duration {
 }
 
 // Add counts one duration.
-func (h *Histogram) Add(d time.Duration) { h.counts[bucket(d)].Add(1) }
+func (h *Histogram) Add(d time.Duration) { h.counts[bucketIndex(d)].Add(1) }
 
 // Count returns how many durations were added.
 func (h *Histogram) Count() uint64 {
@@ -54,7 +54,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	for i := range h.counts {
 		seen += h.counts[i].Load()
 		if seen > rank || seen == total && total > 0 {
-			return middle(i)
+			return bucketMidpoint(i)
 		}
 	}
 	return 0

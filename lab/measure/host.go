@@ -18,13 +18,13 @@ type Host struct {
 func ThisHost() Host {
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	return Host{
-		CPU: valueOf("/proc/cpuinfo", "model name"), CPUs: runtime.NumCPU(), Memory: valueOf("/proc/meminfo", "MemTotal"),
+		CPU: readKeyValue("/proc/cpuinfo", "model name"), CPUs: runtime.NumCPU(), Memory: readKeyValue("/proc/meminfo", "MemTotal"),
 		Kernel: strings.TrimSpace(string(kernel)),
 	}
 }
 
-// valueOf returns the value of the first "key: value" line of a file that has this key, or "".
-func valueOf(path, key string) string {
+// readKeyValue returns the value of the first "key: value" line of a file that has this key, or "".
+func readKeyValue(path, key string) string {
 	data, _ := os.ReadFile(path)
 	for line := range strings.Lines(string(data)) {
 		if name, value, found := strings.Cut(line, ":"); found && strings.TrimSpace(name) == key {

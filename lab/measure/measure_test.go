@@ -29,29 +29,29 @@ func TestQuantiles(t *testing.T) {
 func TestBucketsAreMonotone(t *testing.T) {
 	last := -1
 	for _, d := range []time.Duration{-1, 0, 1, 31, 32, 33, 63, 64, 65, 127, 128, 1000, 1 << 20, 1 << 40, 1<<63 - 1} {
-		b := bucket(d)
+		b := bucketIndex(d)
 		if b < last {
 			t.Errorf("bucket of %d is %d, below the one before, %d", d, b, last)
 		}
-		if m := middle(b); d > 32 && (m-d).Abs() > d/32 {
+		if m := bucketMidpoint(b); d > 32 && (m-d).Abs() > d/32 {
 			t.Errorf("middle of the bucket of %d is %d", d, m)
 		}
 		last = b
 	}
 }
 
-func TestRoomBoundsTheBacklog(t *testing.T) {
+func TestSemaphoreBoundsBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewSemaphore(10)
-		var inside, most atomic.Int64
+		var inside, peak atomic.Int64
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var wg sync.WaitGroup
 		for range 8 {
 			wg.Go(func() {
 				for r.Take(ctx, 4) {
-					if n := inside.Add(4); n > most.Load() {
-						most.Store(n)
+					if n := inside.Add(4); n > peak.Load() {
+						peak.Store(n)
 					}
 					time.Sleep(time.Millisecond)
 					inside.Add(-4)
@@ -60,8 +60,8 @@ func TestRoomBoundsTheBacklog(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if most.Load() > 10 {
-			t.Errorf("%d at once, want at most 10", most.Load())
+		if peak.Load() > 10 {
+			t.Errorf("%d at once, want at most 10", peak.Load())
 		}
 		if r.Take(ctx, 1) {
 			t.Error("room was given after the end")
@@ -69,7 +69,7 @@ func TestRoomBoundsTheBacklog(t *testing.T) {
 	})
 }
 
-func TestRoomIsGivenInOrder(t *testing.T) {
+func TestSemaphoreWakesWaiter(t *testing.T) {
 	r := NewSemaphore(2)
 	if !r.Take(t.Context(), 2) {
 		t.Fatal("no room where there is some")
@@ -90,7 +90,7 @@ func TestRoomIsGivenInOrder(t *testing.T) {
 	taken.Wait()
 }
 
-func TestFlagsNameNoPlaces(t *testing.T) {
+func TestFlagsOmitLocalPaths(t *testing.T) {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.String("data", "", "")
 	flags.Int("rounds", 3, "")

@@ -8,9 +8,9 @@ import (
 // Semaphore bounds a backlog: the tasks that are submitted or being submitted, and not
 // completed. Waiting callers get room in the order of arrival.
 type Semaphore struct {
-	mu   sync.Mutex
-	free int
-	wait []waiter // in the order of arrival
+	mu      sync.Mutex
+	free    int
+	waiters []waiter // in the order of arrival
 }
 
 type waiter struct {
@@ -22,19 +22,19 @@ type waiter struct {
 func NewSemaphore(n int) *Semaphore { return &Semaphore{free: n} }
 
 // Take waits for room for n tasks; false when ctx ended first.
-func (r *Semaphore) Take(ctx context.Context, n int) bool {
+func (s *Semaphore) Take(ctx context.Context, n int) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	r.mu.Lock()
-	if len(r.wait) == 0 && r.free >= n {
-		r.free -= n
-		r.mu.Unlock()
+	s.mu.Lock()
+	if len(s.waiters) == 0 && s.free >= n {
+		s.free -= n
+		s.mu.Unlock()
 		return true
 	}
 	w := waiter{n, make(chan struct{})}
-	r.wait = append(r.wait, w)
-	r.mu.Unlock()
+	s.waiters = append(s.waiters, w)
+	s.mu.Unlock()
 	select {
 	case <-w.ready:
 		return true
@@ -44,13 +44,13 @@ func (r *Semaphore) Take(ctx context.Context, n int) bool {
 }
 
 // Give returns room for n tasks.
-func (r *Semaphore) Give(n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.free += n
-	for len(r.wait) > 0 && r.free >= r.wait[0].n {
-		r.free -= r.wait[0].n
-		close(r.wait[0].ready)
-		r.wait = r.wait[1:]
+func (s *Semaphore) Give(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free += n
+	for len(s.waiters) > 0 && s.free >= s.waiters[0].n {
+		s.free -= s.waiters[0].n
+		close(s.waiters[0].ready)
+		s.waiters = s.waiters[1:]
 	}
 }

@@ -19,11 +19,11 @@ import (
 // may not send another is sent to an Ethernet address that no party has: it is lost, in
 // one direction, as on a broken wire, and no connection learns of it.
 type Bridge struct {
-	number  int // of the cluster: it has a subnet, a bridge and link names of its own
-	parties []string
-	files   map[string]*os.File // nil: ours
-	ours    *os.File
-	slowed  bool
+	number       int // of the cluster: it has a subnet, a bridge and link names of its own
+	nodes        []string
+	namespaces   map[string]*os.File // nil: ours
+	ownNamespace *os.File
+	slowed       bool
 }
 
 // The parties beside the masters, which have their names.
@@ -38,38 +38,38 @@ const unusedMAC = "02:00:00:00:ff:ff"
 // NewBridge makes a namespace for each master and one for Side. Bridges that exist at the same time
 // need different numbers. Call it only after Enter.
 func NewBridge(number int, masters []*localcluster.Master) (s *Bridge, err error) {
-	s = &Bridge{number: number, files: make(map[string]*os.File)}
+	s = &Bridge{number: number, namespaces: make(map[string]*os.File)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
 		}
 	}()
-	if s.ours, err = os.Open("/proc/self/ns/net"); err != nil {
+	if s.ownNamespace, err = os.Open("/proc/self/ns/net"); err != nil {
 		return s, err
 	}
 	for _, m := range masters {
-		s.parties = append(s.parties, m.Name)
+		s.nodes = append(s.nodes, m.Name)
 	}
-	s.parties = append(s.parties, Side, Here)
-	err = ip(nil,
-		"link add "+s.bridge()+" address "+s.mac(Here)+" type bridge",
-		"addr add "+s.addr(Here)+"/24 dev "+s.bridge(),
-		"link set "+s.bridge()+" up")
+	s.nodes = append(s.nodes, Side, Here)
+	err = runIP(nil,
+		"link add "+s.bridgeName()+" address "+s.mac(Here)+" type bridge",
+		"addr add "+s.addr(Here)+"/24 dev "+s.bridgeName(),
+		"link set "+s.bridgeName()+" up")
 	if err != nil {
 		return s, err
 	}
-	for i, p := range s.parties[:len(s.parties)-1] {
-		if s.files[p], err = localcluster.NewNetwork(); err != nil {
+	for i, p := range s.nodes[:len(s.nodes)-1] {
+		if s.namespaces[p], err = localcluster.NewNetwork(); err != nil {
 			return s, err
 		}
 		outer := fmt.Sprintf("v%d-%d", number, i)
-		err = ip(s.files[p],
+		err = runIP(s.namespaces[p],
 			"link set lo up",
-			fmt.Sprintf("link add eth0 address %s type veth peer name %s netns /proc/%d/fd/%d", s.mac(p), outer, os.Getpid(), s.ours.Fd()),
+			fmt.Sprintf("link add eth0 address %s type veth peer name %s netns /proc/%d/fd/%d", s.mac(p), outer, os.Getpid(), s.ownNamespace.Fd()),
 			"addr add "+s.addr(p)+"/24 dev eth0",
 			"link set eth0 up")
 		if err == nil {
-			err = ip(nil, "link set "+outer+" master "+s.bridge(), "link set "+outer+" up")
+			err = runIP(nil, "link set "+outer+" master "+s.bridgeName(), "link set "+outer+" up")
 		}
 		if err != nil {
 			return s, err
@@ -81,31 +81,31 @@ func NewBridge(number int, masters []*localcluster.Master) (s *Bridge, err error
 // Name describes the network.
 func (s *Bridge) Name() string { return "network namespaces" }
 
-func (s *Bridge) bridge() string { return fmt.Sprintf("br%d", s.number) }
+func (s *Bridge) bridgeName() string { return fmt.Sprintf("br%d", s.number) }
 
-func (s *Bridge) host(party string) int { return slices.Index(s.parties, party) + 1 }
+func (s *Bridge) hostNumber(node string) int { return slices.Index(s.nodes, node) + 1 }
 
-func (s *Bridge) addr(party string) string {
-	return fmt.Sprintf("10.71.%d.%d", s.number, s.host(party))
+func (s *Bridge) addr(node string) string {
+	return fmt.Sprintf("10.71.%d.%d", s.number, s.hostNumber(node))
 }
 
-func (s *Bridge) mac(party string) string {
-	return fmt.Sprintf("02:00:00:00:%02x:%02x", s.number, s.host(party))
+func (s *Bridge) mac(node string) string {
+	return fmt.Sprintf("02:00:00:00:%02x:%02x", s.number, s.hostNumber(node))
 }
 
-func (s *Bridge) device(party string) string {
-	if party == Here {
-		return s.bridge()
+func (s *Bridge) device(node string) string {
+	if node == Here {
+		return s.bridgeName()
 	}
 	return "eth0"
 }
 
 // Home returns the namespace that a party's processes run in, nil for ours.
-func (s *Bridge) Home(party string) *os.File { return s.files[party] }
+func (s *Bridge) Home(node string) *os.File { return s.namespaces[node] }
 
 // Place gives a master its namespace and addresses, before its first start.
 func (s *Bridge) Place(m *localcluster.Master) error {
-	m.Net = s.files[m.Name]
+	m.Net = s.namespaces[m.Name]
 	m.GRPC, m.Raft, m.HTTP = s.addr(m.Name)+":7400", s.addr(m.Name)+":7401", s.addr(m.Name)+":7402"
 	return nil
 }
@@ -115,30 +115,30 @@ func (s *Bridge) Block(from, to []string) error {
 	for _, a := range from {
 		var lines []string
 		for _, b := range to {
-			lines = append(lines, s.neighbour(a, b, unusedMAC))
+			lines = append(lines, s.neighbourCommand(a, b, unusedMAC))
 		}
-		if err := ip(s.files[a], lines...); err != nil {
+		if err := runIP(s.namespaces[a], lines...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// neighbour sets the Ethernet address at which one party has another.
-func (s *Bridge) neighbour(at, of, mac string) string {
-	return fmt.Sprintf("neigh replace %s lladdr %s dev %s nud permanent", s.addr(of), mac, s.device(at))
+// neighbourCommand sets the Ethernet address at which one party has another.
+func (s *Bridge) neighbourCommand(node, peer, mac string) string {
+	return fmt.Sprintf("neigh replace %s lladdr %s dev %s nud permanent", s.addr(peer), mac, s.device(node))
 }
 
 // Heal undoes Block and Slow.
 func (s *Bridge) Heal() error {
-	for _, a := range s.parties {
+	for _, a := range s.nodes {
 		var lines []string
-		for _, b := range s.parties {
+		for _, b := range s.nodes {
 			if a != b {
-				lines = append(lines, s.neighbour(a, b, s.mac(b)))
+				lines = append(lines, s.neighbourCommand(a, b, s.mac(b)))
 			}
 		}
-		if err := ip(s.files[a], lines...); err != nil {
+		if err := runIP(s.namespaces[a], lines...); err != nil {
 			return err
 		}
 	}
@@ -146,13 +146,13 @@ func (s *Bridge) Heal() error {
 		return nil
 	}
 	s.slowed = false
-	return s.eachMaster("tc", "qdisc", "del", "dev", "eth0", "root")
+	return s.runOnEachMaster("tc", "qdisc", "del", "dev", "eth0", "root")
 }
 
 // Slow delays what masters send, and loses a share of it. It needs tc with netem.
 func (s *Bridge) Slow(delay time.Duration, loss float64) error {
 	s.slowed = true
-	err := s.eachMaster("tc", "qdisc", "replace", "dev", "eth0", "root", "netem",
+	err := s.runOnEachMaster("tc", "qdisc", "replace", "dev", "eth0", "root", "netem",
 		"delay", fmt.Sprintf("%dus", delay.Microseconds()), "loss", fmt.Sprintf("%.1f%%", 100*loss))
 	if err != nil {
 		s.slowed = false
@@ -161,9 +161,9 @@ func (s *Bridge) Slow(delay time.Duration, loss float64) error {
 	return nil
 }
 
-func (s *Bridge) eachMaster(command string, args ...string) error {
-	for _, p := range s.parties[:len(s.parties)-2] {
-		if err := localcluster.RunInNetwork(s.files[p], exec.Command(command, args...).Run); err != nil {
+func (s *Bridge) runOnEachMaster(command string, args ...string) error {
+	for _, p := range s.nodes[:len(s.nodes)-2] {
+		if err := localcluster.RunInNetwork(s.namespaces[p], exec.Command(command, args...).Run); err != nil {
 			return fmt.Errorf("%s %s: %w", command, strings.Join(args, " "), err)
 		}
 	}
@@ -171,8 +171,8 @@ func (s *Bridge) eachMaster(command string, args ...string) error {
 }
 
 // Dial connects a party to an address.
-func (s *Bridge) Dial(ctx context.Context, party, addr string) (conn net.Conn, err error) {
-	err = localcluster.RunInNetwork(s.files[party], func() (err error) {
+func (s *Bridge) Dial(ctx context.Context, node, addr string) (conn net.Conn, err error) {
+	err = localcluster.RunInNetwork(s.namespaces[node], func() (err error) {
 		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", addr) // one address: the socket is made Here
 		return err
 	})
@@ -182,19 +182,19 @@ func (s *Bridge) Dial(ctx context.Context, party, addr string) (conn net.Conn, e
 // Close lets go of the namespaces; their processes must have ended.
 func (s *Bridge) Close() error {
 	var errs []error
-	for _, f := range s.files {
+	for _, f := range s.namespaces {
 		if f != nil {
 			errs = append(errs, f.Close())
 		}
 	}
-	if s.ours != nil {
-		errs = append(errs, s.ours.Close())
+	if s.ownNamespace != nil {
+		errs = append(errs, s.ownNamespace.Close())
 	}
 	return errors.Join(errs...)
 }
 
-// ip runs the lines of a batch in a network namespace.
-func ip(ns *os.File, lines ...string) error {
+// runIP runs the lines of a batch in a network namespace.
+func runIP(ns *os.File, lines ...string) error {
 	var out bytes.Buffer
 	cmd := exec.Command("ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))

@@ -12,25 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// insideMark marks a process of the program that runs in namespaces of its own.
-const insideMark = "NETSPACE_INSIDE"
+// insideEnvVar marks a process of the program that runs in namespaces of its own.
+const insideEnvVar = "NETSPACE_INSIDE"
 
 // Enter runs this program once more in mount and network namespaces of its own, in
 // which it may mount and break what it likes, and nothing of it stays. It returns
 // true with the exit status when that has run; and why there are no namespaces.
 func Enter() (status int, ran bool, reason error) {
-	if os.Getenv(insideMark) != "" {
+	if os.Getenv(insideEnvVar) != "" {
 		if err := unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 			return 0, false, fmt.Errorf("make mounts private: %w", err)
 		}
-		return 0, false, ip(nil, "link set lo up")
+		return 0, false, runIP(nil, "link set lo up")
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return 0, false, err
 	}
 	cmd := exec.Command(self, os.Args[1:]...)
-	cmd.Env = append(os.Environ(), insideMark+"=1")
+	cmd.Env = append(os.Environ(), insideEnvVar+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	if uid := os.Getuid(); uid != 0 {

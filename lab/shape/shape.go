@@ -33,8 +33,8 @@ const (
 )
 
 const (
-	shortestDelay = time.Hour
-	longestDelay  = 30 * 24 * time.Hour
+	minDelay = time.Hour
+	maxDelay = 30 * 24 * time.Hour
 )
 
 var kinds = [...]string{"mail.send", "invoice.render", "image.resize", "order.sync", "webhook.deliver"}
@@ -79,7 +79,7 @@ func (s Shape) Apply(t *client.Task, number uint64) {
 	case Keyed:
 		t.RequestID = string(strconv.AppendUint(append(appendID(buf[:0]), '-'), number, 10))
 	case Delayed:
-		t.Delay = shortestDelay + rand.N(longestDelay-shortestDelay)
+		t.Delay = minDelay + rand.N(maxDelay-minDelay)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-func TestShapes(t *testing.T) {
+func TestShapesSetTheirFields(t *testing.T) {
 	const tasks = 2000
 	traceparent := regexp.MustCompile(`^00-[0-9a-f]{32}-[0-9a-f]{16}-00$`)
 	type distinct struct{ kinds, orders, traces, keys, delayed int }

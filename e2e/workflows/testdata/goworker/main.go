@@ -20,20 +20,20 @@ import (
 )
 
 type (
-	none   struct{}
-	fanOut struct {
+	none        struct{}
+	fanOutInput struct {
 		N, Size, Limit int
 		Native         bool
 	}
 )
 
-func here(t *client.Task) { t.Queue, t.MaxAttempts = os.Getenv("QUEUE"), 1 }
+func useOwnQueue(t *client.Task) { t.Queue, t.MaxAttempts = os.Getenv("QUEUE"), 1 }
 
 var (
-	gate    = task.Define[none, string]("gate", here)
-	pad     = task.Define[int, string]("pad", here)
-	add     = task.Define[int, int]("add", here)
-	counter = task.Define[int, int]("counter", here)
+	gateTask    = task.Define[none, string]("gate", useOwnQueue)
+	padTask     = task.Define[int, string]("pad", useOwnQueue)
+	addTask     = task.Define[int, int]("add", useOwnQueue)
+	counterTask = task.Define[int, int]("counter", useOwnQueue)
 )
 
 func route[In, Out any](kind string, h func(context.Context, In) (Out, error)) task.Route {
@@ -46,19 +46,19 @@ func main() {
 	cfg.Token = os.Getenv("TASKRAFT_TOKEN")
 	cfg.Queues = []worker.Queue{{Name: os.Getenv("QUEUE")}}
 	cfg.Handlers = task.Handlers(
-		route("gate", handleGate), route("pad", handlePad), route("all", all), route("race", race), route("timeout", timeout),
-		route("votes", votes), route("patience", patience), route("fan", fan), route("limited", limited), route("policy", policy),
-		route("saga", saga), route("counter", count), route("add", handleAdd), route("mourn", mourn), route("io", ordinaryIO),
-		route("years", years), route("full", full), route("lost", lost), route("branches", branches), route("late", late),
-		route("impatient", impatient), route("twice", twice), route("unrecordable", unrecordable), route("fallback", fallback),
-		route("afterwards", afterwards), route("beside", beside), route("unnoticed", unnoticed), route("long", long),
-		route("reordered", reordered),
+		route("gate", handleGate), route("pad", handlePad), route("all", handleAll), route("race", handleRace), route("timeout", handleTimeout),
+		route("votes", handleVotes), route("patience", handlePatience), route("fan", handleFan), route("limited", handleLimited), route("policy", handlePolicy),
+		route("saga", handleSaga), route("counter", handleCounter), route("add", handleAdd), route("mourn", handleMourn), route("io", handleIO),
+		route("years", handleYears), route("full", handleFull), route("lost", handleLost), route("branches", handleBranches), route("late", handleLate),
+		route("impatient", handleImpatient), route("twice", handleTwice), route("unrecordable", handleUnrecordable), route("fallback", handleFallback),
+		route("afterwards", handleAfterwards), route("beside", handleBeside), route("unnoticed", handleUnnoticed), route("long", handleLong),
+		route("reordered", handleReordered),
 	)
 	log.Fatal(worker.Run(context.Background(), cfg))
 }
 
-// flaky returns a step that writes to the ledger, and fails the first few times.
-func flaky(name string, failures int) func(context.Context) (string, error) {
+// flakyEffect returns a step that writes to the ledger, and fails the first few times.
+func flakyEffect(name string, failures int) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
 		f, err := os.OpenFile(os.Getenv("LEDGER"), os.O_WRONLY|os.O_APPEND, 0)
 		if err = errors.Join(err, ctx.Err()); err != nil {
@@ -66,16 +66,16 @@ func flaky(name string, failures int) func(context.Context) (string, error) {
 		}
 		t := worker.TaskOf(ctx)
 		_, err = fmt.Fprintf(f, "%d\t%d\t%s\t%s\n", t.ID, t.Fence, worker.StepKey(ctx), name)
-		if failures > 0 && times(ctx, name) <= failures {
+		if failures > 0 && countEffects(ctx, name) <= failures {
 			err = errors.New("reset")
 		}
 		return name, errors.Join(err, f.Close())
 	}
 }
 
-func effect(name string) func(context.Context) (string, error) { return flaky(name, 0) }
+func effectStep(name string) func(context.Context) (string, error) { return flakyEffect(name, 0) }
 
-func times(ctx context.Context, name string) (n int) {
+func countEffects(ctx context.Context, name string) (n int) {
 	data, _ := os.ReadFile(os.Getenv("LEDGER"))
 	for line := range strings.Lines(string(data)) {
 		if strings.HasPrefix(line, fmt.Sprint(worker.TaskOf(ctx).ID, "\t")) && strings.HasSuffix(line, "\t"+name+"\n") {
@@ -96,36 +96,36 @@ func handlePad(_ context.Context, size int) (string, error) {
 	return strings.Repeat("x", size), nil
 }
 
-func all(ctx context.Context, _ none) ([]string, error) {
+func handleAll(ctx context.Context, _ none) ([]string, error) {
 	got := make([]string, 4)
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() (err error) { got[0], err = gate.Call(ctx, "a", none{}); return err })
-	g.Go(func() (err error) { got[1], err = gate.Call(ctx, "b", none{}); return err })
+	g.Go(func() (err error) { got[0], err = gateTask.Call(ctx, "a", none{}); return err })
+	g.Go(func() (err error) { got[1], err = gateTask.Call(ctx, "b", none{}); return err })
 	g.Go(func() (err error) { got[2], err = worker.WaitSignal[string](ctx, "go", 0); return err })
 	g.Go(func() (err error) {
 		if err = worker.Sleep(ctx, "nap", 10*time.Millisecond); err == nil {
-			got[3], err = worker.Step(ctx, "rested", effect("rested"))
+			got[3], err = worker.Step(ctx, "rested", effectStep("rested"))
 		}
 		return err
 	})
 	return got, g.Wait()
 }
 
-func race(ctx context.Context, _ none) (string, error) {
+func handleRace(ctx context.Context, _ none) (string, error) {
 	i, err := worker.Select(ctx, worker.NextSignal[any](ctx, "approve", 0), worker.NextSignal[any](ctx, "reject", 0), worker.StartSleep(ctx, "deadline", time.Hour))
 	if err != nil {
 		return "", err
 	}
 	winner := []string{"approve", "reject", "late"}[i]
-	if _, err := worker.Step(ctx, winner, effect(winner)); err != nil {
+	if _, err := worker.Step(ctx, winner, effectStep(winner)); err != nil {
 		return "", err
 	}
 	_, err = worker.WaitSignal[any](ctx, "finish", 0)
 	return winner, err
 }
 
-func timeout(ctx context.Context, _ none) (string, error) {
-	both := worker.All(gate.Start(ctx, "a", none{}), gate.Start(ctx, "b", none{}))
+func handleTimeout(ctx context.Context, _ none) (string, error) {
+	both := worker.All(gateTask.Start(ctx, "a", none{}), gateTask.Start(ctx, "b", none{}))
 	if i, err := worker.Select(ctx, both, worker.StartSleep(ctx, "limit", 200*time.Millisecond)); err != nil || i == 0 {
 		return "in time", err
 	}
@@ -134,7 +134,7 @@ func timeout(ctx context.Context, _ none) (string, error) {
 	return "timed out", err
 }
 
-func votes(ctx context.Context, _ none) (got []int, err error) {
+func handleVotes(ctx context.Context, _ none) (got []int, err error) {
 	for tick := 1; len(got) < 3; tick++ {
 		vote := worker.NextSignal[int](ctx, "vote", 0)
 		i, err := worker.Select(ctx, vote, worker.StartSleep(ctx, fmt.Sprint("tick ", tick), 300*time.Millisecond))
@@ -152,7 +152,7 @@ func votes(ctx context.Context, _ none) (got []int, err error) {
 	return got, nil
 }
 
-func patience(ctx context.Context, _ none) (got []string, err error) {
+func handlePatience(ctx context.Context, _ none) (got []string, err error) {
 	for _, d := range []time.Duration{50 * time.Millisecond, time.Hour} {
 		word, err := worker.WaitSignal[string](ctx, "word", d)
 		if errors.Is(err, worker.ErrNotInTime) {
@@ -165,21 +165,21 @@ func patience(ctx context.Context, _ none) (got []string, err error) {
 	return got, nil
 }
 
-func fan(ctx context.Context, in fanOut) (_ int, err error) {
+func handleFan(ctx context.Context, in fanOutInput) (_ int, err error) {
 	texts, sizes := make([]string, in.N), make([]int, in.N)
 	var g errgroup.Group
 	for i := range sizes {
 		if sizes[i] = in.Size; in.Native {
-			g.Go(func() (err error) { texts[i], err = pad.Call(ctx, fmt.Sprint("pad/", i), in.Size); return err })
+			g.Go(func() (err error) { texts[i], err = padTask.Call(ctx, fmt.Sprint("pad/", i), in.Size); return err })
 		}
 	}
 	if err = g.Wait(); !in.Native {
-		texts, err = pad.FanOut(ctx, "pad", sizes, in.Limit).Get(ctx)
+		texts, err = padTask.FanOut(ctx, "pad", sizes, in.Limit).Get(ctx)
 	}
 	return len(strings.Join(texts, "")), err
 }
 
-func reordered(ctx context.Context, native bool) (pairs []string, err error) {
+func handleReordered(ctx context.Context, native bool) (pairs []string, err error) {
 	sizes := []int{1, 2, 2, 3, 4}
 	first := worker.TaskOf(ctx).Attempt % len(sizes)
 	sizes = slices.Concat(sizes[first:], sizes[:first])
@@ -187,11 +187,11 @@ func reordered(ctx context.Context, native bool) (pairs []string, err error) {
 	if native {
 		var calls []*worker.Future[string]
 		for i, size := range sizes {
-			calls = append(calls, pad.Start(ctx, fmt.Sprint("pad ", i), size))
+			calls = append(calls, padTask.Start(ctx, fmt.Sprint("pad ", i), size))
 		}
 		all = worker.All(calls...)
 	} else {
-		all = pad.FanOut(ctx, "pad", sizes, 2)
+		all = padTask.FanOut(ctx, "pad", sizes, 2)
 	}
 	texts, err := all.Get(ctx)
 	if err != nil {
@@ -201,17 +201,17 @@ func reordered(ctx context.Context, native bool) (pairs []string, err error) {
 		pairs = append(pairs, fmt.Sprint(sizes[i], " ", text))
 	}
 	slices.Sort(pairs)
-	_, err = worker.Step(ctx, "replay", flaky("replay", 1))
+	_, err = worker.Step(ctx, "replay", flakyEffect("replay", 1))
 	return pairs, err
 }
 
-func limited(ctx context.Context, _ none) ([]string, error) {
-	return gate.FanOut(ctx, "gate", make([]none, 3), 1).Get(ctx)
+func handleLimited(ctx context.Context, _ none) ([]string, error) {
+	return gateTask.FanOut(ctx, "gate", make([]none, 3), 1).Get(ctx)
 }
 
-func policy(ctx context.Context, _ none) ([]string, error) {
+func handlePolicy(ctx context.Context, _ none) ([]string, error) {
 	p := worker.StepPolicy{BackoffBase: 10 * time.Millisecond, BackoffMax: 20 * time.Millisecond}
-	first, err := worker.StepWith(ctx, "flaky", p, flaky("flaky", 2))
+	first, err := worker.StepWith(ctx, "flaky", p, flakyEffect("flaky", 2))
 	if err != nil {
 		return nil, err
 	}
@@ -223,77 +223,77 @@ func policy(ctx context.Context, _ none) ([]string, error) {
 	if failed, ok := errors.AsType[*worker.StepError](err); !ok || !strings.Contains(failed.Text, "timed out") {
 		return nil, err
 	}
-	again, err := worker.Step(ctx, "slow", effect("slow"))
+	again, err := worker.Step(ctx, "slow", effectStep("slow"))
 	if err != nil {
 		return nil, err
 	}
 	return []string{first, "timed out", again}, worker.Sleep(ctx, "replay", 10*time.Millisecond)
 }
 
-func saga(ctx context.Context, how string) (_ string, err error) {
+func handleSaga(ctx context.Context, mode string) (_ string, err error) {
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
-	if _, err := worker.Step(ctx, "charge", effect("charge")); err != nil {
+	if _, err := worker.Step(ctx, "charge", effectStep("charge")); err != nil {
 		return "", err
 	}
-	undo.OnFailure("refund", func(ctx context.Context) error { _, err := flaky("refund", 1)(ctx); return err })
+	undo.OnFailure("refund", func(ctx context.Context) error { _, err := flakyEffect("refund", 1)(ctx); return err })
 	if err := worker.Sleep(ctx, "nap", 10*time.Millisecond); err != nil {
 		return "", err
 	}
-	if _, err := worker.Step(ctx, "reserve", flaky("reserve", 1)); err != nil {
+	if _, err := worker.Step(ctx, "reserve", flakyEffect("reserve", 1)); err != nil {
 		return "", err
 	}
-	undo.OnFailure("release", func(ctx context.Context) error { _, err := effect("release")(ctx); return err })
-	switch how {
+	undo.OnFailure("release", func(ctx context.Context) error { _, err := effectStep("release")(ctx); return err })
+	switch mode {
 	case "step":
 		return worker.Step(ctx, "ship", func(ctx context.Context) (string, error) {
-			if _, err := flaky("ship", 1)(ctx); err != nil {
+			if _, err := flakyEffect("ship", 1)(ctx); err != nil {
 				return "", worker.Permanent(errors.New("no such address"))
 			}
 			return "shipped", nil
 		})
 	case "child":
-		return pad.Call(ctx, "ship", -1)
+		return padTask.Call(ctx, "ship", -1)
 	}
-	return pad.Call(ctx, "ship", 1)
+	return padTask.Call(ctx, "ship", 1)
 }
 
 func compensation(name string, failures int) func(context.Context) error {
-	return func(ctx context.Context) error { _, err := flaky(name, failures)(ctx); return err }
+	return func(ctx context.Context) error { _, err := flakyEffect(name, failures)(ctx); return err }
 }
 
-func lost(ctx context.Context, how string) (_ string, err error) {
-	if how != "saga" {
-		switch how {
+func handleLost(ctx context.Context, mode string) (_ string, err error) {
+	if mode != "saga" {
+		switch mode {
 		case "child":
-			_, err = pad.Call(ctx, "ship", -1)
+			_, err = padTask.Call(ctx, "ship", -1)
 		case "fan":
-			_, err = pad.FanOut(ctx, "ship", []int{-1, 1}, 1).Get(ctx)
+			_, err = padTask.FanOut(ctx, "ship", []int{-1, 1}, 1).Get(ctx)
 		case "signal":
 			_, err = worker.WaitSignal[any](ctx, "shipped", 10*time.Millisecond)
 		default:
-			_, err = worker.StepWith(ctx, "ship", worker.StepPolicy{MaxAttempts: 1}, flaky("ship", 1))
+			_, err = worker.StepWith(ctx, "ship", worker.StepPolicy{MaxAttempts: 1}, flakyEffect("ship", 1))
 		}
 		if err == nil || errors.Is(err, worker.ErrParked) {
 			return "ship", err
 		}
-		return worker.Step(ctx, "refund", flaky("refund", 1))
+		return worker.Step(ctx, "refund", flakyEffect("refund", 1))
 	}
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
 	undo.OnFailure("refund", compensation("refund", 1))
-	if times(ctx, "check") == 0 { // a cause that no replay finds again
-		_, err := effect("check")(ctx)
+	if countEffects(ctx, "check") == 0 { // a cause that no replay finds again
+		_, err := effectStep("check")(ctx)
 		return "", worker.Permanent(errors.Join(err, errors.New("no such address")))
 	}
-	return worker.Step(ctx, "ship", effect("ship"))
+	return worker.Step(ctx, "ship", effectStep("ship"))
 }
 
-func twice(ctx context.Context, _ none) (_ none, err error) {
+func handleTwice(ctx context.Context, _ none) (_ none, err error) {
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
 	for _, item := range []string{"a", "b", "c"} {
-		if _, err := worker.Step(ctx, "charge "+item, effect("charge "+item)); err != nil {
+		if _, err := worker.Step(ctx, "charge "+item, effectStep("charge "+item)); err != nil {
 			return none{}, err
 		}
 		undo.OnFailure("refund", compensation("refund "+item, 0))
@@ -301,7 +301,7 @@ func twice(ctx context.Context, _ none) (_ none, err error) {
 	return none{}, nil
 }
 
-func unrecordable(ctx context.Context, _ none) (string, error) {
+func handleUnrecordable(ctx context.Context, _ none) (string, error) {
 	_, err := worker.StepWith(ctx, "charge", worker.StepPolicy{}, func(context.Context) (any, error) { return make(chan int), nil })
 	if _, failed := errors.AsType[*worker.StepError](err); failed {
 		return "invoice", nil
@@ -309,8 +309,8 @@ func unrecordable(ctx context.Context, _ none) (string, error) {
 	return "paid", err
 }
 
-func fallback(ctx context.Context, _ none) (string, error) {
-	if got, err := worker.Step(ctx, "card", flaky("card", 100)); err == nil {
+func handleFallback(ctx context.Context, _ none) (string, error) {
+	if got, err := worker.Step(ctx, "card", flakyEffect("card", 100)); err == nil {
 		return got, nil
 	}
 	return worker.Step(ctx, "invoice", func(ctx context.Context) (string, error) {
@@ -319,44 +319,44 @@ func fallback(ctx context.Context, _ none) (string, error) {
 	})
 }
 
-func afterwards(ctx context.Context, _ none) (string, error) {
-	if _, err := twice(ctx, none{}); !worker.IsPermanent(err) {
+func handleAfterwards(ctx context.Context, _ none) (string, error) {
+	if _, err := handleTwice(ctx, none{}); !worker.IsPermanent(err) {
 		return "", err
 	}
-	return pad.Call(ctx, "apology", 1)
+	return padTask.Call(ctx, "apology", 1)
 }
 
-func after(ctx context.Context, name string) {
-	for times(ctx, name) == 0 {
+func awaitEffect(ctx context.Context, name string) {
+	for countEffects(ctx, name) == 0 {
 		<-time.After(10 * time.Millisecond)
 	}
 }
 
-func branches(ctx context.Context, _ none) (_ none, err error) {
+func handleBranches(ctx context.Context, _ none) (_ none, err error) {
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
 	undo.OnFailure("refund", compensation("refund", 0))
-	courier := gate.Start(ctx, "courier", none{})
+	courier := gateTask.Start(ctx, "courier", none{})
 	var g errgroup.Group
 	g.Go(func() error { _, err := courier.Get(ctx); return err })
 	g.Go(func() error {
 		if _, err := worker.Step(ctx, "pack", func(ctx context.Context) (string, error) {
-			if _, err := effect("pack")(ctx); err != nil {
+			if _, err := effectStep("pack")(ctx); err != nil {
 				return "", err
 			}
-			after(ctx, "invoice")
-			return effect("packed")(ctx)
+			awaitEffect(ctx, "invoice")
+			return effectStep("packed")(ctx)
 		}); err != nil {
 			return err
 		}
 		undo.OnFailure("unpack", compensation("unpack", 0))
-		_, err := pad.Call(ctx, "ship", 1)
+		_, err := padTask.Call(ctx, "ship", 1)
 		return err
 	})
 	g.Go(func() error {
 		_, err := worker.StepWith(ctx, "invoice", worker.StepPolicy{}, func(ctx context.Context) (string, error) {
-			after(ctx, "pack")
-			_, err := effect("invoice")(ctx)
+			awaitEffect(ctx, "pack")
+			_, err := effectStep("invoice")(ctx)
 			return "", worker.Permanent(errors.Join(err, errors.New("no such customer")))
 		})
 		return err
@@ -364,20 +364,20 @@ func branches(ctx context.Context, _ none) (_ none, err error) {
 	return none{}, g.Wait()
 }
 
-func late(ctx context.Context, _ none) (string, error) {
-	ship := gate.Start(ctx, "ship", none{})
+func handleLate(ctx context.Context, _ none) (string, error) {
+	ship := gateTask.Start(ctx, "ship", none{})
 	if i, err := worker.Select(ctx, ship, worker.StartSleep(ctx, "limit", 50*time.Millisecond)); err != nil || i == 0 {
 		return "in time", err
 	}
 	ship.Cancel()
-	got, err := worker.Step(ctx, "refund", effect("refund"))
+	got, err := worker.Step(ctx, "refund", effectStep("refund"))
 	if err == nil {
 		_, err = worker.WaitSignal[any](ctx, "finish", 0)
 	}
 	return got, err
 }
 
-func impatient(ctx context.Context, _ none) (string, error) {
+func handleImpatient(ctx context.Context, _ none) (string, error) {
 	if _, err := worker.Select(ctx, worker.StartSleep(ctx, "nap", 0), worker.NextSignal[any](ctx, "word", time.Hour)); err != nil {
 		return "", err
 	}
@@ -387,26 +387,26 @@ func impatient(ctx context.Context, _ none) (string, error) {
 	return "timed out", nil
 }
 
-func count(ctx context.Context, total int) (int, error) {
+func handleCounter(ctx context.Context, total int) (int, error) {
 	more, err := worker.WaitSignal[int](ctx, "add", 0)
 	if err != nil {
 		return 0, err
 	}
-	if _, err := worker.Step(ctx, "count", effect(fmt.Sprint("count ", total))); err != nil || more == 0 {
+	if _, err := worker.Step(ctx, "count", effectStep(fmt.Sprint("count ", total))); err != nil || more == 0 {
 		return total, err
 	}
-	return 0, counter.Restart(ctx, total+more)
+	return 0, counterTask.Restart(ctx, total+more)
 }
 
 func handleAdd(ctx context.Context, n int) (int, error) {
-	before, err := add.Results(ctx)
+	before, err := addTask.Results(ctx)
 	for _, m := range before {
 		n += m
 	}
 	return n, err
 }
 
-func mourn(ctx context.Context, _ none) (got []string, err error) {
+func handleMourn(ctx context.Context, _ none) (got []string, err error) {
 	for dead, err := range worker.Inputs(ctx) {
 		if err != nil {
 			return nil, err
@@ -416,30 +416,30 @@ func mourn(ctx context.Context, _ none) (got []string, err error) {
 	return got, nil
 }
 
-func ordinaryIO(ctx context.Context, _ none) (answer string, err error) {
+func handleIO(ctx context.Context, _ none) (answer string, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) { answer, err = worker.WaitSignal[string](ctx, "answer", 0); return err })
 	g.Go(func() error {
 		<-time.After(50 * time.Millisecond)
-		_, err := worker.Step(ctx, "ask", effect("ask"))
+		_, err := worker.Step(ctx, "ask", effectStep("ask"))
 		return err
 	})
 	err = g.Wait()
 	return answer, err
 }
 
-func years(ctx context.Context, n time.Duration) (none, error) {
+func handleYears(ctx context.Context, n time.Duration) (none, error) {
 	return none{}, worker.Sleep(ctx, "keep", n*365*24*time.Hour)
 }
 
-func full(ctx context.Context, _ none) (_ none, err error) {
+func handleFull(ctx context.Context, _ none) (_ none, err error) {
 	ctx, undo := worker.NewSaga(ctx, "refunds")
 	defer func() { err = undo.Finish(err) }()
-	undo.OnFailure("refund", func(ctx context.Context) error { _, err := effect("refund")(ctx); return err })
+	undo.OnFailure("refund", func(ctx context.Context) error { _, err := effectStep("refund")(ctx); return err })
 	for i := range 100 {
 		name := strconv.Itoa(i)
 		if _, err := worker.Step(ctx, name, func(ctx context.Context) (string, error) {
-			_, err := effect(name)(ctx)
+			_, err := effectStep(name)(ctx)
 			return strings.Repeat("x", 4_000_000), err
 		}); err != nil {
 			return none{}, err
@@ -448,14 +448,14 @@ func full(ctx context.Context, _ none) (_ none, err error) {
 	return none{}, nil
 }
 
-// long returns how many of its steps have the right result.
-func long(ctx context.Context, in fanOut) (right int, _ error) {
+// handleLong returns how many of its steps have the right result.
+func handleLong(ctx context.Context, in fanOutInput) (correct int, _ error) {
 	for i := range in.N {
 		name := strconv.Itoa(i)
 		want := name + strings.Repeat("x", in.Size-2-len(name))
 		got, err := worker.Step(ctx, name, func(ctx context.Context) (_ string, err error) {
 			if mark, ok := map[int]string{in.N * 3 / 4: "most", in.N - 1: "last"}[i]; ok {
-				_, err = effect(mark)(ctx)
+				_, err = effectStep(mark)(ctx)
 			}
 			return want, err
 		})
@@ -463,9 +463,9 @@ func long(ctx context.Context, in fanOut) (right int, _ error) {
 			return 0, err
 		}
 		if got == want {
-			right++
+			correct++
 		}
 	}
 	_, err := worker.WaitSignal[bool](ctx, "finish", 0)
-	return right, err
+	return correct, err
 }

@@ -11,23 +11,23 @@ import (
 
 // Handlers in which one branch fails while another is at work.
 
-func beside(ctx context.Context, _ none) (string, error) {
+func handleBeside(ctx context.Context, _ none) (string, error) {
 	var g errgroup.Group
 	g.Go(func() error {
 		_, err := worker.Step(ctx, "charge", func(ctx context.Context) (string, error) {
-			if _, err := effect("charge")(ctx); err != nil {
+			if _, err := effectStep("charge")(ctx); err != nil {
 				return "", err
 			}
-			after(ctx, "answer")
-			return effect("charged")(ctx)
+			awaitEffect(ctx, "answer")
+			return effectStep("charged")(ctx)
 		})
 		return err
 	})
 	g.Go(func() error {
 		_, err := worker.StepWith(ctx, "check", worker.StepPolicy{}, func(ctx context.Context) (string, error) {
-			after(ctx, "charge")
-			got, err := effect("check")(ctx)
-			if times(ctx, "check") == 1 {
+			awaitEffect(ctx, "charge")
+			got, err := effectStep("check")(ctx)
+			if countEffects(ctx, "check") == 1 {
 				err = worker.Permanent(errors.New("no stock"))
 			}
 			return got, err
@@ -37,10 +37,10 @@ func beside(ctx context.Context, _ none) (string, error) {
 	return "ordered", g.Wait()
 }
 
-func unnoticed(ctx context.Context, _ none) (_ none, err error) {
+func handleUnnoticed(ctx context.Context, _ none) (_ none, err error) {
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
-	charge := pad.Start(ctx, "charge", 1)
+	charge := padTask.Start(ctx, "charge", 1)
 	var g errgroup.Group
 	g.Go(func() error {
 		_, err := charge.Get(ctx)
@@ -51,7 +51,7 @@ func unnoticed(ctx context.Context, _ none) (_ none, err error) {
 	})
 	g.Go(func() error {
 		_, err := worker.StepWith(ctx, "reserve", worker.StepPolicy{}, func(ctx context.Context) (string, error) {
-			after(ctx, "fail")
+			awaitEffect(ctx, "fail")
 			return "", worker.Permanent(errors.New("sold out"))
 		})
 		return err
